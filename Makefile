@@ -55,9 +55,10 @@ fuzz: ## every fuzzer for FUZZTIME
 	  for f in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' $$t/*_test.go | sed 's/func //' | sort -u); do \
 	    echo "== $$t $$f"; $(GO) test $$t -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME); done; done
 
-nightly: ## ten minutes for every fuzzer, a million hostile entries, the race detector, the simulator
+nightly: ## ten minutes for every fuzzer, a million hostile entries, a million power-offs by PDUs, the race detector, the simulator
 	$(MAKE) fuzz FUZZTIME=10m
 	$(GO) test ./witness -run TestHostileEntries -timeout 3h -args -hostile 1000000
+	$(GO) test ./fencing/pdu -run TestSchedules -timeout 6h -args -schedules 1000000
 	$(MAKE) race sim
 
 demo: ## three witnesses, a database cluster and BMCs on loopback; kills the primary

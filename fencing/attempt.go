@@ -1,6 +1,7 @@
 package fencing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 const (
 	contactTries = 3  // a BMC that refuses connections may be restarting; one that stays away must not hold up the next level
 	maxCommands  = 10 // spread by Retry and Resend; a BMC that just switched off may refuse to switch on for seconds
+	maxHushed    = 2  // commands that made the device silent instead of being answered; off after the last one only has to last
 )
 
 // attempt brings one device to one state and proves it.
@@ -23,10 +25,13 @@ type attempt struct {
 
 	proves   Grade     // of the reading that completed the proof
 	last     Reading   // the latest one
+	wasOn    bool      // one of them said On: what is off now has gone off since
 	silent   bool      // the latest reading was not answered
 	sent     bool      // a command went out that may have been carried out
 	commands int       // commands given
 	unsent   int       // commands that could not be given
+	hushed   int       // commands after which the device did not answer a reading
+	hush     int       // the latest of them
 	answered time.Time // when the first command was answered, however it was
 	next     time.Time // not before this is the command repeated
 	ordered  time.Time // when the latest command was answered, however it was
@@ -49,6 +54,9 @@ func (a *attempt) run(ctx context.Context) error {
 	r, err := a.firstContact(ctx)
 	if err != nil {
 		return err
+	}
+	if p, ok := a.dev.(Patient); ok { // it may have shown that it needs less
+		a.t.Linger = min(a.t.Linger, cmp.Or(p.Patience().Linger, a.t.Linger))
 	}
 	return a.prove(ctx, long, r)
 }
@@ -81,7 +89,7 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 		}
 		wait := a.t.Confirm
 		var err error
-		if r.State != a.want || !a.taken {
+		if r.State != a.want || !a.taken && !a.unheard() {
 			if wait, err = a.command(ctx); err != nil {
 				return err
 			}

@@ -3,8 +3,9 @@ package fencing
 import "cmp"
 
 // Patient is a Device that needs other times than those of the operation: a program that takes a second to start, a cloud
-// that takes a minute to stop a machine, a device that refreshes its states every few seconds. Its fields that are not zero hold for this device alone; the operation as a whole
-// keeps its limit.
+// that takes a minute to stop a machine, a device that refreshes its states every few seconds. Its fields that are not zero
+// hold for this device alone; the operation as a whole keeps its limit. Patience is asked again after the first answer: a
+// device that has shown then that its off phases can be told from off may have a shorter Linger.
 type Patient interface {
 	Device
 	Patience() Timing

@@ -11,8 +11,8 @@ type effect int
 const (
 	// none: no command counts. None was taken, or the device may have forgotten it, or was read On after it had been off.
 	none effect = iota
-	// lasting: a command was taken, or refused as needless, by a device that did not read On right before; or one that read
-	// On did not say whether it took it. The off that is read may be somebody's reboot, or the word of a BMC that is
+	// lasting: a command was taken, or refused as needless, by a device that did not read On right before; or one that has
+	// read On never said whether it took it. The off that is read may be somebody's reboot, or the word of a BMC that is
 	// starting: it has to last.
 	lasting
 	// switched: On was read, then the command was taken. Off is its effect.
@@ -31,10 +31,18 @@ func (a *attempt) count(r Reading) {
 	wasSo := a.row > 0
 	a.row = 0
 	isOn := r.State != PowerTransition && r.State != PowerUnknown
-	if a.silent || (a.effect == lasting && (wasSo || isOn)) || (wasSo && isOn) {
+	a.wasOn = a.wasOn || r.State == PowerOn
+	if a.silent && a.hush < a.commands {
+		a.hush, a.hushed = a.commands, a.hushed+1
+	}
+	if a.silent && !a.unheard() || (a.effect == lasting && !a.silent && (wasSo || isOn)) || (wasSo && isOn) {
 		a.forget()
 	}
 }
+
+// unheard reports whether the device needs longer for its answer to an order than anybody waits. One more would only keep it
+// silent, so it is read from then on: what is off may be so for another reason, and has to last.
+func (a *attempt) unheard() bool { return a.effect == lasting && !a.taken && a.hushed >= maxHushed }
 
 // forget makes the commands so far count for nothing, so that the next one is due soon.
 func (a *attempt) forget() {
@@ -58,7 +66,7 @@ func (a *attempt) took(err error) {
 	switch {
 	case err == nil && a.last.State == PowerOn:
 		a.effect = switched
-	case a.effect == none && (taken || a.last.State == PowerOn):
+	case a.effect == none && (taken || a.wasOn):
 		a.effect = lasting
 		a.counts = a.ordered
 		if a.want == PowerOff && a.row > 0 {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +29,8 @@ type Device struct {
 	forms   []*model // of the configured name
 	outlets []outlet
 
-	session *session // nil: not connected
+	session *session        // nil: not connected
+	wire    func() net.Conn // instead of a socket, in tests without a clock; nil: none
 	found
 }
 
@@ -48,8 +51,26 @@ type found struct {
 
 var _ fencing.Patient = (*Device)(nil)
 
+// briefly is how long off has to last where the PDU tells that a command waits, and that it has restarted: for as long as its
+// columns may differ in age.
+const briefly = 5 * time.Second
+
 // Patience is longer than an outlet of this PDU stays off when somebody reboots it, where the settings say so.
-func (d *Device) Patience() fencing.Timing { return fencing.Timing{Linger: d.config.Linger} }
+func (d *Device) Patience() fencing.Timing {
+	linger := d.config.Linger
+	if linger == 0 && d.tells() {
+		linger = briefly
+	}
+	return fencing.Timing{Linger: linger}
+}
+
+// tells reports whether the PDU has shown that it tells of waiting commands and of its own restarts. That of another unit
+// behind the same port does not show in the time since the last one.
+func (d *Device) tells() bool {
+	return d.seen && !d.uptime.mute &&
+		slices.ContainsFunc(d.columns, func(c column) bool { return c.beside != nil && c.beside.waits() }) &&
+		!slices.ContainsFunc(d.outlets, func(o outlet) bool { return len(o.index) > 1 && o.index[0] != 1 })
+}
 
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }

@@ -94,6 +94,9 @@ func (b *beside) speaksAgainst(v int64) bool {
 	return !slices.Contains(b.fine, v)
 }
 
+// waits reports whether the column tells of commands that wait.
+func (b *beside) waits() bool { return b.state == fencing.PowerTransition }
+
 // pending is the column that tells whether an outlet which is off will go on by itself, since a command waits or somebody's
 // reboot runs; it stays off beside the values in idle.
 func pending(oid string, idle ...int64) beside {

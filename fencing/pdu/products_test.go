@@ -204,7 +204,7 @@ func TestFailedRelay(t *testing.T) {
 			}
 		})
 	}
-	if told < 16 {
+	if told < 18 {
 		t.Errorf("only %d product lines tell it", told)
 	}
 }

@@ -10,6 +10,7 @@ var raritan = []model{
 		status: "13742.6.4.1.2.1.3.{pdu}.{outlet}", // SensorStateEnumeration, with words for all kinds of sensors
 		states: states{off: 8, on: 7, others: []word{{-1, "unavailable"}, {0, "open"}, {1, "closed"}, {17, "standby"}}},
 		label:  "13742.6.3.5.3.1.3.{pdu}.{outlet}",
+		beside: []beside{power("13742.6.5.4.3.1.4.{pdu}.{outlet}.5")}, // measurementsOutletSensorValue of activePower; recorded in whole watts
 	},
 	{ // PDU-MIB (2016-02-22) outletOperationalState; recorded: outlets 1 to 12
 		name: "raritan-px1", title: "Raritan PX1 (Dominion PX)",

@@ -215,10 +215,10 @@ func integer(v gosnmp.SnmpPDU) (int64, bool) {
 // relays yet, or switches its outlets on one after the other.
 const settled = 20 * 100
 
-// uptime notices a PDU that restarts while it is being used.
+// uptime notices a PDU that restarts while it is being used, or has just done so.
 type uptime struct {
 	mute      bool  // it does not tell
-	last      int64 // hundredths of a second
+	last      int64 // hundredths of a second; 0: not told yet
 	restarted bool
 }
 
@@ -228,7 +228,7 @@ func (u *uptime) look(v gosnmp.SnmpPDU) {
 		return
 	}
 	now := gosnmp.ToBigInt(v.Value).Int64()
-	u.restarted = (u.restarted || now < u.last) && now < settled
+	u.restarted = (u.restarted || now < u.last || u.last == 0) && now < settled
 	u.last = now
 }
 

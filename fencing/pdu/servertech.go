@@ -20,7 +20,10 @@ var serverTechnology = []model{
 		off: command{"1718.4.1.8.5.1.2.{unit}.{cord}.{outlet}", 2}, on: command{"1718.4.1.8.5.1.2.{unit}.{cord}.{outlet}", 1},
 		// DeviceState. Secondary tables give 0 as off, as in Sentry3; in the vendor's MIB 0 is unknown.
 		status: "1718.4.1.8.3.1.1.{unit}.{cord}.{outlet}", states: states{off: 2, on: 1, others: []word{{0, "unknown"}}},
-		beside: []beside{pending("1718.4.1.8.5.1.1.{unit}.{cord}.{outlet}", 2, 4, 10, 14, 16)}, // idle, wake-up, ordered, locked, event
-		label:  "1718.4.1.8.2.1.3.{unit}.{cord}.{outlet}",
+		beside: []beside{
+			pending("1718.4.1.8.5.1.1.{unit}.{cord}.{outlet}", 2, 4, 10, 14, 16), // idle, wake-up, ordered, locked, event
+			power("1718.4.1.8.3.1.7.{unit}.{cord}.{outlet}"),                     // st4OutletActivePower
+		},
+		label: "1718.4.1.8.2.1.3.{unit}.{cord}.{outlet}",
 	},
 }

@@ -52,6 +52,10 @@ func (d *Device) dial(ctx context.Context) (*session, error) {
 		}
 		return nil, fmt.Errorf("cannot reach %s: %w", c.Address, err)
 	}
+	if d.wire != nil {
+		_ = snmp.Conn.Close() // nothing went through it
+		snmp.Conn = d.wire()
+	}
 	s := &session{snmp: snmp, conn: &conn{Conn: snmp.Conn}}
 	snmp.Conn = s.conn
 	return s, nil

@@ -20,7 +20,7 @@ var vertiv = []model{
 			off: 2, on: 1, moving: []word{{3, "on2off"}, {4, "off2on"}, {5, "rebootOn"}, {6, "rebootOff"}},
 			others: []word{{7, "unavailable"}},
 		},
-		beside: []beside{relay("21239.5.2.3.5.1.5.{outlet}", 2)}, label: "21239.5.2.3.5.1.3.{outlet}",
+		beside: []beside{relay("21239.5.2.3.5.1.5.{outlet}", 2), power("21239.5.2.3.6.1.12.{outlet}")}, label: "21239.5.2.3.5.1.3.{outlet}", // pduOutletMeterRealPower
 	},
 	{ // LIEBERT-GP-PDU-MIB (2008-07-02) lgpPduRcpEntryControl, lgpPduRcpEntryPwrState; recorded: 1.2.1 to 1.2.16
 		name: "vertiv-mph", title: "Vertiv (Emerson, Liebert) MPX, MPH",

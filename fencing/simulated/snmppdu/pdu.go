@@ -21,6 +21,8 @@ type PDU struct {
 	objects  []object
 	state    State
 	settings Settings
+	started  time.Time // zero: long ago
+	blind    time.Time // until then it says off
 }
 
 // New makes a PDU of one of the Profiles.
@@ -54,6 +56,32 @@ func (p *PDU) Reboot(outlet string, after time.Duration) {
 	defer p.mu.Unlock()
 	o := p.state.Outlets[outlet]
 	o.On, o.Back = false, time.Now().Add(after)
+}
+
+// Restart makes the PDU forget what is under way. It answers nothing for a while, and then says off of every outlet until it has
+// asked its relays. Those outlets that it switches itself are without power until it gives it again; the others stay as they are.
+func (p *PDU) Restart(silent, blind, back time.Duration, switches ...string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state.settle(time.Now(), p.has(Welded))
+	p.started = time.Now().Add(silent)
+	p.blind = p.started.Add(blind)
+	for name, o := range p.state.Outlets {
+		o.Due, o.Back = time.Time{}, time.Time{}
+		if o.On && slices.Contains(switches, name) {
+			o.On, o.Back = false, time.Now().Add(back)
+		}
+	}
+}
+
+// uptime is how long it has run; false: it does not yet.
+func (p *PDU) uptime() (time.Duration, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.started.IsZero() {
+		return 1 << 30 * 10 * time.Millisecond, true
+	}
+	return time.Since(p.started), !time.Now().Before(p.started)
 }
 
 // Mark prepares an outlet to be switched by the next command (Profile.Marks); 0 takes it back.
@@ -140,9 +168,13 @@ func pick(yes bool, a, b int) int {
 func (p *PDU) value(o *object) int {
 	outlet, s := p.state.Outlets[o.outlet], p.Profile.Status
 	on, moving, back := outlet.On && !outlet.Off, !outlet.Due.IsZero(), !outlet.Back.IsZero()
+	blind := time.Now().Before(p.blind)
+	if blind {
+		on, moving, back = false, false, false
+	}
 	switch {
 	case o.kind == "watts":
-		return pick(outlet.On, 181, 0)
+		return pick(outlet.On && !blind, 181, 0)
 	case o.kind == "number" || o.kind == "unit":
 		socket := p.sockets[slices.IndexFunc(p.sockets, func(s Socket) bool { return s.Name == o.outlet })]
 		return pick(o.kind == "unit", socket.Unit, socket.Number)

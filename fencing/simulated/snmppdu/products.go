@@ -153,7 +153,7 @@ func raritanAndServerTech() map[string]Profile {
 	return map[string]Profile{
 		"raritan-px2": { // nothing tells a power cycle
 			ObjectID: "13742.6", Outlets: within("1.", "1.", 24), Status: Status{Column: "13742.6.4.1.2.1.3", Off: 8, On: 7},
-			Off: Command{"13742.6.4.1.2.1.2", 0}, On: Command{Value: 1}, Name: "13742.6.3.5.3.1.3",
+			Off: Command{"13742.6.4.1.2.1.2", 0}, On: Command{Value: 1}, Name: "13742.6.3.5.3.1.3", Watts: "13742.6.5.4.3.1.4.*.5",
 		},
 		"raritan-px1":       px1("13742.4", "13742.4"),
 		"raritan-px1/first": first,
@@ -164,7 +164,7 @@ func raritanAndServerTech() map[string]Profile {
 		},
 		"servertech-sentry4": {
 			ObjectID: "1718.4", Outlets: within("1.1.", "1.1.", 48), Status: Status{Column: "1718.4.1.8.3.1.1", Off: 2, On: 1},
-			Off: Command{"1718.4.1.8.5.1.2", 2}, On: Command{Value: 1}, Name: "1718.4.1.8.2.1.3",
+			Off: Command{"1718.4.1.8.5.1.2", 2}, On: Command{Value: 1}, Name: "1718.4.1.8.2.1.3", Watts: "1718.4.1.8.3.1.7",
 			Beside: []Beside{{Column: "1718.4.1.8.5.1.1", Off: 10, On: 11, Waits: 12}},
 		},
 	}
@@ -182,7 +182,7 @@ func vertiv() map[string]Profile {
 	return map[string]Profile{
 		"vertiv-geist": {
 			ObjectID: "21239.42.1.53", Outlets: numbered(24), Status: Status{Column: "21239.5.2.3.5.1.4", Off: 2, On: 1, Moving: 3, Rebooting: 6},
-			Off: Command{"21239.5.2.3.5.1.6", 4}, On: Command{Value: 2}, Name: "21239.5.2.3.5.1.3",
+			Off: Command{"21239.5.2.3.5.1.6", 4}, On: Command{Value: 2}, Name: "21239.5.2.3.5.1.3", Watts: "21239.5.2.3.6.1.12",
 			Beside: []Beside{{Column: "21239.5.2.3.5.1.5", Off: 2, On: 2, Failed: 1}},
 		},
 		"vertiv-mph": { // recorded: branch 2; the command can be read

@@ -18,7 +18,7 @@ type Profile struct {
 	Beside   []Beside
 	// Columns of names and of what a row says of itself.
 	Name, Number, Unit string
-	Watts              string   // what goes through the outlet, whatever the relay says
+	Watts              string   // what goes through the outlet, whatever the relay says; * is the row, if it is not at the end
 	Empty              []string // rows without an outlet, which exist all the same
 	EmptyState         int
 	More               []Object // what else lies near: thresholds, commands for all outlets, the firmware's name
@@ -176,7 +176,8 @@ func (p *Profile) objects(outlets []Socket) []object {
 			add(object{outlet: s.Name, kind: "beside", beside: &p.Beside[i]}, p.Beside[i].Column, s.Row)
 		}
 		add(object{outlet: s.Name, kind: "name"}, p.Name, s.Row)
-		add(object{outlet: s.Name, kind: "watts"}, p.Watts, s.Row)
+		watts, after, _ := strings.Cut(p.Watts, ".*")
+		add(object{outlet: s.Name, kind: "watts"}, watts, s.Row+after)
 		add(object{outlet: s.Name, kind: "number"}, p.Number, s.Row)
 		add(object{outlet: s.Name, kind: "unit"}, p.Unit, s.Row)
 	}

@@ -28,7 +28,7 @@ func (a *Agent) Serve(l net.PacketConn) error {
 	if a.Community == "" {
 		a.Community = "private"
 	}
-	buf := make([]byte, 1<<16)
+	buf := make([]byte, 1<<13)
 	for {
 		n, from, err := l.ReadFrom(buf)
 		if err != nil {
@@ -39,7 +39,7 @@ func (a *Agent) Serve(l net.PacketConn) error {
 		}
 		codec := &gosnmp.GoSNMP{Version: gosnmp.Version2c, Community: a.Community}
 		request, err := codec.SnmpDecodePacket(buf[:n])
-		if err != nil || request.Community != a.Community {
+		if _, runs := a.PDU.uptime(); err != nil || request.Community != a.Community || !runs {
 			continue // as real ones do
 		}
 		answer := a.answer(request)
@@ -132,10 +132,11 @@ func (a *Agent) value(oid string, after bool) gosnmp.SnmpPDU {
 			}
 			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.ObjectIdentifier, Value: id}
 		case sysUpTime:
-			ticks := uint32(1 << 30)
+			runs, _ := a.PDU.uptime()
 			if !a.Started.IsZero() {
-				ticks = uint32(time.Since(a.Started) / (10 * time.Millisecond))
+				runs = time.Since(a.Started)
 			}
+			ticks := uint32(runs / (10 * time.Millisecond))
 			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.TimeTicks, Value: ticks}
 		case sysName:
 			name := a.SysName
