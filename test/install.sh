@@ -1,21 +1,24 @@
 #!/bin/sh
-# Installs the Debian packages that the integration tests run against.
+# Installs the Debian packages that the integration tests run against; "peers" leaves
+# out what only the fencing, image and moving laboratories need (test/root.sh).
 # QUORATE_PACKAGES names more of them, for benchmarks.
 # Idempotent: what is there already is neither upgraded nor touched, and no service is started.
 set -eu
 
 packages="
 	jq iproute2 nftables procps util-linux curl
-	postgresql-15 patroni python3-psycopg2 python3-etcd
+	postgresql patroni python3-psycopg2 python3-etcd
 	etcd-server etcd-client
+	bind9-dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
+	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
+	${QUORATE_PACKAGES:-}
+"
+[ "${1:-all}" = peers ] || packages="$packages
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
-	dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
-	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
 	rsyslog rsyslog-gnutls
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
-	${QUORATE_PACKAGES:-}
 "
 
 missing=""

@@ -1,6 +1,9 @@
 #!/bin/sh
 # Runs the integration tests against real peers; needs root. The argument picks
-# what to run: a suite by name, "lab" for the laboratory itself, or "all".
+# what to run: a suite by name, "lab" for the laboratory itself, or "all". PEERS=trixie
+# or PEERS=sid takes the peers of that Debian (test/root.sh) instead of this machine's;
+# "peers" is the suites for which that matters, and without PEERS a choice of them for
+# both. TESTS is a pattern for their names.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -9,7 +12,20 @@ if [ "$(id -u)" -ne 0 ]; then
 	echo "test/integration.sh: the laboratory makes network namespaces and needs root" >&2
 	exit 1
 fi
-test/install.sh
+if [ "$suite" = peers ] && [ -z "${PEERS:-}${QUORATE_PEERS:-}" ]; then
+	# What tells most in a few minutes (docs/peers.md); test/soak.sh runs all of it.
+	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools'
+	more='TestPlannedSwitchover|TestWhoFollows|TestAnswersOfMembers|TestFenceAgent|TestSecondaries|TestForeignClients|TestUpdates|TestValidators'
+	PEERS=sid TESTS="$sample|$more" test/integration.sh peers
+	PEERS=trixie TESTS="$sample" test/integration.sh peers
+	exit
+fi
+if [ -n "${PEERS:-}" ]; then
+	peers=$PEERS
+	unset PEERS
+	exec test/root.sh "$peers" -- test/integration.sh "$suite"
+fi
+[ -n "${QUORATE_PEERS:-}" ] || test/install.sh # in a root of test/root.sh they are
 
 # Everything that has integration tests below the folders of a suite.
 packages() {
@@ -27,6 +43,7 @@ etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/qnetd cmd/fence_witness) ;;
+peers) found=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/qnetd dnsfailover cmd/fence_witness) ;;
 *) found=$(packages "test/$suite") ;;
 esac
 if [ -z "$found" ]; then
@@ -34,13 +51,14 @@ if [ -z "$found" ]; then
 	exit 1
 fi
 mkdir -p out
+export CGO_ENABLED=0 # as in a root folder, which has no C compiler: what was built is used again
 # Only the tests that need the real peers: `make test` has run the others of these packages.
 names=$(for folder in $found; do grep -l '^//go:build integration' "$folder"/*_test.go; done |
 	xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' | sed 's/^func //; /^TestMain$/d' | sort -u | paste -sd '|')
 run() { # how many packages at a time, then the packages
 	at_a_time=$1
 	shift
-	[ $# -eq 0 ] || "${GO:-go}" test -vet=off -tags integration -count=1 -p "$at_a_time" -timeout 60m -run "^($names)\$" "$@"
+	[ $# -eq 0 ] || "${GO:-go}" test -vet=off -tags integration -count=1 -p "$at_a_time" -timeout 60m -run "^(${TESTS:-$names})\$" "$@"
 }
 # Most of the time all of them wait: for a program, a device, a lease that ends. Two at a time leave each what it needs.
 # shellcheck disable=SC2046 # the lists are meant to be split
