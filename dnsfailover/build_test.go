@@ -50,17 +50,18 @@ func TestBuildFencedPrimary(t *testing.T) {
 		RRset{Name: "mapped", Type: dns.TypeAAAA, Values: []string{"::ffff:10.0.0.1"}},
 		RRset{Name: "hint", Type: dns.TypeHTTPS, Values: []string{`1 . ipv4hint="192.0.2.9,10.0.0.1"`, `2 . ipv4hint="192.0.2.9"`}})
 	view := mustBuild(t, zones, c)
-	for _, name := range []string{"primary.pg.example.test.", "pg1.pg.example.test.", "only.example.test."} {
+	for _, name := range []string{"none.primary.pg.example.test.", "pg1.pg.example.test.", "only.example.test."} {
 		checkValues(t, view, name, dns.TypeA)
 	}
 	checkValues(t, view, "mapped.example.test.", dns.TypeAAAA)
 	checkValues(t, view, "old.example.test.", dns.TypeA, "192.0.2.5")
 	checkValues(t, view, "hint.example.test.", dns.TypeHTTPS, `2 . ipv4hint="192.0.2.9"`)
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV)
-	checkValues(t, view, "primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder="`)
+	checkValues(t, view, "primary.pg.example.test.", dns.TypeCNAME, "none.primary.pg.example.test.")
+	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder="`)
 	checkValues(t, view, "replica.pg.example.test.", dns.TypeA, "10.0.0.2")
 	ix := mustCompile(t, view)
-	for _, q := range []string{"pg1.pg.example.test. A", "only.example.test. A", "primary.pg.example.test. A"} {
+	for _, q := range []string{"pg1.pg.example.test. A", "only.example.test. A", "none.primary.pg.example.test. A"} {
 		c := testCase{question: q, ns: []string{soa7}}
 		c.check(t, ask(t, ix, c))
 	}
@@ -70,8 +71,9 @@ func TestBuildFencedPrimary(t *testing.T) {
 func TestBuildFencedInAnotherCluster(t *testing.T) {
 	other := ClusterView{Name: "mq", Zone: "example.test", Members: []Target{{Name: "node", Addrs: addrs("10.0.0.1"), Fenced: true}}}
 	view := mustBuild(t, benchZones(), benchCluster(), other)
-	checkValues(t, view, "primary.pg.example.test.", dns.TypeA)
-	checkValues(t, view, "primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder="`)
+	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeA)
+	checkValues(t, view, "primary.pg.example.test.", dns.TypeCNAME, "none.primary.pg.example.test.")
+	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder="`)
 }
 
 func TestBuildSettings(t *testing.T) {
@@ -79,9 +81,9 @@ func TestBuildSettings(t *testing.T) {
 	c.Service, c.Port, c.TTL = "_mysql._tcp", 3306, 0
 	c.Replicas = append(c.Replicas, *c.Primary, Target{Name: "far", Addrs: addrs("10.0.0.9"), Port: 6000})
 	view := mustBuild(t, benchZones(), c)
-	checkValues(t, view, "_mysql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 0 3306 pg1.pg.example.test.")
-	checkValues(t, view, "_mysql._tcp.replica.pg.example.test.", dns.TypeSRV, "0 0 3306 pg2.pg.example.test.",
-		"0 0 3306 pg3.pg.example.test.", "0 0 6000 far.pg.example.test.")
+	checkValues(t, view, "_mysql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 3306 pg1.pg.example.test.")
+	checkValues(t, view, "_mysql._tcp.replica.pg.example.test.", dns.TypeSRV, "0 1 3306 pg2.pg.example.test.",
+		"0 1 3306 pg3.pg.example.test.", "0 1 6000 far.pg.example.test.")
 	checkValues(t, view, "far.pg.example.test.", dns.TypeA, "10.0.0.9")
 	for _, rs := range view.Zones[0].Records {
 		if rs.Managed && rs.TTL != 60 {
@@ -134,7 +136,7 @@ func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
 		}
 	}
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
-	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 0 5432 primary.pg.example.test.")
+	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")
 	if _, ok := values(view, "broken.example.test.", dns.TypeA); ok {
 		t.Error("a broken record is in the view")
 	}

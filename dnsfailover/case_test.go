@@ -95,7 +95,7 @@ func mustCompile(t testing.TB, view *View) *index {
 	return ix
 }
 
-const soa7 = "example.test. 7 IN SOA ns1.example.test. ops.example.test. 42 1200 180 1209600 7"
+const soa7 = "example.test. 7 IN SOA ns1.example.test. ops.example.test. 42 15 5 3600 7"
 
 // testCase is a question and the exact reply to it: records as text, the order
 // within a section does not matter.
@@ -179,7 +179,7 @@ func checkSection(t testing.TB, what string, got []dns.RR, want []string) {
 var staticCases = []testCase{
 	{
 		name: "apex soa", question: "example.test. SOA",
-		answer: []string{"example.test. 60 IN SOA ns1.example.test. ops.example.test. 42 1200 180 1209600 7"},
+		answer: []string{"example.test. 60 IN SOA ns1.example.test. ops.example.test. 42 15 5 3600 7"},
 	},
 	{
 		name: "apex ns with glue of our own names only", question: "example.test. NS",
@@ -302,14 +302,14 @@ var managedCases = []testCase{
 	{name: "no such member", question: "pg9.pg.example.test. A", rcode: dns.RcodeNameError, ns: []string{soa7}},
 	{
 		name: "srv primary", question: "_postgresql._tcp.primary.pg.example.test. SRV",
-		answer: []string{"_postgresql._tcp.primary.pg.example.test. 5 SRV 0 0 5432 pg1.pg.example.test."},
+		answer: []string{"_postgresql._tcp.primary.pg.example.test. 5 SRV 0 1 5432 pg1.pg.example.test."},
 		extra:  []string{"pg1.pg.example.test. 5 A 10.0.0.1"},
 	},
 	{
 		name: "srv replica", question: "_postgresql._tcp.replica.pg.example.test. SRV",
 		answer: []string{
-			"_postgresql._tcp.replica.pg.example.test. 5 SRV 0 0 5432 pg2.pg.example.test.",
-			"_postgresql._tcp.replica.pg.example.test. 5 SRV 0 0 5432 pg3.pg.example.test.",
+			"_postgresql._tcp.replica.pg.example.test. 5 SRV 0 1 5432 pg2.pg.example.test.",
+			"_postgresql._tcp.replica.pg.example.test. 5 SRV 0 1 5432 pg3.pg.example.test.",
 		},
 		extra: []string{"pg2.pg.example.test. 5 A 10.0.0.2", "pg3.pg.example.test. 5 AAAA 2001:db8::3"},
 	},

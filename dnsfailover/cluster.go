@@ -62,6 +62,7 @@ func (b *clusterBuild) build() []RRset {
 	primaryPolicy := b.policy(rolePrimary, b.c.PrimaryPolicy)
 	replicaPolicy := b.policy(roleReplica, b.c.ReplicaPolicy)
 	sets := b.members(primaryPolicy)
+	of := len(sets)
 
 	primary := b.alive(append(listOf(b.c.Primary), b.c.Primaries...))
 	txt := fmt.Sprintf("epoch=%d holder=", b.c.Epoch)
@@ -76,6 +77,8 @@ func (b *clusterBuild) build() []RRset {
 	holder.Values = []string{quoted(txt)}
 	sets = append(sets, holder)
 	sets = b.further(sets, rolePrimary, primary, b.alive(listOf(b.c.LastPrimary)), primaryPolicy)
+	sets = b.vacant(sets, of, rolePrimary, primaryPolicy)
+	of = len(sets)
 
 	replicas, last := b.alive(b.c.Replicas), b.alive(b.c.LastReplicas)
 	if b.c.Primary != nil { // the holder may still be listed as what it was
@@ -83,7 +86,30 @@ func (b *clusterBuild) build() []RRset {
 		replicas, last = slices.DeleteFunc(replicas, holds), slices.DeleteFunc(last, holds)
 	}
 	sets = append(sets, b.role(roleReplica, replicas, last, replicaPolicy)...)
-	return b.further(sets, roleReplica, replicas, last, replicaPolicy)
+	sets = b.further(sets, roleReplica, replicas, last, replicaPolicy)
+	return b.vacant(sets, of, roleReplica, replicaPolicy)
+}
+
+// vacant makes the name of a role that nobody has an alias of a name without addresses. It means the same as an empty
+// answer, but has a TTL that everybody reads: c-ares before 1.35, which PgBouncer uses, keeps an answer without any
+// record for an hour, and asks nobody in that time. The sets of the role begin at from.
+func (b *clusterBuild) vacant(sets []RRset, from int, role string, p RolePolicy) []RRset {
+	owner := role + "." + b.origin
+	target := "none." + owner
+	if b.c.First || p.WhenStale == PolicyFixed || slices.ContainsFunc(sets[from:], func(rs RRset) bool {
+		address := rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA
+		return rs.Name == target || rs.Name == owner && address && (len(rs.Values) > 0 || rs.WhenEmpty != PolicyNoData)
+	}) {
+		return sets
+	}
+	for i := from; i < len(sets); i++ {
+		if sets[i].Name == owner {
+			sets[i].Name = target
+		}
+	}
+	alias := b.set(owner, dns.TypeCNAME, role, p)
+	alias.Values = []string{target}
+	return append(sets, alias)
 }
 
 // clear removes what the configuration says about names below the cluster's: it
@@ -178,7 +204,11 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 	if port == 0 {
 		port = defaultPort
 	}
-	fixed := fmt.Sprintf("0 0 %d %s", port, owner)
+	weight := 1 // RFC 2782 gives 0 for a lone server, but HAProxy takes it for one that is drained
+	if b.c.First {
+		weight = 0
+	}
+	fixed := fmt.Sprintf("0 %d %d %s", weight, port, owner)
 	if p.WhenStale == PolicyFixed {
 		srv.Fallback = []string{fixed}
 	}
@@ -193,7 +223,7 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 		if t.Port == 0 {
 			t.Port = port
 		}
-		value := fmt.Sprintf("0 0 %d %s", t.Port, host)
+		value := fmt.Sprintf("0 %d %d %s", weight, t.Port, host)
 		if !slices.Contains(srv.Values, value) {
 			srv.Values = append(srv.Values, value)
 		}

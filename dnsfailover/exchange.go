@@ -50,6 +50,9 @@ func relative(name, apex string) string {
 	if name == apex {
 		return "@"
 	}
+	if rest, ok := strings.CutPrefix(name, "$"); ok {
+		name = `\036` + rest // it is no directive
+	}
 	return strings.TrimSuffix(name, "."+apex)
 }
 

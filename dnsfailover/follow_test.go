@@ -58,7 +58,9 @@ func TestClusterDataWithoutHolder(t *testing.T) {
 		got := resolve(mustCompile(t, mustBuild(t, benchZones(), c)), 0, dns.Question{Name: "primary.pg.example.test.", Qtype: dns.TypeMX, Qclass: dns.ClassINET}, false)
 		mx := ""
 		for _, rr := range got.answer {
-			mx = rr.(*dns.MX).Mx
+			if m, ok := rr.(*dns.MX); ok { // else the alias of a role that nobody has
+				mx = m.Mx
+			}
 		}
 		if got.rcode != tt.rcode || mx != tt.want {
 			t.Errorf("%q, fenced %t: rcode %d, %q; want %d, %q", tt.policy, tt.fenced, got.rcode, mx, tt.rcode, tt.want)

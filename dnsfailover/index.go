@@ -158,6 +158,14 @@ func compileZone(spec *Zone, cache *signatureCache) (*zoneIndex, error) {
 	return z, errors.Join(faults...)
 }
 
+// REFRESH, RETRY and EXPIRE in seconds, for secondaries. RFC 1912 section 2.2 has ranges for zones that people
+// change. One with names that follow a state is old after seconds: a secondary that missed every NOTIFY finds the
+// change by itself, and one that is cut off for good goes silent instead of naming a host that is off for two weeks.
+const (
+	staticTimers  = "1200 180 1209600"
+	managedTimers = "15 5 3600"
+)
+
 // apexSets returns the SOA and NS sets of a zone and the addresses of those name
 // servers that lie inside it.
 func apexSets(z *Zone) []*RRset {
@@ -169,8 +177,11 @@ func apexSets(z *Zone) []*RRset {
 	if z.Admin == "" {
 		admin = "hostmaster." + apex
 	}
-	// REFRESH, RETRY, EXPIRE: for secondaries; RFC 1912 section 2.2 gives the ranges.
-	soa := fmt.Sprintf("%s %s %d 1200 180 1209600 %d", mname, admin, z.Serial, z.NegativeTTL)
+	timers := staticTimers
+	if slices.ContainsFunc(z.Records, func(rs RRset) bool { return rs.Managed }) {
+		timers = managedTimers
+	}
+	soa := fmt.Sprintf("%s %s %d %s %d", mname, admin, z.Serial, timers, z.NegativeTTL)
 	ns := &RRset{Name: apex, Type: dns.TypeNS, TTL: z.NSTTL}
 	sets := []*RRset{{Name: apex, Type: dns.TypeSOA, TTL: z.TTL, Values: []string{soa}}, ns}
 	for _, n := range z.NS {

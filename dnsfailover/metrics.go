@@ -12,6 +12,7 @@ type metrics struct {
 	dropped  *prometheus.CounterVec
 	limited  *prometheus.CounterVec
 	notifies *prometheus.CounterVec
+	behind   *prometheus.GaugeVec
 	fast     prometheus.Counter
 	refused  prometheus.Counter
 	faults   prometheus.Gauge
@@ -35,6 +36,8 @@ func newMetrics(reg prometheus.Registerer, viewAge, contactAge func() time.Durat
 			"Replies over UDP that the rate limit dropped, or truncated so that the client asks over TCP.")), []string{"how"}),
 		notifies: prometheus.NewCounterVec(prometheus.CounterOpts(opts("notifies_total",
 			"NOTIFY messages to secondaries, by how they ended.")), []string{"outcome"}),
+		behind: prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("secondary_behind_seconds",
+			"For how long a secondary has lacked a change when it was last told of it; 0 if it has all.")), []string{"secondary"}),
 		fast: prometheus.NewCounter(prometheus.CounterOpts(opts("fast_queries_total",
 			"Queries answered with ready-made bytes; the others took the slow path."))),
 		refused: prometheus.NewCounter(prometheus.CounterOpts(opts("tcp_refused_total",
@@ -53,7 +56,7 @@ func newMetrics(reg prometheus.Registerer, viewAge, contactAge func() time.Durat
 			func() float64 { return contactAge().Seconds() }),
 	}
 	t := &tallies{m: m} // stands for m.queries and m.limited, and comes before m.fast
-	for _, c := range append(ages, t, m.fast, m.notifies, m.dropped, m.refused, m.faults, m.index, m.tcpConns) {
+	for _, c := range append(ages, t, m.fast, m.notifies, m.behind, m.dropped, m.refused, m.faults, m.index, m.tcpConns) {
 		if err := reg.Register(c); err != nil {
 			return nil, nil, err
 		}

@@ -8,10 +8,39 @@ import (
 	"github.com/miekg/dns"
 )
 
-// fqdn returns name lower case and with a final dot.
+// fqdn returns name lower case and with a final dot. A name has one spelling then: what RFC 1035 section 5.1 can write
+// in several ways is \DDD, so that a dot always parts labels.
 func fqdn(name string) string {
+	if strings.ContainsAny(name, `\@`) {
+		name = respelt(name)
+	}
 	return dns.CanonicalName(name)
 }
+
+// respelt writes each escaped character of a name in its one way.
+func respelt(name string) string {
+	var b strings.Builder
+	for i := 0; i < len(name); i++ {
+		c, escaped := name[i], false
+		if c == '\\' && i+1 < len(name) {
+			escaped = true
+			if i++; i+2 < len(name) && isDigit(name[i]) && isDigit(name[i+1]) && isDigit(name[i+2]) {
+				c = (name[i]-'0')*100 + (name[i+1]-'0')*10 + name[i+2] - '0'
+				i += 2
+			} else {
+				c = name[i]
+			}
+		}
+		if c <= ' ' || c > '~' || strings.IndexByte(`"();@\`, c) >= 0 || c == '.' && escaped {
+			fmt.Fprintf(&b, `\%03d`, c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return b.String()
+}
+
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
 // absolute returns the owner name of a record in zone: "@" and "" are the apex,
 // a name without a final dot is relative to zone.
@@ -32,8 +61,8 @@ func within(name, zone string) bool {
 	return name == zone || strings.HasSuffix(name, "."+zone)
 }
 
-// checkLabel reports why label cannot be published: Quorate publishes letters,
-// digits, hyphens and underscores only, so that no name ever needs escapes.
+// checkLabel reports why label cannot name a host, a cluster or a zone: those have letters, digits, hyphens and
+// underscores only, whatever DNS would allow.
 func checkLabel(label string) error {
 	if label == "" {
 		return errors.New("empty label")
@@ -71,6 +100,26 @@ func checkName(name string, wildcard bool) error {
 		if err := checkLabel(label); err != nil {
 			return fmt.Errorf("name %q: %w", name, err)
 		}
+	}
+	return nil
+}
+
+// checkOwner reports why no record can stand at a fully qualified name. A label may have any character, RFC 2181 section 11.
+func checkOwner(name string) error {
+	if name == "." {
+		return errors.New("the root is not a name for this server")
+	}
+	if strings.Contains(name, "..") || name[0] == '.' {
+		return fmt.Errorf("name %q: empty label", name)
+	}
+	if i := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
+		return fmt.Errorf("name %q has the character %q: write it as \\%03d", name, name[i], name[i])
+	}
+	if strings.Contains(strings.TrimPrefix(name, "*."), ".*.") || strings.HasPrefix(name, "*.*.") {
+		return fmt.Errorf("name %q: a label of * is a wildcard, and stands first", name)
+	}
+	if _, err := dns.PackDomainName(name, make([]byte, 256), 0, nil, false); err != nil {
+		return fmt.Errorf("name %q: its labels may have 63 characters, and all of it 255 bytes with one for each label", name)
 	}
 	return nil
 }

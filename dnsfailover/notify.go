@@ -10,92 +10,180 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Times of a NOTIFY, RFC 1996 section 3.6: a few tries with growing pauses. A
-// secondary that misses them all asks by itself at the SOA's REFRESH.
+// Times of telling a secondary of a change. RFC 1996 section 3.6 has a few tries; a failover that falls
+// into a cut needs more: the pauses are an eighth of the time that the change has been waiting.
 const (
 	notifyTimeout = 2 * time.Second
-	notifyTries   = 5
+	notifyFirst   = 500 * time.Millisecond
+	notifyLongest = 30 * time.Second
+	notifyPatient = 15 * time.Second // then it is worth a word in the log
 )
 
-// notifier tells one secondary of changes, the newest one only.
+// notifier tells one secondary of changes until it has them.
 type notifier struct {
-	to     Secondary
-	from   netip.Addr // of the server, which the secondary knows as a master; invalid = any
-	key    Key
-	log    *slog.Logger
-	wake   chan struct{} // one token: something has changed
-	latest func() *published
-	told   map[string]uint32 // zone → serial that was acknowledged
-	sent   func(outcome string)
+	to      Secondary
+	from    netip.Addr // of the server, which the secondary knows as a master; invalid = any
+	key     Key
+	log     *slog.Logger
+	wake    chan struct{} // one token: something has changed
+	latest  func() *published
+	sent    func(outcome string)
+	behind  func(time.Duration) // how long it has lacked a change; 0 = it has all
+	ask     func(ctx context.Context, m *dns.Msg) (*dns.Msg, error)
+	errands map[string]*errand // by apex
+}
+
+// errand is what a secondary has to learn of one zone.
+type errand struct {
+	zone    *zoneIndex
+	done    bool // it has this serial, or will not get it by being told
+	told    bool // it has answered a NOTIFY of this serial
+	refused bool
+	since   time.Time
+	due     time.Time
+	why     string // what is in its way
+	said    bool   // in the log
 }
 
 // run notifies until ctx ends.
 func (n *notifier) run(ctx context.Context) {
-	n.told = map[string]uint32{}
+	n.errands = map[string]*errand{}
+	if n.ask == nil {
+		n.ask = n.exchange
+	}
 	for {
+		var due <-chan time.Time
+		next := n.next()
+		if next != nil {
+			due = time.After(time.Until(next.due))
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.wake:
-		}
-		p := n.latest()
-		if p == nil {
-			continue
-		}
-		for apex, z := range p.ix.zones {
-			if serial := z.soa().Serial; n.told[apex] != serial && n.tell(ctx, z) {
-				n.told[apex] = serial
-			}
+			n.learn()
+		case <-due:
+			n.attend(ctx, next)
 		}
 	}
 }
 
-// tell sends one NOTIFY until it is acknowledged, given up, or overtaken.
-func (n *notifier) tell(ctx context.Context, z *zoneIndex) bool {
-	m := new(dns.Msg).SetNotify(z.apex)
-	m.Answer = []dns.RR{z.soa()}
+// learn finds what has changed.
+func (n *notifier) learn() {
+	p := n.latest()
+	if p == nil {
+		return
+	}
+	now := time.Now()
+	for apex, z := range p.ix.zones {
+		e := n.errands[apex]
+		if e != nil && e.zone.soa().Serial == z.soa().Serial {
+			continue
+		}
+		fresh := &errand{zone: z, since: now, due: now}
+		if e != nil && !e.done {
+			fresh.since, fresh.said = e.since, e.said
+		}
+		n.errands[apex] = fresh
+	}
+	for apex := range n.errands {
+		if p.ix.zones[apex] == nil {
+			delete(n.errands, apex)
+		}
+	}
+}
+
+// next returns what to do first; nil is nothing.
+func (n *notifier) next() *errand {
+	var first *errand
+	for _, e := range n.errands {
+		if !e.done && (first == nil || e.due.Before(first.due)) {
+			first = e
+		}
+	}
+	return first
+}
+
+// attend tells the secondary once more, unless it has the zone by now.
+func (n *notifier) attend(ctx context.Context, e *errand) {
+	if e.done = e.told && n.has(ctx, e); !e.done {
+		n.tell(ctx, e)
+	}
+	now := time.Now()
+	waited := now.Sub(e.since)
+	e.due = now.Add(min(max(waited/8, notifyFirst), notifyLongest))
+	expire := time.Duration(e.zone.soa().Expire) * time.Second
+	switch {
+	case ctx.Err() != nil:
+		return
+	case e.done && e.said:
+		n.log.Info("a secondary has the zone again", "secondary", n.to.Addr, "zone", e.zone.apex, "after", waited.Round(time.Second))
+	case !e.done && waited > expire:
+		e.done = true // it answers for the zone no more, and asks by itself
+	case !e.done && !e.said && (waited > notifyPatient || e.refused):
+		e.said = true
+		n.log.Warn("a secondary does not have the last change, and may name a host that is off: it is told again until it has it",
+			"secondary", n.to.Addr, "key", n.key.Name, "zone", e.zone.apex, "why", e.why)
+	}
+	var longest time.Duration
+	for _, e := range n.errands {
+		if !e.done {
+			longest = max(longest, now.Sub(e.since))
+		}
+	}
+	n.behind(longest)
+}
+
+// tell sends one NOTIFY.
+func (n *notifier) tell(ctx context.Context, e *errand) {
+	m := new(dns.Msg).SetNotify(e.zone.apex)
+	m.Answer = []dns.RR{e.zone.soa()}
+	if n.key.Name != "" {
+		m.SetTsig(n.key.Name, n.key.Algorithm, 300, time.Now().Unix())
+	}
+	reply, err := n.ask(ctx, m)
+	switch {
+	case ctx.Err() != nil:
+	case err == nil && reply.Rcode == dns.RcodeSuccess:
+		n.sent("acknowledged")
+		e.told, e.refused, e.why = true, false, "it was told, and did not take the zone: it has to reach a witness over TCP"
+	case reply != nil && reply.Rcode != dns.RcodeSuccess: // one that does not know the key cannot sign this
+		n.sent("refused")
+		e.told, e.refused = true, true
+		e.why = "it refuses NOTIFY (" + dns.RcodeToString[reply.Rcode] + "): it has to allow it from this address with this key"
+	default:
+		n.sent("unanswered")
+		e.why = err.Error()
+	}
+}
+
+// has asks the secondary for its serial. One that does not tell, but takes NOTIFY, is believed.
+func (n *notifier) has(ctx context.Context, e *errand) bool {
+	q := new(dns.Msg).SetQuestion(e.zone.apex, dns.TypeSOA)
+	q.RecursionDesired = false
+	reply, err := n.ask(ctx, q)
+	if err != nil || reply.Rcode == dns.RcodeServerFailure {
+		return false // away, or the zone has expired there
+	}
+	for _, rr := range reply.Answer {
+		if soa, ok := rr.(*dns.SOA); ok {
+			return int32(soa.Serial-e.zone.soa().Serial) >= 0 // RFC 1982
+		}
+	}
+	return !e.refused
+}
+
+// exchange sends one message and waits for the reply to it.
+func (n *notifier) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 	client := &dns.Client{Timeout: notifyTimeout}
 	if n.from.IsValid() {
 		client.Dialer = &net.Dialer{Timeout: notifyTimeout, LocalAddr: net.UDPAddrFromAddrPort(netip.AddrPortFrom(n.from, 0))}
 	}
 	if n.key.Name != "" {
 		client.TsigSecret = map[string]string{n.key.Name: n.key.Secret}
-		m.SetTsig(n.key.Name, n.key.Algorithm, 300, time.Now().Unix())
 	}
-	pause := 500 * time.Millisecond
-	for try := range notifyTries {
-		reply, _, err := client.ExchangeContext(ctx, m.Copy(), n.to.Addr.String())
-		switch {
-		case ctx.Err() != nil:
-			return false
-		case err == nil && reply.Rcode == dns.RcodeSuccess:
-			n.sent("acknowledged")
-			return true
-		case reply != nil && reply.Rcode != dns.RcodeSuccess: // one that does not know the key cannot sign this
-			n.log.Warn("a secondary refuses NOTIFY: it will find the change when its refresh time is over; it has to allow NOTIFY from this address with this key",
-				"secondary", n.to.Addr, "key", n.key.Name, "zone", z.apex, "rcode", dns.RcodeToString[reply.Rcode])
-			n.sent("refused")
-			return true
-		case try == notifyTries-1:
-			n.log.Warn("a secondary does not answer NOTIFY: it will find the change when its refresh time is over",
-				"secondary", n.to.Addr, "zone", z.apex, "err", err)
-			n.sent("unanswered")
-			return true
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-n.wake: // a newer change: tell that one
-			select {
-			case n.wake <- struct{}{}:
-			default:
-			}
-			return false
-		case <-time.After(pause):
-		}
-		pause *= 2
-	}
-	return false
+	reply, _, err := client.ExchangeContext(ctx, m, n.to.Addr.String())
+	return reply, err
 }
 
 // sourceFor returns the address from which a secondary is told of changes: the first one of

@@ -115,7 +115,11 @@ func (r *recordReader) entries(text string) []entry {
 		case comment, c == '\r':
 		case escaped:
 			escaped = false
-			b.WriteByte(c)
+			if c == ' ' || c == '\t' {
+				fmt.Fprintf(&b, "%03d", c) // or a name would end there
+			} else {
+				b.WriteByte(c)
+			}
 		case c == '\\':
 			escaped = true
 			b.WriteByte(c)
@@ -167,7 +171,7 @@ func (r *recordReader) directive(e entry) {
 		r.ttl = ttl
 	default:
 		origin := absolute(fields[1], r.origin)
-		if err := checkName(origin, false); err != nil && origin != "." {
+		if err := checkOwner(origin); err != nil && origin != "." {
 			r.fault(e.line, "$ORIGIN: %v", err)
 			return
 		}

@@ -81,7 +81,7 @@ g CNAME x
 g A 192.0.2.1
 www.b.test. A 192.0.2.1
 ns A 192.0.2.9
-o/o A 192.0.2.1
+o.*.o A 192.0.2.1
 h A 192.0.2.1 192.0.2.2
 i RRSIG A 13 2 5 20260101000000 20250101000000 1 a.test. AAAA
 $ORIGIN a..b
@@ -90,7 +90,7 @@ z TXT ( "x"
 	want := map[int]string{
 		1: "no name", 2: "$INCLUDE is not followed", 3: "$GENERATE is not expanded", 4: "is no TTL", 5: "takes one value", 6: "no directive $NOPE",
 		7: "is no IPv4 address", 8: "class CH", 9: "MX record without data", 10: "quotes", 11: ") without its (", 12: "NOSUCH", 13: "makes SOA", 14: "makes SOA and NS", 15: "", 16: "CNAME cannot stand beside",
-		17: "outside the zone", 18: "set with the name server", 19: "'/'", 20: "is too much", 21: "DNSSEC", 22: "empty label", 23: "has no )",
+		17: "outside the zone", 18: "set with the name server", 19: "is a wildcard, and stands first", 20: "is too much", 21: "DNSSEC", 22: "empty label", 23: "has no )",
 	}
 	_, faults := ParseRecords(recordZone(), text)
 	got := map[int]string{}

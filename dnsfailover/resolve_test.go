@@ -153,12 +153,17 @@ func nodata(q string, ede int) testCase {
 	return testCase{question: q, ns: []string{soa7}, ede: ede}
 }
 
+// nobody is what an address query for a role without a member gets: an alias with a TTL, and then nothing.
+func nobody() testCase {
+	return testCase{question: primaryName + "A", answer: []string{"primary.pg.example.test. 5 CNAME none.primary.pg.example.test."}, ns: []string{soa7}}
+}
+
 func TestPoliciesWhenEmpty(t *testing.T) {
 	primary, last := target("pg1", "10.0.0.1"), target("pg1", "10.0.0.1")
 	fallback := addrs("10.9.9.9")
 	for _, tt := range []policyCase{
-		{name: "empty: default", want: []testCase{nodata(primaryName+"A", 0), nodata(primarySRV+"SRV", 0)}},
-		{name: "empty: nodata", policy: RolePolicy{WhenEmpty: PolicyNoData}, want: []testCase{nodata(primaryName+"A", 0)}},
+		{name: "empty: default", want: []testCase{nobody(), nodata(primarySRV+"SRV", 0)}},
+		{name: "empty: nodata", policy: RolePolicy{WhenEmpty: PolicyNoData}, want: []testCase{nobody()}},
 		{
 			name: "empty: servfail", policy: RolePolicy{WhenEmpty: PolicyServFail},
 			want: []testCase{servfail(primaryName+"A", 0), servfail(primaryName+"AAAA", 0), servfail(primarySRV+"SRV", 0), {
@@ -175,16 +180,16 @@ func TestPoliciesWhenEmpty(t *testing.T) {
 				question: primaryName + "TXT", answer: []string{noHolderText},
 			}},
 		},
-		{name: "empty: last good, nothing known", policy: RolePolicy{WhenEmpty: PolicyLastGood}, want: []testCase{nodata(primaryName+"A", 0)}},
+		{name: "empty: last good, nothing known", policy: RolePolicy{WhenEmpty: PolicyLastGood}, want: []testCase{nobody()}},
 		{
 			name: "empty: last good is fenced", last: &Target{Name: "pg1", Addrs: last.Addrs, Fenced: true},
-			policy: RolePolicy{WhenEmpty: PolicyLastGood}, want: []testCase{nodata(primaryName+"A", 0), nodata("pg1.pg.example.test. A", 0)},
+			policy: RolePolicy{WhenEmpty: PolicyLastGood}, want: []testCase{nobody(), nodata("pg1.pg.example.test. A", 0)},
 		},
 		{
 			name: "empty: fixed", policy: RolePolicy{WhenEmpty: PolicyFixed, Fallback: fallback},
 			want: []testCase{{question: primaryName + "A", answer: []string{fixedRecord}}, nodata(primaryName+"AAAA", 0), {
 				question: primarySRV + "SRV",
-				answer:   []string{"_postgresql._tcp.primary.pg.example.test. 5 SRV 0 0 5432 primary.pg.example.test."},
+				answer:   []string{"_postgresql._tcp.primary.pg.example.test. 5 SRV 0 1 5432 primary.pg.example.test."},
 				extra:    []string{fixedRecord},
 			}},
 		},

@@ -130,7 +130,8 @@ func NewServer(cfg Config) (*Server, error) {
 	for _, to := range cfg.Transfer.Notify {
 		s.notifiers = append(s.notifiers, &notifier{
 			to: to, from: sourceFor(to.Addr.Addr(), cfg.Addrs), key: keys[fqdn(to.Key)], log: cfg.Log, wake: make(chan struct{}, 1), latest: s.current.Load,
-			sent: func(outcome string) { s.metrics.notifies.WithLabelValues(outcome).Inc() },
+			sent:   func(outcome string) { s.metrics.notifies.WithLabelValues(outcome).Inc() },
+			behind: func(d time.Duration) { s.metrics.behind.WithLabelValues(to.Addr.String()).Set(d.Seconds()) },
 		})
 	}
 	return s, nil

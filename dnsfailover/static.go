@@ -81,7 +81,7 @@ func staticSets(zone *Zone, records []RRset) ([]RRset, []error) {
 // checkStatic reports what is wrong with a set for itself.
 func checkStatic(zone *Zone, rs *RRset) error {
 	var faults []error
-	if err := checkName(rs.Name, true); err != nil {
+	if err := checkOwner(rs.Name); err != nil {
 		faults = append(faults, err)
 	}
 	if !within(rs.Name, zone.Name) {

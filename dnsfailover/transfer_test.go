@@ -282,6 +282,12 @@ func TestNotify(t *testing.T) {
 	ready := make(chan struct{})
 	secondary.NotifyStartedFunc = func() { close(ready) }
 	secondary.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) {
+		if m.Opcode == dns.OpcodeQuery { // has it taken the zone?
+			reply := new(dns.Msg).SetReply(m)
+			reply.Answer = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET}, Serial: serial.Load()}}
+			_ = w.WriteMsg(reply)
+			return
+		}
 		if m.Opcode != dns.OpcodeNotify || !m.Authoritative || w.TsigStatus() != nil || len(m.Answer) != 1 {
 			t.Errorf("not a signed NOTIFY: %v, %v", m, w.TsigStatus())
 		}
@@ -335,8 +341,9 @@ func TestNotifyIsAcknowledged(t *testing.T) {
 		to: Secondary{Addr: netip.MustParseAddrPort(secondary.PacketConn.LocalAddr().String())}, key: key,
 		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
 	}
+	n.ask = n.exchange
 	for _, z := range ix.zones {
-		if n.tell(t.Context(), z); outcome != "acknowledged" {
+		if n.tell(t.Context(), &errand{zone: z}); outcome != "acknowledged" {
 			t.Fatalf("the NOTIFY for %s is %s", z.apex, outcome)
 		}
 	}
@@ -399,8 +406,9 @@ func TestNotifyIsRefused(t *testing.T) {
 		to: Secondary{Addr: netip.MustParseAddrPort(secondary.PacketConn.LocalAddr().String())}, key: key,
 		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
 	}
+	n.ask = n.exchange
 	for _, z := range ix.zones {
-		if n.tell(t.Context(), z); outcome != "refused" {
+		if n.tell(t.Context(), &errand{zone: z}); outcome != "refused" {
 			t.Fatalf("the NOTIFY for %s is %s", z.apex, outcome)
 		}
 		return

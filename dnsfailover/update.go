@@ -20,6 +20,8 @@ type Updates struct {
 	// somebody else has the say over a record, and any other error if the change is not
 	// made for now.
 	Write func(ctx context.Context, c Change) (index uint64, err error)
+	// Refused is told of an update with a right signature that was not made; nil = nobody.
+	Refused func(key, zone, client, why string)
 }
 
 // Change is what somebody wants to write into a zone. Its prerequisites are met in the view
@@ -76,6 +78,9 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 	}
 	var why error
 	reply.Rcode, why = s.write(req, sig.key.Name)
+	if why != nil && s.cfg.Updates.Refused != nil && reply.Rcode == dns.RcodeRefused {
+		s.cfg.Updates.Refused(sig.key.Name, req.Question[0].Name, client.String(), why.Error())
+	}
 	if why != nil {
 		s.cfg.Log.Warn("DNS update not made", "zone", req.Question[0].Name, "key", sig.key.Name, "client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", why)
 	}

@@ -81,10 +81,27 @@ func writeSet(out *bufio.Writer, owner string, s *set, rs *RRset) {
 func compareNames(a, b string) int {
 	x, y := dns.SplitDomainName(a), dns.SplitDomainName(b)
 	for len(x) > 0 && len(y) > 0 {
-		if c := strings.Compare(x[len(x)-1], y[len(y)-1]); c != 0 {
+		if c := strings.Compare(plainLabel(x[len(x)-1]), plainLabel(y[len(y)-1])); c != 0 {
 			return c
 		}
 		x, y = x[:len(x)-1], y[:len(y)-1]
 	}
 	return len(x) - len(y)
+}
+
+// plainLabel returns a label of a canonical name as it is on the wire.
+func plainLabel(label string) string {
+	if !strings.Contains(label, `\`) {
+		return label
+	}
+	var b []byte
+	for i := 0; i < len(label); i++ {
+		c := label[i]
+		if c == '\\' { // fqdn has made it \DDD
+			c = (label[i+1]-'0')*100 + (label[i+2]-'0')*10 + label[i+3] - '0'
+			i += 3
+		}
+		b = append(b, c)
+	}
+	return string(b)
 }

@@ -46,7 +46,7 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 	for _, line := range []string{
 		"; zone example.test. at log index 42, serial 42\n",
 		"; managed: cluster=pg role=primary epoch=7 when-empty=nodata when-stale=servfail max-stale=10s\n",
-		"; primary.pg.example.test. A has no values\n",
+		"; none.primary.pg.example.test. A has no values\n",
 	} {
 		if !strings.Contains(text.String(), line) {
 			t.Errorf("no line %q in:\n%s", line, text.String())

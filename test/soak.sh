@@ -13,11 +13,20 @@ for i in $(seq 1 "$rounds"); do
   bin/simulate -seed "$((i * 1000003))" -schedules 100000 -steps 1000 -workers 2
   bin/simulate -seed "$((i * 1000003))" -schedules 10000 -corosync -workers 2
   go test -count=1 -timeout 2h -run TestSchedules -v ./fencing -args -schedules 100000 -first-seed "$((i * 1000003))"
+  go test -count=1 -timeout 6h -run TestSchedules -v ./fencing/pdu -args -schedules 1000000 -first-seed "$((i * 1000003))"
   go test -count=1 ./witness/node ./witness/etcdapi ./fencing/...
   QUORATE_SOAK_ROUNDS=$fault_rounds go test -tags integration -count=1 -timeout 6h -run 'TestLinearizable|TestLeases|TestLocks' -v ./test/etcd
   QUORATE_PACEMAKER_ROUNDS=50 go test -tags integration -count=1 -timeout 2h -run 'TestLeaderDiesDuringRingCut|TestWitnessesIsolatedInTurn' -v ./test/pacemaker
   QUORATE_DURATIONS=all go test -tags integration -count=1 -timeout 2h -run TestDurationsAreTrue -v ./test/patroni
+  tables="go test -tags integration -count=1 -timeout 2h -run TestWhoFollows|TestAnswersOfMembers -v ./test/patroni -args -rows ."
+  $tables
+  go test -tags integration -count=1 -timeout 6h -run TestCutsFromTheWitnesses -v ./test/patroni -args -cuts 50 -seed "$i"
+  for debian in trixie sid; do
+    PEERS=$debian test/integration.sh peers
+    test/root.sh $debian -- $tables
+  done
   go test -tags integration -count=1 -timeout 2h -run TestPowerCut -v ./test/image -args -full -cuts 50 -seed "$((i * 1000))"
+  QUORATE_FOLLOWERS=last-good go test -tags integration -count=1 -timeout 1h -run TestFollowers -v ./test/dns
   go test -tags integration -count=1 -timeout 2h -run TestAnswersAreThoseOfOthers -v ./test/dns -args -seed 0 -zones 5000
   test/integration.sh all
 done

@@ -28,6 +28,9 @@ func (s *State) Apply(e Entry) (*State, Result, []Event) {
 	}
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
+		if next.Life == s.Life {
+			next.serials.next(next.ConfigVersion != s.ConfigVersion)
+		}
 	}
 	a.res.Revision = next.KV.Revision()
 	next.digest = a.mix(s.digest)
@@ -172,7 +175,7 @@ func (a *applier) put(c *Cluster, decision bool) {
 
 // attend keeps the list of clusters that Decide has to look at.
 func (a *applier) attend(c *Cluster) {
-	need := c.Guard != nil || c.Overdue != nil || a.s.quorumNeeds(c)
+	need := c.Guard != nil || c.Overdue != nil || a.s.quorumNeeds(c) || a.s.unwon(c) && c.Would == 0
 	for i := 0; !need && c.Quorum == nil && i < len(c.Spec.Members); i++ {
 		for _, sig := range a.s.Host(c.Spec.Members[i].Host).Signals {
 			need = need || sig.Down

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"sort"
@@ -13,6 +14,9 @@ import (
 // keyChanged follows Patroni's own keys: the holder, the members, their
 // positions and the settings are read from what Patroni writes anyway.
 func (a *applier) keyChanged(name, rest string, ev *kv.Event, how Release) {
+	if a.s.Level >= patroniLevel && movesAnswers(rest, ev) {
+		a.s.DNSIndex = a.e.Index
+	}
 	switch rest = text([]byte(rest)); {
 	case rest == "leader" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
 		a.leaderGone(name, Release{Grade: GradeUnguarded, Reason: "the leader key was emptied"})
@@ -49,12 +53,41 @@ func (a *applier) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	}
 }
 
+// movesAnswers says whether a key may change what names answer, beside the state of
+// members and their roles: settings do, and the tags of a member. By which rule is not
+// known here, so that it may change.
+func movesAnswers(rest string, ev *kv.Event) bool {
+	var before, after []byte
+	if ev.Prev != nil {
+		before = ev.Prev.Value
+	}
+	if ev.Type == kv.Put {
+		after = ev.KV.Value
+	}
+	if rest == "config" {
+		return !bytes.Equal(before, after)
+	}
+	return strings.HasPrefix(rest, "members/") && !bytes.Equal(tagsOf(before), tagsOf(after))
+}
+
+// tagsOf returns the tags of a member as it wrote them.
+func tagsOf(member []byte) []byte {
+	var doc struct {
+		Tags json.RawMessage `json:"tags"`
+	}
+	_ = json.Unmarshal(member, &doc)
+	return doc.Tags
+}
+
 // text returns what clients wrote as text. Other bytes must not get into the
 // state: JSON would change them, and a restored witness would differ.
 func text(raw []byte) string { return strings.ToValidUTF8(string(raw), "\uFFFD") }
 
 func (a *applier) setOptime(name string, pos int64) {
 	c := a.copyOf(name)
+	if a.s.Level >= patroniLevel && pos != c.Optime {
+		c.OptimeBefore, c.OptimeAt = c.Optime, a.s.Now
+	}
 	c.Optime = pos
 	a.put(c, false)
 }

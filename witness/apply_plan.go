@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -46,6 +47,9 @@ func (a *applier) note(p *Plan) {
 		a.editRun(c, func(r *Run) { r.State = RunHeld })
 	} else {
 		kind = "would-fence"
+		if c.Holder == "" {
+			kind = "no-successor"
+		}
 		c.Would = a.e.Index
 	}
 	a.event(Event{Kind: kind, Level: LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
@@ -64,6 +68,9 @@ func (a *applier) planItem(p *Plan, i int) {
 		a.release(p.Cluster, Release{Grade: GradeSelf, Reason: p.Why})
 	case ActionSwitchover:
 		a.planSwitchover(p, item)
+	case RequestConfirmOff:
+		a.confirmOff(a.s.Request(p.Request))
+		a.res.Err = nil // a refusal is the answer to the request; the plan was taken
 	}
 }
 
@@ -140,7 +147,7 @@ func (a *applier) finished(f Finished) {
 		case a.seenSince(act):
 			f.Outcome, f.Reason = Unknown, fmt.Sprintf("%s has reported with a new lease since this was planned, so the evidence may be older than its present life: %s", act.Host, f.Reason)
 		default:
-			if why := a.s.misled(act.Host, &f); why != "" {
+			if why := cmp.Or(a.s.misled(act.Host, &f), a.s.early(act.Host, &f)); why != "" {
 				f.Outcome, f.Grade, f.Reason = Unknown, GradeUnknown, why+": "+f.Reason
 			}
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// request takes a wish into the state. Wishes that need a decision wait for
-// the leader's plan; a confirmation by a person is carried out at once.
+// request takes a wish into the state. It waits for the leader's plan. Up to feature
+// level 1 a confirmation by a person was carried out at once, however late it came.
 func (a *applier) request(r Request) {
 	if err := r.validate(a.s); err != nil {
 		a.res.Err = err
@@ -46,10 +46,14 @@ func (a *applier) request(r Request) {
 	switch {
 	case r.Kind == RequestConfirmOff && a.s.wantsApproval(&r):
 		a.awaitApproval(r.ID)
-	case r.Kind == RequestConfirmOff:
+	case r.Kind == RequestConfirmOff && a.s.Level < confirmLevel:
 		a.confirmOff(&r)
 	}
 }
+
+// confirmLevel is the feature level from which on a confirmation waits for the leader's
+// plan, as other orders do: the host may be on again when a majority comes back.
+const confirmLevel = 2
 
 // maxTimeout is how long a request may say that it is of interest.
 const maxTimeout = 24 * time.Hour

@@ -124,7 +124,7 @@ func (a *applier) agree(id uint64, c Approve) {
 		Kind: "approved", Level: LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
 		Text: fmt.Sprintf("%s agrees to request %d of %s, %s of %s: %s", c.By, id, r.By, r.Kind, r.Host, c.Reason),
 	})
-	if r.Kind == RequestConfirmOff {
+	if r.Kind == RequestConfirmOff && a.s.Level < confirmLevel {
 		a.confirmOff(r)
 	}
 }

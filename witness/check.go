@@ -1,9 +1,6 @@
 package witness
 
-import (
-	"fmt"
-	"time"
-)
+import "fmt"
 
 // Check refuses a plan that is stale or unsafe in state s. It runs inside
 // Apply, on every witness, and stays small: the rules of Decide may change
@@ -117,20 +114,20 @@ func checkItem(s *State, c *Cluster, p *Plan, item *PlanItem) *Error {
 			return unsafe("a switchover needs a request, a living holder and no other change under way")
 		}
 		return nil
+	case RequestConfirmOff:
+		if s.Level < confirmLevel || p.Request == 0 || !asked(s, p, item) || s.hostSpec[item.Host] == nil {
+			return unsafe("nobody has confirmed that %s is off", item.Host)
+		}
+		return nil
 	}
 	return errorf(CodeInvalid, "unknown action %q", item.Kind)
 }
 
 // selfFenced returns the time from which the watchdog of a guarded holder's
 // host must have reset it. The watchdog runs from the last renewal that the
-// holder knows of. A lease that expired had none for its whole TTL; one that
-// died in another way may have been renewed just before.
+// holder knows of.
 func selfFenced(s *State, c *Cluster) Time {
-	at := c.Guard.Since + min(Time(c.Spec.ReleaseAfter), maxWait)
-	if lease, ok := s.KV.Lease(c.HolderLease); ok && c.Guard.Cause != causeExpired {
-		at += Time(min(lease.TTL, int64(maxWait/time.Second))) * time.Second
-	}
-	return at
+	return leaseOver(s, c) + min(Time(c.Spec.ReleaseAfter), maxWait)
 }
 
 // asked says whether the request of a plan, which is open, asks for the item.

@@ -20,16 +20,19 @@ type Cluster struct {
 
 	Members  []Member       `json:"members,omitempty"` // by name, as Patroni's own keys say
 	Settings PatroniSetting `json:"settings"`
-	Optime   int64          `json:"optime,omitempty"`   // the leader's WAL position in bytes
-	Switch   string         `json:"switch,omitempty"`   // the failover key while Patroni works on it
-	Overdue  *Signal        `json:"overdue,omitempty"`  // the holder's renewal is late
-	Would    uint64         `json:"would,omitempty"`    // entry that recorded "observe: would have fenced"
-	Runs     []*Run         `json:"runs,omitempty"`     // newest last
-	Quorum   *Quorum        `json:"quorum,omitempty"`   // of a corosync cluster
-	Settle   Time           `json:"settle,omitempty"`   // after a restore, until somebody holds it: see maySettle
-	Unheld   bool           `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
-	Prepared *Force         `json:"prepared,omitempty"` // somebody says that a change is coming
-	Quiet    []WritesSeen   `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
+	Optime   int64          `json:"optime,omitempty"` // the leader's WAL position in bytes
+	// The position before that one, and when it changed; from feature level 2 on.
+	OptimeBefore int64        `json:"optime_before,omitempty"`
+	OptimeAt     Time         `json:"optime_at,omitempty"`
+	Switch       string       `json:"switch,omitempty"`   // the failover key while Patroni works on it
+	Overdue      *Signal      `json:"overdue,omitempty"`  // the holder's renewal is late
+	Would        uint64       `json:"would,omitempty"`    // entry that recorded "observe: would have fenced", or that nobody took over
+	Runs         []*Run       `json:"runs,omitempty"`     // newest last
+	Quorum       *Quorum      `json:"quorum,omitempty"`   // of a corosync cluster
+	Settle       Time         `json:"settle,omitempty"`   // after a restore, until somebody holds it: see maySettle
+	Unheld       bool         `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
+	Prepared     *Force       `json:"prepared,omitempty"` // somebody says that a change is coming
+	Quiet        []WritesSeen `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
 }
 
 // Member is what a Patroni member says of itself in its key.

@@ -339,6 +339,39 @@ func (c *Cluster) Voting() string {
 	return ""
 }
 
+// livesOn says whether a node has left the membership of those that have the vote, while its
+// machine is neither proven off nor missed by any witness. Pacemaker ends itself and corosync on
+// a node that was fenced and lives, and leaves there what it had started.
+func (s *State) livesOn(c *Cluster, m *MemberSpec) bool {
+	q := c.Quorum
+	if n := q.Node(m.Node); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(silentTo(s, s.Now, m.Host, 0)) > 0 {
+		return false
+	}
+	with := 0 // nodes that have the vote, and say who is with them
+	for _, n := range q.Connected() {
+		if !slices.Contains(q.Partition, n.ID) || len(n.Session.Members) == 0 {
+			continue
+		}
+		if slices.Contains(n.Session.Members, m.Node) {
+			return false // corosync runs there, and only its quorum device is away
+		}
+		with++
+	}
+	return with > 0
+}
+
+// NotVoting says why the quorum device gives a cluster no full vote, and which nodes may run
+// on without it; "" if all is well.
+func (s *State) NotVoting(c *Cluster) string {
+	why := c.Voting()
+	for i := range c.Spec.Members {
+		if m := &c.Spec.Members[i]; s.livesOn(c, m) {
+			why += fmt.Sprintf("; %s is out of the cluster and its machine is alive: if it was fenced, what Pacemaker had started may run there and elsewhere", m.Name)
+		}
+	}
+	return why
+}
+
 // QnetdCluster returns the cluster that is known to corosync by a name, or nil.
 func (s *State) QnetdCluster(name string) *Cluster {
 	own, ok := s.qnetd[name]

@@ -10,12 +10,13 @@ import (
 // View is what the leader decides from: the agreed state, the cluster time at
 // which it looks, and which witnesses there are.
 type View struct {
-	State  *State
-	Now    Time
-	Voters []string // all voting witnesses
-	Alive  []string // those that the leader has heard from lately, itself first
-	Guests []string // members without a vote
-	Lost   Time     // for how long whoever looks has had no contact with a quorum; 0 = it has
+	State    *State
+	Now      Time
+	Voters   []string     // all voting witnesses
+	Alive    []string     // those that the leader has heard from lately, itself first
+	Guests   []string     // members without a vote
+	Impaired []Impairment // why those cannot be relied on of which that is known, alive or not
+	Lost     Time         // for how long whoever looks has had no contact with a quorum; 0 = it has
 }
 
 // Verdict is the leader's judgement of one cluster or request: the plan that
@@ -112,12 +113,33 @@ func (j *judge) gate(ok bool, f Finding) bool {
 
 func (j *judge) vacant() {
 	c := j.c
-	text := "nobody has held " + c.Name + " yet; the first member to ask is granted"
-	if c.Last != "" {
-		text = fmt.Sprintf("%s is released from %s (%s); its healthy members race for the leader key", c.Last, c.Name, c.Release.Grade)
+	if c.Last == "" || c.Release == nil {
+		text := "nobody has held " + c.Name + " yet; the first member to ask is granted"
+		j.find("holder.present", No, fmt.Sprintf("epoch=%d", c.Epoch), text)
+		j.settle("holder.present", "%s", text)
+		return
 	}
+	fit, unfit := j.v.racers(c)
+	race := "its healthy members race for the leader key"
+	if j.v.State.Level >= patroniLevel {
+		race = either(len(fit) > 0, strings.Join(fit, " and ")+" may take the leader key, by Patroni's rules", "by Patroni's rules nobody may take the leader key: "+unfit)
+	}
+	text := fmt.Sprintf("%s is released from %s (%s); %s", c.Last, c.Name, c.Release.Grade, race)
 	j.find("holder.present", No, fmt.Sprintf("epoch=%d", c.Epoch), text)
 	j.settle("holder.present", "%s", text)
+	if !j.v.State.unwon(c) || j.v.Now-c.Release.At < electTime(c) {
+		return
+	}
+	j.find("race.won", No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), span(j.v.Now-c.Release.At)), "nobody has taken the leader key in the time that a race takes")
+	j.settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, either(len(fit) > 0,
+		strings.Join(fit, " and ")+" could, and the log of Patroni there says why not", unfit))
+	if c.Would == 0 {
+		why := j.ver.Sentence
+		if do := Told(WayOut(j.v, c.Name).Do); do != "" {
+			why += "; " + do
+		}
+		j.propose("race.won", why)
+	}
 }
 
 // living judges a holder whose lease is alive: only fast fencing can act.
@@ -148,15 +170,26 @@ func (j *judge) living() {
 	if !j.gates(host) || !j.gate(ruleInTouch(j.v, c, false)) {
 		return
 	}
+	proven, f := ruleProven(j.v.State, host)
+	if j.v.State.Level >= powerLevel {
+		j.ver.Findings = append(j.ver.Findings, f)
+	}
 	if c.Spec.Fast == FastObserve {
 		j.find("fast.policy", Wait, "fast=observe", "observe mode only says what it would do")
 		j.settle("fast.policy", "%s looks gone; with fast: on it would be powered off now and %s released", host, c.Name)
+		if !proven {
+			j.settle(f.Rule, "%s looks gone; with fast: on its lease would decide all the same: %s", host, f.Text)
+		}
 		if c.Would == 0 {
 			j.propose("fast.observe", j.ver.Sentence)
 		}
 		return
 	}
 	j.find("fast.policy", Yes, "fast=on", "fast fencing is on for "+c.Name)
+	if !proven {
+		j.settle(f.Rule, "%s looks gone, and its lease decides: %s", host, f.Text)
+		return
+	}
 	j.settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it is powered off before its lease ends, then %s is released",
 		host, either(session, "it keeps no connection to any of them", "its renewal is late"), c.Name)
 	j.propose("fast.agree", j.ver.Sentence, PlanItem{Kind: ActionFenceOff, Host: host, Member: c.Holder, Condemn: true})
@@ -198,6 +231,9 @@ func (j *judge) guarded() {
 	if j.settling() {
 		return
 	}
+	if j.leading() {
+		return
+	}
 	if g.Attempts > 0 && j.v.Now < g.RetryAt {
 		j.find("fence.backoff", Wait, fmt.Sprintf("attempts=%d retry_in=%s", g.Attempts, (g.RetryAt-j.v.Now).Round(100*time.Millisecond)), "the last power-off proved nothing: "+g.LastWhy)
 		j.settle("fence.unproven", "%s", j.unprovenSentence())
@@ -221,6 +257,21 @@ func (j *judge) settling() bool {
 	j.find(settleRule, Wait, fmt.Sprintf("time=%s", settleTime(c.Settings)), "what held the failover is over; the holder may come back first")
 	j.settle(settleRule, "what held the failover of %s is over; %s has %s to come back before its host %s is powered off", c.Name, c.Holder, settleTime(c.Settings), g.Host)
 	j.recordHold(settleRule)
+	return true
+}
+
+// leading waits for the end of a lease that died before its time, if no device is
+// surely that of the host.
+func (j *judge) leading() bool {
+	host := j.c.Guard.Host
+	left := j.v.State.Leading(host, j.v.Now)
+	ok, f := ruleProven(j.v.State, host)
+	if left == 0 || ok {
+		return false
+	}
+	f.Verdict, f.Inputs = Wait, fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
+	j.ver.Findings = append(j.ver.Findings, f)
+	j.settle(f.Rule, "%s is powered off when the time of its lease is over: %s", host, f.Text)
 	return true
 }
 
@@ -285,9 +336,10 @@ func (j *judge) propose(rule, why string, items ...PlanItem) {
 // reassign gives an action to somebody else when its executor is silent.
 func reassign(v View, a *Action) *Plan {
 	late := v.Now-a.Planned > actionTimeout
+	// A witness that gets nothing of the log never learns of its action.
 	// Off may be done twice. On may not come after a later off: nobody else begins
 	// before the time of the first executor is surely over.
-	gone := a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Alive, a.Executor)
+	gone := a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Able(), a.Executor)
 	if !late && !gone {
 		return nil
 	}

@@ -200,6 +200,15 @@ func (j *judge) loser(n *QuorumNode) {
 			return
 		}
 	}
+	if n.May {
+		ok, f := ruleProven(s, host)
+		if s.Level >= powerLevel {
+			j.ver.Findings = append(j.ver.Findings, f)
+		}
+		if !ok {
+			return
+		}
+	}
 	if n.Attempts == 0 {
 		ok, f := ruleRate(s, j.v.Now, host, false)
 		j.ver.Findings = append(j.ver.Findings, f)

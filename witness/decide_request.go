@@ -23,8 +23,19 @@ func JudgeRequest(v View, r *Request) Verdict {
 		q.fenceOn()
 	case RequestSwitchover:
 		q.switchover()
+	case RequestConfirmOff:
+		q.confirmOff()
 	}
 	return q.ver
+}
+
+// confirmOff records the word of a person. Its rules are those of Apply.
+func (q *requestJudge) confirmOff() {
+	if q.s.hostSpec[q.r.Host] == nil {
+		q.plan("host.exists", "the host is declared no more").Refuse = true
+		return
+	}
+	q.plan("confirm.person", fmt.Sprintf("%s confirms that %s is off: %s", q.r.By, q.r.Host, q.r.Reason), PlanItem{Kind: q.r.Kind, Host: q.r.Host})
 }
 
 // expired refuses what nobody waits for any more: an order that is carried out
@@ -209,7 +220,7 @@ func (q *requestJudge) switchover() {
 	idle := c.Current() == nil && c.Switch == ""
 	if !q.gate(idle, Finding{Rule: "switchover.idle", Verdict: verdict(idle), Text: either(idle, "no other change of the holder of "+c.Name+" is under way",
 		"another change of the holder of "+c.Name+" is under way: wait for its end, `witnessctl cluster history "+c.Name+"` shows it")}) ||
-		!q.gate(rulePaused(c)) || !q.gate(ruleTarget(q.s, c, q.r.To)) {
+		!q.gate(rulePaused(c)) || !q.gate(ruleHandover(q.s, c, q.r.To)) {
 		return
 	}
 	to := q.r.To
@@ -218,40 +229,4 @@ func (q *requestJudge) switchover() {
 	}
 	q.plan("switchover.request", fmt.Sprintf("%s asks to move %s from %s to %s: %s", q.r.By, c.Name, c.Holder, to, q.r.Reason),
 		PlanItem{Kind: ActionSwitchover, Member: c.Holder, To: to})
-}
-
-// ruleTarget: can the wanted member, or any, take over?
-func ruleTarget(s *State, c *Cluster, to string) (bool, Finding) {
-	if to == "" {
-		return ruleCandidate(s, c)
-	}
-	why := ""
-	switch m := c.MemberNamed(to); {
-	case to == c.Holder:
-		why = "it holds the cluster already"
-	case m == nil:
-		why = "it is not a member that reports"
-	default:
-		why = Unfit(s, c, m)
-	}
-	text := to + " is fit to take over"
-	if why != "" {
-		text = fmt.Sprintf("%s cannot take over: %s", to, why)
-	}
-	return why == "", Finding{Rule: "switchover.target", Verdict: verdict(why == ""), Text: text}
-}
-
-// bestCandidate returns the fit member with the least lag.
-func bestCandidate(s *State, c *Cluster) string {
-	best, lag := "", int64(0)
-	for i := range c.Members {
-		m := &c.Members[i]
-		if m.Name == c.Holder || Unfit(s, c, m) != "" {
-			continue
-		}
-		if best == "" || c.Lag(m) < lag {
-			best, lag = m.Name, c.Lag(m)
-		}
-	}
-	return best
 }

@@ -75,12 +75,12 @@ func (s *State) Readiness(host, witness string) (ready string, level int) {
 	return ready, level
 }
 
-// executors returns the living witnesses, the best to power a host off first:
+// executors returns the witnesses that can be relied on, the best to power a host off first:
 // who can do it by the lowest level, then who has not looked, then who could
 // not when it last looked. A failed check is no reason not to try, only to let
 // others try before. Among equals the leader is first: it needs no hand-over.
 func executors(v View, host string) []string {
-	out := append([]string(nil), v.Alive...)
+	out := v.Able()
 	rank := make(map[string]int, len(out))
 	for _, w := range out {
 		ready, level := v.State.Readiness(host, w)

@@ -111,31 +111,26 @@ func health(cluster, cause, do, format string, args ...any) Health {
 
 // Witnesses says how protected the witnesses themselves are.
 func (v View) Witnesses() Health {
-	var silent []string
-	for _, w := range v.Voters {
-		if !slices.Contains(v.Alive, w) {
-			silent = append(silent, w)
-		}
-	}
-	voters, alive := len(v.Voters), len(v.Voters)-len(silent)
+	silent, impaired := v.lame()
+	voters, alive := len(v.Voters), len(v.Voters)-len(silent)-len(impaired)
 	spare := alive - (voters/2 + 1)
 	switch {
 	case v.Lost > 0:
 		return health("", CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
 			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here", v.self(), voters, span(v.Lost))
 	case spare < 0:
-		h := health("", CauseNoQuorum, "", "only %d of %d witnesses %s alive, which is no majority", alive, voters, is(alive))
-		h.Do = Awaken(silent...)
+		h := health("", CauseNoQuorum, "", "only %s, which is no majority%s", reliable(alive, voters, impaired), reasons(impaired))
+		h.Do = wayBack(silent, impaired)
 		return h
 	case spare == 0:
-		h := health("", CauseNoSpare, "", "one more failure stops all decisions: %d of %d witnesses %s alive", alive, voters, is(alive))
-		h.Do = append(Awaken(silent...), v.promotions()...)
+		h := health("", CauseNoSpare, "", "%s: %s%s", either(len(impaired) > 0, "no other witness may fail", "one more failure stops all decisions"), reliable(alive, voters, impaired), reasons(impaired))
+		h.Do = append(wayBack(silent, impaired), v.promotions()...)
 		if len(h.Do) == 0 {
 			h.Do = []Remedy{{Text: "take another witness in; this prints what to run on it:", Run: "witnessctl member invite"}}
 		}
 		return h
 	}
-	return health("", CauseReady, "", "%d of %d witnesses are alive, %d more may fail", alive, voters, spare)
+	return health("", CauseReady, "", "%s, %d more may fail%s", reliable(alive, voters, impaired), spare, reasons(impaired))
 }
 
 // promotions gives those a vote that are members and have none.
@@ -237,19 +232,14 @@ func (v View) vacantHealth(c *Cluster) Health {
 	if c.Last == "" && c.Epoch == 0 {
 		return health(c.Name, CauseNeverHeld, "start Patroni with the witnesses as its `etcd3: hosts:`", "nobody has held %s yet; the first member to ask is granted", c.Name)
 	}
-	var fit []string
-	for i := range c.Members {
-		if Unfit(v.State, c, &c.Members[i]) == "" {
-			fit = append(fit, c.Members[i].Name)
-		}
-	}
+	fit, unfit := v.racers(c)
 	since, how := c.Settle, "restored"
 	if c.Release != nil {
 		since, how = c.Release.At, string(c.Release.Grade)
 	}
 	switch {
 	case len(fit) == 0:
-		return health(c.Name, CauseNoSuccessor, "", "nobody holds %s, and no member can take over: %s", c.Name, v.unfit(c))
+		return health(c.Name, CauseNoSuccessor, "", "nobody holds %s, and no member can take over: %s", c.Name, unfit)
 	case v.Now-since > electTime(c):
 		return health(c.Name, CauseNoSuccessor, "look at the log of Patroni there", "nobody has taken %s over for %s, though %s could", c.Name, span(v.Now-since), strings.Join(fit, " and "))
 	}
@@ -287,6 +277,10 @@ func (v View) guardHealth(c *Cluster) Health {
 	case "fence.device":
 		return health(c.Name, CauseUnproven, "", "%s", why)
 	case "patroni.managed":
+		if silent, _, _ := ruleReach(v, g.Host, 0); v.State.Leads(c) == c.Holder && !silent {
+			return health(c.Name, CausePaused, "if its Patroni does not run, start it there: `systemctl restart patroni`",
+				"%s is in Patroni's maintenance mode (pause), and the lease of %s has ended: its PostgreSQL runs on there, as far as is known, and nobody else gets the key", c.Name, c.Holder)
+		}
 		return health(c.Name, CauseHeld, "", "%s", why)
 	case "candidate.exists", "fence.blast-radius":
 		return health(c.Name, CauseNoSuccessor, "", "%s", why)
@@ -349,11 +343,11 @@ func (v View) nextFailure(c *Cluster) Health {
 	case len(s.pathWitnesses(host)) == 0:
 		return health(c.Name, CauseUnchecked, "witnessctl fence test "+host, "no witness has looked at the fence devices of %s yet", host)
 	case len(v.able(host)) == 0 && len(s.Misled(host)) > 0:
-		h := health(c.Name, CauseWrongDevice, "", "%s, on which %s holds %s, could not be proven off: %s", host, c.Holder, c.Name, s.brokenPaths(host))
+		h := health(c.Name, CauseWrongDevice, "", "%s, on which %s holds %s, could not be proven off: %s", host, c.Holder, c.Name, v.brokenPaths(host))
 		h.Do = RightDevice(host, s.Misled(host)...)
 		return h
 	case len(v.able(host)) == 0:
-		return health(c.Name, CauseNoPath, "witnessctl fence test "+host, "no living witness could power %s off, on which %s holds %s: %s", host, c.Holder, c.Name, s.brokenPaths(host))
+		return health(c.Name, CauseNoPath, "witnessctl fence test "+host, "no living witness could power %s off, on which %s holds %s: %s", host, c.Holder, c.Name, v.brokenPaths(host))
 	case !blast:
 		return health(c.Name, CauseFenceLimit, "", "%s would not be powered off: %s", host, tooMany.Text)
 	case !rate:
@@ -365,11 +359,12 @@ func (v View) nextFailure(c *Cluster) Health {
 // able returns the living witnesses that could power a host off now, as far as is
 // known.
 func (v View) able(host string) []string {
-	return slices.DeleteFunc(v.State.Fencers(host), func(w string) bool { return !slices.Contains(v.Alive, w) })
+	return slices.DeleteFunc(v.State.Fencers(host), func(w string) bool { return !slices.Contains(v.Able(), w) })
 }
 
 // brokenPaths says why no living witness can use a device of a host.
-func (s *State) brokenPaths(host string) string {
+func (v View) brokenPaths(host string) string {
+	s := v.State
 	var out []string
 	for _, t := range s.Misled(host) {
 		out = append(out, fmt.Sprintf("%s is not its device (%s)", t.Device, t.Wrong))
@@ -379,7 +374,13 @@ func (s *State) brokenPaths(host string) string {
 			out = append(out, fmt.Sprintf("%s from %s (%s)", p.Device, p.Witness, p.Detail))
 		}
 	}
-	if could := s.Fencers(host); len(could) > 0 {
+	could := s.Fencers(host)
+	for _, w := range could {
+		if i := v.impairment(w); i != nil {
+			return w + " could, and " + i.Why
+		}
+	}
+	if len(could) > 0 {
 		return strings.Join(could, " and ") + " could, and does not answer"
 	}
 	return some(out, 3)
@@ -388,12 +389,13 @@ func (s *State) brokenPaths(host string) string {
 // unfit says why nobody but the holder could take over.
 func (v View) unfit(c *Cluster) string {
 	var out []string
+	race := v.State.race(c)
 	for _, spec := range c.Spec.Members {
 		if m := c.MemberNamed(spec.Name); spec.Name == c.Holder {
 			continue
 		} else if m == nil {
 			out = append(out, spec.Name+": "+either(v.State.Host(spec.Host).Fenced, "its host is fenced", "does not report"))
-		} else if why := Unfit(v.State, c, m); why != "" {
+		} else if why := race.unfit(m); why != "" {
 			out = append(out, m.Name+": "+why)
 		}
 	}

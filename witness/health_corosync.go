@@ -16,7 +16,7 @@ func (v View) quorumHealth(c *Cluster) Health {
 			silent++
 		}
 	}
-	why := c.Voting()
+	why := v.State.NotVoting(c)
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members):
 		return health(c.Name, CauseNoSuccessor, "", "no witness can connect to any node of %s, and none has its vote", c.Name)
@@ -57,7 +57,7 @@ func (v View) movingHealth(c *Cluster) Health {
 			continue
 		}
 		host := c.Spec.NodeHost(n.ID)
-		if c.Spec.quorumFencing() == FencingProactive && n.Attempts == 0 && host != "" {
+		if c.Spec.quorumFencing() == FencingProactive && n.Attempts == 0 && host != "" && (v.State.Level < powerLevel || v.State.Proven(host)) {
 			break // it is powered off without anybody
 		}
 		return health(c.Name, CauseUnproven, "", "%s", Judge(v, c.Name).Sentence)

@@ -66,7 +66,7 @@ func Violations(prev, next *State) []string {
 		switch {
 		case old == nil:
 		case next.Life != prev.Life: // see Reborn
-			if c.Epoch < old.Epoch+RebornEpochs || c.Holder != "" {
+			if c.Epoch != next.Index || c.Epoch <= old.Epoch || c.Holder != "" {
 				out = append(out, fmt.Sprintf("%s begins a new life with epoch %d after %d, and the holder %q", name, c.Epoch, old.Epoch, c.Holder))
 			}
 		case c.Quorum != nil: // one entry may have many steps, each of which was asserted as it was made

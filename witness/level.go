@@ -99,6 +99,7 @@ func (a *applier) raiseLevel(c LevelCmd) {
 	a.s.Level = c.Level
 	if before < chainLevel && c.Level >= chainLevel {
 		a.startChain()
+		a.s.DNSIndex = a.e.Index // it changes what names answer: see zones
 	}
 	a.event(Event{Kind: "level", Text: fmt.Sprintf("all witnesses know feature level %d, which is in use from here on; none of them can go back to a version before it", c.Level)})
 }

@@ -24,6 +24,7 @@ const (
 	MemberPromote = "promote" // give the vote to one that has none
 	MemberDemote  = "demote"  // take the vote and keep the copy of the log
 	MemberReplace = "replace" // add With, then remove Name
+	MemberUpdate  = "update"  // look for Name at another address; vote and log stay
 )
 
 // MemberChange asks for another membership.
@@ -88,6 +89,8 @@ func (s *State) JudgeMember(seats []Seat, leader string, c MemberChange) (Member
 		err = j.leave(c.Name, leader)
 	case MemberReplace:
 		err = j.replace(leader)
+	case MemberUpdate:
+		err = j.update(c.Name, c.Peer)
 	default:
 		err = errorf(CodeInvalid, "%q is no change of membership", c.Op)
 	}
@@ -171,6 +174,25 @@ func (j *memberJudge) add(name, peer string) error {
 		j.v.Steps = append(j.v.Steps, fmt.Sprintf("%s at %s copies the log, without a vote", name, peer))
 	}
 	return j.promote(name)
+}
+
+// update changes no vote, so no rule about votes can forbid it.
+func (j *memberJudge) update(name, peer string) error {
+	m := j.seat(name)
+	switch {
+	case m == nil:
+		return errorf(CodeNotFound, "no witness is called %q", name)
+	case peer == "":
+		return errorf(CodeInvalid, "where is %s now? host:port of its peer port", name)
+	}
+	for _, o := range j.seats {
+		if o.Peer == peer && o.Name != name {
+			return errorf(CodeConflict, "address %s belongs to witness %q", peer, o.Name)
+		}
+	}
+	j.v.Steps = append(j.v.Steps, fmt.Sprintf("the others look for %s at %s, where it has to answer, and no more at %s", name, peer, m.Peer))
+	m.Peer, m.Alive = peer, true
+	return nil
 }
 
 func (j *memberJudge) promote(name string) error {

@@ -7,7 +7,7 @@ import "fmt"
 // removed. A "remove" is recorded before it is done, so that a crash in between
 // leaves a name that cannot come back, and a removal that can be repeated.
 type MemberCmd struct {
-	Op     string `json:"op"` // MemberAdd, MemberRemove, MemberPromote, MemberDemote
+	Op     string `json:"op"` // one of MemberAdd, MemberRemove, MemberPromote, MemberDemote, MemberUpdate
 	Name   string `json:"name"`
 	Peer   string `json:"peer,omitempty"`
 	By     string `json:"by,omitempty"`
@@ -49,6 +49,8 @@ func (a *applier) member(c MemberCmd) {
 			return
 		}
 		ev.Text = fmt.Sprintf("witness %s at %s is taken in, without a vote until it has the log", c.Name, c.Peer)
+	case MemberUpdate:
+		ev.Text = fmt.Sprintf("witness %s is at %s from here on", c.Name, c.Peer)
 	case MemberPromote:
 		ev.Text = fmt.Sprintf("witness %s has the log and is given a vote", c.Name)
 	case MemberDemote:

@@ -57,8 +57,9 @@ const (
 
 // Placement returns what a single failure would take away from the witnesses, by
 // what is declared of them and by what was measured; heartbeat is their timeout,
-// 0 if it is not known. All witnesses given have a vote.
-func Placement(all []WitnessSpec, trips Trips, heartbeat time.Duration) []PlacementRisk {
+// 0 if it is not known. All witnesses given have a vote; impaired names those that cannot
+// be relied on now, so that nobody counts on them when the others fail.
+func Placement(all []WitnessSpec, trips Trips, heartbeat time.Duration, impaired ...string) []PlacementRisk {
 	var out []PlacementRisk
 	for _, kind := range []struct {
 		name string
@@ -75,7 +76,7 @@ func Placement(all []WitnessSpec, trips Trips, heartbeat time.Duration) []Placem
 				groups[v] = append(groups[v], all[i].Name)
 			}
 		}
-		out = append(out, shared(kind.name, groups, len(all))...)
+		out = append(out, shared(kind.name, groups, len(all), impaired)...)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(dependence)) {
 		groups := map[string][]string{}
@@ -86,28 +87,34 @@ func Placement(all []WitnessSpec, trips Trips, heartbeat time.Duration) []Placem
 				}
 			}
 		}
-		out = append(out, shared(kind, groups, len(all))...)
+		out = append(out, shared(kind, groups, len(all), impaired)...)
 	}
 	return append(out, distances(all, trips, heartbeat)...)
 }
 
 // shared returns a risk for everything that more than one witness hangs on.
-func shared(kind string, groups map[string][]string, voters int) []PlacementRisk {
+func shared(kind string, groups map[string][]string, voters int, impaired []string) []PlacementRisk {
 	var out []PlacementRisk
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
 		who := groups[name]
 		if len(who) < 2 {
 			continue
 		}
-		r := PlacementRisk{Kind: kind, Name: name, Witnesses: who, Fatal: voters-len(who) < voters/2+1}
+		left := voters - len(who)
+		for _, w := range impaired {
+			if !slices.Contains(who, w) {
+				left--
+			}
+		}
+		r := PlacementRisk{Kind: kind, Name: name, Witnesses: who, Fatal: left < voters/2+1}
 		what := strings.TrimSpace(kind + " " + name)
 		if advice := dependence[kind]; advice != "" {
 			r.Fatal = false // they go on deciding
 			r.Text = fmt.Sprintf("%s depend on the same %s: %s", strings.Join(who, " and "), what, advice)
 		} else if r.Fatal {
-			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left, which is no majority; move one of them", strings.Join(who, " and "), what, voters-len(who), voters, is(voters-len(who)))
+			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left, which is no majority; move one of them", strings.Join(who, " and "), what, left, voters, is(left))
 		} else {
-			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, voters-len(who), voters, is(voters-len(who)))
+			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, is(left))
 		}
 		out = append(out, r)
 	}

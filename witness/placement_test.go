@@ -15,24 +15,26 @@ func TestPlacement(t *testing.T) {
 	}
 	ms := time.Millisecond
 	for _, c := range []struct {
-		name  string
-		all   []witness.WitnessSpec
-		trips witness.Trips
-		want  []string // kinds; ! = no majority is left
+		name     string
+		all      []witness.WitnessSpec
+		trips    witness.Trips
+		want     []string // kinds; ! = no majority is left
+		impaired string
 	}{
-		{"three sites", []witness.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")}, nil, nil},
-		{"two of three at one site", []witness.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")}, nil, []string{"site!"}},
-		{"two of five at one site", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}},
-		{"one line for two sites", []witness.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}},
-		{"the same name server", []witness.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}},
-		{"far", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}},
-		{"measured on one side only", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"b": {"a": 80 * ms}}, []string{"slow"}},
-		{"near enough", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"a": {"b": 20 * ms}}, nil},
-		{"the same room", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"a": {"b": ms / 10}}, []string{"near"}},
+		{"three sites", []witness.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")}, nil, nil, ""},
+		{"two of three at one site", []witness.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")}, nil, []string{"site!"}, ""},
+		{"two of five at one site", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}, ""},
+		{"one line for two sites", []witness.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}, ""},
+		{"the same name server", []witness.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}, ""},
+		{"far", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"measured on one side only", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"near enough", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"a": {"b": 20 * ms}}, nil, ""},
+		{"the same room", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, witness.Trips{"a": {"b": ms / 10}}, []string{"near"}, ""},
+		{"two of five at one site, and a third is impaired", []witness.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site!"}, "c"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, r := range witness.Placement(c.all, c.trips, 300*ms) {
+			for _, r := range witness.Placement(c.all, c.trips, 300*ms, strings.Fields(c.impaired)...) {
 				kind := r.Kind
 				if r.Fatal {
 					kind += "!"

@@ -357,6 +357,7 @@ func TestPoolHostThatIsOnAgain(t *testing.T) {
 	p.do("all a up")
 	p.now += time.Minute
 	p.must(RequestCmd{Request: Request{Kind: RequestConfirmOff, Host: "h1", By: "anna", Reason: "repair"}})
+	p.must(PlanCmd{Plan: *Decide(View{State: p.s})})
 	p.settle()
 	expect := func(want string) {
 		t.Helper()

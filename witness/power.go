@@ -129,48 +129,53 @@ func (a *applier) observePower(from string, item Observation) {
 	a.event(ev)
 }
 
-// misled returns why the devices that said off prove nothing, or "". If one of a level
-// was seen to follow the host in this very power-off, the host hangs on it, and has
-// nothing else: another one that said off before is a feed that was off.
-func (s *State) misled(host string, f *Finished) string {
-	spec := s.hostSpec[host]
-	if spec == nil || len(s.Misled(host)) == 0 {
-		return ""
-	}
-	said, follows := map[string]bool{}, map[string]bool{} // what did its part, and what was seen to follow the host now
+// provers returns the levels of a host that may have proven it off, by what their devices did.
+func (s *State) provers(spec *Host, f *Finished) []int {
+	said := map[string]bool{} // whether a device did its part
 	for _, item := range f.Paths {
-		switch {
-		case item.Host != host:
-		case item.Kind == SignalFence:
+		if item.Host == spec.Name && item.Kind == SignalFence {
 			said[item.Device] = !item.Down
-		case item.Kind == SignalPower && item.Follows:
-			follows[item.Device] = true
 		}
 	}
-	why := ""
-	for _, level := range spec.levels() {
-		could, wrong := len(f.Paths) == 0, ""
-		followed := slices.ContainsFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && follows[step.Device] })
+	return slices.DeleteFunc(spec.levels(), func(level int) bool {
+		could := len(f.Paths) == 0
 		for _, step := range spec.Fence {
 			if step.Level != level {
 				continue
 			}
 			if did, told := said[step.Device]; told && !did {
-				could, wrong = false, ""
-				break
+				return true
 			} else if told {
 				could = true
 			}
-			if t := s.Host(host).trust(step.Device); t.Wrong != "" && wrong == "" && !followed {
-				wrong = fmt.Sprintf("%s proves nothing for %s, as it said off before while the host was alive (%s)", step.Device, host, t.Wrong)
-			}
 		}
-		switch {
-		case could && wrong == "":
+		return !could
+	})
+}
+
+// followed says whether a device of a level was seen to follow the host in this very
+// power-off: the host hangs on it then, and has nothing else.
+func (f *Finished) followed(spec *Host, level int) bool {
+	return slices.ContainsFunc(f.Paths, func(o Observation) bool {
+		return o.Host == spec.Name && o.Kind == SignalPower && o.Follows && slices.Contains(spec.Fence, FenceStep{Level: level, Device: o.Device})
+	})
+}
+
+// misled returns why the devices that said off prove nothing, or "". If one of a level
+// has followed the host now, another one that said off before is a feed that was off.
+func (s *State) misled(host string, f *Finished) string {
+	spec := s.hostSpec[host]
+	if spec == nil || len(s.Misled(host)) == 0 {
+		return ""
+	}
+	why := ""
+	for _, level := range s.provers(spec, f) {
+		i := slices.IndexFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && s.Host(host).trust(step.Device).Wrong != "" })
+		if i < 0 || f.followed(spec, level) {
 			return "" // this level may be the one, and nothing speaks against it
-		case could:
-			why = wrong
 		}
+		device := spec.Fence[i].Device
+		why = fmt.Sprintf("%s proves nothing for %s, as it said off before while the host was alive (%s)", device, host, s.Host(host).trust(device).Wrong)
 	}
 	return why
 }

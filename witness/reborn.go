@@ -9,20 +9,12 @@ import (
 	"quorate/witness/vote"
 )
 
-// What rises by a large step when a state begins a new life: whatever the lost
-// witnesses have decided since the state was written, nobody has seen these.
-const (
-	// RebornStep is for log indices and revisions of the key space. The serial of a
-	// zone is an index, and RFC 1982 takes a step below 2^31 for a rise.
-	RebornStep = 1 << 30
-	// RebornEpochs is for the epochs of clusters, the fencing tokens.
-	RebornEpochs = 1_000_000
-)
-
 // Reborn turns the state of a witness cluster, as a backup or a single survivor
 // has it, into the first one of a new cluster. It is applied before that cluster
-// has a log, and never proposed. What the state says of holders is old, so nobody
-// is one any more; docs/backup.md has the reason for each part.
+// has a log, and never proposed. Its index is that of [State.Beginning], from which
+// all epochs and the revision of the keys go on: nobody has seen these, whatever was
+// decided since the state was written. What the state says of holders is old, so
+// nobody is one any more; docs/backup.md has the reason for each part.
 type Reborn struct {
 	ClusterID uint64 `json:"id"` // new: witnesses of the old cluster are refused
 	Level     int    `json:"level"`
@@ -45,19 +37,23 @@ func (a *applier) reborn(c Reborn) {
 		return
 	}
 	mustKnow(c.Level)
+	if a.s.highest() >= a.e.Index {
+		a.res.Err = errorf(CodeInvalid, "a new life needs an index above all numbers of the one before")
+		return
+	}
 	old := a.s.ClusterID
-	if before := a.s.Level; before < chainLevel && c.Level >= chainLevel {
+	if a.s.Level < chainLevel && c.Level >= chainLevel {
 		a.s.Level = c.Level
 		a.startChain()
 	}
 	a.s.ClusterID, a.s.Level, a.s.Life = c.ClusterID, max(a.s.Level, c.Level), a.s.Life+1
 	a.event(Event{Kind: "reborn", Level: LevelAlert, Text: fmt.Sprintf(
-		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch is %d higher, no cluster has a holder until one shows itself",
-		old, c.ClusterID, a.s.Life+1, c.From, orUnknown(c.By), RebornEpochs)})
+		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch goes on from %d, no cluster has a holder until one shows itself",
+		old, c.ClusterID, a.s.Life+1, c.From, orUnknown(c.By), a.e.Index)})
 	a.newWitnesses(&c)
 	a.s.Silent = nil
 	a.forgetOrders()
-	a.s.KV = a.s.KV.Reborn(RebornStep, a.s.stale)
+	a.s.KV = a.s.KV.Reborn(int64(a.e.Index), a.s.stale)
 	for id := range a.s.born.All() {
 		a.s.born = a.s.born.Delete(id)
 	}
@@ -69,15 +65,15 @@ func (a *applier) reborn(c Reborn) {
 		next.Signals, next.Paths, next.Trust = nil, nil, nil // seen by witnesses of before; "fenced" stays until it is seen on
 		a.s.hosts = a.s.hosts.Set(name, &next)
 	}
-	for name, before := range a.s.clusters.All() {
-		next := *before
+	for name, old := range a.s.clusters.All() {
+		next := *old
 		a.vacate(&next, c.From)
 		a.s.clusters = a.s.clusters.Set(name, &next) // no step of a cluster that assertStep knows
 		a.attend(&next)
 	}
 	for name, old := range a.s.retired.All() {
 		next := *old
-		next.Epoch += RebornEpochs
+		next.Epoch = a.e.Index
 		a.s.retired = a.s.retired.Set(name, &next)
 	}
 	for name, f := range a.s.foreign.All() { // somebody may have written it since
@@ -86,6 +82,7 @@ func (a *applier) reborn(c Reborn) {
 		a.s.foreign = a.s.foreign.Set(name, &next)
 	}
 	a.doubtZoneKeys()
+	a.s.serials.begin(a.s.Serial(), a.e.Index)
 	a.s.DNSIndex = a.e.Index
 }
 
@@ -148,7 +145,7 @@ func (a *applier) vacate(c *Cluster, from string) {
 		a.phase(c, "restored", "the witnesses were restored from "+from)
 		a.editRun(c, func(r *Run) { r.State = RunFailed })
 	}
-	c.Epoch, c.Version = c.Epoch+RebornEpochs, a.e.Index
+	c.Epoch, c.Version = a.e.Index, a.e.Index
 	c.Release = &Release{Epoch: c.Epoch, Member: c.Holder, Grade: GradeRestored, Index: a.e.Index, At: a.s.Now, Reason: "the witnesses were restored from " + from}
 	if c.Holder != "" {
 		c.Last = c.Holder

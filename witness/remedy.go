@@ -2,6 +2,7 @@ package witness
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -144,12 +145,13 @@ func (w *wayOut) resume() {
 			break
 		}
 	}
-	w.add("when the maintenance is over:", on, "patronictl resume "+w.c.Name)
+	w.add("when the maintenance is over:", on, w.c.patronictl("resume"))
 }
 
 // members has the way back of every declared member that could not take over.
 func (w *wayOut) members() {
 	someone, _ := ruleCandidate(w.s, w.c)
+	race := w.s.race(w.c)
 	for i := range w.c.Spec.Members {
 		spec := &w.c.Spec.Members[i]
 		if spec.Name == w.c.Holder || w.off(spec) {
@@ -161,21 +163,46 @@ func (w *wayOut) members() {
 			w.add(fmt.Sprintf("if %s does not come by itself, start it:", spec.Name), spec.Host, restartPatroni)
 		case m.Healthy() && someone:
 		case m.Healthy():
-			why := Unfit(w.s, w.c, m)
-			if m.NoFail {
-				w.add("take nofailover out of the tags in patroni.yml of "+spec.Name+", and then:", spec.Host, "systemctl reload patroni")
-			} else if why != "" {
-				w.add("see whether it catches up:", spec.Host, "patronictl list "+w.c.Name)
-			}
+			w.fit(race, spec, m)
 		case m.State == "stopped":
 			w.miss(spec, "is stopped")
 			w.add("", spec.Host, restartPatroni)
 		case m.State == "crashed" || strings.HasSuffix(m.State, " failed"):
 			w.miss(spec, "cannot start ("+m.State+")")
 			w.add(fmt.Sprintf("the log of PostgreSQL on %s says why. To copy its data anew from %s:", spec.Host, orName(w.c.Holder, "the primary")), spec.Host,
-				"patronictl reinit "+w.c.Name+" "+spec.Name)
+				w.c.patronictl("reinit", spec.Name))
 		}
 	}
+}
+
+// fit has the way back of a member that runs, and that Patroni's rules keep from leading.
+func (w *wayOut) fit(r *race, spec *MemberSpec, m *Member) {
+	p, why := r.p.Member(m.Name), r.unfit(m)
+	if p == nil || why == "" {
+		return
+	}
+	switch tag, no := p.Tags.NoFailover(p.Version); {
+	case no:
+		tag, _, _ = strings.Cut(tag, " ")
+		w.add("take "+tag+" out of the tags in patroni.yml of "+spec.Name+", and then:", spec.Host, "systemctl reload patroni")
+	case r.p.Forked(p) != "":
+		w.miss(spec, "has a history of its own")
+		w.add(fmt.Sprintf("what %s wrote by itself is in no other member: save it if it is needed. %s copy the data of the primary anew:", spec.Name, either(r.p.Lost, "Once one leads,", "Then")), spec.Host,
+			w.c.patronictl("reinit", spec.Name))
+	default:
+		w.add("see whether it catches up:", spec.Host, w.c.patronictl("list"))
+	}
+}
+
+// patronictl words a command for a cluster: Patroni knows it by its scope, and one of
+// Citus by a group besides.
+func (c *Cluster) patronictl(verb string, members ...string) string {
+	parts := strings.Split(strings.Trim(c.Spec.Prefix(), "/"), "/")
+	scope, group := parts[len(parts)-1], ""
+	if _, err := strconv.Atoi(scope); err == nil && len(parts) > 2 {
+		scope, group = parts[len(parts)-2], " --group "+scope
+	}
+	return strings.Join(append([]string{"patronictl", verb, scope}, members...), " ") + group
 }
 
 func (w *wayOut) miss(spec *MemberSpec, why string) {
@@ -203,6 +230,7 @@ func (w *wayOut) off(spec *MemberSpec) bool {
 
 // nodes has the way back of the nodes of a corosync cluster that are away.
 func (w *wayOut) nodes() {
+	twoNode := "" // a node whose device may be shut out
 	for i := range w.c.Spec.Members {
 		spec := &w.c.Spec.Members[i]
 		n := w.c.Quorum.Node(spec.Node)
@@ -211,10 +239,22 @@ func (w *wayOut) nodes() {
 		case n != nil && w.c.Quorum.stuck(n):
 			w.miss(spec, "keeps the vote without the witnesses")
 			w.add("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the vote'")
+			if w.s.Level >= powerLevel && !w.s.Proven(spec.Host) {
+				w.add(fmt.Sprintf("its fence device was never seen to follow it, so see for yourself that %s is off, and say so:", spec.Host), "",
+					"witnessctl fence confirm-off "+spec.Host+" --reason 'I saw that it is off'")
+			}
+		case w.s.livesOn(w.c, spec):
+			w.miss(spec, "is out of the cluster, and no witness misses its machine")
+			w.add(fmt.Sprintf("if %s was fenced and lives, an address or a database may run on there, and with the others too: end them there, or power it off. If it was restarted, start Pacemaker:", spec.Name), "",
+				"witnessctl fence off "+spec.Host+" --reason 'it lives on outside the cluster'")
 		default:
 			w.miss(spec, "is not connected")
 			w.add("", spec.Host, "systemctl restart corosync-qdevice")
+			twoNode = spec.Host
 		}
+	}
+	if twoNode != "" {
+		w.add("if it ends again: a line `two_node: 1` shuts the device out, on all nodes. This shows it; take it out, run corosync-cfgtool -R, and start the device again:", twoNode, "grep two_node /etc/corosync/corosync.conf")
 	}
 }
 

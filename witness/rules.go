@@ -124,12 +124,13 @@ func ruleRenewal(c *Cluster) (bool, Finding) {
 // ruleCandidate: is there a member that can take over?
 func ruleCandidate(s *State, c *Cluster) (bool, Finding) {
 	var good, bad []string
+	race := s.race(c)
 	for i := range c.Members {
 		m := &c.Members[i]
 		if m.Name == c.Holder {
 			continue
 		}
-		if why := Unfit(s, c, m); why != "" {
+		if why := race.unfit(m); why != "" {
 			bad = append(bad, m.Name+": "+why)
 			continue
 		}
@@ -156,9 +157,10 @@ func ruleCandidate(s *State, c *Cluster) (bool, Finding) {
 // dial in and no witness out.
 func ruleInTouch(v View, c *Cluster, leaseDead bool) (bool, Finding) {
 	var seen []string
+	race := v.State.race(c)
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Name == c.Holder || Unfit(v.State, c, m) != "" {
+		if m.Name == c.Holder || race.unfit(m) != "" {
 			continue
 		}
 		silent, _, _ := ruleReach(v, m.Host, 0)
@@ -199,23 +201,6 @@ func RenewalLimit(p PatroniSetting) time.Duration {
 		loop = 10
 	}
 	return time.Duration(loop)*time.Second*12/10 + 1500*time.Millisecond
-}
-
-// Unfit says why a member cannot become holder, or "".
-func Unfit(s *State, c *Cluster, m *Member) string {
-	switch {
-	case m.Host == "":
-		return "not declared"
-	case s.Host(m.Host).Fenced:
-		return "its host is fenced"
-	case m.NoFail:
-		return "tagged nofailover"
-	case !m.Healthy():
-		return "state " + m.State
-	case c.Settings.MaxLag > 0 && c.Lag(m) > c.Settings.MaxLag:
-		return fmt.Sprintf("%d bytes behind, %d allowed", c.Lag(m), c.Settings.MaxLag)
-	}
-	return ""
 }
 
 // ruleBlast: would this fence leave a majority of the cluster powered off?

@@ -88,6 +88,12 @@ var inputs = map[string]func(*world, input){
 	},
 	"term":  func(w *world, in input) { w.term = uint64(w.number(in.at(0))) },
 	"alive": func(w *world, in input) { w.alive = strings.Split(in.at(0), ",") },
+	"impaired": func(w *world, in input) { // `impaired w2 disk-full why=...`, or none
+		w.impaired = nil
+		if in.at(0) != "" {
+			w.impaired = []witness.Impairment{{Witness: in.at(0), Cause: in.at(1), Why: in.get("why", ""), Peer: in.get("peer", "")}}
+		}
+	},
 	"lease": func(w *world, in input) {
 		w.apply(witness.LeaseGrant{ID: w.number(in.at(0)), TTL: in.num(w, "ttl", 30)})
 	},

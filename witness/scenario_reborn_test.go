@@ -18,7 +18,7 @@ func inReborn(w *world, in input) {
 	if lost := in.get("lost", ""); lost != "" {
 		cmd.Lost = strings.Split(lost, ",")
 	}
-	e := witness.Entry{Index: w.index + witness.RebornStep, Term: w.term, Stamp: w.stamp, Cmd: cmd}
+	e := witness.Entry{Index: (w.index/1_000_000 + 1) * 1_000_000, Term: w.term, Stamp: w.stamp, Cmd: cmd}
 	before := w.s
 	next, res, evs := before.Apply(e)
 	if res.Err != nil {
@@ -28,7 +28,7 @@ func inReborn(w *world, in input) {
 	for _, v := range witness.Violations(before, next) {
 		w.t.Errorf("after a restore: %s", v)
 	}
-	if next.KV.Revision() != before.KV.Revision()+witness.RebornStep || next.DNSIndex <= before.DNSIndex || len(next.PendingActions()) > 0 {
+	if next.KV.Revision() != int64(e.Index) || next.DNSIndex <= before.DNSIndex || len(next.PendingActions()) > 0 {
 		w.t.Errorf("revision %d, DNS %d, %d pending actions", next.KV.Revision(), next.DNSIndex, len(next.PendingActions()))
 	}
 	for range next.KV.Leases() {

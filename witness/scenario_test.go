@@ -62,20 +62,21 @@ func firstDifference(want, got string) string {
 
 // world is one run of a scenario.
 type world struct {
-	t       testing.TB
-	s       *witness.State
-	stamp   witness.Stamp
-	index   uint64
-	term    uint64
-	voters  []string
-	alive   []string
-	lost    time.Duration // since whoever looks had contact with a quorum
-	saved   *witness.Plan // what `decide hold` came to
-	log     []witness.Entry
-	out     strings.Builder
-	summary string
-	devices map[string]qdevice // of corosync clusters
-	conns   uint64
+	t        testing.TB
+	s        *witness.State
+	stamp    witness.Stamp
+	index    uint64
+	term     uint64
+	voters   []string
+	alive    []string
+	impaired []witness.Impairment
+	lost     time.Duration // since whoever looks had contact with a quorum
+	saved    *witness.Plan // what `decide hold` came to
+	log      []witness.Entry
+	out      strings.Builder
+	summary  string
+	devices  map[string]qdevice // of corosync clusters
+	conns    uint64
 }
 
 func newWorld(t testing.TB) *world {

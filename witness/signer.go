@@ -69,9 +69,10 @@ const (
 	NoteDisk     = "audit-disk"     // an archive cannot be written
 	NoteForward  = "audit-forward"  // a collector does not take events
 	NoteResumed  = "audit-resumed"  // what was wrong is over
+	NoteRollback = "rolled-back"    // a witness was put back to an earlier state
 )
 
-var auditNotes = map[string]string{NoteMismatch: LevelAlert, NoteGap: LevelAlert, NoteDisk: LevelAlert, NoteForward: LevelAlert, NoteResumed: LevelInfo}
+var auditNotes = map[string]string{NoteMismatch: LevelAlert, NoteGap: LevelAlert, NoteDisk: LevelAlert, NoteForward: LevelAlert, NoteResumed: LevelInfo, NoteRollback: LevelAlert}
 
 const (
 	maxSigners    = maxRemoved // each witness that ever was

@@ -58,6 +58,7 @@ type snapshot struct {
 	Open       []string     `json:"open_clusters,omitempty"`
 	Reports    []reportMark `json:"access_reports,omitempty"`
 	Leaderless Time         `json:"leaderless,omitempty"`
+	serials
 	rollCall
 }
 
@@ -87,7 +88,7 @@ func (s *State) Marshal() ([]byte, error) {
 	}
 	snap.Authority, snap.Invites, snap.Certs = s.authority, values(s.invites.All()), values(s.certificates.All())
 	snap.Principals, snap.Glass, snap.Open, snap.Reports = values(s.principals.All()), s.glass, s.openClusters, values(s.reports.All())
-	snap.Leaderless, snap.rollCall = s.Leaderless, s.rollCall
+	snap.Leaderless, snap.rollCall, snap.serials = s.Leaderless, s.rollCall, s.serials
 	for name, public := range s.nodeKeys.All() {
 		snap.NodeKeys = append(snap.NodeKeys, NodeKey{name, public})
 	}
@@ -125,7 +126,7 @@ func Unmarshal(raw []byte) (*State, error) {
 	s := &State{
 		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Life: snap.Life, Level: snap.Level,
 		digest: snap.Digest, eventSeq: snap.EventSeq, ConfigVersion: snap.ConfigVer, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall,
-		Config: snap.Config, KV: snap.KV, head: snap.Head, base: snap.Base, Leaderless: snap.Leaderless, rollCall: snap.rollCall,
+		Config: snap.Config, KV: snap.KV, head: snap.Head, base: snap.Base, Leaderless: snap.Leaderless, rollCall: snap.rollCall, serials: snap.serials,
 	}
 	s.index()
 	if err := s.restore(&snap); err != nil {

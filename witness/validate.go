@@ -270,6 +270,11 @@ func (v *validator) orders(p string, c *ClusterSpec) {
 // one below the other, where a leader key would belong to two clusters.
 func (v *validator) prefix(p string, c *ClusterSpec, seen map[string]string) {
 	own := c.Prefix()
+	if above, group, ok := strings.Cut(strings.Trim(c.Scope, "/"), "/"); ok && above != "" && group != "" && !strings.Contains(group, "/") {
+		ns := strings.Trim(c.Namespace, "/")
+		v.add(p+".scope", "cluster %q: a scope is one part without slashes; for a group of Citus write `namespace: %s/%s` and `scope: %q`", c.Name, either(ns != "", ns, "service"), above, group)
+		return
+	}
 	if strings.Contains(c.Scope, "/") || strings.Contains(own, "//") || strings.HasPrefix(own, "/./") || strings.Contains(own, "/../") {
 		v.add(p+".scope", "cluster %q has the keys %s: a scope is one part without slashes, a namespace has no empty part", c.Name, own)
 		return

@@ -29,6 +29,16 @@ func TestKeysApart(t *testing.T) {
 	if faults := (&witness.Config{Clusters: []witness.ClusterSpec{slash}}).Validate(nil); !strings.Contains(faults[0].Msg, "without slashes") {
 		t.Errorf("a scope with a slash: %v", faults)
 	}
+	// A group of Citus is a cluster of its own, and Patroni shows it as "shop/0".
+	citus := outer
+	citus.Scope = "shop/0"
+	if faults := (&witness.Config{Clusters: []witness.ClusterSpec{citus}}).Validate(nil); !strings.Contains(faults[0].Msg, "`namespace: service/shop` and `scope: \"0\"`") {
+		t.Errorf("a group of Citus: %v", faults)
+	}
+	citus.Namespace, citus.Scope = "service/shop", "0"
+	if citus.Prefix() != "/service/shop/0/" {
+		t.Errorf("a group of Citus has the keys %s", citus.Prefix())
+	}
 }
 
 // TestAnswersAndParents: what cannot be answered, or asked, is a fault that says why.

@@ -45,7 +45,7 @@ func memberCommand(a *app) *cobra.Command {
 			return a.printMembers(&body)
 		},
 	}
-	return group("member", "Which witnesses there are", memberExample, list, inviteCommand(a), memberCheckCommand(a), memberAddCommand(a), memberReplaceCommand(a),
+	return group("member", "Which witnesses there are", memberExample, list, inviteCommand(a), memberCheckCommand(a), memberAddCommand(a), memberReplaceCommand(a), memberUpdateCommand(a),
 		memberRemoveCommand(a), memberVoteCommand(a, true), memberVoteCommand(a, false), move)
 }
 
@@ -136,6 +136,22 @@ used; it may have the address of the old one, which is then removed first.`,
 	return c
 }
 
+func memberUpdateCommand(a *app) *cobra.Command {
+	var in httpapi.AddressOrder
+	c := &cobra.Command{
+		Use: "update NAME PEER-ADDRESS", Short: "Say where a witness is now, when its address has changed",
+		Long: `update makes the others look for a witness at another address. It keeps its log and
+its vote. It has to answer at the new address; otherwise nothing is changed.`,
+		Example: "  witnessctl member update w3 10.0.3.12:7400 --reason 'new uplink'", Args: cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			in.Peer = args[1]
+			return a.changeMember(c.Context(), http.MethodPost, path("members", args[0], "address"), in, in.DryRun)
+		},
+	}
+	memberFlags(c, &in.MemberOrder)
+	return c
+}
+
 func memberVoteCommand(a *app, vote bool) *cobra.Command {
 	in := httpapi.VoteOrder{Vote: vote}
 	c := &cobra.Command{
@@ -206,7 +222,7 @@ func (a *app) printMembers(body *httpapi.MembersBody) error {
 		readOnlyNote(w, &body.Meta)
 		t := &table{head: []string{"Witness", "Leads", "Alive", "Vote", "Peer", "API"}}
 		for _, m := range body.Members {
-			t.add(m.Name, yesNo(m.Name == body.Leader), yesNo(m.Alive), yesNo(m.Voter), dash(m.Peer), dash(m.API))
+			t.add(m.Name, yesNo(m.Name == body.Leader), aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 		}
 		t.write(w)
 	})

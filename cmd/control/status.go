@@ -87,7 +87,7 @@ func writeStatus(w io.Writer, s *httpapi.StatusBody) {
 		case m.Name == s.Node:
 			role = s.Role
 		}
-		t.add(m.Name, role, yesNo(m.Alive), yesNo(m.Voter), dash(m.Peer), dash(m.API))
+		t.add(m.Name, role, aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 	}
 	t.write(w)
 	if s.Machine != "" {
@@ -99,6 +99,14 @@ func writeStatus(w io.Writer, s *httpapi.StatusBody) {
 	}
 	fmt.Fprintf(w, "clusters: %s\n", cmp.Or(strings.Join(sorted(counts), ", "), "none"))
 	fmt.Fprintf(w, "answered by %s: index %d, term %d, configuration %d, state %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
+}
+
+// aliveWord says whether a witness does its part, or what keeps it from that.
+func aliveWord(m *httpapi.NodeMember) string {
+	if m.Impaired != nil {
+		return m.Impaired.Cause
+	}
+	return yesNo(m.Alive)
 }
 
 // writeNeeds begins with what needs a person, and how that ends.

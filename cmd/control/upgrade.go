@@ -178,7 +178,7 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 // long ago.
 func (u *upgrade) outcome(s *httpapi.StatusBody, name string, ago time.Duration) (done bool, err error) {
 	i := slices.IndexFunc(s.Members, func(m httpapi.NodeMember) bool { return m.Name == name })
-	if i < 0 || !s.Members[i].Alive {
+	if i < 0 || !s.Members[i].Able() {
 		return false, nil
 	}
 	if m := s.Members[i]; !u.runs(m) {

@@ -74,6 +74,8 @@ func (v *view) writeTop(w io.Writer) {
 	var names []string
 	for _, m := range v.Status.Members {
 		switch {
+		case m.Impaired != nil:
+			m.Name += " " + strings.ToUpper(m.Impaired.Cause)
 		case !m.Alive:
 			m.Name += " AWAY"
 		case m.Name == v.Status.Leader:

@@ -56,6 +56,9 @@ func (b *backend) View() witness.View {
 			continue
 		}
 		v.Voters = append(v.Voters, m.Name)
+		if m.Impaired != nil {
+			v.Impaired = append(v.Impaired, *m.Impaired)
+		}
 		if m.Name != b.name && time.Since(m.Heard) < aliveWithin {
 			v.Alive = append(v.Alive, m.Name)
 		}
@@ -87,7 +90,7 @@ func (b *backend) nodeInfo() httpapi.NodeInfo {
 	for _, m := range b.Members() {
 		info.Members = append(info.Members, httpapi.NodeMember{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter,
-			Alive: m.Name == b.name || time.Since(m.Heard) < aliveWithin, Site: m.Meta["site"], Trips: m.RTT,
+			Alive: m.Name == b.name || time.Since(m.Heard) < aliveWithin, Site: m.Meta["site"], Trips: m.RTT, Impaired: m.Impaired,
 		})
 	}
 	return info

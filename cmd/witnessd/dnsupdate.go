@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"quorate/dnsfailover"
+	"quorate/witness/drift"
 	"quorate/witness/zones"
 )
 
@@ -33,7 +34,7 @@ func (c *DNSUpdateConfig) transfer() (t dnsfailover.Transfer) {
 }
 
 // updates returns what the DNS server needs; nothing without keys.
-func (c *DNSUpdateConfig) updates(b *backend) dnsfailover.Updates {
+func (c *DNSUpdateConfig) updates(b *backend, strange *strangers) dnsfailover.Updates {
 	if len(c.Keys) == 0 {
 		return dnsfailover.Updates{}
 	}
@@ -44,6 +45,9 @@ func (c *DNSUpdateConfig) updates(b *backend) dnsfailover.Updates {
 		for _, zone := range k.Zones {
 			may[plain(k.Name)] = append(may[plain(k.Name)], plain(zone))
 		}
+	}
+	out.Refused = func(key, zone, client, why string) {
+		strange.turnAway(drift.PortDNS, key, client, "zone "+zone+": "+why)
 	}
 	writer := &zones.Writer{Node: b}
 	out.Write = func(ctx context.Context, c dnsfailover.Change) (uint64, error) {

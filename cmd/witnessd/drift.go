@@ -37,6 +37,7 @@ type drifter struct {
 	node  *backend
 	cfg   *Config
 	under *machine
+	away  *strangers
 	found atomic.Pointer[[]drift.Difference]
 	gauge *prometheus.GaugeVec
 
@@ -45,8 +46,8 @@ type drifter struct {
 	made time.Time  // and when it was made
 }
 
-func newDrifter(b *backend, cfg *Config, under *machine, reg prometheus.Registerer) *drifter {
-	d := &drifter{node: b, cfg: cfg, under: under, gauge: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+func newDrifter(b *backend, cfg *Config, under *machine, away *strangers, reg prometheus.Registerer) *drifter {
+	d := &drifter{node: b, cfg: cfg, under: under, away: away, gauge: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "quorate_drift", Help: "Differences between the witnesses, and certificates that end soon, as this one sees them.",
 	}, []string{"id"})}
 	reg.MustRegister(d.gauge)
@@ -137,7 +138,7 @@ func (d *drifter) examine(ctx context.Context) drift.Self {
 	return drift.Self{
 		Node: d.node.name, Site: d.node.site, Version: version, Level: witness.Level, Settings: d.cfg.common(),
 		Certificates: d.cfg.certificates(), Sockets: openSockets(), Firewall: firewall(ctx), Stalls: d.node.Stalls(),
-		Troubles: d.under.troubles(),
+		Troubles: d.under.troubles(), Refused: d.away.refusals(),
 	}
 }
 

@@ -62,7 +62,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	}
 	if cfg.Qnetd.Listen != "" {
 		var err error
-		if f.qnet, err = openQnetd(cfg, b, care.life.Sockets.Track, care.certs.Qnetd, log, reg); err != nil {
+		if f.qnet, err = openQnetd(cfg, b, strange, care.life.Sockets.Track, care.certs.Qnetd, log, reg); err != nil {
 			return nil, f.closeAfter(err)
 		}
 	}
@@ -83,7 +83,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		f.dns, err = dnsfailover.NewServer(dnsfailover.Config{
 			TLSAddrs: tlsAddrs, TLS: secure,
 			Addrs: []string{cfg.DNS.Listen}, Source: source, Log: log, Registerer: reg, ID: cfg.Node, Version: version,
-			RateLimit: cfg.DNS.rateLimit(), Transfer: cfg.DNS.Transfer.transfer(), Updates: cfg.DNS.Update.updates(b),
+			RateLimit: cfg.DNS.rateLimit(), Transfer: cfg.DNS.Transfer.transfer(), Updates: cfg.DNS.Update.updates(b, strange),
 		})
 		if err != nil {
 			return nil, f.closeAfter(err)

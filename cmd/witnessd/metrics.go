@@ -25,6 +25,7 @@ func newStateMetrics(view func() witness.View) *stateMetrics {
 		labels []string
 	}{
 		"health":                  {"How protected the witnesses are: 0 protected, 2 unprotected, 6 down.", []string{"word", "cause"}},
+		"witness_able":            {"1 if the witness can be relied on, as far as this one knows: it answers, and stores the log. The cause says what keeps it from that.", []string{"witness", "cause"}},
 		"cluster_health":          {"How protected the cluster is now: 0 protected, 1 unfenced, 2 unprotected, 3 switchover, 4 suspect, 5 failover, 6 down.", []string{"cluster", "word", "cause"}},
 		"cluster_epoch":           {"Epoch of the cluster; rises by one with every grant.", []string{"cluster"}},
 		"cluster_held":            {"1 while the holder's lease is dead and its leader key is kept.", []string{"cluster"}},
@@ -69,6 +70,10 @@ func (m *stateMetrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
 	}
 	health("health", v.Witnesses())
+	for _, name := range v.Voters {
+		able, cause := v.Ability(name)
+		gauge("witness_able", flag(able), name, cause)
+	}
 	for name, c := range s.Clusters() {
 		health("cluster_health", v.Health(name), name)
 		gauge("cluster_epoch", float64(c.Epoch), name)

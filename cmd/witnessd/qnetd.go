@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 	"quorate/witness/pki"
 	"quorate/witness/qnetd"
@@ -138,13 +139,14 @@ func ownQnetdTLS(cfg *Config, sign func(name string) (*tls.Certificate, error)) 
 	}
 }
 
-func openQnetd(cfg Config, b *backend, track func(net.Conn), sign func(string) (*tls.Certificate, error), log *slog.Logger, reg prometheus.Registerer) (*qnetd.Server, error) {
+func openQnetd(cfg Config, b *backend, strange *strangers, track func(net.Conn), sign func(string) (*tls.Certificate, error), log *slog.Logger, reg prometheus.Registerer) (*qnetd.Server, error) {
 	if cfg.Qnetd.own {
 		cfg.Qnetd.tls = ownQnetdTLS(&cfg, sign)
 	}
 	s := &qnetd.Server{
 		Listen: cfg.Qnetd.Listen, Node: b, Log: log, Contact: contactTime(cfg.Timing), Track: track,
-		TLS: qnetd.TLS{Mode: cfg.Qnetd.TLS, CertRequired: cfg.Qnetd.TLS != qnetd.TLSOff && cfg.Qnetd.ClientCert == "required", Config: cfg.Qnetd.tls},
+		Refused: func(cluster, remote, why string) { strange.turnAway(drift.PortQnetd, cluster, remote, why) },
+		TLS:     qnetd.TLS{Mode: cfg.Qnetd.TLS, CertRequired: cfg.Qnetd.TLS != qnetd.TLSOff && cfg.Qnetd.ClientCert == "required", Config: cfg.Qnetd.tls},
 	}
 	if err := s.Open(); err != nil {
 		return nil, err

@@ -24,12 +24,36 @@ import (
 	"quorate/witness/seal"
 )
 
-// rebirth makes the entry with which a state begins a new life.
-func rebirth(s *witness.State, cmd witness.Reborn) witness.Entry {
+// rebirth makes the entry with which a state begins a new life, at the index of
+// [witness.State.Beginning].
+func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Reborn) witness.Entry {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, witness.Level
-	return witness.Entry{Index: s.Index + witness.RebornStep, Term: s.Term, Cmd: cmd, Stamp: witness.Stamp{Time: s.Now, Wall: time.Now().UnixMilli()}}
+	return witness.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: witness.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
+}
+
+// clockFlag lets a machine without a clock restore.
+func clockFlag(c *cobra.Command) *string {
+	return c.Flags().String("clock", "", "the time now, such as 2026-12-24T18:00:00Z, if the clock of this machine is wrong")
+}
+
+func clockOf(given string) (time.Time, error) {
+	if given == "" {
+		return time.Now(), nil
+	}
+	t, err := time.Parse(time.RFC3339, given)
+	if err != nil {
+		return t, fmt.Errorf("--clock %s is no time such as 2026-12-24T18:00:00Z", given)
+	}
+	return t, nil
+}
+
+// sayBegin says from where everything goes on, and that this was taken from a clock.
+func sayBegin(w io.Writer, who string, s *witness.State) {
+	fmt.Fprintf(w, "%s as cluster %016x, life %d\n", who, s.ClusterID, s.Life+1)
+	fmt.Fprintf(w, "epochs, revisions and serials go on from those of %s, the time now: if that is wrong, begin again with --clock, or a later restore begins below this one\n",
+		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
 func nodeOptions(cfg *Config) node.Options {
@@ -40,6 +64,7 @@ func nodeOptions(cfg *Config) node.Options {
 
 func restoreCommand() *cobra.Command {
 	var config, file, key, keys, by string
+	var clock *string
 	c := &cobra.Command{
 		Use: "restore --config FILE --backup FILE --key FILE", Short: "Begin a new cluster with what a backup holds",
 		Long: `restore prepares the empty data directory of the first witness of a new cluster, which
@@ -47,8 +72,9 @@ has everything that the backup holds. Start the witness then, and let the others
 
 It is for the loss of all witnesses. The old ones must never run again: the new cluster
 refuses them, but clients that still reach a majority of them would be answered twice.
-Nobody holds a cluster until its primary shows itself, every epoch is higher by a
-million, and no order of the past is carried out.`,
+Nobody holds a cluster until its primary shows itself, every epoch is higher than any
+before, and no order of the past is carried out. What never falls begins with the time
+of the restore, also if the same backup is restored again: so the clock has to be right.`,
 		Example: "  witnessd restore --config /etc/quorate/witnessd.yaml --backup quorate-20261217T050000Z.backup --key backup.key",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -56,9 +82,14 @@ million, and no order of the past is carried out.`,
 			if err != nil {
 				return err
 			}
-			return restore(c.OutOrStdout(), cfg, filepath.Join(filepath.Dir(config), identityFolder), file, key, keys, by)
+			now, err := clockOf(*clock)
+			if err != nil {
+				return err
+			}
+			return restore(c.OutOrStdout(), cfg, filepath.Join(filepath.Dir(config), identityFolder), file, key, keys, by, now)
 		},
 	}
+	clock = clockFlag(c)
 	c.Flags().StringVarP(&config, "config", "c", "", "node configuration (YAML) of the first witness")
 	c.Flags().StringVar(&file, "backup", "", "the backup")
 	c.Flags().StringVar(&key, "key", "", "file with the private key that opens it")
@@ -67,13 +98,17 @@ million, and no order of the past is carried out.`,
 	return c
 }
 
-func restore(w io.Writer, cfg *Config, folder, file, key, keys, by string) error {
+func restore(w io.Writer, cfg *Config, folder, file, key, keys, by string, now time.Time) error {
 	b, c, err := readBackup(file, key, keys)
 	if err != nil {
 		return err
 	}
 	if b.Cluster != cfg.Cluster {
 		return fmt.Errorf("the backup is one of the witness cluster %q, this one is called %q: correct `cluster:`, by which the witnesses know each other", b.Cluster, cfg.Cluster)
+	}
+	index, err := c.State.Beginning(now, b.Wall)
+	if err != nil {
+		return err
 	}
 	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 		return fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
@@ -83,7 +118,7 @@ func restore(w io.Writer, cfg *Config, folder, file, key, keys, by string) error
 	if cmd.Public, cmd.Keys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
 		return err
 	}
-	s, res, _ := c.State.Apply(rebirth(c.State, cmd))
+	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))
 	if res.Err != nil {
 		return res.Err
 	}
@@ -94,7 +129,7 @@ func restore(w io.Writer, cfg *Config, folder, file, key, keys, by string) error
 		return err
 	}
 	fmt.Fprintf(w, "restored state %s of %s\n", b.StateHash, made)
-	fmt.Fprintf(w, "it goes on as cluster %016x, life %d; the epochs of its clusters are %d higher\n", s.ClusterID, s.Life+1, witness.RebornEpochs)
+	sayBegin(w, "it goes on", s)
 	fmt.Fprintf(w, "next: start witnessd here; start the others with join: true and an empty data directory; witnessctl member add NAME ADDRESS\n")
 	return nil
 }
@@ -118,6 +153,7 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 
 func recoverCommand() *cobra.Command {
 	var config, name, by string
+	var clock *string
 	var lost []string
 	c := &cobra.Command{
 		Use: "recover --config FILE --i-have-lost NAME,NAME", Short: "Let the last witness go on alone when a majority is lost for good",
@@ -129,6 +165,10 @@ confirmed. As after a restore, nobody holds a cluster until its primary shows it
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := LoadConfig(config)
+			if err != nil {
+				return err
+			}
+			now, err := clockOf(*clock)
 			if err != nil {
 				return err
 			}
@@ -146,9 +186,10 @@ confirmed. As after a restore, nobody holds a cluster until its primary shows it
 			if name != cfg.Cluster {
 				return fmt.Errorf("this cluster is not called %q: nothing is changed", name)
 			}
-			return recoverAlone(c.Context(), c.OutOrStdout(), cfg, lost, by)
+			return recoverAlone(c.Context(), c.OutOrStdout(), cfg, lost, by, now)
 		},
 	}
+	clock = clockFlag(c)
 	c.Flags().StringVarP(&config, "config", "c", "", "node configuration (YAML) of this witness")
 	c.Flags().StringSliceVar(&lost, "i-have-lost", nil, "every other witness")
 	c.Flags().StringVar(&name, "cluster", "", "name of the cluster, instead of typing it")
@@ -156,14 +197,16 @@ confirmed. As after a restore, nobody holds a cluster until its primary shows it
 	return c
 }
 
-func recoverAlone(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string) error {
+func recoverAlone(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
 	s, err := node.Recover(ctx, nodeOptions(cfg), lost, func(s *witness.State) (witness.Entry, error) {
-		return rebirth(s, witness.Reborn{From: "what " + cfg.Node + " knew when " + strings.Join(lost, " and ") + " were lost", By: by, Lost: lost}), nil
+		index, err := s.Beginning(now, 0)
+		from := "what " + cfg.Node + " knew when " + strings.Join(lost, " and ") + " were lost"
+		return rebirth(s, index, now, witness.Reborn{From: from, By: by, Lost: lost}), err
 	})
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "%s goes on alone as cluster %016x, life %d; the epochs of its clusters are %d higher\n", cfg.Node, s.ClusterID, s.Life+1, witness.RebornEpochs)
+	sayBegin(w, cfg.Node+" goes on alone", s)
 	fmt.Fprintln(w, "next: start witnessd here; let new witnesses join under names that were never used; witnessctl secrets rotate")
 	return nil
 }

@@ -73,7 +73,7 @@ func Run(ctx context.Context, opts Options) error {
 	b.Handle(probe.LifeMethod, life.Answer)
 	fencer := &reconcile.Fencer{Life: life, Drivers: drivers.Fence(opts.Config.Node, lines), Reveal: keeper.Reveal, AllowLocal: opts.Config.Fencing.AllowLocal}
 	checker := &reconcile.Checker{Node: b, Fencer: fencer, Log: log, Timing: reconcile.CheckTiming{Interval: opts.Config.Fencing.Check}}
-	compare := newDrifter(b, &opts.Config, under, reg)
+	compare := newDrifter(b, &opts.Config, under, strange, reg)
 	history, err := openAuditor(opts.Config, b, log, reg)
 	if err != nil {
 		_ = n.Close()

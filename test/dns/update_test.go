@@ -67,7 +67,7 @@ func TestUpdates(t *testing.T) {
 		}
 		var out []string
 		for _, rr := range reply.Answer {
-			out = append(out, strings.Join(strings.Fields(rr.String())[4:], " "))
+			out = append(out, strings.SplitN(rr.String(), "\t", 5)[4])
 		}
 		return strings.Join(out, ",")
 	}
@@ -91,6 +91,13 @@ func TestUpdates(t *testing.T) {
 			}
 			if a, txt := lookup("x", dns.TypeA), lookup("_acme", dns.TypeTXT); a != "192.0.2.7" || txt != `"token"` {
 				t.Errorf("%s: %s, %s", tool, a, txt)
+			}
+			// Names that DNS allows and hosts cannot have: external-dns and DNS-SD write them.
+			if out, err := say(tool, key, "add a-*.apps."+Apex+" 60 TXT owner\nadd Front\\032Desk._ipp."+Apex+" 60 TXT desk\nadd 0/26."+Apex+" 60 TXT part", args...); err != nil {
+				t.Errorf("%s: %v\n%s", tool, err, out)
+			}
+			if got := lookup("a-*.apps", dns.TypeTXT) + lookup(`front\032desk._ipp`, dns.TypeTXT) + lookup("0/26", dns.TypeTXT); got != `"owner""desk""part"` {
+				t.Errorf("%s: %s", tool, got)
 			}
 			if out, err := say(tool, key, "prereq nxdomain x."+Apex+"\nadd x."+Apex+" 60 A 192.0.2.8", args...); err == nil || !strings.Contains(out, "YXDOMAIN") {
 				t.Errorf("%s with a condition that does not hold: %v\n%s", tool, err, out)

@@ -112,8 +112,8 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 		{"_patroni._tcp.primary.pg.bench.test.", dns.TypeSRV, dns.RcodeSuccess, 1},
 		{"console.primary.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 2},
 		{"console.replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0}, // the only one there could be is off
-		{"replica.pg.bench.test.", dns.TypeMX, dns.RcodeSuccess, 0},
-		{"replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0}, // withdrawn
+		{"replica.pg.bench.test.", dns.TypeMX, dns.RcodeSuccess, 1},
+		{"replica.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 1}, // nobody is left: an alias without addresses
 		{"pg2.pg.bench.test.", dns.TypeA, dns.RcodeSuccess, 0},     // fenced
 		{"_postgresql._tcp.replica.pg.bench.test.", dns.TypeSRV, dns.RcodeSuccess, 0},
 	} {

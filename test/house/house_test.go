@@ -26,11 +26,12 @@ type rule struct {
 
 // The longest matching folder wins.
 var rules = []rule{
-	{folder: "witness", allow: []string{"witness/kv", "witness/vote"}, pure: true},
+	{folder: "witness", allow: []string{"witness/kv", "witness/vote", "witness/patroni"}, pure: true},
 	{folder: "witness/kv", pure: true},
 	{folder: "witness/vote", pure: true},
+	{folder: "witness/patroni", pure: true},
 	{folder: "witness/sim", allow: []string{"witness", "witness/kv", "witness/vote", "witness/sim"}, pure: true},
-	{folder: "witness/node", allow: []string{"witness", "witness/kv", "witness/node"}},
+	{folder: "witness/node", allow: []string{"witness", "witness/kv", "witness/node", "witness/pki"}},
 	{folder: "witness/reconcile", allow: []string{"witness", "witness/kv", "fencing"}, forbid: raftish},
 	{folder: "witness/probe", allow: []string{"witness", "witness/kv"}, forbid: raftish},
 	{folder: "witness/audit", allow: []string{"witness"}, forbid: raftish},

@@ -41,7 +41,7 @@ postgresql:
   listen: IP:5432
   connect_address: IP:5432
   data_dir: /var/lib/postgresql/data
-  bin_dir: /usr/lib/postgresql/15/bin
+  bin_dir: BIN
   pgpass: /var/lib/postgresql/pgpass
   pg_hba:
   - local all all trust
@@ -63,11 +63,15 @@ func (s *setup) databases() {
 	if out, err := build.CombinedOutput(); err != nil {
 		s.t.Fatalf("build labbmc: %v\n%s", err, out)
 	}
+	programs, err := lab.PostgreSQL()
+	if err != nil {
+		s.t.Fatal(err)
+	}
 	s.reach("db1", "db2")
 	for i, name := range []string{"db1", "db2"} {
 		h := s.hosts[name]
 		s.exec(h, "mkdir -p /etc/patroni && useradd --system --home-dir /var/lib/postgresql --create-home postgres && chown postgres /etc/patroni")
-		text := strings.NewReplacer("IP", h.IP(), "NAME", fmt.Sprintf("pg%d", i+1)).Replace(patroniConf)
+		text := strings.NewReplacer("IP", h.IP(), "BIN", programs, "NAME", fmt.Sprintf("pg%d", i+1)).Replace(patroniConf)
 		if err := os.WriteFile(filepath.Join(h.Root(), "etc/patroni/config.yml"), []byte(text), 0o644); err != nil {
 			s.t.Fatal(err)
 		}

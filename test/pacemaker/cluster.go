@@ -114,6 +114,7 @@ func (n *Node) Boot(ctx context.Context) error {
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 chown -R hacluster:haclient var-lib-pacemaker %[2]s/pacemaker
 chmod 750 var-lib-pacemaker
+mkdir -p /var/lib/corosync # since 3.1.9 its unit makes it
 mount --bind etc-corosync /etc/corosync
 mount --bind var-lib-corosync /var/lib/corosync
 mount --bind var-lib-pacemaker /var/lib/pacemaker

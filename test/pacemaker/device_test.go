@@ -196,6 +196,42 @@ func TestWinnerIsIsolatedAtOnce(t *testing.T) {
 	c.neverTwoSides(t)
 }
 
+// proveDevices powers every node off and on once, as an operator does in a quiet hour: nobody is taken for off who may still
+// count the vote, on the word of a device that was never seen to follow its host.
+func (c *Cluster) proveDevices(t *testing.T, w *Witnesses) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		// In the place of pcsd: a witness has to hear the host, which then falls silent.
+		if _, err := n.Host.Start(lab.Command{Name: "pcsd", Argv: []string{"/usr/bin/python3", "-m", "http.server", "2224"}}); err != nil {
+			t.Fatal(err)
+		}
+		err := lab.Until(t.Context(), bound, "an answer of "+n.Name, func(ctx context.Context) error {
+			conn, err := w.Nodes[0].Host.DialContext(ctx, "tcp", n.Host.IP()+":2224")
+			if err == nil {
+				err = conn.Close()
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, argv := range [][]string{{"fence", "off", n.Name, "--yes", "--override", "fence.holder"}, {"fence", "on", n.Name}} {
+			if out, err := w.Ctl(t.Context(), append(argv, "--by", "alice", "--reason", "prove its BMC")...); err != nil {
+				t.Fatal(out, err)
+			}
+		}
+		if err := n.Boot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Start(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.WaitWhole(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestStickyVote: with lms and wait_for_all a node keeps its vote when it loses
 // the witnesses, and nobody can see wait_for_all from outside. Unless the cluster
 // is declared free of it the vote is handed over only when that node is proven off.
@@ -204,6 +240,7 @@ func TestStickyVote(t *testing.T) {
 		Settings: Settings{Nodes: 2, Timeout: short, Algorithm: lms},
 		policy:   "  fencing: on-request", fences: true,
 	})
+	c.proveDevices(t, w)
 	cut := time.Now()
 	if err := c.Cut(t.Context(), c.Nodes[0]); err != nil {
 		t.Fatal(err)

@@ -90,6 +90,44 @@ func TestPacemakerFencesTheLoser(t *testing.T) {
 	}
 }
 
+// TestFencedNodeLivesOn: a person says of a running node that it is off, and is believed. Pacemaker there ends itself and
+// corosync, and what it had started runs on: the status of the witnesses tells of it.
+func TestFencedNodeLivesOn(t *testing.T) {
+	c, w := device(t, variant{Settings: Settings{Nodes: 2}, policy: "  fencing: on-request", fences: true})
+	if err := c.StartPacemaker(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Configure(t.Context(), w.URLs()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.WaitService(t.Context(), c.Nodes[0], c.Nodes...); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, c.Nodes[0], "stonith_admin --confirm "+c.Nodes[1].Name)
+	err := lab.Until(t.Context(), bound, "the status to tell of the node", func(ctx context.Context) error {
+		out, err := w.Ctl(ctx, "status")
+		if err == nil && !strings.Contains(out, "lives on outside the cluster") {
+			err = errors.New(out)
+		}
+		if err == nil {
+			t.Log(out)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = lab.Until(t.Context(), bound, "corosync to end there", func(ctx context.Context) error {
+		if out, err := c.Nodes[1].sh(ctx, "pidof corosync"); err == nil {
+			return errors.New("it runs: " + out)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestFencingOutlastsItsDevice: the BMC of the loser lets nobody in for a while. Pacemaker gives up after ten requests, which
 // an agent that fails at once uses up in 20 s, and comes back after a quarter of an hour.
 func TestFencingOutlastsItsDevice(t *testing.T) {

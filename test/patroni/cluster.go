@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,9 +56,11 @@ type Member struct {
 	Name string
 	Host *lab.Host
 
-	dir     string
-	config  string
-	patroni *lab.Process
+	dir      string
+	config   string
+	programs string // the folder of PostgreSQL's
+	tags     string // YAML
+	patroni  *lab.Process
 }
 
 // SocketDir is the directory of the member's PostgreSQL socket.
@@ -75,12 +78,16 @@ func NewCluster(ctx context.Context, l *lab.Lab, client *lab.Host, s Settings) (
 		Transport: &http.Transport{DialContext: client.DialContext, DisableKeepAlives: true},
 		Timeout:   3 * time.Second,
 	}}
+	programs, err := lab.PostgreSQL()
+	if err != nil {
+		return nil, err
+	}
 	for i := 1; i <= 3; i++ {
 		host, err := l.Host(ctx, fmt.Sprintf("db%d", i), fmt.Sprintf("10.77.0.%d", 20+i))
 		if err != nil {
 			return nil, err
 		}
-		m := &Member{Name: fmt.Sprintf("pg%d", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name())}
+		m := &Member{Name: fmt.Sprintf("pg%d", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: programs, tags: plainTags}
 		m.config = filepath.Join(m.dir, "patroni.yml")
 		if err := m.prepare(s); err != nil {
 			return nil, err
@@ -109,6 +116,23 @@ func (m *Member) prepare(s Settings) error {
 		}
 	}
 	return os.WriteFile(m.config, []byte(m.yaml(s)), 0o644)
+}
+
+// Tag gives a running member other tags (YAML), as its operator does: patroni.yml, then SIGHUP.
+func (m *Member) Tag(s Settings, tags string) error {
+	if m.tags == tags {
+		return nil
+	}
+	m.tags = tags
+	if err := os.WriteFile(m.config, []byte(m.yaml(s)), 0o644); err != nil {
+		return err
+	}
+	select {
+	case <-m.patroni.Done(): // its next start reads them
+		return nil
+	default:
+		return syscall.Kill(m.patroni.PID, syscall.SIGHUP)
+	}
 }
 
 // Start starts Patroni on a member; Patroni starts PostgreSQL.

@@ -12,6 +12,9 @@ const (
 	retrySeconds = 5
 )
 
+// plainTags are those of Patroni's own example.
+const plainTags = "{nofailover: false, noloadbalance: false, clonefrom: false, nosync: false}"
+
 // configTemplate is Patroni's configuration; only the store's endpoints differ
 // between etcd and the witnesses. Neither initdb nor PostgreSQL syncs its files:
 // hosts lose their processes here, never their page cache.
@@ -52,7 +55,7 @@ postgresql:
   connect_address: IP:5432
   use_unix_socket: true
   data_dir: DIR/data
-  bin_dir: /usr/lib/postgresql/15/bin
+  bin_dir: BIN
   pgpass: DIR/pgpass
   basebackup:
   - checkpoint: fast
@@ -69,7 +72,7 @@ postgresql:
     unix_socket_directories: DIR/sock
     shared_buffers: 32MB
     fsync: "off"
-tags: {nofailover: false, noloadbalance: false, clonefrom: false, nosync: false}
+tags: TAGS
 watchdog:
   mode: "off"
 `
@@ -82,7 +85,7 @@ func (m *Member) yaml(s Settings) string {
 	}
 	return strings.NewReplacer(
 		"SCOPE", scope, "NAMESPACE", namespace, "NAME", m.Name,
-		"IP", m.Host.IP(), "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", failsafe,
+		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", failsafe,
 		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(loopSeconds), "RETRY", strconv.Itoa(retrySeconds),
 	).Replace(configTemplate)
 }

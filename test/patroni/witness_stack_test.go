@@ -58,7 +58,39 @@ func witnessStack(t *testing.T, name string, v variant) *stack {
 	}
 	s.finder = probe.DNS{Name: primaryName, Servers: witnesses.DNS(), Dial: client.DialContext}
 	s.waitProtected(t)
+	if v.fast == "on" {
+		s.proveDevices(t)
+	}
 	return s
+}
+
+// proveDevices powers every host off and on once, as an operator does in a quiet hour:
+// fast fencing acts only by devices that were seen to follow their hosts.
+func (s *stack) proveDevices(t *testing.T) {
+	t.Helper()
+	off := func(m *Member) {
+		t.Helper()
+		must(t, s.ctl(t, "fence", "off", m.Host.Name(), "--by", "alice", "--reason", "prove its BMC", "--yes", "--override", "fence.blast-radius"))
+		s.revive(t, m)
+	}
+	first := s.view(t).Holder
+	next := ""
+	for _, m := range s.cluster.Members {
+		if m.Name != first {
+			off(m)
+			next = m.Name
+		}
+	}
+	must(t, s.ctl(t, "switchover", scope, "--to", next, "--by", "alice", "--reason", "prove the last BMC"))
+	s.waitProtected(t)
+	last, err := s.cluster.Member(first)
+	must(t, err)
+	off(last)
+}
+
+func (s *stack) ctl(t *testing.T, argv ...string) error {
+	_, err := s.witnesses.Ctl(t.Context(), argv...)
+	return err
 }
 
 // waitProtected waits until the witnesses call the cluster fully protected: they

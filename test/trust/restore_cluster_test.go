@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"quorate/test/lab"
-	"quorate/witness"
 	"quorate/witness/httpapi"
 )
 
@@ -116,7 +115,7 @@ func TestRestoreCluster(t *testing.T) {
 	t.Logf("RESTORE seconds=%.1f serving=%.1f", time.Since(began).Seconds(), serving.Seconds())
 
 	after, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || after.ClusterID == before.ClusterID || after.Config == 0 || after.Index <= before.Index+witness.RebornStep/2 {
+	if err != nil || after.ClusterID == before.ClusterID || after.Config == 0 || after.Index <= 1000*before.Index {
 		t.Errorf("after: %+v, %v", after, err)
 	}
 	demo, err := ask[struct {
@@ -125,7 +124,7 @@ func TestRestoreCluster(t *testing.T) {
 			Epoch        uint64
 		}
 	}](r, "w1", "witnessctl cluster list")
-	if err != nil || len(demo.Clusters) != 1 || demo.Clusters[0].Epoch != witness.RebornEpochs || demo.Clusters[0].Holder != "" {
+	if err != nil || len(demo.Clusters) != 1 || demo.Clusters[0].Epoch <= 1000*before.Index || demo.Clusters[0].Holder != "" {
 		t.Errorf("%+v, %v", demo, err)
 	}
 }

@@ -27,6 +27,7 @@ type Self struct {
 	Firewall     string            `json:"firewall,omitempty"`     // fingerprint of its rules; "" = not readable
 	Stalls       uint64            `json:"stalls,omitempty"`       // times its disk hung since it was started
 	Troubles     []OwnTrouble      `json:"troubles,omitempty"`     // with its machine
+	Refused      []Refusal         `json:"refused,omitempty"`      // whom it turned away lately
 	Wall         int64             `json:"wall"`                   // its clock, Unix milliseconds
 }
 
@@ -95,6 +96,7 @@ func Compare(all []Heard, now time.Time) []Difference {
 		for _, t := range heard[i].Troubles {
 			add(Difference{"drift.hardware", t.Grave, []string{heard[i].Node}, heard[i].Node + ": " + t.Text, look(t.Do, heard[i].Node, t.Run)})
 		}
+		refused(&heard[i].Self, add)
 		if heard[i].Stalls > 0 {
 			add(Difference{"drift.disk", true, []string{heard[i].Node}, fmt.Sprintf("the disk of %s hangs (%d since it was started): each time it left its peers", heard[i].Node, heard[i].Stalls), look("the kernel says more; replace the disk:", heard[i].Node, "dmesg --level=err,warn")})
 		}

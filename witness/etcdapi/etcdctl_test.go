@@ -160,6 +160,15 @@ func (c *etcdctl) stream(args ...string) func() string {
 	}
 }
 
+// TestEtcdctlDatascale: the check reads how much memory the server has, at the address for clients.
+func TestEtcdctlDatascale(t *testing.T) {
+	s := start(t)
+	out := newEtcdctl(t, "--endpoints", s.addr).run("", "check", "datascale", "--load", "s")
+	if !strings.Contains(out, "PASS: Approximate system memory used") {
+		t.Errorf("no memory in:\n%s", out)
+	}
+}
+
 func TestEtcdctlWithPassword(t *testing.T) {
 	s := start(t, withAccess(guarded(t)))
 	ctl := newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:secret")

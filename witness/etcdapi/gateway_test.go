@@ -105,6 +105,16 @@ func TestGuardedPut(t *testing.T) {
 	s.want("/v3/kv/put", `{"key":"`+b64(key)+`","value":"YQ=="}`, 400, fmt.Sprintf(`{"code":9,"message":%q,"error":%q}`, msg, msg))
 }
 
+// TestGuardedRemove: what `patronictl remove` asks for. Patroni repeats code 9 until its
+// retry_timeout and then says only that; it shows the reason of code 3 at once.
+func TestGuardedRemove(t *testing.T) {
+	s := start(t)
+	key := "/service/demo/leader"
+	s.b.guarded.Store(&key)
+	msg := "quorate: the leader key is guarded: pg1 is being fenced; to remove the whole cluster, stop Patroni on all its hosts first"
+	s.want("/v3/kv/deleterange", `{"key":"`+b64("/service/demo/")+`","range_end":"`+b64("/service/demo0")+`"}`, 400, fmt.Sprintf(`{"code":3,"message":%q,"error":%q}`, msg, msg))
+}
+
 func TestErrors(t *testing.T) {
 	s := start(t)
 	s.post("/v3/kv/put", `{"key":"YQ==","value":"YQ=="}`)

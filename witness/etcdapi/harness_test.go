@@ -81,7 +81,7 @@ func (b *backend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error
 		<-ctx.Done()
 		return kv.TxnResult{}, ctx.Err()
 	}
-	if g := b.guarded.Load(); g != nil && len(t.Success) == 1 && t.Success[0].Put != nil && string(t.Success[0].Put.Key) == *g {
+	if g := b.guarded.Load(); g != nil && len(t.Success) == 1 && (t.Success[0].Put != nil && string(t.Success[0].Put.Key) == *g || t.Success[0].Delete != nil) {
 		if b.refusal != nil {
 			return kv.TxnResult{}, b.refusal
 		}

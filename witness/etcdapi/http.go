@@ -11,6 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -76,6 +79,11 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 	mux.Handle(watchPath, s.sessions.watching(v3))
 	mux.HandleFunc("GET /version", version)
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) { a.health(w, r) })
+	// `etcdctl check datascale` reads process_resident_memory_bytes here. All other metrics
+	// are at the API's address, where it is decided who may read them.
+	memory := prometheus.NewRegistry()
+	memory.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(memory, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok\n") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		if err := a.before(r.Context(), false); err != nil {

@@ -46,6 +46,11 @@ func (k *keyspace) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 
 func (k *keyspace) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	res, err := k.write(ctx, kv.DeleteTxn(deleteFrom(r)))
+	if s, ok := status.FromError(err); ok && s.Code() == codes.FailedPrecondition {
+		// This is `patronictl remove`: Patroni itself gives its key up by a transaction.
+		// With that code it would ask on until retry_timeout, and then not say why.
+		return nil, status.Error(codes.InvalidArgument, s.Message()+"; to remove the whole cluster, stop Patroni on all its hosts first")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -111,7 +111,7 @@ func TestPatroniTakesAndRenewsLeadership(t *testing.T) {
 		t.Fatal("a renewal has rewritten the leader key")
 	}
 	other := startPatroni(t, "pg2", s.addr, 10)
-	other.want("acquire", nil) // no `succeeded` in the reply
+	other.want("acquire", false) // no `succeeded` in the reply
 }
 
 // The lease of a guarded holder has ended, its keys wait for the fence: the holder
@@ -156,7 +156,7 @@ func TestPatroniComesBackToAHeldCluster(t *testing.T) {
 
 // A Patroni that was restarted on a host that is being fenced has a new lease and
 // puts `leader` without a compare. The refusal must reach it as a failure of the DCS.
-// NotFound is the negative control: it is swallowed, and Patroni believes that it leads.
+// NotFound is the negative control: 3.x swallows it, and believes that it leads.
 func TestPatroniAndTheRefusedPut(t *testing.T) {
 	for _, c := range []struct {
 		refusal error // nil = what the API chooses for ErrGuarded
@@ -177,7 +177,7 @@ func TestPatroniAndTheRefusedPut(t *testing.T) {
 		if lost := o.Raised != "" && o.IsDCSError; lost != c.lost {
 			t.Fatalf("refused with %v: update_leader: %+v", c.refusal, o)
 		}
-		if !c.lost && o.Result != true {
+		if swallowed := again.do("major").Result.(float64) < 4; !c.lost && o.Result != swallowed {
 			t.Fatalf("negative control: %+v", o)
 		}
 		if leaderLease(s) != lease {

@@ -80,6 +80,7 @@ func TestEveryOperation(t *testing.T) {
 		"make-backup":     {"/v1/backup", "", admin},
 		"replace-member":  {"/v1/members/w4/replace", `{"name":"w5","peer":"x:1"}`, admin},
 		"set-vote":        {"/v1/members/w4/vote", `{"vote":true}`, admin},
+		"update-member":   {"/v1/members/w4/address", `{"peer":"10.0.0.4:7400"}`, admin},
 		"check-members":   {"/v1/members/check", "", read},
 		"move-leader":     {"/v1/leader", `{}`, admin},
 		"list-clusters":   {"/v1/clusters", "", all},

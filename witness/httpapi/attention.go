@@ -56,6 +56,11 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 		}
 	}
 	out = append(out, trustAttention(s, sees, told, maxAttention-len(out))...)
+	for name := range s.Clusters() {
+		if hosts, cost, do := s.Unproven(name); len(hosts) > 0 && len(out) < maxAttention && sees(name, "") {
+			out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("no fence device of %s was seen to go off together with its host yet: %s", strings.Join(hosts, ", "), cost), Do: do})
+		}
+	}
 	out = append(out, append(memberAttention(s, n, a.view(s).Witnesses()), a.backupAttention(n)...)...)
 	if a.opts.Access != nil && !s.HasPrincipals() {
 		out = append(out, Attention{Text: "nobody is declared: whoever reaches a port in clear may do everything", Do: []witness.Remedy{

@@ -83,6 +83,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"remove-member":     {"/v1/members/w4", ""},
 		"replace-member":    {"/v1/members/w4/replace", `{"name":"w5","peer":"x:1"}`},
 		"set-vote":          {"/v1/members/w4/vote", `{"vote":true}`},
+		"update-member":     {"/v1/members/w4/address", `{"peer":"10.0.0.4:7400"}`},
 		"move-leader":       {"/v1/leader", `{"to":"w2"}`},
 		"switchover":        {"/v1/clusters/demo/switchover", `{"reason":"r"}`},
 		"prepare-cluster":   {"/v1/clusters/demo/prepare", `{"state":"prepare","reason":"r"}`},

@@ -157,7 +157,13 @@ func unfit(s *witness.State, c *witness.Cluster, m *witness.Member) string {
 	if c.Guard != nil {
 		return "its lease is dead"
 	}
-	holder := *m // what keeps others from taking over does not matter for it
-	holder.NoFail, holder.Position = false, c.Optime
-	return witness.Unfit(s, c, &holder)
+	switch { // what keeps others from taking over does not matter for it
+	case m.Host == "":
+		return "not declared"
+	case s.Host(m.Host).Fenced:
+		return "its host is fenced"
+	case !m.Healthy():
+		return "state " + m.State
+	}
+	return ""
 }

@@ -67,6 +67,9 @@ type confirmInput struct {
 	}
 }
 
+// confirmWait is for the leader's plan, which follows at once.
+const confirmWait = "5s"
+
 func (a *API) routeFences(h huma.API) {
 	tags := []string{"fencing"}
 	register(a, h, huma.Operation{OperationID: "list-fences", Method: "GET", Path: "/v1/fences", Summary: "All hosts: what is fenced, by what, and why", Tags: tags},
@@ -91,7 +94,7 @@ func (a *API) routeFences(h huma.API) {
 		}, nil)
 	register(a, h, huma.Operation{OperationID: "confirm-off", Method: "POST", Path: "/v1/hosts/{host}/confirm-off", Summary: "A named person confirms that a host is off", Tags: tags},
 		func(ctx context.Context, in *confirmInput) (*requestOutput, error) {
-			return a.order(ctx, "", sign(ctx, in.Body.By, in.Body.Reason).request(witness.Request{
+			return a.order(ctx, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(witness.Request{
 				Kind: witness.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
 			}))
 		}, func(in *confirmInput) string { return a.clusterOn(in.Host) })

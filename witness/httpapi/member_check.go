@@ -20,7 +20,7 @@ func (a *API) checkMembers(s *witness.State) MemberCheck {
 	out := MemberCheck{Meta: a.meta(s), Trips: map[string]map[string]float64{}, Risks: placement(s, n)}
 	var seats []witness.Seat
 	for _, m := range n.Members {
-		seats = append(seats, witness.Seat{Name: m.Name, Voter: m.Voter, Alive: m.Alive})
+		seats = append(seats, witness.Seat{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
 		row := map[string]float64{}
 		for to, d := range m.Trips {
 			row[to] = float64(d.Round(10*time.Microsecond)) / float64(time.Millisecond)
@@ -42,7 +42,7 @@ func placement(s *witness.State, n NodeInfo) []witness.PlacementRisk {
 		declared[w.Name] = w
 	}
 	var specs []witness.WitnessSpec
-	trips := witness.Trips{}
+	trips, impaired := witness.Trips{}, []string(nil)
 	for _, m := range n.Members {
 		if !m.Voter {
 			continue
@@ -54,8 +54,11 @@ func placement(s *witness.State, n NodeInfo) []witness.PlacementRisk {
 		}
 		specs = append(specs, w)
 		trips[m.Name] = m.Trips
+		if m.Impaired != nil {
+			impaired = append(impaired, m.Name)
+		}
 	}
-	return witness.Placement(specs, trips, n.Heartbeat)
+	return witness.Placement(specs, trips, n.Heartbeat, impaired...)
 }
 
 // memberAttention has what a person should know of the witnesses.
@@ -76,6 +79,8 @@ func memberAttention(s *witness.State, n NodeInfo, h witness.Health) []Attention
 				Witness: m.Name, Text: "it is being removed and still a member",
 				Do: []witness.Remedy{{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"}},
 			})
+		case m.Impaired != nil && h.Word.OK(): // else it is told of as the reason
+			out = append(out, Attention{Witness: m.Name, Text: m.Impaired.Why, Do: m.Impaired.Do()})
 		case !m.Alive && h.Word.OK():
 			out = append(out, Attention{
 				Witness: m.Name, Text: "the others do not hear this witness",

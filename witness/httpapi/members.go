@@ -56,6 +56,12 @@ type VoteOrder struct {
 	MemberOrder
 }
 
+// AddressOrder says where a witness is now.
+type AddressOrder struct {
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port; it has to answer there"`
+	MemberOrder
+}
+
 type removeInput struct {
 	Name     string   `path:"name" maxLength:"63"`
 	By       string   `query:"by" maxLength:"200"`
@@ -104,6 +110,10 @@ func (a *API) routeMembers(h huma.API) {
 	register(a, h, huma.Operation{OperationID: "replace-member", Method: "POST", Path: "/v1/members/{name}/replace", Summary: "Take a witness in, and another one out", Tags: tags},
 		func(ctx context.Context, in *namedInput[NewMember]) (*answer[MembersBody], error) {
 			return a.changeMember(ctx, in.Body.change(witness.MemberReplace, in.Name, in.Body.Name, in.Body.Peer), in.Body.DryRun)
+		}, nil)
+	register(a, h, huma.Operation{OperationID: "update-member", Method: "POST", Path: "/v1/members/{name}/address", Summary: "Look for a witness at another address", Tags: tags},
+		func(ctx context.Context, in *namedInput[AddressOrder]) (*answer[MembersBody], error) {
+			return a.changeMember(ctx, in.Body.change(witness.MemberUpdate, in.Name, "", in.Body.Peer), in.Body.DryRun)
 		}, nil)
 	register(a, h, huma.Operation{OperationID: "set-vote", Method: "POST", Path: "/v1/members/{name}/vote", Summary: "Give a witness a vote, or take it", Tags: tags},
 		func(ctx context.Context, in *namedInput[VoteOrder]) (*answer[MembersBody], error) {

@@ -98,6 +98,9 @@ func (m *Memory) View() witness.View {
 			continue
 		}
 		v.Voters = append(v.Voters, member.Name)
+		if member.Impaired != nil {
+			v.Impaired = append(v.Impaired, *member.Impaired)
+		}
 		if member.Alive {
 			v.Alive = append(v.Alive, member.Name)
 		}

@@ -34,6 +34,7 @@ var operations = map[string]operation{
 	"make-backup":     {may: witness.MayConfigure},
 	"replace-member":  {may: witness.MayWitnesses},
 	"set-vote":        {may: witness.MayWitnesses},
+	"update-member":   {may: witness.MayWitnesses},
 	"check-members":   {may: witness.MayRead},
 	"move-leader":     {may: witness.MayWitnesses},
 	"list-clusters":   {may: witness.MayRead, on: part},

@@ -14,7 +14,7 @@ import (
 // RoleInput asks who has a role.
 type RoleInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
-	Role    string `path:"role" enum:"primary,replica"`
+	Role    string `path:"role" enum:"primary,replica,leader,standby-leader,read-write,read-only,synchronous,asynchronous,quorum,read-only-sync,read-only-quorum" doc:"as the health check of Patroni's REST API; a corosync cluster has primary and replica"`
 	Member  string `query:"member" doc:"ask about this member; without it, about any"`
 	Lag     int64  `query:"lag" minimum:"0" doc:"most bytes of WAL that a replica may be behind; 0 for any"`
 	MaxAge  string `query:"max_age" doc:"answer 503 when the state may be older, such as 30s; without it the cluster's max_stale holds"`
@@ -83,23 +83,12 @@ func (a *API) role(in *RoleInput) (*roleOutput, error) {
 		}
 	}
 	out := RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
-	lost := out.Health.Word == witness.Failover || out.Health.Word == witness.Down
+	has := hasRole(s, c, in, &out.Health)
 	for _, m := range members(s, c) {
-		has := m.Role == in.Role && !m.Fenced
-		if in.Role == RolePrimary {
-			has = has && !lost
-		} else {
-			has = has && m.Ready && (in.Lag == 0 || m.Lag != nil && *m.Lag <= in.Lag)
-		}
-		if has {
+		if has(&m) {
 			out.Members = append(out.Members, m.Name)
 			out.Yes = out.Yes || in.Member == "" || in.Member == m.Name
 		}
-	}
-	// The holder counts from its grant on, even before its member key is there.
-	if in.Role == RolePrimary && c.Quorum == nil && c.Holder != "" && !lost && c.MemberNamed(c.Holder) == nil && !s.Host(c.HolderHost).Fenced {
-		out.Members = append(out.Members, c.Holder)
-		out.Yes = out.Yes || in.Member == "" || in.Member == c.Holder
 	}
 	out.Text = roleText(c, in, &out)
 	if n := a.b.Node(); limit > 0 && !n.Quorum && n.Contact > limit {
@@ -111,6 +100,25 @@ func (a *API) role(in *RoleInput) (*roleOutput, error) {
 		code = http.StatusServiceUnavailable
 	}
 	return &roleOutput{Status: code, Body: out}, nil
+}
+
+// hasRole says of each member whether it has the role that is asked for: for a Patroni
+// cluster what Patroni's REST API answers, as far as the witnesses do not know better.
+func hasRole(s *witness.State, c *witness.Cluster, in *RoleInput, h *witness.Health) func(m *MemberView) bool {
+	near := func(m *MemberView) bool { return in.Lag == 0 || m.Lag != nil && *m.Lag <= in.Lag }
+	if c.Quorum != nil {
+		lost := h.Word == witness.Failover || h.Word == witness.Down
+		return func(m *MemberView) bool {
+			return m.Role == in.Role && !m.Fenced && (in.Role == RolePrimary && !lost || in.Role == RoleReplica && m.Ready && near(m))
+		}
+	}
+	leads, answers := s.Leads(c), s.Answers(c, in.Role)
+	return func(m *MemberView) bool {
+		if m.Name == leads {
+			return h.Word != witness.Failover && answers(m.Name)
+		}
+		return answers(m.Name) && near(m)
+	}
 }
 
 func roleText(c *witness.Cluster, in *RoleInput, out *RoleAnswer) string {

@@ -35,6 +35,7 @@ func (n *Node) attend(ctx context.Context) {
 			n.gap.Store(&ownGap{from: last, to: now})
 		}
 		last = now
+		n.yield()
 		if l := n.lead.Load(); l != nil && l.isReady() && n.State().Level >= witness.Needs(witness.Attendance{}) {
 			n.callRoll(ctx, l)
 		}
@@ -68,7 +69,7 @@ func (n *Node) callRoll(ctx context.Context, l *leadership) {
 	for _, m := range members {
 		if m.Voter {
 			news.Voters++
-			if now.Sub(m.Heard) < backWithin {
+			if now.Sub(m.Heard) < backWithin && m.Impaired == nil {
 				news.Alive++
 			}
 		}

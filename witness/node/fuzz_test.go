@@ -63,7 +63,7 @@ func FuzzStranger(f *testing.F) {
 	f.Add(frame.Bytes())
 	f.Add([]byte{kindRaft, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		p := &port{conns: map[*trackedConn]struct{}{}, meet: func(string, string) error { return nil }}
+		p := &port{conns: map[*trackedConn]struct{}{}, meet: func(byte, *greeting) error { return nil }, seen: func(string) *sighting { return nil }}
 		p.self = func() greeting {
 			return greeting{Version: greetingVersion, Cluster: "lab", From: "a", Disk: "1"}
 		}

@@ -28,6 +28,11 @@ type greeting struct {
 	To        string `json:"to,omitempty"` // empty = whoever listens there
 	Disk      string `json:"disk"`
 	Refuse    string `json:"refuse,omitempty"` // in an answer: why the connection ends here
+
+	Starts uint64    `json:"starts,omitempty"` // how often this witness was started, see memory
+	Run    string    `json:"run,omitempty"`    // of this process
+	Sure   bool      `json:"sure,omitempty"`   // it went back and has asked: what was seen of it before is void
+	Seen   *sighting `json:"seen,omitempty"`   // what was seen of the other one
 }
 
 const greetingVersion = 1

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -57,21 +59,24 @@ func newLab(t *testing.T, tune func(*Options), names ...string) *lab {
 	return l
 }
 
-func (l *lab) start(name string) *running {
+func (l *lab) start(name string) *running { return l.startAt(name, name) }
+
+// startAt starts a node whose address may be another one than before.
+func (l *lab) startAt(name, addr string) *running {
 	l.t.Helper()
 	d := l.disks[name]
 	if d == nil {
 		d = &disk{log: newStallStore(), snaps: raft.NewInmemSnapshotStore()}
 		l.disks[name] = d
 	}
-	ln, err := l.net.Listen(name)
+	ln, err := l.net.Listen(addr)
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	o := Options{
 		Name: name, Cluster: "lab", DataDir: filepath.Join(l.dir, name),
-		Listener: ln, Dial: l.net.Dialer(name), Peers: l.peers, Bootstrap: l.peers[name] != "",
-		Join: l.peers[name] == "", Advertise: name,
+		Listener: ln, Dial: l.net.Dialer(addr), Peers: l.peers, Bootstrap: l.peers[name] != "",
+		Join: l.peers[name] == "", Advertise: addr,
 		Meta:     map[string]string{"client": "http://" + name},
 		LogStore: d.log, StableStore: d.log, Snapshots: d.snaps,
 		Log: testLog(l.t, name),
@@ -209,6 +214,7 @@ func testLog(t *testing.T, name string) *slog.Logger {
 type stallStore struct {
 	*raft.InmemStore
 	gate chan struct{} // one token: the disk works
+	full atomic.Bool   // it has no room for entries
 }
 
 func newStallStore() *stallStore {
@@ -227,6 +233,9 @@ func (s *stallStore) pass() {
 func (s *stallStore) StoreLog(l *raft.Log) error { s.pass(); return s.InmemStore.StoreLog(l) }
 func (s *stallStore) StoreLogs(l []*raft.Log) error {
 	s.pass()
+	if s.full.Load() {
+		return syscall.ENOSPC
+	}
 	return s.InmemStore.StoreLogs(l)
 }
 func (s *stallStore) Set(k, v []byte) error { s.pass(); return s.InmemStore.Set(k, v) }

@@ -24,11 +24,14 @@ type helloMessage struct {
 	Gap *witness.Gap `json:"gap,omitempty"` // its last long time without a majority
 
 	RTT map[string]time.Duration `json:"rtt,omitempty"` // shortest round trips lately, by witness
+
+	Impaired *witness.Impairment `json:"impaired,omitempty"` // why it cannot do its part
+	Peer     string              `json:"peer,omitempty"`     // where the others reach it, as far as it knows
 }
 
 func (n *Node) ownHello() helloMessage {
 	s := n.State()
-	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.trips.shortest(), Gap: n.lastGap()}
+	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.trips.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.port.addr}
 	if now, sure := n.watch.at(time.Now()); sure {
 		h.Elapsed = now
 	}
@@ -42,7 +45,11 @@ func (n *Node) greetPeers(ctx context.Context) {
 		for _, s := range n.servers() {
 			name := string(s.ID)
 			if name != n.opts.Name {
-				n.background.start(func() { _, _ = n.hello(ctx, name) }) // silence shows as age
+				n.background.start(func() {
+					if _, err := n.hello(ctx, name); ctx.Err() == nil {
+						n.book.missed(name, err) // silence shows as age
+					}
+				})
 			}
 		}
 		n.forgetRemoved()
@@ -88,7 +95,10 @@ func (n *Node) hearHello(name string, h helloMessage) {
 	if h.Elapsed > 0 {
 		n.watch.hear(h.Elapsed, time.Now(), true)
 	}
-	if err := n.book.heard(name, h); err != nil {
+	if h.Index > 0 {
+		n.book.sees(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
+	}
+	if err := n.book.heard(name, h, n.State().Index); err != nil {
 		n.opts.Log.Warn("cannot remember a witness", "witness", name, "err", err)
 	}
 	if s := n.State(); s.Index == h.Index && s.Digest() != h.Digest {

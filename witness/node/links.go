@@ -162,4 +162,7 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 	return resp, nil
 }
 
-func (n *Node) serveCalls(conn net.Conn, from string) { serveCalls(conn, from, n.handlers.get) }
+func (n *Node) serveCalls(conn net.Conn, from string) {
+	n.book.cameFrom(from, conn.RemoteAddr())
+	serveCalls(conn, from, n.handlers.get)
+}

@@ -153,6 +153,8 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 		err = n.takeOut(ctx, l, r, c)
 	case witness.MemberReplace:
 		err = n.replace(ctx, l, r, c)
+	case witness.MemberUpdate:
+		err = n.readdress(ctx, l, r, c)
 	}
 	return v, err
 }
@@ -176,6 +178,25 @@ func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witne
 		return nil
 	}
 	return n.takeOut(ctx, l, r, out)
+}
+
+// readdress makes the others look for a witness at another address, if it answers there:
+// a wrong one would cost its vote.
+func (n *Node) readdress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	if c.Name != n.opts.Name {
+		wait, cancel := context.WithTimeout(ctx, greetTimeout)
+		defer cancel()
+		conn, err := n.port.dial(wait, kindRPC, c.Name, c.Peer)
+		if err != nil {
+			return &witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("witness %q does not answer at %s, so the others go on looking for it where they do: %v", c.Name, c.Peer, err)}
+		}
+		_ = conn.Close()
+	}
+	if err := n.record(ctx, l, witness.MemberUpdate, c); err != nil {
+		return err
+	}
+	// Raft keeps the vote of a voter that is "added" without one.
+	return memberError(n.await(ctx, r.AddNonvoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0)))
 }
 
 // giveWay hands the leadership over, so that the next leader makes the change:
@@ -202,7 +223,7 @@ func (n *Node) seats(ctx context.Context) []witness.Seat {
 		if !out[i].Alive {
 			wg.Go(func() {
 				_, err := n.hello(ctx, name)
-				out[i].Alive = err == nil
+				out[i].Alive = err == nil && n.impairment(name, string(s.Address)) == nil // who stores nothing has no vote to give
 			})
 		}
 	}
@@ -286,12 +307,3 @@ func (n *Node) takeOut(ctx context.Context, l *leadership, r *raft.Raft, c witne
 
 // expelled says whether a witness was removed, and is no member any more.
 func (n *Node) expelled(name string) bool { return n.State().Removed(name) != 0 && !n.isMember(name) }
-
-// meetPeer lets a witness in by the disk that it was known with. One that was
-// removed stays out for good.
-func (n *Node) meetPeer(name, disk string) error {
-	if at := n.State().Removed(name); n.expelled(name) {
-		return fmt.Errorf("witness %q was removed from this cluster at entry %d: give it an empty data directory and a new name, and add it", name, at)
-	}
-	return n.book.meet(name, disk)
-}

@@ -24,6 +24,7 @@ type Member struct {
 	Level    int                      // feature level that its version knows; 0 = not heard yet
 	RTT      map[string]time.Duration // shortest round trips that it measured lately, by witness
 	Gossip   bool                     // gossip believes it alive: a hint, never a reason
+	Impaired *witness.Impairment      // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
 }
 
 // MemberID returns the numeric identity of this node.
@@ -41,6 +42,7 @@ func (n *Node) Members() []Member {
 			p := n.book.get(m.Name)
 			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = p.Meta, p.heard, p.alive, p.level, p.rtt
 		}
+		m.Impaired = n.impairment(m.Name, m.PeerAddr)
 		out = append(out, m)
 	}
 	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -53,6 +55,11 @@ func (n *Node) servers() []raft.Server {
 		if s := r.GetConfiguration().Configuration().Servers; len(s) > 0 {
 			return s
 		}
+	}
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	if len(n.recall.servers) > 0 {
+		return n.recall.servers
 	}
 	return initialServers(n.opts.Peers)
 }

@@ -47,6 +47,9 @@ type Node struct {
 	background tasks
 	health     health
 	ran        atomic.Bool
+	opened     time.Time
+	yielded    time.Time // when it last gave up a leadership that it could not exercise; of attend
+	recall     recall
 }
 
 // maxQueued bounds the entries that wait to be taken into the log. Raft writes
@@ -74,10 +77,18 @@ func Open(o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	m, err := openMemory(&o)
+	if err != nil {
+		return nil, err
+	}
 	st, err := openStores(&o)
 	if err != nil {
 		return nil, err
 	}
+	if err := m.mayFollow(st); err != nil {
+		return nil, errors.Join(err, st.close())
+	}
+	st.gate.set(m.Floor)
 	ln := o.Listener
 	if ln == nil {
 		if ln, err = net.Listen("tcp", o.Listen); err != nil {
@@ -92,7 +103,8 @@ func Open(o Options) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(err, st.close(), ln.Close())
 	}
-	n := &Node{opts: o, id: id, stores: st, cache: cache, book: book, machine: newMachine(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
+	n := &Node{opts: o, id: id, stores: st, cache: cache, book: book, machine: newMachine(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
+	n.recall.m, n.recall.back = m, make(chan error, 1)
 	n.born.Store(id.ClusterID)
 	n.trial.Store(o.Trial)
 	n.followed.Store(newFollowing())
@@ -100,13 +112,18 @@ func Open(o Options) (*Node, error) {
 	n.port = newPort(ln, &o)
 	n.port.self = n.greeting
 	n.port.meet = n.meetPeer
+	n.port.seen = n.book.seen
 	n.port.named = n.nameAt
 	n.port.rpc = n.serveCalls
 	n.links = &links{port: n.port, addr: n.addressOf, tasks: &n.background, peers: map[string]*peerLink{}}
 	n.metrics = newMetrics(n)
 	n.events = newEventQueue(n.metrics.dropped)
 	n.machine.emit = n.events.put
-	n.machine.heard = func(s *witness.State) { n.watch.hear(s.Elapsed(), time.Now(), s.Index > last) }
+	n.machine.heard = func(s *witness.State) {
+		st.log.confirm(s.Index)
+		n.watch.hear(s.Elapsed(), time.Now(), s.Index > last)
+	}
+	st.log.lost = n.keepLost
 	n.machine.observe = func(d time.Duration) { n.metrics.apply.Observe(d.Seconds()) }
 	if o.Registerer != nil {
 		if err := o.Registerer.Register(n.metrics); err != nil {
@@ -126,9 +143,10 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) greeting() greeting {
+	starts, run, sure := n.recall.self()
 	return greeting{
 		Version: greetingVersion, Cluster: n.opts.Cluster, ClusterID: cmp.Or(n.State().ClusterID, n.born.Load()),
-		From: n.opts.Name, Disk: n.id.Disk,
+		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Sure: sure,
 	}
 }
 

@@ -55,6 +55,11 @@ type Options struct {
 	// a new feature level: none is raised before [Node.Settled].
 	Trial bool
 
+	// Generation is what the hypervisor says of this machine: another one than at the last
+	// start means that the machine was restored or copied. "" = not known, as long as
+	// witnessd does not read it.
+	Generation string
+
 	Meta map[string]string // what the other members should know about this one, such as client URLs
 
 	GossipListen string   // optional memberlist address, host:port; a hint only

@@ -18,12 +18,22 @@ import (
 type peerInfo struct {
 	Disk string            `json:"disk"`
 	Meta map[string]string `json:"meta,omitempty"`
+	Seen sighting          `json:"seen,omitzero"`
 
 	heard time.Time                // last hello; zero since the start of this process
 	level int                      // feature level that its version knows, as of then
 	rtt   map[string]time.Duration // that it measured, as of then
 	alive bool                     // gossip says so: a hint
 	gap   *witness.Gap             // its last long time without a majority, as of then
+
+	impaired *witness.Impairment // what it said of itself, as of then
+	addr     string              // where it says that the others reach it
+	from     string              // host that its connections come from
+	err      error               // why this node did not reach it at the last try; nil: it did
+	stored   time.Time           // when it last had all that was decided a moment before
+	target   uint64              // what it has to have applied for the next time
+
+	present bool // this witness was in touch with a majority at the last hello
 }
 
 // peerBook remembers the other witnesses: their addresses for clients, and the
@@ -54,8 +64,9 @@ func openPeerBook(dir string) (*peerBook, error) {
 	return b, nil
 }
 
-// meet checks the disk of a peer against the one it had before.
-func (b *peerBook) meet(name, disk string) error {
+// meet checks the disk of a peer against the one it had before, and notes its start.
+func (b *peerBook) meet(g *greeting) error {
+	name, disk := g.From, g.Disk
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.known[name]
@@ -64,17 +75,23 @@ func (b *peerBook) meet(name, disk string) error {
 		b.known[name] = p
 	}
 	if p.Disk == disk {
-		return nil
+		if g.Run == p.Seen.Run || g.Starts <= p.Seen.Starts && !g.Sure {
+			return nil
+		}
+		if p.Seen.Starts, p.Seen.Run = g.Starts, g.Run; g.Sure {
+			p.Seen.Index = 0
+		}
+		return b.save()
 	}
 	if p.Disk != "" {
 		return fmt.Errorf("witness %q has come back without its log (disk %s, it had %s) and may have voted before: remove it from the cluster and let it join under a new name", name, disk, p.Disk)
 	}
-	p.Disk = disk
+	p.Disk, p.Seen = disk, sighting{Starts: g.Starts, Run: g.Run}
 	return b.save()
 }
 
-// heard records a hello.
-func (b *peerBook) heard(name string, h helloMessage) error {
+// heard records a hello. own is the entry that this node has applied.
+func (b *peerBook) heard(name string, h helloMessage, own uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.known[name]
@@ -83,10 +100,36 @@ func (b *peerBook) heard(name string, h helloMessage) error {
 		b.known[name] = p
 	}
 	p.heard, p.level, p.rtt, p.gap = time.Now(), h.Level, h.RTT, h.Gap
+	p.impaired, p.addr = h.Impaired, h.Peer
+	p.stores(h.Index, own, p.heard)
 	if maps.Equal(p.Meta, h.Meta) {
 		return nil
 	}
 	p.Meta = maps.Clone(h.Meta)
+	return b.save()
+}
+
+// seen returns what a peer is told of itself.
+func (b *peerBook) seen(name string) *sighting {
+	p := b.get(name)
+	p.Seen.Disk = p.Disk
+	return &p.Seen
+}
+
+// sees notes which entry a peer has, and whether this witness was in touch then. It is
+// kept on the disk with the next change, and at the end.
+func (b *peerBook) sees(name string, index uint64, present bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.known[name]; p != nil {
+		p.Seen.Index, p.present = max(p.Seen.Index, index), present
+	}
+}
+
+// keep writes down what is known.
+func (b *peerBook) keep() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	return b.save()
 }
 

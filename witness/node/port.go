@@ -23,6 +23,7 @@ const (
 var (
 	errCrowd  = errors.New("too many connections at once from this address that do not greet")
 	errLooked = errors.New("a witness that only looked whether this one is there")
+	errAsking = errors.New("this witness was put back to an earlier state, and takes part when it has asked the others")
 )
 
 var errIsolated = errors.New("this witness keeps off its peers because its disk does not answer")
@@ -39,8 +40,9 @@ type port struct {
 	refused func(port string, remote net.Addr, err error)
 
 	self  func() greeting
-	meet  func(name, disk string) error
-	named func(addr string) string // name of the member at addr, or ""
+	meet  func(kind byte, g *greeting) error
+	seen  func(name string) *sighting // what is known of a peer
+	named func(addr string) string    // name of the member at addr, or ""
 	rpc   func(conn net.Conn, from string)
 
 	raft chan net.Conn
@@ -83,6 +85,7 @@ func newPort(ln net.Listener, o *Options) *port {
 		done:  make(chan struct{}),
 		slot:  make(chan struct{}, maxStrangers),
 		conns: map[*trackedConn]struct{}{}, waiting: map[string]int{},
+		seen: func(string) *sighting { return nil },
 	}
 	if p.dialer == nil {
 		var d net.Dialer
@@ -239,7 +242,7 @@ func (p *port) receive(raw net.Conn, free func()) {
 	conn, kind, g, err := p.answer(c)
 	if err != nil {
 		_ = c.Close()
-		if errors.Is(err, errLooked) {
+		if errors.Is(err, errLooked) || errors.Is(err, errAsking) {
 			return
 		}
 		p.refused("peer", raw.RemoteAddr(), err)
@@ -281,11 +284,12 @@ func (p *port) answer(c *trackedConn) (net.Conn, byte, greeting, error) {
 		return nil, 0, g, err
 	}
 	self := p.self()
+	self.Seen = p.seen(g.From)
 	if err = prove(g.From); err == nil {
 		err = self.accepts(g)
 	}
 	if err == nil {
-		err = p.meet(g.From, g.Disk)
+		err = p.meet(kind, &g)
 	}
 	if err != nil {
 		self.Refuse = err.Error()
@@ -341,7 +345,7 @@ func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
 		conn = tc
 	}
 	self := p.self()
-	self.To = name
+	self.To, self.Seen = name, p.seen(name)
 	if err := writeGreeting(conn, kind, self); err != nil {
 		return nil, err
 	}
@@ -350,7 +354,7 @@ func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
 		return nil, err
 	}
 	if g.Refuse != "" {
-		return nil, fmt.Errorf("refused: %s", g.Refuse)
+		return nil, refusedError(g.Refuse)
 	}
 	g.To = ""
 	if err := self.accepts(g); err != nil {
@@ -360,7 +364,7 @@ func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
 		return nil, fmt.Errorf("this address belongs to witness %q: correct the peer addresses", g.From)
 	}
 	c.greeted(g.From)
-	return conn, p.meet(g.From, g.Disk)
+	return conn, p.meet(kind, &g)
 }
 
 // raftLayer is the port as hashicorp/raft sees it. Only the stream is ours:

@@ -170,7 +170,7 @@ func TestMutualTLS(t *testing.T) {
 	}
 	// Without TLS nothing gets through either.
 	p := newPort(r.lns["b"], &Options{Name: "b", Listener: r.lns["b"]})
-	p.self, p.meet = r.live["b"].greeting, func(string, string) error { return nil }
+	p.self, p.meet = r.live["b"].greeting, func(byte, *greeting) error { return nil }
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if _, err := p.dial(ctx, kindRPC, "a", r.peers["a"]); err == nil {

@@ -37,6 +37,7 @@ func (n *Node) ownHandlers() map[string]Handler {
 	return map[string]Handler{
 		methodTerm:       n.answerTerm,
 		methodHello:      n.answerHello,
+		methodRecall:     n.answerRecall,
 		methodPropose:    n.answerPropose,
 		methodReadIndex:  n.answerReadIndex,
 		methodKeepAlive:  n.answerKeepAlive,

@@ -17,7 +17,7 @@ import (
 func begin(lost ...string) func(*witness.State) (witness.Entry, error) {
 	return func(s *witness.State) (witness.Entry, error) {
 		cmd := witness.Reborn{ClusterID: 99, Level: witness.Level, From: "a test", Lost: lost, Node: "x", Public: "key"}
-		return witness.Entry{Index: s.Index + witness.RebornStep, Term: s.Term, Cmd: cmd}, nil
+		return witness.Entry{Index: s.Index + 1<<40, Term: s.Term, Cmd: cmd}, nil
 	}
 }
 

@@ -46,6 +46,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	close(events)
 	<-eventsDone
+	if kerr := errors.Join(n.book.keep(), n.recall.keep(n.stores.log.confirmed.Load())); kerr != nil {
+		n.opts.Log.Warn("cannot write down how far the others were", "err", kerr)
+	}
 	if errors.Is(err, errDiskStalled) {
 		return err // closing the log would wait for the disk
 	}
@@ -62,10 +65,17 @@ func (n *Node) run(parent context.Context) error {
 	if n.opts.TLS == nil && n.opts.Dial == nil {
 		n.opts.Log.Warn("the peer port has no TLS: whoever can reach it can take part in decisions")
 	}
+	if err := n.recollect(ctx); err != nil {
+		if parent.Err() != nil {
+			return nil
+		}
+		return err
+	}
 	r, err := n.startRaft()
 	if err != nil {
 		return err
 	}
+	r.RegisterObserver(raft.NewObserver(nil, false, n.stores.gate.hear))
 	leadDone, lead := background(parentless(), func(ctx context.Context) { n.followLeadership(ctx, r) })
 	helloDone, _ := background(ctx, n.greetPeers)
 	bornDone, _ := background(ctx, n.rememberCluster)
@@ -73,6 +83,7 @@ func (n *Node) run(parent context.Context) error {
 	wakeDone, _ := background(ctx, func(ctx context.Context) { n.watchLeader(ctx, r) })
 	currentDone, _ := background(ctx, n.followCurrent)
 	attendDone, _ := background(ctx, n.attend)
+	toldDone, _ := background(ctx, n.tellRollback)
 	gossip, err := n.startGossip(ctx)
 	if err == nil {
 		err = n.watchDisk(ctx)
@@ -89,6 +100,7 @@ func (n *Node) run(parent context.Context) error {
 	<-wakeDone
 	<-currentDone
 	<-attendDone
+	<-toldDone
 	gossip.stop()
 	n.port.isolate(true)
 	return errors.Join(err, n.stopRaft(r))
@@ -189,6 +201,11 @@ func (n *Node) watchDisk(ctx context.Context) error {
 	var slow time.Duration // slowest write that was not reported yet
 	var reported time.Time
 	for pause(ctx, max(limit/10, time.Millisecond)) {
+		select {
+		case err := <-n.recall.back:
+			return err
+		default:
+		}
 		slow = max(slow, n.stores.log.watch.slowest())
 		if slow >= n.opts.ElectionTimeout && time.Since(reported) >= slowEvery {
 			n.opts.Log.Warn("the disk is slow: a log write took longer than an election, and every request waited for it", "took", slow)

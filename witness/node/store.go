@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -19,6 +20,7 @@ type stores struct {
 	stable raft.StableStore
 	snaps  raft.SnapshotStore
 	closer io.Closer
+	gate   *voteGate
 }
 
 func (s *stores) close() error {
@@ -46,7 +48,11 @@ func openStores(o *Options) (*stores, error) {
 		}
 	}
 	s.log = &watchedLog{LogStore: logs}
-	s.stable = watchedStable{StableStore: s.stable, log: s.log}
+	if err := s.log.recall(); err != nil {
+		return nil, errors.Join(fmt.Errorf("cannot read the end of the log: %w", err), s.close())
+	}
+	s.gate = &voteGate{own: s.end}
+	s.stable = watchedStable{StableStore: s.stable, log: s.log, gate: s.gate}
 	if s.snaps == nil {
 		snaps, err := raft.NewFileSnapshotStoreWithLogger(o.DataDir, 2, newHCLogger(o.Log))
 		if err != nil {
@@ -110,6 +116,11 @@ type watchedLog struct {
 	stuck   atomic.Bool   // no write will ever succeed again
 
 	readOnly atomic.Bool // the file system takes no writes
+
+	confirmed atomic.Uint64                  // an entry up to which the log is known to be confirmed
+	lost      func(first, last uint64) error // is told of those that a leader wants removed
+
+	failed atomic.Pointer[error] // of the last write of entries; nil = it succeeded
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
@@ -125,15 +136,21 @@ func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 func (l *watchedLog) StoreLogs(es []*raft.Log) error {
 	defer l.watch.begin()()
 	l.written.Add(uint64(len(es)))
-	err := l.notice(l.LogStore.StoreLogs(es))
+	err := l.notice(l.LogStore.StoreLogs(l.marked(es)))
 	if errors.Is(err, raftlog.ErrStuck) {
 		l.stuck.Store(true)
+	}
+	if l.failed.Store(nil); err != nil {
+		l.failed.Store(&err)
 	}
 	return err
 }
 
 // DeleteRange implements raft.LogStore.
 func (l *watchedLog) DeleteRange(first, last uint64) error {
+	if end := l.loses(first, last); end > 0 && l.lost != nil {
+		return l.lost(first, end)
+	}
 	defer l.watch.begin()()
 	return l.notice(l.LogStore.DeleteRange(first, last))
 }
@@ -141,17 +158,30 @@ func (l *watchedLog) DeleteRange(first, last uint64) error {
 // watchedStable measures the writes of term and vote.
 type watchedStable struct {
 	raft.StableStore
-	log *watchedLog
+	log  *watchedLog
+	gate *voteGate
 }
 
 // Set implements raft.StableStore.
 func (s watchedStable) Set(k, v []byte) error {
 	defer s.log.watch.begin()()
+	if bytes.Equal(k, stableVoteFor) {
+		term, err := s.gate.end(v)
+		if err == nil && term != nil {
+			err = s.log.notice(s.StableStore.SetUint64(stableVoteTerm, *term))
+		}
+		if err != nil {
+			return err
+		}
+	}
 	return s.log.notice(s.StableStore.Set(k, v))
 }
 
 // SetUint64 implements raft.StableStore.
 func (s watchedStable) SetUint64(k []byte, v uint64) error {
+	if bytes.Equal(k, stableVoteTerm) && s.gate.begin(v) {
+		return nil // it is stored with the candidate, if that gets the vote
+	}
 	defer s.log.watch.begin()()
 	err := s.log.notice(s.StableStore.SetUint64(k, v))
 	if err != nil && s.log.withoutDisk(k) {

@@ -134,6 +134,7 @@ func (c *session) onPreinit(m wire.Preinit) *ending {
 	if c.init {
 		return dropped("PREINIT in a session")
 	}
+	c.asked = m.Cluster
 	if c.s.Node.State().QnetdCluster(m.Cluster) == nil {
 		return dropped("the cluster %.64q is not declared here: declare it with kind: corosync", m.Cluster)
 	}

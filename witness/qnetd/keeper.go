@@ -160,7 +160,7 @@ func (k *keeper) voting(ctx context.Context, s *witness.State, now time.Time) {
 		if c.Quorum == nil {
 			continue
 		}
-		why := c.Voting()
+		why := s.NotVoting(c)
 		if why == "" {
 			if c.Quorum.NotVoting != "" {
 				items = append(items, witness.QnetdVoting{Cluster: name})

@@ -61,6 +61,9 @@ type Server struct {
 	Contact time.Duration
 	// Track is told of every connection; nil = nobody.
 	Track func(net.Conn)
+	// Refused is told of every client that named a cluster and got no session for a
+	// reason that its owner can end; nil = nobody.
+	Refused func(cluster, remote, why string)
 
 	boot     uint64
 	addr     string

@@ -68,7 +68,8 @@ func TestErrorCodes(t *testing.T) {
 // TestCutOff has what ends a connection without an answer: a client that gets a
 // SERVER_ERROR would exit for good.
 func TestCutOff(t *testing.T) {
-	s, _ := serve(t, nil)
+	told := make(chan string, 10)
+	s, _ := serve(t, func(s *Server) { s.Refused = func(cluster, _, why string) { told <- cluster + ": " + why } })
 	for name, say := range map[string][]wire.Message{
 		"a cluster that is not declared": {wire.Preinit{Seq: 1, Cluster: "nosuch"}},
 		"a second INIT":                  {preinit(), initOf(1), initOf(1)},
@@ -82,6 +83,10 @@ func TestCutOff(t *testing.T) {
 				}
 			}
 		})
+	}
+	// Its owner looks at the status, not into the log of one witness. The others had a session.
+	if got := <-told; !strings.HasPrefix(got, "nosuch: the cluster") || len(told) > 0 {
+		t.Errorf("told %q, and %d more", got, len(told))
 	}
 }
 

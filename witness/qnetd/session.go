@@ -32,6 +32,9 @@ const (
 
 // session is one connection of a client.
 type session struct {
+	asked      string // cluster that the client has named; of the reader
+	turnedAway bool   // and got no session for; of the reader
+
 	s      *Server
 	conn   uint64
 	remote netip.Addr
@@ -110,6 +113,9 @@ func (c *session) serve() {
 		return
 	}
 	c.s.forget(c)
+	if c.turnedAway && c.s.Refused != nil {
+		c.s.Refused(c.asked, c.addr, end.why)
+	}
 	if end.why != "" {
 		c.s.quiet.warn(c.s.Log, "stranger "+c.remote.String()+end.why, "qdevice client without a session is gone", "remote", c.addr, "cluster", c.name, "why", end.why)
 	}
@@ -139,6 +145,7 @@ func (c *session) read() (cause, why string) {
 		c.s.metrics.received.Inc()
 		end := c.handle(f)
 		if end != nil {
+			c.turnedAway = !c.init && c.asked != "" && end.why != "" && c.s.contact.fresh()
 			return end.cause, end.why
 		}
 		if f.Type == wire.TypeStartTLS && c.tls != nil {

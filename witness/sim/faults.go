@@ -156,7 +156,7 @@ func (w *world) losePower() {
 func (w *world) hang() {
 	h := w.hostOfWriter()
 	m := h.member
-	if !m.runs() {
+	if !m.runs() || w.opt.Slips && h.cutOff() {
 		return
 	}
 	d := pick(w, 2*time.Second, 10*time.Second, 20*time.Second, 60*time.Second, time.Hour)
@@ -261,9 +261,18 @@ func (w *world) confirm() {
 		}
 		h.vouched = true
 		w.trace("anna confirms that %s is off", h.name)
-		l.propose(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: h.name, By: "anna", Reason: "I stand before it"}}, func(witness.Result) { h.vouched = false })
+		l.propose(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: h.name, By: "anna", Reason: "I stand before it"}}, func(r witness.Result) { w.vouched(h, r.ID) })
 		return
 	}
+}
+
+// vouched lets a host be powered on again when what a person said of it is recorded, or refused.
+func (w *world) vouched(h *host, request uint64) {
+	if r := w.prev.Request(request); r != nil && r.Open() {
+		w.after(500*time.Millisecond, nil, func() { w.vouched(h, request) })
+		return
+	}
+	h.vouched = false
 }
 
 func (w *world) guardOn(h *host) *witness.Guard {

@@ -28,6 +28,7 @@ type member struct {
 	stale    bool  // its member key must be written anew
 	armed    bool  // it believes to lead and has opened its watchdog
 	givenUp  int64 // revision of the leader key that it last asked to delete
+	follow   int   // its tags, see followTags
 }
 
 func newMember(h *host, name string) *member {
@@ -124,6 +125,9 @@ func (m *member) report(sent time.Duration) {
 		role = "master"
 	}
 	value := fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.pos)
+	if t := followTags[m.follow].tags; t != "" {
+		value = fmt.Sprintf(`{"role":%q,"state":"running","version":"4.0.7","xlog_location":%d,"tags":{%s}}`, role, m.pos, t)
+	}
 	writing := m.writing
 	m.txn(kv.PutTxn(kv.PutRequest{Key: []byte(m.cluster().prefix + "members/" + m.name), Value: []byte(value), Lease: m.lease}), func(r witness.Result, ok bool) {
 		if !ok || r.Err != nil {
@@ -192,6 +196,9 @@ func (m *member) lead(sent time.Duration) {
 
 // race tries to take the leader key of a cluster without a leader.
 func (m *member) race(st *witness.State) {
+	if !followTags[m.follow].may {
+		return
+	}
 	if want := m.cluster().wanted(st); want != "" && want != m.name && m.loops%3 != 0 {
 		return // a switchover names somebody else: let that one go first
 	}

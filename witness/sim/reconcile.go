@@ -105,9 +105,10 @@ func (n *node) execute(a *witness.Action) {
 			return
 		}
 		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
+		heard := n.heard(h)
 		h.fence(n, a.Kind == witness.ActionFenceOn, func(f witness.Finished) {
 			if n.w.opt.Slips && a.Kind == witness.ActionFenceOff {
-				f = n.believe(h, f)
+				f = n.believe(h, f, heard)
 			}
 			f.Action, f.Executor = a.ID, n.name
 			n.finish(f)

@@ -44,6 +44,7 @@ type Break struct {
 	InheritSessions bool // a new leader takes all witnesses for silent since long ago
 	VoidEarly       bool // the ACK of a client that vanished ends at once
 	IgnoreLife      bool // signs of life void no proof and mark no device
+	ProveAnything   bool // every device counts as proven when something breaks, the wrong one too
 	BelieveOneFeed  bool // one of two outlets that is off proves the machine off
 }
 

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -67,11 +69,11 @@ func TestSimulateCorosync(t *testing.T) {
 	}
 }
 
-// TestSlips: one mistake in an otherwise right declaration of 200 installations is known while all is well, if a reading can
+// TestSlips: one mistake in an otherwise right declaration of 400 installations is known while all is well, if a reading can
 // show it, and leads to no second writer whatever happens afterwards.
 func TestSlips(t *testing.T) {
 	kinds, fences := map[string]int{}, 0
-	for s := uint64(1); s <= 200; s++ {
+	for s := uint64(1); s <= 400; s++ { // enough to find two writers without the rule: see TestTeethProven
 		r := Run(s, Options{Slips: true})
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d: %v", s, r.Violations)
@@ -82,6 +84,36 @@ func TestSlips(t *testing.T) {
 	t.Logf("%v, %d power-offs proven", kinds, fences)
 	if len(kinds) != 5 || fences < 100 {
 		t.Error("too little happens in these schedules to prove anything")
+	}
+}
+
+// TestCuts: 200 cuts of 20 to 40 s between a healthy primary and the witnesses. Wherever a power-off
+// would leave the cluster without a writer there is none.
+func TestCuts(t *testing.T) {
+	first, n := uint64(1), uint64(200)
+	opt := Options{}
+	if *seed != 0 {
+		first, n = *seed, 1
+		if *trace {
+			opt.Trace = os.Stdout
+		}
+	}
+	spared, replaced := 0, 0
+	for s := first; s < first+n; s++ {
+		cut := RunCut(s, opt)
+		for _, fault := range cut.Faults {
+			t.Errorf("seed %d: %s", s, fault)
+		}
+		switch {
+		case cut.Off:
+			replaced++
+		case cut.Followers == 0:
+			spared++
+		}
+	}
+	t.Logf("%d cuts: %d times nobody could follow and the primary was spared, %d times it was powered off and replaced", n, spared, replaced)
+	if *seed == 0 && (spared < 30 || replaced < 30) {
+		t.Error("too little happens in these cuts to prove anything")
 	}
 }
 
@@ -149,6 +181,18 @@ func TestTeeth(t *testing.T) {
 // TestTeethSlips: without signs of life a wrong device makes two writers.
 func TestTeethSlips(t *testing.T) {
 	noticed(t, 1, 200, Options{Slips: true, Break: Break{IgnoreLife: true}})
+}
+
+// TestTeethProven: if devices that were never seen to follow their hosts counted as proven, a wrong one would make two writers.
+func TestTeethProven(t *testing.T) {
+	for s := uint64(1); s <= 1000; s++ {
+		r := Run(s, Options{Slips: true, Break: Break{ProveAnything: true}})
+		if i := slices.IndexFunc(r.Violations, func(v string) bool { return strings.Contains(v, "write") }); i >= 0 {
+			t.Logf("seed %d, %s: %s", s, r.Slip, r.Violations[i])
+			return
+		}
+	}
+	t.Error("no two writers in 1000 schedules")
 }
 
 // TestTeethCorosync is TestTeeth for the rules of the quorum device.

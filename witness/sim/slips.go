@@ -71,6 +71,9 @@ func (w *world) runWell() {
 	if (shows && trust.Wrong == "" || trust.Follows) && !w.opt.Break.IgnoreLife {
 		w.violation("%s of %s is not found while all is well: %+v", w.slip, w.slipped.name, trust)
 	}
+	if w.opt.Break.ProveAnything {
+		w.proveDevices()
+	}
 }
 
 // heard says whether any witness that works hears a host.
@@ -83,9 +86,18 @@ func (n *node) heard(h *host) bool {
 	return false
 }
 
-// believe voids a power-off after which the host is heard.
-func (n *node) believe(h *host, f witness.Finished) witness.Finished {
-	if f.Outcome != witness.Confirmed || n.w.opt.Break.IgnoreLife || !n.heard(h) {
+// believe voids a power-off after which the host is heard. heard says whether it was before.
+func (n *node) believe(h *host, f witness.Finished, heard bool) witness.Finished {
+	switch {
+	case f.Outcome != witness.Confirmed || n.w.opt.Break.IgnoreLife:
+		return f
+	case !n.heard(h):
+		if heard && f.Grade == witness.GradeObserved {
+			f.Paths = []witness.Observation{
+				{Host: h.name, Kind: witness.SignalFence, Device: "bmc-" + h.name, Tried: true},
+				{Host: h.name, Kind: witness.SignalPower, Device: "bmc-" + h.name, Follows: true},
+			}
+		}
 		return f
 	}
 	return witness.Finished{
@@ -122,9 +134,46 @@ func (w *world) mendSlip() {
 	w.after(5*time.Second, nil, w.mendSlip)
 }
 
-// slipFaults leave every host within earshot of a witness: what nobody hears nobody can hold
-// against a device.
+// proveDevices is what power-offs in quiet hours have shown of the devices that are right.
+func (w *world) proveDevices() {
+	var items []witness.Observation
+	for _, h := range w.hosts {
+		if h.socket.host == h || w.opt.Break.ProveAnything && w.now >= wellTime {
+			items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalPower, Device: "bmc-" + h.name, Follows: true})
+		}
+	}
+	if l := w.leader(); l != nil && len(items) > 0 {
+		l.propose(witness.Observe{Witness: l.name, Items: items}, nil)
+		return
+	}
+	w.after(time.Second, nil, w.proveDevices)
+}
+
+// isolateWriter cuts a host from all witnesses while its Patroni works, which then steps down when the lease is over. One that
+// hangs at the same time needs a watchdog, and one that falls silent in the very seconds of a power-off looks as if it had
+// followed the device: see "Residual risks" in docs/DESIGN.md.
+func (w *world) isolateWriter() {
+	h := w.hostOfWriter()
+	if h.member.paused || len(w.prev.PendingActions()) > 0 {
+		return
+	}
+	w.trace("fault: %s is cut from all witnesses", h.name)
+	w.cutAll(h.place, 0, len(w.nodes), true)
+	w.mendLater(func() { w.cutAll(h.place, 0, len(w.nodes), false) })
+}
+
+// cutOff says whether no witness can hear a host.
+func (h *host) cutOff() bool {
+	for _, n := range h.w.nodes {
+		if h.w.net.both(n.place(), h.place) {
+			return false
+		}
+	}
+	return true
+}
+
 var slipFaults = []func(*world){
+	(*world).isolateWriter, (*world).isolateWriter, (*world).isolateWriter,
 	(*world).crashNode, (*world).pauseNode,
 	(*world).hang, (*world).hang, (*world).hang, (*world).crashPatroni, (*world).losePower,
 	(*world).askReboot, (*world).askSwitchover, (*world).askFence, (*world).askPowerOn, (*world).pressButton,

@@ -60,6 +60,7 @@ func newWorld(seed uint64, opt Options) *world {
 		m := h.member
 		w.after(w.between(2*time.Second, 6*time.Second), nil, func() { m.start() })
 	}
+	w.after(time.Second, nil, w.proveDevices)
 	if !opt.Corosync {
 		w.tool = &tool{w: w}
 		w.tool.later()

@@ -37,7 +37,7 @@ func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 	var fault error
 	for i := range s.Config.Zones {
 		z := spec(&s.Config.Zones[i])
-		z.Serial, z.SignedAt = uint32(s.DNSIndex), time.UnixMilli(s.DNSWall)
+		z.Serial, z.SignedAt = s.Serial(), time.UnixMilli(s.DNSWall)
 		z.Keys, z.Records = b.Keys[absolute(z.Name)], b.read(s, &s.Config.Zones[i])
 		if b.Open != nil {
 			keys, err := b.Open(s, absolute(z.Name))
@@ -49,7 +49,7 @@ func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 		zones = append(zones, z)
 	}
 	if b.Catalog != "" && len(zones) > 0 {
-		zones = append(zones, dnsfailover.CatalogZone(b.Catalog, uint32(s.ConfigVersion), zones))
+		zones = append(zones, dnsfailover.CatalogZone(b.Catalog, s.CatalogSerial(), zones))
 	}
 	var clusters []dnsfailover.ClusterView
 	for _, c := range s.Clusters() {
@@ -123,8 +123,13 @@ func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zo
 func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
 		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: c.Quorum != nil,
+		First:         s.Level < 2, // witnesses of version 0.1.0 may answer beside this one: equal serials are equal answers
 		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
 		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
+	}
+	writes, reads := s.Writes(c), s.Reads(c)
+	if s.Level >= 2 && view.PrimaryPolicy.WhenEmpty == "" {
+		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/followers.md has what each answer costs
 	}
 	for _, m := range c.Spec.Members {
 		t := target(s, c, m)
@@ -135,13 +140,12 @@ func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 			}
 			continue
 		}
-		reported := c.MemberNamed(m.Name)
 		switch {
-		case m.Name == c.Holder && c.Guard == nil:
+		case m.Name == writes:
 			view.Primary = &t
-		case m.Name == c.Holder || m.Name == c.Last && c.Holder == "":
+		case (m.Name == c.Holder || m.Name == c.Last && c.Holder == "") && !s.Standby(c):
 			view.LastPrimary = &t
-		case reported != nil && reported.Role == "replica" && reported.Healthy():
+		case reads(m.Name):
 			view.Replicas = append(view.Replicas, t)
 		}
 	}

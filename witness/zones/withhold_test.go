@@ -25,6 +25,7 @@ func TestFencedHostOutsideOfTheZones(t *testing.T) {
 			t.Fatal(res.Err)
 		}
 	}
+	s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: witness.PlanCmd{Plan: *witness.Decide(witness.View{State: s})}})
 	v, err := new(Builder).View(s)
 	if err != nil {
 		t.Fatal(err)

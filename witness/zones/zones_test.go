@@ -164,6 +164,7 @@ func TestDataOfTargetThatIsOff(t *testing.T) {
 			t.Fatal(res.Err)
 		}
 	}
+	s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: witness.PlanCmd{Plan: *witness.Decide(witness.View{State: s})}})
 	v, _ := new(Builder).View(s)
 	if trace, err := v.Trace("web.db.test", "MX", 0, netip.Addr{}); err != nil || len(trace.Answer) != 1 || !strings.Contains(trace.Answer[0], "10 y") {
 		t.Errorf("%+v, %v", trace, err)

@@ -94,6 +94,9 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 	if d.opts.Stay {
 		return d.stay(ctx, g)
 	}
+	if err := d.proveSpare(ctx); err != nil {
+		return err
+	}
 	return d.killPrimary(ctx)
 }
 
@@ -118,27 +121,30 @@ func (d *demo) boot(ctx context.Context, g *errgroup.Group, etcd []string) error
 	for _, h := range d.hosts {
 		h.boot()
 	}
-	return d.until(ctx, 30*time.Second, "one primary and two replicas report", func(ctx context.Context) error {
-		c, err := d.cluster(ctx)
-		if err != nil {
+	return d.until(ctx, 30*time.Second, "one primary and two replicas report", d.whole)
+}
+
+// whole says whether every member is there.
+func (d *demo) whole(ctx context.Context) error {
+	c, err := d.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	for _, h := range d.hosts {
+		if err := h.fault(); err != nil {
 			return err
 		}
-		for _, h := range d.hosts {
-			if err := h.fault(); err != nil {
-				return err
-			}
+	}
+	ready := 0
+	for _, m := range c.Members {
+		if m.Ready {
+			ready++
 		}
-		ready := 0
-		for _, m := range c.Members {
-			if m.Ready {
-				ready++
-			}
-		}
-		if c.Holder == "" || ready != len(d.hosts) {
-			return fmt.Errorf("holder %q, %d members ready", c.Holder, ready)
-		}
-		return nil
-	})
+	}
+	if c.Holder == "" || ready != len(d.hosts) {
+		return fmt.Errorf("holder %q, %d members ready", c.Holder, ready)
+	}
+	return nil
 }
 
 func (d *demo) ready(ctx context.Context) error {
@@ -225,16 +231,17 @@ func (d *demo) killPrimary(ctx context.Context) error {
 	case <-time.After(3 * time.Second):
 	}
 	d.say("everything on %s dies; its lease has up to %d s left; its BMC still says On", victim.name, ttl)
+	cut := time.Now()
 	victim.cut()
 	if err := d.until(ctx, 60*time.Second, "another member accepts writes", func(context.Context) error { return d.writing(before.Holder) }); err != nil {
 		return err
 	}
 	d.say("the client writes again")
-	return d.verdict(ctx, before, victim)
+	return d.verdict(ctx, before, victim, cut)
 }
 
 // verdict prints the timeline and says whether the outcome is right.
-func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim *host) error {
+func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim *host, cut time.Time) error {
 	after, err := d.cluster(ctx)
 	if err != nil {
 		return err
@@ -277,6 +284,9 @@ func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim 
 	}
 	_, rows, outages, double := d.cli.seen()
 	for _, o := range outages {
+		if o.to.Before(cut) {
+			continue // of the switchover
+		}
 		fmt.Fprintf(d.opts.Out, "write outage: %s, from %s to %s (%d rows in all)\n", o.to.Sub(o.from).Round(10*time.Millisecond), o.old, o.new, rows)
 	}
 	switch {
@@ -331,6 +341,7 @@ func (d *demo) stay(ctx context.Context, g *errgroup.Group) error {
   bin/witnessctl cluster list
   bin/witnessctl cluster explain demo
   bin/witnessctl switchover demo --by me --reason "trying it"
+  bin/witnessctl fence reboot db2 --by me --reason "prove its BMC" # until then a failover from there waits for the lease; status says what is left
   bin/witnessctl fence off db2 --by me --reason "trying it"      # a replica's host; refused for the primary's
   bin/witnessctl fence on db2 --by me --reason "back again"
   bin/witnessctl events

@@ -3,6 +3,7 @@
 Arguments: name, comma-separated hosts, retry_timeout, and perhaps user and password. Then one command a line on
 standard input, and one JSON line with the outcome on standard output for each.
 """
+import inspect
 import json
 import logging
 import sys
@@ -13,6 +14,7 @@ logging.disable(logging.CRITICAL)
 
 from patroni.dcs import get_dcs  # noqa: E402
 from patroni.dcs.etcd3 import Etcd3  # noqa: E402
+from patroni.version import __version__  # noqa: E402
 
 name, hosts, retry_timeout = sys.argv[1], sys.argv[2], int(sys.argv[3])
 login = dict(zip(('username', 'password'), sys.argv[4:6]))
@@ -28,13 +30,20 @@ def cached_leader():
     return cluster.leader and cluster.leader.name
 
 
+def update():
+    if 'cluster' in inspect.signature(dcs.update_leader).parameters:  # since 3.3
+        return dcs.update_leader(dcs.get_cluster(), 1)
+    return dcs.update_leader(1)
+
+
 commands = {
     'leader': cached_leader,
     'take': dcs.take_leader,
-    'acquire': lambda: dcs.attempt_to_acquire_leader(),
-    'update': lambda: dcs.update_leader(1),
+    'acquire': lambda: bool(dcs.attempt_to_acquire_leader()),  # 4.x has the whole answer
+    'update': update,
     'touch': lambda: dcs.touch_member({'state': 'running'}),
     'lease': lambda: dcs._lease,
+    'major': lambda: int(__version__.split('.')[0]),
     'token': lambda: dcs._client._token,
 }
 print(json.dumps({'ready': True}), flush=True)

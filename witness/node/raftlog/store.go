@@ -34,6 +34,10 @@ var segmentSize = 16 << 20
 // and closed, and lowered before entries are deleted.
 var floorKey = []byte("QuorateLogFloor")
 
+// NeedFree is how many bytes the log needs on its disk for the time to come: a segment is
+// begun before the last one is given back.
+const NeedFree = 32 << 20
+
 // ErrStuck is returned by every write after raft-wal could not begin the next
 // segment, as on a full disk. Nothing acknowledged is lost, but only opening
 // the log again, once there is room, helps.

@@ -1,0 +1,267 @@
+//go:build integration
+
+package dns
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"quorate/dnsfailover"
+)
+
+const (
+	insideVariable = "QUORATE_FOLLOWERS_INSIDE"
+	chosenVariable = "QUORATE_FOLLOWERS" // rows to run, such as "nodata,servfail"; without it the test is skipped
+	followed       = "primary.pg." + Apex
+	oldHolder      = "10.71.1.1"
+	newHolder      = "10.71.1.2"
+)
+
+// witnessAddrs are three name servers; no loopback addresses, which some resolvers treat in another way.
+var witnessAddrs = []string{"10.71.0.1", "10.71.0.2", "10.71.0.3"}
+
+// TestFollowers measures for how long the programs that follow a name are without the database after a new holder has it:
+// for each answer that a name can give while nobody holds the cluster, and for each way in which a witness that is cut off can behave.
+// It prints the table of docs/followers.md.
+func TestFollowers(t *testing.T) {
+	if os.Getenv(insideVariable) == "" {
+		chosen := os.Getenv(chosenVariable)
+		if chosen == "" {
+			t.Skipf("set %s to answers, last-good for one: it takes the programs of two Debians", chosenVariable)
+		}
+		self, err := os.Executable()
+		if err != nil {
+			t.Fatal(err)
+		}
+		roots := make([]string, 0, 2)
+		for _, suite := range []string{"bookworm", "trixie"} {
+			roots = append(roots, suite+"="+followerRoot(t, suite))
+		}
+		var table followTable
+		for row := range strings.SplitSeq(chosen, ",") { // each with new programs: some remember an answer for an hour
+			cmd := exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", self, "-test.run=^TestFollowers$", "-test.v", "-test.timeout=10m")
+			cmd.Env = append(os.Environ(), insideVariable+"="+strings.Join(roots, ","), chosenVariable+"="+row)
+			out, err := cmd.CombinedOutput()
+			if err != nil {
+				t.Fatalf("%s: %v\n%s", row, err, out)
+			}
+			table.add(row, string(out))
+		}
+		t.Log("\n" + table.String())
+		return
+	}
+	for _, command := range []string{
+		"mount -t proc proc /proc", "ip link set lo up", "ip link add d0 type veth peer name d1", "ip link set d0 up", "ip link set d1 up",
+		"nft add table ip f", "nft add chain ip f in { type filter hook input priority 0 ; }",
+	} {
+		sh(t, command)
+	}
+	for _, ip := range append([]string{"10.71.2.1", oldHolder, newHolder}, witnessAddrs...) {
+		sh(t, "ip addr add "+ip+"/16 dev d0")
+	}
+	l := &followLab{t: t, databases: []*postgres{newPostgres(t, oldHolder), newPostgres(t, newHolder)}}
+	for _, ip := range witnessAddrs {
+		l.witnesses = append(l.witnesses, l.witness(ip))
+	}
+	l.show(holding(oldHolder))
+	for _, ip := range witnessAddrs {
+		if got := lookUp(ip + ":53"); got != oldHolder {
+			t.Fatalf("witness %s answers %q", ip, got)
+		}
+	}
+	followers := l.followers(os.Getenv(insideVariable))
+	for name, seconds := range l.measure(followers, os.Getenv(chosenVariable)) {
+		fmt.Printf("%s%s\t%s\n", followMark, name, seconds)
+	}
+}
+
+const followMark = "FOLLOWED\t"
+
+// followTable has a line for each follower and a column for each row that was run.
+type followTable struct {
+	head  []string
+	lines map[string][]string
+}
+
+func (f *followTable) add(row, output string) {
+	f.head = append(f.head, row)
+	if f.lines == nil {
+		f.lines = map[string][]string{}
+	}
+	for line := range strings.Lines(output) {
+		if line, ok := strings.CutPrefix(line, followMark); ok {
+			name, seconds, _ := strings.Cut(strings.TrimSpace(line), "\t")
+			f.lines[name] = append(f.lines[name], seconds)
+		}
+	}
+}
+
+func (f *followTable) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "| Follower | %s |\n", strings.Join(f.head, " | "))
+	for _, name := range slices.Sorted(maps.Keys(f.lines)) {
+		fmt.Fprintf(&b, "| %s | %s |\n", name, strings.Join(f.lines[name], " | "))
+	}
+	return b.String()
+}
+
+type followLab struct {
+	t         *testing.T
+	index     uint64
+	witnesses []*dnsfailover.StaticSource
+	databases []*postgres
+}
+
+func (l *followLab) witness(ip string) *dnsfailover.StaticSource {
+	source := new(dnsfailover.StaticSource)
+	server, err := dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{ip + ":53"}, Source: source, RateLimit: 200})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	go func() { _ = server.Run(l.t.Context()) }()
+	<-server.Ready()
+	return source
+}
+
+func holding(ip string) dnsfailover.ClusterView {
+	return dnsfailover.ClusterView{Primary: pointer(member(ip))}
+}
+
+func pointer(t dnsfailover.Target) *dnsfailover.Target { return &t }
+
+func member(ip string) dnsfailover.Target {
+	return dnsfailover.Target{Name: "pg" + ip[len(ip)-1:], Addrs: []netip.Addr{netip.MustParseAddr(ip)}}
+}
+
+// show publishes a state of the cluster on all witnesses.
+func (l *followLab) show(c dnsfailover.ClusterView) {
+	l.t.Helper()
+	l.index++
+	c.Name, c.Zone = "pg", Apex
+	c.Members = []dnsfailover.Target{member(oldHolder), member(newHolder)}
+	if c.LastPrimary != nil && c.LastPrimary.Fenced {
+		c.Members[0].Fenced = true
+	}
+	zone := dnsfailover.ZoneSpec{Name: Apex, NS: []dnsfailover.NameServer{{Name: "ns1", Addrs: []netip.Addr{netip.MustParseAddr(witnessAddrs[0])}}}}
+	view, err := dnsfailover.Build(l.index, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{c})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for _, w := range l.witnesses {
+		w.Set(view)
+	}
+}
+
+// nobody publishes that there is no holder.
+func (l *followLab) nobody(answer string, fenced bool) {
+	last := member(oldHolder)
+	last.Fenced = fenced
+	if answer != "alias" {
+		l.show(dnsfailover.ClusterView{LastPrimary: &last, PrimaryPolicy: dnsfailover.RolePolicy{WhenEmpty: dnsfailover.Policy(answer)}})
+		return
+	}
+	l.index++
+	zone := dnsfailover.ZoneSpec{Name: Apex, NS: []dnsfailover.NameServer{{Name: "ns1", Addrs: []netip.Addr{netip.MustParseAddr(witnessAddrs[0])}}}}
+	zone.Records, _ = dnsfailover.ParseRecords(zone, "$TTL 5\nprimary.pg CNAME none.pg\nnone.pg TXT none\n_postgresql._tcp.primary.pg TXT none\n")
+	view, err := dnsfailover.Build(l.index, []dnsfailover.ZoneSpec{zone}, nil)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for _, w := range l.witnesses {
+		w.Set(view)
+	}
+}
+
+// measure lets the old holder die and another one take over, with a row's answers in between, and returns how long
+// each follower needed from then on.
+func (l *followLab) measure(followers []follower, row string) map[string]string {
+	l.t.Logf("== %s", row)
+	const limit = 75 * time.Second
+	l.databases[0].start()
+	l.show(holding(oldHolder))
+	l.all(followers, func(f follower) {
+		if !until(limit, func() bool { return f.reaches() == oldHolder }) {
+			l.t.Errorf("%s does not find the first holder", f.name)
+		}
+	})
+	if l.t.Failed() {
+		l.t.FailNow()
+	}
+	before, after, two := strings.Cut(row, "+")
+	if !two {
+		after = before
+	}
+
+	sh(l.t, "nft add rule ip f in tcp dport 5432 ip daddr "+oldHolder+" drop") // a dead host answers nothing
+	stop := make(chan struct{})
+	var busy sync.WaitGroup
+	for _, f := range followers { // clients do not stop asking
+		busy.Go(func() {
+			for {
+				select {
+				case <-stop:
+					return
+				case <-time.After(200 * time.Millisecond):
+					f.reaches()
+				}
+			}
+		})
+	}
+	time.Sleep(2 * time.Second)
+	l.nobody(before, false) // its lease is over
+	time.Sleep(4 * time.Second)
+	l.nobody(after, true) // it is proven off
+	time.Sleep(2 * time.Second)
+	l.show(holding(newHolder))
+	began := time.Now()
+	close(stop)
+	var mu sync.Mutex
+	took := map[string]string{}
+	l.all(followers, func(f follower) {
+		text := fmt.Sprintf("> %.0f", limit.Seconds())
+		if until(limit, func() bool { return f.reaches() == newHolder }) {
+			text = fmt.Sprintf("%.1f", time.Since(began).Seconds())
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		took[f.name] = text
+	})
+	busy.Wait()
+	l.databases[0].stop()
+	sh(l.t, "nft flush chain ip f in")
+	return took
+}
+
+// all does something with each follower at the same time.
+func (l *followLab) all(followers []follower, do func(f follower)) {
+	var wg sync.WaitGroup
+	for _, f := range followers {
+		wg.Go(func() { do(f) })
+	}
+	wg.Wait()
+}
+
+func until(limit time.Duration, ok func() bool) bool {
+	for began := time.Now(); time.Since(began) < limit; time.Sleep(100 * time.Millisecond) {
+		if ok() {
+			return true
+		}
+	}
+	return false
+}
+
+func sh(t *testing.T, command string) {
+	t.Helper()
+	args := strings.Fields(command)
+	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}

@@ -1,0 +1,49 @@
+package drift
+
+import (
+	"fmt"
+
+	"quorate/witness"
+)
+
+// Refusal is a client that a witness turned away lately: one that goes on asking, and whose
+// owner would otherwise have to read the log of the right witness.
+type Refusal struct {
+	Port  string `json:"port"`           // qnetd, dns, etcd, http or peer
+	Who   string `json:"who,omitempty"`  // cluster, key or certificate, as the client says
+	From  string `json:"from,omitempty"` // its address
+	Why   string `json:"why"`
+	Count uint64 `json:"count"`
+}
+
+// Ports at which clients are refused for reasons that their owner can end.
+const (
+	PortQnetd = "qnetd"
+	PortDNS   = "dns"
+)
+
+func refused(s *Self, add func(Difference)) {
+	for _, r := range s.Refused {
+		d := Difference{ID: "drift.refused", Nodes: []string{s.Node}}
+		switch r.Port {
+		case PortQnetd:
+			d.Grave = true // it runs without its quorum device
+			d.Text = fmt.Sprintf("%s refuses the corosync cluster %q at %s: %s", s.Node, r.Who, r.From, r.Why)
+			d.Do = []witness.Remedy{{Text: "declare it as it is now, or give it a new certificate; with the corosync.conf of one of its nodes:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+		case PortDNS:
+			d.Text = fmt.Sprintf("%s makes no DNS updates of key %s from %s: %s", s.Node, r.Who, r.From, r.Why)
+			d.Do = []witness.Remedy{{Text: "correct the program there; this shows who has the say over which name:", Run: "witnessctl dns trace NAME"}}
+		default:
+			d.Text = fmt.Sprintf("%s refuses %s at port %s, from %s: %s", s.Node, orSomebody(r.Who), r.Port, r.From, r.Why)
+			d.Do = []witness.Remedy{{Text: "a client needs a new certificate, a witness a right clock; this shows which have ended:", Run: "witnessctl cert list"}}
+		}
+		add(d)
+	}
+}
+
+func orSomebody(who string) string {
+	if who == "" {
+		return "somebody"
+	}
+	return who
+}

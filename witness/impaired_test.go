@@ -1,0 +1,29 @@
+package witness_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"quorate/witness"
+)
+
+// Each cause has a row in the documentation, and a way out that names the witness.
+func TestImpairments(t *testing.T) {
+	page, err := os.ReadFile("../docs/health.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, cause := range []string{
+		witness.ImpairedDiskFull, witness.ImpairedDisk, witness.ImpairedAddress, witness.ImpairedUnreachable,
+		witness.ImpairedCertificate, witness.ImpairedRefused, witness.ImpairedStopped, witness.ImpairedBehind, witness.ImpairedRolledBack,
+	} {
+		if !strings.Contains(string(page), "| `"+cause+"` |") {
+			t.Errorf("docs/health.md does not have %s", cause)
+		}
+		i := witness.Impairment{Witness: "w7", Cause: cause}
+		if do := witness.Told(i.Do()); !strings.Contains(do, "w7") || !strings.Contains(do, "`") {
+			t.Errorf("%s: no command for w7 in %q", cause, do)
+		}
+	}
+}

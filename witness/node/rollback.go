@@ -1,0 +1,186 @@
+package node
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Somebody restores a machine from a snapshot, or puts an old data directory back. The
+// witness has then forgotten entries that it acknowledged, and for whom it voted: with a
+// witness that was away it would make a majority that has lost what was confirmed. Three
+// signs tell it, before it can give a vote:
+//
+//   - the others know how often it was started, and which entry it had: they say so in
+//     the greeting that opens every connection, also those that ask for its vote;
+//   - the generation of the virtual machine is another one, see [Options];
+//   - nothing else does. What all three witnesses have forgotten, nobody knows.
+//
+// Such a witness asks the others (rollback_ask.go), and then votes and stands only with
+// a log that reaches as far as theirs did (rollback_vote.go).
+
+// memoryFile holds what a witness remembers of its own starts.
+const memoryFile = "memory.json"
+
+// memory is the content of memoryFile.
+type memory struct {
+	Starts     uint64 `json:"starts"` // how often this directory was started
+	Generation string `json:"generation,omitempty"`
+	// Fickle says that the generation changed once although nothing had been restored,
+	// as with `-device vmgenid,guid=auto`: it is no sign here.
+	Fickle bool     `json:"fickle,omitempty"`
+	Floor  position `json:"floor,omitzero"` // see voteGate
+	// Confirmed is how far the log was known to be confirmed at the last orderly end.
+	Confirmed uint64 `json:"confirmed,omitempty"`
+	// Rollback is there from the moment in which this witness knows that it went back until
+	// it is written down in the log.
+	Rollback *rollback `json:"rollback,omitempty"`
+
+	path string
+	run  string // of this process
+}
+
+// rollback says how far a witness went back.
+type rollback struct {
+	Had     uint64 `json:"had,omitempty"` // the last entry that it had, as far as others know
+	Has     uint64 `json:"has"`
+	Sign    string `json:"sign"`              // by which it was noticed, in words
+	Settled bool   `json:"settled,omitempty"` // it has asked, and takes part again
+	Lost    uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
+	Kept    string `json:"kept,omitempty"`    // file with them: it was the others that went back
+}
+
+// position is the end of a log, in the order in which Raft compares them.
+type position struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+}
+
+func (p position) compare(q position) int {
+	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
+}
+
+// sighting is what others have seen of a witness. It tells it so, and compares.
+type sighting struct {
+	Starts uint64 `json:"starts,omitempty"`
+	Run    string `json:"run,omitempty"`   // of the process
+	Index  uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
+	Disk   string `json:"disk,omitempty"`  // of which this was seen; only in a greeting
+}
+
+// openMemory counts a start.
+func openMemory(o *Options) (*memory, error) {
+	m := &memory{run: randomHex()}
+	if o.DataDir == "" {
+		return m, nil
+	}
+	m.path = filepath.Join(o.DataDir, memoryFile)
+	raw, err := os.ReadFile(m.path)
+	if err == nil {
+		err = json.Unmarshal(raw, m)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s, which says how often this witness was started, cannot be read: delete it if the disk is sound; the others know: %w", m.path, err)
+	}
+	m.Starts++
+	m.Generation = cmp.Or(m.Generation, o.Generation)
+	return m, m.save()
+}
+
+func (m *memory) save() error {
+	if m.path == "" {
+		return nil
+	}
+	return writeJSON(m.path, m)
+}
+
+// contradicts says why a witness that was seen so cannot have the memory m, with a log
+// that ends at last; "" if it can.
+func (s *sighting) contradicts(m *memory, last uint64) string {
+	switch {
+	case s.Index > last:
+		return fmt.Sprintf("it had entry %d, and its log ends with %d", s.Index, last)
+	case s.Run != m.run && s.Starts >= m.Starts:
+		return fmt.Sprintf("it was started %d times before, and remembers %d", s.Starts, m.Starts-1)
+	}
+	return ""
+}
+
+// recollection is what a witness answers to one that went back.
+type recollection struct {
+	Term    uint64            `json:"term"`
+	Last    position          `json:"last"`
+	Back    bool              `json:"back,omitempty"`    // it went back itself
+	Present bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
+	Seen    sighting          `json:"seen"`              // of the one that asks
+	Voters  map[string]string `json:"voters"`            // name → address, as it knows them
+}
+
+// inquiry is what a witness has found out from the others. It is pure.
+type inquiry struct {
+	self    string
+	own     recollection
+	answers map[string]recollection
+}
+
+// furthest returns the answer with the longest log, which may be the own one.
+func (q *inquiry) furthest() recollection {
+	best := q.own
+	for _, name := range slices.Sorted(maps.Keys(q.answers)) {
+		if a := q.answers[name]; a.Last.compare(best.Last) > 0 {
+			best = a
+		}
+	}
+	return best
+}
+
+// open says what is missing before the witness may take part again, or "".
+//
+// Whatever was confirmed, and whoever was elected, had a majority. Of that, all but this
+// witness remember: so a majority of others, each with a sound memory, has it between
+// them. If more than one went back, all have to answer, and one that was there all the
+// time has to be among them.
+func (q *inquiry) open() string {
+	voters := q.furthest().Voters
+	need := min(len(voters)/2+1, len(voters)-1)
+	var missing, back []string
+	sound, present := 0, false
+	for _, name := range slices.Sorted(maps.Keys(voters)) {
+		a, answered := q.answers[name]
+		switch {
+		case name == q.self:
+		case !answered:
+			missing = append(missing, name)
+		case a.Back:
+			back = append(back, name)
+		default:
+			sound++
+			present = present || a.Present
+		}
+	}
+	switch {
+	case sound >= need || len(missing) == 0 && present:
+		return ""
+	case len(missing) > 0:
+		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten"
+	}
+	return strings.Join(back, " and ") + " went back, too, and nobody was there all the time: what was decided since is lost"
+}
+
+// proven says whether a witness that was in touch all the time has seen this one just as
+// it remembers itself: then another generation of the machine means nothing.
+func (q *inquiry) proven(m *memory) bool {
+	for _, a := range q.answers {
+		if a.Present && !a.Back && a.Seen.Starts == m.Starts-1 && a.Seen.contradicts(m, q.own.Last.Index) == "" {
+			return true
+		}
+	}
+	return false
+}

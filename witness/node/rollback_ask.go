@@ -1,0 +1,353 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
+)
+
+const (
+	methodRecall = "node.recall"
+	askAgain     = 500 * time.Millisecond
+)
+
+// errWentBack ends Run when a witness learns that it went back while it runs, as after a
+// snapshot of a machine that was running: what it has in memory is as old.
+var errWentBack = errors.New("this witness was put back to an earlier state, and others know more of it than it does: it stops, and asks them when it is started again")
+
+// recall guards what the witness remembers of itself.
+type recall struct {
+	mu      sync.Mutex
+	m       *memory
+	back    chan error    // why this process cannot go on
+	servers []raft.Server // as the disk has them, until Raft runs
+	said    string
+	settled bool // this process has asked: what others saw of earlier ones does not count
+}
+
+// end ends the process once.
+func (r *recall) end(err error) {
+	select {
+	case r.back <- err:
+	default:
+	}
+}
+
+// keep writes down how far the log is known to be confirmed.
+func (r *recall) keep(confirmed uint64) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.m.Confirmed = confirmed
+	return r.m.save()
+}
+
+// self is what this witness says of itself when it greets.
+func (r *recall) self() (starts uint64, run string, sure bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.m.Starts, r.m.run, r.settled
+}
+
+// asking says whether this witness has to ask before it may take part.
+func (n *Node) asking() bool {
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	r := n.recall.m.Rollback
+	return r != nil && !r.Settled
+}
+
+// asks says what this witness still has to learn, for those who look at its health; "" if
+// it takes part.
+func (n *Node) asks() string {
+	if !n.asking() {
+		return ""
+	}
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	return "was put back to an earlier state and does not vote: " + cmp.Or(n.recall.said, "it asks the others what it has forgotten")
+}
+
+// wentBack notes by which sign this witness learnt that it went back.
+func (n *Node) wentBack(had, has uint64, sign string) {
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	m := n.recall.m
+	if r := m.Rollback; r != nil && !r.Settled {
+		r.Had = max(r.Had, had)
+		return
+	}
+	n.recall.settled = false
+	m.Rollback = &rollback{Had: had, Has: has, Sign: sign}
+	n.opts.Log.Error("this witness was put back to an earlier state, and asks the others before it votes", "sign", sign)
+	if err := m.save(); err != nil {
+		n.opts.Log.Error("cannot write down that this witness went back", "err", err)
+	}
+	if n.rt() != nil {
+		n.recall.end(errWentBack)
+		n.background.start(func() { n.port.isolate(true) }) // until it has ended
+	}
+}
+
+// end returns the end of the own log.
+func (st *stores) end() position {
+	var p position
+	if last, err := st.log.LastIndex(); err == nil && last > 0 {
+		var l raft.Log
+		if st.log.GetLog(last, &l) == nil {
+			p = position{l.Term, l.Index}
+		}
+	}
+	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index > p.Index {
+		p = position{snaps[0].Term, snaps[0].Index}
+	}
+	return p
+}
+
+// meetPeer lets a witness in by the disk that it was known with, unless one of the two
+// has to ask first. One that was removed keeps away.
+func (n *Node) meetPeer(kind byte, g *greeting) error {
+	if at := n.State().Removed(g.From); n.expelled(g.From) {
+		return fmt.Errorf("witness %q was removed from this cluster at entry %d: give it an empty data directory and a new name, and add it", g.From, at)
+	}
+	if err := n.book.meet(g); err != nil {
+		return err
+	}
+	if g.Seen != nil && g.Seen.Disk == n.id.Disk && n.opts.DataDir != "" {
+		n.compare(g.From, g.Seen)
+	}
+	if kind == kindRaft && n.asking() {
+		return errAsking
+	}
+	return nil
+}
+
+// compare holds what another witness has seen of this one against the own memory.
+func (n *Node) compare(from string, s *sighting) {
+	last := n.stores.end().Index
+	n.recall.mu.Lock()
+	why := s.contradicts(n.recall.m, last)
+	if n.recall.settled && s.Run != n.recall.m.run {
+		why = ""
+	}
+	n.recall.mu.Unlock()
+	if why != "" {
+		n.wentBack(s.Index, last, from+" says that "+why)
+	}
+}
+
+// recollect asks the others what they know of this witness, before Raft starts and may
+// give a vote. As a rule that takes one round trip. If it went back it returns only when
+// it may take part again.
+func (n *Node) recollect(ctx context.Context) error {
+	if n.opts.DataDir == "" {
+		return nil
+	}
+	servers, err := n.stores.servers(&n.opts)
+	if err != nil {
+		return fmt.Errorf("cannot read the membership: %w", err)
+	}
+	if len(servers) == 0 {
+		return nil // it never took part
+	}
+	n.recall.mu.Lock()
+	n.recall.servers = servers
+	m := n.recall.m
+	moved := n.opts.Generation != "" && m.Generation != "" && m.Generation != n.opts.Generation && !m.Fickle
+	n.recall.mu.Unlock()
+	q := n.inquire(ctx)
+	if moved && q.proven(m) {
+		n.opts.Log.Warn("the generation of this machine changes although it was not restored, so it is no sign; with QEMU, give vmgenid a fixed guid")
+		m.Fickle = true
+	} else if moved {
+		n.wentBack(0, q.own.Last.Index, "the machine has another generation: it was restored from a snapshot or a copy")
+	}
+	for n.asking() {
+		why := q.open()
+		if why == "" {
+			if err := n.settle(&q); err != nil {
+				return err
+			}
+			break
+		}
+		n.recall.mu.Lock()
+		news := why != n.recall.said
+		n.recall.said = why
+		n.recall.mu.Unlock()
+		if news {
+			n.opts.Log.Error("this witness went back to an earlier state and does not vote: " + why)
+		}
+		if !pause(ctx, askAgain) {
+			return ctx.Err()
+		}
+		q = n.inquire(ctx)
+	}
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	if n.opts.Generation != "" && m.Generation != n.opts.Generation {
+		m.Generation = n.opts.Generation
+		return m.save()
+	}
+	return nil
+}
+
+// servers returns the membership that is on the disk.
+func (st *stores) servers(o *Options) ([]raft.Server, error) {
+	old, err := raft.HasExistingState(st.log, st.stable, st.snaps)
+	if err != nil || !old {
+		return nil, err
+	}
+	cfg := raft.DefaultConfig()
+	cfg.LocalID, cfg.Logger, cfg.NoSnapshotRestoreOnStart = raft.ServerID(o.Name), newHCLogger(o.Log), true
+	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress()))
+	had, err := raft.GetConfiguration(cfg, newMachine(), st.log, st.stable, st.snaps, trans)
+	return had.Servers, err
+}
+
+// inquire asks all voters at once. Those that are silent are not waited for longer than
+// an election takes.
+func (n *Node) inquire(ctx context.Context) inquiry {
+	ctx, cancel := context.WithTimeout(ctx, n.opts.ElectionTimeout)
+	defer cancel()
+	q := inquiry{self: n.opts.Name, own: n.recollection(""), answers: map[string]recollection{}}
+	type answer struct {
+		name string
+		recollection
+		err error
+	}
+	ask := func(voters map[string]string) {
+		answers, asked := make(chan answer, len(voters)), 0
+		for name, addr := range voters {
+			if _, known := q.answers[name]; known || name == n.opts.Name {
+				continue
+			}
+			asked++
+			go func() {
+				a := answer{name: name}
+				a.recollection, a.err = n.askPast(ctx, name, addr)
+				answers <- a
+			}()
+		}
+		for range asked {
+			if a := <-answers; a.err == nil {
+				q.answers[a.name] = a.recollection
+			}
+		}
+	}
+	ask(q.own.Voters)
+	ask(q.furthest().Voters) // the own membership may be an old one
+	return q
+}
+
+func (n *Node) askPast(ctx context.Context, name, addr string) (recollection, error) {
+	var a recollection
+	conn, err := n.port.dial(ctx, kindRPC, name, addr)
+	if err != nil {
+		return a, err
+	}
+	c := newCallConn(conn)
+	if !n.background.start(c.read) {
+		return a, conn.Close()
+	}
+	defer func() { _ = conn.Close() }()
+	raw, err := c.call(ctx, methodRecall, nil)
+	if err == nil {
+		err = json.Unmarshal(raw, &a)
+	}
+	return a, err
+}
+
+// recollection is what this witness answers to another one.
+func (n *Node) recollection(from string) recollection {
+	a := recollection{Last: n.stores.end(), Back: n.asking(), Voters: map[string]string{}}
+	if r := n.rt(); r != nil {
+		a.Term = r.CurrentTerm()
+	} else {
+		a.Term, _ = n.stores.stable.GetUint64(stableTerm) // an error is that of an empty store
+	}
+	for _, s := range n.servers() {
+		if s.Suffrage == raft.Voter {
+			a.Voters[string(s.ID)] = string(s.Address)
+		}
+	}
+	p := n.book.get(from)
+	a.Present, a.Seen = p.present, p.Seen
+	return a
+}
+
+func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, error) {
+	return json.Marshal(n.recollection(from))
+}
+
+// settle lets this witness take part again: in no term in which it may have voted, and
+// for nobody whose log is shorter than the longest that there is.
+func (n *Node) settle(q *inquiry) error {
+	best, term := q.furthest(), q.own.Term
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	m := n.recall.m
+	r := m.Rollback
+	for _, a := range q.answers {
+		term, r.Had = max(term, a.Term), max(r.Had, a.Seen.Index)
+		m.Starts = max(m.Starts, a.Seen.Starts+1)
+	}
+	if best.Last.Index < r.Had {
+		r.Lost = best.Last.Index + 1
+	}
+	stable := n.stores.stable
+	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
+		return fmt.Errorf("cannot write down the term of the others: %w", err)
+	}
+	r.Settled, m.Floor, n.recall.settled = true, best.Last, true
+	m.run = randomHex() // what was seen of this process until now does not count any more
+	n.stores.gate.set(best.Last)
+	n.opts.Log.Info("this witness has asked what it had forgotten, and takes part again", "term", term, "entry", best.Last.Index)
+	return m.save()
+}
+
+// tellRollback writes into the log that this witness went back.
+func (n *Node) tellRollback(ctx context.Context) {
+	for {
+		n.recall.mu.Lock()
+		r := n.recall.m.Rollback
+		if r == nil || !r.Settled {
+			n.recall.mu.Unlock()
+			return
+		}
+		note := witness.AuditNote{Node: n.opts.Name, Kind: witness.NoteRollback, Text: r.text(n.opts.Name)}
+		n.recall.mu.Unlock()
+		if n.State().Level >= witness.Needs(note) {
+			if _, err := n.Propose(ctx, note); err == nil {
+				n.recall.mu.Lock()
+				n.recall.m.Rollback = nil
+				err = n.recall.m.save()
+				n.recall.mu.Unlock()
+				if err != nil {
+					n.opts.Log.Warn("cannot write down that the others were told", "err", err)
+				}
+				return
+			}
+		}
+		if !pause(ctx, askAgain) {
+			return
+		}
+	}
+}
+
+func (r *rollback) text(name string) string {
+	if r.Kept != "" {
+		return fmt.Sprintf("entries %d to %d had been confirmed, and the other witnesses have lost them, as they were put back to an earlier state: what was decided in them does not hold any more; %s has kept them in %s", r.Lost, r.Had, name, r.Kept)
+	}
+	text := fmt.Sprintf("witness %s was put back to an earlier state, with entry %d as its last one (%s). It asked the others before it voted", name, r.Has, r.Sign)
+	if r.Lost > 0 {
+		return text + fmt.Sprintf("; entries %d to %d had been confirmed, and nobody has them any more: what was decided in them is lost", r.Lost, r.Had)
+	}
+	return text + ", and nothing is known to be lost"
+}
