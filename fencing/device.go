@@ -109,6 +109,10 @@ var ErrPermanent = errors.New("permanent")
 // something only when it lasts (Timing.Linger). A device of several outlets returns it only if no outlet has another error.
 var ErrAlready = errors.New("already so")
 
+// ErrUnanswered marks a command that went out and met silence, not a refusal: some PDUs carry it out and answer later than
+// anybody waits. If the device read "on" before, an "off" proves something when it lasts (Timing.Linger).
+var ErrUnanswered = errors.New("sent and not answered")
+
 // ErrNotSent marks a command that a driver could not give yet, because the device did not say what it takes to: it has
 // certainly not been carried out, and is tried again.
 var ErrNotSent = errors.New("nothing was sent")

@@ -62,11 +62,14 @@ func (a *attempt) took(err error) {
 	if !taken && a.effect == switched && a.last.State != PowerTransition { // it may be restarting, and forget the one before
 		a.effect, a.taken = none, false
 	}
+	if !errors.Is(err, ErrUnanswered) { // a silence that follows is a restart, and not the work on this command
+		a.hush = a.commands
+	}
 	a.taken = a.taken || taken
 	switch {
 	case err == nil && a.last.State == PowerOn:
 		a.effect = switched
-	case a.effect == none && (taken || a.wasOn):
+	case a.effect == none && (taken || a.last.State == PowerOn || a.wasOn && errors.Is(err, ErrUnanswered)):
 		a.effect = lasting
 		a.counts = a.ordered
 		if a.want == PowerOff && a.row > 0 {

@@ -29,7 +29,7 @@ func (p *slowPDU) answered(ctx context.Context, limit time.Duration) error {
 	case <-time.After(time.Until(p.until)):
 		return nil
 	case <-ctx.Done():
-		return errors.New("not answered")
+		return fencing.ErrUnanswered
 	}
 }
 
@@ -87,4 +87,28 @@ func TestLostOrdersAndSomebodysReboot(t *testing.T) {
 			}
 		})
 	}
+}
+
+// restartingBMC refuses every order, is silent for a moment, and then says off for half a minute of a machine that runs.
+type restartingBMC struct {
+	slowPDU
+	began time.Time
+}
+
+func (b *restartingBMC) Off(context.Context) error { return errors.New("503 service unavailable") }
+
+func (b *restartingBMC) Read(context.Context) (fencing.Reading, error) {
+	age := time.Since(b.began)
+	if age > 50*time.Millisecond && age < 2*time.Second {
+		return fencing.Reading{}, errors.New("connection refused")
+	}
+	return fencing.Reading{State: state(age < time.Second || age > 32*time.Second), At: time.Now(), Proves: fencing.GradeFeedsOff}, nil
+}
+
+func TestRefusedIsNotUnanswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if r := fencing.Off(t.Context(), host(fencing.Level{&restartingBMC{began: time.Now()}}), fencing.Timing{}); r.Outcome == fencing.Confirmed {
+			t.Error("confirmed, though no order was taken")
+		}
+	})
 }

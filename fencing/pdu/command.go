@@ -72,7 +72,11 @@ func (d *Device) mayWrite(ctx context.Context) error {
 	if !d.model.marks {
 		return nil
 	}
-	for _, o := range d.survey(ctx, d.model, maxSurvey) {
+	all, err := d.survey(ctx, d.model, maxSurvey)
+	if err != nil {
+		return d.failed(err)
+	}
+	for _, o := range all {
 		values, err := d.peek(ctx, []string{d.model.oid(d.model.off.oid, o)})
 		if err != nil {
 			return err
@@ -118,7 +122,7 @@ func (d *Device) set(ctx context.Context, want fencing.PowerState, c command, ou
 		d.refused = d.named(err)
 		return withoutMark(d.refused)
 	case err != nil:
-		return d.named(fmt.Errorf("%s of outlet %s was sent and not answered, so it may have been carried out: %w", want, join(outlets), err))
+		return d.named(fmt.Errorf("%s of outlet %s was %w, so it may have been carried out: %w", want, join(outlets), fencing.ErrUnanswered, err))
 	}
 	if a.status == gosnmp.NoError {
 		return nil

@@ -140,7 +140,7 @@ func (d *Device) wrongModel(ctx context.Context, objectID string) error {
 // instead names the models that would fit: those of which the PDU has outlets, or all of them if it shows none.
 func (d *Device) instead(ctx context.Context, candidates []*model) string {
 	others := slices.DeleteFunc(candidates, func(m *model) bool { return m.name == d.forms[0].name })
-	there := slices.DeleteFunc(slices.Clone(others), func(m *model) bool { return len(others) > 1 && len(d.survey(ctx, m, 1)) == 0 })
+	there := slices.DeleteFunc(slices.Clone(others), func(m *model) bool { return len(others) > 1 && !d.shows(ctx, m) })
 	if len(there) == 0 {
 		there = others
 	}
@@ -160,14 +160,18 @@ func (d *Device) instead(ctx context.Context, candidates []*model) string {
 // noOutlet says which outlets there are.
 func (d *Device) noOutlet(ctx context.Context, o outlet) error {
 	for _, m := range d.fits {
-		if list := d.survey(ctx, m, maxSurvey); len(list) > 0 {
+		list, err := d.survey(ctx, m, maxSurvey)
+		if err != nil {
+			return d.named(fmt.Errorf("%w: no outlet %s, and it did not tell which it has (%v); correct the setting outlets", fencing.ErrPermanent, o.name, err))
+		}
+		if len(list) > 0 {
 			return d.named(fmt.Errorf("%w: no outlet %s: it has %s; correct the setting outlets (%s numbers them %s)",
 				fencing.ErrPermanent, o.name, m.ranges(list), m.name, m.form()))
 		}
 	}
 	var others []*model
 	for _, m := range models {
-		if m.matches(d.objectID) > 0 && len(d.survey(ctx, m.at(d.objectID), 1)) > 0 {
+		if m.matches(d.objectID) > 0 && d.shows(ctx, m.at(d.objectID)) {
 			others = append(others, m)
 		}
 	}

@@ -140,7 +140,7 @@ func TestMissingOutlet(t *testing.T) {
 			outlet := last[:at] + strconv.Itoa(number+1)
 			address := serve(t, &snmppdu.Agent{PDU: p})
 			for _, version := range []string{"1", "2c"} {
-				r := fencing.Off(t.Context(), hostOf(openDevice(t, address, p.Profile.Model, outlet, "version", version)), brief)
+				r := fencing.Off(t.Context(), hostOf(openDevice(t, address, p.Profile.Model, outlet, "version", version)), roomy)
 				_, has, found := strings.Cut(r.Reason, "no outlet "+outlet+": it has ")
 				has = strings.Split(has, ";")[0]
 				to := has[strings.LastIndex(has, " ")+1:] // a unit that has a default is left out

@@ -58,7 +58,10 @@ func (d *Device) readAll(ctx context.Context) ([]fencing.Part, error) {
 
 // locate finds the rows of the outlets in a table over all units that share the network port.
 func (d *Device) locate(ctx context.Context) error {
-	list := d.survey(ctx, d.model, maxSurvey)
+	list, err := d.survey(ctx, d.model, maxSurvey)
+	if err != nil {
+		return d.failed(err)
+	}
 	for i := range d.outlets {
 		o := &d.outlets[i]
 		at := slices.IndexFunc(list, func(other outlet) bool { return slices.Equal(other.index, o.index) })

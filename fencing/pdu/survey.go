@@ -17,14 +17,18 @@ const (
 	perGet    = 32  // objects in one request
 )
 
-// survey lists the outlets of a model that the PDU has, up to a limit, as far as it gets. Rows without an outlet are left out.
-func (d *Device) survey(ctx context.Context, m *model, limit int) []outlet {
+// survey lists the outlets of a model that the PDU has, up to a limit. Rows without an outlet are left out.
+// The error says that the PDU stopped answering: a part of the list would call outlets missing that are there.
+func (d *Device) survey(ctx context.Context, m *model, limit int) ([]outlet, error) {
 	fixed, _, _ := strings.Cut(m.status, ".{")
 	var list []outlet
 	at := enterprises + fixed
 	for steps := 0; steps < maxSteps && len(list) < limit; {
 		values, err := d.session.next(ctx, at)
-		if err != nil || len(values) == 0 {
+		if err != nil {
+			return nil, err
+		}
+		if len(values) == 0 {
 			break
 		}
 		for _, v := range values {
@@ -43,9 +47,9 @@ func (d *Device) survey(ctx context.Context, m *model, limit int) []outlet {
 }
 
 // own asks rows for their numbers, where they tell them, and leaves out those without an outlet.
-func (d *Device) own(ctx context.Context, m *model, list []outlet) []outlet {
+func (d *Device) own(ctx context.Context, m *model, list []outlet) ([]outlet, error) {
 	if m.number == "" {
-		return list
+		return list, nil
 	}
 	var found []outlet
 	for rows := range slices.Chunk(list, perGet/2) {
@@ -58,7 +62,7 @@ func (d *Device) own(ctx context.Context, m *model, list []outlet) []outlet {
 		}
 		values, err := d.peek(ctx, oids)
 		if err != nil {
-			break
+			return nil, err
 		}
 		each := len(oids) / len(rows)
 		for i, o := range rows {
@@ -78,7 +82,13 @@ func (d *Device) own(ctx context.Context, m *model, list []outlet) []outlet {
 			found = append(found, o)
 		}
 	}
-	return found
+	return found, nil
+}
+
+// shows says whether the PDU is seen to have an outlet of a model.
+func (d *Device) shows(ctx context.Context, m *model) bool {
+	list, _ := d.survey(ctx, m, 1) // it is for an advice only
+	return len(list) > 0
 }
 
 // byRow reports whether outlets are found by what their rows say of themselves.

@@ -98,6 +98,7 @@ func TestTrees(t *testing.T) {
 			}
 
 			tm := timing()
+			tm.Contact, tm.Call = patient().Contact, patient().Call // these BMCs answer, however busy the machine is
 			if c.goes != "" && c.says == "" {
 				tm = patient()
 			}
