@@ -289,10 +289,13 @@ func (a *applier) pruneActions() {
 	if a.s.actions.Len() <= keepActions {
 		return
 	}
-	for id, act := range a.s.actions.All() {
-		if act.Outcome != Pending {
-			a.s.actions = a.s.actions.Delete(id)
-			return
+	var oldest *Action // not the first: ids are ordered as text, and get longer with a restore
+	for _, act := range a.s.actions.All() {
+		if act.Outcome != Pending && (oldest == nil || act.Index < oldest.Index) {
+			oldest = act
 		}
+	}
+	if oldest != nil {
+		a.s.actions = a.s.actions.Delete(oldest.ID)
 	}
 }

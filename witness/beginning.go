@@ -75,10 +75,13 @@ func (s *State) CatalogSerial() uint32 {
 // than once a second.
 func (n *serials) begin(before uint32, index uint64) {
 	const quarter = 1 << 30
+	base := before
 	if n.Zones == 0 {
-		before += quarter
+		base += quarter
 	}
-	n.Zones = before&^(quarter-1) | uint32(index/perSecond)%quarter
+	if n.Zones = base&^(quarter-1) | uint32(index/perSecond)%quarter; int32(n.Zones-before) <= 0 {
+		n.Zones = max(before+1, 1) // they did change more often
+	}
 	n.Catalog = n.Zones
 }
 

@@ -77,3 +77,23 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		t.Error("a life begins below one that had a clock ahead of time")
 	}
 }
+
+// Answers may change more often than once a second for a while, as when all clients register again.
+func TestSerialOutrunsTheClock(t *testing.T) {
+	w := newWorld(t)
+	now := time.UnixMilli(w.stamp.Wall)
+	w.apply(witness.Bootstrap{ClusterID: 1, Level: 2})
+	w.run("config pg=pg1@h1,pg2@h2 fencing=none")
+	for range 2 {
+		for i := range 300 {
+			w.run(fmt.Sprint("put /service/pg/config ", i))
+		}
+		before := w.s.Serial()
+		now = now.Add(2 * time.Minute)
+		w.index, _ = w.s.Beginning(now, 0)
+		w.s, _, _ = w.s.Apply(witness.Entry{Index: w.index, Term: 1, Cmd: witness.Reborn{ClusterID: w.index, Level: 2, Node: "n1", Public: "key"}})
+		if int32(w.s.Serial()-before) <= 0 {
+			t.Errorf("serial %d after %d", w.s.Serial(), before)
+		}
+	}
+}

@@ -21,6 +21,7 @@ type race struct {
 
 func (s *State) race(c *Cluster) *race {
 	r := &race{s: s, c: c}
+	r.p.Set("config", nil) // Patroni's defaults, while there is no such key
 	for _, key := range []string{"config", "sync", "history", "failsafe"} {
 		if kv := s.KV.Get(c.Spec.Prefix() + key); kv != nil {
 			r.p.Set(key, kv.Value)
@@ -72,7 +73,7 @@ func (s *State) Leads(c *Cluster) string {
 	case c.Holder != "" && c.Guard == nil:
 		return c.Holder
 	case s.Level < patroniLevel || !c.Settings.Pause || c.Quorum != nil:
-	case c.Holder != "" && c.Guard.Action == "" && !s.Host(c.HolderHost).Fenced:
+	case c.Holder != "" && !s.Host(c.HolderHost).Fenced:
 		return c.Holder
 	case c.Holder == "" && c.Release != nil && c.Release.Grade == GradeUnguarded:
 		if spec := c.Spec.Member(c.Last); spec != nil && !s.Host(spec.Host).Fenced {
