@@ -116,7 +116,7 @@ func orders() []witness.Entry {
 		witness.Observe{Witness: "w1", Items: []witness.Observation{{Kind: witness.SignalCheck, Pool: "web", Target: "b", Down: true}}},
 		witness.PoolVerdict{Pool: "web", Parent: 21, Up: []string{"b"}, Chosen: []string{"b"}},
 		witness.AddZoneKey{Key: witness.ZoneKey{Zone: "example.org.", ID: "1", Private: witness.SealedPrefix + "1:a", DS: "x"}},
-		witness.WriteRecords{Zone: "example.org.", Records: "x A 10.0.0.1", Base: 23, By: "key"},
+		witness.WriteRecords{Written: witness.Written{Zone: "example.org.", Key: "k", Records: "x A 10.0.0.1"}, Others: []witness.Written{{Key: "l", Records: "y A 10.0.0.2"}}, Base: 23, By: "key"},
 		witness.PrepareCluster{Cluster: "pg", State: witness.ForcePrepare, For: time.Second, By: "anna", Reason: "x"},
 		witness.Forwarded{Collector: "siem", Seq: 9, Stage: witness.ForwardStalled, Text: "x"},
 		witness.CloseCluster{Cluster: "pg", By: "anna"},

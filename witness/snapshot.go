@@ -43,7 +43,7 @@ type snapshot struct {
 	Signers   []*Signer      `json:"signers,omitempty"`
 	Pools     []*Pool        `json:"pools,omitempty"`
 	ZoneKeys  []ZoneKey      `json:"zone_keys,omitempty"`
-	Written   []writtenZone  `json:"written,omitempty"`
+	Written   []Written      `json:"written,omitempty"`
 	Foreign   []*Foreign     `json:"foreign,omitempty"`
 	Head      string         `json:"head,omitempty"`
 	Base      string         `json:"base,omitempty"`
@@ -83,8 +83,8 @@ func (s *State) Marshal() ([]byte, error) {
 		snap.Born = append(snap.Born, leaseBirth{id, index})
 	}
 	snap.DataKeys = s.dataKeys
-	for zone, records := range s.written.All() {
-		snap.Written = append(snap.Written, writtenZone{zone, records})
+	for _, byKey := range s.written.All() {
+		snap.Written = append(snap.Written, byKey...)
 	}
 	snap.Authority, snap.Invites, snap.Certs = s.authority, values(s.invites.All()), values(s.certificates.All())
 	snap.Principals, snap.Glass, snap.Open, snap.Reports = values(s.principals.All()), s.glass, s.openClusters, values(s.reports.All())
@@ -190,7 +190,7 @@ func (s *State) restore(snap *snapshot) error {
 		s.foreign = s.foreign.Set(f.Name, f)
 	}
 	for _, w := range snap.Written {
-		s.written = s.written.Set(w.Zone, w.Records)
+		s.setWritten(w)
 	}
 	for _, p := range snap.Pools {
 		if p == nil || s.Config.Pool(p.Name) == nil {

@@ -49,8 +49,8 @@ type State struct {
 	dataKeys []DataKey                // to the secrets of devices, oldest first; replaced, never changed
 	signers  kv.Map[string, *Signer]  // witness → how it signs
 	pools    kv.Map[string, *Pool]
-	zoneKeys []ZoneKey              // in the order in which they came; replaced, never changed
-	written  kv.Map[string, string] // zone → records that programs wrote
+	zoneKeys []ZoneKey                 // in the order in which they came; replaced, never changed
+	written  kv.Map[string, []Written] // zone → records that programs wrote
 	foreign  kv.Map[string, *Foreign]
 	head     string                   // hash of the newest event
 	base     string                   // hash of the event before the first kept one

@@ -3,16 +3,17 @@ package witness
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
-// WriteRecords replaces what programs have written into a zone by RFC 2136, beside the
+// WriteRecords replaces what a program has written into a zone by RFC 2136, beside the
 // declared records. Base is the DNSIndex at which the update's conditions were met.
 type WriteRecords struct {
-	Zone    string `json:"zone"` // as ZoneName has it
-	Records string `json:"records"`
-	Base    uint64 `json:"base"`
-	By      string `json:"by"`
-	What    string `json:"what"` // what changed, for the record
+	Written
+	Others []Written `json:"others,omitempty"` // what is left to other keys of the zone whose records it takes away or over
+	Base   uint64    `json:"base"`
+	By     string    `json:"by"`
+	What   string    `json:"what"` // what changed, for the record
 }
 
 func (WriteRecords) kind() string { return "write-records" }
@@ -21,18 +22,55 @@ func (c WriteRecords) asked() (by, what string) { return c.By, "new records in z
 
 var _ petition = WriteRecords{}
 
-// writtenZone is what programs have written into one zone.
-type writtenZone struct {
-	Zone    string `json:"zone"`
-	Records string `json:"records"`
+// Written is what the programs with one TSIG key have written into one zone. A set of records counts for the key that added to it last.
+type Written struct {
+	Zone    string `json:"zone"` // as ZoneName has it
+	Key     string `json:"key,omitempty"`
+	Records string `json:"records"` // RFC 1035 text
 }
 
-// maxWritten bounds the records that programs write into a zone, in bytes of text: each
-// update writes all of them into the log.
-const maxWritten = 256 << 10
+// MaxWritten bounds the records of one key in one zone, in bytes of text: each of its
+// updates writes all of them into the log.
+const MaxWritten = 256 << 10
 
-// Written returns the records that programs have written into a zone, as RFC 1035 text.
-func (s *State) Written(zone string) string { text, _ := s.written.Get(fqdn(zone)); return text }
+// Warning says that three quarters of the room are used; "" before.
+func (w Written) Warning() string {
+	if len(w.Records) < MaxWritten*3/4 {
+		return ""
+	}
+	return fmt.Sprintf("key %s has used %d %% of its room for records in zone %s; when it is full, its updates are refused", orUnknown(short(w.Key)), 100*len(w.Records)/MaxWritten, w.Zone)
+}
+
+// WrittenByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
+func (s *State) WrittenByKey(zone string) []Written { all, _ := s.written.Get(fqdn(zone)); return all }
+
+// Written returns the records that all programs have written into a zone, as RFC 1035 text.
+func (s *State) Written(zone string) string {
+	var texts []string
+	for _, w := range s.WrittenByKey(zone) {
+		texts = append(texts, w.Records)
+	}
+	return strings.Join(texts, "$TTL 300\n") // each text begins with the default
+}
+
+// setWritten returns what the key had before.
+func (s *State) setWritten(w Written) (before Written) {
+	all := slices.Clone(s.WrittenByKey(w.Zone))
+	at, found := slices.BinarySearchFunc(all, w.Key, func(o Written, key string) int { return strings.Compare(o.Key, key) })
+	if found {
+		before = all[at]
+		all = slices.Delete(all, at, at+1)
+	}
+	if w.Records != "" {
+		all = slices.Insert(all, at, w)
+	}
+	if len(all) == 0 {
+		s.written = s.written.Delete(w.Zone)
+	} else {
+		s.written = s.written.Set(w.Zone, all)
+	}
+	return before
+}
 
 func (a *applier) writeRecords(c WriteRecords) {
 	switch {
@@ -42,14 +80,17 @@ func (a *applier) writeRecords(c WriteRecords) {
 	case c.Base != a.s.DNSIndex:
 		a.res.Err = errorf(CodeConflict, "the answers have changed since the update was checked")
 		return
-	case len(c.Records) > maxWritten:
-		a.res.Err = errorf(CodeExhausted, "programs may write %d bytes of records into a zone; declare those that stay", maxWritten)
+	case len(c.Records) > MaxWritten:
+		a.res.Err = errorf(CodeExhausted, "key %s has no room left in zone %s: each key may write %d bytes of records; delete some, declare those that stay, or share them among more keys", orUnknown(short(c.Key)), c.Zone, MaxWritten)
 		return
 	}
-	if c.Records == "" {
-		a.s.written = a.s.written.Delete(c.Zone)
-	} else {
-		a.s.written = a.s.written.Set(c.Zone, c.Records)
+	for _, w := range c.Others {
+		w.Zone = c.Zone
+		a.s.setWritten(w)
+		a.extra = append(a.extra, w.Records...)
+	}
+	if before := a.s.setWritten(c.Written); before.Warning() == "" && c.Warning() != "" {
+		a.event(Event{Kind: "records-room", Level: LevelWarn, Text: c.Warning()})
 	}
 	a.s.DNSIndex = a.e.Index
 	a.res.ID = a.e.Index

@@ -33,6 +33,16 @@ func dnsAttention(s *witness.State, most int) []Attention {
 			out = append(out, Attention{DNS: under(f.Spec.Record, f.Spec.Zone), Text: "it is not " + strings.Join(f.Values, ", ") + " yet where " + f.Spec.Provider + " serves it: " + f.Reason})
 		}
 	}
+	for _, z := range s.Config.Zones {
+		for _, w := range s.WrittenByKey(z.Name) {
+			if text := w.Warning(); text != "" && len(out) < most {
+				out = append(out, Attention{
+					DNS: under("@", z.Name), Text: text,
+					Do: []witness.Remedy{{Text: "let its program delete what is old, or declare the records that stay; this shows them:", Run: "witnessctl dns export " + z.Name}},
+				})
+			}
+		}
+	}
 	return out
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miekg/dns"
+
 	"quorate/dnsfailover"
 	"quorate/witness"
 )
@@ -36,14 +38,15 @@ func (w *Writer) Write(ctx context.Context, c dnsfailover.Change) (index uint64,
 	if err != nil {
 		return 0, err
 	}
-	text := dnsfailover.FormatRecords(c.Zone, next)
-	if what == "" && text == s.Written(c.Zone) {
+	cmd, changed := shares(s, z, c, next)
+	if !changed {
 		return s.DNSIndex, nil
 	}
-	if faults := claims(s.Config, z, text); len(faults) > 0 {
+	if faults := claims(s.Config, z, dnsfailover.FormatRecords(c.Zone, next)); len(faults) > 0 {
 		return 0, fmt.Errorf("%w: %s", dnsfailover.ErrRefused, strings.Join(faults, "; "))
 	}
-	res, err := w.Node.Propose(ctx, witness.WriteRecords{Zone: witness.ZoneName(c.Zone), Records: text, Base: c.Base, By: "key " + c.By, What: what})
+	cmd.Base, cmd.By, cmd.What = c.Base, "key "+c.By, what
+	res, err := w.Node.Propose(ctx, cmd)
 	switch {
 	case witness.ErrorCode(err) == witness.CodeConflict:
 		return 0, dnsfailover.ErrMoved
@@ -51,6 +54,48 @@ func (w *Writer) Write(ctx context.Context, c dnsfailover.Change) (index uint64,
 		return 0, fmt.Errorf("%w: %w", dnsfailover.ErrRefused, err)
 	}
 	return res.ID, err
+}
+
+type setName struct {
+	name string
+	typ  uint16
+}
+
+// shares divides the records after a change among the keys, and returns the parts that are new.
+func shares(s *witness.State, z *witness.ZoneSpec, c dnsfailover.Change, next []dnsfailover.RRset) (cmd witness.WriteRecords, changed bool) {
+	owners := map[setName]string{}
+	for _, w := range s.WrittenByKey(c.Zone) {
+		sets, _ := dnsfailover.ParseRecords(spec(z), w.Records)
+		for _, rs := range sets {
+			owners[setName{rs.Name, rs.Type}] = w.Key
+		}
+	}
+	for _, rr := range c.Records {
+		if h := rr.Header(); h.Class == dns.ClassINET {
+			delete(owners, setName{dnsfailover.Canonical(h.Name), h.Rrtype})
+		}
+	}
+	sets := map[string][]dnsfailover.RRset{}
+	for _, rs := range next {
+		key, known := owners[setName{rs.Name, rs.Type}]
+		if !known {
+			key = c.By
+		}
+		sets[key] = append(sets[key], rs)
+	}
+	part := func(key string) witness.Written {
+		return witness.Written{Zone: witness.ZoneName(c.Zone), Key: key, Records: dnsfailover.FormatRecords(c.Zone, sets[key])}
+	}
+	cmd.Written = part(c.By)
+	own := ""
+	for _, w := range s.WrittenByKey(c.Zone) {
+		if w.Key == c.By {
+			own = w.Records
+		} else if now := part(w.Key); now != w {
+			cmd.Others = append(cmd.Others, now)
+		}
+	}
+	return cmd, cmd.Records != own || len(cmd.Others) > 0
 }
 
 // apart returns the declared records of a zone, and the written ones that have room beside them.
@@ -77,15 +122,11 @@ func unclaimed(cfg *witness.Config, z *witness.ZoneSpec, written []dnsfailover.R
 		}
 	}
 	view, _ := dnsfailover.Build(1, []dnsfailover.ZoneSpec{zone}, clusters, pools...) // it leaves out the others, and says so
-	type key struct {
-		name string
-		typ  uint16
-	}
-	left := map[key]bool{}
+	left := map[setName]bool{}
 	for _, rs := range view.Zones[0].Records {
-		left[key{rs.Name, rs.Type}] = !rs.Managed
+		left[setName{rs.Name, rs.Type}] = !rs.Managed
 	}
-	return slices.DeleteFunc(written, func(rs dnsfailover.RRset) bool { return !left[key{rs.Name, rs.Type}] })
+	return slices.DeleteFunc(written, func(rs dnsfailover.RRset) bool { return !left[setName{rs.Name, rs.Type}] })
 }
 
 // together is what a zone has of static records: declared ones, and then written ones.

@@ -3,7 +3,9 @@ package zones
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -136,5 +138,43 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 		if got := How(l.s, &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
 			t.Errorf("%s: %q, not %q", name, got, want)
 		}
+	}
+}
+
+// A program with thousands of hosts fills its own room, is warned of before, and takes none from another one.
+func TestEachKeyHasItsOwnRoom(t *testing.T) {
+	l := &oneLog{witness.New()}
+	for _, c := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: config("")}} {
+		if _, err := l.Propose(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write := func(key, name string, class uint16) error {
+		rr := &dns.TXT{Hdr: dns.RR_Header{Name: name + ".db.test.", Rrtype: dns.TypeTXT, Class: class, Ttl: 60}, Txt: slices.Repeat([]string{strings.Repeat("x", 250)}, 40)}
+		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.s.DNSIndex, By: key, Records: []dns.RR{rr}})
+		return err
+	}
+	var full error
+	for i := 0; full == nil && i < 100; i++ {
+		full = write("dhcp", fmt.Sprint("h", i), dns.ClassINET)
+	}
+	if !errors.Is(full, dnsfailover.ErrRefused) || !strings.Contains(full.Error(), "key dhcp") {
+		t.Errorf("at the limit: %v", full)
+	}
+	warned := false
+	for _, e := range l.s.Events(0) {
+		warned = warned || e.Kind == "records-room"
+	}
+	if !warned {
+		t.Error("no warning before")
+	}
+	if err := write("acme", "_acme-challenge", dns.ClassINET); err != nil {
+		t.Errorf("another key: %v", err)
+	}
+	if err := errors.Join(write("acme", "h0", dns.ClassANY), write("dhcp", "new", dns.ClassINET)); err != nil {
+		t.Errorf("what another key takes away makes room: %v", err)
+	}
+	if text := l.s.Written("db.test"); strings.Contains(text, "h0 ") || !strings.Contains(text, "h1 ") || !strings.Contains(text, "_acme-challenge ") {
+		t.Error("the zone is not what both have written")
 	}
 }
