@@ -45,6 +45,21 @@ func (q *Quorum) stuck(n *QuorumNode) bool {
 	return q.Phase == PhaseNACK && len(q.Selected) > 0 && !slices.Contains(q.Selected, n.ID) && n.May && n.Gone != nil && n.Gone.Sticky
 }
 
+// fit counts the connected nodes that have the vote or shall have it and could run the service, and names those
+// that could not. Heuristics are all that corosync tells a quorum device of that; a node without any is believed to.
+func (q *Quorum) fit() (fit int, unfit []uint32) {
+	for _, n := range q.Connected() {
+		switch {
+		case !slices.Contains(q.Selected, n.ID):
+		case n.Session.Heuristics == vote.Fail:
+			unfit = append(unfit, n.ID)
+		default:
+			fit++
+		}
+	}
+	return fit, unfit
+}
+
 // quorum judges a corosync cluster.
 func (j *judge) quorum() {
 	c, q := j.c, j.c.Quorum
@@ -164,6 +179,10 @@ func (j *judge) losers() {
 		return
 	}
 	j.find("fence.policy", Yes, "fencing=proactive", "whoever lost the vote of "+c.Name+" to others is powered off")
+	if fit, unfit := c.Quorum.fit(); fit == 0 && len(unfit) > 0 && len(doomed(c)) > 0 {
+		j.find("candidate.exists", No, "", "the heuristics of "+c.Spec.nodeNames(unfit)+" fail: nobody could take over, so nobody is powered off unasked")
+		return
+	}
 	for _, n := range doomed(c) {
 		j.loser(n)
 		if j.ver.Plan != nil {

@@ -17,6 +17,7 @@ func (v View) quorumHealth(c *Cluster) Health {
 		}
 	}
 	why := v.State.NotVoting(c)
+	fit, unfit := q.fit()
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members):
 		return health(c.Name, CauseNoSuccessor, "", "no witness can connect to any node of %s, and none has its vote", c.Name)
@@ -28,6 +29,10 @@ func (v View) quorumHealth(c *Cluster) Health {
 		return health(c.Name, CauseUnstable, "", "%s", Judge(v, c.Name).Sentence)
 	case !c.sparesNode():
 		return health(c.Name, CauseNoVote, "", "%s has the vote of %s, and would lose its quorum with one more node", c.Holder, c.Name)
+	case fit < 2 && len(unfit) > 0:
+		h := health(c.Name, CauseNoCandidate, "", "%s has the vote of %s, but the heuristics of %s fail: nobody could take over", c.Holder, c.Name, c.Spec.nodeNames(unfit))
+		h.Do = []Remedy{{Text: "end its standby, maintenance or ban; this shows the commands that say no:", On: c.Spec.NodeHost(unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf"}}
+		return h
 	case c.Spec.quorumFencing() == FencingOff:
 		return health(c.Name, CauseUnfenced, "", "%s has the vote of %s; fencing is off, so the witnesses power no node off", c.Holder, c.Name)
 	}
@@ -57,7 +62,7 @@ func (v View) movingHealth(c *Cluster) Health {
 			continue
 		}
 		host := c.Spec.NodeHost(n.ID)
-		if c.Spec.quorumFencing() == FencingProactive && n.Attempts == 0 && host != "" && (v.State.Level < powerLevel || v.State.Proven(host)) {
+		if fit, _ := c.Quorum.fit(); fit > 0 && c.Spec.quorumFencing() == FencingProactive && n.Attempts == 0 && host != "" && (v.State.Level < powerLevel || v.State.Proven(host)) {
 			break // it is powered off without anybody
 		}
 		return health(c.Name, CauseUnproven, "", "%s", Judge(v, c.Name).Sentence)

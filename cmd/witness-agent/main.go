@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -27,11 +28,13 @@ func main() {
 const (
 	ExitOK    = 0
 	ExitError = 1 // wrong usage, bad input, an address that is taken
+	ExitNo    = 2 // can-take-over: this node could not
 )
 
 const exitHelp = `Exit codes:
-  0  ended by a signal
-  1  could not start: wrong usage, bad input, an address that is taken`
+  0  ended by a signal, or the answer is yes
+  1  could not start: wrong usage, bad input, an address that is taken
+  2  the answer is no`
 
 // Run runs one command line and returns its exit code.
 func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
@@ -41,6 +44,9 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetErr(stderr)
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(stderr, "witness-agent:", err)
+		if errors.Is(err, errStranded) {
+			return ExitNo
+		}
 		return ExitError
 	}
 	return ExitOK
@@ -57,6 +63,6 @@ func newRoot() *cobra.Command {
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(proxyCommand())
+	root.AddCommand(proxyCommand(), takeOverCommand())
 	return root
 }

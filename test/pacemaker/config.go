@@ -32,6 +32,8 @@ type Settings struct {
 	Timeout time.Duration
 	// Heuristics makes a node's vote depend on the file healthFile.
 	Heuristics bool
+	// Check is a command that is the heuristic instead, with the times that docs/pacemaker.md has.
+	Check string
 	// Agents is a folder of fence agents laid over the nodes' /usr/sbin, or "".
 	Agents string
 }
@@ -68,6 +70,9 @@ func (s Settings) corosync(nodes []*Node) string {
 	if s.Heuristics {
 		add("    heuristics {\n      mode: on\n      interval: 2000\n      timeout: 1000\n      sync_timeout: 3000")
 		add("      exec_flag: /usr/bin/test -e %s\n    }", healthFile)
+	}
+	if s.Check != "" {
+		add("    heuristics {\n      mode: on\n      interval: 5000\n      exec_takeover: %s\n    }", s.Check)
 	}
 	add("    net {\n      host: %s\n      algorithm: %s\n      tls: %s\n      tie_breaker: lowest\n    }\n  }\n}",
 		deviceName, s.Algorithm, s.TLS)

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+var errStranded = errors.New("this node could not take over")
+
+func takeOverCommand() *cobra.Command {
+	var output string
+	c := &cobra.Command{
+		Use: "can-take-over", Short: "Say whether Pacemaker would run everything on this node alone",
+		Long: `Asks Pacemaker's own scheduler what it would do if the other nodes were lost, and changes nothing.
+As a heuristic of corosync-qdevice in a cluster of two, it keeps the vote from a node that is in standby or
+maintenance, or on which a resource may not run.
+
+` + exitHelp,
+		Example: "  witness-agent can-take-over", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if output != "text" && output != "json" {
+				return fmt.Errorf("-o %s: it can be text or json", output)
+			}
+			node, stranded, err := simulateAlone(c.Context())
+			switch {
+			case err != nil:
+				return err
+			case output == "json":
+				err = json.NewEncoder(c.OutOrStdout()).Encode(map[string]any{"node": node, "stranded": stranded})
+			case len(stranded) == 0:
+				fmt.Fprintln(c.OutOrStdout(), node, "could run all that runs now")
+			}
+			if len(stranded) > 0 {
+				return fmt.Errorf("%w: %s would not run on %s; `crm_mon -1 --include=bans` shows standby, maintenance, bans and failures", errStranded, strings.Join(stranded, ", "), node)
+			}
+			return err
+		},
+	}
+	c.Flags().StringVarP(&output, "output", "o", "text", "text or json")
+	return c
+}
+
+// simulateAlone returns the name of this node, and the resources that would run no more if only it were left.
+func simulateAlone(ctx context.Context) (self string, stranded []string, err error) {
+	pacemaker := func(input []byte, argv ...string) (out []byte) {
+		if err != nil {
+			return nil
+		}
+		var said strings.Builder
+		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+		cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &said
+		if out, err = cmd.Output(); err != nil {
+			err = fmt.Errorf("%s failed, so nothing is known; run this as root on a node where Pacemaker runs: %w: %s", argv[0], err, strings.TrimSpace(said.String()))
+		}
+		return out
+	}
+	self = strings.TrimSpace(string(pacemaker(nil, "crm_node", "--name")))
+	cib := pacemaker(nil, "cibadmin", "--query")
+	var cluster struct {
+		Nodes []struct {
+			Name   string `xml:"uname,attr"`
+			Remote bool   `xml:"remote_node,attr"`
+		} `xml:"status>node_state"`
+	}
+	if err == nil {
+		err = xml.Unmarshal(cib, &cluster)
+	}
+	simulate := []string{"crm_simulate", "--xml-pipe", "--simulate", "--quorum=true", "--output-as=xml"}
+	var lost []string
+	for _, n := range cluster.Nodes {
+		if n.Name != self && n.Name != "" && !n.Remote {
+			lost, simulate = append(lost, n.Name), append(simulate, "--node-fail="+n.Name)
+		}
+	}
+	result := pacemaker(cib, simulate...)
+	if err == nil {
+		stranded, err = strandedBy(result, lost)
+	}
+	return self, stranded, err
+}
+
+// element is any one of crm_simulate's XML: resources lie in groups, clones and bundles at any depth.
+type element struct {
+	XMLName  xml.Name
+	ID       string    `xml:"id,attr"`
+	Name     string    `xml:"name,attr"`
+	Agent    string    `xml:"resource_agent,attr"`
+	Role     string    `xml:"role,attr"`
+	Target   string    `xml:"target_role,attr"`
+	Children []element `xml:",any"`
+}
+
+// running lists the resources that run on other nodes than the lost ones; a promoted one counts twice.
+func (e *element) running(lost []string) (ids []string) {
+	for _, c := range e.Children {
+		if e.XMLName.Local != "resource" {
+			ids = append(ids, c.running(lost)...)
+			continue
+		}
+		// A fence device is often kept from the node that it switches; and what is told to stop is missed by nobody.
+		if c.XMLName.Local != "node" || slices.Contains(lost, c.Name) || strings.HasPrefix(e.Agent, "stonith:") || strings.EqualFold(e.Target, "Stopped") {
+			continue
+		}
+		id, _, _ := strings.Cut(e.ID, ":") // the instance of a clone
+		if ids = append(ids, id); e.Role == "Promoted" || e.Role == "Master" {
+			ids = append(ids, id+" (promoted)")
+		}
+	}
+	return ids
+}
+
+// strandedBy compares the two states in the output of crm_simulate(8).
+func strandedBy(simulation []byte, lost []string) ([]string, error) {
+	var result struct {
+		Before *element `xml:"cluster_status"`
+		After  *element `xml:"revised_cluster_status"`
+	}
+	if err := xml.Unmarshal(simulation, &result); err != nil || result.Before == nil || result.After == nil {
+		return nil, errors.Join(errors.New("crm_simulate tells no state before and after: it takes Pacemaker 2.1 or later"), err)
+	}
+	stranded, after := []string{}, result.After.running(lost)
+	for _, id := range result.Before.running(nil) {
+		if !slices.Contains(after, id) && !slices.Contains(stranded, id) {
+			stranded = append(stranded, id)
+		}
+	}
+	return stranded, nil
+}
