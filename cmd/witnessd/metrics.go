@@ -38,6 +38,8 @@ func newStateMetrics(view func() witness.View) *stateMetrics {
 		"approvals_waiting":       {"Requests that wait for a second person.", nil},
 		"host_fenceable":          {"1 if some witness could power the host off now, 0 if none could that has looked; absent while that is not known.", []string{"host"}},
 		"fence_path_ready":        {"1 if the witness could use the fence device of the host when it last looked.", []string{"host", "device", "witness"}},
+		"fence_device_wrong":      {"1 while the off of the fence device proves nothing, as it said so while the host was alive.", []string{"host", "device"}},
+		"fence_device_proven":     {"1 once the fence device went off together with the host, 0 while it may be that of another machine.", []string{"host", "device"}},
 		"host_off_seconds":        {"How long a power-off of the host usually takes until it is proven.", []string{"host"}},
 		"certificate_end_seconds": {"When the latest certificate of a witness or a client ends, in Unix time.", []string{"kind", "name"}},
 		"actions_pending":         {"Power actions that are planned and not finished.", nil},
@@ -100,6 +102,11 @@ func (m *stateMetrics) Collect(ch chan<- prometheus.Metric) {
 		for _, p := range h.Paths {
 			gauge("fence_path_ready", flag(p.Ready), name, p.Device, p.Witness)
 		}
+		for device := range switching(&s.Config.Hosts[i], h) {
+			trust := s.Trust(name, device)
+			gauge("fence_device_wrong", flag(trust.Wrong != ""), name, device)
+			gauge("fence_device_proven", flag(trust.Follows), name, device)
+		}
 		if can, cannot := len(s.Fencers(name)) > 0, s.NobodyCan(name); can || cannot {
 			gauge("host_fenceable", flag(can), name)
 		}
@@ -127,6 +134,21 @@ func (m *stateMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge("config_version", float64(s.ConfigVersion))
 	gauge("dns_index", float64(s.DNSIndex))
 	gauge("cluster_time_seconds", s.Now.Seconds())
+}
+
+// switching returns the fence devices of a host, each once, though it may stand in several
+// levels. A person or a watchdog is left out: nothing could ever prove them.
+func switching(spec *witness.Host, h *witness.HostState) map[string]bool {
+	devices := map[string]bool{}
+	for _, step := range spec.Fence {
+		devices[step.Device] = true
+	}
+	for _, p := range h.Paths {
+		if p.Detail == witness.PathPassive {
+			delete(devices, p.Device)
+		}
+	}
+	return devices
 }
 
 func flag(b bool) float64 {
