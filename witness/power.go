@@ -65,23 +65,6 @@ func (s *State) Misleads(host string, level int) bool {
 	})
 }
 
-// SilentAlone says whether a host shows no sign of life to any witness, and all others
-// do: what a device says of its power then, it says of this host.
-func (s *State) SilentAlone(host string) bool {
-	silent := func(h *HostState) bool {
-		return h.Fenced || slices.ContainsFunc(h.Signals, func(sig Signal) bool { return sig.Down })
-	}
-	if !silent(s.Host(host)) || slices.ContainsFunc(s.Host(host).Signals, func(sig Signal) bool { return !sig.Down }) {
-		return false
-	}
-	for name, h := range s.hosts.All() {
-		if name != host && silent(h) {
-			return false
-		}
-	}
-	return true
-}
-
 // observePower takes into the state what a device said beside the host's own signs.
 func (a *applier) observePower(from string, item Observation) {
 	spec := a.s.hostSpec[item.Host]

@@ -135,7 +135,8 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck) 
 }
 
 // power returns what a check has found out about devices beside their host that the
-// state does not know yet. wrong says that somebody may be mending one.
+// state does not know yet. wrong says that somebody may be mending one. A check proves no
+// device: a host that is silent beside an off may have been cut off before, and run on.
 func (c *Checker) power(res *HostCheck) (items []witness.Observation, wrong bool) {
 	s := c.Node.State()
 	if s.Level < witness.Needs(witness.Observe{Items: power}) {
@@ -148,9 +149,6 @@ func (c *Checker) power(res *HostCheck) (items []witness.Observation, wrong bool
 		switch {
 		case d.Passive:
 		case o.Down && t.Wrong == "", d.Alive && (t.Wrong != "" || !t.Alive):
-			items = append(items, o)
-		case d.State == fencing.PowerOff && t.Alive && !t.Follows && t.Wrong == "" && !o.Down && s.SilentAlone(res.Host):
-			o.Follows = true
 			items = append(items, o)
 		}
 		wrong = wrong || o.Down

@@ -161,3 +161,32 @@ func TestOneFeedFollows(t *testing.T) {
 		}
 	})
 }
+
+// A host that is silent may be cut off, and a device that is then switched off, by us or by others, may feed a stranger.
+func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster()
+			c.patroni(t, witness.FastOff)
+			c.must(t, witness.LevelCmd{Level: 2})
+			c.leader = "w1"
+			b, h := &bmc{state: fencing.PowerOn}, &body{alive: func() bool { return true }}
+			n, f := &node{cluster: c, name: "w1"}, fencer(b)
+			f.Life = h
+			defer checkWith(t, n, f)()
+			defer run(t, n, f)()
+			time.Sleep(time.Minute)
+			h.set(func() bool { return false })
+			c.must(t, witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "h3", Kind: witness.SignalReach, Down: true}}})
+			if ordered {
+				c.must(t, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "h3", By: "anna", Reason: "gone"}})
+			} else {
+				b.set(func(b *bmc) { b.state = fencing.PowerOff })
+			}
+			time.Sleep(20 * time.Minute)
+			if got := n.State().Proven("h3"); got || b.runs() {
+				t.Errorf("ordered: %t, proven: %t, on: %t", ordered, got, b.runs())
+			}
+		})
+	}
+}
