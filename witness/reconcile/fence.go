@@ -52,6 +52,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *witness.Actio
 		life = f.watch(ctx, s, spec)
 	}
 	host := f.host(s.Config, spec)
+	f.spareOthers(ctx, s, spec, host)
 	var res fencing.Result
 	switch a.Kind {
 	case witness.ActionFenceOff:
