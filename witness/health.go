@@ -117,7 +117,7 @@ func (v View) Witnesses() Health {
 	switch {
 	case v.Lost > 0:
 		return health("", CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
-			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here", v.self(), voters, span(v.Lost))
+			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.self(), voters, span(v.Lost), reasons(impaired))
 	case spare < 0:
 		h := health("", CauseNoQuorum, "", "only %s, which is no majority%s", reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = wayBack(silent, impaired)

@@ -25,6 +25,7 @@ const (
 	ImpairedUnreachable = "unreachable" // it reaches the others, and they do not reach it
 	ImpairedCertificate = "certificate" // its certificate has ended, or is another authority's
 	ImpairedRefused     = "refused"     // another witness refuses to talk to it
+	ImpairedWiped       = "wiped"       // it has come back with an empty or another data directory
 	ImpairedStopped     = "stopped"     // its machine answers, and no witness runs there
 	ImpairedRolledBack  = "rolled-back" // it was put back to an earlier state, and asks before it votes
 	ImpairedBehind      = "behind"      // it answers, and has not stored what was decided
@@ -62,6 +63,11 @@ func (i *Impairment) Do() []Remedy {
 		return []Remedy{
 			{Text: "start the witnesses that it waits for; it takes part again by itself as soon as they have answered"},
 			{Text: "only if those are lost for good, let one witness go on alone, the one that has most:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
+		}
+	case ImpairedWiped:
+		return []Remedy{
+			{Text: "if its disk is only not mounted, mount it and start the witness again. Otherwise take it out:", Run: "witnessctl member remove " + name + " --reason 'it has lost its log'"},
+			{Text: "and let the machine join under a new name; this prints how:", Run: "witnessctl member invite"},
 		}
 	case ImpairedRefused:
 		return []Remedy{{Text: "do what that says:", On: name, Run: "witnessctl doctor"}}

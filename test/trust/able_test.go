@@ -98,6 +98,51 @@ func TestAliveIsNotAble(t *testing.T) {
 	a.protected()
 }
 
+// A witness whose folder is put back while the only other one that has what it acknowledged is away, and one that is
+// refused the log, as it comes with another disk.
+func TestFolderPutBackOrWiped(t *testing.T) {
+	a := newAuditTrio(t, 16, "")
+	data := filepath.Join(a.dir, "w3")
+	a.kill("w3")
+	if out, err := exec.Command("cp", "-a", data, data+".old").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	a.start("w3")
+	a.protected()
+	a.kill("w2")
+	a.eventually("w1 and w3 store", func() error { return a.put("k", "acknowledged") })
+	a.kill("w3")
+	if err := errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)); err != nil {
+		t.Fatal(err)
+	}
+	a.start("w3")
+	began := time.Now()
+	a.eventually("the status tells of it", func() error {
+		out, _ := a.ctl("--server", "http://"+a.ips["w1"]+":8080", "status")
+		if !strings.HasPrefix(out, "down") || !strings.Contains(out, witness.ImpairedRolledBack) {
+			return errors.New(out)
+		}
+		t.Logf("after %s:\n%s", time.Since(began).Round(100*time.Millisecond), out)
+		return nil
+	})
+	if a.put("k", "early") == nil {
+		t.Error("stored with the vote of a witness that has forgotten")
+	}
+	a.start("w2")
+	a.protected()
+
+	a.kill("w3")
+	if err := os.RemoveAll(data); err != nil {
+		t.Fatal(err)
+	}
+	a.start("w3")
+	a.says("w3", witness.ImpairedWiped)
+	a.kill("w2")
+	if a.put("k", "late") == nil {
+		t.Error("stored with the vote of a witness that is refused")
+	}
+}
+
 func (a *auditTrio) protected() {
 	a.t.Helper()
 	a.eventually("all three count", func() error {

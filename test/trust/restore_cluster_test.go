@@ -28,7 +28,7 @@ func (r *rig) fresh(machine string) (aside string) {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), machine)
 	aside = dir + ".old"
-	if err := os.MkdirAll(aside, 0o755); err != nil {
+	if err := errors.Join(os.RemoveAll(aside), os.MkdirAll(aside, 0o755)); err != nil {
 		r.t.Fatal(err)
 	}
 	for _, name := range []string{"etc", "data"} {
@@ -77,21 +77,24 @@ func TestRestoreCluster(t *testing.T) {
 	for _, name := range []string{"w1", "w2", "w3"} {
 		r.powerOff(name)
 	}
-	aside := r.fresh("w1")
-	yaml, err := os.ReadFile(filepath.Join(aside, "etc", "witnessd.yaml"))
-	if err != nil {
-		t.Fatal(err)
+	restore := func() {
+		aside := r.fresh("w1")
+		yaml, err := os.ReadFile(filepath.Join(aside, "etc", "witnessd.yaml"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		path := filepath.Join(r.etc("w1"), "witnessd.yaml")
+		if err := errors.Join(os.MkdirAll(r.etc("w1"), 0o755), os.WriteFile(path, yaml, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		out, err := r.hosts["w1"].Exec(t.Context(), lab.Command{Argv: []string{r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna"}})
+		if err != nil || !strings.Contains(out, checked.StateHash) {
+			t.Fatalf("restore: %v\n%s\nverify said %s", err, out, checked.StateHash)
+		}
+		r.start("w1")
+		r.voters("w1")
 	}
-	path := filepath.Join(r.etc("w1"), "witnessd.yaml")
-	if err := errors.Join(os.MkdirAll(r.etc("w1"), 0o755), os.WriteFile(path, yaml, 0o644)); err != nil {
-		t.Fatal(err)
-	}
-	out, err := r.hosts["w1"].Exec(t.Context(), lab.Command{Argv: []string{r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna"}})
-	if err != nil || !strings.Contains(out, checked.StateHash) {
-		t.Fatalf("restore: %v\n%s\nverify said %s", err, out, checked.StateHash)
-	}
-	r.start("w1")
-	r.voters("w1")
+	restore()
 	serving := time.Since(began)
 
 	// A witness of the old cluster comes back with its old disk, at its old address.
@@ -127,6 +130,17 @@ func TestRestoreCluster(t *testing.T) {
 	if err != nil || len(demo.Clusters) != 1 || demo.Clusters[0].Epoch <= 1000*before.Index || demo.Clusters[0].Holder != "" {
 		t.Errorf("%+v, %v", demo, err)
 	}
+
+	// These are lost as well, and the same backup is all that there is.
+	for _, name := range []string{"w1", "w2", "w3"} {
+		r.powerOff(name)
+	}
+	restore()
+	again, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
+	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Protection == httpapi.Protected {
+		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
+	}
+	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Text)
 }
 
 func (r *rig) powerOff(machine string) {

@@ -125,6 +125,8 @@ func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairm
 	switch {
 	case p.impaired != nil && p.impaired.Cause == witness.ImpairedDiskFull: // and then it stopped
 		i.Cause, i.Why = witness.ImpairedDiskFull, "does not answer; its last word was that its disk is full"
+	case errors.Is(p.err, errWithoutLog):
+		i.Cause, i.Why = witness.ImpairedWiped, "has come back without its log, and is refused: it may have voted before"
 	case errors.As(p.err, &refused):
 		i.Cause, i.Why = witness.ImpairedRefused, "refuses to talk to the others: "+short(string(refused))
 	case reason == "expired certificate":
@@ -143,6 +145,8 @@ func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairm
 
 // short bounds what another witness says.
 func short(s string) string { return s[:min(len(s), 300)] }
+
+var errWithoutLog = errors.New("has come back without its log")
 
 // refusedError is what a witness answers that does not talk to this one.
 type refusedError string

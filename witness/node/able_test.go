@@ -90,6 +90,20 @@ func TestAliveIsNotAble(t *testing.T) {
 	}
 }
 
+func TestWipedWitnessIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t, nil, "a", "b", "c")
+		time.Sleep(10 * time.Second)
+		l.crash("c")
+		l.putBack("c", image{newStallStore(), t.TempDir()})
+		l.start("c")
+		time.Sleep(10 * time.Second)
+		if got := impairments(l.live["a"]); got["c"] != witness.ImpairedWiped {
+			t.Error(got)
+		}
+	})
+}
+
 // A leader whose disk is full does not lead for long.
 func TestFullLeaderYields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

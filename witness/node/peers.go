@@ -84,7 +84,7 @@ func (b *peerBook) meet(g *greeting) error {
 		return b.save()
 	}
 	if p.Disk != "" {
-		return fmt.Errorf("witness %q has come back without its log (disk %s, it had %s) and may have voted before: remove it from the cluster and let it join under a new name", name, disk, p.Disk)
+		return fmt.Errorf("witness %q %w (disk %s, it had %s) and may have voted before: remove it from the cluster and let it join under a new name", name, errWithoutLog, disk, p.Disk)
 	}
 	p.Disk, p.Seen = disk, sighting{Starts: g.Starts, Run: g.Run}
 	return b.save()

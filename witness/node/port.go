@@ -358,7 +358,7 @@ func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
 	}
 	g.To = ""
 	if err := self.accepts(g); err != nil {
-		return nil, err
+		return nil, refusedError(err.Error())
 	}
 	if name != "" && g.From != name {
 		return nil, fmt.Errorf("this address belongs to witness %q: correct the peer addresses", g.From)
