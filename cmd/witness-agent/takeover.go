@@ -7,6 +7,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -63,7 +64,6 @@ func simulateAlone(ctx context.Context) (self string, stranded []string, err err
 		}
 		return out
 	}
-	self = strings.TrimSpace(string(pacemaker(nil, "crm_node", "--name")))
 	cib := pacemaker(nil, "cibadmin", "--query")
 	var cluster struct {
 		Nodes []struct {
@@ -74,12 +74,22 @@ func simulateAlone(ctx context.Context) (self string, stranded []string, err err
 	if err == nil {
 		err = xml.Unmarshal(cib, &cluster)
 	}
-	simulate := []string{"crm_simulate", "--xml-pipe", "--simulate", "--quorum=true", "--output-as=xml"}
-	var lost []string
+	var nodes []string
 	for _, n := range cluster.Nodes {
-		if n.Name != self && n.Name != "" && !n.Remote {
-			lost, simulate = append(lost, n.Name), append(simulate, "--node-fail="+n.Name)
+		if n.Name != "" && !n.Remote {
+			nodes = append(nodes, n.Name)
 		}
+	}
+	// crm_node asks the controller, which stands still for seconds while corosync waits for this very answer.
+	if self, _ = os.Hostname(); !slices.Contains(nodes, self) {
+		if self, _, _ = strings.Cut(self, "."); !slices.Contains(nodes, self) {
+			self = strings.TrimSpace(string(pacemaker(nil, "crm_node", "--name")))
+		}
+	}
+	lost := slices.DeleteFunc(nodes, func(name string) bool { return name == self })
+	simulate := []string{"crm_simulate", "--xml-pipe", "--simulate", "--quorum=true", "--output-as=xml"}
+	for _, name := range lost {
+		simulate = append(simulate, "--node-fail="+name)
 	}
 	result := pacemaker(cib, simulate...)
 	if err == nil {
