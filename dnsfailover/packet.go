@@ -91,13 +91,16 @@ func (r responder) respond(ix *index, age time.Duration, query []byte, via trans
 	if via != transportUDP {
 		limit = dns.MaxMsgSize
 	}
-	glue := false
+	var a answer
 	if opt != nil && opt.Version() != 0 {
 		reply.Rcode = dns.RcodeBadVers
 	} else {
-		glue = r.fill(reply, ours, ix, age)
+		a = r.fill(reply, ours, ix, age)
 	}
-	out, res := seal(reply, ours, limit-r.reserve, glue)
+	if a.silent && via == transportUDP {
+		return nil, result{dropped: "no-quorum"}
+	}
+	out, res := seal(reply, ours, limit-r.reserve, a.glue)
 	res.proven = proven
 	return out, res
 }
@@ -195,11 +198,9 @@ func (r responder) subject(ours *dns.OPT) (netip.Addr, *dns.EDNS0_SUBNET) {
 	return r.client, nil // it wishes not to be told apart: scope 0
 }
 
-// fill puts the answer to reply's question into reply, and says whether its additional
-// records are needed.
-func (r responder) fill(reply *dns.Msg, ours *dns.OPT, ix *index, age time.Duration) (glue bool) {
+// fill puts the answer to reply's question into reply, and returns it.
+func (r responder) fill(reply *dns.Msg, ours *dns.OPT, ix *index, age time.Duration) (a answer) {
 	q := reply.Question[0]
-	var a answer
 	switch q.Qclass {
 	case dns.ClassINET:
 		if r.transfers && q.Qtype == dns.TypeIXFR {
@@ -220,7 +221,7 @@ func (r responder) fill(reply *dns.Msg, ours *dns.OPT, ix *index, age time.Durat
 	if ours != nil && a.ede != nil {
 		ours.Option = append(ours.Option, &dns.EDNS0_EDE{InfoCode: a.ede.code, ExtraText: a.ede.text})
 	}
-	return a.glue
+	return a
 }
 
 // chaos answers the questions about the server itself, RFC 4892.

@@ -31,6 +31,7 @@ type answer struct {
 	authority     []dns.RR
 	additional    []dns.RR
 	glue          bool  // without the additional records the answer is of no use: RFC 9471
+	silent        bool  // not to be sent in a datagram: see PolicySilent
 	personal      bool  // other clients may get another answer
 	scope         uint8 // bits of the client's address that it depends on: RFC 7871
 	ede           *extendedError
@@ -193,6 +194,7 @@ func (r *resolution) judge(n *node, s *set) (rrs, sigs []dns.RR, ok bool) {
 		case guard.whenStale == PolicyFixed:
 			return nil, nil, true
 		}
+		r.out.silent = guard.whenStale == PolicySilent
 		return nil, nil, false
 	}
 	if guard != nil && r.age > staleNotice {
@@ -266,7 +268,7 @@ func (r *resolution) nxdomain(z *zoneIndex, name string) {
 }
 
 func (r *resolution) fail() {
-	r.out = answer{rcode: dns.RcodeServerFailure, ede: r.out.ede, personal: r.out.personal}
+	r.out = answer{rcode: dns.RcodeServerFailure, ede: r.out.ede, personal: r.out.personal, silent: r.out.silent}
 }
 
 func (r *resolution) note(code uint16, text string) {

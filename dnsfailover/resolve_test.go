@@ -247,3 +247,25 @@ func TestBrokenSetIsServFail(t *testing.T) {
 	testCase{question: "good.example.test. A", answer: []string{"good.example.test. 9 A 192.0.2.1"}}.check(t,
 		ask(t, ix, testCase{question: "good.example.test. A"}))
 }
+
+// Silence is for datagrams about managed names, and only without a quorum; TCP tells why.
+func TestSilentWhenStale(t *testing.T) {
+	c := benchCluster()
+	c.PrimaryPolicy.WhenStale = PolicySilent
+	ix := mustCompile(t, mustBuild(t, benchZones(), c))
+	for _, tt := range []struct {
+		name string
+		age  time.Duration
+		via  transport
+		want result
+	}{
+		{"primary.pg.example.test.", 0, transportUDP, result{qtype: "A"}},
+		{"primary.pg.example.test.", time.Hour, transportUDP, result{dropped: "no-quorum"}},
+		{"primary.pg.example.test.", time.Hour, transportTCP, result{qtype: "A", rcode: dns.RcodeServerFailure}},
+		{"example.test.", time.Hour, transportUDP, result{qtype: "A"}},
+	} {
+		if reply, got := (responder{}).respond(ix, tt.age, queryFor(t, tt.name, dns.TypeA, 0), tt.via); got != tt.want || (reply == nil) != (got.dropped != "") {
+			t.Errorf("%+v: %+v", tt, got)
+		}
+	}
+}

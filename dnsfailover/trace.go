@@ -80,6 +80,9 @@ func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (
 	if a.ede != nil {
 		t.Notice = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
+	if a.silent {
+		t.Notice += "; over UDP there is no answer"
+	}
 	t.Steps = append(t.Steps, ix.step(q.Name, qtype))
 	for _, rr := range a.answer {
 		if alias, ok := rr.(*dns.CNAME); ok && qtype != dns.TypeCNAME {

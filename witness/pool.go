@@ -84,7 +84,7 @@ type AnswerPolicy struct {
 	TTL         uint32   `json:"ttl,omitempty" yaml:"ttl,omitempty"`                   // seconds; default that of the zone
 	DegradedTTL uint32   `json:"degraded_ttl,omitempty" yaml:"degraded_ttl,omitempty"` // while something is wrong, or a change is prepared
 	WhenEmpty   string   `json:"when_empty,omitempty" yaml:"when_empty,omitempty"`     // no target is left: nodata, servfail, last-good, all, fixed
-	WhenStale   string   `json:"when_stale,omitempty" yaml:"when_stale,omitempty"`     // no quorum for MaxStale: servfail, nodata, last-good, fixed
+	WhenStale   string   `json:"when_stale,omitempty" yaml:"when_stale,omitempty"`     // no quorum for MaxStale: servfail, silent, nodata, last-good, fixed
 	MaxStale    Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`
 	Fixed       []string `json:"fixed,omitempty" yaml:"fixed,omitempty"` // addresses
 }
@@ -171,7 +171,7 @@ func (v *validator) check(at string, p *PoolSpec) {
 // answers checks a policy; more are further values of when_empty.
 func (v *validator) answers(at string, p *AnswerPolicy, more ...string) {
 	v.oneOf(at+".when_empty", p.WhenEmpty, append([]string{"", "nodata", "servfail", "fixed"}, more...)...)
-	v.oneOf(at+".when_stale", p.WhenStale, "", "servfail", "nodata", "last-good", "fixed")
+	v.oneOf(at+".when_stale", p.WhenStale, "", "silent", "servfail", "nodata", "last-good", "fixed")
 	if (p.WhenEmpty == "fixed" || p.WhenStale == "fixed") && len(p.Fixed) == 0 {
 		v.add(at+".fixed", "the policy is fixed, and there are no addresses in fixed")
 	}

@@ -3,20 +3,13 @@
 package dns
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/miekg/dns"
 )
 
 // follower is a program that follows the name.
@@ -27,10 +20,8 @@ type follower struct {
 
 // followerRoot returns a root folder with the programs of one Debian.
 func followerRoot(t *testing.T, suite string) string {
-	if own := os.Getenv("QUORATE_FOLLOWER_ROOTS"); own != "" {
-		return filepath.Join(own, suite)
-	}
-	cmd := exec.Command("test/root.sh", suite, "haproxy", "pgbouncer", "pdns-recursor", "dnsdist", "dnsmasq-base", "systemd-resolved")
+	cmd := exec.Command("test/root.sh", suite, "haproxy", "pgbouncer", "pdns-recursor", "dnsdist", "dnsmasq-base", "systemd-resolved",
+		"knot-resolver", "nginx", "libnginx-mod-stream", "nscd", "python3-psycopg", "python3-psycopg-pool", "default-jdk-headless")
 	cmd.Dir, cmd.Stderr = "../..", os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -94,8 +85,14 @@ stub-zone:
 		resolver("PowerDNS Recursor "+version("pdns_recursor", "--version"), "/tmp/f/recursor.conf", fmt.Sprintf(
 			"local-address=LISTEN\nforward-zones=%s=%s\ndont-query=\ndnssec=off\nsetuid=\nsetgid=\ndaemon=no\nsocket-dir=/tmp/f\nallow-from=10.0.0.0/8\n%s", zone, servers("IP", ";"),
 			map[string]string{"trixie": "enable-old-settings=yes\n"}[suite]), "pdns_recursor", "--config-dir=/tmp/f")
-		resolver("dnsdist "+version("dnsdist", "--version"), "/tmp/f/dnsdist.conf", "setLocal('LISTEN:53')\nsetACL({'10.0.0.0/8'})\n"+servers("newServer('IP')", "\n")+
-			"\ngetPool(''):setCache(newPacketCache(10000))\n", "dnsdist", "--supervised", "--disable-syslog", "-C", "/tmp/f/dnsdist.conf")
+		for how, server := range map[string]string{"": "'IP'", ", checks the name": "{address='IP', checkName='" + followed + "'}"} {
+			conf := "setSecurityPollSuffix('')\nsetLocal('LISTEN:53')\nsetACL({'10.0.0.0/8'})\n" + servers("newServer("+server+")", "\n")
+			keeps := map[bool]string{true: ", {temporaryFailureTTL=0}"}[how != ""]
+			resolver("dnsdist "+version("dnsdist", "--version")+how, "/tmp/f/dnsdist.conf", conf+"\ngetPool(''):setCache(newPacketCache(10000"+keeps+"))\n",
+				"dnsdist", "--supervised", "--disable-syslog", "-C", "/tmp/f/dnsdist.conf")
+		}
+		resolver("Knot Resolver "+version("kresd", "--version"), "/tmp/f/kresd.conf", "net.listen('LISTEN', 53)\ncache.size = 10*MB\ntrust_anchors.remove('.')\n"+
+			"policy.add(policy.all(policy.STUB({"+servers("'IP'", ",")+"})))\n", "kresd", "-n", "-c", "/tmp/f/kresd.conf", "/tmp/f")
 		resolver("dnsmasq "+version("dnsmasq", "--version"), "/tmp/f/dnsmasq.conf", "no-resolv\nbind-interfaces\nlisten-address=LISTEN\nexcept-interface=lo\nuser=root\ngroup=root\n"+servers("server=IP", "\n")+"\n",
 			"dnsmasq", "-k", "-C", "/tmp/f/dnsmasq.conf", "--pid-file")
 		resolver("systemd-resolved "+version("resolvectl", "--version"), "/etc/systemd/resolved.conf",
@@ -124,14 +121,42 @@ listen pg
 	server-template pg 2 _postgresql._tcp.%s resolvers r check inter 1s
 `, servers("nameserver nIP IP:53", "\n\t"), ip, strings.TrimSuffix(followed, "."))}, "haproxy", "-db", "-f", "/tmp/f/haproxy.cfg")
 		out = append(out, follower{"HAProxy " + version("haproxy", "-v"), func() string { return connect(ip) }})
+		nginx := next()
+		l.inRoot("nginx-"+suite, folder, "10.71.2.1", map[string]string{"/tmp/f/nginx.conf": fmt.Sprintf(`
+load_module /usr/lib/nginx/modules/ngx_stream_module.so;
+daemon off; pid /tmp/f/pid; events {}
+stream { resolver %s; server { listen %s:5432; set $db %s; proxy_pass $db:5432; } }
+`, servers("IP", " "), nginx, followed)}, "nginx", "-e", "stderr", "-c", "/tmp/f/nginx.conf")
+		out = append(out, follower{"NGINX, " + suite, func() string { return connect(nginx) }})
+		for name, command := range map[string]string{
+			"libpq": "exec python3 /tmp/f/follow.py", "psycopg_pool": "POOL=1 exec python3 /tmp/f/follow.py", "JVM": "exec java /tmp/f/Follow.java",
+			"libpq with nscd": "mkdir /run/nscd; mount -t tmpfs tmpfs /var/cache/nscd; nscd; exec python3 /tmp/f/follow.py",
+		} {
+			ip := next()
+			l.inRoot(name+suite, folder, unbound, map[string]string{"/tmp/f/follow.py": followPy, "/tmp/f/Follow.java": followJava}, "sh", "-c", command+" "+ip+" "+followed)
+			out = append(out, follower{name + ", " + suite, func() string { return told(ip) }})
+		}
 	}
-	if path := os.Getenv("QUORATE_COREDNS"); path != "" {
-		ip, dir := next(), l.t.TempDir()
-		conf := write(l.t, dir, "Corefile", fmt.Sprintf(".:53 {\n\tbind %s\n\tforward . %s\n\tcache 30\n}\n", ip, strings.Join(witnessAddrs, " "))) // as in Kubernetes
-		run(l.t, "coredns", path, "-conf", conf)
-		out = append(out, follower{"CoreDNS", func() string { return lookUp(ip + ":53") }})
+	for how, more := range map[string]string{"": "", ", failover SERVFAIL": "{\nfailover SERVFAIL\n}"} {
+		ip := next()
+		conf := write(l.t, l.t.TempDir(), "Corefile", fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n", ip, servers("IP", " "), more)) // as in Kubernetes
+		run(l.t, "coredns", os.Getenv(coreDNSVariable), "-conf", conf)
+		out = append(out, follower{"CoreDNS " + coreDNSVersion + how, func() string { return lookUp(ip + ":53") }})
 	}
 	return out
+}
+
+const coreDNSVersion = "1.15.0"
+
+// buildCoreDNS builds it with the three plugins that count here: Debian has no package of it.
+func buildCoreDNS(t *testing.T) string {
+	dir := t.TempDir()
+	write(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
+	write(t, dir, "main.go", strings.ReplaceAll(`package main
+import ("@/coremain"; _ "@/plugin/bind"; _ "@/plugin/cache"; _ "@/plugin/forward")
+func main() { coremain.Run() }`, "@", "github.com/coredns/coredns"))
+	sh(t, "go build -C "+dir+" -mod=mod -o coredns .")
+	return filepath.Join(dir, "coredns")
 }
 
 // inRoot runs a program in a root folder, with files of its own over those there.
@@ -154,93 +179,4 @@ func (l *followLab) inRoot(name, folder, resolver string, files map[string]strin
 	}
 	script += "exec chroot " + folder + ` "$@"`
 	run(l.t, strings.ReplaceAll(name, " ", "-"), append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...)...)
-}
-
-// lookUp asks a resolver for the name as a program does.
-func lookUp(server string) string {
-	client := &dns.Client{Timeout: 2 * time.Second}
-	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(followed, dns.TypeA), server)
-	if err != nil {
-		return ""
-	}
-	for _, rr := range reply.Answer {
-		if a, ok := rr.(*dns.A); ok {
-			return a.A.String()
-		}
-	}
-	return ""
-}
-
-// connect asks a database behind a proxy for its address.
-func connect(ip string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	conn, err := pgx.Connect(ctx, "host="+ip+" port=5432 user=postgres dbname=postgres sslmode=disable default_query_exec_mode=simple_protocol")
-	if err != nil {
-		return ""
-	}
-	defer conn.Close(context.Background())
-	var addr string
-	if conn.QueryRow(ctx, "select host(inet_server_addr())").Scan(&addr) != nil {
-		return ""
-	}
-	return addr
-}
-
-// postgres is a real database at one address.
-type postgres struct {
-	t        *testing.T
-	ip, data string
-	cmd      *exec.Cmd
-	as       *syscall.Credential
-}
-
-func newPostgres(t *testing.T, ip string) *postgres {
-	u, err := user.Lookup("postgres")
-	if err != nil {
-		t.Fatal(err)
-	}
-	uid, _ := strconv.Atoi(u.Uid)
-	gid, _ := strconv.Atoi(u.Gid)
-	dir, err := os.MkdirTemp("", "followers")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chown(dir, uid, gid); err != nil {
-		t.Fatal(err)
-	}
-	p := &postgres{t: t, ip: ip, data: dir, as: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
-	initdb := exec.Command("/usr/lib/postgresql/15/bin/initdb", "-N", "-A", "trust", "-D", dir+"/data")
-	initdb.SysProcAttr, initdb.Dir = &syscall.SysProcAttr{Credential: p.as}, dir
-	if out, err := initdb.CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	write(t, dir+"/data", "pg_hba.conf", "host all all 0.0.0.0/0 trust\n")
-	_ = os.Chown(dir+"/data/pg_hba.conf", uid, gid)
-	t.Cleanup(p.stop)
-	p.start()
-	return p
-}
-
-func (p *postgres) start() {
-	if p.cmd != nil {
-		return
-	}
-	p.cmd = exec.Command("/usr/lib/postgresql/15/bin/postgres", "-D", p.data+"/data", "-c", "listen_addresses="+p.ip, "-c", "unix_socket_directories=", "-c", "fsync=off")
-	p.cmd.SysProcAttr, p.cmd.Dir = &syscall.SysProcAttr{Credential: p.as}, p.data
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	if !until(bound, func() bool { return connect(p.ip) == p.ip }) {
-		p.t.Fatalf("the database at %s does not start", p.ip)
-	}
-}
-
-func (p *postgres) stop() {
-	if p.cmd != nil {
-		_ = p.cmd.Process.Signal(syscall.SIGQUIT)
-		_ = p.cmd.Wait()
-		p.cmd = nil
-	}
 }

@@ -18,11 +18,13 @@ import (
 )
 
 const (
-	insideVariable = "QUORATE_FOLLOWERS_INSIDE"
-	chosenVariable = "QUORATE_FOLLOWERS" // rows to run, such as "nodata,servfail"; without it the test is skipped
-	followed       = "primary.pg." + Apex
-	oldHolder      = "10.71.1.1"
-	newHolder      = "10.71.1.2"
+	insideVariable  = "QUORATE_FOLLOWERS_INSIDE"
+	chosenVariable  = "QUORATE_FOLLOWERS" // columns to run, such as "nodata,cut-silent", or "all"; without it the test is skipped
+	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-silent,cut-last-good"
+	coreDNSVariable = "QUORATE_FOLLOWERS_COREDNS"
+	followed        = "primary.pg." + Apex
+	oldHolder       = "10.71.1.1"
+	newHolder       = "10.71.1.2"
 )
 
 // witnessAddrs are three name servers; no loopback addresses, which some resolvers treat in another way.
@@ -45,6 +47,10 @@ func TestFollowers(t *testing.T) {
 		for _, suite := range []string{"bookworm", "trixie"} {
 			roots = append(roots, suite+"="+followerRoot(t, suite))
 		}
+		if chosen == "all" {
+			chosen = allColumns
+		}
+		t.Setenv(coreDNSVariable, buildCoreDNS(t))
 		var table followTable
 		for row := range strings.SplitSeq(chosen, ",") { // each with new programs: some remember an answer for an hour
 			cmd := exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", self, "-test.run=^TestFollowers$", "-test.v", "-test.timeout=10m")
@@ -67,20 +73,38 @@ func TestFollowers(t *testing.T) {
 	for _, ip := range append([]string{"10.71.2.1", oldHolder, newHolder}, witnessAddrs...) {
 		sh(t, "ip addr add "+ip+"/16 dev d0")
 	}
-	l := &followLab{t: t, databases: []*postgres{newPostgres(t, oldHolder), newPostgres(t, newHolder)}}
+	startPostgres(t, oldHolder)
+	startPostgres(t, newHolder)
+	l := &followLab{t: t}
 	for _, ip := range witnessAddrs {
 		l.witnesses = append(l.witnesses, l.witness(ip))
 	}
 	l.show(holding(oldHolder))
-	for _, ip := range witnessAddrs {
-		if got := lookUp(ip + ":53"); got != oldHolder {
-			t.Fatalf("witness %s answers %q", ip, got)
-		}
+	if !until(followLimit, func() bool {
+		return !slices.ContainsFunc(witnessAddrs, func(ip string) bool { return lookUp(ip+":53") != oldHolder })
+	}) {
+		t.Fatal("the witnesses do not name the first holder")
 	}
 	followers := l.followers(os.Getenv(insideVariable))
-	for name, seconds := range l.measure(followers, os.Getenv(chosenVariable)) {
-		fmt.Printf("%s%s\t%s\n", followMark, name, seconds)
+	l.all(followers, func(f follower) {
+		if !until(followLimit, func() bool { return f.reaches() == oldHolder }) {
+			t.Errorf("%s does not find the first holder", f.name)
+		}
+	})
+	if t.Failed() {
+		return
 	}
+	if answer, cut := strings.CutPrefix(os.Getenv(chosenVariable), "cut-"); cut {
+		l.cutOff(followers, answer)
+	} else {
+		l.failover(followers, answer)
+	}
+}
+
+const followLimit = 75 * time.Second
+
+func (f follower) report(lost time.Duration) {
+	fmt.Printf("%s%s\t%.1f\n", followMark, f.name, lost.Seconds())
 }
 
 const followMark = "FOLLOWED\t"
@@ -117,7 +141,6 @@ type followLab struct {
 	t         *testing.T
 	index     uint64
 	witnesses []*dnsfailover.StaticSource
-	databases []*postgres
 }
 
 func (l *followLab) witness(ip string) *dnsfailover.StaticSource {
@@ -132,10 +155,8 @@ func (l *followLab) witness(ip string) *dnsfailover.StaticSource {
 }
 
 func holding(ip string) dnsfailover.ClusterView {
-	return dnsfailover.ClusterView{Primary: pointer(member(ip))}
+	return dnsfailover.ClusterView{Primary: new(member(ip))}
 }
-
-func pointer(t dnsfailover.Target) *dnsfailover.Target { return &t }
 
 func member(ip string) dnsfailover.Target {
 	return dnsfailover.Target{Name: "pg" + ip[len(ip)-1:], Addrs: []netip.Addr{netip.MustParseAddr(ip)}}
@@ -164,80 +185,61 @@ func (l *followLab) show(c dnsfailover.ClusterView) {
 func (l *followLab) nobody(answer string, fenced bool) {
 	last := member(oldHolder)
 	last.Fenced = fenced
-	if answer != "alias" {
-		l.show(dnsfailover.ClusterView{LastPrimary: &last, PrimaryPolicy: dnsfailover.RolePolicy{WhenEmpty: dnsfailover.Policy(answer)}})
-		return
+	policy := dnsfailover.RolePolicy{WhenEmpty: dnsfailover.Policy(answer)}
+	if answer == "empty" { // a name with a fallback for stale times is never an alias
+		policy = dnsfailover.RolePolicy{WhenStale: dnsfailover.PolicyFixed, Fallback: last.Addrs}
 	}
-	l.index++
-	zone := dnsfailover.ZoneSpec{Name: Apex, NS: []dnsfailover.NameServer{{Name: "ns1", Addrs: []netip.Addr{netip.MustParseAddr(witnessAddrs[0])}}}}
-	zone.Records, _ = dnsfailover.ParseRecords(zone, "$TTL 5\nprimary.pg CNAME none.pg\nnone.pg TXT none\n_postgresql._tcp.primary.pg TXT none\n")
-	view, err := dnsfailover.Build(l.index, []dnsfailover.ZoneSpec{zone}, nil)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	for _, w := range l.witnesses {
-		w.Set(view)
-	}
+	l.show(dnsfailover.ClusterView{LastPrimary: &last, PrimaryPolicy: policy})
 }
 
-// measure lets the old holder die and another one take over, with a row's answers in between, and returns how long
-// each follower needed from then on.
-func (l *followLab) measure(followers []follower, row string) map[string]string {
-	l.t.Logf("== %s", row)
-	const limit = 75 * time.Second
-	l.databases[0].start()
-	l.show(holding(oldHolder))
-	l.all(followers, func(f follower) {
-		if !until(limit, func() bool { return f.reaches() == oldHolder }) {
-			l.t.Errorf("%s does not find the first holder", f.name)
-		}
-	})
-	if l.t.Failed() {
-		l.t.FailNow()
-	}
-	before, after, two := strings.Cut(row, "+")
-	if !two {
-		after = before
-	}
-
+// failover lets the old holder die and another one take over, with one kind of answer in between, and reports how long
+// each follower needed from then on. The times that it waits are the case that it plays.
+func (l *followLab) failover(followers []follower, answer string) {
 	sh(l.t, "nft add rule ip f in tcp dport 5432 ip daddr "+oldHolder+" drop") // a dead host answers nothing
-	stop := make(chan struct{})
-	var busy sync.WaitGroup
-	for _, f := range followers { // clients do not stop asking
-		busy.Go(func() {
-			for {
-				select {
-				case <-stop:
-					return
-				case <-time.After(200 * time.Millisecond):
-					f.reaches()
-				}
-			}
+	granted := time.Now().Add(8 * time.Second)
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		l.all(followers, func(f follower) {
+			until(time.Until(granted)+followLimit, func() bool { return f.reaches() == newHolder })
+			f.report(min(time.Since(granted), followLimit))
 		})
-	}
-	time.Sleep(2 * time.Second)
-	l.nobody(before, false) // its lease is over
-	time.Sleep(4 * time.Second)
-	l.nobody(after, true) // it is proven off
-	time.Sleep(2 * time.Second)
-	l.show(holding(newHolder))
-	began := time.Now()
-	close(stop)
-	var mu sync.Mutex
-	took := map[string]string{}
-	l.all(followers, func(f follower) {
-		text := fmt.Sprintf("> %.0f", limit.Seconds())
-		if until(limit, func() bool { return f.reaches() == newHolder }) {
-			text = fmt.Sprintf("%.1f", time.Since(began).Seconds())
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		took[f.name] = text
 	})
-	busy.Wait()
-	l.databases[0].stop()
-	sh(l.t, "nft flush chain ip f in")
-	return took
+	time.Sleep(2 * time.Second)
+	l.nobody(answer, false) // its lease is over
+	time.Sleep(4 * time.Second)
+	l.nobody(answer, true) // it is proven off
+	time.Sleep(time.Until(granted))
+	l.show(holding(newHolder))
+	asking.Wait()
+}
+
+// cutOff takes the quorum from each witness in turn for 30 s, since most followers have a favourite, while the database is
+// well. It reports the time in which a follower's client failed, or waited longer than a second.
+func (l *followLab) cutOff(followers []follower, answer string) {
+	const turn = 30 * time.Second
+	view := holding(oldHolder)
+	view.PrimaryPolicy.WhenStale = dnsfailover.Policy(answer)
+	l.show(view)
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		l.all(followers, func(f follower) {
+			lost, last := time.Duration(0), time.Now()
+			until(3*turn, func() bool {
+				if f.reaches() != oldHolder || time.Since(last) > time.Second {
+					lost += time.Since(last)
+				}
+				last = time.Now()
+				return false
+			})
+			f.report(lost)
+		})
+	})
+	for _, w := range l.witnesses {
+		w.SetContact(time.Minute)
+		time.Sleep(turn)
+		w.SetContact(0)
+	}
+	asking.Wait()
 }
 
 // all does something with each follower at the same time.
@@ -250,7 +252,7 @@ func (l *followLab) all(followers []follower, do func(f follower)) {
 }
 
 func until(limit time.Duration, ok func() bool) bool {
-	for began := time.Now(); time.Since(began) < limit; time.Sleep(100 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < limit; time.Sleep(250 * time.Millisecond) {
 		if ok() {
 			return true
 		}

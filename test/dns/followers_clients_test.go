@@ -1,0 +1,103 @@
+//go:build integration
+
+package dns
+
+import (
+	"context"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/miekg/dns"
+
+	"quorate/test/lab"
+)
+
+// Programs with a library that follows the name. For each connection to their port 7 they tell which server they get to.
+const (
+	followPy = `import os, socket, sys, psycopg, psycopg_pool
+dsn = f"host={sys.argv[2]} user=postgres connect_timeout=2 tcp_user_timeout=2000 sslmode=disable gssencmode=disable"
+pool = psycopg_pool.ConnectionPool(dsn, min_size=1, timeout=2) if os.getenv("POOL") else None
+server = socket.create_server((sys.argv[1], 7))
+while True:
+    with server.accept()[0] as asker:
+        try:
+            with pool.connection() if pool else psycopg.connect(dsn) as db:
+                asker.send(db.execute("select convert_to(host(inet_server_addr()), 'UTF8')").fetchone()[0])
+        except Exception as e:
+            print(e, flush=True)
+`
+	followJava = `import java.net.*;
+class Follow { public static void main(String[] args) throws Exception {
+  var server = new ServerSocket(7, 9, InetAddress.getByName(args[0]));
+  while (true) try (var asker = server.accept()) {
+    asker.getOutputStream().write(InetAddress.getByName(args[1]).getHostAddress().getBytes());
+  } catch (java.io.IOException e) { System.out.println(e); }
+}}`
+)
+
+// told asks one of these.
+func told(ip string) string {
+	conn, err := net.DialTimeout("tcp", ip+":7", time.Second)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(followLimit))
+	server, _ := io.ReadAll(conn)
+	return string(server)
+}
+
+// lookUp asks a resolver for the name as a program does.
+func lookUp(server string) string {
+	client := &dns.Client{Timeout: 2 * time.Second}
+	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(followed, dns.TypeA), server)
+	if err != nil {
+		return ""
+	}
+	for _, rr := range reply.Answer {
+		if a, ok := rr.(*dns.A); ok {
+			return a.A.String()
+		}
+	}
+	return ""
+}
+
+// connect asks a database behind a proxy for its address.
+func connect(ip string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	conn, err := pgx.Connect(ctx, "host="+ip+" port=5432 user=postgres dbname=postgres sslmode=disable default_query_exec_mode=simple_protocol")
+	if err != nil {
+		return ""
+	}
+	defer conn.Close(context.Background())
+	var addr string
+	if conn.QueryRow(ctx, "select host(inet_server_addr())").Scan(&addr) != nil {
+		return ""
+	}
+	return addr
+}
+
+// startPostgres runs a real database at one address.
+func startPostgres(t *testing.T, ip string) {
+	bin, err := lab.PostgreSQL()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := os.MkdirTemp("", "followers") // that of the test is closed to other users
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	sh(t, "chown postgres "+dir)
+	run(t, "postgres", "setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "sh", "-ec", `cd $1; $0/initdb -N -A trust -D data
+echo host all all 0.0.0.0/0 trust >data/pg_hba.conf
+exec $0/postgres -D data -c listen_addresses=$2 -c unix_socket_directories= -c fsync=off`, bin, dir, ip)
+	if !until(followLimit, func() bool { return connect(ip) == ip }) {
+		t.Fatalf("the database at %s does not start", ip)
+	}
+}
