@@ -1,9 +1,9 @@
 #!/bin/sh
 # Runs the integration tests against real peers; needs root. The argument picks
 # what to run: a suite by name, "lab" for the laboratory itself, or "all". PEERS=trixie
-# or PEERS=sid takes the peers of that Debian (test/root.sh) instead of this machine's;
-# "peers" is the suites for which that matters, and without PEERS a choice of them for
-# both. TESTS is a pattern for their names.
+# or PEERS=sid takes the peers of that Debian (test/root.sh), PEERS=here this machine's.
+# "peers" is the suites for which that matters, "others" the rest. Without PEERS, "all" and
+# "peers" run the newest peers in full and the older by a sample. TESTS is a pattern for names.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -12,15 +12,14 @@ if [ "$(id -u)" -ne 0 ]; then
 	echo "test/integration.sh: the laboratory makes network namespaces and needs root" >&2
 	exit 1
 fi
-if [ "$suite" = peers ] && [ -z "${PEERS:-}${QUORATE_PEERS:-}" ]; then
-	# What tells most in a few minutes (docs/peers.md); test/soak.sh runs all of it.
-	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools'
-	more='TestPlannedSwitchover|TestWhoFollows|TestAnswersOfMembers|TestFenceAgent|TestSecondaries|TestForeignClients|TestUpdates|TestValidators'
-	PEERS=sid TESTS="$sample|$more" test/integration.sh peers
-	PEERS=trixie TESTS="$sample" test/integration.sh peers
+if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
+	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates'
+	[ "$suite" = peers ] || test/integration.sh others
+	PEERS=sid test/integration.sh peers
+	for older in trixie here; do PEERS=$older TESTS=${TESTS:-$sample} test/integration.sh peers; done
 	exit
 fi
-if [ -n "${PEERS:-}" ]; then
+if [ "${PEERS:-here}" != here ]; then
 	peers=$PEERS
 	unset PEERS
 	exec test/root.sh "$peers" -- test/integration.sh "$suite"
@@ -36,20 +35,24 @@ packages() {
 	done | sort -u | sed 's#^#./#'
 }
 
+everything=$(packages test witness fencing dnsfailover cmd hw image)
+versioned=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/qnetd dnsfailover cmd/fence_witness)
 case $suite in
-all) found=$(packages test witness fencing dnsfailover cmd hw image) ;;
+all) found=$everything ;;
 lab | patroni) found=$(packages "test/$suite") ;;
 etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/qnetd cmd/fence_witness) ;;
-peers) found=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/qnetd dnsfailover cmd/fence_witness) ;;
+peers) found=$versioned ;;
+others) found=$(echo "$everything" | grep -vxF "$versioned") ;;
 *) found=$(packages "test/$suite") ;;
 esac
 if [ -z "$found" ]; then
 	echo "test/integration.sh: there is no suite \"$suite\"" >&2
 	exit 1
 fi
+echo "== $suite, with the peers of ${QUORATE_PEERS:-this machine}"
 mkdir -p out
 export CGO_ENABLED=0 # as in a root folder, which has no C compiler: what was built is used again
 # Only the tests that need the real peers: `make test` has run the others of these packages.

@@ -27,8 +27,8 @@ for i in $(seq 1 "$rounds"); do
     test/root.sh $debian -- $tables
   done
   go test -tags integration -count=1 -timeout 2h -run TestPowerCut -v ./test/image -args -full -cuts 50 -seed "$((i * 1000))"
-  QUORATE_FOLLOWERS=last-good go test -tags integration -count=1 -timeout 1h -run TestFollowers -v ./test/dns
+  QUORATE_FOLLOWERS=all go test -tags integration -count=1 -timeout 1h -run TestFollowers -v ./test/dns
   go test -tags integration -count=1 -timeout 2h -run TestAnswersAreThoseOfOthers -v ./test/dns -args -seed 0 -zones 5000
-  test/integration.sh all
+  PEERS=here test/integration.sh all
 done
 make fuzz FUZZTIME=10m
