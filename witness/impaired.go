@@ -62,6 +62,7 @@ func (i *Impairment) Do() []Remedy {
 	case ImpairedRolledBack:
 		return []Remedy{
 			{Text: "start the witnesses that it waits for; it takes part again by itself as soon as they have answered"},
+			{Text: "if only its generation ID has changed, and you know that nobody has restored its machine: start it with `hardware: {ignore_generation: true}` in its witnessd.yaml"},
 			{Text: "only if those are lost for good, let one witness go on alone, the one that has most:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
 		}
 	case ImpairedWiped:

@@ -77,6 +77,7 @@ func Open(o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	generation := o.generation() // before the disk is read, so that no restore falls in between
 	m, err := openMemory(&o)
 	if err != nil {
 		return nil, err
@@ -105,6 +106,7 @@ func Open(o Options) (*Node, error) {
 	}
 	n := &Node{opts: o, id: id, stores: st, cache: cache, book: book, machine: newMachine(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
 	n.recall.m, n.recall.back = m, make(chan error, 1)
+	n.recall.generation, st.log.restored = generation, n.restored
 	n.born.Store(id.ClusterID)
 	n.trial.Store(o.Trial)
 	n.followed.Store(newFollowing())

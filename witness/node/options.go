@@ -55,10 +55,12 @@ type Options struct {
 	// a new feature level: none is raised before [Node.Settled].
 	Trial bool
 
-	// Generation is what the hypervisor says of this machine: another one than at the last
-	// start means that the machine was restored or copied. "" = not known, as long as
-	// witnessd does not read it.
-	Generation string
+	// Generation asks the hypervisor for the ID that it changes when it restores or copies this
+	// machine; "" = not known. It is called before each vote and each write of the log. May be nil.
+	Generation func() string
+	// IgnoreGeneration is the owner's word that another generation means nothing here. It also
+	// ends a wait that has no other reason.
+	IgnoreGeneration bool
 
 	Meta map[string]string // what the other members should know about this one, such as client URLs
 

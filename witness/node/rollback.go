@@ -20,7 +20,7 @@ import (
 //
 //   - the others know how often it was started, and which entry it had: they say so in
 //     the greeting that opens every connection, also those that ask for its vote;
-//   - the generation of the virtual machine is another one, see [Options];
+//   - the generation of the virtual machine is another one, see rollback_generation.go;
 //   - nothing else does. What all three witnesses have forgotten, nobody knows.
 //
 // Such a witness asks the others (rollback_ask.go), and then votes and stands only with
@@ -31,12 +31,9 @@ const memoryFile = "memory.json"
 
 // memory is the content of memoryFile.
 type memory struct {
-	Starts     uint64 `json:"starts"` // how often this directory was started
-	Generation string `json:"generation,omitempty"`
-	// Fickle says that the generation changed once although nothing had been restored,
-	// as with `-device vmgenid,guid=auto`: it is no sign here.
-	Fickle bool     `json:"fickle,omitempty"`
-	Floor  position `json:"floor,omitzero"` // see voteGate
+	Starts     uint64   `json:"starts"` // how often this directory was started
+	Generation string   `json:"generation,omitempty"`
+	Floor      position `json:"floor,omitzero"` // see voteGate
 	// Confirmed is how far the log was known to be confirmed at the last orderly end.
 	Confirmed uint64 `json:"confirmed,omitempty"`
 	// Rollback is there from the moment in which this witness knows that it went back until
@@ -52,6 +49,8 @@ type rollback struct {
 	Had     uint64 `json:"had,omitempty"` // the last entry that it had, as far as others know
 	Has     uint64 `json:"has"`
 	Sign    string `json:"sign"`              // by which it was noticed, in words
+	Doubt   bool   `json:"doubt,omitempty"`   // the generation is the only sign
+	Blind   bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
 	Settled bool   `json:"settled,omitempty"` // it has asked, and takes part again
 	Lost    uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
 	Kept    string `json:"kept,omitempty"`    // file with them: it was the others that went back
@@ -90,7 +89,6 @@ func openMemory(o *Options) (*memory, error) {
 		return nil, fmt.Errorf("%s, which says how often this witness was started, cannot be read: delete it if the disk is sound; the others know: %w", m.path, err)
 	}
 	m.Starts++
-	m.Generation = cmp.Or(m.Generation, o.Generation)
 	return m, m.save()
 }
 
@@ -118,6 +116,7 @@ type recollection struct {
 	Term    uint64            `json:"term"`
 	Last    position          `json:"last"`
 	Back    bool              `json:"back,omitempty"`    // it went back itself
+	Doubt   bool              `json:"doubt,omitempty"`   // with Back: only its generation says so
 	Present bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
 	Seen    sighting          `json:"seen"`              // of the one that asks
 	Voters  map[string]string `json:"voters"`            // name → address, as it knows them
@@ -147,17 +146,28 @@ func (q *inquiry) furthest() recollection {
 // witness remember: so a majority of others, each with a sound memory, has it between
 // them. If more than one went back, all have to answer, and one that was there all the
 // time has to be among them.
+//
+// Those that only doubt count as sound once all have answered: there is nothing more to learn
+// then, and a power cut must not lock machines that get another generation at each start.
 func (q *inquiry) open() string {
+	why, _ := q.judge()
+	return why
+}
+
+// judge is open, and says whether the witness goes on although nobody vouches for the log.
+func (q *inquiry) judge() (why string, blind bool) {
 	voters := q.furthest().Voters
 	need := min(len(voters)/2+1, len(voters)-1)
 	var missing, back []string
-	sound, present := 0, false
+	sound, doubt, present := 0, 0, false
 	for _, name := range slices.Sorted(maps.Keys(voters)) {
 		a, answered := q.answers[name]
 		switch {
 		case name == q.self:
 		case !answered:
 			missing = append(missing, name)
+		case a.Back && a.Doubt:
+			doubt++
 		case a.Back:
 			back = append(back, name)
 		default:
@@ -167,20 +177,11 @@ func (q *inquiry) open() string {
 	}
 	switch {
 	case sound >= need || len(missing) == 0 && present:
-		return ""
+		return "", sound == 0
 	case len(missing) > 0:
-		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten"
+		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten", false
+	case sound+doubt >= need:
+		return "", true
 	}
-	return strings.Join(back, " and ") + " went back, too, and nobody was there all the time: what was decided since is lost"
-}
-
-// proven says whether a witness that was in touch all the time has seen this one just as
-// it remembers itself: then another generation of the machine means nothing.
-func (q *inquiry) proven(m *memory) bool {
-	for _, a := range q.answers {
-		if a.Present && !a.Back && a.Seen.Starts == m.Starts-1 && a.Seen.contradicts(m, q.own.Last.Index) == "" {
-			return true
-		}
-	}
-	return false
+	return strings.Join(back, " and ") + " went back, too, and nobody was there all the time: what was decided since is lost", false
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,9 @@ type recall struct {
 	servers []raft.Server // as the disk has them, until Raft runs
 	said    string
 	settled bool // this process has asked: what others saw of earlier ones does not count
+
+	generation string      // of the machine when this process began
+	stale      atomic.Bool // it has become another one
 }
 
 // end ends the process once.
@@ -72,7 +76,11 @@ func (n *Node) asks() string {
 	}
 	n.recall.mu.Lock()
 	defer n.recall.mu.Unlock()
-	return "was put back to an earlier state and does not vote: " + cmp.Or(n.recall.said, "it asks the others what it has forgotten")
+	what := "was put back to an earlier state"
+	if r := n.recall.m.Rollback; r != nil && r.Doubt {
+		what = "has another generation ID, as a machine that was put back,"
+	}
+	return what + " and does not vote: " + cmp.Or(n.recall.said, "it asks the others what it has forgotten")
 }
 
 // wentBack notes by which sign this witness learnt that it went back.
@@ -80,7 +88,7 @@ func (n *Node) wentBack(had, has uint64, sign string) {
 	n.recall.mu.Lock()
 	defer n.recall.mu.Unlock()
 	m := n.recall.m
-	if r := m.Rollback; r != nil && !r.Settled {
+	if r := m.Rollback; r != nil && !r.Settled && !r.Doubt {
 		r.Had = max(r.Had, had)
 		return
 	}
@@ -114,6 +122,9 @@ func (st *stores) end() position {
 // meetPeer lets a witness in by the disk that it was known with, unless one of the two
 // has to ask first. One that was removed keeps away.
 func (n *Node) meetPeer(kind byte, g *greeting) error {
+	if n.restored() != nil {
+		return errAsking
+	}
 	if at := n.State().Removed(g.From); n.expelled(g.From) {
 		return fmt.Errorf("witness %q was removed from this cluster at entry %d: give it an empty data directory and a new name, and add it", g.From, at)
 	}
@@ -159,17 +170,12 @@ func (n *Node) recollect(ctx context.Context) error {
 	}
 	n.recall.mu.Lock()
 	n.recall.servers = servers
-	m := n.recall.m
-	moved := n.opts.Generation != "" && m.Generation != "" && m.Generation != n.opts.Generation && !m.Fickle
 	n.recall.mu.Unlock()
 	q := n.inquire(ctx)
-	if moved && q.proven(m) {
-		n.opts.Log.Warn("the generation of this machine changes although it was not restored, so it is no sign; with QEMU, give vmgenid a fixed guid")
-		m.Fickle = true
-	} else if moved {
-		n.wentBack(0, q.own.Last.Index, "the machine has another generation: it was restored from a snapshot or a copy")
-	}
 	for n.asking() {
+		if err := n.restored(); err != nil {
+			return err // the answers are as old as the memory
+		}
 		why := q.open()
 		if why == "" {
 			if err := n.settle(&q); err != nil {
@@ -188,12 +194,6 @@ func (n *Node) recollect(ctx context.Context) error {
 			return ctx.Err()
 		}
 		q = n.inquire(ctx)
-	}
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	if n.opts.Generation != "" && m.Generation != n.opts.Generation {
-		m.Generation = n.opts.Generation
-		return m.save()
 	}
 	return nil
 }
@@ -266,7 +266,12 @@ func (n *Node) askPast(ctx context.Context, name, addr string) (recollection, er
 
 // recollection is what this witness answers to another one.
 func (n *Node) recollection(from string) recollection {
-	a := recollection{Last: n.stores.end(), Back: n.asking(), Voters: map[string]string{}}
+	a := recollection{Last: n.stores.end(), Voters: map[string]string{}}
+	n.recall.mu.Lock()
+	if r := n.recall.m.Rollback; r != nil && !r.Settled {
+		a.Back, a.Doubt = true, r.Doubt
+	}
+	n.recall.mu.Unlock()
 	if r := n.rt(); r != nil {
 		a.Term = r.CurrentTerm()
 	} else {
@@ -301,6 +306,7 @@ func (n *Node) settle(q *inquiry) error {
 	if best.Last.Index < r.Had {
 		r.Lost = best.Last.Index + 1
 	}
+	_, r.Blind = q.judge()
 	stable := n.stores.stable
 	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
 		return fmt.Errorf("cannot write down the term of the others: %w", err)
@@ -345,9 +351,16 @@ func (r *rollback) text(name string) string {
 	if r.Kept != "" {
 		return fmt.Sprintf("entries %d to %d had been confirmed, and the other witnesses have lost them, as they were put back to an earlier state: what was decided in them does not hold any more; %s has kept them in %s", r.Lost, r.Had, name, r.Kept)
 	}
-	text := fmt.Sprintf("witness %s was put back to an earlier state, with entry %d as its last one (%s). It asked the others before it voted", name, r.Has, r.Sign)
+	was := "was"
+	if r.Doubt {
+		was = "may have been"
+	}
+	text := fmt.Sprintf("witness %s %s put back to an earlier state, with entry %d as its last one (%s). It asked the others before it voted", name, was, r.Has, r.Sign)
 	if r.Lost > 0 {
 		return text + fmt.Sprintf("; entries %d to %d had been confirmed, and nobody has them any more: what was decided in them is lost", r.Lost, r.Had)
+	}
+	if r.Blind {
+		return text + ". Nobody can tell whether something is lost, as too few are sure of their own memory; the longest log counts. If the machines were restored, begin a new life with `witnessd recover` (docs/backup.md); if they were only switched on, give each a fixed generation ID"
 	}
 	return text + ", and nothing is known to be lost"
 }

@@ -10,6 +10,7 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 	three := map[string]string{"a": "", "b": "", "c": ""}
 	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
 	sound, back := recollection{}, recollection{Back: true}
+	doubt := recollection{Back: true, Doubt: true}
 	present := recollection{Present: true}
 	for name, c := range map[string]struct {
 		voters  map[string]string
@@ -23,6 +24,9 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 		"one went back, too":                   {three, map[string]recollection{"b": back, "c": sound}, "b went back, too"},
 		"one went back, one was there":         {three, map[string]recollection{"b": back, "c": present}, ""},
 		"all went back":                        {three, map[string]recollection{"b": back, "c": back}, "b and c went back, too"},
+		"all doubt":                            {three, map[string]recollection{"b": doubt, "c": doubt}, ""},
+		"one doubts, one went back":            {three, map[string]recollection{"b": doubt, "c": back}, "c went back, too"},
+		"three of four, one of them doubts":    {five, map[string]recollection{"b": sound, "c": sound, "d": doubt}, "waits for e"},
 		"two of two voters":                    {map[string]string{"a": "", "b": ""}, map[string]recollection{"b": sound}, ""},
 		"two of four":                          {five, map[string]recollection{"b": sound, "c": sound}, "waits for d and e"},
 		"three of four":                        {five, map[string]recollection{"b": sound, "c": sound, "d": sound}, ""},

@@ -91,7 +91,10 @@ func (l *lab) supervise() {
 func TestRestoredMachineDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		generation := map[string]string{"a": "1", "b": "1", "c": "1"}
-		l := newLab(t, func(o *Options) { o.Generation = generation[o.Name] }, "a", "b", "c")
+		l := newLab(t, func(o *Options) {
+			id := generation[o.Name]
+			o.Generation = func() string { return id }
+		}, "a", "b", "c")
 		put(t, l.leader().Node, "/before", "v")
 		l.settle()
 		old := l.copyOf("b")

@@ -61,6 +61,9 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) run(parent context.Context) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
+	if err := n.compareGeneration(); err != nil {
+		return fmt.Errorf("cannot write down the generation ID of this machine, check the disk: %w", err)
+	}
 	n.port.work.start(n.port.serve)
 	if n.opts.TLS == nil && n.opts.Dial == nil {
 		n.opts.Log.Warn("the peer port has no TLS: whoever can reach it can take part in decisions")
@@ -201,6 +204,9 @@ func (n *Node) watchDisk(ctx context.Context) error {
 	var slow time.Duration // slowest write that was not reported yet
 	var reported time.Time
 	for pause(ctx, max(limit/10, time.Millisecond)) {
+		if err := n.restored(); err != nil {
+			return err
+		}
 		select {
 		case err := <-n.recall.back:
 			return err

@@ -47,7 +47,7 @@ func openStores(o *Options) (*stores, error) {
 			s.stable = disk.Stable()
 		}
 	}
-	s.log = &watchedLog{LogStore: logs}
+	s.log = &watchedLog{LogStore: logs, restored: func() error { return nil }}
 	if err := s.log.recall(); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot read the end of the log: %w", err), s.close())
 	}
@@ -119,6 +119,7 @@ type watchedLog struct {
 
 	confirmed atomic.Uint64                  // an entry up to which the log is known to be confirmed
 	lost      func(first, last uint64) error // is told of those that a leader wants removed
+	restored  func() error                   // is asked before each entry and each vote
 
 	failed atomic.Pointer[error] // of the last write of entries; nil = it succeeded
 }
@@ -134,6 +135,9 @@ func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 
 // StoreLogs implements raft.LogStore.
 func (l *watchedLog) StoreLogs(es []*raft.Log) error {
+	if err := l.restored(); err != nil {
+		return err
+	}
 	defer l.watch.begin()()
 	l.written.Add(uint64(len(es)))
 	err := l.notice(l.LogStore.StoreLogs(l.marked(es)))
@@ -166,6 +170,9 @@ type watchedStable struct {
 func (s watchedStable) Set(k, v []byte) error {
 	defer s.log.watch.begin()()
 	if bytes.Equal(k, stableVoteFor) {
+		if err := s.log.restored(); err != nil {
+			return err
+		}
 		term, err := s.gate.end(v)
 		if err == nil && term != nil {
 			err = s.log.notice(s.StableStore.SetUint64(stableVoteTerm, *term))
