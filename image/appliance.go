@@ -53,7 +53,7 @@ const unneeded = "tracer_init_tracefs,ftrace_check_for_weak_functions,crypto_kdf
 var drivers = strings.Fields(`
 	crc32c_generic ext4 vfat nls_cp437 nls_ascii efivarfs isofs
 	nf_tables nft_ct bonding 8021q
-	virtio_pci virtio_mmio virtio_blk virtio_scsi virtio_net virtio_rng
+	virtio_pci virtio_mmio virtio_blk virtio_scsi virtio_net virtio_rng qemu_fw_cfg
 	ahci ata_piix nvme sd_mod sr_mod usb_storage uas xhci_pci ehci_pci mmc_block sdhci_pci sdhci_acpi
 	hv_vmbus hv_storvsc hv_netvsc vmw_pvscsi vmxnet3 xen_blkfront xen_netfront
 	e1000 e1000e igb igc r8169 tg3 ax88179_178a r8152

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"quorate/hw"
 	"quorate/witness/pki"
 )
 
@@ -75,6 +76,14 @@ func forgetAttempt(folder string) error {
 		}
 	}
 	return err
+}
+
+// giveGeneration lets the witness read the generation ID, and none of the other things that a
+// hypervisor hands over there. A copy would not do: the ID can change at any moment.
+func giveGeneration() {
+	if err := os.Chown(hw.GenerationFile, uid, gid); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		say("generation ID: %v", err)
+	}
 }
 
 // giveRelays lets the witness use the GPIO lines of the board: a fence device may hang

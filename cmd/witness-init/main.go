@@ -135,6 +135,8 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	if err := g.enroll(ctx, set, address); err != nil {
 		return err
 	}
+	drivers.load("qemu_fw_cfg") // not with the rest: the first vote depends on it
+	giveGeneration()
 	return ended(ctx, g.supervise(ctx))
 }
 

@@ -45,7 +45,7 @@ var localChecks = []doctor.Check[*patient]{
 	{ID: "peers", What: "the peer ports of the other witnesses, and the way there beside the heartbeat", Look: checkPeers},
 	{ID: "clock", What: "whether something keeps the clock right", Look: checkClock},
 	{ID: "certificates", What: "when the certificates that the configuration names end", Look: checkCertificates},
-	{ID: "hardware", What: "power, heat, wear of the disk, and a watchdog that the configuration asks for", Look: checkHardware},
+	{ID: "hardware", What: "power, heat, wear of the disk, the generation ID of a virtual machine, and a watchdog that the configuration asks for", Look: checkHardware},
 }
 
 func doctorCommand() *cobra.Command {

@@ -25,6 +25,8 @@ type HardwareConfig struct {
 	// others, such as systemd or the appliance's first process.
 	Watchdog time.Duration `yaml:"watchdog"`
 	LED      string        `yaml:"led"` // that shows the state of the witness: a name below /sys/class/leds, or auto
+	// IgnoreGeneration is for a virtual machine without a generation ID, or whose ID changes without a restore.
+	IgnoreGeneration bool `yaml:"ignore_generation"`
 
 	root hw.Root // default /; tests have boards of their own
 }
@@ -283,5 +285,5 @@ func checkHardware(_ context.Context, p *patient) []doctor.Problem {
 	for _, t := range m.Look(time.Now()).Troubles {
 		out = append(out, doctor.Problem{Grave: t.Grave, Text: t.Text, Steps: []witness.Remedy{{Text: t.Do, On: p.cfg.Node, Run: t.Run}}})
 	}
-	return out
+	return append(out, p.cfg.Hardware.checkGeneration()...)
 }

@@ -164,6 +164,7 @@ func openNode(cfg Config, strange *strangers, log *slog.Logger, reg prometheus.R
 		HeartbeatTimeout: cfg.Timing.Heartbeat, ElectionTimeout: cfg.Timing.Election,
 		Meta: map[string]string{"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, "version": version, node.MetaGossip: cfg.Peer.Gossip},
 		Log:  log, Registerer: reg, Trial: onAppliance(),
+		Generation: cfg.Hardware.generation(log), IgnoreGeneration: cfg.Hardware.IgnoreGeneration,
 	})
 }
 
