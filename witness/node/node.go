@@ -106,6 +106,7 @@ func Open(o Options) (*Node, error) {
 	}
 	n := &Node{opts: o, id: id, stores: st, cache: cache, book: book, machine: newMachine(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
 	n.recall.m, n.recall.back = m, make(chan error, 1)
+	n.recall.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
 	n.recall.generation, st.log.restored = generation, n.restored
 	n.born.Store(id.ClusterID)
 	n.trial.Store(o.Trial)

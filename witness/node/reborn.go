@@ -61,6 +61,9 @@ func Plant(o Options, s *witness.State) error {
 
 // plant writes a snapshot after which this witness stands alone.
 func (st *stores) plant(o *Options, s *witness.State) error {
+	if err := forgetMemory(o.DataDir); err != nil {
+		return err
+	}
 	there, err := st.snaps.List() // the newest first
 	if err != nil {
 		return err

@@ -39,6 +39,8 @@ type memory struct {
 	// Rollback is there from the moment in which this witness knows that it went back until
 	// it is written down in the log.
 	Rollback *rollback `json:"rollback,omitempty"`
+	// Untold are earlier ones with a loss that the log does not know of yet.
+	Untold []*rollback `json:"untold,omitempty"`
 
 	path string
 	run  string // of this process
@@ -99,6 +101,19 @@ func (m *memory) save() error {
 	return writeJSON(m.path, m)
 }
 
+// note begins another rollback, and keeps a loss of which nobody was told yet.
+func (m *memory) note(r *rollback) {
+	if old := m.Rollback; old != nil && (old.Lost > 0 || old.Blind) {
+		m.Untold = append(m.Untold, old)
+	}
+	m.Rollback = r
+}
+
+// forgetMemory is for a new life: all that it says is of a log, and of witnesses, that are gone.
+func forgetMemory(dir string) error {
+	return writeJSON(filepath.Join(dir, memoryFile), memory{})
+}
+
 // contradicts says why a witness that was seen so cannot have the memory m, with a log
 // that ends at last; "" if it can.
 func (s *sighting) contradicts(m *memory, last uint64) string {
@@ -116,7 +131,6 @@ type recollection struct {
 	Term    uint64            `json:"term"`
 	Last    position          `json:"last"`
 	Back    bool              `json:"back,omitempty"`    // it went back itself
-	Doubt   bool              `json:"doubt,omitempty"`   // with Back: only its generation says so
 	Present bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
 	Seen    sighting          `json:"seen"`              // of the one that asks
 	Voters  map[string]string `json:"voters"`            // name → address, as it knows them
@@ -144,44 +158,35 @@ func (q *inquiry) furthest() recollection {
 //
 // Whatever was confirmed, and whoever was elected, had a majority. Of that, all but this
 // witness remember: so a majority of others, each with a sound memory, has it between
-// them. If more than one went back, all have to answer, and one that was there all the
-// time has to be among them.
-//
-// Those that only doubt count as sound once all have answered: there is nothing more to learn
-// then, and a power cut must not lock machines that get another generation at each start.
+// them. If more than one went back, all have to answer. There is nothing more to learn then:
+// to wait on would lock the witnesses for ever, also after a mere power cut of machines that get
+// another generation at each start.
 func (q *inquiry) open() string {
-	why, _ := q.judge()
-	return why
+	if missing, enough, _ := q.count(); !enough && len(missing) > 0 {
+		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten"
+	}
+	return ""
 }
 
-// judge is open, and says whether the witness goes on although nobody vouches for the log.
-func (q *inquiry) judge() (why string, blind bool) {
-	voters := q.furthest().Voters
-	need := min(len(voters)/2+1, len(voters)-1)
-	var missing, back []string
-	sound, doubt, present := 0, 0, false
+// blind says that nobody vouches for the longest log.
+func (q *inquiry) blind() bool {
+	_, enough, present := q.count()
+	return !enough && !present
+}
+
+// count returns the voters that have not answered, whether enough with a sound memory have, and
+// whether one of those was there all the time.
+func (q *inquiry) count() (missing []string, enough, present bool) {
+	voters, sound := q.furthest().Voters, 0
 	for _, name := range slices.Sorted(maps.Keys(voters)) {
-		a, answered := q.answers[name]
-		switch {
+		switch a, answered := q.answers[name]; {
 		case name == q.self:
 		case !answered:
 			missing = append(missing, name)
-		case a.Back && a.Doubt:
-			doubt++
-		case a.Back:
-			back = append(back, name)
-		default:
+		case !a.Back:
 			sound++
 			present = present || a.Present
 		}
 	}
-	switch {
-	case sound >= need || len(missing) == 0 && present:
-		return "", sound == 0
-	case len(missing) > 0:
-		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten", false
-	case sound+doubt >= need:
-		return "", true
-	}
-	return strings.Join(back, " and ") + " went back, too, and nobody was there all the time: what was decided since is lost", false
+	return missing, sound > 0 && sound >= min(len(voters)/2+1, len(voters)-1), present
 }

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"quorate/witness"
 )
 
 const (
@@ -93,7 +91,7 @@ func (n *Node) wentBack(had, has uint64, sign string) {
 		return
 	}
 	n.recall.settled = false
-	m.Rollback = &rollback{Had: had, Has: has, Sign: sign}
+	m.note(&rollback{Had: had, Has: has, Sign: sign})
 	n.opts.Log.Error("this witness was put back to an earlier state, and asks the others before it votes", "sign", sign)
 	if err := m.save(); err != nil {
 		n.opts.Log.Error("cannot write down that this witness went back", "err", err)
@@ -104,19 +102,25 @@ func (n *Node) wentBack(had, has uint64, sign string) {
 	}
 }
 
-// end returns the end of the own log.
+// end returns the end of the own log; too early a one if it cannot be read.
 func (st *stores) end() position {
-	var p position
-	if last, err := st.log.LastIndex(); err == nil && last > 0 {
-		var l raft.Log
-		if st.log.GetLog(last, &l) == nil {
-			p = position{l.Term, l.Index}
-		}
+	p, _ := st.readEnd()
+	return p
+}
+
+// readEnd is for those who would draw conclusions from a short log.
+func (st *stores) readEnd() (position, error) {
+	var l raft.Log
+	last, err := st.log.LastIndex()
+	if err == nil && last > 0 {
+		err = st.log.GetLog(last, &l)
 	}
-	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index > p.Index {
+	p := position{l.Term, l.Index}
+	snaps, serr := st.snaps.List()
+	if len(snaps) > 0 && snaps[0].Index > p.Index {
 		p = position{snaps[0].Term, snaps[0].Index}
 	}
-	return p
+	return p, errors.Join(err, serr)
 }
 
 // meetPeer lets a witness in by the disk that it was known with, unless one of the two
@@ -142,7 +146,11 @@ func (n *Node) meetPeer(kind byte, g *greeting) error {
 
 // compare holds what another witness has seen of this one against the own memory.
 func (n *Node) compare(from string, s *sighting) {
-	last := n.stores.end().Index
+	end, err := n.stores.readEnd()
+	if err != nil {
+		return // as while Raft removes entries; the next greeting compares again
+	}
+	last := end.Index
 	n.recall.mu.Lock()
 	why := s.contradicts(n.recall.m, last)
 	if n.recall.settled && s.Run != n.recall.m.run {
@@ -266,12 +274,7 @@ func (n *Node) askPast(ctx context.Context, name, addr string) (recollection, er
 
 // recollection is what this witness answers to another one.
 func (n *Node) recollection(from string) recollection {
-	a := recollection{Last: n.stores.end(), Voters: map[string]string{}}
-	n.recall.mu.Lock()
-	if r := n.recall.m.Rollback; r != nil && !r.Settled {
-		a.Back, a.Doubt = true, r.Doubt
-	}
-	n.recall.mu.Unlock()
+	a := recollection{Last: n.stores.end(), Back: n.asking(), Voters: map[string]string{}}
 	if r := n.rt(); r != nil {
 		a.Term = r.CurrentTerm()
 	} else {
@@ -288,79 +291,10 @@ func (n *Node) recollection(from string) recollection {
 }
 
 func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, error) {
-	return json.Marshal(n.recollection(from))
-}
-
-// settle lets this witness take part again: in no term in which it may have voted, and
-// for nobody whose log is shorter than the longest that there is.
-func (n *Node) settle(q *inquiry) error {
-	best, term := q.furthest(), q.own.Term
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	m := n.recall.m
-	r := m.Rollback
-	for _, a := range q.answers {
-		term, r.Had = max(term, a.Term), max(r.Had, a.Seen.Index)
-		m.Starts = max(m.Starts, a.Seen.Starts+1)
+	a := n.recollection(from)
+	var err error
+	if a.Last, err = n.stores.readEnd(); err != nil {
+		return nil, fmt.Errorf("cannot read the end of the log, ask again: %w", err)
 	}
-	if best.Last.Index < r.Had {
-		r.Lost = best.Last.Index + 1
-	}
-	_, r.Blind = q.judge()
-	stable := n.stores.stable
-	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
-		return fmt.Errorf("cannot write down the term of the others: %w", err)
-	}
-	r.Settled, m.Floor, n.recall.settled = true, best.Last, true
-	m.run = randomHex() // what was seen of this process until now does not count any more
-	n.stores.gate.set(best.Last)
-	n.opts.Log.Info("this witness has asked what it had forgotten, and takes part again", "term", term, "entry", best.Last.Index)
-	return m.save()
-}
-
-// tellRollback writes into the log that this witness went back.
-func (n *Node) tellRollback(ctx context.Context) {
-	for {
-		n.recall.mu.Lock()
-		r := n.recall.m.Rollback
-		if r == nil || !r.Settled {
-			n.recall.mu.Unlock()
-			return
-		}
-		note := witness.AuditNote{Node: n.opts.Name, Kind: witness.NoteRollback, Text: r.text(n.opts.Name)}
-		n.recall.mu.Unlock()
-		if n.State().Level >= witness.Needs(note) {
-			if _, err := n.Propose(ctx, note); err == nil {
-				n.recall.mu.Lock()
-				n.recall.m.Rollback = nil
-				err = n.recall.m.save()
-				n.recall.mu.Unlock()
-				if err != nil {
-					n.opts.Log.Warn("cannot write down that the others were told", "err", err)
-				}
-				return
-			}
-		}
-		if !pause(ctx, askAgain) {
-			return
-		}
-	}
-}
-
-func (r *rollback) text(name string) string {
-	if r.Kept != "" {
-		return fmt.Sprintf("entries %d to %d had been confirmed, and the other witnesses have lost them, as they were put back to an earlier state: what was decided in them does not hold any more; %s has kept them in %s", r.Lost, r.Had, name, r.Kept)
-	}
-	was := "was"
-	if r.Doubt {
-		was = "may have been"
-	}
-	text := fmt.Sprintf("witness %s %s put back to an earlier state, with entry %d as its last one (%s). It asked the others before it voted", name, was, r.Has, r.Sign)
-	if r.Lost > 0 {
-		return text + fmt.Sprintf("; entries %d to %d had been confirmed, and nobody has them any more: what was decided in them is lost", r.Lost, r.Had)
-	}
-	if r.Blind {
-		return text + ". Nobody can tell whether something is lost, as too few are sure of their own memory; the longest log counts. If the machines were restored, begin a new life with `witnessd recover` (docs/backup.md); if they were only switched on, give each a fixed generation ID"
-	}
-	return text + ", and nothing is known to be lost"
+	return json.Marshal(a)
 }

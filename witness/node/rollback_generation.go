@@ -16,7 +16,10 @@ func (o *Options) generation() string {
 // compareGeneration holds the generation of this start against that of the last one. It comes
 // before the peer port answers, or this witness would pass for one with a sound memory.
 func (n *Node) compareGeneration() error {
-	has := n.stores.end().Index
+	last, err := n.stores.readEnd()
+	if err != nil {
+		return err
+	}
 	n.recall.mu.Lock()
 	defer n.recall.mu.Unlock()
 	m, now := n.recall.m, n.recall.generation
@@ -29,8 +32,9 @@ func (n *Node) compareGeneration() error {
 		}
 	case now == "" || now == m.Generation:
 		return nil
-	case m.Generation != "" && has > 0 && !asks:
-		m.Rollback = &rollback{Has: has, Doubt: true, Sign: fmt.Sprintf("its machine has the generation ID %s, and had %s", now, m.Generation)}
+	case m.Generation != "" && last.Index > 0 && !asks:
+		n.recall.settled = false
+		m.note(&rollback{Has: last.Index, Doubt: true, Sign: fmt.Sprintf("its machine has the generation ID %s, and had %s", now, m.Generation)})
 		n.opts.Log.Error("this witness may have been put back to an earlier state, and asks the others before it votes", "sign", m.Rollback.Sign)
 	}
 	m.Generation = now // in one write with the doubt

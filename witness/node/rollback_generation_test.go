@@ -16,7 +16,7 @@ import (
 func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
 	ids := map[string]*atomic.Int32{"a": {}, "b": {}, "c": {}}
 	l := newLab(t, func(o *Options) {
-		o.Generation = func() string { return fmt.Sprint(ids[o.Name].Load()) }
+		o.Generation = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) } // as long as a real one: events have a limit
 	}, "a", "b", "c")
 	put(t, l.leader().Node, "/before", "v")
 	l.settle()

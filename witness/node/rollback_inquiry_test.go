@@ -10,23 +10,19 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 	three := map[string]string{"a": "", "b": "", "c": ""}
 	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
 	sound, back := recollection{}, recollection{Back: true}
-	doubt := recollection{Back: true, Doubt: true}
 	present := recollection{Present: true}
 	for name, c := range map[string]struct {
 		voters  map[string]string
 		answers map[string]recollection
-		missing string // part of what is said; "" = enough
+		missing string // part of what is said; "" = enough; blind = it goes on, and warns
 	}{
 		"nobody answers":                       {three, nil, "waits for b and c"},
 		"one of two":                           {three, map[string]recollection{"b": sound}, "waits for c"},
 		"one of two, there all the time":       {three, map[string]recollection{"b": present}, "waits for c"},
 		"both":                                 {three, map[string]recollection{"b": sound, "c": sound}, ""},
-		"one went back, too":                   {three, map[string]recollection{"b": back, "c": sound}, "b went back, too"},
+		"one went back, too":                   {three, map[string]recollection{"b": back, "c": sound}, "blind"},
 		"one went back, one was there":         {three, map[string]recollection{"b": back, "c": present}, ""},
-		"all went back":                        {three, map[string]recollection{"b": back, "c": back}, "b and c went back, too"},
-		"all doubt":                            {three, map[string]recollection{"b": doubt, "c": doubt}, ""},
-		"one doubts, one went back":            {three, map[string]recollection{"b": doubt, "c": back}, "c went back, too"},
-		"three of four, one of them doubts":    {five, map[string]recollection{"b": sound, "c": sound, "d": doubt}, "waits for e"},
+		"all went back":                        {three, map[string]recollection{"b": back, "c": back}, "blind"},
 		"two of two voters":                    {map[string]string{"a": "", "b": ""}, map[string]recollection{"b": sound}, ""},
 		"two of four":                          {five, map[string]recollection{"b": sound, "c": sound}, "waits for d and e"},
 		"three of four":                        {five, map[string]recollection{"b": sound, "c": sound, "d": sound}, ""},
@@ -37,7 +33,11 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 			c.answers[n] = a
 		}
 		q := inquiry{self: "a", own: recollection{Voters: c.voters}, answers: c.answers}
-		if got := q.open(); (got == "") != (c.missing == "") || !strings.Contains(got, c.missing) {
+		got := q.open()
+		if got == "" && q.blind() {
+			got = "blind"
+		}
+		if (got == "") != (c.missing == "") || !strings.Contains(got, c.missing) {
 			t.Errorf("%s: %q, want %q", name, got, c.missing)
 		}
 	}

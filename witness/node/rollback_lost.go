@@ -100,7 +100,7 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 	if err := os.WriteFile(path, out.Bytes(), 0o600); err != nil {
 		return fmt.Errorf("cannot keep entries %d to %d, which the others have lost: %w", first, last, err)
 	}
-	m.Rollback = &rollback{Had: confirmed, Has: first - 1, Lost: first, Settled: true, Kept: path}
+	m.note(&rollback{Had: confirmed, Has: first - 1, Lost: first, Settled: true, Kept: path})
 	n.opts.Log.Error(m.Rollback.text(n.opts.Name))
 	if err := m.save(); err != nil {
 		return err

@@ -62,7 +62,7 @@ func (n *Node) run(parent context.Context) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	if err := n.compareGeneration(); err != nil {
-		return fmt.Errorf("cannot write down the generation ID of this machine, check the disk: %w", err)
+		return fmt.Errorf("cannot compare the generation ID of this machine with the last one, check the disk: %w", err)
 	}
 	n.port.work.start(n.port.serve)
 	if n.opts.TLS == nil && n.opts.Dial == nil {
