@@ -116,8 +116,14 @@ func (v View) Witnesses() Health {
 	spare := alive - (voters/2 + 1)
 	switch {
 	case v.Lost > 0:
-		return health("", CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
-			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.self(), voters, span(v.Lost), reasons(impaired))
+		// One that was put back runs and is reached: nobody would guess why it makes no majority.
+		back := slices.DeleteFunc(impaired, func(i Impairment) bool { return i.Cause != ImpairedRolledBack })
+		h := health("", CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
+			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.self(), voters, span(v.Lost), reasons(back))
+		if len(back) > 0 {
+			h.Do = back[0].Do()
+		}
+		return h
 	case spare < 0:
 		h := health("", CauseNoQuorum, "", "only %s, which is no majority%s", reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = wayBack(silent, impaired)

@@ -63,7 +63,7 @@ func (i *Impairment) Do() []Remedy {
 		return []Remedy{
 			{Text: "start the witnesses that it waits for; it takes part again by itself as soon as they have answered"},
 			{Text: "if only its generation ID has changed, and you know that nobody has restored its machine: start it with `hardware: {ignore_generation: true}` in its witnessd.yaml"},
-			{Text: "only if those are lost for good, let one witness go on alone, the one that has most:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
+			{Text: "only if those that it waits for are lost for good, stop the rest and let one go on alone; better one that was not put back than this one:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
 		}
 	case ImpairedWiped:
 		return []Remedy{

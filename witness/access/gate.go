@@ -50,6 +50,8 @@ type Options struct {
 	Burst int
 	// Every is how often logins and refusals are put into the log; default 5 s.
 	Every time.Duration
+	// Waits says why this witness has no majority; may be nil.
+	Waits func() string
 }
 
 // Gate knows who asks. Its methods may be called from anywhere; Run has to run
@@ -178,6 +180,10 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (witness.Who, er
 	p := s.PrincipalOfCertificate(name)
 	if ours {
 		p = s.Principal(name)
+	}
+	if ours && name != "" && s.Index == 0 && g.opts.Waits != nil {
+		// Nobody is let in unknown, but "no such principal" would send an admin the wrong way.
+		return witness.Who{}, g.unknown("access.certificate", from, "", "this witness knows no principal until it has heard a majority: start the witnesses that are away. %s", g.opts.Waits())
 	}
 	if p == nil || name == witness.BreakGlassName {
 		return witness.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
