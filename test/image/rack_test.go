@@ -62,7 +62,7 @@ func newRack(t *testing.T) *rack {
 
 // start starts a machine in the network. The one with the number 3 also has a wire for
 // frames of the test's own.
-func (r *rack) start(number int, disk string) *vm {
+func (r *rack) start(number int, disk string, options ...string) *vm {
 	r.t.Helper()
 	name := fmt.Sprint("w", number)
 	plug, err := r.lab.Tap(r.t.Context(), name)
@@ -73,7 +73,7 @@ func (r *rack) start(number int, disk string) *vm {
 	m := &vm{t: r.t, address: fmt.Sprint("10.0.2.1", number), reach: r.desk.DialContext, plugs: []*os.File{plug}}
 	mac := append(net.HardwareAddr{}, guestMAC...)
 	mac[4] += byte(3 - number)
-	options := cable("lab", "tap,fd=3")
+	options = append(options, cable("lab", "tap,fd=3")...)
 	if number == 3 {
 		var ends string
 		m.wire, ends = newWire(r.t)
