@@ -15,10 +15,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
+const promoted = " (promoted)"
+
 var errStranded = errors.New("this node could not take over")
 
 func takeOverCommand() *cobra.Command {
 	var output string
+	var ignore []string
 	c := &cobra.Command{
 		Use: "can-take-over", Short: "Say whether Pacemaker would run everything on this node alone",
 		Long: `Asks Pacemaker's own scheduler what it would do if the other nodes were lost, and changes nothing.
@@ -26,12 +29,13 @@ As a heuristic of corosync-qdevice in a cluster of two, it keeps the vote from a
 maintenance, or on which a resource may not run.
 
 ` + exitHelp,
-		Example: "  witness-agent can-take-over", Args: cobra.NoArgs,
+		Example: "  witness-agent can-take-over\n  witness-agent can-take-over --ignore backup-n1,backup-n2", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
 				return fmt.Errorf("-o %s: it can be text or json", output)
 			}
 			node, stranded, err := simulateAlone(c.Context())
+			stranded = slices.DeleteFunc(stranded, func(id string) bool { return slices.Contains(ignore, strings.TrimSuffix(id, promoted)) })
 			switch {
 			case err != nil:
 				return err
@@ -47,6 +51,7 @@ maintenance, or on which a resource may not run.
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "text", "text or json")
+	c.Flags().StringSliceVar(&ignore, "ignore", nil, "resources that need not move, such as one that belongs to the other node")
 	return c
 }
 
@@ -122,7 +127,12 @@ func (e *element) running(lost []string) (ids []string) {
 		}
 		id, _, _ := strings.Cut(e.ID, ":") // the instance of a clone
 		if ids = append(ids, id); e.Role == "Promoted" || e.Role == "Master" {
-			ids = append(ids, id+" (promoted)")
+			ids = append(ids, id+promoted)
+		}
+	}
+	for i, id := range ids {
+		if e.XMLName.Local == "bundle" && strings.HasPrefix(id, e.ID+"-") { // container, address and connection of one replica
+			ids[i] = e.ID
 		}
 	}
 	return ids

@@ -50,7 +50,7 @@ cibadmin -o resources -C -X '<clone id="db"><meta_attributes id="m"><nvpair id="
 		if out := mustRun(t, n1, check+" 2>&1; test $? = 2"); !strings.Contains(out, how[2]) {
 			t.Errorf("%s: %s", how[0], out)
 		}
-		mustRun(t, n1, how[1])
+		mustRun(t, n1, check+" --ignore svc,pg && "+how[1])
 		says("\nprotected")
 	}
 	mustRun(t, n1, standby+"on && crm_resource --wait")
