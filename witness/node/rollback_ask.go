@@ -296,5 +296,10 @@ func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, e
 	if a.Last, err = n.stores.readEnd(); err != nil {
 		return nil, fmt.Errorf("cannot read the end of the log, ask again: %w", err)
 	}
+	n.recall.mu.Lock()
+	if floor := n.recall.m.Floor; floor.compare(a.Last) > 0 {
+		a.Last = floor // it went back itself, and has not got again all that it may have acknowledged
+	}
+	n.recall.mu.Unlock()
 	return json.Marshal(a)
 }
