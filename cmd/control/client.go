@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,9 @@ import (
 
 // attemptTime bounds one attempt at one witness, beside what it is told to wait.
 const attemptTime = 20 * time.Second
+
+// documents are the paths whose answers have lines of their own, or are no JSON: files, PEM, zones.
+var documents = []string{"/v1/config", "/v1/dns/", "/v1/backup", "/v1/certificates"}
 
 // call is one request to the API.
 type call struct {
@@ -150,6 +154,9 @@ func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error
 	raw, err := io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
 	if err != nil {
 		return nil, err
+	}
+	if !slices.ContainsFunc(documents, func(p string) bool { return strings.HasPrefix(c.path, p) }) {
+		raw = a.unbroken(raw)
 	}
 	if res.StatusCode/100 != 2 {
 		return nil, decodeError(res.StatusCode, raw)

@@ -145,7 +145,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 			continue
 		}
 		var ev witness.Event
-		if err := json.Unmarshal([]byte(data), &ev); err != nil {
+		if err := json.Unmarshal(a.unbroken([]byte(data)), &ev); err != nil {
 			return err
 		}
 		if err := show(&ev); err != nil {

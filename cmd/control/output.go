@@ -38,11 +38,20 @@ func (a *app) print(v any, human func(w io.Writer)) error {
 // names are by others, and one could hide what a second person is asked to agree to.
 func visible(text string) string {
 	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.Is(unicode.Bidi_Control, r) {
+		if unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
 			return utf8.RuneError
 		}
 		return r
 	}, text)
+}
+
+// unbroken spells out the line feeds and tabs in the strings of a JSON answer that is for people. Once a name stands in
+// a page, nobody can tell its line from one of ours. Programs get what was stored.
+func (a *app) unbroken(answer []byte) []byte {
+	if a.format != formatTable {
+		return answer
+	}
+	return []byte(strings.NewReplacer(`\\`, `\\`, `\n`, `\\n`, `\t`, `\\t`).Replace(string(answer)))
 }
 
 // shown makes visible what is written at once.

@@ -28,3 +28,21 @@ func TestNobodyCommandsTheTerminal(t *testing.T) {
 		t.Errorf("%q", out.String())
 	}
 }
+
+// A database host writes the names and states of its members. It gets no line of its own in what people decide by.
+func TestNobodyForgesALine(t *testing.T) {
+	tr := newTrio(t)
+	t.Setenv("QUORATE_SERVER", tr.urls["UP"])
+	tr.put("members/x\nFORGED", `{"role":"replica\nFORGED","state":"running\\\nFORGED"}`, 2)
+	tr.put("members/pg3", `{"role":"replica","state":"odd\nFORGED"}`, 3)
+	seen := 0
+	for _, command := range []string{"status", "events", "cluster list", "cluster show demo", "cluster explain demo", "switchover demo --to pg3 --by anna --reason r --dry-run"} {
+		out := tr.command(command)
+		if seen += strings.Count(out, "FORGED"); strings.Count(out, "FORGED") != strings.Count(out, `\nFORGED`) {
+			t.Errorf("%s:\n%s", command, out)
+		}
+	}
+	if seen < 3 || !strings.Contains(tr.command("cluster show demo -o json"), `"odd\nFORGED"`) {
+		t.Errorf("shown %d times; or programs do not get it as it came", seen)
+	}
+}
