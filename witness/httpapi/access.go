@@ -122,6 +122,9 @@ func (a *API) authorize(ctx context.Context, id string, in any) error {
 		may = witness.MayRead
 	}
 	s := a.b.State()
+	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != witness.MayRead {
+		return witness.ErrNoQuorum
+	}
 	if op.on != nil {
 		target = op.on(s, in)
 	}
@@ -133,6 +136,12 @@ func (a *API) authorize(ctx context.Context, id string, in any) error {
 		return err
 	}
 	return a.permit(ctx, s, may, target)
+}
+
+// tooEarly says whether the caller was let in because nobody was declared, and somebody is. A witness that starts knows
+// of nobody until it has read its log, and a request can take its time.
+func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
+	return a.opts.Access != nil && callerOf(ctx).who.Open && s.HasPrincipals()
 }
 
 // lasting are the permissions for what would outlive their end: somebody who lost
@@ -160,7 +169,7 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 	known := map[subject]bool{}
 	return func(cluster, host string) bool {
 		if who.Open {
-			return true
+			return !a.tooEarly(ctx, s)
 		}
 		sub := subject{cluster, host}
 		ok, asked := known[sub]
@@ -176,7 +185,7 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 // expired or was revoked, or they may read nothing any more.
 func (a *API) over(ctx context.Context, s *witness.State) bool {
 	who := callerOf(ctx).who
-	return who.Until != 0 && time.Now().UnixMilli() >= who.Until ||
+	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) ||
 		!witness.Authorize(s, who, witness.MayRead, witness.Target{Part: true}).OK
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -26,7 +27,7 @@ func (d *doorman) Identify(r *http.Request) (witness.Who, error) {
 	if strings.HasPrefix(name, "bot") {
 		kind = witness.Program
 	}
-	return witness.Who{Name: name, Kind: kind}, nil
+	return witness.Who{Name: name, Kind: kind, Open: name == "early"}, nil
 }
 
 func (d *doorman) Refused(who witness.Who, _ string, why witness.Permit) {
@@ -291,5 +292,15 @@ func TestDroppedAdminAtASlowWitness(t *testing.T) {
 		if res, raw := d.call(tc.method, tc.path, tc.body, "Who", "eve"); res.StatusCode != http.StatusForbidden {
 			t.Errorf("%s %s: %d %s", tc.method, tc.path, res.StatusCode, raw)
 		}
+	}
+}
+
+// A request may begin while a witness has not read its log yet, and knows of nobody.
+func TestRequestFromBeforeTheLogWasRead(t *testing.T) {
+	d, _ := guarded(t)
+	r, w := httptest.NewRequest("GET", "/v1/config", nil), httptest.NewRecorder()
+	r.Header.Set("Who", "early")
+	if d.api.ServeHTTP(w, r); w.Code != http.StatusServiceUnavailable {
+		t.Errorf("status %d", w.Code)
 	}
 }

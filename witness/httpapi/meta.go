@@ -42,7 +42,11 @@ func (a *API) read(ctx context.Context, consistent bool) (*witness.State, error)
 			return nil, err
 		}
 	}
-	return a.b.State(), nil
+	s := a.b.State()
+	if a.tooEarly(ctx, s) {
+		return nil, witness.ErrNoQuorum
+	}
+	return s, nil
 }
 
 // propose commits a command on behalf of a client and waits until its effect
