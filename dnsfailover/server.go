@@ -15,6 +15,8 @@ import (
 	"github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+
+	"quorate/witness/lobby"
 )
 
 // Config is what a Server needs. Addrs and Source are required.
@@ -30,7 +32,8 @@ type Config struct {
 	// TLSAddrs are served over TLS (RFC 7858) with the certificate of TLS.
 	TLSAddrs []string
 	TLS      *tls.Config
-	// MaxTCP is how many TCP connections may be open at once; default 512.
+	// MaxTCP is how many TCP connections may be open at once, beside those of secondaries; default 512.
+	// An older one makes room for one more (RFC 7766, section 6.2.3).
 	MaxTCP int
 	// TCPIdle is how long a TCP connection may wait for the rest of a query, or
 	// for the next one; default 10 s.
@@ -67,7 +70,7 @@ type Server struct {
 	running    atomic.Bool
 	addrs      []netip.AddrPort // written before ready is closed
 	tlsAddrs   []netip.AddrPort // likewise
-	tcpSlots   chan struct{}
+	lobby      lobby.Lobby
 }
 
 // published is an index and when it was put in place.
@@ -121,7 +124,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		ready: make(chan struct{}), tcpSlots: make(chan struct{}, cfg.MaxTCP),
+		ready: make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)
 	if err != nil {

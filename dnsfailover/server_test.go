@@ -214,7 +214,7 @@ func TestTCPIdleConnectionIsClosed(t *testing.T) {
 func TestTCPConnectionsAreLimited(t *testing.T) {
 	addr := start(t, Config{Source: benchSource(t), MaxTCP: 2, TCPIdle: 4 * patience})[0]
 	var held []net.Conn
-	for range 2 {
+	for range 3 {
 		conn := dialTCP(t, addr)
 		if _, err := conn.Write(framed(t, 1, "mail.example.test.", dns.TypeA)); err != nil {
 			t.Fatal(err)
@@ -222,25 +222,9 @@ func TestTCPConnectionsAreLimited(t *testing.T) {
 		readFramed(t, conn) // accepted for certain
 		held = append(held, conn)
 	}
-	if _, err := dialTCP(t, addr).Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("a connection above the limit: %v, want it closed", err)
+	if _, err := held[0].Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the oldest connection, with one above the limit: %v, want it closed", err)
 	}
-	held[0].Close()
-	eventually(t, "a slot is free again", func() bool {
-		conn, err := net.DialTimeout("tcp", addr.String(), patience)
-		if err != nil {
-			return false
-		}
-		defer conn.Close()
-		if conn.SetDeadline(time.Now().Add(patience)) != nil {
-			return false
-		}
-		if _, err := conn.Write(framed(t, 1, "mail.example.test.", dns.TypeA)); err != nil {
-			return false
-		}
-		_, err = (&dns.Conn{Conn: conn}).ReadMsg()
-		return err == nil
-	})
 }
 
 func eventually(t *testing.T, what string, ok func() bool) {

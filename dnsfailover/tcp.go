@@ -30,15 +30,12 @@ func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) er
 			}
 			continue
 		}
-		select {
-		case s.tcpSlots <- struct{}{}:
-		default:
+		guest := s.lobby.Enter(conn.RemoteAddr(), func() {
 			s.metrics.refused.Inc()
-			conn.Close()
-			continue
-		}
+			go conn.Close() // over TLS it may wait to say goodbye
+		})
 		conns.Go(func() {
-			defer func() { <-s.tcpSlots }()
+			defer guest.Leave()
 			s.metrics.tcpConns.Inc()
 			defer s.metrics.tcpConns.Dec()
 			s.serveConn(ctx, conn, via)

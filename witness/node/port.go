@@ -12,16 +12,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/witness/lobby"
 )
 
-const (
-	greetTimeout = 5 * time.Second
-	maxStrangers = 256 // accepted connections that have not greeted yet
-	maxAlike     = 64  // of them from one address, so that nobody shuts the others out
-)
+const greetTimeout = 5 * time.Second
 
 var (
-	errCrowd  = errors.New("too many connections at once from this address that do not greet")
 	errLooked = errors.New("a witness that only looked whether this one is there")
 	errAsking = errors.New("this witness was put back to an earlier state, and takes part when it has asked the others")
 )
@@ -45,13 +42,12 @@ type port struct {
 	named func(addr string) string    // name of the member at addr, or ""
 	rpc   func(conn net.Conn, from string)
 
-	raft chan net.Conn
-	done chan struct{}
-	slot chan struct{}
-	work tasks
+	raft  chan net.Conn
+	done  chan struct{}
+	lobby lobby.Lobby
+	work  tasks
 
 	mu       sync.Mutex
-	waiting  map[string]int // connections that have not greeted yet, by address
 	conns    map[*trackedConn]struct{}
 	isolated bool
 	closed   bool
@@ -83,9 +79,8 @@ func newPort(ln net.Listener, o *Options) *port {
 		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, refused: o.Refused,
 		raft:  make(chan net.Conn),
 		done:  make(chan struct{}),
-		slot:  make(chan struct{}, maxStrangers),
-		conns: map[*trackedConn]struct{}{}, waiting: map[string]int{},
-		seen: func(string) *sighting { return nil },
+		conns: map[*trackedConn]struct{}{},
+		seen:  func(string) *sighting { return nil },
 	}
 	if p.dialer == nil {
 		var d net.Dialer
@@ -190,19 +185,8 @@ func (p *port) serve() {
 			}
 			continue
 		}
-		from := hostOf(c.RemoteAddr())
-		if !p.admit(from, 1) {
-			_ = c.Close()
-			p.refused("peer", c.RemoteAddr(), errCrowd)
-			continue
-		}
-		select {
-		case p.slot <- struct{}{}:
-		case <-p.done:
-			_ = c.Close()
-			return
-		}
-		if !p.work.start(func() { p.receive(c, func() { p.admit(from, -1); <-p.slot }) }) {
+		guest := p.lobby.Enter(c.RemoteAddr(), func() { _ = c.Close() })
+		if !p.work.start(func() { p.receive(c, guest) }) {
 			_ = c.Close()
 			return
 		}
@@ -217,24 +201,9 @@ func hostOf(a net.Addr) string {
 	return host
 }
 
-// admit counts a connection that has not greeted yet, or one less; it is false if
-// there are too many from its address.
-func (p *port) admit(from string, n int) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if n > 0 && p.waiting[from] >= maxAlike {
-		return false
-	}
-	if p.waiting[from] += n; p.waiting[from] == 0 {
-		delete(p.waiting, from)
-	}
-	return true
-}
-
-// receive greets; free gives the place of a stranger back.
-func (p *port) receive(raw net.Conn, free func()) {
-	free = sync.OnceFunc(free)
-	defer free()
+// receive greets. A witness needs its place only until then.
+func (p *port) receive(raw net.Conn, guest *lobby.Guest) {
+	defer guest.Leave()
 	c, err := p.track(raw)
 	if err != nil {
 		return
@@ -248,7 +217,8 @@ func (p *port) receive(raw net.Conn, free func()) {
 		p.refused("peer", raw.RemoteAddr(), err)
 		return
 	}
-	free()
+	p.lobby.Recognise(raw.RemoteAddr().String(), g.From)
+	guest.Leave()
 	if kind == kindRPC {
 		p.rpc(conn, g.From)
 		_ = conn.Close()

@@ -201,7 +201,8 @@ func (c *session) onInit(m wire.Init) *ending {
 	c.init, c.cluster, c.node, c.hold = true, cl.Name, m.NodeID, m.Hold
 	c.hb.Store(m.HeartbeatMS)
 	c.alive()
-	c.s.strangers.remove(c)
+	c.s.lobby.Recognise(c.raw.RemoteAddr().String(), cl.Name)
+	c.guest.Leave()
 	op := witness.QnetdOp{
 		Kind: witness.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
 		Heartbeat: m.HeartbeatMS, Ring: ringIn(m.Ring), Addr: c.addr, TLS: c.tls != nil, Verified: c.tls != nil && certificate(c.tls, c.name) == nil,

@@ -28,7 +28,7 @@ func newMetrics(s *Server) metrics {
 			Name: "quorate_qnetd_commit_seconds", Help: "Time from proposing messages to the answer.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 13),
 		}),
 		clients:   gauge("clients", "Clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
-		strangers: gauge("strangers", "Connections without a session.", func() float64 { return float64(s.strangers.len()) }),
+		strangers: gauge("strangers", "Connections without a session.", func() float64 { n, _, _ := s.lobby.Count(); return float64(n) }),
 		contact: gauge("contact_age_seconds", "Age of the last confirmed contact with the leader; -1 = never.", func() float64 {
 			age, ok := s.contact.age()
 			if !ok {

@@ -1,6 +1,7 @@
 package qnetd
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"quorate/witness"
+	"quorate/witness/lobby"
 )
 
 // Node is what the server needs of the replicated log.
@@ -43,9 +45,8 @@ const AliveMethod = "qnetd.alive"
 
 // Limits bound what clients can make a witness hold; zero means the default.
 type Limits struct {
-	Clients         int // connections in all; default 20000
-	Strangers       int // connections without a session; default 4096
-	StrangersOfHost int // of those, from one address; default 1024
+	Clients   int // connections in all; default 20000
+	Strangers int // connections without a session, see lobby.Lobby; default 2048
 }
 
 // Server serves the clients of one witness. Fill in the exported fields, then
@@ -78,9 +79,9 @@ type Server struct {
 		over bool                // no more are taken
 		all  map[uint64]*session // every connection
 	}
-	strangers strangers
-	quiet     quiet
-	work      sync.WaitGroup
+	lobby lobby.Lobby
+	quiet quiet
+	work  sync.WaitGroup
 }
 
 // Open checks that the address can be listened on. Nothing is served before Run,
@@ -103,8 +104,7 @@ func (s *Server) Open() error {
 	if s.Limits.Clients == 0 {
 		s.Limits.Clients = 20000
 	}
-	s.strangers.limit, s.strangers.ofHost = s.Limits.Strangers, s.Limits.StrangersOfHost
-	s.strangers.defaults()
+	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
 	s.keeper.node, s.keeper.log, s.keeper.contact = s.Node, s.Log, s.Contact
 	s.contact.limit = s.Contact
 	s.metrics = newMetrics(s)
@@ -211,13 +211,13 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	s.sessions.next++
 	ses := newSession(s, conn, s.sessions.next)
 	s.sessions.all[ses.conn] = ses
-	s.strangers.add(ses)
+	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() { go ses.drop(witness.GoneDropped, "too many connections without a session") })
 	return ses, true
 }
 
 // forget ends the life of a session here.
 func (s *Server) forget(ses *session) { // a session of the log: once the log knows of its end
-	s.strangers.remove(ses)
+	ses.guest.Leave()
 	s.sessions.Lock()
 	delete(s.sessions.all, ses.conn)
 	s.sessions.Unlock()

@@ -218,7 +218,7 @@ func TestNoContact(t *testing.T) {
 // TestIdleConnections: thousands that say nothing stay within their bounds, and
 // in nobody's way.
 func TestIdleConnections(t *testing.T) {
-	s, _ := serve(t, func(s *Server) { s.Limits = Limits{Strangers: 100, StrangersOfHost: 50} })
+	s, _ := serve(t, func(s *Server) { s.Limits = Limits{Strangers: 50} })
 	kept := join(t, s, 1)
 	for range 300 {
 		dial(t, s)

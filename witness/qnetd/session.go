@@ -1,7 +1,6 @@
 package qnetd
 
 import (
-	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/lobby"
 	"quorate/witness/qnetd/wire"
 	"quorate/witness/vote"
 )
@@ -39,7 +39,7 @@ type session struct {
 	conn   uint64
 	remote netip.Addr
 	addr   string
-	place  *list.Element // among the strangers; their lock
+	guest  *lobby.Guest
 
 	// Of the goroutine that reads.
 	raw        net.Conn

@@ -1,0 +1,159 @@
+// Package lobby shares the connections of one port so that nobody can shut anybody else out.
+//
+// A limit that refuses the newcomer gives the port to whoever came first and stays. Here a newcomer always gets in, and
+// another one who has not said who they are makes room: the oldest of the network that has most. There are three kinds of
+// places, and no kind takes from another: for strangers; for strangers at an address from which somebody was known before,
+// so that a flood from elsewhere cannot end their handshake; and for the known, shared among their owners.
+package lobby
+
+import (
+	"cmp"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+)
+
+// maxFamiliar bounds the addresses that are remembered.
+const maxFamiliar = 1 << 16
+
+// Lobby has the places of one port. The zero value is ready; set the limits before its first use.
+type Lobby struct {
+	Strangers int // places for strangers, and as many for familiar addresses; default 256
+	Known     int // places for those who have said who they are; default 4096
+
+	mu                         sync.Mutex
+	strangers, returning, kept places
+	byRemote                   map[string]*Guest
+	familiar                   map[netip.Addr]bool
+	entered, evicted           uint64
+}
+
+// Guest is one connection.
+type Guest struct {
+	lobby  *Lobby
+	remote string
+	number uint64
+	evict  func()
+	in     *places // nil when it has left
+	party  string  // its network, address or owner
+}
+
+// places of one kind; each party has its guests in the order in which they came.
+type places struct {
+	taken   int
+	parties map[string][]*Guest
+}
+
+// Enter gives a place to a new connection. evict closes it if it has to make room later; it must not block.
+func (l *Lobby) Enter(remote net.Addr, evict func()) *Guest {
+	l.mu.Lock()
+	if l.byRemote == nil {
+		l.byRemote, l.familiar = map[string]*Guest{}, map[netip.Addr]bool{}
+	}
+	l.entered++
+	g := &Guest{lobby: l, remote: remote.String(), number: l.entered, evict: evict}
+	l.byRemote[g.remote] = g
+	if addr := address(g.remote); l.familiar[addr] {
+		g.move(&l.returning, addr.String())
+	} else {
+		g.move(&l.strangers, network(addr))
+	}
+	var out *Guest
+	if g.in.taken > cmp.Or(l.Strangers, 256) {
+		out = g.in.largest()[0]
+	}
+	l.unlock(out)
+	return g
+}
+
+// Recognise says whose the connection from remote, ip:port, is. The first word counts. Where nobody has to say who they
+// are, owner is "" after a request that makes sense, and the network stands in for it. When all places of the known are
+// taken, the owner who has most loses the newest one: the older ones are at work.
+func (l *Lobby) Recognise(remote, owner string) {
+	l.mu.Lock()
+	var out *Guest
+	if g := l.byRemote[remote]; g != nil && g.in != &l.kept {
+		addr := address(remote)
+		if len(l.familiar) < maxFamiliar {
+			l.familiar[addr] = true
+		}
+		g.move(&l.kept, cmp.Or(owner, network(addr)))
+		if l.kept.taken > cmp.Or(l.Known, 4096) {
+			if most := l.kept.largest(); len(most) > len(l.kept.parties[g.party]) {
+				g = most[len(most)-1]
+			}
+			out = g
+		}
+	}
+	l.unlock(out)
+}
+
+// unlock evicts a guest, if there is one; its connection may call Leave.
+func (l *Lobby) unlock(out *Guest) {
+	if out != nil {
+		l.evicted++
+		out.leave()
+		defer out.evict()
+	}
+	l.mu.Unlock()
+}
+
+// Leave gives the place back. It may be called more than once.
+func (g *Guest) Leave() {
+	g.lobby.mu.Lock()
+	defer g.lobby.mu.Unlock()
+	g.leave()
+}
+
+func (g *Guest) leave() {
+	g.move(nil, "")
+	if g.lobby.byRemote[g.remote] == g {
+		delete(g.lobby.byRemote, g.remote)
+	}
+}
+
+// Count returns how many places are taken now, and how many connections had to make room since the start.
+func (l *Lobby) Count() (strangers, known int, evicted uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.strangers.taken + l.returning.taken, l.kept.taken, l.evicted
+}
+
+func (g *Guest) move(to *places, party string) {
+	if from := g.in; from != nil {
+		from.taken--
+		from.parties[g.party] = slices.DeleteFunc(from.parties[g.party], func(o *Guest) bool { return o == g })
+		if len(from.parties[g.party]) == 0 {
+			delete(from.parties, g.party)
+		}
+	}
+	if g.in, g.party = to, party; to == nil {
+		return
+	}
+	if to.parties == nil {
+		to.parties = map[string][]*Guest{}
+	}
+	to.taken++
+	to.parties[party] = append(to.parties[party], g)
+}
+
+// largest returns the party with the most guests; of equal ones, that which came first.
+func (p *places) largest() (most []*Guest) {
+	for _, party := range p.parties {
+		if len(party) > len(most) || len(party) == len(most) && party[0].number < most[0].number {
+			most = party
+		}
+	}
+	return most
+}
+
+func address(remote string) netip.Addr {
+	ap, _ := netip.ParseAddrPort(remote) // all that have no IP address are one party
+	return ap.Addr().Unmap().WithZone("")
+}
+
+// network is what one machine can have: an IPv4 address, or 64 bits of IPv6 (RFC 4291, section 2.5.1).
+func network(addr netip.Addr) string {
+	return netip.PrefixFrom(addr, min(addr.BitLen(), 64)).Masked().String()
+}
