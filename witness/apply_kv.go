@@ -9,6 +9,9 @@ import (
 // txn applies a change of the key space, unless the guard forbids it.
 func (a *applier) txn(c Txn) {
 	next, res, evs, err := a.s.KV.Txn(c.Req)
+	if err == nil && !a.s.fits(next, evs) {
+		err = kv.ErrNoSpace
+	}
 	if err != nil {
 		a.res.Err = kvError(err)
 		return
@@ -19,6 +22,7 @@ func (a *applier) txn(c Txn) {
 	}
 	a.res.Txn = &res
 	a.commit(next, evs, Release{Grade: GradeClean})
+	a.trimHistory()
 }
 
 // change is a transaction that would take effect.
@@ -121,7 +125,7 @@ func (a *applier) alsoLeads(lease *kv.Lease, name string) string {
 }
 
 func (a *applier) leaseGrant(c LeaseGrant) {
-	next, err := a.s.KV.Grant(c.ID, c.TTL)
+	next, err := a.s.KV.Grant(c.ID, c.TTL, c.Owner)
 	if err != nil {
 		a.res.Err = kvError(err)
 		return

@@ -43,8 +43,9 @@ type (
 	}
 	// LeaseGrant creates a lease. TTL is in seconds.
 	LeaseGrant struct {
-		ID  int64 `json:"id"`
-		TTL int64 `json:"ttl"`
+		ID    int64  `json:"id"`
+		TTL   int64  `json:"ttl"`
+		Owner string `json:"owner,omitempty"` // see kv.Lease
 	}
 	// LeaseRevoke ends a lease at a client's wish.
 	LeaseRevoke struct {

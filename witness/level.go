@@ -50,6 +50,10 @@ func Needs(c Command) int {
 		}) {
 			need = max(need, 2)
 		}
+	case LeaseGrant:
+		if c.Owner != "" {
+			need = roomLevel
+		}
 	case Finished:
 		if len(c.Paths) > 0 {
 			need = max(need, 2)

@@ -37,11 +37,15 @@ func (e *etcdBackend) Compact(ctx context.Context, rev int64) error {
 }
 
 // Grant makes a lease. The TTL has the floor that an election needs.
-func (e *etcdBackend) Grant(ctx context.Context, id, ttl int64) (int64, int64, error) {
+func (e *etcdBackend) Grant(ctx context.Context, id, ttl int64, owner string) (int64, int64, error) {
 	if id == 0 {
 		id = newLeaseID()
 	}
-	if _, err := e.propose(ctx, witness.LeaseGrant{ID: id, TTL: ttl}); err != nil {
+	grant := witness.LeaseGrant{ID: id, TTL: ttl, Owner: owner}
+	if e.State().Level < witness.Needs(grant) {
+		grant.Owner = ""
+	}
+	if _, err := e.propose(ctx, grant); err != nil {
 		return 0, 0, err
 	}
 	lease, ok := e.State().KV.Lease(id)

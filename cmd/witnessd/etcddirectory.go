@@ -49,6 +49,9 @@ func (d etcdDirectory) Refused(name, key, from string) {
 func (d etcdDirectory) user(who witness.Who) etcdapi.User {
 	prefixes, all := d.node.State().KeysOf(who)
 	u := etcdapi.User{Admin: all}
+	if !all && who.Name != witness.AnonymousName { // anybody could use up a budget of all open clusters
+		u.Shares = max(len(prefixes), 1)
+	}
 	for _, p := range prefixes {
 		u.Rules = append(u.Rules, etcdapi.Rule{Prefix: p, Read: true, Write: true})
 	}

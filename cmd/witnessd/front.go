@@ -18,6 +18,7 @@ import (
 	"quorate/witness/access"
 	"quorate/witness/etcdapi"
 	"quorate/witness/httpapi"
+	"quorate/witness/lobby"
 	"quorate/witness/pki"
 	"quorate/witness/qnetd"
 	"quorate/witness/zones"
@@ -51,7 +52,9 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		}
 		f.etcdAddr = l.Addr().String()
 		l = care.life.Sockets.Listen(l)
-		f.etcd = &etcdapi.Server{Listener: l, Backend: &etcdBackend{b}, Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: etcdDirectory{gate, b}}
+		f.etcd = &etcdapi.Server{Listener: l, Backend: &etcdBackend{b}, Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: etcdDirectory{gate, b}, State: b.State}
+		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once, and wait out the election
+		measurePlaces(reg, portEtcd, &f.etcd.Lobby)
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
@@ -94,14 +97,16 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	if err != nil {
 		return nil, f.closeAfter(err)
 	}
-	l = care.life.Sockets.Listen(l)
+	places := new(lobby.Lobby)
+	measurePlaces(reg, portHTTP, places)
+	l = places.Listen(care.life.Sockets.Listen(l))
 	f.webL, f.httpAddr = l, l.Addr().String()
 	if !cfg.inClear(portHTTP) {
 		f.webL = pki.Listen(l, cfg.identity.Server("http/1.1"), func(from net.Addr, err error) { strange.refuse(portHTTP, from, err) })
 	}
 	strange.gate.Store(f.gate)
 	f.api = httpapi.New(httpapi.Options{
-		Access: f.gate, ClosedRoles: cfg.Access.RoleChecks == "closed",
+		Access: placingGate{f.gate, places}, ClosedRoles: cfg.Access.RoleChecks == "closed",
 		Trace: source.trace, NewZoneKey: care.keys.order,
 		Drift: care.drift, Hardware: care.machine.Report, Updates: openUpdates(cfg.Data),
 		Backups:     care.backups,

@@ -27,6 +27,7 @@ func newStateMetrics(view func() witness.View) *stateMetrics {
 		"health":                  {"How protected the witnesses are: 0 protected, 2 unprotected, 6 down.", []string{"word", "cause"}},
 		"witness_able":            {"1 if the witness can be relied on, as far as this one knows: it answers, and stores the log. The cause says what keeps it from that.", []string{"witness", "cause"}},
 		"cluster_health":          {"How protected the cluster is now: 0 protected, 1 unfenced, 2 unprotected, 3 switchover, 4 suspect, 5 failover, 6 down.", []string{"cluster", "word", "cause"}},
+		"cluster_room_used_ratio": {"How full the fullest part of the cluster's room for keys is, 0 to 1.", []string{"cluster"}},
 		"cluster_epoch":           {"Epoch of the cluster; rises by one with every grant.", []string{"cluster"}},
 		"cluster_held":            {"1 while the holder's lease is dead and its leader key is kept.", []string{"cluster"}},
 		"cluster_vacant":          {"1 while nobody holds the cluster.", []string{"cluster"}},
@@ -78,6 +79,8 @@ func (m *stateMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	for name, c := range s.Clusters() {
 		health("cluster_health", v.Health(name), name)
+		_, used := s.RoomUsed(c)
+		gauge("cluster_room_used_ratio", used, name)
 		gauge("cluster_epoch", float64(c.Epoch), name)
 		gauge("cluster_held", flag(c.Guard != nil), name)
 		gauge("cluster_vacant", flag(c.Holder == ""), name)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"quorate/witness"
 	"quorate/witness/kv"
 )
 
@@ -28,6 +29,9 @@ type User struct {
 	// Admin may do everything, maintenance included.
 	Admin bool
 	Rules []Rule
+	// Shares is for how many clusters it gets leases, watches and calls: nobody can take these from it, and it gets no
+	// more. With 0 it has no budget, and shares the limits of the node with others like it.
+	Shares int
 }
 
 // Rule opens the keys that begin with Prefix; the empty prefix means all keys.
@@ -44,10 +48,22 @@ type account struct {
 	read, write spans
 	token       string // that it came with, if a directory knows it
 	anonymous   bool
+	shares      int
+}
+
+// owner is the name under which it has leases and budgets; "" without access control, where the account is nil.
+func (acc *account) owner() string {
+	switch {
+	case acc == nil:
+		return ""
+	case acc.anonymous:
+		return witness.AnonymousName
+	}
+	return acc.name
 }
 
 func newAccount(name string, u User) *account {
-	a := &account{name: name, admin: u.Admin, hash: u.PasswordHash}
+	a := &account{name: name, admin: u.Admin, hash: u.PasswordHash, shares: u.Shares}
 	for _, r := range u.Rules {
 		s := span{lo: r.Prefix, hi: kv.PrefixEnd(r.Prefix)}
 		if r.Read || u.Admin {

@@ -9,6 +9,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/peer"
+
+	"quorate/witness"
+	"quorate/witness/lobby"
 )
 
 // api is what the services share.
@@ -22,7 +25,10 @@ type api struct {
 	timeout   time.Duration // of one request
 	progress  time.Duration // between progress notifications of a quiet watch
 
-	watchCount atomic.Int64 // of all streams
+	state      func() *witness.State // may be nil
+	lobby      *lobby.Lobby
+	usages     usages
+	watchCount atomic.Int64 // of all who have no budget
 
 	stopping <-chan struct{} // closed when streams must end
 	readers  sync.WaitGroup  // goroutines that read client streams
@@ -40,6 +46,19 @@ func (a *api) limit(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, a.timeout)
 }
 
+// uncheckedKey marks the context of a call that was let in because nobody was declared.
+type uncheckedKey struct{}
+
+// wait returns when there is a leader. A witness that starts reads its log only then, and may learn that clients have to
+// say who they are: one that was not asked is sent away, and comes again.
+func (a *api) wait(ctx context.Context) error {
+	err := a.leader.wait(ctx)
+	if err == nil && ctx.Value(uncheckedKey{}) != nil && a.authority.on() {
+		return ErrNoLeader
+	}
+	return err
+}
+
 // before makes the local state fit for a read.
 func (a *api) before(ctx context.Context, serializable bool) error {
 	if serializable {
@@ -47,7 +66,7 @@ func (a *api) before(ctx context.Context, serializable bool) error {
 	}
 	ctx, cancel := a.limit(ctx)
 	defer cancel()
-	if err := a.leader.wait(ctx); err != nil {
+	if err := a.wait(ctx); err != nil {
 		return toStatus(err)
 	}
 	if err := a.backend.Barrier(ctx); err != nil {

@@ -2,18 +2,19 @@ package etcdapi
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+
+	"quorate/witness"
+	"quorate/witness/kv"
 )
 
 // unary refuses calls that their client may not make. It is the one place where the
 // calls are listed; what is not listed is for administrators.
 func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if !a.authority.on() {
-		return next(ctx, req)
-	}
 	switch req.(type) {
 	case *pb.AuthenticateRequest, *pb.AuthStatusRequest, *pb.StatusRequest:
 		return next(ctx, req)
@@ -21,8 +22,15 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 		// Patroni before 4.1 asks for the members before it has a token.
 		return next(ctx, req)
 	}
-	acc, err := a.authority.identify(ctx, false)
+	acc, err := a.recognise(ctx, false)
 	if err != nil {
+		return nil, err
+	}
+	if acc == nil {
+		return next(context.WithValue(ctx, uncheckedKey{}, true), req)
+	}
+	used := a.usages.of(acc)
+	if err := used.pace(ctx, req); err != nil {
 		return nil, err
 	}
 	if !a.permits(acc, req) {
@@ -31,7 +39,23 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 		}
 		return nil, acc.refusal()
 	}
-	return next(ctx, req)
+	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
+	used.answered(res)
+	return res, err
+}
+
+// recognise returns the account behind a call, nil without access control, and gives its connection a place among the
+// known. For late see authority.identify.
+func (a *api) recognise(ctx context.Context, late bool) (acc *account, err error) {
+	name := ""
+	if a.authority.on() {
+		if acc, err = a.authority.identify(ctx, late); err != nil {
+			return nil, err
+		}
+		name = acc.name
+	}
+	a.lobby.Recognise(connOf(ctx), name)
+	return acc, nil
 }
 
 // keyOf returns the first key that a request is about, or "".
@@ -61,12 +85,14 @@ func (a *api) permits(acc *account, req any) bool {
 		return permitsDelete(acc, r)
 	case *pb.TxnRequest:
 		return a.permitsTxn(acc, r, 0)
-	case *pb.LeaseGrantRequest, *pb.LeaseLeasesRequest:
-		return true
+	case *pb.LeaseGrantRequest:
+		return len(acc.write) > 0
+	case *pb.LeaseLeasesRequest:
+		return true // it lists those that the account reaches
 	case *pb.LeaseRevokeRequest:
-		return a.permitsLease(acc.write, r.ID)
+		return a.permitsLease(acc, acc.write, r.ID)
 	case *pb.LeaseTimeToLiveRequest:
-		return !r.Keys || a.permitsLease(acc.read, r.ID)
+		return !r.Keys || a.permitsLease(acc, acc.read, r.ID)
 	case *pb.AlarmRequest:
 		return acc.admin || r.Action == pb.AlarmRequest_GET
 	}
@@ -77,7 +103,7 @@ func (a *api) permits(acc *account, req any) bool {
 // would be somebody else's affair.
 func (a *api) permitsPut(acc *account, r *pb.PutRequest) bool {
 	return acc.write.cover(r.Key, nil) && (!r.PrevKv || acc.read.cover(r.Key, nil)) &&
-		(r.Lease == 0 || a.permitsLease(acc.write, r.Lease))
+		(r.Lease == 0 || a.permitsLease(acc, acc.write, r.Lease))
 }
 
 func permitsDelete(acc *account, r *pb.DeleteRangeRequest) bool {
@@ -116,22 +142,33 @@ func (a *api) permitsTxn(acc *account, t *pb.TxnRequest, depth int) bool {
 	return true
 }
 
-// permitsLease says whether all keys of a lease lie in the spans.
-func (a *api) permitsLease(open spans, id int64) bool {
+func (a *api) permitsLease(acc *account, open spans, id int64) bool {
 	lease, ok := a.backend.Store().Lease(id)
 	if !ok {
-		return true // "not found" is for the call to say
+		return len(open) > 0 // "not found" is for the call to say
 	}
-	for _, key := range lease.Keys() {
-		if !open.cover([]byte(key), nil) {
-			return false
-		}
-	}
-	return true
+	return acc.reaches(lease, open)
 }
 
-// accountKey is the key of an account in the context of a stream.
+// reaches says whether a lease is within what an account may read, or write. All its keys have to be, and without keys it
+// is its owner's alone, if that has a name. Whoever may overwrite all its keys gains nothing by it; and a Patroni that is given another
+// principal while it runs must not lose its lease.
+func (acc *account) reaches(lease *kv.Lease, open spans) bool {
+	keys := lease.Keys()
+	if len(keys) == 0 {
+		return acc.admin || len(open) > 0 && slices.Contains([]string{acc.owner(), "", witness.AnonymousName}, lease.Owner)
+	}
+	return !slices.ContainsFunc(keys, func(key string) bool { return !open.cover([]byte(key), nil) })
+}
+
+// accountKey is the key of an account in the context of a call.
 type accountKey struct{}
+
+// accountOf returns who makes a call; nil without access control.
+func accountOf(ctx context.Context) *account {
+	acc, _ := ctx.Value(accountKey{}).(*account)
+	return acc
+}
 
 // stream looks up the client of a stream once; what it may do is asked for each
 // message. A watch may be opened by anybody: etcd refuses it when it is created.
@@ -140,24 +177,21 @@ type accountKey struct{}
 // renewal for a lost leadership and does not fetch a new token for it, since etcd of
 // its time asked for none.
 func (a *api) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if !a.authority.on() {
-		return next(srv, ss)
-	}
 	switch info.FullMethod {
 	case pb.Watch_Watch_FullMethodName:
 		return next(srv, ss)
 	case pb.Lease_LeaseKeepAlive_FullMethodName:
-		acc, err := a.authority.identify(ss.Context(), true)
+		acc, err := a.recognise(ss.Context(), true)
 		if err != nil {
 			return err
 		}
 		return next(srv, &known{ss, context.WithValue(ss.Context(), accountKey{}, acc)})
 	}
-	acc, err := a.authority.identify(ss.Context(), false)
+	acc, err := a.recognise(ss.Context(), false)
 	if err != nil {
 		return err
 	}
-	if !acc.admin {
+	if acc != nil && !acc.admin {
 		return acc.refusal()
 	}
 	return next(srv, ss)
@@ -169,15 +203,14 @@ func (a *api) mayRenew(ctx context.Context, id int64) error {
 	if !a.authority.on() {
 		return nil
 	}
-	acc, ok := ctx.Value(accountKey{}).(*account)
-	if !ok || a.authority.live != nil { // what it may do can have changed since the stream began
+	acc := accountOf(ctx)
+	if acc == nil || a.authority.live != nil { // what it may do can have changed since the stream began
 		var err error
 		if acc, err = a.authority.identify(ctx, true); err != nil {
 			return err
 		}
-		ok = true
 	}
-	if !ok || !a.permitsLease(acc.write, id) {
+	if !a.permitsLease(acc, acc.write, id) {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return nil
@@ -185,16 +218,10 @@ func (a *api) mayRenew(ctx context.Context, id int64) error {
 
 // mayWatch says whether the client may watch a range, of which lo is not empty. Late
 // is for a watch that runs: the token that it began with may have expired.
-func (a *api) mayWatch(ctx context.Context, lo, hi string, late bool) error {
-	if !a.authority.on() {
-		return nil
+func (a *api) mayWatch(ctx context.Context, lo, hi string, late bool) (*account, error) {
+	acc, err := a.recognise(ctx, late)
+	if acc != nil && !acc.read.cover([]byte(lo), []byte(hi)) {
+		return nil, acc.refusal()
 	}
-	acc, err := a.authority.identify(ctx, late)
-	if err != nil {
-		return err
-	}
-	if !acc.read.cover([]byte(lo), []byte(hi)) {
-		return acc.refusal()
-	}
-	return nil
+	return acc, err
 }

@@ -34,7 +34,7 @@ type Backend interface {
 	// Grant creates a lease and returns its id and its TTL in seconds, which may be
 	// longer than asked for. Id 0 lets the Backend choose one.
 	// Errors: kv.ErrLeaseExists, kv.ErrLeaseTTLTooLarge.
-	Grant(ctx context.Context, id, ttl int64) (grantedID, grantedTTL int64, err error)
+	Grant(ctx context.Context, id, ttl int64, owner string) (grantedID, grantedTTL int64, err error)
 	// Revoke ends a lease and deletes its keys. Errors: kv.ErrLeaseNotFound, ErrGuarded.
 	Revoke(ctx context.Context, id int64) error
 	// KeepAlive renews a lease and returns its TTL in seconds, 0 if it is gone or

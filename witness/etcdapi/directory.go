@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"net"
 	"net/http"
 	"strings"
 
@@ -97,6 +98,14 @@ func connectionOf(_ context.Context, r *http.Request) metadata.MD {
 	return md
 }
 
+// asCall returns a context in which a JSON request has the credentials that it will have behind the gateway.
+func asCall(r *http.Request) context.Context {
+	md := connectionOf(r.Context(), r)
+	md.Set(rpctypes.TokenFieldNameSwagger, r.Header.Values("Authorization")...)
+	md.Set(rpctypes.TokenFieldNameGRPC, r.Header.Values("Grpc-Metadata-Token")...)
+	return peer.NewContext(metadata.NewIncomingContext(r.Context(), md), &peer.Peer{Addr: &net.UnixAddr{Net: gatewayNetwork}})
+}
+
 func fromClientHeader(name string) bool {
 	return !strings.HasPrefix(strings.ToLower(name), gatewayField)
 }
@@ -110,12 +119,15 @@ func passedOn(ctx context.Context, field string) string {
 }
 
 // remoteOf returns the address of the client behind a call.
-func remoteOf(ctx context.Context) string {
+func remoteOf(ctx context.Context) string { return remoteHost(connOf(ctx)).String() }
+
+// connOf returns the client's end of the connection behind a call, ip:port.
+func connOf(ctx context.Context) string {
 	if fromGateway(ctx) {
-		return remoteHost(passedOn(ctx, remoteField)).String()
+		return passedOn(ctx, remoteField)
 	}
 	if p, ok := peer.FromContext(ctx); ok {
-		return remoteHost(p.Addr.String()).String()
+		return p.Addr.String()
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -154,3 +155,20 @@ func TestDirectoryEndsStreams(t *testing.T) {
 	case <-short.Done():
 	}
 }
+
+// A witness that starts knows of nobody until it has a leader and the log. What has waited for that is not let through.
+func TestCallFromBeforeTheLogWasRead(t *testing.T) {
+	b := &waking{}
+	s := start(t, func(s *etcdapi.Server) { s.Directory = b })
+	if _, err := s.client().Put(ctxOf(t), "/service/demo/leader", "nobody"); err == nil {
+		t.Error("a stranger has written")
+	}
+}
+
+// waking learns of its principals after it was asked once.
+type waking struct {
+	book
+	asked atomic.Bool
+}
+
+func (w *waking) On() bool { return w.asked.Swap(true) }

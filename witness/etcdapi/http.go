@@ -27,6 +27,9 @@ const watchPath = "/v3/watch"
 // maxBodyBytes bounds the body of a JSON request: the largest request in base64.
 const maxBodyBytes = 3 << 20
 
+// strangerBytes is how much of a body is kept before its sender is known.
+const strangerBytes = 4 << 10
+
 // split sends what gRPC there is on the HTTP server's connections to the gRPC server
 // and everything else to the HTTP handlers. The protocol version alone does not tell:
 // curl speaks HTTP/2 to the gateway over TLS.
@@ -106,7 +109,15 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 func (a *api) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetReadDeadline(time.Now().Add(a.limits.BodyTime)) // supported by both protocols
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+	in := http.MaxBytesReader(w, r.Body, maxBodyBytes)
+	body, err := io.ReadAll(io.LimitReader(in, strangerBytes))
+	if len(body) == strangerBytes {
+		if _, err := a.recognise(asCall(r), false); err != nil {
+			_, _ = io.Copy(io.Discard, in) // or the client may never read that it needs a new token
+			return nil, err
+		}
+		body, err = io.ReadAll(io.MultiReader(bytes.NewReader(body), in))
+	}
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLarge):

@@ -89,7 +89,7 @@ func (k *keyspace) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 func (k *keyspace) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	ctx, cancel := k.limit(ctx)
 	defer cancel()
-	if err := k.leader.wait(ctx); err != nil {
+	if err := k.wait(ctx); err != nil {
 		return nil, toStatus(err)
 	}
 	if err := k.backend.Compact(ctx, r.Revision); err != nil {
@@ -102,12 +102,12 @@ func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, er
 	if err := t.Validate(kv.DefaultLimits); err != nil {
 		return kv.TxnResult{}, toStatus(err)
 	}
-	if k.full() && puts(&t) {
+	if k.full() && k.usesQuota(&t) {
 		return kv.TxnResult{}, rpctypes.ErrGRPCNoSpace
 	}
 	ctx, cancel := k.limit(ctx)
 	defer cancel()
-	if err := k.leader.wait(ctx); err != nil {
+	if err := k.wait(ctx); err != nil {
 		return kv.TxnResult{}, toStatus(err)
 	}
 	res, err := k.backend.Txn(ctx, t)
@@ -118,18 +118,6 @@ func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, er
 		return kv.TxnResult{}, toStatus(err)
 	}
 	return res, nil
-}
-
-// puts says whether a transaction can make the key space larger.
-func puts(t *kv.TxnRequest) bool {
-	for _, list := range [2][]kv.Op{t.Success, t.Failure} {
-		for i := range list {
-			if list[i].Put != nil || list[i].Txn != nil && puts(list[i].Txn) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // errDeadLease refuses a put with a lease that is dead while its keys wait for a

@@ -19,15 +19,15 @@ type leases struct {
 }
 
 func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
-	if l.full() {
+	if !l.leaseRoom(accountOf(ctx)) {
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
 	ctx, cancel := l.limit(ctx)
 	defer cancel()
-	if err := l.leader.wait(ctx); err != nil {
+	if err := l.wait(ctx); err != nil {
 		return nil, toStatus(err)
 	}
-	id, ttl, err := l.backend.Grant(ctx, r.ID, r.TTL)
+	id, ttl, err := l.backend.Grant(ctx, r.ID, r.TTL, accountOf(ctx).owner())
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -37,7 +37,7 @@ func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.L
 func (l *leases) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
 	ctx, cancel := l.limit(ctx)
 	defer cancel()
-	if err := l.leader.wait(ctx); err != nil {
+	if err := l.wait(ctx); err != nil {
 		return nil, toStatus(err)
 	}
 	if err := l.backend.Revoke(ctx, r.ID); err != nil {
@@ -89,6 +89,9 @@ func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServ
 		case <-ctx.Done():
 			return
 		}
+		if err == nil {
+			err = l.usages.of(accountOf(ctx)).pace(ctx, req)
+		}
 		if err != nil {
 			done <- renewal{err: err}
 			return
@@ -110,13 +113,13 @@ func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServ
 // missing TTL is right. For gRPC clients an error would end the renewals of all
 // leases on the stream, and TTL 0 says what is meant.
 func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveResponse, error) {
-	if err := l.mayRenew(ctx, id); err != nil {
-		return nil, err
-	}
 	ctx, cancel := l.limit(ctx)
 	defer cancel()
-	if err := l.leader.wait(ctx); err != nil {
+	if err := l.wait(ctx); err != nil {
 		return nil, toStatus(err)
+	}
+	if err := l.mayRenew(ctx, id); err != nil {
+		return nil, err
 	}
 	// The header first: its revision must not be newer than the confirmation.
 	res := &pb.LeaseKeepAliveResponse{Header: l.header(l.backend.Store().Revision()), ID: id}
@@ -173,7 +176,7 @@ func (l *leases) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb
 	store := l.backend.Store()
 	res := &pb.LeaseLeasesResponse{Header: l.header(store.Revision())}
 	for lease := range store.Leases() {
-		if !lease.Dead {
+		if acc := accountOf(ctx); !lease.Dead && (acc == nil || acc.reaches(lease, acc.read)) {
 			res.Leases = append(res.Leases, &pb.LeaseStatus{ID: lease.ID})
 		}
 	}

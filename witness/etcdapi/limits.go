@@ -12,9 +12,6 @@ const DefaultQuota = 64 << 20
 // Limits bound what clients can make a node hold in memory. A zero field takes its
 // default.
 type Limits struct {
-	// Conns bounds the open connections, ConnsPerHost those of one client address.
-	// More are closed as soon as they are accepted. Defaults 4096 and 1024.
-	Conns, ConnsPerHost int
 	// Watches bounds the watches of all streams, WatchesPerStream those of one.
 	// More are refused. Defaults 20,000 and 4096.
 	Watches, WatchesPerStream int
@@ -31,7 +28,6 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		Conns: cmp.Or(l.Conns, 4096), ConnsPerHost: cmp.Or(l.ConnsPerHost, 1024),
 		Watches: cmp.Or(l.Watches, 20_000), WatchesPerStream: cmp.Or(l.WatchesPerStream, 4096),
 		Patience: cmp.Or(l.Patience, 30*time.Second), BodyTime: cmp.Or(l.BodyTime, 5*time.Second),
 		QuotaBytes: cmp.Or(l.QuotaBytes, DefaultQuota),

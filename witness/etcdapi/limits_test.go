@@ -40,20 +40,17 @@ func (s *server) connect() net.Conn {
 	return conn
 }
 
+// Silent connections make room for each other and for whoever comes to work, and never take the place of who is at work.
 func TestConnectionsAreBounded(t *testing.T) {
-	for name, l := range map[string]etcdapi.Limits{"of all hosts": {Conns: 3}, "of one host": {ConnsPerHost: 3}} {
-		t.Run(name, func(t *testing.T) {
-			s := start(t, limits(l))
-			var open []net.Conn
-			for range 3 {
-				open = append(open, s.connect())
-			}
-			eventually(t, "three connections", func() bool { list := s.srv.Sessions(); return len(list) == 1 && list[0].Conns == 3 })
-			wantClosed(t, s.connect())
-			_ = open[0].Close()
-			eventually(t, "room", func() bool { list := s.srv.Sessions(); return len(list) == 1 && list[0].Conns == 2 })
-			s.want("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+header(2)+`}`)
-		})
+	s := start(t, func(s *etcdapi.Server) { s.Lobby.Strangers = 3 })
+	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
+	w.next()
+	for range 10 {
+		s.connect()
+	}
+	s.want("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+header(2)+`}`)
+	if strangers, known, evicted := s.srv.Lobby.Count(); strangers > 3 || known == 0 || evicted < 7 || w.next()["events"] == nil {
+		t.Errorf("%d strangers, %d known, %d made room", strangers, known, evicted)
 	}
 }
 

@@ -109,7 +109,7 @@ func (m *Memory) Compact(_ context.Context, rev int64) error {
 }
 
 // Grant implements Backend.
-func (m *Memory) Grant(_ context.Context, id, ttl int64) (int64, int64, error) {
+func (m *Memory) Grant(_ context.Context, id, ttl int64, owner string) (int64, int64, error) {
 	for id == 0 {
 		var b [8]byte
 		_, _ = rand.Read(b[:]) // never fails since Go 1.24
@@ -117,7 +117,7 @@ func (m *Memory) Grant(_ context.Context, id, ttl int64) (int64, int64, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next, err := m.store.Grant(id, max(ttl, 1))
+	next, err := m.store.Grant(id, max(ttl, 1), owner)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -16,6 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
+
+	"quorate/witness"
+	"quorate/witness/lobby"
 )
 
 const (
@@ -46,6 +49,10 @@ type Server struct {
 	Access *Access
 	// Directory has the clients that the cluster's own state declares; nil = none.
 	Directory Directory
+	// State tells which keys have room of their own, outside the quota; nil = none.
+	State func() *witness.State
+	// Lobby has the places for connections.
+	Lobby lobby.Lobby
 	// Limits bound what clients can make this node hold.
 	Limits Limits
 	// ProgressInterval is the time between progress notifications to quiet watches
@@ -67,7 +74,7 @@ func (s *Server) SessionsChanged() <-chan struct{} { return s.sessions.wake() }
 func (s *Server) Run(ctx context.Context) error {
 	stopping := make(chan struct{})
 	a := &api{
-		limits:  s.Limits.withDefaults(),
+		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby,
 		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
 	}
@@ -82,7 +89,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return fmt.Errorf("etcd API: building the JSON gateway: %w", err)
 	}
 	web := s.webServer(a, inner, gateway)
-	port := newSplitter(&countingListener{Listener: s.Listener, sessions: &s.sessions, limits: a.limits, log: s.Log}, s.TLS, s.Log)
+	port := newSplitter(&countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Lobby}, s.TLS, s.Log)
 	port.refused = s.Refused
 	s.Log.Info("etcd API is served", "addr", port.l.Addr().String(), "tls", s.TLS != nil)
 

@@ -1,13 +1,14 @@
 package etcdapi
 
 import (
-	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
+
+	"quorate/witness/lobby"
 )
 
 // SessionInfo is what one client host has open. A host that holds a leader key and
@@ -22,7 +23,6 @@ type SessionInfo struct {
 type sessions struct {
 	mu      sync.Mutex
 	hosts   map[netip.Addr]SessionInfo
-	conns   int
 	changed chan struct{}
 }
 
@@ -46,26 +46,9 @@ func (s *sessions) wake() <-chan struct{} {
 	return s.changed
 }
 
-// admit counts a new connection, or says that there are too many.
-func (s *sessions) admit(remote netip.Addr, l Limits) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.conns >= l.Conns || s.hosts[remote].Conns >= l.ConnsPerHost {
-		return false
-	}
-	s.change(remote, 1, 0)
-	return true
-}
-
 func (s *sessions) add(remote netip.Addr, conns, watches int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.change(remote, conns, watches)
-}
-
-// change needs the lock.
-func (s *sessions) change(remote netip.Addr, conns, watches int) {
-	s.conns += conns
 	if s.hosts == nil {
 		s.hosts = map[netip.Addr]SessionInfo{}
 	}
@@ -112,48 +95,35 @@ const (
 	sendTimeout = 4 * time.Second
 )
 
-// countingListener counts what it accepts, refuses what is too much, and makes dead
+// countingListener counts what it accepts, gives it a place, and makes dead
 // peers show within seconds.
 type countingListener struct {
 	net.Listener
 	sessions *sessions
-	limits   Limits
-	log      *slog.Logger
-
-	warned time.Time
+	lobby    *lobby.Lobby
 }
 
-// warnEvery bounds how often a refused connection is worth a line in the log.
-const warnEvery = time.Minute
-
-// Accept returns the next connection that is not too much.
+// Accept returns the next connection.
 func (l *countingListener) Accept() (*countedConn, error) {
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		host := remoteHost(conn.RemoteAddr().String())
-		if !l.sessions.admit(host, l.limits) {
-			_ = conn.Close()
-			if now := time.Now(); now.Sub(l.warned) >= warnEvery {
-				l.warned = now
-				l.log.Warn("etcd API refuses connections: too many are open; does a client leak them?",
-					"remote", host, "limit", l.limits.Conns, "limit_per_host", l.limits.ConnsPerHost)
-			}
-			continue
-		}
-		counted := &countedConn{Conn: conn, closed: sync.OnceFunc(func() { l.sessions.add(host, -1, 0) })}
-		if tcp, ok := conn.(*net.TCPConn); ok {
-			// Best effort: without them the host is only noticed later.
-			_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
-				Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount,
-			})
-			_ = setSendTimeout(tcp, sendTimeout)
-			counted.ack = acknowledger(tcp)
-		}
-		return counted, nil
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
+	host, guest := remoteHost(conn.RemoteAddr().String()), l.lobby.Enter(conn.RemoteAddr(), func() { _ = conn.Close() })
+	l.sessions.add(host, 1, 0)
+	counted := &countedConn{Conn: conn, closed: sync.OnceFunc(func() {
+		guest.Leave()
+		l.sessions.add(host, -1, 0)
+	})}
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		// Best effort: without them the host is only noticed later.
+		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
+			Enable: true, Idle: keepAliveIdle, Interval: keepAliveInterval, Count: keepAliveCount,
+		})
+		_ = setSendTimeout(tcp, sendTimeout)
+		counted.ack = acknowledger(tcp)
+	}
+	return counted, nil
 }
 
 type countedConn struct {

@@ -45,7 +45,11 @@ type (
 func (w *watches) Watch(stream watchServerStream) error {
 	ctx := stream.Context()
 	ws := &watchStream{api: w.api, out: stream, json: fromGateway(ctx)}
-	defer func() { ws.watchCount.Add(-int64(len(ws.list))) }()
+	defer func() {
+		for _, w := range ws.list {
+			w.count.Add(-1)
+		}
+	}()
 	requests := make(chan *pb.WatchRequest)
 	w.readers.Go(func() { readRequests(stream, requests) })
 
@@ -130,12 +134,21 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 	if err == nil && r.WatchId != 0 && ws.find(r.WatchId) >= 0 {
 		err = errDuplicateWatch
 	}
-	if err == nil && (len(ws.list) >= ws.limits.WatchesPerStream || ws.watchCount.Load() >= int64(ws.limits.Watches)) {
+	if err == nil && len(ws.list) >= ws.limits.WatchesPerStream {
 		err = errTooManyWatches
 	}
+	var acc *account
 	if err == nil {
-		if err = ws.mayWatch(ws.out.Context(), w.lo, w.hi, false); err != nil && ws.json {
+		if acc, err = ws.mayWatch(ws.out.Context(), w.lo, w.hi, false); err != nil && ws.json {
 			return err // by the HTTP status Patroni sees that it needs a token
+		}
+	}
+	if err == nil {
+		err = ws.usages.of(acc).pace(ws.out.Context(), r)
+	}
+	if err == nil {
+		if w.count = ws.takeWatch(acc); w.count == nil {
+			err = errTooManyWatches
 		}
 	}
 	if err != nil {
@@ -152,7 +165,6 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 		ws.nextID++
 	}
 	ws.list = append(ws.list, w)
-	ws.watchCount.Add(1)
 	return ws.send(&pb.WatchResponse{Header: ws.header(rev), WatchId: w.id, Created: true})
 }
 
@@ -163,8 +175,8 @@ func (ws *watchStream) find(id int64) int {
 // drop forgets the watch at index i. A JSON stream ends with it: Patroni 3.0.2
 // ignores a cancelled watch, but not the end of the stream.
 func (ws *watchStream) drop(i int) {
+	ws.list[i].count.Add(-1)
 	ws.list = slices.Delete(ws.list, i, i+1)
-	ws.watchCount.Add(-1)
 	ws.stopped = ws.json
 }
 
@@ -226,7 +238,7 @@ func (ws *watchStream) flush(w *watch, b *batch, rev int64) error {
 	if len(b.events) == 0 {
 		return nil
 	}
-	if err := ws.mayWatch(ws.out.Context(), w.lo, w.hi, true); err != nil {
+	if _, err := ws.mayWatch(ws.out.Context(), w.lo, w.hi, true); err != nil {
 		return err // it was taken away since the watch began
 	}
 	w.quiet = false

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,7 +17,7 @@ import (
 var (
 	errEmptyRange     = errors.New("mvcc: watcher range is empty")
 	errDuplicateWatch = errors.New("mvcc: duplicate watch ID provided on the WatchStream")
-	errTooManyWatches = errors.New("quorate: too many watches, on this stream or on this node; close those that are not needed")
+	errTooManyWatches = errors.New("quorate: too many watches, on this stream, of this user or on this node; close those that are not needed")
 )
 
 const (
@@ -30,8 +31,9 @@ const (
 // watch is one watch of a stream.
 type watch struct {
 	id     int64
-	lo, hi string // as Key and RangeEnd of a range request
-	next   int64  // everything before this revision has been sent
+	lo, hi string        // as Key and RangeEnd of a range request
+	next   int64         // everything before this revision has been sent
+	count  *atomic.Int64 // of the budget that it is taken from
 
 	prevKV, fragment, progress bool
 	noPut, noDelete            bool

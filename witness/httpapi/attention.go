@@ -61,8 +61,9 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 			out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("no fence device of %s was seen to go off together with its host yet: %s", strings.Join(hosts, ", "), cost), Do: do})
 		}
 	}
+	out = append(out, roomAttention(s, sees, maxAttention-len(out))...)
 	out = append(out, append(memberAttention(s, n, a.view(s).Witnesses()), a.backupAttention(n)...)...)
-	if a.opts.Access != nil && !s.HasPrincipals() {
+	if a.opts.Access != nil && s.Index > 0 && !s.HasPrincipals() {
 		out = append(out, Attention{Text: "nobody is declared: whoever reaches a port in clear may do everything", Do: []witness.Remedy{
 			{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`},
 		}})
@@ -106,6 +107,23 @@ func trustAttention(s *witness.State, sees func(cluster, host string) bool, told
 			Cluster: cluster, Host: host, Grave: len(s.Fencers(host)) == 0,
 			Text: fmt.Sprintf("%s says off of %s, which is alive: %s", wrong[0].Device, host, wrong[0].Wrong), Do: witness.RightDevice(host, wrong...),
 		})
+	}
+	return out
+}
+
+// roomAttention names the clusters that have used three quarters of their room for keys.
+func roomAttention(s *witness.State, sees func(cluster, host string) bool, most int) []Attention {
+	var out []Attention
+	for name, c := range s.Clusters() {
+		key, used := s.RoomUsed(c)
+		if used < 0.75 || len(out) >= most || !sees(name, "") {
+			continue
+		}
+		what, do := "keys that Patroni does not need have", witness.Remedy{Text: "delete them, and stop what writes them; this lists all:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		if key != "" {
+			what, do = "the key "+key+" has", witness.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
+		}
+		out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, witness.ClusterRoom>>10), Do: []witness.Remedy{do}})
 	}
 	return out
 }

@@ -17,6 +17,8 @@ type Lease struct {
 	// Dead means that the lease has ended but its keys stay until Revoke: renewals
 	// and puts with it must be refused.
 	Dead bool
+	// Owner is who asked for it; "" if nobody had to say who they are.
+	Owner string
 
 	keys Map[string, struct{}]
 }
@@ -44,11 +46,24 @@ func (s *Store) Leases() iter.Seq[*Lease] {
 	}
 }
 
+// LeasesOf returns how many leases an owner has, dead ones included.
+func (s *Store) LeasesOf(owner string) int { n, _ := s.owned.Get(owner); return n }
+
+// countLease changes s in place.
+func (s *Store) countLease(owner string, more int) {
+	s.size += int64(more) * entryOverhead
+	if n := s.LeasesOf(owner) + more; n > 0 {
+		s.owned = s.owned.Set(owner, n)
+	} else {
+		s.owned = s.owned.Delete(owner)
+	}
+}
+
 // Grant creates a lease of ttl seconds (at least 1). The caller chooses the id,
 // which must not be 0, and applies its own lower bound to the ttl.
 // Errors: ErrLeaseExists (dead leases count), ErrLeaseTTLTooLarge, and
 // ErrLeaseNotFound for id 0, as in etcd.
-func (s *Store) Grant(id, ttl int64) (*Store, error) {
+func (s *Store) Grant(id, ttl int64, owner string) (*Store, error) {
 	switch {
 	case id == 0:
 		return s, ErrLeaseNotFound
@@ -60,8 +75,8 @@ func (s *Store) Grant(id, ttl int64) (*Store, error) {
 	}
 	next := *s
 	next.epoch++
-	next.leases = s.leases.Set(id, &Lease{ID: id, TTL: max(ttl, 1), Epoch: next.epoch})
-	next.size += entryOverhead
+	next.leases = s.leases.Set(id, &Lease{ID: id, TTL: max(ttl, 1), Epoch: next.epoch, Owner: owner})
+	next.countLease(owner, 1)
 	next.digest = digestLease(s.digest, opGrant, id, ttl)
 	return &next, nil
 }
@@ -82,7 +97,7 @@ func (s *Store) Revoke(id int64) (*Store, []Event, error) {
 		x.commit()
 	}
 	next.leases = next.leases.Delete(id)
-	next.size -= entryOverhead
+	next.countLease(l.Owner, -1)
 	next.digest = digestLease(next.digest, opRevoke, id, 0)
 	return &next, x.events, nil
 }

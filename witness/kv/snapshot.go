@@ -36,6 +36,7 @@ type savedLease struct {
 	TTL   int64  `json:"ttl"`
 	Epoch uint64 `json:"epoch"`
 	Dead  bool   `json:"dead,omitempty"`
+	Owner string `json:"owner,omitempty"`
 }
 
 // MarshalJSON writes the whole Store with its history. Equal Stores give equal bytes.
@@ -59,7 +60,7 @@ func (s *Store) MarshalJSON() ([]byte, error) {
 		}
 	}
 	for l := range s.Leases() {
-		snap.Leases = append(snap.Leases, savedLease{l.ID, l.TTL, l.Epoch, l.Dead})
+		snap.Leases = append(snap.Leases, savedLease{l.ID, l.TTL, l.Epoch, l.Dead, l.Owner})
 	}
 	return json.Marshal(snap)
 }
@@ -122,8 +123,8 @@ func (snap *snapshot) restoreLeases(s *Store) error {
 			return fmt.Errorf("lease %x with ttl %d and epoch %d", l.ID, l.TTL, l.Epoch)
 		}
 		last = l.ID
-		s.leases = s.leases.Set(l.ID, &Lease{ID: l.ID, TTL: l.TTL, Epoch: l.Epoch, Dead: l.Dead})
-		s.size += entryOverhead
+		s.leases = s.leases.Set(l.ID, &Lease{ID: l.ID, TTL: l.TTL, Epoch: l.Epoch, Dead: l.Dead, Owner: l.Owner})
+		s.countLease(l.Owner, 1)
 	}
 	return nil
 }
@@ -142,7 +143,7 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 		key := string(kv.Key)
 		s.keys = s.keys.Set(key, kv)
 		s.attach(kv.Lease, key)
-		s.size += cost(kv)
+		s.size += Cost(kv)
 	}
 	return nil
 }
@@ -174,7 +175,8 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 			return fmt.Errorf("key %q is there after its deletion", le.KV.Key)
 		}
 		events = append(events, Event{Type: le.Type, KV: le.KV})
-		s.size += cost(le.KV)
+		s.size += Cost(le.KV)
+		s.history += Cost(le.KV)
 	}
 	s.log = s.log.add(s.compacted, events)
 	return nil

@@ -20,7 +20,7 @@ func randomStore(r *rand.Rand, steps int) *kv.Store {
 		lease := int64(r.IntN(4))
 		switch r.IntN(12) {
 		case 0:
-			s, _ = s.Grant(lease, 10)
+			s, _ = s.Grant(lease, 10, "")
 		case 1:
 			s, _, _ = s.Revoke(lease)
 		case 2:

@@ -10,11 +10,13 @@ type Store struct {
 	reborn    int64  // revision with which it began after a restore: it has no events
 	epoch     uint64 // number of the last lease grant or revival
 	size      int64
+	history   int64 // its part of size
 	digest    uint64
 
 	keys   Map[string, *KeyValue]
 	log    eventLog // every revision since compacted, inclusive
 	leases Map[int64, *Lease]
+	owned  Map[string, int] // number of leases by owner
 }
 
 const (
@@ -43,6 +45,9 @@ func (s *Store) Len() int { return s.keys.Len() }
 // that is equal on all replicas), for comparison with a quota.
 func (s *Store) Size() int64 { return s.size }
 
+// HistorySize returns the part of Size that a compaction can give back.
+func (s *Store) HistorySize() int64 { return s.history }
+
 // Digest returns a hash over the sequence of all changes so far. Replicas that
 // applied the same changes in the same order have the same digest.
 func (s *Store) Digest() uint64 { return s.digest }
@@ -51,6 +56,11 @@ func (s *Store) Digest() uint64 { return s.digest }
 func (s *Store) Get(key string) *KeyValue {
 	kv, _ := s.keys.Get(key)
 	return kv
+}
+
+// Below iterates over the live keys that begin with prefix.
+func (s *Store) Below(prefix string) iter.Seq2[string, *KeyValue] {
+	return s.current(prefix, PrefixEnd(prefix))
 }
 
 // current iterates over the live keys from lo to end (a RangeEnd).
@@ -79,6 +89,7 @@ func inRange(key, lo, end string) bool {
 	return key >= lo && key < end
 }
 
-func cost(kv *KeyValue) int64 {
+// Cost returns what one version of a key adds to [Store.Size], in bytes.
+func Cost(kv *KeyValue) int64 {
 	return int64(len(kv.Key)) + int64(len(kv.Value)) + entryOverhead
 }

@@ -43,7 +43,7 @@ func (w *world) del(key, end string) *kv.DeleteResult {
 
 func (w *world) grant(id int64) {
 	w.Helper()
-	next, err := w.s.Grant(id, 30)
+	next, err := w.s.Grant(id, 30, "")
 	if err != nil {
 		w.Fatalf("grant: %v", err)
 	}
@@ -174,10 +174,10 @@ func TestLeases(t *testing.T) {
 	w.grant(7)
 	w.grant(8)
 	w.wantRev(1) // leases do not touch the revision
-	if _, err := w.s.Grant(7, 30); !errors.Is(err, kv.ErrLeaseExists) {
+	if _, err := w.s.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
 		t.Fatalf("second grant: %v", err)
 	}
-	if _, err := w.s.Grant(9, kv.MaxLeaseTTL+1); !errors.Is(err, kv.ErrLeaseTTLTooLarge) {
+	if _, err := w.s.Grant(9, kv.MaxLeaseTTL+1, ""); !errors.Is(err, kv.ErrLeaseTTLTooLarge) {
 		t.Fatalf("huge ttl: %v", err)
 	}
 	w.wantTxnErr(kv.ErrLeaseNotFound, kv.TxnRequest{Success: []kv.Op{
@@ -217,7 +217,7 @@ func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 	}
 	w.s = dead
 	w.wantTxnErr(kv.ErrLeaseNotFound, kv.PutTxn(kv.PutRequest{Key: []byte("leader"), Lease: 7}))
-	if _, err := w.s.Grant(7, 30); !errors.Is(err, kv.ErrLeaseExists) {
+	if _, err := w.s.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
 		t.Fatalf("grant over a dead lease: %v", err)
 	}
 	if again, err := w.s.Kill(7); err != nil || again != w.s {
@@ -232,7 +232,7 @@ func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 	if err != nil || len(evs) != 1 || gone.Len() != 0 {
 		t.Fatalf("revoke of a dead lease: %v", err)
 	}
-	fresh, _ := gone.Grant(7, 30)
+	fresh, _ := gone.Grant(7, 30, "")
 	if l2, _ := fresh.Lease(7); l2.Epoch <= before.Epoch {
 		t.Fatal("a lease id that is used again has its old epoch")
 	}

@@ -247,11 +247,11 @@ func (x *txn) apply(key string, ev Event) {
 	var from, to int64
 	if ev.Prev != nil {
 		from = ev.Prev.Lease
-		s.size -= cost(ev.Prev)
+		s.size -= Cost(ev.Prev)
 	}
 	if ev.Type == Put {
 		to = ev.KV.Lease
-		s.size += cost(ev.KV)
+		s.size += Cost(ev.KV)
 		s.keys = s.keys.Set(key, ev.KV)
 	} else {
 		s.keys = s.keys.Delete(key)
@@ -260,7 +260,8 @@ func (x *txn) apply(key string, ev Event) {
 		s.detach(from, key)
 		s.attach(to, key)
 	}
-	s.size += cost(ev.KV)
+	s.size += Cost(ev.KV)
+	s.history += Cost(ev.KV)
 	x.events = append(x.events, ev)
 }
 

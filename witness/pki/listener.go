@@ -13,11 +13,7 @@ import (
 	"time"
 )
 
-const (
-	handshakeTime = 5 * time.Second
-	maxHandshakes = 1024 // at a time
-	maxAlike      = 64   // of them from one address, so that nobody shuts the others out
-)
+const handshakeTime = 5 * time.Second
 
 // Listener accepts connections whose TLS handshake is done, and tells of those
 // that failed: servers of net/http keep that to their log. Whoever is slow holds
@@ -30,18 +26,12 @@ type Listener struct {
 	ready  chan *tls.Conn
 	ctx    context.Context
 	cancel context.CancelFunc
-	slots  chan struct{}
 	work   sync.WaitGroup
-
-	mu      sync.Mutex
-	waiting map[string]int // handshakes under way, by address
 }
 
-var errCrowd = errors.New("too many handshakes at once from this address")
-
-// Listen puts TLS in front of a listener.
+// Listen puts TLS in front of a listener, which has to bound its connections itself.
 func Listen(l net.Listener, config *tls.Config, refused func(remote net.Addr, err error)) *Listener {
-	out := &Listener{Listener: l, config: config, refused: refused, ready: make(chan *tls.Conn), slots: make(chan struct{}, maxHandshakes), waiting: map[string]int{}}
+	out := &Listener{Listener: l, config: config, refused: refused, ready: make(chan *tls.Conn)}
 	out.ctx, out.cancel = context.WithCancel(context.Background())
 	out.work.Go(out.run)
 	return out
@@ -58,37 +48,8 @@ func (l *Listener) run() {
 			time.Sleep(10 * time.Millisecond) // too many open files, for example: that passes
 			continue
 		}
-		from, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
-		if !l.admit(from, 1) {
-			_ = raw.Close()
-			l.refused(raw.RemoteAddr(), errCrowd)
-			continue
-		}
-		select {
-		case l.slots <- struct{}{}:
-		case <-l.ctx.Done():
-			_ = raw.Close()
-			return
-		}
-		l.work.Go(func() {
-			defer func() { l.admit(from, -1); <-l.slots }()
-			l.shake(raw)
-		})
+		l.work.Go(func() { l.shake(raw) })
 	}
-}
-
-// admit counts a handshake, or one less; it is false if there are too many from
-// this address.
-func (l *Listener) admit(from string, n int) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if n > 0 && l.waiting[from] >= maxAlike {
-		return false
-	}
-	if l.waiting[from] += n; l.waiting[from] == 0 {
-		delete(l.waiting, from)
-	}
-	return true
 }
 
 func (l *Listener) shake(raw net.Conn) {
@@ -148,7 +109,7 @@ func Reason(err error) string {
 	var clear tls.RecordHeaderError
 	var alert tls.AlertError
 	switch {
-	case errors.Is(err, errCrowd):
+	case errors.Is(err, net.ErrClosed): // by us, to make room
 		return "too many at once"
 	case errors.Is(err, errNoWitness):
 		return "not a witness"

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/witness/lobby"
 )
 
 func must[T any](t *testing.T) func(T, error) T {
@@ -256,7 +258,7 @@ func TestListener(t *testing.T) {
 	id := witness(t, ca, "a", WitnessLife, time.Now())
 	raw := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	why := make(chan string, 1000)
-	l := Listen(raw, id.Server(), func(_ net.Addr, err error) { why <- Reason(err) })
+	l := Listen((&lobby.Lobby{Strangers: 64}).Listen(raw), id.Server(), func(_ net.Addr, err error) { why <- Reason(err) })
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -270,7 +272,7 @@ func TestListener(t *testing.T) {
 		}
 	}()
 	var silent []net.Conn
-	for range maxAlike {
+	for range 64 {
 		silent = append(silent, must[net.Conn](t)(net.Dial("tcp", raw.Addr().String())))
 	}
 	var dialer net.Dialer

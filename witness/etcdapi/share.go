@@ -1,0 +1,129 @@
+package etcdapi
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/time/rate"
+	"google.golang.org/protobuf/proto"
+
+	"quorate/witness/kv"
+)
+
+// One share, see [User.Shares]. Each member of a Patroni cluster has a lease and a watch, and makes a few calls in a turn.
+const (
+	shareLeases  = 256
+	shareWatches = 64
+	shareRate    = 200  // units a second: a call is one, and each KiB that it sends or gets another
+	shareBurst   = 2048 // the largest request fits
+	entryUnits   = 4    // more for a call that every witness writes to its disk
+	// shareWait is for how long a call is held back before it is refused. A client that is only refused asks again at once.
+	shareWait = time.Second
+)
+
+// usage is what one owner takes of this node. Renewals count apart, so that no other call costs a lease, and so do
+// the calls by which a member takes over.
+type usage struct {
+	calls, renewals, elections *rate.Limiter
+	watches                    atomic.Int64
+}
+
+// usages has them by owner. Only declared names get here, so it is bounded.
+type usages struct{ byOwner sync.Map }
+
+// of returns the usage of an account, nil if it has no budget.
+func (us *usages) of(acc *account) *usage {
+	if acc == nil || acc.shares == 0 {
+		return nil
+	}
+	limit, burst := rate.Limit(shareRate*acc.shares), shareBurst*acc.shares
+	found, ok := us.byOwner.Load(acc.owner())
+	if !ok {
+		found, _ = us.byOwner.LoadOrStore(acc.owner(), &usage{calls: rate.NewLimiter(limit, burst), renewals: rate.NewLimiter(limit, burst), elections: rate.NewLimiter(limit, burst)})
+	}
+	u := found.(*usage)
+	for _, l := range [...]*rate.Limiter{u.calls, u.renewals, u.elections} {
+		if l.Limit() != limit { // its roles have changed
+			l.SetLimit(limit)
+			l.SetBurst(burst)
+		}
+	}
+	return u
+}
+
+// pace holds a request back until its owner may make it.
+func (u *usage) pace(ctx context.Context, req any) error {
+	if u == nil {
+		return nil
+	}
+	limiter, units := u.calls, 1+kibibytes(req)
+	switch req.(type) {
+	case *pb.LeaseKeepAliveRequest:
+		limiter = u.renewals
+	case *pb.LeaseGrantRequest:
+		limiter, units = u.elections, units+entryUnits
+	case *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest, *pb.LeaseRevokeRequest:
+		if key := keyOf(req); units < 4 && (strings.HasSuffix(key, "/leader") || strings.HasSuffix(key, "/sync") || strings.Contains(key, "/members/")) {
+			limiter = u.elections
+		}
+		units += entryUnits
+	}
+	ctx, cancel := context.WithTimeout(ctx, shareWait)
+	defer cancel()
+	if limiter.WaitN(ctx, units) != nil {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return nil
+}
+
+// answered makes the next requests pay for an answer.
+func (u *usage) answered(res any) {
+	if u != nil {
+		u.calls.ReserveN(time.Now(), min(kibibytes(res), shareBurst))
+	}
+}
+
+func kibibytes(message any) int {
+	m, _ := message.(proto.Message)
+	return proto.Size(m) >> 10
+}
+
+// takeWatch counts a watch, and returns the counter to give it back to; nil if there are too many. Those of owners with a
+// budget are apart from the ones that all others share.
+func (a *api) takeWatch(acc *account) *atomic.Int64 {
+	count, limit := &a.watchCount, a.limits.Watches
+	if u := a.usages.of(acc); u != nil {
+		count, limit = &u.watches, shareWatches*acc.shares
+	}
+	if count.Add(1) > int64(limit) {
+		count.Add(-1)
+		return nil
+	}
+	return count
+}
+
+// leaseRoom says whether an account gets one more lease. Grants that are under way are not counted; their rate bounds them.
+func (a *api) leaseRoom(acc *account) bool {
+	has := a.backend.Store().LeasesOf(acc.owner())
+	if acc != nil && acc.shares > 0 {
+		return has < shareLeases*acc.shares
+	}
+	return !a.full() || a.state != nil && has < a.state().SpareLeases()
+}
+
+// usesQuota says whether a transaction can add to the keys that belong to no declared cluster.
+func (a *api) usesQuota(t *kv.TxnRequest) bool {
+	for _, list := range [2][]kv.Op{t.Success, t.Failure} {
+		for _, op := range list {
+			if op.Put != nil && (a.state == nil || !a.state().OwnRoom(op.Put.Key)) || op.Txn != nil && a.usesQuota(op.Txn) {
+				return true
+			}
+		}
+	}
+	return false
+}
