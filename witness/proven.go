@@ -138,7 +138,7 @@ func (s *State) Unproven(cluster string) (hosts []string, cost string, do []Reme
 		r.Text = "and then, which cuts the power of " + next.Host + " for a moment:"
 	}
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
-		r.Text = "some minutes after the others, as they count as too many at once; " + r.Text
+		r.Text = "not before ten minutes after the other hosts, or it is refused as too many at once. This cuts the power of " + next.Host + " for a moment:"
 	}
 	return hosts, cost, append(do, r)
 }

@@ -32,9 +32,8 @@ const (
 )
 
 const exitHelp = `Exit codes:
-  0  ended by a signal, or the answer is yes
-  1  could not start: wrong usage, bad input, an address that is taken
-  2  the answer is no`
+  0  ended by a signal
+  1  could not start: wrong usage, bad input, an address that is taken`
 
 // Run runs one command line and returns its exit code.
 func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {

@@ -28,7 +28,10 @@ func takeOverCommand() *cobra.Command {
 As a heuristic of corosync-qdevice in a cluster of two, it keeps the vote from a node that is in standby or
 maintenance, or on which a resource may not run.
 
-` + exitHelp,
+Exit codes:
+  0  it could
+  1  not known: Pacemaker does not answer here, or wrong usage
+  2  it could not`,
 		Example: "  witness-agent can-take-over\n  witness-agent can-take-over --ignore backup-n1,backup-n2", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
@@ -65,7 +68,7 @@ func simulateAlone(ctx context.Context) (self string, stranded []string, err err
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &said
 		if out, err = cmd.Output(); err != nil {
-			err = fmt.Errorf("%s failed, so nothing is known; run this as root on a node where Pacemaker runs: %w: %s", argv[0], err, strings.TrimSpace(said.String()))
+			err = fmt.Errorf("%s failed, so nothing is known; run this as root on a node where Pacemaker runs: %w %s", argv[0], err, strings.TrimSpace(said.String()))
 		}
 		return out
 	}

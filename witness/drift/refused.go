@@ -31,8 +31,8 @@ func refused(s *Self, add func(Difference)) {
 			d.Text = fmt.Sprintf("%s refuses the corosync cluster %q at %s: %s", s.Node, r.Who, r.From, r.Why)
 			d.Do = []witness.Remedy{{Text: "declare it as it is now, or give it a new certificate; with the corosync.conf of one of its nodes:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
 		case PortDNS:
-			d.Text = fmt.Sprintf("%s makes no DNS updates of key %s from %s: %s", s.Node, r.Who, r.From, r.Why)
-			d.Do = []witness.Remedy{{Text: "correct the program there; this shows who has the say over which name:", Run: "witnessctl dns trace NAME"}}
+			d.Text = fmt.Sprintf("%s has refused DNS updates of key %s from %s in the last 10 minutes: %s", s.Node, r.Who, r.From, r.Why)
+			d.Do = []witness.Remedy{{Text: "unless that is mended, correct the program there; this shows who has the say over which name:", Run: "witnessctl dns trace NAME"}}
 		default:
 			d.Text = fmt.Sprintf("%s refuses %s at port %s, from %s: %s", s.Node, orSomebody(r.Who), r.Port, r.From, r.Why)
 			d.Do = []witness.Remedy{{Text: "a client needs a new certificate, a witness a right clock; this shows which have ended:", Run: "witnessctl cert list"}}

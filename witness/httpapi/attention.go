@@ -119,7 +119,7 @@ func roomAttention(s *witness.State, sees func(cluster, host string) bool, most 
 		if used < 0.75 || len(out) >= most || !sees(name, "") {
 			continue
 		}
-		what, do := "keys that Patroni does not need have", witness.Remedy{Text: "delete them, and stop what writes them; this lists all:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		what, do := "keys that Patroni does not need have", witness.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
 			what, do = "the key "+key+" has", witness.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
 		}
@@ -146,7 +146,7 @@ func (a *API) driftAttention(n NodeInfo) []Attention {
 		return nil
 	}
 	away := func(name string) bool {
-		return slices.ContainsFunc(n.Members, func(m NodeMember) bool { return m.Name == name && !m.Alive })
+		return a.b.State().Removed(name) != 0 || slices.ContainsFunc(n.Members, func(m NodeMember) bool { return m.Name == name && !m.Alive })
 	}
 	var out []Attention
 	for _, f := range a.opts.Drift.Found() {

@@ -38,7 +38,7 @@ func dnsAttention(s *witness.State, most int) []Attention {
 			if text := w.Warning(); text != "" && len(out) < most {
 				out = append(out, Attention{
 					DNS: under("@", z.Name), Text: text,
-					Do: []witness.Remedy{{Text: "let its program delete what is old, or declare the records that stay; this shows them:", Run: "witnessctl dns export " + z.Name}},
+					Do: []witness.Remedy{{Text: "let its program delete what is old, or declare the records that stay; this shows the whole zone:", Run: "witnessctl dns show " + z.Name}},
 				})
 			}
 		}

@@ -342,7 +342,7 @@ func (d *demo) stay(ctx context.Context, g *errgroup.Group) error {
   bin/witnessctl cluster explain demo
   bin/witnessctl switchover demo --by me --reason "trying it"
   bin/witnessctl fence reboot db2 --by me --reason "prove its BMC" # until then a failover from there waits for the lease; status says what is left
-  bin/witnessctl fence off db2 --by me --reason "trying it"      # a replica's host; refused for the primary's
+  bin/witnessctl fence off db2 --by me --reason "trying it"      # refused while db2 has the primary: take another host then
   bin/witnessctl fence on db2 --by me --reason "back again"
   bin/witnessctl events
   bin/witnessctl dns show %s
