@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -60,6 +61,11 @@ Exit codes:
 
 // simulateAlone returns the name of this node, and the resources that would run no more if only it were left.
 func simulateAlone(ctx context.Context) (self string, stranded []string, err error) {
+	dir, err := os.MkdirTemp("", "can-take-over")
+	if err != nil {
+		return "", nil, err
+	}
+	defer os.RemoveAll(dir)
 	pacemaker := func(input []byte, argv ...string) (out []byte) {
 		if err != nil {
 			return nil
@@ -95,13 +101,16 @@ func simulateAlone(ctx context.Context) (self string, stranded []string, err err
 		}
 	}
 	lost := slices.DeleteFunc(nodes, func(name string) bool { return name == self })
-	simulate := []string{"crm_simulate", "--xml-pipe", "--simulate", "--quorum=true", "--output-as=xml"}
+	// Pacemaker 3.0 leaves the outcome out of its XML once a node fails (findings/crm-simulate-xml-loses-result.sh): it is saved and read again.
+	outcome := filepath.Join(dir, "cib.xml")
+	simulate := []string{"crm_simulate", "--xml-pipe", "--simulate", "--quorum=true", "--output-as=xml", "--save-output=" + outcome}
 	for _, name := range lost {
 		simulate = append(simulate, "--node-fail="+name)
 	}
-	result := pacemaker(cib, simulate...)
+	before := pacemaker(cib, simulate...)
+	after := pacemaker(nil, "crm_simulate", "--xml-file="+outcome, "--output-as=xml")
 	if err == nil {
-		stranded, err = strandedBy(result, lost)
+		stranded, err = strandedBy(before, after, lost)
 	}
 	return self, stranded, err
 }
@@ -141,18 +150,17 @@ func (e *element) running(lost []string) (ids []string) {
 	return ids
 }
 
-// strandedBy compares the two states in the output of crm_simulate(8).
-func strandedBy(simulation []byte, lost []string) ([]string, error) {
-	var result struct {
-		Before *element `xml:"cluster_status"`
-		After  *element `xml:"revised_cluster_status"`
+// strandedBy compares the states in two outputs of crm_simulate(8).
+func strandedBy(before, after []byte, lost []string) ([]string, error) {
+	var now, then struct {
+		Status *element `xml:"cluster_status"`
 	}
-	if err := xml.Unmarshal(simulation, &result); err != nil || result.Before == nil || result.After == nil {
-		return nil, errors.Join(errors.New("crm_simulate tells no state before and after: it takes Pacemaker 2.1 or later"), err)
+	if err := errors.Join(xml.Unmarshal(before, &now), xml.Unmarshal(after, &then)); err != nil || now.Status == nil || then.Status == nil {
+		return nil, errors.Join(errors.New("crm_simulate tells no state of the cluster: it takes Pacemaker 2.1 or later"), err)
 	}
-	stranded, after := []string{}, result.After.running(lost)
-	for _, id := range result.Before.running(nil) {
-		if !slices.Contains(after, id) && !slices.Contains(stranded, id) {
+	stranded, left := []string{}, then.Status.running(lost)
+	for _, id := range now.Status.running(nil) {
+		if !slices.Contains(left, id) && !slices.Contains(stranded, id) {
 			stranded = append(stranded, id)
 		}
 	}
