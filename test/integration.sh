@@ -14,10 +14,13 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
 	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates'
-	[ "$suite" = peers ] || test/integration.sh others
-	PEERS=sid test/integration.sh peers
-	for older in trixie here; do PEERS=$older TESTS=${TESTS:-$sample} test/integration.sh peers; done
-	exit
+	test/install.sh # before anything runs: it ends the servers that were started meanwhile
+	{ [ "$suite" = peers ] || AT_A_TIME=1 test/integration.sh others; } &
+	others=$! failed=0
+	PEERS=sid test/integration.sh peers || failed=1
+	for older in trixie here; do PEERS=$older TESTS=${TESTS:-$sample} test/integration.sh peers || failed=1; done
+	wait $others || failed=1
+	exit $failed
 fi
 if [ "${PEERS:-here}" != here ]; then
 	peers=$PEERS
@@ -65,6 +68,6 @@ run() { # how many packages at a time, then the packages
 }
 # Most of the time all of them wait: for a program, a device, a lease that ends. Two at a time leave each what it needs.
 # shellcheck disable=SC2046 # the lists are meant to be split
-run 2 $(echo "$found" | grep -v '^\./test/')
+run "${AT_A_TIME:-2}" $(echo "$found" | grep -v '^\./test/')
 # shellcheck disable=SC2046
-run 2 $(echo "$found" | grep '^\./test/')
+run "${AT_A_TIME:-2}" $(echo "$found" | grep '^\./test/')

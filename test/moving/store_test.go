@@ -53,7 +53,7 @@ func TestMoveThereAndBack(t *testing.T) {
 
 	moved := probe.Longest(probe.Outages(m.writes.Acked(), 0))
 	at := time.Now()
-	m.patronictl("switchover", "--master", "pg1", "--candidate", "pg2", "--force")
+	m.patronictl("switchover", "--leader", "pg1", "--candidate", "pg2", "--force")
 	if err := m.cluster.WaitHealthy(t.Context()); err != nil {
 		t.Fatal(err)
 	}

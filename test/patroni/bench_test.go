@@ -115,7 +115,7 @@ func (s *stack) switchover(t *testing.T) float64 {
 	if s.witnesses != nil {
 		_, err = s.witnesses.Ctl(t.Context(), "switchover", scope, "--to", to.Name, "--by", "alice", "--reason", "measurement")
 	} else {
-		_, err = s.cluster.Patronictl(t.Context(), "switchover", scope, "--master", old.Name, "--candidate", to.Name, "--force")
+		_, err = s.cluster.Patronictl(t.Context(), "switchover", scope, "--leader", old.Name, "--candidate", to.Name, "--force")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -83,7 +83,7 @@ var failures = []failure{
 	}},
 	{name: "switchover", sample: true, kind: witness.RunSwitchover, bring: moveAway},
 	{name: "switchover by patronictl", kind: witness.RunHandover, bring: func(t *testing.T, s *stack, old *Member) {
-		_, err := s.cluster.Patronictl(t.Context(), "switchover", scope, "--master", old.Name, "--candidate", s.cluster.Replica(old).Name, "--force")
+		_, err := s.cluster.Patronictl(t.Context(), "switchover", scope, "--leader", old.Name, "--candidate", s.cluster.Replica(old).Name, "--force")
 		must(t, err)
 	}},
 	{name: "power loss right after a switchover", bring: func(t *testing.T, s *stack, old *Member) { powerOff(t, s, old) }},

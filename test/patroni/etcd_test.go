@@ -20,7 +20,7 @@ func TestEtcdBaseline(t *testing.T) {
 		to := s.cluster.Replica(old)
 		start := time.Now()
 		if _, err := s.cluster.Patronictl(t.Context(), "switchover", scope,
-			"--master", old.Name, "--candidate", to.Name, "--force"); err != nil {
+			"--leader", old.Name, "--candidate", to.Name, "--force"); err != nil {
 			t.Fatal(err)
 		}
 		o.waitWrite(t, start, "writes on "+to.Name, func(a probe.Ack) bool { return a.Node == to.Host.IP() })
