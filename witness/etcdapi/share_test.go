@@ -108,12 +108,6 @@ func TestOwnerAtItsLimit(t *testing.T) {
 			t.Errorf("%v, want %s; its neighbour: %v", err, c.refusal, other)
 		}
 	}
-	for range 3 { // deep into debt
-		_, _ = clients["calm"].Get(ctx, "/service/calm/large")
-	}
-	if _, err := clients["calm"].Put(ctx, "/service/calm/leader", "pg2"); err != nil {
-		t.Errorf("the leader key of an owner that reads too much: %v", err)
-	}
 	if list, err := clients["calm"].Leases(ctx); err != nil || len(list.Leases) != 1 {
 		t.Errorf("the leases that the neighbour sees: %v, %v", list, err)
 	}
@@ -123,5 +117,11 @@ func TestOwnerAtItsLimit(t *testing.T) {
 	}
 	if code, text := s.call("calm", "/v3/kv/put", long+`"}`); code != 200 {
 		t.Errorf("a long body: %d %s", code, text)
+	}
+	for range 3 { // deep into debt
+		_, _ = clients["calm"].Get(ctx, "/service/calm/large")
+	}
+	if _, err := clients["calm"].Put(ctx, "/service/calm/leader", "pg2"); err != nil {
+		t.Errorf("the leader key of an owner that reads too much: %v", err)
 	}
 }
