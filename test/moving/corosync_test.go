@@ -133,8 +133,21 @@ func TestCorosyncInSixCommands(t *testing.T) {
 	if err := s.lab.Cut(t.Context(), s.hosts["n1"], s.hosts["n2"]); err != nil {
 		t.Fatal(err)
 	}
+	var out string
+	for _, name := range []string{"n1", "n2"} { // while corosync waits for the device, it shows the old members and their quorum beside the new votes
+		err := lab.Until(t.Context(), setupBound, name+" to be alone", func(ctx context.Context) error {
+			out, _ = s.hosts[name].Exec(ctx, lab.Command{Dir: "/", Argv: []string{"corosync-quorumtool", "-s"}})
+			if !strings.Contains(strings.Join(strings.Fields(out), " "), "Nodes: 1 ") {
+				return errors.New(out)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	s.quorum(2, "A,V,NMW", "n1")
-	out, _ := s.hosts["n2"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"corosync-quorumtool", "-s"}})
+	out, _ = s.hosts["n2"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"corosync-quorumtool", "-s"}})
 	if !strings.Contains(strings.Join(strings.Fields(out), " "), "Quorate: No") {
 		t.Errorf("both sides have a quorum:\n%s", out)
 	}
