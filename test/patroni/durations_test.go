@@ -64,8 +64,16 @@ var failures = []failure{
 		_, err := s.witnesses.Ctl(t.Context(), "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 		must(t, err)
 	}},
-	// Not in the sample: it fails when Patroni's next turn comes so soon that the history misses the outage (docs/durations.md).
-	{name: "PostgreSQL killed", kind: witness.RunInterruption, bring: func(t *testing.T, _ *stack, old *Member) {
+	{name: "PostgreSQL killed", sample: true, kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
+		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/durations.md).
+		turns := func() int {
+			log, err := os.ReadFile(s.lab.LogDir() + "/" + old.Host.Name() + "-patroni.log")
+			must(t, err)
+			return strings.Count(string(log), "the leader with the lock")
+		}
+		for before, end := turns(), time.Now().Add(bound); turns() == before && time.Now().Before(end); {
+			time.Sleep(20 * time.Millisecond)
+		}
 		must(t, syscall.Kill(postmaster(t, old), syscall.SIGKILL))
 	}},
 	{name: "PostgreSQL restarted by patronictl", kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
