@@ -18,7 +18,8 @@ if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" =
 	{ [ "$suite" = peers ] || AT_A_TIME=1 test/integration.sh others; } &
 	others=$! failed=0
 	PEERS=sid test/integration.sh peers || failed=1
-	for older in trixie here; do PEERS=$older TESTS=${TESTS:-$sample} test/integration.sh peers || failed=1; done
+	PEERS=trixie TESTS=${TESTS:-$sample} test/integration.sh peers || failed=1
+	PEERS=here TESTS="${TESTS:-$sample|TestDurationsAreTrue}" test/integration.sh peers || failed=1
 	wait $others || failed=1
 	exit $failed
 fi
