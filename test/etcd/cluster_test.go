@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -53,19 +52,6 @@ func root(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return dir
-}
-
-// witnessd builds the program under test.
-func witnessd(t *testing.T) string {
-	t.Helper()
-	binary := filepath.Join(root(t), "out", "lab", "bin", "witnessd")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./cmd/witnessd")
-	cmd.Dir = root(t)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build witnessd: %v\n%s", err, out)
-	}
-	return binary
 }
 
 // newLab makes a laboratory that ends with the test. The logs of its processes
@@ -122,7 +108,7 @@ func newCluster(t *testing.T, l *lab.Lab, prefix string, octet int, argv func(c 
 // under the given words, if any.
 func witnesses(t *testing.T, l *lab.Lab, under ...[]string) *cluster {
 	t.Helper()
-	binary := witnessd(t)
+	binary := lab.Build(t, "cmd/witnessd")
 	return newCluster(t, l, "w", 10, func(c *cluster, i int) []string {
 		n := c.nodes[i]
 		var peers []string

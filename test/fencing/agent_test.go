@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/gosnmp/gosnmp"
 
 	"quorate/fencing/simulated/snmppdu"
+	"quorate/test/lab"
 )
 
 // bound is how long anything may take that has to happen.
@@ -46,20 +46,6 @@ func root(t testing.TB) string {
 	return dir
 }
 
-var buildHandler = sync.OnceValues(func() (string, error) {
-	dir, err := filepath.Abs("../..")
-	if err != nil {
-		return "", err
-	}
-	binary := filepath.Join(dir, "out", "lab", "bin", "labpdu")
-	cmd := exec.Command("go", "build", "-o", binary, "./test/cmd/labpdu")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build labpdu: %w\n%s", err, out)
-	}
-	return binary, nil
-})
-
 // pdu is a running snmpd with outlets.
 type pdu struct {
 	t       testing.TB
@@ -86,10 +72,7 @@ func startPDU(t testing.TB, profile string, delay time.Duration) *pdu {
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
 	p := &pdu{t: t, folder: folder, profile: snmppdu.Profiles()[profile]}
 	p.configure(snmppdu.Settings{Delay: delay})
-	handler, err := buildHandler()
-	if err != nil {
-		t.Fatal(err)
-	}
+	handler := lab.Build(t, "test/cmd/labpdu")
 	for try := 1; ; try++ {
 		p.port = freePort(t)
 		p.writeConfig(handler, profile)

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/lab"
 )
 
 // witness is one real witnessd, and witnessctl beside it.
@@ -25,8 +27,8 @@ type witness struct {
 
 func startWitness(t *testing.T) *witness {
 	t.Helper()
-	w := &witness{t: t, folder: t.TempDir(), ctl: build(t, "witnessctl"), http: freeTCP(t)}
-	daemon := build(t, "witnessd")
+	w := &witness{t: t, folder: t.TempDir(), ctl: lab.Build(t, "cmd/witnessctl"), http: freeTCP(t)}
+	daemon := lab.Build(t, "cmd/witnessd")
 	peer := freeTCP(t)
 	config := fmt.Sprintf("clear: [peer, http]\nnode: w1\nsite: north\ndata: %s\npeers: {w1: %q}\npeer: {listen: %q}\nhttp: {listen: %q}\nfencing: {allow_local: true}\n",
 		filepath.Join(w.folder, "data"), peer, peer, w.http)
@@ -54,18 +56,6 @@ func startWitness(t *testing.T) *witness {
 		}
 	})
 	return w
-}
-
-// build builds a command of this module; Go's cache makes the second time cheap.
-func build(t *testing.T, name string) string {
-	t.Helper()
-	binary := filepath.Join(root(t), "out", "lab", "bin", name)
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./cmd/"+name)
-	cmd.Dir, cmd.Env = root(t), append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", name, err, out)
-	}
-	return binary
 }
 
 func freeTCP(t *testing.T) string {

@@ -18,7 +18,7 @@ import (
 func bmcs(t *testing.T, c *Cluster) map[string]*patroni.BMC {
 	t.Helper()
 	made := map[string]*patroni.BMC{}
-	labbmc := program(t, "test/cmd/labbmc")
+	labbmc := lab.Build(t, "test/cmd/labbmc")
 	for _, n := range c.Nodes {
 		bmc, err := patroni.NewBMC(t.Context(), c.lab, n.ID, n.Host, labbmc)
 		if err != nil {

@@ -33,7 +33,7 @@ func device(t *testing.T, v variant) (*Cluster, *Witnesses) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	control, daemon := program(t, "cmd/witnessctl"), program(t, "cmd/witnessd")
+	control, daemon := lab.Build(t, "cmd/witnessctl"), lab.Build(t, "cmd/witnessd")
 	o := WitnessOptions{TLS: "off"}
 	if v.TLS == "required" {
 		o.TLS = v.TLS
@@ -42,7 +42,7 @@ func device(t *testing.T, v variant) (*Cluster, *Witnesses) {
 		}
 	}
 	if v.fences {
-		if v.Agents, err = Agents(l, program(t, "cmd/fence_witness")); err != nil {
+		if v.Agents, err = Agents(l, lab.Build(t, "cmd/fence_witness")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -69,7 +69,7 @@ func device(t *testing.T, v variant) (*Cluster, *Witnesses) {
 		t.Fatal(err)
 	}
 	if v.proxy {
-		agent := program(t, "cmd/witness-agent")
+		agent := lab.Build(t, "cmd/witness-agent")
 		for _, n := range c.Nodes {
 			_, err := n.Host.Start(lab.Command{Argv: []string{
 				agent, "qdevice-proxy", "--witness", strings.Join(w.IPs(), ":5403,") + ":5403", "--plaintext", "--cluster", clusterName,

@@ -15,7 +15,7 @@ import (
 // TestNodeThatCannotTakeOver: n1 wins every tie, and may not run the service. The status says so, the vote goes to n2
 // when the ring breaks, and n2 keeps its power.
 func TestNodeThatCannotTakeOver(t *testing.T) {
-	check := program(t, "cmd/witness-agent") + " can-take-over"
+	check := lab.Build(t, "cmd/witness-agent") + " can-take-over"
 	c, w := device(t, variant{Settings: Settings{Nodes: 2, Check: check}, policy: "  fencing: proactive", fences: true})
 	if err := errors.Join(c.StartPacemaker(t.Context()), c.Configure(t.Context(), w.URLs())); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ func TestBMCKillsItsHostOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bmc, err := NewBMC(t.Context(), l, 1, victim, program(t, "test/cmd/labbmc"))
+	bmc, err := NewBMC(t.Context(), l, 1, victim, lab.Build(t, "test/cmd/labbmc"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -335,6 +335,10 @@ func (c *cast) fork(t *testing.T, role string, ahead bool) {
 		if m == nil || m.State != "running" || m.Timeline == 0 || m.Timeline >= now.Member(leader.Name).Timeline {
 			return fmt.Errorf("it is %+v", m)
 		}
+		// The leader writes its history a turn after its promotion, and the fork replays its own WAL for a while.
+		if !slices.ContainsFunc(now.Forks, func(f rules.Fork) bool { return f.Timeline == m.Timeline && f.End < m.Position }) || ahead && m.Position <= next.Position {
+			return fmt.Errorf("it is at %d, %s at %d, and the history has %v", m.Position, next.Name, next.Position, now.Forks)
+		}
 		if now.Optime-next.Position > 1<<19 || next.Timeline <= m.Timeline {
 			return fmt.Errorf("%s is behind: %+v", next.Name, next)
 		}

@@ -64,8 +64,7 @@ var failures = []failure{
 		_, err := s.witnesses.Ctl(t.Context(), "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 		must(t, err)
 	}},
-	// Sampled with Debian 12's Patroni. With 4.1 the history is not close enough yet (docs/durations.md).
-	{name: "PostgreSQL killed", sample: os.Getenv("QUORATE_PEERS") == "", kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
+	{name: "PostgreSQL killed", sample: true, kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
 		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/durations.md).
 		turns := func() int {
 			log, err := os.ReadFile(s.lab.LogDir() + "/" + old.Host.Name() + "-patroni.log")

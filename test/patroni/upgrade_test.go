@@ -49,7 +49,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	o := s.observe(t)
 	start := time.Now()
-	fresh := program(t, "cmd/witnessd")
+	fresh := lab.Build(t, "cmd/witnessd")
 	for _, n := range s.leaderLast(t) {
 		s.restart(t, n, fresh)
 		s.waitSameDigest(t) // of both versions, and it has its vote

@@ -30,11 +30,11 @@ func witnessStack(t *testing.T, name string, v variant) *stack {
 	if v.fast == "" {
 		v.fast = "off"
 	}
-	daemon, control := v.daemon, program(t, "cmd/witnessctl")
+	daemon, control := v.daemon, lab.Build(t, "cmd/witnessctl")
 	if daemon == "" {
-		daemon = program(t, "cmd/witnessd")
+		daemon = lab.Build(t, "cmd/witnessd")
 	}
-	labbmc := program(t, "test/cmd/labbmc")
+	labbmc := lab.Build(t, "test/cmd/labbmc")
 	l, client := newLab(t, name)
 	witnesses, err := NewWitnesses(t.Context(), l, client, daemon, control)
 	if err != nil {

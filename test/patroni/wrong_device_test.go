@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab"
 	"quorate/test/probe"
 )
 
@@ -20,7 +21,7 @@ func TestWrongBMCMakesNoSecondPrimary(t *testing.T) {
 	old := s.leader(t)
 	host, err := s.lab.Host(t.Context(), "spare", "10.77.0.50")
 	must(t, err)
-	spare, err := NewBMC(t.Context(), s.lab, 9, host, program(t, "test/cmd/labbmc"))
+	spare, err := NewBMC(t.Context(), s.lab, 9, host, lab.Build(t, "test/cmd/labbmc"))
 	must(t, err)
 	must(t, spare.Press(t.Context(), "Off"))
 	wrong := maps.Clone(s.bmcs)

@@ -25,6 +25,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"quorate/test/lab"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 	"quorate/witness/pki"
@@ -53,16 +54,7 @@ func newAccessRig(t *testing.T, clear bool) *accessRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	top, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	daemon := filepath.Join(t.TempDir(), "witnessd")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", daemon, "./cmd/witnessd")
-	build.Dir = top
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build witnessd: %v\n%s", err, out)
-	}
+	daemon := lab.Build(t, "cmd/witnessd")
 	r := &accessRig{t: t, clear: clear, ca: ca}
 	n := accessNet.Add(1)
 	var peers []string

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"quorate/test/lab"
 )
 
 // patience is how long a condition may take on a loaded machine.
@@ -34,16 +36,8 @@ var auditNames = []string{"w1", "w2", "w3"}
 // newAuditTrio starts three witnesses at 127.77.net.1 to .3.
 func newAuditTrio(t *testing.T, net int, settings string) *auditTrio {
 	t.Helper()
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := &auditTrio{t: t, dir: t.TempDir(), bin: filepath.Join(root, "out", "lab", "bin"), ips: map[string]string{}, procs: map[string]*exec.Cmd{}, settings: settings}
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", a.bin+"/", "./cmd/witnessd", "./cmd/witnessctl")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
+	lab.Build(t, "cmd/witnessctl")
+	a := &auditTrio{t: t, dir: t.TempDir(), bin: filepath.Dir(lab.Build(t, "cmd/witnessd")), ips: map[string]string{}, procs: map[string]*exec.Cmd{}, settings: settings}
 	for i, name := range auditNames {
 		a.ips[name] = fmt.Sprintf("127.77.%d.%d", net, i+1)
 	}

@@ -10,7 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,7 +42,7 @@ func newRig(t *testing.T) *rig {
 		t.Fatal(err)
 	}
 	r := &rig{t: t, hosts: map[string]*lab.Host{}}
-	r.daemon, r.control = program(t, top, "witnessd"), program(t, top, "witnessctl")
+	r.daemon, r.control = lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl")
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.lab, err = lab.New(t.Context(), lab.Options{LogDir: filepath.Join(top, "out", "lab", t.Name()), Logger: log})
 	if err != nil {
@@ -78,18 +77,6 @@ func (r *rig) tails() {
 			r.t.Logf("%s:\n%s", filepath.Base(name), raw[max(0, len(raw)-3000):])
 		}
 	}
-}
-
-func program(t *testing.T, top, name string) string {
-	t.Helper()
-	binary := filepath.Join(top, "out", "lab", "bin", name)
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./cmd/"+name)
-	cmd.Dir = top
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", name, err, out)
-	}
-	return binary
 }
 
 // etc is the folder of a machine that stands for its /etc/quorate: all machines

@@ -93,6 +93,8 @@ func (w *Writes) ask(ctx context.Context, apiURL string) error {
 	if err != nil {
 		return err
 	}
+	// The same document as at /patroni, where Patroni sleeps for a second after a query that failed, and tries again.
+	req.URL.Path = "/primary"
 	req.Header.Set("User-Agent", "quorate-check")
 	res, err := w.client.Do(req)
 	if err != nil {

@@ -177,7 +177,7 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 		m.rows.Add(1)
 		_, _ = w.Write([]byte(m.name))
 	})
-	mux.HandleFunc("GET /patroni", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /primary", func(w http.ResponseWriter, _ *http.Request) {
 		role := "replica"
 		if m.isPrimary() {
 			role = "master"
