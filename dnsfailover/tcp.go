@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"quorate/witness/lobby"
 )
 
 const (
@@ -123,3 +125,6 @@ func messageBuffered(in *bufio.Reader) bool {
 	prefix, err := in.Peek(2)
 	return err == nil && in.Buffered() >= 2+int(binary.BigEndian.Uint16(prefix))
 }
+
+// Uses says how many places for TCP are taken.
+func (s *Server) Uses() []lobby.Use { return s.lobby.Uses()[:2] }

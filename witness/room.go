@@ -86,3 +86,35 @@ func (a *applier) trimHistory() {
 		a.s.KV = a.s.KV.Trim(maxHistory / 2)
 	}
 }
+
+// ClusterHistory bounds the history of one cluster's keys, in bytes: what Patroni writes in some hours.
+const ClusterHistory = 4 << 20
+
+// Overgrown returns up to which revision history has to go, so that a cluster with more than [ClusterHistory] keeps half of
+// that; 0 if none has. It walks through the whole history.
+func (s *State) Overgrown() (rev int64) {
+	has, over := map[string]int64{}, map[string]bool{}
+	walk := func(each func(at int64, cluster string, size int64)) {
+		_ = s.KV.Events(s.KV.CompactRevision(), "\x00", "\x00", func(at int64, evs []kv.Event) bool { // not compacted
+			for _, ev := range evs {
+				if name, _ := s.bound(string(ev.KV.Key)); name != "" {
+					each(at, name, kv.Cost(ev.KV))
+				}
+			}
+			return true
+		})
+	}
+	walk(func(_ int64, name string, size int64) {
+		if has[name] += size; has[name] > ClusterHistory {
+			over[name] = true
+		}
+	})
+	if len(over) > 0 {
+		walk(func(at int64, name string, size int64) {
+			if has[name] -= size; over[name] && has[name] >= ClusterHistory/2 {
+				rev = at + 1
+			}
+		})
+	}
+	return rev
+}

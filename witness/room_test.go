@@ -41,6 +41,9 @@ func TestRoomOfACluster(t *testing.T) {
 			t.Fatalf("overwriting: %v, with %d bytes", err, s.KV.Size())
 		}
 	}
+	if apply(witness.Compact{Rev: s.Overgrown()}); s.Overgrown() != 0 || s.KV.HistorySize() < witness.ClusterHistory/2 || s.KV.HistorySize() > witness.ClusterHistory*2/3 {
+		t.Errorf("a history of %d bytes is left", s.KV.HistorySize())
+	}
 	var restored kv.Store // what Apply counts has to be the same after a snapshot
 	small := s.KV.Trim(1 << 20)
 	raw, err := json.Marshal(small)

@@ -38,6 +38,7 @@ var clusterChecks = []doctor.Check[*clinic]{
 	{ID: "sites", What: "no single site holds a majority of the witnesses", Look: checkSites},
 	{ID: "state", What: "witnesses at the same entry of the log hold the same state", Look: checkState},
 	{ID: "drift", What: "what is different between the witnesses; the list below has the details", Look: checkDrift},
+	{ID: "room", What: "no witness has three quarters of its keys, places or memory taken, and no principal of its budget", Look: checkRoom},
 	{ID: "attention", What: "what the status says about clusters, hosts that cannot be fenced, and approvals", Look: checkAttention},
 }
 
@@ -222,6 +223,15 @@ func checkDrift(_ context.Context, c *clinic) []doctor.Problem {
 	return out
 }
 
+func checkRoom(_ context.Context, c *clinic) (out []doctor.Problem) {
+	for _, server := range sortedKeys(c.status) {
+		for _, at := range httpapi.RoomAttention(c.status[server].Node, c.status[server].Room) {
+			out = append(out, doctor.Problem{Text: at.Witness + ": " + at.Text, Steps: at.Do})
+		}
+	}
+	return out
+}
+
 func checkAttention(_ context.Context, c *clinic) []doctor.Problem {
 	if c.best == nil {
 		return nil
@@ -231,7 +241,8 @@ func checkAttention(_ context.Context, c *clinic) []doctor.Problem {
 		at := &c.best.Attention[i]
 		of := cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS)
 		switch {
-		case slices.ContainsFunc(c.drift.Findings, func(d drift.Difference) bool { return d.Text == at.Text }):
+		case slices.ContainsFunc(c.drift.Findings, func(d drift.Difference) bool { return d.Text == at.Text }),
+			slices.ContainsFunc(httpapi.RoomAttention("", c.best.Room), func(r httpapi.Attention) bool { return r.Text == at.Text }):
 			continue // told by its own check
 		case at.Cluster != "" && c.best.ReadOnly, of == "" && at.Grave && strings.HasSuffix(at.Text, c.best.Witnesses.Why):
 			continue // see checkQuorum

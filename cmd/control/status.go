@@ -12,6 +12,7 @@ import (
 	"quorate/cmd/doctor"
 	"quorate/witness"
 	"quorate/witness/httpapi"
+	"quorate/witness/lobby"
 )
 
 func statusCommand(a *app) *cobra.Command {
@@ -90,6 +91,10 @@ func writeStatus(w io.Writer, s *httpapi.StatusBody) {
 		t.add(m.Name, role, aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 	}
 	t.write(w)
+	if len(s.Room) > 0 {
+		u := slices.MaxFunc(s.Room, func(x, y lobby.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
+		fmt.Fprintf(w, "fullest at %s: %s at the %s port, %.0f %%\n", s.Node, u.What, u.Port, 100*u.Ratio())
+	}
 	if s.Machine != "" {
 		fmt.Fprintf(w, "machine of %s: %s\n", s.Node, s.Machine)
 	}

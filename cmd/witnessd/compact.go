@@ -13,7 +13,7 @@ import (
 // that would fill half of the quota. Then ten thousand revisions are enough, or
 // many busy clusters would be refused their puts long before the hour is over.
 const (
-	compactEvery = 15 * time.Second
+	compactEvery = 5 * time.Second
 	compactAge   = time.Hour
 	compactRevs  = 10000
 )
@@ -33,6 +33,7 @@ func (c *compactor) Run(ctx context.Context) error {
 	ticker := time.NewTicker(compactEvery)
 	defer ticker.Stop()
 	var seen []int64 // revision at each tick, oldest first
+	var walked int64 // size of the history when it was last looked through
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,6 +43,9 @@ func (c *compactor) Run(ctx context.Context) error {
 		store := c.node.State().KV
 		var target int64
 		seen, target = compactTarget(seen, store.Revision(), store.Size() > etcdapi.DefaultQuota/2)
+		if walked = min(walked, store.HistorySize()); store.HistorySize() > walked+witness.ClusterHistory/4 && c.node.IsLeader() {
+			walked, target = store.HistorySize(), max(target, c.node.State().Overgrown())
+		}
 		if target <= store.CompactRevision() || !c.node.IsLeader() {
 			continue
 		}

@@ -26,13 +26,14 @@ import (
 
 // fronts are the servers that clients talk to.
 type fronts struct {
-	etcd *etcdapi.Server // nil if it is off
-	dns  *dnsfailover.Server
-	api  http.Handler
-	webL net.Listener
-	qnet *qnetd.Server // nil if it is off
-	gate *access.Gate
-	log  *slog.Logger
+	etcd   *etcdapi.Server // nil if it is off
+	dns    *dnsfailover.Server
+	api    http.Handler
+	places *lobby.Lobby // of the HTTP port
+	webL   net.Listener
+	qnet   *qnetd.Server // nil if it is off
+	gate   *access.Gate
+	log    *slog.Logger
 
 	etcdAddr, httpAddr, dnsAddr string
 }
@@ -45,6 +46,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		return nil, err
 	}
 	f.gate = gate
+	room := rooms{portPeer: b.Uses}
 	if cfg.Etcd.Listen != "" {
 		l, err := listenOn(cfg.Etcd.Listen, "etcd API")
 		if err != nil {
@@ -53,8 +55,9 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		f.etcdAddr = l.Addr().String()
 		l = care.life.Sockets.Listen(l)
 		f.etcd = &etcdapi.Server{Listener: l, Backend: &etcdBackend{b}, Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: etcdDirectory{gate, b}, State: b.State}
-		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once, and wait out the election
-		measurePlaces(reg, portEtcd, &f.etcd.Lobby)
+		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
+		openPlaces(reg, portEtcd, &f.etcd.Lobby, b.State)
+		room[portEtcd] = f.etcd.Uses
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
@@ -68,6 +71,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if f.qnet, err = openQnetd(cfg, b, strange, care.life.Sockets.Track, care.certs.Qnetd, log, reg); err != nil {
 			return nil, f.closeAfter(err)
 		}
+		room["qnetd"] = f.qnet.Uses
 	}
 	keys, err := cfg.DNS.signingKeys()
 	if err != nil {
@@ -91,14 +95,16 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if err != nil {
 			return nil, f.closeAfter(err)
 		}
-		source.server = f.dns
+		source.server, room["dns"] = f.dns, f.dns.Uses
 	}
 	l, err := listenOn(cfg.HTTP.Listen, "HTTP API")
 	if err != nil {
 		return nil, f.closeAfter(err)
 	}
 	places := new(lobby.Lobby)
-	measurePlaces(reg, portHTTP, places)
+	openPlaces(reg, portHTTP, places, b.State)
+	room[portHTTP], f.places = places.Uses, places
+	reg.MustRegister(room)
 	l = places.Listen(care.life.Sockets.Listen(l))
 	f.webL, f.httpAddr = l, l.Addr().String()
 	if !cfg.inClear(portHTTP) {
@@ -106,7 +112,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	}
 	strange.gate.Store(f.gate)
 	f.api = httpapi.New(httpapi.Options{
-		Access: placingGate{f.gate, places}, ClosedRoles: cfg.Access.RoleChecks == "closed",
+		Access: placingGate{f.gate, places, b.State}, Room: room.uses, ClosedRoles: cfg.Access.RoleChecks == "closed",
 		Trace: source.trace, NewZoneKey: care.keys.order,
 		Drift: care.drift, Hardware: care.machine.Report, Updates: openUpdates(cfg.Data),
 		Backups:     care.backups,
@@ -140,7 +146,7 @@ func (f *fronts) start(g *errgroup.Group, ctx context.Context) {
 	if f.dns != nil {
 		g.Go(func() error { return f.dns.Run(ctx) })
 	}
-	web := httpapi.NewServer(ctx, f.api, f.log)
+	web := httpapi.NewServer(ctx, f.places.Bodies(f.places.Answers(f.api)), f.log)
 	g.Go(func() error {
 		if err := web.Serve(f.webL); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("HTTP API: %w", err)

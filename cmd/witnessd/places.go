@@ -1,7 +1,10 @@
 package main
 
 import (
+	"maps"
 	"net/http"
+	"net/netip"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,6 +17,7 @@ import (
 type placingGate struct {
 	*access.Gate
 	places *lobby.Lobby
+	state  func() *witness.State
 }
 
 // Identify implements httpapi.Access.
@@ -23,13 +27,43 @@ func (g placingGate) Identify(r *http.Request) (witness.Who, error) {
 	case err != nil:
 	case who.Name == witness.AnonymousName: // anybody can be that
 		g.places.Recognise(r.RemoteAddr, "")
-	default:
-		g.places.Recognise(r.RemoteAddr, who.Name)
+	case !g.places.Guest(r.RemoteAddr).Known():
+		shares := 0
+		if prefixes, admin := g.state().KeysOf(who); !admin && !who.Open {
+			shares = max(2, len(prefixes)) // as many connections again as may wait
+		}
+		g.places.RecogniseShares(r.RemoteAddr, who.Name, shares)
 	}
 	return who, err
 }
 
-func measurePlaces(reg prometheus.Registerer, port string, l *lobby.Lobby) {
+// rooms says how full each port is, by its name. It is a prometheus.Collector.
+type rooms map[string]func() []lobby.Use
+
+func (r rooms) uses() (out []lobby.Use) {
+	for _, port := range slices.Sorted(maps.Keys(r)) {
+		for _, u := range r[port]() {
+			u.Port = port
+			out = append(out, u)
+		}
+	}
+	return out
+}
+
+var roomUsed = prometheus.NewDesc("quorate_room_used_ratio", "How full the fullest budget of its kind is, of one owner or of all; 1 is full.", []string{"port", "what"}, nil)
+
+func (r rooms) Describe(ch chan<- *prometheus.Desc) { ch <- roomUsed }
+
+func (r rooms) Collect(ch chan<- prometheus.Metric) {
+	for _, u := range r.uses() {
+		ch <- prometheus.MustNewConstMetric(roomUsed, prometheus.GaugeValue, u.Ratio(), u.Port, u.What)
+	}
+}
+
+// openPlaces tells the lobby of a port for clients who is expected, and measures it.
+func openPlaces(reg prometheus.Registerer, port string, l *lobby.Lobby, state func() *witness.State) {
+	l.Closed = func() bool { return state().HasPrincipals() }
+	l.Expected = func(addr netip.Addr) bool { _, declared := state().HostByAddress(addr.String()); return declared }
 	prometheus.WrapRegistererWith(prometheus.Labels{"port": port}, reg).MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_connections_unknown", Help: "Connections whose client has not said who it is."},
 			func() float64 { n, _, _ := l.Count(); return float64(n) }),

@@ -5,12 +5,11 @@ package etcd
 import (
 	"context"
 	"fmt"
-	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"quorate/test/lab"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -24,52 +23,11 @@ const (
 	keepPause   = 20 * time.Millisecond
 )
 
-// field returns a number from a file of /proc that has lines "name: number".
-func (s *server) field(t *testing.T, file, name string) int64 {
-	t.Helper()
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.proc.PID, file))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(raw)) {
-		if rest, ok := strings.CutPrefix(line, name+":"); ok {
-			n, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return n
-		}
-	}
-	t.Fatalf("no %s in /proc/%d/%s", name, s.proc.PID, file)
-	return 0
-}
-
-// processor is the processor time that the process has used, in seconds.
-func (s *server) processor(t *testing.T) float64 {
-	t.Helper()
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.proc.PID))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// proc(5): utime and stime are fields 14 and 15, in hundredths of a second; the
-	// second field is in brackets and may hold spaces.
-	fields := strings.Fields(string(raw[strings.LastIndexByte(string(raw), ')')+1:]))
-	var ticks float64
-	for _, f := range fields[11:13] {
-		n, err := strconv.ParseFloat(f, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ticks += n
-	}
-	return ticks / 100
-}
-
 // written is how much the nodes have had written to the disk, in bytes.
 func (c *cluster) written() int64 {
 	var sum int64
 	for _, n := range c.nodes {
-		sum += n.field(c.t, "io", "write_bytes")
+		sum += lab.ProcField(c.t, n.proc.PID, "io", "write_bytes")
 	}
 	return sum
 }
@@ -82,10 +40,10 @@ func benchIdle(t *testing.T, sides [2]*cluster) {
 		before[i] = c.written()
 	}
 	sides[0].sleep(idleTime)
-	r := result{Name: "etcd-idle-log-writes", Unit: "B/s", Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime)}
+	r := lab.Result{Name: "etcd-idle-log-writes", Unit: "B/s", Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime)}
 	r.Ours = float64(sides[0].written()-before[0]) / idleTime.Seconds() / 3
 	r.Peer = float64(sides[1].written()-before[1]) / idleTime.Seconds() / 3
-	r.publish(t)
+	r.Publish(t)
 	benchMemory(t, sides, "idle")
 }
 
@@ -98,10 +56,10 @@ func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 		var mean [2]float64
 		for i, c := range sides {
 			for _, n := range c.nodes {
-				mean[i] += float64(n.field(t, "status", m[1])) / 1024 / 3
+				mean[i] += float64(lab.ProcField(t, n.proc.PID, "status", m[1])) / 1024 / 3
 			}
 		}
-		result{Name: "etcd-" + m[0] + "-" + when, Unit: "MiB", Ours: mean[0], Peer: mean[1], Note: m[1] + ", mean of the three processes"}.publish(t)
+		lab.Result{Name: "etcd-" + m[0] + "-" + when, Unit: "MiB", Ours: mean[0], Peer: mean[1], Note: m[1] + ", mean of the three processes"}.Publish(t)
 	}
 }
 
@@ -125,10 +83,10 @@ func benchLeases(t *testing.T, sides [2]*cluster, runs int) {
 	}
 	note := fmt.Sprintf("%d leases, %d streams over all nodes, 1000 renewals/s asked for, %d rounds of %s", leaseCount, keepStreams, runs, cell)
 	rate := func(i int) float64 { return float64(len(m[i])) / (float64(runs) * cell.Seconds()) }
-	result{Name: "etcd-keepalive-rate", Unit: "/s", Ours: rate(0), Peer: rate(1), Note: note}.publish(t)
+	lab.Result{Name: "etcd-keepalive-rate", Unit: "/s", Ours: rate(0), Peer: rate(1), Note: note}.Publish(t)
 	m.publish(t, "etcd-keepalive", note, 50, 99)
-	result{Name: "etcd-keepalive-log-entries", Unit: "", Ours: entries[0], Peer: entries[1], Note: note}.publish(t)
-	result{Name: "etcd-keepalive-written", Unit: "B", Ours: bytes[0], Peer: bytes[1], Note: note + "; bytes written to disk per node and round"}.publish(t)
+	lab.Result{Name: "etcd-keepalive-log-entries", Unit: "", Ours: entries[0], Peer: entries[1], Note: note}.Publish(t)
+	lab.Result{Name: "etcd-keepalive-written", Unit: "B", Ours: bytes[0], Peer: bytes[1], Note: note + "; bytes written to disk per node and round"}.Publish(t)
 }
 
 // grantMany grants leases that outlive the benchmark.

@@ -4,7 +4,6 @@ package etcd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -34,49 +33,6 @@ const (
 	cell      = 2 * time.Second // of one kind of load on one side
 )
 
-// result is one line of out/bench.jsonl.
-type result struct {
-	Name  string    `json:"name"`
-	Unit  string    `json:"unit"`
-	Ours  float64   `json:"ours"`
-	Peer  float64   `json:"peer"`
-	Ratio float64   `json:"ratio,omitempty"`
-	Count [2]int    `json:"samples"` // ours, peer
-	Note  string    `json:"note"`
-	Load  string    `json:"load"` // of the machine, 1, 5 and 15 minutes
-	At    time.Time `json:"at"`
-}
-
-// publish prints the result and appends it to out/bench.jsonl.
-func (r result) publish(t *testing.T) {
-	t.Helper()
-	r.At = time.Now().UTC()
-	if load, err := os.ReadFile("/proc/loadavg"); err == nil {
-		r.Load = strings.Join(strings.Fields(string(load))[:3], " ")
-	}
-	ratio := "-"
-	if r.Peer > 0 {
-		r.Ratio = r.Ours / r.Peer
-		ratio = fmt.Sprintf("%.3f", r.Ratio)
-	}
-	fmt.Printf("%s ours=%.2f%s peer=%.2f%s ratio=%s\n", r.Name, r.Ours, r.Unit, r.Peer, r.Unit, ratio)
-	line, err := json.Marshal(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.MkdirAll(filepath.Join(root(t), "out"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	f, err := os.OpenFile(filepath.Join(root(t), "out", "bench.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := f.Write(append(line, '\n')); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // times are the measurements of one kind on both sides: ours, peer.
 type times [2][]time.Duration
 
@@ -88,10 +44,10 @@ func (m *times) publish(t *testing.T, name, note string, percentiles ...float64)
 		if p == 100 {
 			label = name + "-max"
 		}
-		result{
+		lab.Result{
 			Name: label, Unit: "ms", Ours: percentile(m[0], p), Peer: percentile(m[1], p),
 			Count: [2]int{len(m[0]), len(m[1])}, Note: note,
-		}.publish(t)
+		}.Publish(t)
 	}
 }
 
@@ -234,10 +190,10 @@ func benchLoad(t *testing.T, sides [2]*cluster, runs int) {
 			})
 			inTurn(sides, round, func(i int, c *cluster) {
 				leader := c.waitLeaderQuietly()
-				before := leader.processor(t)
+				before := lab.Processor(t, leader.proc.PID)
 				gets[n][i] = append(gets[n][i], closedLoop(c, clients[i][:n], cell, getOne)...)
 				if n == 64 {
-					spent[i] += leader.processor(t) - before
+					spent[i] += lab.Processor(t, leader.proc.PID) - before
 				}
 			})
 		}
@@ -257,7 +213,7 @@ func benchLoad(t *testing.T, sides [2]*cluster, runs int) {
 	}
 	farGets.publish(t, "etcd-get-16-followers", note+", linearizable", 50, 99)
 	perGet := func(i int) float64 { return spent[i] * 1e6 / float64(len(gets[64][i])) }
-	result{Name: "etcd-get-64-processor", Unit: "us", Ours: perGet(0), Peer: perGet(1), Note: note + ", linearizable: processor time of the leader's process for each get"}.publish(t)
+	lab.Result{Name: "etcd-get-64-processor", Unit: "us", Ours: perGet(0), Peer: perGet(1), Note: note + ", linearizable: processor time of the leader's process for each get"}.Publish(t)
 }
 
 // compact forgets the history, which would otherwise meet a witness's quota.

@@ -43,6 +43,7 @@ type accessRig struct {
 	http  []string // host:port of each witness
 	etcd  []string
 	admin *caller
+	pids  []int
 }
 
 // accessNet keeps the addresses of rigs apart.
@@ -99,6 +100,7 @@ func (r *accessRig) start(daemon, name, ip, peers string) {
 	}
 	config := filepath.Join(dir, "witnessd.yaml")
 	text := fmt.Sprintf("node: %s\ncluster: lab\ndata: data\npeers: {%s}\npeer: {listen: \"%s:7400\"}\netcd: {listen: \"%s:2379\"}\nhttp: {listen: \"%s:8080\"}\ntiming: {heartbeat: 500ms}\n", name, peers, ip, ip, ip)
+	text += "fencing: {allow_local: true}\n"
 	if r.clear {
 		text += "clear: [peer, http, etcd]\n"
 	}
@@ -111,6 +113,7 @@ func (r *accessRig) start(daemon, name, ip, peers string) {
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
 	}
+	r.pids = append(r.pids, cmd.Process.Pid)
 	r.t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		late := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() })

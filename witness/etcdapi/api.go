@@ -80,9 +80,8 @@ func (a *api) before(ctx context.Context, serializable bool) error {
 // nodes agree on it, and the alarm goes off by itself when there is room again.
 func (a *api) full() bool { return a.backend.Store().Size() > a.limits.QuotaBytes }
 
-// gatewayNetwork is the network name of the in-memory connection between the JSON
-// gateway and the gRPC server.
-const gatewayNetwork = "bufconn"
+// gatewayNetwork is the network of the peer of calls that come through the JSON gateway.
+const gatewayNetwork = "gateway"
 
 // fromGateway says whether a call comes from a JSON client.
 func fromGateway(ctx context.Context) bool {

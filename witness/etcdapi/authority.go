@@ -126,7 +126,7 @@ func (a *authentication) Authenticate(ctx context.Context, r *pb.AuthenticateReq
 	if err != nil {
 		return nil, err
 	}
-	a.lobby.Recognise(connOf(ctx), acc.name)
+	a.lobby.RecogniseShares(connOf(ctx), acc.name, acc.shares)
 	if acc.token != "" {
 		return &pb.AuthenticateResponse{Header: a.header(a.backend.Store().Revision()), Token: acc.token}, nil
 	}

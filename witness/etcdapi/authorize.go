@@ -47,14 +47,14 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 // recognise returns the account behind a call, nil without access control, and gives its connection a place among the
 // known. For late see authority.identify.
 func (a *api) recognise(ctx context.Context, late bool) (acc *account, err error) {
-	name := ""
+	name, shares := "", 0
 	if a.authority.on() {
 		if acc, err = a.authority.identify(ctx, late); err != nil {
 			return nil, err
 		}
-		name = acc.name
+		name, shares = acc.name, acc.shares
 	}
-	a.lobby.Recognise(connOf(ctx), name)
+	a.lobby.RecogniseShares(connOf(ctx), name, shares)
 	return acc, nil
 }
 

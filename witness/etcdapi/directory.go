@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"net"
 	"net/http"
 	"strings"
 
@@ -102,8 +101,11 @@ func connectionOf(_ context.Context, r *http.Request) metadata.MD {
 func asCall(r *http.Request) context.Context {
 	md := connectionOf(r.Context(), r)
 	md.Set(rpctypes.TokenFieldNameSwagger, r.Header.Values("Authorization")...)
+	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+		md.Set(rpctypes.TokenFieldNameGRPC, r.Header.Values("Token")...)
+	}
 	md.Set(rpctypes.TokenFieldNameGRPC, r.Header.Values("Grpc-Metadata-Token")...)
-	return peer.NewContext(metadata.NewIncomingContext(r.Context(), md), &peer.Peer{Addr: &net.UnixAddr{Net: gatewayNetwork}})
+	return peer.NewContext(metadata.NewIncomingContext(r.Context(), md), gatewayPeer)
 }
 
 func fromClientHeader(name string) bool {

@@ -3,18 +3,16 @@ package etcdapi
 import (
 	"context"
 	"encoding/json"
-	"math"
-	"net"
+	"errors"
 	"net/http"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
-	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -60,17 +58,10 @@ func (m *marshaler) Marshal(v any) ([]byte, error) {
 	return m.JSONPb.Marshal(v)
 }
 
-// newGateway returns the handler of /v3/ and the connection that it uses, which the
-// caller closes.
-func newGateway(ctx context.Context, link *bufconn.Listener) (http.Handler, *grpc.ClientConn, error) {
-	conn, err := grpc.NewClient("passthrough:///gateway",
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return link.DialContext(ctx) }),
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
-	)
-	if err != nil {
-		return nil, nil, err
-	}
+// newGateway returns the handler of /v3/.
+func newGateway(ctx context.Context, a *api) (http.Handler, error) {
+	conn := &local{api: a, calls: map[string]func(context.Context, func(any) error) (any, error){}, streams: map[string]func(grpc.ServerStream) error{}}
+	a.register(conn)
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
 		runtime.WithErrorHandler(writeError),
@@ -81,16 +72,19 @@ func newGateway(ctx context.Context, link *bufconn.Listener) (http.Handler, *grp
 			return name, pass && fromClientHeader(name)
 		}),
 	)
-	for _, register := range []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
-		gw.RegisterKVHandler, gw.RegisterWatchHandler, gw.RegisterLeaseHandler,
-		gw.RegisterClusterHandler, gw.RegisterMaintenanceHandler, gw.RegisterAuthHandler,
-	} {
-		if err := register(ctx, mux, conn); err != nil {
-			_ = conn.Close()
-			return nil, nil, err
-		}
-	}
-	return mux, conn, nil
+	err := errors.Join(
+		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(conn)),
+		gw.RegisterWatchHandlerClient(ctx, mux, pb.NewWatchClient(conn)),
+		gw.RegisterLeaseHandlerClient(ctx, mux, pb.NewLeaseClient(conn)),
+		gw.RegisterClusterHandlerClient(ctx, mux, pb.NewClusterClient(conn)),
+		gw.RegisterMaintenanceHandlerClient(ctx, mux, pb.NewMaintenanceClient(conn)),
+		gw.RegisterAuthHandlerClient(ctx, mux, pb.NewAuthClient(conn)),
+	)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer := new(writing)
+		defer answer.done()
+		mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), writingKey{}, answer)))
+	}), err
 }
 
 // writeError answers a failed request, or breaks the connection where the client

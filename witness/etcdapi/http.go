@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"quorate/witness/lobby"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -37,8 +39,16 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 	return http.HandlerFunc(func(inner http.ResponseWriter, r *http.Request) {
 		w := newPatientWriter(inner, a.limits.Patience)
 		defer w.expired.Stop()
+		guest := a.lobby.Guest(r.RemoteAddr)
+		if !guest.Known() && r.Method == http.MethodPost {
+			guest = a.welcome(asCall(r))
+		}
 		switch {
-		case r.ProtoMajor != 2 || !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
+		case r.ProtoMajor != 2:
+			a.lobby.Bodies(plain).ServeHTTP(w, r)
+		case !guest.Take(0): // streams and bodies of HTTP/2 are counted by windows
+			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCRequestTooManyRequests)
+		case !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
 			plain.ServeHTTP(w, r)
 		case r.URL.Path == pb.Watch_Watch_FullMethodName, r.URL.Path == pb.Lease_LeaseKeepAlive_FullMethodName:
 			rpc.ServeHTTP(w, r)
@@ -122,6 +132,8 @@ func (a *api) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	switch {
 	case errors.As(err, &tooLarge):
 		return nil, rpctypes.ErrGRPCRequestTooLarge
+	case errors.Is(err, lobby.ErrFull):
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		panic(http.ErrAbortHandler) // whoever sends this slowly waits for no answer
 	case err != nil:

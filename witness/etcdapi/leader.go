@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -97,20 +96,4 @@ func required(ctx context.Context) bool {
 	md, _ := metadata.FromIncomingContext(ctx)
 	v := md.Get(rpctypes.MetadataRequireLeaderKey)
 	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader
-}
-
-// unary refuses calls that require a leader when there is none.
-func (l *leaderWatch) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if required(ctx) && !l.backend.Status().HasLeader {
-		return nil, rpctypes.ErrGRPCNoLeader
-	}
-	return next(ctx, req)
-}
-
-// stream does the same for streams; they watch gone themselves afterwards.
-func (l *leaderWatch) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if required(ss.Context()) && !l.backend.Status().HasLeader {
-		return rpctypes.ErrGRPCNoLeader
-	}
-	return next(srv, ss)
 }

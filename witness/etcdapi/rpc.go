@@ -7,8 +7,11 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/encoding"
+	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
@@ -29,25 +32,48 @@ func newRPC(a *api, s *sessions, more ...grpc.ServerOption) *grpc.Server {
 	rpc := grpc.NewServer(append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(recvBytes),
 		grpc.MaxSendMsgSize(math.MaxInt32),
-		grpc.ChainUnaryInterceptor(requestCame, a.leader.unary, a.unary),
-		grpc.ChainStreamInterceptor(s.watchingRPC, a.leader.stream, a.stream),
+		grpc.ForceServerCodecV2(holdingCodec{encoding.GetCodecV2(grpcproto.Name)}),
+		grpc.ChainUnaryInterceptor(requestCame, a.aroundCall),
+		grpc.ChainStreamInterceptor(s.watchingRPC, a.aroundStream),
 	}, more...)...)
+	a.register(rpc)
+	return rpc
+}
+
+// aroundCall is what every call goes through, of gRPC or JSON.
+func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if required(ctx) && !a.backend.Status().HasLeader {
+		return nil, rpctypes.ErrGRPCNoLeader
+	}
+	return a.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return a.holdUnary(ctx, req, info, next) })
+}
+
+// aroundStream is the same for streams; they look out for the loss of the leader themselves afterwards.
+func (a *api) aroundStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+	if required(ss.Context()) && !a.backend.Status().HasLeader {
+		return rpctypes.ErrGRPCNoLeader
+	}
+	return a.stream(srv, ss, info, next)
+}
+
+func (a *api) register(rpc grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(rpc, &keyspace{api: a})
 	pb.RegisterWatchServer(rpc, &watches{api: a})
 	pb.RegisterLeaseServer(rpc, &leases{api: a})
 	pb.RegisterClusterServer(rpc, &members{api: a})
 	pb.RegisterMaintenanceServer(rpc, &maintenance{api: a})
 	pb.RegisterAuthServer(rpc, &authentication{api: a})
-	return rpc
 }
 
 // forClients are the options of the server that has connections of clients.
 func (a *api) forClients() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.Creds(handshaken{patience: a.limits.Patience}),
+		grpc.Creds(handshaken{}),
 		grpc.ConnectionTimeout(openingTime),
 		grpc.MaxConcurrentStreams(streamsPerConn),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.StaticStreamWindowSize(64 << 10), // what a stream can send that nobody reads
+		grpc.StaticConnWindowSize(1 << 20),
 		grpc.InTapHandle(a.requestInTime),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout}),
 		// grpc-go's default of 5 min makes etcd clients fail with "too_many_pings". A ping
@@ -64,7 +90,6 @@ func (a *api) forClients() []grpc.ServerOption {
 // is TLS, before the gRPC server gets them.
 type handshaken struct {
 	credentials.TransportCredentials // only for clients: not set
-	patience                         time.Duration
 }
 
 // clientConn is the authentication information of a client's connection.
@@ -78,7 +103,7 @@ func (h handshaken) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if c, ok := raw.(*grpcConn); ok && c.tls != nil {
 		info.State, info.SecurityLevel = *c.tls, credentials.PrivacyAndIntegrity
 	}
-	return newWindows(raw, h.patience), info, nil
+	return raw, info, nil
 }
 
 // Info implements credentials.TransportCredentials.
@@ -91,8 +116,11 @@ func (h handshaken) Clone() credentials.TransportCredentials { return h }
 type timerKey struct{}
 
 // requestInTime bounds the time for the request of a unary call, which must come at
-// once. Streams may be quiet.
+// once. Streams may be quiet. It refuses a client that has no room for another call.
 func (a *api) requestInTime(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if !a.welcome(ctx).Take(0) {
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	}
 	switch info.FullMethodName {
 	case pb.Watch_Watch_FullMethodName, pb.Lease_LeaseKeepAlive_FullMethodName:
 		return ctx, nil

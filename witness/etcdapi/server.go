@@ -11,11 +11,11 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/test/bufconn"
 
 	"quorate/witness"
 	"quorate/witness/lobby"
@@ -60,6 +60,7 @@ type Server struct {
 	ProgressInterval time.Duration
 
 	sessions sessions
+	running  atomic.Pointer[api]
 }
 
 // Sessions lists the client hosts with open connections, sorted by address.
@@ -82,26 +83,25 @@ func (s *Server) Run(ctx context.Context) error {
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {
 		return err
 	}
+	s.running.Store(a)
 	rpc, inner := newRPC(a, &s.sessions, a.forClients()...), newRPC(a, &s.sessions, grpc.MaxConcurrentStreams(math.MaxUint32))
-	link := bufconn.Listen(1 << 20)
-	gateway, conn, err := newGateway(ctx, link)
+	gateway, err := newGateway(ctx, a)
 	if err != nil {
 		return fmt.Errorf("etcd API: building the JSON gateway: %w", err)
 	}
 	web := s.webServer(a, inner, gateway)
 	port := newSplitter(&countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Lobby}, s.TLS, s.Log)
-	port.refused = s.Refused
+	port.refused, port.patience = s.Refused, a.limits.Patience
 	s.Log.Info("etcd API is served", "addr", port.l.Addr().String(), "tls", s.TLS != nil)
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.leader.run(ctx) })
 	g.Go(port.run)
 	g.Go(func() error { return served("its gRPC server", rpc.Serve(port.rpc)) })
-	g.Go(func() error { return served("the link of its JSON gateway", inner.Serve(link)) })
 	g.Go(func() error { return served("its HTTP server", web.Serve(port.web)) })
 	g.Go(func() error {
 		<-ctx.Done()
-		// Streams first, or the requests below would never be finished; the gateway's
+		// Streams first, or the requests below would never be finished; the inner
 		// server last, since requests of the HTTP server go through it.
 		close(stopping)
 		port.stop()
@@ -117,7 +117,6 @@ func (s *Server) Run(ctx context.Context) error {
 		})
 		both.Wait()
 		hurry()
-		_ = conn.Close()
 		inner.Stop()
 		return nil
 	})
@@ -135,7 +134,8 @@ func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http
 		ReadHeaderTimeout: openingTime,
 		IdleTimeout:       idleTimeout,
 		Protocols:         new(http.Protocols),
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: streamsPerConn},
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: streamsPerConn, MaxReadFrameSize: maxFrame},
+		MaxHeaderBytes:    maxHeaderBytes / 4,
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug), // faults of clients
 	}
 	web.Protocols.SetHTTP1(true)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"quorate/witness/kv"
+	"quorate/witness/lobby"
 )
 
 // One share, see [User.Shares]. Each member of a Patroni cluster has a lease and a watch, and makes a few calls in a turn.
@@ -21,7 +22,7 @@ const (
 	shareWatches = 64
 	shareRate    = 200  // units a second: a call is one, and each KiB that it sends or gets another
 	shareBurst   = 2048 // the largest request fits
-	entryUnits   = 4    // more for a call that every witness writes to its disk
+	entryUnits   = 4    // what every witness writes to its disk and keeps in its history counts so many times
 	// shareWait is for how long a call is held back before it is refused. A client that is only refused asks again at once.
 	shareWait = time.Second
 )
@@ -71,7 +72,7 @@ func (u *usage) pace(ctx context.Context, req any) error {
 		if key := keyOf(req); units < 4 && (strings.HasSuffix(key, "/leader") || strings.HasSuffix(key, "/sync") || strings.Contains(key, "/members/")) {
 			limiter = u.elections
 		}
-		units += entryUnits
+		units = min(units*entryUnits+1, shareBurst)
 	}
 	ctx, cancel := context.WithTimeout(ctx, shareWait)
 	defer cancel()
@@ -83,7 +84,7 @@ func (u *usage) pace(ctx context.Context, req any) error {
 
 // answered makes the next requests pay for an answer.
 func (u *usage) answered(res any) {
-	if u != nil {
+	if u != nil && u.calls.Tokens() > -shareBurst { // a debt is paid within seconds
 		u.calls.ReserveN(time.Now(), min(kibibytes(res), shareBurst))
 	}
 }
@@ -126,4 +127,23 @@ func (a *api) usesQuota(t *kv.TxnRequest) bool {
 		}
 	}
 	return false
+}
+
+// Uses says how full the key space is, and who has used most of their leases, watches, calls, connections and memory.
+func (s *Server) Uses() []lobby.Use {
+	a := s.running.Load()
+	if a == nil {
+		return nil
+	}
+	store := a.backend.Store()
+	leases, watches, calls := lobby.Use{What: "leases", Limit: shareLeases}, lobby.Use{What: "watches"}, lobby.Use{What: "calls", Limit: shareBurst}
+	watches.Consider("", int(a.watchCount.Load()), a.limits.Watches)
+	for name, found := range a.usages.byOwner.Range {
+		owner, u := name.(string), found.(*usage)
+		burst := u.calls.Burst()
+		leases.Consider(owner, store.LeasesOf(owner), burst/shareBurst*shareLeases)
+		watches.Consider(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
+		calls.Consider(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
+	}
+	return append(s.Lobby.Uses(), lobby.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls)
 }

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/net/http2"
 )
 
 // splitter gives each connection of a port to one of two servers: gRPC clients to
@@ -25,6 +27,7 @@ type splitter struct {
 	rpc, web  *handoff
 	log       *slog.Logger
 	refused   func(remote net.Addr, err error) // may be nil
+	patience  time.Duration                    // see Limits
 	mu        sync.Mutex
 	stopped   bool
 	unsettled map[net.Conn]struct{} // whose protocol is not known yet
@@ -120,14 +123,18 @@ func (s *splitter) settle(raw *countedConn) {
 		return
 	}
 	verdict, head, err := opening(conn)
-	switch {
-	case err != nil:
+	if err != nil {
 		_ = conn.Close()
-	case verdict == speaksGRPC:
+		return
+	}
+	if conn = (&replayed{conn, bytes.NewReader(head)}); bytes.HasPrefix(head, []byte(http2.ClientPreface)) {
+		conn = newWindows(conn, s.patience, s.l.lobby.Guest(raw.RemoteAddr().String()))
+	}
+	if verdict == speaksGRPC {
 		raw.ack = nil // such clients do not wait for acknowledgements
-		s.rpc.give(&grpcConn{replayed{conn, bytes.NewReader(head)}, secured})
-	default:
-		s.web.give(&webConn{replayed{conn, bytes.NewReader(head)}, secured})
+		s.rpc.give(&grpcConn{conn, secured})
+	} else {
+		s.web.give(&webConn{conn, secured})
 	}
 }
 
@@ -160,11 +167,11 @@ func speaksClearHTTP(head [5]byte) bool {
 // grpcConn and webConn are connections whose protocol is known.
 type (
 	grpcConn struct {
-		replayed
+		net.Conn
 		tls *tls.ConnectionState
 	}
 	webConn struct {
-		replayed
+		net.Conn
 		tls *tls.ConnectionState
 	}
 )

@@ -238,12 +238,14 @@ func (ws *watchStream) flush(w *watch, b *batch, rev int64) error {
 	if len(b.events) == 0 {
 		return nil
 	}
-	if _, err := ws.mayWatch(ws.out.Context(), w.lo, w.hi, true); err != nil {
+	acc, err := ws.mayWatch(ws.out.Context(), w.lo, w.hi, true)
+	if err != nil {
 		return err // it was taken away since the watch began
 	}
 	w.quiet = false
 	res := &pb.WatchResponse{Header: ws.header(rev), WatchId: w.id, Events: b.events}
 	*b = batch{}
+	ws.usages.of(acc).answered(res)
 	if !w.fragment {
 		return ws.send(res)
 	}
@@ -288,4 +290,10 @@ func (ws *watchStream) reportProgress() error {
 	return ws.send(&pb.WatchResponse{Header: ws.header(store.Revision()), WatchId: noWatchID})
 }
 
-func (ws *watchStream) send(res *pb.WatchResponse) error { return ws.out.Send(res) }
+func (ws *watchStream) send(res *pb.WatchResponse) error {
+	m, ok := ws.hold(ws.out.Context(), res, ws.limits.Patience)
+	if !ok {
+		return rpctypes.ErrGRPCTimeout // clients watch anew, from where they were
+	}
+	return ws.out.SendMsg(m)
+}

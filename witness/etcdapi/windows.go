@@ -1,10 +1,13 @@
 package etcdapi
 
 import (
+	"context"
 	"encoding/binary"
 	"net"
 	"sync"
 	"time"
+
+	"quorate/witness/lobby"
 
 	"golang.org/x/net/http2"
 )
@@ -13,10 +16,14 @@ import (
 // 9113, 5.2) and ends the connection when the client leaves a window closed for too
 // long. The gRPC library itself would keep what such a client does not take: a unary
 // call is over for it when its response waits for room, and the next one may come.
+//
+// It also counts the open streams, and what was sent on them, against the memory of the client.
 type windows struct {
 	net.Conn
 	patience time.Duration
 	in, out  frames
+	guest    *lobby.Guest
+	grew     bool // by more than a small request, with the last read
 
 	mu      sync.Mutex
 	initial int64              // room of a new stream
@@ -32,23 +39,33 @@ type windows struct {
 type window struct {
 	room  int64
 	since time.Time // when it was used up; zero if there is room
+
+	inbound
+	headers int // bytes
+	counted int // of these two, beyond a small request
 }
 
 const initialWindow = 65535 // RFC 9113, 6.9.2
 
-func newWindows(conn net.Conn, patience time.Duration) *windows {
+func newWindows(conn net.Conn, patience time.Duration, guest *lobby.Guest) *windows {
 	w := &windows{
-		Conn: conn, patience: patience, in: frames{skip: len(http2.ClientPreface)},
+		Conn: conn, guest: guest, patience: patience, in: frames{skip: len(http2.ClientPreface)},
 		initial: initialWindow, whole: window{room: initialWindow}, streams: map[uint32]*window{},
 	}
+	w.in.data = w.data
 	w.expired = time.AfterFunc(patience, w.expire)
 	w.expired.Stop()
 	return w
 }
 
 func (w *windows) Read(p []byte) (int, error) {
+	// A library that has begun to read a request cannot be told to stop.
+	if w.grew && !w.guest.Await(context.Background(), 0, shareWait) {
+		_ = w.Close()
+	}
 	n, err := w.Conn.Read(p)
 	w.mu.Lock()
+	w.grew = false
 	w.in.feed(p[:n], w.received)
 	tooMany := len(w.streams) > 2*streamsPerConn // it was told the limit
 	w.mu.Unlock()
@@ -78,13 +95,18 @@ func (w *windows) Close() error {
 // received needs the lock.
 func (w *windows) received(f *frames) {
 	switch f.kind {
-	case http2.FrameHeaders:
+	case http2.FrameHeaders, http2.FrameContinuation:
 		if f.stream > w.last {
 			w.last = f.stream
 			w.streams[f.stream] = &window{room: w.initial}
+			w.guest.Hold(streamBytes)
+		}
+		if s := w.streams[f.stream]; s != nil {
+			s.headers += f.size
+			w.count(s)
 		}
 	case http2.FrameRSTStream:
-		delete(w.streams, f.stream)
+		w.end(f.stream)
 	case http2.FrameWindowUpdate:
 		if len(f.payload) != 4 {
 			return
@@ -114,10 +136,37 @@ func (w *windows) sent(f *frames) {
 		w.change(&w.whole, -int64(f.size))
 		if s := w.streams[f.stream]; s != nil {
 			w.change(s, -int64(f.size))
+			s.unanswered = s.unfinished
+			w.count(s)
 		}
 	}
 	if f.kind == http2.FrameRSTStream || (f.kind == http2.FrameData || f.kind == http2.FrameHeaders) && f.flags.Has(http2.FlagDataEndStream) {
-		delete(w.streams, f.stream)
+		w.end(f.stream)
+	}
+}
+
+// data needs the lock.
+func (w *windows) data(f *frames, p []byte) {
+	if s := w.streams[f.stream]; s != nil {
+		s.opaque = s.opaque || f.flags.Has(http2.FlagDataPadded)
+		s.feed(p)
+		w.grew = w.count(s) > 0 || w.grew
+	}
+}
+
+// count brings up to date what a stream holds, and returns how much more that is.
+func (w *windows) count(s *window) int {
+	more := max(0, s.headers+s.unanswered-smallBytes) - s.counted
+	if s.counted += more; more != 0 {
+		w.guest.Hold(more)
+	}
+	return more
+}
+
+func (w *windows) end(stream uint32) {
+	if s := w.streams[stream]; s != nil {
+		w.guest.Hold(-streamBytes - s.counted)
+		delete(w.streams, stream)
 	}
 }
 
@@ -160,58 +209,5 @@ func (w *windows) expire() {
 	w.mu.Unlock()
 	if !oldest.IsZero() && left <= 0 {
 		_ = w.Close()
-	}
-}
-
-// frames cuts one direction of an HTTP/2 connection into frames.
-type frames struct {
-	skip int // bytes before the first frame
-
-	head    [frameHeader]byte
-	have    int // bytes of head
-	rest    int // bytes of the payload that are still to come
-	keep    bool
-	payload []byte // of settings and window updates
-
-	size   int
-	kind   http2.FrameType
-	flags  http2.Flags
-	stream uint32
-}
-
-// feed calls whole for each frame that p completes. Frames of which the payload does
-// not matter are complete with their header.
-func (f *frames) feed(p []byte, whole func(*frames)) {
-	n := min(f.skip, len(p))
-	f.skip -= n
-	for p = p[n:]; len(p) > 0; {
-		if f.rest > 0 {
-			n := min(f.rest, len(p))
-			if f.keep {
-				f.payload = append(f.payload, p[:n]...)
-			}
-			f.rest -= n
-			p = p[n:]
-			if f.keep && f.rest == 0 {
-				whole(f)
-			}
-			continue
-		}
-		n := copy(f.head[f.have:], p)
-		f.have += n
-		p = p[n:]
-		if f.have < frameHeader {
-			return
-		}
-		f.have = 0
-		h := f.head
-		f.size = int(h[0])<<16 | int(h[1])<<8 | int(h[2])
-		f.kind, f.flags, f.stream = http2.FrameType(h[3]), http2.Flags(h[4]), binary.BigEndian.Uint32(h[5:])&^(1<<31)
-		f.rest, f.payload = f.size, f.payload[:0]
-		// Longer ones are a fault, after which the server closes the connection.
-		f.keep = (f.kind == http2.FrameSettings || f.kind == http2.FrameWindowUpdate) && f.size > 0 && f.size <= maxFrame
-		if !f.keep {
-			whole(f)
-		}
 	}
 }

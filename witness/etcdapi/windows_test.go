@@ -15,7 +15,7 @@ import (
 // looked at. What either of them sends is read at once.
 func peers(t *testing.T) (client, server *http2.Framer, w *windows) {
 	a, b := net.Pipe()
-	w = newWindows(b, time.Minute)
+	w = newWindows(b, time.Minute, nil)
 	for _, end := range []net.Conn{a, w} {
 		go func() { _, _ = io.Copy(io.Discard, end) }()
 	}

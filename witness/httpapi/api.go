@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 
 	"quorate/hw"
 	"quorate/witness"
+	"quorate/witness/lobby"
 	"quorate/witness/manifest"
 )
 
@@ -102,6 +104,8 @@ type Options struct {
 	Drift Drift
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
+	// Room says how full the ports of this witness are; may be nil.
+	Room func() []lobby.Use
 	// Updates takes new versions of the machine; nil if it is no appliance.
 	Updates Updates
 	// Secrets seals what must not be in the log in clear; nil leaves it as it is.
@@ -229,7 +233,10 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return // before its body was read
 	}
 	if r.Body != nil && r.Body != http.NoBody {
-		if err := dw.takeBody(r, a.bodyLimit(r)); err != nil {
+		if err := dw.takeBody(r, a.bodyLimit(r)); errors.Is(err, lobby.ErrFull) {
+			a.refuse(dw, errorf(witness.CodeExhausted, "%s; send one at a time", err))
+			return
+		} else if err != nil {
 			panic(http.ErrAbortHandler) // the client is too slow or gone: nobody is there to answer
 		}
 	}

@@ -111,23 +111,6 @@ func trustAttention(s *witness.State, sees func(cluster, host string) bool, told
 	return out
 }
 
-// roomAttention names the clusters that have used three quarters of their room for keys.
-func roomAttention(s *witness.State, sees func(cluster, host string) bool, most int) []Attention {
-	var out []Attention
-	for name, c := range s.Clusters() {
-		key, used := s.RoomUsed(c)
-		if used < 0.75 || len(out) >= most || !sees(name, "") {
-			continue
-		}
-		what, do := "keys that Patroni does not need have", witness.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
-		if key != "" {
-			what, do = "the key "+key+" has", witness.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
-		}
-		out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, witness.ClusterRoom>>10), Do: []witness.Remedy{do}})
-	}
-	return out
-}
-
 // pathFaults says why the fence devices of a host do not work, each reason once.
 func pathFaults(s *witness.State, host string) string {
 	var out []string

@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/lobby"
 )
 
 // How much the witnesses can still lose, as version 0.1 words it.
@@ -40,6 +41,7 @@ type StatusBody struct {
 	Members    []NodeMember      `json:"members"`
 	Clusters   map[string]int    `json:"clusters" doc:"how many clusters are in which state, for clients of version 0.1"`
 	Attention  []Attention       `json:"attention" doc:"what is not as it should be"`
+	Room       []lobby.Use       `json:"room,omitempty" doc:"how full the witness that answers is"`
 	Pending    []*witness.Action `json:"pending" doc:"actions that wait for an executor"`
 }
 
@@ -92,6 +94,10 @@ func (a *API) status(s *witness.State, sees func(cluster, host string) bool) Sta
 	}
 	out.Health = witness.Headline(out.Witnesses, clusters)
 	out.Attention = a.attention(s, n, healths, sees)
+	if a.opts.Room != nil && sees("", "") {
+		out.Room = a.opts.Room()
+		out.Attention = append(out.Attention, RoomAttention(n.Name, out.Room)...)
+	}
 	return out
 }
 

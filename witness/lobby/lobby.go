@@ -14,14 +14,28 @@ import (
 	"sync"
 )
 
-// maxFamiliar bounds the addresses that are remembered.
-const maxFamiliar = 1 << 16
+const (
+	// SharePlaces is how many connections an owner has for each of its shares.
+	SharePlaces = 64
+
+	defaultStrangers = 256
+	defaultKnown     = 4096
+	fewStrangers     = 64      // each may cost the buffers of TLS and HTTP/2
+	maxFamiliar      = 1 << 16 // addresses that are remembered
+)
 
 // Lobby has the places of one port. The zero value is ready; set the limits before its first use.
 type Lobby struct {
 	Strangers int // places for strangers, and as many for familiar addresses; default 256
 	Known     int // places for those who have said who they are; default 4096
 
+	// Expected says whether an address is familiar from the start, because it is declared; may be nil.
+	Expected func(netip.Addr) bool
+	// Closed says whether clients have to say who they are; may be nil. Then strangers share a few places only, and a
+	// familiar address has as many.
+	Closed func() bool
+
+	held                       struct{ strangers, shared, free int } // bytes beyond the allowances
 	mu                         sync.Mutex
 	strangers, returning, kept places
 	byRemote                   map[string]*Guest
@@ -37,12 +51,15 @@ type Guest struct {
 	evict  func()
 	in     *places // nil when it has left
 	party  string  // its network, address or owner
+	shares int     // of its owner
+	held   int     // bytes
 }
 
 // places of one kind; each party has its guests in the order in which they came.
 type places struct {
 	taken   int
 	parties map[string][]*Guest
+	held    map[string]int // bytes beyond the allowances
 }
 
 // Enter gives a place to a new connection. evict closes it if it has to make room later; it must not block.
@@ -54,23 +71,34 @@ func (l *Lobby) Enter(remote net.Addr, evict func()) *Guest {
 	l.entered++
 	g := &Guest{lobby: l, remote: remote.String(), number: l.entered, evict: evict}
 	l.byRemote[g.remote] = g
-	if addr := address(g.remote); l.familiar[addr] {
+	if addr := address(g.remote); l.familiar[addr] || l.Expected != nil && l.Expected(addr) {
 		g.move(&l.returning, addr.String())
 	} else {
 		g.move(&l.strangers, network(addr))
 	}
 	var out *Guest
-	if g.in.taken > cmp.Or(l.Strangers, 256) {
+	if few := l.few(); g.in.taken > cmp.Or(l.Strangers, defaultStrangers) || len(g.in.parties[g.party]) > few || g.in == &l.strangers && g.in.taken > few {
 		out = g.in.largest()[0]
 	}
 	l.unlock(out)
 	return g
 }
 
+func (l *Lobby) few() int {
+	n := cmp.Or(l.Strangers, defaultStrangers)
+	if l.Closed != nil && l.Closed() {
+		return min(n, fewStrangers)
+	}
+	return n
+}
+
 // Recognise says whose the connection from remote, ip:port, is. The first word counts. Where nobody has to say who they
 // are, owner is "" after a request that makes sense, and the network stands in for it. When all places of the known are
 // taken, the owner who has most loses the newest one: the older ones are at work.
-func (l *Lobby) Recognise(remote, owner string) {
+func (l *Lobby) Recognise(remote, owner string) { l.RecogniseShares(remote, owner, 0) }
+
+// RecogniseShares is Recognise for an owner with a budget. Beyond it, the owner's address that has most loses its newest.
+func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
 	l.mu.Lock()
 	var out *Guest
 	if g := l.byRemote[remote]; g != nil && g.in != &l.kept {
@@ -78,8 +106,11 @@ func (l *Lobby) Recognise(remote, owner string) {
 		if len(l.familiar) < maxFamiliar {
 			l.familiar[addr] = true
 		}
+		g.shares = shares
 		g.move(&l.kept, cmp.Or(owner, network(addr)))
-		if l.kept.taken > cmp.Or(l.Known, 4096) {
+		if own := l.kept.parties[g.party]; shares > 0 && len(own) > shares*SharePlaces {
+			out = greediest(own)
+		} else if l.kept.taken > cmp.Or(l.Known, defaultKnown) {
 			if most := l.kept.largest(); len(most) > len(l.kept.parties[g.party]) {
 				g = most[len(most)-1]
 			}
@@ -121,6 +152,8 @@ func (l *Lobby) Count() (strangers, known int, evicted uint64) {
 }
 
 func (g *Guest) move(to *places, party string) {
+	g.book(-1)
+	defer g.book(1)
 	if from := g.in; from != nil {
 		from.taken--
 		from.parties[g.party] = slices.DeleteFunc(from.parties[g.party], func(o *Guest) bool { return o == g })
@@ -132,7 +165,7 @@ func (g *Guest) move(to *places, party string) {
 		return
 	}
 	if to.parties == nil {
-		to.parties = map[string][]*Guest{}
+		to.parties, to.held = map[string][]*Guest{}, map[string]int{}
 	}
 	to.taken++
 	to.parties[party] = append(to.parties[party], g)
@@ -146,6 +179,18 @@ func (p *places) largest() (most []*Guest) {
 		}
 	}
 	return most
+}
+
+// greediest returns the newest guest of the address that has most.
+func greediest(guests []*Guest) (out *Guest) {
+	has, most := map[netip.Addr]int{}, 0
+	for _, g := range guests {
+		addr := address(g.remote)
+		if has[addr]++; has[addr] >= most {
+			out, most = g, has[addr]
+		}
+	}
+	return out
 }
 
 func address(remote string) netip.Addr {

@@ -47,3 +47,26 @@ func TestWhoMakesRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestSharesAndFewStrangers(t *testing.T) {
+	l := &Lobby{Closed: func() bool { return true }, Expected: func(a netip.Addr) bool { return a.String() == "192.0.2.1" }}
+	enter := func(remote, owner string) *Guest {
+		g := l.Enter(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote)), func() {})
+		if owner != "" {
+			l.RecogniseShares(remote, owner, 1)
+		}
+		return g
+	}
+	declared := enter("192.0.2.1:1", "")
+	for n := range 200 {
+		enter(fmt.Sprintf("198.51.100.%d:1", n), "").Take(1 << 20)
+		enter(fmt.Sprintf("192.0.2.2:%d", n+1), "pg").Take(1 << 20)
+	}
+	sibling, other := enter("192.0.2.3:1", "pg"), enter("192.0.2.4:1", "other")
+	if strangers, known, _ := l.Count(); strangers > fewStrangers+1 || known != SharePlaces+1 || l.held.strangers > 1<<20 || l.held.shared > ShareBytes+1<<20 {
+		t.Errorf("%d strangers, %d known, they hold %+v", strangers, known, l.held)
+	}
+	if !declared.Take(Allowance) || !sibling.Take(Allowance) || sibling.Take(1) || !other.Take(8<<20) {
+		t.Error("each has its allowance, and each owner its own memory")
+	}
+}

@@ -22,7 +22,7 @@ type Node struct {
 	opts     Options
 	id       identity
 	stores   *stores
-	cache    *raft.LogCache
+	cache    raft.LogStore
 	port     *port
 	links    *links
 	book     *peerBook
@@ -104,7 +104,7 @@ func Open(o Options) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(err, st.close(), ln.Close())
 	}
-	n := &Node{opts: o, id: id, stores: st, cache: cache, book: book, machine: newMachine(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
+	n := &Node{opts: o, id: id, stores: st, cache: smallEntries{cache, st.log}, book: book, machine: newMachine(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
 	n.recall.m, n.recall.back = m, make(chan error, 1)
 	n.recall.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
 	n.recall.generation, st.log.restored = generation, n.restored

@@ -368,3 +368,6 @@ func (l raftLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	defer cancel()
 	return l.port.dial(ctx, kindRaft, l.port.named(string(addr)), string(addr))
 }
+
+// Uses says how many places strangers have taken at the port between witnesses.
+func (n *Node) Uses() []lobby.Use { return n.port.lobby.Uses()[:1] }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -195,4 +196,18 @@ func (s watchedStable) SetUint64(k []byte, v uint64) error {
 		return nil
 	}
 	return err
+}
+
+// smallEntries keeps large entries out of a cache that counts entries, not bytes.
+type smallEntries struct {
+	*raft.LogCache
+	disk raft.LogStore
+}
+
+// StoreLogs leaves nothing stale in the cache: entries are only replaced after DeleteRange, which empties it.
+func (c smallEntries) StoreLogs(logs []*raft.Log) error {
+	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return len(l.Data) > 8<<10 }) {
+		return c.disk.StoreLogs(logs)
+	}
+	return c.LogCache.StoreLogs(logs)
 }

@@ -54,7 +54,10 @@ func TestWritesEndAndBegin(t *testing.T) {
 					}
 					return
 				}
-				if _, err := http.ReadRequest(bufio.NewReader(b)); err == nil {
+				if r, err := http.ReadRequest(bufio.NewReader(b)); err == nil {
+					if r.URL.Path == "/patroni" && text != takes {
+						time.Sleep(time.Second) // as Patroni does, before it tries its query again
+					}
 					_, _ = fmt.Fprintf(b, "HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
 				}
 			}()

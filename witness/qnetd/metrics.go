@@ -1,6 +1,10 @@
 package qnetd
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"quorate/witness/lobby"
+)
 
 // metrics of one witness's clients.
 type metrics struct {
@@ -56,3 +60,6 @@ func (s *Server) Collect(ch chan<- prometheus.Metric) {
 func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.strangers, m.contact}
 }
+
+// Uses says how many places are taken.
+func (s *Server) Uses() []lobby.Use { return s.lobby.Uses()[:2] }

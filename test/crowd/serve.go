@@ -1,0 +1,23 @@
+package crowd
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+)
+
+// Serve answers the probes of witnesses as a primary does, until ctx ends.
+func Serve(ctx context.Context, address string, port int) error {
+	l, err := net.Listen("tcp", net.JoinHostPort(address, strconv.Itoa(port)))
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"state":"running","role":"primary","xlog":{"location":1}}`)
+	})}
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	go func() { _ = server.Serve(l) }()
+	return nil
+}

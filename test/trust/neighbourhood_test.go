@@ -1,0 +1,182 @@
+//go:build integration
+
+package trust
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"quorate/fencing/simulated"
+	"quorate/test/crowd"
+	"quorate/test/lab"
+	"quorate/witness"
+)
+
+// Beside bad neighbours, primaries that have to reconnect for each turn keep their lease and their power, and those that
+// die are followed. With QUORATE_NEIGHBOURS=each every neighbour is measured by itself, in turns with none.
+func TestNeighboursCostNoFailover(t *testing.T) {
+	if os.Getenv("QUORATE_NEIGHBOURS") != "each" {
+		neighbourhood(t, 2, 15*time.Second, "all")
+		return
+	}
+	for _, bad := range badNeighbours {
+		t.Run(bad.name, func(t *testing.T) {
+			var outage, longest, memory [2]float64
+			for i, name := range []string{"none", bad.name} {
+				t.Run(name, func(t *testing.T) { outage[i], longest[i], memory[i] = neighbourhood(t, 20, 6*time.Second, name) })
+			}
+			publish := func(what, unit string, v [2]float64) {
+				lab.Result{Name: "neighbour-" + bad.name + "-" + what, Unit: unit, Ours: v[1], Peer: v[0], Count: [2]int{20, 20}, Note: "the peer is ourselves without it"}.Publish(t)
+			}
+			publish("outage-p50", "s", outage)
+			publish("outage-max", "s", longest)
+			if publish("memory", "MiB", memory); memory[1] > 1.5*memory[0] {
+				t.Error("more than 1.5 times the memory")
+			}
+		})
+	}
+}
+
+// pair is a database whose first member leads.
+type pair struct {
+	members [2]*crowd.Member
+	kill    [2]context.CancelFunc
+	off     [2]atomic.Bool
+	doomed  atomic.Bool
+	died    atomic.Int64 // in Unix nanoseconds
+}
+
+// neighbourhood runs n pairs that reconnect and n that fail over. It returns the median and the longest time from a death
+// to the successor in seconds, and the most memory that a witness ever had in MiB.
+func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (median, longest, memory float64) {
+	r := newAccessRig(t, false)
+	ctx, cancel := context.WithCancel(t.Context())
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer cancel()
+	pairs := r.pairs(ctx, &work, 2*n, ttl)
+	stopped := map[string]*atomic.Int64{}
+	for _, bad := range badNeighbours {
+		if neighbour != bad.name && neighbour != "all" {
+			continue
+		}
+		stopped[bad.name] = new(atomic.Int64)
+		for _, server := range r.etcd {
+			h := harm{
+				ctx: ctx, ip: server[:len(server)-len(":2379")], prefix: "/service/" + bad.name + "/", own: r.certified(bad.name).tls, stranger: r.caller().tls,
+				slow: 1, work: &work, stopped: stopped[bad.name],
+			}
+			if neighbour == "all" {
+				h.slow = 3 // they share the processors with the witnesses
+			}
+			if err := h.begin(bad.do); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, p := range pairs[:n] {
+		p.members[0].Reconnects.Store(true)
+	}
+	time.Sleep(5 * time.Second) // for the neighbour to take what it can
+	for _, p := range pairs[n:] {
+		p.doomed.Store(true)
+	}
+	var outages []float64
+	for _, p := range pairs[n:] {
+		r.eventually("a successor in "+p.members[1].Cluster, func() error { return unless(p.members[1].Leads.Load() != 0) })
+		outages = append(outages, time.Duration(p.members[1].Leads.Load()-p.died.Load()).Seconds())
+	}
+	for name, count := range stopped {
+		r.eventually(name+" to meet a limit", func() error { return unless(count.Load() > 0) })
+	}
+	for i, p := range pairs {
+		for j, m := range p.members {
+			if dead := i >= n && j == 0; p.off[j].Load() != dead || m.LeasesLost.Load() > 0 || (m.Leads.Load() != 0) != (j == i/n) {
+				t.Errorf("%s: dead %t, powered off %t, leads %t, %d leases lost", m.Name, dead, p.off[j].Load(), m.Leads.Load() != 0, m.LeasesLost.Load())
+			}
+		}
+	}
+	for _, pid := range r.pids {
+		memory = max(memory, float64(lab.ProcField(t, pid, "status", "VmHWM"))/1024)
+	}
+	slices.Sort(outages)
+	return outages[n/2], outages[n-1], memory
+}
+
+func unless(ok bool) error {
+	if !ok {
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
+// pairs declares and starts databases with BMCs, and declares a cluster for each bad neighbour.
+func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl time.Duration) (pairs []*pair) {
+	var cfg witness.Config
+	for i, bad := range badNeighbours {
+		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: bad.name, Addresses: []string{fmt.Sprintf("127.89.0.%d", i+1)}})
+		cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{Name: bad.name, Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "a", Host: bad.name}}})
+	}
+	lives := map[*crowd.Member]context.Context{}
+	for i := range n {
+		p, spec := new(pair), witness.ClusterSpec{Name: fmt.Sprint("db", i), Kind: witness.KindPatroni, Fencing: witness.FencingRequired}
+		for j := range 2 {
+			m := &crowd.Member{
+				Cluster: spec.Name, Name: fmt.Sprint(spec.Name, "-", j), Address: fmt.Sprintf("127.90.%d.%d", j, i+1), Port: 8008, Primary: j == 0,
+				Servers: slices.Concat(r.etcd[(i+j)%3:], r.etcd[:(i+j)%3]), TLS: r.certified(spec.Name).tls, TTL: ttl, LoopWait: time.Second,
+			}
+			p.members[j] = m
+			lives[m], p.kill[j] = context.WithCancel(ctx)
+			bmc, err := simulated.New(simulated.Config{Systems: []simulated.System{{HostName: m.Name}}, OnOff: func(context.Context, string) error {
+				p.off[j].Store(true)
+				p.kill[j]()
+				return nil
+			}})
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			work.Go(func() { _ = bmc.Run(ctx) })
+			cfg.Devices = append(cfg.Devices, witness.Device{Name: m.Name, Driver: "redfish", Settings: map[string]string{"url": bmc.URL(), "username": "admin", "password": "password", "cert_sha256": bmc.Fingerprint()}})
+			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: m.Name, Addresses: []string{m.Address}, Fence: []witness.FenceStep{{Level: 1, Device: m.Name}}})
+			spec.Members = append(spec.Members, witness.MemberSpec{Name: m.Name, Host: m.Name})
+		}
+		p.members[0].Took = func(_, _ time.Duration) { // when in its turn a primary dies would else decide its outage
+			if p.doomed.Load() {
+				p.died.Store(time.Now().UnixNano())
+				p.kill[0]()
+			}
+		}
+		pairs, cfg.Clusters = append(pairs, p), append(cfg.Clusters, spec)
+	}
+	text, _ := json.Marshal(cfg)
+	r.eventually("the declaration", func() error { // secrets are taken once the witnesses have a key for them
+		if code, answer := r.admin.call("PUT", "/v1/config", string(text), nil); code != 200 {
+			return fmt.Errorf("%d %s", code, answer)
+		}
+		return nil
+	})
+	for _, c := range cfg.Clusters {
+		r.admin.want(200, "", "PUT", "/v1/access/principals/"+c.Name, `{"kind":"program","reason":"test","roles":[{"role":"cluster:`+c.Name+`"}]}`)
+	}
+	for j := range 2 {
+		for _, p := range pairs {
+			m := p.members[j]
+			if err := crowd.Serve(lives[m], m.Address, m.Port); err != nil {
+				r.t.Fatal(err)
+			}
+			work.Go(func() { m.Run(lives[m]) })
+			time.Sleep(time.Second / time.Duration(n)) // their turns are spread
+		}
+		for _, p := range pairs {
+			r.eventually(p.members[j].Name, func() error { return unless(p.members[0].Leads.Load() != 0 && p.members[j].Turns.Load() > 0) })
+		}
+	}
+	return pairs
+}

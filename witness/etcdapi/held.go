@@ -1,0 +1,138 @@
+package etcdapi
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"quorate/witness/lobby"
+)
+
+// What a call makes this node hold counts against the memory of its client, see [lobby.Guest.Take].
+const (
+	// streamBytes is what an open call costs, with a request and an answer of up to smallBytes.
+	streamBytes = 12 << 10
+	smallBytes  = 2 << 10
+	// jsonFactor is how much more an answer takes while it is written as JSON.
+	jsonFactor = 3
+)
+
+// held is an answer for which room was taken. Until it is encoded it only points into the store.
+type held struct {
+	proto.Message
+	guest *lobby.Guest
+	size  int
+}
+
+// hold returns an answer as it is if it is small, else a *held; ok is false if there was no room in time.
+func (a *api) hold(ctx context.Context, res any, patience time.Duration) (_ any, ok bool) {
+	m, _ := res.(proto.Message)
+	size := proto.Size(m)
+	if size <= smallBytes {
+		return res, true
+	}
+	if fromGateway(ctx) {
+		size *= jsonFactor
+	}
+	h := &held{m, a.lobby.Guest(connOf(ctx)), size}
+	return h, h.guest.Await(ctx, size, patience)
+}
+
+// holdUnary takes room for the answer of a call.
+func (a *api) holdUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	res, err := next(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	// A transaction can read the same keys many times over.
+	if txn, is := res.(*pb.TxnResponse); is && int64(proto.Size(txn)) > a.largestTxn(accountOf(ctx)) {
+		return nil, errLargeAnswer
+	}
+	if res, ok := a.hold(ctx, res, shareWait); ok {
+		return res, nil
+	}
+	if _, reads := req.(*pb.RangeRequest); reads {
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return nil, rpctypes.ErrGRPCTimeout // to clients: it may have happened
+}
+
+func (a *api) largestTxn(acc *account) int64 {
+	if acc != nil && acc.shares > 0 {
+		return min(2*int64(acc.shares)*lobby.ShareBytes, DefaultQuota)
+	}
+	return max(a.limits.QuotaBytes, DefaultQuota)
+}
+
+// Get implements mem.BufferPool.
+func (h *held) Get(n int) *[]byte { return new(make([]byte, n)) }
+
+// Put implements mem.BufferPool: gRPC calls it when the answer is written or dropped, which can be long after the call's end.
+func (h *held) Put(*[]byte) { h.guest.Hold(-h.size) }
+
+// holdingCodec is the usual one, which also knows a *held.
+type holdingCodec struct{ encoding.CodecV2 }
+
+func (c holdingCodec) Marshal(v any) (mem.BufferSlice, error) {
+	h, ok := v.(*held)
+	if !ok {
+		return c.CodecV2.Marshal(v)
+	}
+	raw, err := proto.Marshal(h.Message)
+	if err != nil {
+		h.Put(nil)
+		return nil, err
+	}
+	return mem.BufferSlice{mem.NewBuffer(&raw, h)}, nil
+}
+
+// inbound follows the messages that a client sends on a stream: each has a flag and its length before it (gRPC over
+// HTTP/2, "Length-Prefixed-Message").
+type inbound struct {
+	prefix     [5]byte
+	unfinished int  // bytes of the last message, if it is not whole
+	unanswered int  // bytes since the server last said something, those included
+	opaque     bool // padded, or no gRPC: nothing counts as whole
+}
+
+func (m *inbound) size() int {
+	return len(m.prefix) + int(binary.BigEndian.Uint32(m.prefix[1:])&^(3<<30))
+}
+
+func (m *inbound) feed(p []byte) {
+	m.unanswered += len(p)
+	for len(p) > 0 && !m.opaque {
+		n := min(len(p), m.size()-m.unfinished)
+		if m.unfinished < len(m.prefix) {
+			n = copy(m.prefix[m.unfinished:], p)
+		}
+		m.opaque, p = m.prefix[0] > 1, p[n:]
+		if m.unfinished += n; m.unfinished == m.size() {
+			m.unfinished = 0
+		}
+	}
+	m.unfinished += len(p)
+}
+
+// welcome returns the connection of a call, and finds out whose it is before anything is read of the request. Who is
+// nobody hears that from the call.
+func (a *api) welcome(ctx context.Context) *lobby.Guest {
+	g := a.lobby.Guest(connOf(ctx))
+	if !g.Known() {
+		ctx, cancel := a.limit(ctx)
+		defer cancel()
+		_, _ = a.recognise(ctx, true)
+	}
+	return g
+}
+
+var errLargeAnswer = status.Error(codes.OutOfRange, "quorate: the transaction was carried out, but its answer is too large to be sent; read fewer keys at once")

@@ -1,0 +1,89 @@
+package etcdapi_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"quorate/witness/etcdapi"
+	"quorate/witness/lobby"
+)
+
+// What a client leaves unfinished or unread counts against its own memory, stops at the ceiling, and is given back.
+func TestMemoryOfAnOwner(t *testing.T) {
+	const key, size = "/service/wild/k", 1 << 20
+	post := func(s *server, ctx context.Context, path, body string, missing int) {
+		conn := s.connect()
+		_ = conn.(*net.TCPConn).SetReadBuffer(4 << 10)
+		context.AfterFunc(ctx, func() { _ = conn.Close() })
+		go fmt.Fprint(conn, strings.Repeat(fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x\r\nAuthorization: wild\r\nContent-Length: %d\r\n\r\n%s", path, len(body)+missing, body), 8))
+	}
+	for name, do := range map[string]func(*server, context.Context, *grpc.ClientConn){
+		"unread, JSON": func(s *server, ctx context.Context, _ *grpc.ClientConn) {
+			post(s, ctx, "/v3/kv/range", `{"key":"`+b64(key)+`"}`, 0)
+		},
+		"unfinished, JSON": func(s *server, ctx context.Context, _ *grpc.ClientConn) {
+			post(s, ctx, "/v3/kv/put", strings.Repeat(" ", 20<<10), 2*size)
+		},
+		"unread, gRPC": func(_ *server, ctx context.Context, c *grpc.ClientConn) {
+			if call, err := c.NewStream(ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName); err == nil {
+				_ = call.SendMsg(&pb.RangeRequest{Key: []byte(key)})
+			}
+		},
+		"unread, watch": func(_ *server, ctx context.Context, c *grpc.ClientConn) {
+			if w, err := pb.NewWatchClient(c).Watch(ctx); err == nil {
+				_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key), StartRevision: 1}}})
+			}
+		},
+		"unfinished, gRPC": func(s *server, ctx context.Context, _ *grpc.ClientConn) {
+			rest, never := io.Pipe()
+			context.AfterFunc(ctx, func() { _ = never.Close() })
+			req, _ := http.NewRequestWithContext(ctx, "POST", "http://"+s.addr+pb.KV_Put_FullMethodName, io.MultiReader(bytes.NewReader(append([]byte{0, 0, 0x11, 0, 0}, make([]byte, size)...)), rest))
+			req.Header = http.Header{"Content-Type": {"application/grpc"}, "Token": {"wild"}}
+			h2 := &http.Transport{Protocols: new(http.Protocols)}
+			h2.Protocols.SetUnencryptedHTTP2(true)
+			go func() { _, _ = h2.RoundTrip(req) }()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			u := keysOf("wild")
+			u.Shares = 200 // the rate of calls does not stop it first
+			b := &book{tokens: map[string]string{"wild": "wild", "calm": "calm"}, users: map[string]etcdapi.User{"wild": u, "calm": u}}
+			s := start(t, limits(etcdapi.Limits{BodyTime: time.Minute}), func(s *etcdapi.Server) { s.Directory = b })
+			calm := s.client(as("calm", "calm"))
+			if _, err := calm.Put(ctxOf(t), key, strings.Repeat("x", size)); err != nil {
+				t.Fatal(err)
+			}
+			memory := func() lobby.Use {
+				all := s.srv.Uses()
+				u := all[slices.IndexFunc(all, func(u lobby.Use) bool { return u.What == "memory" })]
+				if u.Used > u.Limit+4*size {
+					t.Fatalf("far beyond the ceiling: %+v", u)
+				}
+				return u
+			}
+			ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctxOf(t), "token", "wild"))
+			for conn, i := s.dial(), 0; i < 30; i++ {
+				do(s, ctx, conn)
+			}
+			eventually(t, "the ceiling is reached", func() bool { u := memory(); return u.Owner == "wild" && u.Ratio() >= 1 })
+			if _, err := calm.Get(ctxOf(t), key); err != nil {
+				t.Errorf("its neighbour: %v", err)
+			}
+			memory()
+			cancel()
+			eventually(t, "all is given back", func() bool { return memory().Used == 0 })
+		})
+	}
+}

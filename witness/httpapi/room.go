@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"fmt"
+
+	"quorate/witness"
+	"quorate/witness/lobby"
+)
+
+// nearlyFull is from where on the status warns.
+const nearlyFull = 0.75
+
+// RoomAttention names what is nearly full at one witness.
+func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
+	for _, u := range uses {
+		if u.Ratio() < nearlyFull {
+			continue
+		}
+		amount := fmt.Sprintf("%d of %d", u.Used, u.Limit)
+		if u.What == "memory" || u.What == "keys" {
+			amount = fmt.Sprintf("%.1f of %d MiB", float64(u.Used)/(1<<20), u.Limit>>20)
+		}
+		at := Attention{Witness: node, Text: fmt.Sprintf("%s at its %s port: %s", u.What, u.Port, amount)}
+		switch {
+		case u.Owner != "":
+			at.Text += " are taken by " + u.Owner + ", who gets no more; others notice nothing"
+			at.Do = []witness.Remedy{{Text: "stop the program that runs wild; this shows whose it is:", Run: "witnessctl access list"}}
+		case u.What == "strangers":
+			at.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
+			at.Do = []witness.Remedy{{Text: "keep them out by a firewall; on that machine, this shows their addresses:", Run: "ss -tn"}}
+		case u.What == "keys":
+			at.Text += " are taken; beyond that, only declared clusters can write"
+			at.Do = []witness.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
+		default:
+			at.Text += " are taken by all clients together"
+			at.Do = []witness.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}
+		}
+		out = append(out, at)
+	}
+	return out
+}
+
+// roomAttention names the clusters that have used three quarters of their room for keys.
+func roomAttention(s *witness.State, sees func(cluster, host string) bool, most int) []Attention {
+	var out []Attention
+	for name, c := range s.Clusters() {
+		key, used := s.RoomUsed(c)
+		if used < nearlyFull || len(out) >= most || !sees(name, "") {
+			continue
+		}
+		what, do := "keys that Patroni does not need have", witness.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		if key != "" {
+			what, do = "the key "+key+" has", witness.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
+		}
+		out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, witness.ClusterRoom>>10), Do: []witness.Remedy{do}})
+	}
+	return out
+}
