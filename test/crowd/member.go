@@ -173,6 +173,7 @@ func (m *Member) rouse() {
 func (m *Member) hangUp() {
 	for _, c := range []*conn{m.calls, m.watch} {
 		if c != nil {
+			c.forget()
 			_ = c.Close()
 		}
 	}
@@ -193,13 +194,14 @@ func (m *Member) dial(ctx context.Context) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &conn{c, bufio.NewReaderSize(c, 1<<10)}, nil
+	return &conn{c, bufio.NewReaderSize(c, 1<<10), context.AfterFunc(ctx, func() { _ = c.Close() })}, nil
 }
 
 // conn speaks HTTP/1.1 without the goroutines of an http.Client, which would take the processor from what is measured.
 type conn struct {
 	net.Conn
-	in *bufio.Reader
+	in     *bufio.Reader
+	forget func() bool // that it has to be closed with the power
 }
 
 type keyValue struct {

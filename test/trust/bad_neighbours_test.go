@@ -103,10 +103,13 @@ func (h harm) begin(do func(harm)) (err error) {
 
 // repeat does something so many times a second without waiting for it, for two minutes at most.
 func (h harm) repeat(rate int, do func(n int) error) {
+	open := make(chan struct{}, 1000) // this process has only so many files
 	h.work.Go(func() {
 		for n, began := 0, time.Now(); n < 120*rate && h.ctx.Err() == nil; n++ {
 			time.Sleep(time.Until(began.Add(h.slow * time.Duration(n) * time.Second / time.Duration(rate))))
+			open <- struct{}{}
 			h.work.Go(func() {
+				defer func() { <-open }()
 				if do(n) != nil && h.ctx.Err() == nil {
 					h.stopped.Add(1)
 				}
