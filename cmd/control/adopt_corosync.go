@@ -133,11 +133,8 @@ func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
 // declare adds what was found to the configuration, and takes nothing away. Hosts that
 // are there keep their fence devices, and a cluster its policies.
 func (a *app) declare(ctx context.Context, found *adopt.Cluster, by string) error {
-	var now struct {
-		Version uint64         `json:"version"`
-		Config  witness.Config `json:"config"`
-	}
-	if err := a.get(ctx, "/v1/config", nil, &now); err != nil {
+	now, err := a.config(ctx)
+	if err != nil {
 		return err
 	}
 	fresh := witness.Config{Devices: found.Config.Devices}

@@ -21,6 +21,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/adopt"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 	"quorate/witness/pki"
@@ -138,12 +139,12 @@ func (o *adoptOptions) ask(ctx context.Context, base string) (*adopt.Cluster, er
 			return nil, fmt.Errorf("ask Patroni: %w", err)
 		}
 	}
-	return adopt.PatroniAnswers(answers[0], answers[1], answers[2], o.namespace)
+	return adopt.PatroniAnswers(escape.Strings(answers[0]), escape.Strings(answers[1]), escape.Strings(answers[2]), o.namespace)
 }
 
 func writeAdopted(w io.Writer, found *adopt.Cluster) {
 	for _, note := range found.Notes {
-		fmt.Fprintf(w, "# %s\n", note)
+		fmt.Fprintf(w, "# %s\n", escape.Line(note))
 	}
 	if raw, err := manifest.Render(&found.Config); err == nil {
 		_, _ = w.Write(raw)

@@ -23,7 +23,7 @@ func TestAskBMCs(t *testing.T) {
 		{"ipmi://10.0.1.121", "secret\n", "say https://USER@ADDRESS"},
 		{"ipmi://fence:secret@10.0.1.121", "", "leave the password out"},
 	} {
-		a := &app{stdin: strings.NewReader(c.typed), err: shown{io.Discard}}
+		a := &app{stdin: strings.NewReader(c.typed), err: io.Discard}
 		found := &adopt.Cluster{Config: witness.Config{Hosts: []witness.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}}}
 		given := map[string]string{}
 		if c.bmc != "" {
@@ -45,7 +45,7 @@ func TestAskBMCs(t *testing.T) {
 			t.Errorf("%q: %+v %+v", c.bmc, d, h)
 		}
 	}
-	a := &app{err: shown{io.Discard}}
+	a := &app{err: io.Discard}
 	if err := a.askBMCs(t.Context(), &adopt.Cluster{}, map[string]string{"pg9": "ipmi://a@b"}, true); err == nil || !strings.Contains(err.Error(), "no such host") {
 		t.Errorf("a BMC of nobody: %v", err)
 	}

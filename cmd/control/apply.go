@@ -157,15 +157,15 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		return &done, inFiles(err, d, c.body)
 	}
 	done, err := send(ch.dry)
-	shown := false
+	told := false
 	var refused *httpapi.Error
 	if errors.As(err, &refused) && refused.Rule == witness.RuleConfirm && ask && a.format == formatTable {
 		plan, perr := send(true)
 		if perr != nil {
 			return perr
 		}
-		writePlan(a.out, plan)
-		shown = true
+		writePlan(shown(a.out), plan)
+		told = true
 		for _, name := range witness.Unconfirmed(plan.Losses, ch.yes) {
 			if !a.askFor(name) {
 				return fmt.Errorf("nothing is applied: say --yes %s where nobody can be asked", name)
@@ -188,7 +188,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 			}
 		case done.Applied:
 			for _, c := range done.Changes {
-				if !shown {
+				if !told {
 					fmt.Fprintln(w, c)
 				}
 			}

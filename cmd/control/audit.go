@@ -116,7 +116,11 @@ func (a *app) download(ctx context.Context, path string, query url.Values) error
 			answered = decodeError(res.StatusCode, raw) // the archive of another witness may do
 			continue
 		}
-		if _, err := io.Copy(a.out, res.Body); err != nil {
+		out := a.out
+		if isTerminal(out) { // a file gets the very bytes that are signed
+			out = shown(out)
+		}
+		if _, err := io.Copy(out, res.Body); err != nil {
 			return fmt.Errorf("the file is not complete: %w", err)
 		}
 		return nil

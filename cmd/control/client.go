@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,9 +20,6 @@ import (
 
 // attemptTime bounds one attempt at one witness, beside what it is told to wait.
 const attemptTime = 20 * time.Second
-
-// documents are the paths whose answers have lines of their own, or are no JSON: files, PEM, zones.
-var documents = []string{"/v1/config", "/v1/dns/", "/v1/backup", "/v1/certificates"}
 
 // call is one request to the API.
 type call struct {
@@ -81,7 +77,7 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 				oldRaw = raw
 				continue
 			}
-			return decode(raw, out)
+			return a.decode(raw, out)
 		case errors.As(err, &api) && api.Code == witness.CodeNoQuorum:
 			noQuorum = api
 			continue
@@ -99,7 +95,7 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 	}
 	switch {
 	case oldRaw != nil:
-		return decode(oldRaw, out)
+		return a.decode(oldRaw, out)
 	case old != nil:
 		return old
 	case noQuorum != nil:
@@ -154,9 +150,6 @@ func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error
 	raw, err := io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
 	if err != nil {
 		return nil, err
-	}
-	if !slices.ContainsFunc(documents, func(p string) bool { return strings.HasPrefix(c.path, p) }) {
-		raw = a.unbroken(raw)
 	}
 	if res.StatusCode/100 != 2 {
 		return nil, decodeError(res.StatusCode, raw)

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/cmd/appliance"
+	"quorate/witness/escape"
 )
 
 func consoleCommand(a *app) *cobra.Command {
@@ -40,7 +41,7 @@ their number is sent. An appliance starts it for the setting "syslog".`,
 			if err != nil {
 				return err
 			}
-			return (&consoleLog{to: to, host: host, uptime: uptime, log: slog.New(slog.NewTextHandler(a.err, nil))}).run(c.Context(), a.stdin)
+			return (&consoleLog{to: to, host: host, uptime: uptime, log: escape.Logger(a.err, slog.LevelInfo, false)}).run(c.Context(), a.stdin)
 		},
 	}
 }
@@ -150,7 +151,7 @@ func (l *consoleLog) message(r *record) string {
 		}
 	}
 	when := time.Now().Add(r.at - l.uptime()).UTC().Format("2006-01-02T15:04:05.000000Z")
-	return fmt.Sprintf("<%d>1 %s %s %s - - - %s", priority, when, l.host, program, invitation.ReplaceAllString(text, "qj1.…"))
+	return fmt.Sprintf("<%d>1 %s %s %s - - - %s", priority, when, escape.SyslogHeader(l.host, 255), program, escape.Line(invitation.ReplaceAllString(text, "qj1.…")))
 }
 
 // uptime is how long the machine runs, proc(5); 0 if nobody tells.

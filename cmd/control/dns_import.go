@@ -15,6 +15,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 	"quorate/witness/zones"
@@ -126,10 +127,10 @@ func (a *app) importZone(ctx context.Context, file, zone, by string, yes, dry bo
 	human := a.format == formatTable
 	if human {
 		for _, line := range done.LeftOut {
-			fmt.Fprintln(a.out, line)
+			fmt.Fprintln(a.out, escape.Line(line))
 		}
 		for _, ch := range done.Changes {
-			fmt.Fprintln(a.out, ch)
+			fmt.Fprintln(a.out, escape.Line(ch.String()))
 		}
 	}
 	switch {

@@ -106,7 +106,7 @@ func (a *app) examine(ctx context.Context) *clinic {
 		raw, err := a.attempt(ctx, server, call{method: http.MethodGet, path: "/v1/status", again: true})
 		s := &httpapi.StatusBody{}
 		if err == nil {
-			err = json.Unmarshal(raw, s)
+			err = a.decode(raw, s)
 		}
 		if err != nil {
 			cl.errs[server] = reason(err)

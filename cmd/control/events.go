@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -99,7 +100,7 @@ var errOutput = errors.New("output is closed")
 
 func (a *app) printEvent(ev *witness.Event) error {
 	if a.format == formatTable {
-		if _, err := fmt.Fprintln(a.out, visible(eventLine(ev))); err != nil {
+		if _, err := fmt.Fprintln(a.out, escape.Line(eventLine(ev))); err != nil {
 			return errOutput
 		}
 		return nil
@@ -114,7 +115,7 @@ func (a *app) printEvent(ev *witness.Event) error {
 		}
 		raw = append([]byte("---\n"), raw[:len(raw)-1]...)
 	}
-	if _, err := fmt.Fprintf(a.out, "%s\n", raw); err != nil {
+	if _, err := fmt.Fprintf(a.out, "%s\n", escape.Quoted(string(raw))); err != nil {
 		return errOutput
 	}
 	return nil
@@ -145,7 +146,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 			continue
 		}
 		var ev witness.Event
-		if err := json.Unmarshal(a.unbroken([]byte(data)), &ev); err != nil {
+		if err := a.decode([]byte(data), &ev); err != nil {
 			return err
 		}
 		if err := show(&ev); err != nil {

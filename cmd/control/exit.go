@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
 
@@ -86,20 +87,20 @@ func (a *app) reportAPI(e *httpapi.Error) {
 		fmt.Fprintln(a.err, e.Faults.Error())
 		fmt.Fprintf(a.err, "witnessctl: %s, nothing is applied\n", count(len(e.Faults), "fault"))
 		if e.Explain != "" {
-			fmt.Fprintln(a.err, " ", e.Explain)
+			fmt.Fprintln(a.err, " ", escape.Line(e.Explain))
 		}
 		return
 	}
 	switch {
 	case e.Rule != "":
-		fmt.Fprintf(a.err, "witnessctl: refused by rule %s: %s\n", e.Rule, e.Message)
+		fmt.Fprintf(a.err, "witnessctl: refused by rule %s: %s\n", e.Rule, e)
 	case e.Code == witness.CodeUnproven:
-		fmt.Fprintf(a.err, "witnessctl: unproven: %s\n", e.Message)
+		fmt.Fprintf(a.err, "witnessctl: unproven: %s\n", e)
 	default:
-		fmt.Fprintf(a.err, "witnessctl: %s\n", e.Message)
+		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
 	}
 	if e.Explain != "" {
-		fmt.Fprintf(a.err, "  why: %s\n", e.Explain)
+		fmt.Fprintf(a.err, "  why: %s\n", escape.Line(e.Explain))
 	}
 }
 

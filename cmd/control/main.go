@@ -27,7 +27,7 @@ func Main(v string) {
 
 // Run runs one command line and returns its exit code; see the Exit constants.
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	a := &app{stdin: stdin, out: stdout, err: shown{stderr}}
+	a := &app{stdin: stdin, out: stdout, err: shown(stderr)}
 	root := newRoot(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)

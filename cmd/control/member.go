@@ -122,7 +122,7 @@ used; it may have the address of the old one, which is then removed first.`,
 				if !errors.As(err, &api) || api.Code != witness.CodeNoQuorum || time.Now().After(giveUp) {
 					return err
 				}
-				fmt.Fprintln(a.err, "not done yet:", api.Message)
+				fmt.Fprintln(a.err, "not done yet:", api)
 				select {
 				case <-time.After(2 * time.Second):
 				case <-c.Context().Done():

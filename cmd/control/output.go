@@ -7,10 +7,12 @@ import (
 	"io"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"quorate/witness/escape"
+	"quorate/witness/httpapi"
 )
 
 // The output formats.
@@ -34,33 +36,21 @@ func (a *app) print(v any, human func(w io.Writer)) error {
 	return a.structured(v)
 }
 
-// visible replaces what a terminal would obey instead of showing it. Reasons and
-// names are by others, and one could hide what a second person is asked to agree to.
-func visible(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
-			return utf8.RuneError
+// decode reads an answer. For people no string of it keeps a line of its own; programs get
+// what was stored, and so does whoever asks for a document.
+func (a *app) decode(raw []byte, out any) error {
+	switch out.(type) {
+	case *[]byte, *configBody, *httpapi.CertAnswer:
+	default:
+		if a.format == formatTable {
+			raw = escape.Strings(raw)
 		}
-		return r
-	}, text)
-}
-
-// unbroken spells out the line feeds and tabs in the strings of a JSON answer that is for people. Once a name stands in
-// a page, nobody can tell its line from one of ours. Programs get what was stored.
-func (a *app) unbroken(answer []byte) []byte {
-	if a.format != formatTable {
-		return answer
 	}
-	return []byte(strings.NewReplacer(`\\`, `\\`, `\n`, `\\n`, `\t`, `\\t`).Replace(string(answer)))
+	return decode(raw, out)
 }
 
-// shown makes visible what is written at once.
-type shown struct{ to io.Writer }
-
-func (s shown) Write(p []byte) (int, error) {
-	_, err := io.WriteString(s.to, visible(string(p)))
-	return len(p), err
-}
+// shown is for what is written at once, without a page.
+func shown(w io.Writer) io.Writer { return escape.Writer(w, escape.Lines) }
 
 // structured writes v as JSON or YAML, with the names of the API in both.
 func (a *app) structured(v any) error {
@@ -75,14 +65,14 @@ func (a *app) structured(v any) error {
 		_, err = a.out.Write(raw)
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "%s\n", raw)
+	_, err = fmt.Fprintf(a.out, "%s\n", escape.Quoted(string(raw)))
 	return err
 }
 
 // toYAML rewrites JSON in the block style of YAML, in the same order.
 func toYAML(raw []byte) ([]byte, error) {
 	var node yaml.Node
-	if err := yaml.Unmarshal(raw, &node); err != nil {
+	if err := yaml.Unmarshal([]byte(escape.Quoted(string(raw))), &node); err != nil {
 		return nil, err
 	}
 	plain(&node)
@@ -92,12 +82,14 @@ func toYAML(raw []byte) ([]byte, error) {
 	if err := enc.Encode(&node); err != nil {
 		return nil, err
 	}
-	return b.Bytes(), nil
+	return []byte(escape.Quoted(b.String())), nil
 }
 
-// plain takes the styles of JSON off a node: flow and quotes.
+// plain takes the styles of JSON off a node: flow, and quotes where nothing is escaped.
 func plain(n *yaml.Node) {
-	n.Style = 0
+	if escape.Line(n.Value) == n.Value {
+		n.Style = 0
+	}
 	for _, c := range n.Content {
 		plain(c)
 	}
@@ -109,7 +101,13 @@ type table struct {
 	rows [][]string
 }
 
-func (t *table) add(cells ...string) { t.rows = append(t.rows, cells) }
+func (t *table) add(cells ...string) {
+	row := make([]string, len(cells))
+	for i := range cells {
+		row[i] = escape.Cell(cells[i])
+	}
+	t.rows = append(t.rows, row)
+}
 
 func (t *table) write(w io.Writer) {
 	width, least := make([]int, len(t.head)), make([]int, len(t.head))

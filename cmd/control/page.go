@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode/utf8"
+
+	"quorate/witness/escape"
 )
 
 // page is what a command says to people. On a terminal it fits the width and has
@@ -35,7 +37,7 @@ func coloured() bool {
 // lines returns the page as it is shown.
 func (p *page) lines() []string {
 	var out []string
-	for _, line := range strings.Split(strings.TrimSuffix(visible(p.String()), "\n"), "\n") {
+	for _, line := range strings.Split(strings.TrimSuffix(escape.Lines(p.String()), "\n"), "\n") {
 		out = append(out, fold(line, p.cols)...)
 	}
 	if p.colour {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
 
@@ -125,10 +126,9 @@ func days(d time.Duration) string { return count(int(d/(24*time.Hour)), "day") }
 
 func writeMarkdown(w io.Writer, list []review) {
 	fmt.Fprint(w, "| Principal | Kind | Roles | Last used | Last review | Look at |\n|---|---|---|---|---|---|\n")
-	cell := strings.NewReplacer("|", "\\|", "\n", " ")
 	for _, r := range list {
 		for _, text := range []string{r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, strings.Join(r.Notes, "; ")} {
-			fmt.Fprintf(w, "| %s ", cell.Replace(text))
+			fmt.Fprintf(w, "| %s ", escape.Markdown(text))
 		}
 		fmt.Fprintln(w, "|")
 	}

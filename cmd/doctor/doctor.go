@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 )
 
 // Problem is one thing that is wrong.
@@ -106,7 +107,7 @@ func (r *Result) found() int {
 
 // WriteJSON writes a result for programs.
 func (r *Result) WriteJSON(w io.Writer) error {
-	enc := json.NewEncoder(w)
+	enc := json.NewEncoder(escape.Writer(w, escape.Quoted))
 	enc.SetIndent("", "  ")
 	r.Problems = append([]Problem{}, r.Problems...)
 	return enc.Encode(r)

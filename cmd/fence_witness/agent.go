@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
 
@@ -123,10 +124,10 @@ func (a *agent) list(v *view) {
 			alias = h.Name
 		}
 		if a.action == "list" {
-			fmt.Fprintf(a.out, "%s,%s\n", name, alias)
+			fmt.Fprintln(a.out, escape.CSV(name, alias))
 			continue
 		}
-		fmt.Fprintf(a.out, "%s,%s,%s\n", name, alias, state(h))
+		fmt.Fprintln(a.out, escape.CSV(name, alias, state(h)))
 	}
 }
 

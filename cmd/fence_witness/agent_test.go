@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"flag"
 	"io"
 	"maps"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/escape/escapetest"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -365,5 +367,26 @@ func TestOrdersAreGivenUp(t *testing.T) {
 		if r.Timeout <= 0 || r.Timeout > 10*time.Minute {
 			t.Errorf("%s is given up after %v", r.Kind, r.Timeout)
 		}
+	}
+}
+
+// Pacemaker logs each line of an agent, and reads its list by commas.
+func TestHostileText(t *testing.T) {
+	for _, text := range escapetest.Corpus {
+		said := escapetest.Marked("", text)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				w.WriteHeader(http.StatusForbidden)
+			}
+			_ = json.NewEncoder(w).Encode(map[string]any{"code": witness.CodeForbidden, "message": said, "hosts": []httpapi.HostView{{Name: "h", Member: said}}})
+		}))
+		for _, action := range []string{"list", "status --plug other", "off --plug h"} {
+			var out strings.Builder
+			run(t.Context(), strings.Fields("--url "+server.URL+" --action "+action), nil, &out, &out)
+			if err := escapetest.Check(out.String()); err != nil || strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "Qz") {
+				t.Errorf("%s: %q: %v", action, out.String(), err)
+			}
+		}
+		server.Close()
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
 
@@ -123,7 +124,7 @@ func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, e
 			last = err
 		}
 		if err == nil {
-			if err := json.Unmarshal(raw, out); err != nil {
+			if err := json.Unmarshal(escape.Strings(raw), out); err != nil {
 				return fmt.Errorf("the answer is no witness's, is the url right? %w", err)
 			}
 			return nil
@@ -244,7 +245,7 @@ func (c *client) attempt(ctx context.Context, method, base, path string, body []
 	}
 	if res.StatusCode/100 != 2 {
 		var api httpapi.Error
-		if json.Unmarshal(raw, &api) != nil || api.Code == "" {
+		if json.Unmarshal(escape.Strings(raw), &api) != nil || api.Code == "" {
 			return nil, fmt.Errorf("status %d, which is no witness's answer", res.StatusCode)
 		}
 		return nil, &api

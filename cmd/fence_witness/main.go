@@ -11,6 +11,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"quorate/witness/escape"
 )
 
 // version is set at build time.
@@ -33,6 +35,7 @@ const (
 
 // run does what the command line, or without one the input, asks for.
 func run(ctx context.Context, argv []string, in io.Reader, out, errs io.Writer) int {
+	out, errs = escape.Writer(out, escape.Lines), escape.Writer(errs, escape.Lines) // Pacemaker logs both
 	fail := func(err error) int {
 		fmt.Fprintln(errs, "fence_witness:", err)
 		return exitFail

@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"strings"
+
+	"quorate/witness/escape"
 )
 
 // parameter is one option of the agent, for standard input, the command line and
@@ -111,8 +113,6 @@ power devices and the quorum device's vote: a request by the side that lost the 
 leader within its own time limit, and repeating a request does not fence twice. What may pass, such as a busy device, it tries again until then.`
 )
 
-var escape = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;")
-
 // metadata describes the agent as fence-agents' metadata.rng wants it. It must
 // work for any user, without configuration, network or a writable disk.
 func metadata() string {
@@ -120,7 +120,7 @@ func metadata() string {
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add(`<?xml version="1.0" ?>`)
 	add(`<resource-agent name="fence_witness" shortdesc="%s">`, shortDescription)
-	add("<longdesc>%s</longdesc>", escape.Replace(longDescription))
+	add("<longdesc>%s</longdesc>", escape.HTML(longDescription))
 	add("<vendor-url></vendor-url>")
 	add("<parameters>")
 	for _, p := range parameters {
@@ -132,13 +132,13 @@ func metadata() string {
 			extra += fmt.Sprintf(` obsoletes="%s"`, p.obsoletes)
 		}
 		add(`	<parameter name="%s" unique="0" required="%d"%s>`, p.name, bit(p.required), extra)
-		add(`		<getopt mixed="%s" />`, escape.Replace(p.flags()))
+		add(`		<getopt mixed="%s" />`, escape.HTML(p.flags()))
 		if p.preset != "" {
 			add(`		<content type="%s" default="%s" />`, p.kind, p.preset)
 		} else {
 			add(`		<content type="%s" />`, p.kind)
 		}
-		add(`		<shortdesc lang="en">%s</shortdesc>`, escape.Replace(p.text))
+		add(`		<shortdesc lang="en">%s</shortdesc>`, escape.HTML(p.text))
 		add("	</parameter>")
 	}
 	add("</parameters>\n<actions>")

@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"quorate/witness/escape"
 )
 
 // version is set at build time.
@@ -42,7 +44,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	if err := root.ExecuteContext(ctx); err != nil {
-		fmt.Fprintln(stderr, "witness-agent:", err)
+		fmt.Fprintln(stderr, "witness-agent:", escape.Lines(err.Error()))
 		if errors.Is(err, errStranded) {
 			return ExitNo
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"quorate/witness/escape"
 	"quorate/witness/qnetd/authority"
 	"quorate/witness/qnetd/client"
 	"quorate/witness/qnetd/proxy"
@@ -67,16 +68,10 @@ The certificate's common name is the cluster_name of corosync.conf; make one wit
 }
 
 func (o *proxyOptions) run(c *cobra.Command) error {
-	var handler slog.Handler
-	switch o.output {
-	case "text":
-		handler = slog.NewTextHandler(c.ErrOrStderr(), nil)
-	case "json":
-		handler = slog.NewJSONHandler(c.ErrOrStderr(), nil)
-	default:
+	if o.output != "text" && o.output != "json" {
 		return fmt.Errorf("--output %q: choose text or json", o.output)
 	}
-	log := slog.New(handler)
+	log := escape.Logger(c.ErrOrStderr(), slog.LevelInfo, o.output == "json")
 	p := &proxy.Proxy{Listen: o.listen, Witnesses: o.witnesses, Cluster: o.cluster, Lease: o.lease, Log: log}
 	err := o.identify(p)
 	if err = errors.Join(err, p.Open()); err != nil {

@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"quorate/witness/escape"
 )
 
 const promoted = " (promoted)"
@@ -44,12 +46,12 @@ Exit codes:
 			case err != nil:
 				return err
 			case output == "json":
-				err = json.NewEncoder(c.OutOrStdout()).Encode(map[string]any{"node": node, "stranded": stranded})
+				err = json.NewEncoder(escape.Writer(c.OutOrStdout(), escape.Quoted)).Encode(map[string]any{"node": node, "stranded": stranded})
 			case len(stranded) == 0:
-				fmt.Fprintln(c.OutOrStdout(), node, "could run all that runs now")
+				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "could run all that runs now")
 			}
 			if len(stranded) > 0 {
-				return fmt.Errorf("%w: %s would not run on %s; `crm_mon -1 --include=bans` shows standby, maintenance, bans and failures", errStranded, strings.Join(stranded, ", "), node)
+				return fmt.Errorf("%w: %s would not run on %s; `crm_mon -1 --include=bans` shows standby, maintenance, bans and failures", errStranded, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
 			}
 			return err
 		},
@@ -74,7 +76,7 @@ func simulateAlone(ctx context.Context) (self string, stranded []string, err err
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &said
 		if out, err = cmd.Output(); err != nil {
-			err = fmt.Errorf("%s failed, so nothing is known; run this as root on a node where Pacemaker runs: %w %s", argv[0], err, strings.TrimSpace(said.String()))
+			err = fmt.Errorf("%s failed, so nothing is known; run this as root on a node where Pacemaker runs: %w %s", argv[0], err, escape.Line(strings.TrimSpace(said.String())))
 		}
 		return out
 	}

@@ -7,6 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"unicode/utf8"
+
+	"quorate/witness/escape"
 )
 
 // kernelLog takes lines for the kernel's log, which is on every console of the
@@ -26,16 +30,29 @@ const priority = "<4>"
 // longest is what one record of the kernel's log holds, less its head.
 const longest = 900
 
-func say(format string, args ...any) { writeLine(fmt.Sprintf(format, args...)) }
-
-func writeLine(line string) {
-	for first := true; first || line != ""; first = false {
-		part := line
-		if len(part) > longest {
-			part = part[:longest]
+// say logs a message. Names may be by others, a DHCP server for one; an error may be a list.
+func say(format string, args ...any) {
+	for i, arg := range args {
+		if text, ok := arg.(string); ok {
+			args[i] = escape.Line(text)
 		}
-		line = line[len(part):]
-		fmt.Fprint(kernelLog, priority+"quorate: "+part+"\n")
+	}
+	writeLine(fmt.Sprintf(format, args...))
+}
+
+// writeLine marks all records of a message but the first: whoever chooses the length of a
+// name would otherwise choose how a line of the console begins.
+func writeLine(message string) {
+	head := priority + "quorate: "
+	for line := range strings.SplitSeq(escape.Lines(message), "\n") {
+		for first := true; first || line != ""; first = false {
+			end := min(len(line), longest)
+			for end < len(line) && !utf8.RuneStart(line[end]) {
+				end--
+			}
+			fmt.Fprint(kernelLog, head+line[:end]+"\n")
+			head, line = priority+"quorate: ... ", line[end:]
+		}
 	}
 }
 

@@ -161,7 +161,7 @@ func (a *auditor) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (a *auditor) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+		ch <- sample(d, prometheus.GaugeValue, v, labels...)
 	}
 	s := a.b.State()
 	gauge(auditPosition, float64(s.LastEvent()))

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,7 +26,7 @@ witnesses did and when. It exits with 0 only if the outcome is right.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			log := slog.New(slog.DiscardHandler)
 			if verbose {
-				log = slog.New(slog.NewTextHandler(os.Stderr, nil))
+				log = logger(LogConfig{})
 			}
 			return demo.Run(cmd.Context(), demo.Options{
 				Out: control.Folded(cmd.OutOrStdout()), Stay: stay,

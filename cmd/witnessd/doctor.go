@@ -23,6 +23,7 @@ import (
 	"quorate/hw"
 	"quorate/witness"
 	"quorate/witness/drift"
+	"quorate/witness/escape"
 )
 
 // patient is this machine as the doctor looks at it.
@@ -76,7 +77,7 @@ data directory. Exit code 1: something is wrong. "witnessctl doctor" runs it too
 					return err
 				}
 			} else {
-				r.Write(c.OutOrStdout())
+				r.Write(escape.Writer(c.OutOrStdout(), escape.Lines))
 			}
 			if len(r.Problems) > 0 {
 				return errUnwell

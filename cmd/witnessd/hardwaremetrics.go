@@ -45,7 +45,7 @@ func (m *machineMetrics) Describe(ch chan<- *prometheus.Desc) {
 func (m *machineMetrics) Collect(ch chan<- prometheus.Metric) {
 	r := m.report()
 	send := func(name string, kind prometheus.ValueType, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(m.desc[name], kind, v, labels...)
+		ch <- sample(m.desc[name], kind, v, labels...)
 	}
 	gauge := func(name string, v float64, labels ...string) { send(name, prometheus.GaugeValue, v, labels...) }
 	gauge("protected", flag(r.Protected))

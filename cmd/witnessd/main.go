@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/cmd/control"
+	"quorate/witness/escape"
 )
 
 // version is set by the build.
@@ -27,7 +28,7 @@ func main() {
 	defer stop()
 	if err := command().ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		if !errors.Is(err, errUnwell) {
-			fmt.Fprintln(os.Stderr, "witnessd:", err)
+			fmt.Fprintln(os.Stderr, "witnessd:", escape.Lines(err.Error()))
 		}
 		os.Exit(1)
 	}
@@ -66,9 +67,5 @@ func logger(cfg LogConfig) *slog.Logger {
 	if err := level.UnmarshalText([]byte(cfg.Level)); err != nil {
 		level = slog.LevelInfo
 	}
-	opts := &slog.HandlerOptions{Level: level}
-	if cfg.JSON {
-		return slog.New(slog.NewJSONHandler(os.Stderr, opts))
-	}
-	return slog.New(slog.NewTextHandler(os.Stderr, opts))
+	return escape.Logger(os.Stderr, level, cfg.JSON)
 }

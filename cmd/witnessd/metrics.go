@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/report"
 )
 
@@ -67,7 +68,7 @@ func (m *stateMetrics) Collect(ch chan<- prometheus.Metric) {
 	v := m.view()
 	s := v.State
 	gauge := func(name string, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(m.desc[name], prometheus.GaugeValue, v, labels...)
+		ch <- sample(m.desc[name], prometheus.GaugeValue, v, labels...)
 	}
 	health := func(name string, h witness.Health, labels ...string) {
 		gauge(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
@@ -152,6 +153,15 @@ func switching(spec *witness.Host, h *witness.HostState) map[string]bool {
 		}
 	}
 	return devices
+}
+
+// sample is one value of a metric. Its labels may be by others: a holder names itself.
+func sample(desc *prometheus.Desc, kind prometheus.ValueType, v float64, labels ...string) prometheus.Metric {
+	escaped := make([]string, len(labels))
+	for i := range labels {
+		escaped[i] = escape.Label(labels[i])
+	}
+	return prometheus.MustNewConstMetric(desc, kind, v, escaped...)
 }
 
 func flag(b bool) float64 {

@@ -18,10 +18,15 @@ import (
 // serve runs a witness until stop is called.
 func serve(t *testing.T, cfg *Config) (s *Services, stop func()) {
 	t.Helper()
+	return serveLogged(t, cfg, slog.New(slog.DiscardHandler))
+}
+
+func serveLogged(t *testing.T, cfg *Config, log *slog.Logger) (s *Services, stop func()) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	ready, done := make(chan *Services, 1), make(chan error, 1)
 	go func() {
-		done <- Run(ctx, Options{Config: *cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *Services) { ready <- s }})
+		done <- Run(ctx, Options{Config: *cfg, Log: log, Ready: func(s *Services) { ready <- s }})
 	}()
 	select {
 	case s = <-ready:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 )
 
 // The formats of an event for other systems.
@@ -35,7 +36,7 @@ var severities = map[string]struct{ syslog, cef int }{
 // Message returns an event as a message of RFC 5424, without any framing.
 func (s Source) Message(ev *witness.Event, format string) string {
 	sev := severities[ev.Level].syslog
-	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, at(ev).Format("2006-01-02T15:04:05.000Z07:00"), header(s.Host, 255), header(ev.Kind, 32))
+	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, at(ev).Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
 	if format == FormatCEF {
 		return head + "- " + s.CEF(ev)
 	}
@@ -45,10 +46,10 @@ func (s Source) Message(ev *witness.Event, format string) string {
 	fmt.Fprintf(&b, `%s[quorate@32473 seq="%d" index="%d" witnesses="%s" hash="%s"`, head, ev.Seq, ev.Index, s.Cluster, ev.Hash)
 	for _, f := range fields(ev) {
 		if f.value != "" {
-			fmt.Fprintf(&b, ` %s="%s"`, f.name, param.Replace(f.value))
+			fmt.Fprintf(&b, ` %s="%s"`, f.name, escape.SyslogParam(f.value))
 		}
 	}
-	b.WriteString("] " + oneLine.Replace(ev.Text))
+	b.WriteString("] " + escape.Line(ev.Text))
 	return b.String()
 }
 
@@ -72,18 +73,18 @@ var cefLabels = map[string]string{"cs1": "cluster", "cs2": "rule", "cn1": "epoch
 func (s Source) CEF(ev *witness.Event) string {
 	var b strings.Builder
 	name := strings.ReplaceAll(ev.Kind, "-", " ")
-	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s", cefHeader.Replace(s.Version), cefHeader.Replace(ev.Kind), cefHeader.Replace(name),
-		severities[ev.Level].cef, ev.Wall, ev.Seq, cefValue.Replace(s.Host))
+	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s", escape.CEFHeader(s.Version), escape.CEFHeader(ev.Kind), escape.CEFHeader(name),
+		severities[ev.Level].cef, ev.Wall, ev.Seq, escape.CEFValue(s.Host))
 	for _, f := range fields(ev) {
 		if f.value == "" {
 			continue
 		}
-		fmt.Fprintf(&b, " %s=%s", f.cef, cefValue.Replace(f.value))
+		fmt.Fprintf(&b, " %s=%s", f.cef, escape.CEFValue(f.value))
 		if label := cefLabels[f.cef]; label != "" {
 			fmt.Fprintf(&b, " %sLabel=%s", f.cef, label)
 		}
 	}
-	fmt.Fprintf(&b, " cs3=%s cs3Label=hash msg=%s", ev.Hash, cefValue.Replace(ev.Text))
+	fmt.Fprintf(&b, " cs3=%s cs3Label=hash msg=%s", ev.Hash, escape.CEFValue(ev.Text))
 	return b.String()
 }
 
@@ -99,33 +100,11 @@ func (a *Archive) ExportCEF(w io.Writer, want Range, s Source) error {
 	})
 }
 
-var (
-	param     = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `]`, `\]`, "\n", " ", "\r", " ") // RFC 5424, 6.3.3
-	oneLine   = strings.NewReplacer("\n", " ", "\r", " ", "\x00", " ")
-	cefHeader = strings.NewReplacer(`\`, `\\`, `|`, `\|`, "\n", " ", "\r", " ")
-	cefValue  = strings.NewReplacer(`\`, `\\`, `=`, `\=`, "\n", `\n`, "\r", `\r`)
-)
-
 func number(n uint64) string {
 	if n == 0 {
 		return ""
 	}
 	return fmt.Sprint(n)
-}
-
-// header keeps a field of the header to printable US-ASCII without blanks, as
-// RFC 5424 has it.
-func header(s string, limit int) string {
-	out := strings.Map(func(r rune) rune {
-		if r <= ' ' || r > '~' {
-			return '_'
-		}
-		return r
-	}, s)
-	if out == "" {
-		return "-"
-	}
-	return out[:min(len(out), limit)]
 }
 
 func at(ev *witness.Event) time.Time { return time.UnixMilli(ev.Wall).UTC() }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"quorate/witness"
 )
@@ -87,7 +86,7 @@ const (
 )
 
 func header(r *http.Request, name string) string {
-	return oneLine(strings.ToValidUTF8(r.Header.Get(name), "?"))
+	return strings.TrimSpace(strings.ToValidUTF8(r.Header.Get(name), "?"))
 }
 
 // refuse answers outside of the framework.
@@ -200,7 +199,7 @@ func sign(ctx context.Context, by, reason string) signature {
 	if named == nil {
 		named = &witness.Attribution{}
 	}
-	named.By, named.Reason = cmp.Or(named.By, oneLine(by)), cmp.Or(named.Reason, oneLine(reason))
+	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
 	switch {
 	case who.Open:
 		return signature{by: named.By}
@@ -224,17 +223,6 @@ func (a *API) signed(ctx context.Context, by, reason string) string {
 
 // request returns a request as this caller makes it.
 func (sig signature) request(r witness.Request) witness.Request {
-	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, oneLine(r.Reason)
+	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
 	return r
-}
-
-// oneLine keeps what somebody writes from looking like a line of ours where it is
-// listed, for example to the person who shall agree to it.
-func oneLine(text string) string {
-	return strings.TrimSpace(strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, text))
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/manifest"
 )
 
@@ -94,6 +95,9 @@ func unconfirmed(plan *Applied, why string, names []string) error {
 	}
 	if len(names) > 0 {
 		text = append(text, fmt.Sprintf("`witnessctl apply --dry-run` shows the plan; --yes %s --base %d confirms it (confirm= and base= in the API)", strings.Join(names, ","), plan.Version))
+	}
+	for i := range text {
+		text[i] = escape.Line(text[i])
 	}
 	return &Error{Meta: plan.Meta, Code: witness.CodeRefused, Rule: witness.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 	"quorate/witness/manifest"
 )
 
@@ -52,7 +53,12 @@ type Error struct {
 }
 
 // Error returns the message.
-func (e *Error) Error() string { return e.Message }
+func (e *Error) Error() string {
+	if e.Rule == witness.RuleConfirm || len(e.Faults) > 0 { // lists, whose items are escaped
+		return escape.Lines(e.Message)
+	}
+	return escape.Line(e.Message)
+}
 
 // GetStatus returns the HTTP status.
 func (e *Error) GetStatus() int {

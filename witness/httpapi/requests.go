@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 )
 
 // RequestBody is what somebody asked for, and how far it is.
@@ -167,7 +168,7 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (*Reques
 		if r == nil {
 			return nil, errorf(witness.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
 		}
-		body := &RequestBody{Meta: a.meta(s), Request: r, Action: s.Action(r.Action)}
+		body := &RequestBody{Meta: a.meta(s), Request: toAgreeTo(*r), Action: s.Action(r.Action)}
 		body.Explain = a.explain(r)
 		if wait == 0 || !r.Open() || r.Status == witness.StatusApproval { // for a person: that may take long
 			return body, nil
@@ -180,4 +181,11 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (*Reques
 			return body, nil
 		}
 	}
+}
+
+// toAgreeTo is a request as any client may show it to the person who shall agree to it. The
+// state and the events have it as it came.
+func toAgreeTo(r witness.Request) *witness.Request {
+	r.By, r.For, r.Reason = escape.Line(r.By), escape.Line(r.For), escape.Line(r.Reason)
+	return &r
 }

@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/witness"
+	"quorate/witness/escape"
 )
 
 // MaxBytes is the size of the largest configuration that is read, in bytes.
@@ -48,7 +49,7 @@ type Faults []Fault
 func (f Faults) Error() string {
 	lines := make([]string, len(f))
 	for i := range f {
-		lines[i] = f[i].String()
+		lines[i] = escape.Line(f[i].String())
 	}
 	return strings.Join(lines, "\n")
 }
