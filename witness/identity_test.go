@@ -158,3 +158,37 @@ func TestCertificateWarnings(t *testing.T) {
 		t.Errorf("%d certificates are kept", n)
 	}
 }
+
+// Who could become a witness is listed, and can be shut out, for as long as that lasts.
+func TestEntrants(t *testing.T) {
+	t.Parallel()
+	l := newLedger(t)
+	want := func(wall time.Duration, list string) {
+		t.Helper()
+		got := ""
+		for _, e := range l.s.Entrants([]string{"w1"}, wall.Milliseconds()) {
+			got += e.Name + ":" + e.Has + " "
+		}
+		if got != list {
+			t.Errorf("%q, want %q", got, list)
+		}
+	}
+	hash, week := strings.Repeat("a", 64), 7*24*time.Hour
+	l.at(0, ownAuthority)
+	l.at(0, witness.Certificate{Serial: "1", Kind: "witness", Name: "w1", Until: 1e6})
+	l.at(0, witness.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
+	want(0, ":invitation ")
+	want(time.Hour, "")
+	l.at(0, witness.Enrol{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", Key: "k6"})
+	want(0, "w6:invitation ")
+	l.at(0, witness.Certificate{Serial: "6", Kind: "witness", Name: "w6", Until: 1e6})
+	want(0, "w6:certificate ")
+	l.at(week, witness.Invite{}) // the invitation is forgotten
+	want(week, "w6:certificate ")
+	want(2*week, "")
+	if _, err := l.s.JudgeMember([]witness.Seat{{Name: "w1", Voter: true, Alive: true}}, "w1", witness.MemberChange{Op: witness.MemberRemove, Name: "w6"}); err != nil {
+		t.Errorf("its certificate cannot be made void: %v", err)
+	}
+	l.at(week, witness.MemberCmd{Op: witness.MemberRemove, Name: "w6"})
+	want(week, "")
+}

@@ -211,9 +211,13 @@ func (j *memberJudge) promote(name string) error {
 func (j *memberJudge) leave(name, leader string) error {
 	m, before := j.seat(name), StrengthOf(j.seats)
 	awaited := func(e Enrol) bool { return e.Name == name }
+	entrant := func(e Entrant) bool { return e.Name == name && name != "" }
 	switch {
 	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Awaited(), awaited):
 		j.v.Steps = append(j.v.Steps, name+", which has used an invitation, is not taken in; its name is never used")
+		return nil
+	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Entrants(nil, j.state.Wall), entrant):
+		j.v.Steps = append(j.v.Steps, name+", which could come in, is shut out; its name is never used")
 		return nil
 	case m == nil:
 		return errorf(CodeNotFound, "no witness is called %q", name)

@@ -105,11 +105,12 @@ over; whoever has another one is warned 30, 14 and 7 days before the end.`,
 			slices.SortStableFunc(body.Certificates, func(x, y *witness.Certificate) int { return cmp.Compare(x.Until, y.Until) })
 			return a.print(body, func(w io.Writer) {
 				readOnlyNote(w, &body.Meta)
-				t := &table{head: []string{"Kind", "Name", "Ends", "Left", "By", "Serial"}}
+				t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}
 				for _, c := range body.Certificates {
-					t.add(c.Kind, c.Name, when(c.Until*1000), left(time.Until(time.Unix(c.Until, 0))), dash(c.By), c.Serial)
+					t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until*1000), left(time.Until(time.Unix(c.Until, 0))), dash(c.By), c.Serial)
 				}
 				t.write(w)
+				writeEntrants(w, body.Entrants)
 			})
 		},
 	}

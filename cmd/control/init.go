@@ -1,6 +1,8 @@
 package control
 
 import (
+	"crypto"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -176,29 +178,53 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, w := range list {
-		if err := o.write(w, ca, caKey, gossip, now); err != nil {
+	first, err := o.sign(list, ca, now)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range first { // the witnesses list them when they take the key in
+		caKey = append(caKey, pki.EncodeCert(p.cert.Raw)...)
+	}
+	for i, w := range list {
+		if err := o.write(w, ca, first[i], caKey, gossip); err != nil {
 			return nil, err
 		}
 	}
-	out.config, err = o.writeClient(list, ca, now)
+	out.config, err = o.writeClient(list, ca, first[len(list)])
 	return out, err
 }
 
+type keyPair struct {
+	cert *x509.Certificate
+	key  crypto.Signer
+}
+
+// sign makes the certificate of each witness, and last that of whoever sets them up.
+func (o *initOptions) sign(list []*newWitness, ca *pki.Authority, now time.Time) ([]keyPair, error) {
+	out := make([]keyPair, len(list)+1)
+	for i := range out {
+		key, err := pki.NewKey()
+		if err != nil {
+			return nil, err
+		}
+		if out[i].key = key; i < len(list) {
+			out[i].cert, err = ca.SignWitness(list[i].Name, []string{list[i].Address}, key.Public(), time.Duration(o.nodeLife), now)
+		} else {
+			out[i].cert, err = ca.SignPrincipal(operator, key.Public(), time.Duration(o.clientLife), now)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
 // write writes the folder of one witness.
-func (o *initOptions) write(w *newWitness, ca *pki.Authority, caKey []byte, gossip string, now time.Time) error {
-	key, err := pki.NewKey()
-	if err != nil {
-		return err
-	}
-	cert, err := ca.SignWitness(w.Name, []string{w.Address}, key.Public(), time.Duration(o.nodeLife), now)
-	if err != nil {
-		return err
-	}
+func (o *initOptions) write(w *newWitness, ca *pki.Authority, own keyPair, caKey []byte, gossip string) error {
 	if err := w.makeFolders(); err != nil {
 		return err
 	}
-	if err := pki.WriteIdentity(pki.NodeFiles(w.identity()), ca.Cert, cert, key); err != nil {
+	if err := pki.WriteIdentity(pki.NodeFiles(w.identity()), ca.Cert, own.cert, own.key); err != nil {
 		return err
 	}
 	if err := pki.Replace(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
@@ -214,18 +240,10 @@ func (o *initOptions) write(w *newWitness, ca *pki.Authority, caKey []byte, goss
 const operator = "admin"
 
 // writeClient writes the certificate of whoever sets the cluster up.
-func (o *initOptions) writeClient(list []*newWitness, ca *pki.Authority, now time.Time) (clientConfig, error) {
+func (o *initOptions) writeClient(list []*newWitness, ca *pki.Authority, own keyPair) (clientConfig, error) {
 	files := clientFiles(o.client, operator)
 	c := clientConfig{CA: files.CA, Cert: files.Cert, Key: files.Key}
-	key, err := pki.NewKey()
-	if err != nil {
-		return c, err
-	}
-	cert, err := ca.SignPrincipal(operator, key.Public(), time.Duration(o.clientLife), now)
-	if err != nil {
-		return c, err
-	}
-	if err := pki.WriteIdentity(files, ca.Cert, cert, key); err != nil {
+	if err := pki.WriteIdentity(files, ca.Cert, own.cert, own.key); err != nil {
 		return c, err
 	}
 	for _, w := range list {

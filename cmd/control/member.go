@@ -21,7 +21,7 @@ const memberExample = "  witnessctl member list\n  witnessctl member replace w3 
 
 func memberCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
-		Use: "list", Short: "The witnesses", Example: "  witnessctl member list", Args: cobra.NoArgs,
+		Use: "list", Short: "The witnesses, and who could become one", Example: "  witnessctl member list", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			var body httpapi.MembersBody
 			if err := a.get(c.Context(), "/v1/members", nil, &body); err != nil {
@@ -225,5 +225,6 @@ func (a *app) printMembers(body *httpapi.MembersBody) error {
 			t.add(m.Name, yesNo(m.Name == body.Leader), aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 		}
 		t.write(w)
+		writeEntrants(w, body.Entrants)
 	})
 }

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,9 +14,10 @@ import (
 	"quorate/witness"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
+	"quorate/witness/pki"
 )
 
-// review is what a reviewer has to know of one principal.
+// review is what a reviewer has to know of one principal, or of another way in.
 type review struct {
 	Principal string   `json:"principal"`
 	Kind      string   `json:"kind"`
@@ -33,7 +35,9 @@ func accessReviewCommand(a *app) *cobra.Command {
 		Use: "review [NAME...]", Short: "Who can do what, who does not need it, what expires; --certify records that it is right",
 		Long: `review lists what each principal can do, when it last came (to the hour), and what
 deserves a look: principals and tokens that were not used for long, tokens that
-expire soon or never, roles that open everything.
+expire soon or never, roles that open everything. Without names it adds every other
+way in: invitations, certificates without a principal, break-glass codes, open
+clusters, keys of backups, and the keys and users in the files of each witness.
 
 With --certify it records, as an event, that you have looked at these principals
 and found them right.`,
@@ -44,19 +48,9 @@ and found them right.`,
 					return err
 				}
 			}
-			body, err := a.access(c.Context())
+			list, names, err := a.reviews(c.Context(), args, unused, expiring)
 			if err != nil {
 				return err
-			}
-			var list []review
-			var names []string
-			for i := range body.Principals {
-				if p := &body.Principals[i]; len(args) == 0 || slices.Contains(args, p.Name) {
-					list, names = append(list, inspect(p, body.Now, unused, expiring)), append(names, p.Name)
-				}
-			}
-			if len(args) > len(list) || len(list) == 0 {
-				return errors.New("not all of them are declared; `witnessctl access list` shows who is")
 			}
 			if certify {
 				order := httpapi.ReviewOrder{Principals: names, ReasonOrder: httpapi.ReasonOrder{By: w.by, Reason: w.reason}}
@@ -88,6 +82,39 @@ and found them right.`,
 	return c
 }
 
+// reviews returns the rows about some principals, or about all rights; and the principals among them.
+func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.Duration) (list []review, names []string, err error) {
+	body, err := a.access(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	var certs httpapi.CertsBody
+	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
+		return nil, nil, err
+	}
+	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *witness.Certificate) bool { return c.Until*1000 <= body.Now })
+	for _, p := range body.Principals {
+		if len(only) > 0 && !slices.Contains(only, p.Name) {
+			continue
+		}
+		r := inspect(&p, body.Now, unused, expiring)
+		for _, c := range certs.Certificates {
+			if c.Kind == pki.KindPrincipal && c.Name == p.Name {
+				r.Notes = append(r.Notes, certificateNote(c, certs.Standing[c.Serial]))
+			}
+		}
+		list, names = append(list, r), append(names, p.Name)
+	}
+	switch {
+	case len(only) > len(list):
+		return nil, nil, errors.New("not all of them are declared; `witnessctl access list` shows who is")
+	case len(only) > 0:
+		return list, names, nil
+	}
+	others, err := a.otherRights(ctx, body, &certs)
+	return append(list, others...), names, err
+}
+
 // inspect notes what deserves a look, at a time in Unix milliseconds.
 func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration) review {
 	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), Used: usedAt(p.Used), Reviewed: "never", Notes: []string{}}
@@ -106,6 +133,9 @@ func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration
 	if p.Kind == witness.Program && p.Owner == "" {
 		r.Notes = append(r.Notes, "nobody answers for it (--owner)")
 	}
+	if others := slices.Concat(p.Certificates, p.Logins); len(others) > 0 {
+		r.Notes = append(r.Notes, "comes in as "+strings.Join(others, ", ")+" too")
+	}
 	for _, t := range p.Tokens {
 		switch {
 		case t.Expires == 0:
@@ -117,6 +147,8 @@ func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration
 		}
 		if idle(t.Used, t.Made) {
 			r.Notes = append(r.Notes, "token "+t.ID+" not used for "+days(unused))
+		} else if t.Used == 0 {
+			r.Notes = append(r.Notes, "token "+t.ID+" was never used")
 		}
 	}
 	return r

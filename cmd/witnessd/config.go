@@ -48,6 +48,7 @@ type Config struct {
 	TLS   IdentityConfig `yaml:"tls"`
 	Clear []string       `yaml:"clear"` // ports that speak plain text: peer, http, etcd
 
+	file      string        // that it was read from
 	identity  *pki.Identity // nil = none
 	restoring bool          // a backup brings the identity
 }
@@ -247,6 +248,7 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 			*name = filepath.Join(filepath.Dir(path), *name)
 		}
 	}
+	cfg.file = path
 	cfg.setDefaults()
 	faults := errors.Join(misread, cfg.loadIdentity(filepath.Dir(path)), cfg.Validate(), cfg.Etcd.load(),
 		cfg.Qnetd.load(filepath.Dir(path), (cfg.identity != nil || cfg.restoring) && cfg.TLS == IdentityConfig{})) // a backup has an authority

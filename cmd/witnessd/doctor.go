@@ -38,6 +38,7 @@ type patient struct {
 var localChecks = []doctor.Check[*patient]{
 	{ID: "config", What: "the configuration file: all its faults, and the files that it names", Look: checkConfig},
 	{ID: "data-owner", What: "owner and mode of the data directory", Look: checkOwner},
+	{ID: "secret-files", What: "files with a key or another secret that others can read", Look: checkSecrets},
 	{ID: "data-space", What: "free space for the log", Look: checkSpace},
 	{ID: "data-write", What: "how long the disk takes for a small write that must last", Look: checkWrite},
 	{ID: "log", What: "identity and log of the witness: every entry is read, if the witness does not run", Look: checkLog},

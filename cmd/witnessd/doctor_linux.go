@@ -50,6 +50,18 @@ func checkOwner(_ context.Context, p *patient) []doctor.Problem {
 	return nil
 }
 
+// otherReaders says who can read a file and need not, as chmod names them. Of a file that
+// is somebody else's, or that root gave to a group, the group is how the witness gets at it.
+func otherReaders(info os.FileInfo) (who string) {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) == os.Geteuid() && (stat.Uid != 0 || stat.Gid == 0) && info.Mode()&0o040 != 0 {
+		who = "g"
+	}
+	if info.Mode()&0o004 != 0 {
+		who += "o"
+	}
+	return who
+}
+
 // asOwner runs the doctor again with the rights of the witness, if root calls it:
 // what root can read and write proves nothing, and what root writes the witness
 // could not open. done is false if there is no need to.

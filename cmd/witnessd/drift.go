@@ -138,7 +138,7 @@ func (d *drifter) examine(ctx context.Context) drift.Self {
 	return drift.Self{
 		Node: d.node.name, Site: d.node.site, Version: version, Level: witness.Level, Settings: d.cfg.common(),
 		Certificates: d.cfg.certificates(), Sockets: openSockets(), Firewall: firewall(ctx), Stalls: d.node.Stalls(),
-		Troubles: d.under.troubles(), Refused: d.away.refusals(),
+		Troubles: d.under.troubles(), Refused: d.away.refusals(), Rights: d.cfg.rights(),
 	}
 }
 

@@ -47,6 +47,9 @@ func Run(ctx context.Context, opts Options) error {
 		return err
 	}
 	log := opts.Log.With("node", opts.Config.Node)
+	for _, p := range opts.Config.exposedSecrets() {
+		log.Error(p.Text, "do", p.Do)
+	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	strange := newStrangers(reg)

@@ -2,7 +2,11 @@ package main
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -13,6 +17,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,6 +29,7 @@ import (
 	"quorate/witness/audit"
 	"quorate/witness/escape"
 	"quorate/witness/escape/escapetest"
+	"quorate/witness/pki"
 	"quorate/witness/qnetd/client"
 	"quorate/witness/qnetd/wire"
 )
@@ -35,6 +41,8 @@ type doors struct {
 	*testing.T
 	*Services
 	token string
+	ca    *pki.Authority
+	certs []tls.Certificate // that are shown at the etcd port
 }
 
 type object = map[string]any
@@ -47,7 +55,10 @@ func (d *doors) send(method, target string, body any) []byte {
 	if d.token != "" && strings.HasPrefix(target, d.HTTP) {
 		req.Header.Set("Authorization", "Bearer "+d.token)
 	}
-	res, err := http.DefaultClient.Do(req)
+	if strings.HasPrefix(target, d.Etcd) {
+		req.URL.Scheme = "https"
+	}
+	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: d.certs}}).RoundTrip(req)
 	if err != nil {
 		d.Fatal(err)
 	}
@@ -103,7 +114,18 @@ func (d *doors) people(i int, say func(input string) string) {
 	d.send("DELETE", d.HTTP+"/v1/access/tokens/"+url.PathEscape(say("path")), nil)
 	d.send("POST", d.Etcd+"/v3/auth/authenticate", object{"name": say("login"), "password": say("password")})
 	d.send("POST", d.HTTP+"/v1/access/break-glass/use", object{"code": say("code"), "by": say("login"), "reason": reason})
-	d.send("POST", d.Etcd+"/v3/kv/range", object{"key": []byte(say("key"))})
+
+	// Somebody's own authority may sign any common name.
+	pem, _ := d.ca.KeyPEM()
+	key, _ := pki.ParseKey(pem)
+	subject := pkix.Name{CommonName: strings.ToValidUTF8(say("login"), "?")}
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: subject, NotAfter: d.ca.Cert.NotAfter}, d.ca.Cert, key.Public(), key)
+	if err != nil {
+		d.Fatal(err)
+	}
+	stranger := *d
+	stranger.certs = []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}
+	stranger.send("POST", d.Etcd+"/v3/kv/range", object{"key": []byte(say("key"))})
 }
 
 // The corpus goes in at every door of a running witness, and comes out as text everywhere.
@@ -113,7 +135,9 @@ func TestHostileText(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(object{"error": object{"message": escapetest.Marked("device", strings.Join(escapetest.Corpus[:13], ""))}})
 	}))
 	defer bmc.Close()
-	cfg, err := load(t, fmt.Sprintf(`{node: w1, data: data, peers: {w1: %[1]q}, peer: {listen: %[1]q}, clear: [peer, http, etcd], fencing: {allow_local: true},
+	dir := t.TempDir()
+	ca := identify(t, dir, "quorate", "w1")
+	cfg, err := loadIn(t, dir, fmt.Sprintf(`{node: w1, data: data, peers: {w1: %[1]q}, peer: {listen: %[1]q}, clear: [peer, http], fencing: {allow_local: true},
 http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {listen: %q, update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: %q}]}}}`,
 		freeAddr(t), freeAddr(t), freeAddr(t), freeAddr(t), freeAddr(t), textSecret))
 	if err != nil {
@@ -126,7 +150,7 @@ http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {l
 	defer log.Close()
 	services, stop := serveLogged(t, cfg, slog.New(slog.NewMultiHandler(escape.Logger(log, slog.LevelDebug, false).Handler(), escape.Logger(log, slog.LevelDebug, true).Handler())))
 	defer stop()
-	d := &doors{T: t, Services: services}
+	d := &doors{T: t, Services: services, ca: ca}
 	waitFor(t, "the configuration is applied", func() bool {
 		d.ctl(fmt.Sprintf(`
 devices: [{name: bmc, driver: redfish, settings: {url: %q, username: op, password: secret, cert_sha256: "%x"}}]
@@ -142,14 +166,18 @@ clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members
 	}
 	d.send("POST", d.Etcd+"/v3/lease/grant", object{"ID": 1, "TTL": 600})
 	tell(d.programs)
+	d.programs(0, func(input string) string { return escapetest.Marked(input, "\n\x1b[2K\u202e|\xff") }) // of a state or holder only the last is shown
 	var first struct{ Token string }
 	_ = json.Unmarshal(d.send("PUT", d.HTTP+"/v1/access/principals/anna", object{"kind": "person", "roles": []object{{"role": "admin"}}}), &first)
 	d.token = first.Token
 	tell(d.people)
-	waitFor(t, "refused logins are in the archive", func() bool { return strings.Contains(d.ctl("", "audit export --format cef"), "login-failed") })
+	waitFor(t, "refused logins are in the archive", func() bool { return strings.Contains(d.ctl("", "audit export --format cef"), "Qalogin") })
 
 	all := d.outputs(log.Name())
-	for input := range strings.FieldsSeq("member role state leader scope qnetd dns device by reason target token") {
+	if pasted := regexp.MustCompile(`(?m)^ +\S*\$ .*Qa.*`).FindString(all); pasted != "" {
+		t.Errorf("foreign text in a command that people paste: %s", pasted)
+	}
+	for input := range strings.FieldsSeq("member state leader scope qnetd dns device by reason target token login") {
 		if !strings.Contains(all, "Qa"+input) {
 			t.Errorf("no output shows the input %q, so nothing is proven of it", input)
 		}
@@ -181,13 +209,13 @@ func (d *doors) outputs(log string) string {
 			if strings.Contains(out, "--help") || strings.Contains(out, "witnessctl: yaml:") {
 				d.Errorf("%s -o %s fails: %s", line, format, out)
 			}
-			if format == "table" {
-				d.Logf("DBG %s %d %.150q", line, strings.Count(out, "Qa"), out)
-			}
 			check(line+" -o "+format, out)
 		}
 	}
-	check("metrics", string(d.send("GET", d.HTTP+"/metrics", nil)))
+	metrics := string(d.send("GET", d.HTTP+"/metrics", nil))
+	if check("metrics", metrics); !strings.Contains(metrics, "Qaleader") {
+		d.Errorf("no metric names the holder: %.300s", metrics)
+	}
 	for _, ev := range d.Backend.State().Events(0) {
 		check("syslog", audit.Source{}.Message(ev, audit.FormatSyslog))
 	}

@@ -28,7 +28,15 @@ type Self struct {
 	Stalls       uint64            `json:"stalls,omitempty"`       // times its disk hung since it was started
 	Troubles     []OwnTrouble      `json:"troubles,omitempty"`     // with its machine
 	Refused      []Refusal         `json:"refused,omitempty"`      // whom it turned away lately
+	Rights       []Right           `json:"rights,omitempty"`       // whom its own files let in
 	Wall         int64             `json:"wall"`                   // its clock, Unix milliseconds
+}
+
+// Right is a key, user, group or network that the files of a witness name.
+type Right struct {
+	Name  string `json:"name"`
+	Kind  string `json:"kind"`
+	Opens string `json:"opens"`
 }
 
 // OwnTrouble is something about the machine of a witness, in its own words.

@@ -76,6 +76,8 @@ type CertAnswer struct {
 type CertsBody struct {
 	Meta
 	Certificates []*witness.Certificate `json:"certificates"`
+	Standing     map[string]string      `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
+	Entrants     []witness.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
 }
 
 type joinInput struct {
@@ -153,7 +155,12 @@ func (a *API) routeIdentity(h huma.API) {
 			if err != nil {
 				return nil, err
 			}
-			return &answer[CertsBody]{CertsBody{a.meta(s), append([]*witness.Certificate{}, s.Certificates()...)}}, nil
+			members := a.memberNames()
+			out := CertsBody{a.meta(s), append([]*witness.Certificate{}, s.Certificates()...), map[string]string{}, s.Entrants(members, time.Now().UnixMilli())}
+			for _, c := range out.Certificates {
+				out.Standing[c.Serial] = s.Standing(c, members)
+			}
+			return &answer[CertsBody]{out}, nil
 		}, nil)
 }
 

@@ -48,6 +48,8 @@ type MembersBody struct {
 	Leader  string                 `json:"leader,omitempty"`
 	Members []NodeMember           `json:"members"`
 	Verdict *witness.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
+
+	Entrants []witness.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
 }
 
 // VoteOrder gives a vote to a witness, or takes it.
@@ -85,10 +87,15 @@ func (a *API) routeMembers(h huma.API) {
 	tags := []string{"witnesses"}
 	register(a, h, huma.Operation{OperationID: "list-members", Method: "GET", Path: "/v1/members", Summary: "The witnesses", Tags: tags},
 		func(ctx context.Context, in *ReadInput) (*answer[MembersBody], error) {
-			if _, err := a.read(ctx, in.Consistent); err != nil {
+			s, err := a.read(ctx, in.Consistent)
+			if err != nil {
 				return nil, err
 			}
-			return a.members(nil), nil
+			out := a.members(nil)
+			if a.sees(ctx, s)("", "") {
+				out.Body.Entrants = s.Entrants(a.memberNames(), time.Now().UnixMilli())
+			}
+			return out, nil
 		}, nil)
 	register(a, h, huma.Operation{OperationID: "check-members", Method: "GET", Path: "/v1/members/check", Summary: "What a single failure would take from the witnesses", Tags: tags},
 		func(ctx context.Context, in *ReadInput) (*answer[MemberCheck], error) {
@@ -151,7 +158,15 @@ func (o *MemberOrder) change(op, name, with, peer string) witness.MemberChange {
 
 func (a *API) members(v *witness.MemberVerdict) *answer[MembersBody] {
 	n := a.b.Node()
-	return &answer[MembersBody]{MembersBody{a.meta(a.b.State()), n.Leader, append([]NodeMember{}, n.Members...), v}}
+	return &answer[MembersBody]{MembersBody{a.meta(a.b.State()), n.Leader, append([]NodeMember{}, n.Members...), v, nil}}
+}
+
+func (a *API) memberNames() []string {
+	var out []string
+	for _, m := range a.b.Node().Members {
+		out = append(out, m.Name)
+	}
+	return out
 }
 
 func (a *API) changeMember(ctx context.Context, c witness.MemberChange, dry bool) (*answer[MembersBody], error) {

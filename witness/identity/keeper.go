@@ -165,6 +165,9 @@ func (k *Keeper) found(ctx context.Context) error {
 			// A backup was restored, and nobody is left who could open it.
 			return k.keep(ctx, witness.Authority{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
 		}
+		if err := k.recordFirst(ctx, raw, ca); err != nil {
+			return err
+		}
 		k.Log.Info("the key of the authority is in the replicated state; its file is removed", "file", path)
 		return os.Remove(path)
 	}

@@ -182,6 +182,9 @@ func TestJoin(t *testing.T) {
 		if _, kind, name, ok := pki.PrincipalOf(certs[0]); !ok || kind != pki.KindWitness || name != "w2" {
 			t.Errorf("signed for %s %s", kind, name)
 		}
+		if list := n.s.Certificates(); len(list) != 1 || *list[0] != record(certs[0], "ann") {
+			t.Errorf("its certificate is not listed: %v", list)
+		}
 	}
 	index := n.s.Index
 	other, err := pki.NewRequest(newKey(t))

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,7 +69,8 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 	}
 	sum := sha256.Sum256(der)
 	cmd := witness.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: j.From}
-	if err := k.Node.State().Refuses(cmd); err != nil {
+	before := k.Node.State()
+	if err := before.Refuses(cmd); err != nil {
 		return nil, err
 	}
 	if k.Members.Voter(j.Name) {
@@ -89,6 +91,10 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	if _, err := k.Node.Propose(ctx, cmd); err != nil {
+		return nil, err
+	}
+	// Nobody gets a certificate that is not listed: it opens the peer port, whether its owner ever starts or not.
+	if _, err := k.Node.Propose(ctx, record(cert, before.Invitation(cmd.Hash).By)); err != nil {
 		return nil, err
 	}
 	return &Joined{Cluster: ca.Cluster, Cert: pemText(cert), Authority: string(ca.PEM()), Gossip: gossip}, nil
@@ -148,4 +154,23 @@ func (k *Keeper) Qnetd(name string) (*tls.Certificate, error) {
 		return nil, err
 	}
 	return &tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
+}
+
+// recordFirst lists the certificates that were signed before there was a log, those of the
+// first admin and witnesses. They stand in the file of the authority's key.
+func (k *Keeper) recordFirst(ctx context.Context, file []byte, ca *pki.Authority) error {
+	certs, _ := pki.ParseCerts(file) // a key alone is fine
+	for _, cert := range certs {
+		c := record(cert, "witnessctl init")
+		listed := func(o *witness.Certificate) bool {
+			return o.Serial == c.Serial || c.Kind == pki.KindWitness && o.Kind == c.Kind && o.Name == c.Name
+		}
+		if cert.IsCA || c.Name == "" || cert.CheckSignatureFrom(ca.Cert) != nil || slices.ContainsFunc(k.Node.State().Certificates(), listed) {
+			continue
+		}
+		if err := k.propose(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
