@@ -383,7 +383,7 @@ func TestHostileText(t *testing.T) {
 		for _, action := range []string{"list", "status --plug other", "off --plug h"} {
 			var out strings.Builder
 			run(t.Context(), strings.Fields("--url "+server.URL+" --action "+action), nil, &out, &out)
-			if err := escapetest.Check(out.String()); err != nil || strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "Qz") {
+			if err := escapetest.Check(out.String()); err != nil || strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "Q!z") {
 				t.Errorf("%s: %q: %v", action, out.String(), err)
 			}
 		}

@@ -18,11 +18,12 @@ var Corpus = []string{
 }
 
 // Marked puts a text between two marks, by which [Check] sees whether it was torn apart.
-func Marked(input, text string) string { return "Qa" + input + text + "Qz" }
+// The second occurs in no random key.
+func Marked(input, text string) string { return "Qa" + input + text + "Q!z" }
 
 var (
 	obeyed = regexp.MustCompile(`[\x00-\x08\x0b-\x1f\x7f-\x9f\x{2028}-\x{202e}\x{2066}-\x{2069}]`)
-	whole  = regexp.MustCompile(`Qa[^\t]*?Qz`)
+	whole  = regexp.MustCompile(`Qa[^\t]*?Q!z`)
 )
 
 // Check returns the first line of an output that commands a terminal, that a marked text has
@@ -33,7 +34,7 @@ func Check(output string) error {
 		switch {
 		case !utf8.ValidString(line) || obeyed.MatchString(line):
 			return fmt.Errorf("a terminal would obey %q", line)
-		case strings.Contains(whole.ReplaceAllString(line, ""), "Qz"):
+		case strings.Contains(whole.ReplaceAllString(line, ""), "Q!z"):
 			return fmt.Errorf("a line of its own: %q", line)
 		case strings.HasPrefix(line, "+-"), strings.HasPrefix(line, "|-"):
 			bars = strings.Count(line, line[:1])
