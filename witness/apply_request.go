@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,14 +18,12 @@ func (a *applier) request(r Request) {
 	if a.res.Err = a.s.stillThere(r.Principal); a.res.Err != nil {
 		return
 	}
-	if r.Key != "" {
-		if id, ok := a.s.idem.Get(r.Key); ok {
-			a.res.ID = id // the same wish again
-			if old := a.s.Request(id); old.Kind != r.Kind || old.Host != r.Host || old.Cluster != r.Cluster || old.To != r.To {
-				a.res.Err = errorf(CodeConflict, "the key %q belongs to request %d, %s of %s%s: another order needs another key", r.Key, id, old.Kind, old.Host, old.Cluster)
-			}
-			return
+	if old := a.s.sameKey(&r); old != nil {
+		a.res.ID = old.ID // the same wish again
+		if old.Kind != r.Kind || old.Host != r.Host || old.Cluster != r.Cluster || old.To != r.To {
+			a.res.Err = errorf(CodeConflict, "the key %q belongs to request %d, %s of %s%s: another order needs another key", r.Key, old.ID, old.Kind, old.Host, old.Cluster)
 		}
+		return
 	}
 	r.ID, r.Status, r.Msg, r.Rule, r.Action = a.e.Index, StatusPending, "", "", ""
 	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = a.s.Now, a.s.Wall, 0, 0, nil, "", a.s.Leaderless
@@ -35,9 +34,6 @@ func (a *applier) request(r Request) {
 	a.res.ID = r.ID
 	a.s.requests = a.s.requests.Set(r.ID, &r)
 	a.s.open = a.s.open.Set(r.ID, struct{}{})
-	if r.Key != "" {
-		a.s.idem = a.s.idem.Set(r.Key, r.ID)
-	}
 	a.pruneRequests()
 	a.event(Event{
 		Kind: "requested-" + r.Kind, Cluster: r.Cluster, Host: r.Host, Request: r.ID,
@@ -49,6 +45,21 @@ func (a *applier) request(r Request) {
 	case r.Kind == RequestConfirmOff && a.s.Level < confirmLevel:
 		a.confirmOff(&r)
 	}
+}
+
+// sameKey returns the request that has the idempotency key of r, or nil. Each cluster has keys of its own: those of the fence
+// agent can be foreseen, and a neighbour who used them first would have its orders refused.
+func (s *State) sameKey(r *Request) *Request {
+	if r.Key == "" {
+		return nil
+	}
+	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.members[r.Host].cluster) }
+	for _, old := range s.requests.All() {
+		if old.Key == r.Key && (s.Level < roomLevel || cluster(old) == cluster(r)) {
+			return old
+		}
+	}
+	return nil
 }
 
 // confirmLevel is the feature level from which on a confirmation waits for the leader's
@@ -177,9 +188,6 @@ func (a *applier) pruneRequests() {
 			continue
 		}
 		a.s.requests = a.s.requests.Delete(id)
-		if r.Key != "" {
-			a.s.idem = a.s.idem.Delete(r.Key)
-		}
 		return
 	}
 }

@@ -167,9 +167,6 @@ func (s *State) restore(snap *snapshot) error {
 			return fmt.Errorf("an empty request")
 		}
 		s.requests = s.requests.Set(r.ID, r)
-		if r.Key != "" {
-			s.idem = s.idem.Set(r.Key, r.ID)
-		}
 		if r.Open() {
 			s.open = s.open.Set(r.ID, struct{}{})
 		}

@@ -34,7 +34,6 @@ type State struct {
 	open     kv.Map[uint64, struct{}] // unfinished requests
 	actions  kv.Map[string, *Action]  // pending and the latest finished ones
 	requests kv.Map[uint64, *Request] // pending and the latest finished ones
-	idem     kv.Map[string, uint64]   // idempotency key → request
 	events   kv.Map[uint64, *Event]   // by sequence, the latest ones
 	born     kv.Map[int64, uint64]    // lease → index of its grant
 	rests    kv.Map[int64, LeaseRest] // leases that nobody renewed for a while
