@@ -232,7 +232,7 @@ func TestInternalCalls(t *testing.T) {
 		l := newLab(t, nil, "a", "b", "c")
 		l.leader()
 		for _, n := range l.live {
-			n.Handle("test.echo", func(_ context.Context, from string, req []byte) ([]byte, error) {
+			n.Handle(hosted[0], func(_ context.Context, from string, req []byte) ([]byte, error) {
 				if len(req) == 0 {
 					return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "empty"}
 				}
@@ -240,11 +240,11 @@ func TestInternalCalls(t *testing.T) {
 			})
 		}
 		for _, to := range []string{"a", "b", "c"} {
-			got, err := l.live["a"].Call(t.Context(), to, "test.echo", []byte("hi"))
+			got, err := l.live["a"].Call(t.Context(), to, hosted[0], []byte("hi"))
 			if string(got) != "a:hi" || err != nil {
 				t.Errorf("call to %s: %q, %v", to, got, err)
 			}
-			if _, err := l.live["a"].Call(t.Context(), to, "test.echo", nil); witness.ErrorCode(err) != witness.CodeInvalid {
+			if _, err := l.live["a"].Call(t.Context(), to, hosted[0], nil); witness.ErrorCode(err) != witness.CodeInvalid {
 				t.Errorf("call to %s: %v", to, err)
 			}
 			if _, err := l.live["a"].Call(t.Context(), to, "test.none", nil); err == nil {

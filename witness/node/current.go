@@ -1,8 +1,15 @@
 package node
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"strconv"
 	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
 )
 
 // followCurrent watches whether the local state may be shown as the present one.
@@ -71,4 +78,33 @@ func (n *Node) heard() time.Duration {
 		return time.Since(t)
 	}
 	return never
+}
+
+// Replayed returns nil unless principals may be declared in a part of the log that this witness has not applied since its
+// start, and a no-quorum error otherwise: till then a state in which nobody is declared says nothing. With a leader it waits
+// for the log. Without one it looks into its own, so that a witness where nobody ever was declared still tells what it lacks.
+func (n *Node) Replayed(ctx context.Context) error {
+	if n.current.Load() != nil {
+		return nil
+	}
+	if leader, _ := n.Leader(); leader != "" {
+		return n.Barrier(ctx)
+	}
+	if n.declares() {
+		return &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness does not know who may ask until it has heard a majority: start the witnesses that are away"}
+	}
+	return nil
+}
+
+// logDeclares says whether an entry of the log, confirmed or not, may declare a principal.
+func (n *Node) logDeclares() bool {
+	kind := []byte(strconv.Quote(witness.Kind(witness.SetPrincipal{}))) // by itself, or within a command that says by whom
+	last, err := n.cache.LastIndex()
+	for i := last; err == nil && i > n.State().Index; i-- {
+		var e raft.Log
+		if err = n.cache.GetLog(i, &e); bytes.Contains(e.Data, kind) {
+			return true
+		}
+	}
+	return err != nil && !errors.Is(err, raft.ErrLogNotFound)
 }

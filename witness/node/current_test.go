@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"quorate/witness"
 )
 
 // Whoever says that it is in touch with a quorum shows nothing older than what was
@@ -106,4 +108,31 @@ func TestContactMeansCurrent(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
+	anna := witness.SetPrincipal{Principal: witness.Principal{Name: "anna", Kind: witness.Person, Roles: []witness.Grant{{Role: witness.RoleAdmin}}}, By: "test"}
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t, nil, "a", "b")
+		for _, declared := range []bool{false, true} {
+			until(t, "the level", func() bool { return l.leader().State().Level == witness.Level })
+			if declared {
+				if _, err := l.leader().Propose(witness.WithAttribution(t.Context(), &witness.Attribution{By: "anna"}), anna); err != nil {
+					t.Fatal(err)
+				}
+			}
+			l.settle()
+			l.crash("a")
+			l.crash("b")
+			a := l.start("a")
+			if err := a.Replayed(t.Context()); (err != nil) != declared {
+				t.Errorf("alone, somebody is declared: %v: %v", declared, err)
+			}
+			l.start("b")
+			until(t, "the log is read", func() bool { return a.Replayed(t.Context()) == nil })
+			if a.State().HasPrincipals() != declared {
+				t.Error("it lets in before it knows whom")
+			}
+		}
+	})
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 
 	"quorate/witness"
@@ -135,9 +137,21 @@ func (h *handlers) set(method string, f Handler) {
 	h.m[method] = f
 }
 
-// Handle registers fn for internal calls named method, which must not begin
-// with "node."; fn must return soon after its context ends.
-func (n *Node) Handle(method string, fn Handler) { n.handlers.set(method, fn) }
+// hosted are the internal calls that other packages answer.
+var hosted = []string{"drift.report", "probe.life", "qnetd.alive"}
+
+// Calls lists the internal calls. Every witness may make all of them, and nobody else any: see docs/calls.md.
+func Calls() []string {
+	return slices.AppendSeq(slices.Clone(hosted), maps.Keys(new(Node).ownHandlers()))
+}
+
+// Handle registers fn for internal calls named method; fn must return soon after its context ends.
+func (n *Node) Handle(method string, fn Handler) {
+	if !slices.Contains(hosted, method) {
+		panic("nobody has decided who may call " + method + ": add it to node.hosted and to docs/calls.md")
+	}
+	n.handlers.set(method, fn)
+}
 
 // Call asks the witness called node. A request that was sent is never sent
 // again. It returns what the handler there returned, or a no-quorum error if

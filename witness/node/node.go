@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,7 @@ type Node struct {
 	followed   atomic.Pointer[following]
 	verified   atomic.Pointer[time.Time] // start of the last successful round
 	current    atomic.Pointer[time.Time] // when the state was last known to be the present one
+	declares   func() bool               // logDeclares, once
 	background tasks
 	health     health
 	ran        atomic.Bool
@@ -111,6 +113,7 @@ func Open(o Options) (*Node, error) {
 	n.born.Store(id.ClusterID)
 	n.trial.Store(o.Trial)
 	n.followed.Store(newFollowing())
+	n.declares = sync.OnceValue(n.logDeclares)
 	n.handlers.m = n.ownHandlers()
 	n.port = newPort(ln, &o)
 	n.port.self = n.greeting
