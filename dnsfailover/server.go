@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -45,6 +46,8 @@ type Config struct {
 	Transfer Transfer
 	// Updates says who may write records.
 	Updates Updates
+	// Denied is told of refused updates and transfers, and of wrong signatures; who is the name of a key, or "".
+	Denied func(who, reason, from string)
 	// Portable reads datagrams one at a time with Go's own means, as on systems
 	// other than Linux.
 	Portable bool
@@ -71,6 +74,8 @@ type Server struct {
 	addrs      []netip.AddrPort // written before ready is closed
 	tlsAddrs   []netip.AddrPort // likewise
 	lobby      lobby.Lobby
+	pace       lobby.Pace // of updates and transfers
+	warnings   lobby.Pace // lines in the log about updates
 }
 
 // published is an index and when it was put in place.
@@ -120,11 +125,15 @@ func NewServer(cfg Config) (*Server, error) {
 	if cfg.TCPIdle <= 0 {
 		cfg.TCPIdle = 10 * time.Second
 	}
+	if cfg.Denied == nil {
+		cfg.Denied = func(_, _, _ string) {}
+	}
 	cookies := newCookies()
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		ready: make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
+		warnings: lobby.Pace{Rate: 0.1, Burst: 10},
+		ready:    make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)
 	if err != nil {
@@ -289,6 +298,7 @@ func (s *Server) handle(query []byte, via transport, client netip.Addr, now cloc
 	var reply []byte
 	var res result
 	if sig != nil && sig.fault != 0 {
+		s.cfg.Denied("", "wrong signature", client.String())
 		reply, res = sig.refuse(query)
 	} else {
 		r.reserve, r.transfers = sig.room(), !writer && s.cfg.Transfer.may(client, sig)
@@ -324,4 +334,18 @@ func (s *Server) answerTCP(query []byte, client netip.AddrPort, via transport, w
 	}
 	reply, _ := s.handle(query, via, client.Addr(), s.clock())
 	return reply != nil && write(reply) == nil
+}
+
+// admit takes an update or a transfer from the budget of a key, or of an address. A datagram is not held back: it would keep
+// one of the few slots from other keys.
+func (s *Server) admit(key string, client netip.Addr, via transport) bool {
+	wait := time.Second
+	if via == transportUDP {
+		wait = 0
+	}
+	ok := s.pace.Wait(cmp.Or(key, client.String()), wait)
+	if !ok {
+		s.cfg.Denied(key, "too many requests", client.String())
+	}
+	return ok
 }

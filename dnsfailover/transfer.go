@@ -91,6 +91,7 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 	count := func(rcode int) { s.metrics.count(result{qtype: queryType(q.Qtype), rcode: rcode}, via) }
 	sig := s.keys.signatureOf(msg)
 	if sig != nil && sig.fault != 0 {
+		s.cfg.Denied("", "wrong signature", client.String())
 		out, res := sig.refuse(msg)
 		s.metrics.count(res, via)
 		return write(out)
@@ -107,9 +108,10 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 	}
 	switch {
 	case !s.cfg.Transfer.may(client.Addr(), sig):
+		s.cfg.Denied("", "transfer refused", client.String())
 		reply, _ := s.handle(msg, via, client.Addr(), s.clock()) // says so as to any other query
 		return write(reply)
-	case p == nil:
+	case p == nil, !s.admit("", client.Addr(), via):
 		return refuse(dns.RcodeServerFailure)
 	case z == nil:
 		return refuse(dns.RcodeNotAuth)

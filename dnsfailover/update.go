@@ -61,6 +61,7 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 	}
 	sig := s.writers.signatureOf(msg)
 	if sig != nil && sig.fault != 0 {
+		s.cfg.Denied("", "wrong signature", client.String())
 		count(dns.RcodeNotAuth)
 		out, _ := sig.refuse(msg)
 		return out
@@ -68,6 +69,7 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 	reply := new(dns.Msg)
 	reply.Id, reply.Response, reply.Opcode, reply.Question = req.Id, true, dns.OpcodeUpdate, req.Question
 	if sig == nil {
+		s.cfg.Denied("", "update refused", client.String())
 		reply.Rcode = dns.RcodeRefused
 		count(reply.Rcode)
 		out, err := reply.Pack()
@@ -77,11 +79,17 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 		return out
 	}
 	var why error
-	reply.Rcode, why = s.write(req, sig.key.Name)
+	reply.Rcode = dns.RcodeServerFailure // after which a client tries again
+	if s.admit(sig.key.Name, client, via) {
+		reply.Rcode, why = s.write(req, sig.key.Name)
+	}
+	if reply.Rcode == dns.RcodeRefused {
+		s.cfg.Denied(sig.key.Name, "update refused", client.String())
+	}
 	if why != nil && s.cfg.Updates.Refused != nil && reply.Rcode == dns.RcodeRefused {
 		s.cfg.Updates.Refused(sig.key.Name, req.Question[0].Name, client.String(), why.Error())
 	}
-	if why != nil {
+	if why != nil && s.warnings.Allow(sig.key.Name) {
 		s.cfg.Log.Warn("DNS update not made", "zone", req.Question[0].Name, "key", sig.key.Name, "client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", why)
 	}
 	count(reply.Rcode)

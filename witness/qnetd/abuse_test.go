@@ -73,3 +73,14 @@ func TestResetProvesNothing(t *testing.T) {
 		t.Errorf("its vote is taken for void too early: %+v", g)
 	}
 }
+
+// A node that asks too much is cut off, and the echoes of the others are answered.
+func TestTooManyMessages(t *testing.T) {
+	s, _ := serve(t, func(s *Server) { s.pace.Rate, s.pace.Burst = 0.001, 3 })
+	calm, wild := join(t, s, 1), join(t, s, 2)
+	hearUntil[wire.NodeListReply](wild.say(config(3)))
+	if m := wild.say(config(4)).hear(); m != nil {
+		t.Errorf("beyond the budget of its cluster it gets %v", m)
+	}
+	hearUntil[wire.EchoReply](calm.say(wire.NewEchoRequest(1)))
+}

@@ -162,6 +162,7 @@ func (c *session) mayInit(seq *uint32) (*ending, bool) {
 		return dropped("a second INIT"), false
 	}
 	if c.tls == nil && c.s.TLS.Mode == TLSRequired {
+		c.deny("no TLS")
 		return c.serverError(wire.TLSIsRequired, seq), false
 	}
 	if c.tls != nil && c.s.TLS.CertRequired {

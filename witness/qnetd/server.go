@@ -65,7 +65,10 @@ type Server struct {
 	// Refused is told of every client that named a cluster and got no session for a
 	// reason that its owner can end; nil = nobody.
 	Refused func(cluster, remote, why string)
+	// Denied is told of every client that is cut off for who it is, or for what it asks; nil = nobody.
+	Denied func(who, reason, from string)
 
+	pace     lobby.Pace
 	boot     uint64
 	addr     string
 	pipe     *pipeline
@@ -107,6 +110,7 @@ func (s *Server) Open() error {
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
 	s.keeper.node, s.keeper.log, s.keeper.contact = s.Node, s.Log, s.Contact
 	s.contact.limit = s.Contact
+	s.pace.Rate = cmp.Or(s.pace.Rate, messageRate)
 	s.metrics = newMetrics(s)
 	return nil
 }

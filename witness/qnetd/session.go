@@ -113,6 +113,9 @@ func (c *session) serve() {
 		return
 	}
 	c.s.forget(c)
+	if c.turnedAway {
+		c.deny("unknown cluster or certificate")
+	}
 	if c.turnedAway && c.s.Refused != nil {
 		c.s.Refused(c.asked, c.addr, end.why)
 	}
@@ -128,6 +131,11 @@ func (c *session) read() (cause, why string) {
 	r := wire.NewReader(in, wire.MaxMessage)
 	for {
 		f, err := r.Next()
+		if _, refused := wire.CodeOf(err); err == nil || refused {
+			if end := c.admit(f, err); end != nil {
+				return end.cause, end.why
+			}
+		}
 		if err != nil {
 			if code, ok := wire.CodeOf(err); ok { // too long, or of an unknown type
 				c.send(wire.ServerError{Code: code})
