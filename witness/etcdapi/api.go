@@ -30,6 +30,10 @@ type api struct {
 	usages     usages
 	watchCount atomic.Int64 // of all who have no budget
 
+	strangers lobby.Pace
+	denied    func(who, reason, from string)
+	replayed  func(context.Context) error // may be nil
+
 	stopping <-chan struct{} // closed when streams must end
 	readers  sync.WaitGroup  // goroutines that read client streams
 }

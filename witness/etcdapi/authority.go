@@ -124,6 +124,9 @@ func (a *authentication) Authenticate(ctx context.Context, r *pb.AuthenticateReq
 	defer cancel()
 	acc, err := a.authority.login(ctx, r.Name, r.Password)
 	if err != nil {
+		if a.authority.users[r.Name] != nil { // the directory counts all others
+			a.denied(r.Name, "wrong password", remoteOf(ctx))
+		}
 		return nil, err
 	}
 	a.lobby.RecogniseShares(connOf(ctx), acc.name, acc.shares)

@@ -2,46 +2,53 @@ package etcdapi
 
 import (
 	"context"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
-	"quorate/witness"
 	"quorate/witness/kv"
 )
 
-// unary refuses calls that their client may not make. It is the one place where the
-// calls are listed; what is not listed is for administrators.
+// unary refuses calls that their client may not make.
 func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	switch req.(type) {
-	case *pb.AuthenticateRequest, *pb.AuthStatusRequest, *pb.StatusRequest:
-		return next(ctx, req)
-	case *pb.MemberListRequest:
-		// Patroni before 4.1 asks for the members before it has a token.
+	may := audienceOf(info.FullMethod)
+	switch may {
+	case 0:
+		return nil, rpctypes.ErrGRPCPermissionDenied
+	case everybody:
+		if err := a.paceStranger(ctx, req); err != nil {
+			return nil, err
+		}
 		return next(ctx, req)
 	}
-	acc, err := a.recognise(ctx, false)
+	acc, err := a.caller(ctx, false)
 	if err != nil {
 		return nil, err
 	}
 	if acc == nil {
 		return next(context.WithValue(ctx, uncheckedKey{}, true), req)
 	}
-	used := a.usages.of(acc)
-	if err := used.pace(ctx, req); err != nil {
+	if err := a.pace(ctx, acc, req); err != nil {
 		return nil, err
 	}
-	if !a.permits(acc, req) {
-		if key := keyOf(req); key != "" && a.authority.live != nil && !acc.anonymous { // who is nobody yet may fetch a token
-			a.authority.live.Refused(acc.name, key, remoteOf(ctx))
-		}
-		return nil, acc.refusal()
+	if err := a.settle(ctx, leasesIn(req)...); err != nil {
+		return nil, err
+	}
+	if may == admins && !acc.admin || may == entitled && !a.permits(acc, req) {
+		return nil, a.refuse(ctx, acc, keyOf(req))
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
-	used.answered(res)
+	a.usages.of(acc).answered(res)
 	return res, err
+}
+
+// caller is recognise for a call that can tell of keys: that nobody is declared holds only once the log is read.
+func (a *api) caller(ctx context.Context, late bool) (*account, error) {
+	if !a.authority.on() && a.replayed != nil && a.replayed(ctx) != nil {
+		return nil, rpctypes.ErrGRPCNoLeader
+	}
+	return a.recognise(ctx, late)
 }
 
 // recognise returns the account behind a call, nil without access control, and gives its connection a place among the
@@ -82,32 +89,32 @@ func (a *api) permits(acc *account, req any) bool {
 	case *pb.PutRequest:
 		return a.permitsPut(acc, r)
 	case *pb.DeleteRangeRequest:
-		return permitsDelete(acc, r)
+		return a.permitsDelete(acc, r)
 	case *pb.TxnRequest:
 		return a.permitsTxn(acc, r, 0)
 	case *pb.LeaseGrantRequest:
-		return len(acc.write) > 0
+		return len(acc.write) > 0 && r.ID != noLease
 	case *pb.LeaseLeasesRequest:
-		return true // it lists those that the account reaches
+		return true // it lists those that the account sees
 	case *pb.LeaseRevokeRequest:
-		return a.permitsLease(acc, acc.write, r.ID)
+		return a.permitsLease(acc.write, r.ID, acc.owns)
 	case *pb.LeaseTimeToLiveRequest:
-		return !r.Keys || a.permitsLease(acc, acc.read, r.ID)
+		return len(acc.read)+len(acc.write) > 0 // the call looks at the lease that it tells of
 	case *pb.AlarmRequest:
 		return acc.admin || r.Action == pb.AlarmRequest_GET
 	}
-	return acc.admin
+	return false
 }
 
 // permitsPut also protects the lease: with a foreign key on it the end of the lease
 // would be somebody else's affair.
 func (a *api) permitsPut(acc *account, r *pb.PutRequest) bool {
-	return acc.write.cover(r.Key, nil) && (!r.PrevKv || acc.read.cover(r.Key, nil)) &&
-		(r.Lease == 0 || a.permitsLease(acc, acc.write, r.Lease))
+	return acc.write.cover(r.Key, nil) && (!r.PrevKv || acc.read.cover(r.Key, nil)) && !a.breaksLock(acc, r.Key, nil) &&
+		(r.Lease == 0 || a.permitsLease(acc.write, r.Lease, func(l *kv.Lease) bool { return acc.keeps(l, string(r.Key)) }))
 }
 
-func permitsDelete(acc *account, r *pb.DeleteRangeRequest) bool {
-	return acc.write.cover(r.Key, r.RangeEnd) && (!r.PrevKv || acc.read.cover(r.Key, r.RangeEnd))
+func (a *api) permitsDelete(acc *account, r *pb.DeleteRangeRequest) bool {
+	return acc.write.cover(r.Key, r.RangeEnd) && (!r.PrevKv || acc.read.cover(r.Key, r.RangeEnd)) && !a.breaksLock(acc, r.Key, r.RangeEnd)
 }
 
 // permitsTxn asks for the rights of both branches, and for the reading of whatever is
@@ -130,7 +137,7 @@ func (a *api) permitsTxn(acc *account, t *pb.TxnRequest, depth int) bool {
 			case op.GetRequestPut() != nil:
 				ok = a.permitsPut(acc, op.GetRequestPut())
 			case op.GetRequestDeleteRange() != nil:
-				ok = permitsDelete(acc, op.GetRequestDeleteRange())
+				ok = a.permitsDelete(acc, op.GetRequestDeleteRange())
 			case op.GetRequestTxn() != nil:
 				ok = a.permitsTxn(acc, op.GetRequestTxn(), depth+1)
 			}
@@ -140,25 +147,6 @@ func (a *api) permitsTxn(acc *account, t *pb.TxnRequest, depth int) bool {
 		}
 	}
 	return true
-}
-
-func (a *api) permitsLease(acc *account, open spans, id int64) bool {
-	lease, ok := a.backend.Store().Lease(id)
-	if !ok {
-		return len(open) > 0 // "not found" is for the call to say
-	}
-	return acc.reaches(lease, open)
-}
-
-// reaches says whether a lease is within what an account may read, or write. All its keys have to be, and without keys it
-// is its owner's alone, if that has a name. Whoever may overwrite all its keys gains nothing by it; and a Patroni that is given another
-// principal while it runs must not lose its lease.
-func (acc *account) reaches(lease *kv.Lease, open spans) bool {
-	keys := lease.Keys()
-	if len(keys) == 0 {
-		return acc.admin || len(open) > 0 && slices.Contains([]string{acc.owner(), "", witness.AnonymousName}, lease.Owner)
-	}
-	return !slices.ContainsFunc(keys, func(key string) bool { return !open.cover([]byte(key), nil) })
 }
 
 // accountKey is the key of an account in the context of a call.
@@ -187,19 +175,22 @@ func (a *api) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo,
 		}
 		return next(srv, &known{ss, context.WithValue(ss.Context(), accountKey{}, acc)})
 	}
+	if audienceOf(info.FullMethod) != admins {
+		return rpctypes.ErrGRPCPermissionDenied
+	}
 	acc, err := a.recognise(ss.Context(), false)
 	if err != nil {
 		return err
 	}
 	if acc != nil && !acc.admin {
-		return acc.refusal()
+		return a.refuse(ss.Context(), acc, "")
 	}
 	return next(srv, ss)
 }
 
 // mayRenew says whether the client of a stream of renewals may renew that lease: to
 // keep a foreign lease alive would be to forbid a failover.
-func (a *api) mayRenew(ctx context.Context, id int64) error {
+func (a *api) mayRenew(ctx context.Context, id *int64) error {
 	if !a.authority.on() {
 		return nil
 	}
@@ -210,7 +201,11 @@ func (a *api) mayRenew(ctx context.Context, id int64) error {
 			return err
 		}
 	}
-	if !a.permitsLease(acc, acc.write, id) {
+	if err := a.settle(ctx, id); err != nil {
+		return err
+	}
+	if !a.permitsLease(acc.write, *id, func(l *kv.Lease) bool { return acc.keeps(l) }) {
+		a.denied(acc.name, "permission denied", remoteOf(ctx))
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return nil
@@ -219,9 +214,9 @@ func (a *api) mayRenew(ctx context.Context, id int64) error {
 // mayWatch says whether the client may watch a range, of which lo is not empty. Late
 // is for a watch that runs: the token that it began with may have expired.
 func (a *api) mayWatch(ctx context.Context, lo, hi string, late bool) (*account, error) {
-	acc, err := a.recognise(ctx, late)
+	acc, err := a.caller(ctx, late)
 	if acc != nil && !acc.read.cover([]byte(lo), []byte(hi)) {
-		return nil, acc.refusal()
+		return nil, a.refuse(ctx, acc, lo)
 	}
 	return acc, err
 }

@@ -44,6 +44,10 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 			guest = a.welcome(asCall(r))
 		}
 		switch {
+		case new(http.CrossOriginProtection).Check(r) != nil: // a browser lends any page its place in the network, and its certificate
+			a.denied("", "cross-site request", r.RemoteAddr)
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
+			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCPermissionDenied)
 		case r.ProtoMajor != 2:
 			a.lobby.Bodies(plain).ServeHTTP(w, r)
 		case !guest.Take(0): // streams and bodies of HTTP/2 are counted by windows
@@ -90,21 +94,9 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 	})
 	mux.Handle("/v3/", v3)
 	mux.Handle(watchPath, s.sessions.watching(v3))
-	mux.HandleFunc("GET /version", version)
-	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) { a.health(w, r) })
-	// `etcdctl check datascale` reads process_resident_memory_bytes here. All other metrics
-	// are at the API's address, where it is decided who may read them.
-	memory := prometheus.NewRegistry()
-	memory.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	mux.Handle("GET /metrics", promhttp.HandlerFor(memory, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok\n") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		if err := a.before(r.Context(), false); err != nil {
-			writeText(w, http.StatusServiceUnavailable, "[-]linearizable_read failed\n")
-			return
-		}
-		writeText(w, http.StatusOK, "ok\n")
-	})
+	for path, page := range a.pages() {
+		mux.Handle("GET "+path, page)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// net/http waits for a body that nobody has read, behind the answer.
 		if r.ContentLength != 0 && !strings.HasPrefix(r.URL.Path, "/v3/") {
@@ -112,6 +104,33 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 		}
 		mux.ServeHTTP(w, r)
 	})
+}
+
+// pages are what everybody may get, by path.
+func (a *api) pages() map[string]http.HandlerFunc {
+	// `etcdctl check datascale` reads process_resident_memory_bytes here. All other metrics
+	// are at the API's address, where it is decided who may read them.
+	memory := prometheus.NewRegistry()
+	memory.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return map[string]http.HandlerFunc{
+		"/version": version,
+		"/health":  a.health,
+		"/livez":   func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok\n") },
+		"/readyz": func(w http.ResponseWriter, r *http.Request) {
+			if err := a.before(r.Context(), false); err != nil {
+				writeText(w, http.StatusServiceUnavailable, "[-]linearizable_read failed\n")
+				return
+			}
+			writeText(w, http.StatusOK, "ok\n")
+		},
+		"/metrics": func(w http.ResponseWriter, r *http.Request) {
+			if err := a.paceStranger(asCall(r), nil); err != nil {
+				writeError(r.Context(), nil, nil, w, r, err)
+				return
+			}
+			promhttp.HandlerFor(memory, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+		},
+	}
 }
 
 // readBody reads a whole body, which must come within the limits. A watch goes on

@@ -90,7 +90,7 @@ func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServ
 			return
 		}
 		if err == nil {
-			err = l.usages.of(accountOf(ctx)).pace(ctx, req)
+			err = l.pace(ctx, accountOf(ctx), req)
 		}
 		if err != nil {
 			done <- renewal{err: err}
@@ -118,11 +118,12 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	if err := l.wait(ctx); err != nil {
 		return nil, toStatus(err)
 	}
-	if err := l.mayRenew(ctx, id); err != nil {
+	asked := id
+	if err := l.mayRenew(ctx, &id); err != nil {
 		return nil, err
 	}
 	// The header first: its revision must not be newer than the confirmation.
-	res := &pb.LeaseKeepAliveResponse{Header: l.header(l.backend.Store().Revision()), ID: id}
+	res := &pb.LeaseKeepAliveResponse{Header: l.header(l.backend.Store().Revision()), ID: asked}
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		return nil, toStatus(err)
@@ -149,6 +150,9 @@ func (l *leases) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 	store := l.backend.Store()
 	res := &pb.LeaseTimeToLiveResponse{Header: l.header(store.Revision()), ID: r.ID, TTL: -1}
 	lease, ok := store.Lease(r.ID)
+	if acc := accountOf(ctx); ok && acc != nil && !acc.sees(lease) && (r.Keys || !acc.owns(lease)) {
+		return nil, l.refuse(ctx, acc, "")
+	}
 	if !ok || lease.Dead {
 		return res, nil
 	}
@@ -176,7 +180,7 @@ func (l *leases) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb
 	store := l.backend.Store()
 	res := &pb.LeaseLeasesResponse{Header: l.header(store.Revision())}
 	for lease := range store.Leases() {
-		if acc := accountOf(ctx); !lease.Dead && (acc == nil || acc.reaches(lease, acc.read)) {
+		if acc := accountOf(ctx); !lease.Dead && (acc == nil || acc.sees(lease)) {
 			res.Leases = append(res.Leases, &pb.LeaseStatus{ID: lease.ID})
 		}
 	}

@@ -40,6 +40,10 @@ type Server struct {
 
 	// Refused is told of every connection whose TLS handshake failed; nil = nobody.
 	Refused func(remote net.Addr, err error)
+	// Denied is told of calls that were refused, but for what the Directory knows of; nil = nobody.
+	Denied func(who, reason, from string)
+	// Replayed returns an error while clients may be declared in what a starting witness has not applied; may be nil.
+	Replayed func(context.Context) error
 
 	// Timeout bounds one request, an election included; default 2 s. Patroni with
 	// two nodes gives each 2.5 s.
@@ -78,6 +82,9 @@ func (s *Server) Run(ctx context.Context) error {
 		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby,
 		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
+	}
+	if a.replayed, a.denied = s.Replayed, s.Denied; a.denied == nil {
+		a.denied = func(_, _, _ string) {}
 	}
 	var err error
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {
