@@ -146,7 +146,8 @@ type Target struct {
 	Host      string
 	Requester string // on whose behalf a fence order is
 	Witness   string
-	Part      bool // whatever of it is in their scope will do: the answer leaves out the rest
+	Order     string // by which the host or cluster was found; a refusal names this, and not them
+	Part      bool   // whatever of it is in their scope will do: the answer leaves out the rest
 }
 
 // Permit is the answer to a question of access.

@@ -149,12 +149,14 @@ func (s *State) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 	case asks == "":
 		return deny("access.vote", "%s may have %s powered off or on only on behalf of a member that holds the vote: name it as requester", who.Name, t.Host)
 	}
-	return deny("access.requester", "%s may not ask on behalf of %s; it has %s", who.Name, asks, listGrants(grants))
+	return deny("access.requester", "%s may not ask on behalf of %s; it has %s", who.Name, t.Requester, listGrants(grants))
 }
 
 // String names a target in a sentence.
 func (t Target) String() string {
 	switch {
+	case t.Order != "":
+		return "order " + t.Order
 	case t.Host != "":
 		return "host " + t.Host
 	case t.Cluster != "":

@@ -16,6 +16,7 @@ import (
 	"quorate/cmd/drivers"
 	"quorate/dnsfailover"
 	"quorate/witness/access"
+	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
@@ -61,6 +62,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
+		f.etcd.Denied, f.etcd.Replayed = gate.Denied(portEtcd), b.Replayed
 		f.etcd.Refused = func(from net.Addr, err error) { strange.refuse(portEtcd, from, err) }
 		if cfg.Etcd.access != nil && f.etcd.TLS == nil {
 			log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", f.etcdAddr)
@@ -72,6 +74,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 			return nil, f.closeAfter(err)
 		}
 		room["qnetd"] = f.qnet.Uses
+		f.qnet.Denied = gate.Denied(drift.PortQnetd)
 	}
 	keys, err := cfg.DNS.signingKeys()
 	if err != nil {
@@ -88,7 +91,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 			tlsAddrs = []string{cfg.DNS.TLS.Listen}
 		}
 		f.dns, err = dnsfailover.NewServer(dnsfailover.Config{
-			TLSAddrs: tlsAddrs, TLS: secure,
+			TLSAddrs: tlsAddrs, TLS: secure, Denied: gate.Denied(drift.PortDNS),
 			Addrs: []string{cfg.DNS.Listen}, Source: source, Log: log, Registerer: reg, ID: cfg.Node, Version: version,
 			RateLimit: cfg.DNS.rateLimit(), Transfer: cfg.DNS.Transfer.transfer(), Updates: cfg.DNS.Update.updates(b, strange),
 		})
@@ -112,7 +115,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	}
 	strange.gate.Store(f.gate)
 	f.api = httpapi.New(httpapi.Options{
-		Access: placingGate{f.gate, places, b.State}, Room: room.uses, ClosedRoles: cfg.Access.RoleChecks == "closed",
+		Access: placingGate{f.gate, places, b.State}, Room: room.uses, ClosedRoles: cfg.Access.RoleChecks == "closed", Replayed: b.Replayed,
 		Trace: source.trace, NewZoneKey: care.keys.order,
 		Drift: care.drift, Hardware: care.machine.Report, Updates: openUpdates(cfg.Data),
 		Backups:     care.backups,

@@ -40,7 +40,7 @@ var rules = []rule{
 	{folder: "witness/epoch", pure: true},
 	{folder: "witness/escape", pure: true},
 	{folder: "witness/adopt", allow: []string{"witness"}, forbid: raftish},
-	{folder: "witness/access", allow: []string{"witness", "witness/pki"}, forbid: raftish},
+	{folder: "witness/access", allow: []string{"witness/lobby", "witness", "witness/pki"}, forbid: raftish},
 	{folder: "witness/backup", allow: []string{"witness", "witness/epoch"}, forbid: raftish},
 	{folder: "witness/seal", allow: []string{"witness"}, forbid: raftish},
 	{folder: "witness/identity", allow: []string{"witness", "witness/pki"}, forbid: raftish},

@@ -8,6 +8,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -23,6 +24,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/lobby"
 	"quorate/witness/pki"
 )
 
@@ -60,7 +62,7 @@ type Gate struct {
 	opts  Options
 	guard *guard
 	tally *tally
-	pace  *pace
+	pace  lobby.Pace
 
 	mu       sync.Mutex
 	isolated map[string]isolated // sessions of codes that were used without a quorum, by hash
@@ -75,29 +77,30 @@ func New(opts Options) *Gate {
 	if opts.Every == 0 {
 		opts.Every = 5 * time.Second
 	}
-	return &Gate{opts: opts, guard: newGuard(), tally: newTally(), pace: newPace(opts.Rate, opts.Burst), isolated: map[string]isolated{}}
+	return &Gate{opts: opts, guard: newGuard(), tally: newTally(), pace: lobby.Pace{Rate: opts.Rate, Burst: opts.Burst}, isolated: map[string]isolated{}}
+}
+
+// Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
+// other counts for each machine apart, since the nodes of a cluster share a principal and the one that runs wild is the
+// one to be powered off. So do all budgets of those who have no name.
+func (g *Gate) Admit(who witness.Who, address, budget string) error {
+	party := who.Name
+	if budget != "" || who.Name == "" || who.Name == witness.AnonymousName {
+		party += " " + budget + " " + lobby.Network(host(address))
+	}
+	if who.Open || g.pace.Allow(party) {
+		return nil
+	}
+	err := fail(witness.CodeExhausted, "access.rate", "%s sends more than %.0f requests a second to this witness: slow down", cmp.Or(who.Name, "somebody"), g.opts.Rate)
+	g.Refused(who, address, witness.Permit{Rule: err.Rule, Text: err.Msg})
+	return err
 }
 
 // Identify returns who sends a request. Whoever shows a token is known by it
 // alone: a wrong one is refused, whatever else is shown. Errors are
-// *witness.Error: unauthenticated, or exhausted for who asks too often.
+// *witness.Error: unauthenticated, or exhausted for who guesses.
 func (g *Gate) Identify(r *http.Request) (witness.Who, error) {
 	from := host(r.RemoteAddr)
-	who, err := g.identify(r, from)
-	if err != nil || who.Open {
-		return who, err
-	}
-	key := who.Name
-	if who.Name == witness.AnonymousName {
-		key += " " + from
-	}
-	if !g.pace.allow(key) {
-		return witness.Who{}, fail(witness.CodeExhausted, "access.rate", "%s sends more than %.0f requests a second to this witness: slow down", who.Name, g.opts.Rate)
-	}
-	return who, nil
-}
-
-func (g *Gate) identify(r *http.Request, from string) (witness.Who, error) {
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
 		kind, text, _ := strings.Cut(shown[0], " ")
 		if len(shown) > 1 || !strings.EqualFold(kind, "Bearer") {
@@ -212,9 +215,16 @@ func (g *Gate) Stranger(port, reason, from string) {
 	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason}, host(from))
 }
 
-// Refused notes that somebody known was refused something.
+// Denied returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
+func (g *Gate) Denied(port string) func(who, reason, from string) {
+	return func(who, reason, from string) {
+		g.Refused(witness.Who{Name: who}, from, witness.Permit{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason})
+	}
+}
+
+// Refused notes that somebody was refused something.
 func (g *Gate) Refused(who witness.Who, address string, why witness.Permit) {
-	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedAccess, Who: who.Name, Rule: why.Rule, Text: why.Text}, host(address))
+	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedAccess, Who: cmp.Or(who.Name, witness.AnonymousName), Rule: why.Rule, Text: why.Text}, host(address))
 }
 
 // seen notes the first login within an hour.

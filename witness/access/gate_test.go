@@ -217,10 +217,10 @@ func TestGuessing(t *testing.T) {
 func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, access.Options{Rate: 10, Burst: 20})
-		anna, bob := r.principal("anna", "admin", 0), r.principal("bob", "viewer", 0)
+		anna, bob := witness.Who{Name: "anna"}, witness.Who{Name: "bob"}
 		passed := 0
 		for range 100 {
-			if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err == nil {
+			if err := r.gate.Admit(anna, "10.0.0.1", ""); err == nil {
 				passed++
 			} else if code(err) != "exhausted" {
 				t.Fatal(err)
@@ -229,11 +229,18 @@ func TestRate(t *testing.T) {
 		if passed != 20 {
 			t.Errorf("%d passed at once", passed)
 		}
-		if _, err := r.gate.Identify(from("10.0.0.1", bob, nil)); err != nil {
+		if err := r.gate.Admit(bob, "10.0.0.1", ""); err != nil {
 			t.Errorf("another principal: %v", err)
 		}
+		for _, node := range []string{"10.0.0.1", "10.0.0.2"} {
+			for i := range 21 {
+				if err := r.gate.Admit(anna, node, "fence"); (err == nil) != (i < 20) {
+					t.Errorf("order %d from %s: %v", i, node, err)
+				}
+			}
+		}
 		time.Sleep(time.Second)
-		if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err != nil {
+		if err := r.gate.Admit(anna, "10.0.0.1", ""); err != nil {
 			t.Errorf("a second later: %v", err)
 		}
 	})

@@ -1,11 +1,10 @@
 package access
 
 import (
-	"net/netip"
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
+	"quorate/witness/lobby"
 )
 
 // How guessing is slowed down.
@@ -43,14 +42,14 @@ func (g *guard) pause(from, token string) time.Duration {
 	if at, ok := g.trusted[pair(from, token)]; ok && token != "" && now.Sub(at) < trustFor {
 		return 0
 	}
-	return max(g.strikes[network(from)].until.Sub(now), 0)
+	return max(g.strikes[lobby.Network(from)].until.Sub(now), 0)
 }
 
 // strike notes a wrong token.
 func (g *guard) strike(from string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, key := time.Now(), network(from)
+	now, key := time.Now(), lobby.Network(from)
 	s, known := g.strikes[key]
 	if now.Sub(s.last) > forgetAfter {
 		s = strike{}
@@ -76,7 +75,7 @@ func (g *guard) good(from, token string) {
 	g.trusted[pair(from, token)] = now
 }
 
-func pair(from, token string) string { return network(from) + " " + token }
+func pair(from, token string) string { return lobby.Network(from) + " " + token }
 
 // makeRoom keeps a memory small: first what is old goes, then anything.
 func makeRoom[V any](m map[string]V, old func(V) bool) {
@@ -94,42 +93,4 @@ func makeRoom[V any](m map[string]V, old func(V) bool) {
 		}
 		delete(m, key)
 	}
-}
-
-// network returns what one guesser surely has: an IPv4 address, or a /64.
-func network(from string) string {
-	ip, err := netip.ParseAddr(from)
-	if err != nil {
-		return from
-	}
-	ip = ip.Unmap().WithZone("")
-	if ip.Is6() {
-		p, _ := ip.Prefix(64) // always valid for 64 bits of an IPv6 address
-		return p.String()
-	}
-	return ip.String()
-}
-
-// pace limits the requests of each principal.
-type pace struct {
-	mu      sync.Mutex
-	rate    rate.Limit
-	burst   int
-	buckets map[string]*rate.Limiter
-}
-
-func newPace(perSecond float64, burst int) *pace {
-	return &pace{rate: rate.Limit(perSecond), burst: burst, buckets: map[string]*rate.Limiter{}}
-}
-
-func (p *pace) allow(key string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	b := p.buckets[key]
-	if b == nil {
-		makeRoom(p.buckets, func(b *rate.Limiter) bool { return b.Tokens() >= float64(p.burst) })
-		b = rate.NewLimiter(p.rate, p.burst)
-		p.buckets[key] = b
-	}
-	return b.Allow()
 }

@@ -15,9 +15,10 @@ import (
 // Access knows who asks. What they may do is for [witness.Authorize] alone.
 type Access interface {
 	// Identify returns who sends a request, by its headers and its connection
-	// only. It returns a *witness.Error if nobody can be recognised, or if the
-	// client asks too often.
+	// only. It returns a *witness.Error if nobody can be recognised.
 	Identify(r *http.Request) (witness.Who, error)
+	// Admit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
+	Admit(who witness.Who, address, budget string) error
 	// Refused notes that somebody was refused something.
 	Refused(who witness.Who, address string, why witness.Permit)
 	// BreakGlass uses up a break-glass code and returns the token of a short
@@ -43,6 +44,7 @@ type BreakGlassSession struct {
 type caller struct {
 	who     witness.Who
 	address string
+	op      string // id of the operation
 }
 
 type callerKey struct{}
@@ -57,16 +59,10 @@ func callerOf(ctx context.Context) caller {
 // identify finds out who asks before anything of the body is read. It answers
 // the request itself if it returns nil.
 func (a *API) identify(w http.ResponseWriter, r *http.Request) *http.Request {
-	c := caller{who: witness.Who{Open: true}, address: r.RemoteAddr}
-	if a.opts.Access != nil {
-		_, pattern := a.mux.Handler(r)
-		who, err := a.opts.Access.Identify(r)
-		id := a.operation[pattern]
-		if err != nil && !a.isOpen(id) && !(id == "metrics" && r.TLS == nil) {
-			a.refuse(w, err)
-			return nil
-		}
-		c.who = who
+	c, err := a.admit(r)
+	if err != nil {
+		a.refuse(w, err)
+		return nil
 	}
 	named := &witness.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
 	if !c.who.Open {
@@ -107,27 +103,27 @@ func (a *API) isOpen(id string) bool {
 }
 
 // authorize looks an operation up in the table, and whether its caller may do
-// that to what the input names. An operation that is not there is for admins.
+// that to what the input names.
 func (a *API) authorize(ctx context.Context, id string, in any) error {
 	if a.isOpen(id) {
 		return nil
 	}
-	op, known := operations[id]
+	op := operations[id]
 	may, target := op.may, witness.Target{}
-	switch {
-	case !known:
-		may = witness.MayGiveAccess
-	case op.probe:
+	if op.probe {
 		may = witness.MayRead
 	}
 	s := a.b.State()
 	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != witness.MayRead {
 		return witness.ErrNoQuorum
 	}
+	if callerOf(ctx).who.Open {
+		return a.stillOpen(ctx, may)
+	}
 	if op.on != nil {
 		target = op.on(s, in)
 	}
-	if err := a.permit(ctx, s, may, target); err != nil || callerOf(ctx).who.Open || !slices.Contains(lasting, may) {
+	if err := a.permit(ctx, s, may, target); err != nil || !slices.Contains(lasting, may) {
 		return err
 	}
 	s, err := a.read(ctx, true)
@@ -154,10 +150,7 @@ func (a *API) permit(ctx context.Context, s *witness.State, may witness.Permissi
 	if p.OK {
 		return nil
 	}
-	if a.opts.Access != nil {
-		a.opts.Access.Refused(c.who, c.address, p)
-	}
-	return &witness.Error{Code: witness.CodeForbidden, Rule: p.Rule, Msg: p.Text}
+	return a.forbid(c, p)
 }
 
 // sees returns whether the caller may read about a cluster or host, or, without

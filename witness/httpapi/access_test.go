@@ -30,6 +30,8 @@ func (d *doorman) Identify(r *http.Request) (witness.Who, error) {
 	return witness.Who{Name: name, Kind: kind, Open: name == "early"}, nil
 }
 
+func (d *doorman) Admit(witness.Who, string, string) error { return nil }
+
 func (d *doorman) Refused(who witness.Who, _ string, why witness.Permit) {
 	d.refused = append(d.refused, who.Name+" "+why.Rule)
 }
@@ -116,12 +118,12 @@ func TestEveryOperation(t *testing.T) {
 		"audit-export":    {"/v1/audit/export", "", read},
 		"epoch-token":     {"/v1/clusters/demo/token?member=pg1&nonce=0123456789abcdef", "", admin},
 		"list-zones":      {"/v1/dns", "", all},
-		"show-zone":       {"/v1/dns/example.org", "", all},
+		"show-zone":       {"/v1/dns/example.org", "", read},
 		"list-zone-keys":  {"/v1/zone-keys", "", all},
 		"order-zone-key":  {"/v1/zone-keys/a.test", `{"seen":true}`, admin},
-		"propagation":     {"/v1/propagation", "", all},
+		"propagation":     {"/v1/propagation", "", read},
 		"list-foreign":    {"/v1/foreign", "", all},
-		"list-pools":      {"/v1/pools", "", all},
+		"list-pools":      {"/v1/pools", "", read},
 		"order-pool":      {"/v1/pools/web", `{"state":"clear",` + why + `}`, []string{"admin", "operator"}},
 		"trace-name":      {"/v1/trace?name=a.test", "", read},
 		"qnetd":           {"/v1/qnetd", "", all},

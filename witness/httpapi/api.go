@@ -128,6 +128,8 @@ type Options struct {
 	DeclaredDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceTest
 	// Access tells who asks; nil = everybody may do everything.
 	Access Access
+	// Replayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.
+	Replayed func(context.Context) error
 	// ClosedRoles makes the checks of load balancers need a principal too.
 	ClosedRoles bool
 	// Backups makes backups; nil makes none.
@@ -149,12 +151,11 @@ const (
 // API is the handler for all paths. It starts nothing; close its connections
 // by ending the base context of the server.
 type API struct {
-	b       Backend
-	opts    Options
-	log     *slog.Logger
-	mux     *http.ServeMux
-	handler http.Handler
-	places  places
+	b      Backend
+	opts   Options
+	log    *slog.Logger
+	mux    *http.ServeMux
+	places places
 
 	operation map[string]string // pattern of a path → id of its operation
 	large     map[string]int64  // pattern of a path → bytes of the body, where it may have more than maxBody
@@ -216,7 +217,9 @@ func (a *API) describe() {
 	schemas := h.OpenAPI().Components.Schemas.Map()
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")
-	a.handler = http.NewCrossOriginProtection().Handler(a.mux)
+	for _, form := range []string{".json", ".yaml", "-3.0.json", "-3.0.yaml"} {
+		a.operation["GET /openapi"+form] = "openapi"
+	}
 }
 
 // ServeHTTP answers one request. Every answer says which witness gave it, at
@@ -240,7 +243,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // the client is too slow or gone: nobody is there to answer
 		}
 	}
-	a.handler.ServeHTTP(dw, r)
+	a.mux.ServeHTTP(dw, r)
 }
 
 // bodyLimit is how many bytes are read of a request: nobody can make this witness

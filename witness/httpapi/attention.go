@@ -62,16 +62,19 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 		}
 	}
 	out = append(out, roomAttention(s, sees, maxAttention-len(out))...)
-	out = append(out, append(memberAttention(s, n, a.view(s).Witnesses()), a.backupAttention(n)...)...)
+	out = append(out, memberAttention(s, n, a.view(s).Witnesses())...)
+	if sees("", "") {
+		out = append(out, a.backupAttention(n)...)
+	}
 	if a.opts.Access != nil && s.Index > 0 && !s.HasPrincipals() {
 		out = append(out, Attention{Text: "nobody is declared: whoever reaches a port in clear may do everything", Do: []witness.Remedy{
 			{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`},
 		}})
 	}
-	for _, text := range a.auditWarnings(s) {
-		out = append(out, Attention{Text: text})
-	}
 	if sees("", "") {
+		for _, text := range a.auditWarnings(s) {
+			out = append(out, Attention{Text: text})
+		}
 		for _, u := range s.Undeclared() {
 			if len(out) < maxAttention {
 				out = append(out, Attention{Cluster: u.Scope, Text: u.String(), Do: u.Do()})

@@ -83,7 +83,11 @@ func (a *API) routeAudit(h huma.API) {
 			if err != nil {
 				return nil, err
 			}
-			return &answer[AuditBody]{a.audit(s)}, nil
+			out := a.audit(s)
+			if !a.sees(ctx, s)("", "") {
+				out.Warnings, out.Collectors = []string{}, []*witness.Forward{}
+			}
+			return &answer[AuditBody]{out}, nil
 		}, nil)
 	register(a, h, huma.Operation{OperationID: "audit-keys", Method: "GET", Path: "/v1/audit/keys", Summary: "The public keys of the witnesses, old ones too", Tags: tags},
 		func(ctx context.Context, in *ReadInput) (*answer[KeysBody], error) {

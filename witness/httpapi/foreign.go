@@ -31,7 +31,11 @@ func (a *API) routeForeign(h huma.API) {
 				return nil, err
 			}
 			out := ForeignBody{Meta: a.meta(s), Names: []ForeignName{}}
+			sees := a.sees(ctx, s)
 			for _, f := range s.Foreign() {
+				if !sees(f.Spec.Cluster, "") {
+					continue
+				}
 				out.Names = append(out.Names, ForeignName{*f.Spec, append([]string{}, f.Values...), f.Done, f.Index, f.Reason})
 			}
 			return &answer[ForeignBody]{out}, nil

@@ -56,6 +56,10 @@ func (a *API) propose(ctx context.Context, cmd witness.Command) (witness.Result,
 		return witness.Result{}, errorf(witness.CodeNoQuorum,
 			"this witness is read-only: its last contact with a quorum was %s ago; ask another witness, or see `witnessctl status` on each of them", ago(n.Contact))
 	}
+	// The quorum may have come since the caller was let in. Who declares the first principal has asked one, and goes on to its token.
+	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op != "set-principal" {
+		return witness.Result{}, witness.ErrNoQuorum
+	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	res, err := a.b.Propose(ctx, cmd)

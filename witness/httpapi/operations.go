@@ -15,10 +15,15 @@ type operation struct {
 	// probe marks the checks of load balancers, which know no secrets: they are
 	// open unless the node's configuration says otherwise.
 	probe bool
+	// free is what has no budget, like a probe: a refusal would cost as much as the answer, and shut out whom it is for.
+	free bool
 }
 
+// urgent are the orders that end an outage, and what the fence agent reads for them. Each has a budget of its own.
+var urgent = []string{"fence", "confirm-off", "approve", "deny", "switchover", "get-request", "get-fence", "follow-fence", "list-fences", "get-cluster"}
+
 // operations is the one table of what every operation needs. One that is missing
-// here is for admins, and fails a test.
+// here is refused to everybody; docs/calls.md has what comes of it.
 var operations = map[string]operation{
 	"status":         {may: witness.MayRead, on: part},
 	"list-members":   {may: witness.MayRead, on: part},
@@ -73,13 +78,13 @@ var operations = map[string]operation{
 	"audit-export":    {may: witness.MayRead},
 	"epoch-token":     {may: witness.MayUseKeys, on: about(func(_ *witness.State, in *epochInput) witness.Target { return witness.Target{Cluster: in.Cluster} })},
 	"list-zones":      {may: witness.MayRead, on: part},
-	"show-zone":       {may: witness.MayRead, on: part},
+	"show-zone":       {may: witness.MayRead},
 	"trace-name":      {may: witness.MayRead},
 	"list-zone-keys":  {may: witness.MayRead, on: part},
 	"order-zone-key":  {may: witness.MayConfigure},
-	"propagation":     {may: witness.MayRead, on: part},
+	"propagation":     {may: witness.MayRead},
 	"list-foreign":    {may: witness.MayRead, on: part},
-	"list-pools":      {may: witness.MayRead, on: part},
+	"list-pools":      {may: witness.MayRead},
 	"order-pool":      {may: witness.MaySwitch},
 	"qnetd":           {may: witness.MayRead, on: part},
 
@@ -95,13 +100,14 @@ var operations = map[string]operation{
 	"new-token":      {may: witness.MayGiveAccess},
 	"revoke-token":   {may: witness.MayGiveAccess},
 	"new-glass":      {may: witness.MayGiveAccess},
-	"break-glass":    {}, // the code is what opens it
+	"break-glass":    {free: true}, // the code is what opens it
 	"review-access":  {may: witness.MayGiveAccess},
 	"close-cluster":  {may: witness.MayGiveAccess},
 
 	// These are not in the OpenAPI document.
-	"healthz": {},
-	"readyz":  {},
+	"openapi": {may: witness.MayRead, on: part}, // the framework answers whoever is known
+	"healthz": {free: true},
+	"readyz":  {free: true},
 	"metrics": {may: witness.MayRead},
 }
 
@@ -127,13 +133,13 @@ func ofOrder(s *witness.State, id string) witness.Target {
 	r, act := find(s, id)
 	switch {
 	case r != nil && r.Host != "":
-		return witness.Target{Host: r.Host}
+		return witness.Target{Order: id, Host: r.Host}
 	case r != nil:
-		return witness.Target{Cluster: r.Cluster}
+		return witness.Target{Order: id, Cluster: r.Cluster}
 	case act != nil && act.Host != "":
-		return witness.Target{Host: act.Host}
+		return witness.Target{Order: id, Host: act.Host}
 	case act != nil:
-		return witness.Target{Cluster: act.Cluster}
+		return witness.Target{Order: id, Cluster: act.Cluster}
 	}
-	return witness.Target{}
+	return witness.Target{Order: id}
 }

@@ -47,12 +47,12 @@ type roleOutput struct {
 func (a *API) routeRoles(h huma.API) {
 	const summary = "200 when the member, or any member, has the role and its host is not fenced; 503 otherwise"
 	register(a, h, huma.Operation{OperationID: "cluster-role", Method: "GET", Path: "/v1/clusters/{cluster}/role/{role}", Summary: summary, Tags: []string{"load balancers"}},
-		func(_ context.Context, in *RoleInput) (*roleOutput, error) { return a.role(in) },
+		func(ctx context.Context, in *RoleInput) (*roleOutput, error) { return a.role(ctx, in) },
 		func(in *RoleInput) string { return in.Cluster })
 	register(a, h, huma.Operation{OperationID: "member-role", Method: "GET", Path: "/v1/clusters/{cluster}/role/{role}/{member}", Summary: summary, Tags: []string{"load balancers"}},
-		func(_ context.Context, in *roleMemberInput) (*roleOutput, error) {
+		func(ctx context.Context, in *roleMemberInput) (*roleOutput, error) {
 			in.Member = in.Path
-			return a.role(&in.RoleInput)
+			return a.role(ctx, &in.RoleInput)
 		},
 		func(in *roleMemberInput) string { return in.Cluster })
 	// HAProxy's option httpchk asks with OPTIONS.
@@ -69,7 +69,7 @@ func (a *API) routeRoles(h huma.API) {
 
 // role answers from the local state, however old, unless a limit on its age is
 // set: a witness that is cut off must not take down a healthy primary.
-func (a *API) role(in *RoleInput) (*roleOutput, error) {
+func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	s := a.b.State()
 	c := s.Cluster(in.Cluster)
 	if c == nil {
@@ -83,6 +83,9 @@ func (a *API) role(in *RoleInput) (*roleOutput, error) {
 		}
 	}
 	out := RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
+	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
+		out.Health = witness.Health{Word: out.Health.Word, Cluster: c.Name, Why: "`witnessctl cluster explain " + c.Name + "` says why"}
+	}
 	has := hasRole(s, c, in, &out.Health)
 	for _, m := range members(s, c) {
 		if has(&m) {

@@ -29,7 +29,13 @@ func (a *API) routeZones(h huma.API) {
 			if err != nil {
 				return nil, err
 			}
-			return &answer[zonesBody]{zonesBody{a.meta(s), s.DNSIndex, append([]witness.ZoneSpec{}, s.Config.Zones...)}}, nil
+			zones := append([]witness.ZoneSpec{}, s.Config.Zones...)
+			if !a.sees(ctx, s)("", "") { // over DNS a whole zone takes a key too
+				for i := range zones {
+					zones[i].Records = ""
+				}
+			}
+			return &answer[zonesBody]{zonesBody{a.meta(s), s.DNSIndex, zones}}, nil
 		}, nil)
 	register(a, h, huma.Operation{OperationID: "show-zone", Method: "GET", Path: "/v1/dns/{zone}", Summary: "A zone as this witness serves it, as RFC 1035 text", Tags: []string{"dns"}},
 		func(_ context.Context, in *struct {
