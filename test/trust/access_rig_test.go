@@ -49,7 +49,8 @@ type accessRig struct {
 // accessNet keeps the addresses of rigs apart.
 var accessNet atomic.Int32
 
-func newAccessRig(t *testing.T, clear bool) *accessRig {
+// newAccessRig starts one; more are lines for the configuration of each witness, with $IP for its address.
+func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 	t.Helper()
 	ca, err := pki.NewAuthority("lab", time.Hour, time.Now())
 	if err != nil {
@@ -65,7 +66,7 @@ func newAccessRig(t *testing.T, clear bool) *accessRig {
 	}
 	for i := 1; i <= 3; i++ {
 		r.http, r.etcd = append(r.http, ip(i)+":8080"), append(r.etcd, ip(i)+":2379")
-		r.start(daemon, fmt.Sprintf("w%d", i), ip(i), strings.Join(peers, ", "))
+		r.start(daemon, fmt.Sprintf("w%d", i), ip(i), strings.Join(peers, ", "), more)
 	}
 	name := ""
 	if r.admin = r.caller(); !clear {
@@ -84,7 +85,7 @@ func newAccessRig(t *testing.T, clear bool) *accessRig {
 	return r
 }
 
-func (r *accessRig) start(daemon, name, ip, peers string) {
+func (r *accessRig) start(daemon, name, ip, peers string, more []string) {
 	r.t.Helper()
 	dir := r.t.TempDir()
 	key, err := pki.NewKey()
@@ -104,6 +105,7 @@ func (r *accessRig) start(daemon, name, ip, peers string) {
 	if r.clear {
 		text += "clear: [peer, http, etcd]\n"
 	}
+	text += strings.ReplaceAll(strings.Join(more, "\n"), "$IP", ip)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		r.t.Fatal(err)
 	}

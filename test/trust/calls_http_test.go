@@ -1,0 +1,73 @@
+//go:build integration
+
+package trust
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"quorate/witness/httpapi"
+)
+
+// httpInputs has the bodies, or from "?" on the queries, without which an operation would not come to ask who calls. Those
+// of admins fail afterwards, or do no harm.
+var httpInputs = map[string]string{
+	"put-update": "x", "add-member": `{"name":"w1","peer":"127.88.99.9:1"}`, "replace-member": `{"name":"no such","peer":"127.88.99.9:1"}`,
+	"set-vote": `{"vote":true}`, "update-member": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
+	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
+	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
+	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0",
+	"invite": `{}`, "new-token": `{}`, "new-glass": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
+	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
+	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
+	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,
+}
+
+func (r *callsRig) httpDoor() door {
+	var order httpapi.RequestBody
+	for _, host := range []string{"pay1", "crm1"} {
+		if _, text := r.admin.call("POST", "/v1/fences", `{"op":"off","host":"`+host+`","reason":"test"}`, &order); order.Request == nil {
+			r.t.Fatal(text)
+		}
+	}
+	fill := strings.NewReplacer("{cluster}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
+		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch")
+	d := door{}
+	for pattern, id := range httpapi.New(httpapi.Options{Backend: httpapi.NewMemory(httpapi.NodeInfo{})}).Calls() {
+		method, path, _ := strings.Cut(fill.Replace(pattern), " ")
+		body := httpInputs[id]
+		if strings.HasPrefix(body, "?") {
+			path, body = path+body, ""
+		} else if method[0] == 'P' {
+			body = cmp.Or(body, `{"reason":"test"}`)
+		}
+		d[pattern] = func(who string) bool {
+			code, text := r.first(who, method, r.url(r.http[0])+path, body)
+			secret := map[string]string{"owner": "pay", "staff": "pay", "agent": "pay", "other": "crm1", "other-staff": "crm1", "stranger": "crm1"}[who]
+			if secret != "" && id != "openapi" && id != "audit-keys" && strings.Contains(text, secret) && !strings.Contains(path+body, secret) { // base64 can spell anything
+				r.t.Errorf("%s tells %s of %s: %s", pattern, who, secret, text)
+			}
+			if code == http.StatusTooManyRequests || code == http.StatusInternalServerError {
+				r.t.Errorf("%s by %s: %s", pattern, who, text)
+			}
+			// A wrong code or invitation has been looked at.
+			return code != http.StatusForbidden && code != http.StatusUnauthorized || (id == "break-glass" || id == "join") && !strings.Contains(text, `"access.unknown"`)
+		}
+	}
+	return d
+}
+
+// first returns an answer, and of one that does not end the status.
+func (r *callsRig) first(who, method, url, body string) (int, string) {
+	req := must(http.NewRequest(method, url, strings.NewReader(body)))
+	req.Header.Set("Content-Type", "application/json")
+	res := must(r.who[who].client.Do(req))
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK && (strings.HasSuffix(url, "/v3/watch") || strings.Contains(res.Header.Get("Content-Type"), "event-stream")) {
+		return res.StatusCode, ""
+	}
+	return res.StatusCode, string(must(io.ReadAll(res.Body)))
+}

@@ -1,0 +1,188 @@
+//go:build integration
+
+package trust
+
+import (
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/pki"
+	"quorate/witness/qnetd/wire"
+)
+
+// All calls are about crm, or what belongs to it. Nothing with "pay" in its name is for crm to know.
+const callsConfig = `
+devices: [{name: hand, driver: manual, settings: {instructions: pull it}}]
+hosts:
+- {name: crm1, addresses: [127.88.99.1], fence: [{level: 1, device: hand}]}
+- {name: pay1, addresses: [127.88.99.2], fence: [{level: 1, device: hand}]}
+- {name: files1, addresses: [127.88.99.3]}
+- {name: files2, addresses: [127.88.99.4]}
+clusters:
+- {name: crm, kind: patroni, approval: two-person, members: [{name: c1, host: crm1}]}
+- {name: pay, kind: patroni, approval: two-person, members: [{name: p1, host: pay1}]}
+- {name: payfiles, kind: corosync, fencing: "off", members: [{name: f1, host: files1, node: 1}, {name: f2, host: files2, node: 2}]}
+zones: [{name: a.test, ns: [{name: ns.b.test., address: 127.88.99.9}], records: "pay A 127.88.99.2"}]
+pools: [{name: payweb, zone: a.test, check: {kind: tcp, port: 9}, targets: [{name: a, host: pay1}]}]
+collectors: [{name: paylogs, address: "127.88.99.9:6514"}]
+providers: [{name: paydns, driver: powerdns, settings: {url: "https://127.88.99.9", token: none}}]
+foreign: [{name: payname, zone: b.test, record: db, provider: paydns, cluster: pay}]
+`
+
+// door has, for each row of its table, what tries that call as the one whom a column names.
+type door map[string]func(who string) (allowed bool)
+
+// callsRig is a trio with all doors open, and somebody for each column.
+type callsRig struct {
+	*accessRig
+	who map[string]*caller
+}
+
+// Every cell of docs/calls.md is tried. The rows come from the services' own lists.
+func TestNeighboursWhoMayCall(t *testing.T) {
+	r := newCallsRig(t)
+	doors := map[string]func() door{"etcd": r.etcdDoor, "HTTP": r.httpDoor, "Quorum device": r.qnetdDoor, "DNS": r.dnsDoor, "Peers": r.peerDoor}
+	r.guards()
+	page := string(must(os.ReadFile("../../docs/calls.md")))
+	for _, name := range slices.Sorted(maps.Keys(doors)) {
+		columns, rows := table(page, name)
+		calls := doors[name]()
+		for _, call := range slices.Sorted(maps.Keys(calls)) {
+			var got []string
+			for _, who := range columns {
+				got = append(got, map[bool]string{true: "yes", false: "–"}[calls[call](who)])
+			}
+			if len(got) == 0 || !slices.Equal(got, rows[call]) {
+				t.Errorf("%s: docs/calls.md has decided %v, the witnesses do: | %s | %s |", name, rows[call], call, strings.Join(got, " | "))
+			}
+			delete(rows, call)
+		}
+		if len(rows) > 0 {
+			t.Errorf("%s has no such calls: %v", name, rows)
+		}
+		t.Logf("%s: %d calls × %d callers", name, len(calls), len(columns))
+	}
+	r.eventually("refusals are counted at every port", func() (err error) {
+		_, events := r.admin.call("GET", "/v1/events?since=0", "", nil)
+		for _, rule := range []string{
+			"http.cross-site-request", "etcd.cross-site-request", "qnetd.cross-site-request", "access.rate",
+			"etcd.permission-denied", "qnetd.unknown-cluster-or-certificate", "dns.transfer-refused", "peer.not-a-witness",
+		} {
+			if !strings.Contains(events, `"`+rule+`"`) {
+				err = errors.Join(err, fmt.Errorf("no event of %s", rule))
+			}
+		}
+		return err
+	})
+}
+
+// table returns the columns and rows below a heading. A row may stand for several calls.
+func table(page, heading string) (columns []string, rows map[string][]string) {
+	_, page, _ = strings.Cut(page, "\n## "+heading+"\n")
+	page, _, _ = strings.Cut(page, "\n## ")
+	rows = map[string][]string{}
+	for line := range strings.Lines(strings.ReplaceAll(page, "`", "")) {
+		switch cells := strings.Split(strings.Trim(line, "| \n"), " | "); {
+		case !strings.HasPrefix(line, "| "):
+		case columns == nil:
+			columns = cells[1:]
+		default:
+			for call := range strings.SplitSeq(cells[0], ", ") {
+				rows[call] = append(rows[call], cells[1:]...)
+			}
+		}
+	}
+	return columns, rows
+}
+
+func newCallsRig(t *testing.T) *callsRig {
+	// The quorum device has an authority of its own, as it has with every user who brings their own.
+	ca, key, files := must(pki.NewAuthority("lab", time.Hour, time.Now())), must(pki.NewKey()), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
+	if err := pki.WriteIdentity(files, ca.Cert, must(ca.SignQnetd(wire.ServerName, key.Public(), time.Now())), key); err != nil {
+		t.Fatal(err)
+	}
+	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate: 20}",
+		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}
+	r.admin.want(200, "", "PUT", "/v1/config", callsConfig)
+	r.who = map[string]*caller{"stranger": r.caller(), "admin": r.admin, "witness": r.machine("w9"), "impostor": r.machine("w8")}
+	for name, roles := range map[string]string{
+		"viewer": "viewer", "operator": "operator", "approver": "approver", "fencer": "fencer", "owner": "cluster:crm", "mate": "cluster:crm", "other": "cluster:pay",
+		"staff": "operator cluster=crm,approver cluster=crm,fencer cluster=crm", "other-staff": "operator cluster=pay,approver cluster=pay,fencer cluster=pay",
+		"agent": "fencer cluster=crm", "wild": "fencer",
+	} {
+		kind, grants := witness.Person, []witness.Grant{}
+		if name == "agent" || strings.HasPrefix(roles, "cluster:") {
+			kind = witness.Program
+		}
+		for role := range strings.SplitSeq(roles, ",") {
+			grants = append(grants, must(witness.ParseGrant(role)))
+		}
+		r.principal(name, kind, "", grants...)
+		r.who[name] = r.certified(name)
+	}
+	for name, cluster := range map[string]string{"node": "payfiles", "other-node": "mail"} {
+		r.who[name] = r.signed(func(key crypto.PublicKey) (*x509.Certificate, error) {
+			return ca.SignQdevice(cluster, key, time.Hour, time.Now())
+		})
+	}
+	if t.Failed() {
+		t.FailNow()
+	}
+	return r
+}
+
+// guards is refused once for each reason whose event is waited for, so that they get into the first report.
+func (r *callsRig) guards() {
+	r.eventually("the quorum device", func() error {
+		conn, err := net.Dial("tcp", r.port("5403"))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	for _, url := range []string{r.url(r.http[0]) + "/v1/backup", r.url(r.etcd[0]) + "/v3/kv/put", "http://" + r.port("5403")} {
+		req := must(http.NewRequest("POST", url, strings.NewReader(`{"key":"YQ=="}`)))
+		req.Header.Set("Sec-Fetch-Site", "cross-site")
+		if res, err := r.admin.client.Do(req); err == nil {
+			if _ = res.Body.Close(); res.StatusCode != http.StatusForbidden {
+				r.t.Errorf("a page of another site has an admin's browser POST to %s: %s", url, res.Status)
+			}
+		}
+	}
+	_, _ = must(r.who["viewer"].keys("")).Grant(short(r.t), 60)
+	r.qnetdDoor()["INIT"]("other-node")
+	r.dnsDoor()["AXFR"]("stranger")
+	r.peerDoor()["Raft"]("admin")
+
+	wild, code := r.who["wild"], 0
+	for i := 0; i < 5000 && code != http.StatusTooManyRequests; i++ {
+		code, _ = wild.call("GET", "/v1/access/me", "", nil)
+	}
+	for range 20 {
+		wild.want(200, "", "POST", "/v1/fences", `{"op":"off","host":"crm1","reason":"test","dry_run":true}`)
+		wild.want(200, "", "GET", "/healthz", "")
+		wild.want(503, "", "GET", "/v1/clusters/crm/role/primary", "")
+	}
+}
+
+// port returns the address of a port of the first witness.
+func (r *callsRig) port(number string) string { return strings.TrimSuffix(r.http[0], "8080") + number }
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err) // the rig's cleanup runs all the same
+	}
+	return v
+}
