@@ -3,9 +3,13 @@ package etcdapi_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"quorate/witness/etcdapi"
 	"quorate/witness/kv"
@@ -76,5 +80,21 @@ func TestLeaseThatThisWitnessHasNotHeardOf(t *testing.T) {
 		if code, text := s.call(s.token(c.who, c.password), "/v3/lease/revoke", `{"ID":7}`); code != c.want {
 			t.Errorf("%+v: %d %s", c, code, text)
 		}
+	}
+}
+
+// These two wait for no leader.
+func TestLocalReadsBeforeTheLogWasRead(t *testing.T) {
+	s := start(t, func(s *etcdapi.Server) { s.Replayed = func(context.Context) error { return etcdapi.ErrNoLeader } })
+	conn, key := s.client().ActiveConnection(), []byte("k")
+	watch, err := pb.NewWatchClient(conn).Watch(ctxOf(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key}}})
+	_, watched := watch.Recv()
+	_, read := pb.NewKVClient(conn).Range(ctxOf(t), &pb.RangeRequest{Key: key, Serializable: true})
+	if !errors.Is(watched, rpctypes.ErrGRPCNoLeader) || !errors.Is(read, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("a watch: %v; a read: %v", watched, read)
 	}
 }

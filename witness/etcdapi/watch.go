@@ -139,8 +139,8 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 	}
 	var acc *account
 	if err == nil {
-		if acc, err = ws.mayWatch(ws.out.Context(), w.lo, w.hi, false); err != nil && ws.json {
-			return err // by the HTTP status Patroni sees that it needs a token
+		if acc, err = ws.mayWatch(ws.out.Context(), w.lo, w.hi, false); err != nil && ws.json || errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+			return err // by the HTTP status Patroni sees that it needs a token; a watch that is cancelled would not come again
 		}
 	}
 	if err == nil {
