@@ -141,8 +141,8 @@ func (a *applier) dispatch() {
 	}
 }
 
-// event records something that happened; cluster, host and text are its own.
-func (a *applier) event(ev Event) {
+// record adds an event to the history, whatever its budget says.
+func (a *applier) record(ev Event) {
 	if ev.Level == "" {
 		ev.Level = LevelInfo
 	}

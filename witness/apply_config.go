@@ -27,6 +27,7 @@ func (a *applier) configure(cmd Configure) {
 		return
 	}
 	before := a.s.Config
+	a.pruneBudgets()
 	a.s.Config, a.s.ConfigVersion, a.s.DNSIndex = &cfg, a.e.Index, a.e.Index
 	a.s.index()
 	a.dropHosts()

@@ -20,8 +20,15 @@ func (a *applier) txn(c Txn) {
 		a.res.Err = refusal
 		return
 	}
-	a.res.Txn = &res
+	before := *a.s
 	a.commit(next, evs, Release{Grade: GradeClean})
+	if a.s.DNSIndex != before.DNSIndex {
+		if a.res.Err = a.payAnswers(evs); a.res.Err != nil {
+			*a.s, a.events = before, nil
+			return
+		}
+	}
+	a.res.Txn = &res
 	a.trimHistory()
 }
 
@@ -72,11 +79,11 @@ func (a *applier) guardKey(c *Cluster, ch *change, ev *kv.Event) *Error {
 	if !ok || lease.Dead {
 		return refusedf("guard.no-lease", "a leader key of %s without a living lease would never expire", c.Name)
 	}
-	if other := a.alsoLeads(lease, c.Name); other != "" {
+	if other := a.s.alsoLeads(lease, c.Name); other != "" {
 		return refusedf("guard.shared-lease", "the lease of this leader key of %s carries the one of %s too: the end of one would end the other", c.Name, other)
 	}
 	if c.Holder == "" {
-		return a.mayGrant(c, value)
+		return a.s.mayGrant(c, value)
 	}
 	switch {
 	case value != c.Holder:
@@ -88,18 +95,18 @@ func (a *applier) guardKey(c *Cluster, ch *change, ev *kv.Event) *Error {
 }
 
 // mayGrant says whether a member may take the vacant leader key.
-func (a *applier) mayGrant(c *Cluster, member string) *Error {
+func (s *State) mayGrant(c *Cluster, member string) *Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
 		return refusedf("grant.unknown-member", "%s is not a declared member of %s, so nobody could power it off; add it to the configuration", member, c.Name)
 	}
-	if h := a.s.Host(spec.Host); h.Fenced {
+	if h := s.Host(spec.Host); h.Fenced {
 		return refusedf("grant.fenced", "%s runs on %s, which was proven off and has not been seen on since", member, spec.Host)
 	}
-	if err := a.mayArrive(c, member); err != nil {
+	if err := s.mayArrive(c, member); err != nil {
 		return err
 	}
-	return a.maySettle(c, member)
+	return s.maySettle(c, member)
 }
 
 // compares says whether a transaction depends on the present content of a key.
@@ -115,9 +122,9 @@ func compares(req *kv.TxnRequest, key []byte) bool {
 
 // alsoLeads names a guarded cluster other than name whose leader key hangs on
 // the lease.
-func (a *applier) alsoLeads(lease *kv.Lease, name string) string {
+func (s *State) alsoLeads(lease *kv.Lease, name string) string {
 	for _, key := range lease.Keys() {
-		if other, rest := a.s.bound(key); other != "" && other != name && rest == "leader" && a.s.Cluster(other).Spec.Guarded() {
+		if other, rest := s.bound(key); other != "" && other != name && rest == "leader" && s.Cluster(other).Spec.Guarded() {
 			return other
 		}
 	}
@@ -188,7 +195,7 @@ func (a *applier) guardedBy(lease *kv.Lease) *Cluster {
 // leads says whether a lease carries the leader key of a guarded cluster.
 func (a *applier) leads(id int64) bool {
 	lease, ok := a.s.KV.Lease(id)
-	return ok && a.alsoLeads(lease, "") != ""
+	return ok && a.s.alsoLeads(lease, "") != ""
 }
 
 // startGuard kills the holder's lease and keeps its keys.
@@ -213,6 +220,7 @@ func (a *applier) startGuard(old *Cluster, cause string) {
 // and the leases of both go in this very entry.
 func (a *applier) release(name string, how Release) {
 	c := a.s.Cluster(name)
+	a.refill(name)
 	prefix := c.Spec.Prefix()
 	leases := []int64{c.HolderLease}
 	if m := a.s.KV.Get(prefix + "members/" + c.Holder); m != nil && m.Lease != 0 && m.Lease != c.HolderLease && !a.leads(m.Lease) {

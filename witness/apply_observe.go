@@ -2,6 +2,7 @@ package witness
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 )
 
@@ -64,13 +65,16 @@ func (a *applier) observeHost(from string, item Observation) {
 		h.Signals[i] = sig
 		edge = item.Down
 	}
+	if excuses(item.Kind) && !item.Down {
+		h.Signals = slices.Delete(h.Signals, i, i+1) // a signal that is up would pass for a sign of life
+	}
 	a.s.hosts = a.s.hosts.Set(item.Host, &h)
 	ref, ok := a.s.members[item.Host]
 	if !ok {
 		return
 	}
 	c := a.copyOf(ref.cluster)
-	if edge {
+	if edge && item.Kind != SignalDeaf { // that is said of all hosts at once
 		if !item.Down && c.Holder == ref.member {
 			c.Would = 0
 		}
@@ -90,6 +94,9 @@ func (a *applier) seen(item Observation) Time {
 }
 
 func signalText(from string, item Observation) string {
+	if item.Kind == SignalTurnedAway {
+		return from + either(item.Down, " turns "+item.Host+" away ("+item.Detail+")", " has stopped turning "+item.Host+" away")
+	}
 	subject, verb := item.Host+item.Cluster, "up"
 	if item.Down {
 		verb = "down"

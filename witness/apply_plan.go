@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"quorate/witness/kv"
@@ -67,6 +68,7 @@ func (a *applier) planItem(p *Plan, i int) {
 		a.put(c, true)
 		a.release(p.Cluster, Release{Grade: GradeSelf, Reason: p.Why})
 	case ActionSwitchover:
+		a.refill(p.Cluster)
 		a.planSwitchover(p, item)
 	case RequestConfirmOff:
 		a.confirmOff(a.s.Request(p.Request))
@@ -284,14 +286,16 @@ func (a *applier) poweredOn(host string) {
 	a.s.DNSIndex = a.e.Index
 }
 
-// pruneActions forgets the oldest finished action when there are too many.
+// pruneActions forgets a finished action when there are too many: the oldest of the host that has most.
 func (a *applier) pruneActions() {
 	if a.s.actions.Len() <= keepActions {
 		return
 	}
 	var oldest *Action // not the first: ids are ordered as text, and get longer with a restore
-	for _, act := range a.s.actions.All() {
-		if act.Outcome != Pending && (oldest == nil || act.Index < oldest.Index) {
+	over := slices.DeleteFunc(values(a.s.actions.All()), func(act *Action) bool { return act.Outcome == Pending })
+	most := crowding(over, func(act *Action) string { return act.Host })
+	for _, act := range over {
+		if (act.Host == most || a.s.Level < roomLevel) && (oldest == nil || act.Index < oldest.Index) {
 			oldest = act
 		}
 	}

@@ -168,15 +168,18 @@ func (a *applier) endRequest(id uint64, status, rule, msg string) {
 	a.event(Event{Kind: "request-" + status, Level: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id, Action: r.Action, Text: r.Kind + " " + status + ": " + msg})
 }
 
+// pruneRequests forgets a finished request when there are too many: the oldest of the principal who has most.
 func (a *applier) pruneRequests() {
 	if a.s.requests.Len() <= keepRequests {
 		return
 	}
-	for id, r := range a.s.requests.All() {
-		if r.Open() {
+	over := slices.DeleteFunc(values(a.s.requests.All()), (*Request).Open)
+	most := crowding(over, func(r *Request) string { return r.Principal })
+	for _, r := range over {
+		if r.Principal != most {
 			continue
 		}
-		a.s.requests = a.s.requests.Delete(id)
+		a.s.requests = a.s.requests.Delete(r.ID)
 		if r.Key != "" {
 			a.s.idem = a.s.idem.Delete(r.Key)
 		}

@@ -111,6 +111,9 @@ func (j *judge) gate(ok bool, f Finding) bool {
 	return ok
 }
 
+// veto is a gate that is mentioned only when it says no.
+func (j *judge) veto(ok bool, f Finding) bool { return ok || j.gate(ok, f) }
+
 func (j *judge) vacant() {
 	c := j.c
 	if c.Last == "" || c.Release == nil {
@@ -167,7 +170,7 @@ func (j *judge) living() {
 		j.settle("fast.policy", "%s looks gone, but fast fencing is off for %s: its lease decides", host, c.Name)
 		return
 	}
-	if !j.gates(host) || !j.gate(ruleInTouch(j.v, c, false)) {
+	if !j.gates(host) || !j.gate(ruleInTouch(j.v, c, false)) || !j.veto(ruleHeard(j.v, host)) {
 		return
 	}
 	proven, f := ruleProven(j.v.State, host)
@@ -207,6 +210,7 @@ func (j *judge) gates(host string) bool {
 	return j.gate(rulePaused(j.c)) &&
 		j.gate(ruleDevice(j.v.State, host)) &&
 		j.gate(ruleCandidate(j.v.State, j.c)) &&
+		j.veto(ruleGrantable(j.v, j.c)) &&
 		j.gate(ruleBlast(j.v.State, j.c, host, true)) &&
 		(j.c.Guard != nil && j.c.Guard.Attempts > 0 || j.gate(ruleRate(j.v.State, j.v.Now, host, false)))
 }
@@ -229,6 +233,10 @@ func (j *judge) guarded() {
 		return
 	}
 	if j.settling() {
+		return
+	}
+	if !j.veto(ruleHeard(j.v, g.Host)) {
+		j.hold()
 		return
 	}
 	if j.leading() {

@@ -219,6 +219,9 @@ func (j *judge) loser(n *QuorumNode) {
 			return
 		}
 	}
+	if n.Session == nil && !j.veto(ruleHeard(j.v, host)) {
+		return
+	}
 	if n.May {
 		ok, f := ruleProven(s, host)
 		if s.Level >= powerLevel {

@@ -288,7 +288,7 @@ func (v View) guardHealth(c *Cluster) Health {
 				"%s is in Patroni's maintenance mode (pause), and the lease of %s has ended: its PostgreSQL runs on there, as far as is known, and nobody else gets the key", c.Name, c.Holder)
 		}
 		return health(c.Name, CauseHeld, "", "%s", why)
-	case "candidate.exists", "fence.blast-radius":
+	case "candidate.exists", grantableRule, "fence.blast-radius":
 		return health(c.Name, CauseNoSuccessor, "", "%s", why)
 	}
 	return health(c.Name, CauseHeld, "", "%s", why)

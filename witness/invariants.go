@@ -60,6 +60,9 @@ func Violations(prev, next *State) []string {
 	var out []string
 	for name, c := range next.clusters.All() {
 		old := prev.Cluster(name)
+		if old != nil && old.Spec == c.Spec && outgrows(prev, next, c) {
+			out = append(out, name+" grows beyond its room")
+		}
 		if old == c {
 			continue
 		}
@@ -92,6 +95,16 @@ func Violations(prev, next *State) []string {
 		out = append(out, "the key space revision falls")
 	}
 	return out
+}
+
+// outgrows says whether a step has added to keys of a cluster that have no room left.
+func outgrows(prev, next *State, c *Cluster) bool {
+	if prev.Level < roomLevel || prev.KV == next.KV || next.KV.Size() <= ClusterRoom {
+		return false
+	}
+	_, before := prev.RoomUsed(c)
+	_, after := next.RoomUsed(c)
+	return after > max(before, 1)
 }
 
 // clusterFaults compares what a cluster says with the keys it stands on.

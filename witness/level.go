@@ -46,7 +46,7 @@ func Needs(c Command) int {
 		}
 	case Observe:
 		if slices.ContainsFunc(c.Items, func(o Observation) bool {
-			return o.Kind == SignalCheck || o.Kind == SignalPower || o.Seen != 0 || o.Tried
+			return o.Kind == SignalCheck || o.Kind == SignalPower || excuses(o.Kind) || o.Seen != 0 || o.Tried
 		}) {
 			need = max(need, 2)
 		}

@@ -175,23 +175,23 @@ func selfDemotion(p PatroniSetting) Time {
 // a primary that the state does not know may still be running. Time alone proves
 // nothing: PostgreSQL may go on without its Patroni. So each other member has to
 // say itself that it is none, or its host has to be off.
-func (a *applier) maySettle(c *Cluster, member string) *Error {
+func (s *State) maySettle(c *Cluster, member string) *Error {
 	if c.Settle == 0 {
 		return nil
 	}
 	if m := c.MemberNamed(member); m != nil && m.leads() {
 		return nil
 	}
-	if a.s.Now >= c.Settle {
+	if s.Now >= c.Settle {
 		for _, other := range c.Spec.Members {
 			m := c.MemberNamed(other.Name)
-			if other.Name != member && !a.s.Host(other.Host).Fenced && (m == nil || m.leads()) {
+			if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || m.leads()) {
 				return refusedf("grant.restored", "the witnesses were restored, and %[1]s may still run as the primary of %[2]s: start its Patroni, or have it off (`witnessctl fence off %[3]s`, or `fence confirm-off %[3]s` if you know that it is)", other.Name, c.Name, other.Host)
 			}
 		}
 		return nil
 	}
-	return refusedf("grant.restored", "the witnesses were restored, and a primary of %s that they do not know may still run: %s, which is none, can take over in %s", c.Name, member, (c.Settle - a.s.Now).Round(time.Second))
+	return refusedf("grant.restored", "the witnesses were restored, and a primary of %s that they do not know may still run: %s, which is none, can take over in %s", c.Name, member, (c.Settle - s.Now).Round(time.Second))
 }
 
 // leads says whether a member calls itself the primary.

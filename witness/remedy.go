@@ -123,6 +123,11 @@ func (w *wayOut) guarded(rule string) {
 	case "fence.rate":
 		w.add(fmt.Sprintf("%s was powered off again and again; find out why, and power it off once more:", host), "",
 			"witnessctl fence off "+host+" --override fence.rate --reason 'it stays off now'")
+	case heardRule:
+		w.add("it goes on by itself when "+host+" was not hindered for one turn of its loop: end what overloads the witnesses. Only if "+c.Holder+" surely serves nobody, power it off:", "",
+			"witnessctl fence off "+host+" --reason 'it serves nobody'")
+	case grantableRule:
+		w.add(fmt.Sprintf("mend that, or let %s itself come back:", c.Holder), host, restartPatroni)
 	case "candidate.in-touch":
 		w.add("mend the network between the witnesses and the hosts. Only if "+c.Holder+" surely serves nobody, power it off:", "",
 			"witnessctl fence off "+host+" --reason 'it serves nobody'")

@@ -12,6 +12,8 @@ import (
 const (
 	// ClusterRoom bounds each of Patroni's own keys of a cluster, and all its other keys together, in bytes as [kv.Cost] counts them.
 	ClusterRoom = 256 << 10
+	// SharedRoom is the quota of all other keys.
+	SharedRoom = 64 << 20
 	// maxHistory bounds the history of all keys. No quota stops a cluster that overwrites its keys, so its older half goes instead.
 	maxHistory = 40 << 20
 	// roomLevel is the feature level from which on that is so, and leases have owners.

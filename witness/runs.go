@@ -16,6 +16,7 @@ func (a *applier) startRun(c *Cluster, run Run) {
 		}
 	}
 	run.ID, run.Epoch, run.State = a.e.Index, c.Epoch, RunRunning
+	run.From = a.quoted(run.From)
 	runs := append([]*Run(nil), c.Runs...)
 	if len(runs) >= keepRuns {
 		runs = runs[len(runs)-keepRuns+1:]
@@ -27,7 +28,7 @@ func (a *applier) startRun(c *Cluster, run Run) {
 // phase adds a step to the current run, if there is one.
 func (a *applier) phase(c *Cluster, name, text string) {
 	a.editRun(c, func(r *Run) {
-		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: a.s.Elapsed(), Wall: a.s.Wall, Index: a.e.Index, Text: text})
+		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: a.s.Elapsed(), Wall: a.s.Wall, Index: a.e.Index, Text: a.quoted(text)})
 		if len(r.Phases) > 100 { // a run that is held for days: keep its beginning and its end
 			r.Phases = append(append([]Phase(nil), r.Phases[:20]...), r.Phases[len(r.Phases)-60:]...)
 		}
@@ -122,7 +123,7 @@ func (a *applier) endRun(c *Cluster, state, to string) {
 		}
 		r.State, r.NewEpoch = state, c.Epoch
 		if to != "" {
-			r.To = to
+			r.To = a.quoted(to)
 		}
 		if r.Request == 0 {
 			return

@@ -58,6 +58,7 @@ type snapshot struct {
 	Open       []string     `json:"open_clusters,omitempty"`
 	Reports    []reportMark `json:"access_reports,omitempty"`
 	Leaderless Time         `json:"leaderless,omitempty"`
+	Budgets    []budget     `json:"budgets,omitempty"`
 	serials
 	rollCall
 }
@@ -95,7 +96,7 @@ func (s *State) Marshal() ([]byte, error) {
 	for name, index := range s.removed.All() {
 		snap.Removed = append(snap.Removed, removedName{name, index})
 	}
-	snap.Retired = values(s.retired.All())
+	snap.Retired, snap.Budgets = values(s.retired.All()), values(s.budgets.All())
 	return json.Marshal(snap)
 }
 
@@ -236,6 +237,9 @@ func (s *State) restore(snap *snapshot) error {
 	s.indexPrincipals()
 	for _, m := range snap.Reports {
 		s.reports = s.reports.Set(m.Witness, m)
+	}
+	for _, b := range snap.Budgets {
+		s.budgets = s.budgets.Set(b.Name, b)
 	}
 	for _, k := range snap.NodeKeys {
 		s.nodeKeys = s.nodeKeys.Set(k.Node, k.Public)

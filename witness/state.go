@@ -55,6 +55,7 @@ type State struct {
 	head     string                   // hash of the newest event
 	base     string                   // hash of the event before the first kept one
 	forwards kv.Map[string, *Forward] // collector → what it has taken
+	budgets  kv.Map[string, budget]
 	eventSeq uint64
 
 	authority    *Authority                   // replaced, never changed

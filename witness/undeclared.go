@@ -127,13 +127,13 @@ func (a *applier) bootstraps(name string, begins bool) {
 // first would find no leader. So every other member has to say itself that it is
 // no primary, or its host has to be off. Whoever has not said what it is counts as a
 // replica: Patroni goes on when that one write fails.
-func (a *applier) mayArrive(c *Cluster, member string) *Error {
+func (s *State) mayArrive(c *Cluster, member string) *Error {
 	if m := c.MemberNamed(member); !c.Unheld || m != nil && m.leads() {
 		return nil
 	}
 	for _, other := range c.Spec.Members {
 		m := c.MemberNamed(other.Name)
-		if other.Name != member && !a.s.Host(other.Host).Fenced && (m == nil || m.leads()) {
+		if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || m.leads()) {
 			return refusedf("grant.arriving", "%[1]s may still run as the primary of %[2]s with another store, and %[3]s is a replica: point the Patroni of %[1]s at the witnesses too, or have it off (`witnessctl fence off %[4]s`, or `fence confirm-off %[4]s` if you know that it is)", other.Name, c.Name, member, other.Host)
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"net/http"
 	"time"
+
+	"quorate/witness"
 )
 
 // DefaultQuota is the size in bytes above which the key space takes no more puts.
-const DefaultQuota = 64 << 20
+const DefaultQuota = witness.SharedRoom
 
 // Limits bound what clients can make a node hold in memory. A zero field takes its
 // default.
