@@ -53,7 +53,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 			return nil, err
 		}
 		f.etcdAddr = l.Addr().String()
-		l = care.life.Sockets.Listen(l)
+		l = care.life.Sockets.Listen(care.life.Hearing.Listen(l))
 		f.etcd = &etcdapi.Server{Listener: l, Backend: &etcdBackend{b}, Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: etcdDirectory{gate, b}, State: b.State}
 		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
 		openPlaces(reg, portEtcd, &f.etcd.Lobby, b.State)
@@ -61,6 +61,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
+		f.etcd.TurnedAway = care.life.Hearing.TurnedAway
 		f.etcd.Refused = func(from net.Addr, err error) { strange.refuse(portEtcd, from, err) }
 		if cfg.Etcd.access != nil && f.etcd.TLS == nil {
 			log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", f.etcdAddr)
@@ -68,7 +69,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	}
 	if cfg.Qnetd.Listen != "" {
 		var err error
-		if f.qnet, err = openQnetd(cfg, b, strange, care.life.Sockets.Track, care.certs.Qnetd, log, reg); err != nil {
+		if f.qnet, err = openQnetd(cfg, b, strange, care.life, care.certs.Qnetd, log, reg); err != nil {
 			return nil, f.closeAfter(err)
 		}
 		room["qnetd"] = f.qnet.Uses

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 	"quorate/witness/pki"
+	"quorate/witness/probe"
 	"quorate/witness/qnetd"
 	"quorate/witness/qnetd/authority"
 	"quorate/witness/qnetd/wire"
@@ -139,12 +139,12 @@ func ownQnetdTLS(cfg *Config, sign func(name string) (*tls.Certificate, error)) 
 	}
 }
 
-func openQnetd(cfg Config, b *backend, strange *strangers, track func(net.Conn), sign func(string) (*tls.Certificate, error), log *slog.Logger, reg prometheus.Registerer) (*qnetd.Server, error) {
+func openQnetd(cfg Config, b *backend, strange *strangers, life *probe.Life, sign func(string) (*tls.Certificate, error), log *slog.Logger, reg prometheus.Registerer) (*qnetd.Server, error) {
 	if cfg.Qnetd.own {
 		cfg.Qnetd.tls = ownQnetdTLS(&cfg, sign)
 	}
 	s := &qnetd.Server{
-		Listen: cfg.Qnetd.Listen, Node: b, Log: log, Contact: contactTime(cfg.Timing), Track: track,
+		Listen: cfg.Qnetd.Listen, Node: b, Log: log, Contact: contactTime(cfg.Timing), Track: life.Sockets.Track, Hearing: life.Hearing,
 		Refused: func(cluster, remote, why string) { strange.turnAway(drift.PortQnetd, cluster, remote, why) },
 		TLS:     qnetd.TLS{Mode: cfg.Qnetd.TLS, CertRequired: cfg.Qnetd.TLS != qnetd.TLSOff && cfg.Qnetd.ClientCert == "required", Config: cfg.Qnetd.tls},
 	}

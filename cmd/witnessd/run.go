@@ -69,9 +69,9 @@ func Run(ctx context.Context, opts Options) error {
 	}
 	look := (&net.Dialer{ControlContext: fencing.NoSecrets}).DialContext
 	certs := newIdentityKeeper(opts.Config, b, keeper, log)
-	life := &probe.Life{Node: b, Sockets: &probe.Sockets{}, Dial: look}
+	life := &probe.Life{Node: b, Sockets: &probe.Sockets{}, Hearing: &probe.Hearing{State: b.State}, Dial: look}
 	b.Handle(probe.LifeMethod, life.Answer)
-	fencer := &reconcile.Fencer{Life: life, Drivers: drivers.Fence(opts.Config.Node, lines), Reveal: keeper.Reveal, AllowLocal: opts.Config.Fencing.AllowLocal}
+	fencer := &reconcile.Fencer{Life: life, Short: life.Hearing.Short, Drivers: drivers.Fence(opts.Config.Node, lines), Reveal: keeper.Reveal, AllowLocal: opts.Config.Fencing.AllowLocal}
 	checker := &reconcile.Checker{Node: b, Fencer: fencer, Log: log, Timing: reconcile.CheckTiming{Interval: opts.Config.Fencing.Check}}
 	compare := newDrifter(b, &opts.Config, under, strange, reg)
 	history, err := openAuditor(opts.Config, b, log, reg)
@@ -108,7 +108,9 @@ func Run(ctx context.Context, opts Options) error {
 	g.Go(func() error { return checker.Run(gctx) })
 	g.Go(func() error { return saver.Run(gctx) })
 	timing := probe.Timing{Interval: opts.Config.Probe.Interval, Timeout: opts.Config.Probe.Timeout, Fall: opts.Config.Probe.Fall}
-	g.Go(func() error { return (&probe.Reporter{Node: b, Sessions: front, Log: log, Timing: timing}).Run(gctx) })
+	g.Go(func() error {
+		return (&probe.Reporter{Node: b, Sessions: front, Hearing: life.Hearing, Log: log, Timing: timing}).Run(gctx)
+	})
 	g.Go(func() error { return (&probe.Writes{Node: b, Log: log, Timing: timing, Dial: look}).Run(gctx) })
 	g.Go(func() error { return (&probe.Checker{Node: b, Log: log, Dial: look}).Run(gctx) })
 	g.Go(func() error { return (&compactor{node: b, log: log}).Run(gctx) })

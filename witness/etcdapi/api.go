@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ type api struct {
 
 	state      func() *witness.State // may be nil
 	lobby      *lobby.Lobby
+	turnedAway func(remote, principal, why string) // may be nil
 	usages     usages
 	watchCount atomic.Int64 // of all who have no budget
 
@@ -38,6 +40,13 @@ type api struct {
 func (a *api) header(rev int64) *pb.ResponseHeader {
 	id := a.backend.Identity()
 	return &pb.ResponseHeader{ClusterId: id.ClusterID, MemberId: id.MemberID, Revision: rev, RaftTerm: a.backend.Status().Term}
+}
+
+// turnAway owns up to a call that failed for a reason of this node, so that the silence of its client is not held against it.
+func (a *api) turnAway(ctx context.Context, acc *account, why string) {
+	if a.turnedAway != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
+		a.turnedAway(connOf(ctx), acc.owner(), why)
+	}
 }
 
 // limit bounds what one request may take. Patroni gives a node 2.5 s (two nodes) or

@@ -30,7 +30,7 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 		return next(context.WithValue(ctx, uncheckedKey{}, true), req)
 	}
 	used := a.usages.of(acc)
-	if err := used.pace(ctx, req); err != nil {
+	if err := a.pace(ctx, acc, req); err != nil {
 		return nil, err
 	}
 	if !a.permits(acc, req) {

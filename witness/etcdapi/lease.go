@@ -20,6 +20,7 @@ type leases struct {
 
 func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if !l.leaseRoom(accountOf(ctx)) {
+		l.turnAway(ctx, accountOf(ctx), "no room for a lease")
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
 	ctx, cancel := l.limit(ctx)
@@ -90,7 +91,7 @@ func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServ
 			return
 		}
 		if err == nil {
-			err = l.usages.of(accountOf(ctx)).pace(ctx, req)
+			err = l.pace(ctx, accountOf(ctx), req)
 		}
 		if err != nil {
 			done <- renewal{err: err}
@@ -125,6 +126,9 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	res := &pb.LeaseKeepAliveResponse{Header: l.header(l.backend.Store().Revision()), ID: id}
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
+		if ctx.Err() != nil {
+			l.turnAway(ctx, accountOf(ctx), "no time for its renewal")
+		}
 		return nil, toStatus(err)
 	}
 	if ttl == 0 && fromGateway(ctx) {

@@ -40,6 +40,8 @@ type Server struct {
 
 	// Refused is told of every connection whose TLS handshake failed; nil = nobody.
 	Refused func(remote net.Addr, err error)
+	// TurnedAway is told of every client, ip:port, for which there was no place, budget or time; nil = nobody. It must not block.
+	TurnedAway func(remote, principal, why string)
 
 	// Timeout bounds one request, an election included; default 2 s. Patroni with
 	// two nodes gives each 2.5 s.
@@ -78,6 +80,9 @@ func (s *Server) Run(ctx context.Context) error {
 		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby,
 		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
+	}
+	if a.turnedAway = s.TurnedAway; a.turnedAway != nil {
+		s.Lobby.Evicted = func(remote string) { s.TurnedAway(remote, "", "no place for its connection") }
 	}
 	var err error
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {

@@ -58,7 +58,8 @@ func (us *usages) of(acc *account) *usage {
 }
 
 // pace holds a request back until its owner may make it.
-func (u *usage) pace(ctx context.Context, req any) error {
+func (a *api) pace(ctx context.Context, acc *account, req any) error {
+	u := a.usages.of(acc)
 	if u == nil {
 		return nil
 	}
@@ -77,6 +78,7 @@ func (u *usage) pace(ctx context.Context, req any) error {
 	ctx, cancel := context.WithTimeout(ctx, shareWait)
 	defer cancel()
 	if limiter.WaitN(ctx, units) != nil {
+		a.turnAway(ctx, acc, "too many requests")
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	return nil

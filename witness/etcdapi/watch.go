@@ -144,7 +144,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 		}
 	}
 	if err == nil {
-		err = ws.usages.of(acc).pace(ws.out.Context(), r)
+		err = ws.pace(ws.out.Context(), acc, r)
 	}
 	if err == nil {
 		if w.count = ws.takeWatch(acc); w.count == nil {

@@ -28,6 +28,8 @@ const (
 type Lobby struct {
 	Strangers int // places for strangers, and as many for familiar addresses; default 256
 	Known     int // places for those who have said who they are; default 4096
+	// Evicted is told of each connection that has to make room, by ip:port, before it is closed; nil = nobody.
+	Evicted func(remote string)
 
 	// Expected says whether an address is familiar from the start, because it is declared; may be nil.
 	Expected func(netip.Addr) bool
@@ -126,6 +128,9 @@ func (l *Lobby) unlock(out *Guest) {
 		l.evicted++
 		out.leave()
 		defer out.evict()
+		if l.Evicted != nil {
+			defer l.Evicted(out.remote)
+		}
 	}
 	l.mu.Unlock()
 }

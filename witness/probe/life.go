@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net"
 	"net/netip"
-	"net/url"
 	"sync"
 	"time"
 
@@ -35,6 +34,7 @@ type LifeNode interface {
 type Life struct {
 	Node    LifeNode
 	Sockets *Sockets
+	Hearing *Hearing
 	Dial    func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
@@ -53,7 +53,7 @@ type lifeQuestion struct {
 // Since returns the first sign of life of a host after a moment of this process, in
 // words that name the witness that saw it, or "" if nobody saw one within look.
 func (l *Life) Since(ctx context.Context, host string, after time.Time, look time.Duration) string {
-	ctx, cancel := context.WithTimeout(ctx, look+onTheWay)
+	ctx, cancel := whileAwake(ctx, look+onTheWay)
 	defer cancel()
 	var others []string
 	for _, w := range l.Node.View().Alive {
@@ -114,7 +114,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 	if spec == nil {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := whileAwake(ctx, limit)
 	defer cancel()
 	found := make(chan string, 1)
 	say := func(text string) {
@@ -125,7 +125,8 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 		}
 	}
 	var all sync.WaitGroup
-	for _, to := range services(s, spec) {
+	places, _ := services(s, spec)
+	for _, to := range places {
 		all.Go(func() {
 			if l.answers(ctx, to) {
 				say(to.addr + " takes connections")
@@ -154,55 +155,12 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 	}
 }
 
-// service is where a host would answer, and what does no harm there.
-type service struct {
-	addr  string
-	hello []byte
-}
-
-var (
-	toHTTP = []byte("\r\n") // an empty line before a request is ignored
-	toSSH  = []byte("SSH-2.0-quorate\r\n")
-)
-
-// services returns where a host would answer: the ports that its member names, at
-// the addresses that are declared as the host's own. A name or address in the
-// member's own keys may lead to whoever took over.
-func services(s *witness.State, spec *witness.Host) []service {
-	ports := map[string][]byte{"22": toSSH}
-	if name, member, ok := s.MemberOn(spec.Name); ok {
-		c := s.Cluster(name)
-		if c.Quorum == nil {
-			ports = map[string][]byte{"8008": toHTTP, "5432": gssRequest}
-		} else {
-			ports["2224"] = toHTTP // pcsd; corosync itself speaks UDP
-		}
-		if m := c.MemberNamed(member); m != nil {
-			own := map[string][]byte{}
-			for raw, hello := range map[string][]byte{m.APIURL: toHTTP, m.ConnURL: gssRequest} {
-				if u, err := url.Parse(raw); err == nil && u.Port() != "" {
-					own[u.Port()] = hello
-				}
-			}
-			if len(own) > 0 {
-				ports = own
-			}
-		}
-	}
-	var out []service
-	for _, addr := range spec.Addresses {
-		for port, hello := range ports {
-			out = append(out, service{net.JoinHostPort(addr, port), hello})
-		}
-	}
-	return out
-}
-
 // answers says whether a service takes what is sent to it. A hung program does not
 // read it, but its kernel acknowledges it, and that is what this is about.
 func (l *Life) answers(ctx context.Context, to service) bool {
 	conn, err := l.Dial(ctx, "tcp", to.addr)
 	if err != nil {
+		l.Hearing.Failed(err)
 		return false
 	}
 	defer conn.Close()

@@ -75,11 +75,17 @@ type world struct {
 	mu    sync.Mutex
 	open  map[string]bool
 	conns map[string]int
+	err   error // of every dial
+
+	hearing Hearing
 }
 
 func (w *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.err != nil {
+		return nil, w.err
+	}
 	if !w.open[addr] {
 		return nil, errors.New("connection refused")
 	}
@@ -132,7 +138,8 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 			}
 		}
 		done := make(chan error, 1)
-		r := &Reporter{Node: l, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
+		w.hearing.State = l.State
+		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		go func() { done <- r.Run(ctx) }()
 		time.Sleep(2 * time.Second)
 		check(l, w)

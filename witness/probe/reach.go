@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
+	"os"
 	"sync"
 	"time"
-
-	"quorate/witness"
 )
 
 // Timing of the reach probe.
@@ -36,6 +34,7 @@ func (t Timing) withDefaults() Timing {
 type finding struct {
 	down   bool
 	known  bool
+	fell   bool      // it is down, and was up before
 	since  time.Time // when a "down" began
 	detail string
 }
@@ -44,8 +43,10 @@ type finding struct {
 type reach struct {
 	host    string
 	timing  Timing
+	hearing *Hearing
 	dial    func(ctx context.Context, network, addr string) (net.Conn, error)
 	targets func() []string // addresses host:port; none = nothing to probe
+	reached bool            // ever; of the goroutine that probes
 
 	mu    sync.Mutex
 	fails int
@@ -76,7 +77,7 @@ func (r *reach) round(ctx context.Context) bool {
 		return r.set(finding{}, 0)
 	}
 	began := time.Now()
-	rctx, cancel := context.WithTimeout(ctx, r.timing.Timeout)
+	rctx, cancel := whileAwake(ctx, r.timing.Timeout)
 	defer cancel()
 	errs := make(chan error, len(targets))
 	for _, addr := range targets {
@@ -88,12 +89,14 @@ func (r *reach) round(ctx context.Context) bool {
 			errs <- err
 		}()
 	}
-	var last error
-	ok := false
+	last := os.ErrDeadlineExceeded
+	ok, local := false, false
 	for range targets {
 		if err := <-errs; err == nil {
 			ok = true
 			cancel()
+		} else if r.hearing.Failed(err) {
+			local = true
 		} else if !errors.Is(err, context.Canceled) {
 			last = err
 		}
@@ -102,7 +105,11 @@ func (r *reach) round(ctx context.Context) bool {
 		return false
 	}
 	if ok {
+		r.reached = true
 		return r.set(finding{known: true, detail: "connects"}, 0)
+	}
+	if local { // the host was not asked
+		return r.set(finding{}, 0)
 	}
 	r.mu.Lock()
 	fails := r.fails + 1
@@ -117,7 +124,7 @@ func (r *reach) round(ctx context.Context) bool {
 		r.mu.Unlock()
 		return false
 	}
-	return r.set(finding{known: true, down: true, since: since, detail: fmt.Sprintf("%d rounds failed: %v", r.timing.Fall, last)}, fails)
+	return r.set(finding{known: true, down: true, fell: r.reached, since: since, detail: fmt.Sprintf("%d rounds failed: %v", r.timing.Fall, last)}, fails)
 }
 
 func (r *reach) set(f finding, fails int) bool {
@@ -133,24 +140,4 @@ func (r *reach) get() finding {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.now
-}
-
-// targetsOf returns where the services of a host listen, by the keys of the
-// member that runs on it: its REST API and its database.
-func targetsOf(s *witness.State, host string) []string {
-	name, member, ok := s.MemberOn(host)
-	if !ok {
-		return nil
-	}
-	m := s.Cluster(name).MemberNamed(member)
-	if m == nil {
-		return nil
-	}
-	var out []string
-	for _, raw := range []string{m.APIURL, m.ConnURL} {
-		if u, err := url.Parse(raw); err == nil && u.Hostname() != "" && u.Port() != "" {
-			out = append(out, net.JoinHostPort(u.Hostname(), u.Port()))
-		}
-	}
-	return out
 }

@@ -33,15 +33,22 @@ type Sessions interface {
 type Reporter struct {
 	Node     Node
 	Sessions Sessions
+	Hearing  *Hearing
 	Timing   Timing
 	Log      *slog.Logger
 	Dial     func(ctx context.Context, network, addr string) (net.Conn, error) // nil = net.Dialer
 
 	probes  map[string]*probeHandle
-	lostAt  map[string]time.Time // host → when its last session ended
+	lostAt  map[string]*loss // by host
 	downAt  map[witness.Observation]time.Time
 	wake    chan struct{}
 	waiting sync.WaitGroup
+}
+
+// loss is when the last session of a host ended, and how often it was missed since.
+type loss struct {
+	at    time.Time
+	looks int
 }
 
 type probeHandle struct {
@@ -52,6 +59,7 @@ type probeHandle struct {
 const (
 	reportEvery  = 200 * time.Millisecond
 	sessionGrace = time.Second // a client that only reconnects is not gone
+	sessionLooks = 4           // nor is one whose grace passed while this process stood still
 	reportMax    = 3 * time.Second
 	batchMax     = 500
 )
@@ -62,7 +70,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	if r.Dial == nil {
 		r.Dial = (&net.Dialer{}).DialContext
 	}
-	r.probes, r.lostAt, r.downAt = map[string]*probeHandle{}, map[string]time.Time{}, map[witness.Observation]time.Time{}
+	r.probes, r.lostAt, r.downAt = map[string]*probeHandle{}, map[string]*loss{}, map[witness.Observation]time.Time{}
 	r.wake = make(chan struct{}, 1)
 	defer r.waiting.Wait()
 	ticker := time.NewTicker(reportEvery)
@@ -97,7 +105,7 @@ func (r *Reporter) follow(ctx context.Context, s *witness.State) {
 			continue
 		}
 		pctx, cancel := context.WithCancel(ctx)
-		p := &reach{host: name, timing: r.Timing, dial: r.Dial, targets: func() []string { return targetsOf(r.Node.State(), name) }}
+		p := &reach{host: name, timing: r.Timing, hearing: r.Hearing, dial: r.Dial, targets: func() []string { return targetsOf(r.Node.State(), name) }}
 		r.probes[name] = &probeHandle{p, cancel}
 		r.waiting.Go(func() {
 			p.run(pctx, func() {
@@ -117,10 +125,7 @@ func (r *Reporter) report(ctx context.Context) {
 	var items []witness.Observation
 	for i := range s.Config.Hosts {
 		host := s.Config.Hosts[i].Name
-		if p := r.probes[host]; p != nil {
-			items = r.edge(items, s, host, witness.SignalReach, p.get(), now)
-		}
-		items = r.edge(items, s, host, witness.SignalSession, lost[host], now)
+		items = r.about(items, s, host, lost[host], now)
 		if len(items) >= batchMax {
 			break
 		}
@@ -139,6 +144,31 @@ func (r *Reporter) report(ctx context.Context) {
 		r.downAt[item] = now
 	}
 }
+
+// about adds what there is to say of one host. One that this witness reached, and reaches no more, is silent by itself,
+// whoever was turned away: so no flood holds up the failover of a dead machine.
+func (r *Reporter) about(items []witness.Observation, s *witness.State, host string, session finding, now time.Time) []witness.Observation {
+	var reach finding
+	if p := r.probes[host]; p != nil {
+		reach = p.get()
+	}
+	var turnedAway, deaf string
+	if !reach.fell {
+		turnedAway, deaf = r.Hearing.excuses(s, host, now)
+	}
+	if session.down && turnedAway+deaf != "" {
+		session = finding{}
+	}
+	items = r.edge(items, s, host, witness.SignalReach, reach, now)
+	items = r.edge(items, s, host, witness.SignalSession, session, now)
+	if s.Level < excuseLevel {
+		return items
+	}
+	items = r.edge(items, s, host, witness.SignalTurnedAway, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
+	return r.edge(items, s, host, witness.SignalDeaf, finding{known: true, down: deaf != "", detail: deaf}, now)
+}
+
+var excuseLevel = witness.Needs(witness.Observe{Items: []witness.Observation{{Kind: witness.SignalDeaf}}})
 
 // edge adds an observation if the state knows otherwise, or if a "down" has to
 // be asserted again.
@@ -191,13 +221,13 @@ func (r *Reporter) lostSessions(s *witness.State, now time.Time) map[string]find
 		if open[host] > 0 || !r.hadSession(s, host) {
 			continue
 		}
-		at, ok := r.lostAt[host]
+		l, ok := r.lostAt[host]
 		if !ok {
-			r.lostAt[host] = now
+			r.lostAt[host] = &loss{at: now}
 			continue
 		}
-		if now.Sub(at) >= sessionGrace {
-			out[host] = finding{known: true, down: true, since: at, detail: "all its connections to this witness ended"}
+		if l.looks++; l.looks >= sessionLooks && now.Sub(l.at) >= sessionGrace {
+			out[host] = finding{known: true, down: true, since: l.at, detail: "all its connections to this witness ended"}
 		}
 	}
 	return out

@@ -233,8 +233,8 @@ func (r *writer) look(ctx context.Context, c *witness.Cluster) {
 		}
 		*t = tenure{member: member, epoch: c.Epoch}
 	}
-	if m := c.MemberNamed(member); m != nil {
-		t.url, t.conn = m.APIURL, m.ConnURL // its key goes when its host is dead
+	if s, m := r.w.Node.State(), c.MemberNamed(member); m != nil {
+		t.url, t.conn = declaredURL(s, m, m.APIURL), declaredURL(s, m, m.ConnURL) // its key goes when its host is dead
 	}
 	if t.url == "" {
 		return

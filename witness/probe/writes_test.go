@@ -31,7 +31,7 @@ func (s *seer) Propose(ctx context.Context, cmd witness.Command) (witness.Result
 }
 
 // The end and the new start of writes lie between two answers of Patroni, or of
-// PostgreSQL where Patroni is gone.
+// PostgreSQL where Patroni is gone. Both are asked at the declared address, whatever the key says.
 func TestWritesEndAndBegin(t *testing.T) {
 	const takes, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 			}},
 			witness.Txn{Req: kv.PutTxn(kv.PutRequest{
 				Key:   []byte("/service/demo/members/pg1"),
-				Value: []byte(`{"role":"master","state":"running","api_url":"http://` + api + `/patroni","conn_url":"postgres://` + sql + `/postgres"}`),
+				Value: []byte(`{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`),
 			})},
 			witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1")})},
 		} {

@@ -46,6 +46,11 @@ func (c *session) handle(f wire.Frame) *ending {
 	if c.waiting.Load() > inMax {
 		return dropped("more than %d messages wait for an answer", inMax)
 	}
+	if f.Type != wire.TypeEchoRequest {
+		if end := c.pace(c.cluster); end != nil {
+			return end
+		}
+	}
 	switch m := m.(type) {
 	case wire.EchoRequest:
 		if !c.s.contact.fresh() {
@@ -194,6 +199,9 @@ func (c *session) onInit(m wire.Init) *ending {
 	cl := c.s.Node.State().QnetdCluster(c.name)
 	if cl == nil {
 		return dropped("the cluster %q is not declared any more", c.name)
+	}
+	if end := c.pace(cl.Name); end != nil {
+		return end
 	}
 	if !c.s.contact.fresh() {
 		return dropped("no contact with the leader")

@@ -65,7 +65,13 @@ type Server struct {
 	// Refused is told of every client that named a cluster and got no session for a
 	// reason that its owner can end; nil = nobody.
 	Refused func(cluster, remote, why string)
+	// Hearing is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
+	Hearing interface {
+		TurnedAway(remote, principal, why string)
+		Failed(error) bool
+	}
 
+	budgets  sync.Map // sender → *rate.Limiter
 	boot     uint64
 	addr     string
 	pipe     *pipeline
@@ -105,6 +111,7 @@ func (s *Server) Open() error {
 		s.Limits.Clients = 20000
 	}
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
+	s.lobby.Evicted = func(remote string) { s.turnAway(remote, "no place for its connection") }
 	s.keeper.node, s.keeper.log, s.keeper.contact = s.Node, s.Log, s.Contact
 	s.contact.limit = s.Contact
 	s.metrics = newMetrics(s)
@@ -181,6 +188,9 @@ func (s *Server) accept(l net.Listener) {
 				return
 			}
 			s.quiet.warn(s.Log, "accept", "qnetd cannot accept a connection", "err", err)
+			if s.Hearing != nil {
+				s.Hearing.Failed(err)
+			}
 			time.Sleep(20 * time.Millisecond) // out of file descriptors, for example
 			continue
 		}
@@ -206,6 +216,7 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	}
 	if len(s.sessions.all) >= s.Limits.Clients {
 		s.quiet.warn(s.Log, "clients", "qnetd refuses connections: too many are open", "limit", s.Limits.Clients)
+		s.turnAway(conn.RemoteAddr().String(), "no place for its connection")
 		return nil, false
 	}
 	s.sessions.next++

@@ -258,6 +258,7 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 		}
 		switch {
 		case err != nil:
+			c.s.turnAway(c.addr, "the log does not answer")
 			c.drop(witness.GoneDropped, "the log does not answer: "+err.Error())
 		case done == nil:
 		case r.Gone:
@@ -269,6 +270,7 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 	})
 	if err != nil {
 		c.waiting.Add(-1)
+		c.s.turnAway(c.addr, err.Error())
 		c.drop(witness.GoneDropped, err.Error())
 		if op.Kind == witness.QnetdDown {
 			c.s.forget(c)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"quorate/fencing"
 	"quorate/witness"
@@ -27,6 +28,8 @@ type Fencer struct {
 	AllowLocal bool
 	// Life looks for signs of life of hosts; nil sees none.
 	Life Life
+	// Short says what this witness has lacked since a moment to look for them, or ""; nil = nothing.
+	Short func(since time.Time) string
 }
 
 // reach limits the addresses at which devices are reached.

@@ -52,13 +52,14 @@ func believed(s *witness.State, spec *witness.Host) *witness.Host {
 // alive watches a host while it is powered off.
 type alive struct {
 	life   Life
+	short  func(since time.Time) string
 	before chan string // a sign from when the order was on its way; nil: it does not matter
 }
 
 // watch looks, beside the power-off, whether the host is alive when it begins: a device
 // whose off then comes with silence is surely the right one.
 func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *witness.Host) *alive {
-	a := &alive{life: f.Life}
+	a := &alive{life: f.Life, short: f.Short}
 	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f witness.FenceStep) bool { return !s.Trust(spec.Name, f.Device).Follows }) {
 		return a
 	}
@@ -79,7 +80,13 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *witness.Host,
 		look = lookAfterProof
 	}
 	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
+	began := time.Now()
 	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
+	if sign == "" && a.short != nil && a.short(began) != "" {
+		out.Outcome, out.Grade = witness.Unknown, witness.GradeUnknown
+		out.Reason = fmt.Sprintf("%s is said to be off, but this witness could not look for signs of life (%s). Treat it as running; nothing was released", spec.Name, a.short(began))
+		return
+	}
 	follows := sign == "" && len(on) > 0 && a.before != nil && <-a.before != ""
 	if sign != "" {
 		out.Outcome, out.Grade = witness.Unknown, witness.GradeUnknown

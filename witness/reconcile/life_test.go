@@ -190,3 +190,17 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 		})
 	}
 }
+
+// That a witness without descriptors hears nothing of a host does not bear out a device.
+func TestWhoCannotLookProvesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.patroni(t, witness.FastOff)
+		f := fencer(&bmc{state: fencing.PowerOn})
+		f.Life, f.Short = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
+		got := f.Execute(t.Context(), (&node{cluster: c}).State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+		if got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "too many open files") {
+			t.Errorf("%s: %s", got.Outcome, got.Reason)
+		}
+	})
+}

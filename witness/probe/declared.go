@@ -1,0 +1,85 @@
+package probe
+
+import (
+	"cmp"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"quorate/witness"
+)
+
+// What the watched says does not steer the watcher. A name or address in the key of a member may lead anywhere, and to
+// whoever took over: all that is taken from there is a port, and whether it speaks TLS.
+
+// service is where a host would answer, and what does no harm there.
+type service struct {
+	addr  string
+	hello []byte
+}
+
+var (
+	toHTTP = []byte("\r\n") // an empty line before a request is ignored
+	toSSH  = []byte("SSH-2.0-quorate\r\n")
+)
+
+// services returns where a host would answer, at the addresses that are declared as its own. The key of its member can add
+// ports to the declared one of the database, and cannot take that away; named says whether it has any.
+func services(s *witness.State, spec *witness.Host) (out []service, named bool) {
+	ports := map[string][]byte{}
+	name, member, _ := s.MemberOn(spec.Name)
+	switch c := s.Cluster(name); {
+	case c == nil:
+		ports["22"] = toSSH
+	case c.Quorum != nil:
+		ports["22"], ports["2224"] = toSSH, toHTTP // pcsd; corosync itself speaks UDP
+	default:
+		if m := c.MemberNamed(member); m != nil {
+			ports[portOf(m.APIURL)], ports[portOf(m.ConnURL)] = toHTTP, gssRequest
+			delete(ports, "")
+		}
+		if named = len(ports) > 0; !named {
+			ports["8008"] = toHTTP
+		}
+		ports[strconv.Itoa(int(cmp.Or(c.Spec.Member(member).Port, 5432)))] = gssRequest
+	}
+	for _, addr := range spec.Addresses {
+		for port, hello := range ports {
+			out = append(out, service{net.JoinHostPort(addr, port), hello})
+		}
+	}
+	return out, named
+}
+
+func portOf(raw string) string {
+	u, err := url.Parse(raw)
+	if err != nil || len(u.Port()) > len("65535") {
+		return ""
+	}
+	return u.Port()
+}
+
+// targetsOf returns where a host has to take connections: nowhere while no member on it says that it serves.
+func targetsOf(s *witness.State, host string) (out []string) {
+	if spec := s.Config.Host(host); spec != nil {
+		if all, named := services(s, spec); named {
+			for _, to := range all {
+				out = append(out, to.addr)
+			}
+		}
+	}
+	return out
+}
+
+// declaredURL returns a URL of a member's key as it may be asked: at the first address of its host, unless it names
+// another one of these, and with Patroni's own path. It is "" for a member that is not declared.
+func declaredURL(s *witness.State, m *witness.Member, raw string) string {
+	spec := s.Config.Host(m.Host)
+	u, err := url.Parse(raw)
+	if err != nil || spec == nil || portOf(raw) == "" {
+		return ""
+	}
+	addr := spec.Addresses[max(0, slices.Index(spec.Addresses, u.Hostname()))]
+	return (&url.URL{Scheme: u.Scheme, Host: net.JoinHostPort(addr, u.Port()), Path: "/patroni"}).String()
+}

@@ -1,0 +1,136 @@
+package probe
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"syscall"
+	"time"
+
+	"quorate/witness"
+)
+
+// Hearing remembers when this witness was itself the reason for a silence. It keeps only what concerns declared hosts, so
+// a flood from elsewhere neither fills it nor excuses anybody. Probes work without one.
+type Hearing struct {
+	State func() *witness.State
+
+	mu       sync.Mutex
+	lapses   map[party]lapse
+	shortage lapse
+}
+
+// party is a declared host or, where the address is nobody's, as behind NAT, a principal.
+type party struct{ host, principal string }
+
+type lapse struct {
+	at  time.Time
+	why string
+}
+
+// TurnedAway notes that the client at remote, ip:port, got no place, budget or answer in time. principal may be "".
+func (h *Hearing) TurnedAway(remote, principal, why string) {
+	s := h.State()
+	ap, _ := netip.ParseAddrPort(remote) // what is no address is nobody's
+	who := party{principal: principal}
+	host, declared := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
+	cluster, _, _ := s.MemberOn(host)
+	switch p := s.Principal(principal); {
+	case declared && (p == nil || witness.Authorize(s, witness.Who{Name: p.Name, Kind: p.Kind}, witness.MayUseKeys, witness.Target{Cluster: cluster}).OK):
+		who = party{host: host} // and not the program of a neighbour that runs there
+	case p == nil:
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.lapses == nil {
+		h.lapses = map[party]lapse{}
+	}
+	h.lapses[who] = lapse{time.Now(), why}
+}
+
+// Failed takes the error of an accept or a dial, and says whether this machine was short of something.
+func (h *Hearing) Failed(err error) (local bool) {
+	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EAGAIN} {
+		if !errors.Is(err, errno) {
+			continue
+		}
+		if h != nil {
+			h.mu.Lock()
+			h.shortage = lapse{time.Now(), errno.Error()}
+			h.mu.Unlock()
+		}
+		return true
+	}
+	return false
+}
+
+// Short says what this machine was short of since a moment, or "".
+func (h *Hearing) Short(since time.Time) string {
+	if h == nil {
+		return ""
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.shortage.since(since)
+}
+
+func (l lapse) since(t time.Time) string {
+	if l.at.Before(t) {
+		return ""
+	}
+	return l.why
+}
+
+// excuses says why a host may not have been heard. A reason lasts until the host has had one turn of its loop without it.
+func (h *Hearing) excuses(s *witness.State, host string, now time.Time) (turnedAway, deaf string) {
+	name, _, ok := s.MemberOn(host)
+	if h == nil || !ok {
+		return "", ""
+	}
+	c := s.Cluster(name)
+	turn := now.Add(-witness.RenewalLimit(c.Settings))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	turnedAway = h.lapses[party{host: host}].since(turn)
+	if lease, ok := s.KV.Lease(c.HolderLease); ok && turnedAway == "" && c.HolderHost == host {
+		turnedAway = h.lapses[party{principal: lease.Owner}].since(turn)
+	}
+	return turnedAway, h.shortage.since(turn)
+}
+
+// Listen returns a listener whose failures are noted.
+func (h *Hearing) Listen(l net.Listener) net.Listener { return heeded{l, h} }
+
+type heeded struct {
+	net.Listener
+	hearing *Hearing
+}
+
+func (l heeded) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	l.hearing.Failed(err)
+	return conn, err
+}
+
+// whileAwake is context.WithTimeout by the time in which this process ran. After a stall a deadline and the answer that
+// came long before it are due together; a ticker drops the ticks that nobody took, so a stall counts as one.
+func whileAwake(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	const ticks = 5
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		ticker := time.NewTicker(max(limit/ticks, 1))
+		defer ticker.Stop()
+		for range ticks {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+		}
+	}()
+	return ctx, cancel
+}

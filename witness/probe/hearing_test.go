@@ -1,0 +1,85 @@
+package probe
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/kv"
+)
+
+func (l *log) must(t *testing.T, cmds ...witness.Command) {
+	t.Helper()
+	for _, cmd := range cmds {
+		if _, err := l.Propose(t.Context(), cmd); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestSilenceWithAnotherCause(t *testing.T) {
+	principal := func(name, kind, role string) witness.Command {
+		return witness.SetPrincipal{By: "anna", Principal: witness.Principal{Name: name, Kind: kind, Roles: []witness.Grant{{Role: role}}}}
+	}
+	for name, c := range map[string]struct {
+		from, as string // who is turned away
+		dial     error
+		want     string // the signals that are down
+	}{
+		"the host":                    {from: "10.0.0.1:9", want: "[turned-away]"},
+		"its principal behind NAT":    {from: "192.0.2.1:9", as: "own", want: "[turned-away]"},
+		"a stranger":                  {from: "192.0.2.1:9", want: "[session]"},
+		"a neighbour at its address":  {from: "10.0.0.1:9", as: "wild", want: "[session]"},
+		"the address of a dead host":  {from: "10.0.0.1:9", dial: syscall.EHOSTUNREACH, want: "[reach session]"},
+		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[deaf]"},
+	} {
+		watch(t, func(l *log, w *world) {
+			l.must(t, witness.LevelCmd{Level: 2}, principal("anna", witness.Person, "admin"), principal("own", witness.Program, "cluster:demo"), principal("wild", witness.Program, "viewer"),
+				witness.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1"), Lease: 1})})
+			expect := func(want string) {
+				var down []string
+				for _, sig := range l.State().Host("h1").Signals {
+					if sig.Down || sig.Kind == witness.SignalTurnedAway || sig.Kind == witness.SignalDeaf {
+						down = append(down, sig.Kind)
+					}
+				}
+				if fmt.Sprint(down) != want {
+					t.Errorf("%s: %v, want %s", name, down, want)
+				}
+			}
+			w.set(func() { w.conns, w.err = nil, c.dial })
+			for range 2 { // a dead host is known as soon as without the flood
+				w.hearing.TurnedAway(c.from, c.as, "full")
+				time.Sleep(time.Second)
+			}
+			expect(c.want)
+			w.set(func() { w.err = nil })
+			time.Sleep(15 * time.Second)
+			expect("[session]")
+		})
+	}
+}
+
+func TestKeyDoesNotSteerProbes(t *testing.T) {
+	watch(t, func(l *log, w *world) {
+		l.must(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{
+			Key: []byte("/service/demo/members/pg1"), Value: []byte(`{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`),
+		})})
+		s := l.State()
+		if got := slices.Sorted(slices.Values(targetsOf(s, "h1"))); !slices.Equal(got, []string{"10.0.0.1:1", "10.0.0.1:2", sql}) {
+			t.Errorf("probes go to %v", got)
+		}
+		if m := s.Cluster("demo").MemberNamed("pg1"); declaredURL(s, m, m.APIURL) != "https://10.0.0.1:1/patroni" || declaredURL(s, &witness.Member{}, m.APIURL) != "" {
+			t.Errorf("Patroni is asked at %s", declaredURL(s, m, m.APIURL))
+		}
+		w.set(func() { w.open = map[string]bool{"192.0.2.7:1": true} })
+		time.Sleep(2 * time.Second)
+		if down, _ := l.down(witness.SignalReach); !down {
+			t.Error("a dead host is reachable where its key says")
+		}
+	})
+}
