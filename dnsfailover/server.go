@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -62,6 +63,7 @@ type Server struct {
 	writers    keyring // of Config.Updates
 	spreads    spreads
 	updates    chan struct{} // slots of those under way
+	budgets    sync.Map      // name of a key for updates → *rate.Limiter
 	notifiers  []*notifier
 	signatures signatureCache
 	began      time.Time
@@ -208,9 +210,12 @@ func (s *Server) readers() int {
 func (s *Server) follow(ctx context.Context) {
 	roll := time.NewTicker(secretLife)
 	defer roll.Stop()
+	var work duty
 	for {
 		changed := s.cfg.Source.Changed() // before View, so that no change is missed
+		began := time.Now()
 		s.publish(s.cfg.Source.View())
+		time.Sleep(work.rest(began))
 		select {
 		case <-changed:
 		case <-roll.C:

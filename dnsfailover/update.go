@@ -96,6 +96,9 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
 	ctx, cancel := context.WithTimeout(context.Background(), updateTime)
 	defer cancel()
+	if err := s.paceUpdate(ctx, by); err != nil {
+		return dns.RcodeRefused, err
+	}
 	zone := fqdn(req.Question[0].Name)
 	for range updateTries {
 		p := s.current.Load()
