@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/sim"
 )
 
 // FuzzHostileEntries applies entries that are well formed and hostile to the
@@ -133,6 +135,9 @@ func (p *plots) play(t *testing.T, data []byte) {
 	h := &hostile{data: data, words: p.words}
 	plot := h.pick(len(p.logs))
 	s := p.states[plot][h.pick(len(p.states[plot]))]
+	if sum := crc32.ChecksumIEEE(data); sum%8 == 0 {
+		harm(t, s, uint64(sum))
+	}
 	other := restored(t, s)
 	for i := 0; i < 12 && len(h.data) > 0; i++ {
 		raw, err := witness.EncodeCommand(h.command(p.logs[plot]), witness.Stamp{Time: s.Now + time.Duration(h.pick(9))*5*time.Second, Wall: s.Wall})
@@ -157,6 +162,27 @@ func (p *plots) play(t *testing.T, data []byte) {
 	if s.Hash() != other.Hash() {
 		t.Fatal("a witness that was restored ends in another state")
 	}
+}
+
+// harm lets the owner of a cluster do its worst to the others, for longer than any budget lasts.
+func harm(t *testing.T, s *witness.State, seed uint64) {
+	t.Helper()
+	all := s.Config.Clusters
+	if len(all) == 0 {
+		return
+	}
+	rng := rand.New(rand.NewPCG(seed, 3))
+	h := &sim.Harm{Cluster: all[rng.IntN(len(all))].Name, Rand: rng, Since: s.Now}
+	for range 2500 {
+		cmd := h.Next(s)
+		next := apply(t, s, witness.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd}, nil)
+		if fault := strings.Join(witness.Violations(s, next), "; ") + h.Check(s, next, cmd); fault != "" {
+			t.Error(fault)
+			return
+		}
+		s = next
+	}
+	judgeAll(s)
 }
 
 // apply names the entry that panics.

@@ -46,8 +46,14 @@ func FuzzOwner(f *testing.F) {
 			key, end, id := b64(keys[int(data[1])%len(keys)]), b64(keys[int(data[2])%len(keys)]), data[3]%4
 			put, span, lease := fmt.Sprintf(`{"key":%q,"lease":%d}`, key, id), fmt.Sprintf(`{"key":%q,"range_end":%q}`, key, end), fmt.Sprintf(`{"ID":%d,"TTL":600}`, id)
 			c := [][2]string{
-				{"kv/put", put}, {"kv/range", span}, {"kv/deleterange", span}, {"lease/grant", lease}, {"lease/revoke", lease}, {"lease/keepalive", lease},
-				{"kv/txn", `{"success":[{"request_txn":{"success":[{"request_put":` + put + `}]}}]}`}, {"kv/txn", `{"success":[{"request_delete_range":` + span + `}]}`},
+				{"kv/put", put},
+				{"kv/range", span},
+				{"kv/deleterange", span},
+				{"lease/grant", lease},
+				{"lease/revoke", lease},
+				{"lease/keepalive", lease},
+				{"kv/txn", `{"success":[{"request_txn":{"success":[{"request_put":` + put + `}]}}]}`},
+				{"kv/txn", `{"success":[{"request_delete_range":` + span + `}]}`},
 			}[data[0]%8]
 			_, said := s.call("wild", "/v3/"+c[0], c[1])
 			if owned() != before || strings.Contains(said, b64("private")) || (id == 1 || id == 2) && strings.Contains(said, `"TTL"`) {

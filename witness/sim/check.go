@@ -25,6 +25,7 @@ func (w *world) commit(index int, e *entry) {
 	for _, v := range witness.Violations(prev, next) {
 		w.violation("%s", v)
 	}
+	w.checkNeighbours(prev, next, e)
 	switch cmd := e.cmd.(type) {
 	case witness.LeaseExpire:
 		w.checkExpiry(prev, e, cmd)

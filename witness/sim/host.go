@@ -19,6 +19,9 @@ type host struct {
 	socket  *socket // what its declared BMC really switches
 	feeds   []*feed // two, or none that can be switched
 	vouched bool    // a person is on the way to confirm that it is off
+
+	crowded bool          // the witnesses have no place for it
+	excused time.Duration // until when they remember that
 }
 
 // bmcMode is how a BMC behaves. Its readings are always true: a BMC whose

@@ -88,7 +88,7 @@ func (m *member) touch() {
 	if m.lease == 0 {
 		m.w.leaseID++
 		id := 100 + m.w.leaseID
-		m.propose(witness.LeaseGrant{ID: id, TTL: int64(ttl / time.Second)}, func(r witness.Result, ok bool) {
+		m.propose(witness.LeaseGrant{ID: id, TTL: int64(ttl / time.Second), Owner: m.cluster().name}, func(r witness.Result, ok bool) {
 			if !ok || r.Err != nil {
 				m.dcsDown()
 				return
@@ -326,6 +326,10 @@ func (m *member) attempt(tries int, do func(*node, func(answer)), then func(answ
 		})
 	}
 	w.send(m.host.place, n.place(), &n.actor, func() {
+		if m.host.crowded {
+			m.host.excused = w.now + witness.RenewalLimit(witness.PatroniSetting{LoopWait: int64(loopWait / time.Second)})
+			return
+		}
 		if n.ready {
 			do(n, home)
 			return

@@ -17,6 +17,7 @@ type entry struct {
 	cmd   witness.Command
 	after *witness.State // set when it is committed
 	res   witness.Result
+	harm  bool // of the wild neighbour
 }
 
 // node is one witness. The log, the term and the applied state survive a

@@ -155,6 +155,7 @@ func (n *node) forward(cmd witness.Command) {
 // prober watches the hosts from one witness.
 type prober struct {
 	reach, session [maxPlaces]sign // by place of the host
+	excusing       [maxPlaces]bool
 }
 
 type sign struct {
@@ -171,6 +172,7 @@ func (n *node) probeLater() {
 func (n *node) probe() {
 	var items []witness.Observation
 	for _, h := range n.w.hosts {
+		items = n.excuse(items, h)
 		if h.cluster.fast == witness.FastOff {
 			continue
 		}

@@ -19,7 +19,9 @@ type Options struct {
 	Corosync bool
 	// Slips declares one fence device wrongly, and breaks things only after all was well for a while.
 	Slips bool
-	Break Break // rules that this run breaks on purpose
+	// Neighbour adds a cluster whose owner wants harm, beside those of Patroni.
+	Neighbour bool
+	Break     Break // rules that this run breaks on purpose
 }
 
 // Break switches off one rule of the shell around the state machine. The
@@ -46,6 +48,10 @@ type Break struct {
 	IgnoreLife      bool // signs of life void no proof and mark no device
 	ProveAnything   bool // every device counts as proven when something breaks, the wrong one too
 	BelieveOneFeed  bool // one of two outlets that is off proves the machine off
+
+	NoRoom       bool // the feature level is that before rooms and budgets
+	NoOwners     bool // anybody may end any lease
+	HideRefusals bool // witnesses do not say whom they turn away
 }
 
 // Report tells how a run ended.
@@ -104,6 +110,7 @@ type world struct {
 	clusters []*cluster
 	quorums  []*quorumCluster
 	tool     *tool
+	harm     *Harm
 	connSeq  uint64
 	bootSeq  uint64
 

@@ -112,12 +112,19 @@ func (w *world) declare() witness.Config {
 		w.clusters = append(w.clusters, c)
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
+	if w.opt.Neighbour {
+		w.declareWild(&cfg)
+	}
 	return cfg
 }
 
 // bootstrap gives every witness the same first entries, as a new installation has.
 func (w *world) bootstrap(cfg witness.Config) {
-	for _, cmd := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: cfg, By: "anna"}} {
+	level := witness.Level
+	if w.opt.Break.NoRoom {
+		level = 1
+	}
+	for _, cmd := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: level}, witness.Configure{Config: cfg, By: "anna"}} {
 		e := &entry{cmd: cmd}
 		for _, n := range w.nodes {
 			n.log = append(n.log, e)
