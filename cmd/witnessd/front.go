@@ -61,7 +61,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
-		f.etcd.TurnedAway = care.life.Hearing.TurnedAway
+		f.etcd.Lobby.TurnedAway = care.life.Hearing.TurnedAway
 		f.etcd.Refused = func(from net.Addr, err error) { strange.refuse(portEtcd, from, err) }
 		if cfg.Etcd.access != nil && f.etcd.TLS == nil {
 			log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", f.etcdAddr)

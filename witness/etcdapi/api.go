@@ -28,7 +28,6 @@ type api struct {
 
 	state      func() *witness.State // may be nil
 	lobby      *lobby.Lobby
-	turnedAway func(remote, principal, why string) // may be nil
 	usages     usages
 	watchCount atomic.Int64 // of all who have no budget
 
@@ -44,8 +43,8 @@ func (a *api) header(rev int64) *pb.ResponseHeader {
 
 // turnAway owns up to a call that failed for a reason of this node, so that the silence of its client is not held against it.
 func (a *api) turnAway(ctx context.Context, acc *account, why string) {
-	if a.turnedAway != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
-		a.turnedAway(connOf(ctx), acc.owner(), why)
+	if a.lobby.TurnedAway != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
+		a.lobby.TurnedAway(connOf(ctx), acc.owner(), why)
 	}
 }
 

@@ -67,7 +67,7 @@ func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
 	told, ctx := make(chan string, 100), ctxOf(t)
 	s := start(t, twoOwners, func(s *etcdapi.Server) {
 		s.Lobby.Strangers = 4
-		s.TurnedAway = func(remote, principal, why string) {
+		s.Lobby.TurnedAway = func(remote, principal, why string) {
 			told <- strings.Split(remote, ":")[0] + " " + principal + ": " + why
 		}
 	})
@@ -86,7 +86,7 @@ func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
 	}
 	wild := s.client(as("wild", "wild"))
 	expect("127.0.0.1 wild: too many requests", func() { _, _ = wild.Put(ctx, "/service/wild/k", strings.Repeat("x", 1<<20)) })
-	expect("127.0.0.1 : no place for its connection", func() {
+	expect("127.0.0.1 127.0.0.1: no place for its connection", func() {
 		if c, err := net.Dial("tcp", s.addr); err == nil {
 			t.Cleanup(func() { _ = c.Close() })
 		}

@@ -40,8 +40,6 @@ type Server struct {
 
 	// Refused is told of every connection whose TLS handshake failed; nil = nobody.
 	Refused func(remote net.Addr, err error)
-	// TurnedAway is told of every client, ip:port, for which there was no place, budget or time; nil = nobody. It must not block.
-	TurnedAway func(remote, principal, why string)
 
 	// Timeout bounds one request, an election included; default 2 s. Patroni with
 	// two nodes gives each 2.5 s.
@@ -53,7 +51,7 @@ type Server struct {
 	Directory Directory
 	// State tells which keys have room of their own, outside the quota; nil = none.
 	State func() *witness.State
-	// Lobby has the places for connections.
+	// Lobby has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
 	Lobby lobby.Lobby
 	// Limits bound what clients can make this node hold.
 	Limits Limits
@@ -80,9 +78,6 @@ func (s *Server) Run(ctx context.Context) error {
 		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby,
 		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
-	}
-	if a.turnedAway = s.TurnedAway; a.turnedAway != nil {
-		s.Lobby.Evicted = func(remote string) { s.TurnedAway(remote, "", "no place for its connection") }
 	}
 	var err error
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {

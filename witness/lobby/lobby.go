@@ -28,8 +28,9 @@ const (
 type Lobby struct {
 	Strangers int // places for strangers, and as many for familiar addresses; default 256
 	Known     int // places for those who have said who they are; default 4096
-	// Evicted is told of each connection that has to make room, by ip:port, before it is closed; nil = nobody.
-	Evicted func(remote string)
+	// TurnedAway is told of each connection, ip:port, that loses its place or gets no memory; nil = nobody. party is its
+	// owner, or its network. It is called under the lock, and must not block.
+	TurnedAway func(remote, party, why string)
 
 	// Expected says whether an address is familiar from the start, because it is declared; may be nil.
 	Expected func(netip.Addr) bool
@@ -126,13 +127,17 @@ func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
 func (l *Lobby) unlock(out *Guest) {
 	if out != nil {
 		l.evicted++
+		out.turnAway("no place for its connection")
 		out.leave()
 		defer out.evict()
-		if l.Evicted != nil {
-			defer l.Evicted(out.remote)
-		}
 	}
 	l.mu.Unlock()
+}
+
+func (g *Guest) turnAway(why string) {
+	if tell := g.lobby.TurnedAway; tell != nil {
+		tell(g.remote, g.party, why)
+	}
 }
 
 // Leave gives the place back. It may be called more than once.

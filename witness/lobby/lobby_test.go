@@ -70,3 +70,12 @@ func TestSharesAndFewStrangers(t *testing.T) {
 		t.Error("each has its allowance, and each owner its own memory")
 	}
 }
+
+func TestWhoGetsNoMemoryIsNamed(t *testing.T) {
+	told := ""
+	l := &Lobby{TurnedAway: func(remote, _, why string) { told += remote + " " + why }}
+	g := l.Enter(&net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1}, nil)
+	if !g.Take(2*strangerBytes) || g.Take(1) || told != "192.0.2.1:1 no memory for its calls" {
+		t.Errorf("told %q", told)
+	}
+}

@@ -57,6 +57,7 @@ func (g *Guest) Take(n int) bool {
 		return false
 	}
 	if all, own, together := g.ceilings(); g.held+n > Allowance && (g.in.held[g.party] >= own || *all >= together) {
+		g.turnAway("no memory for its calls")
 		return false
 	}
 	g.hold(n)

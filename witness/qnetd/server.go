@@ -111,7 +111,7 @@ func (s *Server) Open() error {
 		s.Limits.Clients = 20000
 	}
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
-	s.lobby.Evicted = func(remote string) { s.turnAway(remote, "no place for its connection") }
+	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }
 	s.keeper.node, s.keeper.log, s.keeper.contact = s.Node, s.Log, s.Contact
 	s.contact.limit = s.Contact
 	s.metrics = newMetrics(s)
