@@ -132,8 +132,8 @@ func NewServer(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		warnings: lobby.Pace{Rate: 0.1, Burst: 10},
-		ready:    make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
+		pace: lobby.Pace{Rate: updateRate}, warnings: lobby.Pace{Rate: 0.1, Burst: 10},
+		ready: make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)
 	if err != nil {
@@ -217,9 +217,12 @@ func (s *Server) readers() int {
 func (s *Server) follow(ctx context.Context) {
 	roll := time.NewTicker(secretLife)
 	defer roll.Stop()
+	var work duty
 	for {
 		changed := s.cfg.Source.Changed() // before View, so that no change is missed
+		began := time.Now()
 		s.publish(s.cfg.Source.View())
+		time.Sleep(work.rest(began))
 		select {
 		case <-changed:
 		case <-roll.C:

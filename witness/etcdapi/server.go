@@ -55,7 +55,7 @@ type Server struct {
 	Directory Directory
 	// State tells which keys have room of their own, outside the quota; nil = none.
 	State func() *witness.State
-	// Lobby has the places for connections.
+	// Lobby has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
 	Lobby lobby.Lobby
 	// Limits bound what clients can make this node hold.
 	Limits Limits

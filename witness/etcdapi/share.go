@@ -79,6 +79,7 @@ func (a *api) pace(ctx context.Context, acc *account, req any) error {
 	defer cancel()
 	if limiter.WaitN(ctx, units) != nil {
 		a.denied(acc.name, "too many requests", remoteOf(ctx))
+		a.turnAway(ctx, acc, "too many requests")
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	return nil

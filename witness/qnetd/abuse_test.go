@@ -80,7 +80,7 @@ func TestTooManyMessages(t *testing.T) {
 	calm, wild := join(t, s, 1), join(t, s, 2)
 	hearUntil[wire.NodeListReply](wild.say(config(3)))
 	if m := wild.say(config(4)).hear(); m != nil {
-		t.Errorf("beyond the budget of its cluster it gets %v", m)
+		t.Errorf("beyond the budget of its connection it gets %v", m)
 	}
 	hearUntil[wire.EchoReply](calm.say(wire.NewEchoRequest(1)))
 }

@@ -8,34 +8,39 @@ import (
 )
 
 const (
-	messageRate = 1000        // a second; a node sends a few when its membership changes
-	messageWait = time.Second // for which one is held back
+	messageRate = 1000                   // a second, on one connection
+	entryRate   = 20                     // of them for the log, from one host of a cluster; a change of membership is a handful
+	messageWait = 500 * time.Millisecond // for which one is held back: less than the shortest heartbeat
 )
 
-// admit looks at whatever was read, be it refused for its header, and returns why the connection shall end, or nil. What
-// can get into the log counts for the cluster, once the client has shown that it is of it. Echoes keep a vote, and
-// count for the connection alone.
-func (c *session) admit(f wire.Frame, err error) *ending {
+// admit looks at whatever was read, be it refused for its header, and returns why the connection shall end, or nil.
+func (c *session) admit(err error) *ending {
 	// Any page can make a browser POST here. That reads as a very long message, and what follows it as the page likes.
 	if long := (*wire.TooLongError)(nil); errors.As(err, &long) && long.Type == 'P'<<8|'O' {
 		return c.deny("cross-site request")
 	}
-	party := c.addr
-	if c.init && f.Type != wire.TypeEchoRequest || f.Type == wire.TypeInit && c.entitled() {
-		party = "cluster " + c.name
-	}
-	if !c.s.pace.Wait(party, messageWait) {
+	if !c.s.pace.Wait(c.addr, messageWait) {
 		return c.deny("too many requests")
 	}
 	return nil
 }
 
-// entitled says whether the client has shown all that this server asks of the cluster that it has named.
-func (c *session) entitled() bool {
-	if c.tls == nil {
-		return c.s.TLS.Mode != TLSRequired
+// pace holds a message back until its sender may add to the log, or says why the connection shall end. All addresses that
+// are not declared are one host: nobody uses up the budget of a declared node by naming its cluster.
+func (c *session) pace(cluster string) *ending {
+	host, _ := c.s.Node.State().HostByAddress(c.remote.String())
+	if !c.s.entries.Wait(cluster+" "+host, messageWait) {
+		c.s.turnAway(c.addr, "too many messages")
+		return c.deny("too many requests")
 	}
-	return !c.s.TLS.CertRequired || certificate(c.tls, c.name) == nil
+	c.alive() // the wait was no silence of the client
+	return nil
+}
+
+func (s *Server) turnAway(remote, why string) {
+	if s.Hearing != nil {
+		s.Hearing.TurnedAway(remote, "", why)
+	}
 }
 
 // deny counts a refusal.

@@ -67,8 +67,14 @@ type Server struct {
 	Refused func(cluster, remote, why string)
 	// Denied is told of every client that is cut off for who it is, or for what it asks; nil = nobody.
 	Denied func(who, reason, from string)
+	// Hearing is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
+	Hearing interface {
+		TurnedAway(remote, principal, why string)
+		Failed(error) bool
+	}
 
-	pace     lobby.Pace
+	pace     lobby.Pace // by connection
+	entries  lobby.Pace // by cluster and host
 	boot     uint64
 	addr     string
 	pipe     *pipeline
@@ -108,9 +114,10 @@ func (s *Server) Open() error {
 		s.Limits.Clients = 20000
 	}
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
+	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }
 	s.keeper.node, s.keeper.log, s.keeper.contact = s.Node, s.Log, s.Contact
 	s.contact.limit = s.Contact
-	s.pace.Rate = cmp.Or(s.pace.Rate, messageRate)
+	s.pace.Rate, s.entries.Rate = cmp.Or(s.pace.Rate, messageRate), cmp.Or(s.entries.Rate, entryRate)
 	s.metrics = newMetrics(s)
 	return nil
 }
@@ -185,6 +192,9 @@ func (s *Server) accept(l net.Listener) {
 				return
 			}
 			s.quiet.warn(s.Log, "accept", "qnetd cannot accept a connection", "err", err)
+			if s.Hearing != nil {
+				s.Hearing.Failed(err)
+			}
 			time.Sleep(20 * time.Millisecond) // out of file descriptors, for example
 			continue
 		}
@@ -210,6 +220,7 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	}
 	if len(s.sessions.all) >= s.Limits.Clients {
 		s.quiet.warn(s.Log, "clients", "qnetd refuses connections: too many are open", "limit", s.Limits.Clients)
+		s.turnAway(conn.RemoteAddr().String(), "no place for its connection")
 		return nil, false
 	}
 	s.sessions.next++

@@ -132,7 +132,7 @@ func (c *session) read() (cause, why string) {
 	for {
 		f, err := r.Next()
 		if _, refused := wire.CodeOf(err); err == nil || refused {
-			if end := c.admit(f, err); end != nil {
+			if end := c.admit(err); end != nil {
 				return end.cause, end.why
 			}
 		}
@@ -266,6 +266,7 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 		}
 		switch {
 		case err != nil:
+			c.s.turnAway(c.addr, "the log does not answer")
 			c.drop(witness.GoneDropped, "the log does not answer: "+err.Error())
 		case done == nil:
 		case r.Gone:
@@ -277,6 +278,7 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 	})
 	if err != nil {
 		c.waiting.Add(-1)
+		c.s.turnAway(c.addr, err.Error())
 		c.drop(witness.GoneDropped, err.Error())
 		if op.Kind == witness.QnetdDown {
 			c.s.forget(c)
