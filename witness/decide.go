@@ -34,27 +34,55 @@ type Verdict struct {
 // refuse as things are, for example because another action on the host is
 // pending, is left for later, so that it does not hold up other clusters.
 func Decide(v View) *Plan {
+	if plans := DecideSome(v, 1); len(plans) > 0 {
+		return plans[0]
+	}
+	return nil
+}
+
+// DecideSome is Decide for up to most plans that may be proposed side by side: each is of another cluster, and no rule
+// looks from one cluster to the next. The answer to a request comes alone.
+func DecideSome(v View, most int) (plans []*Plan) {
 	soon := *v.State // as it will be when the plan is applied
 	soon.Now = max(soon.Now, v.Now)
 	possible := func(p *Plan) bool { return p != nil && Check(&soon, p) == nil }
 	for id := range v.State.open.All() {
 		if r := v.State.Request(id); r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
 			if ver := JudgeRequest(v, r); possible(ver.Plan) {
-				return ver.Plan
+				return []*Plan{ver.Plan}
 			}
 		}
 	}
 	for name := range v.State.attn.All() {
+		if v.resting(v.State.Cluster(name)) {
+			continue
+		}
 		if ver := Judge(v, name); possible(ver.Plan) {
-			return ver.Plan
+			if plans = append(plans, ver.Plan); len(plans) == most {
+				break
+			}
 		}
 	}
 	for id := range v.State.waiting.All() {
+		if len(plans) > 0 {
+			break
+		}
 		if plan := reassign(v, v.State.Action(id)); possible(plan) {
-			return plan
+			return []*Plan{plan}
 		}
 	}
-	return nil
+	return plans
+}
+
+// resting says, without the words that Judge finds for it, that no plan can follow for a cluster now.
+func (v View) resting(c *Cluster) bool {
+	switch {
+	case c == nil || c.Quorum != nil || c.Holder == "":
+		return false
+	case c.Guard != nil:
+		return c.Guard.Action != ""
+	}
+	return c.Spec.Fast != FastOn && c.Spec.Fast != FastObserve || len(silentTo(v.State, v.Now, c.HolderHost, c.HolderSince)) == 0
 }
 
 // Busy says whether Decide can come to a plan by the passing of time alone.

@@ -70,13 +70,7 @@ func (a *applier) setPrepared(old *Cluster, f *Force, level, text string) {
 	a.event(Event{Kind: "prepare", Level: level, Cluster: c.Name, Text: c.Name + ": " + text})
 }
 
-// DuePrepared returns the ends of preparations whose time is over.
-func DuePrepared(s *State, now Time) []PrepareCluster {
-	var out []PrepareCluster
-	for name, c := range s.Clusters() {
-		if c.Prepared != nil && c.Prepared.over(now) {
-			out = append(out, PrepareCluster{Cluster: name, State: ForceClear, Over: true})
-		}
-	}
-	return out
+// PreparedOver returns the end of the cluster's preparation, and whether there is one whose time is over.
+func (c *Cluster) PreparedOver(now Time) (PrepareCluster, bool) {
+	return PrepareCluster{Cluster: c.Name, State: ForceClear, Over: true}, c.Prepared != nil && c.Prepared.over(now)
 }

@@ -18,10 +18,13 @@ type backend struct {
 	heartbeat    time.Duration
 }
 
+// Changed wakes the loops of a witness. None of them cares for the routine of clients, which is nearly all of the log.
+func (b *backend) Changed() <-chan struct{} { return b.News() }
+
 // applied waits until the entry at index is applied here.
 func (b *backend) applied(ctx context.Context, index uint64) error {
 	for {
-		changed := b.Changed()
+		changed := b.Node.Changed()
 		if b.State().Index >= index {
 			return nil
 		}
@@ -103,3 +106,6 @@ var _ httpapi.Backend = httpBackend{}
 
 // Node describes this witness.
 func (h httpBackend) Node() httpapi.NodeInfo { return h.nodeInfo() }
+
+// Changed tells of each entry: a client may wait for any.
+func (h httpBackend) Changed() <-chan struct{} { return h.backend.Node.Changed() }

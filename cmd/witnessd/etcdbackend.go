@@ -21,6 +21,8 @@ var _ etcdapi.Backend = (*etcdBackend)(nil)
 
 func (e *etcdBackend) Store() *kv.Store { return e.State().KV }
 
+func (e *etcdBackend) Changed() <-chan struct{} { return e.Node.Changed() }
+
 func (e *etcdBackend) Barrier(ctx context.Context) error { return etcdError(e.backend.Barrier(ctx)) }
 
 func (e *etcdBackend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {

@@ -168,13 +168,10 @@ func (f *fronts) start(g *errgroup.Group, ctx context.Context) {
 	})
 }
 
-// Connections counts the etcd connections by remote address.
-func (f *fronts) Connections() map[string]int {
-	out := map[string]int{}
-	if f.etcd != nil {
-		for _, s := range f.etcd.Sessions() {
-			out[s.Remote.String()] += s.Conns
-		}
+// SessionEdges implements probe.Sessions.
+func (f *fronts) SessionEdges() map[string]bool {
+	if f.etcd == nil {
+		return nil
 	}
-	return out
+	return f.etcd.SessionEdges()
 }

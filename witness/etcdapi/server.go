@@ -103,6 +103,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return a.leader.run(ctx) })
+	g.Go(func() error { return a.index.follow(ctx, a.backend) })
 	g.Go(port.run)
 	g.Go(func() error { return served("its gRPC server", rpc.Serve(port.rpc)) })
 	g.Go(func() error { return served("its HTTP server", web.Serve(port.web)) })

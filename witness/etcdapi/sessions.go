@@ -24,6 +24,7 @@ type sessions struct {
 	mu      sync.Mutex
 	hosts   map[netip.Addr]SessionInfo
 	changed chan struct{}
+	edges   map[string]bool // see Server.SessionEdges; nil until somebody asks
 }
 
 func (s *sessions) list() []SessionInfo {
@@ -35,6 +36,20 @@ func (s *sessions) list() []SessionInfo {
 	}
 	slices.SortFunc(out, func(a, b SessionInfo) int { return a.Remote.Compare(b.Remote) })
 	return out
+}
+
+// SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
+func (s *Server) SessionEdges() map[string]bool {
+	s.sessions.mu.Lock()
+	defer s.sessions.mu.Unlock()
+	edges := s.sessions.edges
+	if s.sessions.edges = map[string]bool{}; edges == nil {
+		edges = map[string]bool{}
+		for addr, info := range s.sessions.hosts {
+			edges[addr.String()] = info.Conns > 0
+		}
+	}
+	return edges
 }
 
 func (s *sessions) wake() <-chan struct{} {
@@ -56,6 +71,9 @@ func (s *sessions) add(remote netip.Addr, conns, watches int) {
 	info.Remote = remote
 	info.Conns += conns
 	info.Watches += watches
+	if s.edges != nil && (info.Conns > 0) != (info.Conns-conns > 0) {
+		s.edges[remote.String()] = info.Conns > 0
+	}
 	if info.Conns == 0 && info.Watches == 0 {
 		delete(s.hosts, remote)
 	} else {

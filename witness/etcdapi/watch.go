@@ -34,6 +34,7 @@ type (
 	// ready; if that has been compacted meanwhile, the watch is cancelled.
 	watchStream struct {
 		*api
+		waker
 		out     watchServerStream
 		json    bool // of the gateway: ends with its first cancelled watch
 		list    []*watch
@@ -44,10 +45,11 @@ type (
 
 func (w *watches) Watch(stream watchServerStream) error {
 	ctx := stream.Context()
-	ws := &watchStream{api: w.api, out: stream, json: fromGateway(ctx)}
+	ws := &watchStream{api: w.api, waker: waker{wake: make(chan struct{}, 1)}, out: stream, json: fromGateway(ctx)}
 	defer func() {
 		for _, w := range ws.list {
 			w.count.Add(-1)
+			ws.index.remove(w)
 		}
 	}()
 	requests := make(chan *pb.WatchRequest)
@@ -61,8 +63,7 @@ func (w *watches) Watch(stream watchServerStream) error {
 	progress := time.NewTicker(w.progress)
 	defer progress.Stop()
 	for {
-		changed := w.backend.Changed() // before Store
-		if err := ws.pump(w.backend.Store()); err != nil {
+		if _, err := ws.pump(); err != nil {
 			return err
 		}
 		if ws.stopped || requests == nil && len(ws.list) == 0 {
@@ -78,7 +79,7 @@ func (w *watches) Watch(stream watchServerStream) error {
 			err = ws.handle(req)
 		case <-progress.C:
 			err = ws.notifyQuiet()
-		case <-changed:
+		case <-ws.wake:
 		case <-leaderless:
 			err = rpctypes.ErrGRPCNoLeader
 		case <-w.stopping:
@@ -165,6 +166,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 		ws.nextID++
 	}
 	ws.list = append(ws.list, w)
+	ws.index.add(w, &ws.waker)
 	return ws.send(&pb.WatchResponse{Header: ws.header(rev), WatchId: w.id, Created: true})
 }
 
@@ -176,6 +178,7 @@ func (ws *watchStream) find(id int64) int {
 // ignores a cancelled watch, but not the end of the stream.
 func (ws *watchStream) drop(i int) {
 	ws.list[i].count.Add(-1)
+	ws.index.remove(ws.list[i])
 	ws.list = slices.Delete(ws.list, i, i+1)
 	ws.stopped = ws.json
 }
@@ -189,8 +192,10 @@ func (ws *watchStream) cancel(id int64) error {
 	return ws.send(&pb.WatchResponse{Header: ws.header(ws.backend.Store().Revision()), WatchId: id, Canceled: true})
 }
 
-// pump sends to every watch what the state has for it.
-func (ws *watchStream) pump(store *kv.Store) error {
+// pump sends to every watch what the state has for it, and returns that state.
+func (ws *watchStream) pump() (*kv.Store, error) {
+	ws.index.skip(&ws.waker, ws.list)
+	store := ws.backend.Store()
 	for i := 0; i < len(ws.list); {
 		w := ws.list[i]
 		err := ws.catchUp(w, store)
@@ -203,10 +208,10 @@ func (ws *watchStream) pump(store *kv.Store) error {
 			i++
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return store, nil
 }
 
 // catchUp sends the events of one watch in messages of whole revisions.
@@ -260,8 +265,8 @@ func (ws *watchStream) flush(w *watch, b *batch, rev int64) error {
 // notifyQuiet tells watches that asked for it, and that had no events since the last
 // time, how far they are.
 func (ws *watchStream) notifyQuiet() error {
-	store := ws.backend.Store()
-	if err := ws.pump(store); err != nil {
+	store, err := ws.pump()
+	if err != nil {
 		return err
 	}
 	for _, w := range ws.list {
@@ -279,8 +284,8 @@ func (ws *watchStream) notifyQuiet() error {
 // says nothing if a watch begins in the future, since the client would move that
 // beginning.
 func (ws *watchStream) reportProgress() error {
-	store := ws.backend.Store()
-	if err := ws.pump(store); err != nil {
+	store, err := ws.pump()
+	if err != nil {
 		return err
 	}
 	ahead := func(w *watch) bool { return w.next != store.Revision()+1 }

@@ -30,10 +30,11 @@ const (
 
 // watch is one watch of a stream.
 type watch struct {
-	id     int64
-	lo, hi string        // as Key and RangeEnd of a range request
-	next   int64         // everything before this revision has been sent
-	count  *atomic.Int64 // of the budget that it is taken from
+	id      int64
+	lo, hi  string        // as Key and RangeEnd of a range request
+	next    int64         // everything before this revision has been sent
+	indexed int64         // the index tells of all revisions after this one
+	count   *atomic.Int64 // of the budget that it is taken from
 
 	prevKV, fragment, progress bool
 	noPut, noDelete            bool

@@ -141,7 +141,11 @@ func (m *Memory) Settle(ctx context.Context, execute func(*witness.Action) witne
 				return err
 			}
 		}
-		for _, end := range witness.DuePrepared(m.State(), m.View().Now) {
+		for _, c := range m.State().Clusters() {
+			end, over := c.PreparedOver(m.View().Now)
+			if !over {
+				continue
+			}
 			if _, err := m.Propose(ctx, end); err != nil {
 				return err
 			}

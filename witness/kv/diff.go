@@ -71,3 +71,6 @@ func diff[K cmp.Ordered, V any](x, y *node[K, V], same func(a, b V) bool, yield 
 		}
 	}
 }
+
+// ChangedLeases returns the ids of the leases that may differ from those of another store.
+func (s *Store) ChangedLeases(old *Store) iter.Seq[int64] { return Diff(old.leases, s.leases) }

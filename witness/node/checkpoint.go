@@ -35,9 +35,9 @@ func (l *lessor) unrenewed(now time.Time, s *witness.State) []witness.LeaseRest 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var out []witness.LeaseRest
-	for lease := range s.KV.Leases() {
+	for _, lease := range l.ripe(now, s) {
 		t := l.timerOf(now, s, lease.ID)
-		if lease.Dead || t.busy() || t.epoch != lease.Epoch || l.granting[lease.ID] > 0 || now.Before(t.mark) || len(out) >= maxMarks {
+		if t.epoch != lease.Epoch || l.granting[lease.ID] > 0 || now.Before(t.mark) || len(out) >= maxMarks {
 			continue
 		}
 		rest := t.deadline.Add(-t.margin).Sub(now) // the next leader adds its own margin

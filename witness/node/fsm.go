@@ -17,6 +17,7 @@ import (
 type published struct {
 	state   *witness.State
 	changed chan struct{}
+	news    chan struct{} // see Node.News
 }
 
 // batch is what one round of applying caused, for the event goroutine.
@@ -33,23 +34,43 @@ type machine struct {
 	emit    func(batch) // must not block
 	heard   func(*witness.State)
 	observe func(time.Duration) // time to apply one batch
+	urgent  func(index uint64)  // followers should not have to wait for the next entry to learn of this one
+	last    time.Time           // of the batch before
 }
 
 var _ raft.BatchingFSM = (*machine)(nil)
 
 func newMachine() *machine {
 	m := &machine{
+		urgent:  func(uint64) {},
 		emit:    func(batch) {},
 		heard:   func(*witness.State) {},
 		observe: func(time.Duration) {},
 	}
-	m.cur.Store(&published{state: witness.New(), changed: make(chan struct{})})
+	m.cur.Store(&published{state: witness.New(), news: make(chan struct{}), changed: make(chan struct{})})
 	return m
 }
 
-func (m *machine) publish(s *witness.State) {
-	old := m.cur.Swap(&published{state: s, changed: make(chan struct{})})
+func (m *machine) publish(s *witness.State, news bool) {
+	old := m.cur.Load()
+	next := &published{state: s, changed: make(chan struct{}), news: old.news}
+	if news {
+		next.news = make(chan struct{})
+		defer close(old.news)
+	}
+	m.cur.Store(next)
 	close(old.changed)
+}
+
+// quietTime without an entry lets nobody expect the next one soon.
+const quietTime = 20 * time.Millisecond
+
+func routine(cmd witness.Command) bool {
+	switch cmd.(type) {
+	case witness.Txn, witness.LeaseGrant, witness.LeaseCheckpoint:
+		return true
+	}
+	return false
 }
 
 // Apply implements raft.FSM.
@@ -63,6 +84,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	s := m.cur.Load().state
 	out := make([]any, len(logs))
 	var batches []batch
+	news := false
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue // changes of membership are raft's own
@@ -72,13 +94,18 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 			panic(fmt.Sprintf("log entry %d (term %d) cannot be applied: %v", l.Index, l.Term, err))
 		}
 		next, res, events := s.Apply(witness.Entry{Index: l.Index, Term: l.Term, Stamp: stamp, Cmd: cmd})
+		news = news || !routine(cmd) || len(events) > 0 || next.DNSIndex != s.DNSIndex
 		s, out[i] = next, res
 		if len(events) > 0 {
 			batches = append(batches, batch{index: l.Index, state: next, events: events})
 		}
 	}
 	m.heard(s)
-	m.publish(s)
+	m.publish(s, news)
+	if news || start.Sub(m.last) > quietTime {
+		m.urgent(s.Index)
+	}
+	m.last = start
 	for _, b := range batches {
 		m.emit(b)
 	}
@@ -137,7 +164,7 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	m.publish(s)
+	m.publish(s, true)
 	return nil
 }
 

@@ -2,10 +2,13 @@ package node
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
+	"quorate/witness/kv"
 )
 
 // leaseTick is how often deadlines are looked at.
@@ -41,10 +44,12 @@ type lessor struct {
 	closed   bool
 	timers   map[int64]*timer
 	granting map[int64]int // grants under way, by id
+	seen     *kv.Store
+	agenda   agenda.Agenda[int64] // never later than a deadline or a mark; renewals leave it alone
 }
 
 func newLessor(election time.Duration) *lessor {
-	return &lessor{election: election, timers: map[int64]*timer{}, granting: map[int64]int{}}
+	return &lessor{seen: kv.New(), election: election, timers: map[int64]*timer{}, granting: map[int64]int{}}
 }
 
 // promote gives every lease the time that it has left according to the log, or
@@ -69,6 +74,7 @@ func (l *lessor) arm(now time.Time, s *witness.State, marks bool) {
 			t = &timer{epoch: lease.Epoch}
 			l.timers[lease.ID] = t
 		}
+		l.agenda.By(lease.ID, now)
 		t.ttl, t.renewed = lease.TTL, now
 		left, first := seconds(lease.TTL), int64(firstMark)
 		rest, marked := s.LeaseRest(lease.ID)
@@ -85,28 +91,44 @@ func (l *lessor) arm(now time.Time, s *witness.State, marks bool) {
 
 // due returns the leases whose deadline has passed, with their epochs, and marks
 // them as expiring.
-// It also meets new leases and forgets those that are gone.
 func (l *lessor) due(now time.Time, s *witness.State) (ids []int64, epochs []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	seen := 0
-	for lease := range s.KV.Leases() {
-		seen++
+	for _, lease := range l.ripe(now, s) {
 		t := l.timerOf(now, s, lease.ID)
-		if lease.Dead || t.busy() || l.granting[lease.ID] > 0 || now.Before(t.deadline) || len(ids) >= maxExpire {
+		if l.granting[lease.ID] > 0 || now.Before(t.deadline) || len(ids) >= maxExpire {
 			continue
 		}
 		t.expiring = make(chan struct{})
 		ids, epochs = append(ids, lease.ID), append(epochs, t.epoch)
 	}
-	if len(l.timers) > seen {
-		for id, t := range l.timers {
-			if _, ok := s.KV.Lease(id); !ok && !t.busy() {
-				delete(l.timers, id)
+	return ids, epochs
+}
+
+// ripe returns the living leases whose deadline or mark has come, by id. It also meets new leases and forgets those that are
+// gone, and looks at no others. The lock is held.
+func (l *lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
+	for id := range s.KV.ChangedLeases(l.seen) {
+		l.agenda.By(id, now)
+	}
+	l.seen = s.KV
+	ids := l.agenda.Due(now)
+	slices.Sort(ids)
+	for _, id := range ids {
+		lease, ok := s.KV.Lease(id)
+		if t := l.timers[id]; t != nil && t.busy() {
+			l.agenda.By(id, now)
+		} else if !ok {
+			delete(l.timers, id)
+		} else if t = l.timerOf(now, s, id); !lease.Dead {
+			l.agenda.By(id, t.deadline)
+			l.agenda.By(id, t.mark)
+			if !now.Before(t.deadline) || !now.Before(t.mark) {
+				out = append(out, lease)
 			}
 		}
 	}
-	return ids, epochs
+	return out
 }
 
 // timerOf returns the timer of a lease of s, made now if it is new; nil if s
@@ -120,6 +142,7 @@ func (l *lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
 	if t == nil || (t.epoch != lease.Epoch && !t.busy()) {
 		t = &timer{epoch: lease.Epoch, ttl: lease.TTL, renewed: now, deadline: now.Add(seconds(lease.TTL)), mark: now.Add(eighths(firstMark, lease.TTL))}
 		l.timers[id] = t
+		l.agenda.By(id, t.mark)
 	}
 	return t
 }

@@ -23,6 +23,7 @@ type Node struct {
 	opts     Options
 	id       identity
 	stores   *stores
+	herald   herald
 	cache    raft.LogStore
 	port     *port
 	links    *links
@@ -115,6 +116,8 @@ func Open(o Options) (*Node, error) {
 	n.followed.Store(newFollowing())
 	n.declares = sync.OnceValue(n.logDeclares)
 	n.handlers.m = n.ownHandlers()
+	n.herald.n, n.herald.followers = n, map[raft.ServerID]*follower{}
+	n.machine.urgent = func(index uint64) { n.herald.tell("", index) }
 	n.port = newPort(ln, &o)
 	n.port.self = n.greeting
 	n.port.meet = n.meetPeer
@@ -199,3 +202,6 @@ func asNoQuorum(err error, format string, args ...any) error {
 	}
 	return &witness.Error{Code: witness.CodeNoQuorum, Msg: fmt.Sprintf(format, args...)}
 }
+
+// News is Changed without the routine of clients: writes and leases that cause no event and change no DNS answer.
+func (n *Node) News() <-chan struct{} { return n.machine.cur.Load().news }

@@ -180,7 +180,7 @@ func (n *Node) readyLead(ctx context.Context) (*leadership, error) {
 }
 
 // answerPropose stamps and commits what a follower sent on.
-func (n *Node) answerPropose(ctx context.Context, _ string, req []byte) ([]byte, error) {
+func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]byte, error) {
 	cmd, _, err := witness.DecodeCommand(req)
 	if err != nil {
 		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
@@ -200,6 +200,7 @@ func (n *Node) answerPropose(ctx context.Context, _ string, req []byte) ([]byte,
 	if err != nil {
 		return nil, err
 	}
+	n.herald.tell(from, res.Index)
 	return json.Marshal(res)
 }
 

@@ -64,7 +64,7 @@ func (n *Node) lastCommand(r *raft.Raft) (uint64, error) {
 	return n.State().Index, nil
 }
 
-func (n *Node) answerReadIndex(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+func (n *Node) answerReadIndex(ctx context.Context, from string, _ []byte) ([]byte, error) {
 	l, err := n.readyLead(ctx)
 	if err != nil {
 		return nil, err
@@ -73,5 +73,6 @@ func (n *Node) answerReadIndex(ctx context.Context, _ string, _ []byte) ([]byte,
 	if err != nil {
 		return nil, err
 	}
+	n.herald.tell(from, index)
 	return json.Marshal(index)
 }

@@ -157,7 +157,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	case !n.opts.Join:
 		return fail(fmt.Errorf("data directory %s is empty: start the first witnesses of a cluster with bootstrap and a new or replaced one with join", n.opts.DataDir))
 	}
-	r, err := raft.NewRaft(cfg, n.machine, n.cache, n.stores.stable, n.stores.snaps, trans)
+	n.herald.NetworkTransport = trans
+	r, err := raft.NewRaft(cfg, n.machine, n.cache, n.stores.stable, n.stores.snaps, &n.herald)
 	if err != nil {
 		return fail(fmt.Errorf("cannot start from what is on disk; if it stays so, wipe the data directory and let this witness join under a new name: %w", err))
 	}

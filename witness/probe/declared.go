@@ -62,7 +62,7 @@ func portOf(raw string) string {
 
 // targetsOf returns where a host has to take connections: nowhere while no member on it says that it serves.
 func targetsOf(s *witness.State, host string) (out []string) {
-	if spec := s.Config.Host(host); spec != nil {
+	if spec := s.HostSpec(host); spec != nil {
 		if all, named := services(s, spec); named {
 			for _, to := range all {
 				out = append(out, to.addr)
@@ -75,7 +75,7 @@ func targetsOf(s *witness.State, host string) (out []string) {
 // declaredURL returns a URL of a member's key as it may be asked: at the first address of its host, unless it names
 // another one of these, and with Patroni's own path. It is "" for a member that is not declared.
 func declaredURL(s *witness.State, m *witness.Member, raw string) string {
-	spec := s.Config.Host(m.Host)
+	spec := s.HostSpec(m.Host)
 	u, err := url.Parse(raw)
 	if err != nil || spec == nil || portOf(raw) == "" {
 		return ""

@@ -3,8 +3,10 @@ package probe
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -20,6 +22,8 @@ type Hearing struct {
 	mu       sync.Mutex
 	lapses   map[party]lapse
 	shortage lapse
+	untold   map[string]bool // hosts, since the last call of concerned
+	nameless time.Time       // the last lapse that is known by a principal only
 }
 
 // party is a declared host or, where the address is nobody's, as behind NAT, a principal.
@@ -46,7 +50,12 @@ func (h *Hearing) TurnedAway(remote, principal, why string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.lapses == nil {
-		h.lapses = map[party]lapse{}
+		h.lapses, h.untold = map[party]lapse{}, map[string]bool{}
+	}
+	if who.host == "" {
+		h.nameless = time.Now()
+	} else {
+		h.untold[who.host] = true
 	}
 	h.lapses[who] = lapse{time.Now(), why}
 }
@@ -82,6 +91,17 @@ func (l lapse) since(t time.Time) string {
 		return ""
 	}
 	return l.why
+}
+
+// concerned returns the hosts that were turned away since the last call, and whether any host may have been since a moment.
+func (h *Hearing) concerned(since time.Time) (hosts []string, anybody bool) {
+	if h == nil {
+		return nil, false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	defer clear(h.untold)
+	return slices.Collect(maps.Keys(h.untold)), !h.nameless.Before(since) || !h.shortage.at.Before(since)
 }
 
 // excuses says why a host may not have been heard. A reason lasts until the host has had one turn of its loop without it.

@@ -75,6 +75,7 @@ type world struct {
 	mu    sync.Mutex
 	open  map[string]bool
 	conns map[string]int
+	told  bool
 	err   error // of every dial
 
 	hearing Hearing
@@ -94,14 +95,14 @@ func (w *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	return a, nil
 }
 
-func (w *world) Connections() map[string]int {
+func (w *world) SessionEdges() map[string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := map[string]int{}
-	for ip, n := range w.conns {
-		out[ip] = n
+	was := w.told
+	if w.told = w.conns["10.0.0.1"] > 0; w.told == was {
+		return nil
 	}
-	return out
+	return map[string]bool{"10.0.0.1": w.told}
 }
 
 func (w *world) set(f func()) {

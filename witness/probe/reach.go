@@ -1,13 +1,17 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"quorate/witness"
 )
 
 // Timing of the reach probe.
@@ -15,6 +19,7 @@ type Timing struct {
 	Interval time.Duration // between rounds; default 500 ms
 	Timeout  time.Duration // of one connection; default 1 s
 	Fall     int           // failed rounds until "down"; default 3
+	Rate     int           // untroubled clusters that are visited in a second, at most; default 32
 }
 
 func (t Timing) withDefaults() Timing {
@@ -26,6 +31,9 @@ func (t Timing) withDefaults() Timing {
 	}
 	if t.Fall <= 0 {
 		t.Fall = 3
+	}
+	if t.Rate <= 0 {
+		t.Rate = 32
 	}
 	return t
 }
@@ -39,105 +47,118 @@ type finding struct {
 	detail string
 }
 
-// reach probes one host until ctx ends.
-type reach struct {
-	host    string
-	timing  Timing
-	hearing *Hearing
-	dial    func(ctx context.Context, network, addr string) (net.Conn, error)
-	targets func() []string // addresses host:port; none = nothing to probe
-	reached bool            // ever; of the goroutine that probes
+// headStart is for how long the port that answered last is the only one that is tried.
+const headStart = 100 * time.Millisecond
 
-	mu    sync.Mutex
+// reach is what the probes of one host have found. Whoever has set busy may use the rest.
+type reach struct {
+	busy  atomic.Bool
+	good  string // where it last took a connection
 	fails int
 	since time.Time // when the first of these rounds began
-	now   finding
 }
 
-func (r *reach) run(ctx context.Context, notify func()) {
-	ticker := time.NewTicker(r.timing.Interval)
-	defer ticker.Stop()
-	for {
-		if r.round(ctx) {
-			notify()
+// visitor probes the hosts of a cluster in step, until each has answered or failed often enough: whether the witnesses still
+// reach a successor must not be known later than that they do not reach the holder.
+func (r *Reporter) visitor() visit {
+	var hosts map[string]*reach
+	return func(ctx context.Context, c *witness.Cluster) (troubled bool) {
+		if hosts == nil {
+			hosts = map[string]*reach{}
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-	}
-}
-
-// round tries all targets at once and says whether the finding changed. The
-// host is there if any of them accepts.
-func (r *reach) round(ctx context.Context) bool {
-	targets := r.targets()
-	if len(targets) == 0 {
-		return r.set(finding{}, 0)
-	}
-	began := time.Now()
-	rctx, cancel := whileAwake(ctx, r.timing.Timeout)
-	defer cancel()
-	errs := make(chan error, len(targets))
-	for _, addr := range targets {
-		go func() {
-			conn, err := r.dial(rctx, "tcp", addr)
-			if err == nil {
-				_ = conn.Close()
+		for ctx.Err() == nil {
+			var round sync.WaitGroup
+			var open atomic.Bool
+			began := time.Now()
+			for _, m := range c.Spec.Members {
+				p := cmp.Or(hosts[m.Host], new(reach))
+				if hosts[m.Host] = p; p.busy.Swap(true) {
+					continue
+				}
+				group := &round
+				if p.fails >= r.Timing.Fall { // nobody waits for one that is known to be silent
+					group, troubled = &r.waiting, true
+				}
+				group.Go(func() {
+					defer p.busy.Store(false)
+					if r.probe(ctx, m.Host, p); p.fails > 0 && p.fails < r.Timing.Fall {
+						open.Store(true)
+					}
+				})
 			}
-			errs <- err
-		}()
+			if round.Wait(); !open.Load() {
+				break
+			}
+			troubled = true
+			sleep(ctx, r.Timing.Interval-time.Since(began))
+		}
+		return c.Spec.Guarded() && (troubled || reasonOf(r.Node.State(), c).alarm)
 	}
-	last := os.ErrDeadlineExceeded
-	ok, local := false, false
-	for range targets {
-		if err := <-errs; err == nil {
-			ok = true
-			cancel()
-		} else if r.hearing.Failed(err) {
-			local = true
-		} else if !errors.Is(err, context.Canceled) {
-			last = err
+}
+
+// probe is one round. The host is there if any of its ports accepts.
+func (r *Reporter) probe(ctx context.Context, host string, p *reach) {
+	began := time.Now()
+	good, err := r.connect(ctx, targetsOf(r.Node.State(), host), p.good)
+	switch {
+	case ctx.Err() != nil:
+	case good != "":
+		p.good, p.fails = good, 0
+		r.found(host, finding{known: true, detail: "connects"})
+	case err == nil:
+		p.fails = 0
+		r.found(host, finding{})
+	default:
+		if p.fails++; p.fails == 1 {
+			p.since = began
+		}
+		if p.fails >= r.Timing.Fall {
+			r.found(host, finding{known: true, down: true, fell: p.good != "", since: p.since, detail: fmt.Sprintf("%d rounds failed: %v", r.Timing.Fall, err)})
 		}
 	}
-	if ctx.Err() != nil {
-		return false
-	}
-	if ok {
-		r.reached = true
-		return r.set(finding{known: true, detail: "connects"}, 0)
-	}
-	if local { // the host was not asked
-		return r.set(finding{}, 0)
-	}
-	r.mu.Lock()
-	fails := r.fails + 1
-	if fails == 1 {
-		r.since = began
-	}
-	since := r.since
-	r.mu.Unlock()
-	if fails < r.timing.Fall {
-		r.mu.Lock()
-		r.fails = fails
-		r.mu.Unlock()
-		return false
-	}
-	return r.set(finding{known: true, down: true, fell: r.reached, since: since, detail: fmt.Sprintf("%d rounds failed: %v", r.timing.Fall, last)}, fails)
 }
 
-func (r *reach) set(f finding, fails int) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.fails = fails
-	changed := f.known != r.now.known || f.down != r.now.down
-	r.now = f
-	return changed
-}
-
-func (r *reach) get() finding {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.now
+// connect returns a target that takes a connection, or why none does. It returns neither if the host was not asked.
+func (r *Reporter) connect(ctx context.Context, targets []string, first string) (good string, fault error) {
+	if len(targets) == 0 {
+		return "", nil
+	}
+	if !slices.Contains(targets, first) {
+		first = slices.Max(targets) // as a rule Patroni's port: PostgreSQL starts a process for each connection
+	}
+	ctx, cancel := whileAwake(ctx, r.Timing.Timeout)
+	defer cancel()
+	alone, others := context.WithTimeout(ctx, min(headStart, r.Timing.Timeout/4))
+	defer others()
+	errs := make([]error, len(targets))
+	var all sync.WaitGroup
+	for i, addr := range targets {
+		all.Go(func() {
+			defer others()
+			if addr != first {
+				<-alone.Done()
+			}
+			if errs[i] = ctx.Err(); errs[i] != nil {
+				return
+			}
+			conn, err := r.Dial(ctx, "tcp", addr)
+			if errs[i] = err; err == nil {
+				_ = conn.Close()
+				cancel()
+			}
+		})
+	}
+	all.Wait()
+	if i := slices.Index(errs, nil); i >= 0 {
+		return targets[i], nil
+	}
+	fault = os.ErrDeadlineExceeded
+	for _, err := range errs {
+		if r.Hearing.Failed(err) {
+			return "", nil
+		} else if !errors.Is(err, context.Canceled) {
+			fault = err
+		}
+	}
+	return "", fault
 }

@@ -1,13 +1,16 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 )
 
 // Node is what the reporter needs of the replicated log.
@@ -24,8 +27,8 @@ type Node interface {
 
 // Sessions tells which addresses keep connections to this witness.
 type Sessions interface {
-	// Connections returns the number of open client connections by remote IP.
-	Connections() map[string]int
+	// SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
+	SessionEdges() map[string]bool
 }
 
 // Reporter probes all declared hosts and reports edges. The fields are set
@@ -38,11 +41,18 @@ type Reporter struct {
 	Log      *slog.Logger
 	Dial     func(ctx context.Context, network, addr string) (net.Conn, error) // nil = net.Dialer
 
-	probes  map[string]*probeHandle
-	lostAt  map[string]*loss // by host
-	downAt  map[witness.Observation]time.Time
-	wake    chan struct{}
-	waiting sync.WaitGroup
+	mu    sync.Mutex
+	fresh map[string]finding // of probes, since the last report
+
+	seen      *witness.State
+	swept     time.Time             // when all hosts were last looked at
+	due       agenda.Agenda[string] // hosts of which there may be something to say
+	reach     map[string]finding    // by host, while the state may not know it
+	connected map[string]bool       // by IP address
+	lostAt    map[string]*loss      // by host
+	downAt    map[witness.Observation]time.Time
+	wake      chan struct{}
+	waiting   sync.WaitGroup
 }
 
 // loss is when the last session of a host ended, and how often it was missed since.
@@ -51,16 +61,13 @@ type loss struct {
 	looks int
 }
 
-type probeHandle struct {
-	*reach
-	cancel context.CancelFunc
-}
-
 const (
 	reportEvery  = 200 * time.Millisecond
 	sessionGrace = time.Second // a client that only reconnects is not gone
 	sessionLooks = 4           // nor is one whose grace passed while this process stood still
 	reportMax    = 3 * time.Second
+	together     = 20 * time.Millisecond  // findings that are no further apart share an entry
+	sweepEach    = 200 * time.Microsecond // for each host, between two looks at all of them
 	batchMax     = 500
 )
 
@@ -70,64 +77,85 @@ func (r *Reporter) Run(ctx context.Context) error {
 	if r.Dial == nil {
 		r.Dial = (&net.Dialer{}).DialContext
 	}
-	r.probes, r.lostAt, r.downAt = map[string]*probeHandle{}, map[string]*loss{}, map[witness.Observation]time.Time{}
+	r.seen, r.fresh, r.reach, r.connected = witness.New(), map[string]finding{}, map[string]finding{}, map[string]bool{}
+	r.lostAt, r.downAt = map[string]*loss{}, map[witness.Observation]time.Time{}
 	r.wake = make(chan struct{}, 1)
 	defer r.waiting.Wait()
 	ticker := time.NewTicker(reportEvery)
 	defer ticker.Stop()
-	version := uint64(0)
+	r.waiting.Go(func() { (&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, visitor: r.visitor}).run(ctx) })
 	for {
-		if s := r.Node.State(); s.ConfigVersion != version {
-			r.follow(ctx, s)
-			version = s.ConfigVersion
-		}
 		r.report(ctx)
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
 		case <-r.wake:
+			sleep(ctx, together)
 		}
 	}
 }
 
-// follow starts probes for new hosts and stops those of hosts that are gone.
-func (r *Reporter) follow(ctx context.Context, s *witness.State) {
-	for name, h := range r.probes {
-		if s.Config.Host(name) == nil {
-			h.cancel()
-			delete(r.probes, name)
+// found takes the verdict of a probe.
+func (r *Reporter) found(host string, f finding) {
+	r.mu.Lock()
+	r.fresh[host] = f
+	r.mu.Unlock()
+	if sig := r.said(r.Node.State(), host, witness.SignalReach); f.known && f.down != (sig != nil && sig.Down) {
+		select {
+		case r.wake <- struct{}{}:
+		default:
 		}
 	}
-	for i := range s.Config.Hosts {
-		name := s.Config.Hosts[i].Name
-		if r.probes[name] != nil {
-			continue
-		}
-		pctx, cancel := context.WithCancel(ctx)
-		p := &reach{host: name, timing: r.Timing, hearing: r.Hearing, dial: r.Dial, targets: func() []string { return targetsOf(r.Node.State(), name) }}
-		r.probes[name] = &probeHandle{p, cancel}
-		r.waiting.Go(func() {
-			p.run(pctx, func() {
-				select {
-				case r.wake <- struct{}{}:
-				default:
-				}
-			})
-		})
+}
+
+// gather makes the hosts due of which something has changed.
+func (r *Reporter) gather(s *witness.State, now time.Time) {
+	r.mu.Lock()
+	for host, f := range r.fresh {
+		r.reach[host] = f
+		r.due.By(host, now)
 	}
+	clear(r.fresh)
+	r.mu.Unlock()
+	for ip, open := range r.Sessions.SessionEdges() {
+		if r.connected[ip] = open; !open {
+			delete(r.connected, ip)
+		}
+		if host, ok := s.HostByAddress(ip); ok {
+			r.due.By(host, now)
+		}
+	}
+	hosts, anybody := r.Hearing.concerned(r.swept)
+	for _, host := range slices.AppendSeq(hosts, s.ChangedHosts(r.seen)) {
+		r.due.By(host, now)
+	}
+	if s.ConfigVersion != r.seen.ConfigVersion || s.Term != r.seen.Term || anybody && now.Sub(r.swept) > time.Duration(len(s.Config.Hosts))*sweepEach {
+		r.swept = now
+		for i := range s.Config.Hosts {
+			r.due.By(s.Config.Hosts[i].Name, now)
+		}
+	}
+	r.seen = s
 }
 
 // report proposes whatever the replicated state does not know yet.
 func (r *Reporter) report(ctx context.Context) {
 	s, now := r.Node.State(), time.Now()
-	lost := r.lostSessions(s, now)
+	r.gather(s, now)
 	var items []witness.Observation
-	for i := range s.Config.Hosts {
-		host := s.Config.Hosts[i].Name
-		items = r.about(items, s, host, lost[host], now)
-		if len(items) >= batchMax {
-			break
+	for _, host := range r.due.Due(now) {
+		before := len(items)
+		if _, _, member := s.MemberOn(host); !member {
+			delete(r.reach, host)
+		}
+		if spec := s.HostSpec(host); spec != nil && before < batchMax {
+			items = r.about(items, s, host, r.session(s, spec, now), now)
+		}
+		if len(items) > before || before >= batchMax {
+			r.due.By(host, now) // the entry may be lost
+		} else if !r.reach[host].down {
+			delete(r.reach, host)
 		}
 	}
 	if len(items) == 0 {
@@ -148,16 +176,14 @@ func (r *Reporter) report(ctx context.Context) {
 // about adds what there is to say of one host. One that this witness reached, and reaches no more, is silent by itself,
 // whoever was turned away: so no flood holds up the failover of a dead machine.
 func (r *Reporter) about(items []witness.Observation, s *witness.State, host string, session finding, now time.Time) []witness.Observation {
-	var reach finding
-	if p := r.probes[host]; p != nil {
-		reach = p.get()
-	}
+	reach := r.reach[host]
 	var turnedAway, deaf string
 	if !reach.fell {
 		turnedAway, deaf = r.Hearing.excuses(s, host, now)
 	}
 	if session.down && turnedAway+deaf != "" {
 		session = finding{}
+		r.due.By(host, now)
 	}
 	items = r.edge(items, s, host, witness.SignalReach, reach, now)
 	items = r.edge(items, s, host, witness.SignalSession, session, now)
@@ -176,16 +202,17 @@ func (r *Reporter) edge(items []witness.Observation, s *witness.State, host, kin
 	if !f.known {
 		return items
 	}
-	known, down, old := false, false, false
-	h := s.Host(host)
-	for _, sig := range h.Signals {
-		if sig.Kind == kind && sig.Witness == r.Node.Name() {
-			known, down, old = true, sig.Down, sig.Term != s.Term
-		}
-	}
+	h, sig := s.Host(host), r.said(s, host, kind)
+	known := sig != nil
+	down, old := known && sig.Down, known && sig.Term != s.Term
 	obs := witness.Observation{Host: host, Kind: kind, Down: f.down}
 	// A new leader believes only what was asserted under its own term.
 	again := f.down && !h.Fenced && (old || now.Sub(r.downAt[obs]) > witness.SignalRefresh)
+	if f.down && (kind == witness.SignalTurnedAway || kind == witness.SignalDeaf) {
+		r.due.By(host, now) // it ends by time
+	} else if f.down && !h.Fenced {
+		r.due.By(host, r.downAt[obs].Add(witness.SignalRefresh))
+	}
 	// An "up" that was never down needs no entry, except for sessions: that one
 	// witness still has them is what contradicts the others.
 	news := known && down != f.down || !known && (f.down || kind == witness.SignalSession)
@@ -202,42 +229,31 @@ func (r *Reporter) edge(items []witness.Observation, s *witness.State, host, kin
 	return items
 }
 
-// lostSessions says which hosts keep connections to this witness, and which
-// had some and lost them all for longer than the grace.
-func (r *Reporter) lostSessions(s *witness.State, now time.Time) map[string]finding {
-	open := map[string]int{}
-	for ip, n := range r.Sessions.Connections() {
-		if host, ok := s.HostByAddress(ip); ok {
-			open[host] += n
-		}
+// session says whether a host keeps connections to this witness, or had some and lost them all for longer than the grace.
+func (r *Reporter) session(s *witness.State, host *witness.Host, now time.Time) finding {
+	if slices.ContainsFunc(host.Addresses, func(ip string) bool { return r.connected[ip] }) {
+		delete(r.lostAt, host.Name)
+		return finding{known: true, detail: "connected"}
 	}
-	out := map[string]finding{}
-	for host := range open {
-		delete(r.lostAt, host)
-		out[host] = finding{known: true, detail: "connected"}
+	if r.said(s, host.Name, witness.SignalSession) == nil {
+		return finding{}
 	}
-	for i := range s.Config.Hosts {
-		host := s.Config.Hosts[i].Name
-		if open[host] > 0 || !r.hadSession(s, host) {
-			continue
-		}
-		l, ok := r.lostAt[host]
-		if !ok {
-			r.lostAt[host] = &loss{at: now}
-			continue
-		}
-		if l.looks++; l.looks >= sessionLooks && now.Sub(l.at) >= sessionGrace {
-			out[host] = finding{known: true, down: true, since: l.at, detail: "all its connections to this witness ended"}
-		}
+	l := cmp.Or(r.lostAt[host.Name], &loss{at: now})
+	r.lostAt[host.Name] = l
+	if l.looks++; l.looks <= sessionLooks || now.Sub(l.at) < sessionGrace {
+		r.due.By(host.Name, now)
+		return finding{}
 	}
-	return out
+	return finding{known: true, down: true, since: l.at, detail: "all its connections to this witness ended"}
 }
 
-func (r *Reporter) hadSession(s *witness.State, host string) bool {
-	for _, sig := range s.Host(host).Signals {
-		if sig.Kind == witness.SignalSession && sig.Witness == r.Node.Name() {
-			return true
+// said returns what the state has from this witness, or nil.
+func (r *Reporter) said(s *witness.State, host, kind string) *witness.Signal {
+	signals := s.Host(host).Signals
+	for i := range signals {
+		if signals[i].Kind == kind && signals[i].Witness == r.Node.Name() {
+			return &signals[i]
 		}
 	}
-	return false
+	return nil
 }

@@ -32,9 +32,8 @@ type Writes struct {
 	Timing Timing
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	client  *http.Client
-	writers map[string]context.CancelFunc // by cluster
-	group   sync.WaitGroup
+	client *http.Client
+	news   chan witness.WritesSeen
 }
 
 // Run asks until ctx ends.
@@ -48,38 +47,12 @@ func (w *Writes) Run(ctx context.Context) error {
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // nothing secret is sent, nothing decided by the answer
 		},
 	}
-	w.writers = map[string]context.CancelFunc{}
-	defer w.group.Wait()
-	ticker := time.NewTicker(w.Timing.Interval)
-	defer ticker.Stop()
-	for version := uint64(0); ; {
-		if s := w.Node.State(); s.ConfigVersion != version {
-			version = s.ConfigVersion
-			w.follow(ctx, s)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-	}
-}
-
-// follow starts to watch new clusters and leaves those that are gone.
-func (w *Writes) follow(ctx context.Context, s *witness.State) {
-	for name, end := range w.writers {
-		if s.Cluster(name) == nil {
-			end()
-			delete(w.writers, name)
-		}
-	}
-	for name, c := range s.Clusters() {
-		if w.writers[name] == nil && c.Quorum == nil {
-			cctx, end := context.WithCancel(ctx)
-			w.writers[name] = end
-			w.group.Go(func() { (&writer{w: w, cluster: name}).run(cctx) })
-		}
-	}
+	w.news = make(chan witness.WritesSeen, 1024)
+	var reports sync.WaitGroup
+	defer reports.Wait()
+	reports.Go(func() { w.report(ctx) })
+	(&rota{node: w.Node, timing: w.Timing, hurry: writesBusy, visitor: func() visit { return (&writer{w: w}).visit }}).run(ctx)
+	return nil
 }
 
 // errMute is a Patroni that does not answer, as opposed to one that says no.
@@ -166,42 +139,12 @@ type writer struct {
 	cluster string
 	seen    tenure
 	hurry   time.Time // since when a change is under way
-	news    chan witness.WritesSeen
 }
 
-func (r *writer) run(ctx context.Context) {
-	r.news = make(chan witness.WritesSeen, 16)
-	r.w.group.Go(func() { r.report(ctx) })
-	for ctx.Err() == nil {
-		began := time.Now()
-		if c := r.w.Node.State().Cluster(r.cluster); c != nil {
-			r.look(ctx, c)
-		}
-		r.pause(ctx, began)
-	}
-}
-
-// pause waits for the next question, which comes soon when a change begins.
-func (r *writer) pause(ctx context.Context, began time.Time) {
-	least, most := time.NewTimer(writesBusy), time.NewTimer(r.w.Timing.Interval-time.Since(began))
-	defer least.Stop()
-	defer most.Stop()
-	select {
-	case <-ctx.Done():
-	case <-least.C:
-	}
-	for ctx.Err() == nil {
-		changed := r.w.Node.Changed()
-		if r.changing(r.w.Node.State().Cluster(r.cluster)) {
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-most.C:
-			return
-		case <-changed:
-		}
-	}
+func (r *writer) visit(ctx context.Context, c *witness.Cluster) bool {
+	r.cluster = c.Name
+	r.look(ctx, c)
+	return r.changing(r.w.Node.State().Cluster(r.cluster))
 }
 
 // changing says whether the holder changes or is about to.
@@ -303,7 +246,7 @@ func (r *writer) at(t time.Time) witness.Time { return r.w.Node.ElapsedAt(t) }
 // tell queues what was seen. What nobody takes for so long is of no interest any more.
 func (r *writer) tell(began bool, after witness.Time, before time.Time) {
 	select {
-	case r.news <- witness.WritesSeen{
+	case r.w.news <- witness.WritesSeen{
 		Witness: r.w.Node.Name(), Cluster: r.cluster, Epoch: r.seen.epoch, Member: r.seen.member,
 		Began: began, After: after, Before: max(r.at(before), after),
 	}:
@@ -312,20 +255,20 @@ func (r *writer) tell(began bool, after witness.Time, before time.Time) {
 }
 
 // report brings the news into the log, in their order.
-func (r *writer) report(ctx context.Context) {
+func (w *Writes) report(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case seen := <-r.news:
-			for ctx.Err() == nil && witness.Needs(seen) <= r.w.Node.State().Level {
+		case seen := <-w.news:
+			for ctx.Err() == nil && witness.Needs(seen) <= w.Node.State().Level {
 				pctx, cancel := context.WithTimeout(ctx, reportMax)
-				_, err := r.w.Node.Propose(pctx, seen)
+				_, err := w.Node.Propose(pctx, seen)
 				cancel()
 				if err == nil {
 					break
 				}
-				r.w.Log.Debug("what was seen of writes is not recorded yet", "err", err)
+				w.Log.Debug("what was seen of writes is not recorded yet", "err", err)
 				sleep(ctx, reportEvery)
 			}
 		}

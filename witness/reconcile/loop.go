@@ -5,9 +5,11 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 )
 
 // Node is what the loop needs of the replicated log.
@@ -48,6 +50,8 @@ type Loop struct {
 	Log      *slog.Logger
 
 	running map[string]bool // actions in the hands of this process
+	seen    *witness.State  // when due last looked
+	agenda  agenda.Agenda[string]
 	done    chan string
 	wg      sync.WaitGroup
 }
@@ -60,12 +64,14 @@ const (
 	proposeMax = 5 * time.Second
 	actionMax  = 80 * time.Second
 	retryPause = 300 * time.Millisecond
-	maxPlans   = 100 // plans in one round, so that a fault cannot spin
+	maxRounds  = 100 // of plans at one look, so that a fault cannot spin
+	maxPlans   = 64  // of one round: they share their way to the disks
+	maxActions = 256 // at a time
 )
 
 // Run loops until ctx ends, and returns after every action it started ended.
 func (l *Loop) Run(ctx context.Context) error {
-	l.running, l.done = map[string]bool{}, make(chan string, 64)
+	l.running, l.done = map[string]bool{}, make(chan string, maxActions)
 	defer l.wg.Wait()
 	for {
 		changed := l.Node.Changed()
@@ -76,10 +82,9 @@ func (l *Loop) Run(ctx context.Context) error {
 			if witness.Busy(s) {
 				wait = tick
 			}
-			l.watchRenewals(ctx, s)
+			l.due(ctx, l.Node.View())
 			l.decide(ctx)
 			l.pools(ctx)
-			l.prepared(ctx)
 			l.abandon(ctx)
 		}
 		l.start(ctx)
@@ -92,6 +97,9 @@ func (l *Loop) Run(ctx context.Context) error {
 			delete(l.running, id)
 		}
 		timer.Stop()
+		for len(l.done) > 0 {
+			delete(l.running, <-l.done)
+		}
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -100,20 +108,25 @@ func (l *Loop) Run(ctx context.Context) error {
 
 // decide proposes plans until there is nothing more to decide.
 func (l *Loop) decide(ctx context.Context) {
-	for range maxPlans {
-		plan := witness.Decide(l.Node.View())
-		if plan == nil {
-			return
-		}
+	for range maxRounds {
+		plans := witness.DecideSome(l.Node.View(), maxPlans)
 		pctx, cancel := context.WithTimeout(ctx, proposeMax)
-		_, err := l.Node.ProposeLocal(pctx, witness.PlanCmd{Plan: *plan})
-		cancel()
-		if err != nil {
-			if witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
-				l.Log.Warn("plan not taken", "cluster", plan.Cluster, "rule", plan.Rule, "err", err)
-			}
+		var all sync.WaitGroup
+		var taken atomic.Bool
+		for _, plan := range plans {
+			all.Go(func() {
+				if _, err := l.Node.ProposeLocal(pctx, witness.PlanCmd{Plan: *plan}); err == nil {
+					taken.Store(true)
+				} else if witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
+					l.Log.Warn("plan not taken", "cluster", plan.Cluster, "rule", plan.Rule, "err", err)
+				}
+			})
+		}
+		all.Wait()
+		if cancel(); !taken.Load() {
 			return
 		}
+		l.start(ctx)
 	}
 }
 
@@ -243,36 +256,5 @@ func (l *Loop) report(ctx context.Context, f witness.Finished) {
 		if a := l.Node.State().Action(f.Action); a == nil || a.Outcome != witness.Pending {
 			return
 		}
-	}
-}
-
-// watchRenewals reports holders whose renewal is late, and those that are back
-// in time.
-func (l *Loop) watchRenewals(ctx context.Context, s *witness.State) {
-	var items []witness.Observation
-	for name, c := range s.Clusters() {
-		if c.Holder == "" || c.Guard != nil {
-			continue
-		}
-		since, ok := l.Node.SinceRenewal(c.HolderLease)
-		if !ok {
-			continue
-		}
-		limit := witness.RenewalLimit(c.Settings)
-		if late := since > limit; late != (c.Overdue != nil) {
-			detail := "renewed " + since.Round(time.Millisecond).String() + " ago"
-			if late {
-				detail += ", expected every " + limit.String()
-			}
-			items = append(items, witness.Observation{Cluster: name, Kind: witness.SignalRenewal, Down: late, Detail: detail})
-		}
-	}
-	if len(items) == 0 {
-		return
-	}
-	pctx, cancel := context.WithTimeout(ctx, proposeMax)
-	defer cancel()
-	if _, err := l.Node.ProposeLocal(pctx, witness.Observe{Witness: l.Node.Name(), Items: items}); err != nil {
-		l.Log.Debug("renewal signals not recorded", "err", err)
 	}
 }

@@ -44,11 +44,11 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 	expect(60)
 	apply(order)
 	expect(5)
-	if due := witness.DuePrepared(s, now+time.Minute-1); len(due) > 0 {
+	if _, over := s.Cluster(order.Cluster).PreparedOver(now + time.Minute - 1); over {
 		t.Fatal("it ends too early")
 	}
 	now += time.Minute
-	for _, end := range witness.DuePrepared(s, now) {
+	if end, over := s.Cluster(order.Cluster).PreparedOver(now); over {
 		apply(end)
 	}
 	expect(60)

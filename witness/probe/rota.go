@@ -1,0 +1,157 @@
+package probe
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/agenda"
+)
+
+// sweepTime is within which all clusters are visited when all of them give reason to: well within the shortest lease.
+const sweepTime = 10 * time.Second
+
+// rota visits the Patroni clusters at a cost that does not grow with their number: all in turn, Timing.Rate a second; those
+// that are troubled twice as many a second; and at once the one that gives a new reason to.
+type rota struct {
+	node   Node
+	timing Timing
+	hurry  time.Duration // shortest time between two visits of a troubled cluster; Timing.Interval for the others
+	// visitor returns what visits one cluster, and says whether it is troubled. Its visits do not overlap.
+	visitor func() visit
+
+	seen     *witness.State
+	stops    map[string]*stop
+	due      agenda.Agenda[string]
+	troubled int
+	booked   time.Time // up to when visits out of turn are given away
+}
+
+type visit func(context.Context, *witness.Cluster) (troubled bool)
+
+type stop struct {
+	name                  string
+	visit                 visit
+	reason                reason
+	began                 time.Time
+	troubled, busy, early bool
+}
+
+// reason is what, when it changes, makes a visit worth it.
+type reason struct {
+	epoch         uint64
+	members, lost int
+	alarm, moving bool
+}
+
+func reasonOf(s *witness.State, c *witness.Cluster) reason {
+	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.Switch != "" || c.Holder == "" && c.Last != ""}
+	if !c.Spec.Guarded() {
+		return r // no decision can come of a probe
+	}
+	if r.alarm = c.Overdue != nil || c.Guard != nil; c.Spec.Fast == witness.FastOn {
+		r.members = len(c.Members) // who could never be reached has to be known before it holds
+	}
+	for _, m := range c.Spec.Members {
+		for _, sig := range s.Host(m.Host).Signals {
+			if sig.Down && sig.Kind == witness.SignalSession {
+				r.lost++
+			}
+			r.alarm = r.alarm || sig.Down && sig.Kind == witness.SignalReach && m.Host == c.HolderHost
+		}
+	}
+	return r
+}
+
+// run returns when ctx and all visits have ended.
+func (r *rota) run(ctx context.Context) {
+	r.seen, r.stops = witness.New(), map[string]*stop{}
+	var visits sync.WaitGroup
+	defer visits.Wait()
+	ended := make(chan func())
+	for ctx.Err() == nil {
+		changed, now := r.node.Changed(), time.Now()
+		r.follow(r.node.State(), now)
+		for _, name := range r.due.Due(now) {
+			st, c := r.stops[name], r.seen.Cluster(name)
+			st.busy, st.early, st.began = true, false, now
+			visits.Go(func() {
+				troubled := st.visit(ctx, c)
+				select {
+				case ended <- func() { r.plan(st, troubled) }:
+				case <-ctx.Done():
+				}
+			})
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(r.due.Wait(now, r.timing.Interval)):
+		case plan := <-ended:
+			plan()
+		}
+	}
+}
+
+func (r *rota) follow(s *witness.State, now time.Time) {
+	for name := range s.ChangedClusters(r.seen) {
+		c, st := s.Cluster(name), r.stops[name]
+		if c == nil || c.Quorum != nil {
+			if st != nil {
+				r.count(st, false)
+			}
+			delete(r.stops, name)
+			r.due.Drop(name)
+			continue
+		}
+		if st == nil {
+			st = &stop{name: name, visit: r.visitor()}
+			r.stops[name] = st
+			r.due.By(name, now.Add(rand.N(1+r.round(len(s.Config.Clusters), r.timing.Interval)-r.timing.Interval)))
+		}
+		if reason := reasonOf(s, c); reason != st.reason {
+			if !st.busy && !st.early {
+				r.outOfTurn(st, len(s.Config.Clusters))
+			}
+			st.reason, st.early = reason, true
+		}
+	}
+	r.seen = s
+}
+
+// round is how long it takes to visit n clusters.
+func (r *rota) round(n int, least time.Duration) time.Duration {
+	return max(least, time.Duration(n)*time.Second/time.Duration(r.timing.Rate))
+}
+
+func (r *rota) outOfTurn(st *stop, clusters int) {
+	now := time.Now()
+	at := now.Add(max(0, r.booked.Sub(now)))
+	r.booked = at.Add(sweepTime / time.Duration(max(clusters, 1000)))
+	r.due.By(st.name, at.Add(max(0, r.hurry-at.Sub(st.began))))
+}
+
+// plan sets the next visit after one has ended.
+func (r *rota) plan(st *stop, troubled bool) {
+	if st.busy = false; r.stops[st.name] != st {
+		return
+	}
+	r.due.By(st.name, st.began.Add(r.round(len(r.stops), r.timing.Interval)))
+	if r.count(st, troubled); troubled {
+		r.due.By(st.name, st.began.Add(r.round(r.troubled/2, r.hurry)))
+	}
+	if st.early {
+		r.outOfTurn(st, len(r.stops))
+	}
+}
+
+func (r *rota) count(st *stop, troubled bool) {
+	if st.troubled {
+		r.troubled--
+	}
+	if st.troubled = troubled; troubled {
+		r.troubled++
+	}
+}
