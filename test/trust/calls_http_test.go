@@ -15,7 +15,7 @@ import (
 // httpInputs has the bodies, or from "?" on the queries, without which an operation would not come to ask who calls. Those
 // of admins fail afterwards, or do no harm.
 var httpInputs = map[string]string{
-	"put-update": "x", "add-member": `{"name":"w1","peer":"127.88.99.9:1"}`, "replace-member": `{"name":"no such","peer":"127.88.99.9:1"}`,
+	"put-update": "x", "add-member": `{"name":"w4","peer":"127.88.99.9:1","dry_run":true}`, "replace-member": `{"name":"w4","peer":"127.88.99.9:1"}`,
 	"set-vote": `{"vote":true}`, "update-member": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
 	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
 	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
