@@ -13,22 +13,22 @@ func (a *applier) configure(cmd Configure) {
 		a.res.Err = errorf(CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", a.s.ConfigVersion, cmd.Base)
 		return
 	}
-	cfg := cmd.Config
+	cfg := cmd.Config.Indexed()
 	if faults := cfg.validate(nil, a.s.Level); len(faults) > 0 {
 		a.res.Err = errorf(CodeInvalid, "%s (and %d more faults)", faults[0], len(faults)-1)
 		return
 	}
-	if err := a.mayReplace(&cfg); err != nil {
+	if err := a.mayReplace(cfg); err != nil {
 		a.res.Err = err
 		return
 	}
-	if names := Unconfirmed(a.lossesOf(&cfg), cmd.Confirmed); len(names) > 0 {
+	if names := Unconfirmed(a.lossesOf(cfg), cmd.Confirmed); len(names) > 0 {
 		a.res.Err = refusedf(RuleConfirm, "it takes something from %s while that runs, and nobody has confirmed it by that name", strings.Join(names, ", "))
 		return
 	}
 	before := a.s.Config
 	a.pruneBudgets()
-	a.s.Config, a.s.ConfigVersion, a.s.DNSIndex = &cfg, a.e.Index, a.e.Index
+	a.s.Config, a.s.ConfigVersion, a.s.DNSIndex = cfg, a.e.Index, a.e.Index
 	a.s.index()
 	a.dropHosts()
 	a.dropPaths(before)
@@ -124,6 +124,7 @@ func hostOf(spec *ClusterSpec, member string) string {
 
 // index makes the look-up tables for the configuration.
 func (s *State) index() {
+	s.Config = s.Config.Indexed()
 	s.bind, s.hostAddr, s.hostSpec, s.members = map[string]string{}, map[string]string{}, map[string]*Host{}, map[string]memberRef{}
 	s.qnetd = map[string]string{}
 	for i := range s.Config.Hosts {

@@ -25,6 +25,8 @@ type Config struct {
 	Backup    BackupSpec    `json:"backup,omitzero" yaml:"backup,omitempty"`
 
 	Collectors []Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"` // that are sent every event
+
+	index *configIndex // see Indexed
 }
 
 // Site is a place that can fail as a whole.
@@ -203,36 +205,6 @@ func (c *ClusterSpec) data() bool {
 // locatesClients says whether it is known at which site some clients are.
 func (c *Config) locatesClients() bool {
 	return slices.ContainsFunc(c.Sites, func(s Site) bool { return len(s.Networks) > 0 })
-}
-
-// Host returns the declared host called name, or nil.
-func (c *Config) Host(name string) *Host {
-	for i := range c.Hosts {
-		if c.Hosts[i].Name == name {
-			return &c.Hosts[i]
-		}
-	}
-	return nil
-}
-
-// Device returns the declared device called name, or nil.
-func (c *Config) Device(name string) *Device {
-	for i := range c.Devices {
-		if c.Devices[i].Name == name {
-			return &c.Devices[i]
-		}
-	}
-	return nil
-}
-
-// Cluster returns the declared cluster called name, or nil.
-func (c *Config) Cluster(name string) *ClusterSpec {
-	for i := range c.Clusters {
-		if c.Clusters[i].Name == name {
-			return &c.Clusters[i]
-		}
-	}
-	return nil
 }
 
 // Redacted returns a copy of the configuration with secret settings masked.

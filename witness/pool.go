@@ -103,16 +103,6 @@ func (p *PoolSpec) Target(name string) *TargetSpec {
 	return nil
 }
 
-// Pool returns the declared pool called name, or nil.
-func (c *Config) Pool(name string) *PoolSpec {
-	for i := range c.Pools {
-		if c.Pools[i].Name == name {
-			return &c.Pools[i]
-		}
-	}
-	return nil
-}
-
 // Limits of pools.
 const (
 	maxPools       = 5000

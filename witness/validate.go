@@ -35,7 +35,7 @@ func (c *Config) Validate(drivers map[string]bool) []Fault { return c.validate(d
 
 // validate is Validate as the versions of a feature level have it.
 func (c *Config) validate(drivers map[string]bool, level int) []Fault {
-	v := &validator{cfg: c, drivers: drivers, level: level}
+	v := &validator{cfg: c.Indexed(), drivers: drivers, level: level}
 	v.sites()
 	v.devices()
 	v.hosts()

@@ -82,7 +82,7 @@ func (d *Declared) Warnings(current *witness.Config, find ...func(*witness.Confi
 func merge(current, declared *witness.Config) (merged, view *witness.Config, stay map[string]int) {
 	merged, view, stay = &witness.Config{}, &witness.Config{}, map[string]int{}
 	to, seen, old, own := reflect.ValueOf(merged).Elem(), reflect.ValueOf(view).Elem(), reflect.ValueOf(*current), reflect.ValueOf(*declared)
-	for i := range own.NumField() {
+	for i := range numFields(own.Type()) {
 		if !named(own.Field(i).Type()) {
 			one := own.Field(i)
 			if one.IsZero() {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"quorate/witness"
 )
 
 // maxValues bounds what a small file can grow to by aliases.
@@ -195,7 +197,7 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 // in the order of the struct.
 func fieldsOf(t reflect.Type) (map[string]int, []string) {
 	fields, names := make(map[string]int, t.NumField()), make([]string, 0, t.NumField())
-	for i := range t.NumField() {
+	for i := range numFields(t) {
 		name := yamlName(t.Field(i))
 		fields[name] = i
 		names = append(names, name)
@@ -206,4 +208,12 @@ func fieldsOf(t reflect.Type) (map[string]int, []string) {
 func yamlName(f reflect.StructField) string {
 	name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
 	return name
+}
+
+// numFields counts the fields of a struct that a document has: a configuration ends with its index.
+func numFields(t reflect.Type) int {
+	if t == reflect.TypeFor[witness.Config]() {
+		return t.NumField() - 1
+	}
+	return t.NumField()
 }

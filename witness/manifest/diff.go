@@ -63,7 +63,7 @@ func (d *differ) add(op, key, what, before, after string) {
 // structs compares two things. key is the way to them in the document, for their meaning.
 func (d *differ) structs(key, what string, a, b reflect.Value) {
 	t := a.Type()
-	for i := range t.NumField() {
+	for i := range numFields(t) {
 		name, x, y := yamlName(t.Field(i)), a.Field(i), b.Field(i)
 		key := strings.TrimPrefix(key+"."+name, ".")
 		switch {

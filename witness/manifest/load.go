@@ -168,7 +168,7 @@ func syntaxError(err error) (line int, msg string) {
 func (d *Declared) add(cfg *witness.Config, in *decoder) {
 	all, own := reflect.ValueOf(d.Config).Elem(), reflect.ValueOf(cfg).Elem()
 	moved := map[string]string{} // path of a thing in its document → in all
-	for i := range own.NumField() {
+	for i := range numFields(own.Type()) {
 		key, to, from := yamlName(own.Type().Field(i)), all.Field(i), own.Field(i)
 		if !named(from.Type()) {
 			if was, twice := d.places[key]; twice && in.lines[key] != 0 && !reflect.DeepEqual(to.Interface(), from.Interface()) {

@@ -12,7 +12,7 @@ func TestEveryChangeHasAMeaning(t *testing.T) {
 	seen := 0
 	var walk func(key string, typ reflect.Type)
 	walk = func(key string, typ reflect.Type) {
-		for i := range typ.NumField() {
+		for i := range numFields(typ) {
 			f := typ.Field(i)
 			at := key + yamlName(f)
 			ops := []string{Changed}

@@ -13,7 +13,7 @@ import (
 func Kinds() []string {
 	var out []string
 	t := reflect.TypeFor[witness.Config]()
-	for i := range t.NumField() {
+	for i := range numFields(t) {
 		if named(t.Field(i).Type) {
 			out = append(out, Singular(yamlName(t.Field(i))))
 		}
@@ -56,7 +56,7 @@ func Without(current *witness.Config, names []string, checks Checks) (*witness.C
 
 // drop takes one thing out of a list, which is replaced and not changed.
 func drop(cfg reflect.Value, kind, name string) bool {
-	for i := range cfg.NumField() {
+	for i := range numFields(cfg.Type()) {
 		f := cfg.Field(i)
 		if !named(f.Type()) || Singular(yamlName(cfg.Type().Field(i))) != kind {
 			continue
