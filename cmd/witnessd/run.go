@@ -128,6 +128,7 @@ func Run(ctx context.Context, opts Options) error {
 	g.Go(func() error { return abroad.Run(gctx) })
 	signer := &resigner{node: b, log: log, signs: len(opts.Config.DNS.Keys) > 0}
 	g.Go(func() error { return signer.Run(gctx) })
+	g.Go(func() error { serveProfiler(gctx, opts.Config.Data, log); return nil })
 	serves = true
 	well := oneAtATime(healthy(b, front.api))
 	g.Go(func() error { return under.Run(gctx, b, well) })
