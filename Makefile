@@ -20,7 +20,7 @@ QUICK      := -gcflags='all=-l -dwarf=false'
 # is 2 % smaller. The DNS library stays fast.
 SMALL      := $(foreach p,github.com google.golang.org go.etcd.io quorate/witness/httpapi,-gcflags='$(p)/...=-l') -gcflags='github.com/miekg/dns='
 
-.PHONY: help build test race lint check sim fuzz bench bench-dns soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint check sim fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -77,6 +77,11 @@ bench: ## us and the peer in one run; results in out/bench.jsonl (root)
 
 bench-dns: ## our DNS server beside NSD, Knot and gdnsd on one core (root)
 	test/bench-dns.sh
+
+bench-growth: ## 100 to 10,000 clusters, us and etcd in turns; ten minutes (root)
+	test/install.sh
+	$(GO) vet -tags integration ./test/growth ./cmd/witnessd # fetches what they need, while there is a network
+	QUORATE_GROWTH=1 unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/growth'
 
 soak: ## the long campaigns (root)
 	test/soak.sh

@@ -176,8 +176,9 @@ func (d *DNSConfig) rateLimit() uint32 {
 // EtcdConfig is the port of the etcd API.
 type EtcdConfig struct {
 	ListenConfig `yaml:",inline"`
-	TLS          *TLSConfig `yaml:"tls"`  // nil = the certificate of this witness
-	Auth         string     `yaml:"auth"` // access file; empty = everybody may do everything
+	TLS          *TLSConfig `yaml:"tls"`         // nil = the certificate of this witness
+	Auth         string     `yaml:"auth"`        // access file; empty = everybody may do everything
+	Connections  uint32     `yaml:"connections"` // of known clients; default: by files and memory
 
 	tls    *tls.Config
 	access *etcdapi.Access
@@ -204,6 +205,7 @@ type ProbeConfig struct {
 	Interval time.Duration `yaml:"interval"` // default 500ms
 	Timeout  time.Duration `yaml:"timeout"`  // default 1s
 	Fall     int           `yaml:"fall"`     // default 3
+	Rate     int           `yaml:"rate"`     // untroubled clusters a second; default 32
 }
 
 // FencingConfig is how this witness looks after the fence devices.

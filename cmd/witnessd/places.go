@@ -73,3 +73,7 @@ func openPlaces(reg prometheus.Registerer, port string, l *lobby.Lobby, state fu
 			func() float64 { _, _, n := l.Count(); return float64(n) }),
 	)
 }
+
+// placesFor returns how many known clients the etcd port takes where nothing is set. A quarter of the files is left for
+// strangers and all else, and half of the memory; a connection with TLS and a watch takes up to 96 KiB.
+func placesFor(files, memory uint64) int { return int(min(files/4*3, memory/2/(96<<10))) }

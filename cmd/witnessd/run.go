@@ -110,7 +110,7 @@ func Run(ctx context.Context, opts Options) error {
 	g.Go(func() error { return compare.Run(gctx) })
 	g.Go(func() error { return checker.Run(gctx) })
 	g.Go(func() error { return saver.Run(gctx) })
-	timing := probe.Timing{Interval: opts.Config.Probe.Interval, Timeout: opts.Config.Probe.Timeout, Fall: opts.Config.Probe.Fall}
+	timing := probe.Timing{Interval: opts.Config.Probe.Interval, Timeout: opts.Config.Probe.Timeout, Fall: opts.Config.Probe.Fall, Rate: opts.Config.Probe.Rate}
 	g.Go(func() error {
 		return (&probe.Reporter{Node: b, Sessions: front, Hearing: life.Hearing, Log: log, Timing: timing}).Run(gctx)
 	})

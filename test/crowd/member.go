@@ -102,8 +102,7 @@ func (m *Member) turn(ctx context.Context) error {
 	} else {
 		m.Leads.Store(0)
 	}
-	self := fmt.Sprintf(`{"conn_url":"postgres://%[1]s:%[2]d/postgres","api_url":"http://%[1]s:%[2]d/patroni","state":"running","role":%q,"version":"3.0.2","xlog_location":%d,"timeline":1}`, m.Address, m.Port, role, position)
-	if _, err = m.calls.call("kv/put", `{"key":%q,"value":%q,"lease":%q}`, m.key("members/"+m.Name), b64(self), m.lease); err == nil {
+	if _, err = m.calls.call("kv/put", `{"key":%q,"value":%q,"lease":%q}`, m.key("members/"+m.Name), b64(Key(m.Address, m.Port, role, position)), m.lease); err == nil {
 		m.Turns.Add(1)
 	}
 	return err

@@ -2,6 +2,7 @@ package crowd
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -20,4 +21,9 @@ func Serve(ctx context.Context, address string, port int) error {
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	go func() { _ = server.Serve(l) }()
 	return nil
+}
+
+// Key returns what a member says of itself.
+func Key(address string, port int, role string, position int64) string {
+	return fmt.Sprintf(`{"conn_url":"postgres://%[1]s:%[2]d/postgres","api_url":"http://%[1]s:%[2]d/patroni","state":"running","role":%q,"version":"3.0.2","xlog_location":%d,"timeline":1}`, address, port, role, position)
 }

@@ -101,7 +101,6 @@ func (r *accessRig) start(daemon, name, ip, peers string, more []string) {
 	}
 	config := filepath.Join(dir, "witnessd.yaml")
 	text := fmt.Sprintf("node: %s\ncluster: lab\ndata: data\npeers: {%s}\npeer: {listen: \"%s:7400\"}\netcd: {listen: \"%s:2379\"}\nhttp: {listen: \"%s:8080\"}\ntiming: {heartbeat: 500ms}\n", name, peers, ip, ip, ip)
-	text += "fencing: {allow_local: true}\n"
 	if r.clear {
 		text += "clear: [peer, http, etcd]\n"
 	}

@@ -56,7 +56,7 @@ type pair struct {
 // neighbourhood runs n pairs that reconnect and n that fail over. It returns the median and the longest time from a death
 // to the successor in seconds, and the most memory that a witness ever had in MiB.
 func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (median, longest, memory float64) {
-	r := newAccessRig(t, false)
+	r := newAccessRig(t, false, "fencing: {allow_local: true}\n")
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	defer work.Wait()

@@ -39,6 +39,9 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 		return nil, a.refuse(ctx, acc, keyOf(req))
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
+	if err == rpctypes.ErrGRPCTimeout {
+		a.turnAway(ctx, acc, "no time for its call")
+	}
 	a.usages.of(acc).answered(res)
 	return res, err
 }

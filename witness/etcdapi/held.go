@@ -3,6 +3,8 @@ package etcdapi
 import (
 	"context"
 	"encoding/binary"
+	"runtime"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -31,6 +33,7 @@ type held struct {
 	proto.Message
 	guest *lobby.Guest
 	size  int
+	back  sync.Once
 }
 
 // hold returns an answer as it is if it is small, else a *held; ok is false if there was no room in time.
@@ -43,7 +46,7 @@ func (a *api) hold(ctx context.Context, res any, patience time.Duration) (_ any,
 	if fromGateway(ctx) {
 		size *= jsonFactor
 	}
-	h := &held{m, a.lobby.Guest(connOf(ctx)), size}
+	h := &held{Message: m, guest: a.lobby.Guest(connOf(ctx)), size: size}
 	return h, h.guest.Await(ctx, size, patience)
 }
 
@@ -77,7 +80,7 @@ func (a *api) largestTxn(acc *account) int64 {
 func (h *held) Get(n int) *[]byte { return new(make([]byte, n)) }
 
 // Put implements mem.BufferPool: gRPC calls it when the answer is written or dropped, which can be long after the call's end.
-func (h *held) Put(*[]byte) { h.guest.Hold(-h.size) }
+func (h *held) Put(*[]byte) { h.back.Do(func() { h.guest.Hold(-h.size) }) }
 
 // holdingCodec is the usual one, which also knows a *held.
 type holdingCodec struct{ encoding.CodecV2 }
@@ -92,6 +95,7 @@ func (c holdingCodec) Marshal(v any) (mem.BufferSlice, error) {
 		h.Put(nil)
 		return nil, err
 	}
+	runtime.AddCleanup(&raw, h.Put, nil) // gRPC forgets an answer that meets the end of its stream
 	return mem.BufferSlice{mem.NewBuffer(&raw, h)}, nil
 }
 

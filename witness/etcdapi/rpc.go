@@ -4,16 +4,19 @@ import (
 	"context"
 	"math"
 	"net"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 )
 
@@ -45,7 +48,11 @@ func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInf
 	if required(ctx) && !a.backend.Status().HasLeader {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
-	return a.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return a.holdUnary(ctx, req, info, next) })
+	res, err := a.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return a.holdUnary(ctx, req, info, next) })
+	if _, puts := req.(*pb.PutRequest); puts && status.Code(err) == codes.ResourceExhausted && fromGateway(ctx) && strings.HasSuffix(keyOf(req), "/leader") {
+		return nil, guardStatus(err) // or Patroni 3.0.2 takes it for a success
+	}
+	return res, err
 }
 
 // aroundStream is the same for streams; they look out for the loss of the leader themselves afterwards.

@@ -86,6 +86,9 @@ func (s *Server) Run(ctx context.Context) error {
 	if a.replayed, a.denied = s.Replayed, s.Denied; a.denied == nil {
 		a.denied = func(_, _, _ string) {}
 	}
+	if s.Limits.Watches == 0 {
+		a.limits.Watches = max(a.limits.Watches, s.Lobby.Known)
+	}
 	var err error
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {
 		return err

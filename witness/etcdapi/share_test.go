@@ -44,6 +44,9 @@ func TestOwnerAtItsLimit(t *testing.T) {
 	if list, err := clients["calm"].Leases(ctx); err != nil || len(list.Leases) != 1 {
 		t.Errorf("the leases that the neighbour sees: %v, %v", list, err)
 	}
+	if _, text := s.call("wild", "/v3/kv/put", `{"key":"`+b64("/service/wild/leader")+`","value":"`+strings.Repeat("A", 1<<20)+`"}`); !strings.Contains(text, `"code":9`) {
+		t.Errorf("Patroni would go on as leader after %s", text)
+	}
 	long := `{"key":"` + b64("/service/calm/k") + `","value":"` + strings.Repeat("A", 8000)
 	if code, text := s.call("wrong", "/v3/kv/put", long); code != 401 {
 		t.Errorf("the long body of a stranger was looked at: %d %s", code, text)

@@ -31,6 +31,9 @@ func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
 		case u.What == "keys":
 			at.Text += " are taken; beyond that, only declared clusters can write"
 			at.Do = []witness.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
+		case u.What == "connections" && u.Port == "etcd":
+			at.Text += " are taken by all clients together; those of a witness that fails would come on top"
+			at.Do = []witness.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then, on that machine:", Run: "systemctl restart witnessd"}}
 		default:
 			at.Text += " are taken by all clients together"
 			at.Do = []witness.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}

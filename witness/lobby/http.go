@@ -15,7 +15,7 @@ var ErrFull = errors.New("this client has too many unfinished requests or unread
 func (l *Lobby) Bodies(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body != http.NoBody {
-			b := &body{ReadCloser: r.Body, ctx: r.Context(), guest: l.Guest(r.RemoteAddr), ahead: int(min(r.ContentLength, freeBytes))}
+			b := &body{ReadCloser: r.Body, ctx: r.Context(), guest: l.Guest(r.RemoteAddr), ahead: int(min(r.ContentLength, 3<<20))}
 			defer func() { b.guest.Hold(-b.held) }()
 			r = r.WithContext(r.Context()) // net/http looks at the body of its own
 			r.Body = b
@@ -31,7 +31,7 @@ type body struct {
 	read, held, ahead int
 }
 
-// Read takes room for all that was announced at once, so that two bodies do not wait for each other's half.
+// Read takes room for what was announced at once, up to 3 MiB, so that two bodies do not wait for each other's half.
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if b.read += n; b.read > max(b.held, Allowance/4) {

@@ -54,8 +54,9 @@ type Guest struct {
 	evict  func()
 	in     *places // nil when it has left
 	party  string  // its network, address or owner
-	shares int     // of its owner
-	held   int     // bytes
+	named  bool
+	shares int // of its owner
+	held   int // bytes
 }
 
 // places of one kind; each party has its guests in the order in which they came.
@@ -95,7 +96,7 @@ func (l *Lobby) few() int {
 	return n
 }
 
-// Recognise says whose the connection from remote, ip:port, is. The first word counts. Where nobody has to say who they
+// Recognise says whose the connection from remote, ip:port, is. The first name counts. Where nobody has to say who they
 // are, owner is "" after a request that makes sense, and the network stands in for it. When all places of the known are
 // taken, the owner who has most loses the newest one: the older ones are at work.
 func (l *Lobby) Recognise(remote, owner string) { l.RecogniseShares(remote, owner, 0) }
@@ -104,12 +105,13 @@ func (l *Lobby) Recognise(remote, owner string) { l.RecogniseShares(remote, owne
 func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
 	l.mu.Lock()
 	var out *Guest
-	if g := l.byRemote[remote]; g != nil && g.in != &l.kept {
+	if g := l.byRemote[remote]; g != nil && (g.in != &l.kept || !g.named && owner != "") {
 		addr := address(remote)
 		if len(l.familiar) < maxFamiliar {
 			l.familiar[addr] = true
 		}
-		g.shares = shares
+		g.move(nil, "")
+		g.shares, g.named = shares, owner != ""
 		g.move(&l.kept, cmp.Or(owner, network(addr)))
 		if own := l.kept.parties[g.party]; shares > 0 && len(own) > shares*SharePlaces {
 			out = greediest(own)

@@ -53,6 +53,7 @@ func TestSharesAndFewStrangers(t *testing.T) {
 	enter := func(remote, owner string) *Guest {
 		g := l.Enter(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote)), func() {})
 		if owner != "" {
+			l.Recognise(remote, "") // Patroni logs in with its second call
 			l.RecogniseShares(remote, owner, 1)
 		}
 		return g
@@ -66,7 +67,7 @@ func TestSharesAndFewStrangers(t *testing.T) {
 	if strangers, known, _ := l.Count(); strangers > fewStrangers+1 || known != SharePlaces+1 || l.held.strangers > 1<<20 || l.held.shared > ShareBytes+1<<20 {
 		t.Errorf("%d strangers, %d known, they hold %+v", strangers, known, l.held)
 	}
-	if !declared.Take(Allowance) || !sibling.Take(Allowance) || sibling.Take(1) || !other.Take(8<<20) {
+	if !declared.Take(Allowance) || !sibling.Take(Allowance) || sibling.Take(1) || !other.Take(99<<20) || !enter("192.0.2.5:1", "third").Take(1<<20) {
 		t.Error("each has its allowance, and each owner its own memory")
 	}
 }

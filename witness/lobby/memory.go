@@ -102,8 +102,8 @@ func (g *Guest) book(sign int) {
 	if g.in == nil || g.held <= Allowance {
 		return
 	}
-	all, _, _ := g.ceilings()
-	n := sign * (g.held - Allowance)
+	all, own, _ := g.ceilings()
+	n := sign * min(g.held-Allowance, own) // one large answer stops its owner, not everybody
 	*all += n
 	if g.in.held[g.party] += n; g.in.held[g.party] == 0 {
 		delete(g.in.held, g.party)

@@ -72,14 +72,17 @@ func targetsOf(s *witness.State, host string) (out []string) {
 	return out
 }
 
-// declaredURL returns a URL of a member's key as it may be asked: at the first address of its host, unless it names
-// another one of these, and with Patroni's own path. It is "" for a member that is not declared.
-func declaredURL(s *witness.State, m *witness.Member, raw string) string {
+// declaredURL returns a URL of a member's key as it may be asked: at the address of its host that it names, else at
+// the next one for each try, and with Patroni's own path. It is "" for a member that is not declared.
+func declaredURL(s *witness.State, m *witness.Member, raw string, try int) string {
 	spec := s.HostSpec(m.Host)
 	u, err := url.Parse(raw)
 	if err != nil || spec == nil || portOf(raw) == "" {
 		return ""
 	}
-	addr := spec.Addresses[max(0, slices.Index(spec.Addresses, u.Hostname()))]
+	addr := u.Hostname()
+	if !slices.Contains(spec.Addresses, addr) {
+		addr = spec.Addresses[try%len(spec.Addresses)]
+	}
 	return (&url.URL{Scheme: u.Scheme, Host: net.JoinHostPort(addr, u.Port()), Path: "/patroni"}).String()
 }

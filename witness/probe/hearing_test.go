@@ -73,8 +73,8 @@ func TestKeyDoesNotSteerProbes(t *testing.T) {
 		if got := slices.Sorted(slices.Values(targetsOf(s, "h1"))); !slices.Equal(got, []string{"10.0.0.1:1", "10.0.0.1:2", sql}) {
 			t.Errorf("probes go to %v", got)
 		}
-		if m := s.Cluster("demo").MemberNamed("pg1"); declaredURL(s, m, m.APIURL) != "https://10.0.0.1:1/patroni" || declaredURL(s, &witness.Member{}, m.APIURL) != "" {
-			t.Errorf("Patroni is asked at %s", declaredURL(s, m, m.APIURL))
+		if m := s.Cluster("demo").MemberNamed("pg1"); declaredURL(s, m, m.APIURL, 1) != "https://10.0.0.1:1/patroni" || declaredURL(s, &witness.Member{}, m.APIURL, 1) != "" {
+			t.Errorf("Patroni is asked at %s", declaredURL(s, m, m.APIURL, 1))
 		}
 		w.set(func() { w.open = map[string]bool{"192.0.2.7:1": true} })
 		time.Sleep(2 * time.Second)

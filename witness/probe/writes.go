@@ -129,6 +129,7 @@ type tenure struct {
 	no      time.Time // the last refusal before the last answer that it takes writes
 	yes     time.Time // that answer
 	ended   time.Time // the first refusal since
+	tries   int       // without an answer, before the first one
 	refused int       // how many there were since
 	told    bool      // the log knows that it takes no writes any more
 }
@@ -177,7 +178,7 @@ func (r *writer) look(ctx context.Context, c *witness.Cluster) {
 		*t = tenure{member: member, epoch: c.Epoch}
 	}
 	if s, m := r.w.Node.State(), c.MemberNamed(member); m != nil {
-		t.url, t.conn = declaredURL(s, m, m.APIURL), declaredURL(s, m, m.ConnURL) // its key goes when its host is dead
+		t.url, t.conn = declaredURL(s, m, m.APIURL, t.tries), declaredURL(s, m, m.ConnURL, t.tries) // its key goes when its host is dead
 	}
 	if t.url == "" {
 		return
@@ -210,6 +211,9 @@ func (r *writer) refused(sent time.Time, err error) {
 	t := &r.seen
 	t.no = sent
 	if t.yes.IsZero() {
+		if errors.Is(err, errMute) {
+			t.tries++
+		}
 		return
 	}
 	if t.refused++; t.refused == 1 {

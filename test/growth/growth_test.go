@@ -1,0 +1,231 @@
+//go:build integration
+
+package growth
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+
+	"quorate/test/crowd"
+	"quorate/test/lab"
+)
+
+// Patroni's defaults.
+const (
+	ttl      = 30 * time.Second
+	loopWait = 10 * time.Second
+)
+
+// figures are those of one side, by "name unit".
+type figures map[string]float64
+
+func TestGrowth(t *testing.T) {
+	if os.Getenv("QUORATE_GROWTH") == "" {
+		t.Skip("make bench-growth runs it, in a network of its own")
+	}
+	curves := map[string]map[int][2]float64{}
+	measure := func(scene string, n int, play func(*trio, int) figures) {
+		var sides [2]figures
+		for i, side := range []string{"ours", "etcd"} {
+			t.Run(fmt.Sprint(scene, "-", n, "-", side), func(t *testing.T) { sides[i] = play(newTrio(t, i == 0, n), n) })
+		}
+		for _, key := range slices.Sorted(maps.Keys(sides[0])) {
+			what, unit, _ := strings.Cut(key, " ")
+			lab.Result{Name: fmt.Sprint("growth-", n, "-", what), Unit: unit, Ours: sides[0][key], Peer: sides[1][key]}.Publish(t)
+			if curves[what] == nil {
+				curves[what] = map[int][2]float64{}
+			}
+			curves[what][n] = [2]float64{sides[0][key], sides[1][key]}
+		}
+	}
+	for _, n := range []int{100, 1000, 3000, 10_000} {
+		if n <= 3000 { // beyond that the members alone need more than a small machine has
+			measure("working", n, working)
+		}
+		measure("resting", n, resting)
+	}
+	must(t, os.WriteFile("../../out/growth.svg", picture(curves), 0o644))
+}
+
+// times are how long renewals and turns took, in milliseconds.
+type times struct {
+	mu              sync.Mutex
+	renewals, turns []float64
+}
+
+func (m *times) add(renewal, turn time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.renewals, m.turns = append(m.renewals, 1000*renewal.Seconds()), append(m.turns, 1000*turn.Seconds())
+}
+
+func (m *times) take() (renewals, turns []float64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	renewals, turns, m.renewals, m.turns = m.renewals, m.turns, nil, nil
+	return renewals, turns
+}
+
+func percentile(v []float64, p int) float64 { return slices.Sorted(slices.Values(v))[len(v)*p/100] }
+
+// working starts clusters within one loop_wait and lets them take their turns. Of 3,000, three holders in ten then fall silent.
+func working(c *trio, n int) figures {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	site, fail := context.WithCancel(ctx)
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer cancel()
+	defer fail()
+	must(c.t, crowd.Serve(ctx, "", 8008))
+	must(c.t, crowd.Serve(site, "", 8009))
+	var took times
+	var members []*crowd.Member
+	for i := range 2 * n {
+		life, k := ctx, i/2
+		m := &crowd.Member{
+			Cluster: name(k), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: address(k, i%2), Port: 8008,
+			Servers: slices.Concat(c.servers[i%3:], c.servers[:i%3]), TTL: ttl, LoopWait: loopWait,
+		}
+		if m.Primary && k%10 < 3 {
+			life, m.Port = site, 8009
+		} else if m.Primary {
+			m.Took = took.add
+		}
+		members = append(members, m)
+		all.Go(func() {
+			time.Sleep(loopWait * time.Duration(i) / time.Duration(2*n))
+			m.Run(life)
+		})
+	}
+	time.Sleep(loopWait)
+	_, settled := c.spent(func() {
+		c.until("a leader in each cluster", func() bool {
+			for pair := range slices.Chunk(members, 2) {
+				if pair[0].Leads.Load()+pair[1].Leads.Load() == 0 || pair[1].Turns.Load() == 0 {
+					return false
+				}
+			}
+			return true
+		})
+	})
+	time.Sleep(loopWait / 2)
+	took.take()
+	processor, seconds := c.spent(func() { time.Sleep(2 * loopWait) })
+	renewals, turns := took.take()
+	f := figures{
+		"settled s": settled, "turn-p50 ms": percentile(turns, 50), "turn-p99 ms": percentile(turns, 99), "renewal-p99 ms": percentile(renewals, 99),
+		"processor cores": processor / seconds, "memory-connected MiB": c.memory(),
+	}
+	if n == 3000 {
+		f["site-decided s"] = c.silence(members, fail)
+		renewals, _ = took.take()
+		f["site-renewal-p99 ms"] = percentile(renewals, 99)
+	}
+	for _, m := range members {
+		f["leases-lost "] += float64(m.LeasesLost.Load())
+	}
+	return f
+}
+
+var decision = regexp.MustCompile(`event=planned-fence-off \S+ cluster=(\S+)`)
+
+// silence ends a site, and returns how many seconds after the TTL the last of its clusters was decided: the witnesses
+// have ordered the power-off; with etcd, the other member leads.
+func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
+	open := map[string]*crowd.Member{}
+	for pair := range slices.Chunk(members, 2) {
+		if pair[0].Port != pair[1].Port && pair[0].Leads.Load() != 0 {
+			open[pair[1].Cluster] = pair[1]
+		}
+	}
+	fail()
+	time.Sleep(ttl)
+	read := 0
+	_, took := c.spent(func() {
+		c.until("all decisions", func() bool {
+			log, _ := os.ReadFile(c.logs + "/w0.log")
+			for _, m := range decision.FindAllSubmatch(log[read:], -1) {
+				delete(open, string(m[1]))
+			}
+			read = max(0, len(log)-1000)
+			maps.DeleteFunc(open, func(_ string, m *crowd.Member) bool { return m.Leads.Load() != 0 })
+			return len(open) == 0
+		})
+	})
+	return took
+}
+
+// resting gives clusters their keys and leases but no turns, and lets a hundred of them change their holder.
+func resting(c *trio, n int) figures {
+	ctx := c.t.Context()
+	must(c.t, crowd.Serve(ctx, "", 8008))
+	cli, err := clientv3.New(clientv3.Config{Endpoints: c.servers[:1]})
+	must(c.t, err)
+	defer cli.Close()
+	leases := make([][2]clientv3.LeaseID, n)
+	key := func(i int, rest string) string { return "/service/" + name(i) + "/" + rest }
+	member := func(i, j int, role string) clientv3.Op {
+		return clientv3.OpPut(key(i, "members/"+"ab"[j:][:1]), crowd.Key(address(i, j), 8008, role, 1), clientv3.WithLease(leases[i][j]))
+	}
+	lead := func(i, j int) clientv3.Op {
+		return clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key(i, "leader")), "=", 0)},
+			[]clientv3.Op{clientv3.OpPut(key(i, "leader"), "ab"[j:][:1], clientv3.WithLease(leases[i][j]))}, nil)
+	}
+	do := func(ops ...clientv3.Op) error {
+		for _, op := range ops {
+			if _, err := cli.Do(ctx, op); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	var fill errgroup.Group
+	fill.SetLimit(32)
+	for i := range n {
+		fill.Go(func() error {
+			for j := range 2 {
+				l, err := cli.Grant(ctx, 3600)
+				if err != nil {
+					return err
+				}
+				leases[i][j] = l.ID
+			}
+			return do(clientv3.OpPut(key(i, "config"), `{"ttl":3600,"loop_wait":1200}`), member(i, 0, "primary"), member(i, 1, "replica"), lead(i, 0))
+		})
+	}
+	must(c.t, fill.Wait())
+	time.Sleep(3 * time.Second)
+	const changes = 100
+	var follows []float64
+	processor, _ := c.spent(func() {
+		for i := range changes {
+			must(c.t, do(member(i, 0, "replica"), clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Value(key(i, "leader")), "=", "a")}, []clientv3.Op{clientv3.OpDelete(key(i, "leader"))}, nil)))
+			began := time.Now()
+			must(c.t, do(lead(i, 1), member(i, 1, "primary")))
+			for c.ours && time.Since(began) < loopWait {
+				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+name(i)+"."+zone, dns.TypeA), ip(1+i%2)+":5353"); err == nil && strings.Contains(fmt.Sprint(r.Answer), address(i, 1)) {
+					break
+				}
+				time.Sleep(2 * time.Millisecond)
+			}
+			follows = append(follows, 1000*time.Since(began).Seconds())
+		}
+	})
+	f := figures{"change-processor ms": 1000 * processor / 3 / changes, "memory MiB": c.memory()}
+	if c.ours {
+		f["dns-p50 ms"], f["dns-p99 ms"] = percentile(follows, 50), percentile(follows, 99)
+	}
+	return f
+}
