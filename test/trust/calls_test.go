@@ -115,6 +115,13 @@ func newCallsRig(t *testing.T) *callsRig {
 	}
 	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate: 20}",
 		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}
+	r.eventually("w1 leads", func() error { // at a follower each of some hundred writes would wait to hear of its commit
+		if _, status := r.admin.call("GET", "/v1/status?consistent=1", "", nil); strings.Contains(status, `"role":"leader"`) {
+			return nil
+		}
+		_, text := r.admin.call("POST", "/v1/leader", `{"to":"w1"}`, nil)
+		return errors.New(text)
+	})
 	r.admin.want(200, "", "PUT", "/v1/config", callsConfig)
 	r.who = map[string]*caller{"stranger": r.caller(), "admin": r.admin, "witness": r.machine("w9"), "impostor": r.machine("w8")}
 	for name, roles := range map[string]string{

@@ -66,14 +66,14 @@ func (f *follower) news(index, term uint64) (commit uint64, ok bool) {
 
 // send needs the lock.
 func (h *herald) send(id raft.ServerID, f *follower) {
-	s, l := h.n.State(), h.n.lead.Load()
+	s := h.n.State()
 	commit, ok := f.news(s.Index, s.Term)
-	if !ok || f.sending || l == nil {
+	if !ok || f.sending || h.n.lead.Load() == nil {
 		return
 	}
 	f.next.LeaderCommitIndex = commit
 	req, addr := f.next, f.addr
-	f.sending = h.n.work(l, func() {
+	f.sending = h.n.background.start(func() {
 		_ = h.NetworkTransport.AppendEntries(id, addr, &req, new(raft.AppendEntriesResponse))
 		h.mu.Lock()
 		defer h.mu.Unlock()

@@ -23,8 +23,9 @@ func TestThirdKnowsThatTwoWentBack(t *testing.T) {
 					put(t, l.leader().Node, fmt.Sprint("/acknowledged/", i), "v")
 				}
 				time.Sleep(2 * helloEvery)
-				if away == "off" {
-					l.net.Cut("a", "b") // no election in between
+				// No election in between: a leader takes seconds to end, and with a newer term the log of c would count.
+				l.net.Cut("a", "b")
+				if l.net.Isolate("c"); away == "off" {
 					l.crash("c")
 				}
 				l.crash("a")

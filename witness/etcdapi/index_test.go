@@ -1,0 +1,39 @@
+package etcdapi
+
+import (
+	"fmt"
+	"testing"
+
+	"quorate/witness/kv"
+)
+
+// A put wakes the watches that may want it, and a watch that slept through a compaction has missed nothing.
+func TestOnlyWhomItConcernsIsWoken(t *testing.T) {
+	var x watchIndex
+	all := map[*watch]*waker{}
+	add := func(lo, hi string) {
+		w, k := &watch{lo: lo, hi: hi, next: 2}, &waker{wake: make(chan struct{}, 1)}
+		all[w] = k
+		x.add(w, k)
+	}
+	for i := range 1000 {
+		add(fmt.Sprint("/service/", i, "/"), fmt.Sprint("/service/", i, "0"))
+	}
+	add("/service/7/leader", "")
+	add("/service/6", "/service/8")
+	add("/a", noEnd)
+	store, _, _, err := kv.New().Txn(kv.PutTxn(kv.PutRequest{Key: []byte("/service/7/leader")}))
+	must(t, err)
+	x.advance(store)
+	woken := 0
+	for w, k := range all {
+		woken += len(k.wake)
+		if x.skip(k, []*watch{w}); w.next != int64(3-len(k.wake)) {
+			t.Fatalf("%q goes on at revision %d", w.lo, w.next)
+		}
+		x.remove(w)
+	}
+	if woken != 4 || len(x.byStem) != 0 {
+		t.Errorf("%d woken, %d left", woken, len(x.byStem))
+	}
+}

@@ -1,0 +1,53 @@
+package probe
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/sim"
+)
+
+// A thousand calm clusters cost the connections of sixteen, and one whose renewal is late is probed at once, replica and all.
+func TestProbesOfAThousand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &log{state: witness.New(), began: time.Now()}
+		propose := func(cmds ...witness.Command) {
+			for _, cmd := range cmds {
+				if _, err := l.Propose(t.Context(), cmd); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		propose(sim.Many(1000)...)
+		var dials atomic.Int64
+		var cut atomic.Bool
+		r := &Reporter{Node: l, Sessions: &world{}, Log: slog.New(slog.DiscardHandler), Dial: func(context.Context, string, string) (net.Conn, error) {
+			if dials.Add(1); cut.Load() {
+				return nil, syscall.EHOSTUNREACH
+			}
+			conn, _ := net.Pipe()
+			return conn, nil
+		}}
+		go func() { _ = r.Run(t.Context()) }()
+		time.Sleep(100 * time.Second)
+		if each := dials.Load() / 100; each < 60 || each > 68 {
+			t.Errorf("%d connections a second", each)
+		}
+		cut.Store(true)
+		propose(witness.Observe{Witness: "w2", Items: []witness.Observation{{Cluster: "c500", Kind: witness.SignalRenewal, Down: true}}})
+		time.Sleep(2 * time.Second)
+		for _, host := range []string{"c500a", "c500b"} {
+			if !slices.ContainsFunc(l.State().Host(host).Signals, func(s witness.Signal) bool { return s.Down }) {
+				t.Errorf("nothing is known of %s", host)
+			}
+		}
+	})
+}
