@@ -167,7 +167,7 @@ func (a *applier) put(c *Cluster, decision bool) {
 	}
 	assertStep(old, c)
 	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryAnswers.set() || c.Spec.ReplicaAnswers.set()) && old.Degraded() != c.Degraded() {
-		a.s.DNSIndex = a.e.Index
+		a.answersMove(c.Name)
 	}
 	a.s.clusters = a.s.clusters.Set(c.Name, c)
 	a.attend(c)

@@ -29,6 +29,7 @@ func (a *applier) configure(cmd Configure) {
 	before := a.s.Config
 	a.pruneBudgets()
 	a.s.Config, a.s.ConfigVersion, a.s.DNSIndex = cfg, a.e.Index, a.e.Index
+	a.s.answered = kv.Map[string, uint64]{}
 	a.s.index()
 	a.dropHosts()
 	a.dropPaths(before)

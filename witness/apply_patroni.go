@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"quorate/witness/kv"
+	"quorate/witness/patroni"
 )
 
 // keyChanged follows Patroni's own keys: the holder, the members, their
 // positions and the settings are read from what Patroni writes anyway.
 func (a *applier) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	if a.s.Level >= patroniLevel && movesAnswers(rest, ev) {
-		a.s.DNSIndex = a.e.Index
+		a.answersMove(name)
 	}
 	switch rest = text([]byte(rest)); {
 	case rest == "leader" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
@@ -67,16 +68,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 	if rest == "config" {
 		return !bytes.Equal(before, after)
 	}
-	return strings.HasPrefix(rest, "members/") && !bytes.Equal(tagsOf(before), tagsOf(after))
-}
-
-// tagsOf returns the tags of a member as it wrote them.
-func tagsOf(member []byte) []byte {
-	var doc struct {
-		Tags json.RawMessage `json:"tags"`
-	}
-	_ = json.Unmarshal(member, &doc)
-	return doc.Tags
+	return strings.HasPrefix(rest, "members/") && !patroni.SameAnswers(before, after)
 }
 
 // text returns what clients wrote as text. Other bytes must not get into the

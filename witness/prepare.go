@@ -64,7 +64,7 @@ func (a *applier) setPrepared(old *Cluster, f *Force, level, text string) {
 	c.Prepared = f
 	a.put(&c, false)
 	if (old.Prepared == nil) != (f == nil) {
-		a.s.DNSIndex = a.e.Index
+		a.answersMove(c.Name)
 	}
 	a.res.ID = a.e.Index
 	a.event(Event{Kind: "prepare", Level: level, Cluster: c.Name, Text: c.Name + ": " + text})

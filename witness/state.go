@@ -30,6 +30,7 @@ type State struct {
 	clusters kv.Map[string, *Cluster]
 	hosts    kv.Map[string, *HostState]
 	attn     kv.Map[string, struct{}] // clusters that Decide has to look at
+	answered kv.Map[string, uint64]   // cluster → the last entry that moved its DNS answers; in no snapshot
 	waiting  kv.Map[string, struct{}] // pending actions
 	open     kv.Map[uint64, struct{}] // unfinished requests
 	actions  kv.Map[string, *Action]  // pending and the latest finished ones

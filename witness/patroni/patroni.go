@@ -11,6 +11,7 @@ package patroni
 
 import (
 	"encoding/json"
+	"reflect"
 	"strconv"
 	"strings"
 )
@@ -234,4 +235,10 @@ func (v Version) since(major, minor, patch int) bool {
 		}
 	}
 	return true
+}
+
+// SameAnswers says whether two values of a member's key agree in all by which it counts as a replica for load balancers.
+func SameAnswers(before, after []byte) bool {
+	m, n := member("", before), member("", after)
+	return m.Role == n.Role && m.Running() == n.Running() && reflect.DeepEqual(m.Tags, n.Tags)
 }

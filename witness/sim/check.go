@@ -22,6 +22,9 @@ func (w *world) commit(index int, e *entry) {
 	if w.opt.Trace != nil {
 		w.traceEntry(e, events)
 	}
+	if w.opt.Applied != nil {
+		w.opt.Applied(prev, next)
+	}
 	for _, v := range witness.Violations(prev, next) {
 		w.violation("%s", v)
 	}

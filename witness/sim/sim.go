@@ -22,6 +22,8 @@ type Options struct {
 	// Neighbour adds a cluster whose owner wants harm, beside those of Patroni.
 	Neighbour bool
 	Break     Break // rules that this run breaks on purpose
+	// Applied is shown the states before and after each committed entry; may be nil.
+	Applied func(prev, next *witness.State)
 }
 
 // Break switches off one rule of the shell around the state machine. The
