@@ -8,7 +8,10 @@ import (
 // the log, and a new view on every witness.
 const updateRate = 10
 
-// viewBurst is for how long views may be made without a rest.
+// viewGap is the least time between two views: a lone change is answered at once, and a storm becomes 50 views a second.
+const viewGap = 20 * time.Millisecond
+
+// viewBurst is for how long views may be made without a longer rest.
 const viewBurst = 10 * time.Second
 
 // duty lets views take half of one processor at most, whoever causes them. Changes that come during a rest share the next view.

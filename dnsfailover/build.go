@@ -91,60 +91,13 @@ type ClusterView struct {
 // The view is never nil. The error joins the faults that Build found; each names
 // what it left out of the view.
 func Build(index uint64, zones []ZoneSpec, clusters []ClusterView, pools ...PoolView) (*View, error) {
-	view := &View{Index: index}
-	var faults []error
-	at := make(map[string]int, len(zones))
-	for i := range zones {
-		zone, errs := buildZone(index, &zones[i])
-		faults = append(faults, errs...)
-		if zone == nil {
-			continue
-		}
-		if _, ok := at[zone.Name]; ok {
-			faults = append(faults, fmt.Errorf("zone %s is configured twice; the first one is served", zone.Name))
-			continue
-		}
-		at[zone.Name] = len(view.Zones)
-		view.Zones = append(view.Zones, *zone)
-	}
-	managed := make([][]RRset, len(view.Zones))
-	owners := make(map[string]bool)
-	banned := fencedAddrs(clusters, pools)
-	for i := range clusters {
-		c := &clusters[i]
-		pos, ok := at[fqdn(c.Zone)]
-		if !ok {
-			faults = append(faults, fmt.Errorf("cluster %q is not published: there is no zone %q", c.Name, c.Zone))
-			continue
-		}
-		zone := &view.Zones[pos]
-		b := clusterBuild{c: c, zone: zone, banned: banned, origin: fqdn(c.Name + "." + zone.Name)}
-		if err := checkClusterName(c.Name, b.origin); err != nil {
-			faults = append(faults, fmt.Errorf("cluster %q is not published: %w", c.Name, err))
-			continue
-		}
-		if owners[b.origin] {
-			faults = append(faults, fmt.Errorf("cluster %q of zone %s appears twice; the first one is published", c.Name, zone.Name))
-			continue
-		}
-		owners[b.origin] = true
-		sets := b.build()
-		b.clear()
-		managed[pos] = append(managed[pos], sets...)
-		faults = append(faults, b.faults...)
-	}
-	for i := range view.Zones {
-		view.Zones[i].Records = append(view.Zones[i].Records, managed[i]...)
-	}
-	faults = append(faults, addPools(view, at, pools)...)
-	withhold(view, banned)
-	return view, errors.Join(faults...)
+	return NewEditor(zones, clusters).View(index, zones, pools, nil)
 }
 
-// addPools publishes the records of all pools; at has the place of each zone in the view.
-func addPools(view *View, at map[string]int, pools []PoolView) []error {
+// addPools publishes the records of all pools; at has the place of each zone.
+func addPools(zones []Zone, at map[string]int, pools []PoolView) []error {
 	var faults []error
-	static, answers := make([]*staticRecords, len(view.Zones)), make([][]RRset, len(view.Zones))
+	static, answers := make([]*staticRecords, len(zones)), make([][]RRset, len(zones))
 	for i := range pools {
 		p := &pools[i]
 		pos, ok := at[fqdn(p.Zone)]
@@ -153,9 +106,9 @@ func addPools(view *View, at map[string]int, pools []PoolView) []error {
 			continue
 		}
 		if static[pos] == nil {
-			static[pos] = newStaticRecords(&view.Zones[pos])
+			static[pos] = newStaticRecords(&zones[pos])
 		}
-		sets, err := poolSets(&view.Zones[pos], p)
+		sets, err := poolSets(&zones[pos], p)
 		if err = errors.Join(err, static[pos].claim(p.Name, sets)); err != nil {
 			faults = append(faults, err)
 		}
@@ -184,10 +137,10 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 		return nil, []error{fmt.Errorf("zone %q is not served: %w", spec.Name, err)}
 	}
 	zone := &Zone{
-		Name: apex, Serial: spec.Serial, Admin: adminName(spec.Admin, apex),
-		TTL: spec.TTL, NegativeTTL: spec.NegativeTTL, NSTTL: spec.NSTTL, Keys: spec.Keys, SignedAt: spec.SignedAt,
+		Name: apex, Admin: adminName(spec.Admin, apex),
+		TTL: spec.TTL, NegativeTTL: spec.NegativeTTL, NSTTL: spec.NSTTL,
 	}
-	zone.Serial = cmp.Or(zone.Serial, uint32(index))
+	zone.stamp(index, spec)
 	zone.TTL = cmp.Or(zone.TTL, DefaultTTL)
 	zone.NegativeTTL = cmp.Or(zone.NegativeTTL, DefaultNegativeTTL)
 	zone.NSTTL = cmp.Or(zone.NSTTL, DefaultNSTTL)
@@ -210,4 +163,15 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	records, errs := staticSets(zone, spec.Records)
 	zone.Records = records
 	return zone, append(faults, errs...)
+}
+
+// stamp gives a zone what may differ from view to view while its records stay.
+func (z *Zone) stamp(index uint64, spec *ZoneSpec) {
+	z.Serial, z.Keys, z.SignedAt = cmp.Or(spec.Serial, uint32(index)), spec.Keys, spec.SignedAt
+}
+
+// lasting returns a spec without what stamp takes from it.
+func (spec ZoneSpec) lasting() ZoneSpec {
+	spec.Serial, spec.Keys, spec.SignedAt = 0, nil, time.Time{}
+	return spec
 }

@@ -20,7 +20,7 @@ func addrs(texts ...string) []netip.Addr {
 // values returns the values of one set of a view; ok is false without the set.
 func values(view *View, name string, typ uint16) (list []string, ok bool) {
 	for _, z := range view.Zones {
-		for _, rs := range z.Records {
+		for rs := range z.Sets() {
 			if rs.Name == name && rs.Type == typ {
 				return rs.Values, true
 			}
@@ -85,7 +85,7 @@ func TestBuildSettings(t *testing.T) {
 	checkValues(t, view, "_mysql._tcp.replica.pg.example.test.", dns.TypeSRV, "0 1 3306 pg2.pg.example.test.",
 		"0 1 3306 pg3.pg.example.test.", "0 1 6000 far.pg.example.test.")
 	checkValues(t, view, "far.pg.example.test.", dns.TypeA, "10.0.0.9")
-	for _, rs := range view.Zones[0].Records {
+	for rs := range view.Zones[0].Sets() {
 		if rs.Managed && rs.TTL != 60 {
 			t.Errorf("%s has the TTL %d, want the zone's", rs.Name, rs.TTL)
 		}
@@ -228,12 +228,12 @@ func TestNoService(t *testing.T) {
 	c := benchCluster()
 	c.NoService = true
 	ix := mustCompile(t, mustBuild(t, benchZones(), c))
-	for name, n := range ix.names {
+	for name, n := range ix.names() {
 		if strings.HasPrefix(name, "_") || n.find(dns.TypeSRV) != nil && strings.HasSuffix(name, ".pg.example.test.") {
 			t.Errorf("%s exists", name)
 		}
 	}
-	if n := ix.names["primary.pg.example.test."]; n == nil || n.find(dns.TypeA) == nil || len(n.find(dns.TypeA).rrs) == 0 {
+	if n := ix.names()["primary.pg.example.test."]; n == nil || n.find(dns.TypeA) == nil || len(n.find(dns.TypeA).rrs) == 0 {
 		t.Error("the primary has no address")
 	}
 }

@@ -329,3 +329,25 @@ var managedCases = []testCase{
 	{name: "stale: what does not exist is unknown", question: "pg9.pg.example.test. A", age: 11 * time.Second, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
 	{name: "never in contact", question: "replica.pg.example.test. A", age: 1<<63 - 1, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
 }
+
+func (z *zoneIndex) records() []dns.RR { return slices.Collect(z.transferred()) }
+
+func (z *zoneIndex) names() map[string]*node {
+	out := map[string]*node{}
+	for n := range z.all() {
+		out[n.name] = z.node(n.name)
+	}
+	return out
+}
+
+func (ix *index) names() map[string]*node {
+	out := map[string]*node{}
+	for _, z := range ix.zones {
+		for name, n := range z.names() {
+			if ix.zoneOf(name) == z {
+				out[name] = n
+			}
+		}
+	}
+	return out
+}

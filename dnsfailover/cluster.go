@@ -45,10 +45,10 @@ func (c *ClusterView) targets() iter.Seq[*Target] {
 type clusterBuild struct {
 	c      *ClusterView
 	zone   *Zone
-	origin string              // <cluster>.<zone>
-	banned map[netip.Addr]bool // addresses of fenced targets of all clusters
-	fenced map[string]bool     // by target name: one that is fenced anywhere is fenced
-	named  map[string]bool     // targets that have a name of their own
+	origin string          // <cluster>.<zone>
+	banned addrSet         // addresses of fenced targets of all clusters
+	fenced map[string]bool // by target name: one that is fenced anywhere is fenced
+	named  map[string]bool // targets that have a name of their own
 	faults []error
 }
 
@@ -112,26 +112,6 @@ func (b *clusterBuild) vacant(sets []RRset, from int, role string, p RolePolicy)
 	return append(sets, alias)
 }
 
-// clear removes what the configuration says about names below the cluster's: it
-// would hide, or be hidden by, what the state says.
-func (b *clusterBuild) clear() {
-	below := func(name string) bool { return strings.HasSuffix(name, "."+b.origin) }
-	b.zone.Records = slices.DeleteFunc(b.zone.Records, func(rs RRset) bool {
-		if !below(rs.Name) && !rs.GivesAway(b.origin) {
-			return false
-		}
-		b.faults = append(b.faults, fmt.Errorf("record %s %s is not served: the names below %s belong to a cluster",
-			rs.Name, typeName(rs.Type), b.origin))
-		return true
-	})
-	for i := range b.zone.NS {
-		if ns := &b.zone.NS[i]; below(ns.Name) {
-			ns.Addrs = nil
-			b.faults = append(b.faults, fmt.Errorf("name server %s gets no address: the names below %s belong to a cluster", ns.Name, b.origin))
-		}
-	}
-}
-
 // policy returns p without what cannot be followed.
 func (b *clusterBuild) policy(role string, p RolePolicy) RolePolicy {
 	for i, value := range []*Policy{&p.WhenEmpty, &p.WhenStale} {
@@ -151,7 +131,7 @@ func (b *clusterBuild) policy(role string, p RolePolicy) RolePolicy {
 // members makes one name for each member, and for a holder or replica that is not
 // listed as one. A fenced member keeps its name, without addresses.
 func (b *clusterBuild) members(primary RolePolicy) []RRset {
-	var sets []RRset
+	sets := make([]RRset, 0, 2*len(b.c.Members)+9) // with room for the roles
 	b.named = make(map[string]bool)
 	policy := RolePolicy{TTL: primary.TTL, WhenStale: primary.WhenStale, MaxStale: primary.MaxStale}
 	if policy.WhenStale == PolicyFixed {

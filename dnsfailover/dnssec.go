@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/miekg/dns"
@@ -55,7 +54,6 @@ type zoneSigner struct {
 	apex    string
 	keys    []loadedKey
 	period  uint32 // begin of the signing period, Unix seconds
-	cache   *signatureCache
 	dnskeys []dns.RR
 }
 
@@ -164,11 +162,11 @@ func (k SigningKey) NamedBy(ds *dns.DS) bool {
 }
 
 // newZoneSigner loads the keys of a zone; nil if it has none.
-func newZoneSigner(z *Zone, cache *signatureCache) (*zoneSigner, error) {
+func newZoneSigner(z *Zone) (*zoneSigner, error) {
 	if len(z.Keys) == 0 {
 		return nil, nil
 	}
-	zs := &zoneSigner{apex: fqdn(z.Name), period: uint32(z.SignedAt.Truncate(signPeriod).Unix()), cache: cache}
+	zs := &zoneSigner{apex: fqdn(z.Name), period: uint32(z.SignedAt.Truncate(signPeriod).Unix())}
 	var faults []error
 	sep, signs := false, false
 	for i, k := range z.Keys {
@@ -232,21 +230,24 @@ func (zs *zoneSigner) keySets(ttl uint32) []*set {
 	for _, rr := range cdnskey {
 		rr.Header().Ttl = ttl
 	}
-	sets := []*set{{typ: dns.TypeDNSKEY, rrs: zs.dnskeys}}
+	sets := []*set{staticSet(zs.dnskeys...)}
 	if len(cds) > 0 {
-		sets = append(sets, &set{typ: dns.TypeCDS, rrs: cds}, &set{typ: dns.TypeCDNSKEY, rrs: cdnskey})
+		sets = append(sets, staticSet(cds...), staticSet(cdnskey...))
 	}
 	return sets
 }
 
-// sign returns the signatures of a set.
-func (zs *zoneSigner) sign(rrs []dns.RR) ([]dns.RR, error) {
+// sign returns the signatures of a set: those that the same keys gave to earlier records, if these are the same.
+func (zs *zoneSigner) sign(rrs, earlier, sigs []dns.RR) ([]dns.RR, error) {
+	if len(sigs) > 0 && identical(rrs, earlier) {
+		return sigs, nil
+	}
 	if len(rrs) == 0 {
 		return nil, nil
 	}
 	var out []dns.RR
 	for _, k := range zs.signers(rrs[0].Header().Rrtype) {
-		sig, err := zs.cache.get(zs, k, rrs)
+		sig, err := zs.signWith(k, rrs)
 		if err != nil {
 			return nil, fmt.Errorf("zone %s: signing %s %s: %w", zs.apex, rrs[0].Header().Name, typeName(rrs[0].Header().Rrtype), err)
 		}
@@ -265,143 +266,28 @@ func (zs *zoneSigner) signWith(k *loadedKey, rrs []dns.RR) (*dns.RRSIG, error) {
 	return sig, sig.Sign(k.signer, rrs)
 }
 
-// signatureCache keeps signatures from one view to the next: a change costs what has
-// changed, not the zone. What was not used for two views is forgotten.
-type signatureCache struct {
-	mu        sync.Mutex
-	now, last map[string]*dns.RRSIG
+// signSet signs all that a set may be answered with. before is what it was under the same signer, or nil.
+func (zs *zoneSigner) signSet(s, before *set) (err error) {
+	if before == nil {
+		before = &set{rules: &noRules}
+	}
+	s.sigs, err = zs.sign(s.rrs, before.rrs, before.sigs)
+	if len(s.fallback) > 0 && err == nil {
+		s.fallbackSigs, err = zs.sign(s.fallback, before.fallback, before.fallbackSigs)
+	}
+	for i := 0; i < len(s.variants) && err == nil; i++ {
+		var was variant
+		if i < len(before.variants) {
+			was = before.variants[i]
+		}
+		s.variants[i].sigs, err = zs.sign(s.variants[i].rrs, was.rrs, was.sigs)
+	}
+	s.broken = s.broken || err != nil
+	return err
 }
 
-// next begins a new view.
-func (c *signatureCache) next() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.last, c.now = c.now, make(map[string]*dns.RRSIG, len(c.now))
-}
-
-func (c *signatureCache) get(zs *zoneSigner, k *loadedKey, rrs []dns.RR) (*dns.RRSIG, error) {
-	if c == nil {
-		return zs.signWith(k, rrs)
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s %d %d %s\n", zs.apex, zs.period, k.tag, k.record.PublicKey)
-	for _, rr := range rrs {
-		b.WriteString(rr.String())
-		b.WriteByte('\n')
-	}
-	key := b.String()
-	c.mu.Lock()
-	sig := c.now[key]
-	if sig == nil {
-		sig = c.last[key]
-	}
-	c.mu.Unlock()
-	if sig == nil {
-		var err error
-		if sig, err = zs.signWith(k, rrs); err != nil {
-			return nil, err
-		}
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.now == nil {
-		c.now = map[string]*dns.RRSIG{}
-	}
-	c.now[key] = sig
-	return sig, nil
-}
-
-// signZone signs every set and links the names by NSEC records (RFC 4034 section 4):
-// the names of a zone here are few and known, so nothing is signed when a query comes.
-func (z *zoneIndex) signZone(zs *zoneSigner, ttl, negativeTTL uint32) error {
-	apex := z.nodes[z.apex]
-	apex.sets = append(apex.sets, zs.keySets(ttl)...)
-	z.owners = nil
-	for name, n := range z.nodes {
-		if z.foreign(n) {
-			continue
-		}
-		if len(n.sets) > 0 && len(n.types()) == 0 {
-			n.sets = append(n.sets, withdrawn(n, negativeTTL))
-		}
-		if len(n.sets) > 0 {
-			z.owners = append(z.owners, name)
-		}
-	}
-	slices.SortFunc(z.owners, compareNames)
-	for i, name := range z.owners {
-		n := z.nodes[name]
-		types := append(n.types(), dns.TypeRRSIG, dns.TypeNSEC)
-		slices.Sort(types)
-		n.sets = append(n.sets, &set{typ: dns.TypeNSEC, rrs: []dns.RR{&dns.NSEC{
-			Hdr:        dns.RR_Header{Name: name, Rrtype: dns.TypeNSEC, Class: dns.ClassINET, Ttl: negativeTTL},
-			NextDomain: z.owners[(i+1)%len(z.owners)], TypeBitMap: types,
-		}}})
-	}
-	var faults []error
-	for _, n := range z.nodes {
-		slices.SortFunc(n.sets, func(a, b *set) int { return int(a.typ) - int(b.typ) })
-		for _, s := range n.sets {
-			if !z.owns(n, s.typ) {
-				continue
-			}
-			var err, fixed error
-			s.sigs, err = zs.sign(s.rrs)
-			s.fallbackSigs, fixed = zs.sign(s.fallback)
-			faults = append(faults, err, fixed)
-			for i := range s.variants {
-				s.variants[i].sigs, err = zs.sign(s.variants[i].rrs)
-				faults = append(faults, err)
-			}
-		}
-	}
-	z.signed = true
-	z.negSigs = copies(apex.find(dns.TypeSOA).sigs)
-	for _, rr := range z.negSigs {
-		rr.Header().Ttl = z.negSOA.Header().Ttl
-	}
-	return errors.Join(faults...)
-}
-
-// withdrawn stands for the records of a managed name that are all withdrawn: without any there would be no NSEC
-// record that can deny the others (RFC 4035 section 2.3). It is none of these.
-func withdrawn(n *node, ttl uint32) *set {
-	header := dns.RR_Header{Name: n.name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: ttl}
-	if n.find(dns.TypeTXT) == nil {
-		return &set{typ: header.Rrtype, rrs: []dns.RR{&dns.TXT{Hdr: header, Txt: []string{"withdrawn"}}}}
-	}
-	header.Rrtype = dns.TypeHINFO
-	return &set{typ: header.Rrtype, rrs: []dns.RR{&dns.HINFO{Hdr: header, Cpu: "withdrawn"}}}
-}
-
-func copies(rrs []dns.RR) []dns.RR {
-	out := make([]dns.RR, len(rrs))
-	for i, rr := range rrs {
-		out[i] = dns.Copy(rr)
-	}
-	return out
-}
-
-// types returns what a node in touch with the quorum answers for this name.
-func (n *node) types() []uint16 {
-	var out []uint16
-	for _, s := range n.sets {
-		if n.cut && s.typ != dns.TypeNS && s.typ != dns.TypeDS {
-			continue // glue: RFC 4034 section 4.1.2
-		}
-		if len(s.rrs) > 0 || s.whenEmpty == PolicyFixed && len(s.fallback) > 0 {
-			out = append(out, s.typ)
-		}
-	}
-	return out
-}
-
-// denial returns the NSEC record at or before a name, with its signature.
-func (z *zoneIndex) denial(name string) []dns.RR {
-	at, exact := slices.BinarySearchFunc(z.owners, name, compareNames)
-	if !exact {
-		at = (at + len(z.owners) - 1) % len(z.owners)
-	}
-	s := z.nodes[z.owners[at]].find(dns.TypeNSEC)
-	return append(slices.Clone(s.rrs), s.sigs...)
+// signsAlike says whether the same records get the same signatures and denials in two versions of a zone.
+func signsAlike(a, b *Zone) bool {
+	return slices.Equal(a.Keys, b.Keys) && a.NSTTL == b.NSTTL && a.denialTTL() == b.denialTTL() &&
+		a.SignedAt.Truncate(signPeriod).Equal(b.SignedAt.Truncate(signPeriod))
 }

@@ -52,7 +52,7 @@ func mustVerify(t testing.TB, ix *index, at time.Time, rrs []dns.RR) (sets int) 
 	signed := map[id]bool{}
 	for _, sig := range sigs {
 		key := id{strings.ToLower(sig.Header().Name), sig.TypeCovered}
-		for _, rr := range ix.zones[sig.SignerName].nodes[sig.SignerName].find(dns.TypeDNSKEY).rrs {
+		for _, rr := range ix.zones[sig.SignerName].names()[sig.SignerName].find(dns.TypeDNSKEY).rrs {
 			dnskey := rr.(*dns.DNSKEY)
 			if dnskey.KeyTag() != sig.KeyTag {
 				continue
@@ -91,7 +91,7 @@ func TestEverythingIsSigned(t *testing.T) {
 		t.Fatal(err)
 	}
 	names := []string{"nx.example.test.", "x.wild.example.test.", "a.b.nx.example.test.", "EXAMPLE.test."}
-	for name := range ix.names {
+	for name := range ix.names() {
 		names = append(names, name)
 	}
 	for _, name := range names {
@@ -120,9 +120,7 @@ func TestEverythingIsSigned(t *testing.T) {
 // the signatures of what has changed.
 func TestSignaturesAreDeterministicAndKept(t *testing.T) {
 	at := time.Date(2026, 11, 25, 10, 0, 0, 0, time.UTC)
-	cache := &signatureCache{}
-	cache.next()
-	one, err := compile(signedView(t, at, testKeys(t), benchCluster()), cache)
+	one, err := compile(signedView(t, at, testKeys(t), benchCluster()), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,19 +132,22 @@ func TestSignaturesAreDeterministicAndKept(t *testing.T) {
 	if removed, added := difference(a, b); len(removed)+len(added) > 0 {
 		t.Errorf("two witnesses differ: %v %v", removed, added)
 	}
-	before := len(cache.now)
-	cache.next()
+	signatures := func(ix *index) (out []dns.RR) {
+		for _, n := range ix.names() {
+			for _, s := range n.sets {
+				out = append(out, s.sigs...)
+			}
+		}
+		return out
+	}
+	made := signatures(one)
 	moved := benchCluster()
 	moved.Epoch++
-	if _, err := compile(signedView(t, at, testKeys(t), moved), cache); err != nil {
+	second, err := compile(signedView(t, at, testKeys(t), moved), one)
+	if err != nil {
 		t.Fatal(err)
 	}
-	fresh := 0
-	for key := range cache.now {
-		if cache.last[key] == nil {
-			fresh++
-		}
-	}
+	before, fresh := len(made), len(slices.DeleteFunc(signatures(second), func(rr dns.RR) bool { return slices.Contains(made, rr) }))
 	if before < 20 || fresh == 0 || fresh > 3 {
 		t.Errorf("%d signatures at first, %d new ones after the epoch changed", before, fresh)
 	}
@@ -189,7 +190,7 @@ func TestRollOver(t *testing.T) {
 			continue
 		}
 		z := ix.zones["example.test."]
-		set, www := z.nodes["example.test."].find(dns.TypeDNSKEY), z.nodes["primary.pg.example.test."].find(dns.TypeA)
+		set, www := z.names()["example.test."].find(dns.TypeDNSKEY), z.names()["primary.pg.example.test."].find(dns.TypeA)
 		if len(set.rrs) != tt.dnskeys || len(set.sigs) != tt.ofKeys || len(www.sigs) != tt.ofA {
 			t.Errorf("%s: %d keys with %d signatures, %d of an A set", name, len(set.rrs), len(set.sigs), len(www.sigs))
 		}
@@ -221,7 +222,7 @@ func TestFastPathAgreesOnASignedZone(t *testing.T) {
 	s.publish(source.View())
 	took, all := 0, 0
 	names := []string{"nx.example.test.", "x.wild.example.test."}
-	for name := range s.current.Load().ix.names {
+	for name := range s.current.Load().ix.names() {
 		names = append(names, name, strings.ToUpper(name))
 	}
 	for _, name := range names {

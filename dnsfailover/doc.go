@@ -10,6 +10,9 @@
 //	respond   query bytes                    →  reply bytes (header rules, EDNS, truncation)
 //	Server    sockets, metrics, swapping the index when the [Source] changes
 //
+// An [Editor] and compile take over from the view before what has not changed, and the names
+// of a cluster are compiled when they are first asked for: neither shows in an answer.
+//
 // One query reads the index pointer once, so that an answer never mixes two
 // views.
 //

@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net/netip"
 
@@ -169,34 +170,39 @@ func (s *Server) answerFast(ix *index, q *fastQuery, msg, out []byte, client net
 		}
 	}
 	name := q.name[:q.nameLen]
-	n := ix.names[string(name)]
+	home := locate(ix, name)
+	if home == nil {
+		return fastReply{}, false
+	}
+	n := nodeIn(home, name)
 	z, what := (*zoneIndex)(nil), q.nameHash
 	var r fastReply
 	var counts prebuilt
+	var behind *spread
 	end := q.end
 	switch {
 	case n == nil:
-		if z = ix.missing(name); z == nil || q.do && z.signed {
+		if z = home; q.do && z.signed || !z.missing(name) {
 			return r, false // a signed denial depends on the name
 		}
 		r.nxdomain, what = true, z.hash
 	case n.beyond:
 		return r, false
-	case n.find(q.qtype) != nil || n.alias && (q.qtype == dns.TypeA || q.qtype == dns.TypeAAAA) || q.do && n.zone.signed && !n.alias:
+	case n.find(q.qtype) != nil || n.alias && (q.qtype == dns.TypeA || q.qtype == dns.TypeAAAA) || q.do && home.signed && !n.alias:
 		typ := q.qtype
 		if n.find(typ) == nil && !n.alias {
 			typ = absentType // the denial is the same for all types that are not there
 		}
-		ready := ix.prebuiltFor(n.name, n, typ, q.do && n.zone.signed)
+		ready := ix.prebuiltFor(n.name, n, typ, q.do && home.signed)
 		if ready == nil || end+len(ready.body)+tail > limit {
 			return r, false
 		}
-		counts = *ready
+		counts, behind = *ready, ready.behind
 		end += copy(out[end:], ready.body)
 	case n.alias:
 		return r, false
 	default:
-		z = n.zone
+		z = home
 	}
 	if z != nil { // a negative answer: the SOA's owner points into the question
 		if z.negative == nil || end+2+len(z.negative)+tail > limit {
@@ -220,8 +226,8 @@ func (s *Server) answerFast(ix *index, q *fastQuery, msg, out []byte, client net
 	if r.nxdomain && r.limited == pass {
 		bits |= dns.RcodeNameError
 	}
-	if n != nil && n.watch != nil {
-		n.watch.saw(client)
+	if n != nil {
+		cmp.Or(n.watch.Load(), behind).saw(client)
 	}
 	copy(out, msg[:q.end]) // ID and question
 	if q.edns {
@@ -258,21 +264,15 @@ func (s *Server) putOPT(out []byte, end int, q *fastQuery, client netip.Addr, no
 	return end
 }
 
-// missing returns the zone in which a name certainly does not exist; nil if it has
-// no zone here, or if a wildcard, a delegation or a DNAME answers for it.
-func (ix *index) missing(name []byte) *zoneIndex {
+// missing says of a name without a node that it certainly does not exist: no wildcard, delegation or DNAME answers for it.
+func (z *zoneIndex) missing(name []byte) bool {
 	for i, c := range name {
-		if c != '.' || i+1 == len(name) {
+		if c != '.' {
 			continue
 		}
-		encloser := ix.names[string(name[i+1:])]
-		if encloser == nil {
-			continue
+		if encloser := nodeIn(z, name[i+1:]); encloser != nil { // the apex at the latest
+			return !encloser.wildcard && !encloser.beyond && !encloser.dname
 		}
-		if encloser.wildcard || encloser.beyond || encloser.dname {
-			return nil
-		}
-		return encloser.zone
 	}
-	return nil
+	return false
 }

@@ -113,7 +113,7 @@ func TestFastPathAgrees(t *testing.T) {
 	s, _ := fastServer(t, 0)
 	ix := s.current.Load().ix
 	names := []string{"nowhere.invalid.", ".", "test.", "nx.example.test.", "a.b.c.nx.example.test.", "x.wild.example.test.", `odd\.dot.example.test.`}
-	for name := range ix.names {
+	for name := range ix.names() {
 		names = append(names, name, "below."+name, strings.ToUpper(name))
 	}
 	types := []uint16{0, dns.TypeANY, dns.TypeAXFR, dns.TypeOPT, dns.TypeRRSIG, 65280, 128}

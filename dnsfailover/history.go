@@ -2,6 +2,8 @@ package dnsfailover
 
 import (
 	"cmp"
+	"iter"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -25,35 +27,109 @@ type step struct {
 const (
 	maxSteps   = 200
 	maxChanged = 20_000 // records
+	// maxResigned is for how many clusters new signatures are a step. It is as long as the zone, and the view waits for it.
+	maxResigned = 10
 )
 
-// records returns all records of a zone that a secondary gets, SOA first: what a
+// transferred yields all records of a zone that a secondary gets, SOA first: what a
 // node in touch with the quorum answers.
-func (z *zoneIndex) records() []dns.RR {
-	names := make([]string, 0, len(z.nodes))
-	for name := range z.nodes {
-		names = append(names, name)
+func (z *zoneIndex) transferred() iter.Seq[dns.RR] {
+	return func(yield func(dns.RR) bool) {
+		rrs := z.top.find(dns.TypeSOA).appendTo(nil)
+		for n := range z.all() {
+			for _, s := range n.sets {
+				if s.typ != dns.TypeSOA {
+					rrs = s.appendTo(rrs)
+				}
+			}
+			for _, rr := range rrs {
+				if !yield(rr) {
+					return
+				}
+			}
+			rrs = rrs[:0]
+		}
 	}
-	slices.SortFunc(names, compareNames)
-	soa := z.nodes[z.apex].find(dns.TypeSOA)
-	out := append(soa.rrs[:1:1], soa.sigs...)
-	for _, name := range names {
-		for _, s := range z.nodes[name].sets {
-			if s.typ == dns.TypeSOA || s.broken {
-				continue
+}
+
+// appendTo appends what a secondary gets of a set.
+func (s *set) appendTo(out []dns.RR) []dns.RR {
+	switch {
+	case s.broken:
+		return out
+	case len(s.rrs) == 0 && s.whenEmpty == PolicyFixed:
+		return append(append(out, s.fallback...), s.fallbackSigs...)
+	}
+	return append(append(out, s.rrs...), s.sigs...)
+}
+
+func (z *zoneIndex) soa() *dns.SOA { return z.top.find(dns.TypeSOA).rrs[0].(*dns.SOA) }
+
+func identical(a, b []dns.RR) bool { return reflect.DeepEqual(a, b) }
+
+// delta returns the difference between two versions of a zone, but for the SOA record, from the parts that they do
+// not share. ok is false if it is more than a history keeps.
+func delta(from, to *zoneIndex) (removed, added []dns.RR, ok bool) {
+	if from.signer != to.signer && len(to.branches) > maxResigned {
+		return nil, nil, false
+	}
+	removed, added = difference(from.trunkRecords(to), to.trunkRecords(from))
+	for _, pair := range to.replaced(from) {
+		if from.signer == to.signer && pair[0].like(pair[1]) {
+			continue
+		}
+		old, next := from.drafts(pair[0]), to.drafts(pair[1])
+		for key, s := range old {
+			if o := next[key]; o != nil && from.signer == to.signer && identical(s.appendTo(nil), o.appendTo(nil)) {
+				delete(old, key) // and neither has to be signed
+				delete(next, key)
 			}
-			rrs, sigs := s.rrs, s.sigs
-			if len(rrs) == 0 && s.whenEmpty == PolicyFixed {
-				rrs, sigs = s.fallback, s.fallbackSigs
+		}
+		gone, come := difference(from.signedRecords(old), to.signedRecords(next))
+		if removed, added = append(removed, gone...), append(added, come...); len(removed)+len(added) > maxChanged {
+			return nil, nil, false
+		}
+	}
+	return removed, added, true
+}
+
+// trunkRecords returns those outside of clusters that another version may lack, but for the SOA record.
+func (z *zoneIndex) trunkRecords(other *zoneIndex) []dns.RR {
+	out := slices.Clone(z.top.find(dns.TypeSOA).sigs)
+	if z.sameTrunk(other) {
+		return out
+	}
+	for _, n := range z.nodes {
+		for _, s := range n.sets {
+			if s.typ != dns.TypeSOA {
+				out = s.appendTo(out)
 			}
-			out = append(append(out, rrs...), sigs...)
 		}
 	}
 	return out
 }
 
-func (z *zoneIndex) soa() *dns.SOA {
-	return z.nodes[z.apex].find(dns.TypeSOA).rrs[0].(*dns.SOA)
+// drafts returns the sets of a branch, which may be nil, without signatures.
+func (z *zoneIndex) drafts(b *branch) map[setKey]*set {
+	if b == nil {
+		return nil
+	}
+	out := map[setKey]*set{}
+	for _, n := range b.draft(z, "") {
+		for _, s := range n.sets {
+			out[setKey{n.name, s.typ}] = s
+		}
+	}
+	return out
+}
+
+func (z *zoneIndex) signedRecords(drafts map[setKey]*set) (out []dns.RR) {
+	for _, s := range drafts {
+		if !z.signed || z.signer.signSet(s, nil) == nil {
+			out = s.appendTo(out)
+		}
+	}
+	return out
 }
 
 // then returns the history of a zone that changes from one state to another.
@@ -66,7 +142,10 @@ func (h *history) then(from, to *zoneIndex) *history {
 		return next
 	}
 	st := step{from: from.soa(), to: to.soa()}
-	st.removed, st.added = difference(from.records()[1:], to.records()[1:])
+	var ok bool
+	if st.removed, st.added, ok = delta(from, to); !ok {
+		return &history{}
+	}
 	next.steps = append(slices.Clone(next.steps), st)
 	next.size += len(st.removed) + len(st.added)
 	for len(next.steps) > maxSteps || next.size > maxChanged {

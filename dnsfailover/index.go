@@ -3,10 +3,10 @@ package dnsfailover
 import (
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
@@ -17,19 +17,34 @@ import (
 type index struct {
 	view  *View
 	zones map[string]*zoneIndex // by canonical apex name
-	names map[string]*node      // all of them, by canonical name
+	sizes []apexSize            // that the names of zones have, descending
+	id    *identity
 }
 
+type apexSize struct {
+	size int
+	only *zoneIndex // if no other has that size: comparing is faster than hashing
+}
+
+// identity tells indexes apart by its address, without keeping them in memory.
+type identity byte
+
+// zoneIndex is a trunk, which is compiled as a whole when something in it changes, and a branch for each cluster.
 type zoneIndex struct {
-	apex   string
-	negSOA dns.RR // the SOA record with the TTL of a negative answer
-	nodes  map[string]*node
+	spec     *Zone
+	apex     string
+	negSOA   dns.RR           // the SOA record with the TTL of a negative answer
+	nodes    map[string]*node // of the trunk; names are looked up by node, as the apex here has an old serial
+	top      *node            // the apex
+	branches []*branch        // as spec.clusters
+	fault    error
+	signer   *zoneSigner
 	// maxStale is the shortest MaxStale of the managed sets, 0 without any: after
 	// it this node cannot know which names exist.
 	maxStale time.Duration
 	negative []byte // negSOA on the wire, without its owner
 	signed   bool
-	owners   []string // of NSEC records, in canonical order
+	owners   []string // of NSEC records in the trunk, in canonical order
 	negSigs  []dns.RR // of negSOA
 	hash     uint64   // of the apex, for the rate limit
 	partial  bool     // some names are delegated, or led elsewhere by a DNAME
@@ -37,34 +52,59 @@ type zoneIndex struct {
 
 // node is one existing name: an empty non-terminal has no sets.
 type node struct {
-	name     string
-	zone     *zoneIndex
+	name string
+	traits
+	ready prebuiltSets
+	sets  []*set // ascending by type
+	// strict is the managed set with the shortest MaxStale, nil without any.
+	strict *set
+	watch  atomic.Pointer[spread] // of a change lately; nil for most names
+}
+
+type traits struct {
 	alias    bool // it has a CNAME
 	wildcard bool // there is a name * below it
 	cut      bool // it is delegated: it has NS records and is not the apex
 	dname    bool // what lies below it is elsewhere
 	beyond   bool // it does not belong to the zone as others do: see zoneIndex.exit
-	ready    prebuiltSets
-	sets     []*set // ascending by type
-	// strict is the managed set with the shortest MaxStale, nil without any.
-	strict *set
-	watch  *spread // of a change lately; nil for most names
 }
 
 type set struct {
-	typ                uint16
-	rrs                []dns.RR
-	fallback           []dns.RR
-	sigs, fallbackSigs []dns.RR
-	variants           []variant // what clients get instead of rrs
-	managed            bool
-	cluster            string
-	whenEmpty          Policy
-	maxStale           time.Duration
-	whenStale          Policy
+	typ uint16
 	// broken: a value did not parse. The set is answered with SERVFAIL, because
 	// what remains of it might be misleading.
-	broken bool
+	broken    bool
+	rrs, sigs []dns.RR
+	*rules
+}
+
+// rules say when a set is answered by something else than its records. Sets share those without records of their own.
+type rules struct {
+	terms
+	fallback, fallbackSigs []dns.RR
+	variants               []variant // what clients get instead of rrs
+}
+
+type terms struct {
+	managed   bool
+	cluster   string
+	whenEmpty Policy
+	maxStale  time.Duration
+	whenStale Policy
+}
+
+func (r *rules) bare() bool { return len(r.fallback)+len(r.variants) == 0 }
+
+var noRules rules
+
+// staticSet makes a set of one record or more.
+func staticSet(rrs ...dns.RR) *set {
+	return &set{typ: rrs[0].Header().Rrtype, rrs: rrs, rules: &noRules}
+}
+
+func (n *node) insert(s *set) {
+	n.sets = append(n.sets, s)
+	slices.SortFunc(n.sets, func(a, b *set) int { return int(a.typ) - int(b.typ) })
 }
 
 func (n *node) find(typ uint16) *set {
@@ -74,88 +114,6 @@ func (n *node) find(typ uint16) *set {
 		}
 	}
 	return nil
-}
-
-// compile makes the index of v. It always returns an index that can be served;
-// the error, if any, joins the faults that it found and what became of them.
-//
-// cache holds signatures that were made before; it may be nil.
-func compile(v *View, cache *signatureCache) (*index, error) {
-	ix := &index{view: v, zones: make(map[string]*zoneIndex, len(v.Zones))}
-	var faults []error
-	for i := range v.Zones {
-		z, err := compileZone(&v.Zones[i], cache)
-		if err != nil {
-			faults = append(faults, err)
-		}
-		if z == nil {
-			continue
-		}
-		if ix.zones[z.apex] != nil {
-			faults = append(faults, fmt.Errorf("zone %s appears twice in the view; the first one is served", z.apex))
-			continue
-		}
-		ix.zones[z.apex] = z
-	}
-	ix.gather()
-	return ix, errors.Join(faults...)
-}
-
-// gather makes one table of the names of all zones. A name at or below the apex of
-// a longer zone belongs to that one.
-func (ix *index) gather() {
-	size := 0
-	for _, z := range ix.zones {
-		size += len(z.nodes)
-	}
-	ix.names = make(map[string]*node, size)
-	for _, z := range ix.zones {
-		for name, n := range z.nodes {
-			if ix.zoneOf(name) != z {
-				continue
-			}
-			n.zone, n.alias, n.wildcard = z, n.find(dns.TypeCNAME) != nil, z.nodes["*."+name] != nil
-			n.beyond = z.exit(name) != nil
-			ix.names[name] = n
-		}
-	}
-}
-
-func compileZone(spec *Zone, cache *signatureCache) (*zoneIndex, error) {
-	apex := fqdn(spec.Name)
-	if err := checkName(apex, false); err != nil {
-		return nil, fmt.Errorf("zone %q is not served: %w", spec.Name, err)
-	}
-	z := &zoneIndex{apex: apex, nodes: make(map[string]*node)}
-	var faults []error
-	for _, rs := range apexSets(spec) {
-		if err := z.add(rs); err != nil {
-			faults = append(faults, err)
-		}
-	}
-	soa := z.nodes[apex].find(dns.TypeSOA)
-	if soa.broken {
-		return nil, fmt.Errorf("zone %s is not served: %w", apex, errors.Join(faults...))
-	}
-	z.negSOA = dns.Copy(soa.rrs[0])
-	z.negSOA.Header().Ttl = min(spec.TTL, spec.NegativeTTL)
-	z.negative = packNegative(z.negSOA)
-	z.hash = maphash.String(limitSeed, apex)
-	for i := range spec.Records {
-		if err := z.add(&spec.Records[i]); err != nil {
-			faults = append(faults, err)
-		}
-	}
-	signer, err := newZoneSigner(spec, cache)
-	if err != nil {
-		return nil, fmt.Errorf("zone %s is not served, as resolvers would take unsigned answers for forged: %w", apex, err)
-	}
-	if signer != nil {
-		if err := z.signZone(signer, spec.NSTTL, z.negSOA.Header().Ttl); err != nil {
-			return nil, err
-		}
-	}
-	return z, errors.Join(faults...)
 }
 
 // REFRESH, RETRY and EXPIRE in seconds, for secondaries. RFC 1912 section 2.2 has ranges for zones that people
@@ -178,7 +136,7 @@ func apexSets(z *Zone) []*RRset {
 		admin = "hostmaster." + apex
 	}
 	timers := staticTimers
-	if slices.ContainsFunc(z.Records, func(rs RRset) bool { return rs.Managed }) {
+	if len(z.clusters) > 0 || slices.ContainsFunc(z.Records, func(rs RRset) bool { return rs.Managed }) {
 		timers = managedTimers
 	}
 	soa := fmt.Sprintf("%s %s %d %s %d", mname, admin, z.Serial, timers, z.NegativeTTL)
@@ -187,7 +145,7 @@ func apexSets(z *Zone) []*RRset {
 	for _, n := range z.NS {
 		name := fqdn(n.Name)
 		ns.Values = append(ns.Values, name)
-		if !within(name, apex) {
+		if !within(name, apex) || z.above(name) != nil {
 			continue
 		}
 		a := &RRset{Name: name, Type: dns.TypeA, TTL: z.NSTTL}
@@ -215,10 +173,10 @@ func (z *zoneIndex) add(rs *RRset) error {
 	if n.find(rs.Type) != nil {
 		return fmt.Errorf("zone %s: %s %s appears twice in the view; the first one is served", z.apex, name, typeName(rs.Type))
 	}
-	s := &set{
-		typ: rs.Type, managed: rs.Managed, cluster: rs.Cluster,
+	s := &set{typ: rs.Type, rules: &rules{terms: terms{
+		managed: rs.Managed, cluster: rs.Cluster,
 		whenEmpty: rs.WhenEmpty, maxStale: rs.MaxStale, whenStale: rs.WhenStale,
-	}
+	}}}
 	if s.maxStale <= 0 {
 		s.maxStale = DefaultMaxStale
 	}
@@ -239,8 +197,11 @@ func (z *zoneIndex) add(rs *RRset) error {
 	if len(rs.Values) == 0 && !rs.Managed {
 		return nil // the name exists, the type does not
 	}
-	n.sets = append(n.sets, s)
-	slices.SortFunc(n.sets, func(a, b *set) int { return int(a.typ) - int(b.typ) })
+	if len(n.sets) > 0 && n.sets[0].terms == s.terms && n.sets[0].bare() && s.bare() {
+		s.rules = n.sets[0].rules
+	}
+	n.insert(s)
+	n.alias = n.alias || rs.Type == dns.TypeCNAME
 	n.cut = n.cut || rs.Type == dns.TypeNS && name != z.apex
 	n.dname = n.dname || rs.Type == dns.TypeDNAME
 	z.partial = z.partial || n.cut || n.dname
@@ -266,7 +227,8 @@ func (z *zoneIndex) ensure(name string) *node {
 	n = &node{name: name}
 	z.nodes[name] = n
 	if name != z.apex {
-		z.ensure(parent(name))
+		above := z.ensure(parent(name))
+		above.wildcard = above.wildcard || strings.HasPrefix(name, "*.")
 	}
 	return n
 }

@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/miekg/dns"
@@ -12,6 +13,7 @@ import (
 type prebuilt struct {
 	body       []byte
 	an, ns, ar uint16
+	behind     *spread // of the name that an alias leads to
 }
 
 // prebuiltSet is what a node has been asked for so far. It is made on demand, so
@@ -20,6 +22,8 @@ type prebuiltSet struct {
 	typ   uint16
 	do    bool
 	reply *prebuilt // nil: the slow path answers
+	// of is the one index for which a reply holds that tells of more than the node, which outlives it; nil for others.
+	of *identity
 }
 
 type prebuiltSets = atomic.Pointer[[]prebuiltSet]
@@ -34,16 +38,23 @@ func (ix *index) prebuiltFor(name string, n *node, typ uint16, do bool) *prebuil
 		known := n.ready.Load()
 		if known != nil {
 			for i := range *known {
-				if (*known)[i].typ == typ && (*known)[i].do == do {
-					return (*known)[i].reply
+				if k := &(*known)[i]; k.typ == typ && k.do == do && (k.of == nil || k.of == ix.id) {
+					return k.reply
 				}
 			}
 		}
 		var next []prebuiltSet
 		if known != nil {
-			next = append(next, *known...)
+			next = slices.DeleteFunc(slices.Clone(*known), func(k prebuiltSet) bool { return k.typ == typ && k.do == do })
 		}
-		next = append(next, prebuiltSet{typ, do, ix.pack(name, typ, do)})
+		made := prebuiltSet{typ, do, ix.pack(name, typ, do), ix.id}
+		if made.reply != nil {
+			made.reply.behind = ix.watchBehind(n)
+			if !n.alias && made.reply.ns == 0 && (typ == dns.TypeA || typ == dns.TypeAAAA || typ == dns.TypeTXT) {
+				made.of = nil
+			}
+		}
+		next = append(next, made)
 		if n.ready.CompareAndSwap(known, &next) {
 			return next[len(next)-1].reply
 		}
@@ -63,7 +74,7 @@ func (ix *index) pack(name string, typ uint16, do bool) *prebuilt {
 		return nil
 	}
 	return &prebuilt{
-		body: out[headerSize+len(name)+1+4:],
+		body: slices.Clone(out[headerSize+len(name)+1+4:]),
 		an:   uint16(len(a.answer)), ns: uint16(len(a.authority)), ar: uint16(len(a.additional)),
 	}
 }

@@ -1,7 +1,10 @@
 package dnsfailover
 
 import (
+	"cmp"
+	"iter"
 	"net/netip"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -41,9 +44,9 @@ type spread struct {
 }
 
 // saw notes that a resolver has asked. A reader never waits here for another one: a resolver
-// that is missed asks again.
+// that is missed asks again. w may be nil.
 func (w *spread) saw(client netip.Addr) {
-	if !w.mu.TryLock() {
+	if w == nil || !w.mu.TryLock() {
 		return
 	}
 	defer w.mu.Unlock()
@@ -90,43 +93,79 @@ func (s *Server) Propagation() []Spread {
 // that changed a short while ago.
 func (s *Server) watch(old, next *index) {
 	now := time.Now()
-	for name, n := range next.names {
-		before := old.names[name]
-		if n.strict == nil || before == nil {
-			continue
-		}
+	var fresh []*spread
+	for before, n := range next.changed(old) {
 		if ttl, same := sameAnswers(before, n); !same {
-			n.watch = &spread{Spread: Spread{Name: name, Index: next.view.Index, At: now, TTL: ttl}, seen: map[netip.Addr]time.Duration{}}
-			s.spreads.mu.Lock()
-			s.spreads.list = append(s.spreads.list, n.watch)
-			s.spreads.list = s.spreads.list[max(0, len(s.spreads.list)-maxSpreads):]
-			s.spreads.mu.Unlock()
-		} else if before.watch != nil && now.Sub(before.watch.At) < watchTime {
-			n.watch = before.watch
+			fresh = append(fresh, &spread{Spread: Spread{Name: n.name, Index: next.view.Index, At: now, TTL: ttl}, seen: map[netip.Addr]time.Duration{}})
+		}
+		if len(fresh) == maxSpreads {
+			break
 		}
 	}
-	for _, n := range next.names {
-		if n.alias && n.watch == nil { // who asks for the alias fetches what it leads to
-			n.watch = next.watchBehind(n)
+	s.spreads.mu.Lock()
+	defer s.spreads.mu.Unlock()
+	list := append(s.spreads.list, fresh...)
+	dropped := max(0, len(list)-maxSpreads)
+	for i, w := range list {
+		switch n := next.node(w.Name); {
+		case n == nil:
+		case i < dropped || now.Sub(w.At) >= watchTime:
+			n.watch.CompareAndSwap(w, nil)
+		case !slices.ContainsFunc(list[i+1:], func(later *spread) bool { return later.Name == w.Name }):
+			n.watch.Store(w)
+		}
+	}
+	s.spreads.list = list[dropped:]
+}
+
+// changed yields the managed names that an earlier index has too and that may differ: as they were, and as they are.
+func (ix *index) changed(old *index) iter.Seq2[*node, *node] {
+	return func(yield func(before, n *node) bool) {
+		for apex, z := range ix.zones {
+			each := func(before, nodes map[string]*node) bool {
+				for name, n := range nodes {
+					if n.strict != nil && before[name] != nil && ix.zoneOf(name) == z && !yield(before[name], n) {
+						return false
+					}
+				}
+				return true
+			}
+			was := old.zones[apex]
+			if was == nil {
+				continue
+			}
+			if !z.sameTrunk(was) && !each(was.nodes, z.nodes) {
+				return
+			}
+			for _, pair := range z.replaced(was) {
+				if pair[0] == nil || pair[1] == nil || reflect.DeepEqual(pair[0].cluster, pair[1].cluster) {
+					continue
+				}
+				before, _ := pair[0].cluster.nodes("")
+				if nodes, _ := pair[1].cluster.nodes(""); !each(before, nodes) {
+					return
+				}
+			}
 		}
 	}
 }
 
+// watchBehind returns the change that an alias leads to, or nil: who asks for the alias fetches that.
 func (ix *index) watchBehind(n *node) *spread {
 	for range maxChain {
 		s := n.find(dns.TypeCNAME)
 		if s == nil || len(s.rrs) == 0 {
 			return nil
 		}
-		n = ix.names[fqdn(s.rrs[0].(*dns.CNAME).Target)]
-		if n == nil || n.watch != nil {
+		n = ix.node(fqdn(s.rrs[0].(*dns.CNAME).Target))
+		if n == nil || n.watch.Load() != nil {
 			break
 		}
 	}
 	if n == nil {
 		return nil
 	}
-	return n.watch
+	return n.watch.Load()
 }
 
 // sameAnswers compares the address records of a name. ttl is that of the old ones.
@@ -152,7 +191,9 @@ func (ix *index) asked(query []byte, client netip.Addr) {
 	if ix == nil || len(query) < headerSize+5 || !q.parseName(query) {
 		return
 	}
-	if n := ix.names[string(q.name[:q.nameLen])]; n != nil && n.watch != nil {
-		n.watch.saw(client)
+	if z := locate(ix, q.name[:q.nameLen]); z != nil {
+		if n := nodeIn(z, q.name[:q.nameLen]); n != nil {
+			cmp.Or(n.watch.Load(), ix.watchBehind(n)).saw(client)
+		}
 	}
 }

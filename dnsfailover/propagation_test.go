@@ -75,16 +75,16 @@ func TestPropagationIsBounded(t *testing.T) {
 		}
 		s.publish(view)
 	}
-	n := s.current.Load().ix.names["primary.pg.example.test."]
+	n := s.current.Load().ix.names()["primary.pg.example.test."]
 	for i := range 2 * maxSpreadSeen {
-		n.watch.saw(netip.AddrFrom4([4]byte{10, 9, byte(i >> 8), byte(i)}))
+		n.watch.Load().saw(netip.AddrFrom4([4]byte{10, 9, byte(i >> 8), byte(i)}))
 	}
 	got := s.Propagation()
 	if len(got) != maxSpreads {
 		t.Errorf("%d changes are kept", len(got))
 	}
 	for _, sp := range got {
-		if sp.Index == n.watch.Index && sp.Name == n.watch.Name && (len(sp.Resolvers) != maxSpreadSeen || sp.More != maxSpreadSeen) {
+		if sp.Index == n.watch.Load().Index && sp.Name == n.watch.Load().Name && (len(sp.Resolvers) != maxSpreadSeen || sp.More != maxSpreadSeen) {
 			t.Errorf("%d resolvers are kept, %d counted", len(sp.Resolvers), sp.More)
 		}
 	}

@@ -105,7 +105,7 @@ func TestNoAnswerNamesAFencedTarget(t *testing.T) {
 			fencedStates++
 		}
 		names := []string{"nothing.at.all.example.test."}
-		for name := range ix.zones["example.test."].nodes {
+		for name := range ix.zones["example.test."].names() {
 			names = append(names, name)
 		}
 		slices.Sort(names)

@@ -73,16 +73,6 @@ func resolveFor(ix *index, age time.Duration, q dns.Question, do bool, client ne
 	return r.out
 }
 
-// zoneOf returns the zone with the longest apex at or above name, nil if none.
-func (ix *index) zoneOf(name string) *zoneIndex {
-	for off, end := 0, false; !end; off, end = dns.NextLabel(name, off) {
-		if z := ix.zones[name[off:]]; z != nil {
-			return z
-		}
-	}
-	return nil
-}
-
 type resolution struct {
 	ix     *index
 	age    time.Duration
@@ -127,7 +117,7 @@ func (r *resolution) step(z *zoneIndex, owner, name string, qtype uint16) (next 
 	r.out.answer = append(r.out.answer, owned(rrs, owner, name)...)
 	if r.do && z.signed {
 		r.out.answer = append(r.out.answer, owned(sigs, owner, name)...)
-		if z.nodes[name] == nil { // from a wildcard: the name itself must be shown not to exist
+		if z.node(name) == nil { // from a wildcard: the name itself must be shown not to exist
 			r.out.authority = append(r.out.authority, z.denial(name)...)
 		}
 	}
@@ -141,15 +131,15 @@ func (r *resolution) step(z *zoneIndex, owner, name string, qtype uint16) (next 
 // lookup returns the node that answers for name: the name's own, or that of the
 // wildcard below its closest encloser (RFC 4592).
 func (z *zoneIndex) lookup(name string) (*node, bool) {
-	if n := z.nodes[name]; n != nil {
+	if n := z.node(name); n != nil {
 		return n, true
 	}
 	for off, end := dns.NextLabel(name, 0); !end; off, end = dns.NextLabel(name, off) {
 		encloser := name[off:]
-		if z.nodes[encloser] == nil {
+		if z.node(encloser) == nil {
 			continue
 		}
-		n := z.nodes["*."+encloser]
+		n := z.node("*." + encloser)
 		return n, n != nil
 	}
 	return nil, false
@@ -225,7 +215,7 @@ func (r *resolution) negative(z *zoneIndex, name string) {
 	}
 	proof := z.denial(name)
 	r.out.authority = append(r.out.authority, proof...)
-	if z.nodes[name] == nil { // the wildcard exists without the type
+	if z.node(name) == nil { // the wildcard exists without the type
 		if wild := z.denial("*." + z.encloser(name)); wild[0] != proof[0] {
 			r.out.authority = append(r.out.authority, wild...)
 		}
@@ -242,7 +232,7 @@ func (r *resolution) soa(z *zoneIndex) {
 
 // encloser returns the closest name above name that exists.
 func (z *zoneIndex) encloser(name string) string {
-	for name = parent(name); z.nodes[name] == nil && name != z.apex; {
+	for name = parent(name); z.node(name) == nil && name != z.apex; {
 		name = parent(name)
 	}
 	return name

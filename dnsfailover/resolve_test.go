@@ -103,7 +103,7 @@ func allRecords(ix *index) []string {
 	var out []string
 	for _, z := range ix.zones {
 		out = append(out, z.negSOA.String())
-		for _, n := range z.nodes {
+		for _, n := range z.names() {
 			for _, s := range n.sets {
 				for _, rr := range slices.Concat(s.rrs, s.fallback) {
 					out = append(out, rr.String())

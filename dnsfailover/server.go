@@ -55,27 +55,26 @@ type Config struct {
 
 // Server answers DNS queries from the newest view of its Source.
 type Server struct {
-	cfg        Config
-	responder  responder
-	metrics    *metrics
-	tallies    *tallies
-	cookies    *cookies
-	limiter    *limiter
-	keys       keyring
-	writers    keyring // of Config.Updates
-	spreads    spreads
-	updates    chan struct{} // slots of those under way
-	notifiers  []*notifier
-	signatures signatureCache
-	began      time.Time
-	current    atomic.Pointer[published]
-	ready      chan struct{}
-	running    atomic.Bool
-	addrs      []netip.AddrPort // written before ready is closed
-	tlsAddrs   []netip.AddrPort // likewise
-	lobby      lobby.Lobby
-	pace       lobby.Pace // of updates and transfers
-	warnings   lobby.Pace // lines in the log about updates
+	cfg       Config
+	responder responder
+	metrics   *metrics
+	tallies   *tallies
+	cookies   *cookies
+	limiter   *limiter
+	keys      keyring
+	writers   keyring // of Config.Updates
+	spreads   spreads
+	updates   chan struct{} // slots of those under way
+	notifiers []*notifier
+	began     time.Time
+	current   atomic.Pointer[published]
+	ready     chan struct{}
+	running   atomic.Bool
+	addrs     []netip.AddrPort // written before ready is closed
+	tlsAddrs  []netip.AddrPort // likewise
+	lobby     lobby.Lobby
+	pace      lobby.Pace // of updates and transfers
+	warnings  lobby.Pace // lines in the log about updates
 }
 
 // published is an index and when it was put in place.
@@ -220,9 +219,11 @@ func (s *Server) follow(ctx context.Context) {
 	var work duty
 	for {
 		changed := s.cfg.Source.Changed() // before View, so that no change is missed
-		began := time.Now()
+		began, before := time.Now(), s.current.Load()
 		s.publish(s.cfg.Source.View())
-		time.Sleep(work.rest(began))
+		if s.current.Load() != before {
+			time.Sleep(max(work.rest(began), viewGap))
+		}
 		select {
 		case <-changed:
 		case <-roll.C:
@@ -245,8 +246,11 @@ func (s *Server) publish(v *View) {
 			"index", v.Index, "serving", old.ix.view.Index)
 		return
 	}
-	s.signatures.next()
-	ix, err := compile(v, &s.signatures)
+	var before *index
+	if old != nil {
+		before = old.ix
+	}
+	ix, err := compile(v, before)
 	s.metrics.faults.Set(0)
 	if err != nil {
 		s.metrics.faults.Set(1)

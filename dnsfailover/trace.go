@@ -131,7 +131,7 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 	if s == nil {
 		s = n.find(dns.TypeCNAME)
 	}
-	rs := ix.declared(z.apex, n.name, s)
+	rs := z.declared(n.name, s)
 	switch {
 	case s == nil:
 		st.How = from + "the name exists and has no such record"
@@ -155,15 +155,14 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 }
 
 // declared returns the set of the view that an indexed one was made from.
-func (ix *index) declared(apex, name string, s *set) *RRset {
-	for i := range ix.view.Zones {
-		if fqdn(ix.view.Zones[i].Name) != apex || s == nil {
-			continue
-		}
-		for j := range ix.view.Zones[i].Records {
-			if rs := &ix.view.Zones[i].Records[j]; rs.Type == s.typ && fqdn(rs.Name) == name {
-				return rs
-			}
+func (z *zoneIndex) declared(name string, s *set) *RRset {
+	sets := z.spec.Records
+	if c := z.spec.above(name); c != nil {
+		sets, _ = c.sets()
+	}
+	for i := range sets {
+		if rs := &sets[i]; s != nil && rs.Type == s.typ && fqdn(rs.Name) == name {
+			return rs
 		}
 	}
 	return nil

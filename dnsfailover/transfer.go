@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"net/netip"
 	"slices"
 
@@ -126,31 +127,49 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 // stream sends a zone, or what has changed in it.
 func (s *Server) stream(req *dns.Msg, z *zoneIndex, h *history, sig *signature, write func([]byte) error) error {
 	soa := z.soa()
-	rrs := append(z.records(), soa)
+	rrs := z.transferred() // each is sent as it is made: a large zone takes seconds to sign
 	if has, asks := knownSerial(req); asks {
 		if has == soa.Serial {
-			rrs = []dns.RR{soa}
-		} else if changes, ok := h.since(has); ok && len(changes)+2 < len(rrs) {
-			rrs = append(append([]dns.RR{soa}, changes...), soa)
+			rrs = slices.Values([]dns.RR{})
+		} else if changes, ok := h.since(has); ok && longer(rrs, len(changes)+1) {
+			rrs = slices.Values(append([]dns.RR{soa}, changes...))
 		}
 	}
-	for first := true; len(rrs) > 0; first = false {
+	var answer []dns.RR
+	size, question := 0, req.Question
+	flush := func() error {
 		reply := new(dns.Msg).SetReply(req)
 		reply.Authoritative, reply.Compress, reply.RecursionDesired = true, true, false
-		if !first {
-			reply.Question = nil
+		reply.Question, reply.Answer = question, answer
+		size, question, answer = 0, nil, nil
+		return s.send(reply, sig, write)
+	}
+	add := func(rr dns.RR) (err error) {
+		if size > 0 && size+dns.Len(rr) >= transferMax {
+			err = flush()
 		}
-		size, n := 0, 0
-		for n < len(rrs) && (n == 0 || size+dns.Len(rrs[n]) < transferMax) {
-			size += dns.Len(rrs[n])
-			n++
-		}
-		reply.Answer, rrs = rrs[:n:n], rrs[n:]
-		if err := s.send(reply, sig, write); err != nil {
+		size, answer = size+dns.Len(rr), append(answer, rr)
+		return err
+	}
+	for rr := range rrs {
+		if err := add(rr); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := add(soa); err != nil {
+		return err
+	}
+	return flush()
+}
+
+// longer says whether there are more than n records.
+func longer(rrs iter.Seq[dns.RR], n int) bool {
+	for range rrs {
+		if n--; n < 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // knownSerial returns the serial that an IXFR client has, RFC 1995 section 3.

@@ -193,7 +193,7 @@ func (z *zoneIndex) prerequisites(rrs []dns.RR) int {
 
 // present returns whether a name has records, and those of one type.
 func (z *zoneIndex) present(name string, typ uint16) (used bool, rrs []dns.RR) {
-	n := z.nodes[name]
+	n := z.node(name)
 	if n == nil {
 		return false, nil
 	}

@@ -58,13 +58,14 @@ type Zone struct {
 	Name        string
 	Serial      uint32 // SOA serial: from the log, the same on every node
 	NS          []NameServer
-	Admin       string // SOA RNAME, as a domain name
-	TTL         uint32 // seconds; of the SOA record
-	NegativeTTL uint32 // seconds; SOA MINIMUM
-	NSTTL       uint32 // seconds; of NS records and of the name servers' addresses
-	Records     []RRset
+	Admin       string       // SOA RNAME, as a domain name
+	TTL         uint32       // seconds; of the SOA record
+	NegativeTTL uint32       // seconds; SOA MINIMUM
+	NSTTL       uint32       // seconds; of NS records and of the name servers' addresses
+	Records     []RRset      // static ones and those of pools; Sets has those of clusters too
 	Keys        []SigningKey // DNSSEC; none: the zone is not signed
 	SignedAt    time.Time    // signatures are valid from about then on; from the log, as Serial
+	roster
 }
 
 // NameServer is one name server of a zone. Addrs are published only when Name

@@ -82,7 +82,7 @@ func TestDenialsAreTrueAtRandom(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name := range ix.zones["example.test."].nodes {
+		for name := range ix.zones["example.test."].names() {
 			for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeMX, dns.TypeHTTPS, dns.TypeCNAME, dns.TypeSRV} {
 				a := resolveFor(ix, 0, dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}, true, testClient)
 				if a.rcode != dns.RcodeSuccess {
@@ -94,7 +94,7 @@ func TestDenialsAreTrueAtRandom(t *testing.T) {
 						last = fqdn(alias.Target)
 					}
 				}
-				proof := ix.zones["example.test."].nodes[last].find(dns.TypeNSEC)
+				proof := ix.zones["example.test."].names()[last].find(dns.TypeNSEC)
 				if proof == nil {
 					if len(a.answer) == 0 && slices.ContainsFunc(a.authority, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeNSEC }) {
 						denied++

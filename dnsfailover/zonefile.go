@@ -31,25 +31,27 @@ func (v *View) WriteZone(w io.Writer, zone string) error {
 	}
 	out := bufio.NewWriter(w)
 	fmt.Fprintf(out, "; zone %s at log index %d, serial %d\n$ORIGIN %s\n", name, v.Index, spec.Serial, name)
-	soa := z.nodes[name].find(dns.TypeSOA)
+	soa := z.top.find(dns.TypeSOA)
 	fmt.Fprintln(out, soa.rrs[0]) // RFC 1035 section 5.2 puts it first
 	managed := make(map[setKey]*RRset)
-	for i := range spec.Records {
-		if rs := &spec.Records[i]; rs.Managed {
-			managed[setKey{fqdn(rs.Name), rs.Type}] = rs
+	note := func(sets []RRset) {
+		for i := range sets {
+			if rs := &sets[i]; rs.Managed {
+				managed[setKey{fqdn(rs.Name), rs.Type}] = rs
+			}
 		}
 	}
-	owners := make([]string, 0, len(z.nodes))
-	for owner := range z.nodes {
-		owners = append(owners, owner)
-	}
-	slices.SortFunc(owners, compareNames)
-	for _, owner := range owners {
-		for _, s := range z.nodes[owner].sets {
-			if s == soa {
-				continue
+	note(spec.Records)
+	for n := range z.all() {
+		if c := spec.above(n.name); c != nil && c.first == n.name {
+			sets, _ := c.sets()
+			note(sets)
+		}
+		for _, s := range n.sets {
+			if key := (setKey{n.name, s.typ}); s != soa {
+				writeSet(out, n.name, s, managed[key])
+				delete(managed, key)
 			}
-			writeSet(out, owner, s, managed[setKey{owner, s.typ}])
 		}
 	}
 	return errors.Join(out.Flush(), fault)
@@ -79,14 +81,15 @@ func writeSet(out *bufio.Writer, owner string, s *set, rs *RRset) {
 
 // compareNames orders names as RFC 4034 section 6.1 does: by label, from the right.
 func compareNames(a, b string) int {
-	x, y := dns.SplitDomainName(a), dns.SplitDomainName(b)
-	for len(x) > 0 && len(y) > 0 {
-		if c := strings.Compare(plainLabel(x[len(x)-1]), plainLabel(y[len(y)-1])); c != 0 {
-			return c
+	for len(a) > 1 && len(b) > 1 {
+		var x, y string
+		a, x = split(a, "")
+		b, y = split(b, "")
+		if x != y {
+			return strings.Compare(plainLabel(x), plainLabel(y))
 		}
-		x, y = x[:len(x)-1], y[:len(y)-1]
 	}
-	return len(x) - len(y)
+	return max(len(a), 1) - max(len(b), 1)
 }
 
 // plainLabel returns a label of a canonical name as it is on the wire.

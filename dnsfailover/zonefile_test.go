@@ -18,7 +18,7 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := make(map[string]bool)
-	for _, n := range mustCompile(t, view).zones["example.test."].nodes {
+	for _, n := range mustCompile(t, view).zones["example.test."].names() {
 		for _, s := range n.sets {
 			for _, rr := range s.rrs {
 				want[rr.String()] = true

@@ -105,7 +105,7 @@ func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 		return 0, errors.Join(fmt.Errorf("zone %s is not served", zone), err)
 	}
 	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
-	for _, set := range view.Zones[at].Records {
+	for set := range view.Zones[at].Sets() {
 		out = max(out, set.TTL)
 	}
 	return time.Duration(out) * time.Second, nil

@@ -2,6 +2,7 @@ package zones
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"quorate/dnsfailover"
@@ -81,12 +82,11 @@ func checkMembers(cfg *witness.Config) []witness.Fault {
 // taken says which static records stand where the names of a cluster are, or give them away.
 func taken(cfg *witness.Config, z *witness.ZoneSpec, records []dnsfailover.RRset) []string {
 	var out []string
-	for _, c := range cfg.Clusters {
-		if c.Zone == "" || absolute(c.Zone) != absolute(z.Name) {
-			continue
-		}
-		origin := strings.ToLower(c.Name) + "." + absolute(z.Name)
-		for _, rs := range records {
+	near := byLabel(z, records)
+	for i := range cfg.Clusters {
+		c := &cfg.Clusters[i]
+		for _, rs := range near(c) {
+			origin := strings.ToLower(c.Name) + "." + absolute(z.Name)
 			switch {
 			case strings.HasSuffix(rs.Name, "."+origin):
 				out = append(out, fmt.Sprintf("%s: the names below %s belong to cluster %s", rs.Name, origin, c.Name))
@@ -96,6 +96,25 @@ func taken(cfg *witness.Config, z *witness.ZoneSpec, records []dnsfailover.RRset
 		}
 	}
 	return out
+}
+
+// byLabel returns a function that finds the records of a zone which may be in the way of a cluster, without looking at all.
+func byLabel(z *witness.ZoneSpec, records []dnsfailover.RRset) func(*witness.ClusterSpec) []*dnsfailover.RRset {
+	apex, at := absolute(z.Name), map[string][]*dnsfailover.RRset{}
+	for i := range records {
+		if rs := &records[i]; rs.Name != apex || rs.GivesAway(apex) {
+			name := strings.TrimSuffix(rs.Name, "."+apex)
+			label := name[strings.LastIndexByte(name, '.')+1:] // "" of the apex
+			at[label] = append(at[label], rs)
+		}
+	}
+	return func(c *witness.ClusterSpec) []*dnsfailover.RRset {
+		found := slices.Concat(at[""], at[strings.ToLower(c.Name[strings.LastIndexByte(c.Name, '.')+1:])])
+		if len(found) == 0 || c.Zone == "" || absolute(c.Zone) != apex {
+			return nil
+		}
+		return found
+	}
 }
 
 // Declared returns the declared zone called name, or nil.

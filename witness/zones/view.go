@@ -14,8 +14,8 @@ import (
 	"quorate/witness"
 )
 
-// Builder makes views, and keeps what it has read of the configuration from one to the
-// next. The zero value is ready.
+// Builder makes views, and makes each of the one before and what has changed since. Its states
+// are those of one log. The zero value is ready.
 type Builder struct {
 	Keys map[string][]dnsfailover.SigningKey // by zone; the same on all witnesses
 	// Catalog is the name of a zone that lists all others for secondaries; "" = none.
@@ -25,6 +25,7 @@ type Builder struct {
 
 	mu    sync.Mutex
 	texts map[string]text // by zone
+	last  *follower
 }
 
 // ErrKey says that a key cannot be opened: the view is worth another try with other data keys.
@@ -33,6 +34,8 @@ var ErrKey = errors.New("its keys cannot be opened yet")
 // View translates a state into what is answered for it. The error joins what is not
 // served as declared; the view is never nil.
 func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	var zones []dnsfailover.ZoneSpec
 	var fault error
 	for i := range s.Config.Zones {
@@ -51,19 +54,10 @@ func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 	if b.Catalog != "" && len(zones) > 0 {
 		zones = append(zones, dnsfailover.CatalogZone(b.Catalog, s.CatalogSerial(), zones))
 	}
-	var clusters []dnsfailover.ClusterView
-	for _, c := range s.Clusters() {
-		if c.Spec.Zone != "" {
-			clusters = append(clusters, clusterView(s, c))
-		}
+	if b.last == nil || !b.last.follow(s) {
+		b.last = newFollower(s, zones)
 	}
-	var pools []dnsfailover.PoolView
-	off := s.OffAddresses()
-	for _, p := range s.Pools() {
-		pools = append(pools, poolView(s, p, off))
-	}
-	view, err := dnsfailover.Build(s.DNSIndex, zones, clusters, pools...)
-	view.Withhold(off)
+	view, err := b.last.editor.View(s.DNSIndex, zones, b.last.views, b.last.off)
 	return view, errors.Join(fault, err)
 }
 
@@ -75,8 +69,6 @@ type text struct {
 
 // read returns the static records of a zone. It reads them when they have changed.
 func (b *Builder) read(s *witness.State, z *witness.ZoneSpec) []dnsfailover.RRset {
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	name, written := absolute(z.Name), s.Written(z.Name)
 	if t, ok := b.texts[name]; ok && t.declared == z.Records && t.written == written {
 		return t.records
@@ -156,7 +148,7 @@ func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 // the member itself reports.
 func target(s *witness.State, c *witness.Cluster, m witness.MemberSpec) dnsfailover.Target {
 	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.Data}
-	if h := s.Config.Host(m.Host); h != nil {
+	if h := s.HostSpec(m.Host); h != nil {
 		for _, a := range h.Addresses {
 			if addr, err := netip.ParseAddr(a); err == nil {
 				t.Addrs = append(t.Addrs, addr)

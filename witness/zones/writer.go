@@ -110,8 +110,9 @@ func unclaimed(cfg *witness.Config, z *witness.ZoneSpec, written []dnsfailover.R
 	zone := spec(z)
 	zone.Records = written
 	var clusters []dnsfailover.ClusterView
-	for _, c := range cfg.Clusters {
-		if c.Zone != "" && absolute(c.Zone) == absolute(z.Name) {
+	near := byLabel(z, written)
+	for i := range cfg.Clusters {
+		if c := &cfg.Clusters[i]; len(near(c)) > 0 {
 			clusters = append(clusters, dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone})
 		}
 	}

@@ -1,0 +1,174 @@
+package dnsfailover
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+// world is what views are made of, and a server that has followed all its changes.
+type world struct {
+	index    uint64
+	zones    []ZoneSpec
+	clusters []ClusterView
+	pools    []PoolView
+	off      []netip.Addr
+	editor   *Editor
+	server   *Server
+}
+
+func newWorld(t *testing.T, zones []ZoneSpec, clusters []ClusterView) *world {
+	s, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: new(StaticSource), Transfer: Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &world{zones: zones, clusters: clusters, editor: NewEditor(zones, clusters), server: s}
+}
+
+func (w *world) publish() (*published, error) {
+	w.index++
+	view, err := w.editor.View(w.index, w.zones, w.pools, w.off)
+	w.server.publish(view)
+	return w.server.current.Load(), err
+}
+
+// whole compiles the world from nothing and without branches: all sets are records of their zone, and every
+// fenced address is withheld from all of them.
+func (w *world) whole(t *testing.T) (*index, error) {
+	e := NewEditor(w.zones, w.clusters)
+	view, err := e.View(w.index, w.zones, w.pools, w.off)
+	for _, c := range e.clusters {
+		c.banned, c.withheld = e.banned, e.withheld
+	}
+	for i := range view.Zones {
+		z := &view.Zones[i]
+		z.Records, z.roster = slices.Collect(z.Sets()), roster{}
+	}
+	return mustCompile(t, view), err
+}
+
+func (w *world) change(t *testing.T, g gen) {
+	zones, clusters := g.state()
+	i, z := g.IntN(len(w.clusters)), &w.zones[0]
+	switch c := &w.clusters[i]; g.IntN(14) {
+	case 0:
+		w.off = g.addrs()
+	case 1:
+		all := []PoolTarget{{Name: "a", Addrs: g.addrs(), Fenced: g.IntN(3) == 0}, {Name: "b", Addrs: g.addrs()}}
+		w.pools = []PoolView{{Name: "p", Zone: z.Name, Record: "c1", Choice: ChoiceWeighted, All: all, Targets: all[g.IntN(3):]}}
+	case 2:
+		name := []string{"c0", "c0a", "x.c0a", "x.c1", "a"}[g.IntN(5)]
+		z.Records = append(zones[0].Records[:g.IntN(8)], RRset{Name: name, Type: dns.TypeMX, Values: []string{"1 primary.c0"}},
+			RRset{Name: "b", Type: dns.TypeCNAME, Values: []string{"primary.c1"}})
+	case 3:
+		z.Keys, z.SignedAt = testKeys(t)[:g.IntN(2)], time.Unix(1e9+g.Int64N(2)*1e5, 0)
+	case 4:
+		copy(clusters, w.clusters)
+		w.clusters, w.editor = clusters, NewEditor(w.zones, clusters)
+		return
+	case 5:
+		clusters[0].Name = c.Name
+		*c = clusters[0]
+	case 6:
+		c.Primary = &Target{Name: "z", Addrs: g.addrs(), Data: map[string]string{"* TXT": "any", "HTTPS": fmt.Sprint("1 . ipv4hint=10.0.0.", g.IntN(12))}}
+	case 7, 8:
+		c.Replicas = g.targets()
+	default:
+		c.Primary, c.Epoch = g.maybe(), c.Epoch+1
+	}
+	w.editor.Set(i, w.clusters[i])
+}
+
+// However a server came to a view, and whatever it was asked on the way, it answers, denies and transfers as one that
+// has compiled that view as a whole.
+func TestEditedEqualsWhole(t *testing.T) {
+	const apex = "example.test."
+	g := gen{rand.New(rand.NewPCG(*seedFlag, 17))}
+	zones, clusters := g.state()
+	w := newWorld(t, append(zones, ZoneSpec{Name: "h1.c1.example.test", NS: zones[0].NS}), clusters)
+	same := func(what string, got, want any) {
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Fatalf("view %d, %s:\n%v\nwant\n%v", w.index, what, got, want)
+		}
+	}
+	var before []dns.RR
+	for range 300 {
+		for range g.IntN(3) {
+			w.change(t, g)
+		}
+		p, faults := w.publish()
+		whole, want := w.whole(t)
+		same("faults", faults, want)
+		names := slices.Sorted(maps.Keys(whole.names()))
+		for range 100 {
+			name := []string{"", "", "", "0.", "zz.", "z"}[g.IntN(6)] + names[g.IntN(len(names))]
+			q := dns.Question{Name: name, Qtype: []uint16{dns.TypeA, dns.TypeA, dns.TypeSRV, dns.TypeMX, dns.TypeSOA, dns.TypeANY}[g.IntN(6)]}
+			age, client := time.Duration(g.IntN(3))*50*time.Second, g.addr()
+			got, want := resolveFor(p.ix, age, q, true, client), resolveFor(whole, age, q, true, client)
+			same(q.String(), []any{got.rcode, got.answer, got.authority, got.additional}, []any{want.rcode, want.answer, want.authority, want.additional})
+			compareFast(t, w.server, queryFor(t, name, q.Qtype, 2|32|4*g.IntN(2)))
+		}
+		records := whole.zones[apex].records()
+		if g.IntN(3) == 0 {
+			same("AXFR", p.ix.zones[apex].records(), records)
+		}
+		if h := p.histories[apex]; before != nil {
+			st := h.steps[len(h.steps)-1]
+			removed, added := difference(before[1:], records[1:])
+			same("IXFR", fmt.Sprint(difference(st.removed, removed))+fmt.Sprint(difference(st.added, added)), "[] [][] []")
+		}
+		before = records
+	}
+}
+
+// Allocations stand for work: of view, index, signatures, history and watch.
+func TestChangeCostsWhatChanged(t *testing.T) {
+	cost := func(n int) float64 {
+		zones, clusters := benchZones(), slices.Repeat([]ClusterView{benchCluster()}, n)
+		zones[0].Keys = testKeys(t)
+		for i := range clusters {
+			clusters[i].Name = fmt.Sprint("c", i)
+			zones[0].Records = append(zones[0].Records, RRset{Name: fmt.Sprint("app", i), Type: dns.TypeCNAME, Values: []string{fmt.Sprint("primary.c", i)}})
+		}
+		w, c := newWorld(t, zones, clusters), clusters[5]
+		return testing.AllocsPerRun(10, func() {
+			c.Primary, c.Epoch = &c.Members[c.Epoch%2], c.Epoch+1
+			w.editor.Set(5, c)
+			_, _ = w.publish()
+			w.off = addrs(fmt.Sprint("10.9.0.", c.Epoch)) // a host that no static record names
+			_, _ = w.publish()
+		})
+	}
+	if few, many := cost(10), cost(500); many > 1.2*few {
+		t.Errorf("%.0f allocations among 10 clusters, %.0f among 500", few, many)
+	}
+}
+
+func TestStormBecomesFewViews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, source := fastServer(t, 0)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go s.follow(ctx)
+		views := map[*published]bool{}
+		for i := range uint64(1000) {
+			source.Set(&View{Index: 100 + i})
+			time.Sleep(time.Millisecond)
+			p := s.current.Load()
+			if views[p] = true; p.ix.view.Index+25 < 100+i {
+				t.Errorf("after change %d it answers from %d", 100+i, p.ix.view.Index)
+			}
+		}
+		if time.Sleep(time.Second); len(views) > 51 || s.current.Load().ix.view != source.View() {
+			t.Errorf("%d views of 1000 changes in a second, the last of %d", len(views), s.current.Load().ix.view.Index)
+		}
+	})
+}
