@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -97,9 +98,21 @@ type gossipLog struct {
 
 var errGossip = errors.New("gossip is refused")
 
+// How memberlist words what happens to a witness too, when one of the two is slow or gone: the
+// beginnings of lines, and the ends of errors.
+var (
+	gossipBusy = regexp.MustCompile(`^[^\[]*\[(DEBUG\]|\w+\] memberlist: (handler queue full|Failed to (send|forward|push) ))`)
+	gossipCut  = regexp.MustCompile(`: (i/o timeout|(unexpected )?EOF|connection reset by peer|connection timed out|broken pipe|use of closed network connection) from=\S+\s*$`)
+)
+
+// refusesGossip says whether a line is about what somebody has sent, and not about how it travelled.
+func refusesGossip(line string) bool {
+	return !gossipBusy.MatchString(line) && !gossipCut.MatchString(line)
+}
+
 // Write implements io.Writer.
 func (l gossipLog) Write(line []byte) (int, error) {
-	if _, from, ok := strings.Cut(string(line), " from="); ok && !bytes.Contains(line, []byte("[DEBUG]")) {
+	if _, from, ok := strings.Cut(string(line), " from="); ok && refusesGossip(string(line)) {
 		from, _, _ = strings.Cut(strings.TrimSpace(from), " ")
 		l.refused("gossip", peerAddr(from), fmt.Errorf("%w: %s", errGossip, bytes.TrimSpace(line)))
 	}

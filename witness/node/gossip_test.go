@@ -38,3 +38,23 @@ func TestGossipIsAHint(t *testing.T) {
 	until(t, "gossip notices that one left", func() bool { return alive(r.live["a"].Node) == 2 })
 	put(t, r.leader().Node, "/k", "v")
 }
+
+func TestASlowWitnessIsNoStranger(t *testing.T) {
+	for line, want := range map[string]bool{
+		"[DEBUG] memberlist: Stream connection":                                            false,
+		"[WARN] memberlist: handler queue full, dropping message (3)":                      false,
+		"[ERR] memberlist: failed to receive: read tcp 127.0.0.1:1: i/o timeout":           false,
+		"[ERR] memberlist: failed to receive and remove the stream label header: EOF":      false,
+		"[ERR] memberlist: Failed to push local state: write: broken pipe":                 false,
+		"[ERR] memberlist: Failed to send ack: sendto: no buffer space available":          false,
+		"[ERR] memberlist: failed to receive: no installed keys could decrypt the message": true,
+		"[ERR] memberlist: Decrypt packet failed: unsupported encryption version 7":        true,
+		`[ERR] memberlist: discarding packet with unacceptable label "[DEBUG]: EOF":`:      true,
+	} {
+		got := false
+		fmt.Fprintf(gossipLog{func(string, net.Addr, error) { got = true }}, "2026/01/01 00:00:00 %s from=127.0.0.2:7401\n", line)
+		if got != want {
+			t.Errorf("%s: a stranger: %t", line, got)
+		}
+	}
+}
