@@ -11,6 +11,7 @@ import (
 // CheckDeclared asks fence devices as a configuration declares them, whether it holds or not. It changes nothing on them.
 // Those that switch nothing by themselves are absent.
 func (f *Fencer) CheckDeclared(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
+	cfg = cfg.Indexed()
 	found := map[string]DeviceCheck{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup

@@ -117,11 +117,10 @@ type Checker struct {
 	mu     sync.Mutex
 	failed map[string]bool     // host and device → the last check failed
 	warned map[string][]string // host → warnings of the latest check
-	due    map[string]time.Time
+	turns  map[string]*turn    // of the hosts that have fence devices
+	queue  turns               // those that are not busy
 	busy   map[string]bool
-	heard  map[string]uint64 // host → the last report of another witness that was followed
-	spec   map[string]string // host → how it is fenced, as last seen
-	config uint64            // version of the configuration that spec is of
+	seen   *witness.State // at the last pick
 	wg     sync.WaitGroup
 }
 
@@ -144,8 +143,8 @@ func (c *Checker) defaults() {
 	if c.Timing.Limit <= 0 {
 		c.Timing.Limit = 15 * time.Second
 	}
-	c.failed, c.due, c.busy = map[string]bool{}, map[string]time.Time{}, map[string]bool{}
-	c.heard, c.spec = map[string]uint64{}, map[string]string{}
+	c.failed, c.turns, c.busy = map[string]bool{}, map[string]*turn{}, map[string]bool{}
+	c.queue, c.seen = nil, witness.New()
 }
 
 // Run checks until ctx ends, and returns after every check it started ended.
@@ -162,84 +161,6 @@ func (c *Checker) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
-		}
-	}
-}
-
-// pick returns the hosts whose turn it is. The turns of the witnesses and of
-// the hosts are spread: many BMCs have one session to give.
-func (c *Checker) pick(s *witness.State) []string {
-	pending := map[string]bool{}
-	for _, a := range s.PendingActions() {
-		pending[a.Host] = true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	now := time.Now()
-	c.hurry(s, now)
-	var out []string
-	declared := make(map[string]bool, len(s.Config.Hosts))
-	for i := range s.Config.Hosts {
-		h := &s.Config.Hosts[i]
-		declared[h.Name] = true
-		due, known := c.due[h.Name]
-		switch {
-		case len(h.Fence) == 0 || c.busy[h.Name]:
-		case !known:
-			c.due[h.Name] = now.Add(rand.N(min(firstSpread, c.Timing.Interval, soon+time.Duration(len(s.Config.Hosts))*time.Second)))
-		case pending[h.Name]: // its devices have something better to do
-			c.due[h.Name] = now.Add(c.Timing.Again)
-		case now.After(due) && len(c.busy) < checkParallel:
-			c.busy[h.Name] = true
-			out = append(out, h.Name)
-		}
-	}
-	for name := range c.due {
-		if !declared[name] {
-			delete(c.due, name)
-			delete(c.heard, name)
-			delete(c.spec, name)
-		}
-	}
-	return out
-}
-
-// hurry brings forward the hosts that are fenced in another way since the last
-// look, and those of which another witness reports something new.
-func (c *Checker) hurry(s *witness.State, now time.Time) {
-	again := func(host string) {
-		if due, known := c.due[host]; known && due.After(now.Add(soon)) {
-			c.due[host] = now.Add(rand.N(soon))
-		}
-	}
-	for i := range s.Config.Hosts {
-		name := s.Config.Hosts[i].Name
-		newest := uint64(0)
-		for _, p := range s.Host(name).Paths {
-			if p.Witness != c.Node.Name() && p.Detail != witness.PathPassive {
-				newest = max(newest, p.Index)
-			}
-		}
-		if newest > c.heard[name] {
-			c.heard[name] = newest
-			again(name)
-		}
-	}
-	if c.config == s.ConfigVersion {
-		return
-	}
-	c.config = s.ConfigVersion
-	for i := range s.Config.Hosts {
-		h := &s.Config.Hosts[i]
-		spec := fmt.Sprint(h.Fence)
-		for _, step := range h.Fence {
-			if d := s.Config.Device(step.Device); d != nil {
-				spec += fmt.Sprint(d.Driver, d.Settings)
-			}
-		}
-		if c.spec[h.Name] != spec {
-			c.spec[h.Name] = spec
-			again(h.Name)
 		}
 	}
 }
@@ -273,10 +194,10 @@ func (c *Checker) lookAgain(host, device string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	again := time.Now().Add(c.Timing.Again)
-	if due, known := c.due[host]; known {
+	if t := c.turns[host]; t != nil {
 		c.failed[host+"\x00"+device] = true
-		if due.After(again) {
-			c.due[host] = again
+		if t.due.After(again) {
+			c.schedule(host, again)
 		}
 	}
 }
@@ -297,7 +218,7 @@ func (c *Checker) check(ctx context.Context, host string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.busy, host)
-	c.due[host] = time.Now().Add(next)
+	c.schedule(host, time.Now().Add(next))
 }
 
 // remember keeps the warnings of a check, and logs those that are new: they are
