@@ -47,7 +47,9 @@ type looked struct {
 
 const (
 	proposeTime = 5 * time.Second
-	lookAgain   = 5 * time.Second // without a change of the state
+	lookAgain   = 5 * time.Second        // without a change of the state
+	idlePause   = 100 * time.Millisecond // after a look that found nothing: few entries are about secrets
+	resealBytes = 512 << 10              // of secrets, after which an entry is full
 	waitForKey  = 10 * time.Second
 )
 
@@ -74,6 +76,12 @@ func (k *Keeper) Run(ctx context.Context) error {
 		}
 		if err != nil && ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
 			k.log.Warn("the secrets of devices need attention", "err", err)
+		}
+		if err == nil && cmd == nil {
+			select {
+			case <-ctx.Done():
+			case <-time.After(idlePause):
+			}
 		}
 		wait := time.NewTimer(lookAgain)
 		if err != nil { // perhaps the leader changes: the state tells nothing of that
@@ -174,8 +182,11 @@ func (k *Keeper) resealed(s *witness.State) (witness.Command, error) {
 	if now == k.seen { // or every entry of the log would cost a look at every device
 		return nil, nil
 	}
-	cmd := witness.Reseal{Base: s.ConfigVersion}
+	cmd, size := witness.Reseal{Base: s.ConfigVersion}, 0
 	for place, settings := range s.Config.Settings() {
+		if size > resealBytes {
+			break // the next look finds the rest
+		}
 		for _, name := range secretsOf(settings) {
 			value := settings[name]
 			if witness.SealedVersion(value) == version {
@@ -190,6 +201,7 @@ func (k *Keeper) resealed(s *witness.State) (witness.Command, error) {
 			if err != nil {
 				return nil, err
 			}
+			size += len(text)
 			cmd.Settings = append(cmd.Settings, witness.ResealedItem{Device: place, Setting: name, Value: text})
 		}
 	}

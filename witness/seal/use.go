@@ -14,11 +14,12 @@ import (
 // secretsOf returns the names of the secret settings that have a value.
 func secretsOf(settings map[string]string) []string {
 	var out []string
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		if witness.SecretSetting(name) && settings[name] != "" {
+	for name, value := range settings {
+		if witness.SecretSetting(name) && value != "" {
 			out = append(out, name)
 		}
 	}
+	slices.Sort(out)
 	return out
 }
 
