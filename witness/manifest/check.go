@@ -47,6 +47,7 @@ func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witne
 	}
 	faults := append(slices.Clone(d.faults), d.locate(found, nil)...)
 	merged, view, stay := merge(beside, own)
+	view = view.Indexed()
 	found = view.Validate(checks.Drivers)
 	switch {
 	case len(found)+len(faults) == 0 && checks.Zones != nil:

@@ -4,6 +4,7 @@ import (
 	"encoding"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -14,6 +15,15 @@ import (
 // maxValues bounds what a small file can grow to by aliases.
 const maxValues = 500_000
 
+// written counts the nodes of a document without following its aliases.
+func written(n *yaml.Node) int {
+	count := 1
+	for _, inner := range n.Content {
+		count += written(inner)
+	}
+	return count
+}
+
 // decoder fills a value from YAML nodes, remembers the line of every path and
 // goes on after each fault.
 type decoder struct {
@@ -21,8 +31,10 @@ type decoder struct {
 	lines  map[string]int
 	blocks map[string]bool // texts whose lines are those of the file, after that of their key
 	bad    map[string]bool
+	fields map[reflect.Type][]string
 	faults Faults
 	values int
+	limit  int // of values
 }
 
 func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
@@ -60,10 +72,10 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	if _, ok := d.lines[path]; !ok {
 		d.lines[path] = n.Line
 	}
-	if d.values++; d.values > maxValues {
-		if d.values == maxValues+1 {
+	if d.values++; d.values > d.limit {
+		if d.values == d.limit+1 {
 			d.bad[""] = true
-			d.fault(n, path, "the file grows to more than %d values by its aliases", maxValues)
+			d.fault(n, path, "the file grows to more than %d values by its aliases", d.limit)
 		}
 		return
 	}
@@ -87,7 +99,9 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 			return
 		}
 		v.SetString(n.Value)
-		d.blocks[path] = n.Style == yaml.LiteralStyle
+		if n.Style == yaml.LiteralStyle {
+			d.blocks[path] = true
+		}
 	case reflect.Int, reflect.Uint16, reflect.Uint32:
 		d.number(n, v, path)
 	default:
@@ -156,10 +170,10 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string) {
 		d.mistyped(n, path, "a mapping")
 		return
 	}
-	fields, names := fieldsOf(v.Type())
+	names := d.fieldsOf(v.Type())
 	d.pairs(n, path, func(key, val *yaml.Node, at string) {
-		i, known := fields[key.Value]
-		if !known {
+		i := slices.Index(names, key.Value)
+		if i < 0 {
 			d.fault(key, at, "unknown key %q; here are allowed: %s", key.Value, strings.Join(names, ", "))
 			return
 		}
@@ -193,16 +207,14 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 	}
 }
 
-// fieldsOf returns the fields of a struct by their YAML names, and the names
-// in the order of the struct.
-func fieldsOf(t reflect.Type) (map[string]int, []string) {
-	fields, names := make(map[string]int, t.NumField()), make([]string, 0, t.NumField())
-	for i := range numFields(t) {
-		name := yamlName(t.Field(i))
-		fields[name] = i
-		names = append(names, name)
+// fieldsOf returns the YAML names of the fields of a struct, in their order.
+func (d *decoder) fieldsOf(t reflect.Type) []string {
+	if d.fields[t] == nil {
+		for i := range numFields(t) {
+			d.fields[t] = append(d.fields[t], yamlName(t.Field(i)))
+		}
 	}
-	return fields, names
+	return d.fields[t]
 }
 
 func yamlName(f reflect.StructField) string {

@@ -110,7 +110,9 @@ func (d *differ) lists(key, within, word string, a, b reflect.Value) {
 	for i := range b.Len() {
 		name := b.Index(i).FieldByName("Name").String()
 		if at, was := before[nameOf(b.Index(i))]; was {
-			d.structs(key, title(name), a.Index(at), b.Index(i))
+			if !reflect.DeepEqual(a.Index(at).Addr().Interface(), b.Index(i).Addr().Interface()) { // most are, and this is cheap
+				d.structs(key, title(name), a.Index(at), b.Index(i))
+			}
 		} else {
 			d.add(Added, key, title(name), "", brief(b.Index(i), name))
 		}

@@ -67,9 +67,10 @@ type Source struct {
 type Declared struct {
 	Config *witness.Config // as far as it could be read
 
-	places map[string]place // by path in Config
-	bad    map[string]bool  // paths that could not be read
-	files  map[string]int   // their order
+	places map[string]place  // by path in Config
+	bad    map[string]bool   // paths that could not be read
+	files  map[string]int    // their order
+	named  map[[2]string]int // list and name → place in that list of Config
 	faults Faults
 	lost   bool // a file could not be read at all
 }
@@ -84,7 +85,7 @@ type place struct {
 // Read reads files that are declared together. Things are told apart by kind and name; what is
 // declared twice, and not in the same way, is a fault that names both places.
 func Read(files ...Source) *Declared {
-	d := &Declared{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}}
+	d := &Declared{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}, named: map[[2]string]int{}}
 	d.files[already] = len(files)
 	size := 0
 	for i, f := range files {
@@ -123,7 +124,7 @@ func (d *Declared) read(f Source) {
 			return
 		}
 		cfg := &witness.Config{}
-		in := &decoder{file: f.Name, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
+		in := &decoder{file: f.Name, limit: max(maxValues, written(&doc)), fields: map[reflect.Type][]string{}, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
 		in.value(doc.Content[0], reflect.ValueOf(cfg).Elem(), "")
 		if in.bad[""] { // nothing could be read that is worth a look
 			d.lost, d.faults = true, append(d.faults, in.faults...)
@@ -178,11 +179,13 @@ func (d *Declared) add(cfg *witness.Config, in *decoder) {
 			}
 			continue
 		}
-		before := byName(to)
+		had := to.Len()
 		for j := range from.Len() {
 			path := fmt.Sprintf("%s[%d]", key, j)
-			at, known := before[nameOf(from.Index(j))]
-			if !known || nameOf(from.Index(j)) == "" {
+			name := [2]string{key, nameOf(from.Index(j))}
+			at, known := d.named[name]
+			if !known || at >= had || name[1] == "" { // twice in one document is told by validation
+				d.named[name] = to.Len()
 				moved[path] = fmt.Sprintf("%s[%d]", key, to.Len())
 				to.Set(reflect.Append(to, from.Index(j)))
 				continue
@@ -196,14 +199,18 @@ func (d *Declared) add(cfg *witness.Config, in *decoder) {
 	}
 	here := func(path string) string {
 		end := strings.IndexByte(path, ']') + 1
-		if to, ok := moved[path[:end]]; ok {
+		if to, ok := moved[path[:end]]; ok && to != path[:end] {
 			return to + path[end:]
 		}
 		return path
 	}
+	if len(d.places) == 0 {
+		d.places = make(map[string]place, len(in.lines))
+	}
 	for path, line := range in.lines {
-		if _, known := d.places[here(path)]; !known {
-			d.places[here(path)] = place{in.file, line, in.blocks[path]}
+		to := here(path)
+		if _, known := d.places[to]; !known {
+			d.places[to] = place{in.file, line, in.blocks[path]}
 		}
 	}
 	for path := range in.bad {

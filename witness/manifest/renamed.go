@@ -11,10 +11,11 @@ import (
 // renamed finds clusters that are declared under a new name beside their old one, and takes out of
 // faults what is wrong with them if they are two.
 func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
+	declared, beside := d.Config.Indexed(), beside.Indexed()
 	hosts, keys := map[string]string{}, map[string]string{}
 	for i := range beside.Clusters {
 		c := &beside.Clusters[i]
-		if d.Config.Cluster(c.Name) != nil {
+		if declared.Cluster(c.Name) != nil {
 			continue
 		}
 		if c.Kind != witness.KindCorosync {
@@ -24,6 +25,8 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 			hosts[m.Host] = c.Name
 		}
 	}
+	var asked []witness.Fault
+	was := map[string]string{} // path of a cluster → how faults name the old one
 	for i := range d.Config.Clusters {
 		c := &d.Config.Clusters[i]
 		if beside.Cluster(c.Name) != nil {
@@ -42,11 +45,13 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 			continue
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
-		faults = slices.DeleteFunc(faults, func(f Fault) bool {
-			return strings.HasPrefix(f.Path, path) && strings.Contains(f.Msg, fmt.Sprintf("cluster %q", old))
-		})
-		faults = append(faults, d.locate([]witness.Fault{{Path: path + ".name", Msg: fmt.Sprintf(
-			"is %q the new name of %q, which is declared and has the same hosts or keys? It stays until somebody takes it away: its names end, and its history stays under the old name. Apply the whole configuration with --prune to do both at once", c.Name, old)}}, nil)...)
+		was[path] = fmt.Sprintf("cluster %q", old)
+		asked = append(asked, witness.Fault{Path: path + ".name", Msg: fmt.Sprintf(
+			"is %q the new name of %q, which is declared and has the same hosts or keys? It stays until somebody takes it away: its names end, and its history stays under the old name. Apply the whole configuration with --prune to do both at once", c.Name, old)})
 	}
-	return faults
+	faults = slices.DeleteFunc(faults, func(f Fault) bool {
+		old, ok := was[f.Path[:strings.IndexByte(f.Path, ']')+1]]
+		return ok && strings.Contains(f.Msg, old)
+	})
+	return append(faults, d.locate(asked, nil)...)
 }

@@ -10,10 +10,7 @@ import (
 const Mask = "********"
 
 // Secret says whether a device setting of this name is never shown.
-func Secret(setting string) bool {
-	probe := witness.Config{Devices: []witness.Device{{Settings: map[string]string{setting: ""}}}}
-	return probe.Redacted().Devices[0].Settings[setting] == Mask
-}
+func Secret(setting string) bool { return witness.SecretSetting(setting) }
 
 // KeepSecrets returns a copy of next in which a masked secret has the value
 // that it has in current, so that a configuration can be read, edited and put

@@ -43,7 +43,7 @@ func Without(current *witness.Config, names []string, checks Checks) (*witness.C
 	}
 	found := next.Validate(checks.Drivers)
 	if len(found) == 0 && checks.Zones != nil {
-		found = checks.Zones(&next)
+		found = checks.Zones(next.Indexed())
 	}
 	for _, f := range found {
 		faults = append(faults, Fault{File: "what stays", Path: f.Path, Msg: f.Msg, Missing: f.Missing})

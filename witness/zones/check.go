@@ -81,12 +81,26 @@ func checkMembers(cfg *witness.Config) []witness.Fault {
 // taken says which static records stand where the names of a cluster are, or give them away.
 func taken(cfg *witness.Config, z *witness.ZoneSpec, records []dnsfailover.RRset) []string {
 	var out []string
+	near := map[string][]dnsfailover.RRset{}  // name → the records at it and below
+	exits := map[string][]dnsfailover.RRset{} // name → those that give it away
+	for _, rs := range records {
+		if rs.GivesAway(rs.Name) {
+			exits[rs.Name] = append(exits[rs.Name], rs)
+		}
+		for name, more := rs.Name, true; more; _, name, more = strings.Cut(name, ".") {
+			near[name] = append(near[name], rs)
+		}
+	}
 	for _, c := range cfg.Clusters {
 		if c.Zone == "" || absolute(c.Zone) != absolute(z.Name) {
 			continue
 		}
 		origin := strings.ToLower(c.Name) + "." + absolute(z.Name)
-		for _, rs := range records {
+		var above []dnsfailover.RRset
+		for _, name, more := strings.Cut(origin, "."); more; _, name, more = strings.Cut(name, ".") {
+			above = append(above, exits[name]...)
+		}
+		for _, rs := range append(above, near[origin]...) {
 			switch {
 			case strings.HasSuffix(rs.Name, "."+origin):
 				out = append(out, fmt.Sprintf("%s: the names below %s belong to cluster %s", rs.Name, origin, c.Name))
