@@ -4,13 +4,14 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"quorate/witness/kv"
 )
 
-// directory finds principals by what they show. It is made anew when one
-// changes, and never changed.
+// directory finds principals by what they show.
 type directory struct {
-	tokens, certificates, logins map[string]string // → name of the principal
-	admins                       int               // enabled ones that may do everything
+	tokens, certificates, logins kv.Map[string, string] // → name of the principal
+	admins                       int                    // enabled ones that may do everything
 }
 
 // Principal returns the principal called name, or nil. It must not be changed.
@@ -26,10 +27,8 @@ func (s *State) HasPrincipals() bool { return s.principals.Len() > 0 }
 // PrincipalOfToken returns the principal that a token belongs to, and the token,
 // or nil twice.
 func (s *State) PrincipalOfToken(id string) (*Principal, *Token) {
-	if s.known == nil {
-		return nil, nil
-	}
-	p := s.Principal(s.known.tokens[id])
+	name, _ := s.known.tokens.Get(id)
+	p := s.Principal(name)
 	if p == nil {
 		return nil, nil
 	}
@@ -39,10 +38,7 @@ func (s *State) PrincipalOfToken(id string) (*Principal, *Token) {
 // PrincipalOfCertificate returns the principal that is known by this common
 // name: its own name, or one that was declared for it; or nil.
 func (s *State) PrincipalOfCertificate(name string) *Principal {
-	if s.known == nil {
-		return nil
-	}
-	if other, ok := s.known.certificates[name]; ok {
+	if other, ok := s.known.certificates.Get(name); ok {
 		return s.Principal(other)
 	}
 	return s.Principal(name)
@@ -52,10 +48,8 @@ func (s *State) PrincipalOfCertificate(name string) *Principal {
 // name, or nil. It has to be declared: a principal's own name is not enough,
 // since who may choose their name at the provider could choose any.
 func (s *State) PrincipalOfLogin(login string) *Principal {
-	if s.known == nil {
-		return nil
-	}
-	return s.Principal(s.known.logins[login])
+	name, _ := s.known.logins.Get(login)
+	return s.Principal(name)
 }
 
 // Token returns the token with this id, or nil.
@@ -91,9 +85,27 @@ func (s *State) Anonymous() (who Who, ok bool) {
 	}
 	who = Who{Name: AnonymousName, Kind: Program}
 	for _, name := range s.openClusters {
-		who.Roles = append(who.Roles, Grant{Role: roleCluster + name}, Grant{Role: RoleFencer, Cluster: name})
+		who.Roles = append(who.Roles, openGrants(name)...)
 	}
 	return who, len(who.Roles) > 0
+}
+
+func openGrants(cluster string) []Grant {
+	return []Grant{{Role: roleCluster + cluster}, {Role: RoleFencer, Cluster: cluster}}
+}
+
+// openGrantsFor returns those of the many grants of the anonymous that decide about a target: the ones
+// of its cluster if that is open, or else of any that is.
+func (s *State) openGrantsFor(t Target) []Grant {
+	name, open := t.Cluster, s.openClusters
+	if t.Host != "" {
+		name = s.members[t.Host].cluster
+	}
+	sorted := max(0, len(open)-maxUndeclared) // see firstPrincipal
+	if _, found := slices.BinarySearch(open[:sorted], name); !found && !slices.Contains(open[sorted:], name) {
+		name = open[0]
+	}
+	return openGrants(name)
 }
 
 // The names that nobody can be given.
@@ -105,28 +117,33 @@ const (
 // ClusterOf returns the cluster whose keys a grant opens over the etcd API.
 func (g Grant) ClusterOf() (name string, ok bool) { return strings.CutPrefix(g.Role, roleCluster) }
 
-// indexPrincipals makes the directory.
-func (s *State) indexPrincipals() {
-	if !s.HasPrincipals() {
-		s.known = nil
+// storePrincipal replaces a principal, or drops it if p is nil, in a state that nobody sees yet.
+func (s *State) storePrincipal(name string, p *Principal) {
+	if old := s.Principal(name); old != nil {
+		s.known.note(old, -1, kv.Map[string, string].Delete)
+	}
+	if p == nil {
+		s.principals = s.principals.Delete(name)
 		return
 	}
-	d := &directory{tokens: map[string]string{}, certificates: map[string]string{}, logins: map[string]string{}}
-	for name, p := range s.principals.All() {
-		for i := range p.Tokens {
-			d.tokens[p.Tokens[i].ID] = name
-		}
-		for _, c := range p.Certificates {
-			d.certificates[c] = name
-		}
-		for _, l := range p.Logins {
-			d.logins[l] = name
-		}
-		if p.Admin() && name != BreakGlassName {
-			d.admins++
-		}
+	s.principals = s.principals.Set(name, p)
+	s.known.note(p, 1, func(m kv.Map[string, string], shown string) kv.Map[string, string] { return m.Set(shown, name) })
+}
+
+// note counts a principal in or out, and edits the entry of all that it shows. No two show the same.
+func (d *directory) note(p *Principal, count int, edit func(kv.Map[string, string], string) kv.Map[string, string]) {
+	for i := range p.Tokens {
+		d.tokens = edit(d.tokens, p.Tokens[i].ID)
 	}
-	s.known = d
+	for _, c := range p.Certificates {
+		d.certificates = edit(d.certificates, c)
+	}
+	for _, l := range p.Logins {
+		d.logins = edit(d.logins, l)
+	}
+	if p.Admin() && p.Name != BreakGlassName {
+		d.admins += count
+	}
 }
 
 // KeysOf returns the prefixes of the keys that somebody may read and write over
@@ -157,12 +174,7 @@ func (s *State) KeysOf(who Who) (prefixes []string, all bool) {
 // declaredBelow says whether a declared cluster has keys below prefix: one whose scope is
 // the name of another, or whose namespace ends there.
 func (s *State) declaredBelow(prefix string) bool {
-	for own := range s.bind {
-		if strings.HasPrefix(own, prefix) {
-			return true
-		}
-	}
-	return false
+	return s.bind[prefix] != "" || s.above[prefix]
 }
 
 // RefusedKey says what somebody lacks who may not use a key of the etcd API.

@@ -23,6 +23,7 @@ func (s *State) Apply(e Entry) (*State, Result, []Event) {
 	a.res.Index = e.Index
 	a.dispatch()
 	a.refusal()
+	a.forgetDrafts(s)
 	if len(a.events) > 0 {
 		a.behind()
 	}
@@ -79,7 +80,13 @@ func (a *applier) dispatch() {
 		}
 		a.s.KV = next
 	case Configure:
-		a.configure(c)
+		if c.Last != nil {
+			a.configureEdited(c)
+		} else {
+			a.configure(c)
+		}
+	case ConfigPart:
+		a.configPart(c)
 	case Observe:
 		a.observe(c)
 	case RequestCmd:

@@ -105,16 +105,11 @@ func (a *applier) firstPrincipal() {
 // stays: nobody could undo it.
 func (a *applier) putPrincipal(name string, p *Principal) *Error {
 	next := *a.s
-	if p == nil {
-		next.principals = next.principals.Delete(name)
-	} else {
-		next.principals = next.principals.Set(name, p)
-	}
-	next.indexPrincipals()
-	if (next.known == nil || next.known.admins == 0) && !a.s.HasPrincipals() {
+	next.storePrincipal(name, p)
+	if next.known.admins == 0 && !a.s.HasPrincipals() {
 		return refusedf("access.last-admin", "the first principal has to be an admin: from then on nobody else could declare one")
 	}
-	if next.known == nil || next.known.admins == 0 {
+	if next.known.admins == 0 {
 		return refusedf("access.last-admin", "without %s nobody would be left who may do everything: declare another admin first", name)
 	}
 	a.s.principals, a.s.known = next.principals, next.known

@@ -10,7 +10,7 @@ import (
 // configure replaces the configuration as a whole, or changes nothing.
 func (a *applier) configure(cmd Configure) {
 	if cmd.Base != 0 && cmd.Base != a.s.ConfigVersion {
-		a.res.Err = errorf(CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", a.s.ConfigVersion, cmd.Base)
+		a.res.Err = a.s.staleBase(cmd.Base)
 		return
 	}
 	cfg := cmd.Config.Indexed()
@@ -125,8 +125,9 @@ func hostOf(spec *ClusterSpec, member string) string {
 // index makes the look-up tables for the configuration.
 func (s *State) index() {
 	s.Config = s.Config.Indexed()
-	s.bind, s.hostAddr, s.hostSpec, s.members = map[string]string{}, map[string]string{}, map[string]*Host{}, map[string]memberRef{}
-	s.qnetd = map[string]string{}
+	hosts := len(s.Config.Hosts)
+	s.hostAddr, s.hostSpec, s.members = make(map[string]string, hosts), make(map[string]*Host, hosts), make(map[string]memberRef, hosts)
+	s.bind, s.above, s.qnetd = make(map[string]string, len(s.Config.Clusters)), map[string]bool{}, map[string]string{}
 	for i := range s.Config.Hosts {
 		h := &s.Config.Hosts[i]
 		s.hostSpec[h.Name] = h
@@ -139,7 +140,13 @@ func (s *State) index() {
 		if c.Kind == KindCorosync {
 			s.qnetd[c.QnetdName()] = c.Name
 		} else {
-			s.bind[c.Prefix()] = c.Name
+			prefix := c.Prefix()
+			s.bind[prefix] = c.Name
+			for end := 1; end < len(prefix)-1; end++ {
+				if prefix[end] == '/' {
+					s.above[prefix[:end+1]] = true
+				}
+			}
 		}
 		for _, m := range c.Members {
 			s.members[m.Host] = memberRef{c.Name, m.Name}

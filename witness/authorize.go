@@ -13,6 +13,9 @@ func Authorize(s *State, who Who, p Permission, t Target) Permit {
 		return Permit{true, "access.open", "nobody is declared, so everybody may do everything"}
 	}
 	grants, narrow, refused := s.grants(who)
+	if who.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
+		grants = s.openGrantsFor(t)
+	}
 	switch {
 	case refused.Rule != "":
 		return refused

@@ -32,10 +32,8 @@ func (s *State) checkPrincipal(p *Principal) *Error {
 			add("a certificate of %q cannot be that of %s: it is no name, or belongs to somebody else", name, p.Name)
 		}
 	}
-	if s.known != nil {
-		if other, taken := s.known.certificates[p.Name]; taken && other != p.Name {
-			add("a certificate of %q is that of %s", p.Name, other)
-		}
+	if other, taken := s.known.certificates.Get(p.Name); taken && other != p.Name {
+		add("a certificate of %q is that of %s", p.Name, other)
 	}
 	for _, name := range p.Logins {
 		if other := s.PrincipalOfLogin(name); badAlias(name) || other != nil && other.Name != p.Name {
@@ -129,8 +127,7 @@ func (a *applier) useGlass(c UseGlass) *Error {
 	}
 	c.Token.Made, c.Token.Used = a.s.Wall, 0
 	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), a.e.Index
-	a.s.principals = a.s.principals.Set(p.Name, &p)
-	a.s.indexPrincipals()
+	a.s.storePrincipal(p.Name, &p)
 	a.event(Event{Kind: "break-glass", Level: LevelAlert, Text: fmt.Sprintf(
 		"%s breaks the glass at %s from %s and may do everything for a short time: %s; %s left", c.By, c.Witness, orUnknown(c.Address), c.Reason, Count(len(a.s.glass), "code"))})
 	return nil

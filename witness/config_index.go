@@ -10,6 +10,7 @@ type configIndex struct {
 func (h *Host) key() string        { return h.Name }
 func (d *Device) key() string      { return d.Name }
 func (c *ClusterSpec) key() string { return c.Name }
+func (z *ZoneSpec) key() string    { return z.Name }
 func (p *PoolSpec) key() string    { return p.Name }
 
 // Indexed returns the same configuration, in which things are found by name without a search. It

@@ -81,6 +81,9 @@ type (
 		Base      uint64   `json:"base,omitempty"`
 		By        string   `json:"by,omitempty"`
 		Confirmed []string `json:"confirmed,omitempty"`
+
+		// Last ends an edit that stands for the long lists of Config: see State.ConfigEntries.
+		Last *ConfigPart `json:"last,omitempty"`
 	}
 	// Observe reports edges that a witness saw.
 	Observe struct {
@@ -169,6 +172,7 @@ var kinds = map[string]func([]byte) (Command, error){
 	"lease-checkpoint": decodeAs[LeaseCheckpoint],
 	"compact":          decodeAs[Compact],
 	"configure":        decodeAs[Configure],
+	"config-part":      decodeAs[ConfigPart],
 	"observe":          decodeAs[Observe],
 	"request":          decodeAs[RequestCmd],
 	"plan":             decodeAs[PlanCmd],

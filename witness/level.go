@@ -24,6 +24,7 @@ var kindLevels = map[string]int{
 	"reborn":        2,
 	"writes-seen":   durationLevel,
 	"attendance":    durationLevel,
+	"config-part":   2,
 	"member":        2,
 	"set-principal": 2, "drop-principal": 2, "add-token": 2, "drop-token": 2, "set-glass": 2, "use-glass": 2,
 	"review-access": 2, "close-cluster": 2, "access-report": 2,
@@ -41,7 +42,7 @@ func Needs(c Command) int {
 		need = max(2, Needs(c.Cmd))
 	case Configure:
 		need = max(need, c.Config.needs())
-		if len(c.Confirmed) > 0 {
+		if len(c.Confirmed) > 0 || c.Last != nil {
 			need = max(need, 2)
 		}
 	case Observe:

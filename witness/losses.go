@@ -26,24 +26,16 @@ const (
 // Losses returns what services that run now would lose by a configuration, clusters first. It
 // looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.
 func (s *State) Losses(next *Config) []Loss {
-	l := losses{s: s, next: next}
-	clusters := make(map[string]*ClusterSpec, len(next.Clusters))
-	for i := range next.Clusters {
-		clusters[next.Clusters[i].Name] = &next.Clusters[i]
-	}
-	hosts := make(map[string]*Host, len(next.Hosts))
-	for i := range next.Hosts {
-		hosts[next.Hosts[i].Name] = &next.Hosts[i]
-	}
+	l := losses{s: s, next: next.Indexed()}
 	for name, c := range s.clusters.All() {
 		if !c.inUse() {
 			continue
 		}
 		l.kind, l.name, l.now = "cluster", name, c.briefly()
-		if spec := clusters[name]; spec == nil {
+		if spec := l.next.Cluster(name); spec == nil {
 			l.removed(c)
 		} else {
-			l.changed(c, spec, hosts)
+			l.changed(c, spec)
 		}
 	}
 	l.renamed()
@@ -56,12 +48,13 @@ func (s *State) Losses(next *Config) []Loss {
 // Unconfirmed returns the names, each once, of what loses something without a word that says so.
 func Unconfirmed(found []Loss, confirmed []string) []string {
 	var out []string
-	said := func(name string) bool {
-		return slices.ContainsFunc(confirmed, func(word string) bool { return strings.TrimSuffix(word, ".") == name })
+	said := make(map[string]bool, len(confirmed))
+	for _, word := range confirmed {
+		said[strings.TrimSuffix(word, ".")] = true
 	}
 	for _, l := range found {
-		if !said(l.Name) && !slices.Contains(out, l.Name) {
-			out = append(out, l.Name)
+		if !said[l.Name] {
+			said[l.Name], out = true, append(out, l.Name)
 		}
 	}
 	return out
@@ -126,7 +119,7 @@ func (l *losses) renamed() {
 		own := &ClusterSpec{Name: u.Scope}
 		for i := range l.next.Clusters {
 			c := &l.next.Clusters[i]
-			if c.Kind == KindCorosync || c.Name == u.Scope || c.Prefix() != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.needsRole(u.Scope, c.Name) {
+			if c.Kind == KindCorosync || c.Name == u.Scope || c.Scope != u.Scope || c.Prefix() != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.needsRole(u.Scope, c.Name) {
 				continue
 			}
 			l.kind, l.name, l.now = "cluster", c.Name, u.Leader+" leads it, and it is not declared"
@@ -163,7 +156,7 @@ func (l *losses) names(spec *ClusterSpec) {
 	}
 }
 
-func (l *losses) changed(c *Cluster, spec *ClusterSpec, hosts map[string]*Host) {
+func (l *losses) changed(c *Cluster, spec *ClusterSpec) {
 	for i := range c.Spec.Members {
 		old := &c.Spec.Members[i]
 		m := spec.Member(old.Name)
@@ -173,7 +166,7 @@ func (l *losses) changed(c *Cluster, spec *ClusterSpec, hosts map[string]*Host) 
 			}
 			continue
 		}
-		before, after := levels(l.s.hostSpec[old.Host]), levels(hosts[m.Host])
+		before, after := levels(l.s.hostSpec[old.Host]), levels(l.next.Host(m.Host))
 		if protects(spec) && after < before {
 			l.add(LossProtection, "%s can be powered off in %s now, and in %d then", m.Host, Count(before, "way"), after)
 		}

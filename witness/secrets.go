@@ -221,22 +221,10 @@ func (a *applier) reseal(c Reseal) {
 	if len(c.Settings) == 0 {
 		return
 	}
-	a.s.Config, a.s.ConfigVersion = &cfg, a.e.Index
-	a.respec()
+	a.s.Config, a.s.ConfigVersion = cfg.Indexed(), a.e.Index // hosts and clusters stay where they are
 	a.dropDataKeys()
 	a.res.ID = a.e.Index
 	a.event(Event{Kind: "resealed", Text: fmt.Sprintf("configuration version %d: %d secrets of devices are sealed with data key %d", a.e.Index, len(c.Settings), a.s.KeyVersion())})
-}
-
-// respec points the look-up tables and the clusters at the new copy of the
-// configuration, in which they are as before.
-func (a *applier) respec() {
-	a.s.index()
-	for name, old := range a.s.clusters.All() {
-		c := *old
-		c.Spec = a.s.Config.Cluster(name)
-		a.s.clusters = a.s.clusters.Set(name, &c)
-	}
 }
 
 // dropDataKeys forgets the old data keys that no secret is sealed with.

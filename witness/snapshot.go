@@ -61,6 +61,7 @@ type snapshot struct {
 	Budgets    []budget     `json:"budgets,omitempty"`
 	serials
 	rollCall
+	configChanges
 }
 
 type leaseBirth struct {
@@ -83,7 +84,7 @@ func (s *State) Marshal() ([]byte, error) {
 	for id, index := range s.born.All() {
 		snap.Born = append(snap.Born, leaseBirth{id, index})
 	}
-	snap.DataKeys = s.dataKeys
+	snap.DataKeys, snap.configChanges = s.dataKeys, s.changes
 	for _, byKey := range s.written.All() {
 		snap.Written = append(snap.Written, byKey...)
 	}
@@ -220,7 +221,7 @@ func (s *State) restore(snap *snapshot) error {
 		}
 		s.forwards = s.forwards.Set(f.Collector, f)
 	}
-	s.dataKeys = snap.DataKeys
+	s.dataKeys, s.changes = snap.DataKeys, snap.configChanges
 	if err := s.restoreIdentity(snap); err != nil {
 		return err
 	}
@@ -229,9 +230,8 @@ func (s *State) restore(snap *snapshot) error {
 		if p == nil {
 			return fmt.Errorf("an empty principal")
 		}
-		s.principals = s.principals.Set(p.Name, p)
+		s.storePrincipal(p.Name, p)
 	}
-	s.indexPrincipals()
 	for _, m := range snap.Reports {
 		s.reports = s.reports.Set(m.Witness, m)
 	}
@@ -260,6 +260,11 @@ func (s *State) Hash() string {
 	if err != nil {
 		panic(fmt.Sprintf("witness: state cannot be encoded: %v", err))
 	}
+	return HashOf(raw)
+}
+
+// HashOf returns the hash of the state that Marshal wrote raw for.
+func HashOf(raw []byte) string {
 	sum := sha256.Sum256(raw)
 	return hex.EncodeToString(sum[:])
 }

@@ -26,6 +26,7 @@ type State struct {
 	DNSIndex      uint64 // index of the last entry that changed a DNS answer
 	DNSWall       int64  // Unix milliseconds of that entry, from which signatures are valid
 	serials
+	changes configChanges
 
 	clusters kv.Map[string, *Cluster]
 	hosts    kv.Map[string, *HostState]
@@ -38,6 +39,7 @@ type State struct {
 	born     kv.Map[int64, uint64]    // lease → index of its grant
 	rests    kv.Map[int64, LeaseRest] // leases that nobody renewed for a while
 	bind     map[string]string        // key prefix → cluster; replaced, never changed
+	above    map[string]bool          // the prefixes that those lie below; replaced, never changed
 	hostSpec map[string]*Host         // replaced, never changed
 	qnetd    map[string]string        // corosync cluster_name → cluster; replaced, never changed
 	hostAddr map[string]string        // address → host; replaced, never changed
@@ -62,7 +64,7 @@ type State struct {
 	certificates kv.Map[string, *Certificate] // by serial number
 
 	principals   kv.Map[string, *Principal] // who may ask for something
-	known        *directory                 // finds them; replaced, never changed
+	known        directory                  // finds them
 	glass        []GlassCode                // not used yet; replaced, never changed
 	openClusters []string                   // whose programs need no principal yet; replaced, never changed
 	reports      kv.Map[string, reportMark] // the last access report of each witness

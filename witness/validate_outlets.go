@@ -76,8 +76,8 @@ func sameAim(old, now *Device) bool {
 	if old == nil || now == nil || old.Driver != now.Driver || old.Settings["model"] != now.Settings["model"] {
 		return false
 	}
-	if len(old.Switches()) == 0 {
-		return maps.Equal(old.Settings, now.Settings)
+	if same := maps.Equal(old.Settings, now.Settings); same || len(old.Switches()) == 0 {
+		return same
 	}
 	return slices.Equal(old.Switches(), now.Switches())
 }

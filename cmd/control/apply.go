@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -20,6 +21,9 @@ import (
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
+
+// timePerMiB is what a small and busy witness is given to read and check a configuration.
+const timePerMiB = 10 * time.Second
 
 // change says how a configuration is changed, and in whose name.
 type change struct {
@@ -127,6 +131,7 @@ can be edited and applied.
 // whether somebody can be asked; d has the places of what was sent, if it came from files.
 func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manifest.Declared) error {
 	c.path, c.again = "/v1/config", true
+	c.wait = httpapi.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
 	names := c.query
 	var send func(dry bool) (*httpapi.Applied, error)
 	send = func(dry bool) (*httpapi.Applied, error) {

@@ -75,12 +75,16 @@ type Sign func(text func(key string) []byte) (key, sig string)
 // Write writes a backup. It completes the manifest, of which the caller fills in
 // Cluster, Witness, Version and Wall.
 func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) (*Manifest, error) {
-	sealed, err := seal(c, recipients)
+	state, err := c.State.Marshal()
+	if err != nil {
+		return nil, err
+	}
+	sealed, err := seal(c, state, recipients)
 	if err != nil {
 		return nil, err
 	}
 	sum, s := sha256.Sum256(sealed), c.State
-	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Life, s.Level, s.Index, s.Hash()
+	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Life, s.Level, s.Index, witness.HashOf(state)
 	m.Recipients, m.Size, m.SHA256 = recipients, len(sealed), hex.EncodeToString(sum[:])
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -108,7 +112,7 @@ func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) 
 }
 
 // seal packs and encrypts the content.
-func seal(c *Content, recipients []string) ([]byte, error) {
+func seal(c *Content, state []byte, recipients []string) ([]byte, error) {
 	if len(recipients) == 0 {
 		return nil, errors.New("nobody could open the backup: declare backup.recipients; `witnessctl backup key new` makes one")
 	}
@@ -119,10 +123,6 @@ func seal(c *Content, recipients []string) ([]byte, error) {
 			return nil, fmt.Errorf("recipient %q: %w", text, err)
 		}
 		to = append(to, r)
-	}
-	state, err := c.State.Marshal()
-	if err != nil {
-		return nil, err
 	}
 	var out bytes.Buffer
 	enc, err := age.Encrypt(&out, to...)

@@ -70,11 +70,11 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness
 	if s.Level >= 2 && len(out.Losses) > 0 {
 		cmd.Confirmed = in.Confirm
 	}
-	res, err := a.propose(ctx, cmd)
+	version, err := a.commit(ctx, s, cmd)
 	if err != nil {
 		return Applied{}, err
 	}
-	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, res.ID
+	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, version
 	return out, nil
 }
 

@@ -143,7 +143,7 @@ func (s snapshot) write(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.state.Index, Hash: s.state.Hash()})
+	head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.state.Index, Hash: witness.HashOf(body)})
 	if err != nil {
 		return err
 	}

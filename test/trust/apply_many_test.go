@@ -1,0 +1,72 @@
+//go:build integration
+
+package trust
+
+import (
+	"flag"
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/witness/httpapi"
+)
+
+var manyClusters = flag.Int("clusters", 1000, "how many clusters TestApplyMany declares; with more, a change of leader fails it")
+
+// manyDeclared is n clusters in a zone, each on two hosts that have a fence device with a secret.
+func manyDeclared(n int) string {
+	var devices, hosts, clusters strings.Builder
+	for i := range 2 * n {
+		ip := fmt.Sprintf("127.89.%d.%d", i/250, i%250+1)
+		fmt.Fprintf(&devices, "- {name: bmc%d, driver: redfish, settings: {url: 'https://%s:1', username: fence, password: secret-%040[1]d}}\n", i, ip)
+		fmt.Fprintf(&hosts, "- {name: h%d, addresses: [%s], fence: [{level: 1, device: bmc%[1]d}]}\n", i, ip)
+	}
+	for i := range n {
+		fmt.Fprintf(&clusters, "- {name: c%d, kind: patroni, zone: db.example.org, members: [{name: a, host: h%d}, {name: b, host: h%d}]}\n", i, 2*i, 2*i+1)
+	}
+	return fmt.Sprintf("zones: [{name: db.example.org, ns: [{name: ns1, address: 127.0.0.1}]}]\ndevices:\n%shosts:\n%sclusters:\n%s", &devices, &hosts, &clusters)
+}
+
+// A configuration of many entries is applied and changed, through each of the witnesses.
+func TestApplyMany(t *testing.T) {
+	ctl, r := lab.Build(t, "cmd/witnessctl"), newAccessRig(t, true)
+	run := func(at int, in, want string, args ...string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), ctl, append(args, "--server", r.url(r.http[at]))...)
+		cmd.Stdin = strings.NewReader(in)
+		began := time.Now()
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+			t.Fatalf("%v: %v: %s", args, err, out[max(0, len(out)-1000):])
+		}
+		t.Logf("%v of %d bytes: %s, %s of it in witnessctl", args, len(in), time.Since(began), cmd.ProcessState.UserTime())
+	}
+	term := func(at int) uint64 { // when that witness has applied everything
+		var s httpapi.StatusBody
+		r.eventually("status", func() error {
+			if code, raw := r.admin.at(at).call("GET", "/v1/status?consistent=1", "", &s); code != 200 {
+				return fmt.Errorf("%d %s", code, raw)
+			}
+			return nil
+		})
+		return s.Term
+	}
+	all, first := manyDeclared(*manyClusters), term(0)
+	run(0, all, fmt.Sprintf("applied: %d changes", 5**manyClusters+1), "apply", "-f", "-")
+	term(1)
+	run(1, strings.Replace(all, "kind: patroni", "kind: patroni, fast: observe", 1), "applied: 1 change,", "apply", "--prune", "-f", "-")
+	term(2)
+	run(2, "hosts: [{name: spare, addresses: [127.90.0.1]}]", "applied: 1 change,", "apply", "-f", "-")
+	run(0, "", "", "status")
+	run(0, "", "c0", "cluster", "list")
+	for _, path := range []string{"/metrics", "/v1/drift", "/v1/config", "/v1/fences"} {
+		began := time.Now()
+		r.admin.want(200, "", "GET", path, "")
+		t.Logf("%s: %s", path, time.Since(began))
+	}
+	if last := term(0); last != first && *manyClusters > 1000 { // a loaded machine alone may cause one
+		t.Errorf("the term went from %d to %d", first, last)
+	}
+}

@@ -1,0 +1,137 @@
+package witness
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+func manyClusters(n int) (cfg Config) {
+	for i := range 2 * n {
+		name := fmt.Sprint("h", i)
+		cfg.Devices = append(cfg.Devices, Device{Name: name, Driver: "redfish", Settings: map[string]string{"url": "https://" + name, "password": fmt.Sprintf("%0200d", i)}})
+		cfg.Hosts = append(cfg.Hosts, Host{Name: name, Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []FenceStep{{1, name}}})
+		if i%2 == 1 {
+			cfg.Clusters = append(cfg.Clusters, ClusterSpec{Name: fmt.Sprint("c", i/2), Kind: KindPatroni, Members: []MemberSpec{{Name: "a", Host: cfg.Hosts[i-1].Name}, {Name: "b", Host: name}}})
+		}
+	}
+	return cfg
+}
+
+// logged applies commands as they come out of a log, in which none may be longer than limit.
+func logged(t testing.TB, s *State, limit int, cmds ...Command) *State {
+	t.Helper()
+	for _, c := range cmds {
+		raw, _ := EncodeCommand(c, Stamp{})
+		c, _, err := DecodeCommand(raw)
+		if err != nil || len(raw) > limit {
+			t.Fatalf("an entry of %d bytes: %v", len(raw), err)
+		}
+		var res Result
+		if s, res, _ = s.Apply(Entry{Index: s.Index + 1, Term: 1, Cmd: c}); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+	}
+	return s
+}
+
+func withClusters(t testing.TB, n int) *State {
+	s := logged(t, New(), 100, Bootstrap{ClusterID: 1, Level: Level})
+	return logged(t, s, partBytes, s.ConfigEntries(Configure{Config: manyClusters(n)}, "first")...)
+}
+
+func TestTheLogCarriesWhatChanges(t *testing.T) {
+	s, cfg := withClusters(t, 2000), manyClusters(2000)
+	cfg.Clusters[700].Fast = FastObserve
+	if s = logged(t, s, 500, s.ConfigEntries(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.Fast != FastObserve {
+		t.Error("it is not changed")
+	}
+}
+
+// Whatever is added, dropped or moved, with a restart and a repetition after each part.
+func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
+	s, rng := withClusters(t, 0), rand.New(rand.NewPCG(1, 1))
+	for i, n := range []int{600, 20, 400, 400, 0, 3} {
+		cfg, before := manyClusters(n), s.ConfigVersion
+		rng.Shuffle(n, func(a, b int) { cfg.Hosts[a], cfg.Hosts[b] = cfg.Hosts[b], cfg.Hosts[a] })
+		cfg.Clusters = slices.DeleteFunc(cfg.Clusters, func(ClusterSpec) bool { return rng.IntN(9) == 0 })
+		cmds := s.ConfigEntries(Configure{Config: cfg}, fmt.Sprint(i))
+		for _, part := range cmds[:len(cmds)-1] {
+			raw, _ := logged(t, s, partBytes, part, part).Marshal()
+			if s, _ = Unmarshal(raw); s.ConfigVersion != before {
+				t.Fatal("a part took effect")
+			}
+		}
+		whole := logged(t, s, 8<<20, Configure{Config: cfg})
+		s = logged(t, s, partBytes, cmds[len(cmds)-1])
+		if whole.changes.Taken = s.changes.Taken; whole.Hash() != s.Hash() {
+			t.Fatalf("change %d ends in another state", i)
+		}
+	}
+}
+
+func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
+	s := withClusters(t, 1)
+	hosts := func(list ...Splice[Host]) ConfigPart {
+		return ConfigPart{ID: "x", Base: s.ConfigVersion, Edit: ConfigEdit{Hosts: list}}
+	}
+	for _, p := range []ConfigPart{
+		{ID: "x"},
+		{Base: s.ConfigVersion},
+		{ID: "x", Base: s.ConfigVersion, Number: 1},
+		hosts(Splice[Host]{From: 3}), hosts(Splice[Host]{From: -1}), hosts(Splice[Host]{Keep: -1}), hosts(Splice[Host]{Keep: 2}, Splice[Host]{Keep: 2}),
+	} {
+		if next, res, _ := s.Apply(Entry{Index: s.Index + 1, Cmd: Configure{Last: &p}}); res.Err == nil || next.Config != s.Config {
+			t.Errorf("%+v is taken", p)
+		}
+	}
+	s = logged(t, s, 200, hosts())
+	if s, _, _ = s.Apply(Entry{Index: s.Index + 1, Stamp: Stamp{Time: 2 * draftTime}, Cmd: Touch{}}); len(s.changes.Drafts) > 0 {
+		t.Error("a part that nobody finishes is kept")
+	}
+}
+
+func TestAStateFindsWithoutSearching(t *testing.T) {
+	s := withClusters(t, 2)
+	raw, _ := s.Marshal()
+	again, _ := Unmarshal(raw)
+	if s.Config.Indexed() != s.Config || again.Config.Indexed() != again.Config {
+		t.Error("the configuration of a state has no index")
+	}
+	cfg := *s.Config
+	if cfg.Hosts = cfg.Hosts[1:]; cfg.Host("h0") != nil || cfg.Host("h3").Name != "h3" {
+		t.Error("a changed copy uses the index of the original")
+	}
+}
+
+func TestAccessCostsLittleAmongThousands(t *testing.T) {
+	declare := func(i int) Command {
+		return SetPrincipal{Principal: Principal{Name: fmt.Sprint("p", i), Kind: Person, Roles: []Grant{{Role: RoleAdmin}}, Logins: []string{fmt.Sprint("l", i)}}}
+	}
+	s := withClusters(t, 1000)
+	for i := range 2000 {
+		s = logged(t, s, 500, declare(i))
+	}
+	if n := testing.AllocsPerRun(5, func() { s.Apply(Entry{Index: s.Index + 1, Cmd: declare(2000)}) }); n > 300 {
+		t.Errorf("one more principal takes %v allocations", n)
+	}
+	s = logged(t, s, 500, CloseCluster{Cluster: "c5"}, DropPrincipal{Name: "p7"})
+	if _, known := s.known.logins.Get("l7"); known || s.known.admins != 1999 {
+		t.Error("a principal that was dropped is in the directory")
+	}
+	who, _ := s.Anonymous()
+	for name := range s.Clusters() {
+		if got := Authorize(s, who, MayUseKeys, Target{Cluster: name}); got.OK != (name != "c5") || len(fmt.Sprint(got)) > 300 {
+			t.Fatalf("%s: %.400v", name, got)
+		}
+	}
+}
+
+func BenchmarkOneChangeOfTenThousand(b *testing.B) {
+	s, cfg := withClusters(b, 10000), manyClusters(10001)
+	cmds := s.ConfigEntries(Configure{Config: cfg}, "next")
+	for b.Loop() {
+		logged(b, s, partBytes, cmds...)
+	}
+}
