@@ -41,8 +41,11 @@ func (a *Agenda[K]) Drop(key K) {
 }
 
 // Due takes out the keys whose moment has come, the earliest first.
-func (a *Agenda[K]) Due(now time.Time) (keys []K) {
-	for len(a.queue) > 0 && !a.queue[0].at.After(now) {
+func (a *Agenda[K]) Due(now time.Time) []K { return a.Take(now, len(a.queue)) }
+
+// Take is Due for so many keys at most.
+func (a *Agenda[K]) Take(now time.Time, most int) (keys []K) {
+	for len(keys) < most && len(a.queue) > 0 && !a.queue[0].at.After(now) {
 		keys = append(keys, a.queue[0].key)
 		a.Drop(a.queue[0].key)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/witness"
+	"quorate/witness/agenda"
 )
 
 // HostCheck is what this witness found out about the fence devices of a host.
@@ -115,10 +116,10 @@ type Checker struct {
 	Log    *slog.Logger
 
 	mu     sync.Mutex
-	failed map[string]bool     // host and device → the last check failed
-	warned map[string][]string // host → warnings of the latest check
-	turns  map[string]*turn    // of the hosts that have fence devices
-	queue  turns               // those that are not busy
+	failed map[string]bool       // host and device → the last check failed
+	warned map[string][]string   // host → warnings of the latest check
+	heard  map[string]uint64     // each host with fence devices → the last report of another witness that was followed
+	turns  agenda.Agenda[string] // of those that are not busy
 	busy   map[string]bool
 	seen   *witness.State // at the last pick
 	wg     sync.WaitGroup
@@ -143,8 +144,8 @@ func (c *Checker) defaults() {
 	if c.Timing.Limit <= 0 {
 		c.Timing.Limit = 15 * time.Second
 	}
-	c.failed, c.turns, c.busy = map[string]bool{}, map[string]*turn{}, map[string]bool{}
-	c.queue, c.seen = nil, witness.New()
+	c.failed, c.heard, c.busy = map[string]bool{}, map[string]uint64{}, map[string]bool{}
+	c.seen = witness.New()
 }
 
 // Run checks until ctx ends, and returns after every check it started ended.
@@ -194,11 +195,9 @@ func (c *Checker) lookAgain(host, device string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	again := time.Now().Add(c.Timing.Again)
-	if t := c.turns[host]; t != nil {
+	if _, known := c.heard[host]; known {
 		c.failed[host+"\x00"+device] = true
-		if t.due.After(again) {
-			c.schedule(host, again)
-		}
+		c.hurry(host, again)
 	}
 }
 

@@ -323,3 +323,27 @@ func TestWarningsStayHere(t *testing.T) {
 		}
 	})
 }
+
+// More hosts than can be looked at in one interval.
+func TestEachOfManyHostsHasItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := witness.Config{Devices: []witness.Device{{Name: "d", Driver: "x"}}}
+		for i := range 4000 {
+			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: fmt.Sprint(i), Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []witness.FenceStep{{Level: 1, Device: "d"}}})
+		}
+		s, _, _ := witness.New().Apply(witness.Entry{Index: 1, Cmd: witness.Configure{Config: cfg}})
+		c, seen := &Checker{}, map[string]bool{}
+		c.defaults()
+		for range 510 {
+			for _, host := range c.pick(s) {
+				seen[host] = true
+				delete(c.busy, host)
+				c.schedule(host, time.Now().Add(c.Timing.Interval))
+			}
+			time.Sleep(time.Second)
+		}
+		if n := testing.AllocsPerRun(5, func() { c.pick(s) }); len(seen) != 4000 || n > 10 {
+			t.Errorf("%d hosts were looked at, and a second takes %v allocations", len(seen), n)
+		}
+	})
+}
