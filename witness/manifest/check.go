@@ -93,6 +93,12 @@ func merge(current, declared *witness.Config) (merged, view *witness.Config, sta
 			seen.Field(i).Set(one)
 			continue
 		}
+		if n := old.Field(i).Len(); n > 0 && own.Field(i).Len() == 0 { // shared, and so compared at once
+			to.Field(i).Set(old.Field(i))
+			seen.Field(i).Set(old.Field(i))
+			stay[yamlName(own.Type().Field(i))] = n
+			continue
+		}
 		at, taken := byName(own.Field(i)), map[int]bool{}
 		var all, first reflect.Value = reflect.Zero(own.Field(i).Type()), reflect.Zero(own.Field(i).Type())
 		for j := range old.Field(i).Len() {

@@ -67,10 +67,11 @@ type Source struct {
 type Declared struct {
 	Config *witness.Config // as far as it could be read
 
-	places map[string]place  // by path in Config
-	bad    map[string]bool   // paths that could not be read
-	files  map[string]int    // their order
-	named  map[[2]string]int // list and name → place in that list of Config
+	places map[string]place          // by path in Config
+	bad    map[string]bool           // paths that could not be read
+	files  map[string]int            // their order
+	named  map[[2]string]int         // list and name → place in that list of Config
+	fields map[reflect.Type][]string // see decoder.fieldsOf
 	faults Faults
 	lost   bool // a file could not be read at all
 }
@@ -85,7 +86,7 @@ type place struct {
 // Read reads files that are declared together. Things are told apart by kind and name; what is
 // declared twice, and not in the same way, is a fault that names both places.
 func Read(files ...Source) *Declared {
-	d := &Declared{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}, named: map[[2]string]int{}}
+	d := &Declared{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}, named: map[[2]string]int{}, fields: map[reflect.Type][]string{}}
 	d.files[already] = len(files)
 	size := 0
 	for i, f := range files {
@@ -124,7 +125,7 @@ func (d *Declared) read(f Source) {
 			return
 		}
 		cfg := &witness.Config{}
-		in := &decoder{file: f.Name, limit: max(maxValues, written(&doc)), fields: map[reflect.Type][]string{}, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
+		in := &decoder{file: f.Name, limit: max(maxValues, written(&doc)), fields: d.fields, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
 		in.value(doc.Content[0], reflect.ValueOf(cfg).Elem(), "")
 		if in.bad[""] { // nothing could be read that is worth a look
 			d.lost, d.faults = true, append(d.faults, in.faults...)

@@ -147,3 +147,21 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+func TestALongFileHasNotGrownByAliases(t *testing.T) {
+	long := "sites: [{name: a, networks: [" + strings.Repeat("x,", 500_000) + "]}]"
+	if faults := manifest.Read(source("long.yaml", long)).Own(manifest.Checks{}); len(faults) > 0 {
+		t.Error(faults[0])
+	}
+}
+
+func TestLongListsAreRenderedAsOneDocument(t *testing.T) {
+	cfg := &witness.Config{Backup: witness.BackupSpec{Recipients: []string{"r"}}}
+	for i := range 45 {
+		cfg.Zones = append(cfg.Zones, witness.ZoneSpec{Name: strings.Repeat("z", i+1), NS: []witness.NameServer{}, Records: "a\nb" + strings.Repeat("\n", i%3)})
+	}
+	raw, err := manifest.Render(cfg)
+	if got := manifest.Read(source("all.yaml", string(raw))).Config; err != nil || !reflect.DeepEqual(got, cfg) {
+		t.Errorf("%v:\n%s", err, raw)
+	}
+}
