@@ -116,5 +116,10 @@ func (list spans) cover(key, rangeEnd []byte) bool {
 	if want.hi == "" || want.hi != noEnd && want.hi <= want.lo {
 		want.hi = want.lo + "\x00" // one key; an empty range must not be for free
 	}
-	return slices.ContainsFunc(list, func(s span) bool { return s.contains(want) })
+	// They are merged, so only the last one that does not begin later can.
+	i, exact := slices.BinarySearchFunc(list, want.lo, func(s span, lo string) int { return cmp.Compare(s.lo, lo) })
+	if !exact {
+		i--
+	}
+	return i >= 0 && list[i].contains(want)
 }

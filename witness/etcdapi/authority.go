@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,6 +26,7 @@ type authority struct {
 	hashing chan struct{}
 	// nobody has the hash that an unknown name is compared with, to take as long.
 	nobody []byte
+	open   atomic.Pointer[openAccount]
 }
 
 const defaultTokenTTL = time.Hour

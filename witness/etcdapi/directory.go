@@ -63,12 +63,27 @@ func (a *authority) certified(ctx context.Context) (*account, error) {
 	}
 	if a.live != nil && a.users == nil {
 		if u, ok := a.live.Anonymous(); ok {
-			acc := newAccount("", u)
-			acc.anonymous = true
-			return acc, nil
+			return a.anonymous(u), nil
 		}
 	}
 	return nil, rpctypes.ErrGRPCUserEmpty
+}
+
+// openAccount is the account of the anonymous, and the rules that it was made of.
+type openAccount struct {
+	rules []Rule
+	acc   *account
+}
+
+// anonymous makes that account anew only for another list of rules: it may have thousands.
+func (a *authority) anonymous(u User) *account {
+	if o := a.open.Load(); o != nil && len(u.Rules) > 0 && len(o.rules) == len(u.Rules) && &o.rules[0] == &u.Rules[0] {
+		return o.acc
+	}
+	acc := newAccount("", u)
+	acc.anonymous = true
+	a.open.Store(&openAccount{u.Rules, acc})
+	return acc
 }
 
 // refusal is the error for what an account may not do. Patroni fetches a token when
