@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -361,4 +362,21 @@ func TestKeyFile(t *testing.T) {
 	if _, err := k.next(c.state); err == nil || !strings.Contains(err.Error(), "secret.key was replaced") {
 		t.Errorf("a replaced key: %v", err)
 	}
+}
+
+func TestManySecretsAreSealedInSeveralEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, cfg := newCluster("w1"), config()
+		for i := range 1000 {
+			cfg.Devices = append(cfg.Devices, witness.Device{Name: strconv.Itoa(i), Driver: "x", Settings: map[string]string{"token": strings.Repeat("s", 1000)}})
+		}
+		if _, err := c.apply(witness.Configure{Config: *cfg}); err != nil {
+			t.Fatal(err)
+		}
+		k := c.start(t, "w1")
+		time.Sleep(time.Minute)
+		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !witness.Sealed(k.node.State().Config.Providers[0].Settings["token"]) {
+			t.Errorf("%d entries, or the last secret is in clear", n)
+		}
+	})
 }
