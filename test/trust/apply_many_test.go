@@ -32,7 +32,7 @@ func manyDeclared(n int) string {
 
 // A configuration of many entries is applied and changed, through each of the witnesses.
 func TestApplyMany(t *testing.T) {
-	ctl, r := lab.Build(t, "cmd/witnessctl"), newAccessRig(t, true)
+	ctl, r := lab.Build(t, "cmd/witnessctl"), newAccessRig(t, true, "fencing: {allow_local: true}")
 	run := func(at int, in, want string, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), ctl, append(args, "--server", r.url(r.http[at]))...)
