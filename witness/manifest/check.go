@@ -47,6 +47,7 @@ func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witne
 	}
 	faults := append(slices.Clone(d.faults), d.locate(found, nil)...)
 	merged, view, stay := merge(beside, own)
+	view = view.Indexed()
 	found = view.Validate(checks.Drivers)
 	switch {
 	case len(found)+len(faults) == 0 && checks.Zones != nil:
@@ -90,6 +91,12 @@ func merge(current, declared *witness.Config) (merged, view *witness.Config, sta
 			}
 			to.Field(i).Set(one)
 			seen.Field(i).Set(one)
+			continue
+		}
+		if n := old.Field(i).Len(); n > 0 && own.Field(i).Len() == 0 { // shared, and so compared at once
+			to.Field(i).Set(old.Field(i))
+			seen.Field(i).Set(old.Field(i))
+			stay[yamlName(own.Type().Field(i))] = n
 			continue
 		}
 		at, taken := byName(own.Field(i)), map[int]bool{}
