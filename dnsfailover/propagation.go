@@ -94,7 +94,7 @@ func (s *Server) Propagation() []Spread {
 func (s *Server) watch(old, next *index) {
 	now := time.Now()
 	var fresh []*spread
-	for before, n := range next.changed(old) {
+	for before, n := range next.changed(old, func() bool { return s.watching.Allow("") }) {
 		if ttl, same := sameAnswers(before, n); !same {
 			fresh = append(fresh, &spread{Spread: Spread{Name: n.name, Index: next.view.Index, At: now, TTL: ttl}, seen: map[netip.Addr]time.Duration{}})
 		}
@@ -119,7 +119,8 @@ func (s *Server) watch(old, next *index) {
 }
 
 // changed yields the managed names that an earlier index has too and that may differ: as they were, and as they are.
-func (ix *index) changed(old *index) iter.Seq2[*node, *node] {
+// may is asked before the names of a cluster are made for that.
+func (ix *index) changed(old *index, may func() bool) iter.Seq2[*node, *node] {
 	return func(yield func(before, n *node) bool) {
 		for apex, z := range ix.zones {
 			each := func(before, nodes map[string]*node) bool {
@@ -138,7 +139,7 @@ func (ix *index) changed(old *index) iter.Seq2[*node, *node] {
 				return
 			}
 			for _, pair := range z.replaced(was) {
-				if pair[0] == nil || pair[1] == nil || reflect.DeepEqual(pair[0].cluster, pair[1].cluster) {
+				if pair[0] == nil || pair[1] == nil || reflect.DeepEqual(pair[0].cluster, pair[1].cluster) || !may() {
 					continue
 				}
 				before, _ := pair[0].cluster.nodes("")

@@ -74,6 +74,7 @@ type Server struct {
 	tlsAddrs  []netip.AddrPort // likewise
 	lobby     lobby.Lobby
 	pace      lobby.Pace // of updates and transfers
+	watching  lobby.Pace // of changed clusters: of a storm only maxSpreads would be kept
 	warnings  lobby.Pace // lines in the log about updates
 }
 
@@ -131,7 +132,7 @@ func NewServer(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		pace: lobby.Pace{Rate: updateRate}, warnings: lobby.Pace{Rate: 0.1, Burst: 10},
+		watching: lobby.Pace{Rate: 2, Burst: maxSpreads}, pace: lobby.Pace{Rate: updateRate}, warnings: lobby.Pace{Rate: 0.1, Burst: 10},
 		ready: make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)

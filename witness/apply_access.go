@@ -8,8 +8,8 @@ import (
 
 // Limits of what is kept about access.
 const (
-	maxPrincipals = 10000
-	maxTokens     = 50 // of one principal
+	maxPrincipals = 25000 // one for each cluster that may be declared, and people
+	maxTokens     = 50    // of one principal
 	maxGrants     = 100
 	maxAliases    = 20 // certificates or logins of one principal
 	maxGlass      = 50

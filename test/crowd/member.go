@@ -56,10 +56,12 @@ func (m *Member) Run(ctx context.Context) {
 		if m.Reconnects.Load() {
 			m.hangUp()
 		}
-		if m.turn(ctx) != nil {
+		if err := m.turn(ctx); err != nil && !errors.Is(err, errRefused) { // Patroni stays with a server that answers
 			m.hangUp()
 			m.server++
 			next = time.After(m.LoopWait / 10)
+		} else if m.lease == "" {
+			next = time.After(m.LoopWait / 2) // "waiting on etcd"
 		}
 		select {
 		case <-ctx.Done():
@@ -96,7 +98,7 @@ func (m *Member) turn(ctx context.Context) error {
 	if leads {
 		m.Leads.CompareAndSwap(0, time.Now().UnixNano())
 		role = "primary"
-		if _, err := m.calls.call("kv/put", `{"key":%q,"value":%q}`, m.key("status"), b64(fmt.Sprintf(`{"optime":%d}`, position))); err != nil {
+		if _, err := m.calls.call("kv/put", `{"key":%q,"value":%q}`, m.key("status"), b64(fmt.Sprintf(`{"optime":%d}`, position))); err != nil && !errors.Is(err, errRefused) {
 			return err
 		}
 	} else {
@@ -220,7 +222,7 @@ type reply struct {
 	}
 }
 
-var errNotFound = errors.New("not found")
+var errNotFound, errRefused = errors.New("not found"), errors.New("refused")
 
 func (c *conn) post(path, body string) (io.Reader, error) {
 	_ = c.SetDeadline(time.Now().Add(callTime)) // a failure shows in the read
@@ -234,7 +236,7 @@ func (c *conn) post(path, body string) (io.Reader, error) {
 		return res.Body, nil
 	}
 	if text, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusNotFound {
-		return nil, fmt.Errorf("%s: %s", path, text)
+		return nil, fmt.Errorf("%w: %s: %s", errRefused, path, text)
 	}
 	return nil, errNotFound
 }

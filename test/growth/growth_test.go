@@ -80,7 +80,7 @@ func (m *times) take() (renewals, turns []float64) {
 
 func percentile(v []float64, p int) float64 { return slices.Sorted(slices.Values(v))[len(v)*p/100] }
 
-// working starts clusters within one loop_wait and lets them take their turns. Of 3,000, three holders in ten then fall silent.
+// working starts clusters within 10 s, or 200 a second, and lets them take their turns. Of 1,000 or more, three holders in ten then fall silent.
 func working(c *trio, n int) figures {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	site, fail := context.WithCancel(ctx)
@@ -91,6 +91,7 @@ func working(c *trio, n int) figures {
 	must(c.t, crowd.Serve(ctx, "", 8008))
 	must(c.t, crowd.Serve(site, "", 8009))
 	var took times
+	start := max(loopWait, time.Duration(n)*5*time.Millisecond)
 	var members []*crowd.Member
 	for i := range 2 * n {
 		life, k := ctx, i/2
@@ -105,11 +106,11 @@ func working(c *trio, n int) figures {
 		}
 		members = append(members, m)
 		all.Go(func() {
-			time.Sleep(loopWait * time.Duration(i) / time.Duration(2*n))
+			time.Sleep(start * time.Duration(i) / time.Duration(2*n))
 			m.Run(life)
 		})
 	}
-	time.Sleep(loopWait)
+	time.Sleep(start)
 	_, settled := c.spent(func() {
 		c.until("a leader in each cluster", func() bool {
 			for pair := range slices.Chunk(members, 2) {
@@ -120,6 +121,9 @@ func working(c *trio, n int) figures {
 			return true
 		})
 	})
+	if settled >= 60 {
+		return figures{"settled s": settled}
+	}
 	time.Sleep(loopWait / 2)
 	took.take()
 	processor, seconds := c.spent(func() { time.Sleep(2 * loopWait) })
@@ -128,7 +132,7 @@ func working(c *trio, n int) figures {
 		"settled s": settled, "turn-p50 ms": percentile(turns, 50), "turn-p99 ms": percentile(turns, 99), "renewal-p99 ms": percentile(renewals, 99),
 		"processor cores": processor / seconds, "memory-connected MiB": c.memory(),
 	}
-	if n == 3000 {
+	if n >= 1000 {
 		f["site-decided s"] = c.silence(members, fail)
 		renewals, _ = took.take()
 		f["site-renewal-p99 ms"] = percentile(renewals, 99)

@@ -32,6 +32,9 @@ func picture(curves map[string]map[int][2]float64) []byte {
 		for side, colour := range colours {
 			points := ""
 			for _, n := range sizes {
+				if curve[n][side] == 0 {
+					continue // it never came to rest
+				}
 				y, off := 170-125*curve[n][side]/top, -7.0
 				if curve[n][side] < curve[n][1-side] {
 					off = 15

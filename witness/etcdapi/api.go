@@ -29,6 +29,7 @@ type api struct {
 	state      func() *witness.State // may be nil
 	lobby      *lobby.Lobby
 	index      watchIndex
+	reports    reports
 	usages     usages
 	watchCount atomic.Int64 // of all who have no budget
 

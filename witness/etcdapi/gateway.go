@@ -55,6 +55,12 @@ func (m *marshaler) Marshal(v any) ([]byte, error) {
 			}})
 		}
 	}
+	if chunk, ok := v.(map[string]any); ok && len(chunk) == 1 {
+		if res, ok := chunk["result"].(proto.Message); ok { // the library would read it once more to wrap it
+			raw, err := m.MarshalAppend(append(make([]byte, 0, 1<<10), `{"result":`...), res)
+			return append(raw, '}'), err
+		}
+	}
 	return m.JSONPb.Marshal(v)
 }
 

@@ -87,7 +87,7 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 			// affair, and bounded by itself.
 			ctx, cancel := context.WithTimeout(r.Context(), a.timeout-waited)
 			defer cancel()
-			r = r.WithContext(ctx)
+			r, w = r.WithContext(ctx), inOnePiece{w}
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		gateway.ServeHTTP(w, r)

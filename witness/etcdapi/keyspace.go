@@ -30,6 +30,12 @@ func (k *keyspace) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 }
 
 func (k *keyspace) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
+	if fromGateway(ctx) && isReport(k.backend.Store(), r) {
+		if err := k.reports.enter(ctx, reportWait); err != nil {
+			return nil, err
+		}
+		defer k.reports.leave()
+	}
 	res, err := k.write(ctx, kv.PutTxn(putFrom(r)))
 	if err == rpctypes.ErrGRPCKeyNotFound && r.Lease != 0 {
 		// Outside of a transaction etcd looks at the lease first.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,6 +23,13 @@ func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.L
 	if !l.leaseRoom(accountOf(ctx)) {
 		l.turnAway(ctx, accountOf(ctx), "no room for a lease")
 		return nil, rpctypes.ErrGRPCNoSpace
+	}
+	if fromGateway(ctx) {
+		if err := l.reports.enter(ctx, grantWait); err != nil {
+			l.turnAway(ctx, accountOf(ctx), "no time for a new lease")
+			return nil, err
+		}
+		defer l.reports.leave()
 	}
 	ctx, cancel := l.limit(ctx)
 	defer cancel()
@@ -119,6 +127,7 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	if err := l.wait(ctx); err != nil {
 		return nil, toStatus(err)
 	}
+	defer l.reports.renewed(time.Now())
 	asked := id
 	if err := l.mayRenew(ctx, &id); err != nil {
 		return nil, err

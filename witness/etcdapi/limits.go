@@ -73,3 +73,9 @@ func (p *patientWriter) Flush() {
 
 // Unwrap is for http.ResponseController.
 func (p *patientWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }
+
+// inOnePiece sends an answer with its end, though the gateway takes it for a stream, as that of a renewal.
+type inOnePiece struct{ http.ResponseWriter }
+
+// Flush implements http.Flusher.
+func (inOnePiece) Flush() {}

@@ -89,6 +89,7 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.Limits.Watches == 0 {
 		a.limits.Watches = max(a.limits.Watches, s.Lobby.Known)
 	}
+	a.reports.door = make(chan struct{}, reportsAtOnce)
 	var err error
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {
 		return err

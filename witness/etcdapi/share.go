@@ -148,5 +148,5 @@ func (s *Server) Uses() []lobby.Use {
 		watches.Consider(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
 		calls.Consider(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
 	}
-	return append(s.Lobby.Uses(), lobby.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls)
+	return append(s.Lobby.Uses(), lobby.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
 }

@@ -25,6 +25,9 @@ func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
 		case u.Owner != "":
 			at.Text += " are taken by " + u.Owner + ", who gets no more; others notice nothing"
 			at.Do = []witness.Remedy{{Text: "stop the program that runs wild; this shows whose it is:", Run: "witnessctl access list"}}
+		case u.What == "load":
+			at.Text = "overloaded: it refuses some of what members report at each turn, so their positions may be old; renewals and failovers go first"
+			at.Do = []witness.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
 		case u.What == "strangers":
 			at.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
 			at.Do = []witness.Remedy{{Text: "keep them out by a firewall; on that machine, this shows their addresses:", Run: "ss -tn"}}

@@ -68,6 +68,11 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 	if size < frameHead-4 || size > maxFrame {
 		return 0, 0, nil, fmt.Errorf("message length %d is out of range", size)
 	}
+	if size < 4<<10 {
+		rest = make([]byte, size-(frameHead-4))
+		_, err = io.ReadFull(r, rest)
+		return binary.BigEndian.Uint64(head[4:]), head[12], rest, err
+	}
 	// Grow with what arrives: a length alone must not cost us its memory.
 	var body bytes.Buffer
 	if _, err := io.CopyN(&body, r, int64(size-(frameHead-4))); err != nil {

@@ -66,7 +66,8 @@ func (r *Reporter) visitor() visit {
 		if hosts == nil {
 			hosts = map[string]*reach{}
 		}
-		for ctx.Err() == nil {
+		fast := c.Spec.Fast == witness.FastOn
+		for again := false; ctx.Err() == nil; again = true {
 			var round sync.WaitGroup
 			var open atomic.Bool
 			began := time.Now()
@@ -75,9 +76,14 @@ func (r *Reporter) visitor() visit {
 				if hosts[m.Host] = p; p.busy.Swap(true) {
 					continue
 				}
+				if again && !fast && p.fails == 0 {
+					p.busy.Store(false)
+					continue
+				}
+				troubled = troubled || p.fails > 0 && (fast || m.Host != c.HolderHost) // a holder comes back by its lease
 				group := &round
 				if p.fails >= r.Timing.Fall { // nobody waits for one that is known to be silent
-					group, troubled = &r.waiting, true
+					group = &r.waiting
 				}
 				group.Go(func() {
 					defer p.busy.Store(false)
@@ -89,10 +95,9 @@ func (r *Reporter) visitor() visit {
 			if round.Wait(); !open.Load() {
 				break
 			}
-			troubled = true
 			sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
-		return c.Spec.Guarded() && (troubled || reasonOf(r.Node.State(), c).alarm)
+		return c.Spec.Guarded() && (troubled || fast && c.Overdue != nil)
 	}
 }
 

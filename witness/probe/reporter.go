@@ -83,7 +83,9 @@ func (r *Reporter) Run(ctx context.Context) error {
 	defer r.waiting.Wait()
 	ticker := time.NewTicker(reportEvery)
 	defer ticker.Stop()
-	r.waiting.Go(func() { (&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, visitor: r.visitor}).run(ctx) })
+	r.waiting.Go(func() {
+		(&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, thrift: 8, visitor: r.visitor}).run(ctx)
+	})
 	for {
 		r.report(ctx)
 		select {

@@ -14,11 +14,12 @@ import (
 const sweepTime = 10 * time.Second
 
 // rota visits the Patroni clusters at a cost that does not grow with their number: all in turn, Timing.Rate a second; those
-// that are troubled twice as many a second; and at once the one that gives a new reason to.
+// that are troubled as many again; and at once the one that gives a new reason to.
 type rota struct {
 	node   Node
 	timing Timing
 	hurry  time.Duration // shortest time between two visits of a troubled cluster; Timing.Interval for the others
+	thrift int           // where there are too many to visit each at every Timing.Interval, a round takes so many times longer
 	// visitor returns what visits one cluster, and says whether it is troubled. Its visits do not overlap.
 	visitor func() visit
 
@@ -41,9 +42,9 @@ type stop struct {
 
 // reason is what, when it changes, makes a visit worth it.
 type reason struct {
-	epoch         uint64
-	members, lost int
-	alarm, moving bool
+	epoch                uint64
+	members, lost        int
+	late, silent, moving bool
 }
 
 func reasonOf(s *witness.State, c *witness.Cluster) reason {
@@ -51,15 +52,16 @@ func reasonOf(s *witness.State, c *witness.Cluster) reason {
 	if !c.Spec.Guarded() {
 		return r // no decision can come of a probe
 	}
-	if r.alarm = c.Overdue != nil || c.Guard != nil; c.Spec.Fast == witness.FastOn {
-		r.members = len(c.Members) // who could never be reached has to be known before it holds
+	if r.late = c.Overdue != nil || c.Guard != nil; c.Spec.Fast != witness.FastOn {
+		return r // and none before the end of its lease
 	}
+	r.members = len(c.Members) // who could never be reached has to be known before it holds
 	for _, m := range c.Spec.Members {
 		for _, sig := range s.Host(m.Host).Signals {
 			if sig.Down && sig.Kind == witness.SignalSession {
 				r.lost++
 			}
-			r.alarm = r.alarm || sig.Down && sig.Kind == witness.SignalReach && m.Host == c.HolderHost
+			r.silent = r.silent || sig.Down && sig.Kind == witness.SignalReach && m.Host == c.HolderHost
 		}
 	}
 	return r
@@ -109,7 +111,7 @@ func (r *rota) follow(s *witness.State, now time.Time) {
 		if st == nil {
 			st = &stop{name: name, visit: r.visitor()}
 			r.stops[name] = st
-			r.due.By(name, now.Add(rand.N(1+r.round(len(s.Config.Clusters), r.timing.Interval)-r.timing.Interval)))
+			r.due.By(name, now.Add(rand.N(1+r.calm(len(s.Config.Clusters))-r.timing.Interval)))
 		}
 		if reason := reasonOf(s, c); reason != st.reason {
 			if !st.busy && !st.early {
@@ -126,6 +128,11 @@ func (r *rota) round(n int, least time.Duration) time.Duration {
 	return max(least, time.Duration(n)*time.Second/time.Duration(r.timing.Rate))
 }
 
+// calm is the time between two visits of one of n clusters while all is well.
+func (r *rota) calm(n int) time.Duration {
+	return r.timing.Interval + time.Duration(r.thrift)*(r.round(n, r.timing.Interval)-r.timing.Interval)
+}
+
 func (r *rota) outOfTurn(st *stop, clusters int) {
 	now := time.Now()
 	at := now.Add(max(0, r.booked.Sub(now)))
@@ -138,9 +145,9 @@ func (r *rota) plan(st *stop, troubled bool) {
 	if st.busy = false; r.stops[st.name] != st {
 		return
 	}
-	r.due.By(st.name, st.began.Add(r.round(len(r.stops), r.timing.Interval)))
+	r.due.By(st.name, st.began.Add(r.calm(len(r.stops))))
 	if r.count(st, troubled); troubled {
-		r.due.By(st.name, st.began.Add(r.round(r.troubled/2, r.hurry)))
+		r.due.By(st.name, st.began.Add(r.round(r.troubled-1, r.hurry)))
 	}
 	if st.early {
 		r.outOfTurn(st, len(r.stops))

@@ -15,7 +15,7 @@ import (
 	"quorate/witness/sim"
 )
 
-// A thousand calm clusters cost the connections of sixteen, and one whose renewal is late is probed at once, replica and all.
+// A thousand calm clusters cost the connections of two, and one whose renewal is late is probed at once, replica and all.
 func TestProbesOfAThousand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &log{state: witness.New(), began: time.Now()}
@@ -38,7 +38,7 @@ func TestProbesOfAThousand(t *testing.T) {
 		}}
 		go func() { _ = r.Run(t.Context()) }()
 		time.Sleep(100 * time.Second)
-		if each := dials.Load() / 100; each < 60 || each > 68 {
+		if each := dials.Load() / 100; each < 5 || each > 10 {
 			t.Errorf("%d connections a second", each)
 		}
 		cut.Store(true)
