@@ -51,7 +51,7 @@ var rules = []rule{
 	{folder: "witness/drift", allow: []string{"witness", "image/update"}, pure: true},
 	{folder: "witness/zones", allow: []string{"witness", "dnsfailover"}, forbid: raftish},
 	{folder: "witness/report", allow: []string{"witness"}, forbid: raftish},
-	{folder: "witness/etcdapi", allow: []string{"witness/lobby", "witness", "witness/kv"}, forbid: raftish},
+	{folder: "witness/etcdapi", allow: []string{"witness/patroni", "witness/lobby", "witness", "witness/kv"}, forbid: raftish},
 	{folder: "witness/qnetd", allow: []string{"witness/lobby", "witness", "witness/vote", "witness/qnetd/wire"}, forbid: raftish},
 	{folder: "witness/qnetd/wire", pure: true},
 	{folder: "witness/qnetd/proxy", allow: []string{"witness/qnetd/wire", "witness/qnetd/client"}, pure: true},

@@ -74,7 +74,7 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 				slow: 1, work: &work, stopped: stopped[bad.name],
 			}
 			if neighbour == "all" {
-				h.slow = 3 // they share the processors with the witnesses
+				h.slow = 4 // they share the processors with the witnesses
 			}
 			if err := h.begin(bad.do); err != nil {
 				t.Fatal(err)

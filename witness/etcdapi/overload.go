@@ -11,6 +11,7 @@ import (
 
 	"quorate/witness/kv"
 	"quorate/witness/lobby"
+	"quorate/witness/patroni"
 )
 
 // A witness that cannot keep up must not let calls run out of time: each breaks a connection, and the client comes back with
@@ -28,19 +29,19 @@ type reports struct {
 	refused, shut atomic.Pointer[time.Time]
 }
 
-// isReport says whether a put only brings a position or a member up to date.
+// isReport says whether a put only brings a position up to date.
 func isReport(store *kv.Store, r *pb.PutRequest) bool {
 	key := string(r.Key)
 	if !strings.HasSuffix(key, "/status") && !strings.Contains(key, "/members/") {
 		return false
 	}
 	old := store.Get(key)
-	return old != nil && old.Lease == r.Lease
+	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || patroni.SameAnswers(old.Value, r.Value))
 }
 
 func (q *reports) enter(ctx context.Context, patience time.Duration) error {
 	door := q.door
-	if at := q.shut.Load(); at != nil && time.Since(*at) < reportWait {
+	if at := q.shut.Load(); at != nil && time.Since(*at) < reportWait && patience <= reportWait {
 		door = nil
 	}
 	select {
@@ -55,7 +56,7 @@ func (q *reports) enter(ctx context.Context, patience time.Duration) error {
 
 func (q *reports) leave() { <-q.door }
 
-// renewed shuts the door for a moment when it is crowded, and a renewal was slow all the same.
+// renewed shuts the door to reports for a moment when it is crowded, and a renewal was slow all the same.
 func (q *reports) renewed(began time.Time) {
 	if at := q.refused.Load(); time.Since(began) > reportWait && (len(q.door) == cap(q.door) || at != nil && at.After(began)) {
 		q.shut.Store(new(time.Now()))

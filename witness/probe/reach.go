@@ -44,6 +44,7 @@ type finding struct {
 	known  bool
 	fell   bool      // it is down, and was up before
 	since  time.Time // when a "down" began
+	at     time.Time // when a probe last found it so
 	detail string
 }
 
@@ -97,7 +98,7 @@ func (r *Reporter) visitor() visit {
 			}
 			sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
-		return c.Spec.Guarded() && (troubled || fast && c.Overdue != nil)
+		return c.Spec.Guarded() && (troubled || c.Overdue != nil || c.Guard != nil)
 	}
 }
 
@@ -118,7 +119,7 @@ func (r *Reporter) probe(ctx context.Context, host string, p *reach) {
 			p.since = began
 		}
 		if p.fails >= r.Timing.Fall {
-			r.found(host, finding{known: true, down: true, fell: p.good != "", since: p.since, detail: fmt.Sprintf("%d rounds failed: %v", r.Timing.Fall, err)})
+			r.found(host, finding{known: true, down: true, fell: p.good != "", since: p.since, at: time.Now(), detail: fmt.Sprintf("%d rounds failed: %v", r.Timing.Fall, err)})
 		}
 	}
 }

@@ -179,6 +179,11 @@ func (r *Reporter) report(ctx context.Context) {
 // whoever was turned away: so no flood holds up the failover of a dead machine.
 func (r *Reporter) about(items []witness.Observation, s *witness.State, host string, session finding, now time.Time) []witness.Observation {
 	reach := r.reach[host]
+	// Among many troubled clusters the next probe may be far away. An old "down" must not speak against a holder; against a
+	// successor it may, which holds a power-off back.
+	if name, _, ok := s.MemberOn(host); ok && reach.down && s.Cluster(name).HolderHost == host && now.Sub(reach.at) > witness.SignalRefresh+r.Timing.Interval+r.Timing.Timeout {
+		reach = finding{}
+	}
 	var turnedAway, deaf string
 	if !reach.fell {
 		turnedAway, deaf = r.Hearing.excuses(s, host, now)

@@ -52,16 +52,17 @@ func reasonOf(s *witness.State, c *witness.Cluster) reason {
 	if !c.Spec.Guarded() {
 		return r // no decision can come of a probe
 	}
-	if r.late = c.Overdue != nil || c.Guard != nil; c.Spec.Fast != witness.FastOn {
-		return r // and none before the end of its lease
+	fast := c.Spec.Fast == witness.FastOn
+	if r.late = c.Overdue != nil || c.Guard != nil; fast {
+		r.members = len(c.Members) // who could never be reached has to be known before it holds
 	}
-	r.members = len(c.Members) // who could never be reached has to be known before it holds
 	for _, m := range c.Spec.Members {
+		holds := m.Host == c.HolderHost
 		for _, sig := range s.Host(m.Host).Signals {
-			if sig.Down && sig.Kind == witness.SignalSession {
+			if sig.Down && sig.Kind == witness.SignalSession && (fast || !holds) { // else its lease decides
 				r.lost++
 			}
-			r.silent = r.silent || sig.Down && sig.Kind == witness.SignalReach && m.Host == c.HolderHost
+			r.silent = r.silent || fast && holds && sig.Down && sig.Kind == witness.SignalReach
 		}
 	}
 	return r

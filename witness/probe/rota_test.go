@@ -49,5 +49,11 @@ func TestProbesOfAThousand(t *testing.T) {
 				t.Errorf("nothing is known of %s", host)
 			}
 		}
+		old := &Reporter{Node: l, reach: map[string]finding{"c500a": {known: true, down: true}, "c500b": {known: true, down: true}}}
+		for host, want := range map[string]int{"c500a": 0, "c500b": 1} {
+			if said := old.about(nil, l.State(), host, finding{}, time.Now()); len(said) != want {
+				t.Errorf("of an old probe it says %v", said)
+			}
+		}
 	})
 }

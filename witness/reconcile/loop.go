@@ -67,11 +67,12 @@ const (
 	maxRounds  = 100 // of plans at one look, so that a fault cannot spin
 	maxPlans   = 64  // of one round: they share their way to the disks
 	maxActions = 256 // at a time
+	maxOrdered = 64  // more for orders, which must not wait for the dead BMCs of a whole site
 )
 
 // Run loops until ctx ends, and returns after every action it started ended.
 func (l *Loop) Run(ctx context.Context) error {
-	l.running, l.done = map[string]bool{}, make(chan string, maxActions)
+	l.running, l.done = map[string]bool{}, make(chan string, maxActions+maxOrdered)
 	defer l.wg.Wait()
 	for {
 		changed := l.Node.Changed()
@@ -152,7 +153,7 @@ func (l *Loop) abandon(ctx context.Context) {
 func (l *Loop) start(ctx context.Context) {
 	for _, a := range l.Node.State().PendingActions() {
 		mine := a.Executor == l.Node.Name() || a.Executor == "" && l.Node.IsLeader()
-		if !mine || l.running[a.ID] || len(l.running) >= cap(l.done) {
+		if !mine || l.running[a.ID] || len(l.running) >= cap(l.done) || a.Request == 0 && len(l.running) >= maxActions {
 			continue
 		}
 		l.running[a.ID] = true
