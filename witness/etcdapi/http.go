@@ -55,11 +55,11 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 		case !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
 			plain.ServeHTTP(w, r)
 		case r.URL.Path == pb.Watch_Watch_FullMethodName, r.URL.Path == pb.Lease_LeaseKeepAlive_FullMethodName:
-			rpc.ServeHTTP(w, r)
+			rpc.ServeHTTP(w, readOnDemand(r))
 		default:
 			// The request of a unary call must come at once. The deadline is the stream's own.
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
-			rpc.ServeHTTP(w, r)
+			rpc.ServeHTTP(w, readOnDemand(r))
 		}
 	})
 }

@@ -60,6 +60,9 @@ func (a *api) aroundStream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	if required(ss.Context()) && !a.backend.Status().HasLeader {
 		return rpctypes.ErrGRPCNoLeader
 	}
+	if body, ok := ss.Context().Value(demandKey{}).(*onDemand); ok {
+		ss = demanding{ss, body}
+	}
 	return a.stream(srv, ss, info, next)
 }
 

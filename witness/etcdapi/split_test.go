@@ -155,3 +155,24 @@ func TestLargeAnswersMustBeTaken(t *testing.T) {
 	wantClosed(t, conn) // Go's client library takes everything: this one gives no window
 	s.post("/v3/kv/range", `{"key":"YQ=="}`)
 }
+
+// A gRPC client that has got the HTTP server is answered message by message.
+func TestStreamAtTheHTTPServer(t *testing.T) {
+	s := start(t)
+	tr := &http.Transport{Protocols: new(http.Protocols)}
+	tr.Protocols.SetUnencryptedHTTP2(true)
+	defer tr.CloseIdleConnections()
+	c := &http.Client{Transport: tr, Timeout: time.Minute}
+	var answers []byte
+	for _, call := range [][2]string{{"/version", "text/plain"}, {"/etcdserverpb.Lease/LeaseKeepAlive", "application/grpc"}} {
+		res, err := c.Post("http://"+s.addr+call[0], call[1], bytes.NewReader(make([]byte, 100*5)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		answers, _ = io.ReadAll(res.Body)
+		_ = res.Body.Close()
+	}
+	if len(answers) < 5 || len(answers) != 100*(5+int(answers[4])) {
+		t.Errorf("%d bytes for 100 renewals", len(answers))
+	}
+}
