@@ -178,7 +178,7 @@ type EtcdConfig struct {
 	ListenConfig `yaml:",inline"`
 	TLS          *TLSConfig `yaml:"tls"`         // nil = the certificate of this witness
 	Auth         string     `yaml:"auth"`        // access file; empty = everybody may do everything
-	Connections  uint32     `yaml:"connections"` // of known clients; default: by files and memory
+	Connections  int        `yaml:"connections"` // of known clients; default: by files and memory
 
 	tls    *tls.Config
 	access *etcdapi.Access
@@ -325,6 +325,9 @@ func (c *Config) Validate() error {
 	}
 	if c.HTTP.Listen == "" {
 		add("http.listen: without it nobody can configure or ask this witness")
+	}
+	if c.Etcd.Connections < 0 || c.Probe.Rate < 0 {
+		add("etcd.connections and probe.rate cannot be negative; leave them out for their defaults")
 	}
 	for name, url := range map[string]string{"etcd.advertise": c.Etcd.Advertise, "http.advertise": c.HTTP.Advertise} {
 		if url != "" && !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {

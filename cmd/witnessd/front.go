@@ -58,7 +58,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		l = care.life.Sockets.Listen(care.life.Hearing.Listen(l))
 		f.etcd = &etcdapi.Server{Listener: l, Backend: &etcdBackend{b}, Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: newEtcdDirectory(gate, b), State: b.State}
 		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
-		f.etcd.Lobby.Known = cmp.Or(int(cfg.Etcd.Connections), placesFor(machineRoom()))
+		f.etcd.Lobby.Known = cmp.Or(cfg.Etcd.Connections, placesFor(machineRoom()))
 		openPlaces(reg, portEtcd, &f.etcd.Lobby, b.State)
 		room[portEtcd] = f.etcd.Uses
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {

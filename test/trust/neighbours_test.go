@@ -63,6 +63,15 @@ func TestNeighbours(t *testing.T) {
 		leads("silent strangers", func(clientv3.LeaseID) {})
 	}
 
+	for c, i := keys("wild"), 0; i < 200; i++ {
+		_, _ = c.Grant(short(t), 600)
+	}
+	for who, told := range map[string]bool{"admin": true, "wild": true, "calm": false} {
+		if _, status := r.certified(who).at(1).call("GET", "/v1/status?consistent=true", "", nil); strings.Contains(status, "of 256 are taken by wild") != told {
+			t.Errorf("of the leases, another witness tells %s: %s", who, status)
+		}
+	}
+
 	for _, fill := range [][2]string{{"wild", "/service/wild/"}, {"admin", "/elsewhere/"}} {
 		c, err := keys(fill[0]), error(nil)
 		for i := 0; i < 1000 && !errors.Is(err, rpctypes.ErrNoSpace); i++ {

@@ -22,6 +22,7 @@ type leases struct {
 func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if !l.leaseRoom(accountOf(ctx)) {
 		l.turnAway(ctx, accountOf(ctx), "no room for a lease")
+		l.denied(accountOf(ctx).owner(), "too many leases", remoteOf(ctx))
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
 	if fromGateway(ctx) {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"quorate/witness"
 	"quorate/witness/kv"
 	"quorate/witness/lobby"
 )
@@ -141,10 +142,19 @@ func (s *Server) Uses() []lobby.Use {
 	store := a.backend.Store()
 	leases, watches, calls := lobby.Use{What: "leases", Limit: shareLeases}, lobby.Use{What: "watches"}, lobby.Use{What: "calls", Limit: shareBurst}
 	watches.Consider("", int(a.watchCount.Load()), a.limits.Watches)
+	for owner, has := range store.Owners() { // also of those who do not call here
+		if a.state == nil || owner == witness.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
+			continue
+		}
+		if p := a.state().Principal(owner); p != nil {
+			if prefixes, admin := a.state().KeysOf(witness.Who{Name: p.Name, Kind: p.Kind}); !admin {
+				leases.Consider(owner, has, max(len(prefixes), 1)*shareLeases)
+			}
+		}
+	}
 	for name, found := range a.usages.byOwner.Range {
 		owner, u := name.(string), found.(*usage)
 		burst := u.calls.Burst()
-		leases.Consider(owner, store.LeasesOf(owner), burst/shareBurst*shareLeases)
 		watches.Consider(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
 		calls.Consider(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
 	}

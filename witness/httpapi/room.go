@@ -23,8 +23,11 @@ func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
 		at := Attention{Witness: node, Text: fmt.Sprintf("%s at its %s port: %s", u.What, u.Port, amount)}
 		switch {
 		case u.Owner != "":
-			at.Text += " are taken by " + u.Owner + ", who gets no more; others notice nothing"
-			at.Do = []witness.Remedy{{Text: "stop the program that runs wild; this shows whose it is:", Run: "witnessctl access list"}}
+			at.Text += " are taken by " + u.Owner + "; beyond that it is refused, and others notice nothing"
+			at.Do = []witness.Remedy{{Text: "stop the program that runs wild; this shows of which cluster it is:", Run: "witnessctl access list"}}
+			if u.What == "leases" {
+				at.Do = append(at.Do, witness.Remedy{Text: "they last for their TTL; `etcdctl lease revoke ID` ends one, but never end one with keys (`lease timetolive --keys ID`). As " + u.Owner + ", this lists them:", Run: "etcdctl lease list"})
+			}
 		case u.What == "load":
 			at.Text = "overloaded: it refuses some of what members report at each turn, so their positions may be old; renewals and failovers go first"
 			at.Do = []witness.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}

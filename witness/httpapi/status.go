@@ -52,7 +52,13 @@ func (a *API) routeStatus(h huma.API) {
 			if err != nil {
 				return nil, err
 			}
-			return &answer[StatusBody]{a.status(s, a.sees(ctx, s))}, nil
+			sees := a.sees(ctx, s)
+			out := a.status(s, sees)
+			if a.opts.Room != nil {
+				out.Room = slices.DeleteFunc(a.opts.Room(), func(u lobby.Use) bool { return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name) })
+				out.Attention = append(out.Attention, RoomAttention(out.Node, out.Room)...)
+			}
+			return &answer[StatusBody]{out}, nil
 		}, nil)
 }
 
@@ -94,10 +100,6 @@ func (a *API) status(s *witness.State, sees func(cluster, host string) bool) Sta
 	}
 	out.Health = witness.Headline(out.Witnesses, clusters)
 	out.Attention = a.attention(s, n, healths, sees)
-	if a.opts.Room != nil && sees("", "") {
-		out.Room = a.opts.Room()
-		out.Attention = append(out.Attention, RoomAttention(n.Name, out.Room)...)
-	}
 	return out
 }
 

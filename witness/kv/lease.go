@@ -49,6 +49,9 @@ func (s *Store) Leases() iter.Seq[*Lease] {
 // LeasesOf returns how many leases an owner has, dead ones included.
 func (s *Store) LeasesOf(owner string) int { n, _ := s.owned.Get(owner); return n }
 
+// Owners returns all who have leases, and how many.
+func (s *Store) Owners() iter.Seq2[string, int] { return s.owned.All() }
+
 // countLease changes s in place.
 func (s *Store) countLease(owner string, more int) {
 	s.size += int64(more) * entryOverhead
