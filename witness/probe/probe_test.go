@@ -157,8 +157,8 @@ func TestHealthyHostCostsOneEntry(t *testing.T) {
 		if down, known := l.down(witness.SignalSession); down || !known {
 			t.Errorf("session: down=%v known=%v, want a known connection", down, known)
 		}
-		if _, known := l.down(witness.SignalReach); known || l.entries != 1 {
-			t.Errorf("a healthy host cost %d entries in an hour, want 1 (its session)", l.entries)
+		if _, known := l.down(witness.SignalReach); known || l.count() != 1 {
+			t.Errorf("a healthy host cost %d entries in an hour, want 1 (its session)", l.count())
 		}
 	})
 }
@@ -191,9 +191,9 @@ func TestDownIsAssertedAgain(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open = map[string]bool{} })
 		time.Sleep(3 * time.Second)
-		before := l.entries
+		before := l.count()
 		time.Sleep(10 * witness.SignalRefresh)
-		if again := l.entries - before; again < 8 || again > 12 {
+		if again := l.count() - before; again < 8 || again > 12 {
 			t.Errorf("asserted again %d times in ten intervals", again)
 		}
 	})
@@ -240,4 +240,9 @@ func TestMemberWithoutKeyIsNotProbed(t *testing.T) {
 			t.Error("a host without a reporting member got a verdict")
 		}
 	})
+}
+
+func (l *log) count() (n int) {
+	l.set(func() { n = l.entries })
+	return n
 }

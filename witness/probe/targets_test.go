@@ -50,8 +50,8 @@ func TestCheckerReportsEdges(t *testing.T) {
 		expect := func(after time.Duration, want string, entries int) {
 			t.Helper()
 			time.Sleep(after)
-			if got := l.sight(); got != want || l.entries != entries {
-				t.Fatalf("%q in %d entries, want %q in %d", got, l.entries, want, entries)
+			if got := l.sight(); got != want || l.count() != entries {
+				t.Fatalf("%q in %d entries, want %q in %d", got, l.count(), want, entries)
 			}
 		}
 		expect(5*time.Second, "up", 1)
@@ -70,8 +70,8 @@ func TestCheckerReportsEdges(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		if l.entries != 4 || len(c.watches) != 0 {
-			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.entries, len(c.watches))
+		if l.count() != 4 || len(c.watches) != 0 {
+			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.count(), len(c.watches))
 		}
 		cancel()
 		if err := <-done; err != nil {
