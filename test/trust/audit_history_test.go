@@ -159,6 +159,9 @@ func TestAuditTrail(t *testing.T) {
 		p.stepDown("pg2")
 		p.lead("pg1")
 	}
+	for _, name := range auditNames {
+		a.archived(name) // w3 may not have lived long enough to name its key
+	}
 	keys := filepath.Join(a.dir, "keys.json")
 	a.write(keys, a.must("audit", "keys", "-o", "json"))
 	files := map[string][]string{}
