@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -82,7 +83,9 @@ func (s *State) JudgeMember(seats []Seat, leader string, c MemberChange) (Member
 	var err error
 	switch c.Op {
 	case MemberAdd:
-		err = j.add(c.Name, c.Peer)
+		if err = j.add(c.Name, c.Peer); err == nil {
+			err = j.promote(c.Name)
+		}
 	case MemberPromote:
 		err = j.promote(c.Name)
 	case MemberRemove, MemberDemote:
@@ -173,7 +176,7 @@ func (j *memberJudge) add(name, peer string) error {
 		j.seats = append(j.seats, Seat{Name: name, Peer: peer})
 		j.v.Steps = append(j.v.Steps, fmt.Sprintf("%s at %s copies the log, without a vote", name, peer))
 	}
-	return j.promote(name)
+	return nil
 }
 
 // update changes no vote, so no rule about votes can forbid it.
@@ -203,9 +206,29 @@ func (j *memberJudge) promote(name string) error {
 	case m.Voter:
 		return errorf(CodeConflict, "witness %q has a vote already", name)
 	}
+	if why := j.leansOn(name); why != "" && j.change.Op != MemberReplace {
+		if j.change.Op == MemberAdd && !slices.Contains(j.change.Override, ruleNewcomer) {
+			j.v.Warnings = append(j.v.Warnings, name+" gets no vote yet: "+why)
+			return nil
+		}
+		j.refuse(ruleNewcomer, true, "%s", why)
+	}
 	m.Voter, m.Alive = true, true // it is given the vote only after it has shown that it has the log
 	j.step(before, j.change.Op == MemberReplace, "%s is given a vote as soon as it has the log", name)
 	return nil
+}
+
+const ruleNewcomer = "member.newcomer"
+
+// leansOn says why the voters that run would be no majority without a further one, or "".
+// The second of all witnesses cannot be had in another way.
+func (j *memberJudge) leansOn(name string) string {
+	s := StrengthOf(j.seats)
+	down := slices.IndexFunc(j.seats, func(m Seat) bool { return m.Voter && !m.Alive })
+	if down < 0 || s.Alive > (s.Voters+1)/2 {
+		return ""
+	}
+	return fmt.Sprintf("while %s is down, nothing could be decided without %s if it had a vote: bring %[1]s back first, or `witnessctl member remove %[1]s`", j.seats[down].Name, name)
 }
 
 func (j *memberJudge) leave(name, leader string) error {
@@ -244,7 +267,8 @@ func (j *memberJudge) leave(name, leader string) error {
 }
 
 // replace may be repeated: what is done already is no step any more. The new
-// witness comes first, unless it has the address of the old one.
+// witness comes first, unless it has the address of the old one. An old one that is down goes
+// before the new one votes, so that those that run never depend on the new one.
 func (j *memberJudge) replace(leader string) error {
 	c := j.change
 	if c.Name == c.With {
@@ -263,6 +287,12 @@ func (j *memberJudge) replace(leader string) error {
 	}
 	if !joined {
 		if err := j.add(c.With, c.Peer); err != nil {
+			return err
+		}
+		if out != nil && !out.Alive {
+			return cmp.Or(j.leave(c.Name, leader), j.promote(c.With))
+		}
+		if err := j.promote(c.With); err != nil {
 			return err
 		}
 	}

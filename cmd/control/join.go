@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -18,21 +19,22 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/witness"
 	"quorate/witness/httpapi"
 	"quorate/witness/pki"
 )
 
 func inviteCommand(a *app) *cobra.Command {
 	var ttl time.Duration
-	var by string
+	var by, address string
 	c := &cobra.Command{
 		Use: "invite [NAME]", Short: "Let one new witness in, once",
 		Long: `invite prints a token with which one new witness can join, once, within --ttl. It
 names the authority of this cluster, so that the new witness knows whom it talks
 to. Whoever has the token can become a witness: hand it over like a password.`,
-		Example: "  witnessctl member invite\n  witnessctl member invite w2 --ttl 10m", Args: cobra.MaximumNArgs(1),
+		Example: "  witnessctl member invite\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m", Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			order := httpapi.InviteOrder{TTL: ttl.Seconds(), By: by}
+			order := httpapi.InviteOrder{TTL: ttl.Seconds(), By: by, Address: address}
 			if len(args) == 1 {
 				order.Name = args[0]
 			}
@@ -45,11 +47,12 @@ to. Whoever has the token can become a witness: hand it over like a password.`,
 				if name == "" {
 					name = "NAME"
 				}
-				fmt.Fprintf(w, "Within %s, on the new machine:\n\n  witnessctl join %s --name %s --address ADDRESS\n", since(body.TTL), body.Token, name)
+				fmt.Fprintf(w, "Within %s, on the new machine:\n\n  witnessctl join %s --name %s --address %s\n", since(body.TTL), body.Token, name, cmp.Or(address, "ADDRESS"))
 			})
 		},
 	}
 	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good for")
+	c.Flags().StringVar(&address, "address", "", "where the new witness will be, to learn now if a member has that address")
 	c.Flags().StringVar(&by, "by", defaultBy(), "who invites, for the record")
 	return c
 }
@@ -77,7 +80,10 @@ leave the cluster and change nothing else. To change something from here, use a 
 your own; an admin makes one with ` + "`witnessctl cert issue NAME --out NAME`" + `.
 
 The private key is made here and stays here. Nothing secret is sent before the
-other side has proven to belong to the cluster that the token names.`,
+other side has proven to belong to the cluster that the token names.
+
+Exit code 2 means that asking again is of no use: the token is damaged, has
+ended, was used or is of another cluster, or the name or the address is taken.`,
 		Example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south", Args: cobra.ExactArgs(1),
 		PersistentPreRunE: a.anew,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -130,6 +136,11 @@ func (j *joined) next(out io.Writer) {
 // returns the URLs of the witnesses.
 func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	token, err := pki.ParseToken(text)
+	if err != nil {
+		err = &exitError{ExitRefused, err}
+	} else {
+		err = token.CheckClock(time.Now())
+	}
 	if w.Name == "" || w.Address == "" {
 		err = errors.Join(err, errors.New("name this witness with --name, and with --address where the others reach it"))
 	}
@@ -194,6 +205,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 		return nil, err
 	}
 	var failures []error
+	code, foreign := ExitError, 0
 	for _, server := range token.Servers {
 		var ca *x509.Certificate
 		client := &http.Client{Timeout: attemptTime, Transport: &http.Transport{
@@ -201,21 +213,32 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 		}}
 		if !strings.HasPrefix(server, "https://") {
 			failures = append(failures, fmt.Errorf("%s: it speaks no TLS, so nothing secret is sent there", server))
+			foreign++
 			continue
 		}
 		got, err := ask(ctx, client, server, raw)
 		var refused *httpapi.Error
 		switch {
 		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
-			return nil, fmt.Errorf("%s answers with another authority than its own: nothing is set up", server)
+			return nil, &exitError{ExitRefused, fmt.Errorf("%s answers with another authority than its own: nothing is set up", server)}
 		case err == nil:
 			return got, nil
-		case errors.As(err, &refused) && refused.Rule != "join.unknown" && exitCodes[refused.Code] != ExitNoQuorum: // another one may know more
+		case errors.Is(err, pki.ErrOtherAuthority):
+			foreign++
+		case !errors.As(err, &refused):
+		case refused.Code == witness.CodeRefused:
 			return nil, refused
+		case refused.Code == witness.CodeInvalid:
+			return nil, &exitError{ExitRefused, errors.New(refused.Error())}
+		case refused.Code == witness.CodeNoQuorum:
+			code = ExitNoQuorum
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
 	}
-	return nil, fmt.Errorf("no witness lets this one in:\n  %w", errors.Join(failures...))
+	if foreign > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
+		code = ExitRefused
+	}
+	return nil, &exitError{code, errors.New("no witness lets this one in:\n  " + errors.Join(failures...).Error())}
 }
 
 func ask(ctx context.Context, client *http.Client, server string, order []byte) (*httpapi.JoinAnswer, error) {

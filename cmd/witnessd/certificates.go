@@ -44,6 +44,15 @@ func (c *candidates) Voter(name string) bool {
 	return false
 }
 
+// Peers returns host:port of the members by name.
+func (c *candidates) Peers() map[string]string {
+	out := map[string]string{}
+	for _, m := range c.Members() {
+		out[m.Name] = m.PeerAddr
+	}
+	return out
+}
+
 // AddMember takes a witness in that has used an invitation.
 func (c *candidates) AddMember(ctx context.Context, name, peer string) error {
 	_, err := c.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberAdd, Name: name, Peer: peer, By: "witness " + c.name, Reason: "it has used an invitation"})

@@ -15,7 +15,7 @@ import (
 // *witness.Error.
 type Identity interface {
 	// Invite lets one new witness in, once, and returns the token for it.
-	Invite(ctx context.Context, name string, ttl time.Duration, by string) (token string, err error)
+	Invite(ctx context.Context, name, address string, ttl time.Duration, by string) (token string, err error)
 	// Join uses an invitation.
 	Join(ctx context.Context, order JoinOrder, from string) (JoinAnswer, error)
 	// Issue signs the certificate of a client, or of a corosync cluster. Without a life
@@ -25,9 +25,10 @@ type Identity interface {
 
 // InviteOrder asks for an invitation.
 type InviteOrder struct {
-	Name string  `json:"name,omitempty" maxLength:"63" doc:"whom it is for; anybody without it"`
-	TTL  float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which it is good; default an hour"`
-	By   string  `json:"by,omitempty" maxLength:"200"`
+	Name    string  `json:"name,omitempty" maxLength:"63" doc:"whom it is for; anybody without it"`
+	Address string  `json:"address,omitempty" maxLength:"255" doc:"where it will be; that of a member is refused"`
+	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which it is good; default an hour"`
+	By      string  `json:"by,omitempty" maxLength:"200"`
 }
 
 // InviteAnswer is an invitation. The token is told once and kept nowhere.
@@ -118,7 +119,7 @@ func (a *API) routeIdentity(h huma.API) {
 				return nil, err
 			}
 			ttl := span(in.Body.TTL, defaultInvite)
-			token, err := id.Invite(ctx, in.Body.Name, ttl, sign(ctx, in.Body.By, "").by)
+			token, err := id.Invite(ctx, in.Body.Name, in.Body.Address, ttl, sign(ctx, in.Body.By, "").by)
 			if err != nil {
 				return nil, err
 			}
@@ -128,6 +129,10 @@ func (a *API) routeIdentity(h huma.API) {
 		func(ctx context.Context, in *joinInput) (*answer[JoinAnswer], error) {
 			id, err := identity()
 			if err != nil {
+				return nil, err
+			}
+			// A refusal is final, so it must not come from a state that is out of date.
+			if _, err := a.read(ctx, true); err != nil {
 				return nil, err
 			}
 			out, err := id.Join(ctx, in.Body, in.from)

@@ -37,8 +37,11 @@ type Sealer interface {
 type Members interface {
 	// Voter says whether a witness of this name has a vote.
 	Voter(name string) bool
+	// Peers returns host:port of the members by name.
+	Peers() map[string]string
 	// Answers says whether a witness of this name answers at a peer address.
 	Answers(ctx context.Context, name, peer string) error
+	// AddMember gives no vote while the others would depend on it.
 	AddMember(ctx context.Context, name, peer string) error
 }
 
@@ -348,7 +351,7 @@ func (k *Keeper) add(ctx context.Context, w witness.Enrol) error {
 		if err := k.Members.Answers(ctx, w.Name, w.Peer); err != nil {
 			return err
 		}
-		if err := k.Members.AddMember(ctx, w.Name, w.Peer); err != nil {
+		if err := k.Members.AddMember(ctx, w.Name, w.Peer); err != nil || !k.Members.Voter(w.Name) {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,7 +56,9 @@ func (n *single) OpenText(place, text string) (string, error) {
 	return plain, nil
 }
 
-func (n *single) Voter(name string) bool { return name == "w1" }
+func (n *single) Voter(name string) bool { return name == "w1" || slices.Contains(n.added, name) }
+
+func (n *single) Peers() map[string]string { return map[string]string{"w1": "127.0.0.1:7400"} }
 
 func (n *single) Answers(_ context.Context, name, _ string) error {
 	if !n.there[name] {
@@ -158,11 +161,11 @@ func TestRenewal(t *testing.T) {
 
 func TestJoin(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
-	if _, err := k.Invite(t.Context(), "", time.Hour, "ann"); witness.ErrorCode(err) != witness.CodeNotFound {
+	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); witness.ErrorCode(err) != witness.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
 	check(t, k.found(t.Context()))
-	text, err := k.Invite(t.Context(), "", time.Hour, "ann")
+	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
 	check(t, err)
 	token, err := pki.ParseToken(text)
 	check(t, err)
@@ -209,13 +212,13 @@ func TestJoin(t *testing.T) {
 func TestJoinAsAnother(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
 	check(t, k.found(t.Context()))
-	text, err := k.Invite(t.Context(), "", time.Hour, "ann")
+	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
 	check(t, err)
 	token, err := pki.ParseToken(text)
 	check(t, err)
 	request, err := pki.NewRequest(newKey(t))
 	check(t, err)
-	for _, j := range []Joining{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}} {
+	for _, j := range []Joining{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
 		j.Secret, j.Peer, j.Request = token.SecretText(), "10.0.2.11:7400", string(request)
 		got, err := k.Join(t.Context(), j)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -33,8 +34,8 @@ type Joined struct {
 	Gossip    string `json:"gossip,omitempty" doc:"key of the hints between witnesses, base64"`
 }
 
-// Invite lets one new witness in, once, and returns the token for it.
-func (k *Keeper) Invite(ctx context.Context, name string, ttl time.Duration, by string) (string, error) {
+// Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
+func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Duration, by string) (string, error) {
 	ca, _, err := k.authority()
 	if err != nil {
 		return "", err
@@ -43,6 +44,9 @@ func (k *Keeper) Invite(ctx context.Context, name string, ttl time.Duration, by 
 		if err := pki.CheckName("name", name); err != nil {
 			return "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
 		}
+	}
+	if err := k.free(name, address); err != nil {
+		return "", err
 	}
 	token, err := pki.NewToken(ca.Cert, k.Servers())
 	if err != nil {
@@ -79,6 +83,9 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 	if !strings.EqualFold(j.Address, j.Name) && k.Node.State().WasWitness(j.Address) { // it will be in the certificate
 		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " is the name of another witness, which this one could pass for: use an IP address"}
 	}
+	if err := cmp.Or(k.free(j.Name, j.Address), k.free(j.Name, j.Peer)); err != nil {
+		return nil, err
+	}
 	ca, gossip, err := k.authority()
 	if err != nil {
 		return nil, err
@@ -98,6 +105,17 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 		return nil, err
 	}
 	return &Joined{Cluster: ca.Cluster, Cert: pemText(cert), Authority: string(ca.PEM()), Gossip: gossip}, nil
+}
+
+// free refuses the address of another member, also of one that is down: it may come back.
+func (k *Keeper) free(name, address string) error {
+	for member, peer := range k.Members.Peers() {
+		if member != name && address != "" && witness.HostOf(peer) == witness.HostOf(address) {
+			return &witness.Error{Code: witness.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
+				"%s is the address of witness %s: give the new one another. If it is to stand in its place, first `witnessctl member remove %[2]s`; a token stays good", witness.HostOf(peer), member)}
+		}
+	}
+	return nil
 }
 
 // witnessLife is as long as this witness's own certificate is good for.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -148,7 +149,7 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 	}
 	switch c.Op {
 	case witness.MemberAdd, witness.MemberPromote:
-		err = n.takeIn(ctx, l, r, c)
+		err = n.takeIn(ctx, l, r, c, &v)
 	case witness.MemberRemove, witness.MemberDemote:
 		err = n.takeOut(ctx, l, r, c)
 	case witness.MemberReplace:
@@ -170,7 +171,15 @@ func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witne
 		}
 	}
 	if !n.votes(c.With) {
-		if err := n.takeIn(ctx, l, r, in); err != nil {
+		if err := n.copyLog(ctx, l, r, in); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(n.seats(ctx), func(s witness.Seat) bool { return s.Name == c.Name && !s.Alive }) {
+			if err := n.takeOut(ctx, l, r, out); err != nil {
+				return err
+			}
+		}
+		if err := n.giveVote(ctx, l, r, in); err != nil {
 			return err
 		}
 	}
@@ -258,11 +267,24 @@ func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.M
 }
 
 // takeIn adds a witness without a vote, waits until it has the log, and gives it
-// a vote.
-func (n *Node) takeIn(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+// a vote. That is judged anew, into v: another witness may have failed meanwhile.
+func (n *Node) takeIn(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, v *witness.MemberVerdict) error {
 	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
 		c.Peer = at
 	}
+	if err := n.copyLog(ctx, l, r, c); err != nil || n.votes(c.Name) {
+		return err
+	}
+	now, err := n.State().JudgeMember(n.seats(ctx), n.opts.Name, c)
+	v.After, v.Warnings = now.After, now.Warnings
+	if err = cmp.Or(err, now.Err()); err != nil || now.After.Voters == now.Before.Voters {
+		return err
+	}
+	return n.giveVote(ctx, l, r, c)
+}
+
+// copyLog makes a witness a member without a vote, and waits until it has the log.
+func (n *Node) copyLog(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
 	id, addr := raft.ServerID(c.Name), raft.ServerAddress(c.Peer)
 	if at, ok := n.addressOf(c.Name); !ok || at != c.Peer {
 		if err := n.record(ctx, l, witness.MemberAdd, c); err != nil {
@@ -281,13 +303,19 @@ func (n *Node) takeIn(ctx context.Context, l *leadership, r *raft.Raft, c witnes
 			return errors.Join(tooOld(c.Name, h.Level, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
 		}
 		if err == nil && h.Index >= target {
-			break
+			return nil
 		}
 		if !pause(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
 			return &witness.Error{Code: witness.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s is a member without a vote; it did not get the log in time (%v): check that it runs and is reachable, then repeat", c.Name, c.Peer, err)}
 		}
 	}
-	if err := memberError(n.await(ctx, r.AddVoter(id, addr, 0, 0))); err != nil {
+}
+
+func (n *Node) giveVote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	if n.votes(c.Name) {
+		return nil // its invitation was quicker
+	}
+	if err := memberError(n.await(ctx, r.AddVoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0))); err != nil {
 		return err
 	}
 	return n.record(ctx, l, witness.MemberPromote, c)

@@ -89,7 +89,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 				told = append(told, ev.Kind)
 			}
 		}
-		if got := strings.Join(told, " "); got != "member-add member-promote member-remove" {
+		if got := strings.Join(told, " "); got != "member-add member-remove member-promote" {
 			t.Errorf("events: %s", got)
 		}
 	})

@@ -203,7 +203,7 @@ func TestToken(t *testing.T) {
 	ca := authority(t, "quorate")
 	token := must[*Token](t)(NewToken(ca.Cert, []string{"https://10.0.1.11:8080", "https://[fd00::1]:8080"}))
 	got := must[*Token](t)(ParseToken(" " + token.String() + "\n"))
-	if got.Hash() != token.Hash() || len(got.Servers) != 2 || got.Servers[1] != token.Servers[1] || got.Authority != sha256.Sum256(ca.Cert.Raw) {
+	if got.Hash() != token.Hash() || got.Issued.IsZero() || !got.Issued.Equal(token.Issued) || len(got.Servers) != 2 || got.Servers[1] != token.Servers[1] || got.Authority != sha256.Sum256(ca.Cert.Raw) {
 		t.Errorf("%+v", got)
 	}
 	for _, bad := range []string{"", "qj1.", "qj1.AAAA", "qj2" + token.String()[3:], token.String()[:60], "qj1.!!!", token.String() + "x"} {
@@ -296,4 +296,19 @@ func TestListener(t *testing.T) {
 		t.Error(err)
 	}
 	<-served
+}
+
+func TestEveryTypoAndCutOfATokenIsNamed(t *testing.T) {
+	text := must[*Token](t)(NewToken(authority(t, "quorate").Cert, []string{"https://10.0.1.11:8080", "https://10.0.2.11:8080"})).String()
+	for i := len(tokenPrefix); i < len(text); i++ {
+		damaged := []string{text[:i], text[:i] + text[i+1:]}
+		for c := '!'; c <= '~'; c++ {
+			damaged = append(damaged, text[:i]+string(c)+text[i+1:])
+		}
+		for _, bad := range damaged {
+			if _, err := ParseToken(bad); bad != text && (err == nil || !strings.Contains(err.Error(), "damaged")) {
+				t.Fatalf("%s: %v", bad, err)
+			}
+		}
+	}
 }

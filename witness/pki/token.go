@@ -5,10 +5,14 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"net/url"
 	"strings"
+	"time"
 )
 
 // Token lets one new witness in, once. It names the authority, so that the new
@@ -16,7 +20,8 @@ import (
 type Token struct {
 	Authority [sha256.Size]byte // SHA-256 of the authority's certificate
 	Secret    [16]byte
-	Servers   []string // URLs of witnesses
+	Issued    time.Time // by the clock of the witness that made it, to the second: it is no earlier now
+	Servers   []string  // URLs of witnesses
 }
 
 // tokenPrefix has the version of the format.
@@ -24,7 +29,7 @@ const tokenPrefix = "qj1."
 
 // NewToken makes a token with a new secret.
 func NewToken(authority *x509.Certificate, servers []string) (*Token, error) {
-	t := &Token{Authority: sha256.Sum256(authority.Raw), Servers: servers}
+	t := &Token{Authority: sha256.Sum256(authority.Raw), Issued: time.Unix(time.Now().Unix(), 0).UTC(), Servers: servers}
 	_, err := rand.Read(t.Secret[:])
 	return t, err
 }
@@ -32,26 +37,43 @@ func NewToken(authority *x509.Certificate, servers []string) (*Token, error) {
 // String returns the token as a person hands it over.
 func (t *Token) String() string {
 	raw := append(append([]byte{}, t.Authority[:]...), t.Secret[:]...)
-	return tokenPrefix + base64.RawURLEncoding.EncodeToString(append(raw, strings.Join(t.Servers, ",")...))
+	raw = binary.BigEndian.AppendUint64(raw, uint64(t.Issued.Unix()))
+	raw = append(raw, strings.Join(t.Servers, ",")...)
+	return tokenPrefix + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(raw, crc32.ChecksumIEEE(raw)))
 }
 
-// ParseToken reads what String wrote.
+var errDamaged = errors.New("this token is damaged, by a typo or a cut: copy all of it, and nothing else, from what `witnessctl member invite` has printed")
+
+// ParseToken reads what String wrote. A checksum finds typos and cuts; it proves nothing else.
 func ParseToken(text string) (*Token, error) {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
-	raw, err := base64.RawURLEncoding.DecodeString(encoded)
-	t := &Token{}
-	if !ok || err != nil || len(raw) <= len(t.Authority)+len(t.Secret) {
+	if !ok {
 		return nil, errors.New("that is no token to join: `witnessctl member invite` prints one, take all of it")
+	}
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
+	t, end := &Token{}, len(raw)-crc32.Size
+	if err != nil || end <= len(t.Authority)+len(t.Secret)+8 || crc32.ChecksumIEEE(raw[:end]) != binary.BigEndian.Uint32(raw[end:]) {
+		return nil, errDamaged
 	}
 	n := copy(t.Authority[:], raw)
 	n += copy(t.Secret[:], raw[n:])
-	t.Servers = strings.Split(string(raw[n:]), ",")
+	t.Issued = time.Unix(int64(binary.BigEndian.Uint64(raw[n:])), 0).UTC()
+	t.Servers = strings.Split(string(raw[n+8:end]), ",")
 	for _, server := range t.Servers {
 		if u, err := url.Parse(server); err != nil || u.Host == "" {
-			return nil, errors.New("this token is damaged: copy all of it, and nothing else, from what `witnessctl member invite` has printed")
+			return nil, errDamaged
 		}
 	}
 	return t, nil
+}
+
+// CheckClock says so if a clock is too far behind to believe a certificate that is signed now.
+func (t *Token) CheckClock(now time.Time) error {
+	if now.Before(t.Issued.Add(-Early)) {
+		return fmt.Errorf("the clock of this machine is behind: it says %s UTC, and the token was made on %s UTC. Certificates would seem not to be valid yet: set the clock, and try again with the same token",
+			now.UTC().Format(time.DateTime), t.Issued.UTC().Format(time.DateTime))
+	}
+	return nil
 }
 
 // Hash is what the witnesses keep of the secret.
