@@ -113,6 +113,9 @@ func (a *app) votes(name string, body *httpapi.MembersBody) func(context.Context
 		case i < 0:
 			return errors.New("the others have not taken it in yet: they must reach its TCP port " + peerPort)
 		case !body.Members[i].Voter:
+			if down := slices.IndexFunc(body.Members, func(m httpapi.NodeMember) bool { return m.Voter && !m.Able() }); down >= 0 {
+				return fmt.Errorf("it has no vote yet: it gets one when %s is back, or after `witnessctl member remove %[1]s`", body.Members[down].Name)
+			}
 			return errors.New("it has no vote yet: it copies the log")
 		}
 		return nil

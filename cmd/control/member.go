@@ -63,7 +63,8 @@ func memberAddCommand(a *app) *cobra.Command {
 		Use: "add NAME PEER-ADDRESS", Short: "Take in a witness that was started to join",
 		Long: `add takes in a witness that was started with join: true. It gets a vote as soon as
 it has the log; until then the command may be repeated. A witness whose disk was
-lost needs a name that was never used: its old vote must not be cast twice.`,
+lost needs a name that was never used: its old vote must not be cast twice.
+While a voter is down it gets no vote that the others would depend on.`,
 		Example: "  witnessctl member add w4 10.0.3.11:7400\n  witnessctl member add w4 10.0.3.11:7400 --dry-run", Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			in.Name, in.Peer = args[0], args[1]
@@ -110,8 +111,8 @@ func memberReplaceCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "replace OLD NEW PEER-ADDRESS", Short: "Take a new witness in, and then the old one out",
 		Long: `replace takes in a witness that was started with join: true, waits until it has the
-log, gives it a vote, and removes the old one, which may be dead. Interrupted, it may
-be repeated, and goes on where it stopped. The new one needs a name that was never
+log, gives it a vote, and removes the old one, first if that is dead. Interrupted, it
+may be repeated, and goes on where it stopped. The new one needs a name that was never
 used; it may have the address of the old one, which is then removed first.`,
 		Example: "  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'", Args: cobra.ExactArgs(3),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -29,6 +29,7 @@ type rig struct {
 	t        *testing.T
 	lab      *lab.Lab
 	hosts    map[string]*lab.Host
+	running  map[string]*lab.Process
 	daemon   string
 	control  string
 	stranger *lab.Host
@@ -41,7 +42,7 @@ func newRig(t *testing.T) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{t: t, hosts: map[string]*lab.Host{}}
+	r := &rig{t: t, hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
 	r.daemon, r.control = lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl")
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	r.lab, err = lab.New(t.Context(), lab.Options{LogDir: filepath.Join(top, "out", "lab", t.Name()), Logger: log})
@@ -113,8 +114,21 @@ func (r *rig) run(machine, line string) string {
 // start starts witnessd as its supervisor would.
 func (r *rig) start(machine string) {
 	r.t.Helper()
-	if _, err := r.hosts[machine].Start(lab.Command{Argv: []string{r.daemon, "--config", filepath.Join(r.etc(machine), "witnessd.yaml")}}); err != nil {
+	var err error
+	if r.running[machine], err = r.hosts[machine].Start(lab.Command{Argv: []string{r.daemon, "--config", filepath.Join(r.etc(machine), "witnessd.yaml")}}); err != nil {
 		r.t.Fatal(err)
+	}
+}
+
+// stop ends witnessd in good order.
+func (r *rig) stop(machine string) {
+	r.t.Helper()
+	p := r.running[machine]
+	p.Terminate()
+	select {
+	case <-p.Done():
+	case <-time.After(bound):
+		r.t.Fatalf("%s does not end", machine)
 	}
 }
 
