@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"quorate/cmd/appliance"
+	"quorate/test/ports"
 )
 
 // kernel is a /dev/kmsg: each read returns one record, or an error between two.
@@ -89,15 +90,11 @@ func read(t *testing.T, conn net.Conn) {
 
 // TestConsoleLog sends to a server that comes late: what was said before waits.
 func TestConsoleLog(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := l.Addr().String()
-	l.Close()
+	at := ports.Addr(t)
 	done := make(chan error, 1)
 	go func() { done <- sender(t, "tcp "+at).run(t.Context(), said()) }()
-	if l, err = net.Listen("tcp", at); err != nil {
+	l, err := net.Listen("tcp", at)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()

@@ -18,6 +18,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/ports"
 )
 
 // TestResolversOfAllKinds judges unbound in four settings: as it comes, with prefetch, with a
@@ -60,12 +61,7 @@ func TestResolversOfAllKinds(t *testing.T) {
 
 func unbound(t *testing.T, upstream netip.AddrPort, settings string) string {
 	t.Helper()
-	l, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.LocalAddr().String()
-	_ = l.Close()
+	addr := ports.Addr(t)
 	_, port, _ := net.SplitHostPort(addr)
 	dir := t.TempDir()
 	conf := filepath.Join(dir, "unbound.conf")

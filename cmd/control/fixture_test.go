@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate/cmd/drivers"
+	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 	"quorate/witness/kv"
@@ -108,10 +109,8 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	}))
 	opts.Backend = cutOff{tr.mem}
 	alone := httptest.NewServer(httpapi.New(opts))
-	down := httptest.NewServer(nil)
-	down.Close()
 	t.Cleanup(func() { up.Close(); old.Close(); alone.Close() })
-	tr.urls = map[string]string{"UP": up.URL, "OLD": old.URL, "ALONE": alone.URL, "DOWN": down.URL}
+	tr.urls = map[string]string{"UP": up.URL, "OLD": old.URL, "ALONE": alone.URL, "DOWN": "http://" + ports.Addr(t)}
 	tr.fill()
 	return tr
 }

@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
@@ -58,9 +59,7 @@ func silent(t *testing.T) string {
 
 func refused(t *testing.T) string {
 	t.Helper()
-	s := httptest.NewServer(nil)
-	s.Close()
-	return s.URL
+	return "http://" + ports.Addr(t)
 }
 
 // unfriendly is a witness that does not know the agent. It counts who asks.

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"quorate/cmd/doctor"
+	"quorate/test/ports"
 )
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {
@@ -60,7 +61,7 @@ func TestDoctor(t *testing.T) {
 	defer peer.Close()
 	write := func(http, other string) {
 		t.Helper()
-		text := "node: w1\ndata: data\npeers: {w1: " + freeAddr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nclear: [peer, http]\n"
+		text := "node: w1\ndata: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nclear: [peer, http]\n"
 		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +75,7 @@ func TestDoctor(t *testing.T) {
 	want("no file", "config")
 	write("127.0.0.1:0", peer.Addr().String())
 	want("before the first start", "")
-	write(peer.Addr().String(), freeAddr(t))
+	write(peer.Addr().String(), ports.Addr(t))
 	want("a port that is taken, a peer that is away", "ports peers")
 
 	write("127.0.0.1:0", peer.Addr().String())

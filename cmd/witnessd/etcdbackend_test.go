@@ -4,13 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
-	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
+
+	"quorate/test/ports"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -37,8 +36,8 @@ func startTrio(t *testing.T) *trio {
 	c := &trio{T: t, ctx: ctx}
 	peers := map[string]string{}
 	for i := range 3 {
-		peers[fmt.Sprint("w", i+1)] = freeAddr(t)
-		c.etcd[i] = freeAddr(t)
+		peers[fmt.Sprint("w", i+1)] = ports.Addr(t)
+		c.etcd[i] = ports.Addr(t)
 	}
 	for i := range 3 {
 		name := fmt.Sprint("w", i+1)
@@ -47,7 +46,7 @@ func startTrio(t *testing.T) *trio {
 			Fencing: FencingConfig{AllowLocal: true},
 			Node:    name, Data: filepath.Join(t.TempDir(), name), Peers: peers, Peer: PeerConfig{Listen: peers[name]},
 			Etcd: EtcdConfig{ListenConfig: ListenConfig{Listen: c.etcd[i]}}, HTTP: ListenConfig{Listen: "127.0.0.1:0"},
-			DNS: DNSConfig{ListenConfig: ListenConfig{Listen: freeAddr(t)}, RateLimit: new(uint32)},
+			DNS: DNSConfig{ListenConfig: ListenConfig{Listen: ports.Addr(t)}, RateLimit: new(uint32)},
 		}
 		c.data[i] = cfg.Data
 		cfg.setDefaults()
@@ -83,21 +82,6 @@ func startTrio(t *testing.T) *trio {
 }
 
 func name(i int) string { return fmt.Sprint("w", i+1) }
-
-var taken atomic.Int32 // addresses, by freeAddr
-
-// freeAddr returns an address that nothing listens on, and that nothing will take: each has
-// a loopback address of its own. On 127.0.0.1 a witness that dials a peer before that
-// listens may get the very port as its own one, and is connected to itself.
-func freeAddr(t *testing.T) string {
-	n := taken.Add(1)
-	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+os.Getpid()>>8&0x7F, os.Getpid()&0xFF, 1+n%250))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
 
 func (c *trio) eventually(what string, do func() error) {
 	c.Helper()

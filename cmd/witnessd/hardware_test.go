@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"quorate/hw"
+	"quorate/test/ports"
 	"quorate/witness/httpapi"
 )
 
@@ -45,7 +46,7 @@ func lampBoard(t *testing.T) (hw.Root, func(attribute string) string) {
 // witnesses; the lamp shows who leads, and is given back.
 func TestHardware(t *testing.T) {
 	root, lamp := lampBoard(t)
-	peer := freeAddr(t)
+	peer := ports.Addr(t)
 	cfg := Config{
 		Clear: []string{portPeer, portHTTP, portEtcd}, Node: "w1", Data: filepath.Join(t.TempDir(), "w1"),
 		Peers: map[string]string{"w1": peer}, Peer: PeerConfig{Listen: peer}, HTTP: ListenConfig{Listen: "127.0.0.1:0"},

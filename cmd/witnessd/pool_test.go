@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
+
 	"github.com/miekg/dns"
 )
 
@@ -70,7 +72,7 @@ func (c *trio) answered(name string, want ...string) time.Duration {
 // a person's word counts at once.
 func TestPoolOfThreeWitnesses(t *testing.T) {
 	c := startTrio(t)
-	first := web(t, "127.0.0.21", 0)
+	first := web(t, "127.0.0.21", ports.Port(t))
 	port := first.Addr().(*net.TCPAddr).Port
 	web(t, "127.0.0.22", port)
 	config := fmt.Sprintf(`

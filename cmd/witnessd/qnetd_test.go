@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/qnetd/client"
 	"quorate/witness/qnetd/wire"
@@ -27,7 +28,7 @@ func startBallot(t *testing.T) *ballot {
 	b := &ballot{T: t}
 	peers := map[string]string{}
 	for i := range 3 {
-		peers[name(i)] = freeAddr(t)
+		peers[name(i)] = ports.Addr(t)
 	}
 	for i := range 3 {
 		cfg := Config{

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"quorate/cmd/control"
+	"quorate/test/ports"
 	"quorate/witness/escape"
 )
 
@@ -31,11 +32,11 @@ func TestRightsAreListed(t *testing.T) {
 			}
 		}
 	}
-	api := freeAddr(t)
+	api := ports.Addr(t)
 	ip, _, _ := strings.Cut(api, ":")
 	t.Log(ctl("init --name w1 --dir etc --address " + ip))
 	t.Setenv("QUORATE_SERVER", "https://"+api)
-	config := fmt.Sprintf("node: w1\ndata: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", freeAddr(t), api)
+	config := fmt.Sprintf("node: w1\ndata: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", ports.Addr(t), api)
 	cfg, err := loadIn(t, "etc", config)
 	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(cfg.exposedSecrets()) > 0 {
 		t.Fatalf("a configuration without a secret may be read by all: %v", err)

@@ -25,6 +25,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/cmd/control"
+	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/audit"
 	"quorate/witness/escape"
@@ -139,7 +140,7 @@ func TestHostileText(t *testing.T) {
 	ca := identify(t, dir, "quorate", "w1")
 	cfg, err := loadIn(t, dir, fmt.Sprintf(`{node: w1, data: data, peers: {w1: %[1]q}, peer: {listen: %[1]q}, clear: [peer, http], fencing: {allow_local: true},
 http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {listen: %q, update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: %q}]}}}`,
-		freeAddr(t), freeAddr(t), freeAddr(t), freeAddr(t), freeAddr(t), textSecret))
+		ports.Addr(t), ports.Addr(t), ports.Addr(t), ports.Addr(t), ports.Addr(t), textSecret))
 	if err != nil {
 		t.Fatal(err)
 	}

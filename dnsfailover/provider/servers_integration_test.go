@@ -10,9 +10,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/ports"
 )
 
 // serve starts a name server in a directory with these files, until the test ends.
@@ -46,17 +49,6 @@ func serve(t *testing.T, files map[string]string, program string, args ...string
 	})
 }
 
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	return port
-}
-
 func await(t *testing.T, what string, ready func() error) {
 	t.Helper()
 	var err error
@@ -70,7 +62,7 @@ func await(t *testing.T, what string, ready func() error) {
 
 // TestPowerDNS writes through the API of a real PowerDNS.
 func TestPowerDNS(t *testing.T) {
-	port, api := freePort(t), freePort(t)
+	port, api := strconv.Itoa(ports.Port(t)), strconv.Itoa(ports.Port(t))
 	serve(t, map[string]string{"pdns.conf": fmt.Sprintf(`launch=lmdb
 lmdb-filename=DIR/pdns.lmdb
 local-address=127.0.0.1
@@ -117,7 +109,7 @@ write-pid=no
 
 // TestKnot writes to a real Knot by RFC 2136.
 func TestKnot(t *testing.T) {
-	port := freePort(t)
+	port := strconv.Itoa(ports.Port(t))
 	serve(t, map[string]string{
 		"zone": "corp.example. 60 SOA ns hostmaster 1 60 60 600 60\ncorp.example. 60 NS ns\nns 60 A 127.0.0.1\ndb 60 A 203.0.113.1\ndb 60 MX 10 mail\n",
 		"knot.conf": fmt.Sprintf(`server:

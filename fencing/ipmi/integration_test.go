@@ -6,11 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +18,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/fencing/ipmi"
+	"quorate/test/ports"
 )
 
 // These tests run against ipmi_sim (Debian package openipmi), a BMC that is not ours, and let ipmitool look at it
@@ -33,12 +34,7 @@ type simulator struct {
 func startSimulator(t *testing.T) *simulator {
 	t.Helper()
 	dir := t.TempDir()
-	reserved, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, port, _ := net.SplitHostPort(reserved.LocalAddr().String())
-	_ = reserved.Close()
+	port := strconv.Itoa(ports.Port(t))
 	s := &simulator{port: port, power: filepath.Join(dir, "power")}
 
 	// The protocol of the program: get power → "power:1"; set power 0.

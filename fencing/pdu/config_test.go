@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/test/ports"
 )
 
 func TestOpenReportsEveryFault(t *testing.T) {
@@ -164,12 +165,7 @@ func TestSilentPDU(t *testing.T) {
 }
 
 func TestNothingSpeaksSNMPThere(t *testing.T) {
-	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := taken.LocalAddr().String()
-	_ = taken.Close()
+	address := ports.Addr(t)
 	d, err := Open(minimal(map[string]string{"address": address}))
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
+
 	"github.com/miekg/dns"
 )
 
@@ -92,7 +94,7 @@ func compare(t *testing.T, servers []*server, c cell, rounds int) {
 func signing(t *testing.T) []*server {
 	t.Helper()
 	ours := startOurs(t, 0, signedVariable+"=1")
-	return []*server{ours, nsdSecondary(t, freePort(t), ours.addr), knotSecondary(t, freePort(t), ours.addr)}
+	return []*server{ours, nsdSecondary(t, ports.Port(t), ours.addr), knotSecondary(t, ports.Port(t), ours.addr)}
 }
 
 // All that are measured with signatures give them, in every answer.

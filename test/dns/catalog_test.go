@@ -11,6 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/ports"
 )
 
 // TestCatalog lets Knot find our zones in a catalog: one that is declared later comes by itself,
@@ -32,7 +33,7 @@ func TestCatalog(t *testing.T) {
 		}
 		return v
 	}
-	port := freePort(t)
+	port := ports.Port(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view(1, Apex))
 	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.Transfer{

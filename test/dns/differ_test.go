@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/ports"
 )
 
 var (
@@ -45,7 +46,7 @@ func TestAnswersAreThoseOfOthers(t *testing.T) {
 	}
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
-	knotPort, nsdPort := freePort(t), freePort(t)
+	knotPort, nsdPort := ports.Port(t), ports.Port(t)
 	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.Transfer{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}}})
 	peers := []*server{knotSecondary(t, knotPort, master, names...), nsdSecondary(t, nsdPort, master, names...)}
 	for _, p := range peers {

@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
+
 	"github.com/miekg/dns"
 )
 
@@ -44,7 +46,7 @@ func TestBenchFailover(t *testing.T) {
 	if err != nil || rounds < 1 {
 		t.Skipf("set %s to the number of rounds", runsVariable)
 	}
-	port := freePort(t)
+	port := ports.Port(t)
 	webServer(t, second, port)
 	stop := webServer(t, first, port)
 	witnesses, api := startWitnesses(t, port)
@@ -209,10 +211,10 @@ func startWitnesses(t *testing.T, port int) (servers []string, api string) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	peers := fmt.Sprintf("{w1: 127.0.0.1:%d, w2: 127.0.0.1:%d, w3: 127.0.0.1:%d}", freePort(t), freePort(t), freePort(t))
+	peers := fmt.Sprintf("{w1: 127.0.0.1:%d, w2: 127.0.0.1:%d, w3: 127.0.0.1:%d}", ports.Port(t), ports.Port(t), ports.Port(t))
 	for i, peer := range strings.Split(strings.Trim(peers, "{}"), ", ") {
 		name, listen, _ := strings.Cut(peer, ": ")
-		web, answers := freePort(t), freePort(t)
+		web, answers := ports.Port(t), ports.Port(t)
 		conf := write(t, dir, name+".yaml", fmt.Sprintf(`
 node: %s
 data: %s/%s
@@ -259,7 +261,7 @@ pools:
 
 // failoverGdnsd checks every 2 s, the shortest interval that it takes, with all thresholds at 1.
 func failoverGdnsd(t *testing.T, port int) (adminState, addr string) {
-	dir, listen := t.TempDir(), freePort(t)
+	dir, listen := t.TempDir(), ports.Port(t)
 	write(t, dir, "etc/zones/bench.test", ZoneText()+"www 5 DYNA simplefo!web\n")
 	write(t, dir, "etc/config", fmt.Sprintf(`options => {
 	listen => 127.0.0.1:%d, run_dir => %s/run, state_dir => %s/state, udp_threads => 1, tcp_threads => 1,
@@ -278,7 +280,7 @@ plugins => { simplefo => { web => { service_types => web, primary => %s, seconda
 
 // failoverPowerDNS checks every second by its Lua records.
 func failoverPowerDNS(t *testing.T, port int) string {
-	dir, listen := t.TempDir(), freePort(t)
+	dir, listen := t.TempDir(), ports.Port(t)
 	lua := fmt.Sprintf("www 5 IN LUA A \"ifurlup('http://%s:%d/', {{'%s'}, {'%s'}})\"\n", strings.TrimSuffix(watch, "."), port, first, second)
 	zone := write(t, dir, "zone", ZoneText()+lua)
 	write(t, dir, "named.conf", fmt.Sprintf("zone \"bench.test\" { type master; file %q; };\n", zone))
@@ -300,7 +302,7 @@ webserver=no
 
 // plainUnbound is a resolver with default settings in front of one server.
 func plainUnbound(t *testing.T, upstream string) string {
-	dir, port := t.TempDir(), freePort(t)
+	dir, port := t.TempDir(), ports.Port(t)
 	conf := write(t, dir, "unbound.conf", fmt.Sprintf(`
 server:
 	interface: 127.0.0.1

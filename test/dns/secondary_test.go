@@ -18,6 +18,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/ports"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 // and AXFR, all signed, through many random changes, and compares what they serve
 // with what we serve.
 func TestSecondaries(t *testing.T) {
-	knotPort, nsdPort, bindPort := freePort(t), freePort(t), freePort(t)
+	knotPort, nsdPort, bindPort := ports.Port(t), ports.Port(t), ports.Port(t)
 	source := new(dnsfailover.StaticSource)
 	rnd := rand.New(rand.NewPCG(7, 8))
 	index := uint64(1)

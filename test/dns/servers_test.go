@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -19,6 +18,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/ports"
 )
 
 // serverVariable makes this test binary a DNS server; see serve.
@@ -117,26 +117,6 @@ type server struct {
 	pid  int
 }
 
-// freePort returns a port that is free for UDP and TCP.
-func freePort(t *testing.T) int {
-	t.Helper()
-	for range 50 {
-		tcp, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := tcp.Addr().(*net.TCPAddr).Port
-		udp, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", port))
-		_ = tcp.Close()
-		if err == nil {
-			_ = udp.Close()
-			return port
-		}
-	}
-	t.Fatal("no free port")
-	return 0
-}
-
 // start runs a command pinned to CPU 0 and waits until it answers.
 func start(t *testing.T, name string, port int, env []string, command ...string) *server {
 	t.Helper()
@@ -185,7 +165,7 @@ func start(t *testing.T, name string, port int, env []string, command ...string)
 }
 
 func startOurs(t *testing.T, changes int, env ...string) *server {
-	port := freePort(t)
+	port := ports.Port(t)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -209,7 +189,7 @@ func write(t *testing.T, dir, name, text string) string {
 }
 
 func startNSD(t *testing.T, more ...string) *server {
-	dir, port := t.TempDir(), freePort(t)
+	dir, port := t.TempDir(), ports.Port(t)
 	write(t, dir, "zone", ZoneText()+strings.Join(more, "\n")+"\n")
 	conf := write(t, dir, "nsd.conf", fmt.Sprintf(`
 server:
@@ -235,7 +215,7 @@ zone:
 }
 
 func startKnot(t *testing.T, more ...string) *server {
-	dir, port := t.TempDir(), freePort(t)
+	dir, port := t.TempDir(), ports.Port(t)
 	write(t, dir, "zone", ZoneText()+strings.Join(more, "\n")+"\n")
 	conf := write(t, dir, "knot.conf", fmt.Sprintf(`
 server:
@@ -259,7 +239,7 @@ zone:
 }
 
 func startGdnsd(t *testing.T) *server {
-	dir, port := t.TempDir(), freePort(t)
+	dir, port := t.TempDir(), ports.Port(t)
 	write(t, dir, "etc/zones/bench.test", ZoneText())
 	write(t, dir, "etc/config", fmt.Sprintf(`options => {
 	listen => 127.0.0.1:%d, run_dir => %s/run, state_dir => %s/state, udp_threads => 1, tcp_threads => 1,

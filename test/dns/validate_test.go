@@ -13,6 +13,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/ports"
 )
 
 // signedView has a cluster without a primary beside static records, a wildcard and an
@@ -150,7 +151,7 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 // its configuration.
 func startUnbound(t *testing.T, upstream netip.AddrPort, ds string, more ...string) netip.AddrPort {
 	t.Helper()
-	dir, port := t.TempDir(), freePort(t)
+	dir, port := t.TempDir(), ports.Port(t)
 	write(t, dir, "ds", ds+"\n")
 	conf := write(t, dir, "unbound.conf", fmt.Sprintf(`
 server:

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 
 	"quorate/fencing/simulated/snmppdu"
 	"quorate/test/lab"
+	"quorate/test/ports"
 )
 
 // bound is how long anything may take that has to happen.
@@ -74,7 +74,7 @@ func startPDU(t testing.TB, profile string, delay time.Duration) *pdu {
 	p.configure(snmppdu.Settings{Delay: delay})
 	handler := lab.Build(t, "test/cmd/labpdu")
 	for try := 1; ; try++ {
-		p.port = freePort(t)
+		p.port = ports.Port(t)
 		p.writeConfig(handler, profile)
 		p.start()
 		if p.answers() {
@@ -86,16 +86,6 @@ func startPDU(t testing.TB, profile string, delay time.Duration) *pdu {
 		}
 		p.kill()
 	}
-}
-
-func freePort(t testing.TB) int {
-	t.Helper()
-	l, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.LocalAddr().(*net.UDPAddr).Port
 }
 
 func (p *pdu) writeConfig(handler, profile string) {

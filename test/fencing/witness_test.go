@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/ports"
 )
 
 // witness is one real witnessd, and witnessctl beside it.
@@ -27,9 +27,9 @@ type witness struct {
 
 func startWitness(t *testing.T) *witness {
 	t.Helper()
-	w := &witness{t: t, folder: t.TempDir(), ctl: lab.Build(t, "cmd/witnessctl"), http: freeTCP(t)}
+	w := &witness{t: t, folder: t.TempDir(), ctl: lab.Build(t, "cmd/witnessctl"), http: ports.Addr(t)}
 	daemon := lab.Build(t, "cmd/witnessd")
-	peer := freeTCP(t)
+	peer := ports.Addr(t)
 	config := fmt.Sprintf("clear: [peer, http]\nnode: w1\nsite: north\ndata: %s\npeers: {w1: %q}\npeer: {listen: %q}\nhttp: {listen: %q}\nfencing: {allow_local: true}\n",
 		filepath.Join(w.folder, "data"), peer, peer, w.http)
 	file := filepath.Join(w.folder, "w1.yaml")
@@ -56,16 +56,6 @@ func startWitness(t *testing.T) *witness {
 		}
 	})
 	return w
-}
-
-func freeTCP(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // run calls witnessctl, and returns its exit code and all that it printed.

@@ -73,7 +73,8 @@ var rules = []rule{
 	{folder: "dnsfailover", allow: []string{"witness/lobby", "dnsfailover"}, forbid: raftish},
 	{folder: "hw"},
 	{folder: "image", allow: []string{"image/update"}},
-	{folder: "cmd", allow: []string{"witness", "fencing", "dnsfailover", "hw", "image", "cmd"}},
+	{folder: "cmd", allow: []string{"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"}},
+	{folder: "test/ports", pure: true},
 	{folder: "test", allow: []string{"witness", "fencing", "dnsfailover", "test", "cmd"}},
 }
 

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"quorate/image"
+	"quorate/test/ports"
 )
 
 var (
@@ -166,7 +167,7 @@ func (m *vm) start(disk string, options []string) {
 	m.forward = map[string]string{}
 	rules := ""
 	for _, port := range served {
-		at := free(t, "tcp")
+		at := ports.Addr(t)
 		m.forward["tcp"+port] = at
 		rules += fmt.Sprintf(",hostfwd=tcp:%s-%s:%s", at, address, port)
 	}
@@ -237,25 +238,6 @@ func (m *vm) cut() {
 	_ = m.cmd.Process.Kill()
 	<-m.ended
 	_ = m.cmd.Wait() // its error is the signal
-}
-
-// free returns an address of this machine that nothing listens on.
-func free(t *testing.T, network string) string {
-	t.Helper()
-	if network == "udp" {
-		c, err := net.ListenPacket("udp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		return c.LocalAddr().String()
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func (m *vm) read(out io.Reader) {

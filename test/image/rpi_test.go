@@ -18,6 +18,7 @@ import (
 
 	"quorate/image"
 	"quorate/image/update"
+	"quorate/test/ports"
 )
 
 // pi is a card in QEMU's model of a Raspberry Pi 3. That one has no firmware: the test
@@ -59,7 +60,7 @@ func (p *pi) start(try bool) *vm {
 	m := &vm{t: t, address: slirp, forward: map[string]string{}, more: make(chan struct{}), ended: make(chan struct{})}
 	rules := ""
 	for _, port := range served {
-		m.forward["tcp"+port] = free(t, "tcp")
+		m.forward["tcp"+port] = ports.Addr(t)
 		rules += fmt.Sprintf(",hostfwd=tcp:%s-%s:%s", m.forward["tcp"+port], slirp, port)
 	}
 	// QEMU 7.2 resets the machine as soon as its watchdog is armed, and has no graphics

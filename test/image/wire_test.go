@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"quorate/test/ports"
 )
 
 // wire is a cable to the network of a machine: QEMU sends each Ethernet frame as a
@@ -32,7 +34,7 @@ func newWire(t *testing.T) (w *wire, options string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	at := free(t, "udp")
+	at := ports.Addr(t)
 	qemu, err := net.ResolveUDPAddr("udp", at)
 	if err != nil {
 		t.Fatal(err)

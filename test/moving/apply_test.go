@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -19,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"quorate/test/ports"
 
 	"github.com/miekg/dns"
 )
@@ -44,18 +45,6 @@ clusters:
 - {name: demo, kind: patroni, zone: db.test, members: [{name: pg1, host: db1}, {name: pg2, host: db2}]}
 `
 
-// free returns an address on which nothing listens. Each has a loopback address of its own, so that
-// nothing else takes the port before a witness does.
-func (d *declaring) free(n int) string {
-	d.t.Helper()
-	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+os.Getpid()>>8&0x7F, os.Getpid()&0xFF, n))
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 func newDeclaring(t *testing.T) *declaring {
 	t.Helper()
 	d := &declaring{t: t, dir: t.TempDir()}
@@ -68,10 +57,10 @@ func newDeclaring(t *testing.T) *declaring {
 	}
 	var peers []string
 	for i := range 3 {
-		peers = append(peers, fmt.Sprintf("w%d: %q", i+1, d.free(10+i)))
+		peers = append(peers, fmt.Sprintf("w%d: %q", i+1, ports.Addr(t)))
 	}
 	for i := range 3 {
-		api, etcd, names := d.free(20+i), d.free(30+i), d.free(40+i)
+		api, etcd, names := ports.Addr(t), ports.Addr(t), ports.Addr(t)
 		d.apis = append(d.apis, "http://"+api)
 		d.etcd, d.dnsAddr = "http://"+etcd, names
 		config := filepath.Join(d.dir, fmt.Sprintf("w%d.yaml", i+1))

@@ -11,13 +11,14 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness/qnetd/wire"
 )
 
 // startAgent starts witness-agent for cluster c1 and returns its address.
 func startAgent(t *testing.T, tr *trio, lease string) (*exec.Cmd, string) {
 	t.Helper()
-	listen := free(t)
+	listen := ports.Addr(t)
 	var log bytes.Buffer
 	agent := exec.Command(filepath.Join(tr.dir, "witness-agent"), "qdevice-proxy", "--lease", lease, "--listen", listen,
 		"--witness", strings.Join(tr.devices(), ","),

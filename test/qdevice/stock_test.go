@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness/qnetd/authority"
 	"quorate/witness/qnetd/client"
 	"quorate/witness/qnetd/wire"
@@ -35,13 +36,8 @@ func stock(t *testing.T, security, nssdb string) string {
 func stockServer(t *testing.T, security, nssdb string) (string, int) {
 	t.Helper()
 	dir := t.TempDir()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
+	address := ports.Addr(t)
 	_, port, _ := net.SplitHostPort(address)
-	_ = l.Close()
 	var log bytes.Buffer
 	cmd := exec.Command("corosync-qnetd", "-4", "-f", "-l", "127.0.0.1", "-p", port, "-s", security,
 		"-S", fmt.Sprintf("lock_file=%s/pid,local_socket_file=%s/sock,nss_db_dir=%s", dir, dir, nssdb))

@@ -14,11 +14,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness/qnetd/authority"
 )
 
@@ -59,11 +59,11 @@ func newTrio(t *testing.T, clusters int) *trio {
 	var peers []string
 	var addresses []string
 	for i := range 3 {
-		addresses = append(addresses, free(t))
+		addresses = append(addresses, ports.Addr(t))
 		peers = append(peers, fmt.Sprintf("w%d: %q", i+1, addresses[i]))
 	}
 	for i := range 3 {
-		p := &process{api: free(t), device: free(t), config: filepath.Join(tr.dir, fmt.Sprintf("w%d.yaml", i+1))}
+		p := &process{api: ports.Addr(t), device: ports.Addr(t), config: filepath.Join(tr.dir, fmt.Sprintf("w%d.yaml", i+1))}
 		text := fmt.Sprintf(`clear: [peer, http]
 node: w%d
 data: %s/w%d
@@ -91,21 +91,6 @@ qnetd: {listen: %q, cert: %s/ca/server.crt, key: %s/ca/server.key, client_ca: %s
 	})
 	tr.declare(clusters)
 	return tr
-}
-
-var taken atomic.Int32 // addresses, by free
-
-// free returns an address that nothing listens on, and that nothing will take: each has a
-// loopback address of its own. On 127.0.0.1 a witness that dials a peer before that
-// listens may get the very port as its own one, and is connected to itself.
-func free(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+os.Getpid()>>8&0x7F, os.Getpid()&0xFF, 1+taken.Add(1)%250))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func (tr *trio) start(p *process) {

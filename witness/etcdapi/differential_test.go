@@ -9,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"quorate/test/ports"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -347,7 +348,7 @@ func startEtcd(t *testing.T) *grpc.ClientConn {
 	if err != nil {
 		t.Skip("etcd is not installed (Debian: etcd-server)")
 	}
-	client, peer := freeAddr(t), freeAddr(t)
+	client, peer := ports.Addr(t), ports.Addr(t)
 	dir := t.TempDir()
 	out, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
@@ -378,15 +379,6 @@ func startEtcd(t *testing.T) *grpc.ClientConn {
 		t.Fatalf("etcd does not answer: %v\n%s", err, log)
 	}
 	return conn
-}
-
-func freeAddr(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func show(m proto.Message) string {

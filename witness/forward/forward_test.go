@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/audit"
 )
@@ -104,7 +105,7 @@ func newCollector(t *testing.T) *collector {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &collector{t: t, cert: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, addr: "127.0.0.1:0"}
+	c := &collector{t: t, cert: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, addr: ports.Addr(t)}
 	c.pem = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 	t.Cleanup(func() { c.down() })
 	return c
@@ -116,7 +117,6 @@ func (c *collector) up() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.addr = ln.Addr().String()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {

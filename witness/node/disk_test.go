@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/ports"
 	"quorate/witness"
 )
 
@@ -44,7 +45,7 @@ func newReal(t *testing.T, tune func(*Options), names ...string) *real {
 func (r *real) listen(name string) {
 	addr := r.peers[name]
 	if addr == "" {
-		addr = "127.0.0.1:0"
+		addr = ports.Addr(r.t) // it is listened on again after a stop
 	}
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {

@@ -45,12 +45,12 @@ func Run(ctx context.Context, opts Options) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	d := &demo{opts: opts, began: time.Now()}
-	if d.nodes, err = planNodes(dir); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	d := &demo{opts: opts, began: time.Now()}
+	if d.nodes, err = planNodes(ctx, dir); err != nil {
+		return err
+	}
 	g, gctx := errgroup.WithContext(ctx)
 	err = d.scene(gctx, g)
 	cancel()

@@ -8,9 +8,9 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"syscall"
 	"time"
 
+	"quorate/test/ports"
 	"quorate/witness"
 )
 
@@ -22,36 +22,23 @@ type Node struct {
 }
 
 // plan makes three nodes on loopback addresses of their own, with free ports.
-func planNodes(dir string) ([]Node, error) {
+func planNodes(ctx context.Context, dir string) ([]Node, error) {
 	peers := map[string]string{}
 	var nodes []Node
 	for i := 1; i <= 3; i++ {
 		n := Node{Name: fmt.Sprintf("w%d", i), Site: fmt.Sprintf("site%d", i), Data: fmt.Sprintf("%s/w%d", dir, i), Peers: peers}
-		ip := fmt.Sprintf("127.77.0.1%d", i)
-		if err := freePorts(ip, &n.Peer, &n.Etcd, &n.HTTP, &n.DNS); err != nil {
-			return nil, err
+		for _, addr := range []*string{&n.Peer, &n.Etcd, &n.HTTP, &n.DNS} {
+			port, held, err := ports.Reserve()
+			if err != nil {
+				return nil, fmt.Errorf("the demo needs Linux, and free ports: %w", err)
+			}
+			context.AfterFunc(ctx, func() { _ = held.Close() })
+			*addr = fmt.Sprintf("127.77.0.1%d:%d", i, port)
 		}
 		peers[n.Name] = n.Peer
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
-}
-
-// freePorts finds an address for each. All stay taken until the last one is found: the
-// kernel may give a port again as soon as it is free. A process that is started meanwhile
-// would hold them until its program runs.
-func freePorts(ip string, addrs ...*string) error {
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	for _, addr := range addrs {
-		l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
-		if err != nil {
-			return fmt.Errorf("the demo needs the loopback addresses 127.77.0.0/24, which Linux has: %w", err)
-		}
-		defer func() { _ = l.Close() }()
-		*addr = l.Addr().String()
-	}
-	return nil
 }
 
 // api speaks to the HTTP API of any witness that answers.
