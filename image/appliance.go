@@ -55,7 +55,7 @@ var drivers = strings.Fields(`
 	nf_tables nft_ct bonding 8021q
 	virtio_pci virtio_mmio virtio_blk virtio_scsi virtio_net virtio_rng qemu_fw_cfg
 	ahci ata_piix nvme sd_mod sr_mod usb_storage uas xhci_pci ehci_pci mmc_block sdhci_pci sdhci_acpi
-	hv_vmbus hv_storvsc hv_netvsc vmw_pvscsi vmxnet3 xen_blkfront xen_netfront
+	hv_vmbus hv_storvsc hv_netvsc hv_utils vmw_pvscsi vmxnet3 xen_blkfront xen_netfront ptp_kvm ptp_vmw
 	e1000 e1000e igb igc r8169 tg3 ax88179_178a r8152
 	i6300esb lpc_ich iTCO_wdt sp5100_tco softdog
 	leds_gpio ledtrig_timer gpio_keys button evdev`)
