@@ -6,11 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,9 +25,11 @@ const (
 // upgrade is one run of `witnessctl upgrade`.
 type upgrade struct {
 	*app
-	raw     []byte
-	version string
-	limit   time.Duration
+	raw      []byte
+	version  string
+	limit    time.Duration // for one witness to vote again
+	patience time.Duration // with what passes, such as an election
+	every    time.Duration // between two looks
 }
 
 // upgraded is what became of one witness.
@@ -42,7 +41,7 @@ type upgraded struct {
 
 func upgradeCommand(a *app) *cobra.Command {
 	var file string
-	u := &upgrade{app: a}
+	u := &upgrade{app: a, every: upgradeEvery}
 	c := &cobra.Command{
 		Use: "upgrade --image FILE [NAME]...", Short: "Bring a new version to witnesses that are appliances",
 		Long: `upgrade sends a signed version to one witness after the other, the leader last. It
@@ -51,7 +50,8 @@ can spare one. Each machine checks the signature and refuses older versions. One
 that does not become well with the new version goes back to the old one by itself;
 then upgrade stops.
 
-It may be repeated: who runs the version already is left alone.`,
+It waits through an election or a broken connection. It may be repeated, and goes on
+where it was: who runs the version already is left alone.`,
 		Example: "  witnessctl upgrade --image quorate-amd64.update\n  witnessctl upgrade --image quorate-amd64.update w2",
 		RunE: func(c *cobra.Command, names []string) error {
 			var err error
@@ -73,6 +73,7 @@ It may be repeated: who runs the version already is left alone.`,
 	}
 	c.Flags().StringVar(&file, "image", "", "update that `make image` has signed")
 	c.Flags().DurationVar(&u.limit, "limit", 40*time.Minute, "how long one witness may take, with three tries of the new version")
+	c.Flags().DurationVar(&u.patience, "wait", 5*time.Minute, "how long to wait for a leader, and until a witness can be spared")
 	_ = c.MarkFlagRequired("image")
 	return c
 }
@@ -80,35 +81,23 @@ It may be repeated: who runs the version already is left alone.`,
 // run upgrades the named witnesses, or all.
 func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 	done := []upgraded{}
-	s, err := u.look(ctx)
-	if err != nil {
+	if _, err := u.look(ctx); unanswered(err) { // a wrong address is not worth waiting for
 		return done, err
 	}
-	members := slices.Clone(s.Members)
-	for _, name := range names {
-		if !slices.ContainsFunc(members, func(m httpapi.NodeMember) bool { return m.Name == name }) {
-			return done, fmt.Errorf("there is no witness %q", name)
+	for {
+		var m *httpapi.NodeMember
+		err := u.persist(ctx, func() (err error) {
+			m, err = u.deliver(ctx, names, done)
+			return err
+		})
+		if err != nil || m == nil {
+			return done, err
 		}
-	}
-	slices.SortStableFunc(members, func(a, b httpapi.NodeMember) int {
-		switch s.Leader {
-		case a.Name:
-			return 1
-		case b.Name:
-			return -1
-		}
-		return 0
-	})
-	for _, m := range members {
-		if len(names) > 0 && !slices.Contains(names, m.Name) || u.runs(m) {
-			continue
-		}
-		if err := u.one(ctx, m); err != nil {
+		if err := u.wait(ctx, m.Name); err != nil {
 			return done, fmt.Errorf("%s: %w", m.Name, err)
 		}
 		done = append(done, upgraded{m.Name, u.version, m.Version})
 	}
-	return done, nil
 }
 
 func (u *upgrade) runs(m httpapi.NodeMember) bool {
@@ -124,37 +113,6 @@ func (u *upgrade) look(ctx context.Context) (*httpapi.StatusBody, error) {
 	return &s, nil
 }
 
-// one upgrades one witness and waits until it votes again.
-func (u *upgrade) one(ctx context.Context, m httpapi.NodeMember) error {
-	if m.API == "" {
-		return errors.New("nobody knows the address of its API: does it run?")
-	}
-	s, err := u.look(ctx)
-	if err != nil {
-		return err
-	}
-	if len(s.Members) > 1 && s.Protection != httpapi.Protected {
-		return fmt.Errorf("it is not upgraded now, since no witness can be spared: %s", s.Text)
-	}
-	there := *u.app
-	there.servers = []string{m.API}
-	for at := 0; at < len(u.raw); at += httpapi.UpdatePiece {
-		piece := u.raw[at:min(at+httpapi.UpdatePiece, len(u.raw))]
-		err := there.send(ctx, call{
-			method: http.MethodPut, path: "/v1/update", query: url.Values{"offset": {strconv.Itoa(at)}},
-			body: piece, kind: "application/octet-stream", wait: time.Minute,
-		}, nil)
-		if err != nil {
-			return err
-		}
-	}
-	if err := there.send(ctx, call{method: http.MethodPost, path: "/v1/update", wait: installTime}, nil); err != nil {
-		return err
-	}
-	fmt.Fprintf(u.err, "%s has version %s, and starts it\n", m.Name, u.version)
-	return u.wait(ctx, m.Name)
-}
-
 // wait waits until a witness runs the new version and votes, and until another one
 // could be spared.
 func (u *upgrade) wait(ctx context.Context, name string) error {
@@ -167,7 +125,7 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 			}
 		}
 		select {
-		case <-time.After(upgradeEvery):
+		case <-time.After(u.every):
 		case <-ctx.Done():
 			return fmt.Errorf("it does not vote with version %s after %s: its console says why; the others are left as they are", u.version, u.limit)
 		}
@@ -185,7 +143,7 @@ func (u *upgrade) outcome(s *httpapi.StatusBody, name string, ago time.Duration)
 		if ago < leaveTime {
 			return false, nil
 		}
-		return false, fmt.Errorf("it was not well with version %s, and has gone back to %s: its console says why; the others are left as they are", u.version, m.Version)
+		return false, fmt.Errorf("it has not taken version %s, or was not well with it and has gone back to %s: its console says why; the others are left as they are", u.version, m.Version)
 	}
 	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Protection == httpapi.Protected), nil
 }
