@@ -9,7 +9,9 @@ ARCH       ?= $(shell $(GO) env GOARCH)
 FUZZTIME   ?= 10s
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 EPOCH      ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
-LDFLAGS    := -s -w -X main.version=$(VERSION)
+# With the time of its commit, by which versions compare.
+DATED      := $(or $(shell image/version.sh $(VERSION)),$(VERSION))
+LDFLAGS    := -s -w -X main.version=$(DATED)
 # Without grpc's web page for traces, and the templates that it needs, the linker can leave out
 # what nobody calls: witnessd is a quarter smaller.
 TAGS       := grpcnotrace
@@ -93,7 +95,7 @@ image: ## disk image of the appliance for ARCH=amd64|arm64, or BOARD=rpi; reprod
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags $(TAGS),appliance -trimpath -buildvcs=false $(SMALL) -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
-	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(VERSION) $(if $(BOARD),-board $(BOARD)) $(if $(LEVEL),-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
+	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(LEVEL),-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
 image-test: ## starts the appliance in QEMU: cluster, updates, watchdog (root; needs no KVM)
 	test/install.sh

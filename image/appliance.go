@@ -19,7 +19,7 @@ import (
 // programs as everything that it runs.
 type Appliance struct {
 	Arch     string // amd64 or arm64
-	Version  string // of git describe
+	Version  string // of version.sh
 	Created  time.Time
 	Debian   string // folder with the unpacked packages, see debian.sh
 	Programs []File // /init is the first

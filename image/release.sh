@@ -19,9 +19,10 @@ trap 'rm -rf "$stage"' EXIT
 rm -rf "$OUT"
 mkdir -p "$OUT" "$stage/man" "$stage/completion" "$stage/tool"
 
+dated=$(image/version.sh "$VERSION")
 # v0.1.0-52-gabc comes after v0.1.0, for dpkg and rpm alike.
 package_version=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty/+dirty/; s/-/~/g' <<<"$VERSION")
-case "$package_version" in [0-9]*) ;; *) package_version="0~$package_version" ;; esac
+case "$package_version" in [0-9]*.*) ;; *) package_version="0~${dated##*+}~$package_version" ;; esac # a hash has no order
 mtime=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
 
 GOBIN=$stage/tool $GO install "$NFPM"
@@ -38,7 +39,7 @@ done
 build() { # ARCH
 	local a=$1 bin=$stage/$1/bin name=quorate-${VERSION#v}-linux-$1 list=()
 	mkdir -p "$bin"
-	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$a GOARM=7 $GO build -tags grpcnotrace -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$VERSION" -o "$bin/" $(printf './cmd/%s ' $programs)
+	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$a GOARM=7 $GO build -tags grpcnotrace -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$dated" -o "$bin/" $(printf './cmd/%s ' $programs)
 	for p in $programs; do list+=("$bin/$p"); done
 	"$stage/tool/mksbom" -version "$VERSION" "${list[@]}" >"$stage/$a/sbom.cdx.json"
 	cp "$stage/$a/sbom.cdx.json" "$OUT/$name.sbom.cdx.json"

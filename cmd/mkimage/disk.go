@@ -102,7 +102,7 @@ func disk(args []string) error {
 	if err := sign(*out, uki, signer); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %.1f MB\n%s: write it to a disk or a card\n", efi, float64(len(uki))/1e6, *out)
+	fmt.Printf("%s: %.1f MB, version %s\n%s: write it to a disk or a card\n", efi, float64(len(uki))/1e6, update.Number(a.Version), *out)
 	return nil
 }
 

@@ -5,14 +5,27 @@ import (
 	"strings"
 )
 
-// Number returns a version of git describe as the image has it everywhere: 0.2.0~rc1 for
-// the tag v0.2.0-rc1, which then comes before 0.2.0 for whoever compares versions by
-// the [Version Format Specification]: the boot loader, and [Newer]. What git counts from
-// a tag on stays behind it, as in 0.1.0-12-gabcdef1.
+const timeFormat = "20060102150405"
+
+// Number returns a version as the image has it everywhere, for whoever compares by the
+// [Version Format Specification]: the boot loader, and [Newer].
+//
+// The time that image/version.sh has put behind a plus comes first: v0.2.0-5-gabcdef1+20261225101440
+// is 20261225101440, which is more than any tag or short hash of a version without a time, also
+// for a machine that runs one. Only a release keeps its name, 20261225101440-0.2.0: one commit
+// can be two of them, and names of files on FAT should be short. The tag v0.2.0-rc1 is 0.2.0~rc1,
+// which comes before 0.2.0.
 //
 // [Version Format Specification]: https://uapi-group.org/specifications/specs/version_format_specification/
 func Number(version string) string {
 	version = strings.TrimPrefix(version, "v")
+	if at := strings.LastIndexByte(version, '+'); at >= 0 && len(version)-at > len(timeFormat) {
+		name, time := version[:at], version[at+1:]
+		if !strings.Contains(name, ".") || !digit(name[0]) || strings.ContainsAny(name, "+/") || strings.Contains(name, "-g") || strings.HasSuffix(name, "-dirty") {
+			return time
+		}
+		return time + "-" + Number(name)
+	}
 	release, rest, more := strings.Cut(version, "-")
 	if more && rest != "dirty" && rest != "" && letter(rest[0]) {
 		return release + "~" + rest
@@ -20,7 +33,7 @@ func Number(version string) string {
 	return version
 }
 
-// Newer says whether version a comes after b. The commit does not count: 0.2.0-5-gabcdef1
+// Newer says whether version a comes after b. Without a time, 0.2.0-5-gabcdef1
 // is the fifth change after 0.2.0, whichever that is.
 func Newer(a, b string) bool {
 	a, _, _ = strings.Cut(Number(a), "-g")
