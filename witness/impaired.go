@@ -68,7 +68,7 @@ func (i *Impairment) Do() []Remedy {
 	case ImpairedWiped:
 		return []Remedy{
 			{Text: "if its disk is only not mounted, mount it and start the witness again. Otherwise take it out:", Run: "witnessctl member remove " + name + " --reason 'it has lost its log'"},
-			{Text: "then stop witnessd there, move its configuration and data folders aside, and let it join under a new name (copy your own settings, such as DNS keys, afterwards); this prints how:", Run: "witnessctl member invite"},
+			{Text: "then stop witnessd there, move its configuration and data folders aside (an appliance: factory-reset), and let it join under a new name (copy your own settings, such as DNS keys, afterwards); this prints how:", Run: "witnessctl member invite"},
 		}
 	case ImpairedRefused:
 		return []Remedy{{Text: "do what that says:", On: name, Run: "witnessctl doctor"}}

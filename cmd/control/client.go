@@ -82,7 +82,7 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 			noQuorum = api
 			continue
 		case errors.As(err, &api):
-			if c.method == http.MethodGet && api.ReadOnly { // what it does not know, others may
+			if api.ReadOnly && (c.method == http.MethodGet || api.Code == witness.CodeForbidden) { // what it does not know, others may
 				old = api
 				continue
 			}

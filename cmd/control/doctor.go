@@ -130,9 +130,22 @@ func one(grave bool, do, format string, args ...any) []doctor.Problem {
 func checkReach(_ context.Context, c *clinic) []doctor.Problem {
 	var out []doctor.Problem
 	for _, server := range sortedKeys(c.errs) {
-		out = append(out, one(c.best == nil, "start witnessd there (`journalctl -u witnessd` says why it stopped), or correct --server", "%s does not answer: %v", server, c.errs[server])...)
+		var api *httpapi.Error
+		if errors.As(c.errs[server], &api) {
+			out = append(out, one(c.best == nil, "it runs: do what it says", "%s gives no status: %v", server, api)...)
+			continue
+		}
+		out = append(out, one(c.best == nil, c.howToStart(server)+", or correct --server", "%s does not answer: %v", server, c.errs[server])...)
 	}
 	return out
+}
+
+// howToStart is for a witness that does not answer. The others may know what kind of machine it is.
+func (c *clinic) howToStart(server string) string {
+	if c.best != nil && slices.ContainsFunc(c.best.Members, func(m httpapi.NodeMember) bool { return m.Appliance && m.API == server }) {
+		return "look at power, cable and screen of that appliance"
+	}
+	return "start the witness there (an appliance's screen says why it stopped, elsewhere `journalctl -u witnessd`)"
 }
 
 func checkQuorum(_ context.Context, c *clinic) []doctor.Problem {
@@ -159,6 +172,7 @@ func checkMember(_ context.Context, c *clinic) []doctor.Problem {
 				steps = append(steps, witness.Remedy{Text: "to take it in, if it was never removed:", Run: "witnessctl member add " + name + " " + m.Peer})
 			}
 		}
+		steps = witness.ForAppliances(steps, httpapi.Appliances(c.status[server].Members))
 		out = append(out, doctor.Problem{Grave: true, Text: name + " runs, but is no member of the cluster that the others form", Steps: steps})
 	}
 	return out
@@ -226,7 +240,7 @@ func checkDrift(_ context.Context, c *clinic) []doctor.Problem {
 func checkRoom(_ context.Context, c *clinic) (out []doctor.Problem) {
 	for _, server := range sortedKeys(c.status) {
 		for _, at := range httpapi.RoomAttention(c.status[server].Node, c.status[server].Room) {
-			out = append(out, doctor.Problem{Text: at.Witness + ": " + at.Text, Steps: at.Do})
+			out = append(out, doctor.Problem{Text: at.Witness + ": " + at.Text, Steps: witness.ForAppliances(at.Do, httpapi.Appliances(c.status[server].Members))})
 		}
 	}
 	return out

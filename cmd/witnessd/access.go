@@ -77,7 +77,7 @@ func openGate(cfg *Config, b *backend, log *slog.Logger) (*access.Gate, error) {
 		trustPublic()
 	}
 	waits := func() string { return b.View().Witnesses().Why }
-	return access.New(access.Options{Node: b, Waits: waits, Log: log, Cluster: cfg.Cluster, OIDC: p, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate)}), nil
+	return access.New(access.Options{Node: b, Behind: b.behind, Waits: waits, Log: log, Cluster: cfg.Cluster, OIDC: p, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate)}), nil
 }
 
 // founder declares the first principal: whoever has the certificate of "admin",

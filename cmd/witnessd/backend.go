@@ -43,6 +43,12 @@ func newBackend(n *node.Node, cfg Config) *backend {
 // Name returns the name of this witness.
 func (b *backend) Name() string { return b.name }
 
+// behind says whether the others may have decided what this witness does not know.
+func (b *backend) behind() bool { return b.Contact() > b.contactLimit }
+
+// metaAppliance is what a witness says of itself to which nobody can log in.
+const metaAppliance = "appliance"
+
 // aliveWithin is how long a member may be silent before the leader gives its
 // work to others.
 const aliveWithin = 5 * time.Second
@@ -50,7 +56,7 @@ const aliveWithin = 5 * time.Second
 // View is what a decision, or its explanation, is made from here and now.
 func (b *backend) View() witness.View {
 	v := witness.View{State: b.State(), Now: b.Now(), Alive: []string{b.name}}
-	if leader, _ := b.Leader(); leader == "" || b.Contact() > b.contactLimit {
+	if leader, _ := b.Leader(); leader == "" || b.behind() {
 		v.Lost = max(b.Contact(), 1)
 	}
 	for _, m := range b.Members() {
@@ -92,7 +98,7 @@ func (b *backend) nodeInfo() httpapi.NodeInfo {
 	info.Quorum = leader != "" && info.Contact <= b.contactLimit
 	for _, m := range b.Members() {
 		info.Members = append(info.Members, httpapi.NodeMember{
-			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter,
+			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
 			Alive: m.Name == b.name || time.Since(m.Heard) < aliveWithin, Site: m.Meta["site"], Trips: m.RTT, Impaired: m.Impaired,
 		})
 	}

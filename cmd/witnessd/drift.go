@@ -23,6 +23,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/drift"
+	"quorate/witness/httpapi"
 )
 
 const (
@@ -85,6 +86,10 @@ func (d *drifter) Look(ctx context.Context) ([]drift.Self, []drift.Difference) {
 	}
 	wg.Wait()
 	found := drift.Compare(heard, time.Now())
+	appliances := httpapi.Appliances(d.node.nodeInfo().Members)
+	for i := range found {
+		found[i].Do = witness.ForAppliances(found[i].Do, appliances)
+	}
 	var reports []drift.Self
 	for i := range heard {
 		if heard[i].Err == "" {

@@ -64,7 +64,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
-		f.etcd.Denied, f.etcd.Replayed = gate.Denied(portEtcd), b.Replayed
+		f.etcd.Denied, f.etcd.Replayed, f.etcd.Behind = gate.Denied(portEtcd), b.Replayed, b.behind
 		f.etcd.Lobby.TurnedAway = care.life.Hearing.TurnedAway
 		f.etcd.Refused = func(from net.Addr, err error) { strange.refuse(portEtcd, from, err) }
 		if cfg.Etcd.access != nil && f.etcd.TLS == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -187,9 +188,14 @@ func newEventLog(log *slog.Logger, reg prometheus.Registerer) *eventLog {
 
 var slogLevels = map[string]slog.Level{witness.LevelInfo: slog.LevelInfo, witness.LevelWarn: slog.LevelWarn, witness.LevelAlert: slog.LevelError}
 
-func (e *eventLog) write(_ uint64, _ *witness.State, evs []witness.Event) {
+// write logs and counts events. Late ones say when they were, and raise no alarm by level, field or counter.
+func (e *eventLog) write(_ uint64, evs []witness.Event, late bool) {
 	for i := range evs {
 		ev := &evs[i]
+		if late {
+			e.log.Info("earlier, at "+time.UnixMilli(ev.Wall).UTC().Format(time.RFC3339)+": "+ev.Text, "past", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host)
+			continue
+		}
 		e.count.WithLabelValues(ev.Kind, ev.Level).Inc()
 		e.log.Log(context.Background(), slogLevels[ev.Level], ev.Text,
 			"event", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host, "epoch", ev.Epoch, "rule", ev.Rule)

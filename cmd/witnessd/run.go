@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -168,7 +169,7 @@ func openNode(cfg Config, strange *strangers, log *slog.Logger, reg prometheus.R
 		Listen: cfg.Peer.Listen, Advertise: cfg.Peer.Advertise, Peers: cfg.Peers,
 		Bootstrap: !cfg.Join, Join: cfg.Join, GossipListen: cfg.Peer.Gossip, GossipKey: key, TLS: secure, Refused: strange.refuse,
 		HeartbeatTimeout: cfg.Timing.Heartbeat, ElectionTimeout: cfg.Timing.Election,
-		Meta: map[string]string{"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, "version": version, node.MetaGossip: cfg.Peer.Gossip},
+		Meta: map[string]string{"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, "version": version, metaAppliance: strconv.FormatBool(onAppliance()), node.MetaGossip: cfg.Peer.Gossip},
 		Log:  log, Registerer: reg, Trial: onAppliance(),
 		Generation: cfg.Hardware.generation(log), IgnoreGeneration: cfg.Hardware.IgnoreGeneration,
 	})

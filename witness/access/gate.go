@@ -52,6 +52,8 @@ type Options struct {
 	Burst int
 	// Every is how often logins and refusals are put into the log; default 5 s.
 	Every time.Duration
+	// Behind says whether the others may know somebody whom this witness does not; nil = never.
+	Behind func() bool
 	// Waits says why this witness has no majority; may be nil.
 	Waits func() string
 }
@@ -73,6 +75,9 @@ type Gate struct {
 func New(opts Options) *Gate {
 	if opts.Rate == 0 {
 		opts.Rate, opts.Burst = 200, 2000
+	}
+	if opts.Behind == nil {
+		opts.Behind = func() bool { return false }
 	}
 	if opts.Every == 0 {
 		opts.Every = 5 * time.Second
@@ -98,7 +103,8 @@ func (g *Gate) Admit(who witness.Who, address, budget string) error {
 
 // Identify returns who sends a request. Whoever shows a token is known by it
 // alone: a wrong one is refused, whatever else is shown. Errors are
-// *witness.Error: unauthenticated, or exhausted for who guesses.
+// *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
+// witness that is behind.
 func (g *Gate) Identify(r *http.Request) (witness.Who, error) {
 	from := host(r.RemoteAddr)
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
@@ -132,9 +138,13 @@ func (g *Gate) Bearer(ctx context.Context, text, from string) (witness.Who, erro
 	if wait := g.guard.pause(from, shown); wait > 0 {
 		return witness.Who{}, g.paused(from, "", wait)
 	}
+	behind := g.opts.Behind()
 	who, err := g.opts.OIDC.who(ctx, text, g.opts.Node.State())
 	if err != nil {
 		g.guard.strike(from)
+		if behind {
+			return witness.Who{}, g.cannotTell(from, "token of the identity provider", err.Error())
+		}
 		return witness.Who{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
 	}
 	g.guard.good(from, shown)
@@ -147,6 +157,7 @@ func (g *Gate) Bearer(ctx context.Context, text, from string) (witness.Who, erro
 // 256 random bits, and Patroni must not lose its leader key to somebody who tries.
 func (g *Gate) token(text, from string) (witness.Who, error) {
 	id, hash, _ := witness.ParseSecret(witness.TokenPrefix, text)
+	behind := g.opts.Behind()
 	p, t := g.opts.Node.State().PrincipalOfToken(id)
 	if t == nil {
 		if who, ok := g.isolatedSession(hash); ok {
@@ -155,6 +166,9 @@ func (g *Gate) token(text, from string) (witness.Who, error) {
 		id = "" // what somebody made up gets no entry of its own
 	}
 	if t == nil || !witness.SameHash(t.Hash, hash) {
+		if behind {
+			return witness.Who{}, g.cannotTell(from, "token", "")
+		}
 		if wait := g.guard.pause(from, ""); wait > 0 {
 			return witness.Who{}, g.paused(from, id, wait)
 		}
@@ -179,14 +193,18 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (witness.Who, er
 	if ours && kind == pki.KindWitness {
 		return witness.Who{Name: witness.Machine + ":" + name, Kind: witness.Machine}, nil
 	}
+	behind := g.opts.Behind()
 	s := g.opts.Node.State()
 	p := s.PrincipalOfCertificate(name)
 	if ours {
 		p = s.Principal(name)
 	}
-	if ours && name != "" && s.Index == 0 && g.opts.Waits != nil {
-		// Nobody is let in unknown, but "no such principal" would send an admin the wrong way.
-		return witness.Who{}, g.unknown("access.certificate", from, "", "this witness knows no principal until it has heard a majority: start the witnesses that are away. %s", g.opts.Waits())
+	if p == nil && name != "" && behind {
+		why := ""
+		if ours && g.opts.Waits != nil {
+			why = g.opts.Waits()
+		}
+		return witness.Who{}, g.cannotTell(from, "certificate", why)
 	}
 	if p == nil || name == witness.BreakGlassName {
 		return witness.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
@@ -235,6 +253,17 @@ func (g *Gate) seen(who witness.Who, how, from string) {
 func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
 	err := fail(witness.CodeUnknown, rule, format, args...)
 	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Who: token, Rule: err.Rule, Text: err.Msg}, from)
+	return err
+}
+
+// cannotTell sends somebody who is not known on to the next witness. Ask Options.Behind before the
+// state is read: it may catch up between the two.
+func (g *Gate) cannotTell(from, what, why string) error {
+	err := fail(witness.CodeNoQuorum, "access.behind", "this witness has not caught up with the others, and cannot tell whose %s that is", what)
+	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Rule: err.Rule, Text: err.Msg}, from)
+	if err.Msg += ": ask another one, try again, or start the witnesses that are away"; why != "" {
+		err.Msg += "; " + why
+	}
 	return err
 }
 

@@ -289,10 +289,10 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 // After a start without a majority the state is empty: nobody gets in, and only our own learn why.
 func TestNobodyIsKnownYet(t *testing.T) {
 	empty := node{httpapi.NewMemory(httpapi.NodeInfo{Name: "w1"})}
-	gate := access.New(access.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Waits: func() string { return "waits for w2" }})
+	gate := access.New(access.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Behind: func() bool { return true }, Waits: func() string { return "waits for w2" }})
 	for cluster, told := range map[string]bool{"lab": true, "other": false} {
 		_, err := gate.Certificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")
-		if err == nil || strings.Contains(err.Error(), "waits for w2") != told {
+		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (code(err) == string(witness.CodeNoQuorum)) != told {
 			t.Errorf("%s: %v", cluster, err)
 		}
 	}

@@ -33,9 +33,14 @@ type isolated struct {
 func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error) {
 	from := host(address)
 	id, hash, _ := witness.ParseSecret(witness.GlassPrefix, strings.TrimSpace(code))
+	behind := g.opts.Behind()
 	codes := g.opts.Node.State().GlassCodes()
 	i := slices.IndexFunc(codes, func(c witness.GlassCode) bool { return c.ID == id })
-	if i < 0 || !witness.SameHash(codes[i].Hash, hash) || g.spent(id) {
+	unknown := i < 0 || !witness.SameHash(codes[i].Hash, hash)
+	if unknown && behind {
+		return "", time.Time{}, false, g.cannotTell(from, "break-glass code", "")
+	}
+	if unknown || g.spent(id) {
 		return "", time.Time{}, false, g.unknown("access.break-glass", from, "", "that is no break-glass code, or it was used: each opens once")
 	}
 	token = witness.Secret(witness.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))

@@ -35,6 +35,7 @@ type api struct {
 
 	strangers lobby.Pace
 	denied    func(who, reason, from string)
+	behind    func() bool                 // may be nil
 	replayed  func(context.Context) error // may be nil
 
 	stopping <-chan struct{} // closed when streams must end

@@ -90,7 +90,7 @@ func (a *authority) identify(ctx context.Context, late bool) (*account, error) {
 			acc, err = a.declared(ctx, "", token)
 		}
 		if err != nil && (!late || !errors.Is(err, errExpired)) {
-			return nil, rpctypes.ErrGRPCInvalidAuthToken
+			return nil, unlessBehind(err, rpctypes.ErrGRPCInvalidAuthToken)
 		}
 		return acc, nil
 	}
@@ -119,11 +119,14 @@ type authentication struct {
 // Authenticate gives out a token. Without access control it says so, and clients that
 // are configured with a password (Patroni, vip-manager) go on without it.
 func (a *authentication) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	ctx, cancel := a.limit(ctx)
+	defer cancel()
+	if !a.authority.on() && a.replayed != nil && a.replayed(ctx) != nil {
+		return nil, rpctypes.ErrGRPCNoLeader
+	}
 	if !a.authority.on() {
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	}
-	ctx, cancel := a.limit(ctx)
-	defer cancel()
 	acc, err := a.authority.login(ctx, r.Name, r.Password)
 	if err != nil {
 		if a.authority.users[r.Name] != nil { // the directory counts all others

@@ -61,6 +61,9 @@ func (a *api) refuse(ctx context.Context, acc *account, key string) error {
 	default:
 		a.denied(acc.name, "permission denied", remoteOf(ctx))
 	}
+	if !acc.anonymous && a.behind != nil && a.behind() {
+		return rpctypes.ErrGRPCNoLeader
+	}
 	return acc.refusal()
 }
 

@@ -4,8 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net/http"
 	"strings"
+
+	"quorate/witness"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
@@ -15,7 +18,7 @@ import (
 
 // Directory knows the clients that are declared in the cluster's own state. It is
 // asked at every call, so that a change holds at once. from is the address of the
-// client.
+// client. A no-quorum error says that another witness may know it.
 type Directory interface {
 	// On says whether anybody is declared. Until then everybody may do everything.
 	On() bool
@@ -40,7 +43,7 @@ func (a *authority) declared(ctx context.Context, name, token string) (*account,
 	}
 	who, u, err := a.live.Token(ctx, token, remoteOf(ctx))
 	if err != nil || name != "" && who != name {
-		return nil, rpctypes.ErrGRPCAuthFailed
+		return nil, unlessBehind(err, rpctypes.ErrGRPCAuthFailed)
 	}
 	acc := newAccount(who, u)
 	acc.token = token
@@ -55,9 +58,11 @@ func (a *authority) certified(ctx context.Context) (*account, error) {
 			return acc, nil
 		}
 		if a.live != nil {
-			if name, u, err := a.live.Certificate(cert, remoteOf(ctx)); err == nil {
-				return newAccount(name, u), nil
+			name, u, err := a.live.Certificate(cert, remoteOf(ctx))
+			if err != nil {
+				return nil, unlessBehind(err, rpctypes.ErrGRPCPermissionDenied)
 			}
+			return newAccount(name, u), nil
 		}
 		return nil, rpctypes.ErrGRPCPermissionDenied
 	}
@@ -67,6 +72,14 @@ func (a *authority) certified(ctx context.Context) (*account, error) {
 		}
 	}
 	return nil, rpctypes.ErrGRPCUserEmpty
+}
+
+// unlessBehind returns a refusal, or, if this witness cannot tell, the error after which clients try the next.
+func unlessBehind(err, refusal error) error {
+	if errors.Is(err, rpctypes.ErrGRPCNoLeader) || err != nil && witness.ErrorCode(err) == witness.CodeNoQuorum {
+		return rpctypes.ErrGRPCNoLeader
+	}
+	return refusal
 }
 
 // openAccount is the account of the anonymous, and the rules that it was made of.

@@ -44,6 +44,8 @@ type Server struct {
 	Denied func(who, reason, from string)
 	// Replayed returns an error while clients may be declared in what a starting witness has not applied; may be nil.
 	Replayed func(context.Context) error
+	// Behind says whether a client may have been given rights of which this witness has not heard; may be nil.
+	Behind func() bool
 
 	// Timeout bounds one request, an election included; default 2 s. Patroni with
 	// two nodes gives each 2.5 s.
@@ -79,7 +81,7 @@ func (s *Server) SessionsChanged() <-chan struct{} { return s.sessions.wake() }
 func (s *Server) Run(ctx context.Context) error {
 	stopping := make(chan struct{})
 	a := &api{
-		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby,
+		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby, behind: s.Behind,
 		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
 	}

@@ -72,13 +72,24 @@ type NodeMember struct {
 	Voter   bool   `json:"voter"`
 	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
 
-	Impaired *witness.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
+	Appliance bool                `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
+	Impaired  *witness.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
 
 	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
 }
 
 // Able says whether the witness answers, and nothing is known that keeps it from its part.
 func (m *NodeMember) Able() bool { return m.Alive && m.Impaired == nil }
+
+// Appliances returns the names of the members that have no shell.
+func Appliances(members []NodeMember) (names []string) {
+	for i := range members {
+		if members[i].Appliance {
+			names = append(names, members[i].Name)
+		}
+	}
+	return names
+}
 
 // Options says what an API serves. Only Backend is required.
 type Options struct {

@@ -33,13 +33,13 @@ func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
 			at.Do = []witness.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
 		case u.What == "strangers":
 			at.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
-			at.Do = []witness.Remedy{{Text: "keep them out by a firewall; on that machine, this shows their addresses:", Run: "ss -tn"}}
+			at.Do = []witness.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
 		case u.What == "keys":
 			at.Text += " are taken; beyond that, only declared clusters can write"
 			at.Do = []witness.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
 		case u.What == "connections" && u.Port == "etcd":
 			at.Text += " are taken by all clients together; those of a witness that fails would come on top"
-			at.Do = []witness.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then, on that machine:", Run: "systemctl restart witnessd"}}
+			at.Do = []witness.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then:", On: node, Run: "systemctl restart witnessd"}}
 		default:
 			at.Text += " are taken by all clients together"
 			at.Do = []witness.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}

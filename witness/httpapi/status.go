@@ -58,6 +58,11 @@ func (a *API) routeStatus(h huma.API) {
 				out.Room = slices.DeleteFunc(a.opts.Room(), func(u lobby.Use) bool { return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name) })
 				out.Attention = append(out.Attention, RoomAttention(out.Node, out.Room)...)
 			}
+			for i, at := range out.Attention {
+				if at.Cluster == "" && at.Host == "" { // a host may have the name of a witness
+					out.Attention[i].Do = witness.ForAppliances(at.Do, Appliances(out.Members))
+				}
+			}
 			return &answer[StatusBody]{out}, nil
 		}, nil)
 }
@@ -73,6 +78,7 @@ func (a *API) status(s *witness.State, sees func(cluster, host string) bool) Sta
 	}
 	v := a.view(s)
 	out.Witnesses = v.Witnesses()
+	out.Witnesses.Do = witness.ForAppliances(out.Witnesses.Do, Appliances(n.Members))
 	out.Protection, out.Text = rung(out.Witnesses), out.Witnesses.Why
 	if out.Protection != OneMoreFailure { // the sentence begins with it
 		out.Text = out.Protection + ": " + out.Text

@@ -263,7 +263,7 @@ func TestEventsArriveInOrder(t *testing.T) {
 		var got []uint64
 		done := make(chan struct{})
 		test := newEventQueue(q.dropped)
-		test.handle = func(index uint64, _ *witness.State, _ []witness.Event) {
+		test.handle = func(index uint64, _ []witness.Event, _ bool) {
 			mu.Lock()
 			defer mu.Unlock()
 			got = append(got, index)

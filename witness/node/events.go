@@ -2,7 +2,9 @@ package node
 
 import (
 	"sync"
+	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
@@ -13,7 +15,7 @@ const maxBatches = 4096
 
 // eventQueue carries events off the goroutine of the state machine.
 type eventQueue struct {
-	handle  func(index uint64, s *witness.State, evs []witness.Event)
+	handle  func(index uint64, evs []witness.Event, late bool)
 	dropped prometheus.Counter
 
 	mu    sync.Mutex
@@ -66,7 +68,21 @@ func (q *eventQueue) deliver() {
 			continue
 		}
 		for _, b := range todo {
-			q.handle(b.index, b.state, b.events)
+			q.handle(b.index, b.events, b.late)
 		}
+	}
+}
+
+// lateAfter is longer than an election, after which every witness has to catch up a little.
+const lateAfter = 10 * time.Second
+
+// lateness returns what says whether an entry is no news when it is applied: it was in the log at the
+// start, which ended with last, or it was missed. A wrong clock makes nothing late for who is in touch.
+func (n *Node) lateness(last uint64) func(*raft.Log, witness.Stamp) bool {
+	var end raft.Log
+	_ = n.stores.log.GetLog(last, &end) // an empty log has none
+	return func(l *raft.Log, stamp witness.Stamp) bool {
+		return l.Index <= end.Index && l.Term <= end.Term ||
+			n.outdated() > 0 && n.opts.wall().Sub(time.UnixMilli(stamp.Wall)).Abs() > lateAfter
 	}
 }

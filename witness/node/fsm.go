@@ -23,8 +23,8 @@ type published struct {
 // batch is what one round of applying caused, for the event goroutine.
 type batch struct {
 	index  uint64
-	state  *witness.State
 	events []witness.Event
+	late   bool // see Node.OnEvents
 }
 
 // machine is the state machine as hashicorp/raft drives it: from one goroutine,
@@ -32,6 +32,7 @@ type batch struct {
 type machine struct {
 	cur     atomic.Pointer[published]
 	emit    func(batch) // must not block
+	late    func(*raft.Log, witness.Stamp) bool
 	heard   func(*witness.State)
 	observe func(time.Duration) // time to apply one batch
 	urgent  func(index uint64)  // followers should not have to wait for the next entry to learn of this one
@@ -44,6 +45,7 @@ func newMachine() *machine {
 	m := &machine{
 		urgent:  func(uint64) {},
 		emit:    func(batch) {},
+		late:    func(*raft.Log, witness.Stamp) bool { return false },
 		heard:   func(*witness.State) {},
 		observe: func(time.Duration) {},
 	}
@@ -97,7 +99,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 		news = news || !routine(cmd) || len(events) > 0 || next.DNSIndex != s.DNSIndex
 		s, out[i] = next, res
 		if len(events) > 0 {
-			batches = append(batches, batch{index: l.Index, state: next, events: events})
+			batches = append(batches, batch{index: l.Index, events: events, late: m.late(l, stamp)})
 		}
 	}
 	m.heard(s)

@@ -127,7 +127,7 @@ func Open(o Options) (*Node, error) {
 	n.links = &links{port: n.port, addr: n.addressOf, tasks: &n.background, peers: map[string]*peerLink{}}
 	n.metrics = newMetrics(n)
 	n.events = newEventQueue(n.metrics.dropped)
-	n.machine.emit = n.events.put
+	n.machine.emit, n.machine.late = n.events.put, n.lateness(last)
 	n.machine.heard = func(s *witness.State) {
 		st.log.confirm(s.Index)
 		n.watch.hear(s.Elapsed(), time.Now(), s.Index > last)
@@ -187,9 +187,10 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 
 // OnEvents sets the function that gets the events of every applied entry, in
 // order, from one goroutine. Set it before Run. After a restart the entries
-// since the last snapshot are applied, and reported, again: their index tells.
+// since the last snapshot are applied, and reported, again: they are late, as are
+// those that this witness has missed for more than some seconds.
 // A function that is too slow loses the oldest events; they are counted.
-func (n *Node) OnEvents(f func(index uint64, s *witness.State, evs []witness.Event)) {
+func (n *Node) OnEvents(f func(index uint64, evs []witness.Event, late bool)) {
 	n.events.handle = f
 }
 

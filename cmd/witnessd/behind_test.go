@@ -1,0 +1,147 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+
+	"quorate/hw"
+	"quorate/test/ports"
+	"quorate/witness"
+)
+
+// answerOf returns status and body of the answer to a request; one without a body is a GET.
+func answerOf(t *testing.T, url, token, body string) string {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if body != "" {
+		req.Method = http.MethodPost
+		req.Header.Set("Content-Type", "application/json")
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	raw, err := io.ReadAll(res.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return res.Status + " " + string(raw)
+}
+
+func person(name, role string) witness.SetPrincipal {
+	return witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: witness.Person, Roles: []witness.Grant{{Role: role}}}, By: "test"}
+}
+
+// TestBehindAtEveryDoor: whom a witness without the others does not know, they may know.
+func TestBehindAtEveryDoor(t *testing.T) {
+	c := startTrio(t)
+	secret := func(prefix, id string) string { return witness.Secret(prefix, id, strings.Repeat("s", 40)) }
+	known, other := secret(witness.TokenPrefix, "bob"), secret(witness.TokenPrefix, "eve")
+	token := witness.Token{By: "test"}
+	token.ID, token.Hash, _ = witness.ParseSecret(witness.TokenPrefix, known)
+	for _, cmd := range []witness.Command{person("ann", witness.RoleAdmin), person("bob", witness.RoleOperator), witness.AddToken{Principal: "bob", Token: token}} {
+		c.eventually("principals", func() error { _, err := c.nodes[0].Backend.Propose(c.ctx, cmd); return err })
+	}
+	api := c.nodes[0].HTTP
+	conn, err := grpc.NewClient(c.etcd[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	read := func(token string) string {
+		return fmt.Sprint(pb.NewKVClient(conn).Range(metadata.AppendToOutgoingContext(c.ctx, "token", token), &pb.RangeRequest{Key: []byte("x"), Serializable: true}))
+	}
+	doors := map[string]func() string{ // by what a witness in touch says
+		"the token is wrong": func() string { return answerOf(t, api+"/v1/status", other, "") },
+		"no break-glass code": func() string {
+			return answerOf(t, api+"/v1/access/break-glass/use", "", `{"by":"eve","reason":"fire","code":"`+secret(witness.GlassPrefix, "one")+`"}`)
+		},
+		"authentication failed": func() string {
+			return fmt.Sprint(pb.NewAuthClient(conn).Authenticate(c.ctx, &pb.AuthenticateRequest{Name: "eve", Password: other}))
+		},
+		"invalid auth token": func() string { return read(other) },
+		"permission denied":  func() string { return read(known) },
+	}
+	for final, ask := range doors {
+		waitFor(t, final, func() bool { return strings.Contains(ask(), final) })
+	}
+	c.stop[1]()
+	c.stop[2]()
+	waitFor(t, "it is alone", c.nodes[0].Backend.behind)
+	for final, ask := range doors {
+		if got := ask(); !regexp.MustCompile(`^503 .*has not caught up|Unavailable.*no leader`).MatchString(got) {
+			t.Errorf("in the place of %q: %s", final, got)
+		}
+	}
+	if got := answerOf(t, api+"/v1/status", known, ""); !strings.HasPrefix(got, "200") {
+		t.Errorf("somebody who is known: %s", got)
+	}
+}
+
+// TestOldEventsAreNoNews: a restart applies the log again.
+func TestOldEventsAreNoNews(t *testing.T) {
+	peer := ports.Addr(t)
+	cfg := &Config{
+		Clear: []string{portPeer, portHTTP}, Node: "w1", Data: t.TempDir(), Peers: map[string]string{"w1": peer},
+		Peer: PeerConfig{Listen: peer}, HTTP: ListenConfig{Listen: "127.0.0.1:0"},
+	}
+	cfg.setDefaults()
+	life := func(text string) string {
+		f, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		s, stop := serveLogged(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
+		waitFor(t, text, func() bool {
+			_, err := s.Backend.Propose(t.Context(), witness.AuditNote{Node: "w1", Kind: witness.NoteDisk, Text: text})
+			return err == nil
+		})
+		stop()
+		raw, err := os.ReadFile(f.Name())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(raw)
+	}
+	life("of last week")
+	log := life("of today")
+	for _, want := range []string{`level=INFO msg="earlier, at 20\S+Z: .*of last week.* past=`, `level=(WARN|ERROR) msg=".*of today.* event=`} {
+		if !regexp.MustCompile(want).MatchString(log) {
+			t.Errorf("no %s in\n%s", want, log)
+		}
+	}
+}
+
+// TestAdviceForAnAppliance: the others remember that nobody can log in to one that is gone.
+func TestAdviceForAnAppliance(t *testing.T) {
+	t.Setenv(hw.TellEnv, "1")
+	c := startTrio(t)
+	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].Backend.Members()[2].Meta != nil })
+	c.stop[2]()
+	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].Backend.View().Witnesses().Word.OK() })
+	for _, path := range []string{"/v1/drift", "/v1/status"} {
+		if got := answerOf(t, c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"on":"w3"`) || !strings.Contains(got, "power button") {
+			t.Errorf("%s: %s", path, got)
+		}
+	}
+}
