@@ -91,11 +91,11 @@ soak: ## the long campaigns (root)
 ifeq ($(BOARD),rpi)
 ARCH := arm64
 endif
-image: ## disk image of the appliance for ARCH=amd64|arm64, or BOARD=rpi; reproducible
+image: ## disk image of the appliance for ARCH=amd64|arm64, or BOARD=rpi; reproducible. FORMAT=qcow2|ova|vhdx for virtual machines
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags $(TAGS),appliance -trimpath -buildvcs=false $(SMALL) -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
-	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(LEVEL),-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
+	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
 image-test: ## starts the appliance in QEMU: cluster, updates, watchdog (root; needs no KVM)
 	test/install.sh

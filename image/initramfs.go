@@ -80,7 +80,10 @@ func (a *Appliance) root(modules []File) ([]byte, error) {
 	archive, err := (&Initramfs{
 		Files: append(modules, filtered(a.Programs)...),
 		Dirs:  []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/boot", "/data", "/var/lib"},
-		Links: map[string]string{"/etc/quorate": "/data/quorate", "/var/lib/quorate": "/data/witness", "/etc/resolv.conf": "/run/resolv.conf", "/bin/witnessctl": "witnessd"},
+		Links: map[string]string{
+			"/etc/quorate": "/data/quorate", "/var/lib/quorate": "/data/witness", "/etc/resolv.conf": "/run/resolv.conf", "/bin/witnessctl": "witnessd",
+			"/sbin/poweroff": "/init", "/sbin/reboot": "/init", // the kernel runs them
+		},
 	}).Bytes()
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ packages="
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
 	rsyslog rsyslog-gnutls
+	qemu-utils cloud-image-utils
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
 "

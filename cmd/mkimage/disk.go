@@ -39,8 +39,18 @@ func disk(args []string) error {
 	owner := f.String("secure-boot", "", "folder that `mkimage keys` made: signs for machines with Secure Boot, and lets them learn the keys")
 	board := f.String("board", "", "rpi for the card of a Raspberry Pi; image/rpi.sh out/rpi brings its parts")
 	boot := f.String("boot", "", "folder whose files go onto the boot partition, such as appliance.yaml")
+	format := f.String("format", "", "also a file for virtual machines: qcow2, ova or vhdx, or several with commas")
 	f.Usage = func() { fmt.Fprint(f.Output(), diskUsage); f.PrintDefaults() }
 	_ = f.Parse(args) // it exits
+	formats := strings.FieldsFunc(*format, func(r rune) bool { return r == ',' })
+	for _, format := range formats {
+		if *board != "" {
+			return errors.New("no virtual machine starts the card of a board: leave out the board or the format")
+		}
+		if err := a.CanConvert(format); err != nil {
+			return err
+		}
+	}
 	if *board != "" && *out == "" {
 		*out = "out/quorate-" + *board + ".img"
 	}
@@ -103,6 +113,13 @@ func disk(args []string) error {
 		return err
 	}
 	fmt.Printf("%s: %.1f MB, version %s\n%s: write it to a disk or a card\n", efi, float64(len(uki))/1e6, update.Number(a.Version), *out)
+	for _, format := range formats {
+		file := strings.TrimSuffix(*out, ".img") + "." + format
+		if err := a.Convert(*out, format, file); err != nil {
+			return err
+		}
+		fmt.Printf("%s: for a virtual machine with UEFI, see docs/virtual-machines.md\n", file)
+	}
 	return nil
 }
 

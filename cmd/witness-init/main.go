@@ -34,6 +34,10 @@ Example, as the kernel's command line:
   rdinit=/init quorate.name=w2 quorate.join=TOKEN`
 
 func main() {
+	if order, ok := kernelCalls[os.Args[0]]; ok {
+		_ = unix.Kill(1, order) // only root may
+		return
+	}
 	if os.Getpid() != 1 {
 		fmt.Println(help)
 		return
@@ -82,9 +86,10 @@ func run(ctx context.Context) (*guard, error) {
 	defer restart()
 	g.recallRestarts(restartsFile, restartsNews)
 	go g.rest(ctx, drivers)
-	drivers.load("ledtrig_timer")
+	drivers.load("ledtrig_timer", "ptp_kvm") // no device asks for these
 	g.lamp.show(hw.Starting)
 	go g.watchButtons(ctx, restart)
+	go g.watchPoweroff(ctx, restart)
 	g.loader = findLoader(partition(bootName))
 	name := g.loader.trial()
 	if err := recall(g.loader, update.Number(version), name != ""); err != nil {

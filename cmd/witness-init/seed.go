@@ -3,7 +3,6 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readSeed reads the user data of a NoCloud volume: a disk with the label CIDATA,
+// readSeed reads a NoCloud volume: a disk with the label CIDATA,
 // https://cloudinit.readthedocs.io, "NoCloud".
 func readSeed(d *drivers) (*settings, error) {
 	if !there(nodeFile) { // a witness knows who it is, and does not wait for the drivers of all disks
@@ -33,8 +32,13 @@ func readSeed(d *drivers) (*settings, error) {
 		if err := unix.Mount(device, dir, kind, guarded|unix.MS_RDONLY, ""); err != nil {
 			return nil, err
 		}
+		defer func() { _ = unix.Unmount(dir, 0) }() // it is read-only
+		// What is there for any guest neither moves a witness nor hides the kernel's command line.
+		if told, _ := readKernel(); told == nil && !there(nodeFile) {
+			return fromNoCloud(os.DirFS(dir))
+		}
 		raw, err := os.ReadFile(filepath.Join(dir, "user-data"))
-		if err = errors.Join(err, unix.Unmount(dir, 0)); err != nil {
+		if err != nil {
 			return nil, err
 		}
 		return fromCloud(raw)

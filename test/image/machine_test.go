@@ -197,10 +197,12 @@ func (m *vm) run(disk string, mac net.HardwareAddr, options []string) {
 	if m.log != "" {
 		drive = []string{"-blockdev", "driver=blklogwrites,node-name=disk,log-append=off,file.driver=file,file.filename=" + disk + ",log.driver=file,log.filename=" + m.log, "-device", "virtio-blk-pci,drive=disk"}
 	}
-	m.cmd = exec.Command(board.program, slices.Concat(board.options, boot, drive, []string{
-		"-m", "256", "-nographic", "-monitor", "none", "-serial", "stdio",
-		"-netdev", "hubport,id=card,hubid=0", "-device", "virtio-net-pci,netdev=card,romfile=,mac=" + mac.String(),
-		"-device", "i6300esb", "-action", "watchdog=reset",
+	devices := append(drive, "-m", "256", "-device", "virtio-net-pci,netdev=card,romfile=,mac="+mac.String(), "-device", "i6300esb")
+	if slices.Contains(options, "-nodefaults") { // the options have all devices
+		devices = nil
+	}
+	m.cmd = exec.Command(board.program, slices.Concat(board.options, boot, devices, []string{
+		"-nographic", "-monitor", "none", "-serial", "stdio", "-netdev", "hubport,id=card,hubid=0", "-action", "watchdog=reset",
 	}, options)...)
 	out, err := m.cmd.StdoutPipe()
 	if err != nil {

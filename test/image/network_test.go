@@ -35,12 +35,7 @@ func TestIPv6Only(t *testing.T) {
 	m.says("has the address " + address)
 	m.says("this witness leads")
 	m.press(qmp)
-	m.says("this machine switches itself off")
-	select {
-	case <-m.ended:
-	case <-time.After(bootBound):
-		t.Fatal("the machine is still on")
-	}
+	m.goesOff()
 }
 
 // press presses the power button, again and again: its driver comes when the witness votes.

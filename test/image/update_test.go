@@ -100,12 +100,12 @@ func TestUpdate(t *testing.T) {
 	first := version("v9.1.0")
 	files, client := owned(t, "w1", slirp)
 	disk, _ := flash(t, first, files...)
-	next := updateOf(t, version("v9.2.0-rc1"), key)
+	next := updateOf(t, version("v0.2.0-rc1+20261225101440"), key)
 	_, stranger, _ := ed25519.GenerateKey(nil)
-	foreign := updateOf(t, version("v9.2.0-rc1"), stranger)
+	foreign := updateOf(t, version("v0.2.0-rc1+20261225101440"), stranger)
 	old := updateOf(t, first, key)
 	// Its first process ends at once, so that the kernel panics.
-	broken := version("v9.2.0")
+	broken := version("0abcdef+20261225101441")
 	broken.Programs[0].Data = broken.Programs[1].Data
 	crash := updateOf(t, broken, key)
 
@@ -125,7 +125,7 @@ func TestUpdate(t *testing.T) {
 	if out, err := upgrade(old); err != nil || strings.Contains(out, "starts it") {
 		t.Errorf("the version that runs already: %s, %v", out, err)
 	}
-	if out, err := upgrade(next, "--limit", "5m"); err != nil || !strings.Contains(out, "w1 runs 9.2.0~rc1") {
+	if out, err := upgrade(next, "--limit", "5m"); err != nil || !strings.Contains(out, "w1 runs 20261225101440-0.2.0~rc1") {
 		t.Fatalf("a good update: %s, %v", out, err)
 	}
 	m.says("this version is well, and is kept")
@@ -139,11 +139,11 @@ func TestUpdate(t *testing.T) {
 	for range 3 {
 		m.says("Kernel panic")
 	}
-	m.says("quorate v9.2.0-rc1 starts")
+	m.says("quorate v0.2.0-rc1+20261225101440 starts")
 	m.says("this witness leads")
 	expectEvents(t, ctl,
-		"refuses a version that it was offered: its signature", "version 9.2.0~rc1 is installed", "is well with version 9.2.0~rc1",
-		"refuses a version that it was offered: it is version 9.1.0", "version 9.2.0 is installed", "has gone back to version 9.2.0~rc1 by itself")
+		"refuses a version that it was offered: its signature", "version 20261225101440-0.2.0~rc1 is installed", "is well with version 20261225101440-0.2.0~rc1",
+		"refuses a version that it was offered: it is version 9.1.0", "version 20261225101441 is installed", "has gone back to version 20261225101440-0.2.0~rc1 by itself")
 }
 
 // TestUpdateThatHangs brings versions to a machine that neither crash nor work: the watchdog ends each

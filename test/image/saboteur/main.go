@@ -36,7 +36,7 @@ var ports = map[string]string{"amd64": "/dev/ttyS1", "arm64": "/dev/ttyS0"}
 func main() {
 	if os.Getpid() == 1 {
 		console := &syscall.ProcAttr{Files: []uintptr{0, 1, 2}}
-		if _, err := syscall.ForkExec("/init", []string{"/init"}, console); err != nil {
+		if _, err := syscall.ForkExec(os.Args[0], os.Args[:1], console); err != nil {
 			panic(err)
 		}
 		panic(syscall.Exec(real, []string{real}, os.Environ()))
@@ -55,11 +55,23 @@ func main() {
 			err = freeze("1")
 		case "thaw":
 			err = freeze("0")
+		case "poweroff":
+			err = poweroff()
 		case "block":
 			err = os.WriteFile(blocked, nil, 0o644)
 		}
 		say(in.Text(), err)
 	}
+}
+
+// poweroff has the kernel run the program that it runs when Hyper-V wants the machine off: it
+// takes that for the one which loads drivers, and misses a driver.
+func poweroff() error {
+	program, err := os.ReadFile("/proc/sys/kernel/poweroff_cmd")
+	if err = errors.Join(err, os.WriteFile("/proc/sys/kernel/modprobe", program, 0)); err == nil {
+		_ = syscall.Mount("", "/tmp", "unknown", 0, "")
+	}
+	return err
 }
 
 // open waits until the kernel's file systems are there, which takes a moment.

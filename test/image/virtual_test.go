@@ -1,0 +1,142 @@
+//go:build integration
+
+package image
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/image"
+	"quorate/witness/httpapi"
+)
+
+// TestVirtualMachines makes one cluster of the three files for hypervisors. Two of them learn
+// who they are from cloud-init's disk, and two are switched off as their hypervisors do it.
+func TestVirtualMachines(t *testing.T) {
+	need(t)
+	if !*full || *arch != "amd64" {
+		t.Skip("`make image-test` runs this one, for amd64: it needs three machines at a time")
+	}
+	r, dir, a := newRack(t), t.TempDir(), appliance(t, "v9.1.0")
+	convert := func(a *image.Appliance, format string, files ...image.File) string {
+		raw, _ := flash(t, a, files...)
+		if err := a.Convert(raw, format, raw+"."+format); err != nil {
+			t.Fatal(err)
+		}
+		return raw + "." + format
+	}
+	file := func(name, text string) string {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	invite := func(name, site string) string {
+		var answer httpapi.InviteAnswer
+		r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "member", "invite", name) })
+		return "#cloud-config\nquorate:\n  site: " + site + "\n  join: " + answer.Token + "\n"
+	}
+	const scsi = "-nodefaults -m 512 -device virtio-scsi-pci -device scsi-hd,drive=disk -device virtio-net-pci,netdev=card,romfile=,mac=bc:24:11:00:00:0"
+
+	// QEMU has none of Hyper-V's devices.
+	files, folder := owned(t, "w1", "10.0.2.11")
+	r.client, r.who = folder, identity(t, folder)
+	disk := convert(besideSaboteur(t, *a), "vhdx", append(files, image.File{Path: "/appliance.yaml", Data: []byte("address: 10.0.2.11/24\n")})...)
+	w1 := r.start(1, disk, append(strings.Fields(scsi+"1"), "-drive", "if=none,id=disk,format=vhdx,file="+disk, "-serial", "unix:"+dir+"/orders,server=on,wait=off")...)
+	w1.says("this witness leads")
+
+	// Devices and files as Proxmox has them.
+	command(t, nil, "genisoimage", "-quiet", "-iso-level", "3", "-R", "-V", "cidata", "-o", dir+"/w2.iso",
+		file("meta-data", "instance-id: 1\n"), file("vendor-data", invite("w2", "south")), file("user-data", "#cloud-config\nhostname: w2\nmanage_etc_hosts: true\n"),
+		file("network-config", "version: 1\nconfig:\n- {type: physical, name: eth0, mac_address: 'bc:24:11:00:00:02', subnets: [{type: static, address: '10.0.2.12', netmask: '255.255.255.0'}]}\n"))
+	disk = convert(a, "qcow2")
+	w2 := r.start(2, disk, append(strings.Fields(scsi+"2 -device vmgenid -device ide-cd,drive=cd,bus=ide.1"), "-drive", "if=none,id=disk,format=qcow2,file="+disk,
+		"-drive", "if=none,id=cd,media=cdrom,file="+dir+"/w2.iso", "-qmp", "unix:"+dir+"/qmp,server=on,wait=off")...)
+
+	command(t, nil, "cloud-localds", "-H", "w3", "-N", file("netplan", "version: 2\nethernets:\n  ens192: {addresses: [10.0.2.13/24]}\n"), dir+"/w3.iso", file("w3", invite("w3", "west")))
+	disk = convert(a, "ova")
+	w3 := r.start(3, disk, deploy(t, disk, dir+"/w3.iso")...)
+	w2.says("w2 has the address 10.0.2.12")
+	w3.says("w3 has the address 10.0.2.13")
+	r.votes(w1, w2, w3)
+
+	w2.press(dir + "/qmp")
+	w2.goesOff()
+	r.writes([]*vm{w1, w3}, "without w2")
+	orders, err := net.Dial("unix", dir+"/orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer orders.Close()
+	fmt.Fprintln(orders, "poweroff")
+	w1.goesOff()
+}
+
+func (m *vm) goesOff() {
+	m.t.Helper()
+	m.says("this machine switches itself off")
+	select {
+	case <-m.ended:
+	case <-time.After(bootBound):
+		m.t.Fatal("the machine is still on")
+	}
+}
+
+// besideSaboteur adds the saboteur, and leaves every other file what it is.
+func besideSaboteur(t *testing.T, a image.Appliance) *image.Appliance {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "saboteur")
+	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + *arch}, "go", "build", "-trimpath", "-o", file, "./saboteur")
+	data, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.Options = "rdinit=/saboteur"
+	a.Programs = append(slices.Clone(a.Programs), image.File{Path: "/saboteur", Mode: 0o755, Data: data}, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: a.Programs[0].Data})
+	return &a
+}
+
+// deploy unpacks an OVA, and returns QEMU's options for the machine that it describes.
+func deploy(t *testing.T, ova, cd string) []string {
+	t.Helper()
+	dir := t.TempDir()
+	names := strings.Fields(command(t, nil, "tar", "-C", dir, "-xvf", ova))
+	var ovf struct {
+		File struct {
+			Name string `xml:"href,attr"`
+		} `xml:"References>File"`
+		Items []struct{ ResourceType, ResourceSubType, InstanceID, Parent, AddressOnParent, VirtualQuantity string } `xml:"VirtualSystem>VirtualHardwareSection>Item"`
+	}
+	raw, err := os.ReadFile(filepath.Join(dir, names[0]))
+	if err = errors.Join(err, xml.Unmarshal(raw, &ovf)); err != nil || !strings.Contains(string(raw), `vmw:key="firmware" vmw:value="efi"`) {
+		t.Fatalf("this describes no machine with UEFI: %v\n%s", err, raw)
+	}
+	// Nobody can write to a disk that is a stream: each hypervisor makes one of its own of it.
+	command(t, nil, "qemu-img", "convert", "-f", "vmdk", "-O", "vmdk", filepath.Join(dir, ovf.File.Name), dir+"/disk")
+	options := []string{"-nodefaults"}
+	for _, item := range ovf.Items {
+		bus := ",bus=c" + item.Parent + "." + item.AddressOnParent
+		more, ok := map[string][]string{
+			"3 ":                  {"-smp", item.VirtualQuantity},
+			"4 ":                  {"-m", item.VirtualQuantity},
+			"10 VmxNet3":          {"-device", "vmxnet3,netdev=card,romfile="},
+			"15 ":                 {"-device", "ide-cd,drive=cd" + bus, "-drive", "if=none,id=cd,media=cdrom,file=" + cd},
+			"17 ":                 {"-device", "ide-hd,drive=disk" + bus, "-drive", "if=none,id=disk,format=vmdk,file=" + dir + "/disk"},
+			"20 vmware.sata.ahci": {"-device", "ahci,id=c" + item.InstanceID},
+		}[item.ResourceType+" "+item.ResourceSubType]
+		if !ok {
+			t.Fatalf("which device of QEMU is %+v?", item)
+		}
+		options = append(options, more...)
+	}
+	return options
+}
