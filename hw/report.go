@@ -83,7 +83,7 @@ func (m *Monitor) Look(now time.Time) Report {
 	if past := now.Sub(m.since); r.Disk != nil && past >= settled {
 		r.Disk.Forecast(r.Disk.Written-m.from, past)
 	}
-	r.Troubles = r.troubles(m.Wanted)
+	r.Troubles = r.troubles(m.Wanted, m.root.Troubles()...)
 	return r
 }
 
@@ -94,8 +94,8 @@ const NeedFree = 200 << 20
 // shortLife is when a card should be replaced by one that lasts.
 const shortLife = 2 // years
 
-func (r *Report) troubles(wanted bool) []Trouble {
-	out := []Trouble{}
+func (r *Report) troubles(wanted bool, known ...Trouble) []Trouble {
+	out := append([]Trouble{}, known...)
 	// Behind a dollar stands the command that belongs to it.
 	add := func(when, grave bool, do, format string, args ...any) {
 		if when {

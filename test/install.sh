@@ -16,8 +16,8 @@ packages="
 [ "${1:-all}" = peers ] || packages="$packages
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
-	rsyslog rsyslog-gnutls
 	qemu-utils cloud-image-utils
+	rsyslog rsyslog-gnutls dnsmasq-base iputils-arping
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
 "

@@ -119,6 +119,8 @@ func (a *applier) dispatch() {
 		a.signing(c)
 	case Forwarded:
 		a.forwarded(c)
+	case MachineSettings:
+		a.machineSettings(c)
 	case MachineVersion:
 		a.machineVersion(c)
 	case Authority, Invite, Enrol, Enrolled, Certificate:

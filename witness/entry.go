@@ -187,6 +187,7 @@ var kinds = map[string]func([]byte) (Command, error){
 	"sign-key":         decodeAs[SignKey],
 	"audit-checkpoint": decodeAs[Checkpoint],
 	"audit-note":       decodeAs[AuditNote],
+	"machine-settings": decodeAs[MachineSettings],
 	"machine-version":  decodeAs[MachineVersion],
 	"forwarded":        decodeAs[Forwarded],
 	"authority":        decodeAs[Authority],

@@ -122,6 +122,7 @@ func orders() []witness.Entry {
 		witness.PrepareCluster{Cluster: "pg", State: witness.ForcePrepare, For: time.Second, By: "anna", Reason: "x"},
 		witness.Forwarded{Collector: "siem", Seq: 9, Stage: witness.ForwardStalled, Text: "x"},
 		witness.CloseCluster{Cluster: "pg", By: "anna"},
+		witness.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		witness.MachineVersion{Node: "w1", Step: witness.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},
 	} {
 		log = append(log, witness.Entry{Index: uint64(i + 1), Term: 1, Stamp: witness.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})

@@ -29,7 +29,7 @@ var kindLevels = map[string]int{
 	"set-principal": 2, "drop-principal": 2, "add-token": 2, "drop-token": 2, "set-glass": 2, "use-glass": 2,
 	"review-access": 2, "close-cluster": 2, "access-report": 2,
 	"pool-verdict": 2, "pool-order": 2, "prepare-cluster": 2, "write-records": 2, "foreign-plan": 2, "foreign-done": 2, "add-zone-key": 2, "move-zone-key": 2,
-	"sign-key": 2, "audit-checkpoint": 2, "audit-note": 2, "forwarded": 2, "machine-version": 2,
+	"sign-key": 2, "audit-checkpoint": 2, "audit-note": 2, "forwarded": 2, "machine-version": 2, "machine-settings": 2,
 	"authority": 2, "invite": 2, "enrol": 2, "enrolled": 2, "certificate": 2,
 }
 

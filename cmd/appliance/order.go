@@ -16,12 +16,36 @@ const (
 
 // The orders of the page.
 const (
-	OrderNow  = "now"  // the settings that are known, as YAML
+	OrderNow  = "now"  // what is Known, as YAML
 	OrderShow = "show" // a text on every console
 	OrderTake = "take" // settings, as YAML: the machine becomes a witness, or is as it was
 )
 
+// WitnessSocket is where the first process takes the orders of the witness.
+const WitnessSocket = "@quorate/witness"
+
+// The orders of the witness. Types of package hw travel as YAML.
+const (
+	OrderInstall  = "install"  // who has brought an update → its version
+	OrderKept     = "kept"     // refused while this version is on trial
+	OrderSettings = "settings" // → Settings
+	OrderChange   = "change"   // Change → Trial, or null if nothing is different
+	OrderConfirm  = "confirm"  // the ID of a trial → Trial
+)
+
+// Known is what a new machine was told before its page came up, and why that was not enough.
+type Known struct {
+	Texts  map[string]string
+	Faults Faults
+}
+
 const longest = 256 << 10 // bytes of an order
+
+// Refusal is the first process saying no, and why.
+type Refusal string
+
+// Error implements error.
+func (r Refusal) Error() string { return string(r) }
 
 // Ask sends an order and returns its answer, which may take minutes.
 func Ask(ctx context.Context, socket, order, text string) (string, error) {
@@ -46,7 +70,7 @@ func Ask(ctx context.Context, socket, order, text string) (string, error) {
 	case "done":
 		return answer, nil
 	case "refused":
-		return "", errors.New(answer)
+		return "", Refusal(answer)
 	}
 	return "", errors.New("the machine has not answered: its console says why")
 }

@@ -96,6 +96,24 @@ func (f Faults) Error() string {
 	return strings.Join(lines, "\n")
 }
 
+const noSetting, noSuch = "there is no setting in it; write one on a line, such as name: w2", "there is no such setting"
+
+// FaultsOf returns the faults of any error; none for nil.
+func FaultsOf(err error) (f Faults) {
+	if err != nil && !errors.As(err, &f) {
+		f = Faults{{Text: err.Error()}}
+	}
+	return f
+}
+
+// Err returns nil if there are none.
+func (f Faults) Err() error {
+	if len(f) == 0 {
+		return nil
+	}
+	return f
+}
+
 // Of returns what is wrong with one setting, or "".
 func (f Faults) Of(setting string) string {
 	for _, one := range f {
@@ -114,7 +132,7 @@ func Parse(raw []byte) (*Settings, error) {
 		return nil, Faults{{Text: err.Error()}}
 	}
 	if doc.Kind != yaml.DocumentNode || doc.Content[0].Kind != yaml.MappingNode {
-		return nil, Faults{{Text: "there is no setting in it; write one on a line, such as name: w2"}}
+		return nil, Faults{{Text: noSetting}}
 	}
 	s, seen, pairs := &Settings{}, map[string]bool{}, doc.Content[0].Content
 	var faults Faults
@@ -144,7 +162,7 @@ func (s *Settings) set(name, value *yaml.Node) string {
 	err := (&yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Content: []*yaml.Node{name, value}}).Decode(&into)
 	switch form := forms[name.Value]; {
 	case len(into.Rest) > 0:
-		return "there is no such setting"
+		return noSuch
 	case err == nil:
 		return ""
 	case form == "":
@@ -178,20 +196,8 @@ func ParseTexts(texts map[string]string) (*Settings, error) {
 // Texts returns the settings as ParseTexts takes them.
 func (s *Settings) Texts() map[string]string {
 	var all yaml.Node
-	out := map[string]string{}
-	if err := all.Encode(s); err != nil {
-		return out // not with these types
-	}
-	for i := 0; i+1 < len(all.Content); i += 2 {
-		parts := []string{all.Content[i+1].Value}
-		if items := all.Content[i+1].Content; len(items) > 0 {
-			parts = nil
-			for _, item := range items {
-				parts = append(parts, item.Value)
-			}
-		}
-		out[all.Content[i].Value] = strings.Join(parts, ", ")
-	}
+	_ = all.Encode(s) // not with these types
+	out, _ := texts(&all)
 	return out
 }
 
@@ -230,11 +236,14 @@ func (s *Settings) check(before Faults) Faults {
 			add("address", "%s has no network; write %s/24, or whatever yours is", a, a.Addr())
 		} else if a.Addr().Is4() && a.Bits() < 31 && a == a.Masked() {
 			add("address", "%s is the network itself; write the address that the machine has in it", a)
+		} else if ip := a.Addr(); ip.Is4() && a.Bits() < 31 && !a.Contains(ip.Next()) || !ip.IsGlobalUnicast() && !ip.IsLinkLocalUnicast() {
+			add("address", "%s is no address of a single machine in a network", ip)
 		}
 	}
 	for _, g := range s.Gateway {
-		near := func(a netip.Prefix) bool { return a.Contains(g) }
-		if g.Is4() && len(s.Address) > 0 && !slices.ContainsFunc(s.Address, near) { // nobody could reach the machine to mend it
+		if s.Has(g) {
+			add("gateway", "%s is the address of this machine; write that of the router", g)
+		} else if g.Is4() && len(s.Address) > 0 && !s.OnLink(g) { // nobody could reach the machine to mend it
 			add("gateway", "%s lies in no network of address, so it cannot be reached", g)
 		}
 	}

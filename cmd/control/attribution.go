@@ -13,7 +13,7 @@ import (
 
 // silent are the commands that change something and take nothing but who, why and the
 // ticket: they have no flags of their own for that.
-var silent = []string{"witnessctl member move-leader", "witnessctl upgrade"}
+var silent = []string{"witnessctl member move-leader", "witnessctl upgrade", "witnessctl appliance set"}
 
 // accountable gives every command that changes something the flags --by, --reason and
 // --ticket, as far as it does not have them.

@@ -14,7 +14,7 @@ import (
 
 // looking are the commands that change nothing that the witnesses agree on.
 var looking = []string{
-	"access", "access list", "access whoami", "audit", "audit export", "audit keys", "audit status", "audit verify", "backup", "backup create",
+	"access", "access list", "access whoami", "appliance", "appliance show", "audit", "audit export", "audit keys", "audit status", "audit verify", "backup", "backup create",
 	"backup key", "backup key new", "backup show", "backup status", "backup verify", "break-glass", "cert", "cert list", "cluster",
 	"cluster explain", "cluster history", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
 	"dns foreign", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",

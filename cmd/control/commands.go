@@ -10,6 +10,6 @@ func commands(a *app) []*cobra.Command {
 		auditCommand(a), epochCommand(a),
 		statusCommand(a), wordsCommand(a), doctorCommand(a), watchCommand(a), clusterCommand(a), switchoverCommand(a), fenceCommand(a), dnsCommand(a), eventsCommand(a),
 		validateCommand(a), applyCommand(a), configCommand(a), secretsCommand(a), memberCommand(a), backupCommand(a), qnetdCommand(a), qdeviceCommand(a), completionCommand(),
-		upgradeCommand(a), consoleCommand(a), accessCommand(a), tokenCommand(a), breakGlassCommand(a),
+		applianceCommand(a), upgradeCommand(a), consoleCommand(a), accessCommand(a), tokenCommand(a), breakGlassCommand(a),
 	}
 }

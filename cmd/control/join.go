@@ -28,27 +28,35 @@ func inviteCommand(a *app) *cobra.Command {
 	var ttl time.Duration
 	var by, address string
 	c := &cobra.Command{
-		Use: "invite [NAME]", Short: "Let one new witness in, once",
+		Use: "invite [NAME]...", Short: "Let one new witness in, once",
 		Long: `invite prints a token with which one new witness can join, once, within --ttl. It
 names the authority of this cluster, so that the new witness knows whom it talks
-to. Whoever has the token can become a witness: hand it over like a password.`,
-		Example: "  witnessctl member invite\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m", Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			order := httpapi.InviteOrder{TTL: ttl.Seconds(), By: by, Address: address}
-			if len(args) == 1 {
-				order.Name = args[0]
+to. Whoever has the token can become a witness: hand it over like a password.
+
+Several names get a token each; with -o json, one object after the other.`,
+		Example: "  witnessctl member invite w2 w3\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m", Args: cobra.MaximumNArgs(4),
+		RunE: func(c *cobra.Command, names []string) error {
+			if len(names) > 1 && address != "" {
+				return errors.New("--address is that of one witness: invite each by itself")
+			} else if len(names) == 0 {
+				names = []string{""}
 			}
-			var body httpapi.InviteAnswer
-			if err := a.post(c.Context(), "/v1/invites", order, false, &body); err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) {
-				name := order.Name
-				if name == "" {
-					name = "NAME"
+			for i, name := range names {
+				var body httpapi.InviteAnswer
+				err := a.post(c.Context(), "/v1/invites", httpapi.InviteOrder{Name: name, TTL: ttl.Seconds(), By: by, Address: address}, false, &body)
+				if err == nil {
+					err = a.print(body, func(w io.Writer) {
+						if i == 0 {
+							fmt.Fprintf(w, "Within %s, paste the token into the page of a new appliance; or on another machine:\n", since(body.TTL))
+						}
+						fmt.Fprintf(w, "\n  witnessctl join %s --name %s --address %s\n", body.Token, cmp.Or(name, "NAME"), cmp.Or(address, "ADDRESS"))
+					})
 				}
-				fmt.Fprintf(w, "Within %s, on the new machine:\n\n  witnessctl join %s --name %s --address %s\n", since(body.TTL), body.Token, name, cmp.Or(address, "ADDRESS"))
-			})
+				if err != nil {
+					return err
+				}
+			}
+			return nil
 		},
 	}
 	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good for")

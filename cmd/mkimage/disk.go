@@ -8,8 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"quorate/cmd/appliance"
 	"quorate/image"
 	"quorate/image/secureboot"
 	"quorate/image/update"
@@ -90,6 +92,9 @@ func disk(args []string) error {
 	more, err := folder(*boot)
 	if err != nil {
 		return err
+	}
+	if !slices.ContainsFunc(more, func(f image.File) bool { return strings.EqualFold(f.Path, "/appliance.yaml") }) {
+		more = append(more, image.File{Path: "/appliance.yaml", Data: appliance.Template})
 	}
 	if *board != "" {
 		return card(a, *board, *out, signer, more)

@@ -23,8 +23,8 @@ import (
 
 // Machine is the appliance as its first process lets the page have it.
 type Machine interface {
-	// Now returns the settings that are known already.
-	Now(ctx context.Context) (*appliance.Settings, error)
+	// Now returns what the machine was told already, and what is wrong in it.
+	Now(ctx context.Context) (*appliance.Known, error)
 	// Show writes a text to every console.
 	Show(ctx context.Context, text string) error
 	// Take gives the machine its settings and makes it a witness: one that joins, or
@@ -78,7 +78,7 @@ type answer struct {
 
 const longest = 64 << 10 // bytes of an order
 
-// addressHeader tells the page, beside the identity, which address the first witness has for life.
+// addressHeader tells the page, beside the identity, which address the first witness has.
 const addressHeader = "Quorate-Address"
 
 func (p *Page) handler() http.Handler {
@@ -127,11 +127,7 @@ func reply(w http.ResponseWriter, status int, a answer) {
 }
 
 func refuse(w http.ResponseWriter, err error) {
-	var faults appliance.Faults
-	if !errors.As(err, &faults) {
-		faults = appliance.Faults{{Text: err.Error()}}
-	}
-	reply(w, http.StatusUnprocessableEntity, answer{Faults: faults})
+	reply(w, http.StatusUnprocessableEntity, answer{Faults: appliance.FaultsOf(err)})
 }
 
 // open returns what is known, to begin with.
@@ -141,7 +137,7 @@ func (p *Page) open(w http.ResponseWriter, r *http.Request, _ *order) {
 		refuse(w, err)
 		return
 	}
-	reply(w, http.StatusOK, answer{Settings: now.Texts(), Cards: cards()})
+	reply(w, http.StatusOK, answer{Settings: now.Texts, Faults: now.Faults, Cards: cards()})
 }
 
 // check returns the settings of an order, or every fault. own is the address that the

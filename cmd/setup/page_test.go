@@ -33,8 +33,8 @@ type bench struct {
 	taken  []*appliance.Settings
 }
 
-func (b *bench) Now(context.Context) (*appliance.Settings, error) {
-	return &appliance.Settings{Site: "south"}, nil
+func (b *bench) Now(context.Context) (*appliance.Known, error) {
+	return &appliance.Known{Texts: map[string]string{"site": "south"}}, nil
 }
 
 func (b *bench) Show(_ context.Context, text string) error {

@@ -20,6 +20,8 @@ import (
 	"slices"
 	"time"
 
+	"quorate/witness/escape"
+
 	"golang.org/x/net/netutil"
 )
 
@@ -66,6 +68,9 @@ func (p *Page) Serve(ctx context.Context, l net.Listener) error {
 				host = "[" + host + "]"
 			}
 			text = screen("https://"+host+port, code, fmt.Sprintf("%X", sum))
+		}
+		if now, err := p.Machine.Now(ctx); err == nil && len(now.Faults) > 0 { // the picture has pushed the log off the screen
+			text += escape.Lines(now.Faults.Error()) + "\n"
 		}
 		if text != shown {
 			if err := p.Machine.Show(ctx, text); err != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -21,15 +22,18 @@ func clearNetwork() error {
 	if err != nil {
 		return err
 	}
+	resolve("bond")
 	var faults []error
 	for _, l := range links {
 		if l.Type() == "bond" || l.Type() == "vlan" {
-			faults = append(faults, netlink.LinkDel(l))
+			if err := netlink.LinkDel(l); !errors.Is(err, unix.ENODEV) { // a VLAN goes with its bond
+				faults = append(faults, err)
+			}
 			continue
 		}
 		have, err := netlink.AddrList(l, netlink.FAMILY_ALL)
-		faults = append(faults, err)
-		for _, a := range have {
+		faults = append(faults, err, route(l, nil))
+		for _, a := range slices.Backward(have) { // the first one of a network takes the later ones along
 			// What IPv6 configures by itself stays.
 			if a.IP.To4() == nil && a.Flags&unix.IFA_F_PERMANENT == 0 || a.IP.IsLoopback() || a.IP.To4() == nil && a.IP.IsLinkLocalUnicast() {
 				continue
@@ -41,8 +45,7 @@ func clearNetwork() error {
 }
 
 // helpYourself gives cards an address of their own when nobody else does: then a
-// computer at the other end of the cable, which does the same, finds the page. RFC 3927
-// wants others to be asked first; with two machines on a cable nobody else is there.
+// computer at the other end of the cable, which does the same, finds the page: RFC 3927.
 func helpYourself(ctx context.Context) {
 	const every = alone / 5
 	lonely := map[string]time.Duration{}
@@ -61,7 +64,11 @@ func helpYourself(ctx context.Context) {
 			if lonely[a.Name] += every; lonely[a.Name] < alone {
 				continue
 			}
-			if err := netlink.AddrReplace(l, &netlink.Addr{IPNet: ipNet(ownPrefix(a.HardwareAddr))}); err != nil {
+			own := ownPrefix(a.HardwareAddr)
+			if err = new(settings).acquire(ctx, l, own, nil); err == nil {
+				err = netlink.AddrReplace(l, &netlink.Addr{IPNet: ipNet(own)})
+			}
+			if lonely[a.Name] = 0; err != nil && ctx.Err() == nil {
 				say("%s: %v", a.Name, err)
 			}
 		}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,8 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
+
+	"quorate/hw"
+	"quorate/witness/pki"
 
 	"github.com/beevik/ntp"
 	"golang.org/x/sys/unix"
@@ -21,6 +26,7 @@ const (
 	stepFrom  = 128 * time.Millisecond // less is corrected slowly, as ntpd(8) does
 	agree     = 500 * time.Millisecond // servers that tell the same time
 	firstWait = 10 * time.Second       // how long the start waits for the time
+	askTime   = 3 * time.Second        // for a server to answer
 	askEvery  = 17 * time.Minute
 
 	longestUse = 10 // years that a version may run
@@ -31,9 +37,17 @@ var pool = []string{"0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "3.poo
 
 // clock keeps the time of the machine right. No vote depends on it; certificates do.
 type clock struct {
-	servers []string
-	set     bool // it was right once
-	lost    bool // nobody tells the time, and that was said
+	*settings
+	set bool // it was right once
+}
+
+// keepTime sets the clock, and corrects it until ctx ends.
+func (s *settings) keepTime(ctx context.Context) {
+	s.clock.Do(func() {
+		c := &clock{settings: s}
+		c.first(ctx)
+		go c.run(ctx) // which may wait for names longer than anybody can
+	})
 }
 
 // earliest is when this program was built: no clock that is right shows less.
@@ -59,13 +73,19 @@ func lastWrite(dir string, end time.Time) (last time.Time) {
 	return last
 }
 
+// floor is the time that has surely come: by this version, the log, and a token.
+func floor(built, written time.Time, token string) time.Time {
+	times := []time.Time{built, written}
+	if t, err := pki.ParseToken(token); err == nil && t.Issued.Before(built.AddDate(longestUse, 0, 0)) {
+		times = append(times, t.Issued)
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
+}
+
 // first sets the clock before the witness needs it. A machine without a battery
 // clock begins at 1970, or at the last time that its kernel knows.
 func (c *clock) first(ctx context.Context) {
-	floor, now := earliest(), time.Now()
-	if last := lastWrite(logDir, floor.AddDate(longestUse, 0, 0)); last.After(floor) {
-		floor = last
-	}
+	floor, now := floor(earliest(), lastWrite(logDir, earliest().AddDate(longestUse, 0, 0)), c.Join), time.Now()
 	if !now.Before(floor.Add(-time.Minute)) { // a battery clock has whole seconds, and errors
 		return // good enough for certificates; run corrects it in a moment
 	}
@@ -75,31 +95,48 @@ func (c *clock) first(ctx context.Context) {
 	}
 	wait, cancel := context.WithTimeout(ctx, firstWait)
 	defer cancel()
-	for !c.ask() && pause(wait, time.Second) {
+	for !c.ask(ctx) && pause(wait, time.Second) {
 	}
 }
 
 // run corrects the clock until ctx ends.
 func (c *clock) run(ctx context.Context) {
 	for next := time.Duration(0); pause(ctx, next); {
-		if next = askEvery; !c.ask() {
+		if next = askEvery; !c.ask(ctx) {
 			next = time.Minute
 		}
 	}
 }
 
-// ask asks all servers at once, and sets the clock if most of them agree.
-func (c *clock) ask() bool {
-	servers := c.servers
-	if len(servers) == 0 {
-		servers = pool
+// ask sets the clock if the servers tell the time, and the owner if they do not.
+func (c *clock) ask(ctx context.Context) bool {
+	servers := c.timeServers()
+	offset, err := measure(servers)
+	if ctx.Err() != nil {
+		return false // there are other settings by now
 	}
+	if err == nil {
+		err = c.correct(offset)
+	}
+	if err != nil {
+		report("time", hw.Trouble{
+			Text: fmt.Sprintf("its time servers (%s) are of no use: %v", strings.Join(servers, ", "), err),
+			Do:   "its clock drifts; name one that it reaches on UDP port 123: `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
+		})
+		return false
+	}
+	resolve("time")
+	return true
+}
+
+// measure asks all servers at once how wrong the clock is.
+func measure(servers []string) (time.Duration, error) {
 	var offsets []time.Duration
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, server := range servers {
 		wg.Go(func() {
-			r, err := ntp.QueryWithOptions(server, ntp.QueryOptions{Timeout: 3 * time.Second})
+			r, err := ntp.QueryWithOptions(server, ntp.QueryOptions{Timeout: askTime})
 			if err == nil && r.Validate() == nil {
 				mu.Lock()
 				offsets = append(offsets, r.ClockOffset)
@@ -112,14 +149,7 @@ func (c *clock) ask() bool {
 	if err == nil && time.Now().Add(offset).Before(earliest()) {
 		err = errors.New("they tell a time before this version was made")
 	}
-	if err == nil {
-		err = c.correct(offset)
-	}
-	if err != nil && !c.lost {
-		say("the time servers %v are of no use: %v", servers, err)
-	}
-	c.lost = err != nil
-	return err == nil
+	return offset, err
 }
 
 // choose returns the median of the offsets that agree, if they are most of them.
@@ -139,7 +169,7 @@ func choose(offsets []time.Duration) (time.Duration, error) {
 		}
 	}
 	if 2*len(best) <= len(offsets) {
-		return 0, fmt.Errorf("they do not agree: %v", offsets)
+		return 0, fmt.Errorf("they do not agree, by %s", (offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
 	}
 	return best[len(best)/2], nil
 }

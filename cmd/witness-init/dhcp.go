@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/cmd/appliance"
+	"quorate/hw"
 )
 
 // leaseFile has what DHCP gave last, for a start at which its server is silent: it may run
@@ -30,17 +30,11 @@ func (s *settings) lease(ctx context.Context, link netlink.Link) (netip.Addr, er
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	addr, err := s.use(link, got.ACK)
-	if err != nil {
-		return addr, err
+	addr, err := s.use(ctx, link, got.ACK)
+	if err == nil {
+		s.work.Go(func() { s.renew(ctx, link, got) })
 	}
-	if s.known.IsValid() && addr != s.known {
-		say("DHCP gives the address %s, but the others know this witness by %s: reserve that in the DHCP server, and start this machine again", addr, s.known)
-	} else if err := remember(leaseFile, given(got.ACK)); err != nil {
-		say("the next start needs the DHCP server: %v", err)
-	}
-	go s.renew(ctx, link, got, addr)
-	return addr, nil
+	return addr, err
 }
 
 // request asks for more time with what we had, or for an address. It listens only for as
@@ -68,6 +62,7 @@ func (s *settings) request(ctx context.Context, link netlink.Link, had *nclient4
 // would like to have again.
 func (s *settings) introduce(d *dhcpv4.DHCPv4) {
 	d.UpdateOption(dhcpv4.OptHostName(s.hostname()))
+	dhcpv4.WithRequestedOptions(dhcpv4.OptionNTPServers)(d) // a server sends only what it is asked for
 	if s.known.Is4() && d.MessageType() == dhcpv4.MessageTypeDiscover {
 		d.UpdateOption(dhcpv4.OptRequestedIPAddress(s.known.AsSlice()))
 	}
@@ -98,34 +93,56 @@ func given(ack *dhcpv4.DHCPv4) *appliance.Settings {
 // use takes over what the server says. RFC 2131 wants the address given back when its time
 // is over; but a DHCP server that fails together with the databases must not take the votes
 // away, and the address is reserved for this witness.
-func (s *settings) use(link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
+func (s *settings) use(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
 	g := given(ack)
 	if len(g.Address) == 0 {
 		return netip.Addr{}, fmt.Errorf("DHCP on %s: the answer has no address, or no network", link.Attrs().Name)
 	}
-	return s.take(link, g)
+	offered := g.Address[0]
+	if _, never := remembered(leaseFile, s.known); offered.Addr() == s.known || never != nil && !offered.Contains(s.known) {
+		resolve("dhcp") // also a new machine, and a witness that is known by the address of a router in front
+	} else {
+		report("dhcp", hw.Trouble{
+			Text: fmt.Sprintf("DHCP gives it the address %s, but it keeps %s, by which it is known", offered.Addr(), s.known),
+			Do:   fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`", s.known, link.Attrs().HardwareAddr),
+		})
+		if !offered.Contains(s.known) {
+			return netip.Addr{}, fmt.Errorf("DHCP on %s is that of another network", link.Attrs().Name)
+		}
+		g.Address[0] = netip.PrefixFrom(s.known, offered.Bits())
+	}
+	addr, err := s.take(ctx, link, *g)
+	if errors.As(err, new(*conflict)) && !s.known.IsValid() {
+		decline(ctx, link, ack)
+	}
+	if err == nil {
+		if err := save(leaseFile, g); err != nil {
+			say("the next start needs the DHCP server: %v", err)
+		}
+	}
+	return addr, err
 }
 
-// take sets the card up with what DHCP gave. The time servers are not the owner's word:
-// they are never kept as his.
-func (s *settings) take(link netlink.Link, g *appliance.Settings) (netip.Addr, error) {
-	s.offered = g.NTP
+// decline has the server offer another address the next time, RFC 2131, 4.4.1.
+func decline(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) {
+	client, err := nclient4.New(link.Attrs().Name, nclient4.WithTimeout(100*time.Millisecond), nclient4.WithRetry(1))
+	if err != nil {
+		return // it is declined when it is offered again
+	}
+	defer client.Close()
+	no, err := dhcpv4.New(dhcpv4.WithMessageType(dhcpv4.MessageTypeDecline), dhcpv4.WithHwAddr(ack.ClientHWAddr),
+		dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr)), dhcpv4.WithOptionCopied(ack, dhcpv4.OptionServerIdentifier))
+	if err == nil {
+		_, _ = client.SendAndRead(ctx, nclient4.DefaultServers, no, nil) // it has no answer
+	}
+}
+
+// take sets the card up with what DHCP gave, and the name servers of the owner.
+func (s *settings) take(ctx context.Context, link netlink.Link, g appliance.Settings) (netip.Addr, error) {
 	if len(s.DNS) > 0 {
 		g.DNS = s.DNS
 	}
-	return configure(link, g)
-}
-
-// remember keeps what DHCP gave.
-func remember(file string, g *appliance.Settings) error {
-	raw, err := yaml.Marshal(g)
-	if err != nil {
-		return err
-	}
-	if have, err := os.ReadFile(file); err == nil && bytes.Equal(have, raw) {
-		return nil
-	}
-	return write(file, raw)
+	return s.configure(ctx, link, &g, nil)
 }
 
 // remembered returns what DHCP gave a witness with that address.
@@ -141,39 +158,31 @@ func remembered(file string, known netip.Addr) (*appliance.Settings, error) {
 	return g, nil
 }
 
-// renew keeps the address. A witness is known by its address, so another one is
-// bad news.
-func (s *settings) renew(ctx context.Context, link netlink.Link, got *nclient4.Lease, had netip.Addr) {
-	wait, lost := got.ACK.IPAddressLeaseTime(time.Hour)/2, false
-	for pause(ctx, max(wait, 10*time.Second)) {
+// renew follows the server until ctx ends; got is nil if it has not answered yet.
+func (s *settings) renew(ctx context.Context, link netlink.Link, got *nclient4.Lease) {
+	defer resolve("dhcp")
+	for lost := got == nil; ; {
+		wait := time.Minute
+		if !lost {
+			wait = max(got.ACK.IPAddressLeaseTime(time.Hour)/2, 10*time.Second)
+		}
+		for ; wait > 0 && !s.renewNow.Swap(false); wait -= time.Second {
+			if !pause(ctx, time.Second) {
+				return
+			}
+		}
+		before := s.uplink.Load()
 		next, err := s.request(ctx, link, got)
-		if err != nil {
-			if wait = time.Minute; !lost {
-				say("DHCP does not renew the address %s, which stays: %v", had, err)
-			}
-			lost = true
-			continue
+		if err == nil {
+			got = next
+			_, err = s.use(ctx, link, got.ACK)
 		}
-		lost = false
-		before := got.ACK
-		got = next
-		wait = got.ACK.IPAddressLeaseTime(time.Hour) / 2
-		addr, err := s.use(link, got.ACK)
-		if err != nil {
-			say("DHCP: %v", err)
+		if err != nil && !lost && ctx.Err() == nil {
+			say("DHCP does not renew the address %s, which stays: %v", before.Address[0].Addr(), err)
 		}
-		if addr != had && addr.IsValid() {
-			if err := netlink.AddrReplace(link, ending(before)); err != nil {
-				say("DHCP: %v", err)
-			}
-			say("DHCP has changed the address from %s to %s, but the others know this witness by the old one: reserve it in the DHCP server", had, addr)
-			had = addr
+		lost = err != nil
+		if news := before.Diff(&s.uplink.Load().Settings); news != "" {
+			say("DHCP tells %s", news)
 		}
 	}
-}
-
-// ending is an address that another one has replaced, for the time that it was given.
-func ending(ack *dhcpv4.DHCPv4) *netlink.Addr {
-	life := int(ack.IPAddressLeaseTime(time.Hour).Seconds())
-	return &netlink.Addr{IPNet: &net.IPNet{IP: ack.YourIPAddr, Mask: ack.SubnetMask()}, ValidLft: life, PreferedLft: life}
 }

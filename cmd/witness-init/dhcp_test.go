@@ -25,16 +25,13 @@ func TestLeaseIsRemembered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := ending(ack); a.ValidLft != 3600 || a.IPNet.String() != "10.0.2.15/24" {
-		t.Errorf("an address that another one has replaced stays for %d s", a.ValidLft)
-	}
 	ack.UpdateOption(dhcpv4.OptSubnetMask(net.IPv4Mask(255, 0, 255, 0)))
 	if g := given(ack); len(g.Address) > 0 {
 		t.Errorf("the whole internet is in the network of %s", g.Address)
 	}
 	ack.UpdateOption(dhcpv4.OptSubnetMask(net.CIDRMask(24, 32)))
 	file, long := filepath.Join(t.TempDir(), "lease"), time.Unix(1e9, 0)
-	if err := errors.Join(remember(file, given(ack)), os.Chtimes(file, long, long), remember(file, given(ack))); err != nil {
+	if err := errors.Join(save(file, given(ack)), os.Chtimes(file, long, long), save(file, given(ack))); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(file); err != nil || !info.ModTime().Equal(long) {

@@ -7,9 +7,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"net/url"
 	"slices"
-	"time"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 	"go.yaml.in/yaml/v3"
@@ -27,7 +26,7 @@ func (s *settings) dynamic(ctx context.Context, link netlink.Link) (netip.Addr, 
 		return s.configure6(ctx, link)
 	}
 	address, err := s.lease(ctx, link)
-	if err == nil || ctx.Err() != nil {
+	if err == nil || ctx.Err() != nil || errors.As(err, new(*conflict)) {
 		return address, err
 	}
 	if s.known.IsValid() {
@@ -41,7 +40,7 @@ func (s *settings) dynamic(ctx context.Context, link netlink.Link) (netip.Addr, 
 		return address, errors.Join(err, err6)
 	}
 	if address.Is6() {
-		say("no DHCP server answers, so this witness will have the IPv6 address %s for life. If the others have IPv4 only, start this machine again with a DHCP server, or name an `address`", address)
+		say("no DHCP server answers, so this witness will have the IPv6 address %s. If the others have IPv4 only, start this machine again with a DHCP server, or name an `address`", address)
 	}
 	return address, nil
 }
@@ -53,27 +52,40 @@ func (s *settings) goOn(ctx context.Context, link netlink.Link, silent error) (n
 		return netip.Addr{}, errors.Join(silent, err)
 	}
 	say("%v: this witness goes on with the address %s, which it had", silent, s.known)
-	go func() {
-		for pause(ctx, time.Minute) {
-			if _, err := s.lease(ctx, link); err == nil {
-				return
-			}
-		}
-	}()
-	return s.take(link, g)
+	address, err := s.take(ctx, link, *g)
+	if err == nil {
+		s.work.Go(func() { s.renew(ctx, link, nil) })
+	}
+	return address, err
+}
+
+// invitedBy returns the addresses of the witnesses in a token; an invalid one for a name.
+func invitedBy(token string) (out []netip.Addr) {
+	t, err := pki.ParseToken(token)
+	if err != nil {
+		return nil
+	}
+	for _, server := range t.Servers {
+		at, _ := netip.ParseAddrPort(strings.TrimPrefix(server, "https://"))
+		out = append(out, at.Addr())
+	}
+	return out
 }
 
 // onlyIPv4 says whether a token is for witnesses that have no other addresses.
 func onlyIPv4(token string) bool {
-	t, err := pki.ParseToken(token)
-	return err == nil && !slices.ContainsFunc(t.Servers, func(server string) bool {
-		u, err := url.Parse(server)
-		if err != nil {
-			return true
-		}
-		a, err := netip.ParseAddr(u.Hostname())
-		return err != nil || !a.Is4()
-	})
+	all := invitedBy(token)
+	return len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !a.Is4() })
+}
+
+// listenOf returns the address that the witness of a configuration needs on its machine, if it needs one.
+func listenOf(config []byte) netip.Addr {
+	var c listens
+	_ = yaml.Unmarshal(config, &c) // then it has none
+	if at, _ := netip.ParseAddrPort(c.Peer.Listen); !at.Addr().IsUnspecified() {
+		return at.Addr()
+	}
+	return netip.Addr{}
 }
 
 // addressOf returns the address by which the others know the witness of a configuration,

@@ -6,32 +6,27 @@ import (
 	"context"
 	"os"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const againTime = 10 * time.Second
 
-// forward has the kernel's log, in which all our lines are, sent to a syslog server. The
-// file is opened once: whoever reads it next goes on where the last one ended. A process
-// of its own does it, which can neither hold this one up nor take it down.
-func (s *settings) forward(ctx context.Context) {
-	if s.Syslog == "" {
-		return
-	}
-	log, err := os.Open("/dev/kmsg")
-	if err != nil {
-		say("syslog: %v", err)
-		return
-	}
-	defer log.Close()
-	for {
-		_, ended, err := launch(log, nil, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessctl", "console-log", s.Syslog)
+// forward has the kernel's log, in which all our lines are, sent to a syslog server until ctx
+// ends. A process of its own does it, which can neither hold this one up nor take it down.
+func (s *settings) forward(ctx context.Context, log *os.File) {
+	for wait := time.Duration(0); s.Syslog != "" && pause(ctx, wait); wait = againTime {
+		pid, ended, err := launch(log, nil, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessctl", "console-log", s.Syslog)
 		if err != nil {
 			say("syslog: %v", err)
-		} else {
-			say("console-log has ended with %s, and starts again", describe(<-ended))
+			continue
 		}
-		if !pause(ctx, againTime) {
-			return
+		select {
+		case status := <-ended:
+			say("console-log has ended with %s, and starts again", describe(status))
+		case <-ctx.Done():
+			_ = unix.Kill(pid, unix.SIGKILL)
+			<-ended
 		}
 	}
 }

@@ -43,6 +43,12 @@ func (l *lamp) show(s hw.State) {
 	l.light()
 }
 
+func (l *lamp) cutOff() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.state == hw.NoQuorum
+}
+
 func (l *lamp) hold(down bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

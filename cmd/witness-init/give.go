@@ -3,10 +3,13 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
 	"quorate/witness/pki"
@@ -95,4 +98,36 @@ func giveRelays(dev string) {
 			say("relays: %v", err)
 		}
 	}
+}
+
+// save writes a value as YAML.
+func save(name string, v any) error {
+	raw, err := yaml.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return write(name, raw)
+}
+
+// write replaces a file of this process, whole or not at all, unless it has that already: cards wear out.
+func write(name string, raw []byte) error {
+	if have, err := os.ReadFile(name); err == nil && bytes.Equal(have, raw) {
+		return nil
+	}
+	f, err := os.OpenFile(name+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(raw)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(name+".tmp", name); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(name))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }

@@ -39,12 +39,13 @@ type guard struct {
 	since    int64        // when the witness became well; for calm alone
 	gaveUp   bool         // for givesUp alone
 
-	proven atomic.Bool // this version does what it should
-	trying atomic.Bool // it is on trial
-	kept   atomic.Bool // and is so no more
-	off    atomic.Bool // at the end the machine stays off
-	lamp   lamp
-	loader loader // nil until there is a disk
+	proven  atomic.Bool // this version does what it should
+	trying  atomic.Bool // it is on trial
+	kept    atomic.Bool // and is so no more
+	off     atomic.Bool // at the end the machine stays off
+	lamp    lamp
+	changes atomic.Pointer[changes] // nil until it is a witness
+	loader  loader                  // nil until there is a disk
 }
 
 // newGuard arms the watchdog. Its driver is loaded as early as can be: a machine that

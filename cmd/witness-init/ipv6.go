@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"quorate/cmd/appliance"
+
 	"github.com/insomniacslk/dhcp/dhcpv6"
 	"github.com/insomniacslk/dhcp/dhcpv6/nclient6"
 	"github.com/insomniacslk/dhcp/iana"
@@ -58,7 +60,7 @@ func (s *settings) configure6(ctx context.Context, link netlink.Link) (netip.Add
 		return netip.Addr{}, errors.Join(fmt.Errorf("IPv6 on %s: %w", link.Attrs().Name, err), conn.Close())
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	go s.hold6(ctx, conn, link, got, said.dns)
+	s.work.Go(func() { s.hold6(ctx, conn, link, got, said.dns) })
 	return got.address.Addr(), nil
 }
 
@@ -211,11 +213,11 @@ func last6(link netlink.Link, a netip.Prefix) error {
 }
 
 func (s *settings) use6(link netlink.Link, got automatic) error {
-	s.offered = got.ntp
 	servers := s.DNS
 	if len(servers) == 0 {
 		servers = got.dns
 	}
+	s.uplink.Store(&uplink{appliance.Settings{Address: []netip.Prefix{got.address}, DNS: servers, NTP: got.ntp}, link})
 	return errors.Join(last6(link, got.address), writeResolver(servers))
 }
 

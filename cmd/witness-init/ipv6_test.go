@@ -1,4 +1,4 @@
-//go:build linux && integration
+//go:build integration && linux
 
 package main
 
@@ -28,9 +28,14 @@ type room struct {
 	root string
 }
 
-func newRoom(t *testing.T) *room {
+// The first thread stays out of rooms: its network is that of the process.
+func init() { runtime.LockOSThread() }
+
+func newRoom(t *testing.T) *room { return roomAt(t, t.TempDir()) }
+
+func roomAt(t *testing.T, root string) *room {
 	t.Helper()
-	r := &room{do: make(chan func()), root: t.TempDir()}
+	r := &room{do: make(chan func()), root: root}
 	ready := make(chan error)
 	go func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine

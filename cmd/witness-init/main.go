@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"quorate/cmd/appliance"
 	"quorate/hw"
 	"quorate/image/update"
 )
@@ -101,17 +102,17 @@ func run(ctx context.Context) (*guard, error) {
 	g.leave.Store(0) // the disk answers
 	context.AfterFunc(ctx, func() { g.leave.Store(g.now()) })
 	sayFirmware()
-	if err := g.takeUpdates(ctx, updateSocket, restart); err != nil {
-		say("no updates are taken: %v", err)
+	if err := g.takeOrders(ctx, appliance.WitnessSocket, restart); err != nil {
+		say("no updates and no settings are taken: %v", err)
 	}
 	return g, g.bringUp(ctx, drivers)
 }
 
 // bringUp makes the machine a witness, and returns when it ends.
 func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
-	set, err := takeSettings(drivers)
-	if err != nil {
-		say("settings: %v", err) // the rest holds: a wrong line must not lock anybody out
+	set, told := takeSettings(drivers)
+	if len(told.Faults) > 0 {
+		say("settings: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
 	}
 	if err := unix.Sethostname([]byte(set.hostname())); err != nil {
 		say("host name: %v", err)
@@ -120,29 +121,13 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	if err := closeFirewall(); err != nil {
 		return fmt.Errorf("the firewall cannot be closed, so the network stays down: %w", err)
 	}
-	if set, err = g.setUp(ctx, set, drivers); err != nil {
-		return ended(ctx, err)
-	}
-	g.patience.Store(int64(set.Patience / time.Second))
-	g.sayRestarts()
-	address, err := set.network(ctx, drivers)
+	set, err := g.setUp(ctx, set, told, drivers)
 	if err != nil {
 		return ended(ctx, err)
 	}
-	say("%s has the address %s", set.hostname(), address)
-	ctx, restart := context.WithCancel(ctx)
-	defer restart()
-	go watchCard(ctx, address, restart)
-	go set.forward(ctx)
-	clock := &clock{servers: set.timeServers()}
-	clock.first(ctx)
-	go clock.run(ctx)
-	if err := g.enroll(ctx, set, address); err != nil {
-		return err
-	}
 	drivers.load("qemu_fw_cfg") // not with the rest: the first vote depends on it
 	giveGeneration()
-	return ended(ctx, g.supervise(ctx))
+	return g.live(ctx, set, drivers)
 }
 
 // rest loads the other drivers when the witness votes, or at least has had its time.

@@ -70,6 +70,7 @@ func setKernel() {
 		{"fs/protected_symlinks", "1"},
 		{"net/ipv4/conf/all/accept_redirects", "0"}, // and all cards that come later
 		{"net/ipv4/conf/default/accept_redirects", "0"},
+		{"net/ipv4/conf/all/arp_ignore", "1"}, // with two cables, only the card that has the address answers for it
 		{"net/ipv6/conf/all/accept_redirects", "0"},
 		{"net/ipv6/conf/default/accept_redirects", "0"},
 	} {

@@ -9,14 +9,15 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"quorate/cmd/appliance"
+	"quorate/hw"
 )
 
 // resolver is where /etc/resolv.conf points to.
@@ -29,7 +30,8 @@ const patience = 5 * time.Second
 const cableTime = time.Second
 
 // network brings the network up, waits until there is an address, and returns it.
-// A cable may be plugged in any time.
+// A cable may be plugged in any time. A witness waits for an address that another machine has;
+// a new machine returns the *conflict.
 func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) {
 	if lo, err := netlink.LinkByName("lo"); err == nil {
 		_ = netlink.LinkSetUp(lo) // it is always there, and allowed
@@ -40,6 +42,7 @@ func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) 
 	if s.VLAN != 0 {
 		d.load("8021q")
 	}
+	defer resolve("address")
 	began, said := time.Now(), false
 	// A card takes a moment to see its cable; only then others are of interest.
 	carded := func() bool {
@@ -53,6 +56,19 @@ func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) 
 			if addr, err = s.address(ctx, link); err == nil {
 				return addr, nil
 			}
+			if !errors.As(err, new(*conflict)) {
+				s.port = nextPort(s.port) // this cable may lead elsewhere
+			}
+		}
+		if errors.As(err, new(*conflict)) {
+			if len(s.Address) > 0 && !there(nodeFile) {
+				return netip.Addr{}, err
+			}
+			report("address", hw.Trouble{Grave: true, Text: err.Error(), Do: "it keeps asking; give one of the two another address"})
+			said, wait = true, defendEvery // RFC 2131, 3.1
+		}
+		if link == nil && s.uplink.Load() != nil && time.Since(began) > cardTime && s.lacksCard() {
+			return netip.Addr{}, errNoCard
 		}
 		if !said && time.Since(began) > patience {
 			said, wait = true, time.Second // it may take days
@@ -65,118 +81,6 @@ func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) 
 	}
 }
 
-// link returns the interface to use: a bond, a VLAN, or a card.
-func (s *settings) link() (netlink.Link, error) {
-	cards, err := wired()
-	if err != nil {
-		return nil, err
-	}
-	var link netlink.Link
-	if len(s.Bond) > 0 {
-		link, err = s.bond(cards)
-	} else {
-		link, err = pick(cards, s.Interface)
-	}
-	if err != nil || s.VLAN == 0 {
-		return link, err
-	}
-	name := fmt.Sprint("vlan", s.VLAN)
-	if have, err := netlink.LinkByName(name); err == nil {
-		return have, nil
-	}
-	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.ParentIndex = name, link.Attrs().Index
-	tagged := &netlink.Vlan{LinkAttrs: attrs, VlanId: s.VLAN}
-	if err := netlink.LinkAdd(tagged); err != nil {
-		return nil, fmt.Errorf("make VLAN %d: %w", s.VLAN, err)
-	}
-	return netlink.LinkByName(name)
-}
-
-// wired returns the Ethernet cards, in the order of their names, and switches them
-// on: before that they do not know whether they have a cable.
-func wired() ([]netlink.Link, error) {
-	links, err := netlink.LinkList()
-	if err != nil {
-		return nil, err
-	}
-	cards := slices.DeleteFunc(links, func(l netlink.Link) bool {
-		_, err := os.Stat(filepath.Join("/sys/class/net", l.Attrs().Name, "device"))
-		return err != nil || l.Attrs().EncapType != "ether"
-	})
-	slices.SortFunc(cards, func(a, b netlink.Link) int { return strings.Compare(a.Attrs().Name, b.Attrs().Name) })
-	for _, l := range cards {
-		if l.Attrs().Flags&net.FlagUp == 0 && l.Attrs().MasterIndex == 0 {
-			if err := netlink.LinkSetUp(l); err != nil {
-				return nil, fmt.Errorf("%s: %w", l.Attrs().Name, err)
-			}
-		}
-	}
-	return cards, nil
-}
-
-// pick returns the card of that name or MAC address, or the first with a cable. Drivers
-// of some USB adapters never tell: such a card is taken if no other one has a cable.
-func pick(cards []netlink.Link, want string) (netlink.Link, error) {
-	var seen []string
-	var silent netlink.Link
-	for _, l := range cards {
-		a := l.Attrs()
-		if want != "" && (a.Name == want || strings.EqualFold(a.HardwareAddr.String(), want)) || want == "" && a.OperState == netlink.OperUp {
-			return l, nil
-		}
-		if silent == nil && a.OperState == netlink.OperUnknown {
-			silent = l
-		}
-		seen = append(seen, fmt.Sprintf("%s (%s)", a.Name, a.HardwareAddr))
-	}
-	if want != "" {
-		return nil, fmt.Errorf("there is no interface %s; there are: %s", want, strings.Join(seen, ", "))
-	}
-	if silent != nil {
-		return silent, nil
-	}
-	return nil, fmt.Errorf("no interface has a cable; there are: %s", strings.Join(seen, ", "))
-}
-
-// bond joins cards: one works, the others wait for it to fail.
-func (s *settings) bond(cards []netlink.Link) (netlink.Link, error) {
-	const name = "bond0"
-	if have, err := netlink.LinkByName(name); err == nil && have.Attrs().OperState == netlink.OperUp {
-		return have, nil
-	} else if err == nil {
-		return nil, fmt.Errorf("no interface of the bond %s has a cable", strings.Join(s.Bond, ", "))
-	}
-	var members []netlink.Link
-	for _, want := range s.Bond {
-		l, err := pick(cards, want)
-		if err != nil {
-			return nil, err
-		}
-		members = append(members, l)
-	}
-	attrs := netlink.NewLinkAttrs()
-	attrs.Name = name
-	bond := netlink.NewLinkBond(attrs)
-	bond.Mode, bond.Miimon = netlink.BOND_MODE_ACTIVE_BACKUP, 100
-	if err := netlink.LinkAdd(bond); err != nil {
-		return nil, fmt.Errorf("make a bond: %w", err)
-	}
-	for _, l := range members {
-		err := netlink.LinkSetDown(l) // the kernel takes none that is up
-		if err == nil {
-			err = netlink.LinkSetMaster(l, bond)
-		}
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("put %s into the bond: %w", l.Attrs().Name, err), netlink.LinkDel(bond))
-		}
-	}
-	if err := netlink.LinkSetUp(bond); err != nil {
-		return nil, err
-	}
-	return nil, errors.New("the bond waits for a cable")
-}
-
 // address gives the interface its addresses and returns the first.
 func (s *settings) address(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	if err := netlink.LinkSetUp(link); err != nil {
@@ -185,22 +89,53 @@ func (s *settings) address(ctx context.Context, link netlink.Link) (netip.Addr, 
 	if len(s.Address) == 0 {
 		return s.dynamic(ctx, link)
 	}
-	return configure(link, &s.Settings)
+	return s.configure(ctx, link, &s.Settings, append(invitedBy(s.Join), s.Gateway...))
 }
 
-// configure gives the interface these addresses, and returns the first.
-func configure(link netlink.Link, s *appliance.Settings) (netip.Addr, error) {
-	for _, a := range s.Address {
-		if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(a)}); err != nil {
+// configure gives the interface those of these addresses that it lacks, if all are free, and
+// returns the first. See acquire for near.
+func (s *settings) configure(ctx context.Context, link netlink.Link, with *appliance.Settings, near []netip.Addr) (netip.Addr, error) {
+	have, err := netlink.AddrList(link, netlink.FAMILY_ALL)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	if slices.ContainsFunc(have, func(h netlink.Addr) bool { return h.IP.IsGlobalUnicast() }) {
+		near = nil // the port is open
+	}
+	for _, a := range with.Address {
+		if !slices.ContainsFunc(have, func(h netlink.Addr) bool { return h.IP.Equal(a.Addr().AsSlice()) && h.Flags&unix.IFA_F_TENTATIVE == 0 }) {
+			if err := s.acquire(ctx, link, a, near); err != nil {
+				return netip.Addr{}, err
+			}
+			near = nil
+		}
+	}
+	for _, a := range with.Address {
+		if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(a), Flags: unix.IFA_F_NODAD}); err != nil {
 			return netip.Addr{}, fmt.Errorf("address %s: %w", a, err)
 		}
 	}
-	for _, g := range s.Gateway {
+	if err := route(link, with.Gateway); err != nil {
+		return netip.Addr{}, err
+	}
+	s.uplink.Store(&uplink{*with, link})
+	return with.Address[0].Addr(), writeResolver(with.DNS)
+}
+
+// route makes these the gateways, beside those that routers of IPv6 name.
+func route(link netlink.Link, gateways []netip.Addr) error {
+	for _, g := range gateways {
 		if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: g.AsSlice()}); err != nil {
-			return netip.Addr{}, fmt.Errorf("gateway %s: %w", g, err)
+			return fmt.Errorf("gateway %s: %w", g, err)
 		}
 	}
-	return s.Address[0].Addr(), writeResolver(s.DNS)
+	routes, err := netlink.RouteList(link, netlink.FAMILY_ALL)
+	for _, r := range routes {
+		if r.Gw != nil && r.Protocol == unix.RTPROT_BOOT && !slices.ContainsFunc(gateways, func(g netip.Addr) bool { return r.Gw.Equal(g.AsSlice()) }) {
+			err = errors.Join(err, netlink.RouteDel(&netlink.Route{LinkIndex: r.LinkIndex, Gw: r.Gw}))
+		}
+	}
+	return err
 }
 
 func ipNet(p netip.Prefix) *net.IPNet {

@@ -3,10 +3,7 @@
 package main
 
 import (
-	"net/netip"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/vishvananda/netlink"
 )
@@ -32,22 +29,4 @@ func TestPick(t *testing.T) {
 			t.Errorf("%v of %v: %v, %v", c.want, c.cards, got, err)
 		}
 	}
-}
-
-// TestCardIsGone: a card on USB that comes back as another one has no address, and nobody
-// gave it one.
-func TestCardIsGone(t *testing.T) {
-	if cardOf(netip.MustParseAddr("127.0.0.1")) == 0 || cardOf(netip.MustParseAddr("192.0.2.1")) != 0 {
-		t.Error("the card of an address is not found")
-	}
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		there := func() bool { // it is away for half a minute, and later for good
-			past := time.Since(began)
-			return past < time.Minute || past > 90*time.Second && past < time.Hour
-		}
-		if !goneFor(t.Context(), cardTime, there) || time.Since(began) < time.Hour+cardTime-cardEvery || time.Since(began) > time.Hour+2*cardTime {
-			t.Errorf("gone after %s", time.Since(began))
-		}
-	})
 }

@@ -6,7 +6,10 @@ import (
 	"cmp"
 	"net/netip"
 	"strings"
+	"sync"
+	"sync/atomic"
 
+	"github.com/vishvananda/netlink"
 	"go.yaml.in/yaml/v3"
 
 	"quorate/cmd/appliance"
@@ -16,16 +19,30 @@ import (
 type settings struct {
 	appliance.Settings `yaml:",inline"`
 
-	offered []string   // time servers that DHCP has named
-	known   netip.Addr // by which the others know this witness, if it is one
+	known    netip.Addr               // by which the others know this witness, if it is one
+	port     string                   // the card to take if several have a cable
+	uplink   atomic.Pointer[uplink]   // nil until the network is up
+	yielded  atomic.Pointer[conflict] // the address that a new machine has given up
+	renewNow atomic.Bool              // DHCP is asked before its time
+	work     sync.WaitGroup           // whoever changes the network in the background
+	clock    sync.Once
 }
 
-// timeServers are those of the owner, or else of the network.
+// uplink is the network as it is set up, with what DHCP or routers have told.
+type uplink struct {
+	appliance.Settings
+	link netlink.Link
+}
+
+// timeServers are those of the owner, or else of the network, or else everybody's.
 func (s *settings) timeServers() []string {
 	if len(s.NTP) > 0 {
 		return s.NTP
 	}
-	return s.offered
+	if now := s.uplink.Load(); now != nil && len(now.NTP) > 0 {
+		return now.NTP
+	}
+	return pool
 }
 
 // parseSettings reads the file of an owner, or finds every fault; the settings beside

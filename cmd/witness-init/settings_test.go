@@ -73,7 +73,7 @@ func TestOfferedTimeServers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.offered = given(ack).NTP
+	s.uplink.Store(&uplink{Settings: *given(ack)})
 	if got := s.timeServers(); !reflect.DeepEqual(got, []string{"10.0.2.3"}) {
 		t.Errorf("asks %v", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"quorate/cmd/appliance"
+	"quorate/hw"
 )
 
 const (
@@ -38,7 +40,8 @@ var errNoNetwork = fmt.Errorf("the network does not come up within %s with these
 type newcomer struct {
 	ctx     context.Context
 	drivers *drivers
-	known   *settings
+	known   atomic.Pointer[settings]        // with which the page is reached
+	told    atomic.Pointer[appliance.Known] // what it begins with
 
 	turn  sync.Mutex
 	leave func()                   // the network that is up
@@ -48,9 +51,20 @@ type newcomer struct {
 
 // setUp serves the set-up page until this machine is a witness, and returns its
 // settings. A machine that is one, or knows how to become one, has no page.
-func (g *guard) setUp(ctx context.Context, s *settings, d *drivers) (*settings, error) {
-	if there(nodeFile) || s.Join != "" {
+func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d *drivers) (*settings, error) {
+	if there(nodeFile) {
+		if len(told.Faults) > 0 {
+			report("file", hw.Trouble{Text: "what is on its partition QUORATE was not taken: " + told.Faults.Error(), Do: "mend or remove it there"})
+		}
 		return s, nil
+	}
+	n := &newcomer{ctx: ctx, drivers: d}
+	n.known.Store(s)
+	n.told.Store(&told)
+	if s.Join != "" {
+		if err := n.enroll(); err != nil || there(nodeFile) {
+			return s, err
+		}
 	}
 	say("this machine is no witness yet: its screen shows how to set it up with a browser. A file %s on its boot partition (QUORATE) does it, too", settingsFile)
 	g.proven.Store(true) // a new version can do no more here
@@ -62,7 +76,6 @@ func (g *guard) setUp(ctx context.Context, s *settings, d *drivers) (*settings, 
 	if err := setFirewall([]port{{unix.IPPROTO_TCP, setupPort}}); err != nil {
 		return s, err
 	}
-	n := &newcomer{ctx: ctx, drivers: d, known: s}
 	n.connect()
 	go n.listen(l)
 	for n.taken.Load() == nil {
@@ -74,7 +87,46 @@ func (g *guard) setUp(ctx context.Context, s *settings, d *drivers) (*settings, 
 		}
 	}
 	s = n.taken.Load()
-	return s, errors.Join(os.RemoveAll(appliance.Founded), clearNetwork(), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
+	if err := clearNetwork(); err != nil {
+		say("network: %v", err)
+	}
+	return s, errors.Join(os.RemoveAll(appliance.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
+}
+
+// enroll joins by the token that the machine was given. If that cannot be, the page says why.
+func (n *newcomer) enroll() error {
+	s := n.known.Load()
+	err := s.enroll(n.ctx, n.drivers)
+	said := strings.TrimPrefix(refused(err), "witnessctl: ")
+	switch {
+	case errors.As(err, new(*conflict)):
+		n.giveUp("address", err.Error())
+		return nil // the token is good for the page, and for the next start
+	case said != "" && len(s.Address) > 0 && strings.Contains(said, s.Address[0].Addr().String()):
+		n.giveUp("address", "the cluster does not let this machine in: "+said)
+	case said != "":
+		n.giveUp("join", "the cluster does not let this machine in: "+said)
+	case err != nil:
+		return err
+	}
+	rest := n.known.Load().Settings
+	rest.Join = "" // it was good for once
+	return save(kept, &rest)
+}
+
+// giveUp puts a fault onto console and page. An address with one is left, and the page is where DHCP says.
+func (n *newcomer) giveUp(setting, why string) {
+	say("%s", why)
+	told, next := *n.told.Load(), &settings{Settings: n.known.Load().Settings}
+	told.Faults = append(slices.Clone(told.Faults), appliance.Fault{Setting: setting, Text: why})
+	if setting == "address" {
+		next.Address, next.Gateway = nil, nil
+		if err := clearNetwork(); err != nil {
+			say("network: %v", err)
+		}
+	}
+	n.told.Store(&told)
+	n.known.Store(next)
 }
 
 // page serves the page until that ends. An order that is under way goes on without it.
@@ -103,7 +155,7 @@ func (n *newcomer) listen(l *net.UnixListener) {
 func (n *newcomer) order(order, text string) (string, error) {
 	switch order {
 	case appliance.OrderNow:
-		raw, err := yaml.Marshal(n.known)
+		raw, err := yaml.Marshal(n.told.Load())
 		return string(raw), err
 	case appliance.OrderShow:
 		return "", showOn(consoles(), text)
@@ -121,11 +173,16 @@ func (n *newcomer) connect() {
 	ctx, cancel := context.WithCancel(n.ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
-		if address, err := n.known.network(ctx, n.drivers); err == nil {
-			say("this machine has the address %s", address)
-			clock := &clock{servers: n.known.timeServers()}
-			clock.first(ctx)
-			go clock.run(ctx) // which may wait for names longer than leave can
+		for ctx.Err() == nil {
+			s := &settings{Settings: n.known.Load().Settings}
+			n.known.Store(s)
+			err := s.attend(ctx, n.drivers, never, func(address netip.Addr) {
+				say("this machine has the address %s", address)
+				s.keepTime(ctx)
+			})
+			if errors.As(err, new(*conflict)) && ctx.Err() == nil {
+				n.giveUp("address", err.Error())
+			}
 		}
 	})
 	done.Go(func() { helpYourself(ctx) })
@@ -149,7 +206,14 @@ func (n *newcomer) take(text string) error {
 	ctx, cancel := context.WithTimeoutCause(n.ctx, takeTime, errNoNetwork)
 	defer cancel()
 	n.leave()
-	if err = n.become(ctx, s); err == nil {
+	if now := n.known.Load(); now.uplink.Load() != nil {
+		if s.port = now.port; len(now.Address) == 0 && s.OnLink(now.uplink.Load().Address[0].Addr()) {
+			s.Inherit(&now.uplink.Load().Settings)
+		}
+	}
+	err = n.become(ctx, s)
+	cancel()
+	if s.work.Wait(); err == nil {
 		n.taken.Store(s)
 		time.AfterFunc(pageTime, n.over)
 		return nil
@@ -172,7 +236,7 @@ func (n *newcomer) become(ctx context.Context, s *settings) error {
 	if err != nil {
 		return err
 	}
-	(&clock{servers: s.timeServers()}).first(ctx)
+	s.keepTime(ctx)
 	if err := s.keep(); err != nil {
 		return err
 	}

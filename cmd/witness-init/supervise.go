@@ -27,28 +27,33 @@ const (
 	notifyName = "@quorate/notify"
 )
 
-// enroll lets this machine join, if it is no witness yet.
-func (g *guard) enroll(ctx context.Context, s *settings, address netip.Addr) error {
-	if there(nodeFile) {
-		return nil
-	}
-	for wait := time.Second; ; wait = min(2*wait, time.Minute) {
+// enroll lets this machine join by its token. It keeps trying until the cluster refuses it
+// for good, or another machine has its address.
+func (s *settings) enroll(ctx context.Context, d *drivers) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	up, isUp := context.WithCancel(ctx)
+	defer background(ctx, func(ctx context.Context) {
+		fail(s.attend(ctx, d, never, func(address netip.Addr) {
+			say("this machine has the address %s", address)
+			s.keepTime(ctx)
+			isUp()
+		}))
+	})()
+	<-up.Done()
+	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, 20*time.Second) {
 		say("joins the cluster as %s", s.Name)
-		err := s.join(ctx, address)
-		if err == nil {
-			s.Join = "" // it was good for once
-			return s.keep()
-		}
-		if said := refused(err); said != "" {
-			s.Join = ""
-			return errors.Join(fmt.Errorf("the cluster does not let this machine in: %s\nThe next start brings the set-up page, which takes another token", said), s.keep())
+		err := s.join(ctx, s.uplink.Load().Address[0].Addr())
+		if err == nil || refused(err) != "" {
+			return err
 		}
 		say("it has not joined, and tries again in %s: %v", wait, err)
-		if !pause(ctx, wait) {
-			return nil
-		}
+		pause(ctx, wait)
 	}
+	return context.Cause(ctx)
 }
+
+func never() bool { return false }
 
 // join gets this machine its identity and its configuration.
 func (s *settings) join(ctx context.Context, address netip.Addr) error {

@@ -3,14 +3,20 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"quorate/cmd/appliance"
+	"quorate/image/update"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -23,7 +29,8 @@ const (
 
 const (
 	kept     = dataDir + "/" + settingsFile
-	nodeName = "witnessd.yaml" // with it a machine is a witness
+	seedFile = dataDir + "/seed" // SHA-256 of the settings that NoCloud or the kernel gave last
+	nodeName = "witnessd.yaml"   // with it a machine is a witness
 	nodeFile = configDir + "/" + nodeName
 )
 
@@ -32,32 +39,98 @@ var (
 	seedNames = []string{"cidata", "CIDATA"}
 )
 
-// takeSettings finds what this machine is to be: what is new on the boot
-// partition, what it was told before, the user data of a NoCloud volume, or the
-// kernel's command line. There are always settings, also beside an error.
-func takeSettings(d *drivers) (*settings, error) {
-	fresh, err := takeBoot()
-	if fresh == nil {
-		if raw, rerr := os.ReadFile(kept); rerr == nil {
-			fresh, rerr = parseSettings(raw)
-			err = errors.Join(err, rerr)
-		} else {
-			more, merr := firstOf(func() (*settings, error) { return readSeed(d) }, readKernel)
-			fresh, err = more, errors.Join(err, merr)
-			if fresh != nil && err == nil {
-				err = fresh.keep()
-			}
+// takeSettings finds what this machine is to be: what it was told before, or by NoCloud or the
+// kernel's command line, with what is new on the boot partition. There are always settings.
+func takeSettings(d *drivers) (*settings, appliance.Known) {
+	s, told := &settings{}, appliance.Known{}
+	note := func(err error) { told.Faults = append(told.Faults, appliance.FaultsOf(err)...) }
+	note(takeReset())
+	if raw, err := os.ReadFile(kept); err == nil {
+		before, err := parseSettings(raw)
+		s = cmp.Or(before, s)
+		note(err)
+	}
+	witness := there(nodeFile)
+	note(takeBoot())
+	if !there(nodeFile) || !there(kept) {
+		seed, err := firstOf(func() (*settings, error) { return readSeed(d) }, readKernel)
+		if err == nil {
+			seed, err = takeSeed(seed, dataDir)
+		} else if seed != nil {
+			seed.Join = "" // not with half of the settings
 		}
+		s = cmp.Or(seed, s)
+		note(err)
 	}
-	if fresh == nil {
-		fresh = &settings{}
+	if raw, err := readOwn(configDir, nodeName); err == nil { // the folder of a fixed set names the witness
+		s.Name = cmp.Or(nodeOf(raw), s.Name)
 	}
-	if fresh.Name == "" { // the folder of a fixed set names the witness
-		if raw, rerr := readOwn(configDir, nodeName); rerr == nil {
-			fresh.Name = nodeOf(raw)
-		}
+	named, err := s.takeFile(witness)
+	note(err)
+	told.Texts = s.Texts()
+	maps.Copy(told.Texts, named)
+	return s, told
+}
+
+// takeSeed keeps and returns settings that are not those of the last time: who came too late
+// for his token gets another try with a new one.
+func takeSeed(s *settings, dir string) (*settings, error) {
+	if s == nil {
+		return nil, nil
 	}
-	return fresh, err
+	sum, file := sha256.Sum256(fmt.Append(nil, s.Texts())), filepath.Join(dir, filepath.Base(seedFile))
+	if have, _ := os.ReadFile(file); bytes.Equal(have, sum[:]) {
+		return nil, nil
+	}
+	if err := save(filepath.Join(dir, settingsFile), s); err != nil {
+		return s, err
+	}
+	return s, write(file, sum[:])
+}
+
+// takeFile merges the file on the boot partition into the settings, and returns what it names.
+// One with a fault changes nothing, and stays.
+func (s *settings) takeFile(witness bool) (map[string]string, error) {
+	file := filepath.Join(bootDir, settingsFile)
+	raw, _ := os.ReadFile(file) // none names nothing
+	named, unread := appliance.Read(raw)
+	if len(named) == 0 {
+		return nil, unread
+	}
+	next, err := s.Merge(named)
+	if witness {
+		delete(named, "join") // as in the file with which it was set up
+		delete(named, "site")
+		config, _ := readOwn(configDir, nodeName)
+		given, _ := remembered(leaseFile, addressOf(config))
+		next, err = revise(&s.Settings, given, named)
+	}
+	if err = append(appliance.FaultsOf(unread), appliance.FaultsOf(err)...).Err(); err != nil {
+		return named, err
+	}
+	if change := s.Diff(next); witness && change != "" {
+		say("%s says: %s", settingsFile, change)
+		err = tell(update.Note{Step: update.Found, Change: change})
+	}
+	if s.Settings = *next; err != nil {
+		say("the log does not hear of that: %v", err)
+	}
+	if err := s.keep(); err != nil {
+		return named, err
+	}
+	return named, removeBoot([]string{file})
+}
+
+func takeReset() error {
+	file := filepath.Join(bootDir, resetFile)
+	if !there(file) {
+		return nil
+	}
+	say("factory reset: this machine forgets who it was")
+	if err := forget(); err != nil {
+		return err
+	}
+	return removeBoot([]string{file})
 }
 
 // firstOf returns the first settings that there are, and what was wrong until then.
@@ -80,31 +153,13 @@ func readKernel() (*settings, error) {
 	return fromKernel(string(line))
 }
 
-// takeBoot takes what the owner has put on the boot partition. It is removed there
+// takeBoot takes the folders that the owner has put on the boot partition. Each is removed there
 // only when it is safe on the data partition: a power cut between the two means that
 // it is taken again.
-func takeBoot() (*settings, error) {
+func takeBoot() error {
 	in := func(name string) string { return filepath.Join(bootDir, name) }
 	var taken []string
 	var faults []error
-	if there(in(resetFile)) {
-		say("factory reset: this machine forgets who it was")
-		if err := forget(); err != nil {
-			return nil, err
-		}
-		taken = append(taken, in(resetFile))
-	}
-	var s *settings
-	if raw, err := os.ReadFile(in(settingsFile)); err == nil {
-		if s, err = parseSettings(raw); err != nil {
-			s = nil
-			faults = append(faults, fmt.Errorf("%s: %w", settingsFile, err))
-		} else if err = s.keep(); err != nil {
-			return s, err
-		} else {
-			taken = append(taken, in(settingsFile))
-		}
-	}
 	if node := in(nodeFolder); there(node) {
 		var err error
 		if !there(nodeFile) || isRevised(node, configDir) {
@@ -126,10 +181,10 @@ func takeBoot() (*settings, error) {
 		}
 	}
 	if len(taken) == 0 {
-		return s, errors.Join(faults...)
+		return errors.Join(faults...)
 	}
 	unix.Sync()
-	return s, errors.Join(append(faults, removeBoot(taken))...)
+	return errors.Join(append(faults, removeBoot(taken))...)
 }
 
 // removeBoot removes files from the boot partition, one after the other: if the power
@@ -154,7 +209,7 @@ func forget() error {
 	for _, dir := range []string{configDir, logDir} {
 		faults = append(faults, os.RemoveAll(dir), os.Mkdir(dir, 0o700), os.Chown(dir, uid, gid))
 	}
-	for _, name := range []string{kept, restartsFile, leaseFile} {
+	for _, name := range []string{kept, restartsFile, leaseFile, seedFile, heldFile, filepath.Join(dataDir, changeFile)} {
 		if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 			faults = append(faults, err)
 		}
@@ -164,23 +219,4 @@ func forget() error {
 }
 
 // keep writes the settings to the data partition.
-func (s *settings) keep() error {
-	raw, err := yaml.Marshal(s)
-	if err != nil {
-		return err
-	}
-	return write(kept, raw)
-}
-
-// write replaces a file of this process, whole or not at all.
-func write(name string, raw []byte) error {
-	f, err := os.OpenFile(name+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(raw)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(name+".tmp", name)
-}
+func (s *settings) keep() error { return save(kept, s) }

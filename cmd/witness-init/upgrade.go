@@ -3,13 +3,10 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path"
 	"path/filepath"
@@ -25,55 +22,12 @@ import (
 )
 
 const (
-	updateSocket = "@quorate/update"  // on which the witness says that an update is there
-	updateFile   = logDir + "/update" // where it is
-	updateKey    = "/etc/update.pub"  // 32 bytes: whose updates this machine takes
-	tries        = "+3"               // how often the boot loader tries a new version
-	answerTime   = 2 * time.Second    // for the answer to reach whoever asked
-	versionDir   = "/EFI/Linux"       // on the boot partition
-	longestOrder = 1000
+	updateFile = logDir + "/update" // where it is
+	updateKey  = "/etc/update.pub"  // 32 bytes: whose updates this machine takes
+	tries      = "+3"               // how often the boot loader tries a new version
+	answerTime = 2 * time.Second    // for the answer to reach whoever asked
+	versionDir = "/EFI/Linux"       // on the boot partition
 )
-
-// takeUpdates installs the updates that the witness has received, and has restart
-// called. The witness can only offer: what is installed is decided here.
-func (g *guard) takeUpdates(ctx context.Context, socket string, restart func()) error {
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"})
-	if err != nil {
-		return err
-	}
-	context.AfterFunc(ctx, func() { _ = l.Close() })
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			_ = c.SetReadDeadline(time.Now().Add(answerTime)) // the next one waits
-			line, _ := bufio.NewReader(io.LimitReader(c, longestOrder)).ReadString('\n')
-			by, ok := strings.CutPrefix(line, "install ")
-			if !ok {
-				if line == "kept?\n" && !g.onTrial() {
-					_, _ = io.WriteString(c, "yes") // the witness may raise the feature level
-				}
-				_ = c.Close()
-				continue
-			}
-			v, err := g.install(strings.TrimSpace(by))
-			if err != nil {
-				say("an update is refused: %v", err)
-				fmt.Fprintf(c, "refused %v", err)
-				_ = c.Close()
-				continue
-			}
-			say("version %s is installed: the machine starts it", v)
-			fmt.Fprintf(c, "installed %s", v)
-			_ = c.Close()
-			pause(ctx, answerTime)
-			restart()
-		}
-	}()
-	return nil
-}
 
 // install puts an update beside the version that runs, and tells what became of it.
 func (g *guard) install(by string) (string, error) {
@@ -82,6 +36,9 @@ func (g *guard) install(by string) (string, error) {
 	n.Step = update.Installed
 	if err != nil {
 		n.Step, n.Reason = update.Refused, err.Error()
+		say("an update is refused: %v", err)
+	} else {
+		say("version %s is installed: the machine starts it", n.Version)
 	}
 	if terr := tell(n); terr != nil {
 		say("the log does not hear of version %s: %v", n.Version, terr)

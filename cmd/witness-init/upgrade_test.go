@@ -5,13 +5,13 @@ package main
 import (
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
+	"quorate/cmd/appliance"
 	"quorate/image/update"
 )
 
@@ -105,35 +105,23 @@ func TestKept(t *testing.T) {
 	if err := old.stage("1.0.0", "1.1.0", text(string(system("1.1.0")))); err != nil {
 		t.Fatal(err)
 	}
-	answer := func(g *guard) string {
+	kept := func(g *guard) bool {
 		t.Helper()
-		socket := filepath.Join(t.TempDir(), "update")
-		if err := g.takeUpdates(t.Context(), socket, func() { t.Error("the machine starts again") }); err != nil {
+		socket := filepath.Join(t.TempDir(), "orders")
+		if err := g.takeOrders(t.Context(), socket, func() { t.Error("the machine starts again") }); err != nil {
 			t.Fatal(err)
 		}
-		c, err := net.Dial("unix", socket)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if _, err := io.WriteString(c, "kept?\n"); err != nil {
-			t.Fatal(err)
-		}
-		raw, err := io.ReadAll(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(raw)
+		_, err := appliance.Ask(t.Context(), socket, appliance.OrderKept, "")
+		return err == nil
 	}
-	if got := answer(&guard{loader: old}); got != "yes" {
-		t.Errorf("a version that starts by itself: %q", got)
+	if !kept(&guard{loader: old}) {
+		t.Error("a version that starts by itself is on trial")
 	}
 	young := &guard{loader: card.runs("1.1.0")}
-	if got := answer(young); got != "" {
-		t.Errorf("a version on trial: %q", got)
+	if kept(young) {
+		t.Error("a version on trial is kept")
 	}
-	young.kept.Store(true)
-	if got := answer(young); got != "yes" {
-		t.Errorf("a version that was kept: %q", got)
+	if young.kept.Store(true); !kept(young) {
+		t.Error("a version that was kept is on trial")
 	}
 }

@@ -40,13 +40,7 @@ func readPast() (p past) {
 	return p
 }
 
-func (p past) keep() error {
-	raw, err := yaml.Marshal(p)
-	if err != nil {
-		return err
-	}
-	return write(pastFile, raw)
-}
+func (p past) keep() error { return save(pastFile, p) }
 
 // next returns what the start of a version tells, and what is remembered from then on.
 // counted says that its tries are counted still; spent, that the one on trial has none left.
@@ -94,7 +88,7 @@ func tell(n update.Note) error {
 	}
 	waiting, err := filepath.Glob(filepath.Join(logDir, newsFolder, "*.yaml"))
 	if err != nil || len(waiting) >= mostNews {
-		return errors.Join(fmt.Errorf("%d news about versions wait for the log already", len(waiting)), err)
+		return errors.Join(fmt.Errorf("%d news wait for the log already", len(waiting)), err)
 	}
 	number := 0
 	if len(waiting) > 0 { // the names are in order

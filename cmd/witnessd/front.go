@@ -120,7 +120,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	f.api = httpapi.New(httpapi.Options{
 		Access: placingGate{f.gate, places, b.State}, Room: room.uses, ClosedRoles: cfg.Access.RoleChecks == "closed", Replayed: b.Replayed,
 		Trace: source.trace, NewZoneKey: care.keys.order,
-		Drift: care.drift, Hardware: care.machine.Report, Updates: openUpdates(cfg.Data),
+		Drift: care.drift, Hardware: care.machine.Report, Updates: openUpdates(cfg.Data), Appliance: openAppliance(),
 		Backups:     care.backups,
 		Propagation: f.propagation(),
 		Backend:     httpBackend{b}, Qnetd: f.qnetdInfo(cfg.Qnetd), Zone: source.zoneText,

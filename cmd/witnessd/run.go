@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
 
+	"quorate/cmd/appliance"
 	"quorate/cmd/drivers"
 	"quorate/dnsfailover/parent"
 	"quorate/fencing"
@@ -121,7 +122,7 @@ func Run(ctx context.Context, opts Options) error {
 	g.Go(func() error { return (&founder{node: b, log: log, secured: !opts.Config.inClear(portHTTP)}).Run(gctx) })
 	g.Go(func() error { return dnskeys.Run(gctx) })
 	if onAppliance() {
-		g.Go(func() error { return settle(gctx, n, updateSocket, keptTime) })
+		g.Go(func() error { return settle(gctx, n, appliance.WitnessSocket, keptTime) })
 	}
 	g.Go(func() error { return newVersions(b, opts.Config.Data, log).Run(gctx) })
 	g.Go(func() error { return dnskeys.watchParents(gctx) })

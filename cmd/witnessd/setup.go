@@ -45,13 +45,8 @@ nowhere else.`,
 type firstProcess struct{ socket string }
 
 // Now implements setup.Machine.
-func (p firstProcess) Now(ctx context.Context) (*appliance.Settings, error) {
-	text, err := appliance.Ask(ctx, p.socket, appliance.OrderNow, "")
-	if err != nil {
-		return nil, err
-	}
-	s := &appliance.Settings{}
-	return s, yaml.Unmarshal([]byte(text), s)
+func (p firstProcess) Now(ctx context.Context) (*appliance.Known, error) {
+	return ask[appliance.Known](ctx, p, appliance.OrderNow, "")
 }
 
 // Show implements setup.Machine.

@@ -4,25 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
+	"quorate/cmd/appliance"
 	"quorate/hw"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
 
 const (
-	// The first process of the appliance listens there; cmd/witness-init has the other end.
-	updateSocket = "@quorate/update"
-	longest      = 128 << 20       // bytes of an update
-	reserve      = 64 << 20        // bytes of the disk that the log may need meanwhile
-	keptTime     = 5 * time.Second // between two questions whether this version is kept
-	checkTime    = 3 * time.Minute // for the disk to take it and read it back
+	longest   = 128 << 20       // bytes of an update
+	reserve   = 64 << 20        // bytes of the disk that the log may need meanwhile
+	keptTime  = 5 * time.Second // between two questions whether this version is kept
+	checkTime = 3 * time.Minute // for the disk to take it and read it back
 )
 
 // updates receives new versions for the machine. What it does with them is not for
@@ -62,15 +58,8 @@ func settle(ctx context.Context, n interface{ Settled() }, socket string, every 
 func kept(ctx context.Context, socket string) bool {
 	ctx, cancel := context.WithTimeout(ctx, keptTime)
 	defer cancel()
-	c, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
-	if err != nil {
-		return false
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	_, _ = io.WriteString(c, "kept?\n")
-	answer, _ := io.ReadAll(c)
-	return string(answer) == "yes"
+	_, err := appliance.Ask(ctx, socket, appliance.OrderKept, "")
+	return err == nil
 }
 
 // Take implements httpapi.Updates.
@@ -104,21 +93,6 @@ func (u updates) Take(offset int64, piece []byte) error {
 func (u updates) Install(ctx context.Context, by string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	c, err := (&net.Dialer{}).DialContext(ctx, "unix", updateSocket)
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	if _, err := fmt.Fprintf(c, "install %.200s\n", strings.ReplaceAll(by, "\n", " ")); err != nil {
-		return "", err
-	}
-	answer, err := io.ReadAll(c)
-	if err != nil {
-		return "", err
-	}
-	if v, ok := strings.CutPrefix(string(answer), "installed "); ok {
-		return v, nil
-	}
-	return "", &witness.Error{Code: witness.CodeRefused, Rule: "update.check", Msg: strings.TrimPrefix(string(answer), "refused ")}
+	v, err := appliance.Ask(ctx, appliance.WitnessSocket, appliance.OrderInstall, by)
+	return v, refusedBy("update.check", err)
 }

@@ -61,7 +61,7 @@ func TestTrialEnds(t *testing.T) {
 	defer l.Close()
 	node, ended := make(settled), make(chan error, 1)
 	go func() { ended <- settle(t.Context(), node, socket, time.Millisecond) }()
-	for _, answer := range []string{"", "no", "yes"} {
+	for _, answer := range []string{"", "refused\n", "done\n"} {
 		c, err := l.Accept()
 		if err != nil {
 			t.Fatal(err)
@@ -71,7 +71,7 @@ func TestTrialEnds(t *testing.T) {
 			t.Fatal("the trial is over too soon")
 		default:
 		}
-		if line, err := bufio.NewReader(c).ReadString('\n'); line != "kept?\n" {
+		if line, err := bufio.NewReader(c).ReadString('\n'); line != "kept\n" {
 			t.Errorf("%q, %v", line, err)
 		}
 		_, _ = io.WriteString(c, answer)

@@ -21,7 +21,7 @@ const (
 )
 
 // versions gets into the log what the first process of an appliance tells of its
-// versions. It leaves a file for each; a file goes when its news are in the log.
+// versions and settings. It leaves a file for each; a file goes when its news are in the log.
 type versions struct {
 	node interface {
 		Name() string
@@ -62,9 +62,13 @@ func (v *versions) tell(ctx context.Context) bool {
 			v.log.Error("news about a version of this machine cannot be read", "file", file, "err", err)
 		} else {
 			pctx, cancel := context.WithTimeout(ctx, versionsTime)
-			_, err = v.node.Propose(pctx, witness.MachineVersion{
+			var news witness.Command = witness.MachineVersion{
 				Node: v.node.Name(), Step: n.Step, Version: n.Version, Before: n.Before, By: n.By, Key: n.Key, Reason: n.Reason,
-			})
+			}
+			if n.Change != "" {
+				news = witness.MachineSettings{Node: v.node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
+			}
+			_, err = v.node.Propose(pctx, news)
 			cancel()
 			if err != nil {
 				return false // there is no leader now, or an older witness would not understand it

@@ -25,6 +25,7 @@ type Note struct {
 	By      string // who brought it
 	Key     string // see [KeyID]
 	Reason  string
+	Change  string // if it is about settings instead: what is different
 }
 
 // KeyID names the key that signed an update: the first 16 hexadecimal digits of the

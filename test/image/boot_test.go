@@ -5,6 +5,8 @@ package image
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -21,8 +23,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"quorate/hw"
 	"quorate/image"
 	"quorate/test/lab"
+	"quorate/witness/httpapi"
 )
 
 // slirp is the address that the DHCP server of QEMU gives to the first machine.
@@ -78,6 +82,7 @@ func TestAppliance(t *testing.T) {
 	t.Run("api", func(t *testing.T) { m.checkAPI(ctx, t, who) })
 	t.Run("dns", func(t *testing.T) { m.checkDNS(ctx, t, who) })
 	t.Run("etcd", func(t *testing.T) { m.checkEtcd(ctx, t, who) })
+	t.Run("settings", func(t *testing.T) { m.checkSettings(ctx, t, who) })
 	t.Run("ports", func(t *testing.T) {
 		want := []int{53, 2379, 5403, 7400, 7401, 8080}
 		if got := m.wire.scan(t, netip.MustParseAddr(slirp)); !reflect.DeepEqual(got, want) {
@@ -171,4 +176,27 @@ func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "a" {
 		t.Errorf("got %v, %v", got, err)
 	}
+}
+
+// checkSettings makes the address of DHCP a fixed one: witness and network start anew.
+func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
+	var body httpapi.TrialBody
+	text, err := m.ask(ctx, who, "POST", "/v1/appliance", `{"settings": {"address": "`+slirp+`/24"}}`)
+	if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err != nil {
+		t.Fatal(err)
+	}
+	err = lab.Until(ctx, bootBound, "the end of the trial", func(ctx context.Context) error {
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+		defer cancel()
+		text, err := m.ask(ctx, who, "POST", "/v1/appliance/confirm", `{"id": "`+body.Trial.ID+`"}`)
+		if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err == nil && body.Trial.State == hw.TrialTried {
+			err = errors.New(body.Trial.Reason)
+		}
+		return err
+	})
+	if err != nil || body.Trial.State != hw.TrialKept {
+		t.Fatalf("%+v, %v", body.Trial, err)
+	}
+	m.says("is well with its new settings")
 }

@@ -100,13 +100,19 @@ func appliance(t *testing.T, version string) *image.Appliance {
 	return &image.Appliance{Arch: *arch, Version: version, Created: time.Unix(1_700_000_000, 0), Debian: debian, Level: 1, Programs: programs(t, *arch, version)}
 }
 
+// aged is a version that was built years ago.
+const aged = "v9.0.1"
+
 // programs builds those of a version once.
 func programs(t *testing.T, arch, version string) (out []image.File) {
 	t.Helper()
-	dir := filepath.Join(bin, arch, version)
+	dir, built := filepath.Join(bin, arch, version), time.Now()
+	if version == aged {
+		built = built.AddDate(-3, 0, 0)
+	}
 	if _, err := os.Stat(dir); err != nil {
 		command(t, []string{"CGO_ENABLED=0", "GOARCH=" + arch}, "go", "build", "-tags", "grpcnotrace,appliance", "-trimpath", "-buildvcs=false",
-			"-ldflags", "-s -w -X main.version="+version+" -X main.built="+strconv.FormatInt(time.Now().Unix(), 10),
+			"-ldflags", "-s -w -X main.version="+version+" -X main.built="+strconv.FormatInt(built.Unix(), 10),
 			"-o", dir+"/", "../../cmd/witness-init", "../../cmd/witnessd")
 	}
 	for _, p := range [][2]string{{"witness-init", "/init"}, {"witnessd", "/bin/witnessd"}} {
@@ -124,7 +130,7 @@ func ctl(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(bin, "witnessctl")
 	if _, err := os.Stat(file); err != nil {
-		command(t, []string{"CGO_ENABLED=0"}, "go", "build", "-o", file, "../../cmd/witnessctl")
+		command(t, []string{"CGO_ENABLED=0"}, "go", "build", "-trimpath", "-o", file, "../../cmd/witnessctl")
 	}
 	return file
 }

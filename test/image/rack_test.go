@@ -71,16 +71,21 @@ func (r *rack) start(number int, disk string, options ...string) *vm {
 	}
 	defer plug.Close()
 	m := &vm{t: r.t, address: fmt.Sprint("10.0.2.1", number), reach: r.desk.DialContext, plugs: []*os.File{plug}}
-	mac := append(net.HardwareAddr{}, guestMAC...)
-	mac[4] += byte(3 - number)
 	options = append(options, cable("lab", "tap,fd=3")...)
 	if number == 3 {
 		var ends string
 		m.wire, ends = newWire(r.t)
 		options = append(options, cable("wire", "socket,"+ends)...)
 	}
-	m.run(disk, mac, options)
+	m.run(disk, card(number), options)
 	return m
+}
+
+// card is the MAC address of a machine.
+func card(number int) net.HardwareAddr {
+	mac := append(net.HardwareAddr{}, guestMAC...)
+	mac[4] += byte(3 - number)
+	return mac
 }
 
 // ctl runs witnessctl on the desk.

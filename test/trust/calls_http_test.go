@@ -15,6 +15,7 @@ import (
 // httpInputs has the bodies, or from "?" on the queries, without which an operation would not come to ask who calls. Those
 // of admins fail afterwards, or do no harm.
 var httpInputs = map[string]string{
+	"set-appliance": `{"settings":{}}`, "confirm-appliance": `{"id":"x"}`,
 	"put-update": "x", "add-member": `{"name":"w4","peer":"127.88.99.9:1","dry_run":true}`, "replace-member": `{"name":"w4","peer":"127.88.99.9:1"}`,
 	"set-vote": `{"vote":true}`, "update-member": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
 	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,

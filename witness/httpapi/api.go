@@ -119,6 +119,8 @@ type Options struct {
 	Room func() []lobby.Use
 	// Updates takes new versions of the machine; nil if it is no appliance.
 	Updates Updates
+	// Appliance has the settings of the machine; nil if it is none.
+	Appliance Appliance
 	// Secrets seals what must not be in the log in clear; nil leaves it as it is.
 	Secrets Secrets
 	// Identity signs certificates; nil refuses to.
@@ -203,6 +205,7 @@ func (a *API) describe() {
 	a.routeDrift(h)
 	a.routeHardware(h)
 	a.routeUpdate(h)
+	a.routeAppliance(h)
 	a.routeClusters(h)
 	a.routeRoles(h)
 	a.routeConfig(h)

@@ -78,6 +78,7 @@ func (l *ledger) Install(ctx context.Context, _ string) (string, error) {
 // the ticket. One that is in neither table fails.
 func TestEveryChangeSaysWho(t *testing.T) {
 	changes := map[string]struct{ path, body string }{
+		"set-appliance":     {"/v1/appliance", `{"settings":{}}`},
 		"install-update":    {"/v1/update", ""},
 		"add-member":        {"/v1/members", `{"name":"w4","peer":"x:1"}`},
 		"remove-member":     {"/v1/members/w4", ""},
@@ -108,13 +109,14 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"close-cluster":     {"/v1/access/close/none", `{"reason":"r"}`},
 	}
 	reads := map[string]string{
-		"validate-config": "it only looks",
-		"fence-test":      "it only looks",
-		"epoch-token":     "it signs what is so",
-		"make-backup":     "it is a copy for whoever asks",
-		"put-update":      "install-update is what counts",
-		"join":            "the invitation says who let it in",
-		"break-glass":     "who and why are required, and there is no principal yet",
+		"validate-config":   "it only looks",
+		"fence-test":        "it only looks",
+		"epoch-token":       "it signs what is so",
+		"make-backup":       "it is a copy for whoever asks",
+		"confirm-appliance": "set-appliance is what counts",
+		"put-update":        "install-update is what counts",
+		"join":              "the invitation says who let it in",
+		"break-glass":       "who and why are required, and there is no principal yet",
 	}
 	d, door := guarded(t)
 	_, spec := d.call("GET", "/openapi.json", "", "Who", "viewer")
@@ -140,7 +142,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 			d, _ := guarded(t)
 			l := &ledger{Memory: d.mem}
 			d.api = httpapi.New(httpapi.Options{
-				Backend: l, Access: door, Membership: l, Secrets: l, Identity: l, Updates: l,
+				Backend: l, Access: door, Membership: l, Secrets: l, Identity: l, Updates: l, Appliance: &box{},
 				NewZoneKey: func(zone string, _ bool) (witness.AddZoneKey, error) {
 					return witness.AddZoneKey{Key: witness.ZoneKey{Zone: zone, ID: "1"}}, nil
 				},

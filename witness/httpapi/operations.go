@@ -88,6 +88,10 @@ var operations = map[string]operation{
 	"order-pool":      {may: witness.MaySwitch},
 	"qnetd":           {may: witness.MayRead, on: part},
 
+	"get-appliance":     {may: witness.MayRead},
+	"set-appliance":     {may: witness.MayWitnesses},
+	"confirm-appliance": {may: witness.MayWitnesses},
+
 	"invite":            {may: witness.MayGiveAccess}, // who becomes a witness can do everything
 	"join":              {},                           // the invitation is what opens it
 	"issue-certificate": {may: witness.MayGiveAccess},

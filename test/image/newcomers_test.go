@@ -1,0 +1,98 @@
+//go:build integration
+
+package image
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"quorate/witness/pki"
+)
+
+// newcomers gives a fourth machine wrong settings in each way, while the third is off.
+func (o *office) newcomers() {
+	ctx, ways := o.t.Context(), 0
+	invite := func(more string) string { return tokens.FindString(o.types("member invite "+more, "qj")) }
+	good, late, named := invite(""), invite("--ttl 1s"), invite("w7")
+	changed := func(change func(*pki.Token)) string {
+		t, err := pki.ParseToken(good)
+		o.must(err)
+		change(t)
+		return t.String()
+	}
+	// both wants the same on the screen and on the page, which is where DHCP says.
+	both := func(want string, more ...string) *page {
+		o.t.Helper()
+		ways++
+		o.shows(4, want)
+		p := o.w[4].readConsole(ctx)
+		text, err := p.post(ctx, "/open", false, nil)
+		o.sees("# page: " + text)
+		for _, want := range append(more, want) {
+			if !strings.Contains(text, want) {
+				o.t.Errorf("the page lacks %q: %v", want, err)
+			}
+		}
+		return p
+	}
+	o.w[3].cut()
+
+	o.plug(4, "name: w4\nadress: 10.0.2.14/24\nvlan: seven\n")
+	both("there is no such setting", `"vlan":"seven"`)
+	o.plug(4, "name: w4\naddress: 10.0.2.11/24\njoin: "+good)
+	p := both(fmt.Sprintf("the machine %s has the address 10.0.2.11, so this one (%s) leaves it alone", card(1), card(4)))
+	o.looks("doctor", fmt.Sprintf(`the machine %s wants the address 10.0.2.11, which w1 \(%s\) has`, card(4), card(1)))
+	for _, c := range [][3]string{
+		{"address", "10.0.2.12/24", card(2).String() + " has the address"},
+		{"address", "10.0.2.11/16", card(1).String() + " has the address"},
+		{"address", "10.0.2.40/24, 10.0.2.11/24", card(1).String() + " has the address"},
+		{"address", "10.0.2.100/24", "has the address 10.0.2.100"},
+		{"address", "10.0.2.13/24", "is the address of witness w3"},
+		{"address", "10.0.2.255/24", "no address of a single machine"},
+		{"address", "10.0.2.40", "an address with its network"},
+		{"gateway", "10.0.2.11", "comes from DHCP"},
+		{"name", "w1", "new name"},
+		{"name", "w3", "new name"},
+		{"join", good[:len(good)-4], "a typo or a cut"},
+		{"join", late, "has ended"},
+		{"join", named, "is for witness w7"},
+		{"join", changed(func(t *pki.Token) { t.Secret[0]++ }), "no such invitation"},
+		{"join", changed(func(t *pki.Token) { t.Authority[0]++ }), "does not belong"},
+		{"vlan", "7", "the network does not come up"},
+		{"address", "10.0.7.14/24", "no witness lets this one in"},
+	} {
+		ways++
+		form, began := map[string]string{"name": "w4", "join": good}, time.Now()
+		form[c[0]] = c[1]
+		text, err := p.post(ctx, "/take", false, form)
+		if o.sees(fmt.Sprintf("# page, %s=%s, after %.0f s: %s", c[0], c[1], time.Since(began).Seconds(), text)); err == nil || !strings.Contains(text, c[2]) {
+			o.t.Errorf("that lacks %q: %v", c[2], err)
+		}
+	}
+
+	// Too late by NoCloud, then in time; with a clock that is years behind, and nobody to set it.
+	seed := func(token string) []string {
+		dir, iso := o.t.TempDir(), filepath.Join(o.t.TempDir(), "seed.iso")
+		o.must(os.WriteFile(filepath.Join(dir, "user-data"), []byte("quorate: {name: w4, ntp: 10.0.2.99, join: "+token+"}"), 0o600))
+		command(o.t, nil, "genisoimage", "-quiet", "-output", iso, "-volid", "cidata", "-joliet", "-rock", dir)
+		return []string{"-rtc", "base=2020-01-01", "-drive", "if=virtio,format=raw,readonly=on,file=" + iso}
+	}
+	o.plug(4, "", seed(late)...)
+	both("has ended")
+	o.restart(4, "", seed(invite(""))...)
+	o.shows(4, "which is long gone")
+	o.looks("member list", `w4 .*10.0.2.14`)
+
+	// It dies at once, and the next one sits on the address of the third when that comes back.
+	o.plug(4, "address: 10.0.2.13/24\n")
+	o.types("member remove w4", "w1")
+	o.w[4].says("https://10.0.2.13")
+	o.restart(3, "")
+	both("asks for the address 10.0.2.13")
+	o.w[4].cut()
+	o.looks("status", allVote)
+	o.t.Logf("%d ways", ways)
+}

@@ -1,0 +1,158 @@
+//go:build integration
+
+package image
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	settings "quorate/cmd/appliance"
+	"quorate/image"
+	"quorate/test/lab"
+)
+
+var scenes = flag.String("scenes", "", "pattern for those of TestYear that follow the walk")
+
+// TestYear sets three machines up as docs/first-boot.md says, and lets happen what happens to
+// machines. Its log has what each screen said.
+func TestYear(t *testing.T) {
+	need(t)
+	if !*full {
+		t.Skip("`make image-test` runs this one: it needs four machines at a time")
+	}
+	o := newOffice(t)
+	o.disks[0], _ = flash(t, appliance(t, aged), image.File{Path: "/appliance.yaml", Data: settings.Template})
+	o.walk()
+	for _, scene := range []struct {
+		name string
+		play func()
+	}{{"double", o.double}, {"newcomers", o.newcomers}, {"visit", o.visit}, {"notebook", o.notebook}} {
+		if regexp.MustCompile(*scenes).MatchString(scene.name) {
+			o.run("member move-leader w1")
+			o.looks("status", allVote)
+			o.seen = nil
+			o.undisturbed(scene.play)
+		}
+	}
+}
+
+const allVote = `3 of 3 witnesses are alive, 1 more may fail`
+
+// plug writes the image to the disk of a machine, with a file if there is one, and switches it on.
+func (o *office) plug(n int, file string, options ...string) {
+	o.disks[n] = filepath.Join(o.t.TempDir(), "disk.img")
+	command(o.t, nil, "cp", "--sparse=always", o.disks[0], o.disks[n])
+	o.restart(n, file, options...)
+}
+
+func (o *office) restart(n int, file string, options ...string) {
+	if o.w[n] != nil {
+		o.w[n].cut()
+	}
+	if name := filepath.Join(o.t.TempDir(), "appliance.yaml"); file != "" {
+		o.must(os.WriteFile(name, []byte(file), 0o600))
+		command(o.t, nil, "mcopy", "-o", "-i", o.disks[n]+"@@1M", name, "::/")
+	}
+	o.w[n] = o.start(n, o.disks[n], options...)
+}
+
+func (o *office) walk() {
+	ctx, last := o.t.Context(), time.Now()
+	after := func(what string) {
+		o.sees(fmt.Sprintf("# after %.0f s: %s", time.Since(last).Seconds(), what))
+		last = time.Now()
+	}
+	open := func(n int, at string) *page {
+		o.sees("$ dd if=out/quorate-amd64.img of=/dev/sdX bs=4M conv=fsync")
+		o.plug(n, "")
+		last = time.Now()
+		defer func(own string) { o.w[n].address = own }(o.w[n].address)
+		o.w[n].address = at
+		defer after(fmt.Sprintf("screen %d shows https://%s and a code", n, at))
+		return o.w[n].readConsole(ctx)
+	}
+	ctl(o.t)
+	p, first := open(1, "10.0.2.51"), map[string]string{"name": "w1", "site": "north", "address": "10.0.2.11/24"}
+	file, err := p.post(ctx, "/identity", true, first)
+	o.must(err)
+	_, err = p.post(ctx, "/take", true, first)
+	o.must(err)
+	after("the page has taken w1, north, 10.0.2.11/24")
+	o.sees("$ unzip quorate-identity.zip -d ~/.config/quorate")
+	unpack(o.t, file, o.client)
+	o.who = identity(o.t, o.client)
+	o.shows(1, "state: leading")
+	invited := tokens.FindAllString(o.looks("member invite w2 w3", "--name w3"), -1)
+	after("the tokens are there")
+	for i, site := range []string{"south", "west"} {
+		name := fmt.Sprint("w", i+2)
+		_, err := open(i+2, fmt.Sprint("10.0.2.1", i+2)).post(ctx, "/take", false, map[string]string{"name": name, "site": site, "join": invited[i]})
+		o.must(err)
+		after("the page has taken " + name + ", " + site + " and its token")
+	}
+	o.looks("status", allVote)
+	after("all three vote")
+	if n := strings.Count("\n"+strings.Join(o.seen, "\n"), "\n$ "); n > 6 {
+		o.t.Errorf("that took %d commands", n)
+	}
+	o.picture("first-boot")
+	for n, m := range o.w {
+		if all := strings.Join(m.console(), "\n"); strings.Count(all, aged+" starts") != 1 || !strings.Contains(all, "the clock is right") {
+			o.t.Errorf("machine %d has started twice, or has no time by DHCP", n)
+		}
+	}
+	o.types("appliance show w1", `gateway +10.0.2.100\n`)
+	o.types("appliance show w2", `ntp +10.0.2.100 \(automatic\)`)
+}
+
+// double is a machine that takes the address of a witness without a question.
+func (o *office) double() {
+	rude, err := o.lab.Host(o.t.Context(), "rude", "10.0.2.13")
+	o.must(err)
+	_, err = rude.Exec(o.t.Context(), lab.Command{Argv: []string{"sh", "-ec", "arping -U -c1 -I eth0 10.0.2.13; ip addr flush dev eth0"}})
+	o.must(err)
+	const said = "two machines have the address 10.0.2.13: w3"
+	o.shows(3, said)
+	o.looks("doctor", said)
+	o.looks("status", said)
+}
+
+// visit changes the time server by a file.
+func (o *office) visit() {
+	o.types("appliance set w3 address=10.0.2.13/24", "is well, and keeps")
+	o.restart(3, "ntp: 10.0.2.99\n")
+	o.looks("events", "somebody has written to its disk: ntp 10.0.2.99 instead of 10.0.2.100")
+	o.looks("appliance show w3", `address +10.0.2.13/24\n`)
+	o.looks("doctor", `w3: its time servers \(10.0.2.99\) are of no use`)
+}
+
+// notebook changes a running witness, rightly and wrongly.
+func (o *office) notebook() {
+	zone := filepath.Join(o.t.TempDir(), "zone.yaml")
+	o.must(os.WriteFile(zone, []byte("zones: [{name: box.test, ns: [{name: ns, address: 10.0.2.13}]}]"), 0o600))
+	o.types("apply -f "+zone, "box.test")
+	o.run("appliance set w3 address=10.0.2.13/24")
+	o.types("appliance set w3 address=10.0.2.12/24", `has the address 10.0.2.12(.*\n)+exit code 2`)
+	o.types("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*\n.*name: `)
+	o.types("appliance set w3 dns=10.0.2.101 'syslog=udp 10.0.2.100'", "is well, and keeps")
+	o.types("appliance set w3 gateway=10.0.2.99 --limit 30s", "as before.*gateway: no answer")
+	o.seen = nil
+	for _, change := range []string{"ntp=10.0.2.101", "gateway=10.0.2.101", "address=10.0.2.23/24"} {
+		o.types("appliance set w3 "+change, "is well, and keeps")
+	}
+	o.types("appliance set w3 address=10.0.7.13/24 gateway=10.0.7.1 --limit 1m", `as before(.*\n)+exit code 1`)
+	o.looks("appliance show w3", `address +10.0.2.23/24\ngateway +10.0.2.101\n`)
+	o.picture("appliance-set")
+	o.looks("status", allVote)
+	o.looks("events", `(?s)keeps them: address 10.0.2.23.*does not keep these: address 10.0.7.13`)
+	o.sh("dig +short @10.0.2.23 ns.box.test | grep -x 10.0.2.23")
+	if all := strings.Join(o.w[3].console(), "\n"); strings.Count(all, aged+" starts") != 1 {
+		o.t.Error("the machine has started again")
+	}
+}

@@ -1,0 +1,162 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"quorate/hw"
+	"quorate/witness"
+)
+
+// Appliance has the settings of a witness that is a whole machine. Refusals are a *witness.Error.
+type Appliance interface {
+	// Settings returns those in use.
+	Settings(ctx context.Context) (*hw.Settings, error)
+	// Change has settings tried; nil if nothing is different.
+	Change(ctx context.Context, c hw.Change) (*hw.Trial, error)
+	// Confirm has them kept if the machine finds no fault; the trial says what became of them.
+	Confirm(ctx context.Context, id string) (*hw.Trial, error)
+}
+
+// ApplianceBody has the settings of the witness that answers.
+type ApplianceBody struct {
+	Meta
+	hw.Settings
+}
+
+// SettingsOrder changes them.
+type SettingsOrder struct {
+	Settings map[string]string `json:"settings" maxProperties:"20" doc:"what is not named stays; an empty text brings the default back"`
+	Limit    float64           `json:"limit,omitempty" minimum:"30" maximum:"1800" doc:"seconds in which the change has to be confirmed; default 180"`
+	Force    bool              `json:"force,omitempty" doc:"also if this witness cannot be spared"`
+	DryRun   bool              `json:"dry_run,omitempty"`
+}
+
+// TrialOrder confirms a change. That it arrives shows that the witness can still be reached.
+type TrialOrder struct {
+	ID    string `json:"id" maxLength:"64"`
+	Force bool   `json:"force,omitempty" doc:"a majority of the witnesses is enough; otherwise it has to hear all"`
+}
+
+// TrialBody says how a change does.
+type TrialBody struct {
+	Meta
+	Trial *hw.Trial `json:"trial,omitempty" doc:"absent if nothing is different"`
+}
+
+const trialLimit = 180 // seconds
+
+var errNoSettings = errorf(witness.CodeNotFound, "this witness is no appliance: network and time are those of its operating system")
+
+func (a *API) routeAppliance(h huma.API) {
+	tags := []string{"witnesses"}
+	register(a, h, huma.Operation{OperationID: "get-appliance", Method: "GET", Path: "/v1/appliance", Summary: "The settings of this appliance", Tags: tags},
+		func(ctx context.Context, _ *struct{}) (*answer[ApplianceBody], error) {
+			if a.opts.Appliance == nil {
+				return nil, errNoSettings
+			}
+			s, err := a.opts.Appliance.Settings(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return &answer[ApplianceBody]{ApplianceBody{a.meta(a.b.State()), *s}}, nil
+		}, nil)
+	register(a, h, huma.Operation{OperationID: "set-appliance", Method: "POST", Path: "/v1/appliance", Summary: "Try other settings on this appliance", Tags: tags},
+		trial(a, a.changeSettings), nil)
+	register(a, h, huma.Operation{OperationID: "confirm-appliance", Method: "POST", Path: "/v1/appliance/confirm", Summary: "Keep the settings on trial, if the witness is well", Tags: tags},
+		trial(a, a.confirmSettings), nil)
+}
+
+func trial[I any](a *API, f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *answer[I]) (*answer[TrialBody], error) {
+	return func(ctx context.Context, in *answer[I]) (*answer[TrialBody], error) {
+		if a.opts.Appliance == nil {
+			return nil, errNoSettings
+		}
+		t, err := f(ctx, &in.Body)
+		return &answer[TrialBody]{TrialBody{a.meta(a.b.State()), t}}, err
+	}
+}
+
+// changeSettings plans, records and executes; the machine records the outcome.
+func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial, error) {
+	c := hw.Change{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.Limit, trialLimit), DryRun: true}
+	plan, err := a.opts.Appliance.Change(ctx, c)
+	if plan == nil {
+		return nil, err
+	}
+	n := a.b.Node()
+	if owner := n.memberAt(plan.Address); owner != "" && owner != n.Name { // also one that is off, and cannot say so
+		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is the address of the witness " + owner + ": take another one"}
+	}
+	if away := n.away(); plan.Risky && !in.Force && away != "" {
+		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.spare", Msg: "this change can cut " + n.Name + " off, and it cannot count on " + away + " now: wait for that one, or say --force"}
+	}
+	if in.DryRun {
+		return plan, nil
+	}
+	news := witness.MachineSettings{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
+	if _, err := a.propose(ctx, news); err != nil {
+		return nil, err
+	}
+	if plan.Risky && n.Leader == n.Name && len(n.Members) > 1 {
+		if err := a.opts.Membership.TransferLeadership(ctx, ""); err != nil {
+			a.log.Warn("this witness leads while it tries other settings", "err", err)
+		}
+	}
+	c.DryRun = false
+	t, err := a.opts.Appliance.Change(ctx, c)
+	if err != nil {
+		news.Step, news.Reason = hw.TrialReturned, err.Error()
+		_, _ = a.propose(ctx, news) // whoever asked hears it anyway
+	}
+	return t, err
+}
+
+func (a *API) confirmSettings(ctx context.Context, in *TrialOrder) (*hw.Trial, error) {
+	s, err := a.opts.Appliance.Settings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if t := s.Trial; t != nil && t.ID == in.ID && t.State == hw.TrialTried {
+		if t.Reason = a.unwell(ctx, t, in.Force); t.Reason != "" {
+			return t, nil
+		}
+	}
+	return a.opts.Appliance.Confirm(ctx, in.ID)
+}
+
+// unwell says why the witness cannot be relied on with the settings of a trial, or "".
+func (a *API) unwell(ctx context.Context, t *hw.Trial, force bool) string {
+	_, err := a.read(ctx, true)
+	switch n := a.b.Node(); {
+	case err != nil || !n.Quorum:
+		return "it hears no majority of the witnesses"
+	case t.Address != "" && n.memberAt(t.Address) != n.Name:
+		return "the others do not know it by " + t.Address + " yet"
+	case t.Risky && !force && n.away() != "":
+		return "it does not hear " + n.away()
+	}
+	return ""
+}
+
+// away names another voter on which this witness cannot count, or none.
+func (n *NodeInfo) away() string {
+	if i := slices.IndexFunc(n.Members, func(m NodeMember) bool { return m.Name != n.Name && m.Voter && !m.Able() }); i >= 0 {
+		return n.Members[i].Name
+	}
+	return ""
+}
+
+// memberAt names the witness with an IP address, or none.
+func (n *NodeInfo) memberAt(ip string) string {
+	for _, m := range n.Members {
+		if host, _, err := net.SplitHostPort(m.Peer); err == nil && host == ip {
+			return m.Name
+		}
+	}
+	return ""
+}

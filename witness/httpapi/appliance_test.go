@@ -1,0 +1,66 @@
+package httpapi_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"quorate/hw"
+	"quorate/witness/httpapi"
+)
+
+// box is a machine that finds no fault in any settings.
+type box struct{ trial hw.Trial }
+
+func (b *box) Settings(context.Context) (*hw.Settings, error) {
+	return &hw.Settings{Trial: new(b.trial)}, nil
+}
+
+func (b *box) Change(_ context.Context, c hw.Change) (*hw.Trial, error) {
+	t := hw.Trial{ID: "1", State: hw.TrialTried, Address: c.Named["address"], Risky: c.Named["ntp"] == ""}
+	if !c.DryRun {
+		b.trial = t
+	}
+	return &t, nil
+}
+
+func (b *box) Confirm(context.Context, string) (*hw.Trial, error) {
+	return &hw.Trial{State: hw.TrialKept}, nil
+}
+
+// TestSettingsNeedTheOthers begins a change, and confirms it, while so many other witnesses are heard.
+func TestSettingsNeedTheOthers(t *testing.T) {
+	for _, c := range []struct {
+		before, after        int
+		setting, force, want string
+	}{
+		{2, 2, `"vlan":"2"`, "false", "kept"},
+		{2, 1, `"vlan":"2"`, "false", "it does not hear w3"},
+		{1, 1, `"vlan":"2"`, "false", "settings.spare"},
+		{1, 1, `"ntp":"a"`, "false", "kept"},
+		{0, 0, `"ntp":"a"`, "false", "no-quorum"},
+		{1, 1, `"vlan":"2"`, "true", "kept"},
+		{1, 0, `"vlan":"2"`, "true", "no-quorum"},
+		{1, 1, `"address":"10.0.0.3"`, "true", "the address of the witness w3"},
+		{2, 2, `"address":"10.0.0.9"`, "false", "do not know it by 10.0.0.9"},
+	} {
+		d, door := guarded(t)
+		d.api = httpapi.New(httpapi.Options{Backend: d.mem, Access: door, Appliance: &box{}})
+		post := func(heard int, path, body string) (bool, string) {
+			d.mem.Describe(func(n *httpapi.NodeInfo) {
+				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", Quorum: heard > 0, Members: []httpapi.NodeMember{
+					{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: heard > 0}, {Name: "w3", Peer: "10.0.0.3:7400", Voter: true, Alive: heard > 1},
+				}}
+			})
+			res, text := d.call("POST", "/v1/appliance"+path, `{"force":`+c.force+","+body+"}", "Who", "admin")
+			return res.StatusCode == 200, text
+		}
+		ok, text := post(c.before, "", `"settings":{`+c.setting+"}")
+		if ok {
+			_, text = post(c.after, "/confirm", `"id":"1"`)
+		}
+		if !strings.Contains(text, c.want) {
+			t.Errorf("%+v: %s", c, text)
+		}
+	}
+}
