@@ -13,7 +13,7 @@ type Impairment struct {
 	Witness string `json:"witness"`
 	Cause   string `json:"cause"`            // stable id, one of those below
 	Why     string `json:"why"`              // completes a sentence that begins with the name of the witness
-	Peer    string `json:"peer,omitempty"`   // ImpairedAddress: where it is now, host:port; "" if nobody knows
+	Peer    string `json:"peer,omitempty"`   // ImpairedAddress, ImpairedMove: where it is now, host:port; "" if nobody knows
 	Detail  string `json:"detail,omitempty"` // the error, as the witness has it that met it
 }
 
@@ -21,6 +21,7 @@ type Impairment struct {
 const (
 	ImpairedDiskFull    = "disk-full"   // a write failed for want of room, or the next one soon will
 	ImpairedDisk        = "disk"        // a write failed, or the file system takes none
+	ImpairedMove        = "move"        // it was started at another address, and is refused there
 	ImpairedAddress     = "address"     // it is not where the others look for it
 	ImpairedUnreachable = "unreachable" // it reaches the others, and they do not reach it
 	ImpairedCertificate = "certificate" // its certificate has ended, or is another authority's
@@ -46,6 +47,8 @@ func (i *Impairment) Do() []Remedy {
 		}
 	case ImpairedDisk:
 		return []Remedy{{Text: "the kernel says more; replace the disk:", On: name, Run: "dmesg --level=err,warn"}}
+	case ImpairedMove:
+		return []Remedy{{Text: "give " + name + " its old address back, or a free one at which the others reach its peer port; they follow by themselves, as this shows:", Run: "witnessctl member list"}}
 	case ImpairedAddress:
 		to := i.Peer
 		if to == "" {

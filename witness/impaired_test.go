@@ -15,7 +15,7 @@ func TestImpairments(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, cause := range []string{
-		witness.ImpairedDiskFull, witness.ImpairedDisk, witness.ImpairedAddress, witness.ImpairedUnreachable,
+		witness.ImpairedDiskFull, witness.ImpairedDisk, witness.ImpairedAddress, witness.ImpairedMove, witness.ImpairedUnreachable,
 		witness.ImpairedCertificate, witness.ImpairedRefused, witness.ImpairedStopped, witness.ImpairedBehind, witness.ImpairedRolledBack,
 	} {
 		if !strings.Contains(string(page), "| `"+cause+"` |") {

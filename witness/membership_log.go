@@ -10,6 +10,7 @@ type MemberCmd struct {
 	Op     string `json:"op"` // one of MemberAdd, MemberRemove, MemberPromote, MemberDemote, MemberUpdate
 	Name   string `json:"name"`
 	Peer   string `json:"peer,omitempty"`
+	From   string `json:"from,omitempty"` // update, remove: the peer address that it had
 	By     string `json:"by,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	Rule   string `json:"rule,omitempty"` // that was overridden
@@ -50,13 +51,14 @@ func (a *applier) member(c MemberCmd) {
 		}
 		ev.Text = fmt.Sprintf("witness %s at %s is taken in, without a vote until it has the log", c.Name, c.Peer)
 	case MemberUpdate:
-		ev.Text = fmt.Sprintf("witness %s is at %s from here on", c.Name, c.Peer)
+		ev.Text = fmt.Sprintf("witness %s is at %s from here on", c.Name, c.Peer) + a.leaveAddress(c.Name, c.From, c.Peer)
 	case MemberPromote:
 		ev.Text = fmt.Sprintf("witness %s has the log and is given a vote", c.Name)
 	case MemberDemote:
 		ev.Text = fmt.Sprintf("witness %s loses its vote", c.Name)
 	case MemberRemove:
 		a.retire(c.Name)
+		a.leaveAddress(c.Name, c.From, "")
 		a.excuse(c.Name)
 		a.s.nodeKeys = a.s.nodeKeys.Delete(c.Name) // nothing is sealed to it any more
 		ev.Text = fmt.Sprintf("witness %s is removed for good", c.Name)

@@ -100,6 +100,7 @@ func (a *applier) newWitnesses(c *Reborn) {
 	if c.Lost != nil {
 		for _, name := range c.Lost {
 			a.retire(name)
+			a.leaveAddress(name, a.s.MovedTo(name), "")
 		}
 		return
 	}
@@ -110,6 +111,7 @@ func (a *applier) newWitnesses(c *Reborn) {
 	for name := range a.s.nodeKeys.All() {
 		a.s.nodeKeys = a.s.nodeKeys.Delete(name)
 	}
+	a.s.former = nil // the names may be those of other machines now
 	// Who was removed stays out: the same authority signed their certificates.
 	a.s.removed = a.s.removed.Delete(c.Node)
 	a.s.nodeKeys = a.s.nodeKeys.Set(c.Node, c.Public)

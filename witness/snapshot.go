@@ -15,43 +15,44 @@ import (
 // snapshot is the stored form of a State. Its fields keep their order, and
 // lists are sorted by key, so equal states have equal bytes.
 type snapshot struct {
-	Format    int            `json:"format"`
-	Index     uint64         `json:"index"`
-	Term      uint64         `json:"term"`
-	Now       Time           `json:"now"`
-	Wall      int64          `json:"wall"`
-	ClusterID uint64         `json:"cluster_id"`
-	Level     int            `json:"level,omitempty"`
-	Digest    uint64         `json:"digest"`
-	EventSeq  uint64         `json:"event_seq"`
-	ConfigVer uint64         `json:"config_version"`
-	DNSIndex  uint64         `json:"dns_index"`
-	DNSWall   int64          `json:"dns_wall,omitempty"`
-	Config    *Config        `json:"config"`
-	Clusters  []*Cluster     `json:"clusters,omitempty"`
-	Hosts     []*HostState   `json:"hosts,omitempty"`
-	Actions   []*Action      `json:"actions,omitempty"`
-	Requests  []*Request     `json:"requests,omitempty"`
-	Events    []*Event       `json:"events,omitempty"`
-	Born      []leaseBirth   `json:"born,omitempty"`
-	Rests     []LeaseRest    `json:"rests,omitempty"`
-	Retired   []*Retired     `json:"retired,omitempty"`
-	NodeKeys  []NodeKey      `json:"node_keys,omitempty"`
-	DataKeys  []DataKey      `json:"data_keys,omitempty"`
-	Removed   []removedName  `json:"removed,omitempty"`
-	Life      int            `json:"life,omitempty"`
-	Signers   []*Signer      `json:"signers,omitempty"`
-	Pools     []*Pool        `json:"pools,omitempty"`
-	ZoneKeys  []ZoneKey      `json:"zone_keys,omitempty"`
-	Written   []Written      `json:"written,omitempty"`
-	Foreign   []*Foreign     `json:"foreign,omitempty"`
-	Head      string         `json:"head,omitempty"`
-	Base      string         `json:"base,omitempty"`
-	Forwards  []*Forward     `json:"forwards,omitempty"`
-	Authority *Authority     `json:"authority,omitempty"`
-	Invites   []*Invitation  `json:"invites,omitempty"`
-	Certs     []*Certificate `json:"certificates,omitempty"`
-	KV        *kv.Store      `json:"kv"`
+	Format    int             `json:"format"`
+	Index     uint64          `json:"index"`
+	Term      uint64          `json:"term"`
+	Now       Time            `json:"now"`
+	Wall      int64           `json:"wall"`
+	ClusterID uint64          `json:"cluster_id"`
+	Level     int             `json:"level,omitempty"`
+	Digest    uint64          `json:"digest"`
+	EventSeq  uint64          `json:"event_seq"`
+	ConfigVer uint64          `json:"config_version"`
+	DNSIndex  uint64          `json:"dns_index"`
+	DNSWall   int64           `json:"dns_wall,omitempty"`
+	Config    *Config         `json:"config"`
+	Clusters  []*Cluster      `json:"clusters,omitempty"`
+	Hosts     []*HostState    `json:"hosts,omitempty"`
+	Actions   []*Action       `json:"actions,omitempty"`
+	Requests  []*Request      `json:"requests,omitempty"`
+	Events    []*Event        `json:"events,omitempty"`
+	Born      []leaseBirth    `json:"born,omitempty"`
+	Rests     []LeaseRest     `json:"rests,omitempty"`
+	Retired   []*Retired      `json:"retired,omitempty"`
+	NodeKeys  []NodeKey       `json:"node_keys,omitempty"`
+	DataKeys  []DataKey       `json:"data_keys,omitempty"`
+	Former    []FormerAddress `json:"former,omitempty"`
+	Removed   []removedName   `json:"removed,omitempty"`
+	Life      int             `json:"life,omitempty"`
+	Signers   []*Signer       `json:"signers,omitempty"`
+	Pools     []*Pool         `json:"pools,omitempty"`
+	ZoneKeys  []ZoneKey       `json:"zone_keys,omitempty"`
+	Written   []Written       `json:"written,omitempty"`
+	Foreign   []*Foreign      `json:"foreign,omitempty"`
+	Head      string          `json:"head,omitempty"`
+	Base      string          `json:"base,omitempty"`
+	Forwards  []*Forward      `json:"forwards,omitempty"`
+	Authority *Authority      `json:"authority,omitempty"`
+	Invites   []*Invitation   `json:"invites,omitempty"`
+	Certs     []*Certificate  `json:"certificates,omitempty"`
+	KV        *kv.Store       `json:"kv"`
 
 	Principals []*Principal `json:"principals,omitempty"`
 	Glass      []GlassCode  `json:"glass,omitempty"`
@@ -94,6 +95,7 @@ func (s *State) Marshal() ([]byte, error) {
 	for name, public := range s.nodeKeys.All() {
 		snap.NodeKeys = append(snap.NodeKeys, NodeKey{name, public})
 	}
+	snap.Former = s.former
 	for name, index := range s.removed.All() {
 		snap.Removed = append(snap.Removed, removedName{name, index})
 	}
@@ -241,6 +243,7 @@ func (s *State) restore(snap *snapshot) error {
 	for _, k := range snap.NodeKeys {
 		s.nodeKeys = s.nodeKeys.Set(k.Node, k.Public)
 	}
+	s.former = snap.Former
 	for _, r := range snap.Removed {
 		s.removed = s.removed.Set(r.Name, r.Index)
 	}

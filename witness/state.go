@@ -47,6 +47,7 @@ type State struct {
 	members  map[string]memberRef     // host → the member on it; replaced, never changed
 	retired  kv.Map[string, *Retired] // clusters that are declared no more
 	nodeKeys kv.Map[string, string]   // witness → its public key
+	former   []FormerAddress          // that witnesses have left
 	removed  kv.Map[string, uint64]   // witnesses that were taken out → index of the entry
 	dataKeys []DataKey                // to the secrets of devices, oldest first; replaced, never changed
 	signers  kv.Map[string, *Signer]  // witness → how it signs

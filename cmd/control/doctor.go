@@ -34,12 +34,13 @@ var clusterChecks = []doctor.Check[*clinic]{
 	{ID: "reach", What: "every witness that `--server` names answers", Look: checkReach},
 	{ID: "quorum", What: "the witnesses have a majority, and how many more may fail", Look: checkQuorum},
 	{ID: "member", What: "every witness that answers is a member with a vote", Look: checkMember},
+	{ID: "former", What: "this client asks no address that a witness has left; for a day, a reminder that Patroni, corosync and others may", Look: checkFormer},
 	{ID: "voters", What: "there are three witnesses with a vote, or five", Look: checkVoters},
 	{ID: "sites", What: "no single site holds a majority of the witnesses", Look: checkSites},
 	{ID: "state", What: "witnesses at the same entry of the log hold the same state", Look: checkState},
 	{ID: "drift", What: "what is different between the witnesses; the list below has the details", Look: checkDrift},
 	{ID: "room", What: "no witness has three quarters of its keys, places or memory taken, and no principal of its budget", Look: checkRoom},
-	{ID: "attention", What: "what the status says about clusters, hosts that cannot be fenced, and approvals", Look: checkAttention},
+	{ID: "attention", What: "what the status says about clusters, hosts that cannot be fenced, approvals, and zones whose `ns` names an address that a witness has left", Look: checkAttention},
 }
 
 func doctorCommand(a *app) *cobra.Command {
@@ -130,6 +131,9 @@ func one(grave bool, do, format string, args ...any) []doctor.Problem {
 func checkReach(_ context.Context, c *clinic) []doctor.Problem {
 	var out []doctor.Problem
 	for _, server := range sortedKeys(c.errs) {
+		if _, left := c.former(server); left {
+			continue // see checkFormer
+		}
 		var api *httpapi.Error
 		if errors.As(c.errs[server], &api) {
 			out = append(out, one(c.best == nil, "it runs: do what it says", "%s gives no status: %v", server, api)...)

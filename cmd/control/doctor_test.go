@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"quorate/cmd/doctor"
 	"quorate/witness"
@@ -37,12 +38,22 @@ func TestClusterChecks(t *testing.T) {
 		}
 		return b
 	}
+	left := func(ago time.Duration, tried bool) *httpapi.StatusBody {
+		s := member("a", "b", "c")
+		s.Clusters = map[string]int{httpapi.StateOK: 1}
+		s.Former = []witness.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400", Left: time.Now().Add(-ago).UnixMilli(), Tried: tried}}
+		return s
+	}
 	for _, c := range []struct {
 		name string
 		c    clinic
 		want string
 	}{
 		{"all is well", clinic{best: member("a", "b", "c"), drift: at("x", "y", "z")}, ""},
+		{"a witness has just left", clinic{best: left(time.Hour, false)}, "former"},
+		{"an address was only tried", clinic{best: left(time.Hour, true)}, ""},
+		{"it has left long ago", clinic{best: left(2*remindFor, false)}, ""},
+		{"and is still asked", clinic{best: left(2*remindFor, false), errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
 		{"a fourth", clinic{best: member("a", "b", "c", "d")}, "voters"},
 		{"two", clinic{best: member("a", "b")}, "voters"},
 		{"two at one site", clinic{best: member("a", "b", "c"), drift: at("x", "y", "x")}, "sites"},

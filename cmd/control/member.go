@@ -142,7 +142,8 @@ func memberUpdateCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "update NAME PEER-ADDRESS", Short: "Say where a witness is now, when its address has changed",
 		Long: `update makes the others look for a witness at another address. It keeps its log and
-its vote. It has to answer at the new address; otherwise nothing is changed.`,
+its vote. It has to answer at the new address; otherwise nothing is changed.
+A witness whose own configuration has the new address needs no command.`,
 		Example: "  witnessctl member update w3 10.0.3.12:7400 --reason 'new uplink'", Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			in.Peer = args[1]

@@ -24,6 +24,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/drift"
 	"quorate/witness/escape"
+	"quorate/witness/node"
 )
 
 // patient is this machine as the doctor looks at it.
@@ -271,12 +272,16 @@ func checkPeers(ctx context.Context, p *patient) []doctor.Problem {
 	}
 	var out []doctor.Problem
 	away, others := 0, 0
-	for _, name := range slices.Sorted(maps.Keys(p.cfg.Peers)) {
-		if name == p.cfg.Node {
+	peers, _ := node.KnownPeers(p.cfg.Data) // the file has only the first witnesses, where they were then
+	if len(peers) == 0 {
+		peers = p.cfg.Peers
+	}
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		addr := cmp.Or(peers[name], p.cfg.Peers[name])
+		if name == p.cfg.Node || addr == "" {
 			continue
 		}
 		others++
-		addr := p.cfg.Peers[name]
 		start := time.Now()
 		c, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", addr)
 		if err != nil {

@@ -50,19 +50,16 @@ func TestAliveIsNotAble(t *testing.T) {
 		}
 	}
 
-	// Another address: its machine has moved, and its own configuration says so.
+	// Another address: its machine has moved, and its own configuration says so. That mends itself.
 	a.kill("w3")
-	old := a.ips["w3"]
 	a.ips["w3"] = "127.77.15.33"
 	a.start("w3")
-	a.says("w3", witness.ImpairedAddress)
-	a.kill("w2")
-	if err := a.put("moved", "x"); err == nil {
-		t.Log("w3 had the whole log, and could lead") // more than was said
-	}
-	a.start("w2")
-	a.eventually("w2 is back", func() error { return a.put("moved", "y") })
-	a.must("member", "update", "w3", a.ips["w3"]+":7400", "--reason", "moved from "+old)
+	a.eventually("the others follow", func() error {
+		if out, _ := a.ctl("member", "list"); !strings.Contains(out, "127.77.15.33:7400") {
+			return errors.New(out)
+		}
+		return nil
+	})
 	a.protected()
 
 	// A full disk: small, so that it is full soon.

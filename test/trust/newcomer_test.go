@@ -13,6 +13,7 @@ import (
 // With one witness down, join says by its exit code whether to try again, and a
 // newcomer gets a vote only when the other two do not depend on it.
 func TestNewcomers(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.setUp("")
 	over, good, named := r.invite(" --ttl 1s"), r.invite(""), r.invite(" w7")

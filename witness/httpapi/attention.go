@@ -80,6 +80,7 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 				out = append(out, Attention{Cluster: u.Scope, Text: u.String(), Do: u.Do()})
 			}
 		}
+		out = append(out, nameServerAttention(s, n)...)
 		out = append(out, dnsAttention(s, maxAttention-len(out))...)
 		out = append(out, certificateAttention(s)...)
 		out = append(out, a.driftAttention(n)...)

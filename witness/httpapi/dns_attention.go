@@ -46,6 +46,38 @@ func dnsAttention(s *witness.State, most int) []Attention {
 	return out
 }
 
+func formerAddresses(s *witness.State, n NodeInfo) []witness.FormerAddress {
+	var present []string
+	for _, m := range n.Members {
+		present = append(present, m.Peer)
+	}
+	return s.FormerAddresses(present)
+}
+
+// nameServerAttention names the addresses that a witness has left and zones still give out. Others
+// that are of no witness may be right: a router in front of one, or a secondary.
+func nameServerAttention(s *witness.State, n NodeInfo) (out []Attention) {
+	for _, f := range formerAddresses(s, n) {
+		var zones []string
+		for i := range s.Config.Zones {
+			if z := &s.Config.Zones[i]; slices.ContainsFunc(z.NS, func(ns witness.NameServer) bool { return f.Is(ns.Address) }) {
+				zones = append(zones, under("@", z.Name))
+			}
+		}
+		if len(zones) == 0 {
+			continue
+		}
+		text := "its `ns` names " + f.String() + ": resolvers that ask there wait in vain"
+		if len(zones) > 1 {
+			text += "; likewise in " + witness.Count(len(zones)-1, "other zone")
+		}
+		out = append(out, Attention{DNS: zones[0], Text: text, Do: []witness.Remedy{
+			{Text: "name a present witness in your file, and in the glue at the parent zone; then", Run: "witnessctl apply -f quorate.yaml"},
+		}})
+	}
+	return out
+}
+
 // back is the command that takes an order of a person back.
 func back(pool string, f *witness.Force) string {
 	order := witness.ForceClear

@@ -43,6 +43,8 @@ type StatusBody struct {
 	Attention  []Attention       `json:"attention" doc:"what is not as it should be"`
 	Room       []lobby.Use       `json:"room,omitempty" doc:"how full the witness that answers is"`
 	Pending    []*witness.Action `json:"pending" doc:"actions that wait for an executor"`
+
+	Former []witness.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
 }
 
 func (a *API) routeStatus(h huma.API) {
@@ -85,6 +87,7 @@ func (a *API) status(s *witness.State, sees func(cluster, host string) bool) Sta
 	}
 	if sees("", "") {
 		out.Machine = a.machine()
+		out.Former = formerAddresses(s, n)
 	}
 	if out.Members == nil {
 		out.Members = []NodeMember{}

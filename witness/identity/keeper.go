@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -79,7 +80,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	for {
 		changed := k.Node.Changed()
 		wait := k.pause()
-		for _, step := range []func(context.Context) error{k.found, k.renew, k.report, k.warn} {
+		for _, step := range []func(context.Context) error{k.found, k.renew, k.report, k.warn, k.follow} {
 			if err := step(ctx); err != nil && ctx.Err() == nil {
 				wait, changed = time.Second, nil
 				if c := witness.ErrorCode(err); c != witness.CodeConflict && c != witness.CodeNoQuorum && !isLevel(err) {
@@ -347,6 +348,7 @@ func (k *Keeper) takeIn(ctx context.Context) {
 
 func (k *Keeper) add(ctx context.Context, w witness.Enrol) error {
 	if !k.Members.Voter(w.Name) {
+		w.Peer = cmp.Or(k.Members.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
 		// Asked first: a member that does not answer would count as a failed one.
 		if err := k.Members.Answers(ctx, w.Name, w.Peer); err != nil {
 			return err

@@ -71,7 +71,7 @@ func (n *Node) yield() {
 // can, or if it is silent and nobody knows why.
 func (n *Node) impairment(name, addr string) *witness.Impairment {
 	if name == n.opts.Name {
-		i := n.selfImpaired()
+		i := cmp.Or(n.unwelcome(), n.selfImpaired())
 		if i != nil && i.Cause == witness.ImpairedUnreachable {
 			return nil // whoever asks it is told that it is cut off
 		}
@@ -80,6 +80,9 @@ func (n *Node) impairment(name, addr string) *witness.Impairment {
 	p, now := n.book.get(name), time.Now()
 	i := &witness.Impairment{Witness: name}
 	if now.Sub(p.heard) > impairedAfter {
+		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*lookAgain {
+			return refusedMove(name, w.to, w.err.Error())
+		}
 		return whySilent(i, &p, addr)
 	}
 	switch {

@@ -33,8 +33,13 @@ func TestAliveIsNotAble(t *testing.T) {
 			func(l *lab, name string) { l.disks[name].log.full.Store(true) }, witness.ImpairedDiskFull,
 			func(l *lab, name string) { l.disks[name].log.full.Store(false) },
 		},
-		"it has another address": {
-			func(l *lab, name string) { l.crash(name); l.startAt(name, "elsewhere") }, witness.ImpairedAddress,
+		"it has another address, and does not know which": {
+			func(l *lab, name string) {
+				l.crash(name)
+				l.tune = func(o *Options) { o.Advertise = "0.0.0.0:7400" }
+				l.startAt(name, "elsewhere")
+				l.tune = nil
+			}, witness.ImpairedAddress,
 			func(l *lab, name string) {
 				for _, peer := range []string{"nowhere", "elsewhere"} {
 					_, err := l.leader().ChangeMember(l.t.Context(), witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: peer})

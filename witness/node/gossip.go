@@ -55,6 +55,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	cfg.SecretKey = n.opts.GossipKey
 	cfg.Events = hints{n.book}
 	cfg.TCPTimeout = gossipTime
+	cfg.DeadNodeReclaimTime = time.Nanosecond // a witness that was killed may come back at another address
 	cfg.LogOutput = gossipLog{n.opts.Refused}
 	list, err := memberlist.Create(cfg)
 	if err != nil {

@@ -29,6 +29,9 @@ type greeting struct {
 	Disk      string `json:"disk"`
 	Refuse    string `json:"refuse,omitempty"` // in an answer: why the connection ends here
 
+	At   string `json:"at,omitempty"`   // where it says that it is reached, see move.go
+	Look bool   `json:"look,omitempty"` // it only wants to know who answers
+
 	Starts uint64    `json:"starts,omitempty"` // how often this witness was started, see memory
 	Run    string    `json:"run,omitempty"`    // of this process
 	Sure   bool      `json:"sure,omitempty"`   // it went back and has asked: what was seen of it before is void

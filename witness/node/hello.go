@@ -27,11 +27,12 @@ type helloMessage struct {
 
 	Impaired *witness.Impairment `json:"impaired,omitempty"` // why it cannot do its part
 	Peer     string              `json:"peer,omitempty"`     // where the others reach it, as far as it knows
+	Found    string              `json:"found,omitempty"`    // where it has found the other one, see foundAt
 }
 
-func (n *Node) ownHello() helloMessage {
+func (n *Node) ownHello(to string) helloMessage {
 	s := n.State()
-	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.trips.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.port.addr}
+	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.trips.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.port.addr, Found: n.foundAt(to)}
 	if now, sure := n.watch.at(time.Now()); sure {
 		h.Elapsed = now
 	}
@@ -48,6 +49,7 @@ func (n *Node) greetPeers(ctx context.Context) {
 				n.background.start(func() {
 					if _, err := n.hello(ctx, name); ctx.Err() == nil {
 						n.book.missed(name, err) // silence shows as age
+						n.readmit(name)
 					}
 				})
 			}
@@ -65,7 +67,7 @@ func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloEvery)
 	defer cancel()
 	var h helloMessage
-	raw, err := json.Marshal(n.ownHello())
+	raw, err := json.Marshal(n.ownHello(name))
 	if err != nil {
 		return h, err
 	}
@@ -88,7 +90,7 @@ func (n *Node) answerHello(_ context.Context, from string, req []byte) ([]byte, 
 		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "malformed hello"}
 	}
 	n.hearHello(from, h)
-	return json.Marshal(n.ownHello())
+	return json.Marshal(n.ownHello(from))
 }
 
 func (n *Node) hearHello(name string, h helloMessage) {
@@ -98,7 +100,11 @@ func (n *Node) hearHello(name string, h helloMessage) {
 	if h.Index > 0 {
 		n.book.sees(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
 	}
-	if err := n.book.heard(name, h, n.State().Index); err != nil {
+	if n.foundAt(name) != "" { // clients are sent there when the leader has agreed
+		h.Meta = n.book.get(name).Meta
+	}
+	peer, _ := n.addressOf(name)
+	if err := n.book.heard(name, peer, h, n.State().Index); err != nil {
 		n.opts.Log.Warn("cannot remember a witness", "witness", name, "err", err)
 	}
 	if s := n.State(); s.Index == h.Index && s.Digest() != h.Digest {

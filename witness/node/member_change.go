@@ -155,7 +155,7 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 	case witness.MemberReplace:
 		err = n.replace(ctx, l, r, c)
 	case witness.MemberUpdate:
-		err = n.readdress(ctx, l, r, c)
+		err = n.readdress(ctx, l, r, c, true)
 	}
 	return v, err
 }
@@ -187,25 +187,6 @@ func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witne
 		return nil
 	}
 	return n.takeOut(ctx, l, r, out)
-}
-
-// readdress makes the others look for a witness at another address, if it answers there:
-// a wrong one would cost its vote.
-func (n *Node) readdress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
-	if c.Name != n.opts.Name {
-		wait, cancel := context.WithTimeout(ctx, greetTimeout)
-		defer cancel()
-		conn, err := n.port.dial(wait, kindRPC, c.Name, c.Peer)
-		if err != nil {
-			return &witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("witness %q does not answer at %s, so the others go on looking for it where they do: %v", c.Name, c.Peer, err)}
-		}
-		_ = conn.Close()
-	}
-	if err := n.record(ctx, l, witness.MemberUpdate, c); err != nil {
-		return err
-	}
-	// Raft keeps the vote of a voter that is "added" without one.
-	return memberError(n.await(ctx, r.AddNonvoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0)))
 }
 
 // giveWay hands the leadership over, so that the next leader makes the change:
@@ -253,6 +234,9 @@ func (n *Node) votes(name string) bool {
 // log that older versions read does without.
 func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.MemberChange) error {
 	cmd := witness.MemberCmd{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
+	if op == witness.MemberUpdate || op == witness.MemberRemove {
+		cmd.From, _ = n.addressOf(c.Name)
+	}
 	if len(c.Override) > 0 {
 		cmd.Rule = c.Override[0]
 	}
@@ -324,13 +308,15 @@ func (n *Node) giveVote(ctx context.Context, l *leadership, r *raft.Raft, c witn
 // takeOut removes a witness, or takes its vote only. Its name is retired first:
 // if the removal then fails, it can be repeated, and nobody else can have the name.
 func (n *Node) takeOut(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
-	if err := n.record(ctx, l, c.Op, c); err != nil {
-		return err
-	}
-	if c.Op == witness.MemberDemote {
-		return memberError(n.await(ctx, r.DemoteVoter(raft.ServerID(c.Name), 0, 0)))
-	}
-	return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))
+	return n.reseat(ctx, func() error {
+		if err := n.record(ctx, l, c.Op, c); err != nil {
+			return err
+		}
+		if c.Op == witness.MemberDemote {
+			return memberError(n.await(ctx, r.DemoteVoter(raft.ServerID(c.Name), 0, 0)))
+		}
+		return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))
+	})
 }
 
 // expelled says whether a witness was removed, and is no member any more.

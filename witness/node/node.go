@@ -40,6 +40,8 @@ type Node struct {
 	verifier verifier
 	slot     chan struct{} // held while an entry is stamped and queued
 
+	reseating chan struct{} // held while a witness is moved or removed
+
 	raft       atomic.Pointer[raft.Raft]
 	raftEnded  chan struct{} // closed when no goroutine of Raft runs any more
 	lead       atomic.Pointer[leadership]
@@ -111,6 +113,7 @@ func Open(o Options) (*Node, error) {
 	n.recall.m, n.recall.back = m, make(chan error, 1)
 	n.recall.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
 	n.recall.generation, st.log.restored = generation, n.restored
+	n.reseating = make(chan struct{}, 1)
 	n.born.Store(id.ClusterID)
 	n.trial.Store(o.Trial)
 	n.followed.Store(newFollowing())
@@ -121,6 +124,7 @@ func Open(o Options) (*Node, error) {
 	n.port = newPort(ln, &o)
 	n.port.self = n.greeting
 	n.port.meet = n.meetPeer
+	n.port.admit = n.admit
 	n.port.seen = n.book.seen
 	n.port.named = n.nameAt
 	n.port.rpc = n.serveCalls
@@ -155,7 +159,7 @@ func (n *Node) greeting() greeting {
 	starts, run, sure := n.recall.self()
 	return greeting{
 		Version: greetingVersion, Cluster: n.opts.Cluster, ClusterID: cmp.Or(n.State().ClusterID, n.born.Load()),
-		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Sure: sure,
+		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Sure: sure, At: definite(n.port.addr),
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 type peerInfo struct {
 	Disk string            `json:"disk"`
 	Meta map[string]string `json:"meta,omitempty"`
+	Peer string            `json:"peer,omitempty"` // in the membership; for KnownPeers
 	Seen sighting          `json:"seen,omitzero"`
 
 	heard time.Time                // last hello; zero since the start of this process
@@ -32,6 +33,9 @@ type peerInfo struct {
 	err      error               // why this node did not reach it at the last try; nil: it did
 	stored   time.Time           // when it last had all that was decided a moment before
 	target   uint64              // what it has to have applied for the next time
+
+	elsewhere whereabouts // of its last process that greeted from another address
+	found     string      // where it has found this witness, if not at the address in the membership
 
 	present bool // this witness was in touch with a majority at the last hello
 }
@@ -64,6 +68,22 @@ func openPeerBook(dir string) (*peerBook, error) {
 	return b, nil
 }
 
+// KnownPeers returns host:port of the other members by name, as the witness with this data
+// directory has last heard them. It may run meanwhile.
+func KnownPeers(dir string) (map[string]string, error) {
+	b, err := openPeerBook(dir)
+	if err != nil {
+		return nil, err
+	}
+	out := map[string]string{}
+	for name, p := range b.known {
+		if p != nil {
+			out[name] = p.Peer // "" if it was never heard
+		}
+	}
+	return out, nil
+}
+
 // meet checks the disk of a peer against the one it had before, and notes its start.
 func (b *peerBook) meet(g *greeting) error {
 	name, disk := g.From, g.Disk
@@ -90,8 +110,8 @@ func (b *peerBook) meet(g *greeting) error {
 	return b.save()
 }
 
-// heard records a hello. own is the entry that this node has applied.
-func (b *peerBook) heard(name string, h helloMessage, own uint64) error {
+// heard records a hello of the member at peer. own is the entry that this node has applied.
+func (b *peerBook) heard(name, peer string, h helloMessage, own uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.known[name]
@@ -100,12 +120,12 @@ func (b *peerBook) heard(name string, h helloMessage, own uint64) error {
 		b.known[name] = p
 	}
 	p.heard, p.level, p.rtt, p.gap = time.Now(), h.Level, h.RTT, h.Gap
-	p.impaired, p.addr = h.Impaired, h.Peer
+	p.impaired, p.addr, p.found = h.Impaired, h.Peer, h.Found
 	p.stores(h.Index, own, p.heard)
-	if maps.Equal(p.Meta, h.Meta) {
+	if maps.Equal(p.Meta, h.Meta) && p.Peer == peer {
 		return nil
 	}
-	p.Meta = maps.Clone(h.Meta)
+	p.Meta, p.Peer = maps.Clone(h.Meta), peer
 	return b.save()
 }
 

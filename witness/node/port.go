@@ -38,6 +38,7 @@ type port struct {
 
 	self  func() greeting
 	meet  func(kind byte, g *greeting) error
+	admit func(g *greeting) error     // before meet, of those that connect; may be nil
 	seen  func(name string) *sighting // what is known of a peer
 	named func(addr string) string    // name of the member at addr, or ""
 	rpc   func(conn net.Conn, from string)
@@ -255,8 +256,14 @@ func (p *port) answer(c *trackedConn) (net.Conn, byte, greeting, error) {
 	}
 	self := p.self()
 	self.Seen = p.seen(g.From)
-	if err = prove(g.From); err == nil {
+	if err = prove(g.From); err == nil && g.Look {
+		return nil, 0, g, errors.Join(errLooked, writeGreeting(conn, kind, self))
+	}
+	if err == nil {
 		err = self.accepts(g)
+	}
+	if err == nil && p.admit != nil {
+		err = p.admit(&g)
 	}
 	if err == nil {
 		err = p.meet(kind, &g)
@@ -266,6 +273,9 @@ func (p *port) answer(c *trackedConn) (net.Conn, byte, greeting, error) {
 	}
 	self.To = g.From
 	if werr := writeGreeting(conn, kind, self); werr != nil || err != nil {
+		if err == nil { // it has not waited for admit, and is no stranger for that
+			err = errLooked
+		}
 		return nil, 0, g, errors.Join(err, werr)
 	}
 	c.greeted(g.From)
@@ -300,26 +310,31 @@ func (p *port) dial(ctx context.Context, kind byte, name, addr string) (net.Conn
 	return conn, c.SetDeadline(time.Time{})
 }
 
-// greet does the dialling side of a greeting.
-func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
-	var conn net.Conn = c
+// exchange sends a greeting to the witness that it names, and reads the answer.
+func (p *port) exchange(conn net.Conn, kind byte, self greeting) (net.Conn, greeting, error) {
 	if p.tls != nil {
 		cfg := p.tls().Clone()
-		if name != "" {
-			cfg.ServerName = name
+		if self.To != "" {
+			cfg.ServerName = self.To
 		}
-		tc := tls.Client(c, cfg)
+		tc := tls.Client(conn, cfg)
 		if err := tc.Handshake(); err != nil {
-			return nil, fmt.Errorf("TLS: %w", err)
+			return nil, greeting{}, fmt.Errorf("TLS: %w", err)
 		}
 		conn = tc
 	}
-	self := p.self()
-	self.To, self.Seen = name, p.seen(name)
 	if err := writeGreeting(conn, kind, self); err != nil {
-		return nil, err
+		return nil, greeting{}, err
 	}
 	_, g, err := readGreeting(conn)
+	return conn, g, err
+}
+
+// greet does the dialling side of a greeting.
+func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
+	self := p.self()
+	self.To, self.Seen = name, p.seen(name)
+	conn, g, err := p.exchange(c, kind, self)
 	if err != nil {
 		return nil, err
 	}

@@ -87,6 +87,7 @@ func (n *Node) run(parent context.Context) error {
 	currentDone, _ := background(ctx, n.followCurrent)
 	attendDone, _ := background(ctx, n.attend)
 	toldDone, _ := background(ctx, n.tellRollback)
+	movesDone, _ := background(ctx, n.followMoves)
 	gossip, err := n.startGossip(ctx)
 	if err == nil {
 		err = n.watchDisk(ctx)
@@ -104,6 +105,7 @@ func (n *Node) run(parent context.Context) error {
 	<-currentDone
 	<-attendDone
 	<-toldDone
+	<-movesDone
 	gossip.stop()
 	n.port.isolate(true)
 	return errors.Join(err, n.stopRaft(r))
