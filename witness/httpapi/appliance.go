@@ -92,6 +92,9 @@ func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial,
 	if owner := n.memberAt(plan.Address); owner != "" && owner != n.Name { // also one that is off, and cannot say so
 		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is the address of the witness " + owner + ": take another one"}
 	}
+	if plan.Address != "" && !n.spared() {
+		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.move", Msg: "without " + n.Name + " the others are no majority, so they could not follow it to another address, nor back: wait until they are"}
+	}
 	if away := n.away(); plan.Risky && !in.Force && away != "" {
 		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.spare", Msg: "this change can cut " + n.Name + " off, and it cannot count on " + away + " now: wait for that one, or say --force"}
 	}
@@ -149,6 +152,19 @@ func (n *NodeInfo) away() string {
 		return n.Members[i].Name
 	}
 	return ""
+}
+
+// spared says whether the other voters are a majority, or there are none.
+func (n *NodeInfo) spared() bool {
+	voters, others := 0, 0
+	for _, m := range n.Members {
+		if m.Voter {
+			if voters++; m.Name != n.Name && m.Able() {
+				others++
+			}
+		}
+	}
+	return voters <= 1 || 2*others > voters
 }
 
 // memberAt names the witness with an IP address, or none.

@@ -42,6 +42,7 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		{1, 1, `"vlan":"2"`, "true", "kept"},
 		{1, 0, `"vlan":"2"`, "true", "no-quorum"},
 		{1, 1, `"address":"10.0.0.3"`, "true", "the address of the witness w3"},
+		{1, 1, `"address":"10.0.0.9"`, "true", "settings.move"},
 		{2, 2, `"address":"10.0.0.9"`, "false", "do not know it by 10.0.0.9"},
 	} {
 		d, door := guarded(t)
