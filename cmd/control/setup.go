@@ -104,3 +104,15 @@ func (w *newWitness) writeConfig() error {
 	say("qnetd: {listen: %q}", at(qnetdPort))
 	return pki.Replace(filepath.Join(w.Dir, daemonFile), []byte(b.String()), 0o644)
 }
+
+// First is the first witness of a cluster that has its identity from elsewhere: from a backup.
+type First struct{ Name, Address, Site, Cluster, Dir, Data string }
+
+// WriteConfig writes the configuration that `init` would, and returns the name of its file.
+func (f *First) WriteConfig() (string, error) {
+	if err := errors.Join(pki.CheckName("witness name", f.Name), pki.CheckName("cluster", f.Cluster), os.MkdirAll(f.Dir, 0o755)); err != nil {
+		return "", err
+	}
+	w := &newWitness{Name: f.Name, Address: f.Address, Dir: f.Dir, site: f.Site, cluster: f.Cluster, data: f.Data, peers: map[string]string{f.Name: f.Address}}
+	return filepath.Join(f.Dir, daemonFile), w.writeConfig()
+}

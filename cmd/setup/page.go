@@ -13,6 +13,7 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -38,6 +39,8 @@ type Page struct {
 	// Found prepares a new cluster with this machine as its first witness at address,
 	// and returns the owner's identity as a ZIP file.
 	Found func(ctx context.Context, s *appliance.Settings, address string) ([]byte, error)
+	// Restoring is the folder in which the machine looks for a backup when it takes its settings.
+	Restoring string
 
 	address func() netip.Addr // of this machine; tests have their own
 
@@ -64,7 +67,8 @@ func digest(tag string) string {
 // order is what the browser sends.
 type order struct {
 	Code     string            `json:"code"`
-	Found    bool              `json:"found"` // a new cluster, rather than to join one
+	Found    bool              `json:"found"`   // a new cluster, rather than to join one
+	Restore  bool              `json:"restore"` // the backup that was uploaded
 	Settings map[string]string `json:"settings"`
 }
 
@@ -90,6 +94,7 @@ func (p *Page) handler() http.Handler {
 	mux.HandleFunc("POST /open", p.guarded(p.open))
 	mux.HandleFunc("POST /identity", p.guarded(p.identity))
 	mux.HandleFunc("POST /take", p.guarded(p.take))
+	mux.HandleFunc("PUT /restore/{file}", p.upload)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
@@ -108,16 +113,24 @@ func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.
 			reply(w, http.StatusBadRequest, answer{Faults: appliance.Faults{{Text: "that is no order of this page: " + err.Error()}}})
 			return
 		}
-		from, _ := netip.ParseAddrPort(r.RemoteAddr)
-		switch err := p.lock.try(from.Addr().Unmap(), o.Code, time.Now()); {
-		case errors.Is(err, errWait):
-			reply(w, http.StatusTooManyRequests, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
-		case err != nil:
-			reply(w, http.StatusForbidden, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
-		default:
+		if p.admits(w, r, o.Code) {
 			f(w, r, &o)
 		}
 	}
+}
+
+// admits says whether a code is right, and answers if it is not.
+func (p *Page) admits(w http.ResponseWriter, r *http.Request, code string) bool {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	switch err := p.lock.try(from.Addr().Unmap(), code, time.Now()); {
+	case errors.Is(err, errWait):
+		reply(w, http.StatusTooManyRequests, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
+	case err != nil:
+		reply(w, http.StatusForbidden, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
+	default:
+		return true
+	}
+	return false
 }
 
 func reply(w http.ResponseWriter, status int, a answer) {
@@ -144,7 +157,7 @@ func (p *Page) open(w http.ResponseWriter, r *http.Request, _ *order) {
 // machine has now.
 func (o *order) check(own netip.Addr) (*appliance.Settings, error) {
 	texts := maps.Clone(o.Settings)
-	if o.Found {
+	if o.Found || o.Restore {
 		delete(texts, "join")
 	}
 	s, err := appliance.ParseTexts(texts)
@@ -155,7 +168,7 @@ func (o *order) check(own netip.Addr) (*appliance.Settings, error) {
 	if faults.Of("name") == "" && s.Name == "" {
 		faults = append(faults, appliance.Fault{Setting: "name", Text: "a witness has a name for life, one that no witness ever had"})
 	}
-	if !o.Found && faults.Of("join") == "" {
+	if !o.Found && !o.Restore && faults.Of("join") == "" {
 		if _, err := pki.ParseToken(s.Join); err != nil {
 			faults = append(faults, appliance.Fault{Setting: "join", Text: err.Error()})
 		}
@@ -210,9 +223,13 @@ func (p *Page) take(w http.ResponseWriter, r *http.Request, o *order) {
 		err = errors.New("the settings have changed since your identity was made: make it again")
 	}
 	if err == nil {
+		err = p.stage(o)
+	}
+	if err == nil {
 		// A browser that gives up does not leave the machine half way.
 		err = p.Machine.Take(context.WithoutCancel(r.Context()), s)
 	}
+	_ = os.RemoveAll(p.Restoring) // a key is kept for one attempt; the machine removes it, too
 	if err != nil {
 		refuse(w, err)
 		return

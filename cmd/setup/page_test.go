@@ -9,9 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
@@ -31,6 +34,9 @@ type bench struct {
 	mu     sync.Mutex
 	refuse error
 	taken  []*appliance.Settings
+
+	restoring string
+	found     []string // in there, when it took them
 }
 
 func (b *bench) Now(context.Context) (*appliance.Known, error) {
@@ -48,6 +54,7 @@ func (b *bench) Take(_ context.Context, s *appliance.Settings) error {
 	if b.refuse != nil {
 		return b.refuse
 	}
+	b.found, _ = fs.Glob(os.DirFS(b.restoring), "*")
 	b.taken = append(b.taken, s)
 	return nil
 }
@@ -104,6 +111,8 @@ func serve(t *testing.T, m *bench) (*browser, <-chan error) {
 	p := &Page{Machine: m, address: func() netip.Addr { return m.address }, Found: func(_ context.Context, s *appliance.Settings, address string) ([]byte, error) {
 		return []byte("keys of " + s.Name + " at " + address), nil
 	}}
+	m.restoring = filepath.Join(t.TempDir(), "restore")
+	p.Restoring = m.restoring
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Serve(ctx, l) }()

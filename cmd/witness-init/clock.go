@@ -90,6 +90,7 @@ func (c *clock) first(ctx context.Context) {
 		return // good enough for certificates; run corrects it in a moment
 	}
 	say("the clock says %s, which is long gone: it goes on from %s", now.UTC().Format(time.DateOnly), floor.UTC().Format(time.DateTime))
+	guessed.Store(true)
 	if err := setClock(floor); err != nil {
 		say("clock: %v", err)
 	}

@@ -110,6 +110,9 @@ func run(ctx context.Context) (*guard, error) {
 
 // bringUp makes the machine a witness, and returns when it ends.
 func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
+	if err := undoRestore(); err != nil {
+		return err
+	}
 	set, told := takeSettings(drivers)
 	if len(told.Faults) > 0 {
 		say("settings: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
@@ -125,6 +128,7 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	if err != nil {
 		return ended(ctx, err)
 	}
+	endRestore()
 	drivers.load("qemu_fw_cfg") // not with the rest: the first vote depends on it
 	giveGeneration()
 	return g.live(ctx, set, drivers)

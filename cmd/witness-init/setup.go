@@ -65,6 +65,10 @@ func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d 
 		if err := n.enroll(); err != nil || there(nodeFile) {
 			return s, err
 		}
+	} else if there(restoreDir) {
+		if n.restoreFromBoot(); there(nodeFile) {
+			return s, nil
+		}
 	}
 	say("this machine is no witness yet: its screen shows how to set it up with a browser. A file %s on its boot partition (QUORATE) does it, too", settingsFile)
 	g.proven.Store(true) // a new version can do no more here
@@ -239,6 +243,9 @@ func (n *newcomer) become(ctx context.Context, s *settings) error {
 	s.keepTime(ctx)
 	if err := s.keep(); err != nil {
 		return err
+	}
+	if s.Join == "" && there(appliance.Restoring) {
+		return s.restore(n.ctx, address)
 	}
 	if s.Join == "" {
 		return copyNode(appliance.Founded, configDir)

@@ -77,6 +77,7 @@ func (g *guard) supervise(ctx context.Context) error {
 	defer signs.Close()
 	well := make(chan struct{}, 1)
 	go g.listen(signs, well)
+	recoverAlone(ctx)
 	if err := serveQnetd(); err != nil {
 		say("corosync is not served: %v", err)
 	}

@@ -162,7 +162,9 @@ func takeBoot() error {
 	var faults []error
 	if node := in(nodeFolder); there(node) {
 		var err error
-		if !there(nodeFile) || isRevised(node, configDir) {
+		if !there(nodeFile) && there(restoreDir) {
+			err = errRestores
+		} else if !there(nodeFile) || isRevised(node, configDir) {
 			err = copyNode(node, configDir)
 		} else if !isCopied(node, configDir) {
 			err = errKnown
@@ -209,7 +211,7 @@ func forget() error {
 	for _, dir := range []string{configDir, logDir} {
 		faults = append(faults, os.RemoveAll(dir), os.Mkdir(dir, 0o700), os.Chown(dir, uid, gid))
 	}
-	for _, name := range []string{kept, restartsFile, leaseFile, seedFile, heldFile, filepath.Join(dataDir, changeFile)} {
+	for _, name := range []string{kept, restoringFile, recoverFile, restartsFile, leaseFile, seedFile, heldFile, filepath.Join(dataDir, changeFile)} {
 		if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 			faults = append(faults, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/backup"
 	"quorate/witness/identity"
 	"quorate/witness/node"
 	"quorate/witness/pki"
@@ -86,7 +88,11 @@ of the restore, also if the same backup is restored again: so the clock has to b
 			if err != nil {
 				return err
 			}
-			return restore(c.OutOrStdout(), cfg, filepath.Join(filepath.Dir(config), identityFolder), file, key, keys, by, now)
+			b, content, err := readBackup(file, key, keys)
+			if err != nil {
+				return err
+			}
+			return restore(c.OutOrStdout(), cfg, b, content, by, now)
 		},
 	}
 	clock = clockFlag(c)
@@ -98,13 +104,12 @@ of the restore, also if the same backup is restored again: so the clock has to b
 	return c
 }
 
-func restore(w io.Writer, cfg *Config, folder, file, key, keys, by string, now time.Time) error {
-	b, c, err := readBackup(file, key, keys)
-	if err != nil {
-		return err
-	}
+func restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by string, now time.Time) error {
 	if b.Cluster != cfg.Cluster {
 		return fmt.Errorf("the backup is one of the witness cluster %q, this one is called %q: correct `cluster:`, by which the witnesses know each other", b.Cluster, cfg.Cluster)
+	}
+	if err := sameAuthority(cfg, c.State.Authority()); err != nil {
+		return err
 	}
 	index, err := c.State.Beginning(now, b.Wall)
 	if err != nil {
@@ -125,13 +130,37 @@ func restore(w io.Writer, cfg *Config, folder, file, key, keys, by string, now t
 	if err := node.Plant(nodeOptions(cfg), s); err != nil {
 		return err
 	}
-	if err := certify(cfg, folder, s, c.Keys); err != nil {
+	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.Keys); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "restored state %s of %s\n", b.StateHash, made)
 	sayBegin(w, "it goes on", s)
-	fmt.Fprintf(w, "next: start witnessd here; start the others with join: true and an empty data directory; witnessctl member add NAME ADDRESS\n")
+	others := "`witnessctl member invite` for each further witness, under a name that was never used"
+	if s.Authority() == nil {
+		others = "start the others with join: true and an empty data directory; witnessctl member add NAME ADDRESS"
+	}
+	fmt.Fprintln(w, "next: start witnessd here; "+others)
 	return nil
+}
+
+// sameAuthority refuses an identity with which the witness would put another authority in the
+// place of that of the backup, or not believe it. Who names files under `tls:` means to go by those.
+func sameAuthority(cfg *Config, ca *witness.Authority) error {
+	if ca == nil || cfg.identity == nil {
+		return nil
+	}
+	folder := filepath.Dir(cfg.identity.Files().Cert)
+	same := cfg.TLS != IdentityConfig{} || slices.ContainsFunc(cfg.identity.Now().Authorities, func(c *x509.Certificate) bool {
+		return string(pki.EncodeCert(c.Raw)) == ca.Cert
+	})
+	if key, err := os.ReadFile(filepath.Join(folder, pki.AuthorityKeyFile)); same && err == nil {
+		_, err = pki.ParseAuthority([]byte(ca.Cert), key)
+		same = err == nil
+	}
+	if same {
+		return nil
+	}
+	return fmt.Errorf("%s is of another authority than the backup: with it no certificate of people and databases would be good any more. Nothing is changed; move that folder away, and restore makes a new one by the authority of the backup", folder)
 }
 
 // certify gives the witness a certificate, if it needs one and has none.

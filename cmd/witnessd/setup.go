@@ -34,10 +34,11 @@ nowhere else.`,
 			if err != nil {
 				return err
 			}
-			return (&setup.Page{Machine: firstProcess{appliance.SetupSocket}, Found: foundHere}).Serve(c.Context(), l)
+			return (&setup.Page{Machine: firstProcess{appliance.SetupSocket}, Found: foundHere, Restoring: appliance.Restoring}).Serve(c.Context(), l)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "where it listens")
+	c.AddCommand(withoutShell(restoreHereCommand(), "a file restore/"+appliance.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
 	return c
 }
 

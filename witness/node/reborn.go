@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,7 +23,8 @@ const recoveryFile = "recovery.json"
 
 // recovery is what the marker holds.
 type recovery struct {
-	Lost []string `json:"lost"`
+	Lost      []string `json:"lost"`
+	ClusterID uint64   `json:"cluster_id,omitempty"` // of the new life, from just before it is written
 }
 
 var stableTerm = []byte("CurrentTerm") // hashicorp/raft's own key
@@ -123,31 +125,31 @@ func Recover(ctx context.Context, o Options, lost []string, change func(*witness
 	return s, os.Remove(marker)
 }
 
-// interrupted says whether this is the second half of a recovery.
-func interrupted(marker string, lost []string) (bool, error) {
+// interrupted returns the recovery of which this is the second half, or nil.
+func interrupted(marker string, lost []string) (*recovery, error) {
 	raw, err := os.ReadFile(marker)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+		return nil, nil
 	}
 	var r recovery
 	if err == nil {
 		err = json.Unmarshal(raw, &r)
 	}
 	if err != nil {
-		return false, fmt.Errorf("cannot read %s, which an interrupted recovery left: %w", marker, err)
+		return nil, fmt.Errorf("cannot read %s, which an interrupted recovery left: %w", marker, err)
 	}
 	if !slices.Equal(r.Lost, lost) {
-		return false, fmt.Errorf("a recovery was interrupted that named %s as lost: name the same", strings.Join(r.Lost, ","))
+		return nil, fmt.Errorf("a recovery was interrupted that named %s as lost: name the same", strings.Join(r.Lost, ","))
 	}
-	return true, nil
+	return &r, nil
 }
 
-func (st *stores) recover(ctx context.Context, o *Options, lost []string, again bool, marker string, change func(*witness.State) (witness.Entry, error)) (*witness.State, error) {
+func (st *stores) recover(ctx context.Context, o *Options, lost []string, again *recovery, marker string, change func(*witness.State) (witness.Entry, error)) (*witness.State, error) {
 	cfg := raft.DefaultConfig()
 	cfg.LocalID, cfg.Logger = raft.ServerID(o.Name), newHCLogger(o.Log)
 	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress()))
 	m := newMachine()
-	if !again {
+	if again == nil {
 		had, err := raft.GetConfiguration(cfg, newMachine(), st.log, st.stable, st.snaps, trans)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the membership: %w", err)
@@ -155,7 +157,7 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 		if err := allNamed(had, o.Name, lost); err != nil {
 			return nil, err
 		}
-		if err := writeJSON(marker, recovery{lost}); err != nil {
+		if err := writeJSON(marker, recovery{Lost: lost}); err != nil {
 			return nil, fmt.Errorf("cannot begin: %w", err)
 		}
 	}
@@ -166,6 +168,9 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 		return nil, fmt.Errorf("cannot make a cluster of this witness alone: %w", err)
 	}
 	old := m.cur.Load().state
+	if again != nil && again.ClusterID != 0 && again.ClusterID == old.ClusterID {
+		return old, nil // only the marker was left
+	}
 	e, err := change(old)
 	if err != nil {
 		return nil, err
@@ -173,6 +178,9 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	next, res, _ := old.Apply(e)
 	if res.Err != nil {
 		return nil, res.Err
+	}
+	if err := writeJSON(marker, recovery{lost, next.ClusterID}); err != nil {
+		return nil, err
 	}
 	return next, st.plant(o, next)
 }
@@ -191,7 +199,7 @@ func allNamed(had raft.Configuration, self string, lost []string) error {
 	slices.Sort(others)
 	for _, name := range lost {
 		if !slices.Contains(others, name) {
-			return fmt.Errorf("%q is no other witness of this cluster; those are %s", name, strings.Join(others, ", "))
+			return fmt.Errorf("%q is no other witness of this cluster; those are %s", name, cmp.Or(strings.Join(others, ", "), "none, it goes on alone already"))
 		}
 	}
 	if len(forgotten) > 0 {

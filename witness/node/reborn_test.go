@@ -141,6 +141,13 @@ func TestRecoverASurvivor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// A crash at the very end: what is done is not done again.
+	if err := writeJSON(filepath.Join(o.DataDir, recoveryFile), recovery{Lost: []string{"b", "c"}, ClusterID: s.ClusterID}); err != nil {
+		t.Fatal(err)
+	}
+	if again, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err != nil || again.Hash() != s.Hash() {
+		t.Fatalf("one more life begins: %v", err)
+	}
 	n, err := Open(o)
 	if err != nil {
 		t.Fatal(err)

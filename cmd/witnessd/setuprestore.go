@@ -1,0 +1,82 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/cmd/appliance"
+	"quorate/cmd/control"
+)
+
+// restoreHereCommand is `restore` for a machine that has no configuration yet.
+func restoreHereCommand() *cobra.Command {
+	var first control.First
+	var from string
+	c := &cobra.Command{
+		Use: "restore --name NAME --address ADDRESS", Short: "Make the folder and the log of an appliance from a backup",
+		Example: "  witnessd setup restore --name w4 --address 10.0.1.11", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return restoreHere(c.OutOrStdout(), first, from) },
+	}
+	c.Flags().StringVar(&first.Name, "name", "", "name of the witness")
+	c.Flags().StringVar(&first.Address, "address", "", "its IP address")
+	c.Flags().StringVar(&first.Site, "site", "", "where it stands")
+	c.Flags().StringVar(&first.Dir, "dir", appliance.Founded, "new folder for its configuration")
+	c.Flags().StringVar(&first.Data, "data", "/var/lib/quorate", "folder of its log")
+	c.Flags().StringVar(&from, "from", appliance.Restoring, "folder with the backup and its key")
+	return c
+}
+
+func restoreHere(w io.Writer, first control.First, from string) error {
+	keys := filepath.Join(from, appliance.KeysFile)
+	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
+		keys = ""
+	}
+	b, c, err := readBackup(filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile), keys)
+	if err != nil {
+		return err
+	}
+	if c.State.Authority() == nil {
+		return errors.New("the witnesses of this backup had no authority of their own, so this machine would have no certificate: restore it with `witnessd restore` on one that has a shell")
+	}
+	first.Cluster = b.Cluster
+	file, err := first.WriteConfig()
+	if err != nil {
+		return err
+	}
+	cfg, err := readConfig(file, &Config{restoring: true})
+	if err != nil {
+		return err
+	}
+	if err := restore(w, cfg, b, c, "whoever set up "+first.Name, time.Now()); err != nil {
+		return err
+	}
+	if len(c.Files) > 0 {
+		fmt.Fprintln(w, "the old witnesses signed zones with key files of their own, which this one does not use: see docs/backup.md")
+	}
+	_, err = first.WriteConfig() // now with the hints between witnesses, whose key has come
+	return err
+}
+
+// withoutShell lets a command speak to the owner of an appliance, who starts nothing himself,
+// and gives the time in a file.
+func withoutShell(c *cobra.Command, clock string) *cobra.Command {
+	run, words := c.RunE, strings.NewReplacer("--clock", clock, "start witnessd here; ", "")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var said strings.Builder
+		out := c.OutOrStdout()
+		c.SetOut(&said)
+		if err := run(c, args); err != nil {
+			return errors.New(words.Replace(err.Error()))
+		}
+		_, err := words.WriteString(out, said.String())
+		return err
+	}
+	return c
+}

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"quorate/cmd/appliance"
+	"quorate/cmd/control"
+	"quorate/test/ports"
+	"quorate/witness"
+	"quorate/witness/backup"
+)
+
+// initialised returns the configuration that `witnessctl init` makes.
+func initialised(t *testing.T) *Config {
+	t.Helper()
+	dir := t.TempDir()
+	var said bytes.Buffer
+	args := []string{"init", "--name", "w1", "--address", "127.0.0.1", "--cluster", "lab", "--dir", dir, "--data", dir + "/data", "--client", dir + "/client", "--no-start"}
+	if control.Run(t.Context(), args, strings.NewReader(""), &said, &said) != control.ExitOK {
+		t.Fatal(&said)
+	}
+	cfg, err := LoadConfig(filepath.Join(dir, "witnessd.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+// TestRestoreKeepsTheAuthority: with another one, every certificate of people and databases would be void.
+func TestRestoreKeepsTheAuthority(t *testing.T) {
+	old, peer, from := initialised(t), ports.Addr(t), t.TempDir()
+	old.Peers["w1"], old.Peer, old.HTTP.Listen = peer, PeerConfig{Listen: peer}, "127.0.0.1:0"
+	old.Etcd.Listen, old.DNS.Listen, old.Qnetd.Listen = "", "", ""
+	private, public, err := backup.NewKey("test")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, stop := serve(t, old)
+	waitFor(t, "an authority, and a key for backups", func() bool {
+		_, err := s.Backend.Propose(t.Context(), witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}})
+		return err == nil && s.Backend.State().Authority() != nil
+	})
+	raw, err := s.Backups.Make()
+	stop()
+	file, key := filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile)
+	if err := errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, keyless := range []bool{false, true} {
+		other := initialised(t)
+		if keyless { // as after its first start
+			if err := os.Remove(filepath.Join(filepath.Dir(other.file), "identity", "ca.key")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := run(t, "", "restore", "--config", other.file, "--backup", file, "--key", key); err == nil || !strings.Contains(err.Error(), "another authority") {
+			t.Errorf("into the folder of another cluster: %v", err)
+		}
+		if left, _ := os.ReadDir(other.Data); len(left) > 0 {
+			t.Errorf("a refused restore leaves %v", left)
+		}
+	}
+	if _, err := run(t, "", "restore", "--config", old.file, "--backup", file, "--key", key); err != nil {
+		t.Errorf("into its own folder: %v", err)
+	}
+
+	dir := filepath.Join(t.TempDir(), "node")
+	out, err := run(t, "", "setup", "restore", "--name", "w4", "--address", "127.0.0.4", "--from", from, "--dir", dir, "--data", t.TempDir())
+	if err != nil || strings.Contains(out, "--") {
+		t.Fatal(out, err)
+	}
+	cfg, err := LoadConfig(filepath.Join(dir, "witnessd.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if cfg.Cluster != "lab" || cfg.Peer.Gossip == "" || !cfg.identity.Now().Authorities[0].Equal(old.identity.Now().Authorities[0]) {
+		t.Errorf("an appliance gets %+v", cfg)
+	}
+}

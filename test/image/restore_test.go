@@ -1,0 +1,271 @@
+//go:build integration
+
+package image
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/image"
+	"quorate/witness/backup"
+	"quorate/witness/httpapi"
+)
+
+// losing is a rack whose owner has a backup.
+type losing struct {
+	*rack
+	image    *image.Appliance
+	safe     map[string][]byte // the files of a restore
+	database *tls.Config
+	before   httpapi.StatusBody
+}
+
+// TestAllAreLost loses three appliances and restores them onto three new ones. Then two of these
+// are lost, and the third goes on alone. Then that one is lost, too.
+func TestAllAreLost(t *testing.T) {
+	need(t)
+	if !*full {
+		t.Skip("`make image-test` runs this one: it needs three machines at a time")
+	}
+	l := &losing{rack: newRack(t), image: appliance(t, "v9.1.0")}
+	files, folder := owned(t, "w1", "10.0.2.11")
+	l.client, l.who = folder, identity(t, folder)
+	disk, _ := flash(t, l.image, append(files, settingsAt(1, ""))...)
+	old := l.grow(l.start(1, disk), l.blank(), l.blank(), "w2", "w3")
+	l.save(old[0])
+	for _, m := range old {
+		m.cut()
+	}
+
+	disk, second, third := l.withBackup("w4"), l.blank(), l.blank()
+	began := time.Now()
+	first := l.start(1, disk)
+	first.says("restored state")
+	l.isBack(first, 2)
+	serves := time.Since(began)
+	machines := l.grow(first, second, third, "w5", "w6")
+	t.Logf("RESTORE: the first serves %.1f s after its power-on, all three vote after %.1f s", serves.Seconds(), time.Since(began).Seconds())
+	l.asDatabase(machines)
+	for _, m := range machines {
+		m.cut()
+	}
+	l.hasNoKey(disk)
+
+	l.recovers(second)
+	l.restoresAfterACut()
+	l.restoresByThePage()
+}
+
+func settingsAt(number int, more string) image.File {
+	return image.File{Path: "/appliance.yaml", Data: fmt.Appendf(nil, "address: 10.0.2.1%d/24\n%s", number, more)}
+}
+
+func (l *losing) blank() string {
+	disk, _ := flash(l.t, l.image)
+	return disk
+}
+
+func (l *losing) withBackup(name string) string {
+	files := []image.File{settingsAt(1, "name: "+name+"\n")}
+	for name, raw := range l.safe {
+		files = append(files, image.File{Path: "/restore/" + name, Data: raw})
+	}
+	disk, _ := flash(l.t, l.image, files...)
+	return disk
+}
+
+// put copies a file onto the boot partition of a machine that is off.
+func (l *losing) put(disk string, f image.File) {
+	name := filepath.Join(l.t.TempDir(), "file")
+	if err := os.WriteFile(name, f.Data, 0o600); err != nil {
+		l.t.Fatal(err)
+	}
+	command(l.t, nil, "mcopy", "-o", "-i", disk+"@@1M", name, "::"+f.Path)
+}
+
+func (l *losing) do(out any, args ...string) {
+	l.t.Helper()
+	l.until(strings.Join(args, " "), func(context.Context) error { return l.ctl(out, args...) })
+}
+
+func (l *losing) status(m *vm) (s httpapi.StatusBody) {
+	l.until("the status", func(ctx context.Context) error {
+		raw, err := m.ask(ctx, l.who, "GET", "/v1/status", "")
+		return errors.Join(err, json.Unmarshal([]byte(raw), &s))
+	})
+	return s
+}
+
+// grow lets two more machines join the first.
+func (l *losing) grow(first *vm, second, third string, names ...string) []*vm {
+	first.says("this witness leads")
+	machines := []*vm{first}
+	for i, disk := range []string{second, third} {
+		var invite httpapi.InviteAnswer
+		l.do(&invite, "member", "invite", names[i])
+		l.put(disk, settingsAt(2+i, "name: "+names[i]+"\njoin: "+invite.Token+"\n"))
+		machines = append(machines, l.start(2+i, disk))
+	}
+	l.votes(machines...)
+	return machines
+}
+
+// save declares a zone and a database with its certificate, and takes a backup.
+func (l *losing) save(m *vm) {
+	private, public, err := backup.NewKey("test")
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node: 1", "", ", node: 2", "").Replace(declared) +
+		"backup: {recipients: [" + public + "]}\n"
+	l.until("the configuration", func(ctx context.Context) error {
+		_, err := m.ask(ctx, l.who, "PUT", "/v1/config?by=test", config)
+		return err
+	})
+	dir := l.t.TempDir()
+	var keys json.RawMessage
+	l.do(new(any), "access", "grant", "patroni", "cluster:demo", "--reason", "its Patroni")
+	l.do(new(any), "cert", "issue", "patroni", "--out", dir)
+	l.do(new(any), "backup", "create", "--out", dir+"/backup")
+	l.do(&keys, "audit", "keys")
+	l.before = l.status(m)
+	raw, rerr := os.ReadFile(dir + "/backup")
+	cert, err := tls.LoadX509KeyPair(dir+"/patroni.pem", dir+"/patroni.key")
+	if err = errors.Join(err, rerr); err != nil {
+		l.t.Fatal(err)
+	}
+	l.database = &tls.Config{RootCAs: l.who.RootCAs, Certificates: []tls.Certificate{cert}}
+	l.safe = map[string][]byte{"quorate.backup": raw, "backup.key": []byte(private), "keys.json": keys}
+}
+
+func (l *losing) asDatabase(machines []*vm) {
+	r := *l.rack
+	r.who = l.database
+	r.writes(machines, fmt.Sprint("by the database at ", time.Now()))
+}
+
+// isBack wants a machine to serve alone, to the old certificates, in this life and above all that was.
+func (l *losing) isBack(m *vm, life int) {
+	l.t.Helper()
+	l.asDatabase([]*vm{m})
+	l.serves(m)
+	now := l.status(m)
+	if len(now.Members) != 1 || now.ClusterID == l.before.ClusterID || now.Index <= l.before.Index {
+		l.t.Fatalf("now: %+v\nbefore: %+v", now, l.before)
+	}
+	l.shows(l.client, m, fmt.Sprintf("goes on as %s, life %d,", now.ClusterID, life), "events")
+	l.before = now
+}
+
+// hasNoKey looks at each byte of a disk.
+func (l *losing) hasNoKey(disk string) {
+	_, secret, _ := strings.Cut(string(l.safe["backup.key"]), "AGE-SECRET-KEY-")
+	grep := exec.Command("grep", "-qzF", strings.TrimSpace(secret), disk)
+	if err := grep.Run(); grep.ProcessState.ExitCode() != 1 {
+		l.t.Errorf("the key of the backup is still on the disk: %v", err)
+	}
+	l.lacks(disk, "restore")
+}
+
+func (l *losing) lacks(disk, name string) {
+	if files := command(l.t, nil, "mdir", "-b", "-i", disk+"@@1M", "::/"); strings.Contains(files, name) {
+		l.t.Errorf("%s is still on the partition:\n%s", name, files)
+	}
+}
+
+// recovers lets w5 go on alone: not by an order that forgets somebody, through a power cut, and only once.
+func (l *losing) recovers(disk string) {
+	order := func(lost string) *vm {
+		l.put(disk, image.File{Path: "/recover.yaml", Data: []byte("witness: w5\ncluster: quorate\ni_have_lost: " + lost + "\n")})
+		return l.start(2, disk)
+	}
+	m := order("w4")
+	m.says("recover.yaml changes nothing: w6 may still live")
+	m.says("witness runs")
+	m.cut()
+	l.lacks(disk, "recover.yaml")
+
+	m = order("w4, w6")
+	m.says("will never run again")
+	m.cut()
+	l.lacks(disk, "recover.yaml")
+	m = l.start(2, disk)
+	m.says("this witness leads")
+	l.isBack(m, 3)
+	m.cut()
+
+	m = order("w4, w6")
+	m.says("recover.yaml changes nothing")
+	m.says("earlier, at ")
+	if now := l.status(m); now.ClusterID != l.before.ClusterID {
+		l.t.Errorf("it has recovered twice: %s after %s", now.ClusterID, l.before.ClusterID)
+	}
+	m.cut()
+}
+
+// restoresAfterACut cuts the power when the log is written, and the machine is about to be a witness.
+func (l *losing) restoresAfterACut() {
+	disk := l.withBackup("w7")
+	m := l.start(1, disk)
+	m.says("restored state")
+	m.cut()
+	m = l.start(1, disk)
+	m.says("this witness leads")
+	l.t.Logf("after the power cut it has begun anew: %t", strings.Contains(strings.Join(m.console(), "\n"), "restored state"))
+	l.isBack(m, 2)
+	m.cut()
+	l.hasNoKey(disk)
+}
+
+// restoresByThePage has a machine without a clock, which refuses the backup on its partition. The browser knows the time.
+func (l *losing) restoresByThePage() {
+	disk := l.withBackup("w8")
+	m := l.start(1, disk, "-rtc", "base=2001-01-01")
+	m.says("this machine does not know the time")
+	p := m.readConsole(l.t.Context())
+	send := func(method, path string, body []byte) string {
+		req, err := http.NewRequestWithContext(l.t.Context(), method, p.url+path, bytes.NewReader(body))
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		req.Header.Set("Quorate-Code", p.code)
+		res, err := p.client.Do(req)
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		defer res.Body.Close()
+		raw, _ := io.ReadAll(res.Body) // what is missing is missed below
+		return string(raw)
+	}
+	restore := func(key []byte, want string) {
+		send("PUT", "/restore/quorate.backup", l.safe["quorate.backup"])
+		send("PUT", "/restore/backup.key", key)
+		send("PUT", "/restore/clock.txt", []byte(time.Now().UTC().Format(time.RFC3339Nano)))
+		order := fmt.Appendf(nil, `{"code":%q,"restore":true,"settings":{"name":"w9","address":"10.0.2.11/24"}}`, p.code)
+		if got := send("POST", "/take", order); !strings.Contains(got, want) {
+			l.t.Fatalf("the page says %s, not %s", got, want)
+		}
+	}
+	other, _, err := backup.NewKey("other")
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	restore([]byte(other), "this key does not open the backup")
+	restore(l.safe["backup.key"], `"name":"w9"`)
+	m.says("this witness leads")
+	l.isBack(m, 2)
+	m.cut()
+	l.hasNoKey(disk)
+}
