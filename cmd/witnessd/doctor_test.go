@@ -28,9 +28,9 @@ func TestDoctorsChecksAreDocumented(t *testing.T) {
 	}
 }
 
-// ask runs the command and returns the ids of what it found, but for the speed of
+// askDoctor runs the command and returns the ids of what it found, but for the speed of
 // this disk and the clock of this machine.
-func ask(t *testing.T, config string) string {
+func askDoctor(t *testing.T, config string) string {
 	t.Helper()
 	var out bytes.Buffer
 	c := command()
@@ -68,7 +68,7 @@ func TestDoctor(t *testing.T) {
 	}
 	want := func(when, ids string) {
 		t.Helper()
-		if got := ask(t, config); got != ids {
+		if got := askDoctor(t, config); got != ids {
 			t.Errorf("%s: %q, want %q", when, got, ids)
 		}
 	}

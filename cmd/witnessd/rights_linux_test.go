@@ -51,7 +51,7 @@ func TestRightsAreListed(t *testing.T) {
 	defer stop()
 	said, _ := os.ReadFile("log")
 	want(string(said), `ERROR.*witnessd.yaml holds a secret.*chmod`, `ERROR.*node.key holds a secret`)
-	want(ask(t, "etc/witnessd.yaml"), "secret-files secret-files")
+	want(askDoctor(t, "etc/witnessd.yaml"), "secret-files secret-files")
 
 	waitFor(t, "the authority is in the state", func() bool {
 		_, err := os.Stat("etc/identity/ca.key")
