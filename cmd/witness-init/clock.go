@@ -38,7 +38,8 @@ var pool = []string{"0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "3.poo
 // clock keeps the time of the machine right. No vote depends on it; certificates do.
 type clock struct {
 	*settings
-	set bool // it was right once
+	set    bool // it was right once
+	served bool // by a time server
 }
 
 // keepTime sets the clock, and corrects it until ctx ends.
@@ -113,6 +114,13 @@ func (c *clock) run(ctx context.Context) {
 func (c *clock) ask(ctx context.Context) bool {
 	servers := c.timeServers()
 	offset, err := measure(servers)
+	c.served = c.served || err == nil
+	// Not in turns with servers, and not in place of those that somebody has named.
+	if !c.served && slices.Equal(servers, pool) {
+		if host, herr := hostOffset(floor(earliest(), time.Time{}, c.Join)); herr == nil {
+			offset, err = host, nil
+		}
+	}
 	if ctx.Err() != nil {
 		return false // there are other settings by now
 	}
