@@ -96,6 +96,9 @@ func TestRemovedNames(t *testing.T) {
 	if res.Err == nil || res.Err.Rule != "member.name" || next.Removed("c") != 7 {
 		t.Errorf("the name of a removed witness was taken again: %+v", res.Err)
 	}
+	if next, _, _ := s.Apply(witness.Entry{Index: 8, Term: 1, Cmd: witness.NodeKey{Node: "c", Public: "key"}}); next.NodePublic("c") != "" {
+		t.Error("a removed witness that still runs has published its key again")
+	}
 	if _, res, _ := s.Apply(witness.Entry{Index: 8, Term: 1, Cmd: witness.MemberCmd{Op: "add", Name: "d", Peer: "x:1"}}); res.Err != nil {
 		t.Error(res.Err)
 	}

@@ -134,6 +134,8 @@ func (a *applier) nodeKey(c NodeKey) {
 	switch {
 	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > maxKeyText || a.s.nodeKeys.Len() >= maxNodeKeys:
 		a.res.Err = errorf(CodeInvalid, "that is no key of a witness")
+	case a.s.Removed(c.Node) != 0:
+		a.res.Err = errorf(CodeConflict, "witness %s was removed", c.Node)
 	case known == c.Public:
 	case known != "":
 		a.res.Err = errorf(CodeConflict, "witness %s has published another key: a witness whose disk was lost needs a name that was never used", c.Node)

@@ -192,7 +192,7 @@ func (c *changes) end(t *change, state string) {
 	} else {
 		say("the settings are as before: %s", t.Reason)
 	}
-	if err := errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile))); err != nil {
+	if err := errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))); err != nil {
 		say("the log may not hear of that: %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"go.yaml.in/yaml/v3"
 
@@ -46,7 +47,10 @@ func give(folder, name string, raw []byte) error {
 	if err = errors.Join(err, f.Chown(uid, gid), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return root.Rename(part, name)
+	if err := root.Rename(part, name); err != nil {
+		return err
+	}
+	return flush(root.OpenFile(filepath.Dir(name), os.O_RDONLY|syscall.O_DIRECTORY, 0))
 }
 
 // readOwn reads a file that the witness can write.
@@ -125,7 +129,11 @@ func write(name string, raw []byte) error {
 	if err := os.Rename(name+".tmp", name); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(name))
+	return flush(os.Open(filepath.Dir(name)))
+}
+
+// flush makes the names in a folder outlast a power cut, and closes it.
+func flush(dir *os.File, err error) error {
 	if err != nil {
 		return err
 	}

@@ -11,8 +11,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -95,42 +93,6 @@ func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d 
 		say("network: %v", err)
 	}
 	return s, errors.Join(os.RemoveAll(appliance.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
-}
-
-// enroll joins by the token that the machine was given. If that cannot be, the page says why.
-func (n *newcomer) enroll() error {
-	s := n.known.Load()
-	err := s.enroll(n.ctx, n.drivers)
-	said := strings.TrimPrefix(refused(err), "witnessctl: ")
-	switch {
-	case errors.As(err, new(*conflict)):
-		n.giveUp("address", err.Error())
-		return nil // the token is good for the page, and for the next start
-	case said != "" && len(s.Address) > 0 && strings.Contains(said, s.Address[0].Addr().String()):
-		n.giveUp("address", "the cluster does not let this machine in: "+said)
-	case said != "":
-		n.giveUp("join", "the cluster does not let this machine in: "+said)
-	case err != nil:
-		return err
-	}
-	rest := n.known.Load().Settings
-	rest.Join = "" // it was good for once
-	return save(kept, &rest)
-}
-
-// giveUp puts a fault onto console and page. An address with one is left, and the page is where DHCP says.
-func (n *newcomer) giveUp(setting, why string) {
-	say("%s", why)
-	told, next := *n.told.Load(), &settings{Settings: n.known.Load().Settings}
-	told.Faults = append(slices.Clone(told.Faults), appliance.Fault{Setting: setting, Text: why})
-	if setting == "address" {
-		next.Address, next.Gateway = nil, nil
-		if err := clearNetwork(); err != nil {
-			say("network: %v", err)
-		}
-	}
-	n.told.Store(&told)
-	n.known.Store(next)
 }
 
 // page serves the page until that ends. An order that is under way goes on without it.
@@ -250,6 +212,9 @@ func (n *newcomer) become(ctx context.Context, s *settings) error {
 	if s.Join == "" {
 		return copyNode(appliance.Founded, configDir)
 	}
+	if err := s.reaches(ctx, address); err != nil {
+		return err
+	}
 	if err := s.tryToJoin(ctx, address); err != nil {
 		return err
 	}
@@ -258,24 +223,6 @@ func (n *newcomer) become(ctx context.Context, s *settings) error {
 		say("a token that is used up stays on the disk: %v", err)
 	}
 	return nil
-}
-
-// tryToJoin joins, or says in the end why that does not work.
-func (s *settings) tryToJoin(ctx context.Context, address netip.Addr) error {
-	for last := error(nil); ; {
-		err := s.join(ctx, address)
-		var ended *exit
-		if errors.As(err, &ended) {
-			last = errors.New(strings.TrimPrefix(ended.said, "witnessctl: "))
-			if refused(err) == "" && pause(ctx, joinWait) {
-				continue
-			}
-		}
-		if err != nil && last != nil {
-			return last
-		}
-		return err
-	}
 }
 
 // there says whether a file is there.

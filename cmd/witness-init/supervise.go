@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -26,46 +25,6 @@ const (
 	startTime  = 5 * time.Minute  // for a witness that still reads its log
 	notifyName = "@quorate/notify"
 )
-
-// enroll lets this machine join by its token. It keeps trying until the cluster refuses it
-// for good, or another machine has its address.
-func (s *settings) enroll(ctx context.Context, d *drivers) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	up, isUp := context.WithCancel(ctx)
-	defer background(ctx, func(ctx context.Context) {
-		fail(s.attend(ctx, d, never, func(address netip.Addr) {
-			say("this machine has the address %s", address)
-			s.keepTime(ctx)
-			isUp()
-		}))
-	})()
-	<-up.Done()
-	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, 20*time.Second) {
-		say("joins the cluster as %s", s.Name)
-		err := s.join(ctx, s.uplink.Load().Address[0].Addr())
-		if err == nil || refused(err) != "" {
-			return err
-		}
-		say("it has not joined, and tries again in %s: %v", wait, err)
-		pause(ctx, wait)
-	}
-	return context.Cause(ctx)
-}
-
-func never() bool { return false }
-
-// join gets this machine its identity and its configuration.
-func (s *settings) join(ctx context.Context, address netip.Addr) error {
-	if err := forgetAttempt(configDir); err != nil {
-		return err
-	}
-	args := []string{"/bin/witnessctl", "join", s.Join, "--name", s.Name, "--address", address.String(), "--dir", etcDir, "--data", varDir, "--no-start"}
-	if s.Site != "" {
-		args = append(args, "--site", s.Site)
-	}
-	return call(ctx, args...)
-}
 
 // supervise keeps witnessd running until ctx ends. A witness that ends, or no
 // longer says that it is well, is started again.

@@ -24,11 +24,13 @@ import (
 	"quorate/witness"
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
+	"quorate/witness/node"
 )
 
 const (
 	driftMethod = "drift.report" // the internal call
 	driftEvery  = time.Minute
+	driftBack   = 5 * time.Second // until a witness that is back is not called silent any more
 	driftWait   = 3 * time.Second
 	driftFresh  = time.Second // a report is as good as a new one: it runs a program
 )
@@ -58,14 +60,28 @@ func newDrifter(b *backend, cfg *Config, under *machine, away *strangers, reg pr
 
 // Run compares until ctx ends.
 func (d *drifter) Run(ctx context.Context) error {
-	for {
+	tick := time.NewTicker(driftBack)
+	defer tick.Stop()
+	for last := time.Now(); ; {
 		select {
-		case <-time.After(driftEvery):
-			d.Look(ctx)
+		case now := <-tick.C:
+			if now.Sub(last) >= driftEvery || d.back() {
+				last = now
+				d.Look(ctx)
+			}
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// back says whether a witness is heard that gave no report the last time.
+func (d *drifter) back() bool {
+	return slices.ContainsFunc(d.Found(), func(f drift.Difference) bool {
+		return f.ID == "drift.silent" && slices.ContainsFunc(d.node.Members(), func(m node.Member) bool {
+			return slices.Contains(f.Nodes, m.Name) && time.Since(m.Heard) < driftBack
+		})
+	})
 }
 
 // Found returns what the last look has found.

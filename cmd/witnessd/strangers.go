@@ -106,7 +106,7 @@ func (s *strangers) refuseJoin(from string, err error) {
 
 func (s *strangers) note(port, reason, from string) {
 	s.count.WithLabelValues(port, reason).Inc()
-	if g := s.gate.Load(); g != nil {
+	if g := s.gate.Load(); g != nil && reason != pki.HungUp {
 		g.Stranger(port, reason, from)
 	}
 }

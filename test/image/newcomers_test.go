@@ -84,7 +84,7 @@ func (o *office) newcomers() {
 	both("has ended")
 	o.restart(4, "", seed(invite(""))...)
 	o.shows(4, "which is long gone")
-	o.looks("member list", `w4 .*10.0.2.14`)
+	o.shows(1, "witness w4 at 10.0.2.14:7400 is taken in")
 
 	// It dies at once, and the next one sits on the address of the third when that comes back.
 	o.plug(4, "address: 10.0.2.13/24\n")

@@ -38,6 +38,9 @@ func TestYear(t *testing.T) {
 			o.looks("status", allVote)
 			o.seen = nil
 			o.undisturbed(scene.play)
+			if events := o.run("events"); strings.Contains(events, "peer: ") {
+				o.t.Errorf("witnesses take each other for strangers:\n%s", events)
+			}
 		}
 	}
 }
@@ -128,7 +131,7 @@ func (o *office) visit() {
 	o.types("appliance set w3 address=10.0.2.13/24", "is well, and keeps")
 	o.restart(3, "ntp: 10.0.2.99\n")
 	o.looks("events", "somebody has written to its disk: ntp 10.0.2.99 instead of 10.0.2.100")
-	o.looks("appliance show w3", `address +10.0.2.13/24\n`)
+	o.looks("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`) // and the power cut has undone nothing
 	o.looks("doctor", `w3: its time servers \(10.0.2.99\) are of no use`)
 }
 

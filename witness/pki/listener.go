@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -101,6 +102,10 @@ func (l *Listener) Close() error {
 	return err
 }
 
+// HungUp is the [Reason] of who went away without a word: a witness that did not wait for one that
+// starts, or the check of a load balancer. Nobody was refused.
+const HungUp = "hung up"
+
 // Reason says in a few words, of which there are few, why a handshake failed.
 func Reason(err error) string {
 	var unknown x509.UnknownAuthorityError
@@ -129,6 +134,8 @@ func Reason(err error) string {
 		return "silence"
 	case strings.Contains(err.Error(), "didn't provide a certificate"): // an error without a type
 		return "no certificate"
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return HungUp
 	}
 	return "bad protocol"
 }
