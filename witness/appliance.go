@@ -3,6 +3,7 @@ package witness
 import (
 	"cmp"
 	"strings"
+	"time"
 )
 
 // MachineSettings records what became of a change of settings on a witness that is an
@@ -13,6 +14,15 @@ type MachineSettings struct {
 	Change string `json:"change"` // what is different, in words
 	By     string `json:"by,omitempty"`
 	Reason string `json:"reason,omitempty"` // why it was undone
+	// Risk is for how long a change that is tried can cut the witness off. Only one at a time may.
+	Risk Time `json:"risk,omitempty"`
+}
+
+// RiskyChange is settings on trial with which a witness may be away, until a time of the cluster clock.
+type RiskyChange struct {
+	Node   string `json:"node"`
+	Change string `json:"change"`
+	Until  Time   `json:"until"`
 }
 
 func (MachineSettings) kind() string { return "machine-settings" }
@@ -35,6 +45,15 @@ func (a *applier) machineSettings(c MachineSettings) {
 		return
 	}
 	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxNote)], "") }
+	switch r := a.s.Risky; {
+	case c.Risk > 0 && r != nil && r.Node != c.Node && a.s.Now < r.Until:
+		a.res.Err = refusedf("settings.spare", "witness %s tries %s, and two cannot be spared: wait until that is kept or undone", r.Node, r.Change)
+		return
+	case c.Risk > 0:
+		a.s.Risky = &RiskyChange{short(c.Node), cut(c.Change), a.s.Now + min(c.Risk, time.Hour)}
+	case r != nil && r.Node == c.Node && r.Change == cut(c.Change):
+		a.s.Risky = nil
+	}
 	text := "witness " + short(c.Node) + " " + step.text + ": " + cmp.Or(cut(c.Change), "?")
 	if c.Reason != "" {
 		text += " (" + cut(c.Reason) + ")"

@@ -27,11 +27,12 @@ type Gap struct {
 
 func (Attendance) kind() string { return "attendance" }
 
-// rollCall is the part of the state that Attendance changes.
+// rollCall is the part of the state that says which witnesses are away.
 type rollCall struct {
 	Silent   []SilentWitness `json:"silent_witnesses,omitempty"` // replaced, never changed
 	Majority Time            `json:"majority,omitempty"`         // end of the last Gap
 	Blackout *Blackout       `json:"blackout,omitempty"`         // the last one
+	Risky    *RiskyChange    `json:"risky_change,omitempty"`     // replaced, never changed
 }
 
 // SilentWitness is a witness that does not answer.

@@ -106,6 +106,9 @@ func FaultsOf(err error) (f Faults) {
 	return f
 }
 
+// Line words an error in one line, as events and answers of the API have it.
+func Line(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
+
 // Err returns nil if there are none.
 func (f Faults) Err() error {
 	if len(f) == 0 {
@@ -243,7 +246,7 @@ func (s *Settings) check(before Faults) Faults {
 	for _, g := range s.Gateway {
 		if s.Has(g) {
 			add("gateway", "%s is the address of this machine; write that of the router", g)
-		} else if g.Is4() && len(s.Address) > 0 && !s.OnLink(g) { // nobody could reach the machine to mend it
+		} else if (g.Is4() || !g.IsLinkLocalUnicast()) && len(s.Address) > 0 && !s.OnLink(g) { // nobody could reach the machine to mend it
 			add("gateway", "%s lies in no network of address, so it cannot be reached", g)
 		}
 	}

@@ -23,6 +23,7 @@ func clearNetwork() error {
 		return err
 	}
 	resolve("bond")
+	resolve("second address")
 	var faults []error
 	for _, l := range links {
 		if l.Type() == "bond" || l.Type() == "vlan" {

@@ -33,13 +33,11 @@ func (s *settings) attend(ctx context.Context, d *drivers, cutOff func() bool, u
 		if err == nil {
 			now := s.uplink.Load()
 			for _, p := range now.Address {
-				s.work.Go(func() {
-					if err := s.defend(round, now.link, p); errors.As(err, new(*conflict)) {
-						end(err)
-					} else if err != nil {
-						say("nobody listens for a double of %s: %v", p.Addr(), err)
-					}
-				})
+				if n, err := listenToNeighbours(now.link, p.Addr()); err != nil {
+					say("nobody listens for a double of %s: %v", p.Addr(), err)
+				} else {
+					s.work.Go(func() { end(s.defend(round, n, p)) })
+				}
 			}
 			up(address)
 			end(s.watch(round, cutOff))

@@ -86,6 +86,9 @@ func (c *changes) show() hw.Settings {
 
 // revise returns the settings of a witness with what its owner names. given is what DHCP has told.
 func revise(s, given *appliance.Settings, named map[string]string) (*appliance.Settings, error) {
+	if _, both := named["address"]; !both && named["gateway"] != "" && len(s.Address) == 0 && given != nil {
+		named["address"] = given.Texts()["address"] // DHCP tells both, or none
+	}
 	next, err := s.Merge(named)
 	if next == nil {
 		return nil, err
@@ -153,7 +156,7 @@ func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.State == hw.TrialTried {
-		t.Reason = cmp.Or(c.machine.works(ctx, &t.Before), errors.New("nobody has reached the witness and found it well in time")).Error()
+		t.Reason = appliance.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("nobody has reached the witness and found it well in time")))
 		c.machine.use(&t.Before, t.Was)
 		c.end(t, hw.TrialReturned)
 	}
@@ -178,7 +181,7 @@ func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
 		err = save(filepath.Join(c.dir, settingsFile), &t.After)
 	}
 	if err != nil {
-		t.Reason = err.Error()
+		t.Reason = appliance.Line(err)
 	} else {
 		c.kept, t.Reason = t.After, ""
 		c.end(t, hw.TrialKept)

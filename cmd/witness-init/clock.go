@@ -83,10 +83,15 @@ func floor(built, written time.Time, token string) time.Time {
 	return slices.MaxFunc(times, time.Time.Compare)
 }
 
+// atStart is the one look at the log: later, a time server may have said that it was written in the future.
+var atStart sync.Once
+
 // first sets the clock before the witness needs it. A machine without a battery
 // clock begins at 1970, or at the last time that its kernel knows.
 func (c *clock) first(ctx context.Context) {
-	floor, now := floor(earliest(), lastWrite(logDir, earliest().AddDate(longestUse, 0, 0)), c.Join), time.Now()
+	var written time.Time
+	atStart.Do(func() { written = lastWrite(logDir, earliest().AddDate(longestUse, 0, 0)) })
+	floor, now := floor(earliest(), written, c.Join), time.Now()
 	if !now.Before(floor.Add(-time.Minute)) { // a battery clock has whole seconds, and errors
 		return // good enough for certificates; run corrects it in a moment
 	}
@@ -103,8 +108,13 @@ func (c *clock) first(ctx context.Context) {
 
 // run corrects the clock until ctx ends.
 func (c *clock) run(ctx context.Context) {
-	for next := time.Duration(0); pause(ctx, next); {
-		if next = askEvery; !c.ask(ctx) {
+	for next, began := time.Duration(0), time.Now(); pause(ctx, next); {
+		switch {
+		case c.ask(ctx):
+			next = askEvery
+		case time.Since(began) < blockedTime:
+			next = askTime
+		default:
 			next = time.Minute
 		}
 	}

@@ -26,6 +26,7 @@ const (
 	blockedTime = 35 * time.Second       // for which a port of a switch may pass nothing, IEEE 802.1D
 	defendEvery = 10 * time.Second
 	probe6Every = time.Minute      // what a double says with IPv6 does not go to everybody
+	yieldTime   = time.Minute      // for who has asked for an address to take it
 	doubleTime  = 10 * time.Minute // until one that is not heard any more is forgotten
 )
 
@@ -88,26 +89,30 @@ func (s *settings) acquire(ctx context.Context, link netlink.Link, p netip.Prefi
 }
 
 // isProxy says whether a machine answers for every address, as the networks of some clouds do.
+// Some of those that are asked for may be real neighbours, or no address of a machine.
 func (n *neighbours) isProxy(ctx context.Context, p netip.Prefix, by net.HardwareAddr) bool {
-	for _, flip := range []byte{0x55, 0xaa} {
+	const enough = 3
+	open, answered := map[netip.Addr]bool{}, 0
+	for _, flip := range []byte{0x29, 0x52, 0x7b, 0x94, 0xbd, 0xc6, 0xef} { // different in their last three bits
 		other := p.Addr().AsSlice()
-		other[len(other)-1] ^= flip & byte(1<<min(8, max(2, p.Addr().BitLen()-p.Bits()))-1)
-		if a, _ := netip.AddrFromSlice(other); !bytes.Equal(n.whoHas(ctx, netip.Addr{}, a), by) {
-			return false
-		}
+		other[len(other)-1] ^= flip & byte(int(1)<<min(8, max(3, p.Addr().BitLen()-p.Bits()))-1)
+		a, _ := netip.AddrFromSlice(other)
+		open[a] = true
+		_ = n.ask(netip.Addr{}, a) // then it is none
 	}
-	return true
+	return n.hear(ctx, 2*probeWait, func(c claim) bool {
+		if open[c.address] && bytes.Equal(c.by, by) {
+			open[c.address], answered = false, answered+1
+		}
+		return answered == enough
+	})
 }
 
 // defend announces an address, and listens for a double until ctx ends. A witness keeps the address
 // and tells its owner, RFC 5227, 2.4 (c). A new machine returns a *conflict: it gives way, also to
 // who only asks, since that may be a witness that comes back.
-func (s *settings) defend(ctx context.Context, link netlink.Link, p netip.Prefix) error {
+func (s *settings) defend(ctx context.Context, n *neighbours, p netip.Prefix) error {
 	a := p.Addr()
-	n, err := listenToNeighbours(link, a)
-	if err != nil {
-		return err
-	}
 	defer n.Close()
 	defer context.AfterFunc(ctx, func() { _ = n.Close() })()
 	subject := map[bool]string{false: "double " + a.String(), true: "wanted " + a.String()}
@@ -144,6 +149,7 @@ func (s *settings) defend(ctx context.Context, link netlink.Link, p netip.Prefix
 			proxy = found.by
 		case !witness:
 			s.yielded.Store(found)
+			time.AfterFunc(yieldTime, func() { s.yielded.CompareAndSwap(found, nil) })
 			return found
 		case found.probe:
 			report(subject[true], hw.Trouble{

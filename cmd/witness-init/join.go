@@ -25,7 +25,7 @@ func (n *newcomer) enroll() error {
 	case errors.As(err, new(*conflict)):
 		n.giveUp("address", err.Error())
 		return nil // the token is good for the page, and for the next start
-	case said != "" && len(s.Address) > 0 && strings.Contains(said, s.Address[0].Addr().String()):
+	case len(s.Address) > 0 && strings.Contains(said, "rule join.address:"):
 		n.giveUp("address", "the cluster does not let this machine in: "+said)
 	case said != "":
 		n.giveUp("join", "the cluster does not let this machine in: "+said)

@@ -25,9 +25,9 @@ import (
 // is the appliance, with a cable from eth0 to the port p0, and eth1 without one.
 type lan struct {
 	*testing.T
-	other  *room
-	cutOff atomic.Bool
-	ended  chan error
+	other           *room
+	cutOff, listens atomic.Bool
+	ended           chan error
 }
 
 const otherMAC, ownMAC = "02:00:00:00:00:01", "02:00:00:00:00:10"
@@ -100,7 +100,7 @@ func (l *lan) start(known, text string) *settings {
 	s, err := parseSettings([]byte("{name: w2, " + text + "}"))
 	l.must(err)
 	l.Cleanup(background(l.Context(), func(ctx context.Context) {
-		l.ended <- s.attend(ctx, parseDrivers(""), l.cutOff.Load, func(netip.Addr) {})
+		l.ended <- s.attend(ctx, parseDrivers(""), l.cutOff.Load, func(netip.Addr) { l.listens.Store(true) })
 	}))
 	return s
 }

@@ -56,7 +56,7 @@ func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) 
 			if addr, err = s.address(ctx, link); err == nil {
 				return addr, nil
 			}
-			if !errors.As(err, new(*conflict)) {
+			if len(s.Address) == 0 && !errors.As(err, new(*conflict)) {
 				s.port = nextPort(s.port) // this cable may lead elsewhere
 			}
 		}
@@ -102,12 +102,23 @@ func (s *settings) configure(ctx context.Context, link netlink.Link, with *appli
 	if slices.ContainsFunc(have, func(h netlink.Addr) bool { return h.IP.IsGlobalUnicast() }) {
 		near = nil // the port is open
 	}
-	for _, a := range with.Address {
+	config, _ := readOwn(configDir, nodeName) // a new machine has none
+	wanted, needed := with.Address, addressWith(with, listenOf(config))
+	with = new(*with)
+	with.Address = nil
+	for _, a := range wanted {
+		var err error
 		if !slices.ContainsFunc(have, func(h netlink.Addr) bool { return h.IP.Equal(a.Addr().AsSlice()) && h.Flags&unix.IFA_F_TENTATIVE == 0 }) {
-			if err := s.acquire(ctx, link, a, near); err != nil {
-				return netip.Addr{}, err
-			}
-			near = nil
+			err, near = s.acquire(ctx, link, a, near), nil
+		}
+		switch {
+		case err == nil:
+			with.Address = append(with.Address, a)
+		case needed.IsValid() && a.Addr() != needed && errors.As(err, new(*conflict)): // that must not cost the vote
+			report("second address", hw.Trouble{Text: err.Error(), Do: "it goes on without that one; set `address`"})
+			with.Gateway = slices.DeleteFunc(slices.Clone(with.Gateway), func(g netip.Addr) bool { return a.Contains(g) && !a.Contains(needed) })
+		default:
+			return netip.Addr{}, err
 		}
 	}
 	for _, a := range with.Address {

@@ -187,7 +187,11 @@ var guessed atomic.Bool
 // on from it. A time server counts first, then the later of battery clock and what the owner has given.
 func trustClock(ctx context.Context, given, where string) error {
 	const look = 100 * time.Millisecond
-	for range (askTime + time.Second) / look {
+	wait := askTime + time.Second
+	if given = strings.TrimSpace(given); given == "" && guessed.Load() {
+		wait += blockedTime // a refusal costs a visit
+	}
+	for range wait / look {
 		if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state != unix.TIME_ERROR {
 			return nil
 		}
@@ -195,7 +199,7 @@ func trustClock(ctx context.Context, given, where string) error {
 			return context.Cause(ctx)
 		}
 	}
-	if given = strings.TrimSpace(given); given == "" {
+	if given == "" {
 		if guessed.Load() {
 			return fmt.Errorf("this machine does not know the time, from which all epochs go on: name a time server with `ntp`, or give the time with %s", where)
 		}
@@ -204,6 +208,9 @@ func trustClock(ctx context.Context, given, where string) error {
 	now, err := time.Parse(time.RFC3339, given)
 	if err != nil {
 		return fmt.Errorf("%s needs a time such as 2026-12-24T18:00:00Z", where)
+	}
+	if guessed.Load() && now.Before(earliest()) {
+		return fmt.Errorf("%s says %s, when this version was not made yet: write the time of now", where, given)
 	}
 	if time.Until(now) <= 0 {
 		return nil

@@ -65,7 +65,8 @@ func (r *running) use(next *appliance.Settings, address netip.Addr) {
 	r.set = s
 	r.guard.patience.Store(int64(s.Patience / time.Second))
 	r.endNetwork()
-	if old == nil || old.Differs(next, appliance.Wiring...) {
+	rewired := old == nil || old.Differs(next, appliance.Wiring...)
+	if rewired {
 		r.rewire(old != nil, address)
 	} else {
 		s.port = old.port
@@ -84,7 +85,7 @@ func (r *running) use(next *appliance.Settings, address netip.Addr) {
 			r.fail(err)
 		}
 	})
-	if old == nil || old.Differs(next, "syslog") || old.Differs(next, appliance.Wiring...) {
+	if rewired || old.Differs(next, "syslog") {
 		r.endSyslog()
 		r.endSyslog = background(context.WithoutCancel(r.ctx), when(up, func(ctx context.Context) { s.forward(ctx, r.console) }))
 	}

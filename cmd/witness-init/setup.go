@@ -52,7 +52,7 @@ type newcomer struct {
 func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d *drivers) (*settings, error) {
 	if there(nodeFile) {
 		if len(told.Faults) > 0 {
-			report("file", hw.Trouble{Text: "what is on its partition QUORATE was not taken: " + told.Faults.Error(), Do: "mend or remove it there"})
+			report("file", hw.Trouble{Text: "what is on its partition QUORATE was not taken: " + appliance.Line(told.Faults), Do: "mend or remove it there"})
 		}
 		return s, nil
 	}

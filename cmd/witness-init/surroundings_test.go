@@ -26,13 +26,13 @@ func TestDoubleAddress(t *testing.T) {
 		})
 		inLAN(t, family+" is left to who comes back", func(l *lan) {
 			l.start("", fixed)
-			l.until(has, kernel)
+			l.until("true", func() string { return fmt.Sprint(l.listens.Load()) })
 			l.sh(c.asks)
 			l.givesUp("asks for the address " + own)
 		})
 		inLAN(t, family+" is defended by a witness", func(l *lan) {
 			l.start(own, fixed)
-			l.until(has, kernel)
+			l.until("true", func() string { return fmt.Sprint(l.listens.Load()) })
 			l.sh(c.asks)
 			l.until("the machine "+otherMAC+" wants the address "+own+", which w2 ("+ownMAC+") has", told)
 			l.sh("ip addr flush dev sw0 to " + own + ";" + c.takes)
@@ -48,6 +48,11 @@ func TestDoubleAddress(t *testing.T) {
 		l.sh("ip addr flush dev sw0")
 		l.until("[eth0 10.9.0.1]", kernel)
 		l.until("[]", told)
+	})
+	inLAN(t, "a second address costs no vote", func(l *lan) {
+		l.start("10.9.0.7", `address: ["fd00::1/64", 10.9.0.7/24], gateway: ["fd00::2", 10.9.0.1]`)
+		l.until("[eth0 10.9.0.7 via 10.9.0.1]", kernel)
+		l.until("has the address fd00::1", told)
 	})
 	inLAN(t, "a network that answers for everybody", func(l *lan) {
 		l.sh("ip link set lo up; ip route add local 10.9.0.0/24 dev sw0")

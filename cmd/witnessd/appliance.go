@@ -49,7 +49,7 @@ func ask[T any](ctx context.Context, p firstProcess, order, text string) (out *T
 // refusedBy gives a refusal of the first process the rule under which the API tells it.
 func refusedBy(rule string, err error) error {
 	if errors.As(err, new(appliance.Refusal)) {
-		return &witness.Error{Code: witness.CodeRefused, Rule: rule, Msg: err.Error()}
+		return &witness.Error{Code: witness.CodeRefused, Rule: rule, Msg: appliance.Line(err)}
 	}
 	return err
 }

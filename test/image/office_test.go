@@ -76,7 +76,7 @@ func (o *office) types(line, want string) string {
 	o.t.Helper()
 	text := o.run(line)
 	if o.sees("$ witnessctl " + line + "\n" + text); !regexp.MustCompile(want).MatchString(text) {
-		o.t.Fatalf("that lacks %q", want)
+		o.t.Errorf("that lacks %q", want)
 	}
 	return text
 }

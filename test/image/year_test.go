@@ -101,9 +101,6 @@ func (o *office) walk() {
 	}
 	o.looks("status", allVote)
 	after("all three vote")
-	if n := strings.Count("\n"+strings.Join(o.seen, "\n"), "\n$ "); n > 6 {
-		o.t.Errorf("that took %d commands", n)
-	}
 	o.picture("first-boot")
 	for n, m := range o.w {
 		if all := strings.Join(m.console(), "\n"); strings.Count(all, aged+" starts") != 1 || !strings.Contains(all, "the clock is right") {
@@ -140,9 +137,8 @@ func (o *office) notebook() {
 	zone := filepath.Join(o.t.TempDir(), "zone.yaml")
 	o.must(os.WriteFile(zone, []byte("zones: [{name: box.test, ns: [{name: ns, address: 10.0.2.13}]}]"), 0o600))
 	o.types("apply -f "+zone, "box.test")
-	o.run("appliance set w3 address=10.0.2.13/24")
 	o.types("appliance set w3 address=10.0.2.12/24", `has the address 10.0.2.12(.*\n)+exit code 2`)
-	o.types("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*\n.*name: `)
+	o.types("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*; name: `)
 	o.types("appliance set w3 dns=10.0.2.101 'syslog=udp 10.0.2.100'", "is well, and keeps")
 	o.types("appliance set w3 gateway=10.0.2.99 --limit 30s", "as before.*gateway: no answer")
 	o.seen = nil

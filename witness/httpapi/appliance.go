@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -102,6 +103,9 @@ func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial,
 		return plan, nil
 	}
 	news := witness.MachineSettings{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
+	if plan.Risky {
+		news.Risk = time.Duration(plan.Limit)*time.Second + time.Minute // and for the way back
+	}
 	if _, err := a.propose(ctx, news); err != nil {
 		return nil, err
 	}
@@ -113,7 +117,7 @@ func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial,
 	c.DryRun = false
 	t, err := a.opts.Appliance.Change(ctx, c)
 	if err != nil {
-		news.Step, news.Reason = hw.TrialReturned, err.Error()
+		news.Step, news.Reason, news.Risk = hw.TrialReturned, err.Error(), 0
 		_, _ = a.propose(ctx, news) // whoever asked hears it anyway
 	}
 	return t, err
@@ -129,7 +133,27 @@ func (a *API) confirmSettings(ctx context.Context, in *TrialOrder) (*hw.Trial, e
 			return t, nil
 		}
 	}
-	return a.opts.Appliance.Confirm(ctx, in.ID)
+	t, err := a.opts.Appliance.Confirm(ctx, in.ID)
+	if err == nil && t.Risky && t.State != hw.TrialTried {
+		a.awaitOutcome(ctx)
+	}
+	return t, err
+}
+
+// awaitOutcome gives the news of the machine some time to get into the log, so that the next witness can be changed at once.
+func (a *API) awaitOutcome(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for ctx.Err() == nil {
+		changed := a.b.Changed()
+		if r := a.b.State().Risky; r == nil || r.Node != a.b.Node().Name {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // unwell says why the witness cannot be relied on with the settings of a trial, or "".
@@ -140,7 +164,7 @@ func (a *API) unwell(ctx context.Context, t *hw.Trial, force bool) string {
 		return "it hears no majority of the witnesses"
 	case t.Address != "" && n.memberAt(t.Address) != n.Name:
 		return "the others do not know it by " + t.Address + " yet"
-	case t.Risky && !force && n.away() != "":
+	case t.Risky && t.Address == "" && !force && n.away() != "": // a move could not be undone without that one
 		return "it does not hear " + n.away()
 	}
 	return ""
