@@ -79,6 +79,9 @@ func serve4(t *testing.T, card string, deaf int64) (*server4.Server, error) {
 // TestStartWithoutDHCP: the power was cut, and the DHCP server runs on a machine that waits for
 // the vote of this one.
 func TestStartWithoutDHCP(t *testing.T) {
+	if isolate(t) == "" {
+		return
+	}
 	const want = "10.9.0.77"
 	_, machine, card, server := lan4(t, 0, "peer: {listen: \""+want+":7400\"}", 0)
 	for _, start := range []string{"with the server", "without it"} {
@@ -107,6 +110,9 @@ func TestStartWithoutDHCP(t *testing.T) {
 // TestNewMachineBehindASlowSwitch: nothing that it said in its first seconds was heard, and
 // then a router answered before the DHCP server was asked again.
 func TestNewMachineBehindASlowSwitch(t *testing.T) {
+	if isolate(t) == "" {
+		return
+	}
 	for i, c := range []struct {
 		deaf int64
 		want string

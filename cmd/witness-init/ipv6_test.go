@@ -163,6 +163,9 @@ func serve6(t *testing.T, card string, lease net.IP) error {
 
 // TestNetworkWithIPv6Only has a router and a DHCPv6 server at the other end of a cable.
 func TestNetworkWithIPv6Only(t *testing.T) {
+	if isolate(t) == "" {
+		return
+	}
 	prefix := netip.MustParseAddr("fd00:1::")
 	own, leased := netip.MustParseAddr("fd00:1::ff:fe00:2"), netip.MustParseAddr("fd00:1::77")
 	for i, c := range []struct {

@@ -32,18 +32,26 @@ type lan struct {
 
 const otherMAC, ownMAC = "02:00:00:00:00:01", "02:00:00:00:00:10"
 
-// inLAN runs a scene in a process of its own, with its own network and root folder.
+// isolate runs a test again, in a process with a network of its own: what is started in the background
+// knows nothing of rooms. There it returns an empty folder; here "", when the test is over.
+func isolate(t *testing.T) (folder string) {
+	if folder = os.Getenv("QUORATE_LAN"); folder == "" {
+		t.Parallel()
+		c := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
+		c.Env, c.SysProcAttr = append(os.Environ(), "QUORATE_LAN="+t.TempDir()), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+		out, err := c.CombinedOutput()
+		if t.Logf("%s", out); err != nil {
+			t.Error(err)
+		}
+	}
+	return folder
+}
+
+// inLAN runs a scene with its own network and root folder.
 func inLAN(t *testing.T, name string, scene func(*lan)) {
 	t.Run(name, func(t *testing.T) {
-		root := os.Getenv("QUORATE_LAN")
+		root := isolate(t)
 		if root == "" {
-			t.Parallel()
-			c := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-			c.Env, c.SysProcAttr = append(os.Environ(), "QUORATE_LAN="+t.TempDir()), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-			out, err := c.CombinedOutput()
-			if t.Logf("%s", out); err != nil {
-				t.Error(err)
-			}
 			return
 		}
 		l := &lan{T: t, other: roomAt(t, "/"), ended: make(chan error, 1)}

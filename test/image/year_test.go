@@ -5,6 +5,7 @@ package image
 import (
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,6 +16,7 @@ import (
 	settings "quorate/cmd/appliance"
 	"quorate/image"
 	"quorate/test/lab"
+	"quorate/test/ports"
 )
 
 var scenes = flag.String("scenes", "", "pattern for those of TestYear that follow the walk")
@@ -123,13 +125,22 @@ func (o *office) double() {
 	o.looks("status", said)
 }
 
-// visit changes the time server by a file.
+// visit changes the time server by a file, and puts the cable into the other port.
 func (o *office) visit() {
 	o.types("appliance set w3 address=10.0.2.13/24", "is well, and keeps")
-	o.restart(3, "ntp: 10.0.2.99\n")
+	qmp := ports.Addr(o.t)
+	o.restart(3, "ntp: 10.0.2.99\n", "-qmp", "tcp:"+qmp+",server=on,wait=off", "-netdev", "hubport,id=spare,hubid=0", "-device", "virtio-net-pci,netdev=spare,romfile=,mac="+card(9).String())
+	o.shows(3, "earlier, at ")
 	o.looks("events", "somebody has written to its disk: ntp 10.0.2.99 instead of 10.0.2.100")
 	o.looks("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`) // and the power cut has undone nothing
 	o.looks("doctor", `w3: its time servers \(10.0.2.99\) are of no use`)
+	c, err := net.Dial("tcp", qmp)
+	o.must(err)
+	defer c.Close()
+	_, err = fmt.Fprint(c, `{"execute":"qmp_capabilities"}{"execute":"set_link","arguments":{"name":"virtio-net-pci.0","up":false}}`)
+	o.must(err)
+	o.shows(3, "eth0 has no cable, and eth1 has one")
+	o.looks("appliance show w3", "interface +eth1")
 }
 
 // notebook changes a running witness, rightly and wrongly.
