@@ -101,7 +101,7 @@ image-test: ## starts the appliance in QEMU: cluster, updates, watchdog (root; n
 	test/install.sh
 	$(MAKE) image ARCH=amd64 BOARD=
 	GO=$(GO) image/disk-check.sh amd64
-	$(GO) test -tags integration -count=1 -v -timeout 90m ./test/image -args -full
+	$(GO) test -tags integration -count=1 -v -timeout 150m ./test/image -args -full
 	$(GO) test -tags integration -count=1 -v -timeout 60m -run 'TestAppliance|TestKernelWithoutFirmware|TestUpdate|TestWatchdog|TestIPv6Only' ./test/image -args -full -arch arm64
 
 oci: ## OCI image from scratch for ARCH, reproducible

@@ -21,6 +21,7 @@ func TestMerge(t *testing.T) {
 		"address: 10.0.3.12/24":   "gateway: 10.0.2.1 lies in no network of address, so it cannot be reached",
 		"address: 10.0.2.255/24":  "address: 10.0.2.255 is no address of a single machine in a network",
 		"address: 10.0.2.1/24":    "gateway: 10.0.2.1 is the address of this machine; write that of the router",
+		"address: 10.0.2.21":      `address: "10.0.2.21" is not an address with its network, such as 10.0.2.11/24`,
 		"npt:":                    "npt: there is no such setting",
 		"ntp: a\nntp: b":          "ntp: it is there twice",
 		"address: {ip: 10.0.2.3}": "address: write one value behind it, or several with commas",

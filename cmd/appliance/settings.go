@@ -231,7 +231,7 @@ func (s *Settings) check(before Faults) Faults {
 	if len(s.Bond) > 0 && s.Interface != "" {
 		add("bond", "it names its interfaces; leave interface out")
 	}
-	if len(s.Gateway) > 0 && len(s.Address) == 0 {
+	if len(s.Gateway) > 0 && len(s.Address) == 0 && before.Of("address") == "" {
 		add("gateway", "without an address it comes from DHCP, too")
 	}
 	for _, a := range s.Address {

@@ -78,7 +78,7 @@ func picture(text string) []string {
 // noNetwork is shown while there is no address.
 func noNetwork(cards []card) string {
 	var b strings.Builder
-	fmt.Fprint(&b, "\nThis witness is to be set up with a browser, but it has no network yet.\nPlug in a cable. Its network ports:\n")
+	fmt.Fprint(&b, "\nThis witness is to be set up with a browser, but it has no network yet.\nPlug in a cable, if none has one. Its network ports:\n")
 	for _, c := range cards {
 		state := "no cable"
 		if c.Cable {

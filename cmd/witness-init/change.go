@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -72,6 +73,7 @@ func (c *changes) show() hw.Settings {
 	defer c.mu.Unlock()
 	found, _ := c.machine.now()
 	out := hw.Settings{Named: c.kept.Texts(), Found: found.Texts()}
+	out.Found["ntp"] = cmp.Or(out.Found["ntp"], strings.Join(pool, ", "))
 	if c.open() {
 		out.Named = c.last.After.Texts()
 	}

@@ -89,6 +89,11 @@ func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d 
 		}
 	}
 	s = n.taken.Load()
+	if len(told.Faults) > 0 && there(bootDir, settingsFile) { // the page has mended it, and it may have a token
+		if err := removeBoot([]string{filepath.Join(bootDir, settingsFile)}); err != nil {
+			say("%v", err)
+		}
+	}
 	if err := clearNetwork(); err != nil {
 		say("network: %v", err)
 	}

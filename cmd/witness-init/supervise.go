@@ -47,7 +47,11 @@ func (g *guard) supervise(ctx context.Context) error {
 		began := time.Now()
 		err := watch(ctx, well)
 		say("witnessd: %v", err)
-		g.lamp.show(hw.Failed)
+		if ctx.Err() == nil {
+			g.lamp.show(hw.Failed)
+		} else {
+			g.lamp.show(hw.Starting)
+		}
 		if errors.Is(err, errStuck) {
 			return err
 		}

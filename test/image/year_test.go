@@ -75,7 +75,7 @@ func (o *office) walk() {
 	}
 	open := func(n int, at string) *page {
 		o.sees("$ dd if=out/quorate-amd64.img of=/dev/sdX bs=4M conv=fsync")
-		o.plug(n, "")
+		o.plug(n, map[int]string{2: "gatway: 10.0.2.100"}[n])
 		last = time.Now()
 		defer func(own string) { o.w[n].address = own }(o.w[n].address)
 		o.w[n].address = at
@@ -104,6 +104,9 @@ func (o *office) walk() {
 	o.looks("status", allVote)
 	after("all three vote")
 	o.picture("first-boot")
+	if strings.Contains(command(o.t, nil, "mdir", "-i", o.disks[2]+"@@1M"), "appliance.yaml") {
+		o.t.Error("a file whose slip was mended on the page is still on the partition")
+	}
 	for n, m := range o.w {
 		if all := strings.Join(m.console(), "\n"); strings.Count(all, aged+" starts") != 1 || !strings.Contains(all, "the clock is right") {
 			o.t.Errorf("machine %d has started twice, or has no time by DHCP", n)
