@@ -60,7 +60,7 @@ func TestRightsAreListed(t *testing.T) {
 	var invited struct{ Token string }
 	_ = json.Unmarshal([]byte(ctl("member invite -o json")), &invited)
 	for _, line := range []string{
-		"join " + invited.Token + " --name w2 --dir etc2 --address " + ip, "member invite",
+		"join " + invited.Token + " --name w2 --dir etc2 --address 127.0.0.2", "member invite",
 		"cert issue eve --out eve", "cert issue bob --out bob", "access grant bob viewer --reason r", "token new bob", "break-glass new --count 2",
 	} {
 		t.Log(ctl(line))
