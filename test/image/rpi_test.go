@@ -132,6 +132,7 @@ func TestRaspberryPi(t *testing.T) {
 	data := fmt.Sprintf("%s?offset=%d", p.card, 324<<20)
 	command(t, nil, "/usr/sbin/debugfs", "-w", "-R", "mkdir witness", data)
 	command(t, nil, "/usr/sbin/debugfs", "-w", "-R", "write "+file+" witness/update", data)
+	command(t, nil, "/usr/sbin/debugfs", "-w", "-R", "sif witness/update flags 0x80010", data) // immutable, or the witness clears it away
 
 	began := time.Now()
 	m := p.start(false)
