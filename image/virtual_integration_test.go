@@ -4,7 +4,6 @@ package image
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -13,9 +12,6 @@ import (
 // converted makes a file of a small disk, and returns a way to run commands beside it.
 func converted(t *testing.T, format string) func(script string) {
 	t.Helper()
-	if _, err := exec.LookPath("qemu-img"); err != nil {
-		t.Skip("qemu-img is not here: test/install.sh installs it on Debian")
-	}
 	dir := t.TempDir()
 	sh := func(script string) {
 		t.Helper()

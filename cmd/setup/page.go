@@ -161,10 +161,10 @@ func (o *order) check(own netip.Addr) (*appliance.Settings, error) {
 		delete(texts, "join")
 	}
 	s, err := appliance.ParseTexts(texts)
-	var faults appliance.Faults
-	if s == nil || err != nil && !errors.As(err, &faults) {
+	if s == nil {
 		return nil, err
 	}
+	faults := appliance.FaultsOf(err)
 	if faults.Of("name") == "" && s.Name == "" {
 		faults = append(faults, appliance.Fault{Setting: "name", Text: "a witness has a name for life, one that no witness ever had"})
 	}

@@ -129,7 +129,7 @@ func follow(ctx context.Context, link netlink.Link, r *router, known netip.Addr)
 	}
 }
 
-// choose6 picks the address for life: only the one that is known, if there is one; that of
+// choose6 picks the address: only the one that is known, if there is one; that of
 // the DHCP server, one for the whole internet, one for this organisation. Those that change
 // by themselves for the sake of privacy are none. It is invalid until the kernel knows that
 // nobody else has that address.

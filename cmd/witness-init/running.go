@@ -158,7 +158,7 @@ func (r *running) free(ctx context.Context, next *appliance.Settings) error {
 	for _, p := range next.Address {
 		if !now.Has(p.Addr()) {
 			if err := r.set.acquire(ctx, now.link, p, nil); err != nil {
-				return fmt.Errorf("address: %w", err)
+				return fmt.Errorf("address: %w; take another one", err)
 			}
 		}
 	}

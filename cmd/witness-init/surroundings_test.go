@@ -4,9 +4,9 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
-	"time"
 )
 
 // TestDoubleAddress has Linux and arping as the other machine.
@@ -19,8 +19,11 @@ func TestDoubleAddress(t *testing.T) {
 		fixed, has := fmt.Sprintf("address: %q, gateway: %q", c.own, c.gateway), fmt.Sprintf("[eth0 %s via %s]", own, c.gateway)
 		inLAN(t, family+" is taken behind a port that opens late", func(l *lan) {
 			l.sh(c.takes + "; ip link set p0 nomaster")
+			console, err := os.Create("/run/console")
+			l.must(err)
+			kernelLog = console
 			l.start("", fixed)
-			time.Sleep(2 * probes * probeWait)
+			l.until("for the switch", func() string { said, _ := os.ReadFile(console.Name()); return string(said) })
 			l.sh("ip link set p0 master sw0")
 			l.givesUp("has the address " + own)
 		})

@@ -97,13 +97,16 @@ func (s *settings) takeFile(witness bool) (map[string]string, error) {
 	if len(named) == 0 {
 		return nil, unread
 	}
-	next, err := s.Merge(named)
+	var next *appliance.Settings
+	var err error
 	if witness {
 		delete(named, "join") // as in the file with which it was set up
 		delete(named, "site")
 		config, _ := readOwn(configDir, nodeName)
 		given, _ := remembered(leaseFile, addressOf(config))
 		next, err = revise(&s.Settings, given, named)
+	} else {
+		next, err = s.Merge(named)
 	}
 	if err = append(appliance.FaultsOf(unread), appliance.FaultsOf(err)...).Err(); err != nil {
 		return named, err

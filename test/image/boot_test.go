@@ -185,8 +185,7 @@ func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
 	if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err != nil {
 		t.Fatal(err)
 	}
-	err = lab.Until(ctx, bootBound, "the end of the trial", func(ctx context.Context) error {
-		time.Sleep(time.Second)
+	err = lab.UntilEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		text, err := m.ask(ctx, who, "POST", "/v1/appliance/confirm", `{"id": "`+body.Trial.ID+`"}`)

@@ -38,6 +38,9 @@ var (
 // A start takes some ten seconds on an idle machine.
 const bootBound = 5 * time.Minute
 
+// gently is how often an emulated machine is asked: it has other things to do.
+const gently = time.Second
+
 // boards are the machines that QEMU has for an architecture, with their firmware.
 var boards = map[string]struct {
 	program, code, vars string

@@ -84,9 +84,8 @@ func (o *office) types(line, want string) string {
 // looks repeats a command until it says so.
 func (o *office) looks(line, want string) (text string) {
 	o.t.Helper()
-	o.must(lab.Until(o.t.Context(), bootBound, want, func(context.Context) error {
+	o.must(lab.UntilEvery(o.t.Context(), bootBound, gently, want, func(context.Context) error {
 		if text = o.run(line); !regexp.MustCompile(want).MatchString(text) {
-			time.Sleep(time.Second) // an emulated machine has other things to do
 			return errors.New(text)
 		}
 		return nil

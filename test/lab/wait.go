@@ -12,6 +12,11 @@ const waitPoll = 50 * time.Millisecond
 // Until calls check until it returns nil, at most for the given time, and then
 // returns the last error with what was waited for.
 func Until(ctx context.Context, bound time.Duration, what string, check func(context.Context) error) error {
+	return UntilEvery(ctx, bound, waitPoll, what, check)
+}
+
+// UntilEvery is [Until] with a pause of its own between two calls.
+func UntilEvery(ctx context.Context, bound, every time.Duration, what string, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	start := time.Now()
@@ -27,7 +32,7 @@ func Until(ctx context.Context, bound time.Duration, what string, check func(con
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waited %s for %s: %w", time.Since(start).Round(time.Millisecond), what, last)
-		case <-time.After(waitPoll):
+		case <-time.After(every):
 		}
 	}
 }
