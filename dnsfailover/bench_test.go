@@ -15,7 +15,7 @@ func BenchmarkRespond(b *testing.B) {
 	}
 }
 
-// BenchmarkPublish is the price of a first view. That of a change is measured in witness/zones.
+// BenchmarkPublish is the price of a first view. That of a change is measured in witness/zone/view.
 func BenchmarkPublish(b *testing.B) {
 	for _, n := range []int{10, 1000} {
 		b.Run(fmt.Sprintf("clusters=%d", n), func(b *testing.B) {

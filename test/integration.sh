@@ -40,14 +40,14 @@ packages() {
 }
 
 everything=$(packages test witness fencing dnsfailover cmd hw image)
-versioned=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/qnetd dnsfailover cmd/fence_witness)
+versioned=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
 case $suite in
 all) found=$everything ;;
 lab | patroni) found=$(packages "test/$suite") ;;
 etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
-pacemaker) found=$(packages test/pacemaker test/qdevice witness/qnetd cmd/fence_witness) ;;
+pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync cmd/fence_witness) ;;
 neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_NEIGHBOURS=each GOFLAGS="${GOFLAGS:-} -v" ;;
 peers) found=$versioned ;;
 others) found=$(echo "$everything" | grep -vxF "$versioned") ;;

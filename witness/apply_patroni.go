@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"quorate/witness/cluster/patroni/rules"
 	"quorate/witness/kv"
-	"quorate/witness/patroni"
 )
 
 // keyChanged follows Patroni's own keys: the holder, the members, their
@@ -68,7 +68,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 	if rest == "config" {
 		return !bytes.Equal(before, after)
 	}
-	return strings.HasPrefix(rest, "members/") && !patroni.SameAnswers(before, after)
+	return strings.HasPrefix(rest, "members/") && !rules.SameAnswers(before, after)
 }
 
 // text returns what clients wrote as text. Other bytes must not get into the

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // QnetdOp is one thing that a client of the quorum device said, or that became

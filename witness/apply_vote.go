@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // cast runs the vote for a client that said something new, and returns what it

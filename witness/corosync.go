@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // Quorum is what the witnesses know of a corosync cluster: its sessions, and

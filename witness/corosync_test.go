@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // TestVotesOfModelledClients plays clusters whose clients behave as those of

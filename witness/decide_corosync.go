@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // fencing returns the fencing policy of a corosync cluster.

@@ -3,7 +3,7 @@ package witness
 import (
 	"fmt"
 
-	"quorate/witness/patroni"
+	"quorate/witness/cluster/patroni/rules"
 )
 
 // patroniLevel is the feature level from which on Patroni's own rules decide what names
@@ -16,7 +16,7 @@ const patroniLevel = 2
 type race struct {
 	s *State
 	c *Cluster
-	p patroni.Cluster
+	p rules.Cluster
 }
 
 func (s *State) race(c *Cluster) *race {
@@ -49,7 +49,7 @@ func (r *race) unfit(m *Member) string { return r.judge(m, r.p.Unfit) }
 // unfitNow says why the holder could not hand over to a member in good order, or "".
 func (r *race) unfitNow(m *Member) string { return r.judge(m, r.p.UnfitNow) }
 
-func (r *race) judge(m *Member, rule func(*patroni.Member) string) string {
+func (r *race) judge(m *Member, rule func(*rules.Member) string) string {
 	p := r.p.Member(m.Name)
 	switch {
 	case m.Host == "":
@@ -124,7 +124,7 @@ func (s *State) Answers(c *Cluster, check string) func(member string) bool {
 			return false
 		}
 		if m == nil { // the holder counts from its grant on, even before its member key is there
-			m = &patroni.Member{Name: member}
+			m = &rules.Member{Name: member}
 		}
 		return r.p.Answers(m, check)
 	}

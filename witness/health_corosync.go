@@ -3,7 +3,7 @@ package witness
 import (
 	"slices"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // quorumHealth says how protected a corosync cluster is: what its quorum device

@@ -9,7 +9,7 @@ import (
 
 // The state holds who may become a witness and which certificates there are. The
 // key of the authority that signs them is sealed like the secrets of devices;
-// this package keeps texts, witness/pki has the cryptography.
+// this package keeps texts, witness/member/pki has the cryptography.
 
 type (
 	// Authority is the certificate authority of the witnesses. Proposed again with

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // quorumFaults returns what is wrong with the vote of a corosync cluster.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // corosync declares a cluster whose policy changes from one time to the next.

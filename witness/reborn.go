@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // Reborn turns the state of a witness cluster, as a backup or a single survivor

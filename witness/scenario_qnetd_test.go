@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // inCorosync declares corosync clusters: `corosync lab=n1,n2 fencing=proactive`.

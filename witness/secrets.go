@@ -11,7 +11,7 @@ import (
 // The secrets of devices are sealed with a data key. The state holds the public
 // key of every witness, and the data key sealed to each of them: the log and
 // its snapshots never hold one in clear, and a witness that joins is given it
-// by any other one. This package only keeps the texts; witness/seal has the
+// by any other one. This package only keeps the texts; witness/secret/seal has the
 // cryptography.
 
 // SealedPrefix begins a sealed secret: "sealed:v1:…", with the data key's

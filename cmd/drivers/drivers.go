@@ -19,15 +19,15 @@ import (
 	"quorate/fencing/relay"
 	"quorate/fencing/watchdog"
 	"quorate/witness"
+	"quorate/witness/leader"
 	"quorate/witness/manifest"
-	"quorate/witness/reconcile"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // Fence returns the fence drivers as the witness of a name has them. A relay on a board belongs
 // to one witness, whose lines these are.
-func Fence(node string, lines gpio.Lines) map[string]reconcile.Driver {
-	return map[string]reconcile.Driver{
+func Fence(node string, lines gpio.Lines) map[string]leader.Driver {
+	return map[string]leader.Driver{
 		"agent":    func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
 		"gpio":     func(settings map[string]string) (fencing.Device, error) { return gpio.Open(settings, node, lines) },
 		"ipmi":     func(settings map[string]string) (fencing.Device, error) { return ipmi.Open(settings) },
@@ -49,7 +49,7 @@ func Checks(device func(witness.Device) error) manifest.Checks {
 		known[name] = true
 	}
 	return manifest.Checks{
-		Drivers: known, Records: zones.CheckRecords, Zones: zones.Check,
+		Drivers: known, Records: view.CheckRecords, Zones: view.Check,
 		Settings: func(cfg *witness.Config) (out []witness.Fault) {
 			for i, d := range cfg.Devices {
 				out = append(out, faults("devices", "device", i, d.Name, device(d))...)
@@ -72,7 +72,7 @@ func Offline(d witness.Device) error {
 		d.Settings = maps.Clone(d.Settings)
 		delete(d.Settings, "ca_file")
 	}
-	return (&reconcile.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
+	return (&leader.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
 }
 
 // faults makes one of each line of an error: see errors.Join.

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"quorate/cmd/appliance"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // Machine is the appliance as its first process lets the page have it.

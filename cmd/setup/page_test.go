@@ -23,7 +23,7 @@ import (
 	"unicode/utf8"
 
 	"quorate/cmd/appliance"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // bench is a machine on a bench: it shows, and takes or refuses.

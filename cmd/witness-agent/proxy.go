@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"quorate/witness/cluster/corosync/authority"
+	"quorate/witness/cluster/corosync/client"
+	"quorate/witness/cluster/corosync/proxy"
 	"quorate/witness/escape"
-	"quorate/witness/qnetd/authority"
-	"quorate/witness/qnetd/client"
-	"quorate/witness/qnetd/proxy"
 )
 
 // proxyOptions are the flags of qdevice-proxy.

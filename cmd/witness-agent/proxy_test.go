@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/qnetd/authority"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/authority"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // files makes an authority and a certificate of a cluster, in the current folder.

@@ -17,7 +17,7 @@ import (
 	"quorate/cmd/appliance"
 	"quorate/hw"
 	"quorate/image/update"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // bench is a machine that has its address by DHCP, and writes down what it is told.

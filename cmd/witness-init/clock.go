@@ -15,11 +15,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/hw"
-	"quorate/witness/pki"
-
 	"github.com/beevik/ntp"
 	"golang.org/x/sys/unix"
+
+	"quorate/hw"
+	"quorate/witness/member/pki"
 )
 
 const (

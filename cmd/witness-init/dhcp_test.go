@@ -13,7 +13,7 @@ import (
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
 
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // TestLeaseIsRemembered: what a server says at each renewal is not written again.

@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // The folders of the witness are its own. Whoever takes the witness over could put a

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"quorate/cmd/appliance"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // enroll joins by the token that the machine was given. If that cannot be, the page says why.

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/sys/unix"
 
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 var (

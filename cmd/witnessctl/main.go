@@ -1,9 +1,9 @@
 // Command witnessctl asks and commands the witnesses of Quorate.
 package main
 
-import "quorate/cmd/control"
+import "quorate/cmd/witnessctl/cli"
 
 // version is set by the build.
 var version = "dev"
 
-func main() { control.Main(version) }
+func main() { cli.Main(version) }

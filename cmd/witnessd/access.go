@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/access"
+	"quorate/witness/access/gate"
 )
 
 // AccessConfig is how this witness finds out who asks. What they may do stands in
@@ -33,11 +33,11 @@ type OIDCConfig struct {
 }
 
 // provider returns nil if there is none.
-func (c *AccessConfig) provider() (*access.Provider, error) {
+func (c *AccessConfig) provider() (*gate.Provider, error) {
 	if c.OIDC == nil {
 		return nil, nil
 	}
-	cfg := access.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]witness.Grant{}}
+	cfg := gate.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]witness.Grant{}}
 	var faults []error
 	for group, roles := range c.OIDC.Roles {
 		for _, text := range roles {
@@ -48,7 +48,7 @@ func (c *AccessConfig) provider() (*access.Provider, error) {
 			cfg.Roles[group] = append(cfg.Roles[group], g)
 		}
 	}
-	p, err := access.NewProvider(cfg, nil)
+	p, err := gate.NewProvider(cfg, nil)
 	if err != nil {
 		faults = append(faults, fmt.Errorf("access.%w", err))
 	}
@@ -68,7 +68,7 @@ func (c *AccessConfig) validate() error {
 }
 
 // openGate returns who finds out who asks.
-func openGate(cfg *Config, b *backend, log *slog.Logger) (*access.Gate, error) {
+func openGate(cfg *Config, b *backend, log *slog.Logger) (*gate.Gate, error) {
 	p, err := cfg.Access.provider()
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func openGate(cfg *Config, b *backend, log *slog.Logger) (*access.Gate, error) {
 		trustPublic()
 	}
 	waits := func() string { return b.View().Witnesses().Why }
-	return access.New(access.Options{Node: b, Behind: b.behind, Waits: waits, Log: log, Cluster: cfg.Cluster, OIDC: p, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate)}), nil
+	return gate.New(gate.Options{Node: b, Behind: b.behind, Waits: waits, Log: log, Cluster: cfg.Cluster, OIDC: p, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate)}), nil
 }
 
 // founder declares the first principal: whoever has the certificate of "admin",

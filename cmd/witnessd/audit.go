@@ -15,11 +15,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/witness/audit"
-	"quorate/witness/forward"
+	"quorate/witness/audit/archive"
+	"quorate/witness/audit/signer"
+	"quorate/witness/audit/syslog"
 	"quorate/witness/httpapi"
-	"quorate/witness/notary"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // AuditConfig is how much of the history this witness keeps.
@@ -42,8 +42,8 @@ func (c *AuditConfig) maxBytes(_, disk uint64, known bool) int64 {
 // auditor keeps, signs and exports the history for one witness.
 type auditor struct {
 	b       *backend
-	archive *audit.Archive
-	notary  *notary.Notary
+	archive *archive.Archive
+	notary  *signer.Notary
 	log     *slog.Logger
 	failed  atomic.Pointer[string] // why the archive cannot be written now
 	id      *pki.Identity          // shown to collectors; nil = none
@@ -63,14 +63,14 @@ func (b *backend) Witnesses() []string {
 func openAuditor(cfg Config, b *backend, log *slog.Logger, reg prometheus.Registerer) (*auditor, error) {
 	a := &auditor{b: b, log: log, id: cfg.identity}
 	var err error
-	a.notary, err = notary.Open(notary.Options{
+	a.notary, err = signer.Open(signer.Options{
 		Dir: cfg.Data, Node: b, Log: log, Every: cfg.Audit.Checkpoint,
 		Archived: func() (uint64, string, uint64) { return a.archive.Position() },
 	})
 	if err != nil {
 		return nil, err
 	}
-	a.archive, err = audit.Open(audit.Options{
+	a.archive, err = archive.Open(archive.Options{
 		Dir: filepath.Join(cfg.Data, "audit"), Witness: cfg.Node, Log: log, Sign: a.notary.Checkpoint,
 		MaxBytes: cfg.Audit.maxBytes(space(cfg.Data)), MaxAge: cfg.Audit.MaxAge,
 	})
@@ -82,7 +82,7 @@ func openAuditor(cfg Config, b *backend, log *slog.Logger, reg prometheus.Regist
 }
 
 func (a *auditor) start(g *errgroup.Group, ctx context.Context) {
-	f := &audit.Follower{Archive: a.archive, Node: a.b, Failed: func(err error) {
+	f := &archive.Follower{Archive: a.archive, Node: a.b, Failed: func(err error) {
 		if err == nil {
 			a.failed.Store(nil)
 			return
@@ -92,7 +92,7 @@ func (a *auditor) start(g *errgroup.Group, ctx context.Context) {
 	}}
 	g.Go(func() error { return f.Run(ctx) })
 	g.Go(func() error { return a.notary.Run(ctx) })
-	out := &forward.Forwarder{Node: a.b, Archive: a.archive, Source: a.source, Identity: a.certificate, Log: a.log}
+	out := &syslog.Forwarder{Node: a.b, Archive: a.archive, Source: a.source, Identity: a.certificate, Log: a.log}
 	g.Go(func() error { return out.Run(ctx) })
 }
 
@@ -113,23 +113,23 @@ func (a *auditor) Warnings() []string {
 
 // Export implements httpapi.Audit.
 func (a *auditor) Export(_ context.Context, w io.Writer, r httpapi.AuditRange) error {
-	want := audit.Range{Since: r.Since, Until: r.Until}
-	if r.Format == audit.FormatCEF {
+	want := archive.Range{Since: r.Since, Until: r.Until}
+	if r.Format == archive.FormatCEF {
 		out := bufio.NewWriterSize(w, 64<<10)
 		if err := a.archive.ExportCEF(out, want, a.source()); err != nil {
 			return err
 		}
 		return out.Flush()
 	}
-	return a.archive.Export(w, want, audit.Keys(a.b.State()), func(e *audit.End) error {
+	return a.archive.Export(w, want, archive.Keys(a.b.State()), func(e *archive.End) error {
 		e.Witness = a.b.Name()
 		e.Key, e.Sig = a.notary.Sign(func(string) []byte { return e.Text() })
 		return nil
 	})
 }
 
-func (a *auditor) source() audit.Source {
-	return audit.Source{Host: a.b.Name(), Cluster: fmt.Sprintf("%016x", a.b.State().ClusterID), Version: version}
+func (a *auditor) source() archive.Source {
+	return archive.Source{Host: a.b.Name(), Cluster: fmt.Sprintf("%016x", a.b.State().ClusterID), Version: version}
 }
 
 // certificate is that of this witness, for collectors that ask for one.

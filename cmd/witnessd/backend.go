@@ -6,12 +6,12 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/node"
+	"quorate/witness/raft"
 )
 
 // backend is the node as the front ends and the loops see it.
 type backend struct {
-	*node.Node
+	*raft.Node
 	name, site   string
 	peerScheme   string
 	contactLimit time.Duration // a contact with the quorum that is older is none
@@ -36,7 +36,7 @@ func (b *backend) applied(ctx context.Context, index uint64) error {
 	}
 }
 
-func newBackend(n *node.Node, cfg Config) *backend {
+func newBackend(n *raft.Node, cfg Config) *backend {
 	return &backend{Node: n, name: cfg.Node, site: cfg.Site, peerScheme: cfg.scheme(portPeer), contactLimit: 2 * cfg.Timing.Election, heartbeat: cfg.Timing.Heartbeat}
 }
 

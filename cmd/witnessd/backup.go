@@ -12,7 +12,7 @@ import (
 
 	"quorate/witness/backup"
 	"quorate/witness/httpapi"
-	"quorate/witness/seal"
+	"quorate/witness/secret/seal"
 )
 
 // BackupConfig is where this witness keeps its copies.

@@ -9,12 +9,12 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/identity"
+	"quorate/witness/member/enrol"
 )
 
 // newIdentityKeeper returns what looks after the certificates of this witness.
-func newIdentityKeeper(cfg Config, b *backend, sealer identity.Sealer, log *slog.Logger) *identity.Keeper {
-	return &identity.Keeper{
+func newIdentityKeeper(cfg Config, b *backend, sealer enrol.Sealer, log *slog.Logger) *enrol.Keeper {
+	return &enrol.Keeper{
 		Node: b, Sealer: sealer, Members: &candidates{b, cfg}, Identity: cfg.identity, Log: log,
 		Servers: func() []string {
 			var out []string
@@ -76,17 +76,17 @@ func (c *candidates) Answers(ctx context.Context, name, peer string) error {
 	return err
 }
 
-// signer is the keeper as the HTTP API sees it.
-type signer struct {
-	*identity.Keeper
+// certificateSigner is the keeper as the HTTP API sees it.
+type certificateSigner struct {
+	*enrol.Keeper
 	strange *strangers
 }
 
-var _ httpapi.Identity = signer{}
+var _ httpapi.Identity = certificateSigner{}
 
 // Join uses an invitation.
-func (s signer) Join(ctx context.Context, o httpapi.JoinOrder, from string) (httpapi.JoinAnswer, error) {
-	got, err := s.Keeper.Join(ctx, identity.Joining{Secret: o.Secret, Name: o.Name, Address: o.Address, Peer: o.Peer, Request: o.Request, From: from})
+func (s certificateSigner) Join(ctx context.Context, o httpapi.JoinOrder, from string) (httpapi.JoinAnswer, error) {
+	got, err := s.Keeper.Join(ctx, enrol.Joining{Secret: o.Secret, Name: o.Name, Address: o.Address, Peer: o.Peer, Request: o.Request, From: from})
 	if err != nil {
 		s.strange.refuseJoin(from, err)
 		return httpapi.JoinAnswer{}, err

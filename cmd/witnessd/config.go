@@ -18,7 +18,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness/etcdapi"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // Config is what one witness needs to know of itself. Everything that holds

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 	"quorate/cmd/witnessd/demo"
 )
 
@@ -29,7 +29,7 @@ witnesses did and when. It exits with 0 only if the outcome is right.`,
 				log = logger(LogConfig{})
 			}
 			return demo.Run(cmd.Context(), demo.Options{
-				Out: control.Folded(cmd.OutOrStdout()), Stay: stay,
+				Out: cli.Folded(cmd.OutOrStdout()), Stay: stay,
 				Start: func(ctx context.Context, n demo.Node) error {
 					return Run(ctx, Options{Config: demoConfig(n), Log: log})
 				},

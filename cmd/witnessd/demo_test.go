@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 	"quorate/cmd/witnessd/demo"
 )
 
@@ -67,7 +67,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	go func() { _, _ = io.Copy(io.Discard, r) }()
 	ctl := func(args string) string {
 		var out bytes.Buffer
-		control.Run(ctx, append(strings.Fields(args), "--server", servers), strings.NewReader(""), &out, &out)
+		cli.Run(ctx, append(strings.Fields(args), "--server", servers), strings.NewReader(""), &out, &out)
 		return out.String()
 	}
 	until := func(what string) string {

@@ -14,7 +14,7 @@ import (
 	"quorate/dnsfailover"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // clearSeal seals nothing: what is tested is the order of events.
@@ -94,7 +94,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 	propose(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
 	propose(witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
 	keys := &zoneKeys{node: log, seal: clearSeal{}, log: slog.New(slog.DiscardHandler)}
-	builder := &zones.Builder{Open: keys.open}
+	builder := &view.Builder{Open: keys.open}
 
 	add := func(zsk bool) uint16 {
 		t.Helper()

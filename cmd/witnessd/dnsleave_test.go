@@ -13,7 +13,7 @@ import (
 	"quorate/dnsfailover/parent"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // A zone leaves DNSSEC when each server of its parent has forgotten its DS record, and a day later: until then it
@@ -29,7 +29,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	propose(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
 	var told bytes.Buffer
 	keys := &zoneKeys{node: log, seal: clearSeal{}, log: slog.New(slog.NewTextHandler(&told, nil)), name: "w1", parent: parent.Asker{Dial: new(net.Dialer).DialContext}}
-	builder := &zones.Builder{Open: keys.open}
+	builder := &view.Builder{Open: keys.open}
 	ask := func(parents ...string) {
 		t.Helper()
 		propose(witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{Name: "a.test", Parent: parents, NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})

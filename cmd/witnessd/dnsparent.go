@@ -13,7 +13,7 @@ import (
 	"quorate/dnsfailover"
 	"quorate/dnsfailover/parent"
 	"quorate/witness"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 const (
@@ -67,7 +67,7 @@ func (z *zoneKeys) askParents(ctx context.Context) {
 // say so; and that it names one again, if any of them does.
 func (z *zoneKeys) askParent(ctx context.Context, s *witness.State, k witness.ZoneKey) error {
 	var answer parent.Answer
-	servers, next := zones.Declared(s.Config, k.Zone).Parent, witness.KeyActive
+	servers, next := view.Declared(s.Config, k.Zone).Parent, witness.KeyActive
 	private, err := z.seal.OpenText(keyPlace(k.Zone), k.Private)
 	switch {
 	case k.Stage == witness.KeyEnding:
@@ -99,7 +99,7 @@ func (z *zoneKeys) askParent(ctx context.Context, s *witness.State, k witness.Zo
 
 // longestTTL returns that of all records of a zone: some may be kept that only the old key has signed.
 func longestTTL(s *witness.State, zone string) (time.Duration, error) {
-	view, err := new(zones.Builder).View(s)
+	view, err := new(view.Builder).View(s)
 	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })
 	if at < 0 {
 		return 0, errors.Join(fmt.Errorf("zone %s is not served", zone), err)

@@ -12,7 +12,7 @@ import (
 	"quorate/dnsfailover/parent"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // parentWith returns the address of a name server of the zone "test" with these DS records for a.test.
@@ -32,7 +32,7 @@ func parentWith(t *testing.T, ttl int, ds ...string) string {
 			t.Fatal(res.Err)
 		}
 	}
-	view, err := new(zones.Builder).View(s)
+	view, err := new(view.Builder).View(s)
 	if err != nil {
 		t.Fatal(err)
 	}

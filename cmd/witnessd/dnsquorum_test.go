@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // TestNamesFollowTheVote: the names of a corosync cluster are those of the

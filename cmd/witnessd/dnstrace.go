@@ -5,7 +5,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness/httpapi"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // trace explains the answer that this witness gives now, or would give if it served DNS.
@@ -21,9 +21,9 @@ func (d *dnsSource) trace(name, typ string, client netip.Addr) (*httpapi.Trace, 
 	}
 	out := &httpapi.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, Notice: t.Notice, View: t.Index}
 	for _, st := range t.Steps {
-		step := httpapi.TraceStep{Name: st.Name, Zone: st.Zone, How: zones.How(s, &st)}
+		step := httpapi.TraceStep{Name: st.Name, Zone: st.Zone, How: view.How(s, &st)}
 		if st.Cluster != "" {
-			step.Why, step.Entry = zones.Why(s, st.Cluster, st.Role)
+			step.Why, step.Entry = view.Why(s, st.Cluster, st.Role)
 		}
 		out.Steps = append(out.Steps, step)
 	}

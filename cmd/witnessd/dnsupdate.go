@@ -8,7 +8,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness/drift"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // DNSUpdateConfig has the keys with which programs may write records (RFC 2136). All
@@ -49,7 +49,7 @@ func (c *DNSUpdateConfig) updates(b *backend, strange *strangers) dnsfailover.Up
 	out.Refused = func(key, zone, client, why string) {
 		strange.turnAway(drift.PortDNS, key, client, "zone "+zone+": "+why)
 	}
-	writer := &zones.Writer{Node: b}
+	writer := &view.Writer{Node: b}
 	out.Write = func(ctx context.Context, c dnsfailover.Change) (uint64, error) {
 		if list := may[plain(c.By)]; len(list) > 0 && !slices.Contains(list, plain(c.Zone)) {
 			return 0, fmt.Errorf("%w: key %s may not write to zone %s", dnsfailover.ErrRefused, c.By, c.Zone)

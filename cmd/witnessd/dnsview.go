@@ -9,7 +9,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // dnsSource shows the DNS server the answers that follow from the state.
@@ -20,7 +20,7 @@ type dnsSource struct {
 		Contact() time.Duration
 	}
 	log     *slog.Logger
-	builder *zones.Builder
+	builder *view.Builder
 	latest  atomic.Pointer[builtView]
 	server  *dnsfailover.Server // that answers from it; nil without one
 }
@@ -50,7 +50,7 @@ func (d *dnsSource) View() *dnsfailover.View {
 	if err != nil {
 		d.log.Warn("some names are not served", "index", s.DNSIndex, "err", err)
 	}
-	d.latest.Store(&builtView{v, keys, !errors.Is(err, zones.ErrKey)})
+	d.latest.Store(&builtView{v, keys, !errors.Is(err, view.ErrKey)})
 	return v
 }
 

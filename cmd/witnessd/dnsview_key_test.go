@@ -8,7 +8,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // A witness that cannot open the key of a zone tries again when it may have been given the data key, not
@@ -21,7 +21,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "box"}}},
 	)
 	tries := 0
-	d := &dnsSource{node: stateOf{st}, log: slog.New(slog.DiscardHandler), builder: &zones.Builder{
+	d := &dnsSource{node: stateOf{st}, log: slog.New(slog.DiscardHandler), builder: &view.Builder{
 		Open: func(s *witness.State, _ string) ([]dnsfailover.SigningKey, error) {
 			if tries++; s.Box(1, "w2") == "" {
 				return nil, errors.New("not sealed to w2")

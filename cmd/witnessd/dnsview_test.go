@@ -6,7 +6,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/kv"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // story applies commands to a state, one entry each.
@@ -47,7 +47,7 @@ func testConfig() witness.Config {
 
 func zoneOf(t *testing.T, s *witness.State) string {
 	t.Helper()
-	v, err := new(zones.Builder).View(s)
+	v, err := new(view.Builder).View(s)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/drift"
 	"quorate/witness/escape"
-	"quorate/witness/node"
+	"quorate/witness/raft"
 )
 
 // patient is this machine as the doctor looks at it.
@@ -272,7 +272,7 @@ func checkPeers(ctx context.Context, p *patient) []doctor.Problem {
 	}
 	var out []doctor.Problem
 	away, others := 0, 0
-	peers, _ := node.KnownPeers(p.cfg.Data) // the file has only the first witnesses, where they were then
+	peers, _ := raft.KnownPeers(p.cfg.Data) // the file has only the first witnesses, where they were then
 	if len(peers) == 0 {
 		peers = p.cfg.Peers
 	}

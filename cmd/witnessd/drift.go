@@ -24,7 +24,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
-	"quorate/witness/node"
+	"quorate/witness/raft"
 )
 
 const (
@@ -78,7 +78,7 @@ func (d *drifter) Run(ctx context.Context) error {
 // back says whether a witness is heard that gave no report the last time.
 func (d *drifter) back() bool {
 	return slices.ContainsFunc(d.Found(), func(f drift.Difference) bool {
-		return f.ID == "drift.silent" && slices.ContainsFunc(d.node.Members(), func(m node.Member) bool {
+		return f.ID == "drift.silent" && slices.ContainsFunc(d.node.Members(), func(m raft.Member) bool {
 			return slices.Contains(f.Nodes, m.Name) && time.Since(m.Heard) < driftBack
 		})
 	})

@@ -6,14 +6,14 @@ import (
 	"sync/atomic"
 
 	"quorate/witness"
-	"quorate/witness/access"
+	"quorate/witness/access/gate"
 	"quorate/witness/etcdapi"
 )
 
 // etcdDirectory lets the principals of the state use the etcd API: cluster:NAME
 // opens the keys of that cluster, and admin all of them.
 type etcdDirectory struct {
-	gate *access.Gate
+	gate *gate.Gate
 	node *backend
 	open *atomic.Pointer[openKeys]
 }
@@ -27,7 +27,7 @@ type openKeys struct {
 
 var _ etcdapi.Directory = etcdDirectory{}
 
-func newEtcdDirectory(gate *access.Gate, node *backend) etcdDirectory {
+func newEtcdDirectory(gate *gate.Gate, node *backend) etcdDirectory {
 	return etcdDirectory{gate, node, new(atomic.Pointer[openKeys])}
 }
 

@@ -7,29 +7,29 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/host/probe"
 	"quorate/witness/httpapi"
-	"quorate/witness/probe"
-	"quorate/witness/reconcile"
+	"quorate/witness/leader"
 )
 
 // fenceCare is what the API shows of the fence devices and their secrets, and of
 // the witnesses beside each other.
 type fenceCare struct {
-	fencer  *reconcile.Fencer
-	checker *reconcile.Checker
+	fencer  *leader.Fencer
+	checker *leader.Checker
 	secrets httpapi.Secrets
 	drift   httpapi.Drift
 	backups *backups
 	history *auditor
 
 	keys    *zoneKeys
-	certs   signer // the API shows all of them together
+	certs   certificateSigner // the API shows all of them together
 	machine *machine
 	life    *probe.Life
 }
 
 // fenceTest asks the fence devices of a host from here, as the API shows it.
-func fenceTest(b *backend, f *reconcile.Fencer, c *reconcile.Checker) func(context.Context, string) (httpapi.FenceTest, error) {
+func fenceTest(b *backend, f *leader.Fencer, c *leader.Checker) func(context.Context, string) (httpapi.FenceTest, error) {
 	return func(ctx context.Context, host string) (httpapi.FenceTest, error) {
 		res, err := f.Check(ctx, b.State(), host)
 		if err != nil {
@@ -58,7 +58,7 @@ const declaredTime = 20 * time.Second
 
 // declaredDevices asks the fence devices of a configuration from here, before it holds. A relay on the board of another
 // witness is for that one to ask.
-func declaredDevices(node string, f *reconcile.Fencer) func(context.Context, *witness.Config, []string) map[string]httpapi.DeviceTest {
+func declaredDevices(node string, f *leader.Fencer) func(context.Context, *witness.Config, []string) map[string]httpapi.DeviceTest {
 	return func(ctx context.Context, cfg *witness.Config, names []string) map[string]httpapi.DeviceTest {
 		ctx, cancel := context.WithTimeout(ctx, declaredTime)
 		defer cancel()

@@ -21,7 +21,7 @@ import (
 	"quorate/dnsfailover/provider"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 const foreignSecret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
@@ -171,7 +171,7 @@ func TestForeignNameIsLookedAtAgain(t *testing.T) {
 // memorySource answers from a log in memory.
 type memorySource struct {
 	*httpapi.Memory
-	zones.Builder
+	view.Builder
 }
 
 func (m *memorySource) Contact() time.Duration { return 0 }
@@ -191,7 +191,7 @@ func TestForeignName(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	writer := &zones.Writer{Node: source}
+	writer := &view.Writer{Node: source}
 	server, err := dnsfailover.NewServer(dnsfailover.Config{
 		Addrs: []string{"127.0.0.1:0"}, Source: source,
 		Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: "k", Secret: foreignSecret}}, Write: writer.Write},

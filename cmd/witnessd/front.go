@@ -16,14 +16,14 @@ import (
 
 	"quorate/cmd/drivers"
 	"quorate/dnsfailover"
-	"quorate/witness/access"
+	"quorate/witness/access/gate"
+	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
-	"quorate/witness/pki"
-	"quorate/witness/qnetd"
-	"quorate/witness/zones"
+	"quorate/witness/member/pki"
+	"quorate/witness/zone/view"
 )
 
 // fronts are the servers that clients talk to.
@@ -34,7 +34,7 @@ type fronts struct {
 	places *lobby.Lobby // of the HTTP port
 	webL   net.Listener
 	qnet   *qnetd.Server // nil if it is off
-	gate   *access.Gate
+	gate   *gate.Gate
 	log    *slog.Logger
 
 	etcdAddr, httpAddr, dnsAddr string
@@ -83,7 +83,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 	if err != nil {
 		return nil, f.closeAfter(err)
 	}
-	source := &dnsSource{node: b, log: log, builder: &zones.Builder{Keys: keys, Open: care.keys.open, Catalog: cfg.DNS.Transfer.Catalog}}
+	source := &dnsSource{node: b, log: log, builder: &view.Builder{Keys: keys, Open: care.keys.open, Catalog: cfg.DNS.Transfer.Catalog}}
 	if cfg.DNS.Listen != "" {
 		secure, err := cfg.DNS.TLS.load()
 		if err != nil {
@@ -124,7 +124,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		Backups:     care.backups,
 		Propagation: f.propagation(),
 		Backend:     httpBackend{b}, Qnetd: f.qnetdInfo(cfg.Qnetd), Zone: source.zoneText,
-		Checks: drivers.Checks(care.fencer.CheckSettings), ZoneWarnings: zones.Warnings, Membership: b.Node, Log: log,
+		Checks: drivers.Checks(care.fencer.CheckSettings), ZoneWarnings: view.Warnings, Membership: b.Node, Log: log,
 		FenceTest: fenceTest(b, care.fencer, care.checker), DeclaredDevices: declaredDevices(cfg.Node, care.fencer), FenceWarnings: care.checker.Warnings, Secrets: care.secrets, Identity: care.certs,
 		Audit: care.history, Sign: care.history.notary.Sign,
 		Metrics: promhttp.HandlerFor(reg, promhttp.HandlerOpts{}),

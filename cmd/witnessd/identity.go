@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // IdentityConfig names the files of this witness's certificate, in PEM form. The

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // identify writes the identity of a witness beside its configuration.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 	"quorate/witness/escape"
 )
 
@@ -21,8 +21,8 @@ import (
 var version = "dev"
 
 func main() {
-	if filepath.Base(os.Args[0]) == control.Name { // a link, as on the appliance
-		control.Main(version)
+	if filepath.Base(os.Args[0]) == cli.Name { // a link, as on the appliance
+		cli.Main(version)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
+	"quorate/witness/cluster/report"
 	"quorate/witness/escape"
-	"quorate/witness/report"
 )
 
 // stateMetrics shows the agreed state to Prometheus. It reads the state when

@@ -9,13 +9,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
-	"quorate/witness/access"
+	"quorate/witness/access/gate"
 	"quorate/witness/lobby"
 )
 
 // placingGate gives the connection of whoever it recognises a place among the known.
 type placingGate struct {
-	*access.Gate
+	*gate.Gate
 	places *lobby.Lobby
 	state  func() *witness.State
 }

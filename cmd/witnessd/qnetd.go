@@ -13,13 +13,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/witness/cluster/corosync/authority"
+	"quorate/witness/cluster/corosync/qnetd"
+	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/drift"
+	"quorate/witness/host/probe"
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
-	"quorate/witness/probe"
-	"quorate/witness/qnetd"
-	"quorate/witness/qnetd/authority"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/member/pki"
 )
 
 // QnetdConfig is the port of the quorum device for corosync.

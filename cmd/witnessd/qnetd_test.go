@@ -12,8 +12,8 @@ import (
 
 	"quorate/test/ports"
 	"quorate/witness"
-	"quorate/witness/qnetd/client"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/client"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // ballot is three real witnesses in this process that serve the quorum device of

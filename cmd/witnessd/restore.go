@@ -20,10 +20,10 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/backup"
-	"quorate/witness/identity"
-	"quorate/witness/node"
-	"quorate/witness/pki"
-	"quorate/witness/seal"
+	"quorate/witness/member/enrol"
+	"quorate/witness/member/pki"
+	"quorate/witness/raft"
+	"quorate/witness/secret/seal"
 )
 
 // rebirth makes the entry with which a state begins a new life, at the index of
@@ -58,8 +58,8 @@ func sayBegin(w io.Writer, who string, s *witness.State) {
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
-func nodeOptions(cfg *Config) node.Options {
-	return node.Options{
+func nodeOptions(cfg *Config) raft.Options {
+	return raft.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, DataDir: cfg.Data, Listen: cfg.Peer.Listen, Advertise: cfg.Peer.Advertise, Peers: cfg.Peers,
 	}
 }
@@ -127,7 +127,7 @@ func restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if res.Err != nil {
 		return res.Err
 	}
-	if err := node.Plant(nodeOptions(cfg), s); err != nil {
+	if err := raft.Plant(nodeOptions(cfg), s); err != nil {
 		return err
 	}
 	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.Keys); err != nil {
@@ -177,7 +177,7 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 		}
 	}
 	open := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
-	return identity.Certify(ca, open, pki.NodeFiles(folder), cfg.Node, addresses, time.Now())
+	return enrol.Certify(ca, open, pki.NodeFiles(folder), cfg.Node, addresses, time.Now())
 }
 
 func recoverCommand() *cobra.Command {
@@ -227,7 +227,7 @@ confirmed. As after a restore, nobody holds a cluster until its primary shows it
 }
 
 func recoverAlone(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
-	s, err := node.Recover(ctx, nodeOptions(cfg), lost, func(s *witness.State) (witness.Entry, error) {
+	s, err := raft.Recover(ctx, nodeOptions(cfg), lost, func(s *witness.State) (witness.Entry, error) {
 		index, err := s.Beginning(now, 0)
 		from := "what " + cfg.Node + " knew when " + strings.Join(lost, " and ") + " were lost"
 		return rebirth(s, index, now, witness.Reborn{From: from, By: by, Lost: lost}), err

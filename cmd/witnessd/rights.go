@@ -11,7 +11,7 @@ import (
 
 	"quorate/cmd/doctor"
 	"quorate/witness/drift"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // rights returns whom the files of this witness let in. The log knows nothing of them.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 	"quorate/test/ports"
 	"quorate/witness/escape"
 )
@@ -21,7 +21,7 @@ func TestRightsAreListed(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	ctl := func(line string) string {
 		var out strings.Builder
-		control.Run(t.Context(), strings.Fields(line), strings.NewReader(""), &out, &out)
+		cli.Run(t.Context(), strings.Fields(line), strings.NewReader(""), &out, &out)
 		return out.String()
 	}
 	want := func(text string, rows ...string) {

@@ -18,10 +18,10 @@ import (
 	"quorate/cmd/drivers"
 	"quorate/dnsfailover/parent"
 	"quorate/fencing"
-	"quorate/witness/node"
-	"quorate/witness/probe"
-	"quorate/witness/reconcile"
-	"quorate/witness/seal"
+	"quorate/witness/host/probe"
+	"quorate/witness/leader"
+	"quorate/witness/raft"
+	"quorate/witness/secret/seal"
 )
 
 // Options is what Run needs.
@@ -76,8 +76,8 @@ func Run(ctx context.Context, opts Options) error {
 	certs := newIdentityKeeper(opts.Config, b, keeper, log)
 	life := &probe.Life{Node: b, Sockets: &probe.Sockets{}, Hearing: &probe.Hearing{State: b.State}, Dial: look}
 	b.Handle(probe.LifeMethod, life.Answer)
-	fencer := &reconcile.Fencer{Life: life, Short: life.Hearing.Short, Drivers: drivers.Fence(opts.Config.Node, lines), Reveal: keeper.Reveal, AllowLocal: opts.Config.Fencing.AllowLocal}
-	checker := &reconcile.Checker{Node: b, Fencer: fencer, Log: log, Timing: reconcile.CheckTiming{Interval: opts.Config.Fencing.Check}}
+	fencer := &leader.Fencer{Life: life, Short: life.Hearing.Short, Drivers: drivers.Fence(opts.Config.Node, lines), Reveal: keeper.Reveal, AllowLocal: opts.Config.Fencing.AllowLocal}
+	checker := &leader.Checker{Node: b, Fencer: fencer, Log: log, Timing: leader.CheckTiming{Interval: opts.Config.Fencing.Check}}
 	compare := newDrifter(b, &opts.Config, under, strange, reg)
 	history, err := openAuditor(opts.Config, b, log, reg)
 	if err != nil {
@@ -86,7 +86,7 @@ func Run(ctx context.Context, opts Options) error {
 	}
 	dnskeys := &zoneKeys{node: b, seal: keeper, log: log, name: opts.Config.Node, parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
 	saver := newBackups(b, keeper, history.notary.Sign, &opts.Config, reg, log)
-	front, err := listen(opts.Config, b, fenceCare{fencer, checker, keeper, compare, saver, history, dnskeys, signer{certs, strange}, under, life}, strange, log, reg)
+	front, err := listen(opts.Config, b, fenceCare{fencer, checker, keeper, compare, saver, history, dnskeys, certificateSigner{certs, strange}, under, life}, strange, log, reg)
 	if err != nil {
 		_ = n.Close()
 		return err
@@ -104,7 +104,7 @@ func Run(ctx context.Context, opts Options) error {
 	defer stopFront(nil)
 	g, gctx := errgroup.WithContext(fctx)
 	front.start(g, gctx)
-	loop := &reconcile.Loop{Node: b, Executor: fencer, Log: log}
+	loop := &leader.Loop{Node: b, Executor: fencer, Log: log}
 	g.Go(func() error { return loop.Run(gctx) })
 	g.Go(func() error { return keeper.Run(gctx) })
 	g.Go(func() error { return certs.Run(gctx) })
@@ -156,7 +156,7 @@ func Run(ctx context.Context, opts Options) error {
 	return errors.Join(err, <-nodeDone)
 }
 
-func openNode(cfg Config, strange *strangers, log *slog.Logger, reg prometheus.Registerer) (*node.Node, error) {
+func openNode(cfg Config, strange *strangers, log *slog.Logger, reg prometheus.Registerer) (*raft.Node, error) {
 	key, err := cfg.gossipKey()
 	if err != nil {
 		return nil, err
@@ -165,12 +165,12 @@ func openNode(cfg Config, strange *strangers, log *slog.Logger, reg prometheus.R
 	if !cfg.inClear(portPeer) {
 		secure = cfg.identity.Peer
 	}
-	return node.Open(node.Options{
+	return raft.Open(raft.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, DataDir: cfg.Data,
 		Listen: cfg.Peer.Listen, Advertise: cfg.Peer.Advertise, Peers: cfg.Peers,
 		Bootstrap: !cfg.Join, Join: cfg.Join, GossipListen: cfg.Peer.Gossip, GossipKey: key, TLS: secure, Refused: strange.refuse,
 		HeartbeatTimeout: cfg.Timing.Heartbeat, ElectionTimeout: cfg.Timing.Election,
-		Meta: map[string]string{"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, "version": version, metaAppliance: strconv.FormatBool(onAppliance()), node.MetaGossip: cfg.Peer.Gossip},
+		Meta: map[string]string{"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, "version": version, metaAppliance: strconv.FormatBool(onAppliance()), raft.MetaGossip: cfg.Peer.Gossip},
 		Log:  log, Registerer: reg, Trial: onAppliance(),
 		Generation: cfg.Hardware.generation(log), IgnoreGeneration: cfg.Hardware.IgnoreGeneration,
 	})

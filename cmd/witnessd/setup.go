@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/cmd/appliance"
-	"quorate/cmd/control"
 	"quorate/cmd/setup"
+	"quorate/cmd/witnessctl/cli"
 )
 
 // setupCommand serves the set-up page of an appliance. Its first process is small and
@@ -80,7 +80,7 @@ func foundHere(ctx context.Context, s *appliance.Settings, address string) ([]by
 		args = append(args, "--site", s.Site)
 	}
 	var said bytes.Buffer
-	if code := control.Run(ctx, args, strings.NewReader(""), &said, &said); code != control.ExitOK {
+	if code := cli.Run(ctx, args, strings.NewReader(""), &said, &said); code != cli.ExitOK {
 		return nil, errors.Join(errors.New(said.String()), os.RemoveAll(owner))
 	}
 	packed, err := pack(owner)

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/cmd/appliance"
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 )
 
 // restoreHereCommand is `restore` for a machine that has no configuration yet.
 func restoreHereCommand() *cobra.Command {
-	var first control.First
+	var first cli.First
 	var from string
 	c := &cobra.Command{
 		Use: "restore --name NAME --address ADDRESS", Short: "Make the folder and the log of an appliance from a backup",
@@ -33,7 +33,7 @@ func restoreHereCommand() *cobra.Command {
 	return c
 }
 
-func restoreHere(w io.Writer, first control.First, from string) error {
+func restoreHere(w io.Writer, first cli.First, from string) error {
 	keys := filepath.Join(from, appliance.KeysFile)
 	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
 		keys = ""

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"quorate/cmd/appliance"
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/backup"
@@ -21,7 +21,7 @@ func initialised(t *testing.T) *Config {
 	dir := t.TempDir()
 	var said bytes.Buffer
 	args := []string{"init", "--name", "w1", "--address", "127.0.0.1", "--cluster", "lab", "--dir", dir, "--data", dir + "/data", "--client", dir + "/client", "--no-start"}
-	if control.Run(t.Context(), args, strings.NewReader(""), &said, &said) != control.ExitOK {
+	if cli.Run(t.Context(), args, strings.NewReader(""), &said, &said) != cli.ExitOK {
 		t.Fatal(&said)
 	}
 	cfg, err := LoadConfig(filepath.Join(dir, "witnessd.yaml"))

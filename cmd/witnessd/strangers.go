@@ -13,16 +13,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
-	"quorate/witness/access"
+	"quorate/witness/access/gate"
 	"quorate/witness/drift"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // strangers counts who was not let in, and has it put into the log: ten thousand
 // of one kind become one event.
 type strangers struct {
 	count *prometheus.CounterVec
-	gate  atomic.Pointer[access.Gate] // nil until the front ends are there
+	gate  atomic.Pointer[gate.Gate] // nil until the front ends are there
 
 	mu     sync.Mutex
 	lately map[drift.Refusal]seen // without their count

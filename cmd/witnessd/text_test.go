@@ -24,15 +24,15 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/cmd/control"
+	"quorate/cmd/witnessctl/cli"
 	"quorate/test/ports"
 	"quorate/witness"
-	"quorate/witness/audit"
+	"quorate/witness/audit/archive"
+	"quorate/witness/cluster/corosync/client"
+	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/escape"
 	"quorate/witness/escape/escapetest"
-	"quorate/witness/pki"
-	"quorate/witness/qnetd/client"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/member/pki"
 )
 
 const textSecret = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
@@ -70,7 +70,7 @@ func (d *doors) send(method, target string, body any) []byte {
 
 func (d *doors) ctl(input, line string) string {
 	var out strings.Builder
-	control.Run(d.Context(), append(strings.Fields(line), "--server", d.HTTP, "--token", d.token), strings.NewReader(input), &out, &out)
+	cli.Run(d.Context(), append(strings.Fields(line), "--server", d.HTTP, "--token", d.token), strings.NewReader(input), &out, &out)
 	return out.String()
 }
 
@@ -218,7 +218,7 @@ func (d *doors) outputs(log string) string {
 		d.Errorf("no metric names the holder: %.300s", metrics)
 	}
 	for _, ev := range d.Backend.State().Events(0) {
-		check("syslog", audit.Source{}.Message(ev, audit.FormatSyslog))
+		check("syslog", archive.Source{}.Message(ev, archive.FormatSyslog))
 	}
 	raw, _ := os.ReadFile(log)
 	check("log", string(raw[:bytes.LastIndexByte(raw, '\n')+1])) // it is still written to

@@ -16,13 +16,13 @@ import (
 	"quorate/dnsfailover"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/zones"
+	"quorate/witness/zone/view"
 )
 
 // logSource answers from a state machine in memory.
 type logSource struct {
 	*httpapi.Memory
-	zones.Builder
+	view.Builder
 	t    *testing.T
 	mu   sync.Mutex
 	last *dnsfailover.View
@@ -57,7 +57,7 @@ func TestUpdates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	writer := &zones.Writer{Node: source}
+	writer := &view.Writer{Node: source}
 	addr := runServer(t, dnsfailover.Config{Source: source, Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}, Write: writer.Write}})
 	lookup := func(name string, typ uint16) string {
 		t.Helper()

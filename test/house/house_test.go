@@ -9,77 +9,58 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
 const module = "quorate"
 
-// rule says what the packages below a folder may import of the module, and
-// whether they may import anything but the standard library besides.
-type rule struct {
-	folder string
-	allow  []string // folders of the module
-	pure   bool     // nothing else but the standard library
-	forbid []string // import path prefixes of others
+// doors are the pure packages of the rooms, each with those that it stands on. What they stand on in turn is
+// allowed too, so a cycle or a step sideways cannot be written into this table unnoticed.
+var doors = map[string][]string{
+	"witness/kv":                    nil,
+	"witness/health":                {"witness/entry"},
+	"witness/entry":                 {"witness/kv"},
+	"witness/host":                  {"witness/health"},
+	"witness/cluster":               {"witness/host"},
+	"witness/cluster/patroni":       {"witness/cluster", "witness/cluster/patroni/rules"},
+	"witness/cluster/patroni/rules": nil,
+	"witness/cluster/corosync":      {"witness/cluster", "witness/cluster/corosync/vote"},
+	"witness/cluster/corosync/vote": nil,
+	"witness/pool":                  {"witness/host"},
+	"witness/zone":                  {"witness/host"},
+	"witness/access":                {"witness/host"},
+	"witness/member":                {"witness/host"},
+	"witness/secret":                {"witness/host"},
+	"witness/audit":                 {"witness/host"},
+	"witness": {
+		"witness/cluster/patroni", "witness/cluster/corosync",
+		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit",
+	},
 }
 
-// The longest matching folder wins.
-var rules = []rule{
-	{folder: "witness", allow: []string{"witness/kv", "witness/vote", "witness/patroni"}, pure: true},
-	{folder: "witness/kv", pure: true},
-	{folder: "witness/vote", pure: true},
-	{folder: "witness/patroni", pure: true},
-	{folder: "witness/sim", allow: []string{"witness", "witness/kv", "witness/vote", "witness/sim"}, pure: true},
-	{folder: "witness/node", allow: []string{"witness/agenda", "witness/lobby", "witness", "witness/kv", "witness/node", "witness/pki"}},
-	{folder: "witness/reconcile", allow: []string{"witness/agenda", "witness", "witness/kv", "fencing"}, forbid: raftish},
-	{folder: "witness/probe", allow: []string{"witness/agenda", "witness", "witness/kv"}, forbid: raftish},
-	{folder: "witness/audit", allow: []string{"witness/escape", "witness"}, forbid: raftish},
-	{folder: "witness/forward", allow: []string{"witness", "witness/audit"}, forbid: raftish},
-	{folder: "witness/notary", allow: []string{"witness"}, forbid: raftish},
-	{folder: "witness/epoch", pure: true},
-	{folder: "witness/escape", pure: true},
-	{folder: "witness/adopt", allow: []string{"witness"}, forbid: raftish},
-	{folder: "witness/access", allow: []string{"witness/lobby", "witness", "witness/pki"}, forbid: raftish},
-	{folder: "witness/backup", allow: []string{"witness", "witness/epoch"}, forbid: raftish},
-	{folder: "witness/seal", allow: []string{"witness"}, forbid: raftish},
-	{folder: "witness/identity", allow: []string{"witness", "witness/pki"}, forbid: raftish},
-	{folder: "witness/agenda", pure: true},
-	{folder: "witness/lobby", pure: true},
-	{folder: "witness/pki", pure: true},
-	{folder: "witness/manifest", allow: []string{"witness/escape", "witness"}, forbid: raftish},
-	{folder: "witness/drift", allow: []string{"witness", "image/update"}, pure: true},
-	{folder: "witness/zones", allow: []string{"witness", "dnsfailover"}, forbid: raftish},
-	{folder: "witness/report", allow: []string{"witness"}, forbid: raftish},
-	{folder: "witness/etcdapi", allow: []string{"witness/patroni", "witness/lobby", "witness", "witness/kv"}, forbid: raftish},
-	{folder: "witness/qnetd", allow: []string{"witness/lobby", "witness", "witness/vote", "witness/qnetd/wire"}, forbid: raftish},
-	{folder: "witness/qnetd/wire", pure: true},
-	{folder: "witness/qnetd/proxy", allow: []string{"witness/qnetd/wire", "witness/qnetd/client"}, pure: true},
-	{folder: "witness/qnetd/authority", allow: []string{"witness/qnetd/wire", "witness/pki"}, pure: true},
-	{folder: "witness/qnetd/client", allow: []string{"witness/qnetd/wire"}, pure: true},
-	{folder: "witness/httpapi", allow: []string{"witness/escape", "witness/lobby", "witness", "witness/kv", "witness/vote", "witness/manifest", "witness/report", "witness/drift", "witness/epoch", "hw"}, forbid: raftish},
-	{folder: "fencing", forbid: raftish},
-	{folder: "fencing/redfish", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/pdu", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/ipmi", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/agent", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/gpio", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/relay", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/watchdog", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/manual", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "fencing/simulated", allow: []string{"fencing"}, forbid: raftish},
-	{folder: "dnsfailover/provider", forbid: raftish},
-	{folder: "dnsfailover/parent", forbid: raftish},
-	{folder: "dnsfailover", allow: []string{"witness/lobby", "dnsfailover"}, forbid: raftish},
-	{folder: "hw"},
-	{folder: "image", allow: []string{"image/update", "image/bcj"}},
-	{folder: "image/bcj", pure: true},
-	{folder: "cmd", allow: []string{"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"}},
-	{folder: "test/ports", pure: true},
-	{folder: "test", allow: []string{"witness", "fencing", "dnsfailover", "test", "cmd"}},
+// tools know the standard library and nothing else, and every shell may use them.
+var tools = []string{
+	"witness/agenda", "witness/lobby", "witness/epoch", "witness/escape", "witness/member/pki", "witness/cluster/corosync/wire",
+	"image/bcj", "test/ports",
 }
 
-var raftish = []string{"github.com/hashicorp/raft"}
+// uses has what the packages in and below a folder may import beside that. Shells of witness/ may import all doors and
+// tools, and the shells of their own room: no other, unless it stands here. The longest matching folder wins.
+var uses = map[string][]string{
+	"witness":         nil,
+	"witness/leader":  {"fencing"},
+	"witness/zone":    {"dnsfailover"},
+	"witness/drift":   {"image/update"},
+	"witness/httpapi": {"witness/manifest", "witness/cluster/report", "witness/drift", "hw"},
+	"fencing":         nil,
+	"dnsfailover":     {"witness/lobby", "dnsfailover"},
+	"hw":              nil,
+	"image":           {"image"},
+	"cmd":             {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
+	"test":            {"witness", "fencing", "dnsfailover", "test", "cmd"},
+}
 
 func TestImports(t *testing.T) {
 	files := goFiles(t)
@@ -89,11 +70,6 @@ func TestImports(t *testing.T) {
 			continue
 		}
 		folder := filepath.ToSlash(filepath.Dir(file))
-		r := ruleFor(folder)
-		if r == nil {
-			t.Errorf("%s: no import rule covers its folder; the top-level folders are fixed", file)
-			continue
-		}
 		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../..", file), nil, parser.ImportsOnly)
 		if err != nil {
 			t.Errorf("%s: %v", file, err)
@@ -101,7 +77,7 @@ func TestImports(t *testing.T) {
 		}
 		seen++
 		for _, imp := range parsed.Imports {
-			if why := r.refuses(folder, strings.Trim(imp.Path.Value, `"`)); why != "" {
+			if why := refuses(folder, strings.Trim(imp.Path.Value, `"`)); why != "" {
 				t.Errorf("%s imports %s: %s", file, imp.Path.Value, why)
 			}
 		}
@@ -111,43 +87,65 @@ func TestImports(t *testing.T) {
 	}
 }
 
-func ruleFor(folder string) *rule {
-	var best *rule
-	for i := range rules {
-		r := &rules[i]
-		if folder != r.folder && !strings.HasPrefix(folder, r.folder+"/") {
-			continue
-		}
-		if best == nil || len(r.folder) > len(best.folder) {
-			best = r
+// TestRules shows that the rules refuse something.
+func TestRules(t *testing.T) {
+	for _, pair := range [][2]string{
+		{"witness/host", "quorate/witness/cluster"},
+		{"witness/pool", "quorate/witness/zone"},
+		{"witness/cluster", "quorate/witness/cluster/patroni"},
+		{"witness/cluster/patroni", "quorate/witness/cluster/corosync"},
+		{"witness/access", "quorate/witness"},
+		{"witness/access", "quorate/witness/access/gate"},
+		{"witness/entry", "github.com/miekg/dns"},
+		{"witness/access/gate", "quorate/witness/secret/seal"},
+		{"witness/httpapi", "github.com/hashicorp/raft"},
+		{"witness/leader", "quorate/cmd/witnessd"},
+		{"fencing/pdu", "quorate/witness"},
+		{"fencing/pdu", "quorate/fencing/redfish"},
+		{"attic", "os"},
+	} {
+		if refuses(pair[0], pair[1]) == "" {
+			t.Errorf("%s may import %s", pair[0], pair[1])
 		}
 	}
-	return best
 }
 
-func (r *rule) refuses(folder, path string) string {
+func within(path, folder string) bool { return strings.HasPrefix(path+"/", folder+"/") }
+
+func standsOn(door, other string) bool {
+	return slices.ContainsFunc(doors[door], func(below string) bool { return below == other || standsOn(below, other) })
+}
+
+// refuses says why the package in a folder may not import a path, or "".
+func refuses(folder, path string) string {
+	rule := ""
+	for f := range uses {
+		if within(folder, f) && len(f) > len(rule) {
+			rule = f
+		}
+	}
+	_, door := doors[folder]
+	pure := door || slices.Contains(tools, folder) || within(folder, "witness/sim")
 	own, ours := strings.CutPrefix(path, module+"/")
-	if !ours {
-		if r.pure && strings.Contains(strings.SplitN(path, "/", 2)[0], ".") {
-			return r.folder + " is pure: the standard library only"
-		}
-		for _, f := range r.forbid {
-			if strings.HasPrefix(path, f) {
-				return r.folder + " must not know " + f
-			}
-		}
+	_, toDoor := doors[own]
+	parts := strings.Split(folder, "/")
+	switch {
+	case rule == "":
+		return "the top-level folders are fixed"
+	case !ours && pure && strings.Contains(strings.Split(path, "/")[0], "."):
+		return folder + " is pure: the standard library only"
+	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(folder, "witness/raft") && rule != "test":
+		return "only witness/raft knows the Raft library"
+	case !ours, standsOn(folder, own):
+		return ""
+	case door || slices.Contains(tools, folder):
+		return "imports point down: kinds and subjects know neither each other, nor witness, nor a shell"
+	case parts[0] == "witness" && (toDoor || slices.Contains(tools, own) || within(own, "witness/"+parts[1])),
+		parts[0] == "fencing" && (own == "fencing" || len(parts) > 1 && within(own, "fencing/"+parts[1])),
+		slices.ContainsFunc(uses[rule], func(f string) bool { return within(own, f) }):
 		return ""
 	}
-	if own == folder {
-		return ""
-	}
-	for _, a := range r.allow {
-		deep := r.folder == "cmd" || r.folder == "test" || a == r.folder
-		if own == a || deep && strings.HasPrefix(own, a+"/") {
-			return ""
-		}
-	}
-	return "imports point down, and adapters do not import each other"
+	return "a shell knows the doors and its own room: what it needs of another shell is handed to it"
 }
 
 // TestFileLength keeps files short enough to be read in one go.

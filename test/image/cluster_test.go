@@ -16,9 +16,9 @@ import (
 
 	"quorate/image"
 	"quorate/test/lab"
+	"quorate/witness/cluster/corosync/authority"
+	qnetd "quorate/witness/cluster/corosync/wire"
 	"quorate/witness/httpapi"
-	"quorate/witness/qnetd/authority"
-	qnetd "quorate/witness/qnetd/wire"
 )
 
 // TestCluster sets up three machines as an owner does: the first from the folder that

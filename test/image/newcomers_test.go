@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // newcomers gives a fourth machine wrong settings in each way, while the third is off.

@@ -24,11 +24,11 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/qdevice"
+	"quorate/witness/cluster/corosync/authority"
+	"quorate/witness/cluster/corosync/client"
+	qnetd "quorate/witness/cluster/corosync/wire"
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
-	"quorate/witness/qnetd/authority"
-	"quorate/witness/qnetd/client"
-	qnetd "quorate/witness/qnetd/wire"
+	"quorate/witness/member/pki"
 )
 
 // rack is a network of machines, with a host beside them from which the test looks.

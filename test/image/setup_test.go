@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 var (

@@ -252,7 +252,7 @@ func sabotaged(t *testing.T) *image.Appliance {
 	dir := filepath.Join(bin, *arch, "sabotaged")
 	if _, err := os.Stat(dir); err != nil {
 		const place = "func (l *watchedLog) StoreLogs(es []*raft.Log) error {\n"
-		change := overlay(t, "../../witness/node/store.go", place, place+"\tsabotage()\n", blockable)
+		change := overlay(t, "../../witness/raft/store.go", place, place+"\tsabotage()\n", blockable)
 		env := []string{"CGO_ENABLED=0", "GOARCH=" + *arch}
 		command(t, env, "go", "build", "-ldflags", "-s -w", "-o", dir+"/", "./saboteur")
 		command(t, env, "go", "build", "-tags", "grpcnotrace", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version=v9.1.0", "-overlay", change, "-o", dir+"/", "../../cmd/witnessd")

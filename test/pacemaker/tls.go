@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"quorate/test/lab"
-	"quorate/witness/qnetd/authority"
+	"quorate/witness/cluster/corosync/authority"
 )
 
 // NewAuthority makes the authority of the quorum device, and certificates for

@@ -13,7 +13,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/patroni"
-	"quorate/witness/qnetd/authority"
+	"quorate/witness/cluster/corosync/authority"
 )
 
 // Witnesses is three witnessd, each on a host of its own.

@@ -18,7 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"quorate/test/lab"
-	rules "quorate/witness/patroni"
+	"quorate/witness/cluster/patroni/rules"
 )
 
 const (

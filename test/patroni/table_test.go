@@ -13,15 +13,15 @@ import (
 	"testing"
 
 	"quorate/test/lab"
-	rules "quorate/witness/patroni"
+	"quorate/witness/cluster/patroni/rules"
 )
 
 var (
 	rowsWanted = flag.String("rows", "^(plain|priority 0|forked ahead|quorum|leader|replica|replica, .*sync)$", "only the rows of the tables whose names match; . for all")
-	record     = flag.Bool("record", false, "write what real clusters did into the tables of witness/patroni/testdata")
+	record     = flag.Bool("record", false, "write what real clusters did into the tables of witness/cluster/patroni/rules/testdata")
 )
 
-const tables = "../../witness/patroni/testdata/"
+const tables = "../../witness/cluster/patroni/rules/testdata/"
 
 // TestWhoFollows plays each row of the table of followers with this machine's Patroni: the leader loses its power, and
 // somebody follows or nobody does. What our own rules say of the keys in the store is compared with both.
@@ -107,7 +107,7 @@ func TestAnswersOfMembers(t *testing.T) {
 	}
 }
 
-// openTable reads a table of witness/patroni/testdata: text whose columns are parted by "|".
+// openTable reads a table of witness/cluster/patroni/rules/testdata: text whose columns are parted by "|".
 func openTable(t *testing.T, path string) *rowTable {
 	t.Helper()
 	raw, err := os.ReadFile(path)

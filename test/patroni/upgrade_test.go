@@ -16,7 +16,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/qdevice"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // TestRollingUpgrade replaces the witnesses of the previous release one after the

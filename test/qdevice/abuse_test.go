@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // idleConnections is how many connections say nothing.

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/qnetd/authority"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/authority"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // The size of the benchmark.

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"quorate/witness/qnetd/client"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/client"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // Device is one node's quorum device. Its fields are set before [Device.Run] and

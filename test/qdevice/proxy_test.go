@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"quorate/test/ports"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // startAgent starts witness-agent for cluster c1 and returns its address.

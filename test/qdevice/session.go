@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/qnetd/client"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/client"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // session is one connection.

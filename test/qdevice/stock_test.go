@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"quorate/test/ports"
-	"quorate/witness/qnetd/authority"
-	"quorate/witness/qnetd/client"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/authority"
+	"quorate/witness/cluster/corosync/client"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 const bound = time.Minute

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/wire"
 )
 
 // TestStrictAsStock sends thousands of options, well and badly formed, to the

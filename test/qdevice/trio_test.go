@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"quorate/test/ports"
-	"quorate/witness/qnetd/authority"
+	"quorate/witness/cluster/corosync/authority"
 )
 
 // trio is three witnessd processes on loopback, with clusters named c1, c2, …

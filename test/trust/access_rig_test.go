@@ -28,7 +28,7 @@ import (
 	"quorate/test/lab"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // accessLimit is how long a condition may take on a loaded machine.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // attacker sits on a machine of its own, and may have certificates.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/pki"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/member/pki"
 )
 
 // All calls are about crm, or what belongs to it. Nothing with "pay" in its name is for crm to know.

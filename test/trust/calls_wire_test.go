@@ -15,8 +15,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/witness/node"
-	"quorate/witness/qnetd/wire"
+	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/raft"
 )
 
 func (r *callsRig) dial(port string) net.Conn {
@@ -132,7 +132,7 @@ func (r *callsRig) dnsDoor() door {
 func (r *callsRig) peerDoor() door {
 	const greeting = `{"v":1,"cluster":"lab","from":"w9","disk":"1"}`
 	d := door{}
-	for _, method := range append(node.Calls(), "Raft", "any other") {
+	for _, method := range append(raft.Calls(), "Raft", "any other") {
 		d[method] = func(who string) bool {
 			conn := tls.Client(r.dial("7400"), r.shows(who))
 			defer conn.Close()

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // With one witness down, join says by its exit code whether to try again, and a

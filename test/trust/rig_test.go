@@ -18,7 +18,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // bound is how long anything may take on a busy machine.

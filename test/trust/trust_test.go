@@ -12,7 +12,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/witness/httpapi"
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // life is how long the certificates of the witnesses are good for here, so that

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"quorate/witness/pki"
+	"quorate/witness/member/pki"
 )
 
 // writer writes a key all the time, over one connection that nobody may break.

@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"quorate/witness/cluster/patroni/rules"
 	"quorate/witness/kv"
 	"quorate/witness/lobby"
-	"quorate/witness/patroni"
 )
 
 // A witness that cannot keep up must not let calls run out of time: each breaks a connection, and the client comes back with
@@ -36,7 +36,7 @@ func isReport(store *kv.Store, r *pb.PutRequest) bool {
 		return false
 	}
 	old := store.Get(key)
-	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || patroni.SameAnswers(old.Value, r.Value))
+	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || rules.SameAnswers(old.Value, r.Value))
 }
 
 func (q *reports) enter(ctx context.Context, patience time.Duration) error {

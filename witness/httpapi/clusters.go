@@ -6,7 +6,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
-	"quorate/witness/report"
+	"quorate/witness/cluster/report"
 )
 
 type clusterInput struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // QnetdInfo is what a witness knows of its own qnetd port.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/httpapi"
-	"quorate/witness/vote"
 )
 
 // TestQuorumDevice: a corosync cluster in the views of the API.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
-// Times of the quorum device in the simulator: shorter than in witness/qnetd, so
+// Times of the quorum device in the simulator: shorter than in witness/cluster/corosync/qnetd, so
 // that more happens.
 const (
 	qHeartbeat = 2 * time.Second

@@ -7,7 +7,7 @@ import (
 	"quorate/witness/kv"
 )
 
-// keeper holds the deadlines of a leader, as witness/node does.
+// keeper holds the deadlines of a leader, as witness/raft does.
 type keeper struct {
 	timers  map[int64]*timer
 	keepSeq int

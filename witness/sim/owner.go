@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/vote"
+	"quorate/witness/cluster/corosync/vote"
 )
 
 // owner is what a witness has in memory of its qdevice clients, and as a leader
-// of the other witnesses; as in witness/qnetd.
+// of the other witnesses; as in witness/cluster/corosync/qnetd.
 type owner struct {
 	boot      uint64
 	listening bool

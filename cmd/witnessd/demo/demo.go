@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"quorate/witness"
+	"quorate/witness/cluster/report"
 	"quorate/witness/httpapi"
-	"quorate/witness/report"
 )
 
 // Options of a demo.

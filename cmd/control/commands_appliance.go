@@ -1,8 +1,0 @@
-//go:build appliance
-
-package control
-
-import "github.com/spf13/cobra"
-
-// On an appliance nobody can log in.
-func commands(a *app) []*cobra.Command { return machineCommands(a) }

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/httpapi"
+)
+
+func TestAskBMCs(t *testing.T) {
+	for _, c := range []struct {
+		bmc, typed, want string
+	}{
+		{"ipmi://fence@10.0.1.121", "secret\n", ""},
+		{"", "ipmi://fence@10.0.1.121\nsecret\n", ""},
+		{"", "", "who shall power pg1 off?"},
+		{"ipmi://fence@10.0.1.121", "", "nobody answers"},
+		{"ipmi://10.0.1.121", "secret\n", "say https://USER@ADDRESS"},
+		{"ipmi://fence:secret@10.0.1.121", "", "leave the password out"},
+	} {
+		a := &app{stdin: strings.NewReader(c.typed), err: io.Discard}
+		found := &adopt.Cluster{Config: witness.Config{Hosts: []witness.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}}}
+		given := map[string]string{}
+		if c.bmc != "" {
+			given["pg1"] = c.bmc
+		}
+		err := a.askBMCs(t.Context(), found, given, false)
+		if c.want != "" {
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%q, %q: %v, want %q", c.bmc, c.typed, err, c.want)
+			}
+			continue
+		}
+		if err != nil || len(found.Config.Devices) != 1 {
+			t.Errorf("%q, %q: %v", c.bmc, c.typed, err)
+			continue
+		}
+		d, h := found.Config.Devices[0], found.Config.Hosts[0]
+		if d.Driver != "ipmi" || d.Settings["address"] != "10.0.1.121" || d.Settings["username"] != "fence" || d.Settings["password"] != "secret" || len(h.Fence) != 1 || h.Fence[0].Device != d.Name {
+			t.Errorf("%q: %+v %+v", c.bmc, d, h)
+		}
+	}
+	a := &app{err: io.Discard}
+	if err := a.askBMCs(t.Context(), &adopt.Cluster{}, map[string]string{"pg9": "ipmi://a@b"}, true); err == nil || !strings.Contains(err.Error(), "no such host") {
+		t.Errorf("a BMC of nobody: %v", err)
+	}
+}
+
+const corosyncConf = `totem {
+  version: 2
+  cluster_name: files
+}
+nodelist {
+  node {
+    ring0_addr: 10.3.0.1
+    name: n1
+    nodeid: 1
+  }
+  node {
+    ring0_addr: 10.3.0.2
+    name: n2
+    nodeid: 2
+  }
+}
+quorum {
+  provider: corosync_votequorum
+  two_node: 1
+}
+`
+
+// TestAdoptCorosync: a dry run changes nothing; then the BMC that was typed is declared, what
+// was there stays, and the node without one is named.
+func TestAdoptCorosync(t *testing.T) {
+	w := newWalker(t)
+	t.Setenv("QUORATE_SERVER", w.urls["UP"])
+	w.event([]string{"level", "2"})
+	w.found()
+	w.mem.Describe(func(n *httpapi.NodeInfo) {
+		for i := range n.Members {
+			n.Members[i].API = fmt.Sprintf("https://10.1.0.%d:8080", i+1)
+		}
+	})
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("corosync.conf", []byte(corosyncConf), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	before := w.mem.State().Index
+	dry := w.command("cluster adopt --corosync corosync.conf --dry-run")
+	for _, want := range []string{"kind: corosync", "#     device {", "#         host: witness"} {
+		if !strings.Contains(dry, want) {
+			t.Errorf("the dry run does not say %q:\n%s", want, dry)
+		}
+	}
+	if files, _ := os.ReadDir("."); w.mem.State().Index != before || len(files) != 1 || strings.Contains(dry, "two_node") {
+		t.Errorf("the dry run did something, or keeps two_node: %v\n%s", files, dry)
+	}
+	out := w.command(`cluster adopt --corosync corosync.conf < ipmi://fence@10.0.1.121\nsecret\n\n`)
+	cfg := w.mem.State().Config
+	if len(cfg.Clusters) != 2 || len(cfg.Hosts) != 5 || len(cfg.Devices) != 4 || len(cfg.Hosts[3].Fence) != 1 || len(cfg.Hosts[4].Fence) != 0 {
+		t.Fatalf("%+v\n%s", cfg, out)
+	}
+	if !strings.Contains(out, "No BMC was said for n2,") || !strings.Contains(out, "ssh root@n1 sh < files.sh") {
+		t.Error(out)
+	}
+	again := w.command(`cluster adopt --corosync corosync.conf --bmc n2=ipmi://fence@10.0.1.122 < \nother\n`)
+	if cfg = w.mem.State().Config; len(cfg.Hosts[3].Fence) != 1 || len(cfg.Hosts[4].Fence) != 1 {
+		t.Errorf("the second time: %+v\n%s", cfg.Hosts, again)
+	}
+}

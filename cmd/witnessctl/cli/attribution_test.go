@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+)
+
+// looking are the commands that change nothing that the witnesses agree on.
+var looking = []string{
+	"access", "access list", "access whoami", "appliance", "appliance show", "audit", "audit export", "audit keys", "audit status", "audit verify", "backup", "backup create",
+	"backup key", "backup key new", "backup show", "backup status", "backup verify", "break-glass", "cert", "cert list", "cluster",
+	"cluster explain", "cluster history", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
+	"dns foreign", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
+	"doctor", "epoch", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
+	"init", "join", "member", "member check", "member list", "qdevice", "qdevice ca", "qdevice issue", "qdevice list", "qdevice server",
+	"qdevice sign", "qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
+}
+
+// Every other command says who asks, why, and to which ticket it belongs; a new one is
+// found here before it can change something in nobody's name.
+func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
+	changes := 0
+	each(newRoot(&app{}), func(c *cobra.Command) {
+		path, _ := strings.CutPrefix(c.CommandPath(), "witnessctl ")
+		if !c.Runnable() || slices.Contains(looking, path) {
+			return
+		}
+		changes++
+		for _, flag := range []string{"by", "reason", "ticket"} {
+			if c.Flags().Lookup(flag) == nil {
+				t.Errorf("witnessctl %s has no --%s", path, flag)
+			}
+		}
+	})
+	if changes < 30 {
+		t.Errorf("only %d commands change something", changes)
+	}
+}
+
+func TestARequestSaysWhoAsks(t *testing.T) {
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate", http.NoBody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	(&app{who: &witness.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req)
+	if req.Header.Get("Quorate-Ticket") != "CHG-7" {
+		t.Error(req.Header)
+	}
+}
+
+// Each word has an exit code of its own, beyond those of errors, or is as declared.
+func TestExitCodeOfEveryWord(t *testing.T) {
+	seen := map[int]witness.Word{}
+	for _, c := range witness.HealthCauses {
+		code, known := wordCodes[c.Word]
+		if other := seen[code]; !known || (code == ExitOK) != c.Word.OK() || code != ExitOK && (code < 10 || other != "" && other != c.Word) {
+			t.Errorf("%s ends with %d, as %q", c.Word, code, other)
+		}
+		seen[code] = c.Word
+	}
+	tr := newTrio(t)
+	for _, happens := range []string{"", "w2 dies", "w2 and w3 die"} {
+		if happens != "" {
+			tr.event(strings.Fields(happens))
+		}
+		out := tr.command("status --exit-code --server $UP")
+		word, _, _ := strings.Cut(out, ":")
+		want := ""
+		if code := wordCodes[witness.Word(word)]; code != ExitOK {
+			want = fmt.Sprintf("[exit %d]\n", code)
+		}
+		if _, known := wordCodes[witness.Word(word)]; !known || !strings.HasSuffix(out, want) || want == "" && strings.Contains(out, "[exit") {
+			t.Errorf("want %q at the end of\n%s", want, out)
+		}
+		t.Log(word, want)
+	}
+}

@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+	"quorate/witness/httpapi"
+	"quorate/witness/member/pki"
+)
+
+func certCommand(a *app) *cobra.Command {
+	return group("cert", "Certificates of clients, and when all of them end", "  witnessctl cert list\n  witnessctl cert issue patroni", issueCommand(a), certListCommand(a))
+}
+
+// issued is what `cert issue` has written.
+type issued struct {
+	Name  string    `json:"name"`
+	CA    string    `json:"ca"`
+	Cert  string    `json:"cert"`
+	Key   string    `json:"key"`
+	Until time.Time `json:"until"`
+}
+
+func issueCommand(a *app) *cobra.Command {
+	var ttl lifetime
+	var out, by string
+	c := &cobra.Command{
+		Use: "issue NAME", Short: "Make a certificate for a person or a program",
+		Long: `issue makes a key here, has the witnesses sign a certificate for it, and writes
+both with the authority's certificate: NAME.key, NAME.pem, ca.pem. NAME is the
+principal as which its owner is known. With --out it writes a client.yaml, too, so
+that QUORATE_CONFIG is all that witnessctl needs.`,
+		Example: "  witnessctl cert issue patroni\n  witnessctl cert issue ann --ttl 90d --out ann", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			name := args[0]
+			if err := pki.CheckName("name", name); err != nil {
+				return err
+			}
+			key, body, err := a.signed(c.Context(), httpapi.CertOrder{Name: name, TTL: time.Duration(ttl).Seconds(), By: by})
+			if err != nil {
+				return err
+			}
+			certs, err := pki.ParseCerts([]byte(body.Cert + body.CA))
+			if err != nil || len(certs) != 2 {
+				return fmt.Errorf("the answer has no certificate: %w", err)
+			}
+			files := clientFiles(out, name)
+			if err := pki.WriteIdentity(files, certs[1], certs[0], key); err != nil {
+				return err
+			}
+			if out != "." {
+				if err := (clientConfig{Servers: body.Servers, CA: files.CA, Cert: files.Cert, Key: files.Key}).save(filepath.Join(out, clientFile)); err != nil {
+					return err
+				}
+			}
+			made := issued{name, files.CA, files.Cert, files.Key, certs[0].NotAfter}
+			return a.print(made, func(w io.Writer) {
+				fmt.Fprintf(w, "%s and %s are for %q until %s; %s is the authority of the witnesses.\n", made.Cert, made.Key, name, made.Until.Local().Format(time.DateOnly), made.CA)
+			})
+		},
+	}
+	ttl = lifetime(pki.ClientLife)
+	c.Flags().Var(&ttl, "ttl", "how long it is good for, such as 90d or 12h")
+	c.Flags().StringVar(&out, "out", ".", "folder for the files")
+	c.Flags().StringVar(&by, "by", defaultBy(), "who asks, for the record")
+	return c
+}
+
+// signed makes a key here, and has the witnesses sign the certificate that is ordered for it.
+func (a *app) signed(ctx context.Context, order httpapi.CertOrder) (crypto.Signer, *httpapi.CertAnswer, error) {
+	key, err := pki.NewKey()
+	if err != nil {
+		return nil, nil, err
+	}
+	request, err := pki.NewRequest(key)
+	if err != nil {
+		return nil, nil, err
+	}
+	order.Request = string(request)
+	var body httpapi.CertAnswer
+	return key, &body, a.post(ctx, "/v1/certificates", order, false, &body)
+}
+
+func certListCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Aliases: []string{"status"}, Short: "All certificates, and when they end",
+		Long: `list shows the certificates that the witnesses use, and those that they have signed,
+the next one to end first. A witness renews its own when two thirds of its life are
+over; whoever has another one is warned 30, 14 and 7 days before the end.`,
+		Example: "  witnessctl cert list\n  witnessctl cert status -o json", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			var body httpapi.CertsBody
+			if err := a.get(c.Context(), "/v1/certificates", nil, &body); err != nil {
+				return err
+			}
+			slices.SortStableFunc(body.Certificates, func(x, y *witness.Certificate) int { return cmp.Compare(x.Until, y.Until) })
+			return a.print(body, func(w io.Writer) {
+				readOnlyNote(w, &body.Meta)
+				t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}
+				for _, c := range body.Certificates {
+					t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until*1000), left(time.Until(time.Unix(c.Until, 0))), dash(c.By), c.Serial)
+				}
+				t.write(w)
+				writeEntrants(w, body.Entrants)
+			})
+		},
+	}
+}
+
+// left words the rest of a life.
+func left(d time.Duration) string {
+	switch {
+	case d <= 0:
+		return "ended"
+	case d < 48*time.Hour:
+		return d.Round(time.Minute).String()
+	}
+	return count(int(d.Hours()/24), "day")
+}
+
+// lifetime is a duration that knows days.
+type lifetime time.Duration
+
+// String implements pflag.Value.
+func (d *lifetime) String() string {
+	if n := time.Duration(*d); n != 0 && n%(24*time.Hour) == 0 {
+		return fmt.Sprintf("%dd", n/(24*time.Hour))
+	}
+	return time.Duration(*d).String()
+}
+
+// Set implements pflag.Value.
+func (d *lifetime) Set(text string) error {
+	var n int
+	if rest, err := fmt.Sscanf(text, "%dd", &n); err == nil && rest == 1 && fmt.Sprintf("%dd", n) == text && n > 0 && n < 40000 {
+		*d = lifetime(n) * lifetime(24*time.Hour)
+		return nil
+	}
+	v, err := time.ParseDuration(text)
+	if err == nil && v <= 0 {
+		err = fmt.Errorf("%s is no time to live", text)
+	}
+	*d = lifetime(v)
+	return err
+}
+
+// Type implements pflag.Value.
+func (d *lifetime) Type() string { return "time" }

@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/cmd/appliance"
+	"quorate/witness/escape"
+)
+
+func consoleCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "console-log COLLECTOR", Short: "Send the kernel's log to a syslog server, as an appliance does",
+		Long: `console-log reads the kernel's log from its standard input, /dev/kmsg, and sends each
+line to a syslog server (RFC 5424) until it is ended. While the server does not take
+them the lines wait in the kernel; when that has no more room, the oldest are lost, and
+their number is sent. An appliance starts it for the setting "syslog".`,
+		Example: "  witnessctl console-log 'udp 10.0.1.5'\n  witnessctl console-log 'tcp siem.example.org:1514'", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			to, err := appliance.ParseCollector(args[0])
+			if err != nil {
+				return err
+			}
+			host, err := os.Hostname()
+			if err != nil {
+				return err
+			}
+			return (&consoleLog{to: to, host: host, uptime: uptime, log: escape.Logger(a.err, slog.LevelInfo, false)}).run(c.Context(), a.stdin)
+		},
+	}
+}
+
+// consoleLog sends the kernel's log to a collector.
+type consoleLog struct {
+	to     *appliance.Collector
+	host   string
+	uptime func() time.Duration
+	log    *slog.Logger
+
+	conn net.Conn
+	last uint64 // number of the last record
+	seen bool
+}
+
+const (
+	recordSize = 8 << 10 // the longest record, CONSOLE_EXT_LOG_MAX
+	sendTime   = 20 * time.Second
+	firstRetry = time.Second
+	lastRetry  = 30 * time.Second
+)
+
+// run sends until there are no more records, or ctx ends.
+func (l *consoleLog) run(ctx context.Context, in io.Reader) error {
+	ended := make(chan error, 1)
+	go func() { ended <- l.forward(ctx, in) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done(): // the kernel lets nobody go who waits for its next line
+		return nil
+	}
+}
+
+// forward sends one record after the other. The kernel is the queue.
+func (l *consoleLog) forward(ctx context.Context, in io.Reader) error {
+	defer l.hangUp()
+	buf := make([]byte, recordSize)
+	for {
+		n, err := in.Read(buf) // always one whole record
+		switch {
+		case errors.Is(err, syscall.EPIPE): // the next ones were written over; their numbers tell
+			continue
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		}
+		r, err := parseRecord(buf[:n])
+		if err != nil {
+			return err
+		}
+		if lost := r.seq - l.last - 1; l.seen && lost > 0 {
+			gap := record{priority: 4, seq: r.seq, at: r.at, text: fmt.Sprintf("%d lines were lost here: the collector did not take them in time", lost)}
+			if err := l.send(ctx, l.message(&gap)); err != nil {
+				return err
+			}
+		}
+		l.last, l.seen = r.seq, true
+		if err := l.send(ctx, l.message(r)); err != nil {
+			return err
+		}
+	}
+}
+
+// record is one of the kernel's log, Documentation/ABI/testing/dev-kmsg.
+type record struct {
+	priority int // facility*8 + severity
+	seq      uint64
+	at       time.Duration // since the machine's start
+	text     string
+}
+
+func parseRecord(raw []byte) (*record, error) {
+	head, text, ok := bytes.Cut(raw, []byte(";"))
+	fields := strings.SplitN(string(head), ",", 4)
+	if !ok || len(fields) < 3 {
+		return nil, fmt.Errorf("%.60q is no record of /dev/kmsg", raw)
+	}
+	priority, perr := strconv.Atoi(fields[0])
+	seq, serr := strconv.ParseUint(fields[1], 10, 64)
+	at, terr := strconv.ParseInt(fields[2], 10, 64)
+	line, _, _ := bytes.Cut(text, []byte("\n")) // what follows says which device it is about
+	return &record{priority, seq, time.Duration(at) * time.Microsecond, string(line)}, errors.Join(perr, serr, terr)
+}
+
+// levels are those of log/slog as severities.
+var levels = map[string]int{"level=ERROR": 3, "level=WARN": 4, "level=INFO": 6, "level=DEBUG": 7}
+
+// invitation is what `member invite` prints. A machine may get it by the kernel's command
+// line, which the kernel logs: whoever reads syslog could join in its place.
+var invitation = regexp.MustCompile(`qj1\.[\w-]+`)
+
+// message words a record as RFC 5424 has it. Its time is right as soon as the clock is,
+// also for what was said before. All our own lines are warnings for the kernel, so that
+// the console shows them: their text knows better.
+func (l *consoleLog) message(r *record) string {
+	const daemon, info = 3, 6
+	program, text, priority := "kernel", r.text, r.priority
+	if own, ok := strings.CutPrefix(text, "quorate: "); ok {
+		program, text, priority = "quorate", own, daemon*8+info
+		for _, word := range strings.Fields(own)[:min(3, len(strings.Fields(own)))] {
+			if severity, ok := levels[word]; ok {
+				priority = daemon*8 + severity
+			}
+		}
+	}
+	when := time.Now().Add(r.at - l.uptime()).UTC().Format("2006-01-02T15:04:05.000000Z")
+	return fmt.Sprintf("<%d>1 %s %s %s - - - %s", priority, when, escape.SyslogHeader(l.host, 255), program, escape.Line(invitation.ReplaceAllString(text, "qj1.…")))
+}
+
+// uptime is how long the machine runs, proc(5); 0 if nobody tells.
+func uptime() time.Duration {
+	raw, err := os.ReadFile("/proc/uptime")
+	if err != nil {
+		return 0
+	}
+	text, _, _ := strings.Cut(string(raw), " ")
+	seconds, _ := strconv.ParseFloat(text, 64) // the kernel writes a number
+	return time.Duration(seconds * float64(time.Second))
+}
+
+// send returns when the message is sent, or ctx ends.
+func (l *consoleLog) send(ctx context.Context, message string) error {
+	if l.to.Protocol != "udp" { // RFC 5425, section 4.3, and RFC 6587, section 3.4.1
+		message = fmt.Sprintf("%d %s", len(message), message)
+	}
+	for wait := firstRetry; ; wait = min(2*wait, lastRetry) {
+		err := l.try(ctx, message)
+		if err == nil {
+			if wait > firstRetry {
+				l.log.Info("the syslog server takes lines again", "address", l.to.Address)
+			}
+			return nil
+		}
+		l.hangUp()
+		if wait == firstRetry {
+			l.log.Warn("the syslog server does not take lines; they wait", "address", l.to.Address, "err", err)
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (l *consoleLog) try(ctx context.Context, message string) error {
+	if l.conn == nil {
+		ctx, cancel := context.WithTimeout(ctx, sendTime)
+		defer cancel()
+		conn, err := l.dial(ctx)
+		if err != nil {
+			return err
+		}
+		l.conn = conn
+		if l.to.Protocol != "udp" {
+			go func() { // it says nothing, so whatever can be read is the end
+				_, _ = conn.Read(make([]byte, 1))
+				_ = conn.Close()
+			}()
+		}
+	}
+	if err := l.conn.SetWriteDeadline(time.Now().Add(sendTime)); err != nil {
+		return err
+	}
+	_, err := io.WriteString(l.conn, message)
+	return err
+}
+
+func (l *consoleLog) dial(ctx context.Context) (net.Conn, error) {
+	if l.to.Protocol != "tls" {
+		return (&net.Dialer{}).DialContext(ctx, l.to.Protocol, l.to.Address)
+	}
+	return (&tls.Dialer{Config: &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		InsecureSkipVerify: true, // VerifyConnection does it, by the fingerprint
+		VerifyConnection:   func(s tls.ConnectionState) error { return l.known(s.PeerCertificates) },
+	}}).DialContext(ctx, "tcp", l.to.Address)
+}
+
+// known takes the certificate that the setting names, or one that it has signed.
+func (l *consoleLog) known(chain []*x509.Certificate) error {
+	for _, c := range chain {
+		if sha256.Sum256(c.Raw) != l.to.Certificate {
+			continue
+		}
+		if c == chain[0] {
+			return nil
+		}
+		roots := x509.NewCertPool()
+		roots.AddCert(c)
+		_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+		return err
+	}
+	return errors.New("it has another certificate than the setting names, so it gets nothing")
+}
+
+func (l *consoleLog) hangUp() {
+	if l.conn != nil {
+		_ = l.conn.Close()
+	}
+	l.conn = nil
+}

@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"quorate/cmd/appliance"
+	"quorate/test/ports"
+)
+
+// kernel is a /dev/kmsg: each read returns one record, or an error between two.
+type kernel []any
+
+func (k *kernel) Read(b []byte) (int, error) {
+	if len(*k) == 0 {
+		return 0, io.EOF
+	}
+	next := (*k)[0]
+	*k = (*k)[1:]
+	if err, ok := next.(error); ok {
+		return 0, err
+	}
+	return copy(b, next.(string)), nil
+}
+
+func said() *kernel {
+	return &kernel{
+		"6,10,1000000,-;usb 1-1: new device\n SUBSYSTEM=usb\n",
+		"12,11,2000000,-;quorate: time=x level=ERROR msg=\"a disk\"\n",
+		syscall.EPIPE,
+		"12,15,3000000,-;quorate: the clock is right\n",
+	}
+}
+
+var heard = []string{
+	`<6>1 TIME box kernel - - - usb 1-1: new device`,
+	`<27>1 TIME box quorate - - - time=x level=ERROR msg="a disk"`,
+	`<4>1 TIME box kernel - - - 3 lines were lost here: the collector did not take them in time`,
+	`<30>1 TIME box quorate - - - the clock is right`,
+}
+
+var timeOf = regexp.MustCompile(`1 \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z `)
+
+func sender(t *testing.T, to string) *consoleLog {
+	t.Helper()
+	c, err := appliance.ParseCollector(to)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &consoleLog{to: c, host: "box", uptime: func() time.Duration { return time.Hour }, log: slog.New(slog.DiscardHandler)}
+}
+
+// TestNoTokenInSyslog: the kernel logs its command line, with everything in it.
+func TestNoTokenInSyslog(t *testing.T) {
+	got := sender(t, "udp 127.0.0.1").message(&record{priority: 5, text: "Command line: quorate.join=qj1.kWbZ_9-x quorate.name=w2"})
+	if !strings.HasSuffix(got, "Command line: quorate.join=qj1.… quorate.name=w2") {
+		t.Error(got)
+	}
+}
+
+func read(t *testing.T, conn net.Conn) {
+	t.Helper()
+	in := bufio.NewReader(conn)
+	for _, want := range heard {
+		var n int
+		if _, err := fmt.Fscanf(in, "%d ", &n); err != nil {
+			t.Fatalf("before %q: %v", want, err)
+		}
+		msg := make([]byte, n)
+		if _, err := io.ReadFull(in, msg); err != nil {
+			t.Fatal(err)
+		}
+		if got := timeOf.ReplaceAllString(string(msg), "1 TIME "); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+// TestConsoleLog sends to a server that comes late: what was said before waits.
+func TestConsoleLog(t *testing.T) {
+	at := ports.Addr(t)
+	done := make(chan error, 1)
+	go func() { done <- sender(t, "tcp "+at).run(t.Context(), said()) }()
+	l, err := net.Listen("tcp", at)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	conn, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	read(t, conn)
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+// TestConsoleLogEnds: it waits for the next line, and is told to end.
+func TestConsoleLogEnds(t *testing.T) {
+	quiet, last := io.Pipe()
+	defer last.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := sender(t, "udp 127.0.0.1:9").run(ctx, quiet); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestConsoleLogUDP(t *testing.T) {
+	c, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := sender(t, "udp "+c.LocalAddr().String()).run(t.Context(), said()); err != nil {
+		t.Fatal(err)
+	}
+	buf := make([]byte, 2048)
+	for _, want := range heard {
+		n, _, err := c.ReadFrom(buf)
+		if got := timeOf.ReplaceAllString(string(buf[:n]), "1 TIME "); err != nil || got != want {
+			t.Errorf("got  %s, %v\nwant %s", got, err, want)
+		}
+	}
+}
+
+// TestConsoleLogTLS: whoever has another certificate hears nothing.
+func TestConsoleLogTLS(t *testing.T) {
+	web := httptest.NewUnstartedServer(nil) // for its certificate
+	web.StartTLS()
+	cert := web.TLS.Certificates[0]
+	web.Close()
+	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	sum := fmt.Sprintf("%x", sha256.Sum256(cert.Certificate[0]))
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() { _ = sender(t, "tls "+l.Addr().String()+" "+strings.Repeat("00", 32)).run(ctx, said()) }()
+	conn, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n, err := conn.Read(make([]byte, 1)); err == nil {
+		t.Errorf("a stranger hears %d bytes", n)
+	}
+	cancel()
+	conn.Close()
+	go func() { _ = sender(t, "tls "+l.Addr().String()+" "+sum).run(t.Context(), said()) }()
+	if conn, err = l.Accept(); err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	read(t, conn)
+}

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/httpapi"
+)
+
+// spreading is a change of an answer as all witnesses saw it.
+type spreading struct {
+	Name      string      `json:"name"`
+	Index     uint64      `json:"index"`
+	Wall      int64       `json:"wall"`
+	TTL       uint32      `json:"ttl"`
+	Resolvers []fetchedBy `json:"resolvers"`
+	Late      []lateIn    `json:"late"` // the networks with late resolvers, most of them first
+}
+
+// lateIn is how many resolvers of a client network (/24, /56) were late.
+type lateIn struct {
+	Network netip.Prefix `json:"network"`
+	Late    int          `json:"late"`
+	Of      int          `json:"of"`
+}
+
+type fetchedBy struct {
+	httpapi.Fetch
+	From string `json:"from"` // the witness that was asked
+	Late bool   `json:"late"`
+}
+
+func dnsPropagationCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "propagation [NAME]", Short: "Which resolvers fetched a new answer after a change, and when",
+		Long: `propagation asks every witness of --server who came for the new answer within ten minutes
+of a change. A resolver that honours the TTL asks again before it is over, if its clients
+ask at all: one marked late had none, or keeps answers longer. "dns test" tells which.
+Late ones are counted by network, too.`,
+		Example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			var bodies []httpapi.SpreadsBody
+			var faults []error
+			for _, server := range a.servers {
+				one := *a
+				one.servers = []string{server}
+				var body httpapi.SpreadsBody
+				if err := one.send(c.Context(), call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
+					faults = append(faults, err)
+					continue
+				}
+				bodies = append(bodies, body)
+			}
+			if len(bodies) == 0 {
+				return errors.Join(faults...)
+			}
+			for _, err := range faults {
+				fmt.Fprintln(a.err, "witnessctl: left out:", err)
+			}
+			changes := merge(bodies, args)
+			return a.print(changes, func(w io.Writer) { writeSpreading(w, changes) })
+		},
+	}
+}
+
+// merge puts what the witnesses saw of the same change together, newest first.
+func merge(bodies []httpapi.SpreadsBody, only []string) []*spreading {
+	out := []*spreading{}
+	for _, body := range bodies {
+		for _, ch := range body.Changes {
+			if len(only) > 0 && !strings.EqualFold(strings.TrimSuffix(only[0], "."), strings.TrimSuffix(ch.Name, ".")) {
+				continue
+			}
+			at := slices.IndexFunc(out, func(s *spreading) bool { return s.Name == ch.Name && s.Index == ch.Index })
+			if at < 0 {
+				at = len(out)
+				out = append(out, &spreading{Name: ch.Name, Index: ch.Index, Wall: ch.Wall, TTL: ch.TTL, Resolvers: []fetchedBy{}})
+			}
+			for _, f := range ch.Resolvers {
+				out[at].Resolvers = append(out[at].Resolvers, fetchedBy{f, body.Node, f.After > float64(ch.TTL)+1})
+			}
+		}
+	}
+	slices.SortStableFunc(out, func(a, b *spreading) int { return int(b.Index) - int(a.Index) })
+	for _, s := range out {
+		slices.SortFunc(s.Resolvers, func(a, b fetchedBy) int { return cmp.Compare(a.After, b.After) })
+		known := map[string]bool{} // a resolver asks now this witness, now that: the first time counts
+		s.Resolvers = slices.DeleteFunc(s.Resolvers, func(f fetchedBy) bool {
+			again := known[f.Resolver]
+			known[f.Resolver] = true
+			return again
+		})
+		s.Late = lateNetworks(s.Resolvers)
+	}
+	return out
+}
+
+func lateNetworks(resolvers []fetchedBy) []lateIn {
+	seen := map[netip.Prefix]lateIn{}
+	for _, f := range resolvers {
+		addr, err := netip.ParseAddr(f.Resolver)
+		if err != nil {
+			continue
+		}
+		bits := 56
+		if addr.Is4() {
+			bits = 24
+		}
+		network, _ := addr.Prefix(bits)
+		n := seen[network]
+		n.Network, n.Of = network, n.Of+1
+		if f.Late {
+			n.Late++
+		}
+		seen[network] = n
+	}
+	out := slices.DeleteFunc(slices.Collect(maps.Values(seen)), func(n lateIn) bool { return n.Late == 0 })
+	slices.SortFunc(out, func(a, b lateIn) int {
+		return cmp.Or(b.Late-a.Late, a.Network.Addr().Compare(b.Network.Addr()))
+	})
+	return out
+}
+
+func writeSpreading(w io.Writer, changes []*spreading) {
+	if len(changes) == 0 {
+		fmt.Fprintln(w, "no answer has changed lately")
+		return
+	}
+	for _, s := range changes {
+		late := 0
+		for _, f := range s.Resolvers {
+			if f.Late {
+				late++
+			}
+		}
+		fmt.Fprintf(w, "%s  %s, entry %d, TTL before %d s: %s, %d late\n", when(s.Wall), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
+		for _, n := range s.Late {
+			fmt.Fprintf(w, "  late in %s: %d of %s\n", n.Network, n.Late, count(n.Of, "resolver"))
+		}
+		for _, f := range s.Resolvers {
+			mark := ""
+			if f.Late {
+				mark = "  late"
+			}
+			fmt.Fprintf(w, "  %7.1f s  %s from %s%s\n", f.After, f.Resolver, f.From, mark)
+		}
+	}
+}

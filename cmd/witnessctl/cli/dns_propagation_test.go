@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"quorate/witness/httpapi"
+)
+
+// A resolver has the new answer when it has asked any witness. Those that keep the old one too long are often
+// of one network.
+func TestPropagationOverAllWitnesses(t *testing.T) {
+	saw := func(node string, after ...any) httpapi.SpreadsBody {
+		change := httpapi.Spread{Name: "www.a.test.", Index: 7, TTL: 5}
+		for i := 0; i < len(after); i += 2 {
+			change.Resolvers = append(change.Resolvers, httpapi.Fetch{Resolver: after[i].(string), After: after[i+1].(float64)})
+		}
+		return httpapi.SpreadsBody{Meta: httpapi.Meta{Node: node}, Changes: []httpapi.Spread{change}}
+	}
+	got := merge([]httpapi.SpreadsBody{
+		saw("w1", "192.0.2.1", 41.0, "192.0.2.2", 3.0, "192.0.2.3", 60.0, "2001:db8:0:1::1", 30.0, "10.0.0.1", 1.0),
+		saw("w2", "192.0.2.1", 2.0, "192.0.2.2", 90.0, "192.0.2.4", 50.0),
+	}, nil)
+	if len(got) != 1 {
+		t.Fatal(got)
+	}
+	var late []string
+	for _, f := range got[0].Resolvers {
+		if f.Late {
+			late = append(late, f.Resolver+" "+f.From)
+		}
+	}
+	if len(got[0].Resolvers) != 6 || strings.Join(late, ", ") != "2001:db8:0:1::1 w1, 192.0.2.4 w2, 192.0.2.3 w1" {
+		t.Errorf("%+v, late: %v", got[0].Resolvers, late)
+	}
+	if networks := fmt.Sprint(got[0].Late); networks != "[{192.0.2.0/24 2 4} {2001:db8::/56 1 1}]" {
+		t.Error(networks)
+	}
+}

@@ -1,0 +1,103 @@
+//go:build integration
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"quorate/dnsfailover"
+	"quorate/test/ports"
+)
+
+// TestResolversOfAllKinds judges unbound in four settings: as it comes, with prefetch, with a
+// floor for TTLs, and serving what has expired.
+func TestResolversOfAllKinds(t *testing.T) {
+	source := new(dnsfailover.StaticSource)
+	view, err := dnsfailover.Build(1, []dnsfailover.ZoneSpec{{
+		Name: "ttl.test", NS: []dnsfailover.NameServer{{Name: "ns", Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
+		Records: []dnsfailover.RRset{{Name: "www", Type: dns.TypeA, TTL: 5, Values: []string{"192.0.2.1"}}},
+	}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	source.Set(view)
+	server, err := dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- server.Run(ctx) }()
+	defer func() { cancel(); <-done }()
+	<-server.Ready()
+	var wg sync.WaitGroup
+	for settings, want := range map[string]string{
+		"":                   "honours",
+		"prefetch: yes":      "honours",
+		"cache-min-ttl: 30":  "raises the TTL",
+		"serve-expired: yes": "raises the TTL", // what has expired is answered at once, with 30 s, though the upstream is well
+	} {
+		resolver := unbound(t, server.Addrs()[0], settings)
+		wg.Go(func() {
+			if r := testResolver(ctx, "www.ttl.test", resolver, 5, 13*time.Second); !strings.Contains(r.Says, want) {
+				t.Errorf("%q: %s, want %s", settings, r.Says, want)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+func unbound(t *testing.T, upstream netip.AddrPort, settings string) string {
+	t.Helper()
+	addr := ports.Addr(t)
+	_, port, _ := net.SplitHostPort(addr)
+	dir := t.TempDir()
+	conf := filepath.Join(dir, "unbound.conf")
+	text := fmt.Sprintf(`
+server:
+	interface: 127.0.0.1
+	port: %s
+	username: ""
+	chroot: ""
+	directory: %q
+	pidfile: "pid"
+	use-syslog: no
+	do-daemonize: no
+	do-not-query-localhost: no
+	local-zone: "test." nodefault
+	module-config: "iterator"
+	%s
+remote-control:
+	control-enable: no
+stub-zone:
+	name: "ttl.test"
+	stub-addr: 127.0.0.1@%d
+`, port, dir, settings, upstream.Port())
+	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("unbound", "-d", "-c", conf)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(50 * time.Millisecond) {
+		if reply, err := dns.Exchange(new(dns.Msg).SetQuestion("www.ttl.test.", dns.TypeA), addr); err == nil && len(reply.Answer) == 1 {
+			return addr
+		}
+	}
+	t.Fatalf("unbound with %q does not answer", settings)
+	return ""
+}

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+	"quorate/witness/epoch"
+	"quorate/witness/httpapi"
+)
+
+// epochFlags say where a machine keeps what it knows of epochs.
+type epochFlags struct{ member, file, keys, seen string }
+
+func (f *epochFlags) flags(c *cobra.Command) {
+	c.Flags().StringVar(&f.member, "member", "", "member on this machine (required)")
+	c.Flags().StringVar(&f.file, "file", "", "where the token is (default: /run/quorate/CLUSTER.token)")
+	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "public keys of the witnesses, from `witnessctl audit keys -o json`")
+	c.Flags().StringVar(&f.seen, "seen", "/var/lib/quorate/epochs.json", "where the highest epoch of each cluster is remembered")
+	_ = c.MarkFlagRequired("member")
+}
+
+func (f *epochFlags) path(cluster string) string {
+	if f.file != "" {
+		return f.file
+	}
+	return "/run/quorate/" + url.PathEscape(cluster) + ".token"
+}
+
+// check checks a token, and that no higher epoch has been seen.
+func (f *epochFlags) check(cluster string, r *epoch.Receipt) (*epoch.Token, error) {
+	raw, err := os.ReadFile(f.keys)
+	if err != nil {
+		return nil, fmt.Errorf("without the keys of the witnesses nothing can be checked: %w", err)
+	}
+	keys, err := epoch.ReadKeys(raw)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", f.keys, err)
+	}
+	t, err := r.Check(keys, epoch.Want{Cluster: cluster, Holder: f.member})
+	if err == nil {
+		err = epoch.Seen(f.seen).Raise(cluster, t.Epoch)
+	}
+	if errors.Is(err, epoch.ErrForged) || errors.Is(err, epoch.ErrStale) || errors.Is(err, epoch.ErrOther) {
+		return nil, &exitError{ExitRefused, err}
+	}
+	return t, err
+}
+
+func epochCommand(a *app) *cobra.Command {
+	return group("epoch", "Prove that this machine holds a cluster, before something is mounted or started",
+		"  witnessctl epoch get demo --member pg1\n  witnessctl epoch verify demo --member pg1", epochGetCommand(a), epochVerifyCommand(a))
+}
+
+func epochGetCommand(a *app) *cobra.Command {
+	var f epochFlags
+	var wait time.Duration
+	c := &cobra.Command{
+		Use: "get CLUSTER", Short: "Fetch a signed token for the holder of a cluster", Args: cobra.ExactArgs(1),
+		Long: `get asks the witnesses for a token that says that the member holds the cluster now,
+checks it, and writes it to a file. Only the present holder is given one: not a
+holder whose lease is dead, or whose machine is being powered off. It is good for
+some seconds, on this machine, until its next start.`,
+		Example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
+		RunE: func(c *cobra.Command, args []string) error {
+			r, err := a.fetchToken(c.Context(), args[0], f.member, wait)
+			if err != nil {
+				return err
+			}
+			t, err := f.check(args[0], r)
+			if err != nil {
+				return err
+			}
+			if err := r.Save(f.path(args[0])); err != nil {
+				return err
+			}
+			return a.printToken(t)
+		},
+	}
+	f.flags(c)
+	c.Flags().DurationVar(&wait, "wait", 0, "how long to ask again while the member does not hold the cluster")
+	return c
+}
+
+// askPause is between two questions whether a member holds by now.
+const askPause = 500 * time.Millisecond
+
+func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.Duration) (*epoch.Receipt, error) {
+	until := time.Now().Add(wait)
+	for {
+		r, err := epoch.Ask() // before the question, or the token could be older than it seems
+		if err != nil {
+			return nil, err
+		}
+		var body httpapi.EpochBody
+		err = a.get(ctx, path("clusters", cluster, "token"), url.Values{"member": {member}, "nonce": {r.Nonce}}, &body)
+		if err == nil {
+			r.Token = body.Token
+			return r, nil
+		}
+		var api *httpapi.Error
+		again := errors.As(err, &api) && (api.Code == witness.CodeRefused || api.Code == witness.CodeNoQuorum)
+		if !again || time.Now().Add(askPause).After(until) {
+			return nil, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(askPause):
+		}
+	}
+}
+
+func epochVerifyCommand(a *app) *cobra.Command {
+	var f epochFlags
+	c := &cobra.Command{
+		Use: "verify CLUSTER", Short: "Check the token of this machine, without any witness", Args: cobra.ExactArgs(1),
+		Long: `verify succeeds if the token was signed by a witness, is for this cluster and
+member, was fetched on this machine since its last start some seconds ago, and no
+higher epoch has been seen here. Use it in front of what only the holder may do.
+
+Exit codes of its own:
+  0  the member holds the cluster
+  1  the files cannot be read
+  2  the token is stale, forged, or for something else`,
+		Example: "  witnessctl epoch verify demo --member pg1\n  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
+		RunE: func(_ *cobra.Command, args []string) error {
+			r, err := epoch.Load(f.path(args[0]))
+			if err != nil {
+				return err
+			}
+			t, err := f.check(args[0], r)
+			if err != nil {
+				return err
+			}
+			return a.printToken(t)
+		},
+	}
+	f.flags(c)
+	return c
+}
+
+func (a *app) printToken(t *epoch.Token) error {
+	return a.print(t, func(w io.Writer) {
+		fmt.Fprintf(w, "%s on %s holds %s in epoch %d, says %s\n", t.Holder, t.Host, t.Cluster, t.Epoch, t.Witness)
+	})
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"quorate/cmd/doctor"
+	"quorate/witness"
+	"quorate/witness/cluster/report"
+	"quorate/witness/httpapi"
+)
+
+func explainCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "explain CLUSTER", Short: "Why a cluster is as it is, and why nothing else happens",
+		Long: `explain prints the outcome in one sentence and then every rule that was
+evaluated: its id, its verdict, what went in, and what it says. It does so for
+decisions and for "nothing to do" alike.`,
+		Example: "  witnessctl cluster explain demo",
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeClusters,
+		RunE: func(c *cobra.Command, args []string) error {
+			var ex httpapi.Explanation
+			if err := a.get(c.Context(), path("clusters", args[0], "explain"), nil, &ex); err != nil {
+				return err
+			}
+			return a.print(ex, func(w io.Writer) { writeExplanation(w, &ex) })
+		},
+	}
+}
+
+func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
+	fmt.Fprintln(w, ex.Sentence)
+	for _, text := range ex.Missing {
+		fmt.Fprintln(w, "?", text)
+	}
+	doctor.WriteSteps(w, ex.Do)
+	t := &table{head: []string{"Rule", "Verdict", "Inputs", "Text"}}
+	for _, f := range ex.Findings {
+		mark := ""
+		if f.Rule == ex.Decisive {
+			mark = " *"
+		}
+		t.add(f.Rule+mark, f.Verdict, dash(f.Inputs), f.Text)
+	}
+	t.write(w)
+	fmt.Fprintf(w, "decided by %s\n", ex.Decisive)
+	if ex.Plan != nil {
+		for _, item := range ex.Plan.Actions {
+			fmt.Fprintf(w, "next: %s %s%s\n", item.Kind, item.Host, item.To)
+		}
+	}
+}
+
+func historyCommand(a *app) *cobra.Command {
+	var which string
+	c := &cobra.Command{
+		Use: "history CLUSTER", Short: "The failovers and switchovers of a cluster; --run shows one as a timeline",
+		Long: `history lists the failovers, switchovers and interruptions of a cluster. Outage is
+how long clients could not write, as the witnesses saw it; "-" if they could not
+see that. docs/durations.md says what each phase of a timeline means.`,
+		Example: "  witnessctl cluster history demo\n  witnessctl cluster history demo --run last",
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeClusters,
+		RunE: func(c *cobra.Command, args []string) error {
+			var h httpapi.History
+			if err := a.get(c.Context(), path("clusters", args[0], "history"), nil, &h); err != nil {
+				return err
+			}
+			if which == "" {
+				return a.print(h, func(w io.Writer) {
+					readOnlyNote(w, &h.Meta)
+					writeHistory(w, &h)
+				})
+			}
+			run, err := findRun(&h, which)
+			if err != nil {
+				return err
+			}
+			return a.print(run, func(w io.Writer) {
+				_ = report.Timeline(w, run.Run, report.Options{Cluster: h.Cluster}) // w is a buffer
+			})
+		},
+	}
+	c.Flags().StringVar(&which, "run", "", "number of a run, or last")
+	return c
+}
+
+func findRun(h *httpapi.History, which string) (*report.Record, error) {
+	if len(h.Runs) == 0 {
+		return nil, fmt.Errorf("%s has had no failover and no switchover", h.Cluster)
+	}
+	if which == "last" {
+		return &h.Runs[len(h.Runs)-1], nil
+	}
+	id, err := strconv.ParseUint(which, 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("--run %q: give the number of a run, or last", which)
+	}
+	for i := range h.Runs {
+		if r := &h.Runs[i]; r.ID == id {
+			return r, nil
+		}
+	}
+	return nil, fmt.Errorf("%s has no run %s; `witnessctl cluster history %s` lists them", h.Cluster, which, h.Cluster)
+}
+
+func writeHistory(w io.Writer, h *httpapi.History) {
+	if r := h.Removed; r != nil {
+		fmt.Fprintf(w, "%s is declared no more: taken away by %s on %s at epoch %d\n", h.Cluster, dash(r.By), when(r.Wall), r.Epoch)
+	}
+	if len(h.Runs) == 0 {
+		fmt.Fprintf(w, "%s has had no failover and no switchover\n", h.Cluster)
+		return
+	}
+	unseen := false
+	t := &table{head: []string{"Run", "Kind", "From", "To", "Epoch", "State", "Began", "Outage", "By", "Reason"}}
+	for _, r := range h.Runs {
+		epoch, began := fmt.Sprint(r.Epoch), "-"
+		if r.NewEpoch != 0 {
+			epoch += " → " + fmt.Sprint(r.NewEpoch)
+		}
+		if len(r.Phases) > 0 {
+			began = when(r.Phases[0].Wall)
+		}
+		unseen = unseen || r.State == witness.RunCompleted && r.Short() == "-"
+		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, r.Short(), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
+	}
+	t.write(w)
+	if unseen {
+		fmt.Fprintln(w, "Outage -: not known. Witnesses see writes by Patroni's REST API, if they reach it, and none of corosync clusters.")
+	}
+}

@@ -1,0 +1,280 @@
+package cli
+
+import (
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/member/pki"
+)
+
+// initOptions is what `witnessctl init` is told.
+type initOptions struct {
+	name, address, site, cluster, dir, data string
+	witnesses                               []string // NAME=ADDRESS, for a fixed set
+	client, keyOut, keyIn                   string
+	authorityLife, nodeLife, clientLife     lifetime
+	start                                   startFlags
+}
+
+// founded is what `witnessctl init` has made.
+type founded struct {
+	Cluster   string        `json:"cluster"`
+	Authority string        `json:"authority"` // SHA-256 of its certificate
+	Witnesses []*newWitness `json:"witnesses"`
+	Client    string        `json:"client"` // folder of the operator's certificate
+	// Invitations let further witnesses in, once each: there are two if the first one runs.
+	Invitations []string `json:"invitations,omitempty"`
+
+	config clientConfig // that of the operator
+}
+
+func initCommand(a *app) *cobra.Command {
+	o := &initOptions{authorityLife: lifetime(pki.AuthorityLife), nodeLife: lifetime(pki.WitnessLife), clientLife: lifetime(pki.ClientLife)}
+	c := &cobra.Command{
+		Use: "init --name NAME --address ADDRESS", Short: "Set up and start the first witness of a new cluster, with its certificates",
+		Long: `init makes everything that the first witness needs, on its own machine: the
+certificate authority of the cluster, the certificate and the configuration of
+the witness, and your own certificate, with which witnessctl works at once.
+
+Where systemd runs it starts the witness, now and at every start of the machine,
+waits until it leads, and prints the commands for two more machines. Elsewhere,
+with --no-start, or with another --dir, start witnessd yourself;
+` + "`witnessctl member invite`" + ` lets others in then.
+
+With --witness, once for each, it writes the folders of a fixed set of witnesses
+instead: copy each to /etc/quorate of its machine.
+
+The key of the authority goes into the replicated state when the first witness
+leads, sealed to the witnesses, and its file is removed. --ca-key-out keeps a copy
+for the day on which all witnesses are lost.`,
+		Example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
+  witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --dir out`,
+		Args:              cobra.NoArgs,
+		PersistentPreRunE: a.anew,
+		RunE: func(c *cobra.Command, _ []string) error {
+			made, err := o.found(time.Now())
+			if err != nil {
+				return err
+			}
+			if first := made.Witnesses[0]; first.service {
+				if err := a.begin(c.Context(), first, o.start.wait, &made.config, "leads", a.invitations(&made.Invitations)); err != nil {
+					return err
+				}
+			}
+			return a.print(made, func(w io.Writer) { o.next(w, made) })
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&o.name, "name", "", "name of the witness for its whole life, such as w1")
+	f.StringVar(&o.address, "address", "", "IP address, or host name, at which the others and the clients reach it")
+	f.StringVar(&o.site, "site", "", "where it stands")
+	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
+	f.StringVar(&o.dir, "dir", "/etc/quorate", "folder of its configuration")
+	f.StringVar(&o.data, "data", "/var/lib/quorate", "folder of its log, on its machine")
+	f.StringArrayVar(&o.witnesses, "witness", nil, "NAME=ADDRESS[=SITE] of a witness of a fixed set")
+	f.StringVar(&o.client, "client", "", "folder of your own certificate (default ~/.config/quorate; DIR/client with --witness)")
+	f.StringVar(&o.keyOut, "ca-key-out", "", "file for a copy of the authority's key; keep it offline")
+	f.StringVar(&o.keyIn, "ca-key", "", "file that --ca-key-out made: use that authority again, after all witnesses were lost")
+	f.Var(&o.authorityLife, "ca-life", "how long the authority is good for")
+	f.Var(&o.nodeLife, "node-life", "how long a witness's certificate is good for; it is renewed by itself")
+	f.Var(&o.clientLife, "client-life", "how long your own certificate is good for")
+	o.start.flags(f)
+	return c
+}
+
+// list returns the witnesses to set up, or every fault.
+func (o *initOptions) list() ([]*newWitness, error) {
+	var faults []error
+	var out []*newWitness
+	add := func(name, address, site, dir string, service bool) {
+		w := &newWitness{Name: name, Address: address, Dir: dir, site: site, cluster: o.cluster, data: o.data, peers: map[string]string{}, service: service}
+		if slices.ContainsFunc(out, func(other *newWitness) bool { return other.Name == name || other.Address == address }) {
+			faults = append(faults, fmt.Errorf("--witness %s=%s: the name and the address of each witness are its own", name, address))
+		}
+		faults = append(faults, pki.CheckName("witness name", name), w.free())
+		out = append(out, w)
+	}
+	if len(o.witnesses) == 0 {
+		if o.name == "" || o.address == "" {
+			return nil, errors.New("name the first witness with --name, and with --address where the others will reach it")
+		}
+		add(o.name, o.address, o.site, o.dir, o.start.here(o.dir))
+	} else if o.name != "" || o.address != "" || o.site != "" {
+		faults = append(faults, errors.New("--witness is for all witnesses of a fixed set: --name, --address and --site are for one"))
+	}
+	for _, text := range o.witnesses {
+		parts := append(strings.SplitN(text, "=", 3), "", "")
+		if parts[0] == "" || parts[1] == "" {
+			faults = append(faults, fmt.Errorf("--witness %q is not NAME=ADDRESS", text))
+			continue
+		}
+		add(parts[0], parts[1], parts[2], filepath.Join(o.dir, parts[0]), false)
+	}
+	for _, w := range out {
+		for _, other := range out {
+			w.peers[other.Name] = other.Address
+		}
+	}
+	return out, errors.Join(faults...)
+}
+
+// authority returns a new authority, or the old one.
+func (o *initOptions) authority(now time.Time) (*pki.Authority, error) {
+	if o.keyIn == "" {
+		return pki.NewAuthority(o.cluster, time.Duration(o.authorityLife), now)
+	}
+	raw, err := os.ReadFile(o.keyIn)
+	if err != nil {
+		return nil, err
+	}
+	ca, err := pki.ParseAuthority(raw, raw)
+	if err == nil && ca.Cluster != o.cluster {
+		err = fmt.Errorf("%s is of cluster %s: say so with --cluster", o.keyIn, ca.Cluster)
+	}
+	return ca, err
+}
+
+// found makes a cluster, or changes nothing.
+func (o *initOptions) found(now time.Time) (*founded, error) {
+	list, err := o.list()
+	if o.client == "" {
+		if o.client = clientFolder(); len(o.witnesses) > 0 {
+			o.client = filepath.Join(o.dir, "client")
+		}
+	}
+	if name := filepath.Join(o.client, clientFile); o.client == "" {
+		err = errors.Join(err, errors.New("there is no home for your own certificate: name a folder with --client"))
+	} else if _, there := os.Stat(name); there == nil {
+		err = errors.Join(err, fmt.Errorf("%s is there already, perhaps for another cluster: name another folder with --client", name))
+	}
+	if err = errors.Join(err, pki.CheckName("--cluster", o.cluster)); err != nil {
+		return nil, err
+	}
+	ca, err := o.authority(now)
+	if err != nil {
+		return nil, err
+	}
+	out := &founded{Cluster: o.cluster, Authority: pki.Fingerprint(ca.Cert), Witnesses: list, Client: o.client}
+	caKey, err := ca.KeyPEM()
+	if err != nil {
+		return nil, err
+	}
+	if o.keyOut != "" {
+		if err := pki.WriteNew(o.keyOut, append(ca.PEM(), caKey...), 0o600); err != nil {
+			return nil, err
+		}
+	}
+	gossip, err := pki.NewGossipKey()
+	if err != nil {
+		return nil, err
+	}
+	first, err := o.sign(list, ca, now)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range first { // the witnesses list them when they take the key in
+		caKey = append(caKey, pki.EncodeCert(p.cert.Raw)...)
+	}
+	for i, w := range list {
+		if err := o.write(w, ca, first[i], caKey, gossip); err != nil {
+			return nil, err
+		}
+	}
+	out.config, err = o.writeClient(list, ca, first[len(list)])
+	return out, err
+}
+
+type keyPair struct {
+	cert *x509.Certificate
+	key  crypto.Signer
+}
+
+// sign makes the certificate of each witness, and last that of whoever sets them up.
+func (o *initOptions) sign(list []*newWitness, ca *pki.Authority, now time.Time) ([]keyPair, error) {
+	out := make([]keyPair, len(list)+1)
+	for i := range out {
+		key, err := pki.NewKey()
+		if err != nil {
+			return nil, err
+		}
+		if out[i].key = key; i < len(list) {
+			out[i].cert, err = ca.SignWitness(list[i].Name, []string{list[i].Address}, key.Public(), time.Duration(o.nodeLife), now)
+		} else {
+			out[i].cert, err = ca.SignPrincipal(operator, key.Public(), time.Duration(o.clientLife), now)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// write writes the folder of one witness.
+func (o *initOptions) write(w *newWitness, ca *pki.Authority, own keyPair, caKey []byte, gossip string) error {
+	if err := w.makeFolders(); err != nil {
+		return err
+	}
+	if err := pki.WriteIdentity(pki.NodeFiles(w.identity()), ca.Cert, own.cert, own.key); err != nil {
+		return err
+	}
+	if err := pki.Replace(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+		return err
+	}
+	if err := pki.Replace(filepath.Join(w.identity(), pki.AuthorityKeyFile), caKey, 0o600); err != nil {
+		return err
+	}
+	return w.writeConfig()
+}
+
+// operator is the name of the first principal.
+const operator = "admin"
+
+// writeClient writes the certificate of whoever sets the cluster up.
+func (o *initOptions) writeClient(list []*newWitness, ca *pki.Authority, own keyPair) (clientConfig, error) {
+	files := clientFiles(o.client, operator)
+	c := clientConfig{CA: files.CA, Cert: files.Cert, Key: files.Key}
+	if err := pki.WriteIdentity(files, ca.Cert, own.cert, own.key); err != nil {
+		return c, err
+	}
+	for _, w := range list {
+		c.Servers = append(c.Servers, w.url())
+	}
+	return c, c.save(filepath.Join(o.client, clientFile))
+}
+
+// clientFiles are the files of a client in its folder.
+func clientFiles(dir, name string) pki.Files {
+	return pki.Files{CA: filepath.Join(dir, pki.AuthorityFile), Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
+}
+
+// next tells what to do now.
+func (o *initOptions) next(w io.Writer, made *founded) {
+	fmt.Fprintf(w, "Cluster %s has an authority: SHA-256 %s\n", made.Cluster, made.Authority)
+	if len(o.witnesses) == 0 {
+		first := made.Witnesses[0]
+		if first.service {
+			fmt.Fprintf(w, "Witness %s leads, and you are %q with the certificate in %s.\n", first.Name, operator, made.Client)
+			printInvitations(w, first.Name, made.Invitations)
+			return
+		}
+		fmt.Fprintf(w, "Witness %s is set up in %s, and you are %q with the certificate in %s. Next:\n\n", first.Name, first.Dir, operator, made.Client)
+		fmt.Fprintf(w, "  witnessd --config %s\n  witnessctl status\n  witnessctl member invite          # once for each further witness\n", filepath.Join(first.Dir, daemonFile))
+		return
+	}
+	fmt.Fprintln(w, "Copy each folder to /etc/quorate of its machine, delete it here, and start witnessd there:")
+	fmt.Fprintln(w)
+	for _, n := range made.Witnesses {
+		fmt.Fprintf(w, "  %s → %s (%s)\n", n.Dir, n.Name, n.Address)
+	}
+	fmt.Fprintf(w, "\nYou are %q with the certificate in %s:\n\n  export QUORATE_CONFIG=%s\n  witnessctl status\n", operator, made.Client, filepath.Join(made.Client, clientFile))
+}

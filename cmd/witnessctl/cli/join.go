@@ -1,0 +1,272 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+	"quorate/witness/httpapi"
+	"quorate/witness/member/pki"
+)
+
+func inviteCommand(a *app) *cobra.Command {
+	var ttl time.Duration
+	var by, address string
+	c := &cobra.Command{
+		Use: "invite [NAME]...", Short: "Let one new witness in, once",
+		Long: `invite prints a token with which one new witness can join, once, within --ttl. It
+names the authority of this cluster, so that the new witness knows whom it talks
+to. Whoever has the token can become a witness: hand it over like a password.
+
+Several names get a token each; with -o json, one object after the other.`,
+		Example: "  witnessctl member invite w2 w3\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m", Args: cobra.MaximumNArgs(4),
+		RunE: func(c *cobra.Command, names []string) error {
+			if len(names) > 1 && address != "" {
+				return errors.New("--address is that of one witness: invite each by itself")
+			} else if len(names) == 0 {
+				names = []string{""}
+			}
+			for i, name := range names {
+				var body httpapi.InviteAnswer
+				err := a.post(c.Context(), "/v1/invites", httpapi.InviteOrder{Name: name, TTL: ttl.Seconds(), By: by, Address: address}, false, &body)
+				if err == nil {
+					err = a.print(body, func(w io.Writer) {
+						if i == 0 {
+							fmt.Fprintf(w, "Within %s, paste the token into the page of a new appliance; or on another machine:\n", since(body.TTL))
+						}
+						fmt.Fprintf(w, "\n  witnessctl join %s --name %s --address %s\n", body.Token, cmp.Or(name, "NAME"), cmp.Or(address, "ADDRESS"))
+					})
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good for")
+	c.Flags().StringVar(&address, "address", "", "where the new witness will be, to learn now if a member has that address")
+	c.Flags().StringVar(&by, "by", defaultBy(), "who invites, for the record")
+	return c
+}
+
+// joined is what `witnessctl join` has made.
+type joined struct {
+	*newWitness
+	Client  string   `json:"client,omitempty"`  // the configuration that it has left for witnessctl
+	Members []string `json:"members,omitempty"` // the witnesses, if this one votes already
+}
+
+func joinCommand(a *app) *cobra.Command {
+	w := &newWitness{}
+	start := startFlags{}
+	c := &cobra.Command{
+		Use: "join TOKEN --name NAME --address ADDRESS", Short: "Set this machine up as a further witness, and start it",
+		Long: `join makes this machine a witness of the cluster that invited it: it gets its
+certificate and writes its configuration. Where systemd runs it starts the
+witness, now and at every start of the machine, and waits until it has a vote.
+Elsewhere, with --no-start, or with another --dir, start witnessd yourself; the
+others take it in by themselves, and it gets a vote as soon as it has the log.
+
+witnessctl works here afterwards, and reads: it asks as the witness, which may
+leave the cluster and change nothing else. To change something from here, use a certificate or a token of
+your own; an admin makes one with ` + "`witnessctl cert issue NAME --out NAME`" + `.
+
+The private key is made here and stays here. Nothing secret is sent before the
+other side has proven to belong to the cluster that the token names.
+
+Exit code 2 means that asking again is of no use: the token is damaged, has
+ended, was used or is of another cluster, or the name or the address is taken.`,
+		Example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south", Args: cobra.ExactArgs(1),
+		PersistentPreRunE: a.anew,
+		RunE: func(c *cobra.Command, args []string) error {
+			w.service = start.here(w.Dir)
+			servers, err := w.join(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			made := joined{newWitness: w}
+			client, path, err := w.leaveClient(servers)
+			if made.Client = path; err != nil {
+				a.say("witnessctl has no configuration here, for: %v", err) // the witness is set up all the same
+			}
+			if w.service {
+				var body httpapi.MembersBody
+				if err := a.begin(c.Context(), w, start.wait, client, "has a vote", a.votes(w.Name, &body)); err != nil {
+					return err
+				}
+				for _, m := range body.Members {
+					made.Members = append(made.Members, m.Name)
+				}
+			}
+			return a.print(made, func(out io.Writer) { made.next(out) })
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&w.Name, "name", "", "name of the witness for its whole life; one that no witness ever had")
+	f.StringVar(&w.Address, "address", "", "IP address, or host name, at which the others and the clients reach it")
+	f.StringVar(&w.site, "site", "", "where it stands")
+	f.StringVar(&w.Dir, "dir", "/etc/quorate", "folder of its configuration")
+	f.StringVar(&w.data, "data", "/var/lib/quorate", "folder of its log")
+	start.flags(f)
+	return c
+}
+
+// next tells what there is now, and what to do.
+func (j *joined) next(out io.Writer) {
+	if j.service {
+		fmt.Fprintf(out, "Witness %s has a vote in cluster %s: %s.\n", j.Name, j.cluster, strings.Join(j.Members, ", "))
+	} else {
+		fmt.Fprintf(out, "Witness %s is set up in %s for cluster %s. Next:\n\n  witnessd --config %s\n\nThe others take it in by themselves; `witnessctl status` shows it.\n",
+			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
+	}
+	if j.Client != "" {
+		fmt.Fprintf(out, "witnessctl reads here as the witness, which may leave the cluster and change nothing else (%s); for more, show a certificate or a token of your own.\n", j.Client)
+	}
+}
+
+// join gets an identity with a token, and writes it with the configuration. It
+// returns the URLs of the witnesses.
+func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
+	token, err := pki.ParseToken(text)
+	if err != nil {
+		err = &exitError{ExitRefused, err}
+	} else {
+		err = token.CheckClock(time.Now())
+	}
+	if w.Name == "" || w.Address == "" {
+		err = errors.Join(err, errors.New("name this witness with --name, and with --address where the others reach it"))
+	}
+	if err = errors.Join(err, w.free()); err != nil {
+		return nil, err
+	}
+	key, err := w.newKey()
+	if err != nil {
+		return nil, err
+	}
+	request, err := pki.NewRequest(key)
+	if err != nil {
+		return nil, err
+	}
+	got, err := askToJoin(ctx, token, httpapi.JoinOrder{
+		Secret: token.SecretText(), Name: w.Name, Address: w.Address, Peer: net.JoinHostPort(w.Address, peerPort), Request: string(request),
+	})
+	if err != nil {
+		return nil, err
+	}
+	w.cluster = got.Cluster
+	certs, err := pki.ParseCerts([]byte(got.Cert + got.CA))
+	if err != nil || len(certs) != 2 {
+		return nil, fmt.Errorf("the answer has no certificate: %w", err)
+	}
+	if got.Gossip != "" {
+		if err := pki.Replace(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(got.Gossip+"\n"), 0o600); err != nil {
+			return nil, err
+		}
+	}
+	if err := pki.WriteIdentity(pki.NodeFiles(w.identity()), certs[1], certs[0], key); err != nil {
+		return nil, err
+	}
+	return got.Servers, w.writeConfig() // last: with it the machine is a witness
+}
+
+// newKey returns the key of this witness. It is written down before it is used:
+// if the answer gets lost, the same key may ask again.
+func (w *newWitness) newKey() (crypto.Signer, error) {
+	path := pki.NodeFiles(w.identity()).Key
+	if raw, err := os.ReadFile(path); err == nil {
+		return pki.ParseKey(raw)
+	}
+	key, err := pki.NewKey()
+	if err != nil {
+		return nil, err
+	}
+	text, err := pki.EncodeKey(key)
+	if err != nil {
+		return nil, err
+	}
+	if err := w.makeFolders(); err != nil {
+		return nil, err
+	}
+	return key, pki.Replace(path, text, 0o600)
+}
+
+// askToJoin asks the witnesses that a token names, one after the other.
+func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (*httpapi.JoinAnswer, error) {
+	raw, err := json.Marshal(order)
+	if err != nil {
+		return nil, err
+	}
+	var failures []error
+	code, foreign := ExitError, 0
+	for _, server := range token.Servers {
+		var ca *x509.Certificate
+		client := &http.Client{Timeout: attemptTime, Transport: &http.Transport{
+			DisableKeepAlives: true, TLSClientConfig: pki.Pinned(token.Authority, func(c *x509.Certificate) { ca = c }),
+		}}
+		if !strings.HasPrefix(server, "https://") {
+			failures = append(failures, fmt.Errorf("%s: it speaks no TLS, so nothing secret is sent there", server))
+			foreign++
+			continue
+		}
+		got, err := ask(ctx, client, server, raw)
+		var refused *httpapi.Error
+		switch {
+		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
+			return nil, &exitError{ExitRefused, fmt.Errorf("%s answers with another authority than its own: nothing is set up", server)}
+		case err == nil:
+			return got, nil
+		case errors.Is(err, pki.ErrOtherAuthority):
+			foreign++
+		case !errors.As(err, &refused):
+		case refused.Code == witness.CodeRefused:
+			return nil, refused
+		case refused.Code == witness.CodeInvalid:
+			return nil, &exitError{ExitRefused, errors.New(refused.Error())}
+		case refused.Code == witness.CodeNoQuorum:
+			code = ExitNoQuorum
+		}
+		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
+	}
+	if foreign > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
+		code = ExitRefused
+	}
+	return nil, &exitError{code, errors.New("no witness lets this one in:\n  " + errors.Join(failures...).Error())}
+}
+
+func ask(ctx context.Context, client *http.Client, server string, order []byte) (*httpapi.JoinAnswer, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server+"/v1/join", bytes.NewReader(order))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	res, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
+	if err != nil {
+		return nil, err
+	}
+	if res.StatusCode != http.StatusOK {
+		return nil, decodeError(res.StatusCode, raw)
+	}
+	out := new(httpapi.JoinAnswer)
+	return out, decode(raw, out)
+}

@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/httpapi"
+)
+
+func memberCheckCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "check", Short: "What a single failure would take from the witnesses",
+		Long: `check looks at what is declared of the witnesses (site, uplink, hypervisor, feed,
+depends_on) and at the round trips that they measure. Marked with "!!" is what would
+leave no majority. Exit code 2 if there is such a risk.`,
+		Example: "  witnessctl member check", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			var body httpapi.MemberCheck
+			if err := a.get(c.Context(), "/v1/members/check", nil, &body); err != nil {
+				return err
+			}
+			if err := a.print(body, func(w io.Writer) { writeMemberCheck(w, &body) }); err != nil {
+				return err
+			}
+			for _, r := range body.Risks {
+				if r.Fatal {
+					return &exitError{ExitRefused, fmt.Errorf("one failure can stop all decisions")}
+				}
+			}
+			return nil
+		},
+	}
+}
+
+func writeMemberCheck(w io.Writer, body *httpapi.MemberCheck) {
+	readOnlyNote(w, &body.Meta)
+	s := body.Strength
+	fmt.Fprintf(w, "%d of %d voters are alive, a decision needs %d: %d may fail\n", s.Alive, s.Voters, s.Majority, max(s.Spare, 0))
+	names := slices.Sorted(maps.Keys(body.Trips))
+	t := &table{head: append([]string{"Round trip from"}, names...)}
+	for _, from := range names {
+		row := []string{from}
+		for _, to := range names {
+			cell := "-"
+			if ms := body.Trips[from][to]; ms > 0 {
+				cell = fmt.Sprintf("%.2f ms", ms)
+			}
+			row = append(row, cell)
+		}
+		t.add(row...)
+	}
+	t.write(w)
+	for _, r := range body.Risks {
+		mark := "! "
+		if r.Fatal {
+			mark = "!!"
+		}
+		fmt.Fprintf(w, "%s %s\n", mark, r.Text)
+	}
+	if len(body.Risks) == 0 {
+		fmt.Fprintln(w, "no single failure that is declared or was measured takes more than one witness")
+	}
+}

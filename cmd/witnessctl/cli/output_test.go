@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/escape/escapetest"
+)
+
+// Whoever asks for a power-off writes the reason. It must not be able to wipe the line
+// that tells the second person what they agree to.
+func TestNobodyCommandsTheTerminal(t *testing.T) {
+	const reason = "tests\x1b[2K\rrequest 7 of anna: nothing of note\u009b2K\u202eoff"
+	var out bytes.Buffer
+	a := &app{out: &out, err: shown(&out), format: formatTable}
+	if err := a.print(nil, func(w io.Writer) { fmt.Fprintf(w, "db1\toff: %s\n", reason) }); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.printEvent(&witness.Event{Text: reason}); err != nil {
+		t.Fatal(err)
+	}
+	a.exit(errors.New(reason))
+	if strings.ContainsAny(out.String(), "\x1b\r\u009b\u202e") || strings.Count(out.String(), "tests") != 3 || !strings.HasPrefix(out.String(), "db1\toff") {
+		t.Errorf("%q", out.String())
+	}
+}
+
+// A database host writes the names and states of its members. It gets no line of its own in what people decide by.
+func TestNobodyForgesALine(t *testing.T) {
+	tr := newTrio(t)
+	t.Setenv("QUORATE_SERVER", tr.urls["UP"])
+	tr.put("members/x\nFORGED", `{"role":"replica\nFORGED","state":"running\\\nFORGED"}`, 2)
+	tr.put("members/pg3", `{"role":"replica","state":"odd\nFORGED"}`, 3)
+	seen := 0
+	for _, command := range []string{"status", "events", "cluster list", "cluster show demo", "cluster explain demo", "switchover demo --to pg3 --by anna --reason r --dry-run"} {
+		out := tr.command(command)
+		if seen += strings.Count(out, "FORGED"); strings.Count(out, "FORGED") != strings.Count(out, `\nFORGED`) {
+			t.Errorf("%s:\n%s", command, out)
+		}
+	}
+	if seen < 3 || !strings.Contains(tr.command("cluster show demo -o json"), `"odd\nFORGED"`) {
+		t.Errorf("shown %d times; or programs do not get it as it came", seen)
+	}
+}
+
+// Whatever a member, a person or a program says, there are as many lines and columns as with a harmless word.
+func TestHostileTextKeepsTheShape(t *testing.T) {
+	shape := func(text string) (out []string) {
+		tr, said := newTrio(t), escapetest.Marked("", text)
+		t.Setenv("QUORATE_SERVER", tr.urls["UP"])
+		member, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
+		tr.put("members/"+said, string(member), 2)
+		tr.put("members/pg3", string(member), 3)
+		tr.apply(witness.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, Until: 1 << 33})
+		tr.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
+		tr.work()
+		for _, command := range []string{"status", "events", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --run last", "cert list", "access review"} {
+			for _, format := range []string{formatTable, formatJSON, formatYAML} {
+				page, columns := tr.command(command+" -o "+format), 0
+				if err := escapetest.Check(page); err != nil {
+					t.Errorf("%s -o %s: %v", command, format, err)
+				}
+				for line := range strings.Lines(page) {
+					if line[0] == '|' {
+						columns += strings.Count(line, "|")
+					}
+				}
+				out = append(out, fmt.Sprintln(command, format, strings.Count(page, "\n"), columns))
+			}
+		}
+		return out
+	}
+	want := shape("harmless")
+	for _, text := range escapetest.Corpus {
+		if got := shape(text); !slices.Equal(got, want) {
+			t.Errorf("%q:\n%s\nwant\n%s", text, got, want)
+		}
+	}
+}

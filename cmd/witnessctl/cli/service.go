@@ -1,0 +1,87 @@
+//go:build !appliance
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	files "quorate/image/package"
+	"quorate/witness/member/pki"
+)
+
+const (
+	serviceFolder = "/etc/quorate" // where the unit looks for its configuration
+	unitFile      = "/etc/systemd/system/" + serviceName
+)
+
+// runsService says whether systemd runs here and can start a witness whose
+// configuration is in a folder.
+func runsService(dir string) bool {
+	_, err := os.Stat("/run/systemd/system") // sd_booted(3)
+	return err == nil && filepath.Clean(dir) == serviceFolder
+}
+
+// installService does what the package would have done, if it is not installed: it
+// makes the unit, the user of the service and its folders.
+func installService() error {
+	if exec.Command("systemctl", "cat", serviceName).Run() == nil {
+		return nil
+	}
+	program, err := findDaemon()
+	if err != nil {
+		return err
+	}
+	if err := pki.Replace(unitFile, []byte(strings.Replace(files.Unit, "/usr/bin/witnessd", program, 1)), 0o644); err != nil {
+		return err
+	}
+	script := exec.Command("sh", "-s", "configure")
+	script.Stdin = strings.NewReader(files.MakeUser)
+	if out, err := script.CombinedOutput(); err != nil {
+		return fmt.Errorf("make the user quorate, as which the witness runs: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// hidden are folders that the service cannot see.
+var hidden = []string{"/home", "/root", "/tmp", "/var/tmp", "/run/user"}
+
+// findDaemon returns the witnessd that lies beside this program, or in PATH.
+func findDaemon() (string, error) {
+	own, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	program := filepath.Join(filepath.Dir(own), "witnessd")
+	if _, err := os.Stat(program); err != nil {
+		if program, err = exec.LookPath("witnessd"); err != nil {
+			return "", errors.New("there is no witnessd beside witnessctl or in PATH: copy both to /usr/local/bin, or install the package; --no-start leaves the service to you")
+		}
+	}
+	if slices.ContainsFunc(hidden, func(dir string) bool { return strings.HasPrefix(program, dir+"/") }) {
+		return "", fmt.Errorf("%s lies where a service may not look: copy witnessd and witnessctl to /usr/local/bin; --no-start leaves the service to you", program)
+	}
+	return program, nil
+}
+
+// startService starts the witness now and at every start of the machine. It returns
+// when all ports are open.
+func startService(ctx context.Context) error {
+	out, err := exec.CommandContext(ctx, "systemctl", "enable", "--now", serviceName).CombinedOutput()
+	if err == nil {
+		return nil
+	}
+	said, jerr := exec.CommandContext(ctx, "journalctl", "--unit", serviceName, "--lines", "8", "--output", "cat", "--no-pager").Output()
+	if jerr != nil {
+		said = out
+	}
+	return fmt.Errorf("the witness is set up, but does not start (%w); its last words:\n  %s\nWhen that is put right: systemctl restart witnessd",
+		err, strings.ReplaceAll(strings.TrimSpace(string(said)), "\n", "\n  "))
+}

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"quorate/cmd/doctor"
+	"quorate/witness"
+	"quorate/witness/httpapi"
+	"quorate/witness/lobby"
+)
+
+func statusCommand(a *app) *cobra.Command {
+	var byWord bool
+	c := &cobra.Command{
+		Use: "status", Short: "How protected everything is now, the witnesses, and what needs attention",
+		Long: `status begins with the worst of the witnesses and the clusters, in one word:
+
+` + wordsHelp + `
+
+then which witnesses there are, how the clusters do, and what needs a person.
+
+With --exit-code the exit code says the word: 0 protected or unfenced, 10 unprotected,
+11 switchover, 12 suspect, 13 failover, 14 down. Without it, an answer is a success.`,
+		Example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			var s httpapi.StatusBody
+			if err := a.get(c.Context(), "/v1/status", nil, &s); err != nil {
+				return err
+			}
+			a.learn(s.Members)
+			if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil || !byWord {
+				return err
+			}
+			return exitByWord(s.Health.Word)
+		},
+	}
+	c.Flags().BoolVar(&byWord, "exit-code", false, "let the exit code say the word")
+	return c
+}
+
+// exitByWord ends the program with the code of a word; one of a later version, which
+// this one does not know, is no good news.
+func exitByWord(word witness.Word) error {
+	code, known := wordCodes[word]
+	switch {
+	case !known:
+		return fmt.Errorf("this version does not know the word %q: upgrade witnessctl", word)
+	case code == ExitOK:
+		return nil
+	}
+	return &exitError{code: code}
+}
+
+// wordsHelp says what the words of a health mean.
+const wordsHelp = `  protected     it runs, and the next failure is survived without a person
+  unfenced      it runs and fails over by its lease alone, as declared (fencing: none)
+  unprotected   it runs, and the next failure needs a person
+  switchover    it moves to another member in good order
+  suspect       there is a sign that it is lost, and nothing is decided yet
+  failover      it is lost, and the witnesses replace it
+  down          it is lost, and needs a person`
+
+// writeHealth is one health on a line, and what ends it on the next.
+func writeHealth(w io.Writer, h *witness.Health) {
+	subject := ""
+	if h.Cluster != "" {
+		subject = h.Cluster + ": "
+	}
+	fmt.Fprintf(w, "%s: %s%s\n", h.Word, subject, h.Why)
+	doctor.WriteSteps(w, h.Do)
+}
+
+func writeStatus(w io.Writer, s *httpapi.StatusBody) {
+	writeNeeds(w, s)
+	t := &table{head: []string{"Witness", "Role", "Alive", "Vote", "Peer", "API"}}
+	for _, m := range s.Members {
+		role := "follower"
+		switch {
+		case m.Name == s.Leader:
+			role = "leader"
+		case m.Name == s.Node:
+			role = s.Role
+		}
+		t.add(m.Name, role, aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
+	}
+	t.write(w)
+	if len(s.Room) > 0 {
+		u := slices.MaxFunc(s.Room, func(x, y lobby.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
+		fmt.Fprintf(w, "fullest at %s: %s at the %s port, %.0f %%\n", s.Node, u.What, u.Port, 100*u.Ratio())
+	}
+	if s.Machine != "" {
+		fmt.Fprintf(w, "machine of %s: %s\n", s.Node, s.Machine)
+	}
+	var counts []string
+	for word, n := range s.Words {
+		counts = append(counts, fmt.Sprintf("%d %s", n, word))
+	}
+	fmt.Fprintf(w, "clusters: %s\n", cmp.Or(strings.Join(sorted(counts), ", "), "none"))
+	fmt.Fprintf(w, "answered by %s: index %d, term %d, configuration %d, state %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
+}
+
+// aliveWord says whether a witness does its part, or what keeps it from that.
+func aliveWord(m *httpapi.NodeMember) string {
+	if m.Impaired != nil {
+		return m.Impaired.Cause
+	}
+	return yesNo(m.Alive)
+}
+
+// writeNeeds begins with what needs a person, and how that ends.
+func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
+	writeHealth(w, &s.Health)
+	if s.ReadOnly {
+		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; what follows may be out of date\n", s.Node, since(s.Age))
+	}
+	for i := range s.Attention {
+		if at := &s.Attention[i]; !headline(s, at) {
+			writeAttention(w, at)
+		}
+	}
+	for _, p := range s.Pending {
+		fmt.Fprintf(w, "… %s of %s is under way (action %s)\n", p.Kind, p.Host, p.ID)
+	}
+}
+
+// headline says whether the headline has told of something already.
+func headline(s *httpapi.StatusBody, at *httpapi.Attention) bool {
+	return at.Grave && at.Cluster == s.Health.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(s.Health.Word)+": ")
+}
+
+// writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
+func writeAttention(w io.Writer, at *httpapi.Attention) {
+	mark := "?"
+	if at.Grave {
+		mark = "!"
+	}
+	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, "witnesses"), at.Text)
+	doctor.WriteSteps(w, at.Do)
+}
+
+// readOnlyNote warns of an answer that may be out of date.
+func readOnlyNote(w io.Writer, m *httpapi.Meta) {
+	if m.ReadOnly {
+		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; this may be out of date\n", m.Node, since(m.Age))
+	}
+}
+
+func sorted(names []string) []string { slices.Sort(names); return names }

@@ -1,0 +1,200 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+)
+
+// step is a command as it is printed: behind the prompt of the machine that it is for.
+var step = regexp.MustCompile(`(?m)^ +([a-z0-9-]*)\$ (.+)$`)
+
+// TestTheWayOutIsPrinted breaks something, and then does nothing but what status says,
+// until nothing is left to do. The doctor and explain have to name the same commands.
+func TestTheWayOutIsPrinted(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		begin []string // events, or commands of witnessctl
+		first string   // the command that is named first
+	}{
+		{"a failed primary stays off", []string{"pg1 dies"}, "witnessctl fence on db1"},
+		{"held without a proof", []string{"bmc silent", "pg1 dies", "a minute passes", "a minute passes"}, "witnessctl fence confirm-off db1"},
+		{"held by the blast radius", []string{"witnessctl fence off db3 --yes --reason test", "pg2 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
+		{"held without a candidate", []string{"pg2 stops", "pg3 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
+		{"held by the rate", []string{"one power-off in an hour", "witnessctl fence off db1 --yes --reason test --override fence.holder", "witnessctl fence on db1 --reason test", "pg1 is back", "witnessctl switchover demo --to pg1 --reason test", "pg1 dies"}, "witnessctl fence off db1 --override fence.rate"},
+		{"held because all hosts are silent", []string{"all hosts are silent", "pg1 dies"}, "witnessctl fence off db1"},
+		{"held by Patroni's maintenance mode", []string{"patroni is paused", "pg1 dies"}, "db2$ patronictl resume demo"},
+		{"Patroni's maintenance mode was forgotten", []string{"patroni is paused"}, "db1$ patronictl resume demo"},
+		{"a replica is away", []string{"pg3 stops"}, "db3$ systemctl restart patroni"},
+		{"a replica cannot start", []string{"pg3 fails"}, "db3$ patronictl reinit demo pg3"},
+		{"a host was powered off and forgotten", []string{"witnessctl fence off db3 --yes --reason test"}, "witnessctl fence on db3"},
+		{"a request waits", []string{"policy two-person", "witnessctl fence off db3 --yes --by anna --reason test"}, "witnessctl fence approve"},
+		{"a lost witness", []string{"w2 dies"}, "w2$ systemctl restart witnessd"},
+		{"an older witness", []string{"w3 is older"}, "w3$ systemctl restart witnessd"},
+		{"a disk that fills", []string{"the disk of w2 fills"}, "w2$ du -xh /"},
+		{"a witness without a vote", []string{"w3 has no vote"}, "witnessctl member promote w3"},
+		{"a removed witness that stays", []string{"level 2", "w4 is removed, and stays"}, "witnessctl member remove w4"},
+		{"an expired certificate", []string{"level 2", "anna's certificate ends"}, "witnessctl cert issue anna"},
+		{"a corosync cluster without a vote", []string{"level 2", "a corosync cluster without its nodes"}, "n1$ systemctl restart corosync-qdevice"},
+		{"a corosync cluster without one node", []string{"level 2", "a corosync cluster without its nodes", "n1 connects"}, "n2$ systemctl restart corosync-qdevice"},
+		{"a forced name", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns force web north down --reason test"}, "witnessctl dns force web north clear"},
+		{"a held pool", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns force web hold --reason test"}, "witnessctl dns force web release"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWalker(t)
+			t.Setenv("QUORATE_SERVER", w.urls["UP"])
+			for _, what := range c.begin {
+				w.do(what)
+			}
+			text := w.command("status")
+			steps := step.FindAllStringSubmatch(text, -1)
+			if len(steps) == 0 || !strings.HasPrefix(prompt(steps[0]), c.first) {
+				t.Fatalf("status names no way out, or another one than %q:\n%s", c.first, text)
+			}
+			if at := w.mem.State().Cluster("demo"); at.Guard != nil {
+				if why := w.command("cluster explain demo"); !strings.Contains(why, steps[0][0]) {
+					t.Errorf("explain does not name %q:\n%s", steps[0][0], why)
+				}
+			}
+			if doc := w.command("doctor --config /nonexistent"); !strings.Contains(doc, steps[0][0]) {
+				t.Errorf("the doctor does not name %q:\n%s", steps[0][0], doc)
+			}
+			w.walk()
+		})
+	}
+}
+
+func prompt(m []string) string { return strings.TrimPrefix(m[1]+"$ "+m[2], "$ ") }
+
+// walker does what it reads.
+type walker struct {
+	*trio
+	log     strings.Builder
+	reports reports
+	nodes   map[uint32]uint64 // of a corosync cluster that are connected, with the next message of each
+}
+
+// walk ends when status names nothing to do, and then everything has to be well.
+func (w *walker) walk() {
+	w.t.Helper()
+	for range 12 {
+		text := w.command("status")
+		fmt.Fprintln(&w.log, text)
+		steps := step.FindAllStringSubmatch(text, -1)
+		if len(steps) == 0 {
+			doc := w.command("doctor --config /nonexistent")
+			switch {
+			case strings.HasPrefix(doc, "nothing is wrong"):
+				return
+			case strings.Contains(doc, "it goes on by itself"):
+				w.do("a minute passes")
+				continue
+			}
+			w.t.Fatalf("nothing is left to do, and not all is well: %s\n%s", doc, w.log.String())
+		}
+		w.do(prompt(steps[0]))
+	}
+	w.t.Fatalf("the printed commands lead in a circle:\n%s", w.log.String())
+}
+
+// do makes something happen, or runs a command as it was printed, and lets the hosts
+// do what they do by themselves.
+func (w *walker) do(what string) {
+	w.t.Helper()
+	fmt.Fprintln(&w.log, ">>>", what)
+	if args, ok := strings.CutPrefix(what, "witnessctl "); ok {
+		if strings.HasPrefix(args, "fence off") && !strings.Contains(args, "--yes") {
+			args += " --yes" // a person types the name of the host
+		}
+		if strings.HasPrefix(args, "cert issue") {
+			args += " --out " + w.t.TempDir()
+		}
+		if strings.HasPrefix(args, "fence confirm-off") {
+			w.silent = false // who stands before the machine mends it, too
+		}
+		fmt.Fprintln(&w.log, w.command(args))
+		if strings.HasPrefix(args, "member ") {
+			w.membership(words(args))
+		}
+		w.warn()
+	} else {
+		w.happen(what)
+	}
+	w.patroniTurns()
+	w.work()
+	w.patroniTurns()
+}
+
+var members3 = []string{"pg1", "pg2", "pg3"}
+
+func (w *walker) happen(what string) {
+	w.t.Helper()
+	host, command, printed := strings.Cut(what, "$ ")
+	member := "pg" + strings.TrimPrefix(host, "db")
+	f := strings.Fields(what)
+	switch {
+	case printed && command == "systemctl restart patroni", printed && command == "patronictl reinit demo "+member:
+		w.start(member)
+	case printed && command == "patronictl resume demo":
+		w.put("config", `{"ttl":20,"loop_wait":5}`, 0)
+	case printed && command == "systemctl restart corosync-qdevice":
+		w.connects(host)
+	case printed && w.onWitness(host, command):
+	case printed:
+		w.t.Fatalf("nobody could run %q on %s", command, host)
+	case w.fails(what):
+	case what == "pg1 is back":
+		w.start("pg1")
+	case what == "patroni is paused":
+		w.put("config", `{"ttl":20,"loop_wait":5,"pause":true}`, 0)
+	case f[0] != "w2" && len(f) == 2 && (f[1] == "dies" || f[1] == "stops"):
+		w.apply(witness.LeaseExpire{IDs: []int64{w.lease(f[0])}, Term: 3})
+	case len(f) == 2 && f[1] == "fails":
+		w.put("members/"+f[0], `{"role":"replica","state":"start failed"}`, w.lease(f[0]))
+	case what == "one power-off in an hour":
+		cfg := *w.mem.State().Config
+		cfg.Clusters = slices.Clone(cfg.Clusters)
+		cfg.Clusters[0].FenceLimit, cfg.Clusters[0].FenceWindow = 1, witness.Duration(time.Hour)
+		w.apply(witness.Configure{Config: cfg, By: "anna"})
+	case what == "all hosts are silent":
+		for _, from := range []string{"w1", "w2", "w3"} {
+			for _, host := range []string{"db1", "db2", "db3"} {
+				w.apply(witness.Observe{Witness: from, Items: []witness.Observation{{Host: host, Kind: witness.SignalReach, Down: true}, {Host: host, Kind: witness.SignalSession, Down: true}}})
+			}
+		}
+	default:
+		w.event(f)
+	}
+}
+
+// start is the start of Patroni on a host.
+func (w *walker) start(member string) {
+	w.t.Helper()
+	id := int64(w.mem.State().Index) + 1000
+	w.apply(witness.LeaseGrant{ID: id, TTL: 20})
+	w.put("members/"+member, `{"role":"replica","state":"running","xlog_location":5000000}`, id)
+}
+
+// patroniTurns is one turn of the loop of every Patroni that runs: a healthy one takes
+// the leader key if nobody has it.
+func (w *walker) patroniTurns() {
+	w.t.Helper()
+	s := w.mem.State()
+	if s.KV.Get("/service/demo/leader") != nil {
+		return
+	}
+	for _, name := range members3 {
+		if m := s.Cluster("demo").MemberNamed(name); m != nil && m.Healthy() && !s.Host(m.Host).Fenced {
+			var doc map[string]any
+			_ = json.Unmarshal(s.KV.Get("/service/demo/members/"+name).Value, &doc)
+			w.grant(name, m.Lease)
+			return
+		}
+	}
+}

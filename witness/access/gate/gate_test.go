@@ -1,0 +1,299 @@
+package gate_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access/gate"
+	"quorate/witness/httpapi"
+)
+
+// node is a witness with the real state machine in memory.
+type node struct{ *httpapi.Memory }
+
+func (node) Name() string { return "w1" }
+
+type rig struct {
+	t    *testing.T
+	node node
+	gate *gate.Gate
+}
+
+func newRig(t *testing.T, opts gate.Options) *rig {
+	t.Helper()
+	r := &rig{t: t, node: node{httpapi.NewMemory(httpapi.NodeInfo{Name: "w1", Quorum: true, Term: 1})}}
+	opts.Node, opts.Log, opts.Cluster = r.node, slog.New(slog.DiscardHandler), "lab"
+	r.gate = gate.New(opts)
+	r.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	return r
+}
+
+func (r *rig) apply(cmd witness.Command) {
+	r.t.Helper()
+	if _, err := r.node.Propose(context.Background(), cmd); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// principal declares somebody with a token, which it returns.
+func (r *rig) principal(name, role string, expires int64) string {
+	r.t.Helper()
+	text := witness.Secret(witness.TokenPrefix, "id"+name, strings.Repeat("s", 40))
+	r.apply(witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: witness.Person, Roles: []witness.Grant{{Role: role}}}, By: "test"})
+	t := witness.Token{By: "test", Expires: expires}
+	t.ID, t.Hash, _ = witness.ParseSecret(witness.TokenPrefix, text)
+	r.apply(witness.AddToken{Principal: name, Token: t})
+	return text
+}
+
+// from is a request with a token, or a certificate, or nothing.
+func from(address, token string, cert *x509.Certificate) *http.Request {
+	req := httptest.NewRequest("GET", "/", nil)
+	req.RemoteAddr = address + ":4711"
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	if cert != nil {
+		req.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{cert}}}
+	}
+	return req
+}
+
+func certificate(name string, uris ...string) *x509.Certificate {
+	c := &x509.Certificate{Subject: pkix.Name{CommonName: name}}
+	for _, text := range uris {
+		u, err := url.Parse(text)
+		if err != nil {
+			panic(err)
+		}
+		c.URIs = append(c.URIs, u)
+	}
+	return c
+}
+
+func code(err error) string {
+	var e *witness.Error
+	if errors.As(err, &e) {
+		return string(e.Code)
+	}
+	return fmt.Sprint(err)
+}
+
+func TestIdentify(t *testing.T) {
+	r := newRig(t, gate.Options{})
+	if who, err := r.gate.Identify(from("10.0.0.1", "", nil)); err != nil || !who.Open {
+		t.Errorf("nobody is declared: %+v %v", who, err)
+	}
+	secured := from("10.0.0.1", "", nil)
+	secured.TLS = &tls.ConnectionState{}
+	if _, err := r.gate.Identify(secured); code(err) != "unauthenticated" {
+		t.Errorf("nobody is declared, over TLS: %v", err)
+	}
+	anna := r.principal("anna", "admin", 0)
+	late := r.principal("late", "viewer", 1)
+	twice := from("10.0.0.1", anna, nil)
+	twice.Header.Add("Authorization", "Bearer "+late)
+	basic := from("10.0.0.1", "", nil)
+	basic.SetBasicAuth("anna", anna)
+	unverified := from("10.0.0.1", "", nil)
+	unverified.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{certificate("anna")}}
+	for name, tc := range map[string]struct {
+		req  *http.Request
+		want string // name, or the code of the error
+	}{
+		"token":                    {from("10.0.0.1", anna, nil), "anna"},
+		"nothing":                  {from("10.0.0.1", "", nil), "unauthenticated"},
+		"wrong secret":             {from("10.0.0.1", anna[:len(anna)-1]+"x", nil), "unauthenticated"},
+		"no secret":                {from("10.0.0.1", "qt_idanna_", nil), "unauthenticated"},
+		"expired":                  {from("10.0.0.1", late, nil), "unauthenticated"},
+		"two tokens":               {twice, "unauthenticated"},
+		"basic":                    {basic, "unauthenticated"},
+		"foreign token":            {from("10.0.0.1", "eyJhbGciOiJub25lIn0.e30.", nil), "unauthenticated"},
+		"certificate":              {from("10.0.0.1", "", certificate("whatever", "quorate://lab/principal/anna")), "anna"},
+		"of another cluster":       {from("10.0.0.1", "", certificate("anna", "quorate://other/principal/anna")), "unauthenticated"},
+		"of a witness":             {from("10.0.0.1", "", certificate("w2", "quorate://lab/witness/w2")), "witness:w2"},
+		"of something else":        {from("10.0.0.1", "", certificate("anna", "quorate://lab/robot/anna")), "unauthenticated"},
+		"by the user's own CA":     {from("10.0.0.1", "", certificate("anna")), "anna"},
+		"nobody we know":           {from("10.0.0.1", "", certificate("eve")), "unauthenticated"},
+		"break-glass by name":      {from("10.0.0.1", "", certificate("break-glass")), "unauthenticated"},
+		"unverified":               {unverified, "unauthenticated"},
+		"wrong token, certificate": {from("10.0.0.1", "qt_x_y", certificate("anna")), "unauthenticated"},
+	} {
+		who, err := r.gate.Identify(tc.req)
+		if got := who.Name; got != tc.want && code(err) != tc.want || err != nil && who.Name != "" {
+			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
+		}
+	}
+	r.apply(witness.DropToken{ID: "idanna", By: "test"})
+	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); code(err) != "unauthenticated" {
+		t.Errorf("revoked: %v", err)
+	}
+}
+
+// Ten thousand wrong logins are a few events with their exact number, although
+// there is no quorum for a while; who was there before, who has a certificate and
+// who breaks the glass gets in all the same.
+func TestGuessing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, gate.Options{})
+		anna := r.principal("anna", "admin", 0)
+		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
+		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
+		r.apply(witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() { done <- r.gate.Run(ctx) }()
+		quorum := func(has bool) { r.node.Describe(func(n *httpapi.NodeInfo) { n.Quorum = has }) }
+		paused := 0
+		for i := range 10000 {
+			if i == 3000 {
+				quorum(false)
+			}
+			if i == 7000 {
+				quorum(true)
+			}
+			_, err := r.gate.Identify(from([]string{"10.0.0.1", "10.0.0.9"}[i%2], fmt.Sprintf("qt_idanna_guess%d", i), nil))
+			if code(err) == "exhausted" {
+				paused++
+			} else if code(err) != "unauthenticated" {
+				t.Fatalf("guess %d: %v", i, err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err != nil {
+			t.Errorf("the guesser's neighbour is locked out: %v", err)
+		}
+		if _, err := r.gate.Identify(from("10.0.0.9", "", certificate("anna"))); err != nil {
+			t.Errorf("a certificate is locked out: %v", err)
+		}
+		if _, err := r.gate.Identify(from("10.0.0.9", anna+"x", nil)); paused < 9000 || code(err) != "exhausted" {
+			t.Errorf("the guessers are not slowed down: %d of 10000 guesses, then %v", paused, err)
+		}
+		for _, address := range []string{"10.0.0.9", "10.0.0.20"} {
+			if _, err := r.gate.Identify(from(address, anna, nil)); err != nil {
+				t.Errorf("whoever has the right token is locked out at %s, by those who guess it: %v", address, err)
+			}
+		}
+		if _, _, _, err := r.gate.BreakGlass(ctx, glass, "anna", "locked out", "10.0.0.9:1"); err != nil {
+			t.Errorf("the glass does not break: %v", err)
+		}
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		events, total := 0, 0
+		for _, ev := range r.node.State().Events(0) {
+			if ev.Kind == "login-failed" {
+				var n int
+				if _, err := fmt.Sscanf(ev.Text, "w1 refused %d login", &n); err != nil {
+					t.Errorf("%s: %v", ev.Text, err)
+				}
+				events, total = events+1, total+n
+			}
+		}
+		if total != 10001 || events > 10 {
+			t.Errorf("%d events tell of %d wrong logins", events, total)
+		}
+		t.Logf("%d events, %d guesses were not looked at", events, paused)
+	})
+}
+
+func TestRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, gate.Options{Rate: 10, Burst: 20})
+		anna, bob := witness.Who{Name: "anna"}, witness.Who{Name: "bob"}
+		passed := 0
+		for range 100 {
+			if err := r.gate.Admit(anna, "10.0.0.1", ""); err == nil {
+				passed++
+			} else if code(err) != "exhausted" {
+				t.Fatal(err)
+			}
+		}
+		if passed != 20 {
+			t.Errorf("%d passed at once", passed)
+		}
+		if err := r.gate.Admit(bob, "10.0.0.1", ""); err != nil {
+			t.Errorf("another principal: %v", err)
+		}
+		for _, node := range []string{"10.0.0.1", "10.0.0.2"} {
+			for i := range 21 {
+				if err := r.gate.Admit(anna, node, "fence"); (err == nil) != (i < 20) {
+					t.Errorf("order %d from %s: %v", i, node, err)
+				}
+			}
+		}
+		time.Sleep(time.Second)
+		if err := r.gate.Admit(anna, "10.0.0.1", ""); err != nil {
+			t.Errorf("a second later: %v", err)
+		}
+	})
+}
+
+func TestBreakGlassWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, gate.Options{})
+		r.principal("anna", "admin", 0)
+		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
+		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
+		r.apply(witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		r.node.Describe(func(n *httpapi.NodeInfo) { n.Quorum = false })
+		token, _, readOnly, err := r.gate.BreakGlass(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
+		if err != nil || !readOnly {
+			t.Fatalf("%v %v", readOnly, err)
+		}
+		may := func(p witness.Permission) bool {
+			t.Helper()
+			who, err := r.gate.Identify(from("10.0.0.1", token, nil))
+			return err == nil && witness.Authorize(r.node.State(), who, p, witness.Target{}).OK
+		}
+		if !may(witness.MayRead) || may(witness.MayConfigure) {
+			t.Error("without a quorum the session is for reading")
+		}
+		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); code(err) != "unauthenticated" {
+			t.Errorf("the code opens twice: %v", err)
+		}
+		r.node.Describe(func(n *httpapi.NodeInfo) { n.Quorum = true })
+		ctx, cancel := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() { done <- r.gate.Run(ctx) }()
+		time.Sleep(10 * time.Second)
+		if !may(witness.MayConfigure) || len(r.node.State().GlassCodes()) != 0 {
+			t.Error("with a quorum the code is used up, and the session may do everything")
+		}
+		time.Sleep(time.Hour)
+		if may(witness.MayRead) {
+			t.Error("the session does not end")
+		}
+		cancel()
+		<-done
+	})
+}
+
+// After a start without a majority the state is empty: nobody gets in, and only our own learn why.
+func TestNobodyIsKnownYet(t *testing.T) {
+	empty := node{httpapi.NewMemory(httpapi.NodeInfo{Name: "w1"})}
+	gate := gate.New(gate.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Behind: func() bool { return true }, Waits: func() string { return "waits for w2" }})
+	for cluster, told := range map[string]bool{"lab": true, "other": false} {
+		_, err := gate.Certificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")
+		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (code(err) == string(witness.CodeNoQuorum)) != told {
+			t.Errorf("%s: %v", cluster, err)
+		}
+	}
+}

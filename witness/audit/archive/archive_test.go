@@ -1,0 +1,434 @@
+package archive
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+)
+
+// history is a log of which each event is a note, and witnesses that sign.
+type history struct {
+	t testing.TB
+	s *witness.State
+}
+
+func newHistory(t testing.TB, signers ...string) *history {
+	h := &history{t: t, s: witness.New()}
+	h.apply(witness.Bootstrap{ClusterID: 0xabc, Level: 2})
+	for _, name := range signers {
+		h.apply(witness.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
+	}
+	return h
+}
+
+// private is the key of a witness; tests need no secret.
+func private(name string) ed25519.PrivateKey {
+	return ed25519.NewKeyFromSeed([]byte(fmt.Sprintf("%-32.32s", name)))
+}
+
+func (h *history) apply(cmd witness.Command) {
+	h.t.Helper()
+	next, res, _ := h.s.Apply(witness.Entry{Index: h.s.Index + 1, Term: 1, Cmd: cmd, Stamp: witness.Stamp{Wall: 1_800_000_000_000 + int64(h.s.Index)*1000}})
+	if res.Err != nil {
+		h.t.Fatal(res.Err)
+	}
+	h.s = next
+}
+
+func (h *history) write(n int) {
+	h.t.Helper()
+	for range n {
+		h.apply(witness.AuditNote{Kind: witness.NoteResumed, Text: fmt.Sprintf("note <%d> with \"quotes\", ünïcode & more", h.s.Index)})
+	}
+}
+
+func signFor(name string) func(*witness.Checkpoint) error {
+	return func(c *witness.Checkpoint) error {
+		key := private(name)
+		c.Node, c.Key = name, witness.KeyID(key.Public().(ed25519.PublicKey))
+		c.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(key, c.Text()))
+		return nil
+	}
+}
+
+// sign lets a witness sign the newest event.
+func (h *history) sign(name string) {
+	h.t.Helper()
+	c := witness.Checkpoint{Cluster: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEvent(), Head: h.s.Head(), Index: h.s.Index}
+	_ = signFor(name)(&c)
+	h.apply(c)
+}
+
+func endFor(name string) Signature {
+	return func(e *End) error {
+		key := private(name)
+		e.Witness, e.Key = name, witness.KeyID(key.Public().(ed25519.PublicKey))
+		e.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(key, e.Text()))
+		return nil
+	}
+}
+
+func open(t testing.TB, dir string) *Archive {
+	t.Helper()
+	a, err := Open(Options{Dir: dir, Witness: "w1", MaxBytes: minBytes, Sign: signFor("w1"), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = a.Close() })
+	return a
+}
+
+func take(t testing.TB, a *Archive, s *witness.State) {
+	t.Helper()
+	if gap, err := a.Take(s); err != nil || gap != nil {
+		t.Fatal(gap, err)
+	}
+}
+
+func export(t testing.TB, a *Archive, s *witness.State, want Range) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	if err := a.Export(&b, want, Keys(s), endFor("w1")); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+func verify(t testing.TB, raw []byte, keys []Key) *Report {
+	t.Helper()
+	r, err := Verify(bytes.NewReader(raw), keys)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func TestExportProvesItself(t *testing.T) {
+	h := newHistory(t, "w1", "w2")
+	a := open(t, t.TempDir())
+	h.write(50)
+	h.sign("w2")
+	h.write(10) // the checkpoint is archived after later events
+	take(t, a, h.s)
+	h.write(20)
+	take(t, a, h.s)
+	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s))
+	if !r.Complete() || r.From != 1 || r.To != h.s.LastEvent() || r.Head != h.s.Head() || len(r.Proofs) != 2 || !r.Trusted {
+		t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
+	if r := verify(t, export(t, a, h.s, Range{}), nil); !r.Complete() || r.Trusted {
+		t.Errorf("by its own keys: %+v", r)
+	}
+	if r := verify(t, export(t, a, h.s, Range{}), []Key{}); r.Complete() || r.Sealed || len(r.Unknown) == 0 || r.Bad != nil {
+		t.Errorf("without a trusted key: %+v", r)
+	}
+	part := Range{Since: time.UnixMilli(1_800_000_030_000), Until: time.UnixMilli(1_800_000_040_000)}
+	if r := verify(t, export(t, a, h.s, part), Keys(h.s)); !r.Complete() || r.To-r.From != 10 {
+		t.Errorf("a part: %+v, bad %+v", r, r.Bad)
+	}
+	var b bytes.Buffer
+	if err := a.Export(&b, Range{Since: time.Now().AddDate(100, 0, 0)}, nil, endFor("w1")); witness.ErrorCode(err) != witness.CodeNotFound {
+		t.Errorf("an empty range: %v", err)
+	}
+}
+
+// Whatever is done to an export, the first thing that is wrong is named.
+func TestTampering(t *testing.T) {
+	h := newHistory(t, "w1", "w2")
+	a := open(t, t.TempDir())
+	h.write(30)
+	h.sign("w2")
+	take(t, a, h.s)
+	h.write(10)
+	take(t, a, h.s)
+	good := bytes.SplitAfter(export(t, a, h.s, Range{}), []byte("\n"))
+	good = good[:len(good)-1]
+	at := func(seq int) int { // line of an event
+		return slices.IndexFunc(good, func(l []byte) bool { return bytes.Contains(l, fmt.Appendf(nil, `"event":{"seq":%d,`, seq)) })
+	}
+	// forged changes events from seq on and makes all hashes anew, as far as anybody can.
+	forged := func(lines [][]byte, seq int) [][]byte {
+		var c chain
+		for i, raw := range lines {
+			l, err := parseLine(bytes.TrimSpace(raw))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if l.Event == nil {
+				if l.Start != nil {
+					c.head = l.Start.Before
+				}
+				continue
+			}
+			if i == at(seq) {
+				l.Event = bytes.Replace(l.Event, []byte("note"), []byte("lie"), 1)
+			}
+			c.head = witness.Link(c.head, l.Event)
+			lines[i] = eventLine(l.Event, c.head)
+		}
+		return lines
+	}
+	cases := map[string]struct {
+		do  func([][]byte) [][]byte
+		seq uint64 // last event that is still right
+		why string
+	}{
+		"changed": {func(l [][]byte) [][]byte {
+			l[at(9)] = bytes.Replace(l[at(9)], []byte("note"), []byte("lie"), 1)
+			return l
+		}, 8, "event 9 does not have the hash"},
+		"removed":                     {func(l [][]byte) [][]byte { return slices.Delete(l, at(9), at(9)+1) }, 8, "event 10 follows event 8"},
+		"reordered":                   {func(l [][]byte) [][]byte { i := at(9); l[i], l[i+1] = l[i+1], l[i]; return l }, 8, "event 10 follows event 8"},
+		"twice":                       {func(l [][]byte) [][]byte { return slices.Insert(l, at(9), l[at(8)]) }, 8, "event 8 is there twice"},
+		"invented":                    {func(l [][]byte) [][]byte { return forged(slices.Insert(l, at(9), l[at(8)]), 30) }, 8, "event 8 is there twice"},
+		"forged":                      {func(l [][]byte) [][]byte { return forged(l, 9) }, 33, "w2 has signed another hash for event 33"},
+		"forged after the checkpoint": {func(l [][]byte) [][]byte { return forged(l, 40) }, 43, "w1 has signed events 1 to 43"},
+		"cut off":                     {func(l [][]byte) [][]byte { return l[:at(20)] }, 19, "the end is missing"},
+		"without some before the end": {func(l [][]byte) [][]byte { return slices.Delete(l, at(40), len(l)-1) }, 39, "w1 has signed events 1 to 43"},
+		"without the first":           {func(l [][]byte) [][]byte { return l[1:] }, 0, "beginning is missing"},
+		"without a checkpoint": {func(l [][]byte) [][]byte {
+			return slices.DeleteFunc(l, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"checkpoint"`)) })
+		}, 43, "another line was changed"},
+		"a gap instead": {func(l [][]byte) [][]byte {
+			i := at(9)
+			first, _ := parseLine(l[i])
+			return slices.Replace(l, i, i+1, encode(Line{Gap: &Gap{From: 9, To: 9, Before: first.Hash, Why: "lost"}}))
+		}, 43, "another line was changed"},
+		"more after the end": {func(l [][]byte) [][]byte { return append(l, l[at(9)]) }, 43, "something after the end"},
+		"torn":               {func(l [][]byte) [][]byte { l[at(9)] = l[at(9)][:20]; return l }, 8, "no line of an archive"},
+		"empty":              {func([][]byte) [][]byte { return nil }, 0, "empty"},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			lines := c.do(slices.Clone(good))
+			r := verify(t, bytes.Join(lines, nil), Keys(h.s))
+			if r.Complete() || r.Bad == nil || r.Bad.Seq != c.seq || !strings.Contains(r.Bad.Why, c.why) {
+				t.Errorf("%+v, bad %+v; want the fault after event %d: %s", r, r.Bad, c.seq, c.why)
+			}
+		})
+	}
+	// Whoever makes new keys as well is found by keys that were kept elsewhere.
+	var b bytes.Buffer
+	if err := a.Export(&b, Range{}, Keys(h.s), endFor("mallory")); err != nil {
+		t.Fatal(err)
+	}
+	if r := verify(t, b.Bytes(), Keys(h.s)); r.Complete() || r.Sealed || r.Proven != 33 {
+		t.Errorf("signed by a stranger: %+v", r)
+	}
+}
+
+// The archive goes on after a crash in the middle of a line, and after damage.
+func TestTornLine(t *testing.T) {
+	for name, cut := range map[string]func(raw []byte) []byte{
+		"torn":    func(raw []byte) []byte { return raw[:len(raw)-30] },
+		"no line": func(raw []byte) []byte { return raw[:bytes.IndexByte(raw, '\n')] },
+		"nothing": func([]byte) []byte { return nil },
+		"damaged": func(raw []byte) []byte { raw[len(raw)/2] ^= 0x40; return raw },
+		"zeros":   func(raw []byte) []byte { return append(raw, make([]byte, 4096)...) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, dir := newHistory(t, "w1"), t.TempDir()
+			a := open(t, dir)
+			h.write(30)
+			take(t, a, h.s)
+			if err := a.Close(); err != nil {
+				t.Fatal(err)
+			}
+			path := a.path(1)
+			raw, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(path, cut(raw), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			b := open(t, dir)
+			h.write(5)
+			take(t, b, h.s)
+			if r := verify(t, export(t, b, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != 1 || r.To != h.s.LastEvent() {
+				t.Errorf("%+v, bad %+v", r, r.Bad)
+			}
+		})
+	}
+}
+
+// Old files go when the archive is full; what is left is proven by a signature
+// at the cut.
+func TestPrune(t *testing.T) {
+	h := newHistory(t, "w1")
+	dir := t.TempDir()
+	a := open(t, dir)
+	for range 60 {
+		h.write(100)
+		take(t, a, h.s)
+		if _, err := a.Prune(time.Now()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var total int64
+	files, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		info, err := os.Stat(f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		total += info.Size()
+	}
+	if a.First() == 1 || total > minBytes+minBytes/segments*2 {
+		t.Errorf("%d bytes in %d files, from event %d", total, len(files), a.First())
+	}
+	raw := export(t, a, h.s, Range{})
+	r := verify(t, raw, Keys(h.s))
+	if !r.Complete() || r.From != a.First() || r.To != h.s.LastEvent() {
+		t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
+	second := bytes.Split(raw, []byte("\n"))[2]
+	if l, err := parseLine(second); err != nil || l.Checkpoint == nil || l.Checkpoint.Seq != r.From-1 {
+		t.Errorf("at the cut there is %s", second)
+	}
+	a.opts.MaxAge = time.Minute
+	if upTo, err := a.Prune(time.UnixMilli(1_800_000_000_000).AddDate(1, 0, 0)); err != nil || upTo == 0 || len(a.files) != 1 {
+		t.Errorf("by age: up to %d, %v, %d files", upTo, err, len(a.files))
+	}
+	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() {
+		t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
+}
+
+// Events that the state has dropped are a gap that everybody sees.
+func TestGap(t *testing.T) {
+	h := newHistory(t, "w1")
+	a := open(t, t.TempDir())
+	h.write(10)
+	take(t, a, h.s)
+	h.apply(witness.SignKey{Node: "w1", Retire: true}) // nobody waits for it
+	h.write(3000)
+	gap, err := a.Take(h.s)
+	if err != nil || gap == nil || gap.From != 13 {
+		t.Fatal(gap, err)
+	}
+	take(t, a, h.s)
+	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)[:0])
+	if r.Bad != nil || len(r.Gaps) != 1 || r.Complete() || r.To != h.s.LastEvent() {
+		t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
+}
+
+// A disk that is full leaves the archive as it was.
+func TestFullDisk(t *testing.T) {
+	h := newHistory(t, "w1")
+	a := open(t, t.TempDir())
+	h.write(10)
+	take(t, a, h.s)
+	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk := a.out
+	a.out = full
+	h.write(10)
+	if _, err := a.Take(h.s); err == nil {
+		t.Fatal("a full disk takes events")
+	}
+	if seq, _, _ := a.Position(); seq != 12 {
+		t.Errorf("the archive says that it has event %d", seq)
+	}
+	a.out = disk
+	_ = full.Close()
+	take(t, a, h.s)
+	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() {
+		t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
+}
+
+// After a restore the log goes on otherwise; the archive of before is kept apart.
+func TestAnotherHistory(t *testing.T) {
+	h := newHistory(t, "w1")
+	a := open(t, t.TempDir())
+	h.write(10)
+	old := h.s
+	h.write(10)
+	take(t, a, h.s)
+	h.s = old
+	h.apply(witness.AuditNote{Kind: witness.NoteDisk, Text: "another life"})
+	take(t, a, old) // a state that is still read from the log says nothing yet
+	h.write(15)
+	if _, err := a.Take(h.s); !errors.Is(err, errElse) {
+		t.Fatal(err)
+	}
+	to, err := a.SetAside(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	take(t, a, h.s)
+	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != 1 {
+		t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
+	if kept, err := os.ReadDir(to); err != nil || len(kept) != 1 {
+		t.Error(kept, err)
+	}
+}
+
+func FuzzVerify(f *testing.F) {
+	h := newHistory(f, "w1", "w2")
+	a := open(f, f.TempDir())
+	h.write(3)
+	h.sign("w2")
+	take(f, a, h.s)
+	good := export(f, a, h.s, Range{})
+	keys := Keys(h.s)
+	f.Add(good)
+	for _, l := range bytes.SplitAfter(good, []byte("\n")) {
+		f.Add(l)
+	}
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		r, err := Verify(bytes.NewReader(raw), keys)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// The last line has the time at which it was signed.
+		if r.Complete() && !bytes.HasPrefix(raw, good[:bytes.LastIndex(good, []byte(`{"end"`))]) {
+			t.Errorf("another file is proven: %q", raw)
+		}
+	})
+}
+
+// FuzzReplay: whatever is in a file, what is good of it stays good.
+func FuzzReplay(f *testing.F) {
+	h := newHistory(f, "w1", "w2")
+	a := open(f, f.TempDir())
+	h.write(3)
+	h.sign("w2")
+	take(f, a, h.s)
+	good, err := os.ReadFile(a.path(1))
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(good)
+	f.Add(good[:len(good)-7])
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		b := &Archive{last: map[string]uint64{}}
+		n, _, err := b.replay(bytes.NewReader(raw))
+		if err != nil || n > int64(len(raw)) {
+			t.Fatal(n, err)
+		}
+		seq := b.chain.seq
+		if again, lost, err := b.replay(bytes.NewReader(raw[:n])); again != n || lost != 0 || err != nil || b.chain.seq != seq {
+			t.Errorf("%d good bytes, then %d, %d lost lines: %v", n, again, lost, err)
+		}
+	})
+}

@@ -1,0 +1,70 @@
+package archive
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+
+	"quorate/witness"
+)
+
+// chain follows the events of a file and says what is wrong with the next line.
+type chain struct {
+	start  *Start
+	seq    uint64 // last event
+	head   string // its hash
+	before string // and that of the event before it
+	index  uint64 // its log index
+	wall   int64
+	gaps   []Gap
+}
+
+// take checks a line of any kind but the closing ones. The event is nil if the
+// line has none.
+func (c *chain) take(l *Line) (*witness.Event, error) {
+	switch {
+	case l.Start != nil:
+		if c.start != nil {
+			return nil, fmt.Errorf("a second beginning, at event %d", l.Start.From)
+		}
+		if l.Start.From == 0 {
+			return nil, fmt.Errorf("events are counted from 1")
+		}
+		c.start, c.seq, c.head = l.Start, l.Start.From-1, l.Start.Before
+	case c.start == nil:
+		return nil, fmt.Errorf("the beginning is missing")
+	case l.Event != nil:
+		return c.event(l)
+	case l.Gap != nil:
+		g := l.Gap
+		if g.From != c.seq+1 || g.To < g.From {
+			return nil, fmt.Errorf("a gap from event %d to %d cannot follow event %d", g.From, g.To, c.seq)
+		}
+		c.seq, c.head = g.To, g.Before
+		c.gaps = append(c.gaps, *g)
+	case l.Checkpoint != nil && l.Checkpoint.Seq == c.seq && c.index == 0:
+		c.index, c.wall = l.Checkpoint.Index, l.Checkpoint.Wall // of the events before this file
+	}
+	return nil, nil
+}
+
+func (c *chain) event(l *Line) (*witness.Event, error) {
+	var ev witness.Event
+	if err := json.Unmarshal(l.Event, &ev); err != nil {
+		return nil, fmt.Errorf("event after %d cannot be read: %w", c.seq, err)
+	}
+	switch {
+	case ev.Seq == c.seq && c.seq >= c.start.From:
+		return nil, fmt.Errorf("event %d is there twice", ev.Seq)
+	case ev.Seq != c.seq+1:
+		return nil, fmt.Errorf("event %d follows event %d: some are missing, added or in another order", ev.Seq, c.seq)
+	case witness.Link(c.head, l.Event) != l.Hash:
+		return nil, fmt.Errorf("event %d does not have the hash that belongs to it: it, or the hash of the event before, was changed", ev.Seq)
+	case ev.Hash != "" || bytes.ContainsAny(l.Event, "\n\r"):
+		return nil, fmt.Errorf("event %d is not written as its hash covers it", ev.Seq)
+	}
+	c.before = c.head
+	c.seq, c.head, c.index, c.wall = ev.Seq, l.Hash, ev.Index, ev.Wall
+	ev.Hash = l.Hash
+	return &ev, nil
+}

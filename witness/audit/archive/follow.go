@@ -1,0 +1,146 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"quorate/witness"
+)
+
+// Node is what the archive needs of the replicated log.
+type Node interface {
+	State() *witness.State
+	// Changed is closed when a newer state than the one now returned by State
+	// is published.
+	Changed() <-chan struct{}
+	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
+	// nobody does.
+	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
+}
+
+const (
+	together  = 100 * time.Millisecond // events within it share one write
+	tryAgain  = 5 * time.Second        // after a failed write
+	pruneTime = time.Hour
+	noteTime  = 5 * time.Second
+)
+
+// Follower keeps an archive up with the log.
+type Follower struct {
+	Archive *Archive
+	Node    Node
+	Failed  func(error) // told of each failed write, and of nil when it works again; may be nil
+
+	failed bool
+	notes  []witness.AuditNote // that are not in the log yet
+	pruned time.Time
+}
+
+// Run archives the events of every new state until ctx ends. What is wrong with
+// the archive gets into the log, where every witness and its archive have it.
+func (f *Follower) Run(ctx context.Context) error {
+	defer f.Archive.Close()
+	for {
+		changed := f.Node.Changed()
+		again, wait := f.step(ctx)
+		if again {
+			continue
+		}
+		if wait > 0 {
+			changed = nil
+		} else {
+			wait = time.Minute
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-ctx.Done():
+			timer.Stop()
+			f.step(context.WithoutCancel(ctx)) // the last events of this process
+			return nil
+		case <-changed:
+			timer.Reset(together)
+			select {
+			case <-ctx.Done():
+			case <-timer.C:
+			}
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+// step does what there is to do. again says that there is more; wait is how long
+// to leave it alone after a failure.
+func (f *Follower) step(ctx context.Context) (again bool, wait time.Duration) {
+	gap, err := f.Archive.Take(f.Node.State())
+	switch {
+	case errors.Is(err, errElse):
+		to, aerr := f.Archive.SetAside(time.Now())
+		f.report(aerr)
+		if aerr != nil {
+			return false, tryAgain
+		}
+		f.note(witness.NoteGap, "the archive of witness %s had another history than the witnesses, as after a restore: it is kept in %s, and a new one begins", f.Archive.opts.Witness, to)
+		return true, 0
+	case err != nil:
+		f.report(err)
+		wait = tryAgain
+	case gap != nil:
+		f.note(witness.NoteGap, "the archive of witness %s misses events %d to %d; those of the other witnesses have them", f.Archive.opts.Witness, gap.From, gap.To)
+		return true, 0
+	default:
+		f.report(nil)
+	}
+	if now := time.Now(); now.Sub(f.pruned) > pruneTime {
+		f.pruned = now
+		if _, err := f.Archive.Prune(now); err != nil {
+			f.report(err)
+		}
+	}
+	if !f.tell(ctx) {
+		wait = max(wait, tryAgain)
+	}
+	return false, wait
+}
+
+// report notes the beginning and the end of a failure, not every attempt.
+func (f *Follower) report(err error) {
+	if f.Failed != nil && (err != nil || f.failed) {
+		f.Failed(err)
+	}
+	switch {
+	case err != nil && !f.failed:
+		f.Archive.opts.Log.Error("the archive of events cannot be written; the witnesses keep the events for it, up to a limit", "err", err)
+		f.note(witness.NoteDisk, "the archive of witness %s cannot be written: %v", f.Archive.opts.Witness, err)
+	case err == nil && f.failed:
+		f.note(witness.NoteResumed, "the archive of witness %s is written again", f.Archive.opts.Witness)
+	}
+	f.failed = err != nil
+}
+
+const maxNotes = 20
+
+func (f *Follower) note(kind, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if len(text) > 500 {
+		text = text[:500]
+	}
+	f.notes = append(f.notes, witness.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: text})
+	f.notes = f.notes[max(0, len(f.notes)-maxNotes):]
+}
+
+// tell gets the notes into the log; false if that has to wait.
+func (f *Follower) tell(ctx context.Context) bool {
+	for len(f.notes) > 0 {
+		pctx, cancel := context.WithTimeout(ctx, noteTime)
+		_, err := f.Node.Propose(pctx, f.notes[0])
+		cancel()
+		if err != nil {
+			return false
+		}
+		f.notes = f.notes[1:]
+	}
+	return true
+}

@@ -1,0 +1,24 @@
+package archive
+
+import (
+	"regexp"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/escape/escapetest"
+)
+
+func TestHostileTextGetsNoField(t *testing.T) {
+	const head = `^<\d+>1( [!-~]+){5} `
+	for format, grammar := range map[string]string{
+		FormatSyslog: head + `\[quorate@32473( \w+="([^"\]\\\n]|\\.)*"){9}\] .*$`,
+		FormatCEF:    head + `- (([^|\\\n]|\\.)*\|){7}(\w+=([^=\\\n]|\\.)*){14}$`,
+	} {
+		for _, s := range append([]string{"harmless"}, escapetest.Corpus...) {
+			got := Source{Host: s, Version: s}.Message(&witness.Event{Kind: s, By: s, Host: s, Cluster: s, Rule: s, Action: s, Text: s}, format)
+			if err := escapetest.Check(got); err != nil || !regexp.MustCompile(grammar).MatchString(got) {
+				t.Errorf("%s: %q: %v", format, got, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package archive
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"quorate/witness"
+)
+
+// Line is one line of an archive or of an export. One of its members is set;
+// Hash belongs to Event.
+type Line struct {
+	Start      *Start              `json:"start,omitempty"`
+	Keys       []Key               `json:"keys,omitempty"`
+	Event      json.RawMessage     `json:"event,omitempty"` // witness.Event as witness.Event.Record has it
+	Hash       string              `json:"hash,omitempty"`
+	Checkpoint *witness.Checkpoint `json:"checkpoint,omitempty"`
+	Gap        *Gap                `json:"gap,omitempty"`
+	End        *End                `json:"end,omitempty"`
+}
+
+// Start is the first line of a file: what the chain had come to before it.
+type Start struct {
+	Cluster string `json:"cluster"` // id of the witness cluster, 16 hexadecimal digits
+	Witness string `json:"witness"` // whose archive this is
+	From    uint64 `json:"from"`    // number of the first event
+	Before  string `json:"before"`  // hash of the event before it
+}
+
+// Key is a public key with which a witness signs or has signed.
+type Key struct {
+	Witness string `json:"witness"`
+	ID      string `json:"id"`
+	Public  string `json:"public"`          // Ed25519, in base64
+	Since   uint64 `json:"since"`           // log index
+	Until   uint64 `json:"until,omitempty"` // log index; 0 = in use
+}
+
+// Gap says that events are missing, and where the chain goes on.
+type Gap struct {
+	From   uint64 `json:"from"` // first missing event
+	To     uint64 `json:"to"`   // last one
+	Before string `json:"before"`
+	Why    string `json:"why"`
+}
+
+// End closes an export: the witness signs what is in it, to the last byte.
+type End struct {
+	Witness string `json:"witness"`
+	Key     string `json:"key"`
+	Cluster string `json:"cluster"`
+	From    uint64 `json:"from"`
+	To      uint64 `json:"to"`    // number of the last event
+	Head    string `json:"head"`  // its hash
+	Index   uint64 `json:"index"` // log index of the last event
+	Wall    int64  `json:"wall"`  // Unix milliseconds of the export, for people
+	Sum     string `json:"sum"`   // SHA-256 of all lines before this one
+	Sig     string `json:"sig"`   // Ed25519 of End.Text, in base64
+}
+
+// Text returns what the signature covers.
+func (e *End) Text() []byte {
+	return fmt.Appendf(nil, "quorate export\ncluster %s\nwitness %q\nfrom %d\nto %d\nhead %s\nindex %d\nwall %d\nsum %s\n",
+		e.Cluster, e.Witness, e.From, e.To, e.Head, e.Index, e.Wall, e.Sum)
+}
+
+func (e *End) signedBy(public ed25519.PublicKey) bool {
+	sig, err := base64.StdEncoding.DecodeString(e.Sig)
+	return err == nil && len(public) == ed25519.PublicKeySize && ed25519.Verify(public, e.Text(), sig)
+}
+
+// Keys returns every key that a state knows of.
+func Keys(s *witness.State) []Key {
+	out := []Key{}
+	for _, g := range s.Signers() {
+		for _, k := range g.Keys {
+			out = append(out, Key{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
+		}
+	}
+	return out
+}
+
+// eventLine writes an event with its hash, without looking at its JSON again.
+func eventLine(record []byte, hash string) []byte {
+	line := make([]byte, 0, len(record)+len(hash)+24)
+	line = append(append(line, `{"event":`...), record...)
+	line = append(append(line, `,"hash":"`...), hash...)
+	return append(line, "\"}\n"...)
+}
+
+func encode(l Line) []byte {
+	raw, err := json.Marshal(l)
+	if err != nil {
+		panic(fmt.Sprintf("audit: encode a line: %v", err)) // it holds numbers and texts
+	}
+	return append(raw, '\n')
+}
+
+// parseLine reads one line. It returns an error, and never panics, on any bytes
+// that are not exactly one kind of line.
+func parseLine(raw []byte) (Line, error) {
+	var l Line
+	dec := json.NewDecoder(bytes.NewReader(raw))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(&l); err != nil {
+		return l, fmt.Errorf("no line of an archive: %w", err)
+	}
+	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
+		return l, errors.New("there is more than one value on the line")
+	}
+	kinds := 0
+	for _, set := range []bool{l.Start != nil, l.Keys != nil, l.Event != nil, l.Checkpoint != nil, l.Gap != nil, l.End != nil} {
+		if set {
+			kinds++
+		}
+	}
+	if kinds != 1 || (l.Event != nil) != (l.Hash != "") {
+		return l, errors.New("the line is not one of the kinds that there are")
+	}
+	return l, nil
+}

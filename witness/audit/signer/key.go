@@ -1,0 +1,74 @@
+package signer
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"quorate/witness"
+)
+
+// keyFile holds the seed of the private key of a witness, in base64.
+const keyFile = "sign.key"
+
+// pair is the key with which a witness signs.
+type pair struct {
+	private ed25519.PrivateKey
+	id      string
+}
+
+func (p *pair) public() string {
+	return base64.StdEncoding.EncodeToString(p.private.Public().(ed25519.PublicKey))
+}
+
+func (p *pair) sign(text []byte) string {
+	return base64.StdEncoding.EncodeToString(ed25519.Sign(p.private, text))
+}
+
+func newPair(seed []byte) *pair {
+	private := ed25519.NewKeyFromSeed(seed)
+	return &pair{private, witness.KeyID(private.Public().(ed25519.PublicKey))}
+}
+
+// loadPair reads the key of a witness from its data directory; the first start
+// makes it.
+func loadPair(dir string) (*pair, error) {
+	path := filepath.Join(dir, keyFile)
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return makePair(dir)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the key to sign with: %w", err)
+	}
+	seed, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
+	if err != nil || len(seed) != ed25519.SeedSize {
+		return nil, fmt.Errorf("%s holds no key: remove it, and this witness makes and publishes a new one", path)
+	}
+	return newPair(seed), nil
+}
+
+func makePair(dir string) (*pair, error) {
+	seed := make([]byte, ed25519.SeedSize)
+	_, _ = rand.Read(seed) // never fails
+	path := filepath.Join(dir, keyFile)
+	// Complete before it has its name: half a key would be none.
+	temp := path + ".new"
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err == nil {
+		_, err = f.WriteString(base64.StdEncoding.EncodeToString(seed) + "\n")
+		err = errors.Join(err, f.Sync(), f.Close())
+	}
+	if err == nil {
+		err = os.Rename(temp, path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("write the key to sign with: %w", err)
+	}
+	return newPair(seed), nil
+}

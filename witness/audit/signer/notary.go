@@ -1,0 +1,246 @@
+package signer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"quorate/witness"
+)
+
+// Node is what a notary needs of the replicated log.
+type Node interface {
+	Name() string
+	State() *witness.State
+	// Changed is closed when a newer state than the one now returned by State
+	// is published.
+	Changed() <-chan struct{}
+	IsLeader() bool
+	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
+	// nobody does.
+	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
+	// Witnesses names all witnesses, with a vote or without.
+	Witnesses() []string
+}
+
+// Options is what a notary is made with. Only Dir and Node are required.
+type Options struct {
+	Dir  string // data directory of the witness
+	Node Node
+	Log  *slog.Logger
+	// Archived returns the newest event that this witness has on its disk.
+	Archived func() (seq uint64, head string, index uint64)
+	Every    uint64 // events between two checkpoints; default 256
+}
+
+const (
+	defaultEvery = 256
+	daily        = 24 * time.Hour
+	proposeTime  = 5 * time.Second
+	lookEvery    = 30 * time.Second
+	goneFor      = 2 * time.Minute // after it a witness that is no member signs no more
+)
+
+// Notary signs for one witness.
+type Notary struct {
+	opts Options
+
+	mu       sync.Mutex
+	pair     *pair
+	compared map[string]uint64 // checkpoints of others that were looked at
+	wrong    map[string]string // witness → what its checkpoint contradicts
+
+	gone map[string]time.Time // of Run alone: since when a signer is no member
+}
+
+// Open reads or makes the key of the witness.
+func Open(o Options) (*Notary, error) {
+	p, err := loadPair(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if o.Every == 0 {
+		o.Every = defaultEvery
+	}
+	if o.Log == nil {
+		o.Log = slog.New(slog.DiscardHandler)
+	}
+	return &Notary{opts: o, pair: p, compared: map[string]uint64{}, wrong: map[string]string{}, gone: map[string]time.Time{}}, nil
+}
+
+func (n *Notary) key() *pair {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.pair
+}
+
+// Sign signs a text, which may name the key, and returns the id of the key with
+// the signature in base64.
+func (n *Notary) Sign(text func(key string) []byte) (key, sig string) {
+	p := n.key()
+	return p.id, p.sign(text(p.id))
+}
+
+// Checkpoint signs a checkpoint in the name of this witness.
+func (n *Notary) Checkpoint(c *witness.Checkpoint) error {
+	c.Node = n.opts.Node.Name()
+	c.Key, c.Sig = n.Sign(func(string) []byte { return c.Text() })
+	return nil
+}
+
+// Run publishes the key, signs what was archived, and compares what others have
+// signed, until ctx ends.
+func (n *Notary) Run(ctx context.Context) error {
+	var unsaid witness.Command // a contradiction that is not in the log yet
+	for {
+		changed := n.opts.Node.Changed()
+		s := n.opts.Node.State()
+		cmd, err := n.next(s, time.Now())
+		if err == nil && cmd == nil {
+			if unsaid == nil {
+				unsaid = n.compare(s)
+			}
+			cmd = unsaid
+		}
+		if cmd != nil {
+			pctx, cancel := context.WithTimeout(ctx, proposeTime)
+			_, err = n.opts.Node.Propose(pctx, cmd)
+			cancel()
+			if cmd == unsaid && err == nil {
+				unsaid = nil
+			}
+		}
+		wait := time.NewTimer(lookEvery)
+		if err != nil { // perhaps the leader changes: the state tells nothing of that
+			if ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
+				n.opts.Log.Warn("signing the events needs attention", "err", err)
+			}
+			changed = nil
+			wait.Reset(time.Second)
+		}
+		select {
+		case <-ctx.Done():
+			wait.Stop()
+			return nil
+		case <-changed:
+			select { // the state changes often, and there is seldom something to sign
+			case <-ctx.Done():
+			case <-time.After(200 * time.Millisecond):
+			}
+		case <-wait.C:
+		}
+		wait.Stop()
+	}
+}
+
+// next returns what is to be done now, or nil.
+func (n *Notary) next(s *witness.State, now time.Time) (witness.Command, error) {
+	if witness.Needs(witness.SignKey{}) > s.Level {
+		return nil, nil
+	}
+	own, p := s.Signer(n.opts.Node.Name()), n.key()
+	if used := own.InUse(); used == nil || used.ID != p.id {
+		if own != nil && slices.ContainsFunc(own.Keys, func(k witness.SignerKey) bool { return k.ID == p.id }) {
+			next, err := makePair(n.opts.Dir) // a retired key, as from an old copy of the directory
+			if err != nil {
+				return nil, err
+			}
+			n.mu.Lock()
+			n.pair, p = next, next
+			n.mu.Unlock()
+		}
+		return witness.SignKey{Node: n.opts.Node.Name(), Public: p.public()}, nil
+	}
+	if c := n.due(s, own, now); c != nil {
+		return *c, nil
+	}
+	if n.opts.Node.IsLeader() {
+		return n.retire(s, now), nil
+	}
+	return nil, nil
+}
+
+// due returns a checkpoint when enough was archived since the last one, or
+// anything at all for a day. Without new events there is none.
+func (n *Notary) due(s *witness.State, own *witness.Signer, now time.Time) *witness.Checkpoint {
+	seq, head, index := n.opts.Archived()
+	if seq == 0 || seq > s.LastEvent() {
+		return nil // the state is still read from the log
+	}
+	if last := own.Last; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.Every && now.Sub(time.UnixMilli(last.Wall)) < daily) {
+		return nil
+	}
+	c := &witness.Checkpoint{Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, Head: head, Index: index, Wall: now.UnixMilli()}
+	_ = n.Checkpoint(c) // never fails
+	return c
+}
+
+// retire returns the end of the key of a witness that was taken out.
+func (n *Notary) retire(s *witness.State, now time.Time) witness.Command {
+	members := n.opts.Node.Witnesses()
+	if !slices.Contains(members, n.opts.Node.Name()) {
+		return nil
+	}
+	for _, g := range s.Signers() {
+		if g.InUse() == nil || slices.Contains(members, g.Node) {
+			delete(n.gone, g.Node)
+			continue
+		}
+		since, seen := n.gone[g.Node]
+		switch {
+		case !seen:
+			n.gone[g.Node] = now
+		case now.Sub(since) >= goneFor:
+			delete(n.gone, g.Node)
+			return witness.SignKey{Node: g.Node, Retire: true, Reason: "it is no witness of this cluster any more"}
+		}
+	}
+	return nil
+}
+
+// compare looks at what others have signed since the last look. The chain in the
+// state is this witness's own: it made every hash itself.
+func (n *Notary) compare(s *witness.State) witness.Command {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, g := range s.Signers() {
+		c := g.Last
+		if c == nil || c.Seq <= n.compared[g.Node] {
+			continue
+		}
+		n.compared[g.Node] = c.Seq
+		own, known := s.Before(c.Seq + 1)
+		if !known {
+			continue
+		}
+		if own == c.Head {
+			delete(n.wrong, g.Node)
+			continue
+		}
+		if n.wrong[g.Node] != "" {
+			continue // it was said
+		}
+		text := fmt.Sprintf("witness %s has signed hash %.16s… for event %d, witness %s has %.16s…: one of them has another history. Compare `witnessctl audit export` of both",
+			g.Node, c.Head, c.Seq, n.opts.Node.Name(), own)
+		n.wrong[g.Node] = text
+		n.opts.Log.Error(text)
+		return witness.AuditNote{Node: n.opts.Node.Name(), Kind: witness.NoteMismatch, Text: text}
+	}
+	return nil
+}
+
+// Wrong returns what the newest checkpoints of others contradict, for people.
+func (n *Notary) Wrong() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var out []string
+	for _, text := range n.wrong {
+		out = append(out, text)
+	}
+	slices.Sort(out)
+	return out
+}

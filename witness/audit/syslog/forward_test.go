@@ -1,0 +1,354 @@
+package syslog
+
+import (
+	"bufio"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/big"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"quorate/test/ports"
+	"quorate/witness"
+	"quorate/witness/audit/archive"
+)
+
+// log commits at once.
+type log struct {
+	mu      sync.Mutex
+	state   *witness.State
+	changed chan struct{}
+	leads   bool
+}
+
+func (l *log) apply(cmd witness.Command) (witness.Result, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next, res, _ := l.state.Apply(witness.Entry{Index: l.state.Index + 1, Term: 1, Cmd: cmd})
+	l.state = next
+	close(l.changed)
+	l.changed = make(chan struct{})
+	if res.Err != nil {
+		return res, res.Err
+	}
+	return res, nil
+}
+
+func (l *log) State() *witness.State {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.state
+}
+
+func (l *log) Changed() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.changed
+}
+
+func (l *log) IsLeader() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.leads
+}
+
+func (l *log) Propose(_ context.Context, c witness.Command) (witness.Result, error) {
+	return l.apply(c)
+}
+
+func (l *log) write(t *testing.T, n int) {
+	t.Helper()
+	for range n {
+		if _, err := l.apply(witness.AuditNote{Kind: witness.NoteResumed, Text: "a note"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// collector is a syslog server that keeps the numbers of the events it has read.
+type collector struct {
+	t    *testing.T
+	pem  string
+	cert tls.Certificate
+	addr string
+
+	mu    sync.Mutex
+	seen  []string // seq= of each message
+	conns []net.Conn
+	stop  func()
+}
+
+func newCollector(t *testing.T) *collector {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tmpl := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "collector"}, NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"collector"},
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &collector{t: t, cert: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, addr: ports.Addr(t)}
+	c.pem = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	t.Cleanup(func() { c.down() })
+	return c
+}
+
+func (c *collector) up() {
+	c.t.Helper()
+	ln, err := tls.Listen("tcp", c.addr, &tls.Config{Certificates: []tls.Certificate{c.cert}})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			conn, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			c.mu.Lock()
+			c.conns = append(c.conns, conn)
+			c.mu.Unlock()
+			wg.Go(func() { c.read(conn) })
+		}
+	})
+	c.stop = func() { _ = ln.Close(); c.cut(); wg.Wait() }
+}
+
+func (c *collector) down() {
+	if c.stop != nil {
+		c.stop()
+	}
+	c.stop = nil
+}
+
+// cut ends the connections, not the service.
+func (c *collector) cut() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns {
+		_ = conn.Close()
+	}
+	c.conns = nil
+}
+
+func (c *collector) read(conn net.Conn) {
+	in := bufio.NewReader(conn)
+	for {
+		var n int
+		if _, err := fmt.Fscanf(in, "%d ", &n); err != nil {
+			return
+		}
+		msg := make([]byte, n)
+		if _, err := io.ReadFull(in, msg); err != nil {
+			return
+		}
+		_, rest, _ := strings.Cut(string(msg), ` seq="`)
+		seq, _, _ := strings.Cut(rest, `"`)
+		c.mu.Lock()
+		c.seen = append(c.seen, seq)
+		c.mu.Unlock()
+	}
+}
+
+func (c *collector) count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.seen)
+}
+
+func setup(t *testing.T, c *collector) (*log, *archive.Archive) {
+	t.Helper()
+	l := &log{state: witness.New(), changed: make(chan struct{}), leads: true}
+	if _, err := l.apply(witness.Bootstrap{ClusterID: 7, Level: 2}); err != nil {
+		t.Fatal(err)
+	}
+	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
+	if _, err := l.apply(witness.Configure{Config: cfg, By: "anna"}); err != nil {
+		t.Fatal(err)
+	}
+	a, err := archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*witness.Checkpoint) error { return nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = a.Close() })
+	return l, a
+}
+
+func start(t *testing.T, l *log, a *archive.Archive) (stop func()) {
+	t.Helper()
+	f := &Forwarder{
+		Node: l, Archive: a, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{Host: "w1"} },
+		// A collector that needs longer than settle to read, and is cut off then, loses events: it must
+		// not happen to one in a busy process.
+		timing: timing{settle: 500 * time.Millisecond, stall: 50 * time.Millisecond, retry: 10 * time.Millisecond},
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = f.Run(ctx) })
+	stop = sync.OnceFunc(func() { cancel(); wg.Wait() })
+	t.Cleanup(stop)
+	return stop
+}
+
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		if ok() {
+			return
+		}
+	}
+	t.Fatal(what + ": never")
+}
+
+// complete says whether every event from first on was taken, in order, but for
+// those that came again.
+func (c *collector) complete(first, last uint64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	want := first
+	for _, text := range c.seen {
+		var seq uint64
+		if _, err := fmt.Sscan(text, &seq); err != nil {
+			return err
+		}
+		if seq > want {
+			return fmt.Errorf("event %d comes before event %d", seq, want)
+		}
+		if seq == want {
+			want++
+		}
+	}
+	if want <= last {
+		return fmt.Errorf("event %d does not come", want)
+	}
+	return nil
+}
+
+// Connections break, the collector is away, this witness starts anew: every event
+// comes, and in order.
+func TestForwarding(t *testing.T) {
+	c := newCollector(t)
+	c.up()
+	l, a := setup(t, c)
+	stop := start(t, l, a)
+	taken := func() bool {
+		s := l.State()
+		f := s.Forward("siem")
+		return f.Seq == s.LastEvent() && f.Stage == witness.ForwardFine
+	}
+	l.write(t, 100)
+	eventually(t, "a hundred events are taken", taken)
+	for range 5 {
+		l.write(t, 50)
+		c.cut()
+	}
+	eventually(t, "events are taken over broken connections", taken)
+	c.down()
+	l.write(t, 10)
+	eventually(t, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == witness.ForwardStalled })
+	stop()
+	for range 30 { // more than the state keeps
+		l.write(t, 100)
+		if _, err := a.Take(l.State()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.up()
+	start(t, l, a)
+	eventually(t, "what waited in the archive is taken", taken)
+	if err := c.complete(2, l.State().LastEvent()); err != nil {
+		t.Error(err)
+	}
+}
+
+// Who does not lead sends nothing, and a collector with another certificate gets
+// nothing.
+func TestNotForwarded(t *testing.T) {
+	c, other := newCollector(t), newCollector(t)
+	c.up()
+	l, a := setup(t, c)
+	l.mu.Lock()
+	l.leads = false
+	l.mu.Unlock()
+	stop := start(t, l, a)
+	l.write(t, 10)
+	time.Sleep(2 * look)
+	stop()
+	if c.count() > 0 {
+		t.Error("a follower sends")
+	}
+	l.mu.Lock()
+	l.leads = true
+	l.mu.Unlock()
+	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
+	if _, err := l.apply(witness.Configure{Config: cfg, By: "anna"}); err != nil {
+		t.Fatal(err)
+	}
+	start(t, l, a)
+	eventually(t, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == witness.ForwardStalled })
+	if c.count() > 0 {
+		t.Error("events go to whoever answers")
+	}
+}
+
+// gapped is an archive that has lost its oldest events.
+type gapped struct{ from uint64 }
+
+func (g gapped) Each(first uint64, f func(*witness.Event) error) error {
+	for seq := max(first, g.from); seq < 600; seq++ {
+		if err := f(&witness.Event{Seq: seq, Level: witness.LevelInfo, Kind: "x"}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (gapped) Endangered(uint64) bool { return true }
+
+func TestLostEventsAreTold(t *testing.T) {
+	c := newCollector(t)
+	c.up()
+	l, _ := setup(t, c)
+	l.write(t, 3000)
+	f := &Forwarder{Node: l, Archive: gapped{500}, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{} }, timing: timing{settle: time.Millisecond, stall: time.Hour, retry: time.Hour}}
+	w := &worker{Forwarder: f, spec: l.State().Config.Collectors[0]}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { w.run(ctx) })
+	defer wg.Wait()
+	defer cancel()
+	eventually(t, "the loss is an event", func() bool {
+		for _, ev := range l.State().Events(0) {
+			if ev.Kind == witness.NoteForward && strings.Contains(ev.Text, "misses events: events 2 to 499 were cut off") {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func TestUnreadableCA(t *testing.T) {
+	w := &worker{Forwarder: &Forwarder{}, spec: witness.Collector{Address: "127.0.0.1:1", CA: "-----BEGIN CERTIFICATE-----"}}
+	if _, _, err := w.dial(t.Context()); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,230 @@
+package syslog
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"quorate/witness"
+)
+
+// worker sends to one collector.
+type worker struct {
+	*Forwarder
+	spec  witness.Collector
+	since time.Time // of the first failure after a success; zero = it works
+}
+
+func (w *worker) run(ctx context.Context) {
+	pause := w.timing.retry
+	for ctx.Err() == nil {
+		moved, err := w.session(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if moved || w.since.IsZero() {
+			w.since, pause = time.Now(), w.timing.retry
+			w.Log.Warn("a collector does not take events; they wait", "collector", w.spec.Name, "err", err)
+		}
+		w.complain(ctx, err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+		pause = min(2*pause, maxRetry)
+	}
+}
+
+// complain gets a failure that lasts into the log, once for each stage.
+func (w *worker) complain(ctx context.Context, err error) {
+	at := w.Node.State().Forward(w.spec.Name)
+	if at == nil || time.Since(w.since) < w.timing.stall || w.Node.State().LastEvent() == at.Seq {
+		return
+	}
+	stage := witness.ForwardStalled
+	if w.Archive.Endangered(at.Seq) {
+		stage = witness.ForwardEndangered
+	}
+	if stage > at.Stage {
+		w.record(ctx, witness.Forwarded{Collector: w.spec.Name, Seq: at.Seq, Stage: stage, Text: err.Error()})
+	}
+}
+
+func (w *worker) record(ctx context.Context, f witness.Forwarded) bool {
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	_, err := w.Node.Propose(ctx, f)
+	if err != nil && ctx.Err() == nil {
+		w.Log.Info("how far a collector is cannot be recorded now; it may get some events twice", "collector", w.spec.Name, "err", err)
+	}
+	return err == nil
+}
+
+func (w *worker) dial(ctx context.Context) (*tls.Conn, *net.TCPConn, error) {
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: w.spec.ServerName}
+	if cfg.ServerName == "" {
+		cfg.ServerName, _, _ = net.SplitHostPort(w.spec.Address) // it was checked
+	}
+	if w.spec.CA != "" {
+		cfg.RootCAs = x509.NewCertPool()
+		if !cfg.RootCAs.AppendCertsFromPEM([]byte(w.spec.CA)) {
+			return nil, nil, errors.New("its ca has no certificate that can be read")
+		}
+	}
+	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if w.Identity != nil {
+			if c := w.Identity(); c != nil {
+				return c, nil
+			}
+		}
+		return &tls.Certificate{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	raw, err := (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext(ctx, "tcp", w.spec.Address)
+	if err != nil {
+		return nil, nil, err
+	}
+	conn := tls.Client(raw, cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close()
+		return nil, nil, fmt.Errorf("TLS: %w", err)
+	}
+	return conn, raw.(*net.TCPConn), nil
+}
+
+// session sends over one connection until that fails. moved says whether the
+// collector has taken anything.
+func (w *worker) session(ctx context.Context) (moved bool, err error) {
+	conn, raw, err := w.dial(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer conn.Close()
+	gone := make(chan error, 1)
+	go func() { // a collector says nothing, so whatever can be read is the end
+		_, err := conn.Read(make([]byte, 1))
+		gone <- fmt.Errorf("the collector has closed the connection: %w", err)
+	}()
+	for {
+		changed := w.Node.Changed()
+		at := w.Node.State().Forward(w.spec.Name)
+		if at == nil {
+			return moved, errors.New("the collector is not declared any more")
+		}
+		upTo, lost, err := w.send(conn, at.Seq)
+		if err != nil {
+			return moved, err
+		}
+		if upTo > at.Seq || at.Stage != witness.ForwardFine {
+			if err := w.taken(ctx, raw, gone); err != nil {
+				return moved, err
+			}
+			next := witness.Forwarded{Collector: w.spec.Name, Seq: upTo}
+			if lost != "" {
+				next.Stage, next.Text = witness.ForwardLost, lost
+			}
+			if !w.record(ctx, next) {
+				return moved, errors.New("the witnesses have no leader")
+			}
+			moved, w.since = true, time.Time{}
+			continue
+		}
+		select {
+		case <-ctx.Done():
+			return moved, ctx.Err()
+		case err := <-gone:
+			return moved, err
+		case <-changed: // which may be often, and seldom with an event
+			select {
+			case <-ctx.Done():
+			case <-time.After(w.timing.settle / 10):
+			}
+		}
+	}
+}
+
+var errEnough = errors.New("enough")
+
+// send writes the next events, and returns the number of the last one. lost names
+// those that are nowhere any more.
+func (w *worker) send(conn *tls.Conn, after uint64) (upTo uint64, lost string, err error) {
+	if err := conn.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+		return after, "", err
+	}
+	out := bufio.NewWriterSize(conn, 16<<10)
+	source, n := w.Source(), 0
+	one := func(ev *witness.Event) error {
+		if ev.Seq > after+1 && n == 0 {
+			lost = fmt.Sprintf("events %d to %d were cut off before it took them", after+1, ev.Seq-1)
+			gap := witness.Event{Kind: witness.NoteGap, Level: witness.LevelAlert, Wall: ev.Wall, Text: lost}
+			if err := frame(out, source.Message(&gap, w.spec.Format)); err != nil {
+				return err
+			}
+		}
+		if n++; n > batchSize {
+			return errEnough
+		}
+		upTo = ev.Seq
+		return frame(out, source.Message(ev, w.spec.Format))
+	}
+	upTo = after
+	if err := w.each(after+1, one); err != nil && !errors.Is(err, errEnough) {
+		return after, "", err
+	}
+	return upTo, lost, out.Flush()
+}
+
+// each takes the events from the state as long as it has them: reading the
+// archive for each new one would be slow.
+func (w *worker) each(seq uint64, f func(*witness.Event) error) error {
+	s := w.Node.State()
+	if _, kept := s.Before(seq); !kept && seq <= s.LastEvent() {
+		return w.Archive.Each(seq, f)
+	}
+	for _, ev := range s.Events(seq) {
+		if err := f(ev); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// frame writes a message as RFC 5425, section 4.3, has it.
+func frame(out *bufio.Writer, msg string) error {
+	_, err := fmt.Fprintf(out, "%d %s", len(msg), msg)
+	return err
+}
+
+// taken waits until the machine of the collector has acknowledged all that was
+// sent, and then a moment longer: a collector that dies takes what it had not
+// read with it, and its connection ends.
+func (w *worker) taken(ctx context.Context, raw *net.TCPConn, gone <-chan error) error {
+	settled := time.Time{}
+	for end := time.Now().Add(writeTime); ; {
+		switch n, err := unsent(raw); {
+		case err != nil:
+			return err
+		case n > 0 && time.Now().After(end):
+			return fmt.Errorf("the collector has not taken %d bytes for %s", n, writeTime)
+		case n > 0:
+			settled = time.Time{}
+		case settled.IsZero():
+			settled = time.Now()
+		case time.Since(settled) >= w.timing.settle:
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case err := <-gone:
+			return err
+		case <-time.After(w.timing.settle / 10):
+		}
+	}
+}

@@ -1,0 +1,365 @@
+package enrol
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/member/pki"
+)
+
+// Node is what the keeper needs of the replicated log.
+type Node interface {
+	Name() string
+	State() *witness.State
+	// Changed is closed when a newer state is published.
+	Changed() <-chan struct{}
+	IsLeader() bool
+	// Propose commits a command through whoever leads.
+	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
+}
+
+// Sealer keeps secrets out of the log.
+type Sealer interface {
+	SealText(place, plain string) (string, error)
+	OpenText(place, text string) (string, error)
+}
+
+// Members takes witnesses in.
+type Members interface {
+	// Voter says whether a witness of this name has a vote.
+	Voter(name string) bool
+	// Peers returns host:port of the members by name.
+	Peers() map[string]string
+	// Answers says whether a witness of this name answers at a peer address.
+	Answers(ctx context.Context, name, peer string) error
+	// AddMember gives no vote while the others would depend on it.
+	AddMember(ctx context.Context, name, peer string) error
+}
+
+// Keeper looks after the certificates of one witness.
+type Keeper struct {
+	Node     Node
+	Sealer   Sealer
+	Members  Members
+	Identity *pki.Identity // nil = this witness has none
+	Servers  func() []string
+	Log      *slog.Logger
+
+	refusedRenewal time.Time // last time that a renewal failed, to say so once an hour
+}
+
+// Places of sealed texts.
+const (
+	placeKey    = "authority key"
+	placeGossip = "gossip key"
+)
+
+const (
+	proposeTime = 5 * time.Second
+	lookEvery   = 5 * time.Second
+)
+
+// Run looks after everything until ctx ends.
+func (k *Keeper) Run(ctx context.Context) error {
+	joins := make(chan struct{})
+	go func() {
+		defer close(joins)
+		k.takeIn(ctx)
+	}()
+	defer func() { <-joins }()
+	for {
+		changed := k.Node.Changed()
+		wait := k.pause()
+		for _, step := range []func(context.Context) error{k.found, k.renew, k.report, k.warn, k.follow} {
+			if err := step(ctx); err != nil && ctx.Err() == nil {
+				wait, changed = time.Second, nil
+				if c := witness.ErrorCode(err); c != witness.CodeConflict && c != witness.CodeNoQuorum && !isLevel(err) {
+					k.Log.Warn("the certificates need attention", "err", err)
+					wait = lookEvery
+				}
+				break
+			}
+		}
+		t := time.NewTimer(wait)
+		select {
+		case <-ctx.Done():
+			t.Stop()
+			return nil
+		case <-changed:
+			t.Stop()
+			if !sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
+				return nil
+			}
+		case <-t.C:
+		}
+	}
+}
+
+// pause is how long nothing can become due.
+func (k *Keeper) pause() time.Duration {
+	if k.Identity == nil {
+		return lookEvery
+	}
+	return max(min(lookEvery, time.Until(pki.RenewAt(k.Identity.Now().Leaf))), 100*time.Millisecond)
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
+
+// isLevel says whether something has to wait until all witnesses are upgraded.
+func isLevel(err error) bool {
+	var e *witness.Error
+	return errors.As(err, &e) && e.Rule == "upgrade.level"
+}
+
+func (k *Keeper) propose(ctx context.Context, cmd witness.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	defer cancel()
+	_, err := k.Node.Propose(ctx, cmd)
+	return err
+}
+
+// file returns the name of a file beside the certificate.
+func (k *Keeper) file(name string) string {
+	return filepath.Join(filepath.Dir(k.Identity.Files().Cert), name)
+}
+
+// found takes the authority whose key lies beside the certificate into the state,
+// and then removes that file: a key on a disk gets into every backup.
+func (k *Keeper) found(ctx context.Context) error {
+	if k.Identity == nil {
+		return nil
+	}
+	path := k.file(pki.AuthorityKeyFile)
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return k.reseal(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	ca, keyPEM, err := matching(raw, k.Identity.Now().Authorities)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	s := k.Node.State()
+	if now := s.Authority(); now != nil && now.Cert == string(ca.PEM()) {
+		if _, err := k.Sealer.OpenText(placeKey, now.Key); err != nil {
+			if !k.Node.IsLeader() {
+				return nil // another witness gives us the data key first
+			}
+			// A backup was restored, and nobody is left who could open it.
+			return k.keep(ctx, witness.Authority{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
+		}
+		if err := k.recordFirst(ctx, raw, ca); err != nil {
+			return err
+		}
+		k.Log.Info("the key of the authority is in the replicated state; its file is removed", "file", path)
+		return os.Remove(path)
+	}
+	if s.Authority() == nil && !k.Node.IsLeader() {
+		return nil // all witnesses of a fixed set have the key
+	}
+	return k.keep(ctx, witness.Authority{Cert: string(ca.PEM()), Replace: s.Authority() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
+}
+
+func (k *Keeper) gossipKey() string {
+	raw, err := os.ReadFile(k.file(pki.GossipKeyFile))
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(raw))
+}
+
+// matching returns the authority that a key in PEM belongs to.
+func matching(raw []byte, authorities []*x509.Certificate) (*pki.Authority, string, error) {
+	var last error
+	for _, cert := range authorities {
+		ca, err := pki.ParseAuthority(pki.EncodeCert(cert.Raw), raw)
+		if err == nil {
+			key, err := ca.KeyPEM()
+			return ca, string(key), err
+		}
+		last = err
+	}
+	return nil, "", last
+}
+
+func (k *Keeper) keep(ctx context.Context, a witness.Authority, key, gossip string) error {
+	var err error
+	if a.Key, err = k.Sealer.SealText(placeKey, key); err != nil {
+		return err
+	}
+	if gossip != "" {
+		if a.Gossip, err = k.Sealer.SealText(placeGossip, gossip); err != nil {
+			return err
+		}
+	}
+	return k.propose(ctx, a)
+}
+
+// reseal seals the authority with a new data key.
+func (k *Keeper) reseal(ctx context.Context) error {
+	s := k.Node.State()
+	a := s.Authority()
+	if a == nil || !k.Node.IsLeader() || witness.SealedVersion(a.Key) == s.KeyVersion() {
+		return nil
+	}
+	key, gossip, err := k.secrets(a)
+	if err != nil {
+		return err
+	}
+	return k.keep(ctx, witness.Authority{Cert: a.Cert, By: a.By}, key, gossip)
+}
+
+func (k *Keeper) secrets(a *witness.Authority) (key, gossip string, err error) {
+	if key, err = k.Sealer.OpenText(placeKey, a.Key); err == nil && a.Gossip != "" {
+		gossip, err = k.Sealer.OpenText(placeGossip, a.Gossip)
+	}
+	return key, gossip, err
+}
+
+// authority returns the authority with its key, and the gossip key.
+func (k *Keeper) authority() (*pki.Authority, string, error) {
+	a := k.Node.State().Authority()
+	if a == nil {
+		return nil, "", &witness.Error{Code: witness.CodeNotFound, Msg: "the witnesses have no authority of their own, so they sign nothing: ask whoever signs your certificates; docs/identity.md says what must be in them"}
+	}
+	key, gossip, err := k.secrets(a)
+	if err != nil {
+		return nil, "", &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness cannot use the authority yet (" + err.Error() + "): ask another one, or this one in a minute"}
+	}
+	ca, err := pki.ParseAuthority([]byte(a.Cert), []byte(key))
+	return ca, gossip, err
+}
+
+// renew renews the witness's own certificate when two thirds of its life are
+// over. The key stays, so that one file is replaced, and at once.
+func (k *Keeper) renew(context.Context) error {
+	if k.Identity == nil {
+		return nil
+	}
+	m, now := k.Identity.Now(), time.Now()
+	s := k.Node.State().Authority()
+	if now.Before(pki.RenewAt(m.Leaf)) || s == nil {
+		return nil
+	}
+	ca, _, err := k.authority()
+	if err != nil {
+		return err
+	}
+	if m.Leaf.CheckSignatureFrom(ca.Cert) != nil {
+		return nil // it is the user's own, or the authority was replaced
+	}
+	cert, err := ca.Renew(m.Leaf, now)
+	if err == nil {
+		err = pki.Replace(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
+	}
+	if err != nil {
+		if now.Sub(k.refusedRenewal) < time.Hour {
+			return nil
+		}
+		k.refusedRenewal = now
+		return fmt.Errorf("the certificate of this witness cannot be renewed, and ends on %s: %w", m.Leaf.NotAfter.Format(time.DateTime), err)
+	}
+	k.Log.Info("the certificate of this witness is renewed", "until", cert.NotAfter)
+	return nil
+}
+
+// record is what the state keeps of a certificate.
+func record(c *x509.Certificate, by string) witness.Certificate {
+	_, kind, name, _ := pki.PrincipalOf(c)
+	return witness.Certificate{
+		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, From: c.NotBefore.Add(pki.Early).Unix(), Until: c.NotAfter.Unix(),
+		Issuer: c.Issuer.CommonName, By: by,
+	}
+}
+
+// report tells the others which certificate this witness uses.
+func (k *Keeper) report(ctx context.Context) error {
+	if k.Identity == nil {
+		return nil
+	}
+	c := record(k.Identity.Now().Leaf, "")
+	if c.Kind != pki.KindWitness || c.Name != k.Node.Name() {
+		return nil // it is good for clients only
+	}
+	for _, known := range k.Node.State().Certificates() {
+		if known.Serial == c.Serial {
+			return nil
+		}
+	}
+	return k.propose(ctx, c)
+}
+
+// warn records that certificates end soon: the leader, once for each step.
+func (k *Keeper) warn(ctx context.Context) error {
+	if !k.Node.IsLeader() {
+		return nil
+	}
+	s, now := k.Node.State(), time.Now().Unix()
+	for _, c := range s.Certificates() {
+		due := s.Warning(c, now)
+		if c.Kind == pki.KindWitness && !k.Members.Voter(c.Name) && due != witness.Forgotten {
+			due = 0 // it is no witness any more
+		}
+		if due != c.Left && (due <= 0 || c.Left == 0 || due < c.Left) {
+			next := *c
+			next.Left = due
+			if err := k.propose(ctx, next); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// takeIn takes in whoever has used an invitation and answers.
+func (k *Keeper) takeIn(ctx context.Context) {
+	for sleep(ctx, time.Second) {
+		if !k.Node.IsLeader() {
+			continue
+		}
+		for _, w := range k.Node.State().Awaited() {
+			if err := k.add(ctx, w); err != nil && ctx.Err() == nil {
+				k.Log.Debug("a new witness is not taken in yet", "witness", w.Name, "err", err)
+			}
+		}
+	}
+}
+
+func (k *Keeper) add(ctx context.Context, w witness.Enrol) error {
+	if !k.Members.Voter(w.Name) {
+		w.Peer = cmp.Or(k.Members.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
+		// Asked first: a member that does not answer would count as a failed one.
+		if err := k.Members.Answers(ctx, w.Name, w.Peer); err != nil {
+			return err
+		}
+		if err := k.Members.AddMember(ctx, w.Name, w.Peer); err != nil || !k.Members.Voter(w.Name) {
+			return err
+		}
+	}
+	return k.propose(ctx, witness.Enrolled{Name: w.Name})
+}
+
+func pemText(c *x509.Certificate) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
+}

@@ -1,0 +1,257 @@
+package enrol
+
+import (
+	"context"
+	"crypto"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/member/pki"
+)
+
+// single is a witness that stands alone: the real state machine, whose entries are
+// committed at once.
+type single struct {
+	t     *testing.T
+	s     *witness.State
+	added []string // members that were taken in
+	there map[string]bool
+}
+
+func (n *single) Name() string             { return "w1" }
+func (n *single) State() *witness.State    { return n.s }
+func (n *single) Changed() <-chan struct{} { return nil }
+func (n *single) IsLeader() bool           { return true }
+
+func (n *single) Propose(_ context.Context, c witness.Command) (witness.Result, error) {
+	var res witness.Result
+	n.s, res, _ = n.s.Apply(witness.Entry{Index: n.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: n.s.Now + time.Second}, Cmd: c})
+	if res.Err != nil {
+		return res, res.Err
+	}
+	return res, nil
+}
+
+// SealText and OpenText seal with a version and nothing else.
+func (n *single) SealText(place, plain string) (string, error) {
+	return fmt.Sprintf("%s%d:%s", witness.SealedPrefix, n.s.KeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
+}
+
+func (n *single) OpenText(place, text string) (string, error) {
+	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, witness.SealedPrefix), ":")
+	raw, err := base64.StdEncoding.DecodeString(encoded)
+	at, plain, ok := strings.Cut(string(raw), "\n")
+	if err != nil || !ok || at != place {
+		return "", errors.New("it cannot be opened")
+	}
+	return plain, nil
+}
+
+func (n *single) Voter(name string) bool { return name == "w1" || slices.Contains(n.added, name) }
+
+func (n *single) Peers() map[string]string { return map[string]string{"w1": "127.0.0.1:7400"} }
+
+func (n *single) Answers(_ context.Context, name, _ string) error {
+	if !n.there[name] {
+		return errors.New("nobody answers")
+	}
+	return nil
+}
+
+func (n *single) AddMember(_ context.Context, name, _ string) error {
+	n.added = append(n.added, name)
+	return nil
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newKey(t *testing.T) crypto.Signer {
+	t.Helper()
+	key, err := pki.NewKey()
+	check(t, err)
+	return key
+}
+
+// founded returns the keeper of a first witness whose certificate was signed some
+// time ago, as `witnessctl init` leaves it.
+func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
+	t.Helper()
+	n := &single{t: t, s: witness.New(), there: map[string]bool{}}
+	for _, c := range []witness.Command{
+		witness.Bootstrap{ClusterID: 1, Level: witness.Level},
+		witness.NodeKey{Node: "w1", Public: "p"},
+		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}},
+	} {
+		_, err := n.Propose(t.Context(), c)
+		check(t, err)
+	}
+	ca, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago))
+	check(t, err)
+	key := newKey(t)
+	cert, err := ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), life, time.Now().Add(-ago))
+	check(t, err)
+	files := pki.NodeFiles(filepath.Join(t.TempDir(), "identity"))
+	check(t, pki.WriteIdentity(files, ca.Cert, cert, key))
+	raw, err := ca.KeyPEM()
+	check(t, err)
+	check(t, pki.WriteNew(filepath.Join(filepath.Dir(files.Cert), pki.AuthorityKeyFile), raw, 0o600))
+	id, err := pki.OpenIdentity(files)
+	check(t, err)
+	k := &Keeper{Node: n, Sealer: n, Members: n, Identity: id, Servers: func() []string { return []string{"https://w1"} }, Log: slog.New(slog.DiscardHandler)}
+	return k, n
+}
+
+// The key of the authority gets into the state, sealed, and off the disk; a new
+// data key seals it anew.
+func TestTheAuthorityMovesIntoTheState(t *testing.T) {
+	k, n := founded(t, pki.WitnessLife, 0)
+	check(t, k.found(t.Context()))
+	if a := n.s.Authority(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
+		t.Fatalf("%+v", a)
+	}
+	path := k.file(pki.AuthorityKeyFile)
+	if _, err := os.Stat(path); err != nil {
+		t.Error("the file went before the key was known to be readable")
+	}
+	check(t, k.found(t.Context()))
+	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the key is still on the disk: %v", err)
+	}
+	_, err := n.Propose(t.Context(), witness.DataKey{Version: 2, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}})
+	check(t, err)
+	check(t, k.found(t.Context()))
+	if v := witness.SealedVersion(n.s.Authority().Key); v != 2 || len(n.s.DataKeys()) != 1 {
+		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.s.DataKeys()))
+	}
+}
+
+func TestRenewal(t *testing.T) {
+	for _, tc := range []struct {
+		ago  time.Duration
+		want bool
+	}{{30 * time.Minute, false}, {41 * time.Minute, true}} {
+		k, n := founded(t, time.Hour, tc.ago)
+		check(t, k.found(t.Context()))
+		old := k.Identity.Now().Leaf
+		check(t, k.renew(t.Context()))
+		check(t, k.report(t.Context()))
+		now := k.Identity.Now().Leaf
+		if now.Equal(old) == tc.want {
+			t.Errorf("after %s of an hour: until %s, was %s", tc.ago, now.NotAfter, old.NotAfter)
+		}
+		if list := n.s.Certificates(); len(list) != 1 || list[0].Until != now.NotAfter.Unix() {
+			t.Errorf("reported: %+v", list)
+		}
+	}
+}
+
+func TestJoin(t *testing.T) {
+	k, n := founded(t, pki.WitnessLife, 0)
+	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); witness.ErrorCode(err) != witness.CodeNotFound {
+		t.Errorf("an invitation without an authority: %v", err)
+	}
+	check(t, k.found(t.Context()))
+	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
+	check(t, err)
+	token, err := pki.ParseToken(text)
+	check(t, err)
+	request, err := pki.NewRequest(newKey(t))
+	check(t, err)
+	j := Joining{Secret: token.SecretText(), Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", Request: string(request), From: "10.0.2.11"}
+	bad := j
+	bad.Name = "w/2"
+	if _, err := k.Join(t.Context(), bad); err == nil || len(n.s.Awaited()) != 0 {
+		t.Errorf("a name that cannot be: %v", err)
+	}
+	for range 2 { // the first answer may be lost
+		got, err := k.Join(t.Context(), j)
+		check(t, err)
+		certs, err := pki.ParseCerts([]byte(got.Cert))
+		check(t, err)
+		if _, kind, name, ok := pki.PrincipalOf(certs[0]); !ok || kind != pki.KindWitness || name != "w2" {
+			t.Errorf("signed for %s %s", kind, name)
+		}
+		if list := n.s.Certificates(); len(list) != 1 || *list[0] != record(certs[0], "ann") {
+			t.Errorf("its certificate is not listed: %v", list)
+		}
+	}
+	index := n.s.Index
+	other, err := pki.NewRequest(newKey(t))
+	check(t, err)
+	j.Request = string(other)
+	if _, err := k.Join(t.Context(), j); err == nil || n.s.Index != index {
+		t.Errorf("a token is used twice, or costs the log an entry: %v", err)
+	}
+	// The leader takes it in when it answers, and then looks for it no more.
+	w := n.s.Awaited()[0]
+	if err := k.add(t.Context(), w); err == nil || len(n.added) != 0 {
+		t.Errorf("taken in before it answers: %v", err)
+	}
+	n.there["w2"] = true
+	check(t, k.add(t.Context(), w))
+	if len(n.added) != 1 || len(n.s.Awaited()) != 0 {
+		t.Errorf("added %v, awaited %v", n.added, n.s.Awaited())
+	}
+}
+
+// Whoever is invited becomes a witness of their own, and cannot pass for another.
+func TestJoinAsAnother(t *testing.T) {
+	k, n := founded(t, pki.WitnessLife, 0)
+	check(t, k.found(t.Context()))
+	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
+	check(t, err)
+	token, err := pki.ParseToken(text)
+	check(t, err)
+	request, err := pki.NewRequest(newKey(t))
+	check(t, err)
+	for _, j := range []Joining{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
+		j.Secret, j.Peer, j.Request = token.SecretText(), "10.0.2.11:7400", string(request)
+		got, err := k.Join(t.Context(), j)
+		if err != nil {
+			continue
+		}
+		certs, err := pki.ParseCerts([]byte(got.Cert))
+		check(t, err)
+		t.Errorf("%s at %s got a certificate; it is good for w1: %t", j.Name, j.Address, certs[0].VerifyHostname("w1") == nil)
+	}
+	if len(n.s.Awaited()) != 0 {
+		t.Error("the invitation is used up")
+	}
+}
+
+// A new authority beside the old one, with its key, takes its place: that is what
+// one does when the old key has leaked.
+func TestAnotherAuthority(t *testing.T) {
+	k, n := founded(t, pki.WitnessLife, 0)
+	check(t, k.found(t.Context()))
+	check(t, k.found(t.Context()))
+	before := n.s.Authority().Cert
+	next, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now())
+	check(t, err)
+	check(t, pki.Replace(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
+	raw, err := next.KeyPEM()
+	check(t, err)
+	check(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
+	check(t, k.found(t.Context()))
+	check(t, k.found(t.Context()))
+	if got := n.s.Authority().Cert; got != string(next.PEM()) {
+		t.Error("the old authority is in use")
+	}
+	if _, err := os.Stat(k.file(pki.AuthorityKeyFile)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("its key is still on the disk: %v", err)
+	}
+}

@@ -1,0 +1,49 @@
+package enrol
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/member/pki"
+)
+
+// follow puts the new address of this witness into its certificate, in place of those that it
+// has left, once the others have taken it there. The key stays.
+func (k *Keeper) follow(context.Context) error {
+	s, name := k.Node.State(), k.Node.Name()
+	peer := s.MovedTo(name)
+	if k.Identity == nil || s.Authority() == nil || peer == "" || peer != k.Members.Peers()[name] {
+		return nil
+	}
+	leaf, host := k.Identity.Now().Leaf, witness.HostOf(peer)
+	if leaf.VerifyHostname(host) == nil {
+		return nil
+	}
+	ca, _, err := k.authority()
+	if err != nil || leaf.CheckSignatureFrom(ca.Cert) != nil { // it is the user's own
+		return err
+	}
+	if !strings.EqualFold(host, name) && s.WasWitness(host) {
+		return fmt.Errorf("the address %s is the name of another witness, and gets into no certificate: use an IP address", host)
+	}
+	addresses := slices.Clone(leaf.DNSNames)
+	for _, ip := range leaf.IPAddresses {
+		addresses = append(addresses, ip.String())
+	}
+	for _, f := range s.FormerAddresses(nil) {
+		addresses = slices.DeleteFunc(addresses, func(a string) bool { return f.Witness == name && f.Is(a) })
+	}
+	cert, err := ca.SignWitness(name, append(addresses, host), leaf.PublicKey, pki.Life(leaf), time.Now())
+	if err == nil {
+		err = pki.Replace(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
+	}
+	if err != nil {
+		return fmt.Errorf("the certificate of this witness cannot get the address %s, so clients do not believe it there: %w", host, err)
+	}
+	k.Log.Info("the certificate of this witness has its new address", "address", host)
+	return nil
+}

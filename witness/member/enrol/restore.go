@@ -1,0 +1,53 @@
+package enrol
+
+import (
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/member/pki"
+)
+
+// OpenAuthority returns the authority of a state, with its key; open opens a
+// sealed text.
+func OpenAuthority(a *witness.Authority, open func(place, text string) (string, error)) (*pki.Authority, error) {
+	keyPEM, err := open(placeKey, a.Key)
+	if err != nil {
+		return nil, fmt.Errorf("the key of the authority: %w", err)
+	}
+	return pki.ParseAuthority([]byte(a.Cert), []byte(keyPEM))
+}
+
+// Certify writes the identity of the first witness of a restored cluster, signed
+// with the authority that the backup holds: those who had a certificate of the
+// lost witnesses, people and programs, are believed by the new ones and believe
+// them.
+func Certify(a *witness.Authority, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
+	ca, err := OpenAuthority(a, open)
+	if err != nil {
+		return err
+	}
+	key, err := pki.NewKey()
+	if err != nil {
+		return err
+	}
+	cert, err := ca.SignWitness(name, addresses, key.Public(), pki.WitnessLife, now)
+	if err != nil {
+		return err
+	}
+	if a.Gossip != "" {
+		gossip, err := open(placeGossip, a.Gossip)
+		if err != nil {
+			return fmt.Errorf("the key of the hints: %w", err)
+		}
+		folder := filepath.Dir(files.Cert)
+		if err := pki.MakeFolder(folder, ""); err != nil {
+			return err
+		}
+		if err := pki.Replace(filepath.Join(folder, pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+			return err
+		}
+	}
+	return pki.WriteIdentity(files, ca.Cert, cert, key)
+}

@@ -1,0 +1,194 @@
+package enrol
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/member/pki"
+)
+
+// Joining is what a new witness asks with.
+type Joining struct {
+	Secret  string // of its invitation
+	Name    string
+	Address string // IP or host name, for its certificate
+	Peer    string // host:port
+	Request string // PKCS#10, PEM
+	From    string // address that it asks from
+}
+
+// Joined is what it gets.
+type Joined struct {
+	Cluster   string `json:"cluster"`
+	Cert      string `json:"cert" doc:"its certificate, PEM"`
+	Authority string `json:"ca" doc:"the authority's certificate, PEM"`
+	Gossip    string `json:"gossip,omitempty" doc:"key of the hints between witnesses, base64"`
+}
+
+// Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
+func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Duration, by string) (string, error) {
+	ca, _, err := k.authority()
+	if err != nil {
+		return "", err
+	}
+	if name != "" {
+		if err := pki.CheckName("name", name); err != nil {
+			return "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+		}
+	}
+	if err := k.free(name, address); err != nil {
+		return "", err
+	}
+	token, err := pki.NewToken(ca.Cert, k.Servers())
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	defer cancel()
+	if _, err := k.Node.Propose(ctx, witness.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by}); err != nil {
+		return "", err
+	}
+	return token.String(), nil
+}
+
+// Join signs the certificate of a new witness that has an invitation. A wrong
+// one costs the log nothing.
+func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
+	key, err := pki.ParseRequest([]byte(j.Request))
+	if err != nil {
+		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+	}
+	der, err := x509.MarshalPKIXPublicKey(key)
+	if err != nil {
+		return nil, err
+	}
+	sum := sha256.Sum256(der)
+	cmd := witness.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: j.From}
+	before := k.Node.State()
+	if err := before.Refuses(cmd); err != nil {
+		return nil, err
+	}
+	if k.Members.Voter(j.Name) {
+		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " is a member"}
+	}
+	if !strings.EqualFold(j.Address, j.Name) && k.Node.State().WasWitness(j.Address) { // it will be in the certificate
+		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " is the name of another witness, which this one could pass for: use an IP address"}
+	}
+	if err := cmp.Or(k.free(j.Name, j.Address), k.free(j.Name, j.Peer)); err != nil {
+		return nil, err
+	}
+	ca, gossip, err := k.authority()
+	if err != nil {
+		return nil, err
+	}
+	// Signed first: what cannot be signed must not use the invitation up.
+	cert, err := ca.SignWitness(j.Name, []string{j.Address}, key, k.witnessLife(), time.Now())
+	if err != nil {
+		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	defer cancel()
+	if _, err := k.Node.Propose(ctx, cmd); err != nil {
+		return nil, err
+	}
+	// Nobody gets a certificate that is not listed: it opens the peer port, whether its owner ever starts or not.
+	if _, err := k.Node.Propose(ctx, record(cert, before.Invitation(cmd.Hash).By)); err != nil {
+		return nil, err
+	}
+	return &Joined{Cluster: ca.Cluster, Cert: pemText(cert), Authority: string(ca.PEM()), Gossip: gossip}, nil
+}
+
+// free refuses the address of another member, also of one that is down: it may come back.
+func (k *Keeper) free(name, address string) error {
+	for member, peer := range k.Members.Peers() {
+		if member != name && address != "" && witness.HostOf(peer) == witness.HostOf(address) {
+			return &witness.Error{Code: witness.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
+				"%s is the address of witness %s: give the new one another. If it is to stand in its place, first `witnessctl member remove %[2]s`; a token stays good", witness.HostOf(peer), member)}
+		}
+	}
+	return nil
+}
+
+// witnessLife is as long as this witness's own certificate is good for.
+func (k *Keeper) witnessLife() time.Duration {
+	if k.Identity == nil {
+		return pki.WitnessLife
+	}
+	return pki.Life(k.Identity.Now().Leaf)
+}
+
+// Issue signs the certificate of a client, or, of kind [pki.KindQdevice], that of a
+// corosync cluster, and records it. Without a life it is good for as long as is usual.
+func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error) {
+	key, err := pki.ParseRequest([]byte(request))
+	if err != nil {
+		return "", "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+	}
+	ca, _, err := k.authority()
+	if err != nil {
+		return "", "", err
+	}
+	sign, usual := ca.SignPrincipal, pki.ClientLife
+	if kind == pki.KindQdevice {
+		sign, usual = ca.SignQdevice, pki.ClusterLife
+	}
+	signed, err := sign(name, key, cmp.Or(life, usual), time.Now())
+	if err != nil {
+		return "", "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	defer cancel()
+	noted := record(signed, by)
+	noted.Kind, noted.Name = kind, name
+	if _, err := k.Node.Propose(ctx, noted); err != nil {
+		return "", "", err
+	}
+	return pemText(signed), string(ca.PEM()), nil
+}
+
+// Qnetd returns a new certificate with which this witness is a quorum device, by the
+// common name that corosync-qdevice asks for. It is not written down: every witness can
+// sign another one as long as there is a majority, and without one it has no votes to give.
+func (k *Keeper) Qnetd(name string) (*tls.Certificate, error) {
+	ca, _, err := k.authority()
+	if err != nil {
+		return nil, err
+	}
+	key, err := pki.NewKey()
+	if err != nil {
+		return nil, err
+	}
+	cert, err := ca.SignQnetd(name, key.Public(), time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
+}
+
+// recordFirst lists the certificates that were signed before there was a log, those of the
+// first admin and witnesses. They stand in the file of the authority's key.
+func (k *Keeper) recordFirst(ctx context.Context, file []byte, ca *pki.Authority) error {
+	certs, _ := pki.ParseCerts(file) // a key alone is fine
+	for _, cert := range certs {
+		c := record(cert, "witnessctl init")
+		listed := func(o *witness.Certificate) bool {
+			return o.Serial == c.Serial || c.Kind == pki.KindWitness && o.Kind == c.Kind && o.Name == c.Name
+		}
+		if cert.IsCA || c.Name == "" || cert.CheckSignatureFrom(ca.Cert) != nil || slices.ContainsFunc(k.Node.State().Certificates(), listed) {
+			continue
+		}
+		if err := k.propose(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}

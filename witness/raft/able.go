@@ -1,0 +1,185 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/member/pki"
+	"quorate/witness/raft/raftlog"
+)
+
+// impairedAfter is for how long a witness may miss what it needs before it counts as one
+// that cannot be relied on: two of three hellos may be lost.
+const impairedAfter = 3 * helloEvery
+
+// selfImpaired says why this witness cannot do its part, or returns nil. The others learn
+// of it by its hellos, as long as those reach them.
+func (n *Node) selfImpaired() *witness.Impairment {
+	i := &witness.Impairment{Witness: n.opts.Name, Cause: witness.ImpairedDisk}
+	err := n.stores.log.failed.Load()
+	free, known := freeSpace(n.opts.DataDir)
+	back := n.asks()
+	switch {
+	case back != "":
+		i.Cause, i.Why = witness.ImpairedRolledBack, back
+	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrStuck)):
+		i.Cause, i.Why, i.Detail = witness.ImpairedDiskFull, "stores nothing of the log: its disk is full", (*err).Error()
+	case err != nil:
+		i.Why, i.Detail = "stores nothing of the log: "+(*err).Error(), (*err).Error()
+	case known && free < raftlog.NeedFree:
+		i.Cause, i.Why = witness.ImpairedDiskFull, fmt.Sprintf("has %d MB left on its disk, and its log soon needs %d", free>>20, raftlog.NeedFree>>20)
+	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && n.watchedFor() > impairedAfter:
+		i.Cause, i.Why = witness.ImpairedUnreachable, "gets nothing of the log: the leader does not reach it"
+	default:
+		return nil
+	}
+	return i
+}
+
+// watchedFor is how long this node runs.
+func (n *Node) watchedFor() time.Duration { return time.Since(n.opened) }
+
+// yield hands the leadership over when this witness may soon store nothing: each write that
+// fails on a leader costs an election, and it may be elected again.
+func (n *Node) yield() {
+	if !n.IsLeader() || time.Since(n.yielded) < silentAfter {
+		return
+	}
+	own := n.selfImpaired()
+	if own == nil || own.Cause == witness.ImpairedUnreachable {
+		return
+	}
+	for _, m := range n.Members() {
+		if m.Name != n.opts.Name && m.Voter && m.Impaired == nil && time.Since(m.Heard) < backWithin {
+			n.yielded = time.Now()
+			ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
+			defer cancel()
+			n.opts.Log.Warn("this witness hands its leadership over: "+own.Text(), "to", m.Name, "err", n.transfer(ctx, n.rt(), m.Name))
+			return
+		}
+	}
+}
+
+// impairment says why a member cannot be relied on as far as this witness knows; nil if it
+// can, or if it is silent and nobody knows why.
+func (n *Node) impairment(name, addr string) *witness.Impairment {
+	if name == n.opts.Name {
+		i := cmp.Or(n.unwelcome(), n.selfImpaired())
+		if i != nil && i.Cause == witness.ImpairedUnreachable {
+			return nil // whoever asks it is told that it is cut off
+		}
+		return i
+	}
+	p, now := n.book.get(name), time.Now()
+	i := &witness.Impairment{Witness: name}
+	if now.Sub(p.heard) > impairedAfter {
+		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*lookAgain {
+			return refusedMove(name, w.to, w.err.Error())
+		}
+		return whySilent(i, &p, addr)
+	}
+	switch {
+	case p.impaired != nil && p.impaired.Cause != witness.ImpairedUnreachable:
+		i.Cause, i.Why, i.Detail = p.impaired.Cause, short(p.impaired.Why), short(p.impaired.Detail)
+	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
+		i.Cause, i.Why = witness.ImpairedBehind, "answers, and stores nothing new of the log"
+		if p.err != nil {
+			whyUnreachable(i, &p, addr)
+		}
+	default:
+		return nil
+	}
+	return i
+}
+
+// whyUnreachable is for a witness that reaches this one, and is not reached.
+func whyUnreachable(i *witness.Impairment, p *peerInfo, addr string) {
+	i.Detail = p.err.Error()
+	host, port, _ := net.SplitHostPort(addr)
+	at := p.addr
+	if h, _, err := net.SplitHostPort(at); err == nil && (at == addr || h == "") && net.ParseIP(host) != nil && p.from != "" {
+		at = net.JoinHostPort(p.from, port) // it has not noticed itself
+	}
+	if at != "" && at != addr {
+		i.Cause, i.Peer = witness.ImpairedAddress, at
+		i.Why = fmt.Sprintf("gets nothing of the log: it is at %s, and the others look for it at %s", at, addr)
+		return
+	}
+	if whySilent(i, p, addr) == nil || i.Cause == witness.ImpairedStopped {
+		i.Cause, i.Why = witness.ImpairedUnreachable, "gets nothing of the log: the others cannot connect to "+addr
+	}
+}
+
+// whySilent reads in the last error what ails a witness; nil if that may be anything.
+func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairment {
+	if p.err == nil {
+		return nil
+	}
+	i.Detail = p.err.Error()
+	reason := pki.Reason(p.err)
+	var refused refusedError
+	switch {
+	case p.impaired != nil && p.impaired.Cause == witness.ImpairedDiskFull: // and then it stopped
+		i.Cause, i.Why = witness.ImpairedDiskFull, "does not answer; its last word was that its disk is full"
+	case errors.Is(p.err, errWithoutLog):
+		i.Cause, i.Why = witness.ImpairedWiped, "has come back without its log, and is refused: it may have voted before"
+	case errors.As(p.err, &refused):
+		i.Cause, i.Why = witness.ImpairedRefused, "refuses to talk to the others: "+short(string(refused))
+	case reason == "expired certificate":
+		i.Cause, i.Why = witness.ImpairedCertificate, "is not believed: its certificate has expired, or the clocks differ"
+	case reason == "another authority" || reason == "another name" || reason == "wrong certificate":
+		i.Cause, i.Why = witness.ImpairedCertificate, "is not believed: it shows a certificate of "+strings.Replace(reason, "wrong certificate", "the wrong kind", 1)
+	case reason == "it does not believe us":
+		i.Cause, i.Why = witness.ImpairedCertificate, "does not believe the certificates of the others: those have expired, or its clock is wrong"
+	case errors.Is(p.err, syscall.ECONNREFUSED):
+		i.Cause, i.Why = witness.ImpairedStopped, "does not run: nothing listens at "+addr
+	default:
+		return nil
+	}
+	return i
+}
+
+// short bounds what another witness says.
+func short(s string) string { return s[:min(len(s), 300)] }
+
+var errWithoutLog = errors.New("has come back without its log")
+
+// refusedError is what a witness answers that does not talk to this one.
+type refusedError string
+
+func (e refusedError) Error() string { return "refused: " + string(e) }
+
+// stores notes how far a witness has applied the log, by its hello: it is up to date when it
+// has all that this one had at an earlier hello. While nothing is decided it always is.
+func (p *peerInfo) stores(index, own uint64, now time.Time) {
+	if p.stored.IsZero() || index >= p.target {
+		p.stored, p.target = now, own
+	}
+}
+
+// missed notes why a witness did not answer; nil: it did.
+func (b *peerBook) missed(name string, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.known[name]; p != nil {
+		p.err = err
+	} else if err != nil {
+		b.known[name] = &peerInfo{err: err} // forget drops it again if it is no member
+	}
+}
+
+// cameFrom notes from where a witness has connected.
+func (b *peerBook) cameFrom(name string, remote net.Addr) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.known[name]; p != nil && remote != nil {
+		p.from = cmp.Or(hostOf(remote), p.from)
+	}
+}

@@ -1,0 +1,133 @@
+package raft
+
+import (
+	"context"
+	"time"
+
+	"quorate/witness"
+)
+
+const (
+	attendEvery = time.Second
+	// silentAfter is a little more than a restart of an appliance takes.
+	silentAfter = 30 * time.Second
+	backWithin  = 2 * helloEvery
+	// gapsKnown is how long after its election a leader waits until all others have
+	// told it what they saw before.
+	gapsKnown = 3 * helloEvery
+)
+
+// attend notes when this witness was without a majority, tells the others by its
+// hellos, and on the leader writes down what has changed among the witnesses. While
+// nothing changes nothing is written.
+func (n *Node) attend(ctx context.Context) {
+	var last time.Time // last contact with a majority; zero: none since the start
+	for pause(ctx, attendEvery) {
+		leader, _ := n.Leader()
+		contact := n.Contact()
+		if leader == "" || contact > 2*n.opts.ElectionTimeout {
+			continue
+		}
+		now := time.Now().Add(-contact)
+		if last.IsZero() {
+			n.gap.Store(&ownGap{to: now})
+		} else if now.Sub(last) >= n.longElection() {
+			n.gap.Store(&ownGap{from: last, to: now})
+		}
+		last = now
+		n.yield()
+		if l := n.lead.Load(); l != nil && l.isReady() && n.State().Level >= witness.Needs(witness.Attendance{}) {
+			n.callRoll(ctx, l)
+		}
+	}
+}
+
+// ownGap is a witness.Gap by the clock of this process.
+type ownGap struct{ from, to time.Time }
+
+// lastGap says it to others. It is worked out anew each time: right after a start this
+// witness does not know yet how long it was off.
+func (n *Node) lastGap() *witness.Gap {
+	g := n.gap.Load()
+	switch {
+	case g == nil:
+		return nil
+	case g.from.IsZero():
+		return &witness.Gap{To: n.ElapsedAt(g.to)}
+	}
+	return &witness.Gap{From: n.ElapsedAt(g.from), To: n.ElapsedAt(g.to)}
+}
+
+// longElection is longer than the witnesses need to elect another leader: a shorter time
+// without one is no event.
+func (n *Node) longElection() time.Duration { return max(5*time.Second, 5*n.opts.ElectionTimeout) }
+
+// callRoll proposes what is new among the witnesses: of each kind one, the others a second later.
+func (n *Node) callRoll(ctx context.Context, l *leadership) {
+	s, now, members := n.State(), time.Now(), n.Members()
+	news := witness.Attendance{}
+	for _, m := range members {
+		if m.Voter {
+			news.Voters++
+			if now.Sub(m.Heard) < backWithin && m.Impaired == nil {
+				news.Alive++
+			}
+		}
+	}
+	for _, m := range members {
+		_, silent := s.SilentSince(m.Name)
+		switch quiet := now.Sub(m.Heard); {
+		case silent && quiet < backWithin:
+			news.Back = m.Name
+		case !silent && min(quiet, now.Sub(l.began)) >= silentAfter:
+			news.Silent, news.Since = m.Name, 0
+			if !m.Heard.IsZero() {
+				news.Since = n.ElapsedAt(m.Heard)
+			}
+		}
+	}
+	news.Without = n.withoutMajority(s, l, members, news.Voters)
+	if news.Back == "" && news.Silent == "" && news.Without == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, helloEvery)
+	defer cancel()
+	if _, err := n.ProposeLocal(ctx, news); err != nil {
+		n.opts.Log.Debug("news of the witnesses not written down yet", "err", err)
+	}
+}
+
+// withoutMajority returns the time in which no witness had a majority, if that is not
+// written down yet: what the gaps of all that answer have in common. One that was cut
+// off alone has a gap that the others do not have.
+func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *witness.Gap {
+	own := n.lastGap()
+	if own == nil || own.To <= s.Majority || time.Since(l.began) < gapsKnown {
+		return nil
+	}
+	common, least := *own, n.longElection()
+	for _, m := range members {
+		if m.Name == n.opts.Name || time.Since(m.Heard) >= backWithin {
+			continue
+		}
+		g := n.book.get(m.Name).gap
+		if g == nil {
+			return nil
+		}
+		common.From, common.To = max(common.From, g.From), min(common.To, g.To)
+	}
+	if common.From == 0 { // all were started since, perhaps one after the other
+		b := s.Blackout
+		if b == nil || (common.To-b.To).Abs() > n.longElection() {
+			return nil
+		}
+		common = b.Gap
+		if voters > 1 { // that is news however short it was by their wall clocks
+			least = 0
+		}
+	}
+	if common.From < s.Majority || common.To-common.From < least {
+		return nil
+	}
+	return &common
+}

@@ -1,0 +1,64 @@
+package raft
+
+import (
+	"sync"
+	"time"
+
+	"quorate/witness"
+)
+
+// maxDrift is how much two clocks that nobody corrects may differ, per second.
+const maxDrift = 200 * time.Microsecond
+
+// stopwatch estimates witness.State.Elapsed of this moment, also while nobody
+// leads. What it hears, by an entry or from another witness, was true a little
+// earlier, so it keeps the highest estimate and measures on from there by its own
+// monotonic clock. Reports use it; no decision does.
+type stopwatch struct {
+	mu   sync.Mutex
+	read witness.Time // at the time set
+	set  time.Time
+	sure bool // it has heard from somebody who ran on, and not only the own log
+}
+
+// at returns the estimate for a moment, and whether it stands on a clock that
+// ran all the time.
+func (w *stopwatch) at(t time.Time) (witness.Time, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.set.IsZero() {
+		return 0, false
+	}
+	return w.read + t.Sub(w.set), w.sure
+}
+
+// hear takes a reading that was true at some time before t.
+func (w *stopwatch) hear(read witness.Time, t time.Time, sure bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	past := t.Sub(w.set)
+	if w.set.IsZero() || read >= w.read+past-past*maxDrift/time.Second {
+		w.read, w.set = read, t
+	}
+	w.sure = w.sure || sure
+}
+
+// ElapsedAt returns what witness.State.Elapsed was, or would have been, at a
+// moment of this process: the same moment on all witnesses, but for the time that
+// a message takes.
+func (n *Node) ElapsedAt(t time.Time) witness.Time {
+	now, _ := n.watch.at(t)
+	return now
+}
+
+// sinceBirth is what a new leader knows of the time that has passed. If no witness
+// ran all the time that it could hear of, only the wall clock tells; one that was set
+// back tells nothing.
+func (n *Node) sinceBirth(s *witness.State, now time.Time) witness.Touch {
+	passed, sure := n.watch.at(now)
+	if s.Wall == 0 || sure {
+		return witness.Touch{Leaderless: max(passed-s.Now, 0)}
+	}
+	passed = max(passed, s.Elapsed()+max(n.opts.wall().Sub(time.UnixMilli(s.Wall)), time.Millisecond))
+	return witness.Touch{Leaderless: passed - s.Now, Blackout: true}
+}

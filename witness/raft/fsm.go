@@ -1,0 +1,198 @@
+package raft
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
+)
+
+// published is one state together with the signal that a newer one exists.
+type published struct {
+	state   *witness.State
+	changed chan struct{}
+	news    chan struct{} // see Node.News
+}
+
+// batch is what one round of applying caused, for the event goroutine.
+type batch struct {
+	index  uint64
+	events []witness.Event
+	late   bool // see Node.OnEvents
+}
+
+// machine is the state machine as hashicorp/raft drives it: from one goroutine,
+// except for State and Changed.
+type machine struct {
+	cur     atomic.Pointer[published]
+	emit    func(batch) // must not block
+	late    func(*raft.Log, witness.Stamp) bool
+	heard   func(*witness.State)
+	observe func(time.Duration) // time to apply one batch
+	urgent  func(index uint64)  // followers should not have to wait for the next entry to learn of this one
+	last    time.Time           // of the batch before
+}
+
+var _ raft.BatchingFSM = (*machine)(nil)
+
+func newMachine() *machine {
+	m := &machine{
+		urgent:  func(uint64) {},
+		emit:    func(batch) {},
+		late:    func(*raft.Log, witness.Stamp) bool { return false },
+		heard:   func(*witness.State) {},
+		observe: func(time.Duration) {},
+	}
+	m.cur.Store(&published{state: witness.New(), news: make(chan struct{}), changed: make(chan struct{})})
+	return m
+}
+
+func (m *machine) publish(s *witness.State, news bool) {
+	old := m.cur.Load()
+	next := &published{state: s, changed: make(chan struct{}), news: old.news}
+	if news {
+		next.news = make(chan struct{})
+		defer close(old.news)
+	}
+	m.cur.Store(next)
+	close(old.changed)
+}
+
+// quietTime without an entry lets nobody expect the next one soon.
+const quietTime = 20 * time.Millisecond
+
+func routine(cmd witness.Command) bool {
+	switch cmd.(type) {
+	case witness.Txn, witness.LeaseGrant, witness.LeaseCheckpoint:
+		return true
+	}
+	return false
+}
+
+// Apply implements raft.FSM.
+func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
+
+// ApplyBatch applies committed entries in order and publishes the last state.
+// An entry that cannot be decoded stops the process: skipping it would make
+// this witness disagree with the others without anybody noticing.
+func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+	start := time.Now()
+	s := m.cur.Load().state
+	out := make([]any, len(logs))
+	var batches []batch
+	news := false
+	for i, l := range logs {
+		if l.Type != raft.LogCommand {
+			continue // changes of membership are raft's own
+		}
+		cmd, stamp, err := witness.DecodeCommand(l.Data)
+		if err != nil {
+			panic(fmt.Sprintf("log entry %d (term %d) cannot be applied: %v", l.Index, l.Term, err))
+		}
+		next, res, events := s.Apply(witness.Entry{Index: l.Index, Term: l.Term, Stamp: stamp, Cmd: cmd})
+		news = news || !routine(cmd) || len(events) > 0 || next.DNSIndex != s.DNSIndex
+		s, out[i] = next, res
+		if len(events) > 0 {
+			batches = append(batches, batch{index: l.Index, events: events, late: m.late(l, stamp)})
+		}
+	}
+	m.heard(s)
+	m.publish(s, news)
+	if news || start.Sub(m.last) > quietTime {
+		m.urgent(s.Index)
+	}
+	m.last = start
+	for _, b := range batches {
+		m.emit(b)
+	}
+	m.observe(time.Since(start))
+	return out
+}
+
+// snapshotHeader is the first line of a snapshot.
+type snapshotHeader struct {
+	Format int    `json:"format"`
+	Index  uint64 `json:"index"`
+	Hash   string `json:"hash"` // witness.State.Hash of what follows
+}
+
+const snapshotFormat = 1
+
+// Snapshot implements raft.FSM: states are immutable, so the pointer is enough.
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+	return snapshot{m.cur.Load().state}, nil
+}
+
+type snapshot struct{ state *witness.State }
+
+// Persist writes the header line and the state.
+func (s snapshot) Persist(sink raft.SnapshotSink) error {
+	if err := s.write(sink); err != nil {
+		_ = sink.Cancel() // the first error is the one that explains
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	return sink.Close()
+}
+
+func (s snapshot) write(w io.Writer) error {
+	body, err := s.state.Marshal()
+	if err != nil {
+		return err
+	}
+	head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.state.Index, Hash: witness.HashOf(body)})
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(append(head, '\n')); err != nil {
+		return err
+	}
+	_, err = w.Write(body)
+	return err
+}
+
+// Release implements raft.FSMSnapshot.
+func (snapshot) Release() {}
+
+// Restore replaces the state by a snapshot and publishes it. It refuses one
+// whose content does not have the hash that its writer recorded.
+func (m *machine) Restore(rc io.ReadCloser) error {
+	s, err := readSnapshot(rc)
+	if err != nil {
+		return err
+	}
+	m.publish(s, true)
+	return nil
+}
+
+func readSnapshot(r io.Reader) (*witness.State, error) {
+	br := bufio.NewReader(r)
+	line, err := br.ReadBytes('\n')
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot header: %w", err)
+	}
+	var head snapshotHeader
+	if err := json.Unmarshal(line, &head); err != nil {
+		return nil, fmt.Errorf("read snapshot header: %w", err)
+	}
+	if head.Format != snapshotFormat {
+		return nil, fmt.Errorf("snapshot has format %d, this program reads %d: upgrade this witness", head.Format, snapshotFormat)
+	}
+	body, err := io.ReadAll(br)
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot: %w", err)
+	}
+	s, err := witness.Unmarshal(body)
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot: %w", err)
+	}
+	if got := s.Hash(); got != head.Hash {
+		return nil, fmt.Errorf("snapshot of entry %d has state hash %s, its header says %s: it is damaged or was written by an incompatible version", head.Index, got, head.Hash)
+	}
+	return s, nil
+}

@@ -1,0 +1,131 @@
+package raft
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// gossip is a memberlist. What it says is shown to people and decides nothing:
+// its key is shared, so any witness could speak for any other.
+type gossip struct {
+	list *memberlist.Memberlist
+	node *Node
+}
+
+// hints posts what memberlist reports; it never acts on the library's goroutine.
+type hints struct{ book *peerBook }
+
+var _ memberlist.EventDelegate = hints{}
+
+// NotifyJoin implements memberlist.EventDelegate.
+func (h hints) NotifyJoin(m *memberlist.Node) { h.book.hint(m.Name, true) }
+
+// NotifyLeave implements memberlist.EventDelegate.
+func (h hints) NotifyLeave(m *memberlist.Node) { h.book.hint(m.Name, false) }
+
+// NotifyUpdate implements memberlist.EventDelegate.
+func (h hints) NotifyUpdate(*memberlist.Node) {}
+
+// startGossip starts a memberlist if one is configured; nil means none.
+func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
+	if n.opts.GossipListen == "" {
+		return nil, nil
+	}
+	host, port, err := net.SplitHostPort(n.opts.GossipListen)
+	if err != nil {
+		return nil, fmt.Errorf("gossip address %q: %w", n.opts.GossipListen, err)
+	}
+	cfg := memberlist.DefaultLANConfig()
+	cfg.Name = n.opts.Name
+	cfg.Label = n.opts.Cluster
+	cfg.BindAddr = host
+	if cfg.BindPort, err = strconv.Atoi(port); err != nil {
+		return nil, fmt.Errorf("gossip address %q: %w", n.opts.GossipListen, err)
+	}
+	cfg.AdvertisePort = cfg.BindPort
+	cfg.SecretKey = n.opts.GossipKey
+	cfg.Events = hints{n.book}
+	cfg.TCPTimeout = gossipTime
+	cfg.DeadNodeReclaimTime = time.Nanosecond // a witness that was killed may come back at another address
+	cfg.LogOutput = gossipLog{n.opts.Refused}
+	list, err := memberlist.Create(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("cannot start gossip on %s: %w", n.opts.GossipListen, err)
+	}
+	if len(n.opts.GossipSeeds) > 0 {
+		if _, err := list.Join(n.opts.GossipSeeds); err != nil {
+			n.opts.Log.Info("no gossip seed answered yet", "err", err)
+		}
+	}
+	g := &gossip{list: list, node: n}
+	n.background.start(func() { g.follow(ctx) })
+	return g, nil
+}
+
+// MetaGossip is the key in [Options.Meta] of the gossip address of a witness, at
+// which the others look for it.
+const MetaGossip = "gossip"
+
+const (
+	gossipTime  = 2 * time.Second  // for one connection
+	gossipEvery = 10 * time.Second // to look for witnesses that gossip does not know
+)
+
+// follow finds the gossip of witnesses that join later.
+func (g *gossip) follow(ctx context.Context) {
+	for pause(ctx, gossipEvery) {
+		for _, m := range g.node.Members() {
+			if addr := m.Meta[MetaGossip]; addr != "" && !m.Gossip {
+				_, _ = g.list.Join([]string{addr}) // it stays unknown, as a hint may
+			}
+		}
+	}
+}
+
+// gossipLog takes the log of memberlist, which is the only place where it tells of
+// messages that it refuses.
+type gossipLog struct {
+	refused func(port string, remote net.Addr, err error)
+}
+
+var errGossip = errors.New("gossip is refused")
+
+// How memberlist words what happens to a witness too, when one of the two is slow or gone: the
+// beginnings of lines, and the ends of errors.
+var (
+	gossipBusy = regexp.MustCompile(`^[^\[]*\[(DEBUG\]|\w+\] memberlist: (handler queue full|Failed to (send|forward|push) ))`)
+	gossipCut  = regexp.MustCompile(`: (i/o timeout|(unexpected )?EOF|connection reset by peer|connection timed out|broken pipe|use of closed network connection) from=\S+\s*$`)
+)
+
+// refusesGossip says whether a line is about what somebody has sent, and not about how it travelled.
+func refusesGossip(line string) bool {
+	return !gossipBusy.MatchString(line) && !gossipCut.MatchString(line)
+}
+
+// Write implements io.Writer.
+func (l gossipLog) Write(line []byte) (int, error) {
+	if _, from, ok := strings.Cut(string(line), " from="); ok && refusesGossip(string(line)) {
+		from, _, _ = strings.Cut(strings.TrimSpace(from), " ")
+		l.refused("gossip", peerAddr(from), fmt.Errorf("%w: %s", errGossip, bytes.TrimSpace(line)))
+	}
+	return len(line), nil
+}
+
+func (g *gossip) stop() {
+	if g == nil {
+		return
+	}
+	_ = g.list.Leave(time.Second) // the others notice anyway
+	if err := g.list.Shutdown(); err != nil {
+		g.node.opts.Log.Warn("gossip did not stop cleanly", "err", err)
+	}
+}

@@ -1,0 +1,110 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// aliveFile is read when the log has nothing to write.
+const aliveFile = "alive"
+
+// health is what Healthy remembers between two questions.
+type health struct {
+	written  atomic.Uint64 // log entries at the last question
+	stalls   atomic.Uint64 // times that the node kept off its peers for the disk
+	raft, io atomic.Bool   // a question that has not been answered yet
+}
+
+// Healthy returns nil if this witness can do its part now: the loop of Raft
+// turns, and the disk finishes a write. It needs neither a leader nor the other
+// witnesses. Whoever feeds a watchdog, of systemd or of the machine, asks this
+// before each time; ctx bounds the answer.
+func (n *Node) Healthy(ctx context.Context) error {
+	r := n.rt()
+	if r == nil {
+		return nil // a long log is still being read, which is no fault
+	}
+	turns := func() error {
+		err := r.VerifyLeader().Error() // any answer comes from the loop
+		if errors.Is(err, raft.ErrRaftShutdown) {
+			return err
+		}
+		return nil
+	}
+	if err := answersIn(ctx, &n.health.raft, turns); err != nil {
+		return fmt.Errorf("the loop of Raft does not turn: %w", err)
+	}
+	if n.ReadOnly() {
+		return nil
+	}
+	if err := answersIn(ctx, &n.health.io, n.writes); err != nil && !n.ReadOnly() {
+		return fmt.Errorf("the disk does not answer: %w", err)
+	}
+	return nil
+}
+
+// Stalls counts how often the disk has hung since this node was opened.
+func (n *Node) Stalls() uint64 { return n.health.stalls.Load() }
+
+// writes proves that the disk answers. Entries that were written since the last time
+// are proof enough.
+func (n *Node) writes() error {
+	log := n.stores.log
+	if age := log.watch.age(); age > n.opts.DiskTimeout {
+		return fmt.Errorf("a write of the log began %s ago", age.Round(time.Second))
+	}
+	now := log.written.Load()
+	if n.health.written.Swap(now) != now || n.opts.DataDir == "" {
+		return nil
+	}
+	return n.askDisk()
+}
+
+// askDisk reads a block that the kernel has forgotten, and lets the disk flush its own
+// cache. It writes nothing: cards wear out from that, and this happens for ever.
+func (n *Node) askDisk() error {
+	path := filepath.Join(n.opts.DataDir, aliveFile)
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+		if err == nil {
+			_, err = f.WriteString("the witness reads this to see whether the disk answers\n")
+		}
+	}
+	if err != nil {
+		return n.stores.log.notice(errors.Join(err, f.Close()))
+	}
+	err = errors.Join(f.Sync(), forget(f))
+	if err == nil {
+		_, err = f.ReadAt(make([]byte, 1), 0)
+	}
+	return n.stores.log.notice(errors.Join(err, f.Close()))
+}
+
+// answersIn runs f and waits for it until ctx ends. What hangs is not asked a
+// second time: busy stays set until it returns.
+func answersIn(ctx context.Context, busy *atomic.Bool, f func() error) error {
+	if !busy.CompareAndSwap(false, true) {
+		return errors.New("the last question is still open")
+	}
+	done := make(chan error, 1)
+	go func() {
+		err := f()
+		busy.Store(false)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,154 @@
+package raft
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+	"time"
+
+	"quorate/witness"
+)
+
+// helloEvery is how often the members tell each other about themselves.
+const helloEvery = 2 * time.Second
+
+// helloMessage is what one member tells another, in both directions.
+type helloMessage struct {
+	Meta   map[string]string `json:"meta,omitempty"`
+	Level  int               `json:"level"`  // witness.Level of its version
+	Index  uint64            `json:"index"`  // of the last applied entry
+	Digest uint64            `json:"digest"` // of the state after it
+
+	Elapsed witness.Time `json:"elapsed,omitempty"` // see stopwatch; 0 = not sure
+
+	Gap *witness.Gap `json:"gap,omitempty"` // its last long time without a majority
+
+	RTT map[string]time.Duration `json:"rtt,omitempty"` // shortest round trips lately, by witness
+
+	Impaired *witness.Impairment `json:"impaired,omitempty"` // why it cannot do its part
+	Peer     string              `json:"peer,omitempty"`     // where the others reach it, as far as it knows
+	Found    string              `json:"found,omitempty"`    // where it has found the other one, see foundAt
+}
+
+func (n *Node) ownHello(to string) helloMessage {
+	s := n.State()
+	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.trips.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.port.addr, Found: n.foundAt(to)}
+	if now, sure := n.watch.at(time.Now()); sure {
+		h.Elapsed = now
+	}
+	return h
+}
+
+// greetPeers exchanges hellos until ctx ends. It carries what the members
+// publish about themselves and finds states that have come apart.
+func (n *Node) greetPeers(ctx context.Context) {
+	for {
+		for _, s := range n.servers() {
+			name := string(s.ID)
+			if name != n.opts.Name {
+				n.background.start(func() {
+					if _, err := n.hello(ctx, name); ctx.Err() == nil {
+						n.book.missed(name, err) // silence shows as age
+						n.readmit(name)
+					}
+				})
+			}
+		}
+		n.forgetRemoved()
+		n.port.cut(n.expelled) // a connection that is open would be as good as a membership
+		n.raiseLevel(ctx)
+		if !pause(ctx, helloEvery) {
+			return
+		}
+	}
+}
+
+func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, helloEvery)
+	defer cancel()
+	var h helloMessage
+	raw, err := json.Marshal(n.ownHello(name))
+	if err != nil {
+		return h, err
+	}
+	start := time.Now()
+	resp, err := n.links.ask(ctx, name, methodHello, raw)
+	if err != nil {
+		return h, err
+	}
+	n.trips.took(name, time.Since(start))
+	if err := json.Unmarshal(resp, &h); err != nil {
+		return h, err
+	}
+	n.hearHello(name, h)
+	return h, nil
+}
+
+func (n *Node) answerHello(_ context.Context, from string, req []byte) ([]byte, error) {
+	var h helloMessage
+	if err := json.Unmarshal(req, &h); err != nil {
+		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "malformed hello"}
+	}
+	n.hearHello(from, h)
+	return json.Marshal(n.ownHello(from))
+}
+
+func (n *Node) hearHello(name string, h helloMessage) {
+	if h.Elapsed > 0 {
+		n.watch.hear(h.Elapsed, time.Now(), true)
+	}
+	if h.Index > 0 {
+		n.book.sees(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
+	}
+	if n.foundAt(name) != "" { // clients are sent there when the leader has agreed
+		h.Meta = n.book.get(name).Meta
+	}
+	peer, _ := n.addressOf(name)
+	if err := n.book.heard(name, peer, h, n.State().Index); err != nil {
+		n.opts.Log.Warn("cannot remember a witness", "witness", name, "err", err)
+	}
+	if s := n.State(); s.Index == h.Index && s.Digest() != h.Digest {
+		n.opts.Log.Error("two witnesses applied the same entries and hold different states: stop the one whose state is wrong, wipe it and let it join under a new name",
+			"witness", name, "index", h.Index, "digest", h.Digest, "own_digest", s.Digest())
+	}
+}
+
+// forgetRemoved forgets what was known of witnesses that are no members.
+func (n *Node) forgetRemoved() {
+	r := n.rt()
+	if r == nil || len(r.GetConfiguration().Configuration().Servers) == 0 {
+		return
+	}
+	n.trips.forget(n.isMember)
+	err := n.book.forget(n.isMember)
+	if err != nil {
+		n.opts.Log.Warn("cannot forget removed witnesses", "err", err)
+	}
+}
+
+// rememberCluster writes down to which cluster this witness belongs, as soon as it
+// knows: that does not change any more.
+func (n *Node) rememberCluster(ctx context.Context) {
+	for {
+		changed := n.Changed()
+		now := n.State().ClusterID
+		if n.opts.DataDir == "" || now != 0 && now == n.born.Load() {
+			return
+		}
+		if now != 0 {
+			id := n.id
+			id.ClusterID = now
+			if err := writeJSON(filepath.Join(n.opts.DataDir, identityFile), id); err != nil {
+				n.opts.Log.Warn("cannot write down the cluster of this witness", "err", err)
+			} else {
+				n.born.Store(now)
+				return
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

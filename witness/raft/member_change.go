@@ -1,0 +1,323 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
+)
+
+// memberRequest asks the leader for a change of membership, for its verdict about
+// one, or to let another witness lead.
+type memberRequest struct {
+	Op     string                `json:"op"` // of the change, or one of the following
+	Name   string                `json:"name"`
+	Addr   string                `json:"addr,omitempty"`
+	Change *witness.MemberChange `json:"change,omitempty"` // version 0.1.0 reads and sends only what is above
+	Who    *witness.Attribution  `json:"who,omitempty"`
+}
+
+const (
+	opTransfer = "transfer" // let Name lead
+	opJudge    = "judge"    // say what the change would do
+)
+
+func requestFor(c witness.MemberChange) memberRequest {
+	return memberRequest{Op: c.Op, Name: c.Name, Addr: c.Peer, Change: &c}
+}
+
+func (r *memberRequest) change() witness.MemberChange {
+	if r.Change != nil {
+		return *r.Change
+	}
+	return witness.MemberChange{Op: r.Op, Name: r.Name, Peer: r.Addr}
+}
+
+// catchUpTime bounds how long a new member may take to copy the log.
+const catchUpTime = 20 * time.Second
+
+// AddMember takes a witness in: first without a vote, and with one as soon as
+// it has the log. If it does not catch up in time it stays without a vote, the
+// error says so, and the call may be repeated.
+func (n *Node) AddMember(ctx context.Context, name, addr string) error {
+	_, err := n.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberAdd, Name: name, Peer: addr})
+	return err
+}
+
+// RemoveMember takes a witness out of the cluster.
+func (n *Node) RemoveMember(ctx context.Context, name string) error {
+	_, err := n.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberRemove, Name: name})
+	return err
+}
+
+// JudgeMember returns what a change would lead to, from the leader, which asks
+// every witness whether it is there. Nothing is changed.
+func (n *Node) JudgeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
+	var v witness.MemberVerdict
+	req := requestFor(c)
+	req.Op = opJudge
+	err := n.askMember(ctx, req, &v)
+	return v, err
+}
+
+// ChangeMember changes the membership, one step at a time, unless a rule forbids
+// it: the error then names the rule. After a no-quorum error it may be repeated,
+// and goes on where it stopped.
+func (n *Node) ChangeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
+	var v witness.MemberVerdict
+	if lead, _ := n.Leader(); leaves(&c) && c.Name == lead {
+		v, err := n.JudgeMember(ctx, c)
+		if err == nil {
+			err = v.Err()
+		}
+		if err == nil && v.Before.Voters > 1 {
+			err = n.TransferLeadership(ctx, "")
+		}
+		if err != nil {
+			return v, err
+		}
+	}
+	err := n.askMember(ctx, requestFor(c), &v)
+	return v, err
+}
+
+// leaves says whether a change takes the vote of the witness that it names.
+func leaves(c *witness.MemberChange) bool {
+	return c.Op == witness.MemberRemove || c.Op == witness.MemberDemote || c.Op == witness.MemberReplace
+}
+
+func (n *Node) askMember(ctx context.Context, req memberRequest, v *witness.MemberVerdict) error {
+	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
+	defer cancel()
+	req.Who = witness.AttributionOf(ctx)
+	raw, err := json.Marshal(req)
+	if err != nil {
+		return err
+	}
+	return n.seekLeader(ctx, once, methodMember, raw, func(ctx context.Context, l *leadership) error {
+		got, err := n.applyMember(ctx, l, req)
+		if v != nil {
+			*v = got
+		}
+		return err
+	}, func(resp []byte) error {
+		if v == nil || len(resp) == 0 { // version 0.1.0 says nothing
+			return nil
+		}
+		return json.Unmarshal(resp, v)
+	})
+}
+
+func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, error) {
+	var req memberRequest
+	if err := json.Unmarshal(raw, &req); err != nil {
+		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "malformed membership request"}
+	}
+	l, err := n.readyLead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	v, err := n.applyMember(witness.WithAttribution(ctx, req.Who), l, req)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(v)
+}
+
+func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (witness.MemberVerdict, error) {
+	r, c := n.rt(), req.change()
+	if req.Op == opTransfer {
+		return witness.MemberVerdict{}, n.transfer(ctx, r, c.Name)
+	}
+	v, err := n.State().JudgeMember(n.seats(ctx), n.opts.Name, c)
+	if req.Op == opJudge || err != nil {
+		return v, err
+	}
+	if err := v.Err(); err != nil {
+		return v, err
+	}
+	if leaves(&c) && c.Name == n.opts.Name && len(votersOf(r)) > 1 {
+		return v, n.giveWay(ctx, l, r)
+	}
+	switch c.Op {
+	case witness.MemberAdd, witness.MemberPromote:
+		err = n.takeIn(ctx, l, r, c, &v)
+	case witness.MemberRemove, witness.MemberDemote:
+		err = n.takeOut(ctx, l, r, c)
+	case witness.MemberReplace:
+		err = n.replace(ctx, l, r, c)
+	case witness.MemberUpdate:
+		err = n.readdress(ctx, l, r, c, true)
+	}
+	return v, err
+}
+
+// replace does what is left to do of a replacement.
+func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	in, out := c, c
+	in.Op, in.Name = witness.MemberAdd, c.With
+	out.Op, out.Peer = witness.MemberRemove, ""
+	if at, ok := n.addressOf(c.Name); ok && at == c.Peer { // the new one stands in its place
+		if err := n.takeOut(ctx, l, r, out); err != nil {
+			return err
+		}
+	}
+	if !n.votes(c.With) {
+		if err := n.copyLog(ctx, l, r, in); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(n.seats(ctx), func(s witness.Seat) bool { return s.Name == c.Name && !s.Alive }) {
+			if err := n.takeOut(ctx, l, r, out); err != nil {
+				return err
+			}
+		}
+		if err := n.giveVote(ctx, l, r, in); err != nil {
+			return err
+		}
+	}
+	if !n.isMember(c.Name) {
+		return nil
+	}
+	return n.takeOut(ctx, l, r, out)
+}
+
+// giveWay hands the leadership over, so that the next leader makes the change:
+// the caller looks for it, since the change was certainly not made here.
+func (n *Node) giveWay(ctx context.Context, l *leadership, r *raft.Raft) error {
+	if err := n.transfer(ctx, r, ""); err != nil {
+		return err
+	}
+	select {
+	case <-l.ctx.Done():
+	case <-ctx.Done():
+	}
+	return errNotTaken
+}
+
+// seats returns the membership with those alive that answer now.
+func (n *Node) seats(ctx context.Context) []witness.Seat {
+	servers := n.servers()
+	out := make([]witness.Seat, len(servers))
+	var wg sync.WaitGroup
+	for i, s := range servers {
+		name := string(s.ID)
+		out[i] = witness.Seat{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}
+		if !out[i].Alive {
+			wg.Go(func() {
+				_, err := n.hello(ctx, name)
+				out[i].Alive = err == nil && n.impairment(name, string(s.Address)) == nil // who stores nothing has no vote to give
+			})
+		}
+	}
+	wg.Wait()
+	return out
+}
+
+func (n *Node) isMember(name string) bool {
+	_, ok := n.addressOf(name)
+	return ok
+}
+
+func (n *Node) votes(name string) bool {
+	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.ID) == name && s.Suffrage == raft.Voter })
+}
+
+// record writes a change of membership into the log: who wanted it, and why. A
+// log that older versions read does without.
+func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.MemberChange) error {
+	cmd := witness.MemberCmd{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
+	if op == witness.MemberUpdate || op == witness.MemberRemove {
+		cmd.From, _ = n.addressOf(c.Name)
+	}
+	if len(c.Override) > 0 {
+		cmd.Rule = c.Override[0]
+	}
+	if n.State().Level < witness.Needs(cmd) {
+		return nil
+	}
+	res, err := n.append(ctx, l, n.rt(), witness.Attribute(ctx, n.State().Level, cmd))
+	if err == nil && res.Err != nil {
+		err = res.Err
+	}
+	return err
+}
+
+// takeIn adds a witness without a vote, waits until it has the log, and gives it
+// a vote. That is judged anew, into v: another witness may have failed meanwhile.
+func (n *Node) takeIn(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, v *witness.MemberVerdict) error {
+	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
+		c.Peer = at
+	}
+	if err := n.copyLog(ctx, l, r, c); err != nil || n.votes(c.Name) {
+		return err
+	}
+	now, err := n.State().JudgeMember(n.seats(ctx), n.opts.Name, c)
+	v.After, v.Warnings = now.After, now.Warnings
+	if err = cmp.Or(err, now.Err()); err != nil || now.After.Voters == now.Before.Voters {
+		return err
+	}
+	return n.giveVote(ctx, l, r, c)
+}
+
+// copyLog makes a witness a member without a vote, and waits until it has the log.
+func (n *Node) copyLog(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	id, addr := raft.ServerID(c.Name), raft.ServerAddress(c.Peer)
+	if at, ok := n.addressOf(c.Name); !ok || at != c.Peer {
+		if err := n.record(ctx, l, witness.MemberAdd, c); err != nil {
+			return err
+		}
+		if err := n.await(ctx, r.AddNonvoter(id, addr, 0, 0)); err != nil {
+			return memberError(err)
+		}
+	}
+	wait, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	target := n.State().Index
+	for {
+		h, err := n.hello(wait, c.Name)
+		if now := n.State().Level; err == nil && h.Level < now {
+			return errors.Join(tooOld(c.Name, h.Level, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
+		}
+		if err == nil && h.Index >= target {
+			return nil
+		}
+		if !pause(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
+			return &witness.Error{Code: witness.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s is a member without a vote; it did not get the log in time (%v): check that it runs and is reachable, then repeat", c.Name, c.Peer, err)}
+		}
+	}
+}
+
+func (n *Node) giveVote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	if n.votes(c.Name) {
+		return nil // its invitation was quicker
+	}
+	if err := memberError(n.await(ctx, r.AddVoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0))); err != nil {
+		return err
+	}
+	return n.record(ctx, l, witness.MemberPromote, c)
+}
+
+// takeOut removes a witness, or takes its vote only. Its name is retired first:
+// if the removal then fails, it can be repeated, and nobody else can have the name.
+func (n *Node) takeOut(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	return n.reseat(ctx, func() error {
+		if err := n.record(ctx, l, c.Op, c); err != nil {
+			return err
+		}
+		if c.Op == witness.MemberDemote {
+			return memberError(n.await(ctx, r.DemoteVoter(raft.ServerID(c.Name), 0, 0)))
+		}
+		return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))
+	})
+}
+
+// expelled says whether a witness was removed, and is no member any more.
+func (n *Node) expelled(name string) bool { return n.State().Removed(name) != 0 && !n.isMember(name) }

@@ -1,0 +1,129 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
+)
+
+// Member is one witness of the cluster.
+type Member struct {
+	Name     string
+	ID       uint64 // FNV-64a of the name
+	PeerAddr string
+	Meta     map[string]string // what it says about itself; remembered across restarts
+	Voter    bool
+	Heard    time.Time                // last direct contact; zero = none since this process started
+	Level    int                      // feature level that its version knows; 0 = not heard yet
+	RTT      map[string]time.Duration // shortest round trips that it measured lately, by witness
+	Gossip   bool                     // gossip believes it alive: a hint, never a reason
+	Impaired *witness.Impairment      // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
+}
+
+// MemberID returns the numeric identity of this node.
+func (n *Node) MemberID() uint64 { return MemberIDOf(n.opts.Name) }
+
+// Members returns the witnesses of the cluster by name; before the first
+// contact, the initial peers.
+func (n *Node) Members() []Member {
+	var out []Member
+	for _, s := range n.servers() {
+		m := Member{Name: string(s.ID), ID: MemberIDOf(string(s.ID)), PeerAddr: string(s.Address), Voter: s.Suffrage == raft.Voter}
+		if m.Name == n.opts.Name {
+			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = maps.Clone(n.opts.Meta), time.Now(), true, n.level(), n.trips.shortest()
+		} else {
+			p := n.book.get(m.Name)
+			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = p.Meta, p.heard, p.alive, p.level, p.rtt
+		}
+		m.Impaired = n.impairment(m.Name, m.PeerAddr)
+		out = append(out, m)
+	}
+	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	return out
+}
+
+// servers returns the present membership, or the initial one.
+func (n *Node) servers() []raft.Server {
+	if r := n.rt(); r != nil {
+		if s := r.GetConfiguration().Configuration().Servers; len(s) > 0 {
+			return s
+		}
+	}
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	if len(n.recall.servers) > 0 {
+		return n.recall.servers
+	}
+	return initialServers(n.opts.Peers)
+}
+
+func initialServers(peers map[string]string) []raft.Server {
+	var out []raft.Server
+	for _, name := range slices.Sorted(maps.Keys(peers)) {
+		out = append(out, raft.Server{ID: raft.ServerID(name), Address: raft.ServerAddress(peers[name])})
+	}
+	return out
+}
+
+func (n *Node) nameAt(addr string) string {
+	for _, s := range n.servers() {
+		if string(s.Address) == addr {
+			return string(s.ID)
+		}
+	}
+	return ""
+}
+
+func (n *Node) addressOf(name string) (string, bool) {
+	for _, s := range n.servers() {
+		if string(s.ID) == name {
+			return string(s.Address), true
+		}
+	}
+	return "", false
+}
+
+// TransferLeadership makes the named voter the leader, or any if name is empty.
+func (n *Node) TransferLeadership(ctx context.Context, name string) error {
+	before, _ := n.Leader()
+	err := n.askMember(ctx, memberRequest{Op: opTransfer, Name: name}, nil)
+	// The leader that was asked may be gone before it can answer: then see who came.
+	for giveUp := time.Now().Add(leaderWait); err != nil && time.Now().Before(giveUp); {
+		now, _ := n.Leader()
+		if now != "" && (now == name || name == "" && now != before) {
+			return nil
+		}
+		if witness.ErrorCode(err) != witness.CodeNoQuorum || !pause(ctx, retryPause) {
+			break
+		}
+	}
+	return err
+}
+
+func (n *Node) transfer(ctx context.Context, r *raft.Raft, name string) error {
+	if name == n.opts.Name {
+		return nil
+	}
+	if name == "" {
+		return memberError(n.await(ctx, r.LeadershipTransfer()))
+	}
+	addr, ok := n.addressOf(name)
+	if !ok {
+		return &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", name)}
+	}
+	return memberError(n.await(ctx, r.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))))
+}
+
+func memberError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return asNoQuorum(err, "the change of membership was not confirmed (%v): look at the members before you repeat it", err)
+}

@@ -1,0 +1,126 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
+)
+
+// followMoves lets the membership follow the witnesses while this one leads, until ctx ends.
+func (n *Node) followMoves(ctx context.Context) {
+	said := map[string]string{}
+	for pause(ctx, helloEvery/2) {
+		l := n.lead.Load()
+		for _, s := range n.servers() {
+			var err error
+			name := string(s.ID)
+			if l != nil && l.isReady() {
+				err = n.followMove(ctx, l, name, string(s.Address))
+			} else if i := n.unwelcome(); i != nil && name == i.Witness {
+				err = errors.New(i.Why)
+			}
+			if err != nil && ctx.Err() == nil && said[name] != err.Error() {
+				said[name] = err.Error()
+				n.opts.Log.Warn("a witness is not taken at its new address", "witness", name, "err", err)
+			}
+		}
+	}
+}
+
+func (n *Node) followMove(ctx context.Context, l *leadership, name, known string) error {
+	to, told := n.newAddress(name), n.State().MovedTo(name)
+	moves := to != "" && to != known
+	if !moves && (told == "" || told == known) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
+	defer cancel()
+	c := witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "it was started there"}
+	if moves {
+		return n.readdress(ctx, l, n.rt(), c, false)
+	}
+	// A leader was lost between the record and the change, and the witness has gone back.
+	return n.reseat(ctx, func() error {
+		c.By, c.Reason = "witness "+n.opts.Name, "its move was not completed"
+		if c.Peer, _ = n.addressOf(name); c.Peer == "" || c.Peer == n.State().MovedTo(name) {
+			return nil
+		}
+		return n.record(ctx, l, c.Op, c)
+	})
+}
+
+// newAddress returns where a witness may have moved to, or "". Of itself a leader takes the word
+// of another one: behind a router it cannot tell at which address it is reached.
+func (n *Node) newAddress(name string) string {
+	if name != n.opts.Name {
+		if time.Since(n.book.get(name).heard) > impairedAfter {
+			return ""
+		}
+		return n.foundAt(name)
+	}
+	at, servers := definite(n.port.addr), n.servers()
+	for _, s := range servers {
+		if len(votersOf(n.rt())) == 1 || n.book.get(string(s.ID)).found == at {
+			return at
+		}
+	}
+	return ""
+}
+
+// readdress makes the others look for a witness at another address, if it answers there, and
+// no other process of it at the old one: a wrong address would cost its vote. One that answers
+// at both is moved only by order.
+func (n *Node) readdress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, ordered bool) error {
+	from, _ := n.addressOf(c.Name)
+	run := ""
+	if c.Name == n.opts.Name {
+		run = n.greeting().Run
+	}
+	moved, err := n.locate(ctx, c.Name, run, from, c.Peer)
+	if err == nil && !moved && !ordered {
+		return nil
+	}
+	if err == nil && c.Name != n.opts.Name { // it is still there, and has its disk
+		wait, cancel := context.WithTimeout(ctx, greetTimeout)
+		defer cancel()
+		var conn net.Conn
+		if conn, err = n.port.dial(wait, kindRPC, c.Name, c.Peer); err == nil {
+			_ = conn.Close()
+		}
+	}
+	if err != nil {
+		return &witness.Error{Code: witness.CodeConflict, Msg: err.Error()}
+	}
+	return n.reseat(ctx, func() error {
+		switch other := n.nameAt(c.Peer); {
+		case other == c.Name:
+			return nil
+		case other != "":
+			return &witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("address %s belongs to witness %q", c.Peer, other)}
+		case !n.isMember(c.Name):
+			return &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", c.Name)}
+		}
+		if err := n.record(ctx, l, witness.MemberUpdate, c); err != nil {
+			return err
+		}
+		// Raft keeps the vote of a voter that is "added" without one.
+		return memberError(n.await(ctx, r.AddNonvoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0)))
+	})
+}
+
+// reseat makes one move or removal at a time: a move would bring back who has just been removed.
+func (n *Node) reseat(ctx context.Context, change func() error) error {
+	select {
+	case n.reseating <- struct{}{}:
+		defer func() { <-n.reseating }()
+		return change()
+	case <-ctx.Done():
+		return memberError(ctx.Err())
+	}
+}

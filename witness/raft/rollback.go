@@ -1,0 +1,192 @@
+package raft
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Somebody restores a machine from a snapshot, or puts an old data directory back. The
+// witness has then forgotten entries that it acknowledged, and for whom it voted: with a
+// witness that was away it would make a majority that has lost what was confirmed. Three
+// signs tell it, before it can give a vote:
+//
+//   - the others know how often it was started, and which entry it had: they say so in
+//     the greeting that opens every connection, also those that ask for its vote;
+//   - the generation of the virtual machine is another one, see rollback_generation.go;
+//   - nothing else does. What all three witnesses have forgotten, nobody knows.
+//
+// Such a witness asks the others (rollback_ask.go), and then votes and stands only with
+// a log that reaches as far as theirs did (rollback_vote.go).
+
+// memoryFile holds what a witness remembers of its own starts.
+const memoryFile = "memory.json"
+
+// memory is the content of memoryFile.
+type memory struct {
+	Starts     uint64   `json:"starts"` // how often this directory was started
+	Generation string   `json:"generation,omitempty"`
+	Floor      position `json:"floor,omitzero"` // see voteGate
+	// Confirmed is how far the log was known to be confirmed at the last orderly end.
+	Confirmed uint64 `json:"confirmed,omitempty"`
+	// Rollback is there from the moment in which this witness knows that it went back until
+	// it is written down in the log.
+	Rollback *rollback `json:"rollback,omitempty"`
+	// Untold are earlier ones with a loss that the log does not know of yet.
+	Untold []*rollback `json:"untold,omitempty"`
+
+	path string
+	run  string // of this process
+}
+
+// rollback says how far a witness went back.
+type rollback struct {
+	Had     uint64 `json:"had,omitempty"` // the last entry that it had, as far as others know
+	Has     uint64 `json:"has"`
+	Sign    string `json:"sign"`              // by which it was noticed, in words
+	Doubt   bool   `json:"doubt,omitempty"`   // the generation is the only sign
+	Blind   bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
+	Settled bool   `json:"settled,omitempty"` // it has asked, and takes part again
+	Lost    uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
+	Kept    string `json:"kept,omitempty"`    // file with them: it was the others that went back
+}
+
+// position is the end of a log, in the order in which Raft compares them.
+type position struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+}
+
+func (p position) compare(q position) int {
+	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
+}
+
+// sighting is what others have seen of a witness. It tells it so, and compares.
+type sighting struct {
+	Starts uint64 `json:"starts,omitempty"`
+	Run    string `json:"run,omitempty"`   // of the process
+	Index  uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
+	Disk   string `json:"disk,omitempty"`  // of which this was seen; only in a greeting
+}
+
+// openMemory counts a start.
+func openMemory(o *Options) (*memory, error) {
+	m := &memory{run: randomHex()}
+	if o.DataDir == "" {
+		return m, nil
+	}
+	m.path = filepath.Join(o.DataDir, memoryFile)
+	raw, err := os.ReadFile(m.path)
+	if err == nil {
+		err = json.Unmarshal(raw, m)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s, which says how often this witness was started, cannot be read: delete it if the disk is sound; the others know: %w", m.path, err)
+	}
+	m.Starts++
+	return m, m.save()
+}
+
+func (m *memory) save() error {
+	if m.path == "" {
+		return nil
+	}
+	return writeJSON(m.path, m)
+}
+
+// note begins another rollback, and keeps a loss of which nobody was told yet.
+func (m *memory) note(r *rollback) {
+	if old := m.Rollback; old != nil && (old.Lost > 0 || old.Blind) {
+		m.Untold = append(m.Untold, old)
+	}
+	m.Rollback = r
+}
+
+// forgetMemory is for a new life: all that it says is of a log, and of witnesses, that are gone.
+func forgetMemory(dir string) error {
+	return writeJSON(filepath.Join(dir, memoryFile), memory{})
+}
+
+// contradicts says why a witness that was seen so cannot have the memory m, with a log
+// that ends at last; "" if it can.
+func (s *sighting) contradicts(m *memory, last uint64) string {
+	switch {
+	case s.Index > last:
+		return fmt.Sprintf("it had entry %d, and its log ends with %d", s.Index, last)
+	case s.Run != m.run && s.Starts >= m.Starts:
+		return fmt.Sprintf("it was started %d times before, and remembers %d", s.Starts, m.Starts-1)
+	}
+	return ""
+}
+
+// recollection is what a witness answers to one that went back.
+type recollection struct {
+	Term    uint64            `json:"term"`
+	Last    position          `json:"last"`
+	Back    bool              `json:"back,omitempty"`    // it went back itself
+	Present bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
+	Seen    sighting          `json:"seen"`              // of the one that asks
+	Voters  map[string]string `json:"voters"`            // name → address, as it knows them
+}
+
+// inquiry is what a witness has found out from the others. It is pure.
+type inquiry struct {
+	self    string
+	own     recollection
+	answers map[string]recollection
+}
+
+// furthest returns the answer with the longest log, which may be the own one.
+func (q *inquiry) furthest() recollection {
+	best := q.own
+	for _, name := range slices.Sorted(maps.Keys(q.answers)) {
+		if a := q.answers[name]; a.Last.compare(best.Last) > 0 {
+			best = a
+		}
+	}
+	return best
+}
+
+// open says what is missing before the witness may take part again, or "".
+//
+// Whatever was confirmed, and whoever was elected, had a majority. Of that, all but this
+// witness remember: so a majority of others, each with a sound memory, has it between
+// them. If more than one went back, all have to answer. There is nothing more to learn then:
+// to wait on would lock the witnesses for ever, also after a mere power cut of machines that get
+// another generation at each start.
+func (q *inquiry) open() string {
+	if missing, enough, _ := q.count(); !enough && len(missing) > 0 {
+		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten"
+	}
+	return ""
+}
+
+// blind says that nobody vouches for the longest log.
+func (q *inquiry) blind() bool {
+	_, enough, present := q.count()
+	return !enough && !present
+}
+
+// count returns the voters that have not answered, whether enough with a sound memory have, and
+// whether one of those was there all the time.
+func (q *inquiry) count() (missing []string, enough, present bool) {
+	voters, sound := q.furthest().Voters, 0
+	for _, name := range slices.Sorted(maps.Keys(voters)) {
+		switch a, answered := q.answers[name]; {
+		case name == q.self:
+		case !answered:
+			missing = append(missing, name)
+		case !a.Back:
+			sound++
+			present = present || a.Present
+		}
+	}
+	return missing, sound > 0 && sound >= min(len(voters)/2+1, len(voters)-1), present
+}

@@ -1,0 +1,60 @@
+package raft
+
+import "fmt"
+
+// Another generation ID is a doubt, no proof: some machines get one whenever they are
+// switched on. Nothing tells that from a restore, not even a peer that saw the witness just as
+// it remembers itself, since that sighting is up to a hello old. So the witness asks each time.
+
+func (o *Options) generation() string {
+	if o.Generation == nil || o.IgnoreGeneration {
+		return ""
+	}
+	return o.Generation()
+}
+
+// compareGeneration holds the generation of this start against that of the last one. It comes
+// before the peer port answers, or this witness would pass for one with a sound memory.
+func (n *Node) compareGeneration() error {
+	last, err := n.stores.readEnd()
+	if err != nil {
+		return err
+	}
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	m, now := n.recall.m, n.recall.generation
+	asks := m.Rollback != nil && !m.Rollback.Settled
+	switch {
+	case n.opts.IgnoreGeneration && m.Generation != "":
+		if asks && m.Rollback.Doubt {
+			n.opts.Log.Warn("this witness is told to ignore the generation ID, and votes without having asked the others", "sign", m.Rollback.Sign)
+			m.Rollback = nil
+		}
+	case now == "" || now == m.Generation:
+		return nil
+	case m.Generation != "" && last.Index > 0 && !asks:
+		n.recall.settled = false
+		m.note(&rollback{Has: last.Index, Doubt: true, Sign: fmt.Sprintf("its machine has the generation ID %s, and had %s", now, m.Generation)})
+		n.opts.Log.Error("this witness may have been put back to an earlier state, and asks the others before it votes", "sign", m.Rollback.Sign)
+	}
+	m.Generation = now // in one write with the doubt
+	return m.save()
+}
+
+// restored ends a witness whose machine was restored with its memory. The next process finds
+// the old generation on the disk, and asks. It is called before a write and not after: an old
+// leader must not give an index of its term to a second entry.
+func (n *Node) restored() error {
+	if n.recall.generation == "" {
+		return nil
+	}
+	if now := n.opts.generation(); now != "" && now != n.recall.generation && !n.recall.stale.Swap(true) {
+		n.port.isolate(true)
+		n.opts.Log.Error("this machine has got another generation ID while the witness ran", "had", n.recall.generation, "has", now)
+		n.recall.end(errWentBack)
+	}
+	if n.recall.stale.Load() {
+		return errWentBack
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// virtual makes three witnesses with one key, on machines whose generations the test sets.
+func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
+	ids := map[string]*atomic.Int32{"a": {}, "b": {}, "c": {}}
+	l := newLab(t, func(o *Options) {
+		o.Generation = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) } // as long as a real one: events have a limit
+	}, "a", "b", "c")
+	put(t, l.leader().Node, "/before", "v")
+	l.settle()
+	time.Sleep(2 * helloEvery)
+	return l, ids
+}
+
+func (l *lab) waits(name, whom string) {
+	l.t.Helper()
+	time.Sleep(10 * time.Second)
+	if got := l.live[name].asks(); !strings.Contains(got, "waits for "+whom) {
+		l.t.Fatalf("%s does not wait for %s: %q", name, whom, got)
+	}
+}
+
+func (l *lab) told(text string) {
+	l.t.Helper()
+	until(l.t, "an event with "+text, func() bool {
+		for _, e := range l.leader().State().Events(0) {
+			if strings.Contains(e.Text, text) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ids := virtual(t)
+		l.crash("b")
+		ids["b"].Add(1)
+		l.start("b")
+		l.supervise()
+		l.crash("a")
+		l.crash("b")
+		ids["b"].Add(1)
+		l.start("b")
+		l.waits("b", "a")
+	})
+}
+
+// No time passes between the restore and what the witness is asked to do.
+func TestGenerationChangesUnderARunningWitness(t *testing.T) {
+	for name, do := range map[string]func(*Node) error{
+		"vote":     func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
+		"entry":    func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
+		"greeting": func(n *Node) error { return n.meetPeer(kindRPC, &greeting{From: "c", Disk: n.book.get("c").Disk}) },
+		"idle":     nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, ids := virtual(t)
+				b := l.live["b"]
+				ids["b"].Add(1)
+				if do != nil && do(b.Node) == nil {
+					t.Fatal("it goes on with its old memory")
+				}
+				time.Sleep(time.Second)
+				if len(b.done) == 0 || !errors.Is(<-b.done, errWentBack) {
+					t.Fatal("it has not stopped for that")
+				}
+				l.crash("a")
+				l.start("b")
+				l.waits("b", "a")
+				l.start("a")
+				l.told("nothing is known to be lost")
+			})
+		})
+	}
+}
+
+// Some machines get another generation whenever they are switched on.
+func TestGenerationsAllChangeInAPowerCut(t *testing.T) {
+	for name, wayOut := range map[string]func(*lab){
+		"the third comes": func(l *lab) {
+			l.start("c")
+			l.told("Nobody can tell")
+		},
+		"the owner knows better": func(l *lab) {
+			l.tune = func(o *Options) { o.IgnoreGeneration = true }
+			for _, name := range []string{"a", "b"} {
+				l.crash(name)
+				l.start(name)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, ids := virtual(t)
+				for name, id := range ids {
+					l.crash(name)
+					id.Add(1)
+				}
+				l.start("a")
+				l.start("b")
+				l.waits("a", "c")
+				wayOut(l)
+				l.supervise()
+				l.settle()
+				if l.leader().State().KV.Len() != 1 {
+					t.Error("the key is lost")
+				}
+			})
+		})
+	}
+}
+
+// What another witness has seen is no doubt that a setting could end.
+func TestGenerationIgnoredAfterAProvenRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ids := virtual(t)
+		old := l.copyOf("b")
+		put(t, l.leader().Node, "/acknowledged", "v")
+		time.Sleep(2 * helloEvery)
+		l.crash("a")
+		l.crash("b")
+		l.putBack("b", old)
+		ids["b"].Add(1)
+		l.start("b")
+		l.waits("b", "a")
+		l.crash("b")
+		l.crash("c")
+		l.tune = func(o *Options) { o.IgnoreGeneration = true }
+		l.start("b")
+		l.waits("b", "a")
+	})
+}

@@ -1,0 +1,126 @@
+package raft
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+)
+
+// When a majority went back and nobody noticed, the others have lost entries that this
+// witness has and that had been confirmed. Raft v1.8.0 lets a new leader remove them, and
+// the state that has them goes on as if nothing had happened. So the log knows up to where
+// it was confirmed, also after a restart: each write, and an orderly end, keep that. (Raft
+// can do that by RestoreCommittedLogs; but then it applies all of it before it runs, and
+// has room for a part only.)
+
+var errLostEntries = errors.New("the other witnesses have lost entries that had been confirmed and that this one has: it keeps them in a file, stops, and follows the others when it is started again")
+
+// marked returns the entries of one write, the last one with how far the log is known to
+// be confirmed.
+func (l *watchedLog) marked(es []*raft.Log) []*raft.Log {
+	if len(es) == 0 {
+		return es
+	}
+	last := *es[len(es)-1]
+	last.Extensions = binary.AppendUvarint(nil, l.confirmed.Load())
+	return append(append(make([]*raft.Log, 0, len(es)), es[:len(es)-1]...), &last)
+}
+
+// GetLog implements raft.LogStore.
+func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
+	err := l.LogStore.GetLog(index, e)
+	e.Extensions = nil
+	return err
+}
+
+// recall reads how far the log was confirmed when it was last written.
+func (l *watchedLog) recall() error {
+	last, err := l.LastIndex()
+	if err != nil || last == 0 {
+		return err
+	}
+	var e raft.Log
+	if err := l.LogStore.GetLog(last, &e); err != nil {
+		return err
+	}
+	if known, n := binary.Uvarint(e.Extensions); n > 0 {
+		l.confirmed.Store(min(known, last))
+	}
+	return nil
+}
+
+// confirm notes that an entry was applied, so that it had been confirmed.
+func (l *watchedLog) confirm(index uint64) {
+	if index > l.confirmed.Load() { // of one goroutine
+		l.confirmed.Store(index)
+	}
+}
+
+// loses returns the last of the confirmed entries that would be removed from the end of
+// the log, or 0.
+func (l *watchedLog) loses(first, last uint64) uint64 {
+	confirmed := l.confirmed.Load()
+	head, err := l.FirstIndex()
+	end, eerr := l.LastIndex()
+	if err != nil || eerr != nil || first > confirmed || first <= head || last < end {
+		return 0 // what is removed from its beginning is in a snapshot
+	}
+	return min(confirmed, end)
+}
+
+// keepLost writes confirmed entries that the others have lost into a file, for people, and
+// ends this node: its state has them.
+func (n *Node) keepLost(first, confirmed uint64) error {
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	m := n.recall.m
+	if m.Rollback != nil && m.Rollback.Kept != "" {
+		return errLostEntries // Raft tries again until it is stopped
+	}
+	last, err := n.stores.log.LastIndex() // behind what is known to be confirmed there may be more that was
+	if err != nil {
+		return err
+	}
+	var out bytes.Buffer
+	for i := first; i <= last; i++ {
+		var e raft.Log
+		if err := n.stores.log.GetLog(i, &e); err != nil {
+			return err
+		}
+		if e.Type == raft.LogCommand {
+			fmt.Fprintf(&out, "%s\n", bytes.TrimSpace(e.Data))
+		}
+	}
+	path := filepath.Join(n.opts.DataDir, fmt.Sprintf("lost-%d-%d.jsonl", first, last))
+	if err := os.WriteFile(path, out.Bytes(), 0o600); err != nil {
+		return fmt.Errorf("cannot keep entries %d to %d, which the others have lost: %w", first, last, err)
+	}
+	m.note(&rollback{Had: confirmed, Has: first - 1, Lost: first, Settled: true, Kept: path})
+	n.opts.Log.Error(m.Rollback.text(n.opts.Name))
+	if err := m.save(); err != nil {
+		return err
+	}
+	n.recall.end(errLostEntries)
+	return errLostEntries
+}
+
+// mayFollow tells the log how far it was confirmed, and lets a witness that has kept what
+// the others lost start again.
+func (m *memory) mayFollow(st *stores) error {
+	r := m.Rollback
+	st.log.confirm(m.Confirmed)
+	if r == nil || r.Kept == "" {
+		return nil
+	}
+	st.log.confirmed.Store(min(st.log.confirmed.Load(), r.Has))
+	m.Confirmed = 0
+	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= r.Lost {
+		return fmt.Errorf("this witness has a snapshot with entries that the others have lost (%d to %d, kept in %s): remove it from the cluster, wipe its data directory, and let it join under a new name", r.Lost, r.Had, r.Kept)
+	}
+	return nil
+}

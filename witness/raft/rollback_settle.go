@@ -1,0 +1,100 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"quorate/witness"
+)
+
+// settle lets this witness take part again: in no term in which it may have voted, and
+// for nobody whose log is shorter than the longest that there is.
+func (n *Node) settle(q *inquiry) error {
+	best, term := q.furthest(), q.own.Term
+	n.recall.mu.Lock()
+	defer n.recall.mu.Unlock()
+	m := n.recall.m
+	r := m.Rollback
+	for _, a := range q.answers {
+		term, r.Had = max(term, a.Term), max(r.Had, a.Seen.Index)
+		m.Starts = max(m.Starts, a.Seen.Starts+1)
+	}
+	if best.Last.Index < r.Had {
+		r.Lost = best.Last.Index + 1
+	}
+	r.Blind = q.blind()
+	floor := best.Last
+	if missing, _, _ := q.count(); len(missing) > 0 && m.Floor.compare(floor) > 0 {
+		floor = m.Floor // who had it may be silent now; if all have answered, nobody could reach it
+	}
+	n.stores.gate.set(position{}) // it would refuse the vote for nobody; Raft does not run yet
+	stable := n.stores.stable
+	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
+		return fmt.Errorf("cannot write down the term of the others: %w", err)
+	}
+	r.Settled, m.Floor, n.recall.settled = true, floor, true
+	m.run = randomHex() // what was seen of this process until now does not count any more
+	n.stores.gate.set(floor)
+	n.opts.Log.Info("this witness has asked what it had forgotten, and takes part again", "term", term, "entry", best.Last.Index)
+	return m.save()
+}
+
+// maxNote is what the state takes: a longer note would be proposed and refused for ever.
+const maxNote = 500
+
+// tellRollback writes into the log that this witness went back.
+func (n *Node) tellRollback(ctx context.Context) {
+	for {
+		n.recall.mu.Lock()
+		m := n.recall.m
+		r := m.Rollback
+		if len(m.Untold) > 0 {
+			r = m.Untold[0]
+		}
+		if r == nil || !r.Settled {
+			n.recall.mu.Unlock()
+			return
+		}
+		text := r.text(n.opts.Name)
+		note := witness.AuditNote{Node: n.opts.Name, Kind: witness.NoteRollback, Text: text[:min(len(text), maxNote)]}
+		n.recall.mu.Unlock()
+		if n.State().Level >= witness.Needs(note) {
+			if _, err := n.Propose(ctx, note); err == nil {
+				n.recall.mu.Lock()
+				if m.Rollback == r { // else a new one has begun meanwhile
+					m.Rollback = nil
+				}
+				m.Untold = slices.DeleteFunc(m.Untold, func(u *rollback) bool { return u == r })
+				err = m.save()
+				n.recall.mu.Unlock()
+				if err != nil {
+					n.opts.Log.Warn("cannot write down that the others were told", "err", err)
+				}
+				continue
+			}
+		}
+		if !pause(ctx, askAgain) {
+			return
+		}
+	}
+}
+
+func (r *rollback) text(name string) string {
+	if r.Kept != "" {
+		return fmt.Sprintf("entries %d to %d had been confirmed, and the other witnesses have lost them, as they were put back to an earlier state: what was decided in them does not hold any more; %s has kept them in %s", r.Lost, r.Had, name, r.Kept)
+	}
+	was := "was"
+	if r.Doubt {
+		was = "may have been"
+	}
+	text := fmt.Sprintf("witness %s %s put back to an earlier state, with entry %d as its last one (%s). It asked the others before it voted", name, was, r.Has, r.Sign)
+	if r.Lost > 0 {
+		return text + fmt.Sprintf("; entries %d to %d had been confirmed, and the log that counts does not have them: what was decided in them is lost", r.Lost, r.Had)
+	}
+	if r.Blind {
+		return text + ". Nobody can tell whether something is lost: the longest log counts. After a restore, begin a new life (docs/backup.md); else give each machine a fixed generation ID"
+	}
+	return text + ", and nothing is known to be lost"
+}

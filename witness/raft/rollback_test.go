@@ -1,0 +1,220 @@
+package raft
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"quorate/witness"
+)
+
+// image is a copy of all that a stopped or running witness has on its disk.
+type image struct {
+	log    *stallStore
+	folder string
+}
+
+// copyOf makes an image, as whoever copies a folder or takes a snapshot of a machine.
+func (l *lab) copyOf(name string) image {
+	l.t.Helper()
+	from, im := l.disks[name].log, image{log: newStallStore(), folder: l.t.TempDir()}
+	last, err := from.LastIndex()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for i := uint64(1); i <= last; i++ {
+		var e raft.Log
+		if err := from.GetLog(i, &e); err != nil {
+			l.t.Fatal(err)
+		}
+		_ = im.log.StoreLog(&e)
+	}
+	for _, key := range []string{"CurrentTerm", "LastVoteTerm"} {
+		if v, err := from.GetUint64([]byte(key)); err == nil {
+			_ = im.log.SetUint64([]byte(key), v)
+		}
+	}
+	if v, err := from.Get([]byte("LastVoteCand")); err == nil {
+		_ = im.log.Set([]byte("LastVoteCand"), v)
+	}
+	if err := os.CopyFS(im.folder, os.DirFS(filepath.Join(l.dir, name))); err != nil {
+		l.t.Fatal(err)
+	}
+	return im
+}
+
+// putBack gives a stopped witness the disk of an image.
+func (l *lab) putBack(name string, im image) {
+	l.t.Helper()
+	dir := filepath.Join(l.dir, name)
+	if err := os.RemoveAll(dir); err != nil {
+		l.t.Fatal(err)
+	}
+	if err := os.CopyFS(dir, os.DirFS(im.folder)); err != nil {
+		l.t.Fatal(err)
+	}
+	l.disks[name].log = im.log
+}
+
+// supervise starts those again that end because they went back, until all follow one leader.
+func (l *lab) supervise() {
+	l.t.Helper()
+	until(l.t, "all take part", func() bool {
+		ready := true
+		for name, r := range l.live {
+			select {
+			case err := <-r.done:
+				if !errors.Is(err, errWentBack) && !errors.Is(err, errLostEntries) {
+					l.t.Fatalf("%s ended: %v", name, err)
+				}
+				l.start(name)
+				ready = false
+			default:
+				leader, _ := r.Leader()
+				ready = ready && leader != "" && r.Contact() < helloEvery
+			}
+		}
+		return ready
+	})
+}
+
+// A machine is restored from a snapshot while the only other witness that has what it acknowledged is away. The third
+// one was off as well, and knows nothing: together they would be a majority that has lost an acknowledged entry.
+func TestRestoredMachineDoesNotVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		generation := map[string]string{"a": "1", "b": "1", "c": "1"}
+		l := newLab(t, func(o *Options) {
+			id := generation[o.Name]
+			o.Generation = func() string { return id }
+		}, "a", "b", "c")
+		put(t, l.leader().Node, "/before", "v")
+		l.settle()
+		old := l.copyOf("b")
+		l.crash("c")
+		put(t, l.leader().Node, "/acknowledged", "v")
+		until(t, "both have it", func() bool { return l.live["a"].State().KV.Len() == 2 && l.live["b"].State().KV.Len() == 2 })
+		l.crash("a")
+		l.crash("b")
+		l.putBack("b", old)
+		generation["b"] = "2"
+		l.start("b")
+		l.start("c")
+		time.Sleep(time.Minute)
+		for name, n := range l.live {
+			if n.IsLeader() {
+				t.Errorf("%s leads, with %d of 2 keys", name, n.State().KV.Len())
+			}
+		}
+		l.start("a")
+		l.settle()
+		if got := l.leader().State().KV.Len(); got != 2 {
+			t.Errorf("%d of 2 keys are left", got)
+		}
+		l.crash("a") // and from here on it counts as before
+		put(t, l.leader().Node, "/after", "v")
+	})
+}
+
+// Two of three folders are put back, while the third witness runs and has everything.
+func TestFoldersPutBack(t *testing.T) {
+	for round := range 10 {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLab(t, nil, "a", "b", "c")
+			put(t, l.leader().Node, "/before", "v")
+			l.settle()
+			images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
+			for range 20 {
+				put(t, l.leader().Node, "/acknowledged", "v")
+			}
+			l.settle()
+			time.Sleep(2 * helloEvery)
+			for name := range images {
+				l.crash(name)
+				l.putBack(name, images[name])
+			}
+			l.net.Cut("c", "a")
+			l.start("a")
+			l.start("b")
+			time.Sleep(time.Duration(round) * 200 * time.Millisecond)
+			l.net.Heal()
+			l.supervise()
+			l.settle()
+			if got := l.leader().State().KV.Len(); got != 2 {
+				t.Errorf("round %d: %d of 2 keys are left", round, got)
+			}
+			l.crash("c")
+			put(t, l.leader().Node, "/after", "v")
+		})
+	}
+}
+
+// Two of three folders are put back while the third witness is off, so nobody notices. It comes back with entries that
+// the others have lost: they are named and kept, instead of removed in silence from the log and not from the state.
+func TestLostEntriesAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t, nil, "a", "b", "c")
+		put(t, l.leader().Node, "/before", "v")
+		l.settle()
+		images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
+		for i := range 5 {
+			put(t, l.leader().Node, fmt.Sprint("/acknowledged/", i), "v")
+		}
+		l.settle()
+		for _, name := range []string{"c", "a", "b"} {
+			l.crash(name)
+		}
+		for name, im := range images {
+			l.putBack(name, im)
+			l.start(name)
+		}
+		for i := range 3 {
+			put(t, l.leader().Node, fmt.Sprint("/later/", i), "v")
+		}
+		l.start("c")
+		time.Sleep(10 * time.Second)
+		l.supervise()
+		until(t, "the log says so", func() bool {
+			for _, e := range l.leader().State().Events(0) {
+				if e.Kind == witness.NoteRollback && strings.Contains(e.Text, "had been confirmed, and the other witnesses have lost them") {
+					return true
+				}
+			}
+			return false
+		})
+		l.settle()
+		kept, _ := filepath.Glob(filepath.Join(l.dir, "c", "lost-*.jsonl"))
+		if len(kept) != 1 {
+			t.Fatalf("kept: %v", kept)
+		}
+		raw, err := os.ReadFile(kept[0])
+		if err != nil || strings.Count(string(raw), "\n") < 4 {
+			t.Errorf("%s, %v", raw, err)
+		}
+	})
+}
+
+// How far the log was confirmed is on the disk after a crash, too: each write carries it.
+func TestConfirmedIsWrittenWithTheLog(t *testing.T) {
+	dir := t.TempDir()
+	for i := uint64(1); i <= 3; i++ {
+		st, err := openStores(&Options{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := st.log.confirmed.Load(); got != max(i, 1)-1 {
+			t.Errorf("after %d writes: confirmed up to %d", i-1, got)
+		}
+		st.log.confirm(i)
+		if err := errors.Join(st.log.StoreLogs([]*raft.Log{{Index: i, Term: 1, Data: []byte("x")}}), st.close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

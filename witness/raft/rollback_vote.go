@@ -1,0 +1,75 @@
+package raft
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+var errForgetful = errors.New("this witness was put back to an earlier state: it votes for nobody, itself included, whose log is shorter than those of the others were")
+
+// voteGate keeps a witness that went back from a vote that it would not give if it
+// remembered: for somebody whose log is shorter than its own was. Its log may have been as
+// long as the floor, the longest of the others; once it is that long again, Raft compares
+// by itself. Raft stores each vote before it gives it, first the term and then for whom.
+type voteGate struct {
+	mu    sync.Mutex
+	floor position
+	own   func() position
+	asked raft.RequestVoteRequest // the last one
+	term  *uint64                 // of a vote that is half stored
+}
+
+var (
+	stableVoteTerm = []byte("LastVoteTerm") // hashicorp/raft's own keys
+	stableVoteFor  = []byte("LastVoteCand")
+)
+
+// set changes the floor.
+func (g *voteGate) set(floor position) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.floor = floor
+}
+
+// hear is the filter of an observer, which Raft asks before it looks at a request.
+func (g *voteGate) hear(o *raft.Observation) bool {
+	if req, ok := o.Data.(raft.RequestVoteRequest); ok {
+		g.mu.Lock()
+		g.asked = req
+		g.mu.Unlock()
+	}
+	return false
+}
+
+// shut says whether votes are looked at.
+func (g *voteGate) shut() bool {
+	if g.floor != (position{}) && g.own().compare(g.floor) >= 0 {
+		g.floor = position{}
+	}
+	return g.floor != position{}
+}
+
+// begin keeps the term of a vote until it is known for whom it is.
+func (g *voteGate) begin(term uint64) (kept bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.term = nil
+	if g.shut() {
+		g.term = &term
+	}
+	return g.term != nil
+}
+
+// end says whether the vote may be given, and the term that was kept.
+func (g *voteGate) end(candidate []byte) (term *uint64, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	term, g.term = g.term, nil
+	log := position{g.asked.LastLogTerm, g.asked.LastLogIndex}
+	if term != nil && (g.asked.Term != *term || string(g.asked.Addr) != string(candidate) || log.compare(g.floor) < 0) {
+		return nil, errForgetful
+	}
+	return term, nil
+}

@@ -1,0 +1,30 @@
+package raft
+
+import "sync"
+
+// tasks are goroutines that somebody waits for. Unlike a bare WaitGroup, one may
+// be started while another goroutine begins to wait: it is then refused.
+type tasks struct {
+	mu     sync.Mutex
+	closed bool
+	wg     sync.WaitGroup
+}
+
+// start runs f in a goroutine, or returns false after wait was called.
+func (t *tasks) start(f func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return false
+	}
+	t.wg.Go(f)
+	return true
+}
+
+// wait refuses new tasks and waits for the running ones.
+func (t *tasks) wait() {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	t.wg.Wait()
+}

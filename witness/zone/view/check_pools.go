@@ -1,0 +1,64 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+
+	"quorate/dnsfailover"
+	"quorate/witness"
+)
+
+// checkPools returns every fault in the records of pools, and names that two things claim. Thousands of pools
+// may stand beside thousands of records: each zone is read once.
+func checkPools(cfg *witness.Config) []witness.Fault {
+	var faults []witness.Fault
+	clusters, owners := map[string]string{}, map[string]string{}
+	for i := range cfg.Zones {
+		z := &cfg.Zones[i]
+		zone := spec(z)
+		zone.Records, _ = dnsfailover.ParseRecords(zone, z.Records)
+		faults = append(faults, poolFaults(cfg, z, zone)...)
+	}
+	for _, c := range cfg.Clusters {
+		if c.Zone != "" {
+			clusters[strings.ToLower(c.Name)+"."+absolute(c.Zone)] = c.Name
+		}
+	}
+	for i := range cfg.Pools {
+		p := &cfg.Pools[i]
+		view := poolSpec(cfg, p, func(string) bool { return false })
+		path := fmt.Sprintf("pools[%d].record", i)
+		for _, name := range view.Names() {
+			if other, taken := owners[name]; taken {
+				faults = append(faults, witness.Fault{Path: path, Msg: fmt.Sprintf("pools %s and %s have the same name %s", other, p.Name, name)})
+			}
+			owners[name] = p.Name
+			for _, above, ok := strings.Cut(name, "."); ok; _, above, ok = strings.Cut(above, ".") {
+				if c, taken := clusters[above]; taken {
+					faults = append(faults, witness.Fault{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s", name, above, c)})
+				}
+			}
+			path = fmt.Sprintf("pools[%d]", i) // the others are in the data of targets
+		}
+	}
+	return faults
+}
+
+// poolFaults returns the faults in the records of the pools of one zone, which is given with its static records.
+func poolFaults(cfg *witness.Config, z *witness.ZoneSpec, zone dnsfailover.ZoneSpec) []witness.Fault {
+	var pools []dnsfailover.PoolView
+	var paths []string
+	for i := range cfg.Pools {
+		if p := &cfg.Pools[i]; absolute(p.Zone) == absolute(z.Name) {
+			pools = append(pools, poolSpec(cfg, p, func(string) bool { return false }))
+			paths = append(paths, fmt.Sprintf("pools[%d]", i))
+		}
+	}
+	var faults []witness.Fault
+	for i, found := range dnsfailover.CheckPools(zone, pools) {
+		for _, err := range found {
+			faults = append(faults, witness.Fault{Path: paths[i], Msg: err.Error()})
+		}
+	}
+	return faults
+}

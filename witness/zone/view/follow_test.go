@@ -1,0 +1,164 @@
+package view
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/dnsfailover"
+	"quorate/witness"
+	"quorate/witness/kv"
+	"quorate/witness/sim"
+)
+
+// In hostile schedules nothing that DNS shows of a cluster changes without ChangedAnswers and the serial telling of it.
+func TestNoChangeGoesUntold(t *testing.T) {
+	changes := 0
+	check := func(prev, next *witness.State) {
+		told, _, all := next.ChangedAnswers(prev.AnswerMark())
+		for name, c := range next.Clusters() {
+			if all || t.Failed() {
+				return
+			}
+			if was, is := clusterView(prev, prev.Cluster(name)), clusterView(next, c); !reflect.DeepEqual(was, is) {
+				if changes++; !slices.Contains(told, name) || prev.DNSIndex == next.DNSIndex {
+					t.Errorf("entry %d tells of %v, and changes\n%+v to\n%+v", next.Index, told, was, is)
+				}
+			}
+		}
+	}
+	for seed := range uint64(20) {
+		sim.Run(seed, sim.Options{Applied: check})
+		sim.Run(seed, sim.Options{Applied: check, Corosync: true, Steps: 4000})
+	}
+	if changes < 200 {
+		t.Errorf("%d changes prove too little", changes)
+	}
+}
+
+// fleet is a state with n clusters of three members in one zone, a static record and a pool.
+type fleet struct{ s *witness.State }
+
+func fleetConfig(n int) witness.Config {
+	cfg := config("app A 10.1.0.0\ndb CNAME primary.c0")
+	cfg.Hosts, cfg.Clusters = nil, nil
+	for i := range n {
+		c := witness.ClusterSpec{Name: fmt.Sprint("c", i), Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test"}
+		for m := range 3 {
+			host := fmt.Sprintf("h%d-%d", i, m)
+			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m+1, i>>8, i&255)}})
+			c.Members = append(c.Members, witness.MemberSpec{Name: fmt.Sprint("pg", m), Host: host})
+		}
+		cfg.Clusters = append(cfg.Clusters, c)
+	}
+	cfg.Pools = []witness.PoolSpec{{
+		Name: "web", Zone: "db.test", Check: witness.CheckSpec{Kind: witness.CheckNone},
+		Targets: []witness.TargetSpec{{Name: "a", Host: "h0-0"}, {Name: "b", Host: "h0-1"}},
+	}}
+	return cfg
+}
+
+func newFleet(t testing.TB, n int) *fleet {
+	f := &fleet{witness.New()}
+	f.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	f.apply(witness.Configure{Config: fleetConfig(n)})
+	for i := range n {
+		for m := range 3 {
+			f.put(i, fmt.Sprint("members/pg", m), `{"role":"replica","state":"running"}`)
+		}
+		f.put(i, "leader", "pg0")
+	}
+	if c := f.s.Cluster(fmt.Sprint("c", n-1)); c == nil || c.Holder != "pg0" {
+		t.Fatalf("the last cluster is %+v", c)
+	}
+	return f
+}
+
+// apply applies a command a second after the last one; it may be refused.
+func (f *fleet) apply(cmd witness.Command) {
+	f.s, _, _ = f.s.Apply(witness.Entry{Index: f.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: f.s.Now + 1e9}, Cmd: cmd})
+}
+
+func (f *fleet) put(cluster int, key, value string) {
+	f.apply(witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: fmt.Appendf(nil, "/service/c%d/%s", cluster, key), Value: []byte(value)})})
+}
+
+func (f *fleet) fence(cluster, member int) {
+	f.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: fmt.Sprintf("h%d-%d", cluster, member), By: "anna", Reason: "test"}})
+	if plan := witness.Decide(witness.View{State: f.s, Now: f.s.Now}); plan != nil {
+		f.apply(witness.PlanCmd{Plan: *plan})
+	}
+}
+
+func (f *fleet) view(t testing.TB, b *Builder) *dnsfailover.View {
+	v, err := b.View(f.s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+// A witness that has followed the log, skipping states, has the zone of one that has just started.
+func TestFollowingEqualsBuilding(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	pick := func(of ...string) string { return of[rnd.IntN(len(of))] }
+	f, b, fenced := newFleet(t, 3), new(Builder), 0
+	for step := range 1500 {
+		switch c, m := rnd.IntN(3), rnd.IntN(3); rnd.IntN(12) {
+		case 0, 1:
+			f.put(c, "leader", pick("pg0", "pg1", "pg2", ""))
+		case 2:
+			f.put(c, "config", pick(`{}`, `{"pause":true}`, `{"standby_cluster":{"host":"192.0.2.1"}}`))
+		case 3:
+			f.fence(c, m)
+		case 4:
+			f.apply(witness.PoolOrder{Pool: "web", Target: pick("a", "b"), State: pick(witness.ForceDown, witness.ForceUp), By: "anna", Reason: "test"})
+			for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
+				f.apply(verdict)
+			}
+		case 5:
+			if step%10 == 0 {
+				f.apply(witness.Configure{Config: fleetConfig(3 + m)})
+			}
+		default:
+			f.put(c, fmt.Sprint("members/pg", m), fmt.Sprintf(`{"role":%q,"state":%q,%s}`, pick("primary", "replica"), pick("running", "stopped"),
+				pick(`"timeline":1`, `"api_url":1`, `"replication_state":1`, `"tags":{"noloadbalance":true}`, `"conn_url":"postgres://h:6432"`)))
+		}
+		if rnd.IntN(3) > 0 {
+			continue
+		}
+		var got, want strings.Builder
+		_, _ = f.view(t, b).WriteZone(&got, "db.test"), f.view(t, new(Builder)).WriteZone(&want, "db.test")
+		if got.Len() == 0 || got.String() != want.String() {
+			t.Fatalf("step %d:\n%s\nwant\n%s", step, &got, &want)
+		}
+		for _, addr := range f.s.OffAddresses() {
+			if fenced++; strings.Contains(got.String(), addr.String()+"\n") {
+				t.Fatalf("step %d: %s is off:\n%s", step, addr, &got)
+			}
+		}
+	}
+	if fenced < 100 {
+		t.Errorf("hosts were off %d times only", fenced)
+	}
+}
+
+// Allocations stand for work: a failover takes as many among 300 clusters as among 10, though all have renewed their keys.
+func TestViewCostsWhatChanged(t *testing.T) {
+	cost := func(n int) float64 {
+		f, b := newFleet(t, n), new(Builder)
+		before := *f
+		for i := range n {
+			f.put(i, "members/pg2", `{"role":"replica","state":"running","xlog_location":7}`)
+		}
+		f.fence(5, 0)
+		f.put(5, "leader", "pg1")
+		return testing.AllocsPerRun(5, func() { before.view(t, b); f.view(t, b) })
+	}
+	if few, many := cost(10), cost(300); many > 1.3*few {
+		t.Errorf("%.0f allocations among 10 clusters, %.0f among 300", few, many)
+	}
+}

@@ -1,0 +1,92 @@
+package view
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"quorate/witness"
+)
+
+// The clients of a site are sent to the targets there; when those are down, or the site has none, to others of its
+// jurisdiction, and then to any.
+func TestClientsOfASite(t *testing.T) {
+	cfg := config("")
+	cfg.Sites = []witness.Site{
+		{Name: "paris", Jurisdiction: "EU", Networks: []string{"10.1.0.0/16", "2001:db8:1::/48"}},
+		{Name: "rome", Jurisdiction: "EU", Networks: []string{"10.2.0.0/16"}},
+		{Name: "boston", Jurisdiction: "US", Networks: []string{"10.3.0.0/16"}},
+		{Name: "branch", Jurisdiction: "EU", Networks: []string{"10.4.0.0/16"}},
+		{Name: "moon", Networks: []string{"10.5.0.0/16"}},
+		{Name: "mars"},
+	}
+	pool := witness.PoolSpec{Name: "web", Zone: "db.test", Choice: witness.ChoiceNetwork, Check: witness.CheckSpec{Kind: witness.CheckNone}}
+	for i, site := range []string{"paris", "rome", "boston", "mars"} {
+		name := site[:1]
+		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: name, Site: site, Addresses: []string{"192.0.2." + string(rune('1'+i))}})
+		pool.Targets = append(pool.Targets, witness.TargetSpec{Name: name, Host: name})
+	}
+	cfg.Pools = []witness.PoolSpec{pool}
+	if got := witness.Needs(witness.Configure{Config: witness.Config{Sites: cfg.Sites}}); got != 2 {
+		t.Errorf("level %d", got)
+	}
+	s := witness.New()
+	apply := func(c witness.Command) {
+		t.Helper()
+		var res witness.Result
+		if s, res, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: c}); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+	}
+	apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	apply(witness.Configure{Config: cfg})
+	for _, step := range []struct {
+		down string // from here on
+		want map[string]string
+	}{
+		{"", map[string]string{"10.1.0.9": "1", "2001:db8:1::9": "1", "10.2.0.9": "2", "10.3.0.9": "3", "10.4.0.9": "12", "10.5.0.9": "4", "10.9.0.9": "4"}},
+		{"p", map[string]string{"10.1.0.9": "2", "10.2.0.9": "2", "10.3.0.9": "3", "10.4.0.9": "2"}},
+		{"b", map[string]string{"10.1.0.9": "2", "10.3.0.9": "4"}},
+		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
+	} {
+		if step.down != "" {
+			apply(witness.PoolOrder{Pool: "web", Target: step.down, State: witness.ForceDown, By: "anna", Reason: "test"})
+		}
+		for _, verdict := range witness.DecidePools(witness.View{State: s}) {
+			apply(verdict)
+		}
+		v, err := new(Builder).View(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for client, want := range step.want {
+			trace, err := v.Trace("web.db.test", "A", 0, netip.MustParseAddr(client))
+			if err != nil {
+				t.Fatal(err)
+			}
+			got := ""
+			for _, answer := range trace.Answer {
+				got += answer[strings.LastIndex(answer, ".")+1:]
+			}
+			if got != want {
+				t.Errorf("%q is down: %s gets %s, want %s", step.down, client, got, want)
+			}
+		}
+	}
+}
+
+func TestNetworksOfSitesAreChecked(t *testing.T) {
+	cfg := config("")
+	cfg.Hosts[0].Site = "paris"
+	cfg.Pools = []witness.PoolSpec{{Name: "web", Zone: "db.test", Choice: witness.ChoiceNetwork, Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{{Name: "a", Host: "db1"}}}}
+	for network, want := range map[string]string{"": "belong together", "10.1.0.0": "is not a network", "10.1.0.0/16": ""} {
+		cfg.Sites = []witness.Site{{Name: "paris"}}
+		if network != "" {
+			cfg.Sites[0].Networks = []string{network}
+		}
+		faults := cfg.Validate(nil)
+		if want == "" && len(faults) > 0 || want != "" && (len(faults) != 1 || !strings.Contains(faults[0].Msg, want)) {
+			t.Errorf("%q: %v, want %q", network, faults, want)
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/kv"
+)
+
+// land is a Patroni cluster whose keys a test writes.
+type land struct {
+	t *testing.T
+	s *witness.State
+}
+
+func newLand(t *testing.T, fencing string) *land {
+	l := &land{t, witness.New()}
+	cfg := config("")
+	cfg.Devices = []witness.Device{{Name: "bmc", Driver: "simulated"}}
+	cfg.Hosts = nil
+	c := &cfg.Clusters[0]
+	c.Fencing, c.Members = fencing, nil
+	for i := 1; i <= 3; i++ {
+		host := fmt.Sprintf("db%d", i)
+		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{fmt.Sprintf("10.0.1.%d", i)}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}})
+		c.Members = append(c.Members, witness.MemberSpec{Name: fmt.Sprintf("pg%d", i), Host: host})
+	}
+	l.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	l.apply(witness.Configure{Config: cfg, By: "anna"})
+	for id := range int64(3) {
+		l.apply(witness.LeaseGrant{ID: id + 1, TTL: 30})
+	}
+	l.member(1, "primary", "")
+	l.put("leader", "pg1", 1)
+	l.member(2, "replica", "")
+	l.member(3, "replica", "")
+	return l
+}
+
+func (l *land) apply(cmd witness.Command) {
+	l.t.Helper()
+	next, res, _ := l.s.Apply(witness.Entry{Index: l.s.Index + 1, Term: 1, Cmd: cmd})
+	if res.Err != nil {
+		l.t.Fatal(res.Err)
+	}
+	l.s = next
+}
+
+func (l *land) put(key, value string, lease int64) {
+	l.t.Helper()
+	l.apply(witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})})
+}
+
+func (l *land) member(n int64, role, tags string) {
+	l.t.Helper()
+	l.put(fmt.Sprintf("members/pg%d", n), fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n)
+}
+
+// names returns who is named as primary, and as replicas.
+func (l *land) names() string {
+	l.t.Helper()
+	v := clusterView(l.s, l.s.Cluster("demo"))
+	primary, replicas := "-", []string(nil)
+	if v.Primary != nil {
+		primary = v.Primary.Name
+	}
+	for i := range v.Replicas {
+		replicas = append(replicas, v.Replicas[i].Name)
+	}
+	slices.Sort(replicas)
+	return primary + "; " + strings.Join(replicas, " ")
+}
+
+// TestNamesAnswerAsPatroni: names lead where Patroni's own health checks would let a load
+// balancer, and each change of that gets a new serial.
+func TestNamesAnswerAsPatroni(t *testing.T) {
+	l := newLand(t, witness.FencingRequired)
+	step := func(what, want string, do func()) {
+		t.Helper()
+		before, index := l.names(), l.s.DNSIndex
+		do()
+		if got := l.names(); got != want {
+			t.Errorf("%s: %s, want %s", what, got, want)
+		} else if got != before && l.s.DNSIndex == index {
+			t.Errorf("%s: the answers changed, and the serial did not", what)
+		}
+	}
+	step("all is well", "pg1; pg2 pg3", func() {})
+	step("a member that may never lead is read from", "pg1; pg2 pg3", func() { l.member(2, "replica", `"nofailover":true`) })
+	step("one is taken out of load balancing", "pg1; pg3", func() { l.member(2, "replica", `"noloadbalance":true`) })
+	step("and back", "pg1; pg2 pg3", func() { l.member(2, "replica", "") })
+	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() { l.put("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0) })
+	step("it is one of its own again", "pg1; pg2 pg3", func() { l.put("config", `{}`, 0) })
+	step("a lost primary", "-; pg2 pg3", func() { l.apply(witness.LeaseRevoke{ID: 1}) })
+}
+
+// TestPauseKeepsTheName: in Patroni's maintenance mode a leader runs on without a lease, and
+// nobody else can get its key.
+func TestPauseKeepsTheName(t *testing.T) {
+	for _, fencing := range []string{witness.FencingRequired, witness.FencingNone} {
+		l := newLand(t, fencing)
+		l.put("config", `{"pause":true}`, 0)
+		l.apply(witness.LeaseRevoke{ID: 1})
+		if got := l.names(); got != "pg1; pg2 pg3" {
+			t.Errorf("fencing %s: in pause: %s", fencing, got)
+		}
+		index := l.s.DNSIndex
+		l.put("config", `{"pause":false}`, 0)
+		if got := l.names(); got != "-; pg2 pg3" || l.s.DNSIndex == index {
+			t.Errorf("fencing %s: after the pause: %s", fencing, got)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package view
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+
+	"quorate/dnsfailover"
+	"quorate/witness"
+)
+
+// poolView shows the targets that the witnesses agreed on. off are the addresses of hosts that are off.
+func poolView(s *witness.State, p *witness.Pool, off []netip.Addr) dnsfailover.PoolView {
+	view := poolSpec(s.Config, p.Spec, func(host string) bool { return s.Host(host).Fenced })
+	for i := range view.All { // its data may name that host
+		t := &view.All[i]
+		on := func(a netip.Addr) bool { return !slices.Contains(off, a.Unmap()) }
+		t.Fenced = t.Fenced || len(t.Addrs) > 0 && !slices.ContainsFunc(t.Addrs, on)
+	}
+	pick := func(names []string) (out []dnsfailover.PoolTarget) {
+		for _, t := range view.All {
+			if slices.Contains(names, t.Name) {
+				out = append(out, t)
+			}
+		}
+		return out
+	}
+	view.Index, view.Targets, view.Last = p.Index, pick(p.Chosen), pick(p.Last)
+	if p.Spec.Choice == witness.ChoiceNetwork {
+		nearBy(s.Config, p.Spec, view.Targets)
+	}
+	if p.Low {
+		view.Policy.TTL = lowTTL(&p.Spec.Answers, s.Config, p.Spec.Zone)
+	}
+	return view
+}
+
+// poolSpec is a pool as it is declared.
+func poolSpec(cfg *witness.Config, spec *witness.PoolSpec, fenced func(host string) bool) dnsfailover.PoolView {
+	view := dnsfailover.PoolView{Name: spec.Name, Zone: spec.Zone, Record: cmp.Or(spec.Record, spec.Name), Policy: policy(&spec.Answers)}
+	switch spec.Choice {
+	case witness.ChoiceWeighted:
+		view.Choice = dnsfailover.ChoiceWeighted
+	case witness.ChoiceNetwork:
+		view.Choice = dnsfailover.ChoiceNetwork
+	}
+	for i := range spec.Targets {
+		t := &spec.Targets[i]
+		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Data: t.Data, Fenced: t.Host != "" && fenced(t.Host)}
+		addresses := t.Addresses
+		if h := cfg.Host(t.Host); h != nil && len(addresses) == 0 {
+			addresses = h.Addresses
+		}
+		out.Addrs = addrs(addresses)
+		out.Networks = prefixes(t.Networks)
+		view.All = append(view.All, out)
+	}
+	return view
+}
+
+func addrs(texts []string) (out []netip.Addr) {
+	for _, text := range texts {
+		if addr, err := netip.ParseAddr(text); err == nil {
+			out = append(out, addr)
+		}
+	}
+	return out
+}
+
+// policy is what a declared policy says for good days.
+func policy(p *witness.AnswerPolicy) dnsfailover.RolePolicy {
+	return dnsfailover.RolePolicy{
+		TTL: p.TTL, WhenEmpty: dnsfailover.Policy(p.WhenEmpty), WhenStale: dnsfailover.Policy(p.WhenStale),
+		MaxStale: time.Duration(p.MaxStale), Fallback: addrs(p.Fixed),
+	}
+}
+
+// lowTTL is the TTL for bad days: short, unless the policy says something else.
+func lowTTL(p *witness.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
+	ttl := p.TTL
+	if z := Declared(cfg, zone); z != nil {
+		ttl = cmp.Or(ttl, z.TTL)
+	}
+	return cmp.Or(p.DegradedTTL, min(cmp.Or(ttl, dnsfailover.DefaultTTL), dnsfailover.DefaultTTL))
+}
+
+// rolePolicy is the policy of the names of a role: its own, or else that of the cluster.
+func rolePolicy(s *witness.State, c *witness.Cluster, own *witness.AnswerPolicy, empty string) dnsfailover.RolePolicy {
+	p := policy(own)
+	p.WhenEmpty = cmp.Or(p.WhenEmpty, dnsfailover.Policy(empty))
+	p.MaxStale = cmp.Or(p.MaxStale, time.Duration(c.Spec.MaxStale))
+	if c.Prepared != nil || own.TTL+own.DegradedTTL > 0 && c.Degraded() {
+		p.TTL = lowTTL(own, s.Config, c.Spec.Zone)
+	}
+	return p
+}

@@ -1,0 +1,172 @@
+package view
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"quorate/dnsfailover"
+	"quorate/witness"
+)
+
+// Builder makes views, and makes each of the one before and what has changed since. Its states
+// are those of one log. The zero value is ready.
+type Builder struct {
+	Keys map[string][]dnsfailover.SigningKey // by zone; the same on all witnesses
+	// Catalog is the name of a zone that lists all others for secondaries; "" = none.
+	Catalog string
+	// Open returns the keys that the state has for a zone; nil knows of none.
+	Open func(s *witness.State, zone string) ([]dnsfailover.SigningKey, error)
+
+	mu    sync.Mutex
+	texts map[string]text // by zone
+	last  *follower
+}
+
+// ErrKey says that a key cannot be opened: the view is worth another try with other data keys.
+var ErrKey = errors.New("its keys cannot be opened yet")
+
+// View translates a state into what is answered for it. The error joins what is not
+// served as declared; the view is never nil.
+func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var zones []dnsfailover.ZoneSpec
+	var fault error
+	for i := range s.Config.Zones {
+		z := spec(&s.Config.Zones[i])
+		z.Serial, z.SignedAt = s.Serial(), time.UnixMilli(s.DNSWall)
+		z.Keys, z.Records = b.Keys[absolute(z.Name)], b.read(s, &s.Config.Zones[i])
+		if b.Open != nil {
+			keys, err := b.Open(s, absolute(z.Name))
+			if err != nil {
+				fault = errors.Join(fault, fmt.Errorf("zone %s is not served: %w: %w", z.Name, ErrKey, err))
+			}
+			z.Keys = append(slices.Clip(z.Keys), keys...)
+		}
+		zones = append(zones, z)
+	}
+	if b.Catalog != "" && len(zones) > 0 {
+		zones = append(zones, dnsfailover.CatalogZone(b.Catalog, s.CatalogSerial(), zones))
+	}
+	if b.last == nil || !b.last.follow(s) {
+		b.last = newFollower(s, zones)
+	}
+	view, err := b.last.editor.View(s.DNSIndex, zones, b.last.views, b.last.off)
+	return view, errors.Join(fault, err)
+}
+
+// text is what the static records of a zone were read from.
+type text struct {
+	declared, written string
+	records           []dnsfailover.RRset
+}
+
+// read returns the static records of a zone. It reads them when they have changed.
+func (b *Builder) read(s *witness.State, z *witness.ZoneSpec) []dnsfailover.RRset {
+	name, written := absolute(z.Name), s.Written(z.Name)
+	if t, ok := b.texts[name]; ok && t.declared == z.Records && t.written == written {
+		return t.records
+	}
+	// Faults were refused before it was applied. What a later configuration has no room
+	// for beside its own records is left out.
+	records, faults := dnsfailover.ParseRecords(spec(z), together(z, written))
+	if len(faults) > 0 {
+		declared, left := apart(z, written)
+		records, faults = dnsfailover.ParseRecords(spec(z), together(z, dnsfailover.FormatRecords(name, left)))
+		if len(faults) > 0 {
+			records = declared
+		}
+	}
+	if b.texts == nil {
+		b.texts = map[string]text{}
+	}
+	b.texts[name] = text{z.Records, written, records}
+	return records
+}
+
+// spec is a declared zone without its records. A name server may be declared once for
+// each of its addresses.
+func spec(z *witness.ZoneSpec) dnsfailover.ZoneSpec {
+	out := dnsfailover.ZoneSpec{Name: z.Name, Admin: z.Admin, TTL: z.TTL, NegativeTTL: z.NegativeTTL}
+	for _, ns := range z.NS {
+		addr, err := netip.ParseAddr(ns.Address)
+		if err != nil {
+			continue
+		}
+		same := func(o dnsfailover.NameServer) bool { return strings.EqualFold(o.Name, ns.Name) }
+		if i := slices.IndexFunc(out.NS, same); i >= 0 {
+			out.NS[i].Addrs = append(out.NS[i].Addrs, addr)
+		} else {
+			out.NS = append(out.NS, dnsfailover.NameServer{Name: ns.Name, Addrs: []netip.Addr{addr}})
+		}
+	}
+	return out
+}
+
+// absolute returns the name of a zone as it is compared.
+func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zone, ".")) + "." }
+
+func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
+	view := dnsfailover.ClusterView{
+		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: c.Quorum != nil,
+		First:         s.Level < 2, // witnesses of version 0.1.0 may answer beside this one: equal serials are equal answers
+		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
+		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
+	}
+	writes, reads := s.Writes(c), s.Reads(c)
+	if s.Level >= 2 && view.PrimaryPolicy.WhenEmpty == "" {
+		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/followers.md has what each answer costs
+	}
+	for _, m := range c.Spec.Members {
+		t := target(s, c, m)
+		view.Members = append(view.Members, t)
+		if q := c.Quorum; q != nil { // the nodes of the partition that has the vote
+			if slices.Contains(q.Partition, m.Node) && !c.Moving() {
+				view.Primaries = append(view.Primaries, t)
+			}
+			continue
+		}
+		switch {
+		case m.Name == writes:
+			view.Primary = &t
+		case (m.Name == c.Holder || m.Name == c.Last && c.Holder == "") && !s.Standby(c):
+			view.LastPrimary = &t
+		case reads(m.Name):
+			view.Replicas = append(view.Replicas, t)
+		}
+	}
+	return view
+}
+
+// target gives a member its addresses: those declared for its host, or what
+// the member itself reports.
+func target(s *witness.State, c *witness.Cluster, m witness.MemberSpec) dnsfailover.Target {
+	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.Data}
+	if h := s.HostSpec(m.Host); h != nil {
+		for _, a := range h.Addresses {
+			if addr, err := netip.ParseAddr(a); err == nil {
+				t.Addrs = append(t.Addrs, addr)
+			}
+		}
+	}
+	if reported := c.MemberNamed(m.Name); reported != nil && t.Port == 0 {
+		if u, err := url.Parse(reported.ConnURL); err == nil {
+			t.Port = portOf(u)
+		}
+	}
+	return t
+}
+
+func portOf(u *url.URL) uint16 {
+	var port uint16
+	for _, r := range u.Port() {
+		port = port*10 + uint16(r-'0')
+	}
+	return port
+}

@@ -1,0 +1,46 @@
+package view
+
+import (
+	"slices"
+	"strings"
+
+	"quorate/dnsfailover"
+	"quorate/witness"
+)
+
+// Why returns the decision behind the records that follow a cluster or a pool, and the log
+// index of its entry; 0 if that is no longer kept.
+func Why(s *witness.State, name, role string) (why string, entry uint64) {
+	if role == "pool" {
+		if p := s.Pool(name); p != nil {
+			return p.Why, p.Index
+		}
+		return "", 0
+	}
+	turns := []string{"granted", "reinstated", "released", "lease-dead"}
+	for _, ev := range s.Events(0) {
+		if ev.Cluster == name && slices.Contains(turns, ev.Kind) {
+			why, entry = ev.Text, ev.Index
+		}
+	}
+	return why, entry
+}
+
+// How says where the records of a step come from: static ones may be declared, or written by
+// programs, which nobody would find in the configuration.
+func How(s *witness.State, st *dnsfailover.TraceStep) string {
+	if st.Static == nil || s.Written(st.Zone) == "" {
+		return st.How
+	}
+	written, _ := dnsfailover.ParseRecords(dnsfailover.ZoneSpec{Name: st.Zone}, s.Written(st.Zone))
+	i := slices.IndexFunc(written, func(rs dnsfailover.RRset) bool {
+		return rs.Type == st.Static.Type && absolute(rs.Name) == absolute(st.Static.Name)
+	})
+	switch {
+	case i < 0:
+		return st.How
+	case len(written[i].Values) < len(st.Static.Values):
+		return st.How + ", and what a program has added by an update: `witnessctl events` has its key"
+	}
+	return strings.Replace(st.How, "a static record of the configuration", "written by a program, by an update: `witnessctl events` has its key", 1)
+}
