@@ -34,7 +34,7 @@ const (
 
 // autoboot starts partition 2, and once partition 3 if Linux asks for it:
 // https://www.raspberrypi.com/documentation/computers/config_txt.html#autoboot-txt
-// cmd/witness-init exchanges the numbers.
+// image/pid1 exchanges the numbers.
 const autoboot = "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n"
 
 // piConfig is read by the firmware: lines of 98 characters at most. The watchdog runs

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/cmd/appliance"
 	"quorate/image"
+	"quorate/image/appliance"
 	"quorate/image/secureboot"
 	"quorate/image/update"
 )

@@ -6,8 +6,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/cmd/appliance"
 	"quorate/hw"
+	"quorate/image/appliance"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/cmd/appliance"
-	"quorate/cmd/setup"
 	"quorate/cmd/witnessctl/cli"
+	"quorate/image/appliance"
+	"quorate/image/setup"
 )
 
 // setupCommand serves the set-up page of an appliance. Its first process is small and

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/appliance"
 	"quorate/cmd/witnessctl/cli"
+	"quorate/image/appliance"
 )
 
 // restoreHereCommand is `restore` for a machine that has no configuration yet.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/cmd/appliance"
 	"quorate/cmd/witnessctl/cli"
+	"quorate/image/appliance"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/backup"

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/cmd/appliance"
 	"quorate/hw"
+	"quorate/image/appliance"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )

@@ -58,6 +58,9 @@ var uses = map[string][]string{
 	"dnsfailover":     {"witness/lobby", "dnsfailover"},
 	"hw":              nil,
 	"image":           {"image"},
+	"image/appliance": {"witness/member/pki"},
+	"image/setup":     {"image/appliance", "witness/member/pki", "witness/escape"},
+	"image/pid1":      {"image", "hw", "witness/member/pki", "witness/escape"},
 	"cmd":             {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
 	"test":            {"witness", "fencing", "dnsfailover", "test", "cmd"},
 }

@@ -11,7 +11,7 @@ import (
 // A log, a CSV file or markup that is made in another way would let foreign text past package escape.
 func TestTextHasOneWayOut(t *testing.T) {
 	past := regexp.MustCompile(`slog\.New(Text|JSON)Handler|"encoding/csv"|(inner|outer|Adjacent)HTML|document\.write`)
-	for _, file := range append(goFiles(t), "cmd/setup/page.html") {
+	for _, file := range append(goFiles(t), "image/setup/page.html") {
 		if strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "test/") || strings.HasPrefix(file, "witness/escape/") {
 			continue
 		}

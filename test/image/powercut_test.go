@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"quorate/image"
-	"quorate/image/mend"
+	"quorate/image/fatrepair"
 )
 
 var (
@@ -253,7 +253,7 @@ func (f *film) everyWrite(t *testing.T) {
 		}
 		d := &draft{disk: boot}
 		defer d.undo()
-		freed, err := mend.FAT(d, "NEW     TMP")
+		freed, err := fatrepair.Repair(d, "NEW     TMP")
 		if most = max(most, freed); err != nil {
 			t.Fatalf("%s, mended: %v", what, err)
 		}

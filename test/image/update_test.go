@@ -162,13 +162,13 @@ func TestUpdateThatHangs(t *testing.T) {
 		a.Programs = append(append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: public}), more...)
 		return a
 	}
-	saboteur := sabotaged(t).Programs[0].Data
+	injector := withInjector(t).Programs[0].Data
 	stuck := version("v9.2.0", image.File{Path: "/etc/hangs", Mode: 0o644})
 	stuck.Programs = append(stuck.Programs, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: stuck.Programs[0].Data})
-	stuck.Programs[0].Data = saboteur
+	stuck.Programs[0].Data = injector
 	deaf := version("v9.3.0")
 	deaf.Programs[0].Data = impatient(t, "v9.3.0")
-	deaf.Programs[1].Data = saboteur // runs, and answers nobody
+	deaf.Programs[1].Data = injector // runs, and answers nobody
 
 	files, client := owned(t, "w1", slirp)
 	disk, _ := flash(t, version("v9.1.0"), files...)
@@ -178,7 +178,7 @@ func TestUpdateThatHangs(t *testing.T) {
 	for _, tt := range []struct {
 		file, sign string
 	}{
-		{updateOf(t, stuck, key), "saboteur: hang: <nil>"},
+		{updateOf(t, stuck, key), "faultinjector: hang: <nil>"},
 		{updateOf(t, deaf, key), "quorate v9.3.0 starts"},
 	} {
 		if err := lab.Until(t.Context(), time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err }); err != nil {
@@ -204,7 +204,7 @@ func impatient(t *testing.T, version string) []byte {
 	file := filepath.Join(t.TempDir(), "witness-init")
 	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + *arch}, "go", "build", "-tags", "grpcnotrace,appliance", "-trimpath", "-buildvcs=false",
 		"-ldflags", "-s -w -X main.version="+version+" -X main.built="+strconv.FormatInt(time.Now().Unix(), 10),
-		"-overlay", overlay(t, "../../cmd/witness-init/trial.go", "trialTime = 10 * time.Minute", "trialTime = time.Minute", ""), "-o", file, "../../cmd/witness-init")
+		"-overlay", overlay(t, "../../image/pid1/trial.go", "trialTime = 10 * time.Minute", "trialTime = time.Minute", ""), "-o", file, "../../cmd/witness-init")
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

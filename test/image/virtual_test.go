@@ -50,7 +50,7 @@ func TestVirtualMachines(t *testing.T) {
 	// QEMU has none of Hyper-V's devices.
 	files, folder := owned(t, "w1", "10.0.2.11")
 	r.client, r.who = folder, identity(t, folder)
-	disk := convert(besideSaboteur(t, *a), "vhdx", append(files, image.File{Path: "/appliance.yaml", Data: []byte("address: 10.0.2.11/24\n")})...)
+	disk := convert(besideInjector(t, *a), "vhdx", append(files, image.File{Path: "/appliance.yaml", Data: []byte("address: 10.0.2.11/24\n")})...)
 	w1 := r.start(1, disk, append(strings.Fields(scsi+"1"), "-drive", "if=none,id=disk,format=vhdx,file="+disk, "-serial", "unix:"+dir+"/orders,server=on,wait=off")...)
 	w1.says("this witness leads")
 
@@ -91,17 +91,17 @@ func (m *vm) goesOff() {
 	}
 }
 
-// besideSaboteur adds the saboteur, and leaves every other file what it is.
-func besideSaboteur(t *testing.T, a image.Appliance) *image.Appliance {
+// besideInjector adds the fault injector, and leaves every other file what it is.
+func besideInjector(t *testing.T, a image.Appliance) *image.Appliance {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "saboteur")
-	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + *arch}, "go", "build", "-trimpath", "-o", file, "./saboteur")
+	file := filepath.Join(t.TempDir(), "faultinjector")
+	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + *arch}, "go", "build", "-trimpath", "-o", file, "./faultinjector")
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.Options = "rdinit=/saboteur"
-	a.Programs = append(slices.Clone(a.Programs), image.File{Path: "/saboteur", Mode: 0o755, Data: data}, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: a.Programs[0].Data})
+	a.Options = "rdinit=/faultinjector"
+	a.Programs = append(slices.Clone(a.Programs), image.File{Path: "/faultinjector", Mode: 0o755, Data: data}, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: a.Programs[0].Data})
 	return &a
 }
 

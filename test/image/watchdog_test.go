@@ -32,7 +32,7 @@ func TestWatchdog(t *testing.T) {
 		starts   = "quorate v9.1.0 starts"
 		votes    = "this witness leads"
 	)
-	a, without := sabotaged(t), sabotaged(t)
+	a, without := withInjector(t), withInjector(t)
 	without.Options = "module_blacklist=i6300esb,iTCO_wdt,softdog"
 	for _, tc := range []struct {
 		name  string
@@ -108,7 +108,7 @@ func TestWatchdog(t *testing.T) {
 // again, until the watchdog starts the machine.
 const blockedLoop = "the loop of Raft is blocked"
 
-// victim is a machine with a saboteur in it.
+// victim is a machine with a fault injector in it.
 type victim struct {
 	*vm
 	who          *tls.Config
@@ -146,7 +146,7 @@ func (v *victim) get(path string) (answer string) {
 	return answer
 }
 
-// order tells the saboteur what to do.
+// order tells the fault injector what to do.
 func (v *victim) order(what string) {
 	v.t.Helper()
 	c, err := net.Dial("unix", v.orders)
@@ -157,7 +157,7 @@ func (v *victim) order(what string) {
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	v.says("saboteur: " + what + ": <nil>")
+	v.says("faultinjector: " + what + ": <nil>")
 }
 
 // freezeDisk lets the disk answer nothing until the machine is reset, as a card does
@@ -233,28 +233,28 @@ func (v *victim) endedBy(t *testing.T, want string) {
 }
 
 // blockable goes into the witness of this test alone: it stands still in the middle of
-// Raft's loop as soon as the saboteur wants it.
+// Raft's loop as soon as the fault injector wants it.
 const blockable = `package node
 
 import "os"
 
-func sabotage() {
+func injectFault() {
 	if _, err := os.Stat("/run/blocked"); err == nil {
 		select {}
 	}
 }
 `
 
-// sabotaged is an appliance with a saboteur, and a witness that lets itself be blocked.
-func sabotaged(t *testing.T) *image.Appliance {
+// withInjector is an appliance with a fault injector, and a witness that lets itself be blocked.
+func withInjector(t *testing.T) *image.Appliance {
 	t.Helper()
 	a := appliance(t, "v9.1.0")
-	dir := filepath.Join(bin, *arch, "sabotaged")
+	dir := filepath.Join(bin, *arch, "withInjector")
 	if _, err := os.Stat(dir); err != nil {
 		const place = "func (l *watchedLog) StoreLogs(es []*raft.Log) error {\n"
-		change := overlay(t, "../../witness/raft/store.go", place, place+"\tsabotage()\n", blockable)
+		change := overlay(t, "../../witness/raft/store.go", place, place+"\tinjectFault()\n", blockable)
 		env := []string{"CGO_ENABLED=0", "GOARCH=" + *arch}
-		command(t, env, "go", "build", "-ldflags", "-s -w", "-o", dir+"/", "./saboteur")
+		command(t, env, "go", "build", "-ldflags", "-s -w", "-o", dir+"/", "./faultinjector")
 		command(t, env, "go", "build", "-tags", "grpcnotrace", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version=v9.1.0", "-overlay", change, "-o", dir+"/", "../../cmd/witnessd")
 	}
 	read := func(name string) []byte {
@@ -265,7 +265,7 @@ func sabotaged(t *testing.T) *image.Appliance {
 		return data
 	}
 	a.Programs = append(a.Programs, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: a.Programs[0].Data})
-	a.Programs[0].Data, a.Programs[1].Data = read("saboteur"), read("witnessd")
+	a.Programs[0].Data, a.Programs[1].Data = read("faultinjector"), read("witnessd")
 	return a
 }
 

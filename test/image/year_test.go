@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	settings "quorate/cmd/appliance"
 	"quorate/image"
+	settings "quorate/image/appliance"
 	"quorate/test/lab"
 	"quorate/test/ports"
 )

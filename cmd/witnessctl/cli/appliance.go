@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/appliance"
 	"quorate/hw"
+	"quorate/image/appliance"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )

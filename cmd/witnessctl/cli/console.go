@@ -20,7 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/appliance"
+	"quorate/image/appliance"
 	"quorate/witness/escape"
 )
 

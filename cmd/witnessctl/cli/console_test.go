@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/cmd/appliance"
+	"quorate/image/appliance"
 	"quorate/test/ports"
 )
 

@@ -11,7 +11,7 @@ import (
 // TestCommandsOfAnAppliance: what the first process calls has to be in the image, which
 // has a few commands only.
 func TestCommandsOfAnAppliance(t *testing.T) {
-	files, err := filepath.Glob("../../witness-init/*.go")
+	files, err := filepath.Glob("../../../image/pid1/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,152 @@
+//go:build linux
+
+package pid1
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"quorate/hw"
+)
+
+const (
+	cardEvery  = time.Second
+	cardTime   = time.Minute      // for a card to come back by itself
+	cutOffTime = 15 * time.Second // longer than an election; and between two looks
+	mostAsked  = 16               // neighbours, by a witness that is cut off
+)
+
+var errNoCard = errors.New("the network card is gone, and a new start may bring it back")
+
+// attend brings the network up, and again whenever cables or cards change; each time it calls up.
+// It returns when ctx ends, a new machine gives its fixed address up (*conflict), or with errNoCard.
+func (s *settings) attend(ctx context.Context, d *drivers, cutOff func() bool, up func(netip.Addr)) error {
+	for {
+		round, end := context.WithCancelCause(ctx)
+		address, err := s.network(round, d)
+		if err == nil {
+			now := s.uplink.Load()
+			for _, p := range now.Address {
+				if n, err := listenToNeighbours(now.link, p.Addr()); err != nil {
+					say("nobody listens for a double of %s: %v", p.Addr(), err)
+				} else {
+					s.work.Go(func() { end(s.defend(round, n, p)) })
+				}
+			}
+			up(address)
+			end(s.watch(round, cutOff))
+		}
+		end(err)
+		s.work.Wait()
+		if err != nil || ctx.Err() != nil {
+			return context.Cause(round)
+		}
+		say("%v: the network is set up again", context.Cause(round))
+		if err := clearNetwork(); err != nil {
+			say("network: %v", err)
+		}
+		pause(ctx, cardEvery)
+	}
+}
+
+// watch returns why the network has to be set up again, or when ctx ends.
+func (s *settings) watch(ctx context.Context, cutOff func() bool) error {
+	defer resolve("cut off")
+	for first, alone := s.uplink.Load(), time.Duration(0); pause(ctx, cardEvery); {
+		now := s.uplink.Load()
+		if !slices.Equal(first.Address, now.Address) {
+			return fmt.Errorf("DHCP has replaced %s", first.Address[0])
+		}
+		cards, err := wired()
+		if err != nil {
+			continue // no sign of anything
+		}
+		link, err := netlink.LinkByIndex(now.link.Attrs().Index)
+		if errors.As(err, new(netlink.LinkNotFoundError)) { // one on USB comes back as another
+			return fmt.Errorf("%s is gone", now.link.Attrs().Name)
+		} else if err != nil {
+			continue
+		}
+		var spare []netlink.Link
+		if len(s.Bond) > 0 {
+			_, _ = s.bond(cards) // takes back who has returned
+		} else if s.Interface == "" {
+			spare = slices.DeleteFunc(cards, func(l netlink.Link) bool {
+				a := l.Attrs()
+				return a.OperState != netlink.OperUp || a.Index == link.Attrs().Index || s.VLAN != 0 && a.Index == link.Attrs().ParentIndex
+			})
+		}
+		if !cabled(link) && len(spare) > 0 {
+			return fmt.Errorf("%s has no cable, and %s has one", link.Attrs().Name, spare[0].Attrs().Name)
+		}
+		if alone += cardEvery; !cutOff() {
+			alone = 0
+			resolve("cut off")
+		} else if alone%cutOffTime == 0 {
+			if err := s.investigate(ctx, link, spare); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func cabled(l netlink.Link) bool {
+	return l.Attrs().OperState == netlink.OperUp || l.Attrs().OperState == netlink.OperUnknown
+}
+
+// investigate finds out why the witness hears no majority. It takes nothing away that works: the
+// others may be off, and this one the last that answers for names.
+func (s *settings) investigate(ctx context.Context, link netlink.Link, spare []netlink.Link) error {
+	s.renewNow.Store(true) // DHCP may know of another gateway
+	now, name := s.uplink.Load(), link.Attrs().Name
+	own := now.Address[0].Addr()
+	gateways := slices.DeleteFunc(slices.Clone(now.Gateway), func(g netip.Addr) bool { return g.Is4() != own.Is4() })
+	near := slices.Clone(gateways)
+	sought, _ := netlink.NeighList(link.Attrs().Index, netlink.FAMILY_ALL) // also those that did not answer the kernel
+	for _, n := range sought {
+		if a, _ := netip.AddrFromSlice(n.IP); a.Unmap().Is4() == own.Is4() && n.State != netlink.NUD_NOARP && len(near) < mostAsked {
+			near = append(near, a.Unmap())
+		}
+	}
+	found, do := "its own network works", "look at the other witnesses, and at the routers and firewalls in between"
+	switch {
+	case !cabled(link):
+		found, do = name+" has no cable", "look at cable and switch"
+	case len(near) == 0:
+		found, do = "it has no gateway, and nobody in its own network talks to it", "if the others are elsewhere, name its `gateway` in appliance.yaml"
+	case answers(ctx, link, own, near...) != nil:
+		for _, other := range spare {
+			if s.answersOn(ctx, other, own, near) {
+				s.port = other.Attrs().Name
+				return fmt.Errorf("nobody answers on %s, but somebody on %s", name, s.port)
+			}
+		}
+		found, do = name+" has a cable, but nobody answers there", "look at the port of the switch, and its VLAN"
+	case len(gateways) > 0 && answers(ctx, link, own, gateways...) != nil:
+		found, do = fmt.Sprintf("its gateway %s does not answer", gateways[0]), "if there is a new one, name it in appliance.yaml"
+	}
+	if ctx.Err() == nil {
+		report("cut off", hw.Trouble{Text: "it hears no majority of the witnesses; " + found, Do: do})
+	}
+	return nil
+}
+
+// answersOn says whether the network of the machine is at a card that it does not use.
+func (s *settings) answersOn(ctx context.Context, card netlink.Link, own netip.Addr, near []netip.Addr) bool {
+	if s.VLAN != 0 {
+		tagged, err := tag(card, "trial", s.VLAN)
+		if err != nil {
+			return false
+		}
+		defer netlink.LinkDel(tagged)
+		card = tagged
+	}
+	return answers(ctx, card, own, near...) == nil
+}

@@ -1,0 +1,67 @@
+//go:build linux
+
+package pid1
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/insomniacslk/dhcp/dhcpv4"
+
+	"quorate/witness/member/pki"
+)
+
+// TestLeaseIsRemembered: what a server says at each renewal is not written again.
+func TestLeaseIsRemembered(t *testing.T) {
+	ack, err := dhcpv4.New(
+		dhcpv4.WithYourIP(net.IPv4(10, 0, 2, 15)), dhcpv4.WithNetmask(net.CIDRMask(24, 32)), dhcpv4.WithLeaseTime(3600),
+		dhcpv4.WithRouter(net.IPv4(10, 0, 2, 1), net.IPv4(10, 0, 2, 2)), dhcpv4.WithDNS(net.IPv4(10, 0, 2, 3)),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ack.UpdateOption(dhcpv4.OptSubnetMask(net.IPv4Mask(255, 0, 255, 0)))
+	if g := given(ack); len(g.Address) > 0 {
+		t.Errorf("the whole internet is in the network of %s", g.Address)
+	}
+	ack.UpdateOption(dhcpv4.OptSubnetMask(net.CIDRMask(24, 32)))
+	file, long := filepath.Join(t.TempDir(), "lease"), time.Unix(1e9, 0)
+	if err := errors.Join(save(file, given(ack)), os.Chtimes(file, long, long), save(file, given(ack))); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(file); err != nil || !info.ModTime().Equal(long) {
+		t.Errorf("the same is written again: %v", err)
+	}
+	got, err := remembered(file, netip.MustParseAddr("10.0.2.15"))
+	if err != nil || got.Address[0].String() != "10.0.2.15/24" || len(got.Gateway) != 1 || got.Gateway[0].String() != "10.0.2.1" || got.DNS[0].String() != "10.0.2.3" {
+		t.Errorf("%+v, %v", got, err)
+	}
+	if _, err := remembered(file, netip.MustParseAddr("10.0.2.16")); err == nil {
+		t.Error("a witness takes an address by which nobody knows it")
+	}
+}
+
+// TestTokenOfIPv4: a new machine whose DHCP server was slow got an IPv6 address for life, with
+// which it could never reach the others.
+func TestTokenOfIPv4(t *testing.T) {
+	for _, c := range []struct {
+		servers []string
+		want    bool
+	}{
+		{[]string{"https://10.0.2.11:7480", "https://10.0.3.11:7480"}, true},
+		{[]string{"https://10.0.2.11:7480", "https://[2001:db8::1]:7480"}, false},
+		{[]string{"https://w1.example.org:7480"}, false},
+	} {
+		if got := onlyIPv4((&pki.Token{Servers: c.servers}).String()); got != c.want {
+			t.Errorf("%v: %v", c.servers, got)
+		}
+	}
+	if onlyIPv4("") {
+		t.Error("no token is one of IPv4")
+	}
+}

@@ -1,0 +1,108 @@
+//go:build integration && linux
+
+package pid1
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+)
+
+// Only root can give files away.
+
+// TestLinksOfTheWitness: a witness that somebody has taken over puts links into its
+// folders, and waits for the first process to write there, or to give it what is there.
+func TestLinksOfTheWitness(t *testing.T) {
+	own, disk := t.TempDir(), filepath.Join(t.TempDir(), "vda")
+	if err := os.WriteFile(disk, []byte("boot loader"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"witnessd.yaml", "witnessd.yaml.tmp", "versions"} {
+		if err := os.Symlink(disk, filepath.Join(own, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if raw, err := readOwn(own, "witnessd.yaml"); err == nil {
+		t.Errorf("it reads %q for the witness", raw)
+	}
+	if err := export(own, "versions/1.yaml", []byte("news")); err == nil {
+		t.Error("a folder that is none is no error")
+	}
+	if err := export(own, "witnessd.yaml", []byte("node: w1")); err != nil {
+		t.Error(err)
+	}
+	raw, err := os.ReadFile(disk)
+	if err != nil || string(raw) != "boot loader" {
+		t.Errorf("the disk has %q, %v", raw, err)
+	}
+	info, err := os.Stat(disk)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if owner := info.Sys().(*syscall.Stat_t).Uid; owner == uid {
+		t.Error("the witness owns the disk now")
+	}
+	if raw, err := readOwn(own, "witnessd.yaml"); err != nil || string(raw) != "node: w1" {
+		t.Errorf("%q, %v", raw, err)
+	}
+}
+
+// TestRelays: the witness of an appliance could switch no relay of its own board.
+func TestRelays(t *testing.T) {
+	dev := t.TempDir()
+	for _, name := range []string{"gpiochip0", "vda"} {
+		if err := os.WriteFile(filepath.Join(dev, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	grantRelays(dev)
+	for name, want := range map[string]uint32{"gpiochip0": uid, "vda": 0} {
+		info, err := os.Stat(filepath.Join(dev, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := info.Sys().(*syscall.Stat_t).Uid; got != want {
+			t.Errorf("%s belongs to %d, want %d", name, got, want)
+		}
+	}
+}
+
+// TestCopiedTwice: the power goes while the folder of a witness is removed from the boot
+// partition. What is left there is removed at the next start; another witness is not.
+func TestCopiedTwice(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	put := func(name, text string) {
+		t.Helper()
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(from, name)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(from, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("identity/node.key", "key")
+	if err := copyNode(from, to); err == nil || there(to, nodeName) {
+		t.Errorf("a folder without a configuration is taken: %v", err)
+	}
+	put(nodeName, "node: w1\n")
+	if err := copyNode(from, to); err != nil {
+		t.Fatal(err)
+	}
+	if err := export(to, nodeName, []byte("node: w1\nqnetd: {}\n")); err != nil {
+		t.Fatal(err)
+	}
+	if !isCopied(from, to) {
+		t.Error("the whole folder is still there, and counts as another witness")
+	}
+	if err := os.Remove(filepath.Join(from, nodeName)); err != nil {
+		t.Fatal(err)
+	}
+	if !isCopied(from, to) {
+		t.Error("what is left of the folder counts as another witness")
+	}
+	put("identity/node.key", "that of w2")
+	if isCopied(from, to) {
+		t.Error("another witness counts as copied, and is removed")
+	}
+}

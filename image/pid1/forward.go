@@ -1,0 +1,32 @@
+//go:build linux
+
+package pid1
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const againTime = 10 * time.Second
+
+// forward has the kernel's log, in which all our lines are, sent to a syslog server until ctx
+// ends. A process of its own does it, which can neither hold this one up nor take it down.
+func (s *settings) forward(ctx context.Context, log *os.File) {
+	for wait := time.Duration(0); s.Syslog != "" && pause(ctx, wait); wait = againTime {
+		pid, ended, err := launch(log, nil, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessctl", "console-log", s.Syslog)
+		if err != nil {
+			say("syslog: %v", err)
+			continue
+		}
+		select {
+		case status := <-ended:
+			say("console-log has ended with %s, and starts again", describe(status))
+		case <-ctx.Done():
+			_ = unix.Kill(pid, unix.SIGKILL)
+			<-ended
+		}
+	}
+}

@@ -1,0 +1,114 @@
+//go:build linux
+
+package pid1
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/hw"
+)
+
+// lampBoard is a board with a green lamp.
+func lampBoard(t *testing.T) (hw.Root, func() string) {
+	t.Helper()
+	root := t.TempDir()
+	dir := filepath.Join(root, "sys/class/leds/ACT")
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"trigger", "delay_on", "delay_off", "brightness"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return hw.Root(root), func() string {
+		var out []string
+		for _, name := range []string{"trigger", "delay_on"} {
+			raw, err := os.ReadFile(filepath.Join(dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			out = append(out, string(raw))
+		}
+		return strings.Join(out, " ")
+	}
+}
+
+// TestWitnessTellsItsState: the lamp shows what the witness says, but for the time in
+// which somebody holds the button.
+func TestWitnessTellsItsState(t *testing.T) {
+	root, shows := lampBoard(t)
+	g := &guard{boot: time.Now(), lamp: lamp{root: root}}
+	signs, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	heard, well := make(chan struct{}), make(chan struct{}, 1)
+	go func() { g.listen(signs, well); close(heard) }()
+	witness, err := net.Dial("unixgram", signs.LocalAddr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer witness.Close()
+	for _, line := range []string{hw.NotifyState + string(hw.Leading), "READY=1\n"} {
+		if _, err := witness.Write([]byte(line)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	<-well // which came after the state
+	if got := shows(); got != "timer 1900" {
+		t.Errorf("a leader: %s", got)
+	}
+	g.lamp.hold(true)
+	if got := shows(); got != "timer 250" {
+		t.Errorf("the button is held: %s", got)
+	}
+	g.lamp.show(hw.NoQuorum)
+	if got := shows(); got != "timer 250" {
+		t.Errorf("the button is still held: %s", got)
+	}
+	g.lamp.hold(false)
+	if got := shows(); got != "timer 100" {
+		t.Errorf("the button was let go: %s", got)
+	}
+	signs.Close()
+	<-heard
+}
+
+func TestWantedLamp(t *testing.T) {
+	dir := t.TempDir()
+	if got := wantedLED(dir); got != hw.AnyLED {
+		t.Errorf("without a configuration: %s", got)
+	}
+	for text, want := range map[string]string{"node: w1\n": hw.AnyLED, "node: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
+		if err := os.WriteFile(filepath.Join(dir, nodeName), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := wantedLED(dir); got != want {
+			t.Errorf("%q: %s", text, got)
+		}
+	}
+}
+
+func TestConsoles(t *testing.T) {
+	const list = "ttyS0                -W- (EC   a)    4:64\ntty0                 -WU (E  p  )    4:7\nnetcon0              -W- (E     )\n"
+	if got := terminals(list); !reflect.DeepEqual(got, []string{"/dev/ttyS0", "/dev/tty0"}) {
+		t.Error(got)
+	}
+	file := filepath.Join(t.TempDir(), "tty")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := showOn([]string{file + "9", file}, "a picture"); err == nil {
+		t.Error("a terminal that is not there is no error")
+	}
+	if raw, err := os.ReadFile(file); err != nil || string(raw) != "a picture" {
+		t.Errorf("%q, %v", raw, err)
+	}
+}

@@ -1,0 +1,227 @@
+//go:build linux
+
+package pid1
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"quorate/image/appliance"
+	"quorate/image/update"
+
+	"golang.org/x/sys/unix"
+)
+
+// What an owner puts on the boot partition. Each is taken once, and removed.
+const (
+	settingsFile = "appliance.yaml"
+	nodeFolder   = "quorate"       // a folder that `witnessctl init --witness` made
+	resetFile    = "factory-reset" // forget everything
+)
+
+const (
+	kept     = dataDir + "/" + settingsFile
+	seedFile = dataDir + "/seed" // SHA-256 of the settings that NoCloud or the kernel gave last
+	nodeName = "witnessd.yaml"   // with it a machine is a witness
+	nodeFile = configDir + "/" + nodeName
+)
+
+var (
+	errKnown  = errors.New("this machine is a witness already; with a file factory-reset beside it forgets that")
+	seedNames = []string{"cidata", "CIDATA"}
+)
+
+// importSettings finds what this machine is to be: what it was told before, or by NoCloud or the
+// kernel's command line, with what is new on the boot partition. There are always settings.
+func importSettings(d *drivers) (*settings, appliance.Known) {
+	s, told := &settings{}, appliance.Known{}
+	note := func(err error) { told.Faults = append(told.Faults, appliance.FaultsOf(err)...) }
+	note(importReset())
+	if raw, err := os.ReadFile(kept); err == nil {
+		before, err := parseSettings(raw)
+		s = cmp.Or(before, s)
+		note(err)
+	}
+	witness := there(nodeFile)
+	note(importBoot())
+	if !there(nodeFile) || !there(kept) {
+		seed, err := firstOf(func() (*settings, error) { return readSeed(d) }, readKernel)
+		if err == nil {
+			seed, err = importSeed(seed, dataDir)
+		} else if seed != nil {
+			seed.Join = "" // not with half of the settings
+		}
+		s = cmp.Or(seed, s)
+		note(err)
+	}
+	if raw, err := readOwn(configDir, nodeName); err == nil { // the folder of a fixed set names the witness
+		s.Name = cmp.Or(nodeOf(raw), s.Name)
+	}
+	named, err := s.importFile(witness)
+	note(err)
+	told.Texts = s.Texts()
+	maps.Copy(told.Texts, named)
+	return s, told
+}
+
+// importSeed keeps and returns settings that are not those of the last time: who came too late
+// for his token gets another try with a new one.
+func importSeed(s *settings, dir string) (*settings, error) {
+	if s == nil {
+		return nil, nil
+	}
+	sum, file := sha256.Sum256(fmt.Append(nil, s.Texts())), filepath.Join(dir, filepath.Base(seedFile))
+	if have, _ := os.ReadFile(file); bytes.Equal(have, sum[:]) {
+		return nil, nil
+	}
+	if err := save(filepath.Join(dir, settingsFile), s); err != nil {
+		return s, err
+	}
+	return s, write(file, sum[:])
+}
+
+// importFile merges the file on the boot partition into the settings, and returns what it names.
+// One with a fault changes nothing, and stays.
+func (s *settings) importFile(witness bool) (map[string]string, error) {
+	file := filepath.Join(bootDir, settingsFile)
+	raw, _ := os.ReadFile(file) // none names nothing
+	named, unread := appliance.Read(raw)
+	if len(named) == 0 {
+		return nil, unread
+	}
+	var next *appliance.Settings
+	var err error
+	if witness {
+		delete(named, "join") // as in the file with which it was set up
+		delete(named, "site")
+		config, _ := readOwn(configDir, nodeName)
+		given, _ := remembered(leaseFile, addressOf(config))
+		next, err = revise(&s.Settings, given, named)
+	} else {
+		next, err = s.Merge(named)
+	}
+	if err = append(appliance.FaultsOf(unread), appliance.FaultsOf(err)...).Err(); err != nil {
+		return named, err
+	}
+	if change := s.Diff(next); witness && change != "" {
+		say("%s says: %s", settingsFile, change)
+		err = tell(update.Note{Step: update.Found, Change: change})
+	}
+	if s.Settings = *next; err != nil {
+		say("the log does not hear of that: %v", err)
+	}
+	if err := s.keep(); err != nil {
+		return named, err
+	}
+	return named, removeBoot([]string{file})
+}
+
+func importReset() error {
+	file := filepath.Join(bootDir, resetFile)
+	if !there(file) {
+		return nil
+	}
+	say("factory reset: this machine forgets who it was")
+	if err := forget(); err != nil {
+		return err
+	}
+	return removeBoot([]string{file})
+}
+
+// firstOf returns the first settings that there are, and what was wrong until then.
+func firstOf(sources ...func() (*settings, error)) (*settings, error) {
+	var faults []error
+	for _, source := range sources {
+		s, err := source()
+		if faults = append(faults, err); s != nil {
+			return s, errors.Join(faults...)
+		}
+	}
+	return nil, errors.Join(faults...)
+}
+
+func readKernel() (*settings, error) {
+	line, err := os.ReadFile("/proc/cmdline")
+	if err != nil {
+		return nil, err
+	}
+	return fromKernel(string(line))
+}
+
+// importBoot takes the folders that the owner has put on the boot partition. Each is removed there
+// only when it is safe on the data partition: a power cut between the two means that
+// it is taken again.
+func importBoot() error {
+	in := func(name string) string { return filepath.Join(bootDir, name) }
+	var taken []string
+	var faults []error
+	if node := in(nodeFolder); there(node) {
+		var err error
+		if !there(nodeFile) && there(restoreDir) {
+			err = errRestores
+		} else if !there(nodeFile) || isRevised(node, configDir) {
+			err = copyNode(node, configDir)
+		} else if !isCopied(node, configDir) {
+			err = errKnown
+		}
+		if err != nil {
+			faults = append(faults, fmt.Errorf("folder %s: %w", nodeFolder, err))
+		} else {
+			taken = append(taken, node)
+		}
+	}
+	if there(in(qnetdFolder)) {
+		if err := copyQnetd(in(qnetdFolder)); err != nil {
+			faults = append(faults, err)
+		} else {
+			taken = append(taken, in(qnetdFolder))
+		}
+	}
+	if len(taken) == 0 {
+		return errors.Join(faults...)
+	}
+	unix.Sync()
+	return errors.Join(append(faults, removeBoot(taken))...)
+}
+
+// removeBoot removes files from the boot partition, one after the other: if the power
+// goes, an order to forget is not left there alone.
+func removeBoot(names []string) error {
+	err := writable(bootDir, func() error {
+		var faults []error
+		for _, name := range names {
+			faults = append(faults, os.RemoveAll(name))
+			unix.Sync()
+		}
+		return errors.Join(faults...)
+	})
+	if err != nil {
+		return fmt.Errorf("remove %s there yourself, it has secrets: %w", strings.Join(names, " "), err)
+	}
+	return nil
+}
+
+func forget() error {
+	var faults []error
+	for _, dir := range []string{configDir, logDir} {
+		faults = append(faults, os.RemoveAll(dir), os.Mkdir(dir, 0o700), os.Chown(dir, uid, gid))
+	}
+	for _, name := range []string{kept, restoringFile, recoverFile, restartsFile, leaseFile, seedFile, heldFile, filepath.Join(dataDir, changeFile)} {
+		if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+			faults = append(faults, err)
+		}
+	}
+	unix.Sync()
+	return errors.Join(faults...)
+}
+
+// keep writes the settings to the data partition.
+func (s *settings) keep() error { return save(kept, s) }

@@ -1,0 +1,80 @@
+//go:build linux
+
+package pid1
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/hw"
+	"quorate/image/appliance"
+)
+
+// takeOrders answers the witness, one order at a time. It can only offer: what is installed, and
+// which settings can be, is decided here.
+func (g *guard) takeOrders(ctx context.Context, socket string, restart func()) error {
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = l.Close() })
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			_ = c.SetDeadline(time.Now().Add(answerTime)) // the next one waits
+			installed := false
+			appliance.Answer(c, func(order, text string) (string, error) {
+				answer, err := g.obey(ctx, order, text)
+				installed = order == appliance.OrderInstall && err == nil
+				_ = c.SetDeadline(time.Now().Add(answerTime))
+				return answer, err
+			})
+			if installed {
+				pause(ctx, answerTime)
+				restart()
+			}
+		}
+	}()
+	return nil
+}
+
+func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
+	var answer any
+	var err error
+	switch c := g.changes.Load(); {
+	case order == appliance.OrderInstall:
+		return g.install(fmt.Sprintf("%.200s", text))
+	case g.onTrial() && (order == appliance.OrderKept || order == appliance.OrderChange):
+		return "", errors.New("the version that runs is on trial: wait until it is well")
+	case order == appliance.OrderKept:
+		return "", nil
+	case c == nil:
+		return "", errors.New("this machine is no witness yet")
+	case order == appliance.OrderSettings:
+		answer = c.show()
+	case order == appliance.OrderConfirm:
+		answer, err = c.confirm(ctx, text)
+	case order == appliance.OrderChange && len(text) <= longestChange:
+		var change hw.Change
+		if err = yaml.Unmarshal([]byte(text), &change); err == nil {
+			answer, err = c.begin(ctx, change)
+		}
+	default:
+		err = fmt.Errorf("there is no order %.20q of %d bytes", order, len(text))
+	}
+	if err != nil {
+		return "", err
+	}
+	raw, err := yaml.Marshal(answer)
+	return string(raw), err
+}
+
+const longestChange = 2000 // bytes

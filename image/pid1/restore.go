@@ -1,0 +1,220 @@
+//go:build linux
+
+package pid1
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"quorate/hw"
+	"quorate/image/appliance"
+)
+
+const (
+	// restoreDir has a backup and its key: this machine becomes the first witness of a new cluster with it.
+	restoreDir = bootDir + "/restore"
+	// restoringFile is there while a restore writes. What it has written counts only with nodeFile, which comes last.
+	restoringFile = dataDir + "/restoring"
+)
+
+var errRestores = errors.New("the backup in the folder restore brings an identity of its own: remove one of the two folders")
+
+// restoreFromBoot restores the backup on the boot partition. If that cannot be, the files stay, and the page says why.
+func (n *newcomer) restoreFromBoot() {
+	s := &settings{Settings: n.known.Load().Settings}
+	files, err := restoreFiles(restoreDir)
+	if s.Name == "" || len(n.told.Load().Faults) > 0 {
+		err = errors.Join(err, fmt.Errorf("it needs a name for this witness in %s, and no fault on the partition", settingsFile))
+	}
+	for name, raw := range files {
+		err = errors.Join(err, export(filepath.Dir(appliance.Restoring), restoring(name), raw))
+	}
+	if err == nil {
+		ctx, cancel := context.WithCancel(n.ctx)
+		err = n.become(ctx, s)
+		cancel()
+		s.work.Wait()
+		if err := clearNetwork(); err != nil {
+			say("network: %v", err)
+		}
+	}
+	_ = os.RemoveAll(appliance.Restoring) // the page does it again
+	if errors.As(err, new(*conflict)) {
+		n.giveUp("address", "nothing is restored: "+err.Error())
+	} else if err != nil {
+		n.giveUp("", "nothing is restored from the folder restore: "+err.Error())
+	}
+}
+
+// restoring names a file of a restore from the folder above, which is not the witness's.
+func restoring(name string) string { return filepath.Join(filepath.Base(appliance.Restoring), name) }
+
+// restoreFiles reads the files of a restore. Each is known by the end of its name.
+func restoreFiles(dir string) (map[string][]byte, error) {
+	files := map[string][]byte{}
+	for _, name := range []string{appliance.BackupFile, appliance.KeyFile, appliance.KeysFile, appliance.ClockFile} {
+		ext := filepath.Ext(name)
+		if name == appliance.ClockFile {
+			ext = name // people leave notes
+		}
+		found := endingIn(dir, ext)
+		if len(found) == 0 && name != appliance.BackupFile && name != appliance.KeyFile {
+			continue
+		}
+		if len(found) != 1 {
+			return nil, fmt.Errorf("it has %d files *%s, and needs one", len(found), ext)
+		}
+		info, err := os.Stat(found[0])
+		if limit := appliance.RestoreLimits[name]; err == nil && info.Size() > limit {
+			return nil, fmt.Errorf("%s is longer than the %d bytes that an appliance takes", info.Name(), limit)
+		}
+		if files[name], err = os.ReadFile(found[0]); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+// endingIn lists files, but not the hidden ones that macOS puts beside them.
+func endingIn(dir, end string) (found []string) {
+	all, _ := os.ReadDir(dir) // then there are none
+	for _, e := range all {
+		if name := strings.ToLower(e.Name()); strings.HasSuffix(name, end) && name[0] != '.' {
+			found = append(found, filepath.Join(dir, e.Name()))
+		}
+	}
+	return found
+}
+
+// restore makes this machine a witness from what is in appliance.Restoring, or leaves it as it was.
+// The backup is opened by witnessd, without the rights of this process.
+func (s *settings) restore(ctx context.Context, address netip.Addr) error {
+	defer os.RemoveAll(appliance.Restoring)
+	defer os.RemoveAll(appliance.Founded)
+	if there(logDir, "raft") {
+		return errors.New("this machine has the log of a witness; with a file factory-reset on its partition it forgets that")
+	}
+	now, _ := readOwn(filepath.Dir(appliance.Restoring), restoring(appliance.ClockFile)) // most need none
+	if err := trustClock(ctx, string(now), "a file restore/"+appliance.ClockFile); err != nil {
+		return err
+	}
+	if err := errors.Join(os.RemoveAll(appliance.Founded), write(restoringFile, nil)); err != nil {
+		return err
+	}
+	say("restores a backup as %s", s.Name)
+	err := call(ctx, "/bin/witnessd", "setup", "restore", "--name="+s.Name, "--address="+address.String(), "--site="+s.Site)
+	if unix.Sync(); err == nil {
+		err = copyNode(appliance.Founded, configDir)
+	}
+	if unix.Sync(); err != nil {
+		return errors.Join(lastWords(err), undoRestore())
+	}
+	return nil
+}
+
+// lastWords returns why witnessd has ended, as it said it.
+func lastWords(err error) error {
+	if e := (*exit)(nil); errors.As(err, &e) {
+		if _, why, ok := strings.Cut(e.said, "witnessd: "); ok {
+			return errors.New(why)
+		}
+	}
+	return err
+}
+
+// undoRestore removes what a restore has written that did not come to its end.
+func undoRestore() error {
+	if !there(restoringFile) || there(nodeFile) {
+		return nil
+	}
+	if err := errors.Join(os.RemoveAll(logDir), os.Mkdir(logDir, 0o700), os.Chown(logDir, uid, gid), forgetAttempt(configDir)); err != nil {
+		return fmt.Errorf("half a restore cannot be removed: %w", err)
+	}
+	unix.Sync()
+	return os.Remove(restoringFile)
+}
+
+// endRestore takes the key of a backup from the partition of a witness, however it became one: anybody
+// could read it there, and after a factory reset it would begin a second cluster.
+func endRestore() {
+	keys := endingIn(restoreDir, filepath.Ext(appliance.KeyFile))
+	gone := keys
+	if there(restoringFile) && there(restoreDir) {
+		gone = append(gone, restoreDir)
+	} else if len(keys) > 0 {
+		say("this machine is a witness, so nothing is restored: the key in the folder restore is removed")
+	}
+	if len(gone) > 0 {
+		if err := errors.Join(writable(bootDir, func() error { return shred(keys) }), removeBoot(gone)); err != nil {
+			report("restore", hw.Trouble{Grave: true, Text: "the key of a backup may still be on its partition QUORATE: " + err.Error(), Do: "remove the folder restore there"})
+			return
+		}
+	}
+	_ = os.Remove(restoringFile) // as a rule there is none
+}
+
+// shred overwrites files where they lie: FAT only forgets the name of one that is removed.
+func shred(names []string) error {
+	for _, name := range names {
+		f, err := os.OpenFile(name, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		info, err := f.Stat()
+		if err == nil {
+			_, err = f.Write(make([]byte, min(info.Size(), appliance.RestoreLimits[appliance.KeyFile])))
+		}
+		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// guessed says that the clock was set to a time that has surely come, and may be months behind.
+var guessed atomic.Bool
+
+// trustClock returns nil if a new life of the cluster can begin with the time of this machine: all epochs go
+// on from it. A time server counts first, then the later of battery clock and what the owner has given.
+func trustClock(ctx context.Context, given, where string) error {
+	const look = 100 * time.Millisecond
+	wait := askTime + time.Second
+	if given = strings.TrimSpace(given); given == "" && guessed.Load() {
+		wait += blockedTime // a refusal costs a visit
+	}
+	for range wait / look {
+		if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state != unix.TIME_ERROR {
+			return nil
+		}
+		if !pause(ctx, look) {
+			return context.Cause(ctx)
+		}
+	}
+	if given == "" {
+		if guessed.Load() {
+			return fmt.Errorf("this machine does not know the time, from which all epochs go on: name a time server with `ntp`, or give the time with %s", where)
+		}
+		return nil
+	}
+	now, err := time.Parse(time.RFC3339, given)
+	if err != nil {
+		return fmt.Errorf("%s needs a time such as 2026-12-24T18:00:00Z", where)
+	}
+	if guessed.Load() && now.Before(earliest()) {
+		return fmt.Errorf("%s says %s, when this version was not made yet: write the time of now", where, given)
+	}
+	if time.Until(now) <= 0 {
+		return nil
+	}
+	say("no time server answers: the clock is set to %s, as it was told", now.UTC().Format(time.DateTime))
+	return setClock(now)
+}

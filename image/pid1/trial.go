@@ -1,0 +1,85 @@
+//go:build linux
+
+package pid1
+
+import (
+	"context"
+	"encoding/binary"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+	"unicode/utf16"
+
+	"quorate/image/update"
+)
+
+// trialTime is how long a new version may take to become well, until the machine
+// starts again. When its tries are used up the boot loader takes the old one.
+const trialTime = 10 * time.Minute
+
+// countedFile is the variable in which systemd-boot names the file that it has
+// started, if it counts its tries: https://systemd.io/AUTOMATIC_BOOT_ASSESSMENT
+const countedFile = "/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
+
+// onTrial returns the file of this version on the boot partition if it has yet to
+// prove itself.
+func onTrial() string {
+	raw, err := os.ReadFile(countedFile)
+	if err != nil {
+		return ""
+	}
+	return variablePath(raw)
+}
+
+// variablePath reads a path out of a variable: four bytes of attributes, then UTF-16.
+func variablePath(raw []byte) string {
+	var text []uint16
+	for at := 4; at+1 < len(raw); at += 2 {
+		if c := binary.LittleEndian.Uint16(raw[at:]); c != 0 {
+			text = append(text, c)
+		}
+	}
+	return path.Clean(strings.ReplaceAll(string(utf16.Decode(text)), `\`, "/"))
+}
+
+// onTrial says whether the version before this one may yet come back.
+func (g *guard) onTrial() bool { return !g.kept.Load() && g.loader.trial() != "" }
+
+// trial waits for the first sign that the witness is well, and then keeps this
+// version. Without one it has restart called.
+func (g *guard) trial(ctx context.Context, file string, restart func()) {
+	g.trying.Store(true)
+	defer g.trying.Store(false)
+	say("this version is on trial: %s", path.Base(file))
+	for pause(ctx, time.Second) {
+		if g.proven.Load() {
+			if err := g.loader.keep(); err != nil {
+				say("this version is well, but cannot be kept for good: %v", err)
+				return
+			}
+			say("this version is well, and is kept")
+			if err := recall(g.loader, update.Number(version), false); err != nil {
+				say("the log does not hear that this version is kept: %v", err)
+			}
+			g.kept.Store(true)
+			return
+		}
+		if time.Since(g.boot) > trialTime {
+			say("this version does not become well: the machine starts again, in the end with the old one")
+			restart()
+			return
+		}
+	}
+}
+
+// bless takes the count of tries out of the file's name.
+func bless(dir, file string) error {
+	name := filepath.Join(dir, file)
+	stem, _, counted := strings.Cut(path.Base(file), "+")
+	if !counted {
+		return nil
+	}
+	return writable(dir, func() error { return rename(name, filepath.Join(filepath.Dir(name), stem+".efi")) })
+}

@@ -1,0 +1,44 @@
+//go:build linux
+
+package pid1
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+
+	"quorate/hw"
+)
+
+// troubles is what is wrong now, by subject. The witness shows it in `status` and `doctor`,
+// the set-up page on its screen.
+var troubles = struct {
+	sync.Mutex
+	now map[string]hw.Trouble
+}{now: map[string]hw.Trouble{}}
+
+// report says a trouble once, and keeps it until it is resolved.
+func report(subject string, t hw.Trouble) {
+	troubles.Lock()
+	defer troubles.Unlock()
+	if troubles.now[subject] == t {
+		return
+	}
+	if troubles.now[subject] = t; t.Text == "" {
+		delete(troubles.now, subject)
+	} else {
+		say("%s: %s", t.Text, t.Do)
+	}
+	var all []byte
+	for _, subject := range slices.Sorted(maps.Keys(troubles.now)) {
+		all = append(all, troubles.now[subject].Line()...)
+	}
+	const file = "/" + hw.TroublesFile
+	if err := errors.Join(os.WriteFile(file+".tmp", all, 0o644), os.Rename(file+".tmp", file)); err != nil {
+		say("the witness does not hear of that: %v", err)
+	}
+}
+
+func resolve(subject string) { report(subject, hw.Trouble{}) }

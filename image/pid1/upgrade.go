@@ -1,0 +1,194 @@
+//go:build linux
+
+package pid1
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"quorate/hw"
+	"quorate/image/update"
+)
+
+const (
+	updateFile = logDir + "/update" // where it is
+	updateKey  = "/etc/update.pub"  // 32 bytes: whose updates this machine takes
+	tries      = "+3"               // how often the boot loader tries a new version
+	answerTime = 2 * time.Second    // for the answer to reach whoever asked
+	versionDir = "/EFI/Linux"       // on the boot partition
+)
+
+// install puts an update beside the version that runs, and tells what became of it.
+func (g *guard) install(by string) (string, error) {
+	n := update.Note{By: by, Before: update.Number(version)}
+	err := g.put(&n)
+	n.Step = update.Installed
+	if err != nil {
+		n.Step, n.Reason = update.Refused, err.Error()
+		say("an update is refused: %v", err)
+	} else {
+		say("version %s is installed: the machine starts it", n.Version)
+	}
+	if terr := tell(n); terr != nil {
+		say("the log does not hear of version %s: %v", n.Version, terr)
+	}
+	return n.Version, err
+}
+
+// put checks the update and writes it to the boot partition.
+func (g *guard) put(n *update.Note) error {
+	if g.onTrial() {
+		return errors.New("the version that runs is on trial itself: wait until it is well")
+	}
+	key, err := os.ReadFile(updateKey)
+	if err != nil {
+		return errors.New("this image was built without a key, so it takes no updates over the network")
+	}
+	f, err := os.Open(updateFile)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(updateFile)
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	efi, err := update.Open(f, info.Size(), key)
+	if err != nil {
+		return err
+	}
+	r, err := update.Read(efi)
+	if err != nil {
+		return err
+	}
+	n.Version, n.Key = r.Version, update.KeyID(key)
+	if r.Arch != runtime.GOARCH || r.Variant != g.loader.variant() {
+		return fmt.Errorf("it is for %s, this machine has %s", kind(r.Arch, r.Variant), kind(runtime.GOARCH, g.loader.variant()))
+	}
+	if !update.Newer(r.Version, n.Before) {
+		return fmt.Errorf("it is version %s, and this machine runs %s already: an older one may have faults that are known to everybody", r.Version, n.Before)
+	}
+	if firmware := hw.Root("/"); firmware.SecureBoot() == hw.SecureBootOn {
+		if err := update.Bootable(efi, firmware.MayStart()); err != nil {
+			return err
+		}
+	}
+	// Whoever starts next has to know whose version it is, or was to be.
+	if err := (past{Runs: n.Before, Trial: n}).keep(); err != nil {
+		return err
+	}
+	if err := g.loader.stage(n.Before, r.Version, offered{efi, r}); err != nil {
+		return errors.Join(err, past{Runs: n.Before}.keep())
+	}
+	return nil
+}
+
+// kind names the machines that start the same versions.
+func kind(arch, variant string) string { return arch + " with " + cmp.Or(variant, "UEFI") }
+
+// stage writes a version beside the one that runs, and removes all others. It gets
+// its name when it is whole and on the disk: the boot loader never sees a part of it.
+func stage(dir, running, version string, efi source) error {
+	files, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	runs := func(f os.DirEntry) bool {
+		stem, _, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".efi"), "+")
+		name, ours := strings.CutPrefix(stem, "quorate-")
+		return ours && update.Number(name) == running // a person may have named it after the tag
+	}
+	if !slices.ContainsFunc(files, runs) {
+		return fmt.Errorf("the boot partition has no quorate-%s.efi, so it is not clear what to go back to: give the file of the version that runs this name", running)
+	}
+	for _, f := range files {
+		if !runs(f) {
+			if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	name := filepath.Join(dir, "quorate-"+version+tries+".efi")
+	part := filepath.Join(dir, unfinished)
+	if err := writeChecked(part, efi); err != nil {
+		return errors.Join(fmt.Errorf("the new version is not on the disk: %w", err), os.Remove(part))
+	}
+	return rename(part, name)
+}
+
+// rename gives a file on a FAT partition another name. Linux makes the new entry of the folder
+// with a size of 0, and puts the right one there when it writes the file's inode. So everything
+// else is written before, and the inode right after: both reach the disk in one write. With a
+// plain sync(2) the folder could be written first, and a power cut left a version of 0 bytes.
+func rename(from, to string) error {
+	unix.Sync()
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	f, err := os.Open(to)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// source is what is written, and knows its copy.
+type source interface {
+	io.Reader
+	check(copied *io.SectionReader) error
+}
+
+// offered is an update in a file to which the witness can write while it is read. So
+// what was found out of it has to be true of the copy.
+type offered struct {
+	*update.Update
+	release update.Release
+}
+
+func (o offered) check(copied *io.SectionReader) error {
+	if err := o.Check(copied); err != nil {
+		return err
+	}
+	if r, err := update.Read(copied); err != nil || r != o.release {
+		return errors.Join(fmt.Errorf("it is version %s now, and was %s", r.Version, o.release.Version), err)
+	}
+	return nil
+}
+
+// writeChecked writes a file and checks it as it is on the disk, not in memory.
+func writeChecked(name string, from source) error {
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	_, err = copyGently(f, 0, from)
+	err = errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
+	if err != nil {
+		return err
+	}
+	back, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer back.Close()
+	info, err := back.Stat()
+	if err != nil {
+		return err
+	}
+	if err := from.check(io.NewSectionReader(back, 0, info.Size())); err != nil {
+		return fmt.Errorf("%s reads back as something else: %w", path.Base(name), err)
+	}
+	return nil
+}

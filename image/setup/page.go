@@ -1,0 +1,243 @@
+// Package setup is the page on which a new appliance is told who it is. It is served
+// by the machine itself, for whoever can read its screen, until it is a witness.
+package setup
+
+import (
+	"context"
+	"crypto/sha256"
+	_ "embed"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"quorate/image/appliance"
+	"quorate/witness/member/pki"
+)
+
+// Machine is the appliance as its first process lets the page have it.
+type Machine interface {
+	// Now returns what the machine was told already, and what is wrong in it.
+	Now(ctx context.Context) (*appliance.Known, error)
+	// Show writes a text to every console.
+	Show(ctx context.Context, text string) error
+	// Take gives the machine its settings and makes it a witness: one that joins, or
+	// the one that was founded. After an error it is as it was before.
+	Take(ctx context.Context, s *appliance.Settings) error
+}
+
+// Page serves the page.
+type Page struct {
+	Machine Machine
+	// Found prepares a new cluster with this machine as its first witness at address,
+	// and returns the owner's identity as a ZIP file.
+	Found func(ctx context.Context, s *appliance.Settings, address string) ([]byte, error)
+	// Restoring is the folder in which the machine looks for a backup when it takes its settings.
+	Restoring string
+
+	address func() netip.Addr // of this machine; tests have their own
+
+	lock    lock
+	turn    sync.Mutex // one order at a time
+	founded map[string]string
+	over    chan struct{} // closed when the machine is a witness
+}
+
+//go:embed page.html
+var html string
+
+// policy lets the page use what is in it, and nothing else.
+var policy = fmt.Sprintf("default-src 'none'; style-src %s; script-src %s; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+	digest("style"), digest("script"))
+
+func digest(tag string) string {
+	_, rest, _ := strings.Cut(html, "<"+tag+">")
+	text, _, _ := strings.Cut(rest, "</"+tag+">")
+	sum := sha256.Sum256([]byte(text))
+	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
+}
+
+// order is what the browser sends.
+type order struct {
+	Code     string            `json:"code"`
+	Found    bool              `json:"found"`   // a new cluster, rather than to join one
+	Restore  bool              `json:"restore"` // the backup that was uploaded
+	Settings map[string]string `json:"settings"`
+}
+
+// answer is what it gets.
+type answer struct {
+	Faults   appliance.Faults  `json:"faults,omitempty"`
+	Settings map[string]string `json:"settings,omitempty"`
+	Cards    []card            `json:"cards,omitempty"`
+	Name     string            `json:"name,omitempty"`
+}
+
+const longest = 64 << 10 // bytes of an order
+
+// addressHeader tells the page, beside the identity, which address the first witness has.
+const addressHeader = "Quorate-Address"
+
+func (p *Page) handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		_, _ = w.Write([]byte(html))
+	})
+	mux.HandleFunc("POST /open", p.guarded(p.open))
+	mux.HandleFunc("POST /identity", p.guarded(p.identity))
+	mux.HandleFunc("POST /take", p.guarded(p.take))
+	mux.HandleFunc("PUT /restore/{file}", p.upload)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", policy)
+		h.Set("Cache-Control", "no-store")
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("X-Content-Type-Options", "nosniff")
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// guarded lets only orders with the code through.
+func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var o order
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, longest)).Decode(&o); err != nil {
+			reply(w, http.StatusBadRequest, answer{Faults: appliance.Faults{{Text: "that is no order of this page: " + err.Error()}}})
+			return
+		}
+		if p.admits(w, r, o.Code) {
+			f(w, r, &o)
+		}
+	}
+}
+
+// admits says whether a code is right, and answers if it is not.
+func (p *Page) admits(w http.ResponseWriter, r *http.Request, code string) bool {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	switch err := p.lock.try(from.Addr().Unmap(), code, time.Now()); {
+	case errors.Is(err, errWait):
+		reply(w, http.StatusTooManyRequests, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
+	case err != nil:
+		reply(w, http.StatusForbidden, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
+	default:
+		return true
+	}
+	return false
+}
+
+func reply(w http.ResponseWriter, status int, a answer) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(a)
+}
+
+func refuse(w http.ResponseWriter, err error) {
+	reply(w, http.StatusUnprocessableEntity, answer{Faults: appliance.FaultsOf(err)})
+}
+
+// open returns what is known, to begin with.
+func (p *Page) open(w http.ResponseWriter, r *http.Request, _ *order) {
+	now, err := p.Machine.Now(r.Context())
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	reply(w, http.StatusOK, answer{Settings: now.Texts, Faults: now.Faults, Cards: cards()})
+}
+
+// check returns the settings of an order, or every fault. own is the address that the
+// machine has now.
+func (o *order) check(own netip.Addr) (*appliance.Settings, error) {
+	texts := maps.Clone(o.Settings)
+	if o.Found || o.Restore {
+		delete(texts, "join")
+	}
+	s, err := appliance.ParseTexts(texts)
+	if s == nil {
+		return nil, err
+	}
+	faults := appliance.FaultsOf(err)
+	if faults.Of("name") == "" && s.Name == "" {
+		faults = append(faults, appliance.Fault{Setting: "name", Text: "a witness has a name for life, one that no witness ever had"})
+	}
+	if !o.Found && !o.Restore && faults.Of("join") == "" {
+		if _, err := pki.ParseToken(s.Join); err != nil {
+			faults = append(faults, appliance.Fault{Setting: "join", Text: err.Error()})
+		}
+	}
+	if len(s.Address) == 0 && faults.Of("address") == "" {
+		moves := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
+		switch {
+		case moves && o.Found:
+			faults = append(faults, appliance.Fault{Setting: "address", Text: "the certificate of the first witness has its address, and behind another port it may be another one: write it here"})
+		case !moves && (!own.IsValid() || own.IsLinkLocalUnicast()):
+			faults = append(faults, appliance.Fault{Setting: "address", Text: "no DHCP server gives this machine an address: write one here"})
+		}
+	}
+	if len(faults) > 0 {
+		return nil, faults
+	}
+	return s, nil
+}
+
+// identity prepares a new cluster. The machine does not change: whoever loses the
+// answer asks again.
+func (p *Page) identity(w http.ResponseWriter, r *http.Request, o *order) {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	o.Found = true
+	s, err := o.check(p.address())
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	address := p.address()
+	if len(s.Address) > 0 {
+		address = s.Address[0].Addr()
+	}
+	file, err := p.Found(r.Context(), s, address.String())
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	p.founded = o.Settings
+	w.Header().Set("Content-Type", "application/zip")
+	w.Header().Set(addressHeader, address.String())
+	_, _ = w.Write(file)
+}
+
+// take makes the machine a witness, and ends the page if that works.
+func (p *Page) take(w http.ResponseWriter, r *http.Request, o *order) {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	s, err := o.check(p.address())
+	if err == nil && o.Found && !maps.Equal(p.founded, o.Settings) {
+		err = errors.New("the settings have changed since your identity was made: make it again")
+	}
+	if err == nil {
+		err = p.stage(o)
+	}
+	if err == nil {
+		// A browser that gives up does not leave the machine half way.
+		err = p.Machine.Take(context.WithoutCancel(r.Context()), s)
+	}
+	_ = os.RemoveAll(p.Restoring) // a key is kept for one attempt; the machine removes it, too
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	reply(w, http.StatusOK, answer{Name: s.Name})
+	select {
+	case <-p.over:
+	default:
+		close(p.over)
+	}
+}

@@ -1,0 +1,332 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"quorate/image/appliance"
+	"quorate/witness/member/pki"
+)
+
+// bench is a machine on a bench: it shows, and takes or refuses.
+type bench struct {
+	address netip.Addr
+	shown   chan string
+
+	mu     sync.Mutex
+	refuse error
+	taken  []*appliance.Settings
+
+	restoring string
+	found     []string // in there, when it took them
+}
+
+func (b *bench) Now(context.Context) (*appliance.Known, error) {
+	return &appliance.Known{Texts: map[string]string{"site": "south"}}, nil
+}
+
+func (b *bench) Show(_ context.Context, text string) error {
+	b.shown <- text
+	return nil
+}
+
+func (b *bench) Take(_ context.Context, s *appliance.Settings) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.refuse != nil {
+		return b.refuse
+	}
+	b.found, _ = fs.Glob(os.DirFS(b.restoring), "*")
+	b.taken = append(b.taken, s)
+	return nil
+}
+
+// browser is one that has taken the certificate which the screen shows.
+type browser struct {
+	t      *testing.T
+	url    string
+	code   string
+	client *http.Client
+}
+
+func (b *browser) post(path string, o order) (status int, a answer, raw []byte) {
+	b.t.Helper()
+	raw, res := b.send(path, o)
+	_ = json.Unmarshal(raw, &a) // a file is no answer
+	return res.StatusCode, a, raw
+}
+
+func (b *browser) send(path string, o order) ([]byte, *http.Response) {
+	b.t.Helper()
+	if o.Code == "" {
+		o.Code = b.code
+	}
+	body, err := json.Marshal(o)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	res, err := b.client.Post(b.url+path, "application/json", bytes.NewReader(body))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	raw, err := io.ReadAll(res.Body)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return raw, res
+}
+
+var (
+	codeLine  = regexp.MustCompile(`Code: (\S+)`)
+	printLine = regexp.MustCompile(`(?m)  ((?:[0-9A-F]{4} ){3}[0-9A-F]{4})$`)
+)
+
+// serve starts the page, and reads the screen as a person would.
+func serve(t *testing.T, m *bench) (*browser, <-chan error) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.shown = make(chan string, 10)
+	p := &Page{Machine: m, address: func() netip.Addr { return m.address }, Found: func(_ context.Context, s *appliance.Settings, address string) ([]byte, error) {
+		return []byte("keys of " + s.Name + " at " + address), nil
+	}}
+	m.restoring = filepath.Join(t.TempDir(), "restore")
+	p.Restoring = m.restoring
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- p.Serve(ctx, l) }()
+	t.Cleanup(cancel)
+	text := <-m.shown
+	code := codeLine.FindStringSubmatch(text)
+	if code == nil || !strings.Contains(text, "https://"+m.address.String()) {
+		t.Fatalf("the screen does not say where the page is:\n%s", text)
+	}
+	var sum strings.Builder
+	for _, part := range printLine.FindAllStringSubmatch(text, -1) {
+		sum.WriteString(strings.ReplaceAll(part[1], " ", ""))
+	}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{
+		InsecureSkipVerify: true,
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if got := fmt.Sprintf("%X", sha256.Sum256(s.PeerCertificates[0].Raw)); got != sum.String() {
+				return fmt.Errorf("certificate %s, the screen shows %s", got, &sum)
+			}
+			return nil
+		},
+	}}}
+	t.Cleanup(client.CloseIdleConnections)
+	return &browser{t, "https://" + l.Addr().String(), code[1], client}, ended
+}
+
+func token(t *testing.T) string {
+	t.Helper()
+	ca, err := pki.NewAuthority("quorate", time.Hour, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := pki.NewToken(ca.Cert, []string{"https://10.0.1.11:8080"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text.String()
+}
+
+// TestJoin goes the way of a technician: faults, a refusal, and in the end a witness.
+func TestJoin(t *testing.T) {
+	m := &bench{address: netip.MustParseAddr("10.0.2.15")}
+	b, ended := serve(t, m)
+	if status, a, _ := b.post("/open", order{}); status != 200 || a.Settings["site"] != "south" {
+		t.Fatalf("%d %+v", status, a)
+	}
+	status, a, _ := b.post("/take", order{Settings: map[string]string{"join": "qj1.x", "vlan": "many", "gateway": "10.0.2.1"}})
+	for _, name := range []string{"join", "name", "vlan", "gateway"} {
+		if a.Faults.Of(name) == "" {
+			t.Errorf("%d: nothing about %s in\n%v", status, name, a.Faults)
+		}
+	}
+	if len(a.Faults) != 4 {
+		t.Errorf("something is said twice:\n%v", a.Faults)
+	}
+	fine := order{Settings: map[string]string{"join": token(t), "name": "w2", "address": "10.0.2.11/24"}}
+	m.refuse = errors.New("there was a witness w2 before")
+	if status, a, _ := b.post("/take", fine); status != 422 || a.Faults.Of("") != m.refuse.Error() {
+		t.Errorf("%d %+v", status, a)
+	}
+	m.refuse = nil
+	if status, a, _ := b.post("/take", fine); status != 200 || a.Name != "w2" {
+		t.Errorf("%d %+v", status, a)
+	}
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+	if len(m.taken) != 1 || m.taken[0].Name != "w2" || m.taken[0].Address[0].String() != "10.0.2.11/24" {
+		t.Errorf("taken: %+v", m.taken)
+	}
+	if _, err := b.client.Get(b.url); err == nil {
+		t.Error("the page is still there")
+	}
+}
+
+// TestFoundSaysItsAddress: where no DHCP server answered, the first witness of a cluster got an
+// address of IPv6 for life, and nobody at the page heard of it.
+func TestFoundSaysItsAddress(t *testing.T) {
+	b, _ := serve(t, &bench{address: netip.MustParseAddr("10.0.2.15")})
+	for address, want := range map[string]string{"": "10.0.2.15", "fd00::11/64, 10.0.1.11/24": "fd00::11"} {
+		_, res := b.send("/identity", order{Found: true, Settings: map[string]string{"name": "w1", "address": address}})
+		if got := res.Header.Get(addressHeader); got != want {
+			t.Errorf("%q: the page hears of the address %q, not %s", address, got, want)
+		}
+	}
+	if !strings.Contains(html, "'"+addressHeader+"'") {
+		t.Error("the page does not look for the address")
+	}
+}
+
+// TestFound lets no cluster begin whose owner has no key to it.
+func TestFound(t *testing.T) {
+	m := &bench{address: netip.MustParseAddr("10.0.2.15")}
+	b, ended := serve(t, m)
+	o := order{Found: true, Settings: map[string]string{"name": "w1", "address": "10.0.1.11/24"}}
+	if status, a, _ := b.post("/take", o); status != 422 || len(m.taken) > 0 {
+		t.Errorf("without an identity: %d %+v", status, a)
+	}
+	if status, _, file := b.post("/identity", o); status != 200 || string(file) != "keys of w1 at 10.0.1.11" {
+		t.Errorf("%d %s", status, file)
+	}
+	other := order{Found: true, Settings: map[string]string{"name": "w9"}}
+	if status, a, _ := b.post("/take", other); status != 422 || len(m.taken) > 0 {
+		t.Errorf("with the identity of another: %d %+v", status, a)
+	}
+	if status, a, _ := b.post("/take", o); status != 200 {
+		t.Errorf("%d %+v", status, a)
+	}
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
+// TestWithoutDHCP: an address that the machine gave itself is good for the page only.
+func TestWithoutDHCP(t *testing.T) {
+	m := &bench{address: netip.MustParseAddr("169.254.53.86")}
+	b, _ := serve(t, m)
+	settings := map[string]string{"join": token(t), "name": "w2"}
+	for _, path := range []string{"/take", "/identity"} {
+		if status, a, _ := b.post(path, order{Settings: settings}); status != 422 || len(a.Faults) != 1 || a.Faults.Of("address") == "" {
+			t.Errorf("%s: %d %+v", path, status, a)
+		}
+	}
+	settings["vlan"] = "30" // where there may be one
+	if status, a, _ := b.post("/identity", order{Settings: settings}); status != 422 || a.Faults.Of("address") == "" {
+		t.Errorf("the address of a first witness is not known: %d %+v", status, a)
+	}
+	if status, a, _ := b.post("/take", order{Settings: settings}); status != 200 {
+		t.Errorf("%d %+v", status, a)
+	}
+}
+
+func TestWrongCode(t *testing.T) {
+	m := &bench{address: netip.MustParseAddr("10.0.2.15")}
+	b, _ := serve(t, m)
+	for _, path := range []string{"/open", "/identity", "/take"} {
+		status, a, _ := b.post(path, order{Code: "00000-00000", Settings: map[string]string{"name": "w2"}})
+		if status != http.StatusForbidden && status != http.StatusTooManyRequests || a.Faults.Of("code") == "" || a.Settings != nil {
+			t.Errorf("%s: %d %+v", path, status, a)
+		}
+	}
+	res, err := b.client.Get(b.url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	page, err := io.ReadAll(res.Body)
+	if err != nil || bytes.Contains(page, []byte("south")) || !strings.Contains(res.Header.Get("Content-Security-Policy"), "default-src 'none'") {
+		t.Errorf("%v %v", res.Header, err)
+	}
+	for _, outside := range []string{"http:", "https:", "//"} {
+		if bytes.Contains(page, []byte(`src="`+outside)) || bytes.Contains(page, []byte(`href="`+outside)) {
+			t.Errorf("the page loads something from outside: %s", outside)
+		}
+	}
+}
+
+func TestLock(t *testing.T) {
+	var l lock
+	now, one, two := time.Unix(1_700_000_000, 0), netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
+	code := l.fresh(now)
+	if err := l.try(one, " "+strings.ToLower(readable(code)), now); err != nil {
+		t.Errorf("as people type it: %v", err)
+	}
+	if err := l.try(one, "", now); !errors.Is(err, errCode) {
+		t.Error(err)
+	}
+	if err := l.try(one, code, now); !errors.Is(err, errWait) {
+		t.Errorf("at once after a wrong one: %v", err)
+	}
+	if err := l.try(two, code, now); err != nil {
+		t.Errorf("another one has to wait, too: %v", err)
+	}
+	if err := l.try(one, code, now.Add(penalty)); err != nil {
+		t.Error(err)
+	}
+	if err := l.try(one, code, now.Add(codeLife)); !errors.Is(err, errCode) {
+		t.Errorf("an old code: %v", err)
+	}
+	if next := l.fresh(now.Add(codeLife)); next == code {
+		t.Error("the code does not change")
+	}
+	code = l.fresh(now)
+	for i := range wrongLimit {
+		now = now.Add(penalty)
+		if err := l.try(one, "x", now); !errors.Is(err, errCode) {
+			t.Fatal(i, err)
+		}
+	}
+	if err := l.try(two, code, now); err == nil {
+		t.Error("a code stands any number of tries")
+	}
+	if next := l.fresh(now); next == code {
+		t.Error("a code that was tried too often stays")
+	}
+}
+
+var colour = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+
+// TestScreen wants everything on a screen of 80 by 25, also with the longest address.
+func TestScreen(t *testing.T) {
+	for _, url := range []string{"https://10.0.2.15", "https://192.168.100.200", "https://[2001:db8:1234:5678:5054:ff:fe12:3456]"} {
+		text := colour.ReplaceAllString(screen(url, "0123456789", strings.Repeat("ABCDEF01", 8)), "")
+		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+		if len(lines) > 24 {
+			t.Errorf("%s takes %d lines", url, len(lines))
+		}
+		for _, line := range lines {
+			if utf8.RuneCountInString(line) > 80 {
+				t.Errorf("%d characters: %s", utf8.RuneCountInString(line), line)
+			}
+		}
+		if !strings.Contains(text, url) || !strings.Contains(text, "01234-56789") || strings.Count(text, "ABCD EF01") != 8 {
+			t.Errorf("something is missing:\n%s", text)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"quorate/image/appliance"
+)
+
+// codeHeader has the code of an upload, so that nothing is read of a stranger's.
+const codeHeader = "Quorate-Code"
+
+// upload takes one file of a restore. The backup comes first, and ends what an earlier attempt has left.
+func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
+	if !p.admits(w, r, r.Header.Get(codeHeader)) {
+		return
+	}
+	name := r.PathValue("file")
+	limit, known := appliance.RestoreLimits[name]
+	if !known {
+		refuse(w, errors.New("a restore has no such file"))
+		return
+	}
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
+	if errors.As(err, new(*http.MaxBytesError)) {
+		err = fmt.Errorf("an appliance takes %d bytes of it at most: is it the right file?", limit)
+	}
+	if err == nil && name == appliance.BackupFile {
+		err = os.RemoveAll(p.Restoring)
+	}
+	if err == nil {
+		err = errors.Join(os.MkdirAll(p.Restoring, 0o700), os.WriteFile(filepath.Join(p.Restoring, name), raw, 0o600))
+	}
+	if err != nil {
+		refuse(w, appliance.Faults{{Setting: name, Text: err.Error()}})
+		return
+	}
+	reply(w, http.StatusOK, answer{})
+}
+
+// stage leaves the machine a backup with its key if the order is to restore, and none if it is not:
+// by that it knows what to do.
+func (p *Page) stage(o *order) error {
+	if !o.Restore {
+		return os.RemoveAll(p.Restoring)
+	}
+	p.founded = nil // the restored witness takes its folder
+	for _, name := range []string{appliance.BackupFile, appliance.KeyFile} {
+		if _, err := os.Stat(filepath.Join(p.Restoring, name)); err != nil {
+			return appliance.Faults{{Setting: name, Text: "a restore needs this file: choose it"}}
+		}
+	}
+	return nil
+}

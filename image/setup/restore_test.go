@@ -1,0 +1,70 @@
+package setup
+
+import (
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/image/appliance"
+)
+
+func (b *browser) upload(code, name, text string) int {
+	b.t.Helper()
+	req, err := http.NewRequest(http.MethodPut, b.url+"/restore/"+name, strings.NewReader(text))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	req.Header.Set(codeHeader, code)
+	res, err := b.client.Do(req)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	return res.StatusCode
+}
+
+// TestRestore: the machine finds a backup only with an order to restore it, and the key is gone afterwards.
+func TestRestore(t *testing.T) {
+	for _, restore := range []bool{true, false} {
+		m := &bench{address: netip.MustParseAddr("10.0.2.11")}
+		b, _ := serve(t, m)
+		o := order{Restore: true, Settings: map[string]string{"name": "w4", "join": token(t)}}
+		if _, a, raw := b.post("/take", o); a.Faults.Of(appliance.BackupFile) == "" {
+			t.Errorf("without a backup: %s", raw)
+		}
+		for _, name := range []string{appliance.KeysFile, appliance.BackupFile, appliance.KeyFile} { // the first is of an earlier attempt
+			if status := b.upload(b.code, name, "x"); status != http.StatusOK {
+				t.Fatalf("%s: %d", name, status)
+			}
+		}
+		for _, bad := range [][3]string{{b.code, "..%2Fx", ""}, {b.code, appliance.ClockFile, strings.Repeat("x", 101)}} {
+			if b.upload(bad[0], bad[1], bad[2]) == http.StatusOK {
+				t.Errorf("%q is taken", bad)
+			}
+		}
+		o.Restore = restore
+		if status, _, raw := b.post("/take", o); status != http.StatusOK {
+			t.Fatalf("%s", raw)
+		}
+		m.mu.Lock()
+		if want := map[bool][]string{true: {appliance.KeyFile, appliance.BackupFile}}[restore]; !slices.Equal(m.found, want) || (m.taken[0].Join == "") != restore {
+			t.Errorf("restore %t: the machine finds %v, and %+v", restore, m.found, m.taken[0])
+		}
+		m.mu.Unlock()
+		if _, err := os.Stat(m.restoring); err == nil {
+			t.Error("the key is still there")
+		}
+	}
+}
+
+func TestAnUploadNeedsTheCode(t *testing.T) {
+	m := &bench{address: netip.MustParseAddr("10.0.2.11")}
+	b, _ := serve(t, m)
+	status := b.upload("WRONG", appliance.BackupFile, "x")
+	if _, err := os.Stat(m.restoring); err == nil || status != http.StatusForbidden {
+		t.Errorf("%d, %v", status, err)
+	}
+}
