@@ -1,0 +1,237 @@
+// Package memlog is the replicated log for tests of shells: the real state machine, in memory, where
+// whatever is proposed is committed at once. It is no model of Raft: no witness ever lags, and a test
+// says who leads. For elections and lost messages there are witness/sim and the trio of test/lab.
+//
+// Start at [New]. It imports no shell, so that the tests of every shell can use it.
+package memlog
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"quorate/witness"
+)
+
+// Node is one witness on a log. What is said to one about the log, such as [Node.Lead], holds for all.
+type Node struct {
+	*shared
+	name    string
+	cutOff  bool
+	filter  func(witness.Command) error
+	handler Handler
+}
+
+// Handler answers [Node.Call].
+type Handler = func(ctx context.Context, method string, req []byte) ([]byte, error)
+
+var _ witness.Node = (*Node)(nil)
+
+// shared is what all witnesses have in common. Its lock covers the fields of Node too.
+type shared struct {
+	mu      sync.Mutex
+	state   *witness.State
+	changed chan struct{}
+	entries []witness.Entry
+	nodes   map[string]*Node
+	voters  []string
+	alive   []string
+	leader  string
+	term    uint64
+	since   map[int64]time.Duration
+
+	began  time.Time
+	frozen bool
+	ahead  time.Duration
+}
+
+// New returns the first of some voters on an empty log, and it leads. Without names it is "w1", alone.
+// Its clocks follow package time, and so a synctest bubble.
+func New(voters ...string) *Node {
+	if len(voters) == 0 {
+		voters = []string{"w1"}
+	}
+	s := &shared{
+		state: witness.New(), changed: make(chan struct{}), nodes: map[string]*Node{}, since: map[int64]time.Duration{},
+		voters: voters, alive: voters, leader: voters[0], term: 1, began: time.Now(),
+	}
+	return s.Witness(voters[0])
+}
+
+// Witness returns the node of a name on the same log, voter or not.
+func (s *shared) Witness(name string) *Node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.nodes[name] == nil {
+		s.nodes[name] = &Node{shared: s, name: name}
+	}
+	return s.nodes[name]
+}
+
+// change runs f under the lock and wakes whoever waits.
+func (s *shared) change(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+	close(s.changed)
+	s.changed = make(chan struct{})
+}
+
+func read[T any](s *shared, field *T) T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return *field
+}
+
+// Lead begins a new term with this leader; "" is none.
+func (s *shared) Lead(name string) { s.change(func() { s.leader, s.term = name, s.term+1 }) }
+
+// SetVoters changes the membership.
+func (s *shared) SetVoters(names ...string) { s.change(func() { s.voters = names }) }
+
+// SetAlive says which witnesses are heard. Each hears itself.
+func (s *shared) SetAlive(names ...string) { s.change(func() { s.alive = names }) }
+
+// SetRenewal says how long ago a lease was renewed; that does not grow by itself.
+func (s *shared) SetRenewal(lease int64, ago time.Duration) {
+	s.change(func() { s.since[lease] = ago })
+}
+
+// Freeze stops the clocks at cluster time 0 and this wall time. Only Advance moves them then.
+func (s *shared) Freeze(wall time.Time) { s.change(func() { s.began, s.frozen = wall, true }) }
+
+// Advance moves the cluster clock and the wall clock.
+func (s *shared) Advance(d time.Duration) { s.change(func() { s.ahead += d }) }
+
+// CutOff takes this witness from the others, or brings it back. It goes on seeing their entries.
+func (n *Node) CutOff(cut bool) { n.change(func() { n.cutOff = cut }) }
+
+// Filter shows f each proposal of this witness first; one for which it returns an error is lost.
+func (n *Node) Filter(f func(witness.Command) error) { n.change(func() { n.filter = f }) }
+
+// Handle says how this witness answers calls.
+func (n *Node) Handle(h Handler) { n.change(func() { n.handler = h }) }
+
+// Apply commits a command, whoever leads or is cut off.
+func (s *shared) Apply(cmd witness.Command) (res witness.Result, err error) {
+	s.change(func() {
+		now := s.at(time.Now())
+		e := witness.Entry{Index: s.state.Index + 1, Term: s.term, Stamp: witness.Stamp{Time: now, Wall: s.began.Add(now).UnixMilli()}, Cmd: cmd}
+		s.state, res, _ = s.state.Apply(e)
+		s.entries = append(s.entries, e)
+	})
+	if res.Err != nil {
+		return res, res.Err
+	}
+	return res, nil
+}
+
+// Must applies commands, and ends the test at one that is refused.
+func (s *shared) Must(t testing.TB, cmds ...witness.Command) {
+	t.Helper()
+	for _, cmd := range cmds {
+		if _, err := s.Apply(cmd); err != nil {
+			t.Fatalf("%T: %v", cmd, err)
+		}
+	}
+}
+
+// Entries returns the whole log, refused commands included.
+func (s *shared) Entries() []witness.Entry { return slices.Clip(read(s, &s.entries)) }
+
+// Commands returns the commands of one type in the log.
+func Commands[C witness.Command](n *Node) (out []C) {
+	for _, e := range n.Entries() {
+		if c, ok := e.Cmd.(C); ok {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+func (s *shared) at(t time.Time) witness.Time {
+	if s.frozen {
+		return s.ahead
+	}
+	return t.Sub(s.began) + s.ahead
+}
+
+// What follows is [witness.Node].
+
+func (n *Node) Name() string               { return n.name }
+func (s *shared) State() *witness.State    { return read(s, &s.state) }
+func (s *shared) Changed() <-chan struct{} { return read(s, &s.changed) }
+func (n *Node) IsLeader() bool             { return read(n.shared, &n.leader) == n.name }
+
+func (s *shared) Leader() (string, uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leader, uint64(slices.Index(s.voters, s.leader) + 1)
+}
+
+func (s *shared) ElapsedAt(t time.Time) witness.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.at(t)
+}
+
+func (s *shared) SinceRenewal(lease int64) (time.Duration, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, ok := s.since[lease]
+	return d, ok
+}
+
+func (n *Node) View() (v witness.View) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v.State, v.Now, v.Voters, v.Alive = n.state, n.at(time.Now()), n.voters, []string{n.name}
+	for _, other := range n.alive {
+		if other != n.name {
+			v.Alive = append(v.Alive, other)
+		}
+	}
+	return v
+}
+
+func (n *Node) Barrier(context.Context) error {
+	if leader, _ := n.Leader(); leader == "" || read(n.shared, &n.cutOff) {
+		return witness.ErrNoQuorum
+	}
+	return nil
+}
+
+func (n *Node) VerifyLeader(ctx context.Context) error {
+	if !n.IsLeader() {
+		return witness.ErrNoQuorum
+	}
+	return n.Barrier(ctx)
+}
+
+func (n *Node) Propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+	err := n.Barrier(ctx)
+	if filter := read(n.shared, &n.filter); err == nil && filter != nil {
+		err = filter(cmd)
+	}
+	if err != nil {
+		return witness.Result{}, err
+	}
+	return n.Apply(witness.Attribute(ctx, n.State().Level, cmd))
+}
+
+func (n *Node) ProposeLocal(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+	if !n.IsLeader() {
+		return witness.Result{}, witness.ErrNoQuorum
+	}
+	return n.Propose(ctx, cmd)
+}
+
+func (n *Node) Call(ctx context.Context, to, method string, req []byte) ([]byte, error) {
+	h := read(n.shared, &n.Witness(to).handler)
+	if h == nil || to != n.name && read(n.shared, &n.cutOff) {
+		return nil, witness.ErrNoQuorum
+	}
+	return h(ctx, method, req)
+}

@@ -1,0 +1,42 @@
+package witness
+
+import (
+	"context"
+	"time"
+)
+
+// Node is one witness's end of the replicated log: all that a shell knows of it. witnessd hands out
+// the one of package raft, tests that of package memlog.
+type Node interface {
+	Name() string
+	// State returns the state after the last entry that was applied here.
+	State() *State
+	// Changed is closed when a newer state than the one now returned by State is published. Take the
+	// channel before the state, or a change between the two is missed. The routine of clients (writes
+	// and leases that cause no event and change no DNS answer) need not close it.
+	Changed() <-chan struct{}
+	// View is the state together with cluster time and the witnesses alive.
+	View() View
+	// ElapsedAt is [State.Elapsed] at a moment of this process.
+	ElapsedAt(t time.Time) Time
+
+	// Leader names the leader as far as it is known here, or "".
+	Leader() (name string, id uint64)
+	// IsLeader may be out of date; VerifyLeader is not.
+	IsLeader() bool
+	// VerifyLeader returns nil only if a quorum confirmed, after the call, that this node leads.
+	VerifyLeader(ctx context.Context) error
+	// Barrier returns nil once the local state is at least as new as every entry acknowledged
+	// before the call; [ErrNoQuorum] without a leader.
+	Barrier(ctx context.Context) error
+	// SinceRenewal returns how long ago a lease was renewed or armed. Only a leader knows.
+	SinceRenewal(lease int64) (time.Duration, bool)
+
+	// Propose commits a command through whoever leads. It is never sent twice, so after
+	// [ErrNoQuorum] it may have been applied or not. An error in the result is returned as error, too.
+	Propose(ctx context.Context, c Command) (Result, error)
+	// ProposeLocal is Propose for what only a leader may say: it fails on a node that does not lead.
+	ProposeLocal(ctx context.Context, c Command) (Result, error)
+	// Call asks another witness, or this one, outside the log.
+	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)
+}
