@@ -77,7 +77,7 @@ func openGate(cfg *Config, b *backend, log *slog.Logger) (*gate.Gate, error) {
 		trustPublic()
 	}
 	waits := func() string { return b.View().Witnesses().Why }
-	return gate.New(gate.Options{Node: b, Behind: b.behind, Waits: waits, Log: log, Cluster: cfg.Cluster, OIDC: p, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate)}), nil
+	return gate.New(gate.Options{Node: b, Behind: b.Behind, Waits: waits, Log: log, Cluster: cfg.Cluster, OIDC: p, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate)}), nil
 }
 
 // founder declares the first principal: whoever has the certificate of "admin",

@@ -51,15 +51,6 @@ type auditor struct {
 
 var _ httpapi.Audit = (*auditor)(nil)
 
-// Witnesses names all witnesses, with a vote or without.
-func (b *backend) Witnesses() []string {
-	var out []string
-	for _, m := range b.Members() {
-		out = append(out, m.Name)
-	}
-	return out
-}
-
 func openAuditor(cfg Config, b *backend, log *slog.Logger, reg prometheus.Registerer) (*auditor, error) {
 	a := &auditor{b: b, log: log, id: cfg.identity}
 	var err error

@@ -86,7 +86,7 @@ func TestBehindAtEveryDoor(t *testing.T) {
 	}
 	c.stop[1]()
 	c.stop[2]()
-	waitFor(t, "it is alone", c.nodes[0].Backend.behind)
+	waitFor(t, "it is alone", c.nodes[0].Backend.Behind)
 	for final, ask := range doors {
 		if got := ask(); !regexp.MustCompile(`^503 .*has not caught up|Unavailable.*no leader`).MatchString(got) {
 			t.Errorf("in the place of %q: %s", final, got)

@@ -194,7 +194,7 @@ func (e *EtcdConfig) load() error {
 	}
 	if e.Auth != "" {
 		var err error
-		e.access, err = loadAccess(e.Auth)
+		e.access, err = etcdapi.LoadAccess(e.Auth)
 		faults = append(faults, err)
 	}
 	return errors.Join(faults...)

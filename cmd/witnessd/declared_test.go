@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/cmd/drivers"
 	"quorate/fencing"
 	"quorate/fencing/simulated"
+	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/leader"
 )

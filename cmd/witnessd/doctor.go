@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/doctor"
 	"quorate/hw"
 	"quorate/witness"
+	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/escape"
 	"quorate/witness/raft"

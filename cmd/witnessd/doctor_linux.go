@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/cmd/doctor"
+	"quorate/witness/doctor"
 )
 
 // space returns the bytes that are free on the disk of a folder, and all that it has.

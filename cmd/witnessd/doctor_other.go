@@ -9,7 +9,7 @@ import (
 	"os"
 	"syscall"
 
-	"quorate/cmd/doctor"
+	"quorate/witness/doctor"
 )
 
 func space(string) (free, all uint64, ok bool) { return 0, 0, false }

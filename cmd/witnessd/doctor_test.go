@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/cmd/doctor"
 	"quorate/test/ports"
+	"quorate/witness/doctor"
 )
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {

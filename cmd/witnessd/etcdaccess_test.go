@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"quorate/witness/etcdapi"
 )
 
 const nodeText = `
@@ -103,7 +105,7 @@ users:
 		}
 	}
 	writeFile(t, dir, "access.yaml", []byte("users: {}\nroles: {}\n"))
-	if _, err := loadAccess(filepath.Join(dir, "access.yaml")); err == nil || !strings.Contains(err.Error(), "roles") {
+	if _, err := etcdapi.LoadAccess(filepath.Join(dir, "access.yaml")); err == nil || !strings.Contains(err.Error(), "roles") {
 		t.Error(err)
 	}
 }

@@ -255,7 +255,7 @@ func TestTermOfAWitnessAlone(t *testing.T) {
 		}
 	}
 	c.eventually("the witness knows that it is alone", func() error {
-		if (&etcdBackend{c.nodes[last].Backend}).Status().HasLeader {
+		if c.nodes[last].Backend.etcd().Status().HasLeader {
 			return fmt.Errorf("it still has a leader")
 		}
 		return nil

@@ -14,12 +14,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/cmd/drivers"
 	"quorate/dnsfailover"
 	"quorate/witness/access/gate"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
+	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
 	"quorate/witness/member/pki"
@@ -56,7 +56,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		}
 		f.etcdAddr = l.Addr().String()
 		l = care.life.Sockets.Listen(care.life.Hearing.Listen(l))
-		f.etcd = &etcdapi.Server{Listener: l, Backend: &etcdBackend{b}, Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: newEtcdDirectory(gate, b), State: b.State}
+		f.etcd = &etcdapi.Server{Listener: l, Backend: b.etcd(), Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: &etcdapi.Principals{Gate: gate, State: b.State}, State: b.State}
 		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
 		f.etcd.Lobby.Known = cmp.Or(cfg.Etcd.Connections, placesFor(machineRoom()))
 		openPlaces(reg, portEtcd, &f.etcd.Lobby, b.State)
@@ -64,7 +64,7 @@ func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slo
 		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
 			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
 		}
-		f.etcd.Denied, f.etcd.Replayed, f.etcd.Behind = gate.Denied(portEtcd), b.Replayed, b.behind
+		f.etcd.Denied, f.etcd.Replayed, f.etcd.Behind = gate.Denied(portEtcd), b.Replayed, b.Behind
 		f.etcd.Lobby.TurnedAway = care.life.Hearing.TurnedAway
 		f.etcd.Refused = func(from net.Addr, err error) { strange.refuse(portEtcd, from, err) }
 		if cfg.Etcd.access != nil && f.etcd.TLS == nil {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"log/slog"
 
-	"quorate/cmd/doctor"
 	"quorate/hw"
+	"quorate/witness/doctor"
 )
 
 // generation returns how the node asks for the generation ID of its machine. What it finds

@@ -12,9 +12,9 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"quorate/cmd/doctor"
 	"quorate/hw"
 	"quorate/witness"
+	"quorate/witness/doctor"
 	"quorate/witness/drift"
 )
 

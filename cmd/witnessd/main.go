@@ -2,16 +2,20 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/crypto/bcrypt"
 
 	"quorate/cmd/witnessctl/cli"
 	"quorate/witness/escape"
@@ -68,4 +72,30 @@ func logger(cfg LogConfig) *slog.Logger {
 		level = slog.LevelInfo
 	}
 	return escape.Logger(os.Stderr, level, cfg.JSON)
+}
+
+func hashCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "hash-password",
+		Short: "Hash a password, one line from standard input, for the access file",
+		Example: "  witnessd hash-password <password.txt\n" +
+			"  systemd-ask-password | witnessd hash-password",
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+			if err != nil && !errors.Is(err, io.EOF) {
+				return err
+			}
+			password := strings.TrimRight(line, "\r\n")
+			if password == "" {
+				return errors.New("no password: give one line on standard input")
+			}
+			hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
+			if err != nil {
+				return fmt.Errorf("hash the password: %w", err)
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), string(hash))
+			return err
+		},
+	}
 }

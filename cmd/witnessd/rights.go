@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/cmd/doctor"
+	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/member/pki"
 )

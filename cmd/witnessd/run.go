@@ -14,10 +14,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/cmd/drivers"
 	"quorate/dnsfailover/parent"
 	"quorate/fencing"
 	"quorate/image/appliance"
+	"quorate/witness/host/drivers"
 	"quorate/witness/host/probe"
 	"quorate/witness/leader"
 	"quorate/witness/raft"

@@ -49,20 +49,21 @@ var tools = []string{
 // uses has what the packages in and below a folder may import beside that. Shells of witness/ may import all doors and
 // tools, and the shells of their own room: no other, unless it stands here. The longest matching folder wins.
 var uses = map[string][]string{
-	"witness":         nil,
-	"witness/leader":  {"fencing"},
-	"witness/zone":    {"dnsfailover"},
-	"witness/drift":   {"image/update"},
-	"witness/httpapi": {"witness/manifest", "witness/cluster/report", "witness/drift", "hw"},
-	"fencing":         nil,
-	"dnsfailover":     {"witness/lobby", "dnsfailover"},
-	"hw":              nil,
-	"image":           {"image"},
-	"image/appliance": {"witness/member/pki"},
-	"image/setup":     {"image/appliance", "witness/member/pki", "witness/escape"},
-	"image/pid1":      {"image", "hw", "witness/member/pki", "witness/escape"},
-	"cmd":             {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
-	"test":            {"witness", "fencing", "dnsfailover", "test", "cmd"},
+	"witness":              nil,
+	"witness/leader":       {"fencing"},
+	"witness/zone":         {"dnsfailover"},
+	"witness/drift":        {"image/update"},
+	"witness/httpapi":      {"witness/manifest", "witness/cluster/report", "witness/drift", "hw"},
+	"witness/host/drivers": {"fencing", "dnsfailover/provider", "witness/leader", "witness/manifest", "witness/zone/view"},
+	"fencing":              nil,
+	"dnsfailover":          {"witness/lobby", "dnsfailover"},
+	"hw":                   nil,
+	"image":                {"image"},
+	"image/appliance":      {"witness/member/pki"},
+	"image/setup":          {"image/appliance", "witness/member/pki", "witness/escape"},
+	"image/pid1":           {"image", "hw", "witness/member/pki", "witness/escape"},
+	"cmd":                  {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
+	"test":                 {"witness", "fencing", "dnsfailover", "test", "cmd"},
 }
 
 func TestImports(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/doctor"
 	"quorate/witness"
+	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 )

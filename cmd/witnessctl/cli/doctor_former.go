@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/cmd/doctor"
 	"quorate/witness"
+	"quorate/witness/doctor"
 )
 
 // remindFor is how long the doctor reminds of files that no witness can read.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/cmd/doctor"
 	"quorate/witness"
+	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 )

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/doctor"
 	"quorate/witness"
 	"quorate/witness/cluster/report"
+	"quorate/witness/doctor"
 	"quorate/witness/httpapi"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/cmd/drivers"
 	"quorate/test/ports"
 	"quorate/witness"
+	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/kv"
 	"quorate/witness/manifest"

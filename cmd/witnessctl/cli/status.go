@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/doctor"
 	"quorate/witness"
+	"quorate/witness/doctor"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/cmd/drivers"
 	"quorate/witness"
+	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 	"quorate/witness/zone/view"

@@ -1,21 +1,18 @@
-package main
+package etcdapi
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
-
-	"quorate/witness/etcdapi"
 )
 
 // accessFile is the file that `etcd.auth` names. It must be the same on all
@@ -44,8 +41,8 @@ const (
 	minTokenTTL = time.Minute
 )
 
-// loadAccess reads an access file. Every fault is reported at once.
-func loadAccess(path string) (*etcdapi.Access, error) {
+// LoadAccess reads an access file. Every fault is reported at once.
+func LoadAccess(path string) (*Access, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read the access file: %w", err)
@@ -63,10 +60,10 @@ func loadAccess(path string) (*etcdapi.Access, error) {
 	return access, nil
 }
 
-func (f *accessFile) access() (*etcdapi.Access, error) {
+func (f *accessFile) access() (*Access, error) {
 	var faults []error
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  "+format, args...)) }
-	out := &etcdapi.Access{TokenTTL: f.TokenTTL, Users: map[string]etcdapi.User{}}
+	out := &Access{TokenTTL: f.TokenTTL, Users: map[string]User{}}
 	if len(f.Secrets) == 0 {
 		add("secrets: list at least one, the same on all witnesses, for example from `openssl rand -hex 32`")
 	}
@@ -82,20 +79,15 @@ func (f *accessFile) access() (*etcdapi.Access, error) {
 	if len(f.Users) == 0 {
 		add("users: nobody could do anything; declare at least one")
 	}
-	names := make([]string, 0, len(f.Users))
-	for name := range f.Users {
-		names = append(names, name)
-	}
-	slices.Sort(names) // so that the faults come in the same order each time
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(f.Users)) { // so that the faults come in the same order each time
 		spec := f.Users[name]
 		out.Users[name] = spec.user(name, add)
 	}
 	return out, errors.Join(faults...)
 }
 
-func (u *userSpec) user(name string, add func(string, ...any)) etcdapi.User {
-	out := etcdapi.User{Admin: u.Admin}
+func (u *userSpec) user(name string, add func(string, ...any)) User {
+	out := User{Admin: u.Admin}
 	if name == "" {
 		add("users: one has no name")
 	}
@@ -113,7 +105,7 @@ func (u *userSpec) user(name string, add func(string, ...any)) etcdapi.User {
 		add("users.%s: without rules this user may do nothing", name)
 	}
 	for i, r := range u.Rules {
-		rule := etcdapi.Rule{Read: strings.HasPrefix(r.Allow, "read"), Write: strings.HasSuffix(r.Allow, "write")}
+		rule := Rule{Read: strings.HasPrefix(r.Allow, "read"), Write: strings.HasSuffix(r.Allow, "write")}
 		if r.Allow != "read" && r.Allow != "write" && r.Allow != "readwrite" {
 			add("users.%s.rules[%d].allow: %q is none of read, write, readwrite", name, i, r.Allow)
 		}
@@ -125,30 +117,4 @@ func (u *userSpec) user(name string, add func(string, ...any)) etcdapi.User {
 		out.Rules = append(out.Rules, rule)
 	}
 	return out
-}
-
-func hashCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "hash-password",
-		Short: "Hash a password, one line from standard input, for the access file",
-		Example: "  witnessd hash-password <password.txt\n" +
-			"  systemd-ask-password | witnessd hash-password",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-			if err != nil && !errors.Is(err, io.EOF) {
-				return err
-			}
-			password := strings.TrimRight(line, "\r\n")
-			if password == "" {
-				return errors.New("no password: give one line on standard input")
-			}
-			hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
-			if err != nil {
-				return fmt.Errorf("hash the password: %w", err)
-			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), string(hash))
-			return err
-		},
-	}
 }

@@ -1,0 +1,175 @@
+package etcdapi
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/kv"
+)
+
+// Node is what a [Replica] needs of the replicated log.
+type Node interface {
+	State() *witness.State
+	Changed() <-chan struct{} // closed by every entry: a client may wait for any
+	Propose(ctx context.Context, cmd witness.Command) (witness.Result, error)
+	Barrier(ctx context.Context) error
+	KeepAlive(ctx context.Context, id int64) (ttl int64, err error)
+	TimeToLive(ctx context.Context, id int64) (remaining, granted int64, err error)
+	TransferLeadership(ctx context.Context, name string) error
+	Leader() (name string, id uint64)
+	MemberID() uint64
+	Behind() bool
+}
+
+// Replica is the [Backend] of a witness: it turns calls into commands of the log, and its errors into those of etcd.
+type Replica struct {
+	Node
+	Voters func() []Member
+}
+
+func (e *Replica) Members() []Member { return e.Voters() }
+
+var _ Backend = (*Replica)(nil)
+
+func (e *Replica) Store() *kv.Store { return e.State().KV }
+
+func (e *Replica) Barrier(ctx context.Context) error { return logError(e.Node.Barrier(ctx)) }
+
+func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
+	res, err := e.propose(ctx, witness.Txn{Req: t})
+	if err != nil {
+		return kv.TxnResult{}, err
+	}
+	return *res.Txn, nil
+}
+
+func (e *Replica) Compact(ctx context.Context, rev int64) error {
+	_, err := e.propose(ctx, witness.Compact{Rev: rev})
+	return err
+}
+
+// Grant makes a lease. The TTL has the floor that an election needs.
+func (e *Replica) Grant(ctx context.Context, id, ttl int64, owner string) (int64, int64, error) {
+	if id == 0 {
+		id = newLeaseID()
+	}
+	grant := witness.LeaseGrant{ID: id, TTL: ttl, Owner: owner}
+	if e.State().Level < witness.Needs(grant) {
+		grant.Owner = ""
+	}
+	if _, err := e.propose(ctx, grant); err != nil {
+		return 0, 0, err
+	}
+	lease, ok := e.State().KV.Lease(id)
+	if !ok {
+		return 0, 0, kv.ErrLeaseNotFound // it ended within the same moment
+	}
+	return id, lease.TTL, nil
+}
+
+// newLeaseID returns a positive random id, as etcd's own are.
+func newLeaseID() int64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return int64(binary.LittleEndian.Uint64(b[:])&(1<<62-1)) | 1<<40
+}
+
+func (e *Replica) Revoke(ctx context.Context, id int64) error {
+	_, err := e.propose(ctx, witness.LeaseRevoke{ID: id})
+	return err
+}
+
+func (e *Replica) KeepAlive(ctx context.Context, id int64) (int64, error) {
+	ttl, err := e.Node.KeepAlive(ctx, id)
+	return ttl, logError(err)
+}
+
+// Fencing says whether the holder that lived by a lease is being powered off.
+func (e *Replica) Fencing(id int64) bool { return e.State().FencingHolder(id) }
+
+func (e *Replica) TimeToLive(ctx context.Context, id int64) (int64, error) {
+	left, _, err := e.Node.TimeToLive(ctx, id)
+	if err == nil && left < 0 {
+		return 0, kv.ErrLeaseNotFound
+	}
+	return left, logError(err)
+}
+
+// MoveLeader hands leadership to the witness with that id.
+func (e *Replica) MoveLeader(ctx context.Context, id uint64) error {
+	name := ""
+	for _, m := range e.Voters() {
+		if m.ID == id {
+			name = m.Name
+		}
+	}
+	if name == "" {
+		return fmt.Errorf("no witness has the id %x: it was removed meanwhile", id)
+	}
+	if err := e.TransferLeadership(ctx, name); err != nil {
+		return logError(err)
+	}
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		if _, leader := e.Leader(); leader == id {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+	}
+}
+
+func (e *Replica) Identity() Identity {
+	return Identity{ClusterID: e.State().ClusterID, MemberID: e.MemberID()}
+}
+
+func (e *Replica) Status() Status {
+	s := e.State()
+	_, leader := e.Leader()
+	return Status{
+		Term: s.Term, AppliedIndex: s.Index, LeaderID: leader,
+		HasLeader: leader != 0 && !e.Behind(),
+	}
+}
+
+// propose commits a command and returns once it is applied here too, so that
+// the client's next local read sees it.
+func (e *Replica) propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+	res, err := e.Propose(ctx, cmd)
+	if err != nil {
+		return res, logError(err)
+	}
+	for changed := e.Changed(); e.State().Index < res.Index; changed = e.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return res, ctx.Err()
+		}
+	}
+	return res, nil
+}
+
+// logError puts an error of the log into the words of the etcd API.
+func logError(err error) error {
+	var we *witness.Error
+	if err == nil || !errors.As(err, &we) {
+		return err
+	}
+	switch we.Code {
+	case witness.CodeNoQuorum:
+		return fmt.Errorf("%w: %s", ErrNoLeader, we.Msg)
+	case witness.CodeGuarded:
+		return fmt.Errorf("%w: %s", ErrGuarded, strings.TrimSpace(we.Error()))
+	}
+	return err // errors of the key space match their kv sentinels as they are
+}

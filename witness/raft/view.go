@@ -1,0 +1,55 @@
+package raft
+
+import (
+	"time"
+
+	"quorate/witness"
+)
+
+// aliveWithin is how long a member may be silent before the leader gives its work to others.
+const aliveWithin = 5 * time.Second
+
+// Alive says whether the member was heard lately.
+func (m *Member) Alive() bool { return time.Since(m.Heard) < aliveWithin }
+
+// Name returns the name of this witness.
+func (n *Node) Name() string { return n.opts.Name }
+
+// Behind says whether the others may have decided what this witness does not know.
+func (n *Node) Behind() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
+
+// Witnesses names all witnesses, with a vote or without.
+func (n *Node) Witnesses() (names []string) {
+	for _, m := range n.Members() {
+		names = append(names, m.Name)
+	}
+	return names
+}
+
+// View is what a decision, or its explanation, is made from here and now.
+func (n *Node) View() witness.View {
+	v := witness.View{State: n.State(), Now: n.Now(), Alive: []string{n.Name()}}
+	if leader, _ := n.Leader(); leader == "" || n.Behind() {
+		v.Lost = max(n.Contact(), 1)
+	}
+	for _, m := range n.Members() {
+		if !m.Voter {
+			v.Guests = append(v.Guests, m.Name)
+			continue
+		}
+		v.Voters = append(v.Voters, m.Name)
+		if m.Impaired != nil {
+			v.Impaired = append(v.Impaired, *m.Impaired)
+		}
+		if m.Name != n.Name() && m.Alive() {
+			v.Alive = append(v.Alive, m.Name)
+		}
+	}
+	return v
+}
+
+// SinceRenewal returns how long ago a lease was renewed, on the leader.
+func (n *Node) SinceRenewal(lease int64) (time.Duration, bool) {
+	_, since, ok := n.LeaseInfo(lease)
+	return since, ok
+}
