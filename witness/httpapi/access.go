@@ -3,8 +3,8 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"net/http"
+	"crypto/rand"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,18 +12,95 @@ import (
 	"quorate/witness"
 )
 
-// Access knows who asks. What they may do is for [witness.Authorize] alone.
-type Access interface {
-	// Identify returns who sends a request, by its headers and its connection
-	// only. It returns a *witness.Error if nobody can be recognised.
-	Identify(r *http.Request) (witness.Who, error)
-	// Admit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
-	Admit(who witness.Who, address, budget string) error
-	// Refused notes that somebody was refused something.
-	Refused(who witness.Who, address string, why witness.Permit)
-	// BreakGlass uses up a break-glass code and returns the token of a short
-	// session. Without a quorum that is good for reading, on this witness alone.
-	BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
+// AccessBody is who may do what.
+type AccessBody struct {
+	Meta
+	Now        int64           `json:"now" doc:"Unix milliseconds of the last log entry"`
+	Open       bool            `json:"open" doc:"nobody is declared: on a port in clear everybody may do everything"`
+	Principals []PrincipalView `json:"principals"`
+	OpenFor    []string        `json:"open_clusters" doc:"clusters whose programs need no principal on ports in clear, since they ran before the first one was declared"`
+	Glass      int             `json:"break_glass_codes" doc:"that were not used yet"`
+}
+
+// PrincipalView is a principal without anything that could be guessed from.
+type PrincipalView struct {
+	Name         string          `json:"name"`
+	Kind         string          `json:"kind" enum:"person,program"`
+	Owner        string          `json:"owner,omitempty" doc:"the person who answers for a program"`
+	Roles        []witness.Grant `json:"roles"`
+	Tokens       []TokenView     `json:"tokens"`
+	Certificates []string        `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
+	Logins       []string        `json:"logins,omitempty" doc:"names at the identity provider"`
+	Disabled     bool            `json:"disabled,omitempty"`
+	Version      uint64          `json:"version" doc:"changes with every change; give it back as base"`
+	Made         int64           `json:"made" doc:"Unix milliseconds"`
+	Used         int64           `json:"used,omitempty" doc:"Unix milliseconds of the hour of the last login"`
+	Reviewed     int64           `json:"reviewed,omitempty" doc:"Unix milliseconds"`
+	Reviewer     string          `json:"reviewer,omitempty"`
+}
+
+// TokenView is a token without its secret, which nobody has but its owner.
+type TokenView struct {
+	ID      string          `json:"id"`
+	Roles   []witness.Grant `json:"roles,omitempty" doc:"narrows what the principal may do"`
+	Expires int64           `json:"expires,omitempty" doc:"Unix milliseconds; 0 = never"`
+	By      string          `json:"by"`
+	Made    int64           `json:"made"`
+	Used    int64           `json:"used,omitempty"`
+	Text    string          `json:"text,omitempty"`
+}
+
+// PrincipalOrder declares a principal as it shall be.
+type PrincipalOrder struct {
+	Kind         string          `json:"kind" enum:"person,program"`
+	Owner        string          `json:"owner,omitempty" maxLength:"63"`
+	Roles        []witness.Grant `json:"roles" maxItems:"100"`
+	Certificates []string        `json:"certificates,omitempty" maxItems:"20"`
+	Logins       []string        `json:"logins,omitempty" maxItems:"20"`
+	Disabled     bool            `json:"disabled,omitempty"`
+	Base         uint64          `json:"base,omitempty" doc:"version that this one is based on; 0 for a new principal"`
+	By           string          `json:"by,omitempty" maxLength:"200"`
+	Reason       string          `json:"reason,omitempty" maxLength:"200"`
+}
+
+// TokenOrder asks for a token.
+type TokenOrder struct {
+	Roles []witness.Grant `json:"roles,omitempty" maxItems:"100" doc:"narrows what the principal may do"`
+	TTL   string          `json:"ttl,omitempty" doc:"how long it is good, such as 720h; without it for ever"`
+	Text  string          `json:"text,omitempty" maxLength:"200" doc:"what it is for"`
+	By    string          `json:"by,omitempty" maxLength:"200"`
+}
+
+// TokenBody has a new token. It is shown once and kept nowhere.
+type TokenBody struct {
+	Meta
+	Principal string    `json:"principal"`
+	Token     string    `json:"token,omitempty" doc:"the secret: it is shown once"`
+	Info      TokenView `json:"info"`
+}
+
+// ReasonOrder is a change that needs nothing but a reason.
+type ReasonOrder struct {
+	By     string `json:"by,omitempty" maxLength:"200"`
+	Reason string `json:"reason" minLength:"1" maxLength:"200"`
+}
+
+// ReviewOrder certifies what principals may do.
+type ReviewOrder struct {
+	Principals []string `json:"principals" minItems:"1" maxItems:"10000"`
+	ReasonOrder
+}
+
+// GlassOrder asks for new break-glass codes.
+type GlassOrder struct {
+	Count int    `json:"count" minimum:"0" maximum:"50" doc:"all earlier codes are void"`
+	By    string `json:"by,omitempty" maxLength:"200"`
+}
+
+// GlassBody has new break-glass codes. They are shown once and kept nowhere.
+type GlassBody struct {
+	Meta
+	Codes []string `json:"codes"`
 }
 
 // BreakGlassOrder opens the door when nothing else does.
@@ -40,182 +117,136 @@ type BreakGlassSession struct {
 	ReadOnly bool   `json:"read_only_session" doc:"this witness has no quorum: the token is good for reading, here alone"`
 }
 
-// caller is who sends a request, in its context.
-type caller struct {
-	who     witness.Who
-	address string
-	op      string // id of the operation
+// WhoBody says who asks.
+type WhoBody struct {
+	Meta
+	Who witness.Who `json:"who"`
 }
 
-type callerKey struct{}
-
-// callerOf returns who sent the request of a context. Without one, nobody did,
-// and nobody may do anything.
-func callerOf(ctx context.Context) caller {
-	c, _ := ctx.Value(callerKey{}).(caller)
-	return c
+type dropInput struct {
+	Name   string `path:"name" maxLength:"63"`
+	By     string `query:"by" maxLength:"200"`
+	Reason string `query:"reason" maxLength:"200"`
 }
 
-// identify finds out who asks before anything of the body is read. It answers
-// the request itself if it returns nil.
-func (a *API) identify(w http.ResponseWriter, r *http.Request) *http.Request {
-	c, err := a.admit(r)
-	if err != nil {
-		a.refuse(w, err)
-		return nil
+func (a *API) listAccess(_ context.Context, s *witness.State, _ *ReadInput) (AccessBody, error) {
+	out := AccessBody{Meta: a.meta(s), Now: s.Wall, Open: !s.HasPrincipals(), Principals: []PrincipalView{}, OpenFor: list(s.OpenClusters()), Glass: len(s.GlassCodes())}
+	for _, p := range s.Principals() {
+		out.Principals = append(out.Principals, viewPrincipal(p))
 	}
-	named := &witness.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
-	if !c.who.Open {
-		named.Principal = c.who.Name
-	}
-	ctx := witness.WithAttribution(r.Context(), named)
-	return r.WithContext(context.WithValue(ctx, callerKey{}, c))
+	return out, nil
 }
 
-// The headers by which every command says in whose name it is, and why. What an
-// operation takes in its body or its query for the same is kept for clients of
-// version 0.1, and holds where the header is absent.
-const (
-	HeaderBy     = "Quorate-By"
-	HeaderReason = "Quorate-Reason"
-	HeaderTicket = "Quorate-Ticket"
-)
+const hour = int64(time.Hour / time.Millisecond)
 
-func header(r *http.Request, name string) string {
-	return strings.TrimSpace(strings.ToValidUTF8(r.Header.Get(name), "?"))
+func viewPrincipal(p *witness.Principal) PrincipalView {
+	out := PrincipalView{
+		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: list(p.Roles), Tokens: []TokenView{}, Certificates: p.Certificates,
+		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: p.Made, Used: p.Used * hour, Reviewed: p.Reviewed, Reviewer: p.Reviewer,
+	}
+	for i := range p.Tokens {
+		out.Tokens = append(out.Tokens, viewToken(&p.Tokens[i]))
+	}
+	return out
 }
 
-// refuse answers outside of the framework.
-func (a *API) refuse(w http.ResponseWriter, err error) {
-	e := a.fail(err, "")
-	if e.Code == witness.CodeUnknown {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(e.GetStatus())
-	_ = json.NewEncoder(w).Encode(e) // a client that is gone needs no answer
+func viewToken(t *witness.Token) TokenView {
+	return TokenView{ID: t.ID, Roles: t.Roles, Expires: t.Expires, By: t.By, Made: t.Made, Used: t.Used * hour, Text: t.Text}
 }
 
-// isOpen says whether an operation needs nobody to be known.
-func (a *API) isOpen(id string) bool {
-	op, known := operations[id]
-	return known && op.may == "" && !(op.probe && a.opts.ClosedRoles)
+// mint makes a secret of 256 random bits.
+func mint(prefix string) (text, id, hash string) {
+	text = witness.Secret(prefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
+	id, hash, _ = witness.ParseSecret(prefix, text)
+	return text, id, hash
 }
 
-// authorize looks an operation up in the table, and whether its caller may do
-// that to what the input names.
-func (a *API) authorize(ctx context.Context, id string, in any) error {
-	if a.isOpen(id) {
-		return nil
-	}
-	op := operations[id]
-	may, target := op.may, witness.Target{}
-	if op.probe {
-		may = witness.MayRead
-	}
-	s := a.b.State()
-	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != witness.MayRead {
-		return witness.ErrNoQuorum
-	}
-	if callerOf(ctx).who.Open {
-		return a.stillOpen(ctx, may)
-	}
-	if op.on != nil {
-		target = op.on(s, in)
-	}
-	if err := a.permit(ctx, s, may, target); err != nil || !slices.Contains(lasting, may) {
-		return err
-	}
-	s, err := a.read(ctx, true)
-	if err != nil {
-		return err
-	}
-	return a.permit(ctx, s, may, target)
-}
-
-// tooEarly says whether the caller was let in because nobody was declared, and somebody is. A witness that starts knows
-// of nobody until it has read its log, and a request can take its time.
-func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
-	return a.opts.Access != nil && callerOf(ctx).who.Open && s.HasPrincipals()
-}
-
-// lasting are the permissions for what would outlive their end: somebody who lost
-// them could make another admin at a witness that has not heard of it yet. So a
-// quorum is asked first. Orders are looked at again when they are applied.
-var lasting = []witness.Permission{witness.MayGiveAccess, witness.MayConfigure, witness.MayWitnesses}
-
-func (a *API) permit(ctx context.Context, s *witness.State, may witness.Permission, t witness.Target) error {
-	c := callerOf(ctx)
-	p := witness.Authorize(s, c.who, may, t)
-	if p.OK {
-		return nil
-	}
-	return a.forbid(c, p)
-}
-
-// sees returns whether the caller may read about a cluster or host, or, without
-// either, about everything. A part of an answer that they may not see is left out.
-func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host string) bool {
-	who := callerOf(ctx).who
-	type subject struct{ cluster, host string }
-	known := map[subject]bool{}
-	return func(cluster, host string) bool {
-		if who.Open {
-			return !a.tooEarly(ctx, s)
+func (o *TokenOrder) token(by string) (text string, t witness.Token, err error) {
+	t = witness.Token{Roles: o.Roles, Text: o.Text, By: cmp.Or(by, "an unnamed person")}
+	if o.TTL != "" {
+		d, err := time.ParseDuration(o.TTL)
+		if err != nil || d <= 0 {
+			return "", t, errorf(witness.CodeInvalid, "ttl: %q is not a time above 0, such as 720h", o.TTL)
 		}
-		sub := subject{cluster, host}
-		ok, asked := known[sub]
-		if !asked {
-			ok = witness.Authorize(s, who, witness.MayRead, witness.Target{Cluster: cluster, Host: host}).OK
-			known[sub] = ok
+		t.Expires = time.Now().Add(d).UnixMilli()
+	}
+	text, t.ID, t.Hash = mint(witness.TokenPrefix)
+	return text, t, nil
+}
+
+func whoami(ctx context.Context, _ *struct{}) (WhoBody, error) {
+	return WhoBody{Who: callerOf(ctx).who}, nil
+}
+
+func (a *API) changeAccess(ctx context.Context, cmd witness.Command) (AccessBody, error) {
+	if _, err := a.propose(ctx, cmd); err != nil {
+		return AccessBody{}, err
+	}
+	return a.listAccess(ctx, a.b.State(), nil)
+}
+
+func (a *API) dropPrincipal(ctx context.Context, in *dropInput) (AccessBody, error) {
+	return a.changeAccess(ctx, witness.DropPrincipal{Name: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
+}
+
+func (a *API) revokeToken(ctx context.Context, in *dropInput) (AccessBody, error) {
+	return a.changeAccess(ctx, witness.DropToken{ID: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
+}
+
+func (a *API) reviewAccess(ctx context.Context, in *body[ReviewOrder]) (AccessBody, error) {
+	return a.changeAccess(ctx, witness.ReviewAccess{Principals: in.Body.Principals, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+}
+
+func (a *API) closeCluster(ctx context.Context, in *namedInput[ReasonOrder]) (AccessBody, error) {
+	return a.changeAccess(ctx, witness.CloseCluster{Cluster: in.Name, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+}
+
+func (a *API) newToken(ctx context.Context, in *namedInput[TokenOrder]) (TokenBody, error) {
+	text, t, err := in.Body.token(sign(ctx, in.Body.By, "").by)
+	if err == nil {
+		_, err = a.propose(ctx, witness.AddToken{Principal: in.Name, Token: t})
+	}
+	return TokenBody{Principal: in.Name, Token: text, Info: viewToken(&t)}, err
+}
+
+func (a *API) newBreakGlassCodes(ctx context.Context, in *body[GlassOrder]) (GlassBody, error) {
+	cmd := witness.SetGlass{By: sign(ctx, in.Body.By, "").by}
+	codes := make([]string, in.Body.Count)
+	for i := range codes {
+		var g witness.GlassCode
+		codes[i], g.ID, g.Hash = mint(witness.GlassPrefix)
+		cmd.Codes = append(cmd.Codes, g)
+	}
+	_, err := a.propose(ctx, cmd)
+	return GlassBody{Codes: codes}, err
+}
+
+func (a *API) breakGlass(ctx context.Context, in *body[BreakGlassOrder]) (BreakGlassSession, error) {
+	token, expires, readOnly, err := a.opts.Access.BreakGlass(ctx, in.Body.Code, in.Body.By, in.Body.Reason, callerOf(ctx).address)
+	return BreakGlassSession{token, expires.UnixMilli(), readOnly}, err
+}
+
+// setPrincipal declares a principal. The first of all gets a token with it: on a
+// port in clear nobody could come in otherwise, not even to undo it.
+func (a *API) setPrincipal(ctx context.Context, in *namedInput[PrincipalOrder]) (TokenBody, error) {
+	s, name, o := a.b.State(), in.Name, in.Body
+	cmd := witness.SetPrincipal{
+		Principal: witness.Principal{
+			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: o.Roles, Disabled: o.Disabled,
+			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
+		},
+		Base: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
+	}
+	out := TokenBody{Principal: name}
+	if !s.HasPrincipals() {
+		text, t, err := (&TokenOrder{Text: "the first one"}).token(cmd.By)
+		if err != nil {
+			return out, err
 		}
-		return ok
+		cmd.Token, out.Token, out.Info = &t, text, viewToken(&t)
 	}
-}
-
-// over says whether a stream has to end because of who reads it: their token has
-// expired or was revoked, or they may read nothing any more.
-func (a *API) over(ctx context.Context, s *witness.State) bool {
-	who := callerOf(ctx).who
-	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) ||
-		!witness.Authorize(s, who, witness.MayRead, witness.Target{Part: true}).OK
-}
-
-// signature is how somebody stands below an order.
-type signature struct{ by, principal, person string }
-
-// sign returns who answers for an order: the person who is named, and the principal
-// whose identity was checked. What decides is the principal; what the order itself says
-// can only add for whom a program works.
-func sign(ctx context.Context, by, reason string) signature {
-	who, named := callerOf(ctx).who, witness.AttributionOf(ctx)
-	if named == nil {
-		named = &witness.Attribution{}
+	if _, err := a.propose(ctx, cmd); err != nil {
+		return out, fmt.Errorf("principal %s: %w", name, err)
 	}
-	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
-	switch {
-	case who.Open:
-		return signature{by: named.By}
-	case who.For != "":
-		named.By = who.For
-	case who.Kind == witness.Person, named.By == "" || named.By == who.Name:
-		return signature{by: named.String(), principal: who.Name}
-	}
-	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By}
-}
-
-// signed is the same for a command that has no place for a reason: below feature level
-// 2 the reason stands beside the name, or it would be lost.
-func (a *API) signed(ctx context.Context, by, reason string) string {
-	sig := sign(ctx, by, reason)
-	if named := witness.AttributionOf(ctx); a.b.State().Level < 2 && named != nil && named.Reason != "" {
-		return sig.by + " (" + named.Reason + ")"
-	}
-	return sig.by
-}
-
-// request returns a request as this caller makes it.
-func (sig signature) request(r witness.Request) witness.Request {
-	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
-	return r
+	return out, nil
 }

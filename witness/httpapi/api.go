@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,59 +37,6 @@ type Backend interface {
 	View() witness.View
 	// Node returns what this witness knows of itself and of the others.
 	Node() NodeInfo
-}
-
-// NodeInfo describes a witness as it sees itself.
-type NodeInfo struct {
-	Name    string
-	Site    string
-	Version string
-	Role    string // leader, follower, candidate
-	Leader  string // "" when none is known
-	Term    uint64
-	Index   uint64        // last applied entry
-	Contact time.Duration // age of the last contact with a quorum
-	Quorum  bool          // whether that contact is recent enough to act on
-	Members []NodeMember  // all witnesses, itself included
-
-	Heartbeat time.Duration // after which a silent leader counts as dead
-}
-
-// Lost returns for how long the witness has had no contact with a quorum; 0 if it has.
-func (n *NodeInfo) Lost() time.Duration {
-	if n.Quorum {
-		return 0
-	}
-	return max(n.Contact, 1)
-}
-
-// NodeMember is one witness as another one sees it.
-type NodeMember struct {
-	Name    string `json:"name"`
-	Peer    string `json:"peer" doc:"address of its peer port"`
-	API     string `json:"api,omitempty" doc:"URL of its API, if known"`
-	Version string `json:"version,omitempty" doc:"of the program that it runs, if known"`
-	Alive   bool   `json:"alive" doc:"heard from lately by the witness that answers"`
-	Voter   bool   `json:"voter"`
-	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
-
-	Appliance bool                `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
-	Impaired  *witness.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
-
-	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
-}
-
-// Able says whether the witness answers, and nothing is known that keeps it from its part.
-func (m *NodeMember) Able() bool { return m.Alive && m.Impaired == nil }
-
-// Appliances returns the names of the members that have no shell.
-func Appliances(members []NodeMember) (names []string) {
-	for i := range members {
-		if members[i].Appliance {
-			names = append(names, members[i].Name)
-		}
-	}
-	return names
 }
 
 // Options says what an API serves. Only Backend is required.
@@ -170,8 +118,7 @@ type API struct {
 	mux    *http.ServeMux
 	places places
 
-	operation map[string]string // pattern of a path → id of its operation
-	large     map[string]int64  // pattern of a path → bytes of the body, where it may have more than maxBody
+	routes map[string]operation // by method and path
 
 	// route makes all of the above but log and places, once. The description of a hundred
 	// operations takes a while on a small machine, and a vote need not wait for it.
@@ -182,7 +129,7 @@ var _ http.Handler = (*API)(nil)
 
 // New returns the API of a witness.
 func New(opts Options) *API {
-	a := &API{b: opts.Backend, opts: opts, log: opts.Log, mux: http.NewServeMux(), places: places{of: map[string]int{}}, operation: map[string]string{}, large: map[string]int64{}}
+	a := &API{b: opts.Backend, opts: opts, log: opts.Log, mux: http.NewServeMux(), places: places{of: map[string]int{}}, routes: map[string]operation{}}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
 	}
@@ -200,39 +147,23 @@ func (a *API) describe() {
 	cfg.Transformers = []huma.Transformer{a.ownErrors}
 	h := humago.New(a.mux, cfg)
 	h.UseMiddleware(plainErrors)
-	a.routeStatus(h)
-	a.routeMembers(h)
-	a.routeDrift(h)
-	a.routeHardware(h)
-	a.routeUpdate(h)
-	a.routeAppliance(h)
-	a.routeClusters(h)
-	a.routeRoles(h)
-	a.routeConfig(h)
-	a.routeSecrets(h)
-	a.routeBackup(h)
-	a.routeIdentity(h)
-	a.routeFences(h)
-	a.routeFenceOrders(h)
-	a.routeRequests(h)
-	a.routeEvents(h)
-	a.routeAudit(h)
-	a.routeEpoch(h)
-	a.routeZones(h)
-	a.routePools(h)
-	a.routePrepare(h)
-	a.routeTrace(h)
-	a.routeForeign(h)
-	a.routePropagation(h)
-	a.routeZoneKeys(h)
-	a.routeQnetd(h)
-	a.routeAccess(h)
-	a.routeHealth()
+	for tag, rows := range a.operations() {
+		for _, op := range rows {
+			a.routes[op.route] = op
+			op.serve(a, h, &op, tag)
+			if op.probe { // HAProxy's option httpchk asks with OPTIONS
+				options := "OPTIONS" + strings.TrimPrefix(op.route, "GET")
+				a.routes[options] = op
+				a.mux.HandleFunc(options, a.asGet)
+			}
+		}
+	}
+	a.mux.HandleFunc("/", a.notFound)
 	schemas := h.OpenAPI().Components.Schemas.Map()
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")
 	for _, form := range []string{".json", ".yaml", "-3.0.json", "-3.0.yaml"} {
-		a.operation["GET /openapi"+form] = "openapi"
+		a.routes["GET /openapi"+form] = operation{id: "openapi", may: witness.MayRead, part: true} // the framework answers whoever is known
 	}
 }
 
@@ -250,7 +181,8 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return // before its body was read
 	}
 	if r.Body != nil && r.Body != http.NoBody {
-		if err := dw.takeBody(r, a.bodyLimit(r)); errors.Is(err, lobby.ErrFull) {
+		// Nobody can make this witness hold more than the operation could use.
+		if err := dw.takeBody(r, cmp.Or(callerOf(r.Context()).op.maxBody, maxBody)); errors.Is(err, lobby.ErrFull) {
 			a.refuse(dw, errorf(witness.CodeExhausted, "%s; send one at a time", err))
 			return
 		} else if err != nil {
@@ -258,13 +190,6 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	a.mux.ServeHTTP(dw, r)
-}
-
-// bodyLimit is how many bytes are read of a request: nobody can make this witness
-// hold more than the operation could use.
-func (a *API) bodyLimit(r *http.Request) int64 {
-	_, pattern := a.mux.Handler(r)
-	return cmp.Or(a.large[pattern], maxBody)
 }
 
 // NewServer returns a server with the limits that h wants: nothing slow or

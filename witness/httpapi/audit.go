@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"quorate/witness"
 )
@@ -75,55 +73,10 @@ type exportInput struct {
 	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"only jsonl can be checked"`
 }
 
-func (a *API) routeAudit(h huma.API) {
-	tags := []string{"audit"}
-	register(a, h, huma.Operation{OperationID: "audit", Method: "GET", Path: "/v1/audit", Summary: "How far the history is archived and signed", Tags: tags},
-		func(ctx context.Context, in *ReadInput) (*answer[AuditBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			out := a.audit(s)
-			if !a.sees(ctx, s)("", "") {
-				out.Warnings, out.Collectors = []string{}, []*witness.Forward{}
-			}
-			return &answer[AuditBody]{out}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "audit-keys", Method: "GET", Path: "/v1/audit/keys", Summary: "The public keys of the witnesses, old ones too", Tags: tags},
-		func(ctx context.Context, in *ReadInput) (*answer[KeysBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			out := KeysBody{Meta: a.meta(s), Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []AuditKey{}}
-			for _, g := range s.Signers() {
-				for _, k := range g.Keys {
-					out.Keys = append(out.Keys, AuditKey{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
-				}
-			}
-			return &answer[KeysBody]{out}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "audit-export", Method: "GET", Path: "/v1/audit/export", Summary: "The history as a file that proves itself; see docs/audit.md", Tags: tags},
-		func(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
-			if a.opts.Audit == nil {
-				return nil, errorf(witness.CodeInvalid, "this witness keeps no archive")
-			}
-			release, err := a.slot(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return &huma.StreamResponse{Body: func(ctx huma.Context) {
-				defer release()
-				r, w := humago.Unwrap(ctx)
-				a.export(r.Context(), w, AuditRange{Since: in.Since, Until: in.Until, Format: in.Format})
-			}}, nil
-		}, nil)
-}
-
-func (a *API) audit(s *witness.State) AuditBody {
-	out := AuditBody{Meta: a.meta(s), Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: a.auditWarnings(s), Collectors: s.Forwards()}
-	if out.Collectors == nil {
-		out.Collectors = []*witness.Forward{}
+func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditBody, error) {
+	out := AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: []string{}, Collectors: []*witness.Forward{}}
+	if a.sees(ctx, s)("", "") {
+		out.Warnings, out.Collectors = a.auditWarnings(s), list(s.Forwards())
 	}
 	if a.opts.Audit != nil {
 		out.First, out.Archived = a.opts.Audit.Archived()
@@ -138,7 +91,21 @@ func (a *API) audit(s *witness.State) AuditBody {
 		}
 		out.Signers = append(out.Signers, p)
 	}
-	return out
+	return out, nil
+}
+
+func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (KeysBody, error) {
+	out := KeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []AuditKey{}}
+	for _, g := range s.Signers() {
+		for _, k := range g.Keys {
+			out.Keys = append(out.Keys, AuditKey{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
+		}
+	}
+	return out, nil
+}
+
+func (a *API) auditExport(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
+	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) { a.export(ctx, w, AuditRange(*in)) })
 }
 
 func (a *API) auditWarnings(s *witness.State) []string {
@@ -176,10 +143,7 @@ func (a *API) export(ctx context.Context, w http.ResponseWriter, r AuditRange) {
 			a.log.Error("the history cannot be exported", "err", err)
 			err = errorf(witness.CodeInternal, "%v; ask another witness, and look at the disk of this one", err)
 		}
-		e := a.fail(err, "")
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(e.GetStatus())
-		_ = json.NewEncoder(w).Encode(e) // a client that is gone needs no answer
+		a.refuse(w, err)
 	}
 }
 

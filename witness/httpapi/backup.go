@@ -3,8 +3,6 @@ package httpapi
 import (
 	"context"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 )
 
@@ -33,40 +31,24 @@ type BackupBody struct {
 	BackupStatus
 }
 
-type backupOutput struct {
-	ContentType string `header:"Content-Type"`
-	Body        []byte
+func (a *API) backupStatus(context.Context, *ReadInput) (BackupBody, error) {
+	return BackupBody{BackupStatus: a.opts.Backups.Status()}, nil
 }
 
-func (a *API) routeBackup(h huma.API) {
-	tags := []string{"witnesses"}
-	register(a, h, huma.Operation{OperationID: "backup-status", Method: "GET", Path: "/v1/backup", Summary: "The backups that this witness keeps", Tags: tags},
-		func(_ context.Context, _ *ReadInput) (*answer[BackupBody], error) {
-			if a.opts.Backups == nil {
-				return nil, errNoBackups
-			}
-			return &answer[BackupBody]{BackupBody{a.meta(a.b.State()), a.opts.Backups.Status()}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "make-backup", Method: "POST", Path: "/v1/backup", Summary: "A backup of now, encrypted to the declared recipients", Tags: tags},
-		func(ctx context.Context, _ *struct{}) (*backupOutput, error) {
-			if a.opts.Backups == nil {
-				return nil, errNoBackups
-			}
-			if _, err := a.read(ctx, true); err != nil {
-				return nil, err
-			}
-			if len(a.b.State().Config.Backup.Recipients) == 0 {
-				return nil, errorf(witness.CodeConflict, "nobody could open a backup: make a key with `witnessctl backup key new`, and declare its public half as backup.recipients")
-			}
-			raw, err := a.opts.Backups.Make()
-			if err != nil {
-				return nil, errorf(witness.CodeInternal, "no backup was made: %v", err)
-			}
-			return &backupOutput{"application/x-tar", raw}, nil
-		}, nil)
+func (a *API) makeBackup(ctx context.Context, _ *struct{}) (*file, error) {
+	s, err := a.read(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	if len(s.Config.Backup.Recipients) == 0 {
+		return nil, errorf(witness.CodeConflict, "nobody could open a backup: make a key with `witnessctl backup key new`, and declare its public half as backup.recipients")
+	}
+	archive, err := a.opts.Backups.Make()
+	if err != nil {
+		return nil, errorf(witness.CodeInternal, "no backup was made: %v", err)
+	}
+	return &file{"application/x-tar", archive}, nil
 }
-
-var errNoBackups = errorf(witness.CodeNotFound, "this witness makes no backups")
 
 // backupAttention says what is wrong with the backups of the witness that answers.
 func (a *API) backupAttention(n NodeInfo) []Attention {

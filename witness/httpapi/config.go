@@ -2,14 +2,15 @@ package httpapi
 
 import (
 	"context"
-
-	"github.com/danielgtaylor/huma/v2"
+	"fmt"
+	"strings"
 
 	"quorate/witness"
 	"quorate/witness/manifest"
 )
 
-type configBody struct {
+// ConfigBody is the configuration that holds.
+type ConfigBody struct {
 	Meta
 	Version uint64         `json:"version" doc:"log index of the entry that set it; 0 = never set"`
 	Config  witness.Config `json:"config" doc:"secrets are masked"`
@@ -69,46 +70,25 @@ type validateInput struct {
 	Devices bool `query:"devices" doc:"ask the fence devices in it as well, from the witness that answers: one that can only be wrong is a fault. It takes whoever may apply it"`
 }
 
-func (a *API) routeConfig(h huma.API) {
-	tags := []string{"configuration"}
-	register(a, h, huma.Operation{OperationID: "get-config", Method: "GET", Path: "/v1/config", Summary: "The configuration, without secrets", Tags: tags},
-		func(ctx context.Context, in *ReadInput) (*answer[configBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[configBody]{configBody{a.meta(s), s.ConfigVersion, s.Config.Redacted()}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "patch-config", Method: "PATCH", Path: "/v1/config", Summary: "Declare things: what is named takes the place of what has its name, everything else stays", Tags: tags, MaxBodyBytes: manifest.MaxBytes},
-		func(ctx context.Context, in *writeConfigInput) (*answer[Applied], error) {
-			d := in.declared()
-			out, err := a.change(ctx, &in.ChangeInput, func(current *witness.Config) (*witness.Config, manifest.Faults) {
-				return d.Over(current, a.opts.Checks)
-			})
-			return &answer[Applied]{out}, err
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "put-config", Method: "PUT", Path: "/v1/config", Summary: "Replace the configuration as a whole: what it does not name is taken away", Tags: tags, MaxBodyBytes: manifest.MaxBytes},
-		func(ctx context.Context, in *writeConfigInput) (*answer[Applied], error) {
-			d := in.declared()
-			out, err := a.change(ctx, &in.ChangeInput, func(current *witness.Config) (*witness.Config, manifest.Faults) {
-				return d.Check(current, a.opts.Checks)
-			})
-			return &answer[Applied]{out}, err
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "delete-config", Method: "DELETE", Path: "/v1/config", Summary: "Take things away by name", Tags: tags},
-		func(ctx context.Context, in *removeConfigInput) (*answer[Applied], error) {
-			out, err := a.change(ctx, &in.ChangeInput, func(current *witness.Config) (*witness.Config, manifest.Faults) {
-				return manifest.Without(current, in.Name, a.opts.Checks)
-			})
-			return &answer[Applied]{out}, err
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "validate-config", Method: "POST", Path: "/v1/config/validate", Summary: "Every fault of a configuration, and what it would change", Tags: tags, MaxBodyBytes: manifest.MaxBytes},
-		func(ctx context.Context, in *validateInput) (*answer[Checked], error) {
-			return &answer[Checked]{a.validate(ctx, in)}, nil
-		}, nil)
+func (a *API) getConfig(_ context.Context, s *witness.State, _ *ReadInput) (ConfigBody, error) {
+	return ConfigBody{Version: s.ConfigVersion, Config: s.Config.Redacted()}, nil
 }
 
-func (a *API) validate(ctx context.Context, in *validateInput) Checked {
+func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (Applied, error) {
+	return a.change(ctx, &in.ChangeInput, in.declared().Over)
+}
+
+func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (Applied, error) {
+	return a.change(ctx, &in.ChangeInput, in.declared().Check)
+}
+
+func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (Applied, error) {
+	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, manifest.Faults) {
+		return manifest.Without(current, in.Name, checks)
+	})
+}
+
+func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) {
 	s, d := a.b.State(), in.declared()
 	out := Checked{Meta: a.meta(s), Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []witness.Loss{}, Warnings: manifest.Faults{}}
 	load, beside := d.Over, s.Config
@@ -118,7 +98,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) Checked {
 	cfg, faults := load(s.Config, a.opts.Checks)
 	if cfg == nil {
 		out.Faults = append(out.Faults, faults...)
-		return out
+		return out, nil
 	}
 	// Unsealed, every secret looks like another one: a reader must not find out
 	// by this way which one is right. Nor must they make a witness talk to what they name.
@@ -130,12 +110,12 @@ func (a *API) validate(ctx context.Context, in *validateInput) Checked {
 	}
 	if refused := witness.PreviewConfigure(s, cfg); refused != nil {
 		out.Faults = append(out.Faults, manifest.Fault{File: in.File, Msg: refused.Error()})
-		return out
+		return out, nil
 	}
 	var doubts manifest.Faults
 	if in.Devices && may && a.opts.DeclaredDevices != nil {
 		if out.Faults, doubts = a.askDevices(ctx, d, open, beside); len(out.Faults) > 0 {
-			return out
+			return out, nil
 		}
 	}
 	out.Valid = true
@@ -146,5 +126,43 @@ func (a *API) validate(ctx context.Context, in *validateInput) Checked {
 		find = append(find, a.opts.ZoneWarnings)
 	}
 	out.Warnings = append(d.Warnings(beside, find...), doubts...)
-	return out
+	return out, nil
+}
+
+// askDevices looks at the fence devices that are declared as they really are. What a device itself refuses, or is, is a
+// fault; that it does not answer here and now is a warning, and so is all that deserves attention.
+func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
+	names := make([]string, 0, len(d.Config.Devices))
+	for i := range d.Config.Devices {
+		names = append(names, d.Config.Devices[i].Name)
+	}
+	found := a.opts.DeclaredDevices(ctx, cfg, names)
+	node := a.b.Node().Name
+	tell := func(texts func(DeviceTest) []string) manifest.Faults {
+		return d.Warnings(beside, func(view *witness.Config) (out []witness.Fault) {
+			for i := range view.Devices {
+				name := view.Devices[i].Name
+				for _, text := range texts(found[name]) {
+					out = append(out, witness.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent: "))})
+				}
+			}
+			return out
+		})
+	}
+	faults = tell(func(t DeviceTest) []string {
+		if t.Certain {
+			return t.Faults
+		}
+		return nil
+	})
+	warnings = tell(func(t DeviceTest) []string {
+		texts := t.Warnings
+		if !t.Certain {
+			for _, text := range t.Faults {
+				texts = append(texts, "not seen from "+node+": "+text)
+			}
+		}
+		return texts
+	})
+	return faults, warnings
 }

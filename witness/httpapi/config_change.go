@@ -3,9 +3,12 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"quorate/witness"
 	"quorate/witness/escape"
@@ -16,9 +19,12 @@ import (
 // one gets through each time.
 const changeTries = 50
 
+// editor returns what a configuration becomes, or nil and why not.
+type editor func(current *witness.Config, checks manifest.Checks) (*witness.Config, manifest.Faults)
+
 // change makes another configuration of the one that holds. What was merged with it, and compared to
 // it, is the base of the entry; if another one holds by then the change is made to that.
-func (a *API) change(ctx context.Context, in *ChangeInput, edit func(current *witness.Config) (*witness.Config, manifest.Faults)) (Applied, error) {
+func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (Applied, error) {
 	var meant *[]witness.Loss
 	for try := 1; ; try++ {
 		out, err := a.changeOnce(ctx, in, &meant, edit)
@@ -33,9 +39,9 @@ func (a *API) change(ctx context.Context, in *ChangeInput, edit func(current *wi
 
 // changeOnce makes a change of the configuration that holds now. Names that were given confirm what is
 // lost at the first try, or at the version in Base, and not what somebody else has added since.
-func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness.Loss, edit func(current *witness.Config) (*witness.Config, manifest.Faults)) (Applied, error) {
+func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness.Loss, edit editor) (Applied, error) {
 	s := a.b.State()
-	cfg, faults := edit(s.Config)
+	cfg, faults := edit(s.Config, a.opts.Checks)
 	if cfg == nil {
 		return Applied{}, &Error{Meta: a.meta(s), Code: witness.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
 	}
@@ -47,13 +53,13 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness
 	if err != nil {
 		return Applied{}, err
 	}
-	out := Applied{Meta: a.meta(s), Version: s.ConfigVersion, Changes: append([]manifest.Change{}, manifest.Diff(s.Config, cfg)...)}
+	out := Applied{Meta: a.meta(s), Version: s.ConfigVersion, Changes: list(manifest.Diff(s.Config, cfg))}
 	if len(out.Changes) > 0 {
 		if refused := witness.PreviewConfigure(s, cfg); refused != nil {
 			return Applied{}, refused
 		}
 	}
-	out.Losses = append([]witness.Loss{}, s.Losses(cfg)...)
+	out.Losses = list(s.Losses(cfg))
 	if in.DryRun || len(out.Changes) == 0 && s.ConfigVersion != 0 {
 		return out, nil
 	}
@@ -100,4 +106,58 @@ func unconfirmed(plan *Applied, why string, names []string) error {
 		text[i] = escape.Line(text[i])
 	}
 	return &Error{Meta: plan.Meta, Code: witness.CodeRefused, Rule: witness.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
+}
+
+// OutcomeTime is how long a witness tries to learn what became of an entry of a configuration.
+const OutcomeTime = 30 * time.Second
+
+const (
+	outcomePause = 200 * time.Millisecond
+	outcomeAlone = 10 * time.Second // without a quorum: longer than an election takes
+)
+
+// commit brings a change of the configuration of s into the log, and returns its version.
+func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure) (uint64, error) {
+	var res witness.Result
+	var err error
+	entries := s.ConfigEntries(c, rand.Text())
+	patient := s.Level >= 2 && a.b.Node().Quorum // before that level, an entry that comes twice is not recognised
+	for i, cmd := range entries {
+		if !patient {
+			res, err = a.propose(ctx, cmd)
+		} else if res, err = a.insist(ctx, cmd); unanswered(err) && i < len(entries)-1 {
+			err = errorf(witness.CodeNoQuorum, "the witnesses lost their majority while the configuration was on its way, so nothing is applied: apply again when they have one")
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return res.ID, nil
+}
+
+// insist proposes a command that counts once until the log has answered. A slow log, or another
+// leader, is no reason to leave somebody in doubt; only a majority that stays away is.
+func (a *API) insist(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, OutcomeTime)
+	defer cancel()
+	for {
+		res, err := a.propose(ctx, cmd)
+		if !unanswered(err) {
+			return res, err
+		}
+		if res.Index != 0 && res.Err == nil { // the leader has applied it, and this witness lags
+			return res, nil
+		}
+		select {
+		case <-time.After(outcomePause):
+		case <-ctx.Done():
+		}
+		if n := a.b.Node(); ctx.Err() != nil || n.Lost() > outcomeAlone {
+			return res, errorf(witness.CodeNoQuorum, "no majority of the witnesses answered in time, so the configuration may or may not be applied: apply again when they have one, which does no harm")
+		}
+	}
+}
+
+func unanswered(err error) bool {
+	return err != nil && (witness.ErrorCode(err) == witness.CodeNoQuorum || errors.Is(err, context.DeadlineExceeded))
 }

@@ -7,5 +7,7 @@
 // goes on answering reads, so a load balancer that asks it does not take down
 // a healthy primary.
 //
-// The OpenAPI document at /openapi.json is generated from the types here.
+// It decides nothing: it shows the state, and proposes what people order. Start reading at the table in
+// operations.go; the functions that it names are in the file of their room. The OpenAPI document at
+// /openapi.json is generated from that table and the types here.
 package httpapi

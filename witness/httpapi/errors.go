@@ -101,15 +101,6 @@ func errorf(code witness.Code, format string, args ...any) error {
 	return &witness.Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
-// errorResponse describes Error in the OpenAPI document.
-func errorResponse(h huma.API) *huma.Response {
-	schema := h.OpenAPI().Components.Schemas.Schema(errorType, true, "Error")
-	return &huma.Response{
-		Description: "The code says what kind of failure it is.",
-		Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}},
-	}
-}
-
 // humaContext is huma.Context under a name that leaves its method Context alone.
 type humaContext = huma.Context
 

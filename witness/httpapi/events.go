@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"quorate/witness"
 )
 
-type eventsBody struct {
+// EventsBody is a part of the history.
+type EventsBody struct {
 	Meta
 	Last   uint64           `json:"last" doc:"sequence number of the newest event"`
 	Gap    bool             `json:"gap" doc:"events after since are no longer kept"`
@@ -38,46 +38,19 @@ type streamInput struct {
 // heartbeat is the pause after which a silent stream shows that it is alive.
 const heartbeat = 15 * time.Second
 
-func (a *API) routeEvents(h huma.API) {
-	register(a, h, huma.Operation{OperationID: "list-events", Method: "GET", Path: "/v1/events", Summary: "What happened; with follow=1 the stream of /v1/events/stream", Tags: []string{"events"}},
-		func(ctx context.Context, in *eventsInput) (*answer[eventsBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			sees := a.sees(ctx, s)
-			from, gap := start(s, in.Since)
-			out := eventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: gap, Events: []*witness.Event{}}
-			for _, ev := range s.Events(from) {
-				if len(out.Events) == in.Limit {
-					break
-				}
-				if sees(ev.Cluster, ev.Host) {
-					out.Events = append(out.Events, ev)
-				}
-			}
-			return &answer[eventsBody]{out}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "follow-events", Method: "GET", Path: "/v1/events/stream", Summary: "Events as they happen, as server-sent events: id is the sequence number, data the event", Tags: []string{"events"}},
-		func(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
-			since := in.Since
-			if in.LastID != "" {
-				id, err := strconv.ParseInt(in.LastID, 10, 64)
-				if err != nil || id < 0 {
-					return nil, errorf(witness.CodeInvalid, "Last-Event-ID: %q is not a sequence number", in.LastID)
-				}
-				since = id
-			}
-			release, err := a.slot(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return &huma.StreamResponse{Body: func(ctx huma.Context) {
-				defer release()
-				r, w := humago.Unwrap(ctx)
-				a.stream(r.Context(), w, since)
-			}}, nil
-		}, nil)
+func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (EventsBody, error) {
+	sees := a.sees(ctx, s)
+	from, gap := start(s, in.Since)
+	out := EventsBody{Last: s.LastEvent(), Gap: gap, Events: []*witness.Event{}}
+	for _, ev := range s.Events(from) {
+		if len(out.Events) == in.Limit {
+			break
+		}
+		if sees(ev.Cluster, ev.Host) {
+			out.Events = append(out.Events, ev)
+		}
+	}
+	return out, nil
 }
 
 // followEvents sends a request for the list with follow=1 to the stream.
@@ -110,38 +83,32 @@ func start(s *witness.State, since int64) (from uint64, gap bool) {
 	return from, false
 }
 
-// stream sends events until the client or the server goes. It keeps nothing
+// eventStream sends events until the client or the server goes. It keeps nothing
 // for the client but a number, so a slow one costs no memory.
-func (a *API) stream(ctx context.Context, w http.ResponseWriter, since int64) {
-	next, gap := start(a.b.State(), since)
-	if gap {
-		w = &prefaced{w, ": events before the next one are no longer kept\n\n"}
+func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
+	since := in.Since
+	if in.LastID != "" {
+		var err error
+		if since, err = strconv.ParseInt(in.LastID, 10, 64); err != nil || since < 0 {
+			return nil, errorf(witness.CodeInvalid, "Last-Event-ID: %q is not a sequence number", in.LastID)
+		}
 	}
-	a.streamWhere(ctx, w, next, nil, nil)
+	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) {
+		next, gap := start(a.b.State(), since)
+		a.streamWhere(ctx, w, next, gap, nil, nil)
+	})
 }
-
-// prefaced writes a comment before the first event.
-type prefaced struct {
-	http.ResponseWriter
-	text string
-}
-
-// WriteHeader sends the header and the comment.
-func (p *prefaced) WriteHeader(status int) {
-	p.ResponseWriter.WriteHeader(status)
-	_, _ = io.WriteString(p.ResponseWriter, p.text) // a client that is gone is noticed at the next event
-}
-
-// Unwrap lets a response controller find what is underneath.
-func (p *prefaced) Unwrap() http.ResponseWriter { return p.ResponseWriter }
 
 // streamWhere sends the events that keep wants, all without it, and ends when
 // over says so.
-func (a *API) streamWhere(ctx context.Context, w http.ResponseWriter, next uint64, keep func(*witness.State, *witness.Event) bool, over func(*witness.State) bool) {
+func (a *API) streamWhere(ctx context.Context, w http.ResponseWriter, next uint64, gap bool, keep func(*witness.State, *witness.Event) bool, over func(*witness.State) bool) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("X-Accel-Buffering", "no") // proxies must not collect it
 	w.WriteHeader(http.StatusOK)
+	if gap {
+		_, _ = io.WriteString(w, ": events before the next one are no longer kept\n\n") // a client that is gone is noticed at the next event
+	}
 	ctl := http.NewResponseController(w)
 	beat := time.NewTicker(heartbeat)
 	defer beat.Stop()

@@ -1,10 +1,13 @@
 package httpapi
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/drift"
 )
 
 // MemberCheck says how well the witnesses are placed.
@@ -15,9 +18,9 @@ type MemberCheck struct {
 	Risks    []witness.PlacementRisk       `json:"risks"`
 }
 
-func (a *API) checkMembers(s *witness.State) MemberCheck {
+func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (MemberCheck, error) {
 	n := a.b.Node()
-	out := MemberCheck{Meta: a.meta(s), Trips: map[string]map[string]float64{}, Risks: placement(s, n)}
+	out := MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(placement(s, n))}
 	var seats []witness.Seat
 	for _, m := range n.Members {
 		seats = append(seats, witness.Seat{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
@@ -28,10 +31,7 @@ func (a *API) checkMembers(s *witness.State) MemberCheck {
 		out.Trips[m.Name] = row
 	}
 	out.Strength = witness.StrengthOf(seats)
-	if out.Risks == nil {
-		out.Risks = []witness.PlacementRisk{}
-	}
-	return out
+	return out, nil
 }
 
 // placement judges the witnesses that vote, by what is declared of them; what is
@@ -92,6 +92,45 @@ func memberAttention(s *witness.State, n NodeInfo, h witness.Health) []Attention
 				Do: []witness.Remedy{witness.Promotion(m.Name)},
 			})
 		}
+	}
+	return out
+}
+
+// Drift compares the witnesses with each other.
+type Drift interface {
+	// Look asks every witness for a report now, and compares them.
+	Look(ctx context.Context) ([]drift.Self, []drift.Difference)
+	// Found returns what the last look has found.
+	Found() []drift.Difference
+}
+
+// DriftBody is what is different between the witnesses.
+type DriftBody struct {
+	Meta
+	Findings []drift.Difference `json:"findings" doc:"the grave ones first; none if the witnesses are alike"`
+	Reports  []drift.Self       `json:"reports" doc:"what each witness says of itself"`
+}
+
+func (a *API) drift(ctx context.Context, _ *struct{}) (DriftBody, error) {
+	reports, found := a.opts.Drift.Look(ctx)
+	return DriftBody{Findings: list(found), Reports: list(reports)}, nil
+}
+
+// driftAttention words what the last look has found for the status. That a witness
+// is silent is told of once.
+func (a *API) driftAttention(n NodeInfo) []Attention {
+	if a.opts.Drift == nil {
+		return nil
+	}
+	away := func(name string) bool {
+		return a.b.State().Removed(name) != 0 || slices.ContainsFunc(n.Members, func(m NodeMember) bool { return m.Name == name && !m.Alive })
+	}
+	var out []Attention
+	for _, f := range a.opts.Drift.Found() {
+		if f.ID == drift.Silent && slices.ContainsFunc(f.Nodes, away) {
+			continue
+		}
+		out = append(out, Attention{Text: f.Text, Grave: f.Grave, Do: f.Do})
 	}
 	return out
 }

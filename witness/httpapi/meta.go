@@ -2,15 +2,10 @@ package httpapi
 
 import (
 	"context"
-	"reflect"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
 )
-
-var errorType = reflect.TypeFor[Error]()
 
 // Meta says where an answer comes from and how old it may be.
 type Meta struct {
@@ -25,6 +20,18 @@ func (a *API) meta(s *witness.State) Meta {
 	return Meta{Node: n.Name, Index: s.Index, Age: seconds(n.Contact), ReadOnly: !n.Quorum}
 }
 
+func (m *Meta) meta() *Meta { return m }
+
+// stamp gives an answer the Meta of a state, unless it has one, or no place for one.
+func (a *API) stamp(answer any, s *witness.State) {
+	if m, ok := answer.(interface{ meta() *Meta }); ok && *m.meta() == (Meta{}) {
+		*m.meta() = a.meta(s)
+	}
+}
+
+// list is a slice that JSON has as [], never as null.
+func list[S ~[]E, E any](s S) S { return append(S{}, s...) }
+
 func seconds(d time.Duration) float64 { return d.Round(time.Millisecond).Seconds() }
 
 // ReadInput is part of every read. It is exported because the framework sees
@@ -32,6 +39,8 @@ func seconds(d time.Duration) float64 { return d.Round(time.Millisecond).Seconds
 type ReadInput struct {
 	Consistent bool `query:"consistent" doc:"ask a quorum first, so that the answer holds everything that anybody was told before"`
 }
+
+func (in ReadInput) consistent() bool { return in.Consistent }
 
 // read returns the state to answer from.
 func (a *API) read(ctx context.Context, consistent bool) (*witness.State, error) {
@@ -57,7 +66,7 @@ func (a *API) propose(ctx context.Context, cmd witness.Command) (witness.Result,
 			"this witness is read-only: its last contact with a quorum was %s ago; ask another witness, or see `witnessctl status` on each of them", ago(n.Contact))
 	}
 	// The quorum may have come since the caller was let in. Who declares the first principal has asked one, and goes on to its token.
-	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op != "set-principal" {
+	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op.id != "set-principal" {
 		return witness.Result{}, witness.ErrNoQuorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
@@ -87,34 +96,3 @@ func ago(d time.Duration) string {
 	}
 	return d.Round(100 * time.Millisecond).String()
 }
-
-// register adds an operation whose errors become [Error] bodies. subject, which
-// may be nil, names the cluster that an error is about.
-func register[I, O any](a *API, h huma.API, op huma.Operation, f func(context.Context, *I) (*O, error), subject func(*I) string) {
-	if op.MaxBodyBytes == 0 {
-		op.MaxBodyBytes = maxBody
-	} else {
-		a.large[op.Method+" "+op.Path] = op.MaxBodyBytes
-	}
-	a.operation[op.Method+" "+op.Path] = op.OperationID
-	op.BodyReadTimeout = -1 // the body is here; a deadline would end the waiting requests
-	op.Responses = map[string]*huma.Response{"default": errorResponse(h)}
-	huma.Register(h, op, func(ctx context.Context, in *I) (*O, error) {
-		err := a.authorize(ctx, op.OperationID, in)
-		var out *O
-		if err == nil {
-			out, err = f(ctx, in)
-		}
-		if err != nil {
-			about := ""
-			if subject != nil {
-				about = subject(in)
-			}
-			return nil, a.fail(err, about)
-		}
-		return out, nil
-	})
-}
-
-// answer is a JSON body.
-type answer[T any] struct{ Body T }

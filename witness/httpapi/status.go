@@ -3,9 +3,8 @@ package httpapi
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
 	"quorate/witness/lobby"
@@ -47,36 +46,14 @@ type StatusBody struct {
 	Former []witness.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
 }
 
-func (a *API) routeStatus(h huma.API) {
-	register(a, h, huma.Operation{OperationID: "status", Method: "GET", Path: "/v1/status", Summary: "The witnesses, and what needs attention", Tags: []string{"witnesses"}},
-		func(ctx context.Context, in *ReadInput) (*answer[StatusBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			sees := a.sees(ctx, s)
-			out := a.status(s, sees)
-			if a.opts.Room != nil {
-				out.Room = slices.DeleteFunc(a.opts.Room(), func(u lobby.Use) bool { return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name) })
-				out.Attention = append(out.Attention, RoomAttention(out.Node, out.Room)...)
-			}
-			for i, at := range out.Attention {
-				if at.Cluster == "" && at.Host == "" { // a host may have the name of a witness
-					out.Attention[i].Do = witness.ForAppliances(at.Do, Appliances(out.Members))
-				}
-			}
-			return &answer[StatusBody]{out}, nil
-		}, nil)
-}
-
-func (a *API) status(s *witness.State, sees func(cluster, host string) bool) StatusBody {
-	n := a.b.Node()
+func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (StatusBody, error) {
+	n, sees := a.b.Node(), a.sees(ctx, s)
 	out := StatusBody{
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
-		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: n.Members,
+		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),
 		Clusters: map[string]int{StateOK: 0, StateGuarded: 0, StateHeld: 0, StateVacant: 0}, Attention: []Attention{}, Words: map[string]int{},
-		Pending: slices.DeleteFunc(s.PendingActions(), func(act *witness.Action) bool { return !sees(act.Cluster, act.Host) }),
+		Pending: slices.DeleteFunc(list(s.PendingActions()), func(act *witness.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.Witnesses = v.Witnesses()
@@ -86,14 +63,10 @@ func (a *API) status(s *witness.State, sees func(cluster, host string) bool) Sta
 		out.Text = out.Protection + ": " + out.Text
 	}
 	if sees("", "") {
-		out.Machine = a.machine()
 		out.Former = formerAddresses(s, n)
-	}
-	if out.Members == nil {
-		out.Members = []NodeMember{}
-	}
-	if out.Pending == nil {
-		out.Pending = []*witness.Action{}
+		if a.opts.Hardware != nil {
+			out.Machine = new(a.opts.Hardware()).Text()
+		}
 	}
 	var clusters []witness.Health
 	healths := map[string]witness.Health{}
@@ -109,7 +82,16 @@ func (a *API) status(s *witness.State, sees func(cluster, host string) bool) Sta
 	}
 	out.Health = witness.Headline(out.Witnesses, clusters)
 	out.Attention = a.attention(s, n, healths, sees)
-	return out
+	if a.opts.Room != nil {
+		out.Room = slices.DeleteFunc(a.opts.Room(), func(u lobby.Use) bool { return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name) })
+		out.Attention = append(out.Attention, RoomAttention(out.Node, out.Room)...)
+	}
+	for i, at := range out.Attention {
+		if at.Cluster == "" && at.Host == "" { // a host may have the name of a witness
+			out.Attention[i].Do = witness.ForAppliances(at.Do, Appliances(out.Members))
+		}
+	}
+	return out, nil
 }
 
 // rung words the health of the witnesses as version 0.1 did.
@@ -121,4 +103,33 @@ func rung(h witness.Health) string {
 		return OneMoreFailure
 	}
 	return Unprotected
+}
+
+// healthz says that the process lives, whatever else is wrong.
+func healthz(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok: the process is alive") }
+
+func (a *API) metrics(w http.ResponseWriter, r *http.Request) {
+	if a.opts.Metrics == nil {
+		a.notFound(w, r)
+		return
+	}
+	a.opts.Metrics.ServeHTTP(w, r)
+}
+
+func (a *API) notFound(w http.ResponseWriter, r *http.Request) {
+	a.refuse(w, errorf(witness.CodeNotFound, "there is no %s %s; GET /openapi.json lists what there is", r.Method, r.URL.Path))
+}
+
+// readyz says whether this witness can take part in decisions.
+func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
+	switch n, s := a.b.Node(), a.b.State(); {
+	case s.Index == 0:
+		w.WriteHeader(http.StatusServiceUnavailable)
+		fmt.Fprintln(w, "not ready: no log entry is applied yet")
+	case !n.Quorum:
+		w.WriteHeader(http.StatusServiceUnavailable)
+		fmt.Fprintf(w, "not ready: no contact to a quorum for %s; reads are answered from log index %d\n", ago(n.Contact), s.Index)
+	default:
+		fmt.Fprintf(w, "ready: %s at log index %d, leader %s\n", n.Role, s.Index, n.Leader)
+	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 )
 
@@ -38,7 +36,8 @@ type DeviceView struct {
 	Driver string `json:"driver"`
 }
 
-type fencesBody struct {
+// FencesBody has the hosts, and what was done to their power.
+type FencesBody struct {
 	Meta
 	Hosts   []HostView        `json:"hosts"`
 	Actions []*witness.Action `json:"actions" doc:"the latest, newest last"`
@@ -58,6 +57,8 @@ type fenceInput struct {
 	ReadInput
 }
 
+func (in *fenceInput) target(s *witness.State) witness.Target { return ofOrder(s, in.ID) }
+
 type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
 	Body struct {
@@ -67,37 +68,29 @@ type confirmInput struct {
 	}
 }
 
+func (in *confirmInput) target(*witness.State) witness.Target { return witness.Target{Host: in.Host} }
+
 // confirmWait is for the leader's plan, which follows at once.
 const confirmWait = "5s"
 
-func (a *API) routeFences(h huma.API) {
-	tags := []string{"fencing"}
-	register(a, h, huma.Operation{OperationID: "list-fences", Method: "GET", Path: "/v1/fences", Summary: "All hosts: what is fenced, by what, and why", Tags: tags},
-		func(ctx context.Context, in *ReadInput) (*answer[fencesBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[fencesBody]{fencesBody{a.meta(s), a.hosts(s, a.sees(ctx, s)), actions(s, a.sees(ctx, s))}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "get-fence", Method: "GET", Path: "/v1/fences/{id}", Summary: "One action with its evidence, by its id or by the number of the request", Tags: tags},
-		func(ctx context.Context, in *fenceInput) (*answer[actionBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			r, act := find(s, in.ID)
-			if r == nil && act == nil {
-				return nil, noFence(in.ID)
-			}
-			return &answer[actionBody]{actionBody{a.meta(s), act, r}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "confirm-off", Method: "POST", Path: "/v1/hosts/{host}/confirm-off", Summary: "A named person confirms that a host is off", Tags: tags},
-		func(ctx context.Context, in *confirmInput) (*requestOutput, error) {
-			return a.order(ctx, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(witness.Request{
-				Kind: witness.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
-			}))
-		}, func(in *confirmInput) string { return a.clusterOn(in.Host) })
+func (a *API) listFences(ctx context.Context, s *witness.State, _ *ReadInput) (FencesBody, error) {
+	sees := a.sees(ctx, s)
+	all := actions(s, sees)
+	return FencesBody{Hosts: a.hosts(s, sees), Actions: all[max(0, len(all)-maxActions):]}, nil
+}
+
+func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (actionBody, error) {
+	r, act := find(s, in.ID)
+	if r == nil && act == nil {
+		return actionBody{}, noFence(in.ID)
+	}
+	return actionBody{Action: act, Request: r}, nil
+}
+
+func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
+	return a.order(ctx, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(witness.Request{
+		Kind: witness.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
+	}))
 }
 
 func (a *API) clusterOn(host string) string {
@@ -124,21 +117,19 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		st := s.Host(spec.Name)
 		hv := HostView{
 			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.Fenced,
-			Devices: []DeviceView{}, Signals: st.Signals, Pending: pending[spec.Name],
+			Devices: []DeviceView{}, Signals: list(st.Signals), Pending: pending[spec.Name],
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.Fenced {
 			hv.Grade, hv.FencedFor = st.Grade, seconds(s.Now-st.FencedAt)
 		}
-		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), append([]string{}, s.Fencers(spec.Name)...), append([]witness.FencePath{}, st.Paths...)
-		hv.Trust = append([]witness.DeviceTrust{}, st.Trust...)
-		hv.TakesOff, hv.Warnings = seconds(st.Baseline()), append([]string{}, risks[spec.Name]...)
+		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.Fencers(spec.Name)), list(st.Paths)
+		hv.Trust = list(st.Trust)
+		hv.TakesOff, hv.Warnings = seconds(st.Baseline()), list(risks[spec.Name])
 		if a.opts.FenceWarnings != nil {
 			hv.Warnings = append(hv.Warnings, a.opts.FenceWarnings(spec.Name)...)
 		}
-		if hv.Signals == nil {
-			hv.Signals = []witness.Signal{}
-		}
+
 		for _, f := range spec.Fence {
 			hv.Devices = append(hv.Devices, DeviceView{f.Level, f.Device, driver[f.Device]})
 		}
@@ -159,7 +150,7 @@ func fenceable(s *witness.State, host *witness.Host) string {
 	return witness.ReadyUnknown
 }
 
-// actions returns the latest power actions; the ids are in the order of time.
+// actions returns the power actions that are kept; the ids are in the order of time.
 func actions(s *witness.State, sees func(cluster, host string) bool) []*witness.Action {
 	out := []*witness.Action{}
 	for _, act := range s.Actions() {
@@ -167,5 +158,5 @@ func actions(s *witness.State, sees func(cluster, host string) bool) []*witness.
 			out = append(out, act)
 		}
 	}
-	return out[max(0, len(out)-maxActions):]
+	return out
 }

@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 )
 
@@ -18,6 +16,10 @@ type RoleInput struct {
 	Member  string `query:"member" doc:"ask about this member; without it, about any"`
 	Lag     int64  `query:"lag" minimum:"0" doc:"most bytes of WAL that a replica may be behind; 0 for any"`
 	MaxAge  string `query:"max_age" doc:"answer 503 when the state may be older, such as 30s; without it the cluster's max_stale holds"`
+}
+
+func (in *RoleInput) target(*witness.State) witness.Target {
+	return witness.Target{Cluster: in.Cluster}
 }
 
 type roleMemberInput struct {
@@ -44,27 +46,17 @@ type roleOutput struct {
 	Body   RoleAnswer
 }
 
-func (a *API) routeRoles(h huma.API) {
-	const summary = "200 when the member, or any member, has the role and its host is not fenced; 503 otherwise"
-	register(a, h, huma.Operation{OperationID: "cluster-role", Method: "GET", Path: "/v1/clusters/{cluster}/role/{role}", Summary: summary, Tags: []string{"load balancers"}},
-		func(ctx context.Context, in *RoleInput) (*roleOutput, error) { return a.role(ctx, in) },
-		func(in *RoleInput) string { return in.Cluster })
-	register(a, h, huma.Operation{OperationID: "member-role", Method: "GET", Path: "/v1/clusters/{cluster}/role/{role}/{member}", Summary: summary, Tags: []string{"load balancers"}},
-		func(ctx context.Context, in *roleMemberInput) (*roleOutput, error) {
-			in.Member = in.Path
-			return a.role(ctx, &in.RoleInput)
-		},
-		func(in *roleMemberInput) string { return in.Cluster })
-	// HAProxy's option httpchk asks with OPTIONS.
-	asGet := func(w http.ResponseWriter, r *http.Request) {
-		get := r.Clone(r.Context())
-		get.Method = http.MethodGet
-		a.mux.ServeHTTP(w, get)
-	}
-	for id, path := range map[string]string{"cluster-role": "/v1/clusters/{cluster}/role/{role}", "member-role": "/v1/clusters/{cluster}/role/{role}/{member}"} {
-		a.operation["OPTIONS "+path] = id
-		a.mux.HandleFunc("OPTIONS "+path, asGet)
-	}
+const roleSummary = "200 when the member, or any member, has the role and its host is not fenced; 503 otherwise"
+
+func (a *API) asGet(w http.ResponseWriter, r *http.Request) {
+	get := r.Clone(r.Context())
+	get.Method = http.MethodGet
+	a.mux.ServeHTTP(w, get)
+}
+
+func (a *API) memberRole(ctx context.Context, in *roleMemberInput) (*roleOutput, error) {
+	in.Member = in.Path
+	return a.role(ctx, &in.RoleInput)
 }
 
 // role answers from the local state, however old, unless a limit on its age is

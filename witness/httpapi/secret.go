@@ -3,8 +3,6 @@ package httpapi
 import (
 	"context"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 )
 
@@ -27,37 +25,23 @@ type SecretsBody struct {
 	Clear     int      `json:"clear" doc:"secrets in clear: none, but for moments after an upgrade"`
 }
 
-func (a *API) routeSecrets(h huma.API) {
-	tags := []string{"configuration"}
-	register(a, h, huma.Operation{OperationID: "get-secrets", Method: "GET", Path: "/v1/secrets", Summary: "How the secrets of devices are kept; never the secrets", Tags: tags},
-		func(ctx context.Context, in *ReadInput) (*answer[SecretsBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[SecretsBody]{a.secrets(s)}, nil
-		}, nil)
-	type rotateInput struct {
-		Body struct {
-			By     string `json:"by,omitempty" maxLength:"200"`
-			Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"why, for the record"`
-		}
+type rotateInput struct {
+	Body struct {
+		By     string `json:"by,omitempty" maxLength:"200"`
+		Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"why, for the record"`
 	}
-	register(a, h, huma.Operation{OperationID: "rotate-secrets", Method: "POST", Path: "/v1/secrets/rotate", Summary: "Seal the secrets of devices with a new data key", Tags: tags},
-		func(ctx context.Context, in *rotateInput) (*answer[SecretsBody], error) {
-			if a.opts.Secrets == nil {
-				return nil, errorf(witness.CodeInvalid, "this witness keeps no secrets")
-			}
-			ctx, cancel := context.WithTimeout(ctx, proposeTime)
-			defer cancel()
-			if _, err := a.opts.Secrets.Rotate(ctx, a.signed(ctx, in.Body.By, in.Body.Reason)); err != nil {
-				return nil, err
-			}
-			return &answer[SecretsBody]{a.secrets(a.b.State())}, nil
-		}, nil)
 }
 
-func (a *API) secrets(s *witness.State) SecretsBody {
+func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (SecretsBody, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	defer cancel()
+	if _, err := a.opts.Secrets.Rotate(ctx, a.signed(ctx, in.Body.By, in.Body.Reason)); err != nil {
+		return SecretsBody{}, err
+	}
+	return a.secrets(ctx, a.b.State(), nil)
+}
+
+func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (SecretsBody, error) {
 	out := SecretsBody{Meta: a.meta(s), Version: s.KeyVersion(), Witnesses: []string{}}
 	if keys := s.DataKeys(); len(keys) > 0 {
 		for _, b := range keys[len(keys)-1].Boxes {
@@ -77,7 +61,7 @@ func (a *API) secrets(s *witness.State) SecretsBody {
 			}
 		}
 	}
-	return out
+	return out, nil
 }
 
 // seal returns a configuration as it may be put into the log.

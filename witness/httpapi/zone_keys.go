@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 )
 
@@ -40,33 +38,22 @@ type zoneKeyInput struct {
 	Body ZoneKeyOrder
 }
 
-func (a *API) routeZoneKeys(h huma.API) {
-	register(a, h, huma.Operation{OperationID: "list-zone-keys", Method: "GET", Path: "/v1/zone-keys", Summary: "The keys that sign DNS zones, and how far a roll-over is", Tags: []string{"dns"}},
-		func(ctx context.Context, in *ReadInput) (*answer[ZoneKeysBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[ZoneKeysBody]{a.zoneKeys(s)}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "order-zone-key", Method: "POST", Path: "/v1/zone-keys/{zone}", Summary: "Sign a zone, replace its key, say that the parent zone names the new one, or end it", Tags: []string{"dns"}},
-		func(ctx context.Context, in *zoneKeyInput) (*answer[ZoneKeysBody], error) {
-			cmd, err := a.zoneKeyOrder(ctx, in)
-			if err != nil {
-				return nil, err
-			}
-			if _, err := a.propose(ctx, cmd); err != nil {
-				return nil, err
-			}
-			return &answer[ZoneKeysBody]{a.zoneKeys(a.b.State())}, nil
-		}, nil)
+func (a *API) orderZoneKey(ctx context.Context, in *zoneKeyInput) (ZoneKeysBody, error) {
+	cmd, err := a.zoneKeyOrder(ctx, in)
+	if err == nil {
+		_, err = a.propose(ctx, cmd)
+	}
+	if err != nil {
+		return ZoneKeysBody{}, err
+	}
+	return a.zoneKeys(ctx, a.b.State(), nil)
 }
 
 func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (witness.Command, error) {
 	by := sign(ctx, in.Body.By, "").by
 	if !in.Body.Seen && in.Body.Leave == "" {
 		if a.opts.NewZoneKey == nil {
-			return nil, errorf(witness.CodeNotFound, "this witness serves no DNS")
+			return nil, errorf(witness.CodeNotFound, noDNS)
 		}
 		order, err := a.opts.NewZoneKey(in.Zone, in.Body.ZSK)
 		order.By = by
@@ -96,7 +83,7 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (witness.Comma
 	return witness.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil
 }
 
-func (a *API) zoneKeys(s *witness.State) ZoneKeysBody {
+func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (ZoneKeysBody, error) {
 	out := ZoneKeysBody{Meta: a.meta(s), Keys: []ZoneKey{}}
 	now := a.b.View().Now
 	split := map[string]bool{}
@@ -116,5 +103,5 @@ func (a *API) zoneKeys(s *witness.State) ZoneKeysBody {
 		}
 		out.Keys = append(out.Keys, key)
 	}
-	return out
+	return out, nil
 }

@@ -4,8 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-
-	"github.com/danielgtaylor/huma/v2"
+	"strings"
 
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/vote"
@@ -78,24 +77,13 @@ type qnetdInput struct {
 	ReadInput
 }
 
-func (a *API) routeQnetd(h huma.API) {
-	register(a, h, huma.Operation{OperationID: "qnetd", Method: "GET", Path: "/v1/qnetd", Summary: "The quorum device for corosync: its clients and where the votes are", Tags: []string{"clusters"}},
-		func(ctx context.Context, in *qnetdInput) (*answer[QnetdBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[QnetdBody]{a.qnetd(s, in.Cluster, a.sees(ctx, s))}, nil
-		}, nil)
-}
-
-func (a *API) qnetd(s *witness.State, only string, sees func(cluster, host string) bool) QnetdBody {
-	out := QnetdBody{Meta: a.meta(s), MaxSize: maxQnetdMessage, Clusters: []QnetdCluster{}}
+func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (QnetdBody, error) {
+	out := QnetdBody{MaxSize: maxQnetdMessage, Clusters: []QnetdCluster{}}
 	out.Info.TLS = "off"
 	if a.opts.Qnetd != nil {
 		out.Info = a.opts.Qnetd()
 	}
-	v := a.view(s)
+	v, sees, only := a.view(s), a.sees(ctx, s), in.Cluster
 	for name, c := range s.Clusters() {
 		if c.Quorum == nil || !sees(name, "") {
 			continue
@@ -109,7 +97,7 @@ func (a *API) qnetd(s *witness.State, only string, sees func(cluster, host strin
 			out.Clusters = append(out.Clusters, qnetdCluster(v, c, out.Info.Contact))
 		}
 	}
-	return out
+	return out, nil
 }
 
 func qnetdCluster(v witness.View, c *witness.Cluster, contact float64) QnetdCluster {
@@ -172,11 +160,6 @@ func quorumMembers(s *witness.State, c *witness.Cluster) []MemberView {
 		mv.Ready = mv.Unfit == ""
 		out = append(out, mv)
 	}
-	slices.SortFunc(out, func(a, b MemberView) int {
-		if a.Name < b.Name {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(out, func(a, b MemberView) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }

@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"quorate/witness"
 )
@@ -50,25 +48,14 @@ func (o *FenceOrder) request() (witness.Request, error) {
 	return r, nil
 }
 
-// ApprovalOrder is the word of a second person.
-type ApprovalOrder struct {
-	By     string `json:"by,omitempty" doc:"the person who agrees, or does not; another one than who asked; a principal stands by its own name"`
-	Reason string `json:"reason" doc:"why, for the record"`
-	Wait   string `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
-}
-
-type approvalInput struct {
-	ID   uint64 `path:"id"`
-	Body ApprovalOrder
-}
-
 // FenceRecord is one power action with the request that led to it, if any did.
 type FenceRecord struct {
 	Action  *witness.Action  `json:"action"`
 	Request *witness.Request `json:"request,omitempty"`
 }
 
-type fenceHistoryBody struct {
+// FenceHistoryBody has the power actions that are kept.
+type FenceHistoryBody struct {
 	Meta
 	Records []FenceRecord `json:"records" doc:"newest first"`
 }
@@ -102,87 +89,46 @@ type fenceTestBody struct {
 // fenceTestTime bounds one test: it is longer than what a device is given.
 const fenceTestTime = 15 * time.Second
 
+type fenceOrderInput struct{ Body FenceOrder }
+
+func (in *fenceOrderInput) target(*witness.State) witness.Target {
+	return witness.Target{Host: in.Body.Host, Requester: in.Body.Requester}
+}
+
 type testInput struct {
 	Host string `path:"host" maxLength:"63"`
 }
+
+func (in *testInput) target(*witness.State) witness.Target { return witness.Target{Host: in.Host} }
 
 type followInput struct {
 	ID string `path:"id" maxLength:"40" doc:"number of a request, or id of an action"`
 }
 
-func (a *API) routeFenceOrders(h huma.API) {
-	register(a, h, huma.Operation{OperationID: "fence-test", Method: "POST", Path: "/v1/hosts/{host}/fence-test", Summary: "Ask the fence devices of a host, from this witness, whether they could power it off now; changes nothing", Tags: []string{"fencing"}},
-		func(ctx context.Context, in *testInput) (*answer[fenceTestBody], error) {
-			if a.opts.FenceTest == nil {
-				return nil, errorf(witness.CodeInvalid, "this witness has no fence drivers")
-			}
-			release, err := a.slot(ctx)
-			if err != nil {
-				return nil, err
-			}
-			defer release()
-			ctx, cancel := context.WithTimeout(ctx, fenceTestTime)
-			defer cancel()
-			res, err := a.opts.FenceTest(ctx, in.Host)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[fenceTestBody]{fenceTestBody{a.meta(a.b.State()), res}}, nil
-		}, func(in *testInput) string { return a.clusterOn(in.Host) })
-	tags := []string{"fencing"}
-	register(a, h, huma.Operation{OperationID: "fence", Method: "POST", Path: "/v1/fences", Summary: "Power a host off or on, with proof", Tags: tags},
-		func(ctx context.Context, in *answer[FenceOrder]) (*requestOutput, error) {
-			r, err := in.Body.request()
-			if err != nil {
-				return nil, err
-			}
-			r = sign(ctx, r.By, r.Reason).request(r)
-			if in.Body.DryRun {
-				return a.preview(r)
-			}
-			return a.order(ctx, in.Body.Wait, r)
-		}, func(in *answer[FenceOrder]) string { return a.clusterOn(in.Body.Host) })
-	for _, deny := range []bool{false, true} {
-		verb, summary := "approve", "Agree to a request as a second person"
-		if deny {
-			verb, summary = "deny", "Refuse a request that waits for a second person"
-		}
-		register(a, h, huma.Operation{OperationID: verb, Method: "POST", Path: "/v1/requests/{id}/" + verb, Summary: summary, Tags: []string{"requests"}},
-			func(ctx context.Context, in *approvalInput) (*requestOutput, error) { return a.agree(ctx, in, deny) }, nil)
+func (in *followInput) target(s *witness.State) witness.Target { return ofOrder(s, in.ID) }
+
+// fenceTest asks the devices from this witness.
+func (a *API) fenceTest(ctx context.Context, in *testInput) (fenceTestBody, error) {
+	release, err := a.slot(ctx)
+	if err != nil {
+		return fenceTestBody{}, err
 	}
-	register(a, h, huma.Operation{OperationID: "fence-history", Method: "GET", Path: "/v1/fences/history", Summary: "Power actions of the past: who asked, why, by which rule, with what proof", Tags: tags},
-		func(ctx context.Context, in *struct {
-			Host  string `query:"host" maxLength:"63" doc:"of this host only"`
-			Limit int    `query:"limit" default:"100" minimum:"1" maximum:"1000"`
-			ReadInput
-		},
-		) (*answer[fenceHistoryBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[fenceHistoryBody]{fenceHistoryBody{a.meta(s), fenceHistory(s, in.Host, in.Limit, a.sees(ctx, s))}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "follow-fence", Method: "GET", Path: "/v1/fences/{id}/events", Summary: "What happens about one order or action, as server-sent events until it is over", Tags: tags},
-		func(ctx context.Context, in *followInput) (*huma.StreamResponse, error) {
-			f := follow{id: in.ID}
-			if f.request, f.action = find(a.b.State(), in.ID); f.request == nil && f.action == nil {
-				return nil, noFence(in.ID)
-			}
-			release, err := a.slot(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return &huma.StreamResponse{Body: func(ctx huma.Context) {
-				defer release()
-				r, w := humago.Unwrap(ctx)
-				a.streamWhere(r.Context(), w, 1, f.concerns, f.over)
-			}}, nil
-		}, nil)
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, fenceTestTime)
+	defer cancel()
+	res, err := a.opts.FenceTest(ctx, in.Host)
+	return fenceTestBody{Test: res}, err
 }
 
-// preview answers a dry run.
-func (a *API) preview(r witness.Request) (*requestOutput, error) {
+func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, error) {
+	r, err := in.Body.request()
+	if err != nil {
+		return nil, err
+	}
+	r = sign(ctx, r.By, r.Reason).request(r)
+	if !in.Body.DryRun {
+		return a.order(ctx, in.Body.Wait, r)
+	}
 	v := a.b.View()
 	ver, refused := witness.Preview(v, r)
 	if refused != nil {
@@ -191,56 +137,30 @@ func (a *API) preview(r witness.Request) (*requestOutput, error) {
 	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Request: &r, Preview: &ver, Would: describe(&v, &ver)}}, nil
 }
 
-func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (*requestOutput, error) {
-	wait, err := parseWait(in.Body.Wait)
-	if err != nil {
-		return nil, err
-	}
-	release, err := a.place(ctx, wait)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	sig := sign(ctx, in.Body.By, in.Body.Reason)
-	if _, err := a.propose(ctx, witness.Approve{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny, Principal: sig.principal, For: sig.person}); err != nil {
-		return nil, err
-	}
-	body, err := a.await(ctx, in.ID, wait)
-	if err != nil {
-		return nil, err
-	}
-	if deny { // that it is refused is what was wanted
-		return &requestOutput{Status: http.StatusOK, Body: *body}, nil
-	}
-	return a.outcome(body)
+type fenceHistoryInput struct {
+	Host  string `query:"host" maxLength:"63" doc:"of this host only"`
+	Limit int    `query:"limit" default:"100" minimum:"1" maximum:"1000"`
+	ReadInput
 }
 
 // fenceHistory joins the kept power actions with the requests behind them.
-func fenceHistory(s *witness.State, host string, limit int, sees func(cluster, host string) bool) []FenceRecord {
-	out := []FenceRecord{}
-	for _, act := range s.Actions() {
-		if strings.HasPrefix(act.Kind, "fence-") && (host == "" || act.Host == host) && sees("", act.Host) {
-			out = append(out, FenceRecord{Action: act, Request: s.Request(act.Request)})
+func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (FenceHistoryBody, error) {
+	out := FenceHistoryBody{Records: []FenceRecord{}}
+	for _, act := range slices.Backward(actions(s, a.sees(ctx, s))) {
+		if len(out.Records) < in.Limit && (in.Host == "" || act.Host == in.Host) {
+			out.Records = append(out.Records, FenceRecord{Action: act, Request: s.Request(act.Request)})
 		}
 	}
-	slices.Reverse(out)
-	return out[:min(limit, len(out))]
+	return out, nil
 }
 
-// find returns what an id stands for: an action, or a request and its action.
-func find(s *witness.State, id string) (*witness.Request, *witness.Action) {
-	if act := s.Action(id); act != nil {
-		return s.Request(act.Request), act
+func (a *API) followFence(ctx context.Context, in *followInput) (*huma.StreamResponse, error) {
+	request, action := find(a.b.State(), in.ID)
+	if request == nil && action == nil {
+		return nil, noFence(in.ID)
 	}
-	n, err := strconv.ParseUint(id, 10, 64)
-	if err != nil {
-		return nil, nil
-	}
-	r := s.Request(n)
-	if r == nil {
-		return nil, nil
-	}
-	return r, s.Action(r.Action)
+	f := follow{in.ID, request}
+	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) { a.streamWhere(ctx, w, 1, false, f.concerns, f.over) })
 }
 
 func noFence(id string) error {
@@ -250,8 +170,7 @@ func noFence(id string) error {
 // follow is one order whose events are sent.
 type follow struct {
 	id      string
-	request *witness.Request
-	action  *witness.Action
+	request *witness.Request // nil: id is that of an action that nobody asked for
 }
 
 func (f *follow) concerns(s *witness.State, ev *witness.Event) bool {

@@ -3,15 +3,60 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"net"
-	"slices"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/hw"
 	"quorate/witness"
 )
+
+// HardwareBody is the machine under the witness that answers.
+type HardwareBody struct {
+	Meta
+	hw.Report
+}
+
+// hardware is all that is known of the machine; the status has it in one line.
+func (a *API) hardware(context.Context, *struct{}) (HardwareBody, error) {
+	return HardwareBody{Report: a.opts.Hardware()}, nil
+}
+
+// Updates takes new versions of a witness that is a whole machine.
+type Updates interface {
+	// Take adds a piece to what has come of an update; with offset 0 it begins anew.
+	Take(offset int64, piece []byte) error
+	// Install lets the machine check the update. If it is good, the machine starts it
+	// in a moment. It returns the new version. What becomes of it gets into the log, in
+	// the name of whoever has brought it.
+	Install(ctx context.Context, by string) (string, error)
+}
+
+// UpdatePiece is how many bytes of an update go into one request: a slow line takes
+// them in time, and a witness never holds more.
+const UpdatePiece = 1 << 20
+
+type updateInput struct {
+	Offset  int64  `query:"offset" minimum:"0" doc:"where this piece begins; 0 begins anew"`
+	RawBody []byte `contentType:"application/octet-stream" doc:"at most 1 MiB"`
+}
+
+// UpdateBody says what became of an update.
+type UpdateBody struct {
+	Meta
+	Version string `json:"version,omitempty" doc:"that is installed, and starts now"`
+}
+
+func (a *API) putUpdate(_ context.Context, in *updateInput) (UpdateBody, error) {
+	return UpdateBody{}, a.opts.Updates.Take(in.Offset, in.RawBody)
+}
+
+func (a *API) installUpdate(ctx context.Context, _ *struct{}) (UpdateBody, error) {
+	by := sign(ctx, "", "").by
+	v, err := a.opts.Updates.Install(ctx, by)
+	if err == nil {
+		a.log.Warn("a new version is installed, and the machine starts it", "version", v, "by", by)
+	}
+	return UpdateBody{Version: v}, err
+}
 
 // Appliance has the settings of a witness that is a whole machine. Refusals are a *witness.Error.
 type Appliance interface {
@@ -51,35 +96,19 @@ type TrialBody struct {
 
 const trialLimit = 180 // seconds
 
-var errNoSettings = errorf(witness.CodeNotFound, "this witness is no appliance: network and time are those of its operating system")
-
-func (a *API) routeAppliance(h huma.API) {
-	tags := []string{"witnesses"}
-	register(a, h, huma.Operation{OperationID: "get-appliance", Method: "GET", Path: "/v1/appliance", Summary: "The settings of this appliance", Tags: tags},
-		func(ctx context.Context, _ *struct{}) (*answer[ApplianceBody], error) {
-			if a.opts.Appliance == nil {
-				return nil, errNoSettings
-			}
-			s, err := a.opts.Appliance.Settings(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[ApplianceBody]{ApplianceBody{a.meta(a.b.State()), *s}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "set-appliance", Method: "POST", Path: "/v1/appliance", Summary: "Try other settings on this appliance", Tags: tags},
-		trial(a, a.changeSettings), nil)
-	register(a, h, huma.Operation{OperationID: "confirm-appliance", Method: "POST", Path: "/v1/appliance/confirm", Summary: "Keep the settings on trial, if the witness is well", Tags: tags},
-		trial(a, a.confirmSettings), nil)
+func trial[I any](f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *body[I]) (TrialBody, error) {
+	return func(ctx context.Context, in *body[I]) (TrialBody, error) {
+		t, err := f(ctx, &in.Body)
+		return TrialBody{Trial: t}, err
+	}
 }
 
-func trial[I any](a *API, f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *answer[I]) (*answer[TrialBody], error) {
-	return func(ctx context.Context, in *answer[I]) (*answer[TrialBody], error) {
-		if a.opts.Appliance == nil {
-			return nil, errNoSettings
-		}
-		t, err := f(ctx, &in.Body)
-		return &answer[TrialBody]{TrialBody{a.meta(a.b.State()), t}}, err
+func (a *API) settings(ctx context.Context, _ *struct{}) (ApplianceBody, error) {
+	s, err := a.opts.Appliance.Settings(ctx)
+	if err != nil {
+		return ApplianceBody{}, err
 	}
+	return ApplianceBody{Settings: *s}, nil
 }
 
 // changeSettings plans, records and executes; the machine records the outcome.
@@ -166,37 +195,6 @@ func (a *API) unwell(ctx context.Context, t *hw.Trial, force bool) string {
 		return "the others do not know it by " + t.Address + " yet"
 	case t.Risky && t.Address == "" && !force && n.away() != "": // a move could not be undone without that one
 		return "it does not hear " + n.away()
-	}
-	return ""
-}
-
-// away names another voter on which this witness cannot count, or none.
-func (n *NodeInfo) away() string {
-	if i := slices.IndexFunc(n.Members, func(m NodeMember) bool { return m.Name != n.Name && m.Voter && !m.Able() }); i >= 0 {
-		return n.Members[i].Name
-	}
-	return ""
-}
-
-// spared says whether the other voters are a majority, or there are none.
-func (n *NodeInfo) spared() bool {
-	voters, others := 0, 0
-	for _, m := range n.Members {
-		if m.Voter {
-			if voters++; m.Name != n.Name && m.Able() {
-				others++
-			}
-		}
-	}
-	return voters <= 1 || 2*others > voters
-}
-
-// memberAt names the witness with an IP address, or none.
-func (n *NodeInfo) memberAt(ip string) string {
-	for _, m := range n.Members {
-		if host, _, err := net.SplitHostPort(m.Peer); err == nil && host == ip {
-			return m.Name
-		}
 	}
 	return ""
 }

@@ -6,8 +6,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 )
 
@@ -81,20 +79,6 @@ type CertsBody struct {
 	Entrants     []witness.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
 }
 
-type joinInput struct {
-	Body JoinOrder
-	from string
-}
-
-// Resolve implements huma.Resolver.
-func (j *joinInput) Resolve(ctx huma.Context) []error {
-	j.from = ctx.RemoteAddr()
-	if host, _, err := net.SplitHostPort(j.from); err == nil {
-		j.from = host
-	}
-	return nil
-}
-
 const defaultInvite = time.Hour
 
 func span(seconds float64, otherwise time.Duration) time.Duration {
@@ -104,69 +88,39 @@ func span(seconds float64, otherwise time.Duration) time.Duration {
 	return time.Duration(min(seconds, 1e9) * float64(time.Second))
 }
 
-func (a *API) routeIdentity(h huma.API) {
-	tags := []string{"certificates"}
-	identity := func() (Identity, error) {
-		if a.opts.Identity == nil {
-			return nil, errorf(witness.CodeNotFound, "this witness has no certificate, so it signs none")
-		}
-		return a.opts.Identity, nil
+func (a *API) invite(ctx context.Context, in *body[InviteOrder]) (InviteAnswer, error) {
+	ttl := span(in.Body.TTL, defaultInvite)
+	token, err := a.opts.Identity.Invite(ctx, in.Body.Name, in.Body.Address, ttl, sign(ctx, in.Body.By, "").by)
+	return InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
+}
+
+func (a *API) join(ctx context.Context, in *body[JoinOrder]) (JoinAnswer, error) {
+	// A refusal is final, so it must not come from a state that is out of date.
+	if _, err := a.read(ctx, true); err != nil {
+		return JoinAnswer{}, err
 	}
-	register(a, h, huma.Operation{OperationID: "invite", Method: "POST", Path: "/v1/invites", Summary: "Let one new witness in, once", Tags: tags},
-		func(ctx context.Context, in *answer[InviteOrder]) (*answer[InviteAnswer], error) {
-			id, err := identity()
-			if err != nil {
-				return nil, err
-			}
-			ttl := span(in.Body.TTL, defaultInvite)
-			token, err := id.Invite(ctx, in.Body.Name, in.Body.Address, ttl, sign(ctx, in.Body.By, "").by)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[InviteAnswer]{InviteAnswer{a.meta(a.b.State()), token, ttl.Seconds()}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "join", Method: "POST", Path: "/v1/join", Summary: "Become a witness, with an invitation", Tags: tags},
-		func(ctx context.Context, in *joinInput) (*answer[JoinAnswer], error) {
-			id, err := identity()
-			if err != nil {
-				return nil, err
-			}
-			// A refusal is final, so it must not come from a state that is out of date.
-			if _, err := a.read(ctx, true); err != nil {
-				return nil, err
-			}
-			out, err := id.Join(ctx, in.Body, in.from)
-			if err != nil {
-				return nil, err
-			}
-			out.Servers = a.servers()
-			return &answer[JoinAnswer]{out}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "issue-certificate", Method: "POST", Path: "/v1/certificates", Summary: "Sign the certificate of a client", Tags: tags},
-		func(ctx context.Context, in *answer[CertOrder]) (*answer[CertAnswer], error) {
-			id, err := identity()
-			if err != nil {
-				return nil, err
-			}
-			cert, ca, err := id.Issue(ctx, cmp.Or(in.Body.Kind, "principal"), in.Body.Name, in.Body.Request, span(in.Body.TTL, 0), sign(ctx, in.Body.By, "").by)
-			if err != nil {
-				return nil, err
-			}
-			return &answer[CertAnswer]{CertAnswer{a.meta(a.b.State()), cert, ca, a.servers()}}, nil
-		}, nil)
-	register(a, h, huma.Operation{OperationID: "list-certificates", Method: "GET", Path: "/v1/certificates", Summary: "The certificates of witnesses and clients, and when they end", Tags: tags},
-		func(ctx context.Context, in *ReadInput) (*answer[CertsBody], error) {
-			s, err := a.read(ctx, in.Consistent)
-			if err != nil {
-				return nil, err
-			}
-			members := a.memberNames()
-			out := CertsBody{a.meta(s), append([]*witness.Certificate{}, s.Certificates()...), map[string]string{}, s.Entrants(members, time.Now().UnixMilli())}
-			for _, c := range out.Certificates {
-				out.Standing[c.Serial] = s.Standing(c, members)
-			}
-			return &answer[CertsBody]{out}, nil
-		}, nil)
+	from := callerOf(ctx).address
+	if host, _, err := net.SplitHostPort(from); err == nil {
+		from = host
+	}
+	out, err := a.opts.Identity.Join(ctx, in.Body, from)
+	out.Servers = a.servers()
+	return out, err
+}
+
+func (a *API) issueCertificate(ctx context.Context, in *body[CertOrder]) (CertAnswer, error) {
+	o := in.Body
+	cert, ca, err := a.opts.Identity.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.Request, span(o.TTL, 0), sign(ctx, o.By, "").by)
+	return CertAnswer{Cert: cert, CA: ca, Servers: a.servers()}, err
+}
+
+func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (CertsBody, error) {
+	members := a.memberNames()
+	out := CertsBody{Certificates: list(s.Certificates()), Standing: map[string]string{}, Entrants: s.Entrants(members, time.Now().UnixMilli())}
+	for _, c := range out.Certificates {
+		out.Standing[c.Serial] = s.Standing(c, members)
+	}
+	return out, nil
 }
 
 // servers are the URLs of the witnesses.

@@ -1,0 +1,261 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness"
+)
+
+// Access knows who asks. What they may do is for [witness.Authorize] alone.
+type Access interface {
+	// Identify returns who sends a request, by its headers and its connection
+	// only. It returns a *witness.Error if nobody can be recognised.
+	Identify(r *http.Request) (witness.Who, error)
+	// Admit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
+	Admit(who witness.Who, address, budget string) error
+	// Refused notes that somebody was refused something.
+	Refused(who witness.Who, address string, why witness.Permit)
+	// BreakGlass uses up a break-glass code and returns the token of a short
+	// session. Without a quorum that is good for reading, on this witness alone.
+	BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
+}
+
+// caller is who sends a request, in its context.
+type caller struct {
+	who     witness.Who
+	address string
+	op      operation // zero for a path that there is not
+}
+
+type callerKey struct{}
+
+// callerOf returns who sent the request of a context. Without one, nobody did,
+// and nobody may do anything.
+func callerOf(ctx context.Context) caller {
+	c, _ := ctx.Value(callerKey{}).(caller)
+	return c
+}
+
+// identify finds out who asks before anything of the body is read. It answers
+// the request itself if it returns nil.
+func (a *API) identify(w http.ResponseWriter, r *http.Request) *http.Request {
+	c, err := a.admit(r)
+	if err != nil {
+		a.refuse(w, err)
+		return nil
+	}
+	named := &witness.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
+	if !c.who.Open {
+		named.Principal = c.who.Name
+	}
+	ctx := witness.WithAttribution(r.Context(), named)
+	return r.WithContext(context.WithValue(ctx, callerKey{}, c))
+}
+
+// The headers by which every command says in whose name it is, and why. What an
+// operation takes in its body or its query for the same is kept for clients of
+// version 0.1, and holds where the header is absent.
+const (
+	HeaderBy     = "Quorate-By"
+	HeaderReason = "Quorate-Reason"
+	HeaderTicket = "Quorate-Ticket"
+)
+
+func header(r *http.Request, name string) string {
+	return strings.TrimSpace(strings.ToValidUTF8(r.Header.Get(name), "?"))
+}
+
+// refuse answers outside of the framework.
+func (a *API) refuse(w http.ResponseWriter, err error) {
+	e := a.fail(err, "")
+	if e.Code == witness.CodeUnknown {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(e.GetStatus())
+	_ = json.NewEncoder(w).Encode(e) // a client that is gone needs no answer
+}
+
+// isOpen says whether an operation needs nobody to be known.
+func (a *API) isOpen(op *operation) bool { return op.open || op.probe && !a.opts.ClosedRoles }
+
+// authorize says whether the caller may do an operation to what its input names.
+func (a *API) authorize(ctx context.Context, op *operation, in any) error {
+	if a.isOpen(op) {
+		return nil
+	}
+	may := op.may
+	if op.probe {
+		may = witness.MayRead
+	}
+	s := a.b.State()
+	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != witness.MayRead {
+		return witness.ErrNoQuorum
+	}
+	if callerOf(ctx).who.Open {
+		return a.stillOpen(ctx, may)
+	}
+	target := op.target(s, in)
+	if err := a.permit(ctx, s, may, target); err != nil || !slices.Contains(lasting, may) {
+		return err
+	}
+	s, err := a.read(ctx, true)
+	if err != nil {
+		return err
+	}
+	return a.permit(ctx, s, may, target)
+}
+
+// tooEarly says whether the caller was let in because nobody was declared, and somebody is. A witness that starts knows
+// of nobody until it has read its log, and a request can take its time.
+func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
+	return a.opts.Access != nil && callerOf(ctx).who.Open && s.HasPrincipals()
+}
+
+// lasting are the permissions for what would outlive their end: somebody who lost
+// them could make another admin at a witness that has not heard of it yet. So a
+// quorum is asked first. Orders are looked at again when they are applied.
+var lasting = []witness.Permission{witness.MayGiveAccess, witness.MayConfigure, witness.MayWitnesses}
+
+func (a *API) permit(ctx context.Context, s *witness.State, may witness.Permission, t witness.Target) error {
+	c := callerOf(ctx)
+	p := witness.Authorize(s, c.who, may, t)
+	if p.OK {
+		return nil
+	}
+	return a.forbid(c, p)
+}
+
+// sees returns whether the caller may read about a cluster or host, or, without
+// either, about everything. A part of an answer that they may not see is left out.
+func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host string) bool {
+	who := callerOf(ctx).who
+	type subject struct{ cluster, host string }
+	known := map[subject]bool{}
+	return func(cluster, host string) bool {
+		if who.Open {
+			return !a.tooEarly(ctx, s)
+		}
+		sub := subject{cluster, host}
+		ok, asked := known[sub]
+		if !asked {
+			ok = witness.Authorize(s, who, witness.MayRead, witness.Target{Cluster: cluster, Host: host}).OK
+			known[sub] = ok
+		}
+		return ok
+	}
+}
+
+// over says whether a stream has to end because of who reads it: their token has
+// expired or was revoked, or they may read nothing any more.
+func (a *API) over(ctx context.Context, s *witness.State) bool {
+	who := callerOf(ctx).who
+	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) ||
+		!witness.Authorize(s, who, witness.MayRead, witness.Target{Part: true}).OK
+}
+
+// signature is how somebody stands below an order.
+type signature struct{ by, principal, person string }
+
+// sign returns who answers for an order: the person who is named, and the principal
+// whose identity was checked. What decides is the principal; what the order itself says
+// can only add for whom a program works.
+func sign(ctx context.Context, by, reason string) signature {
+	who, named := callerOf(ctx).who, witness.AttributionOf(ctx)
+	if named == nil {
+		named = &witness.Attribution{}
+	}
+	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
+	switch {
+	case who.Open:
+		return signature{by: named.By}
+	case who.For != "":
+		named.By = who.For
+	case who.Kind == witness.Person, named.By == "" || named.By == who.Name:
+		return signature{by: named.String(), principal: who.Name}
+	}
+	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By}
+}
+
+// signed is the same for a command that has no place for a reason: below feature level
+// 2 the reason stands beside the name, or it would be lost.
+func (a *API) signed(ctx context.Context, by, reason string) string {
+	sig := sign(ctx, by, reason)
+	if named := witness.AttributionOf(ctx); a.b.State().Level < 2 && named != nil && named.Reason != "" {
+		return sig.by + " (" + named.Reason + ")"
+	}
+	return sig.by
+}
+
+// request returns a request as this caller makes it.
+func (sig signature) request(r witness.Request) witness.Request {
+	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
+	return r
+}
+
+// Calls returns the id of the operation behind each method and path: see docs/calls.md.
+func (a *API) Calls() map[string]string {
+	a.route()
+	ids := map[string]string{}
+	for route, op := range a.routes {
+		ids[route] = op.id
+	}
+	return ids
+}
+
+// admit returns who sends a request, unless it comes from a page of another site, is of a kind that nobody has decided on,
+// needs somebody who is known, or is one too many.
+func (a *API) admit(r *http.Request) (caller, error) {
+	_, pattern := a.mux.Handler(r)
+	op := a.routes[pattern]
+	decided := op.may != "" || op.open || op.probe
+	c := caller{who: witness.Who{Open: true}, address: r.RemoteAddr, op: op}
+	switch {
+	case new(http.CrossOriginProtection).Check(r) != nil:
+		return c, a.forbid(c, witness.Permit{Rule: "http.cross-site-request", Text: "a browser sent this for a page of another site, and nothing was done: use witnessctl"})
+	case !decided && pattern != "/": // that one says that there is no such thing
+		return c, a.forbid(c, witness.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
+	case a.opts.Access == nil:
+		return c, nil
+	}
+	var err error
+	c.who, err = a.opts.Access.Identify(r)
+	open := a.isOpen(&op) || op.readInClear(r)
+	if c.who.Open && !open && a.opts.Replayed != nil {
+		err = a.opts.Replayed(r.Context())
+	}
+	switch {
+	case err != nil && !open:
+		return c, err
+	case op.probe || op.free:
+		return c, nil
+	case op.urgent:
+		return c, a.opts.Access.Admit(c.who, c.address, op.id)
+	}
+	return c, a.opts.Access.Admit(c.who, c.address, "")
+}
+
+// forbid counts a refusal, and returns it as an error.
+func (a *API) forbid(c caller, why witness.Permit) error {
+	if a.opts.Access != nil {
+		a.opts.Access.Refused(c.who, c.address, why)
+	}
+	return &witness.Error{Code: witness.CodeForbidden, Rule: why.Rule, Msg: why.Text}
+}
+
+// stillOpen asks a quorum whether nobody is declared, before somebody without a name changes anything: this witness may have
+// been away when the first principal was. Without a quorum, what stays on this witness goes on, and propose refuses the rest.
+func (a *API) stillOpen(ctx context.Context, may witness.Permission) error {
+	if a.opts.Access == nil || may == witness.MayRead {
+		return nil
+	}
+	awaitsLeader := may == witness.MayWitnesses || may == witness.MayGiveAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
+	_, err := a.read(ctx, awaitsLeader || a.b.Node().Quorum)
+	return err
+}

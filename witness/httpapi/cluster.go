@@ -1,0 +1,174 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster/report"
+	"quorate/witness/epoch"
+)
+
+type clusterInput struct {
+	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
+	ReadInput
+}
+
+func (in *clusterInput) target(*witness.State) witness.Target {
+	return witness.Target{Cluster: in.Cluster}
+}
+
+// ClusterList has the clusters that its reader may see.
+type ClusterList struct {
+	Meta
+	Clusters []ClusterView `json:"clusters"`
+}
+
+// ClusterBody is one cluster.
+type ClusterBody struct {
+	Meta
+	Cluster ClusterView `json:"cluster"`
+}
+
+// Explanation is why a cluster is as it is, and why nothing else happens.
+type Explanation struct {
+	Meta
+	Cluster  string            `json:"cluster"`
+	Sentence string            `json:"sentence" doc:"the outcome in one sentence"`
+	Decisive string            `json:"decisive" doc:"the rule that settled it"`
+	Findings []witness.Finding `json:"findings" doc:"all rules that were evaluated"`
+	Plan     *witness.Plan     `json:"plan,omitempty" doc:"what the leader decides from here"`
+	Missing  []string          `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
+	Do       []witness.Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
+}
+
+// History is what happened to a cluster.
+type History struct {
+	Meta
+	Cluster string          `json:"cluster"`
+	Now     witness.Time    `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
+	Runs    []report.Record `json:"runs" doc:"newest last; times of phases are nanoseconds, wall is Unix milliseconds; docs/durations.md has the meaning of each phase"`
+	Removed *Removed        `json:"removed,omitempty" doc:"it is declared no more"`
+}
+
+// Removed says how a cluster was taken away whose history is kept.
+type Removed struct {
+	By    string `json:"by,omitempty"`
+	Wall  int64  `json:"wall,omitempty" doc:"Unix milliseconds"`
+	Epoch uint64 `json:"epoch" doc:"the last one; a later declaration goes on from it"`
+}
+
+func noCluster(s *witness.State, name string) error {
+	if s.Retired(name) != nil {
+		return errorf(witness.CodeNotFound, "cluster %q is declared no more; `witnessctl cluster history %s` has its past", name, name)
+	}
+	return errorf(witness.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", name)
+}
+
+// listClusters leaves out those that the caller may not see.
+func (a *API) listClusters(ctx context.Context, s *witness.State, _ *ReadInput) (ClusterList, error) {
+	out, v, sees := ClusterList{Clusters: []ClusterView{}}, a.view(s), a.sees(ctx, s)
+	for name, c := range s.Clusters() {
+		if sees(name, "") {
+			out.Clusters = append(out.Clusters, viewCluster(v, c))
+		}
+	}
+	return out, nil
+}
+
+func (a *API) getCluster(_ context.Context, s *witness.State, in *clusterInput) (ClusterBody, error) {
+	c := s.Cluster(in.Cluster)
+	if c == nil {
+		return ClusterBody{}, noCluster(s, in.Cluster)
+	}
+	return ClusterBody{Cluster: viewCluster(a.view(s), c)}, nil
+}
+
+func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInput) (Explanation, error) {
+	if s.Cluster(in.Cluster) == nil {
+		return Explanation{}, noCluster(s, in.Cluster)
+	}
+	v := a.view(s)
+	ver, way, h := witness.Judge(v, in.Cluster), witness.WayOut(v, in.Cluster), v.Health(in.Cluster)
+	if !h.Word.OK() {
+		way = witness.Way{Do: h.Do}
+	}
+	out := Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: ver.Findings, Missing: way.Missing, Do: way.Do}
+	if ver.Plan != nil {
+		out.Plan = new(*ver.Plan)
+		out.Plan.Rules = nil // they are the findings
+	}
+	if out.ReadOnly {
+		out.Sentence = "without contact to a quorum for " + ago(a.b.Node().Contact) + ", this witness knows only: " + out.Sentence
+	}
+	return out, nil
+}
+
+func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (History, error) {
+	out := History{Cluster: in.Cluster, Now: s.Elapsed()}
+	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
+	case c != nil:
+		out.Runs = report.Records(c.Runs)
+	case old != nil:
+		out.Runs, out.Removed = report.Records(old.Runs), &Removed{By: old.By, Wall: old.Wall, Epoch: old.Epoch}
+	default:
+		return out, noCluster(s, in.Cluster)
+	}
+	return out, nil
+}
+
+// view returns what a decision on s would be made from now.
+func (a *API) view(s *witness.State) witness.View {
+	v := a.b.View()
+	v.State = s
+	v.Now = max(v.Now, s.Now)
+	n := a.b.Node()
+	v.Lost = n.Lost()
+	return v
+}
+
+// epochTime is for how long an epoch token is good, from when it was asked for.
+// It is for the moment in which something is mounted or started.
+const epochTime = 15 * time.Second
+
+type epochInput struct {
+	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
+	Member  string `query:"member" required:"true" maxLength:"200" doc:"that asks, and must be the holder"`
+	Nonce   string `query:"nonce" required:"true" minLength:"16" maxLength:"64" doc:"a new random text; it comes back in the token"`
+}
+
+func (in *epochInput) target(*witness.State) witness.Target {
+	return witness.Target{Cluster: in.Cluster}
+}
+
+// EpochBody is an epoch token with what it says.
+type EpochBody struct {
+	Meta
+	Token string `json:"token" doc:"signed; see docs/epoch-tokens.md"`
+	Epoch uint64 `json:"epoch"`
+	Valid int64  `json:"valid" doc:"milliseconds for which it is good, from before it was asked for"`
+}
+
+func (a *API) epochToken(ctx context.Context, in *epochInput) (out EpochBody, err error) {
+	s, err := a.read(ctx, true) // it held when it asked, not some time before
+	if err != nil {
+		return out, err
+	}
+	host, err := s.Holds(in.Cluster, in.Member)
+	if err != nil {
+		return out, err
+	}
+	t := epoch.Token{
+		Cluster: in.Cluster, Epoch: s.Cluster(in.Cluster).Epoch, Holder: in.Member, Host: host,
+		Issued: time.Now().UnixMilli(), Valid: epochTime.Milliseconds(), Nonce: in.Nonce, Witness: a.b.Node().Name,
+	}
+	var payload []byte
+	_, sig := a.opts.Sign(func(key string) []byte {
+		payload, err = t.Payload(key)
+		return payload
+	})
+	signature, undecoded := base64.StdEncoding.DecodeString(sig)
+	return EpochBody{a.meta(s), epoch.Join(payload, signature), t.Epoch, t.Valid}, cmp.Or(err, undecoded)
+}

@@ -1,0 +1,248 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/escape"
+)
+
+// RequestBody is what somebody asked for, and how far it is.
+type RequestBody struct {
+	Meta
+	Request *witness.Request `json:"request"`
+	Action  *witness.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
+	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
+	Preview *witness.Verdict `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
+	Would   string           `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
+}
+
+type requestOutput struct {
+	Status int
+	Body   RequestBody
+}
+
+// SwitchoverOrder asks for the holder of a cluster to change in good order.
+type SwitchoverOrder struct {
+	To       string   `json:"to,omitempty" maxLength:"63" doc:"the member that shall take over; without it, the one with the least lag"`
+	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
+	Reason   string   `json:"reason" doc:"why, for the record"`
+	Key      string   `json:"key,omitempty" maxLength:"500" doc:"idempotency key"`
+	Override []string `json:"override,omitempty" doc:"ids of the rules to override; each must be named"`
+	Wait     string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 60s; at most 5m"`
+}
+
+type switchoverInput struct {
+	Cluster string `path:"cluster" maxLength:"63"`
+	Body    SwitchoverOrder
+}
+
+func (in *switchoverInput) target(*witness.State) witness.Target {
+	return witness.Target{Cluster: in.Cluster}
+}
+
+type requestInput struct {
+	ID   uint64 `path:"id"`
+	Wait string `query:"wait" doc:"answer when it is over, or after this time, such as 30s; at most 5m"`
+	ReadInput
+}
+
+func (in *requestInput) target(s *witness.State) witness.Target {
+	return ofOrder(s, strconv.FormatUint(in.ID, 10))
+}
+
+func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {
+	o := in.Body
+	return a.order(ctx, o.Wait, sign(ctx, o.By, o.Reason).request(witness.Request{
+		Kind: witness.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, Key: o.Key, Override: o.Override,
+	}))
+}
+
+func (a *API) getRequest(ctx context.Context, in *requestInput) (RequestBody, error) {
+	return a.waitFor(ctx, in.Wait, func() (uint64, error) {
+		_, err := a.read(ctx, in.Consistent)
+		return in.ID, err
+	})
+}
+
+// waitFor awaits the request that begin names. Who waits takes a place first: who is refused one has ordered nothing.
+func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (RequestBody, error) {
+	d, err := time.ParseDuration(cmp.Or(wait, "0s"))
+	if err != nil || d < 0 || d > maxWait {
+		return RequestBody{}, errorf(witness.CodeInvalid, "wait: %q is not a time from 0s to %s", wait, maxWait)
+	}
+	if d > 0 {
+		release, err := a.slot(ctx)
+		if err != nil {
+			return RequestBody{}, err
+		}
+		defer release()
+	}
+	id, err := begin()
+	if err != nil {
+		return RequestBody{}, err
+	}
+	return a.await(ctx, id, d)
+}
+
+// order proposes a request and waits for its end if asked to. It answers 200
+// when the request is done and 202 while it goes on. One that is over without
+// success is an error: refused by a rule, or unproven.
+func (a *API) order(ctx context.Context, wait string, req witness.Request) (*requestOutput, error) {
+	return a.outcome(a.waitFor(ctx, wait, func() (uint64, error) {
+		res, err := a.propose(ctx, witness.RequestCmd{Request: req})
+		return res.ID, err
+	}))
+}
+
+// outcome answers how far a request is: 202 as long as it goes on or waits for
+// a second person.
+func (a *API) outcome(body RequestBody, err error) (*requestOutput, error) {
+	if err != nil {
+		return nil, err
+	}
+	out := &requestOutput{Status: http.StatusAccepted, Body: body}
+	switch r := body.Request; r.Status {
+	case witness.StatusDone:
+		out.Status = http.StatusOK
+	case witness.StatusRefused:
+		return nil, a.ended(r, &witness.Error{Code: witness.CodeRefused, Rule: r.Rule, Msg: r.Msg})
+	case witness.StatusFailed:
+		code := witness.CodeUnproven
+		if r.Kind == witness.RequestSwitchover {
+			code = witness.CodeConflict
+		}
+		return nil, a.ended(r, &witness.Error{Code: code, Msg: r.Msg})
+	}
+	return out, nil
+}
+
+// ended words the end of a request without success.
+func (a *API) ended(r *witness.Request, err error) error {
+	out := a.fail(err, "")
+	out.Request, out.Explain = r.ID, a.explain(r)
+	return out
+}
+
+// explain returns the command that shows why a request ended without success,
+// or "".
+func (a *API) explain(r *witness.Request) string {
+	cluster := r.Cluster
+	if cluster == "" {
+		cluster = a.clusterOn(r.Host)
+	}
+	switch {
+	case r.Status == witness.StatusFailed && r.Kind == witness.RequestSwitchover:
+		return "witnessctl cluster history " + cluster + " --run last"
+	case r.Status == witness.StatusFailed:
+		return "witnessctl fence status " + r.Host
+	case r.Status == witness.StatusRefused && cluster != "":
+		return "witnessctl cluster explain " + cluster
+	}
+	return ""
+}
+
+// await returns a request when it is over, or as it is after wait, for which the
+// caller has a place.
+func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (RequestBody, error) {
+	over := time.NewTimer(wait)
+	defer over.Stop()
+	for {
+		changed := a.b.Changed()
+		s := a.b.State()
+		r := s.Request(id)
+		if r == nil {
+			return RequestBody{}, errorf(witness.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
+		}
+		body := RequestBody{Meta: a.meta(s), Request: toAgreeTo(*r), Action: s.Action(r.Action)}
+		body.Explain = a.explain(r)
+		if wait == 0 || !r.Open() || r.Status == witness.StatusApproval { // for a person: that may take long
+			return body, nil
+		}
+		select {
+		case <-changed:
+		case <-over.C:
+			return body, nil
+		case <-ctx.Done():
+			return body, nil
+		}
+	}
+}
+
+// toAgreeTo is a request as any client may show it to the person who shall agree to it. The
+// state and the events have it as it came.
+func toAgreeTo(r witness.Request) *witness.Request {
+	r.By, r.For, r.Reason = escape.Line(r.By), escape.Line(r.For), escape.Line(r.Reason)
+	return &r
+}
+
+// ApprovalOrder is the word of a second person.
+type ApprovalOrder struct {
+	By     string `json:"by,omitempty" doc:"the person who agrees, or does not; another one than who asked; a principal stands by its own name"`
+	Reason string `json:"reason" doc:"why, for the record"`
+	Wait   string `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
+}
+
+type approvalInput struct {
+	ID   uint64 `path:"id"`
+	Body ApprovalOrder
+}
+
+func (in *approvalInput) target(s *witness.State) witness.Target {
+	return ofOrder(s, strconv.FormatUint(in.ID, 10))
+}
+
+func (a *API) approve(ctx context.Context, in *approvalInput) (*requestOutput, error) {
+	return a.outcome(a.agree(ctx, in, false))
+}
+
+// deny answers 200: that the request is refused is what was wanted.
+func (a *API) deny(ctx context.Context, in *approvalInput) (*requestOutput, error) {
+	got, err := a.agree(ctx, in, true)
+	return &requestOutput{Status: http.StatusOK, Body: got}, err
+}
+
+func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (RequestBody, error) {
+	return a.waitFor(ctx, in.Body.Wait, func() (uint64, error) {
+		sig := sign(ctx, in.Body.By, in.Body.Reason)
+		_, err := a.propose(ctx, witness.Approve{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny, Principal: sig.principal, For: sig.person})
+		return in.ID, err
+	})
+}
+
+// ofOrder returns what a request or an action is about: everything if there is
+// none, which only somebody who may see everything is told.
+func ofOrder(s *witness.State, id string) witness.Target {
+	r, act := find(s, id)
+	switch {
+	case r != nil && r.Host != "":
+		return witness.Target{Order: id, Host: r.Host}
+	case r != nil:
+		return witness.Target{Order: id, Cluster: r.Cluster}
+	case act != nil && act.Host != "":
+		return witness.Target{Order: id, Host: act.Host}
+	case act != nil:
+		return witness.Target{Order: id, Cluster: act.Cluster}
+	}
+	return witness.Target{Order: id}
+}
+
+// find returns what an id stands for: an action, or a request and its action.
+func find(s *witness.State, id string) (*witness.Request, *witness.Action) {
+	if act := s.Action(id); act != nil {
+		return s.Request(act.Request), act
+	}
+	n, err := strconv.ParseUint(id, 10, 64)
+	if err != nil {
+		return nil, nil
+	}
+	r := s.Request(n)
+	if r == nil {
+		return nil, nil
+	}
+	return r, s.Action(r.Action)
+}

@@ -1,0 +1,120 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"reflect"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"quorate/witness"
+)
+
+// targeted is an input that is about one cluster, host, witness or order.
+type targeted interface {
+	target(s *witness.State) witness.Target
+}
+
+func (op *operation) target(s *witness.State, in any) witness.Target {
+	if in, ok := in.(targeted); ok {
+		return in.target(s)
+	}
+	return witness.Target{Part: op.part}
+}
+
+// handler puts a function at the route of an operation: see reads, answers, raw and page.
+type handler func(a *API, h huma.API, op *operation, tag string)
+
+// body is an input or an output that is nothing but JSON.
+type body[T any] struct{ Body T }
+
+// file is an answer that is no JSON.
+type file struct {
+	ContentType string `header:"Content-Type"`
+	Body        []byte
+}
+
+// reads serves a function of the state, which is linearizable if the caller asks for that.
+func reads[I interface{ consistent() bool }, O any](f func(context.Context, *witness.State, *I) (O, error)) handler {
+	return func(a *API, h huma.API, op *operation, tag string) {
+		answers(func(ctx context.Context, in *I) (out O, err error) {
+			s, err := a.read(ctx, (*in).consistent())
+			if err == nil {
+				out, err = f(ctx, s, in)
+				a.stamp(&out, s)
+			}
+			return out, err
+		})(a, h, op, tag)
+	}
+}
+
+// answers serves a function whose result is the JSON of the answer.
+func answers[I, O any](f func(context.Context, *I) (O, error)) handler {
+	return func(a *API, h huma.API, op *operation, tag string) {
+		raw(func(ctx context.Context, in *I) (*body[O], error) {
+			out, err := f(ctx, in)
+			a.stamp(&out, a.b.State())
+			return &body[O]{out}, err
+		})(a, h, op, tag)
+	}
+}
+
+// raw serves a function that says status, headers or a stream itself, as the framework takes them.
+// It is called for those only who may, and its errors become [Error] bodies.
+func raw[I, O any](f func(context.Context, *I) (*O, error)) handler {
+	return func(a *API, h huma.API, op *operation, tag string) {
+		huma.Register(h, op.describe(h, tag), func(ctx context.Context, in *I) (out *O, err error) {
+			if err = cmp.Or(a.authorize(ctx, op, in), op.absent); err == nil {
+				out, err = f(ctx, in)
+			}
+			if err != nil {
+				return nil, a.fail(err, a.clusterOf(op.target(a.b.State(), in)))
+			}
+			return out, nil
+		})
+	}
+}
+
+// page serves what is no JSON.
+func page(f http.HandlerFunc) handler {
+	return func(a *API, _ huma.API, op *operation, _ string) {
+		a.mux.HandleFunc(op.route, func(w http.ResponseWriter, r *http.Request) {
+			if !op.readInClear(r) {
+				if err := a.authorize(r.Context(), op, nil); err != nil {
+					a.refuse(w, err)
+					return
+				}
+			}
+			f(w, r)
+		})
+	}
+}
+
+// readInClear says that a request is for the metrics, on a port where whoever sees the network reads them anyway.
+func (op *operation) readInClear(r *http.Request) bool { return op.id == "metrics" && r.TLS == nil }
+
+func (op *operation) describe(h huma.API, tag string) huma.Operation {
+	method, path, _ := strings.Cut(op.route, " ")
+	schema := h.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Error](), true, "Error")
+	return huma.Operation{
+		OperationID: op.id, Method: method, Path: path, Summary: op.summary, Tags: []string{tag}, MaxBodyBytes: cmp.Or(op.maxBody, maxBody),
+		BodyReadTimeout: -1, // the body is here; a deadline would end the waiting requests
+		Responses: map[string]*huma.Response{"default": {
+			Description: "The code says what kind of failure it is.",
+			Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}},
+		}},
+	}
+}
+
+// clusterOf names the cluster that explains a failure. A request that has ended says that itself.
+func (a *API) clusterOf(t witness.Target) string {
+	switch {
+	case t.Order != "":
+		return ""
+	case t.Host != "":
+		return a.clusterOn(t.Host)
+	}
+	return t.Cluster
+}

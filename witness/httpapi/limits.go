@@ -1,0 +1,113 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
+
+	"quorate/witness"
+)
+
+// places are those for connections that stay open.
+type places struct {
+	mu    sync.Mutex
+	taken int
+	of    map[string]int // by principal
+}
+
+// slot takes one of the places. Nobody has most of them: a reader who opens one
+// event stream after the other would keep others out. Those who give orders wait for them in places of their own.
+func (a *API) slot(ctx context.Context) (release func(), err error) {
+	p, name := &a.places, callerOf(ctx).who.Name
+	known, shared := name != "" && name != witness.AnonymousName, 1
+	if a.awaitsOrder(callerOf(ctx)) {
+		name, known, shared = name+" about orders", true, 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.taken+shared > maxStreams:
+		return nil, errorf(witness.CodeExhausted, "%d requests and event streams are waiting on this witness already; ask another one, or ask without wait", maxStreams)
+	case known && p.of[name] >= maxOwn:
+		return nil, errorf(witness.CodeExhausted, "%d requests and event streams of %s are waiting on this witness already; end some, or ask without wait", maxOwn, name)
+	}
+	p.taken += shared
+	p.of[name]++
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.taken -= shared
+		if p.of[name]--; p.of[name] == 0 {
+			delete(p.of, name)
+		}
+	}, nil
+}
+
+// awaitsOrder says whether a request is about an order, by somebody who gives some: operators, fencers and admins, who are
+// those that may test fence devices.
+func (a *API) awaitsOrder(c caller) bool {
+	return !c.who.Open && c.op.urgent && witness.Authorize(a.b.State(), c.who, witness.MayTest, witness.Target{Part: true}).OK
+}
+
+// streaming answers with what send writes, in a place of its own.
+func (a *API) streaming(ctx context.Context, send func(context.Context, http.ResponseWriter)) (*huma.StreamResponse, error) {
+	release, err := a.slot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &huma.StreamResponse{Body: func(ctx huma.Context) {
+		defer release()
+		r, w := humago.Unwrap(ctx)
+		send(r.Context(), w)
+	}}, nil
+}
+
+// deadlineWriter gives the client a fresh, limited time for each piece of the
+// answer. One deadline for the whole answer would end waiting requests and
+// event streams; none would let a stalled client hold a connection for ever.
+type deadlineWriter struct {
+	http.ResponseWriter
+	ctl *http.ResponseController
+}
+
+func (w *deadlineWriter) Write(p []byte) (int, error) {
+	if err := w.ctl.SetWriteDeadline(time.Now().Add(writeTime)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return 0, err
+	}
+	return w.ResponseWriter.Write(p)
+}
+
+// Unwrap lets a response controller find what is underneath.
+func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// takeBody reads the body of a request, which has to arrive in time, before
+// anything else: a read deadline that is still set while a handler waits would
+// end its context. A body above the limit is cut one byte later, for the
+// handler to refuse; the deadline then holds for the rest of it.
+func (w *deadlineWriter) takeBody(r *http.Request, limit int64) error {
+	set := func(t time.Time) error {
+		if err := w.ctl.SetReadDeadline(t); err != nil && !errors.Is(err, http.ErrNotSupported) {
+			return err
+		}
+		return nil
+	}
+	if err := set(time.Now().Add(bodyTime)); err != nil {
+		return err
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Body, limit+1))
+	if err != nil {
+		return err
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	if int64(len(body)) > limit {
+		return nil
+	}
+	return set(time.Time{})
+}

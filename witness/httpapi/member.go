@@ -1,0 +1,173 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"quorate/witness"
+)
+
+// Membership changes which witnesses there are. All methods return a
+// *witness.Error and may take tens of seconds.
+type Membership interface {
+	// JudgeMember says what a change would lead to, and which rule forbids it;
+	// nothing is changed.
+	JudgeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error)
+	// ChangeMember makes a change, or names the rule that forbids it. After a
+	// no-quorum error it may be repeated, and goes on where it stopped.
+	ChangeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error)
+	// TransferLeadership makes the named witness the leader, or any other if
+	// name is empty.
+	TransferLeadership(ctx context.Context, name string) error
+}
+
+// memberTime bounds a change of membership; a new witness copies the log in it.
+const memberTime = time.Minute
+
+// MemberOrder says who wants a change of membership, and how.
+type MemberOrder struct {
+	By       string   `json:"by,omitempty" maxLength:"200"`
+	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"why, for the record"`
+	Override []string `json:"override,omitempty" maxItems:"10" doc:"ids of the rules to override; those that protect the quorum cannot be"`
+	DryRun   bool     `json:"dry_run,omitempty" doc:"say what would be done and change nothing"`
+}
+
+// NewMember names a witness to take in.
+type NewMember struct {
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness ever had: not that of one whose disk was lost"`
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port"`
+	MemberOrder
+}
+
+// MembersBody has the witnesses, and what a change of them leads to.
+type MembersBody struct {
+	Meta
+	Leader  string                 `json:"leader,omitempty"`
+	Members []NodeMember           `json:"members"`
+	Verdict *witness.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
+
+	Entrants []witness.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
+}
+
+// VoteOrder gives a vote to a witness, or takes it.
+type VoteOrder struct {
+	Vote bool `json:"vote"`
+	MemberOrder
+}
+
+// AddressOrder says where a witness is now.
+type AddressOrder struct {
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port; it has to answer there"`
+	MemberOrder
+}
+
+type removeInput struct {
+	Name     string   `path:"name" maxLength:"63"`
+	By       string   `query:"by" maxLength:"200"`
+	Reason   string   `query:"reason" maxLength:"200"`
+	Override []string `query:"override" maxItems:"10"`
+	DryRun   bool     `query:"dry_run"`
+}
+
+func (in *removeInput) target(*witness.State) witness.Target { return witness.Target{Witness: in.Name} }
+
+type namedInput[T any] struct {
+	Name string `path:"name" maxLength:"63"`
+	Body T
+}
+
+type leaderInput struct {
+	Body struct {
+		To string `json:"to,omitempty" maxLength:"63" doc:"the witness that shall lead; without it, any other"`
+	}
+}
+
+type addMemberInput struct{ Body NewMember }
+
+func (in *addMemberInput) target(*witness.State) witness.Target {
+	return witness.Target{Witness: in.Body.Name}
+}
+
+func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (MembersBody, error) {
+	out := a.members(nil)
+	if a.sees(ctx, s)("", "") {
+		out.Entrants = s.Entrants(a.memberNames(), time.Now().UnixMilli())
+	}
+	return out, nil
+}
+
+func (a *API) addMember(ctx context.Context, in *addMemberInput) (MembersBody, error) {
+	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: witness.MemberAdd, Name: in.Body.Name, Peer: in.Body.Peer})
+}
+
+func (a *API) removeMember(ctx context.Context, in *removeInput) (MembersBody, error) {
+	return a.changeMember(ctx, MemberOrder{in.By, in.Reason, in.Override, in.DryRun}, witness.MemberChange{Op: witness.MemberRemove, Name: in.Name})
+}
+
+func (a *API) replaceMember(ctx context.Context, in *namedInput[NewMember]) (MembersBody, error) {
+	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: witness.MemberReplace, Name: in.Name, With: in.Body.Name, Peer: in.Body.Peer})
+}
+
+func (a *API) updateMember(ctx context.Context, in *namedInput[AddressOrder]) (MembersBody, error) {
+	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: witness.MemberUpdate, Name: in.Name, Peer: in.Body.Peer})
+}
+
+func (a *API) setVote(ctx context.Context, in *namedInput[VoteOrder]) (MembersBody, error) {
+	op := witness.MemberDemote
+	if in.Body.Vote {
+		op = witness.MemberPromote
+	}
+	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: op, Name: in.Name})
+}
+
+func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, error) {
+	ctx, cancel := context.WithTimeout(ctx, memberTime)
+	defer cancel()
+	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
+		return MembersBody{}, err
+	}
+	led := witness.MemberCmd{Op: witness.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "another one"), By: sign(ctx, "", "").by}
+	if a.b.State().Level >= witness.Needs(led) {
+		if _, err := a.propose(ctx, led); err != nil {
+			a.log.Warn("who moved the leadership is not recorded", "by", led.By, "err", err)
+		}
+	}
+	return a.changed(ctx, nil), nil
+}
+
+func (a *API) members(v *witness.MemberVerdict) MembersBody {
+	n := a.b.Node()
+	return MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Members), Verdict: v}
+}
+
+func (a *API) memberNames() []string {
+	var out []string
+	for _, m := range a.b.Node().Members {
+		out = append(out, m.Name)
+	}
+	return out
+}
+
+func (a *API) changeMember(ctx context.Context, o MemberOrder, c witness.MemberChange) (MembersBody, error) {
+	ctx, cancel := context.WithTimeout(ctx, memberTime)
+	defer cancel()
+	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
+	do := a.opts.Membership.ChangeMember
+	if o.DryRun {
+		do = a.opts.Membership.JudgeMember
+	}
+	v, err := do(ctx, c)
+	if err != nil {
+		return MembersBody{}, err
+	}
+	return a.changed(ctx, &v), nil
+}
+
+// changed is members after a change, which the leader has made: this witness may not have heard of it yet.
+func (a *API) changed(ctx context.Context, v *witness.MemberVerdict) MembersBody {
+	if _, err := a.read(ctx, true); err != nil {
+		a.log.Debug("the witnesses after a change may be out of date", "err", err) // it is done all the same
+	}
+	return a.members(v)
+}

@@ -1,0 +1,93 @@
+package httpapi
+
+import (
+	"net"
+	"slices"
+	"time"
+
+	"quorate/witness"
+)
+
+// NodeInfo describes a witness as it sees itself.
+type NodeInfo struct {
+	Name    string
+	Site    string
+	Version string
+	Role    string // leader, follower, candidate
+	Leader  string // "" when none is known
+	Term    uint64
+	Index   uint64        // last applied entry
+	Contact time.Duration // age of the last contact with a quorum
+	Quorum  bool          // whether that contact is recent enough to act on
+	Members []NodeMember  // all witnesses, itself included
+
+	Heartbeat time.Duration // after which a silent leader counts as dead
+}
+
+// Lost returns for how long the witness has had no contact with a quorum; 0 if it has.
+func (n *NodeInfo) Lost() time.Duration {
+	if n.Quorum {
+		return 0
+	}
+	return max(n.Contact, 1)
+}
+
+// NodeMember is one witness as another one sees it.
+type NodeMember struct {
+	Name    string `json:"name"`
+	Peer    string `json:"peer" doc:"address of its peer port"`
+	API     string `json:"api,omitempty" doc:"URL of its API, if known"`
+	Version string `json:"version,omitempty" doc:"of the program that it runs, if known"`
+	Alive   bool   `json:"alive" doc:"heard from lately by the witness that answers"`
+	Voter   bool   `json:"voter"`
+	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
+
+	Appliance bool                `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
+	Impaired  *witness.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
+
+	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
+}
+
+// Able says whether the witness answers, and nothing is known that keeps it from its part.
+func (m *NodeMember) Able() bool { return m.Alive && m.Impaired == nil }
+
+// Appliances returns the names of the members that have no shell.
+func Appliances(members []NodeMember) (names []string) {
+	for i := range members {
+		if members[i].Appliance {
+			names = append(names, members[i].Name)
+		}
+	}
+	return names
+}
+
+// away names another voter on which this witness cannot count, or none.
+func (n *NodeInfo) away() string {
+	if i := slices.IndexFunc(n.Members, func(m NodeMember) bool { return m.Name != n.Name && m.Voter && !m.Able() }); i >= 0 {
+		return n.Members[i].Name
+	}
+	return ""
+}
+
+// spared says whether the other voters are a majority, or there are none.
+func (n *NodeInfo) spared() bool {
+	voters, others := 0, 0
+	for _, m := range n.Members {
+		if m.Voter {
+			if voters++; m.Name != n.Name && m.Able() {
+				others++
+			}
+		}
+	}
+	return voters <= 1 || 2*others > voters
+}
+
+// memberAt names the witness with an IP address, or none.
+func (n *NodeInfo) memberAt(ip string) string {
+	for _, m := range n.Members {
+		if host, _, err := net.SplitHostPort(m.Peer); err == nil && host == ip {
+			return m.Name
+		}
+	}
+	return ""
+}
