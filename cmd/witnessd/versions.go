@@ -23,12 +23,9 @@ const (
 // versions gets into the log what the first process of an appliance tells of its
 // versions and settings. It leaves a file for each; a file goes when its news are in the log.
 type versions struct {
-	node interface {
-		Name() string
-		Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	}
-	dir string
-	log *slog.Logger
+	node witness.Node
+	dir  string
+	log  *slog.Logger
 }
 
 func newVersions(b *backend, data string, log *slog.Logger) *versions {

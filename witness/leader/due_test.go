@@ -11,7 +11,7 @@ import (
 )
 
 type punctual struct {
-	Node
+	witness.Node
 	asked int
 }
 

@@ -12,31 +12,6 @@ import (
 	"quorate/witness/agenda"
 )
 
-// Node is what the loop needs of the replicated log.
-type Node interface {
-	Name() string
-	State() *witness.State
-	// Changed is closed when a newer state than the one now returned by State
-	// is published.
-	Changed() <-chan struct{}
-	IsLeader() bool
-	// VerifyLeader returns nil only if a quorum confirmed, after the call, that
-	// this node leads.
-	VerifyLeader(ctx context.Context) error
-	// Barrier returns nil once the local state is at least as new as every
-	// entry acknowledged before the call; witness.ErrNoQuorum without a leader.
-	Barrier(ctx context.Context) error
-	// ProposeLocal commits a command on this node, if it leads.
-	ProposeLocal(ctx context.Context, c witness.Command) (witness.Result, error)
-	// Propose commits a command through whoever leads; it is never retried.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	// View is the state together with cluster time and the witnesses alive.
-	View() witness.View
-	// SinceRenewal returns how long ago a lease was renewed or armed, as far
-	// as this node watches it as leader.
-	SinceRenewal(lease int64) (time.Duration, bool)
-}
-
 // Executor does one action on real devices and says how it ended. It returns
 // within the deadline of ctx; what it could not prove is witness.Unknown.
 type Executor interface {
@@ -45,7 +20,7 @@ type Executor interface {
 
 // Loop decides and executes. The fields are set before Run.
 type Loop struct {
-	Node     Node
+	Node     witness.Node
 	Executor Executor
 	Log      *slog.Logger
 

@@ -11,7 +11,7 @@ import (
 )
 
 // run starts a loop and returns what ends it.
-func run(t *testing.T, n Node, e Executor) (stop func()) {
+func run(t *testing.T, n witness.Node, e Executor) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)

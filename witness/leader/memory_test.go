@@ -58,15 +58,16 @@ func (c *cluster) lead(name string) {
 	c.changed = make(chan struct{})
 }
 
+type unused struct{ witness.Node }
+
 // node is one witness of the cluster.
 type node struct {
+	unused
 	*cluster
 	name     string
 	cutOff   bool // it cannot reach a quorum
 	failures int  // proposals that fail before one works
 }
-
-var _ Node = (*node)(nil)
 
 func (n *node) Name() string { return n.name }
 

@@ -110,7 +110,7 @@ const (
 // device is silent is reported when it was seen twice, since BMCs restart, too; a
 // refused login at once. What one witness finds makes the others look as well.
 type Checker struct {
-	Node   CheckNode
+	Node   witness.Node
 	Fencer *Fencer
 	Timing CheckTiming
 	Log    *slog.Logger
@@ -123,15 +123,6 @@ type Checker struct {
 	busy   map[string]bool
 	seen   *witness.State // at the last pick
 	wg     sync.WaitGroup
-}
-
-// CheckNode is what the checker needs of the replicated log.
-type CheckNode interface {
-	Name() string
-	State() *witness.State
-	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
-	// nobody does.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
 }
 
 func (c *Checker) defaults() {

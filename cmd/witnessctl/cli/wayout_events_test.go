@@ -38,7 +38,12 @@ func (r *reports) of(name string) *drift.Self {
 }
 
 // signer signs certificates as a witness does, with the authority in the log.
-type signer struct{ *httpapi.Memory }
+type signer struct {
+	*httpapi.Memory
+	unasked
+}
+
+type unasked struct{ witness.Node }
 
 func (signer) Name() string   { return "w1" }
 func (signer) IsLeader() bool { return true }
@@ -66,7 +71,7 @@ func newWalker(t *testing.T) *walker {
 	}
 	w.trio = newTrio(t, func(tr *trio, o *httpapi.Options) {
 		o.Drift = &w.reports
-		o.Identity = issuer{&enrol.Keeper{Node: signer{tr.mem}, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
+		o.Identity = issuer{&enrol.Keeper{Node: signer{Memory: tr.mem}, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
 	})
 	return w
 }

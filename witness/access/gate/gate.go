@@ -28,19 +28,9 @@ import (
 	"quorate/witness/member/pki"
 )
 
-// Node is the witness that the gate belongs to.
-type Node interface {
-	// State returns the state after the last applied entry.
-	State() *witness.State
-	// Propose commits a command through the leader.
-	Propose(ctx context.Context, cmd witness.Command) (witness.Result, error)
-	// Name returns the name of this witness.
-	Name() string
-}
-
 // Options says how a gate works. Node and Log are required.
 type Options struct {
-	Node Node
+	Node witness.Node
 	Log  *slog.Logger
 	// Cluster is the name of the witness cluster, which certificates carry.
 	Cluster string

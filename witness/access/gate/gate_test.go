@@ -16,46 +16,34 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/access/gate"
-	"quorate/witness/httpapi"
 )
-
-// node is a witness with the real state machine in memory.
-type node struct{ *httpapi.Memory }
-
-func (node) Name() string { return "w1" }
 
 type rig struct {
 	t    *testing.T
-	node node
+	node *memlog.Node
 	gate *gate.Gate
 }
 
 func newRig(t *testing.T, opts gate.Options) *rig {
 	t.Helper()
-	r := &rig{t: t, node: node{httpapi.NewMemory(httpapi.NodeInfo{Name: "w1", Quorum: true, Term: 1})}}
+	r := &rig{t: t, node: memlog.New()}
 	opts.Node, opts.Log, opts.Cluster = r.node, slog.New(slog.DiscardHandler), "lab"
 	r.gate = gate.New(opts)
-	r.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	r.node.Must(r.t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
 	return r
-}
-
-func (r *rig) apply(cmd witness.Command) {
-	r.t.Helper()
-	if _, err := r.node.Propose(context.Background(), cmd); err != nil {
-		r.t.Fatal(err)
-	}
 }
 
 // principal declares somebody with a token, which it returns.
 func (r *rig) principal(name, role string, expires int64) string {
 	r.t.Helper()
 	text := witness.Secret(witness.TokenPrefix, "id"+name, strings.Repeat("s", 40))
-	r.apply(witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: witness.Person, Roles: []witness.Grant{{Role: role}}}, By: "test"})
+	r.node.Must(r.t, witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: witness.Person, Roles: []witness.Grant{{Role: role}}}, By: "test"})
 	t := witness.Token{By: "test", Expires: expires}
 	t.ID, t.Hash, _ = witness.ParseSecret(witness.TokenPrefix, text)
-	r.apply(witness.AddToken{Principal: name, Token: t})
+	r.node.Must(r.t, witness.AddToken{Principal: name, Token: t})
 	return text
 }
 
@@ -137,7 +125,7 @@ func TestIdentify(t *testing.T) {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
 	}
-	r.apply(witness.DropToken{ID: "idanna", By: "test"})
+	r.node.Must(r.t, witness.DropToken{ID: "idanna", By: "test"})
 	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); code(err) != "unauthenticated" {
 		t.Errorf("revoked: %v", err)
 	}
@@ -152,14 +140,14 @@ func TestGuessing(t *testing.T) {
 		anna := r.principal("anna", "admin", 0)
 		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
 		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
-		r.apply(witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		r.node.Must(r.t, witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
 		if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- r.gate.Run(ctx) }()
-		quorum := func(has bool) { r.node.Describe(func(n *httpapi.NodeInfo) { n.Quorum = has }) }
+		quorum := func(has bool) { r.node.CutOff(!has) }
 		paused := 0
 		for i := range 10000 {
 			if i == 3000 {
@@ -252,8 +240,8 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		r.principal("anna", "admin", 0)
 		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
 		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
-		r.apply(witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
-		r.node.Describe(func(n *httpapi.NodeInfo) { n.Quorum = false })
+		r.node.Must(r.t, witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		r.node.CutOff(true)
 		token, _, readOnly, err := r.gate.BreakGlass(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
 		if err != nil || !readOnly {
 			t.Fatalf("%v %v", readOnly, err)
@@ -269,7 +257,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); code(err) != "unauthenticated" {
 			t.Errorf("the code opens twice: %v", err)
 		}
-		r.node.Describe(func(n *httpapi.NodeInfo) { n.Quorum = true })
+		r.node.CutOff(false)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- r.gate.Run(ctx) }()
@@ -288,7 +276,8 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 
 // After a start without a majority the state is empty: nobody gets in, and only our own learn why.
 func TestNobodyIsKnownYet(t *testing.T) {
-	empty := node{httpapi.NewMemory(httpapi.NodeInfo{Name: "w1"})}
+	empty := memlog.New()
+	empty.CutOff(true)
 	gate := gate.New(gate.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Behind: func() bool { return true }, Waits: func() string { return "waits for w2" }})
 	for cluster, told := range map[string]bool{"lab": true, "other": false} {
 		_, err := gate.Certificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")

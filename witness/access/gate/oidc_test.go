@@ -94,7 +94,7 @@ func withProvider(t *testing.T) (*issuer, *rig) {
 		t.Fatal(err)
 	}
 	r := newRig(t, gate.Options{OIDC: p})
-	r.apply(witness.SetPrincipal{Principal: witness.Principal{
+	r.node.Must(r.t, witness.SetPrincipal{Principal: witness.Principal{
 		Name: "root", Kind: witness.Person, Roles: []witness.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
 	}, By: "test"})
 	return is, r

@@ -9,17 +9,6 @@ import (
 	"quorate/witness"
 )
 
-// Node is what the archive needs of the replicated log.
-type Node interface {
-	State() *witness.State
-	// Changed is closed when a newer state than the one now returned by State
-	// is published.
-	Changed() <-chan struct{}
-	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
-	// nobody does.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-}
-
 const (
 	together  = 100 * time.Millisecond // events within it share one write
 	tryAgain  = 5 * time.Second        // after a failed write
@@ -30,7 +19,7 @@ const (
 // Follower keeps an archive up with the log.
 type Follower struct {
 	Archive *Archive
-	Node    Node
+	Node    witness.Node
 	Failed  func(error) // told of each failed write, and of nil when it works again; may be nil
 
 	failed bool

@@ -12,25 +12,10 @@ import (
 	"quorate/witness"
 )
 
-// Node is what a notary needs of the replicated log.
-type Node interface {
-	Name() string
-	State() *witness.State
-	// Changed is closed when a newer state than the one now returned by State
-	// is published.
-	Changed() <-chan struct{}
-	IsLeader() bool
-	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
-	// nobody does.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	// Witnesses names all witnesses, with a vote or without.
-	Witnesses() []string
-}
-
 // Options is what a notary is made with. Only Dir and Node are required.
 type Options struct {
 	Dir  string // data directory of the witness
-	Node Node
+	Node witness.Node
 	Log  *slog.Logger
 	// Archived returns the newest event that this witness has on its disk.
 	Archived func() (seq uint64, head string, index uint64)
@@ -181,7 +166,8 @@ func (n *Notary) due(s *witness.State, own *witness.Signer, now time.Time) *witn
 
 // retire returns the end of the key of a witness that was taken out.
 func (n *Notary) retire(s *witness.State, now time.Time) witness.Command {
-	members := n.opts.Node.Witnesses()
+	v := n.opts.Node.View()
+	members := slices.Concat(v.Voters, v.Guests)
 	if !slices.Contains(members, n.opts.Node.Name()) {
 		return nil
 	}

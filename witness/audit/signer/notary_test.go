@@ -4,94 +4,37 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 )
 
-// cluster is a log that commits at once, shared by witnesses of which one leads.
+// cluster is witnesses on one log, of which the first leads.
 type cluster struct {
-	t       *testing.T
-	mu      sync.Mutex
-	state   *witness.State
-	changed chan struct{}
-	members []string
+	*memlog.Node
+	t *testing.T
 }
 
 func newCluster(t *testing.T, members ...string) *cluster {
-	c := &cluster{t: t, state: witness.New(), changed: make(chan struct{}), members: members}
-	c.write(witness.Bootstrap{ClusterID: 7, Level: 2})
+	c := &cluster{memlog.New(members...), t}
+	c.Must(t, witness.Bootstrap{ClusterID: 7, Level: 2})
 	return c
-}
-
-func (c *cluster) write(cmd witness.Command) witness.Result {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	next, res, _ := c.state.Apply(witness.Entry{Index: c.state.Index + 1, Term: 1, Cmd: cmd, Stamp: witness.Stamp{Wall: time.Now().UnixMilli()}})
-	c.state = next
-	close(c.changed)
-	c.changed = make(chan struct{})
-	return res
-}
-
-func (c *cluster) now() *witness.State {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.state
 }
 
 func (c *cluster) notes(n int) {
 	for range n {
-		c.write(witness.AuditNote{Kind: witness.NoteResumed, Text: "x"})
+		c.Must(c.t, witness.AuditNote{Kind: witness.NoteResumed, Text: "x"})
 	}
-}
-
-type node struct {
-	*cluster
-	name string
-}
-
-var _ Node = (*node)(nil)
-
-func (n *node) Name() string { return n.name }
-
-func (n *node) State() *witness.State {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.state
-}
-
-func (n *node) Changed() <-chan struct{} {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.changed
-}
-
-func (n *node) IsLeader() bool { return n.name == "w1" }
-
-func (n *node) Propose(_ context.Context, cmd witness.Command) (witness.Result, error) {
-	res := n.write(cmd)
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
-
-func (n *node) Witnesses() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.members)
 }
 
 // start runs a notary whose archive has everything at once.
 func (c *cluster) start(name, dir string) (*Notary, func()) {
 	c.t.Helper()
-	at := &node{c, name}
+	at := c.Witness(name)
 	n, err := Open(Options{Dir: dir, Node: at, Archived: func() (uint64, string, uint64) {
 		s := at.State()
 		return s.LastEvent(), s.Head(), s.Index
@@ -119,7 +62,7 @@ func TestCheckpoints(t *testing.T) {
 		defer stop2()
 		time.Sleep(time.Minute)
 		at := func(name string) uint64 {
-			g := c.now().Signer(name)
+			g := c.State().Signer(name)
 			if g == nil || g.Last == nil {
 				return 0
 			}
@@ -141,12 +84,12 @@ func TestCheckpoints(t *testing.T) {
 		}
 		c.notes(1)
 		time.Sleep(25 * time.Hour)
-		if c.now().LastEvent() != at("w1") {
+		if c.State().LastEvent() != at("w1") {
 			t.Error("a day passes without a signature")
 		}
-		before := c.now().Index
+		before := c.State().Index
 		time.Sleep(72 * time.Hour)
-		if n := c.now().Index - before; n != 0 {
+		if n := c.State().Index - before; n != 0 {
 			t.Errorf("idle witnesses write %d entries", n)
 		}
 	})
@@ -172,7 +115,7 @@ func TestRotation(t *testing.T) {
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
-		if g := c.now().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].Until == 0 || g.InUse() == nil {
+		if g := c.State().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].Until == 0 || g.InUse() == nil {
 			t.Fatalf("%+v", g)
 		}
 		if err := os.WriteFile(filepath.Join(dir, keyFile), old, 0o600); err != nil {
@@ -181,14 +124,12 @@ func TestRotation(t *testing.T) {
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
-		if g := c.now().Signer("w2"); len(g.Keys) != 3 || g.InUse() == nil {
+		if g := c.State().Signer("w2"); len(g.Keys) != 3 || g.InUse() == nil {
 			t.Fatalf("after the old file came back: %+v", g)
 		}
-		c.mu.Lock()
-		c.members = []string{"w1"}
-		c.mu.Unlock()
+		c.SetVoters("w1")
 		time.Sleep(10 * time.Minute)
-		if c.now().Signer("w2").InUse() != nil || c.now().Signer("w1").InUse() == nil {
+		if c.State().Signer("w2").InUse() != nil || c.State().Signer("w1").InUse() == nil {
 			t.Error("who is gone still signs")
 		}
 	})
@@ -200,7 +141,7 @@ func TestContradiction(t *testing.T) {
 		c := newCluster(t, "w1", "w2")
 		w1, stop1 := c.start("w1", t.TempDir())
 		defer stop1()
-		at := &node{c, "w2"}
+		at := c.Witness("w2")
 		liar, err := Open(Options{Dir: t.TempDir(), Node: at})
 		if err != nil {
 			t.Fatal(err)
@@ -218,7 +159,7 @@ func TestContradiction(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		alarms := 0
-		for _, ev := range c.now().Events(0) {
+		for _, ev := range c.State().Events(0) {
 			if ev.Kind == witness.NoteMismatch && ev.Level == witness.LevelAlert {
 				alarms++
 			}

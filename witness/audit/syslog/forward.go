@@ -11,18 +11,6 @@ import (
 	"quorate/witness/audit/archive"
 )
 
-// Node is what forwarding needs of the replicated log.
-type Node interface {
-	State() *witness.State
-	// Changed is closed when a newer state than the one now returned by State
-	// is published.
-	Changed() <-chan struct{}
-	IsLeader() bool
-	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
-	// nobody does.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-}
-
 // Archive has the events that the state does not have any more.
 type Archive interface {
 	// Each gives the events from seq on to f, oldest first, until it returns an error.
@@ -33,7 +21,7 @@ type Archive interface {
 
 // Forwarder sends while its witness leads.
 type Forwarder struct {
-	Node    Node
+	Node    witness.Node
 	Archive Archive
 	Source  func() archive.Source
 	// Identity is shown to collectors that ask for a certificate; may be nil.

@@ -21,60 +21,16 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/audit/archive"
 )
 
-// log commits at once.
-type log struct {
-	mu      sync.Mutex
-	state   *witness.State
-	changed chan struct{}
-	leads   bool
-}
-
-func (l *log) apply(cmd witness.Command) (witness.Result, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	next, res, _ := l.state.Apply(witness.Entry{Index: l.state.Index + 1, Term: 1, Cmd: cmd})
-	l.state = next
-	close(l.changed)
-	l.changed = make(chan struct{})
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
-
-func (l *log) State() *witness.State {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.state
-}
-
-func (l *log) Changed() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.changed
-}
-
-func (l *log) IsLeader() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.leads
-}
-
-func (l *log) Propose(_ context.Context, c witness.Command) (witness.Result, error) {
-	return l.apply(c)
-}
-
-func (l *log) write(t *testing.T, n int) {
+func write(t *testing.T, l *memlog.Node, n int) {
 	t.Helper()
 	for range n {
-		if _, err := l.apply(witness.AuditNote{Kind: witness.NoteResumed, Text: "a note"}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.AuditNote{Kind: witness.NoteResumed, Text: "a note"})
 	}
 }
 
@@ -175,16 +131,12 @@ func (c *collector) count() int {
 	return len(c.seen)
 }
 
-func setup(t *testing.T, c *collector) (*log, *archive.Archive) {
+func setup(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
 	t.Helper()
-	l := &log{state: witness.New(), changed: make(chan struct{}), leads: true}
-	if _, err := l.apply(witness.Bootstrap{ClusterID: 7, Level: 2}); err != nil {
-		t.Fatal(err)
-	}
+	l := memlog.New()
+	l.Must(t, witness.Bootstrap{ClusterID: 7, Level: 2})
 	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
-	if _, err := l.apply(witness.Configure{Config: cfg, By: "anna"}); err != nil {
-		t.Fatal(err)
-	}
+	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	a, err := archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*witness.Checkpoint) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +145,7 @@ func setup(t *testing.T, c *collector) (*log, *archive.Archive) {
 	return l, a
 }
 
-func start(t *testing.T, l *log, a *archive.Archive) (stop func()) {
+func start(t *testing.T, l *memlog.Node, a *archive.Archive) (stop func()) {
 	t.Helper()
 	f := &Forwarder{
 		Node: l, Archive: a, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{Host: "w1"} },
@@ -255,19 +207,19 @@ func TestForwarding(t *testing.T) {
 		f := s.Forward("siem")
 		return f.Seq == s.LastEvent() && f.Stage == witness.ForwardFine
 	}
-	l.write(t, 100)
+	write(t, l, 100)
 	eventually(t, "a hundred events are taken", taken)
 	for range 5 {
-		l.write(t, 50)
+		write(t, l, 50)
 		c.cut()
 	}
 	eventually(t, "events are taken over broken connections", taken)
 	c.down()
-	l.write(t, 10)
+	write(t, l, 10)
 	eventually(t, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == witness.ForwardStalled })
 	stop()
 	for range 30 { // more than the state keeps
-		l.write(t, 100)
+		write(t, l, 100)
 		if _, err := a.Take(l.State()); err != nil {
 			t.Fatal(err)
 		}
@@ -286,23 +238,17 @@ func TestNotForwarded(t *testing.T) {
 	c, other := newCollector(t), newCollector(t)
 	c.up()
 	l, a := setup(t, c)
-	l.mu.Lock()
-	l.leads = false
-	l.mu.Unlock()
+	l.Lead("w2")
 	stop := start(t, l, a)
-	l.write(t, 10)
+	write(t, l, 10)
 	time.Sleep(2 * look)
 	stop()
 	if c.count() > 0 {
 		t.Error("a follower sends")
 	}
-	l.mu.Lock()
-	l.leads = true
-	l.mu.Unlock()
+	l.Lead("w1")
 	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
-	if _, err := l.apply(witness.Configure{Config: cfg, By: "anna"}); err != nil {
-		t.Fatal(err)
-	}
+	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	start(t, l, a)
 	eventually(t, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == witness.ForwardStalled })
 	if c.count() > 0 {
@@ -328,7 +274,7 @@ func TestLostEventsAreTold(t *testing.T) {
 	c := newCollector(t)
 	c.up()
 	l, _ := setup(t, c)
-	l.write(t, 3000)
+	write(t, l, 3000)
 	f := &Forwarder{Node: l, Archive: gapped{500}, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{} }, timing: timing{settle: time.Millisecond, stall: time.Hour, retry: time.Hour}}
 	w := &worker{Forwarder: f, spec: l.State().Config.Collectors[0]}
 	ctx, cancel := context.WithCancel(t.Context())

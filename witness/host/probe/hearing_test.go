@@ -12,15 +12,6 @@ import (
 	"quorate/witness/kv"
 )
 
-func (l *log) must(t *testing.T, cmds ...witness.Command) {
-	t.Helper()
-	for _, cmd := range cmds {
-		if _, err := l.Propose(t.Context(), cmd); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 func TestSilenceWithAnotherCause(t *testing.T) {
 	principal := func(name, kind, role string) witness.Command {
 		return witness.SetPrincipal{By: "anna", Principal: witness.Principal{Name: name, Kind: kind, Roles: []witness.Grant{{Role: role}}}}
@@ -38,7 +29,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[deaf]"},
 	} {
 		watch(t, func(l *log, w *world) {
-			l.must(t, witness.LevelCmd{Level: 2}, principal("anna", witness.Person, "admin"), principal("own", witness.Program, "cluster:demo"), principal("wild", witness.Program, "viewer"),
+			l.Must(t, witness.LevelCmd{Level: 2}, principal("anna", witness.Person, "admin"), principal("own", witness.Program, "cluster:demo"), principal("wild", witness.Program, "viewer"),
 				witness.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1"), Lease: 1})})
 			expect := func(want string) {
 				var down []string
@@ -66,7 +57,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 
 func TestKeyDoesNotSteerProbes(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.must(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{
+		l.Must(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{
 			Key: []byte("/service/demo/members/pg1"), Value: []byte(`{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`),
 		})})
 		s := l.State()

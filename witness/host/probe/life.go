@@ -15,15 +15,6 @@ import (
 // is alive. Whoever makes a Life has [Life.Answer] answer it.
 const LifeMethod = "probe.life"
 
-// LifeNode is what Life needs of the witnesses.
-type LifeNode interface {
-	Name() string
-	State() *witness.State
-	View() witness.View
-	// Call asks another witness by an internal call.
-	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)
-}
-
 // Life looks for signs of life of hosts, from all witnesses at the same time. Only
 // what a host itself answers counts, at an address that is declared as its own: a
 // service that takes what is sent to it, or an open connection that is acknowledged.
@@ -32,7 +23,7 @@ type LifeNode interface {
 // It has no memory that could be stale: each answer is newer than the question, or
 // than the moment that the question names. Clocks are compared with nobody.
 type Life struct {
-	Node    LifeNode
+	Node    witness.Node
 	Sockets *Sockets
 	Hearing *Hearing
 	Dial    func(ctx context.Context, network, addr string) (net.Conn, error)

@@ -1,63 +1,35 @@
 package probe
 
 import (
-	"context"
 	"encoding/json"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/kv"
 )
-
-// peers are witnesses that ask each other in this process.
-type peers map[string]*Life
-
-type lifeNode struct {
-	name  string
-	state *witness.State
-	peers peers
-}
-
-func (n *lifeNode) Name() string          { return n.name }
-func (n *lifeNode) State() *witness.State { return n.state }
-func (n *lifeNode) View() witness.View {
-	v := witness.View{State: n.state}
-	for name := range n.peers {
-		v.Alive = append(v.Alive, name)
-	}
-	return v
-}
-
-func (n *lifeNode) Call(ctx context.Context, to, method string, req []byte) ([]byte, error) {
-	return n.peers[to].Answer(ctx, method, req)
-}
 
 // lives makes witnesses w1 and w2 and a host at 127.0.0.7 whose keys name a database at
 // another address, where somebody else answers.
 func lives(t *testing.T, port string) (w1, w2 *Life) {
 	t.Helper()
-	s := witness.New()
-	for i, cmd := range []witness.Command{
+	l := memlog.New("w1", "w2")
+	l.Must(t,
 		witness.Configure{Config: witness.Config{
 			Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"127.0.0.7"}}},
 			Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
 		}},
 		witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/members/pg1"), Value: []byte(`{"conn_url":"postgres://127.0.0.8:` + port + `/postgres"}`)})},
-	} {
-		var res witness.Result
-		s, res, _ = s.Apply(witness.Entry{Index: uint64(i + 1), Term: 1, Cmd: cmd})
-		if res.Err != nil {
-			t.Fatal(res.Err)
-		}
+	)
+	life := func(name string) *Life {
+		w := &Life{Node: l.Witness(name), Sockets: &Sockets{}, Dial: new(net.Dialer).DialContext}
+		l.Witness(name).Handle(w.Answer)
+		return w
 	}
-	all := peers{}
-	for _, name := range []string{"w1", "w2"} {
-		all[name] = &Life{Node: &lifeNode{name, s, all}, Sockets: &Sockets{}, Dial: new(net.Dialer).DialContext}
-	}
-	return all["w1"], all["w2"]
+	return life("w1"), life("w2")
 }
 
 func listenAt(t *testing.T, addr string) net.Listener {

@@ -10,56 +10,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/kv"
 )
 
-// log commits at once; it can be cut off.
-type log struct {
-	mu      sync.Mutex
-	state   *witness.State
-	began   time.Time
-	cutOff  bool
-	entries int
-	reports []witness.Observation
-}
+// log is asked what a witness has reported.
+type log struct{ *memlog.Node }
 
-var _ Node = (*log)(nil)
-
-func (l *log) Name() string             { return "w1" }
-func (l *log) Changed() <-chan struct{} { return nil }
-
-func (l *log) ElapsedAt(t time.Time) witness.Time { return t.Sub(l.began) }
-
-func (l *log) State() *witness.State {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.state
-}
-
-func (l *log) Propose(_ context.Context, cmd witness.Command) (witness.Result, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.cutOff {
-		return witness.Result{}, witness.ErrNoQuorum
-	}
-	var res witness.Result
-	l.state, res, _ = l.state.Apply(witness.Entry{Index: l.state.Index + 1, Term: 1, Stamp: witness.Stamp{Time: time.Since(l.began)}, Cmd: cmd})
-	if o, ok := cmd.(witness.Observe); ok {
-		l.entries++
-		l.reports = append(l.reports, o.Items...)
-	}
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
-
-func (l *log) set(f func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	f()
-}
+func (l *log) count() int { return len(memlog.Commands[witness.Observe](l.Node)) }
 
 func (l *log) down(kind string) (down, known bool) {
 	for _, s := range l.State().Host("h1").Signals {
@@ -121,10 +80,10 @@ const (
 func watch(t *testing.T, check func(l *log, w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{state: witness.New(), began: time.Now()}
+		l := &log{memlog.New()}
 		w := &world{open: map[string]bool{api: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
 		ctx, cancel := context.WithCancel(t.Context())
-		for _, cmd := range []witness.Command{
+		l.Must(t,
 			witness.Configure{Config: witness.Config{
 				Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}},
 				Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
@@ -133,11 +92,7 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 				Key:   []byte("/service/demo/members/pg1"),
 				Value: []byte(`{"role":"master","state":"running","api_url":"http://` + api + `/patroni","conn_url":"postgres://` + sql + `/postgres"}`),
 			})},
-		} {
-			if _, err := l.Propose(ctx, cmd); err != nil {
-				t.Fatal(err)
-			}
-		}
+		)
 		done := make(chan error, 1)
 		w.hearing.State = l.State
 		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
@@ -218,10 +173,10 @@ func TestSessionLostAfterGrace(t *testing.T) {
 
 func TestReportsWhatItMissedWhileCutOff(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.set(func() { l.cutOff = true })
+		l.CutOff(true)
 		w.set(func() { w.open = map[string]bool{} })
 		time.Sleep(5 * time.Second)
-		l.set(func() { l.cutOff = false })
+		l.CutOff(false)
 		time.Sleep(time.Second)
 		if down, _ := l.down(witness.SignalReach); !down {
 			t.Error("what happened while cut off is not reported afterwards")
@@ -232,17 +187,10 @@ func TestReportsWhatItMissedWhileCutOff(t *testing.T) {
 func TestMemberWithoutKeyIsNotProbed(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open = map[string]bool{} })
-		if _, err := l.Propose(t.Context(), witness.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/members/pg1")})}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/members/pg1")})})
 		time.Sleep(10 * time.Second)
 		if _, known := l.down(witness.SignalReach); known {
 			t.Error("a host without a reporting member got a verdict")
 		}
 	})
-}
-
-func (l *log) count() (n int) {
-	l.set(func() { n = l.entries })
-	return n
 }

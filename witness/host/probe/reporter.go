@@ -13,18 +13,6 @@ import (
 	"quorate/witness/agenda"
 )
 
-// Node is what the reporter needs of the replicated log.
-type Node interface {
-	Name() string
-	State() *witness.State
-	Changed() <-chan struct{}
-	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
-	// nobody does.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	// ElapsedAt is witness.State.Elapsed at a moment of this process.
-	ElapsedAt(t time.Time) witness.Time
-}
-
 // Sessions tells which addresses keep connections to this witness.
 type Sessions interface {
 	// SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
@@ -34,7 +22,7 @@ type Sessions interface {
 // Reporter probes all declared hosts and reports edges. The fields are set
 // before Run.
 type Reporter struct {
-	Node     Node
+	Node     witness.Node
 	Sessions Sessions
 	Hearing  *Hearing
 	Timing   Timing

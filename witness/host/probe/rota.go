@@ -16,7 +16,7 @@ const sweepTime = 10 * time.Second
 // rota visits the Patroni clusters at a cost that does not grow with their number: all in turn, Timing.Rate a second; those
 // that are troubled as many again; and at once the one that gives a new reason to.
 type rota struct {
-	node   Node
+	node   witness.Node
 	timing Timing
 	hurry  time.Duration // shortest time between two visits of a troubled cluster; Timing.Interval for the others
 	thrift int           // where there are too many to visit each at every Timing.Interval, a round takes so many times longer

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/sim"
 )
@@ -18,15 +19,8 @@ import (
 // A thousand calm clusters cost the connections of two, and one whose renewal is late is probed at once, replica and all.
 func TestProbesOfAThousand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{state: witness.New(), began: time.Now()}
-		propose := func(cmds ...witness.Command) {
-			for _, cmd := range cmds {
-				if _, err := l.Propose(t.Context(), cmd); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		propose(sim.Many(1000)...)
+		l := &log{memlog.New()}
+		l.Must(t, sim.Many(1000)...)
 		var dials atomic.Int64
 		var cut atomic.Bool
 		r := &Reporter{Node: l, Sessions: &world{}, Log: slog.New(slog.DiscardHandler), Dial: func(context.Context, string, string) (net.Conn, error) {
@@ -42,7 +36,7 @@ func TestProbesOfAThousand(t *testing.T) {
 			t.Errorf("%d connections a second", each)
 		}
 		cut.Store(true)
-		propose(witness.Observe{Witness: "w2", Items: []witness.Observation{{Cluster: "c500", Kind: witness.SignalRenewal, Down: true}}})
+		l.Must(t, witness.Observe{Witness: "w2", Items: []witness.Observation{{Cluster: "c500", Kind: witness.SignalRenewal, Down: true}}})
 		time.Sleep(2 * time.Second)
 		for _, host := range []string{"c500a", "c500b"} {
 			if !slices.ContainsFunc(l.State().Host(host).Signals, func(s witness.Signal) bool { return s.Down }) {

@@ -18,7 +18,7 @@ import (
 // replicated state already knows of this witness is not said again. The fields are set
 // before Run.
 type Checker struct {
-	Node Node
+	Node witness.Node
 	Log  *slog.Logger
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil = net.Dialer
 

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 )
 
@@ -38,15 +39,13 @@ func (l *log) sight() string {
 
 func TestCheckerReportsEdges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{state: witness.New(), began: time.Now()}
+		l := &log{memlog.New()}
 		w := &world{open: map[string]bool{"10.0.0.1:80": true}}
 		ctx, cancel := context.WithCancel(t.Context())
 		c := &Checker{Node: l, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		done := make(chan error, 1)
 		go func() { done <- c.Run(ctx) }()
-		if _, err := l.Propose(ctx, witness.Configure{Config: pooled(witness.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.Configure{Config: pooled(witness.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")})
 		expect := func(after time.Duration, want string, entries int) {
 			t.Helper()
 			time.Sleep(after)
@@ -61,14 +60,12 @@ func TestCheckerReportsEdges(t *testing.T) {
 		expect(3*time.Second, "down", 2)
 		w.set(func() { w.open["10.0.0.2:80"] = true }) // one address is enough
 		expect(4*time.Second, "up", 3)
-		l.set(func() { l.cutOff = true })
+		l.CutOff(true)
 		w.set(func() { w.open["10.0.0.2:80"] = false })
 		expect(10*time.Second, "up", 3)
-		l.set(func() { l.cutOff = false })
+		l.CutOff(false)
 		expect(2*time.Second, "down", 4)
-		if _, err := l.Propose(ctx, witness.Configure{Config: witness.Config{}}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.Configure{Config: witness.Config{}})
 		time.Sleep(10 * time.Second)
 		if l.count() != 4 || len(c.watches) != 0 {
 			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.count(), len(c.watches))
@@ -134,14 +131,12 @@ func TestWebChecks(t *testing.T) {
 // What another witness sees is looked at at once, not at the end of a long interval.
 func TestCheckerFollowsADoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{state: witness.New(), began: time.Now()}
+		l := &log{memlog.New()}
 		w := &world{open: map[string]bool{"10.0.0.1:80": true}}
 		ctx, cancel := context.WithCancel(t.Context())
 		c := &Checker{Node: l, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		check := witness.CheckSpec{Port: 80, Interval: witness.Duration(time.Hour), Rise: 1, Fall: 1}
-		if _, err := l.Propose(ctx, witness.Configure{Config: pooled(check, "10.0.0.1")}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.Configure{Config: pooled(check, "10.0.0.1")})
 		done := make(chan error, 1)
 		go func() { done <- c.Run(ctx) }()
 		time.Sleep(2 * time.Hour)
@@ -149,9 +144,7 @@ func TestCheckerFollowsADoubt(t *testing.T) {
 			t.Fatal("nothing is seen yet")
 		}
 		w.set(func() { w.open = nil })
-		if _, err := l.Propose(ctx, witness.Observe{Witness: "w2", Items: []witness.Observation{{Kind: witness.SignalCheck, Pool: "web", Target: "a", Down: true}}}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.Observe{Witness: "w2", Items: []witness.Observation{{Kind: witness.SignalCheck, Pool: "web", Target: "a", Down: true}}})
 		time.Sleep(3 * time.Second)
 		if l.sight() != "down" {
 			t.Error("the other witness is not followed")

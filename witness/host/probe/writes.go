@@ -27,7 +27,7 @@ const (
 // the next one began: it asks Patroni on the holder of each cluster, as load
 // balancers do. Only reports use the answers. The fields are set before Run.
 type Writes struct {
-	Node   Node
+	Node   witness.Node
 	Log    *slog.Logger
 	Timing Timing
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)

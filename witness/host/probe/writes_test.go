@@ -13,29 +13,23 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/kv"
 )
-
-// seer keeps what a witness says of writes.
-type seer struct {
-	log
-	seen chan witness.WritesSeen
-}
-
-func (s *seer) Propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
-	if w, ok := cmd.(witness.WritesSeen); ok {
-		s.seen <- w
-	}
-	return s.log.Propose(ctx, cmd)
-}
 
 // The end and the new start of writes lie between two answers of Patroni, or of
 // PostgreSQL where Patroni is gone. Both are asked at the declared address, whatever the key says.
 func TestWritesEndAndBegin(t *testing.T) {
 	const takes, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
-		s := &seer{log: log{state: witness.New(), began: time.Now()}, seen: make(chan witness.WritesSeen, 9)}
+		s, seen := memlog.New(), make(chan witness.WritesSeen, 9)
+		s.Filter(func(cmd witness.Command) error {
+			if w, ok := cmd.(witness.WritesSeen); ok {
+				seen <- w
+			}
+			return nil
+		})
 		var patroni atomic.Value // what it answers; "" = it is gone
 		var postgres atomic.Bool
 		patroni.Store(takes)
@@ -64,7 +58,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 			return a, nil
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		for _, cmd := range []witness.Command{
+		s.Must(t,
 			witness.LevelCmd{Level: 2},
 			witness.Configure{Config: witness.Config{
 				Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}},
@@ -75,11 +69,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 				Value: []byte(`{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`),
 			})},
 			witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1")})},
-		} {
-			if _, err := s.Propose(ctx, cmd); err != nil {
-				t.Fatal(err)
-			}
-		}
+		)
 		done := make(chan error, 1)
 		go func() {
 			done <- (&Writes{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
@@ -87,16 +77,16 @@ func TestWritesEndAndBegin(t *testing.T) {
 		expect := func(what string, began bool, change func()) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			if len(s.seen) > 0 {
-				t.Fatalf("%s: before anything changed it says %+v", what, <-s.seen)
+			if len(seen) > 0 {
+				t.Fatalf("%s: before anything changed it says %+v", what, <-seen)
 			}
-			at := time.Since(s.began)
+			at := s.View().Now
 			change()
 			time.Sleep(10 * time.Second)
-			if len(s.seen) != 1 {
-				t.Fatalf("%s: it says %d things, want one", what, len(s.seen))
+			if len(seen) != 1 {
+				t.Fatalf("%s: it says %d things, want one", what, len(seen))
 			}
-			if w := <-s.seen; w.Began != began || w.After > at || w.Before < at || w.Before-w.After > 600*time.Millisecond {
+			if w := <-seen; w.Began != began || w.After > at || w.Before < at || w.Before-w.After > 600*time.Millisecond {
 				t.Errorf("%s at %s: it says %+v", what, at, w)
 			}
 		}

@@ -17,17 +17,6 @@ import (
 	"quorate/witness/member/pki"
 )
 
-// Node is what the keeper needs of the replicated log.
-type Node interface {
-	Name() string
-	State() *witness.State
-	// Changed is closed when a newer state is published.
-	Changed() <-chan struct{}
-	IsLeader() bool
-	// Propose commits a command through whoever leads.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-}
-
 // Sealer keeps secrets out of the log.
 type Sealer interface {
 	SealText(place, plain string) (string, error)
@@ -48,7 +37,7 @@ type Members interface {
 
 // Keeper looks after the certificates of one witness.
 type Keeper struct {
-	Node     Node
+	Node     witness.Node
 	Sealer   Sealer
 	Members  Members
 	Identity *pki.Identity // nil = this witness has none

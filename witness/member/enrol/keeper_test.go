@@ -14,36 +14,21 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/member/pki"
 )
 
-// single is a witness that stands alone: the real state machine, whose entries are
-// committed at once.
+// single is a witness that stands alone.
 type single struct {
-	t     *testing.T
-	s     *witness.State
+	*memlog.Node
 	added []string // members that were taken in
 	there map[string]bool
 }
 
-func (n *single) Name() string             { return "w1" }
-func (n *single) State() *witness.State    { return n.s }
-func (n *single) Changed() <-chan struct{} { return nil }
-func (n *single) IsLeader() bool           { return true }
-
-func (n *single) Propose(_ context.Context, c witness.Command) (witness.Result, error) {
-	var res witness.Result
-	n.s, res, _ = n.s.Apply(witness.Entry{Index: n.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: n.s.Now + time.Second}, Cmd: c})
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
-
 // SealText and OpenText seal with a version and nothing else.
 func (n *single) SealText(place, plain string) (string, error) {
-	return fmt.Sprintf("%s%d:%s", witness.SealedPrefix, n.s.KeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
+	return fmt.Sprintf("%s%d:%s", witness.SealedPrefix, n.State().KeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
 }
 
 func (n *single) OpenText(place, text string) (string, error) {
@@ -90,15 +75,12 @@ func newKey(t *testing.T) crypto.Signer {
 // time ago, as `witnessctl init` leaves it.
 func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 	t.Helper()
-	n := &single{t: t, s: witness.New(), there: map[string]bool{}}
-	for _, c := range []witness.Command{
+	n := &single{Node: memlog.New(), there: map[string]bool{}}
+	n.Must(t,
 		witness.Bootstrap{ClusterID: 1, Level: witness.Level},
 		witness.NodeKey{Node: "w1", Public: "p"},
 		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}},
-	} {
-		_, err := n.Propose(t.Context(), c)
-		check(t, err)
-	}
+	)
 	ca, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago))
 	check(t, err)
 	key := newKey(t)
@@ -120,7 +102,7 @@ func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
 	check(t, k.found(t.Context()))
-	if a := n.s.Authority(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
+	if a := n.State().Authority(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
 		t.Fatalf("%+v", a)
 	}
 	path := k.file(pki.AuthorityKeyFile)
@@ -134,8 +116,8 @@ func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	_, err := n.Propose(t.Context(), witness.DataKey{Version: 2, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}})
 	check(t, err)
 	check(t, k.found(t.Context()))
-	if v := witness.SealedVersion(n.s.Authority().Key); v != 2 || len(n.s.DataKeys()) != 1 {
-		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.s.DataKeys()))
+	if v := witness.SealedVersion(n.State().Authority().Key); v != 2 || len(n.State().DataKeys()) != 1 {
+		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.State().DataKeys()))
 	}
 }
 
@@ -153,7 +135,7 @@ func TestRenewal(t *testing.T) {
 		if now.Equal(old) == tc.want {
 			t.Errorf("after %s of an hour: until %s, was %s", tc.ago, now.NotAfter, old.NotAfter)
 		}
-		if list := n.s.Certificates(); len(list) != 1 || list[0].Until != now.NotAfter.Unix() {
+		if list := n.State().Certificates(); len(list) != 1 || list[0].Until != now.NotAfter.Unix() {
 			t.Errorf("reported: %+v", list)
 		}
 	}
@@ -174,7 +156,7 @@ func TestJoin(t *testing.T) {
 	j := Joining{Secret: token.SecretText(), Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", Request: string(request), From: "10.0.2.11"}
 	bad := j
 	bad.Name = "w/2"
-	if _, err := k.Join(t.Context(), bad); err == nil || len(n.s.Awaited()) != 0 {
+	if _, err := k.Join(t.Context(), bad); err == nil || len(n.State().Awaited()) != 0 {
 		t.Errorf("a name that cannot be: %v", err)
 	}
 	for range 2 { // the first answer may be lost
@@ -185,26 +167,26 @@ func TestJoin(t *testing.T) {
 		if _, kind, name, ok := pki.PrincipalOf(certs[0]); !ok || kind != pki.KindWitness || name != "w2" {
 			t.Errorf("signed for %s %s", kind, name)
 		}
-		if list := n.s.Certificates(); len(list) != 1 || *list[0] != record(certs[0], "ann") {
+		if list := n.State().Certificates(); len(list) != 1 || *list[0] != record(certs[0], "ann") {
 			t.Errorf("its certificate is not listed: %v", list)
 		}
 	}
-	index := n.s.Index
+	index := n.State().Index
 	other, err := pki.NewRequest(newKey(t))
 	check(t, err)
 	j.Request = string(other)
-	if _, err := k.Join(t.Context(), j); err == nil || n.s.Index != index {
+	if _, err := k.Join(t.Context(), j); err == nil || n.State().Index != index {
 		t.Errorf("a token is used twice, or costs the log an entry: %v", err)
 	}
 	// The leader takes it in when it answers, and then looks for it no more.
-	w := n.s.Awaited()[0]
+	w := n.State().Awaited()[0]
 	if err := k.add(t.Context(), w); err == nil || len(n.added) != 0 {
 		t.Errorf("taken in before it answers: %v", err)
 	}
 	n.there["w2"] = true
 	check(t, k.add(t.Context(), w))
-	if len(n.added) != 1 || len(n.s.Awaited()) != 0 {
-		t.Errorf("added %v, awaited %v", n.added, n.s.Awaited())
+	if len(n.added) != 1 || len(n.State().Awaited()) != 0 {
+		t.Errorf("added %v, awaited %v", n.added, n.State().Awaited())
 	}
 }
 
@@ -228,7 +210,7 @@ func TestJoinAsAnother(t *testing.T) {
 		check(t, err)
 		t.Errorf("%s at %s got a certificate; it is good for w1: %t", j.Name, j.Address, certs[0].VerifyHostname("w1") == nil)
 	}
-	if len(n.s.Awaited()) != 0 {
+	if len(n.State().Awaited()) != 0 {
 		t.Error("the invitation is used up")
 	}
 }
@@ -239,7 +221,7 @@ func TestAnotherAuthority(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
 	check(t, k.found(t.Context()))
 	check(t, k.found(t.Context()))
-	before := n.s.Authority().Cert
+	before := n.State().Authority().Cert
 	next, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now())
 	check(t, err)
 	check(t, pki.Replace(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
@@ -248,7 +230,7 @@ func TestAnotherAuthority(t *testing.T) {
 	check(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
 	check(t, k.found(t.Context()))
 	check(t, k.found(t.Context()))
-	if got := n.s.Authority().Cert; got != string(next.PEM()) {
+	if got := n.State().Authority().Cert; got != string(next.PEM()) {
 		t.Error("the old authority is in use")
 	}
 	if _, err := os.Stat(k.file(pki.AuthorityKeyFile)); !errors.Is(err, os.ErrNotExist) {

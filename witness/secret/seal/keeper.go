@@ -12,24 +12,9 @@ import (
 	"quorate/witness"
 )
 
-// Node is what the keeper needs of the replicated log.
-type Node interface {
-	Name() string
-	State() *witness.State
-	// Changed is closed when a newer state than the one now returned by State
-	// is published.
-	Changed() <-chan struct{}
-	IsLeader() bool
-	// Propose commits a command through whoever leads; witness.ErrNoQuorum if
-	// nobody does, conflict if somebody else was faster.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	// View tells which witnesses vote.
-	View() witness.View
-}
-
 // Keeper seals and opens for one witness.
 type Keeper struct {
-	node Node
+	node witness.Node
 	pair *pair
 	log  *slog.Logger
 
@@ -54,7 +39,7 @@ const (
 )
 
 // Open reads or makes the key pair of the witness in its data directory.
-func Open(dir string, node Node, log *slog.Logger) (*Keeper, error) {
+func Open(dir string, node witness.Node, log *slog.Logger) (*Keeper, error) {
 	p, err := loadPair(dir)
 	if err != nil {
 		return nil, err

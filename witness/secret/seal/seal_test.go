@@ -9,106 +9,39 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 )
 
-// cluster is a log that commits at once, shared by nodes of which one leads.
-type cluster struct {
-	mu      sync.Mutex
-	state   *witness.State
-	changed chan struct{}
-	voters  []string
-	leader  string
-	log     bytes.Buffer // all entries, as they are stored
-}
+// cluster is witnesses on one log, of which the first leads.
+type cluster struct{ *memlog.Node }
 
-func newCluster(voters ...string) *cluster {
-	return &cluster{state: witness.New(), changed: make(chan struct{}), voters: voters, leader: voters[0]}
-}
-
-func (c *cluster) apply(cmd witness.Command) (witness.Result, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	raw, err := witness.EncodeCommand(cmd, witness.Stamp{})
-	if err != nil {
-		return witness.Result{}, err
-	}
-	c.log.Write(raw)
-	next, res, _ := c.state.Apply(witness.Entry{Index: c.state.Index + 1, Term: 1, Cmd: cmd})
-	c.state = next
-	close(c.changed)
-	c.changed = make(chan struct{})
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
+func newCluster(voters ...string) *cluster { return &cluster{memlog.New(voters...)} }
 
 // stored is everything that would be on a disk: the log and a snapshot.
 func (c *cluster) stored(t *testing.T) string {
 	t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	raw, err := c.state.Marshal()
+	all, err := c.State().Marshal()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c.log.String() + string(raw)
-}
-
-func (c *cluster) vote(names ...string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.voters = names
-	close(c.changed)
-	c.changed = make(chan struct{})
-}
-
-type node struct {
-	*cluster
-	name string
-}
-
-var _ Node = (*node)(nil)
-
-func (n *node) Name() string { return n.name }
-
-func (n *node) State() *witness.State {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.state
-}
-
-func (n *node) Changed() <-chan struct{} {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.changed
-}
-
-func (n *node) IsLeader() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.leader == n.name
-}
-
-func (n *node) Propose(_ context.Context, cmd witness.Command) (witness.Result, error) {
-	return n.apply(cmd)
-}
-
-func (n *node) View() witness.View {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return witness.View{State: n.state, Voters: n.voters}
+	for _, e := range c.Entries() {
+		raw, err := witness.EncodeCommand(e.Cmd, e.Stamp)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, raw...)
+	}
+	return string(all)
 }
 
 func (c *cluster) keeper(t *testing.T, name, dir string) *Keeper {
 	t.Helper()
-	k, err := Open(dir, &node{c, name}, slog.New(slog.DiscardHandler))
+	k, err := Open(dir, c.Witness(name), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,16 +88,14 @@ func (c *cluster) put(t *testing.T, k *Keeper) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.apply(witness.Configure{Config: *cfg}); err != nil {
-		t.Fatal(err)
-	}
+	c.Must(t, witness.Configure{Config: *cfg})
 }
 
 func TestSecretsAreNeverStoredInClear(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
 		var ks []*Keeper
-		for _, name := range c.voters {
+		for _, name := range c.View().Voters {
 			ks = append(ks, c.start(t, name))
 		}
 		c.put(t, ks[2]) // at once: it waits for the key
@@ -217,7 +148,7 @@ func TestReplacementAndRotation(t *testing.T) {
 		if reads(w4, "bmc1", "password", secret) {
 			t.Error("a witness without a vote was given the key")
 		}
-		c.vote("w1", "w2", "w4")
+		c.SetVoters("w1", "w2", "w4")
 		time.Sleep(time.Minute)
 		if !reads(w4, "bmc1", "password", secret) {
 			t.Fatal("the new witness cannot read the secrets")
@@ -254,13 +185,11 @@ func TestOlderKeyIsGivenToo(t *testing.T) {
 		w1 := c.start(t, "w1")
 		c.put(t, w1)
 		time.Sleep(time.Minute)
-		c.mu.Lock()
-		c.leader = "w2" // w1 makes a new key, and is deposed before it has sealed anything with it
-		c.mu.Unlock()
+		c.Lead("w2") // w1 makes a new key, and is deposed before it has sealed anything with it
 		if _, err := w1.Rotate(t.Context(), "anna"); err != nil {
 			t.Fatal(err)
 		}
-		c.vote("w1", "w2")
+		c.SetVoters("w1", "w2")
 		w2 := c.start(t, "w2")
 		time.Sleep(time.Minute)
 		if !reads(w2, "bmc1", "password", secret) {
@@ -285,14 +214,10 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 		time.Sleep(time.Minute)
 		cfg := config()
 		cfg.Devices[0].Settings["password"] = witness.SealedPrefix + "9:bm9uZQ=="
-		if _, err := c.apply(witness.Configure{Config: *cfg}); err != nil {
-			t.Fatal(err)
-		}
+		c.Must(t, witness.Configure{Config: *cfg})
 		for range 20 {
 			time.Sleep(time.Second)
-			if _, err := c.apply(witness.Touch{}); err != nil {
-				t.Fatal(err)
-			}
+			c.Must(t, witness.Touch{})
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -309,9 +234,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 func TestOldClearSecretsAreSealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
-		if _, err := c.apply(witness.Configure{Config: *config()}); err != nil {
-			t.Fatal(err)
-		}
+		c.Must(t, witness.Configure{Config: *config()})
 		w1, w2 := c.start(t, "w1"), c.start(t, "w2")
 		time.Sleep(time.Minute)
 		for _, d := range w1.node.State().Config.Devices {
@@ -356,10 +279,8 @@ func TestKeyFile(t *testing.T) {
 	// A replaced key is a fault that is told, not another identity.
 	c := newCluster("w1")
 	k := c.keeper(t, "w1", t.TempDir())
-	if _, err := c.apply(witness.NodeKey{Node: "w1", Public: first.text()}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := k.next(c.state); err == nil || !strings.Contains(err.Error(), "secret.key was replaced") {
+	c.Must(t, witness.NodeKey{Node: "w1", Public: first.text()})
+	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "secret.key was replaced") {
 		t.Errorf("a replaced key: %v", err)
 	}
 }
@@ -370,9 +291,7 @@ func TestManySecretsAreSealedInSeveralEntries(t *testing.T) {
 		for i := range 1000 {
 			cfg.Devices = append(cfg.Devices, witness.Device{Name: strconv.Itoa(i), Driver: "x", Settings: map[string]string{"token": strings.Repeat("s", 1000)}})
 		}
-		if _, err := c.apply(witness.Configure{Config: *cfg}); err != nil {
-			t.Fatal(err)
-		}
+		c.Must(t, witness.Configure{Config: *cfg})
 		k := c.start(t, "w1")
 		time.Sleep(time.Minute)
 		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !witness.Sealed(k.node.State().Config.Providers[0].Settings["token"]) {

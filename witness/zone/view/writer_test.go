@@ -1,7 +1,6 @@
 package view
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -12,28 +11,15 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 )
-
-// oneLog commits at once.
-type oneLog struct{ s *witness.State }
-
-func (l *oneLog) State() *witness.State { return l.s }
-
-func (l *oneLog) Propose(_ context.Context, c witness.Command) (witness.Result, error) {
-	var res witness.Result
-	l.s, res, _ = l.s.Apply(witness.Entry{Index: l.s.Index + 1, Term: 1, Cmd: c})
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
 
 // A new configuration may leave no room for a record that a program has written. Only that one goes: all
 // others are answered, and programs can write on.
 func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 	for _, declared := range []string{"h CNAME www", "h NS ns.other.test.", "@ A 10.0.0.9\nh DNAME other.test.", "a.b.h CNAME www", "pool h", "cluster h"} {
-		l := &oneLog{witness.New()}
+		l := memlog.New()
 		w := &Writer{Node: l}
 		configure := func(records string) {
 			t.Helper()
@@ -47,9 +33,7 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 				cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{Name: "h", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test", Members: []witness.MemberSpec{{Name: "x", Host: "db2"}}})
 				cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "db2", Addresses: []string{"10.0.1.2"}})
 			}
-			if _, err := l.Propose(t.Context(), witness.Configure{Config: cfg}); err != nil {
-				t.Fatal(err)
-			}
+			l.Must(t, witness.Configure{Config: cfg})
 		}
 		write := func(texts ...string) error {
 			var rrs []dns.RR
@@ -60,12 +44,10 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 				}
 				rrs = append(rrs, rr)
 			}
-			_, err := w.Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.s.DNSIndex, By: "k", Records: rrs})
+			_, err := w.Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: "k", Records: rrs})
 			return err
 		}
-		if _, err := l.Propose(t.Context(), witness.Bootstrap{ClusterID: 1, Level: witness.Level}); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
 		configure("")
 		if err := write("h.db.test. 60 TXT old", "x.h.db.test. 60 TXT old", "a.b.h.db.test. 60 TXT old", "g.db.test. 60 A 10.0.0.7"); err != nil {
 			t.Fatal(err)
@@ -74,7 +56,7 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 		if err := write("k.db.test. 60 A 10.0.0.8"); err != nil {
 			t.Errorf("%q: a program cannot write any more: %v", declared, err)
 		}
-		v, err := new(Builder).View(l.s)
+		v, err := new(Builder).View(l.State())
 		if err != nil {
 			t.Errorf("%q: %v", declared, err)
 		}
@@ -92,8 +74,8 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 
 // The witnesses make their catalog zone themselves. Nobody waits there for another view.
 func TestNobodyWritesIntoTheCatalog(t *testing.T) {
-	l := &oneLog{witness.New()}
-	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "catalog.test.", Base: l.s.DNSIndex})
+	l := memlog.New()
+	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "catalog.test.", Base: l.State().DNSIndex})
 	if !errors.Is(err, dnsfailover.ErrRefused) {
 		t.Error(err)
 	}
@@ -101,12 +83,10 @@ func TestNobodyWritesIntoTheCatalog(t *testing.T) {
 
 // Who looks for a record in the configuration that a program has written shall be told.
 func TestTraceTellsWhoWroteARecord(t *testing.T) {
-	l := &oneLog{witness.New()}
+	l := memlog.New()
 	w := &Writer{Node: l}
 	for _, c := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: config("mail A 10.0.0.1\nftp A 10.0.0.2")}} {
-		if _, err := l.Propose(t.Context(), c); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, c)
 	}
 	var records []dns.RR
 	for _, text := range []string{"mail.db.test. 60 A 10.0.0.9", "_acme-challenge.db.test. 60 A 10.0.0.8"} {
@@ -120,10 +100,10 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 		rr, _ := dns.NewRR(text)
 		records = append(records, rr)
 	}
-	if _, err := w.Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.s.DNSIndex, By: "k", Records: records}); err != nil {
+	if _, err := w.Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: "k", Records: records}); err != nil {
 		t.Fatal(err)
 	}
-	v, err := new(Builder).View(l.s)
+	v, err := new(Builder).View(l.State())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +115,7 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := How(l.s, &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
+		if got := How(l.State(), &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
 			t.Errorf("%s: %q, not %q", name, got, want)
 		}
 	}
@@ -143,15 +123,13 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 
 // A program with thousands of hosts fills its own room, is warned of before, and takes none from another one.
 func TestEachKeyHasItsOwnRoom(t *testing.T) {
-	l := &oneLog{witness.New()}
+	l := memlog.New()
 	for _, c := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: config("")}} {
-		if _, err := l.Propose(t.Context(), c); err != nil {
-			t.Fatal(err)
-		}
+		l.Must(t, c)
 	}
 	write := func(key, name string, class uint16) error {
 		rr := &dns.TXT{Hdr: dns.RR_Header{Name: name + ".db.test.", Rrtype: dns.TypeTXT, Class: class, Ttl: 60}, Txt: slices.Repeat([]string{strings.Repeat("x", 250)}, 40)}
-		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.s.DNSIndex, By: key, Records: []dns.RR{rr}})
+		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: key, Records: []dns.RR{rr}})
 		return err
 	}
 	var full error
@@ -162,7 +140,7 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 		t.Errorf("at the limit: %v", full)
 	}
 	warned := false
-	for _, e := range l.s.Events(0) {
+	for _, e := range l.State().Events(0) {
 		warned = warned || e.Kind == "records-room"
 	}
 	if !warned {
@@ -174,7 +152,7 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 	if err := errors.Join(write("acme", "h0", dns.ClassANY), write("dhcp", "new", dns.ClassINET)); err != nil {
 		t.Errorf("what another key takes away makes room: %v", err)
 	}
-	if text := l.s.Written("db.test"); strings.Contains(text, "h0 ") || !strings.Contains(text, "h1 ") || !strings.Contains(text, "_acme-challenge ") {
+	if text := l.State().Written("db.test"); strings.Contains(text, "h0 ") || !strings.Contains(text, "h1 ") || !strings.Contains(text, "_acme-challenge ") {
 		t.Error("the zone is not what both have written")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/witness"
 	"quorate/witness/cluster/corosync/wire"
 )
 
@@ -31,10 +32,10 @@ func TestLongListsStayOutOfTheLog(t *testing.T) {
 		}
 		_ = p.conn.Close()
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.longest > 4096 {
-		t.Errorf("an entry has %d bytes", n.longest)
+	for _, e := range n.Entries() {
+		if raw, err := witness.EncodeCommand(e.Cmd, e.Stamp); err != nil || len(raw) > 4096 {
+			t.Errorf("an entry has %d bytes: %v", len(raw), err)
+		}
 	}
 }
 

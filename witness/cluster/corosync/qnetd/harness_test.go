@@ -5,104 +5,36 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/wire"
 )
 
-// soleNode is a log of one witness: every entry is committed at once. It leads as
-// long as leads is true.
+// soleNode is a log of one witness.
 type soleNode struct {
-	mu      sync.Mutex
-	state   *witness.State
-	changed chan struct{}
-	start   time.Time
-	leads   bool
-	term    uint64
-	late    time.Duration // between a new state and the answer to who proposed it
-	longest int           // bytes of an entry
-	alive   func(ctx context.Context, from string, req []byte) ([]byte, error)
+	*memlog.Node
+	late atomic.Int64 // nanoseconds between a new state and the answer to who proposed it
 }
 
-var _ Node = (*soleNode)(nil)
+func newSoleNode() *soleNode { return &soleNode{Node: memlog.New()} }
 
-var errNobody = errors.New("nobody leads")
-
-func newSoleNode() *soleNode {
-	return &soleNode{state: witness.New(), changed: make(chan struct{}), start: time.Now(), leads: true, term: 1}
-}
-
-func (n *soleNode) Name() string { return "w1" }
-
-func (n *soleNode) State() *witness.State { n.mu.Lock(); defer n.mu.Unlock(); return n.state }
-
-func (n *soleNode) Changed() <-chan struct{} { n.mu.Lock(); defer n.mu.Unlock(); return n.changed }
-
-func (n *soleNode) IsLeader() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.leads }
-
-func (n *soleNode) Leader() (string, uint64) {
-	if n.IsLeader() {
-		return "w1", 1
-	}
-	return "", 0
-}
-
-func (n *soleNode) VerifyLeader(context.Context) error {
-	if n.IsLeader() {
-		return nil
-	}
-	return errNobody
-}
-
-func (n *soleNode) Call(ctx context.Context, _, _ string, req []byte) ([]byte, error) {
-	if !n.IsLeader() {
-		return nil, errNobody
-	}
-	return n.alive(ctx, "w1", req)
-}
-
-func (n *soleNode) Propose(_ context.Context, c witness.Command) (witness.Result, error) {
-	n.mu.Lock()
-	defer func() {
-		late := n.late
-		n.mu.Unlock()
-		time.Sleep(late)
-	}()
-	if !n.leads {
-		return witness.Result{}, witness.ErrNoQuorum
-	}
-	stamp := witness.Stamp{Time: time.Since(n.start)}
-	raw, err := witness.EncodeCommand(c, stamp)
-	if err != nil {
-		return witness.Result{}, err
-	}
-	n.longest = max(n.longest, len(raw))
-	next, res, _ := n.state.Apply(witness.Entry{Index: n.state.Index + 1, Term: n.term, Stamp: stamp, Cmd: c})
-	n.state = next
-	close(n.changed)
-	n.changed = make(chan struct{})
-	if res.Err != nil {
-		return res, res.Err
-	}
-	return res, nil
-}
-
-func (n *soleNode) ProposeLocal(ctx context.Context, c witness.Command) (witness.Result, error) {
-	return n.Propose(ctx, c)
+func (n *soleNode) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
+	defer time.Sleep(time.Duration(n.late.Load()))
+	return n.Node.Propose(ctx, c)
 }
 
 // lead makes the witness the leader of a new term, or of none.
 func (n *soleNode) lead(on bool) {
-	n.mu.Lock()
-	n.leads = on
-	n.term++
-	n.mu.Unlock()
-	if on {
-		_, _ = n.Propose(context.Background(), witness.Touch{})
+	if !on {
+		n.Lead("")
+		return
 	}
+	n.Lead("w1")
+	_, _ = n.Apply(witness.Touch{})
 }
 
 // serve runs a server on loopback for the cluster "labcluster" of nodes 1 and 2.
@@ -124,7 +56,7 @@ func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
 	if err := s.Open(); err != nil {
 		t.Fatal(err)
 	}
-	n.alive = s.Alive
+	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.Alive(ctx, "w1", req) })
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()

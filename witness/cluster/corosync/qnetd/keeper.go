@@ -14,7 +14,7 @@ import (
 // been silent for too long, and the votes of those that ended, by its monotonic
 // clock. A new leader, or one that was paused, gives everybody the full time.
 type keeper struct {
-	node    Node
+	node    witness.Node
 	log     *slog.Logger
 	contact time.Duration // of an owner that has not said
 

@@ -18,27 +18,6 @@ import (
 	"quorate/witness/lobby"
 )
 
-// Node is what the server needs of the replicated log.
-type Node interface {
-	Name() string
-	State() *witness.State
-	// Changed is closed when a newer state than the one now returned by State
-	// is published.
-	Changed() <-chan struct{}
-	// Leader returns the name of the leader as far as it is known here, or "".
-	Leader() (name string, id uint64)
-	IsLeader() bool
-	// VerifyLeader returns nil only if a quorum confirmed, after the call, that
-	// this node leads.
-	VerifyLeader(ctx context.Context) error
-	// Propose commits a command through whoever leads; ProposeLocal only if this
-	// node does. Neither is ever repeated.
-	Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	ProposeLocal(ctx context.Context, c witness.Command) (witness.Result, error)
-	// Call asks another witness, or this one, by an internal call.
-	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)
-}
-
 // AliveMethod is the internal call by which an owner tells the leader that it
 // lives. Whoever makes a Server has [Server.Alive] answer it.
 const AliveMethod = "qnetd.alive"
@@ -53,7 +32,7 @@ type Limits struct {
 // call Open and Run once each.
 type Server struct {
 	Listen string // host:port
-	Node   Node
+	Node   witness.Node
 	Log    *slog.Logger
 	TLS    TLS
 	Limits Limits

@@ -155,9 +155,7 @@ func TestOneByteAtATime(t *testing.T) {
 // answers: a client that hears ASK_LATER after its ACK casts nothing.
 func TestVoteFollowsAnswers(t *testing.T) {
 	s, n := serve(t, nil)
-	n.mu.Lock()
-	n.late = 50 * time.Millisecond
-	n.mu.Unlock()
+	n.late.Store(int64(50 * time.Millisecond))
 	p := join(t, s, 1)
 	p.say(config(3), members(4, wire.RingID{NodeID: 1, Seq: 9}, 1))
 	for _, want := range []uint32{3, 4} {
