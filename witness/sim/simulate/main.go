@@ -10,10 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/witness"
 	"quorate/witness/sim"
 )
 
-var slips bool
+var slips, digests bool
 
 func main() {
 	seed := flag.Uint64("seed", 1, "first seed")
@@ -22,6 +23,7 @@ func main() {
 	workers := flag.Int("workers", 2, "schedules at one time")
 	corosync := flag.Bool("corosync", false, "the quorum device of a corosync cluster instead of Patroni clusters")
 	flag.BoolVar(&slips, "slips", false, "one fence device is declared wrongly in each schedule")
+	flag.BoolVar(&digests, "digests", false, "print seed, digest and state hash of each schedule, to compare two builds (sort them)")
 	trace := flag.Bool("trace", false, "print one line for each event (with -schedules 1)")
 	flag.Parse()
 	if *trace {
@@ -62,7 +64,12 @@ func campaign(first uint64, schedules, steps, workers int, corosync bool) sim.Su
 				if i >= uint64(schedules) {
 					return
 				}
-				r := sim.Run(first+i, options(first+i, steps, corosync, false))
+				opt, last := options(first+i, steps, corosync, false), witness.New()
+				opt.Applied = func(_, next *witness.State) { last = next }
+				r := sim.Run(first+i, opt)
+				if digests {
+					fmt.Printf("%d %016x %s\n", r.Seed, last.Digest(), last.Hash())
+				}
 				mu.Lock()
 				sum.Add(r)
 				for _, v := range r.Violations {
