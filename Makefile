@@ -61,6 +61,7 @@ nightly: ## ten minutes for every fuzzer, a million hostile entries, a million p
 	$(MAKE) fuzz FUZZTIME=10m
 	$(GO) test ./witness -run TestHostileEntries -timeout 3h -args -hostile 1000000
 	$(GO) test ./fencing/pdu -run TestSchedules -timeout 6h -args -schedules 1000000
+	$(GO) test ./witness/raft -args -long
 	$(MAKE) race sim
 
 demo: ## three witnesses, a database cluster and BMCs on loopback; kills the primary

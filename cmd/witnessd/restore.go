@@ -127,7 +127,7 @@ func restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if res.Err != nil {
 		return res.Err
 	}
-	if err := raft.Plant(nodeOptions(cfg), s); err != nil {
+	if err := raft.Restore(nodeOptions(cfg), s); err != nil {
 		return err
 	}
 	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.Keys); err != nil {

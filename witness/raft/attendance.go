@@ -11,16 +11,18 @@ const (
 	attendEvery = time.Second
 	// silentAfter is a little more than a restart of an appliance takes.
 	silentAfter = 30 * time.Second
-	backWithin  = 2 * helloEvery
+	// backWithin is how fresh a hello must be for its sender to count as there: one may be
+	// lost.
+	backWithin = 2 * helloEvery
 	// gapsKnown is how long after its election a leader waits until all others have
 	// told it what they saw before.
 	gapsKnown = 3 * helloEvery
 )
 
-// attend notes when this witness was without a majority, tells the others by its
+// trackAttendance notes when this witness was without a majority, tells the others by its
 // hellos, and on the leader writes down what has changed among the witnesses. While
 // nothing changes nothing is written.
-func (n *Node) attend(ctx context.Context) {
+func (n *Node) trackAttendance(ctx context.Context) {
 	var last time.Time // last contact with a majority; zero: none since the start
 	for pause(ctx, attendEvery) {
 		leader, _ := n.Leader()
@@ -28,6 +30,8 @@ func (n *Node) attend(ctx context.Context) {
 		if leader == "" || contact > 2*n.opts.ElectionTimeout {
 			continue
 		}
+		// A gap is only known when it is over, and could not be written down before:
+		// nothing is committed without a majority.
 		now := time.Now().Add(-contact)
 		if last.IsZero() {
 			n.gap.Store(&ownGap{to: now})
@@ -35,9 +39,9 @@ func (n *Node) attend(ctx context.Context) {
 			n.gap.Store(&ownGap{from: last, to: now})
 		}
 		last = now
-		n.yield()
-		if l := n.lead.Load(); l != nil && l.isReady() && n.State().Level >= witness.Needs(witness.Attendance{}) {
-			n.callRoll(ctx, l)
+		n.handOverIfImpaired()
+		if l := n.inOffice(); l != nil && n.State().Level >= witness.Needs(witness.Attendance{}) {
+			n.reportAttendance(ctx, l)
 		}
 	}
 }
@@ -62,8 +66,8 @@ func (n *Node) lastGap() *witness.Gap {
 // without one is no event.
 func (n *Node) longElection() time.Duration { return max(5*time.Second, 5*n.opts.ElectionTimeout) }
 
-// callRoll proposes what is new among the witnesses: of each kind one, the others a second later.
-func (n *Node) callRoll(ctx context.Context, l *leadership) {
+// reportAttendance proposes what is new among the witnesses: of each kind one, the others a second later.
+func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 	s, now, members := n.State(), time.Now(), n.Members()
 	news := witness.Attendance{}
 	for _, m := range members {
@@ -79,6 +83,8 @@ func (n *Node) callRoll(ctx context.Context, l *leadership) {
 		switch quiet := now.Sub(m.Heard); {
 		case silent && quiet < backWithin:
 			news.Back = m.Name
+		// Counted from the election at the earliest: a leader that has just started has
+		// heard nobody, which says nothing about the others.
 		case !silent && min(quiet, now.Sub(l.began)) >= silentAfter:
 			news.Silent, news.Since = m.Name, 0
 			if !m.Heard.IsZero() {
@@ -110,7 +116,7 @@ func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member
 		if m.Name == n.opts.Name || time.Since(m.Heard) >= backWithin {
 			continue
 		}
-		g := n.book.get(m.Name).gap
+		g := n.peers.get(m.Name).gap
 		if g == nil {
 			return nil
 		}
@@ -126,6 +132,8 @@ func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member
 			least = 0
 		}
 	}
+	// s.Majority is the end of the last gap in the log: no time is reported twice, whoever
+	// leads.
 	if common.From < s.Majority || common.To-common.From < least {
 		return nil
 	}

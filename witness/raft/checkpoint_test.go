@@ -3,6 +3,7 @@ package raft
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -86,24 +87,22 @@ func TestFlappingLeadersDoNotKeepALease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = 20
 		for i := range 8 {
-			l := newLab(t, nil, "a", "b", "c")
+			l := newLab(t, nil, abc...)
 			id := int64(i + 1)
 			grant(t, l.leader().Node, id, ttl)
-			put(t, l.leader().Node, "/held", "v")
+			l.put("/held", "v")
 			granted := time.Now()
 			time.Sleep(time.Duration(i) * ttl * time.Second / 16) // the first change comes at another phase
 			changes := 0
 			for ; time.Since(granted) < 3*ttl*time.Second; changes++ {
-				if _, ok := l.leader().State().KV.Lease(id); !ok {
+				if !l.leader().hasLease(id) {
 					break
 				}
 				old := l.leader()
-				l.net.Isolate(old.opts.Name)
-				l.leader(old.opts.Name)
-				l.net.Heal()
-				l.settle()
+				l.depose(old)
+				l.heal()
 				for end := time.Now().Add(ttl * time.Second / 2); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-					if _, ok := l.leader().State().KV.Lease(id); !ok {
+					if !l.leader().hasLease(id) {
 						break
 					}
 				}
@@ -114,8 +113,7 @@ func TestFlappingLeadersDoNotKeepALease(t *testing.T) {
 			if lived < ttl*time.Second || lived > most {
 				t.Errorf("lease of %d s lived %s with %d changes of leader, want %ds to %s", ttl, lived, changes, ttl, most)
 			}
-			l.stop()
-			clear(l.live)
+			l.stopAll()
 		}
 	})
 }
@@ -127,14 +125,13 @@ func TestLateRenewalsOutliveLeaderChanges(t *testing.T) {
 		seed := rand.Uint64()
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		t.Logf("seed %d of the fault times (Raft has its own randomness)", seed)
-		l := newLab(t, nil, "a", "b", "c")
+		l := newLab(t, nil, abc...)
 		const ttl = 4 * time.Second
 		grant(t, l.leader().Node, 1, 4)
 		acked := time.Now()
-		names := []string{"a", "b", "c"}
 		renewed, marks := 0, 0.0
 		for round := range 150 {
-			if _, ok := l.leader().State().KV.Lease(1); !ok {
+			if !l.leader().hasLease(1) {
 				if lived := time.Since(acked); lived < ttl {
 					t.Fatalf("round %d: the lease ended %s after an answer", round, lived)
 				}
@@ -144,15 +141,11 @@ func TestLateRenewalsOutliveLeaderChanges(t *testing.T) {
 			time.Sleep(time.Until(acked.Add(ttl*2/5 + time.Duration(rnd.Int64N(int64(ttl/2))))))
 			old := l.leader()
 			marks += counter(t, old.Node, "lease_marks_total", "")
-			change := func() {
-				l.net.Isolate(old.opts.Name)
-				l.leader(old.opts.Name)
-			}
 			if rnd.IntN(2) == 0 { // before the renewal, or right behind it
-				change()
+				l.depose(old)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			got, err := l.live[names[rnd.IntN(3)]].KeepAlive(ctx, 1)
+			got, err := l.live[abc[rnd.IntN(3)]].KeepAlive(ctx, 1)
 			cancel()
 			if err == nil && got == 0 && time.Since(acked) < ttl {
 				t.Fatalf("round %d: the lease was gone %s after an answer", round, time.Since(acked))
@@ -161,19 +154,18 @@ func TestLateRenewalsOutliveLeaderChanges(t *testing.T) {
 				acked, renewed = time.Now(), renewed+1
 			}
 			if l.leader() == old {
-				change()
+				l.depose(old)
 			}
 			// Nobody renews now. The leader counts from the log.
 			for time.Since(acked) < ttl-50*time.Millisecond && rnd.IntN(3) == 0 {
 				time.Sleep(time.Until(acked.Add(ttl - 50*time.Millisecond)))
 				for name, n := range l.live {
-					if _, ok := n.State().KV.Lease(1); !ok && name != old.opts.Name {
+					if !n.hasLease(1) && name != old.name {
 						t.Fatalf("round %d: %s lost the lease %s after an answer", round, name, time.Since(acked))
 					}
 				}
 			}
-			l.net.Heal()
-			l.settle()
+			l.heal()
 		}
 		if renewed < 50 || marks < 50 {
 			t.Errorf("%d renewals and %v marks: this test shows nothing", renewed, marks)
@@ -183,45 +175,38 @@ func TestLateRenewalsOutliveLeaderChanges(t *testing.T) {
 
 // While all renew as clients do, nothing is written.
 func TestPunctualRenewalsWriteNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		lead := l.leader()
 		ttls := []int64{2, 5, 20, 60}
 		for i, ttl := range ttls {
 			grant(t, lead.Node, int64(i+1), ttl)
 		}
-		end := time.Now().Add(6 * time.Minute)
-		done := make(chan error, len(ttls))
+		watched := size(time.Minute, 5*time.Minute)
+		end := time.Now().Add(time.Minute + watched)
+		var clients sync.WaitGroup
+		defer clients.Wait()
 		for i, ttl := range ttls {
-			go func() {
+			clients.Go(func() {
 				for time.Now().Before(end) {
 					time.Sleep(time.Duration(ttl) * time.Second / 3)
-					if _, err := l.live["b"].KeepAlive(context.Background(), int64(i+1)); err != nil {
-						done <- err
-						return
+					if _, err := l.live["b"].KeepAlive(t.Context(), int64(i+1)); err != nil {
+						t.Error(err)
 					}
 				}
-				done <- nil
-			}()
+			})
 		}
 		time.Sleep(time.Minute) // all are in step
 		before := lead.State().Index
-		time.Sleep(5*time.Minute - time.Second)
+		time.Sleep(watched - time.Second)
 		if now := lead.State().Index; now != before {
 			t.Errorf("%d entries were written while all leases were renewed in time", now-before)
-		}
-		for range ttls {
-			if err := <-done; err != nil {
-				t.Error(err)
-			}
 		}
 	})
 }
 
 // A late renewal pays with one entry, and 500 at once share a few.
 func TestLateRenewalsShareEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		lead := l.leader()
 		const leases = 500
 		for i := range leases {
@@ -229,22 +214,19 @@ func TestLateRenewalsShareEntries(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second)
 		before := lead.State().Index
-		done := make(chan error, leases)
-		disk := l.disks[lead.opts.Name].log
+		var clients sync.WaitGroup
+		disk := l.disks[lead.name].log
 		disk.stall() // the first entry is under way until all have asked
 		for i := range leases {
-			go func() {
-				_, err := l.live["a"].KeepAlive(context.Background(), int64(i+1))
-				done <- err
-			}()
+			clients.Go(func() {
+				if _, err := l.live["a"].KeepAlive(t.Context(), int64(i+1)); err != nil {
+					t.Error(err)
+				}
+			})
 		}
 		time.Sleep(100 * time.Millisecond) // in the bubble: all of them wait
 		disk.thaw()
-		for range leases {
-			if err := <-done; err != nil {
-				t.Error(err)
-			}
-		}
+		clients.Wait()
 		if got := lead.State().Index - before; got < 1 || got > 5 {
 			t.Errorf("%d entries for %d late renewals", got, leases)
 		}

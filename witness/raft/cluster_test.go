@@ -9,12 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
 func TestElectionAndApplyOnAllNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		l.leader()
 		for i := range 30 {
 			for name, n := range l.live {
@@ -33,9 +33,8 @@ func TestElectionAndApplyOnAllNodes(t *testing.T) {
 }
 
 func TestFollowerForwardsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		f := l.followers()[0]
+	trio(t, func(t *testing.T, l *lab) {
+		f := l.follower()
 		res, err := f.Propose(t.Context(), putCmd("/k", "v", 0))
 		if err != nil || res.Revision != 2 || res.Txn == nil {
 			t.Fatalf("put through a follower: %+v, %v", res, err)
@@ -65,21 +64,18 @@ func TestFollowerForwardsOnce(t *testing.T) {
 }
 
 func TestLinearizableReadOnFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		lead, fs := l.leader(), l.followers()
 		for i := range 50 {
 			key := fmt.Sprintf("/k/%d", i)
 			put(t, lead.Node, key, "v")
 			f := fs[i%2]
-			if err := f.Barrier(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, f.Barrier(t.Context()))
 			if f.State().KV.Get(key) == nil {
 				t.Fatalf("follower does not show %s after the barrier", key)
 			}
 		}
-		l.net.Isolate(fs[0].opts.Name)
+		l.net.Isolate(fs[0].name)
 		if err := fs[0].Barrier(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
 			t.Errorf("read on a follower that is cut off: %v", err)
 		}
@@ -87,12 +83,9 @@ func TestLinearizableReadOnFollower(t *testing.T) {
 }
 
 func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		f := l.followers()[0]
-		l.net.Isolate("a")
-		l.net.Isolate("b")
-		l.net.Isolate("c")
+	trio(t, func(t *testing.T, l *lab) {
+		f := l.follower()
+		l.isolate(abc...)
 		time.Sleep(5 * time.Second) // nobody leads any more
 		start := time.Now()
 		_, err := f.Propose(t.Context(), witness.Touch{})
@@ -109,9 +102,8 @@ func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
 }
 
 func TestExpiryIsNeverForwarded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		lead, f := l.leader(), l.followers()[0]
+	trio(t, func(t *testing.T, l *lab) {
+		lead, f := l.leader(), l.follower()
 		grant(t, lead.Node, 7, 60)
 		if _, err := f.ProposeLocal(t.Context(), witness.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); !errors.Is(err, witness.ErrNoQuorum) {
 			t.Errorf("a follower proposed an expiry: %v", err)
@@ -122,19 +114,18 @@ func TestExpiryIsNeverForwarded(t *testing.T) {
 		if _, err := lead.ProposeLocal(t.Context(), witness.LeaseExpire{IDs: []int64{7}, Term: lead.Term() - 1}); err != nil {
 			t.Error(err)
 		}
-		if _, ok := lead.State().KV.Lease(7); !ok {
+		if !lead.hasLease(7) {
 			t.Error("an expiry of an older term took effect")
 		}
 	})
 }
 
 func TestVerifyLeaderSharesRounds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		lead := l.leader()
 		before := counter(t, lead.Node, "verify_rounds_total", "ok")
 		for _, f := range l.followers() {
-			l.net.Cut(lead.opts.Name, f.opts.Name) // answers are held until all have asked
+			l.net.Cut(lead.name, f.name) // answers are held until all have asked
 		}
 		var wg sync.WaitGroup
 		for range 500 {
@@ -152,7 +143,7 @@ func TestVerifyLeaderSharesRounds(t *testing.T) {
 		if got := counter(t, lead.Node, "verify_rounds_total", "ok") - before; got < 1 || got > 4 {
 			t.Errorf("%v rounds for 500 concurrent calls", got)
 		}
-		if err := l.followers()[0].VerifyLeader(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+		if err := l.follower().VerifyLeader(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
 			t.Errorf("a follower verified its leadership: %v", err)
 		}
 	})
@@ -160,15 +151,17 @@ func TestVerifyLeaderSharesRounds(t *testing.T) {
 
 func TestSnapshotRestoreAndRejoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) { o.SnapshotThreshold, o.TrailingLogs = 16, 4 }, "a", "b", "c")
-		f := l.followers()[0].opts.Name
+		l := newLab(t, func(o *Options) {
+			o.SnapshotThreshold, o.TrailingLogs, o.HeartbeatTimeout = 16, 4, size(time.Second, o.HeartbeatTimeout)
+		}, abc...)
+		f := l.follower().name
 		grant(t, l.leader().Node, 9, 3600)
 		l.settle()
 		l.crash(f)
 		for i := range 200 {
-			put(t, l.leader().Node, fmt.Sprintf("/k/%d", i%20), fmt.Sprint(i))
+			l.put(fmt.Sprintf("/k/%d", i%20), fmt.Sprint(i))
 		}
-		time.Sleep(10 * time.Minute) // snapshots are looked at every two to four minutes
+		time.Sleep(size(241*time.Second, 10*time.Minute)) // snapshots are looked at every two to four minutes
 		for name := range l.live {
 			if first, _ := l.disks[name].log.FirstIndex(); first < 100 {
 				t.Errorf("log of %s still begins at %d: no snapshot was taken", name, first)
@@ -177,10 +170,9 @@ func TestSnapshotRestoreAndRejoin(t *testing.T) {
 		l.start(f) // has to be sent a snapshot
 		put(t, l.live[f].Node, "/after", "v")
 		l.settle()
-		time.Sleep(10 * time.Minute)
-		lead := l.leader().opts.Name
-		l.crash(lead)
-		l.start(lead) // has to start from its own snapshot
+		time.Sleep(size(241*time.Second, 10*time.Minute))
+		lead := l.leader().name
+		l.outage(0, lead) // has to start from its own snapshot
 		put(t, l.live[lead].Node, "/after-restart", "v")
 		l.settle()
 		if l.live[lead].State().KV.Len() != 22 {
@@ -190,8 +182,7 @@ func TestSnapshotRestoreAndRejoin(t *testing.T) {
 }
 
 func TestMembersKnowEachOthersMeta(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		l.leader()
 		knowsAll := func(n *Node) bool {
 			for _, m := range n.Members() {
@@ -214,22 +205,18 @@ func TestMembersKnowEachOthersMeta(t *testing.T) {
 }
 
 func TestTransferLeadership(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		f := l.followers()[0]
-		if err := f.TransferLeadership(t.Context(), f.opts.Name); err != nil {
-			t.Fatal(err)
-		}
+	trio(t, func(t *testing.T, l *lab) {
+		f := l.follower()
+		must.NoError(t, f.TransferLeadership(t.Context(), f.name))
 		until(t, "the follower leads", f.IsLeader)
-		if name, id := l.followers()[0].Leader(); name != f.opts.Name || id != f.MemberID() {
+		if name, id := l.follower().Leader(); name != f.name || id != f.MemberID() {
 			t.Errorf("leader %q %d", name, id)
 		}
 	})
 }
 
 func TestInternalCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		l.leader()
 		for _, n := range l.live {
 			n.Handle(hosted[0], func(_ context.Context, from string, req []byte) ([]byte, error) {
@@ -239,7 +226,7 @@ func TestInternalCalls(t *testing.T) {
 				return append([]byte(from+":"), req...), nil
 			})
 		}
-		for _, to := range []string{"a", "b", "c"} {
+		for _, to := range abc {
 			got, err := l.live["a"].Call(t.Context(), to, hosted[0], []byte("hi"))
 			if string(got) != "a:hi" || err != nil {
 				t.Errorf("call to %s: %q, %v", to, got, err)
@@ -256,32 +243,63 @@ func TestInternalCalls(t *testing.T) {
 
 func TestEventsArriveInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a")
-		l.leader()
-		q := l.live["a"].events
-		var mu sync.Mutex
+		n := newLab(t, nil, "a").leader()
 		var got []uint64
-		done := make(chan struct{})
-		test := newEventQueue(q.dropped)
-		test.handle = func(index uint64, _ []witness.Event, _ bool) {
-			mu.Lock()
-			defer mu.Unlock()
-			got = append(got, index)
-		}
+		q := newEventQueue(n.events.dropped)
+		q.handle = func(index uint64, _ []witness.Event, _ bool) { got = append(got, index) }
 		for i := range maxBatches + 10 {
-			test.put(batch{index: uint64(i)})
+			q.put(batch{index: uint64(i)})
 		}
-		stop := make(chan struct{})
-		go func() { defer close(done); test.run(stop) }()
+		done, stop := background(t.Context(), func(ctx context.Context) { q.run(ctx.Done()) })
 		synctest.Wait()
-		test.put(batch{index: 1 << 40})
-		close(stop)
+		q.put(batch{index: 1 << 40})
+		stop()
 		<-done
 		if len(got) != maxBatches+1 || got[0] != 10 || got[len(got)-1] != 1<<40 {
 			t.Errorf("%d batches, first %d, last %d", len(got), got[0], got[len(got)-1])
 		}
-		if n := counter(t, l.live["a"].Node, "event_batches_dropped_total", ""); n != 10 {
+		if n := counter(t, n.Node, "event_batches_dropped_total", ""); n != 10 {
 			t.Errorf("%v dropped, want 10", n)
 		}
+	})
+}
+
+// A round asks no more voters than it needs, and turns to the others at once when one
+// of them does not answer.
+func TestSilentVoterDelaysProofOnce(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		lead := l.leader()
+		late := lead.opts.ElectionTimeout / lateAnswer
+		verify := func() time.Duration {
+			t.Helper()
+			start := time.Now()
+			must.NoError(t, lead.VerifyLeader(t.Context()))
+			return time.Since(start)
+		}
+		for _, f := range append(l.followers(), l.followers()...) {
+			verify()
+			l.net.Cut(lead.name, f.name)
+			slow := 0
+			for range 5 {
+				took := verify()
+				if took >= late {
+					slow++
+				}
+				if took >= 2*late {
+					t.Errorf("a proof without %s took %s", f.name, took)
+				}
+			}
+			if slow > 1 {
+				t.Errorf("%d of 5 proofs waited for %s, which is silent", slow, f.name)
+			}
+			l.heal()
+		}
+		for _, f := range l.followers() {
+			l.net.Cut(lead.name, f.name)
+		}
+		if err := lead.VerifyLeader(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+			t.Errorf("a leader without followers is verified: %v", err)
+		}
+		l.net.Heal()
 	})
 }

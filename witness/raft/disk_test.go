@@ -1,147 +1,33 @@
 package raft
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"quorate/test/ports"
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/raft/raftlog"
 )
 
-// real is a cluster over loopback TCP with its logs on disk.
-type real struct {
-	t     *testing.T
-	dir   string
-	peers map[string]string
-	lns   map[string]net.Listener
-	live  map[string]*running
-	tune  func(*Options)
-}
-
-func newReal(t *testing.T, tune func(*Options), names ...string) *real {
-	r := &real{t: t, dir: t.TempDir(), peers: map[string]string{}, lns: map[string]net.Listener{}, live: map[string]*running{}, tune: tune}
-	for _, n := range names {
-		r.listen(n)
-		r.peers[n] = r.lns[n].Addr().String()
-	}
-	for _, n := range names {
-		r.start(n)
-	}
-	t.Cleanup(func() {
-		for n := range r.live {
-			r.stop(n)
-		}
-	})
-	return r
-}
-
-func (r *real) listen(name string) {
-	addr := r.peers[name]
-	if addr == "" {
-		addr = ports.Addr(r.t) // it is listened on again after a stop
-	}
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.lns[name] = ln
-}
-
-func (r *real) options(name string) Options {
-	o := Options{
-		Name: name, Cluster: "real", DataDir: filepath.Join(r.dir, name), Listener: r.lns[name],
-		Peers: r.peers, Bootstrap: r.peers[name] != "", Join: r.peers[name] == "",
-		Log: testLog(r.t, name),
-	}
-	LAN(&o)
-	if r.tune != nil {
-		r.tune(&o)
-	}
-	return o
-}
-
-func (r *real) start(name string) *running {
-	r.t.Helper()
-	if r.lns[name] == nil {
-		r.listen(name)
-	}
-	n, err := Open(r.options(name))
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	run := &running{Node: n, cancel: cancel, done: make(chan error, 1)}
-	go func() { run.done <- n.Run(ctx) }()
-	r.live[name] = run
-	return run
-}
-
-func (r *real) stop(name string) {
-	r.t.Helper()
-	run := r.live[name]
-	delete(r.live, name)
-	delete(r.lns, name)
-	run.cancel()
-	if err := <-run.done; err != nil {
-		r.t.Errorf("node %s: %v", name, err)
-	}
-}
-
-func (r *real) leader() *running {
-	r.t.Helper()
-	var lead *running
-	until(r.t, "there is a leader", func() bool {
-		for _, n := range r.live {
-			if n.IsLeader() && n.VerifyLeader(r.t.Context()) == nil {
-				lead = n
-				return true
-			}
-		}
-		return false
-	})
-	return lead
-}
-
-func (r *real) follower() *running {
-	lead := r.leader()
-	for _, n := range r.live {
-		if n != lead {
-			return n
-		}
-	}
-	return nil
-}
-
-func (r *real) settle() {
-	r.t.Helper()
-	lead := r.leader()
-	until(r.t, "all nodes hold the same state", func() bool {
-		for _, n := range r.live {
-			if n.State().Index != lead.State().Index || n.State().Hash() != lead.State().Hash() {
-				return false
-			}
-		}
-		return true
-	})
-}
-
 func TestRestartOnDisk(t *testing.T) {
-	r := newReal(t, nil, "a", "b", "c")
+	t.Parallel()
+	r := newReal(t, nil, abc...)
 	f := r.follower()
 	for i := range 20 {
 		put(t, f.Node, fmt.Sprintf("/k/%d", i), "v")
 	}
-	name := f.opts.Name
+	name := f.name
 	cluster := f.State().ClusterID
 	r.stop(name)
-	put(t, r.leader().Node, "/while-away", "v")
+	r.put("/while-away", "v")
 	f = r.start(name)
 	put(t, f.Node, "/back", "v")
 	r.settle()
@@ -149,15 +35,9 @@ func TestRestartOnDisk(t *testing.T) {
 		t.Errorf("after the restart: %d keys, cluster %x (was %x)", f.State().KV.Len(), f.State().ClusterID, cluster)
 	}
 	// The whole cluster stops and comes back.
-	for n := range map[string]bool{"a": true, "b": true, "c": true} {
-		r.stop(n)
-	}
-	for _, n := range []string{"a", "b", "c"} {
-		r.start(n)
-	}
-	if err := r.follower().Barrier(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	r.stop(abc...)
+	r.startAll(abc...)
+	must.NoError(t, r.follower().Barrier(t.Context()))
 	r.settle()
 	if s := r.leader().State(); s.KV.Len() != 22 || s.ClusterID != cluster {
 		t.Errorf("after all restarted: %d keys, cluster %x", s.KV.Len(), s.ClusterID)
@@ -165,28 +45,18 @@ func TestRestartOnDisk(t *testing.T) {
 }
 
 func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
-	r := newReal(t, nil, "a", "b", "c")
-	f := r.follower().opts.Name
-	put(t, r.leader().Node, "/k", "v")
+	t.Parallel()
+	r := newReal(t, nil, abc...)
+	f := r.follower().name
+	r.put("/k", "v")
 	// Everybody has met everybody, so the disks are known.
-	until(t, "the members have met", func() bool {
-		for _, n := range r.live {
-			for _, m := range n.Members() {
-				if m.Heard.IsZero() {
-					return false
-				}
-			}
-		}
-		return true
-	})
+	until(t, "the members have met", func() bool { return r.allKnow(func(m Member) bool { return !m.Heard.IsZero() }) })
 	r.stop(f)
-	if err := os.RemoveAll(filepath.Join(r.dir, f)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.RemoveAll(filepath.Join(r.dir, f)))
 	w := r.start(f) // same name, empty disk
 	lead := r.leader()
-	conn, err := w.port.dial(t.Context(), kindRPC, lead.opts.Name, r.peers[lead.opts.Name])
-	if err == nil || !strings.Contains(err.Error(), "without its log") {
+	conn, err := w.transport.dial(t.Context(), kindRPC, lead.name, r.peers[lead.name])
+	if !says(err, "without its log") {
 		t.Errorf("a witness with a wiped disk got through: %v, %v", conn, err)
 	}
 	if _, err := w.Propose(t.Context(), witness.Touch{}); !errors.Is(err, witness.ErrNoQuorum) {
@@ -196,17 +66,13 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 		t.Errorf("a witness with a wiped disk was sent entry %d", w.State().Index)
 	}
 	r.stop(f)
-	if err := r.leader().RemoveMember(t.Context(), f); err != nil {
-		t.Fatal(err)
-	}
+	until(t, "it is removed", func() bool { // two that are left lose their leader easily on a busy machine
+		lead := r.leader()
+		return !lead.isMember(f) || lead.RemoveMember(t.Context(), f) == nil
+	})
 	addr := r.peers[f]
 	delete(r.peers, f)
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.lns["d"] = ln
-	d := r.start("d")
+	d := r.startAt("d", addr)
 	until(t, "the new member is taken in", func() bool {
 		err := r.leader().AddMember(t.Context(), "d", addr)
 		return err == nil || strings.Contains(err.Error(), "a voter already")
@@ -218,21 +84,20 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	}
 }
 
-// single makes a data directory of witness "a" of cluster "real" with some log.
-func single(t *testing.T) Options {
+// single makes a cluster of witness "a" alone with some log, stops it, and returns its options.
+func single(t *testing.T) (*lab, Options) {
 	t.Helper()
 	r := newReal(t, nil, "a")
 	for i := range 50 {
-		put(t, r.live["a"].Node, fmt.Sprintf("/k/%d", i), strings.Repeat("v", 500))
+		r.put(fmt.Sprint("/k/", i), strings.Repeat("v", 500))
 	}
-	o := r.options("a")
 	r.stop("a")
-	o.Listener, o.Listen = nil, "127.0.0.1:0"
-	return o
+	return r, r.options("a", "127.0.0.1:0")
 }
 
 func TestOpenRefuses(t *testing.T) {
-	good := single(t)
+	t.Parallel()
+	_, good := single(t)
 	stable := filepath.Join("raft", "stable.db")
 	segments, err := fs.Glob(os.DirFS(good.DataDir), "raft/*.wal")
 	if err != nil || len(segments) != 1 {
@@ -242,16 +107,9 @@ func TestOpenRefuses(t *testing.T) {
 	damage := func(file string, f func([]byte) []byte) func(*Options) {
 		return func(o *Options) {
 			dir := t.TempDir()
-			if err := os.CopyFS(dir, os.DirFS(good.DataDir)); err != nil {
-				t.Fatal(err)
-			}
-			raw, err := os.ReadFile(filepath.Join(dir, file))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(filepath.Join(dir, file), f(raw), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, os.CopyFS(dir, os.DirFS(good.DataDir)))
+			raw := must.Get(os.ReadFile(filepath.Join(dir, file)))(t)
+			must.NoError(t, os.WriteFile(filepath.Join(dir, file), f(raw), 0o600))
 			o.DataDir = dir
 		}
 	}
@@ -269,7 +127,7 @@ func TestOpenRefuses(t *testing.T) {
 		want string
 	}{
 		{"other name", func(o *Options) { o.Name = "b"; o.Peers = map[string]string{"b": "x:1"} }, `belongs to witness "a", this one is "b"`},
-		{"other cluster", func(o *Options) { o.Cluster = "other" }, `belongs to the witness cluster "real"`},
+		{"other cluster", func(o *Options) { o.Cluster = "other" }, `belongs to the witness cluster "lab"`},
 		{"entries: garbage", damage(segments[0], garbage), "is damaged and cannot be used: remove this witness"},
 		{"entries: cut short", damage(segments[0], cut), "is damaged and cannot be used"},
 		{"entries: zeroed", damage(segments[0], func(b []byte) []byte { clear(b[8192:]); return b }), "is damaged and cannot be used"},
@@ -297,13 +155,10 @@ func TestOpenRefuses(t *testing.T) {
 		})
 	}
 	t.Run("in use", func(t *testing.T) {
-		n, err := Open(good)
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := must.Get(Open(good))(t)
 		defer n.Close()
 		o := good
-		if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "in use by another process") {
+		if _, err := Open(o); !says(err, "in use by another process") {
 			t.Errorf("second open: %v", err)
 		}
 	})
@@ -311,11 +166,8 @@ func TestOpenRefuses(t *testing.T) {
 
 func TestEmptyDirectoryNeedsBootstrapOrJoin(t *testing.T) {
 	o := Options{Name: "a", DataDir: t.TempDir(), Listen: "127.0.0.1:0"}
-	n, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "start the first witnesses of a cluster with bootstrap") {
+	n := must.Get(Open(o))(t)
+	if err := n.Run(t.Context()); !says(err, "start the first witnesses of a cluster with bootstrap") {
 		t.Errorf("Run: %v", err)
 	}
 }
@@ -329,20 +181,128 @@ func TestLogGoneIdentityKept(t *testing.T) {
 		Peers: map[string]string{"w1": "127.0.0.1:7", "w2": "127.0.0.1:8", "w3": "127.0.0.1:9"},
 	}
 	n, err := Open(opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(filepath.Join(dir, "raft")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
+	must.NoError(t, n.Close())
+	must.NoError(t, os.RemoveAll(filepath.Join(dir, "raft")))
 	if n, err = Open(opts); err == nil {
 		_ = n.Close()
 		t.Fatal("it opens with an empty log and the old disk number: its peers cannot tell")
 	}
 	if !strings.Contains(err.Error(), "join under a new name") {
 		t.Errorf("the error does not say what to do: %v", err)
+	}
+}
+
+// A follower that was away for longer than the log reaches back gets a snapshot,
+// and its log goes on behind it; then it restarts from both.
+func TestSnapshotInstallOnDisk(t *testing.T) {
+	t.Parallel()
+	r := newReal(t, func(o *Options) { o.SnapshotThreshold, o.TrailingLogs = 50, 10 }, abc...)
+	name := r.follower().name
+	r.fill("/before/", 20)
+	r.settle()
+	r.stop(name)
+	r.fill("/away/", 200)
+	until(t, "the leader has compacted its log", func() bool {
+		lead := r.leader()
+		if err := lead.rt().Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+			t.Fatal(err)
+		}
+		first, err := lead.stores.log.FirstIndex()
+		return err == nil && first > 100
+	})
+	r.start(name)
+	r.settle()
+	r.fill("/after/", 20)
+	r.settle()
+	n := r.live[name]
+	first, err := n.stores.log.FirstIndex()
+	if err != nil || first < 50 {
+		t.Errorf("the log of the late follower begins with %d (%v): it got no snapshot", first, err)
+	}
+	r.stop(name)
+	n = r.start(name)
+	r.settle()
+	if n.State().KV.Len() != 240 {
+		t.Errorf("%d keys after the restart", n.State().KV.Len())
+	}
+}
+
+// A leader that was cut off has entries that nobody else has. They are removed
+// from its log when it returns, and it restarts from what is left.
+func TestConflictingSuffixOnDisk(t *testing.T) {
+	t.Parallel()
+	r := newReal(t, nil, abc...)
+	for round := range 3 {
+		old := r.leader()
+		name := old.name
+		put(t, old.Node, fmt.Sprintf("/common/%d", round), "v")
+		before := must.Get(old.stores.log.LastIndex())(t)
+		old.transport.isolate(true)
+		for i := range 5 {
+			go func() { _, _ = old.Propose(t.Context(), putCmd(fmt.Sprintf("/lost/%d/%d", round, i), "v", 0)) }()
+		}
+		until(t, "the one that is cut off has entries of its own", func() bool {
+			last, err := old.stores.log.LastIndex()
+			return err == nil && last >= before+1
+		})
+		next := r.leader(name)
+		for i := range 10 {
+			put(t, next.Node, fmt.Sprintf("/kept/%d/%d", round, i), "v")
+		}
+		old.transport.isolate(false)
+		r.settle()
+		r.stop(name)
+		r.start(name)
+		r.settle()
+	}
+	for name, n := range r.live {
+		if n.State().KV.Get("/lost/0/0") != nil {
+			t.Errorf("%s holds an entry that no majority had", name)
+		}
+		if n.State().KV.Get("/kept/2/9") == nil {
+			t.Errorf("%s lacks an entry that a majority had", name)
+		}
+	}
+}
+
+// Witnesses of an earlier version kept log and vote in one raft-boltdb. They go
+// on from there, one after the other.
+func TestDirectoryOfAnEarlierVersion(t *testing.T) {
+	t.Parallel()
+	olds := map[string]*raftboltdb.BoltStore{}
+	r := newReal(t, func(o *Options) {
+		if olds[o.Name] == nil {
+			must.NoError(t, os.MkdirAll(o.DataDir, 0o700))
+			b := must.Get(raftboltdb.NewBoltStore(filepath.Join(o.DataDir, "raft.db")))(t)
+			olds[o.Name] = b
+			// As the earlier version: the identity, then this one file.
+			must.Get(createIdentity(filepath.Join(o.DataDir, identityFile), &Options{DataDir: t.TempDir(), Name: o.Name, Cluster: o.Cluster}))(t)
+			o.LogStore, o.StableStore = b, b
+		}
+	}, abc...)
+	for i := range 30 {
+		r.put(fmt.Sprintf("/k/%d", i), strings.Repeat("v", 1000))
+	}
+	cluster := r.leader().State().ClusterID
+	for name, b := range olds {
+		r.stop(name)
+		term, err := b.GetUint64([]byte("CurrentTerm"))
+		if err != nil || term == 0 {
+			t.Fatalf("term %d, %v", term, err)
+		}
+		must.NoError(t, b.Close())
+		n := r.start(name)
+		if _, ok := n.stores.log.LogStore.(*raftlog.Store); !ok {
+			t.Fatalf("the log of %s is a %T", name, n.stores.log.LogStore)
+		}
+		if now, err := n.stores.stable.GetUint64([]byte("CurrentTerm")); err != nil || now < term {
+			t.Errorf("%s is in term %d (%v) and was in %d", name, now, err, term)
+		}
+		r.put("/moved/"+name, "v")
+		r.settle()
+	}
+	if s := r.leader().State(); s.KV.Len() != 33 || s.ClusterID != cluster {
+		t.Errorf("%d keys, cluster %x (was %x)", s.KV.Len(), s.ClusterID, cluster)
 	}
 }

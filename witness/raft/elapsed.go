@@ -10,11 +10,11 @@ import (
 // maxDrift is how much two clocks that nobody corrects may differ, per second.
 const maxDrift = 200 * time.Microsecond
 
-// stopwatch estimates witness.State.Elapsed of this moment, also while nobody
+// elapsedClock estimates witness.State.Elapsed of this moment, also while nobody
 // leads. What it hears, by an entry or from another witness, was true a little
 // earlier, so it keeps the highest estimate and measures on from there by its own
 // monotonic clock. Reports use it; no decision does.
-type stopwatch struct {
+type elapsedClock struct {
 	mu   sync.Mutex
 	read witness.Time // at the time set
 	set  time.Time
@@ -23,7 +23,7 @@ type stopwatch struct {
 
 // at returns the estimate for a moment, and whether it stands on a clock that
 // ran all the time.
-func (w *stopwatch) at(t time.Time) (witness.Time, bool) {
+func (w *elapsedClock) at(t time.Time) (witness.Time, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.set.IsZero() {
@@ -33,10 +33,12 @@ func (w *stopwatch) at(t time.Time) (witness.Time, bool) {
 }
 
 // hear takes a reading that was true at some time before t.
-func (w *stopwatch) hear(read witness.Time, t time.Time, sure bool) {
+func (w *elapsedClock) hear(read witness.Time, t time.Time, sure bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	past := t.Sub(w.set)
+	// A reading that is lower by no more than the drift is taken, too: or the fastest
+	// clock of the cluster would win every time, and the estimate would run away.
 	if w.set.IsZero() || read >= w.read+past-past*maxDrift/time.Second {
 		w.read, w.set = read, t
 	}
@@ -47,15 +49,16 @@ func (w *stopwatch) hear(read witness.Time, t time.Time, sure bool) {
 // moment of this process: the same moment on all witnesses, but for the time that
 // a message takes.
 func (n *Node) ElapsedAt(t time.Time) witness.Time {
-	now, _ := n.watch.at(t)
+	now, _ := n.elapsed.at(t)
 	return now
 }
 
-// sinceBirth is what a new leader knows of the time that has passed. If no witness
+// firstTouch is what a new leader knows of the time that has passed. If no witness
 // ran all the time that it could hear of, only the wall clock tells; one that was set
 // back tells nothing.
-func (n *Node) sinceBirth(s *witness.State, now time.Time) witness.Touch {
-	passed, sure := n.watch.at(now)
+func (n *Node) firstTouch(s *witness.State, now time.Time) witness.Touch {
+	passed, sure := n.elapsed.at(now)
+	// Leaderless is a total since the cluster began, not the length of this one gap.
 	if s.Wall == 0 || sure {
 		return witness.Touch{Leaderless: max(passed-s.Now, 0)}
 	}

@@ -14,6 +14,10 @@ import (
 const maxBatches = 4096
 
 // eventQueue carries events off the goroutine of the state machine.
+//
+// A listener may write to a slow syslog or disk. If the state machine waited for it, so
+// would every renewal and vote; dropping is safe because the events stay in the state,
+// where readers can catch up by their sequence numbers.
 type eventQueue struct {
 	handle  func(index uint64, evs []witness.Event, late bool)
 	dropped prometheus.Counter
@@ -82,7 +86,9 @@ func (n *Node) lateness(last uint64) func(*raft.Log, witness.Stamp) bool {
 	var end raft.Log
 	_ = n.stores.log.GetLog(last, &end) // an empty log has none
 	return func(l *raft.Log, stamp witness.Stamp) bool {
+		// The term matters: the unconfirmed end of the own log may have been replaced by
+		// new entries at the same indices.
 		return l.Index <= end.Index && l.Term <= end.Term ||
-			n.outdated() > 0 && n.opts.wall().Sub(time.UnixMilli(stamp.Wall)).Abs() > lateAfter
+			n.staleness() > 0 && n.opts.wall().Sub(time.UnixMilli(stamp.Wall)).Abs() > lateAfter
 	}
 }

@@ -1,27 +1,29 @@
 package raft
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"log/slog"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"quorate/witness"
 )
 
 func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		for i := range 10 {
+	trio(t, func(t *testing.T, l *lab) {
+		for i := range size(3, 10) {
 			old := l.leader()
 			id := int64(100 + i)
 			grant(t, old.Node, id, 5)
-			l.net.Isolate(old.opts.Name)
+			l.net.Isolate(old.name)
 			cut := time.Now()
 			var wg sync.WaitGroup
 			// Raft itself steps down only after its lease timeout: ask at once, and go on asking.
@@ -44,192 +46,16 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 				time.Sleep(23 * time.Millisecond)
 			}
 			wg.Wait()
-			if _, ok := l.leader(old.opts.Name).State().KV.Lease(id); ok {
+			if l.leader(old.name).hasLease(id) {
 				t.Errorf("lease %d still lives %s after its last renewal", id, time.Since(cut))
 			}
-			l.net.Heal()
-			l.settle()
-		}
-	})
-}
-
-// leaseWatch renews a lease through changing nodes and knows the last moment at
-// which a renewal was acknowledged.
-type leaseWatch struct {
-	id, ttl int64
-	acked   atomic.Int64 // UnixNano of the last acknowledged renewal
-	stop    chan struct{}
-	done    chan struct{}
-}
-
-func watchLease(t *testing.T, l *lab, id, ttl int64) *leaseWatch {
-	grant(t, l.leader().Node, id, ttl)
-	w := &leaseWatch{id: id, ttl: ttl, stop: make(chan struct{}), done: make(chan struct{})}
-	w.acked.Store(time.Now().UnixNano())
-	names := []string{"a", "b", "c"}
-	go func() {
-		defer close(w.done)
-		for i := 0; ; i++ {
-			select {
-			case <-w.stop:
-				return
-			case <-time.After(time.Duration(ttl) * time.Second / 4):
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			got, err := l.live[names[i%3]].KeepAlive(ctx, id)
-			cancel()
-			if err == nil && got == 0 {
-				since := time.Since(time.Unix(0, w.acked.Load()))
-				if since < time.Duration(ttl)*time.Second {
-					t.Errorf("lease %d was gone %s after an acknowledged renewal", id, since)
-				}
-				return
-			}
-			if err == nil {
-				w.acked.Store(time.Now().UnixNano())
-			}
-		}
-	}()
-	return w
-}
-
-// gone waits until no node has the lease and returns how long after the last
-// acknowledgement the first node lost it.
-func (w *leaseWatch) gone(t *testing.T, l *lab) time.Duration {
-	t.Helper()
-	var lost time.Time
-	until(t, "the lease expires", func() bool {
-		for _, n := range l.live {
-			if _, ok := n.State().KV.Lease(w.id); !ok {
-				lost = time.Now()
-				return true
-			}
-		}
-		return false
-	})
-	return lost.Sub(time.Unix(0, w.acked.Load()))
-}
-
-func TestLeaseExpiresInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		for i, ttl := range []int64{1, 2, 5, 20} {
-			w := watchLease(t, l, int64(i+1), ttl)
-			time.Sleep(30 * time.Second)
-			close(w.stop)
-			<-w.done
-			after, least := w.gone(t, l), time.Duration(ttl)*time.Second
-			if most := least + 2*300*time.Millisecond + time.Second; after < least || after > most {
-				t.Errorf("lease of %d s ended %s after the last renewal; want %s to %s", ttl, after, least, most)
-			}
-		}
-	})
-}
-
-func TestLeaseOutlivesLeaderChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		seed := uint64(time.Now().UnixNano())
-		rnd := rand.New(rand.NewPCG(seed, 0))
-		t.Logf("seed %d of the fault times (Raft has its own randomness)", seed)
-		l := newLab(t, nil, "a", "b", "c")
-		w := watchLease(t, l, 42, 6)
-		for range 60 {
-			old := l.leader()
-			switch rnd.IntN(3) {
-			case 0:
-				l.net.Isolate(old.opts.Name)
-				l.leader(old.opts.Name)
-			case 1:
-				_ = old.TransferLeadership(t.Context(), "") // may lose against an election
-			case 2:
-				name := old.opts.Name
-				f := l.followers()[0].opts.Name
-				l.net.Cut(name, f) // the leader keeps the other follower
-			}
-			time.Sleep(time.Duration(rnd.IntN(2500)) * time.Millisecond)
-			l.net.Heal()
-			time.Sleep(time.Duration(rnd.IntN(1500)) * time.Millisecond)
-			for name, n := range l.live {
-				if _, ok := n.State().KV.Lease(42); !ok {
-					t.Fatalf("lease is gone on %s although it was renewed %s ago", name, time.Since(time.Unix(0, w.acked.Load())))
-				}
-			}
-		}
-		// The last change is over; from here on it may live one more full time.
-		l.settle()
-		close(w.stop)
-		<-w.done
-		if after := w.gone(t, l); after < 6*time.Second || after > 9*time.Second {
-			t.Errorf("lease ended %s after the last renewal", after)
-		}
-	})
-}
-
-// A leader crash while the expiry is under way must neither lose the expiry nor
-// end a lease that was renewed at the new leader.
-func TestUnrenewedLeaseEndsAfterLeaderCrash(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		for i := range 8 {
-			id := int64(i + 1)
-			lead := l.leader()
-			grant(t, lead.Node, id, 3)
-			granted := time.Now()
-			// Around the deadline: before it, in the tick that sees it, and after.
-			time.Sleep(2900*time.Millisecond + time.Duration(i)*50*time.Millisecond)
-			name := lead.opts.Name
-			l.crash(name)
-			until(t, "the lease expires under the next leader", func() bool {
-				_, ok := l.leader().State().KV.Lease(id)
-				return !ok
-			})
-			if after := time.Since(granted); after < 3*time.Second || after > 15*time.Second {
-				t.Errorf("lease %d ended %s after its grant", id, after)
-			}
-			l.start(name)
-			l.settle()
-		}
-	})
-}
-
-// The log is held up while a lease is revoked and its id taken again, and the
-// deadline of the first passes meanwhile: its expiry must not follow them.
-func TestSameLeaseIDIsNotEndedByAnOldExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		lead := l.leader()
-		log := l.disks[lead.opts.Name].log
-		for range 10 {
-			grant(t, lead.Node, 5, 1)
-			time.Sleep(700 * time.Millisecond)
-			log.stall()
-			var wg sync.WaitGroup
-			wg.Go(func() { _, _ = lead.Propose(t.Context(), witness.LeaseRevoke{ID: 5}) })
-			time.Sleep(10 * time.Millisecond)
-			var res witness.Result
-			var err error
-			wg.Go(func() { res, err = lead.Propose(t.Context(), witness.LeaseGrant{ID: 5, TTL: 1}) })
-			time.Sleep(time.Second) // the deadline passes
-			log.thaw()
-			wg.Wait()
-			granted := time.Now()
-			if err != nil {
-				t.Fatalf("second grant: %v", err)
-			}
-			until(t, "the second lease expires", func() bool {
-				_, ok := lead.State().KV.Lease(5)
-				return !ok
-			})
-			if lived := time.Since(granted); lived < time.Second {
-				t.Errorf("lease granted at entry %d lived only %s", res.Index, lived)
-			}
+			l.heal()
 		}
 	})
 }
 
 func TestClusterClockNeverRunsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		began := time.Now()
 		var last witness.Time
 		look := func() {
@@ -257,11 +83,9 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 				look()
 				time.Sleep(37 * time.Millisecond)
 			}
-			l.net.Isolate(old.opts.Name)
-			l.leader(old.opts.Name)
+			l.depose(old)
 			look()
-			l.net.Heal()
-			l.settle()
+			l.heal()
 		}
 		if last < 10*time.Second {
 			t.Errorf("cluster time only reached %s", last)
@@ -271,9 +95,9 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 
 func TestStalledDiskGivesUpLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, "a", "b", "c")
+		l := newLab(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)
 		old := l.leader()
-		name := old.opts.Name
+		name := old.name
 		grant(t, old.Node, 3, 5)
 		l.disks[name].log.stall()
 		began := time.Now()
@@ -301,9 +125,9 @@ func TestStalledDiskGivesUpLeadership(t *testing.T) {
 
 func TestDiskLostForGoodStopsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, func(o *Options) { o.DiskTimeout = time.Second }, "a", "b", "c")
+		l := newLab(t, func(o *Options) { o.DiskTimeout = time.Second }, abc...)
 		old := l.leader()
-		name := old.opts.Name
+		name := old.name
 		l.disks[name].log.stall()
 		go func() { _, _ = old.Propose(context.Background(), witness.Touch{}) }()
 		err := <-old.done
@@ -315,31 +139,114 @@ func TestDiskLostForGoodStopsTheNode(t *testing.T) {
 	})
 }
 
-func TestAddAndRemoveMembers(t *testing.T) {
+func TestHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		put(t, l.leader().Node, "/k", "v")
-		f := l.followers()[0]
-		d := l.start("d")
-		if err := f.AddMember(t.Context(), "d", "d"); err != nil {
-			t.Fatal(err)
+		l := newLab(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)
+		ask := func(r *running) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			return r.Healthy(ctx)
 		}
-		l.settle()
-		if len(d.Members()) != 4 || d.State().KV.Get("/k") == nil {
-			t.Errorf("new member: %+v", d.Members())
+		lead := l.leader()
+		for range 3 { // with and without entries since the last question
+			for name, r := range l.live {
+				if err := ask(r); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			}
 		}
-		if err := l.leader().AddMember(t.Context(), "e", "a"); witness.ErrorCode(err) != witness.CodeConflict {
-			t.Errorf("an address in use was accepted: %v", err)
+		// Alone and well is healthy: a restart would not bring the others back.
+		f := l.follower()
+		l.net.Isolate(f.name)
+		time.Sleep(10 * time.Second)
+		if err := ask(f); err != nil {
+			t.Errorf("cut off: %v", err)
 		}
-		gone := "a"
-		if err := l.leader().RemoveMember(t.Context(), gone); err != nil {
-			t.Fatal(err)
+		l.net.Rejoin(f.name)
+
+		l.disks[lead.name].log.stall()
+		go func() { _, _ = lead.Propose(t.Context(), putCmd("/k", "v", 0)) }()
+		time.Sleep(4 * time.Second)
+		if err := ask(lead); err == nil {
+			t.Error("a witness whose log does not take a write says that it is healthy")
 		}
-		l.crash(gone)
-		put(t, l.leader().Node, "/k", "w")
-		l.settle()
-		if got := len(d.Members()); got != 3 {
-			t.Errorf("%d members after a removal", got)
+		l.disks[lead.name].log.thaw()
+		time.Sleep(10 * time.Second)
+		if err := ask(lead); err != nil {
+			t.Errorf("after the stall: %v", err)
+		}
+	})
+}
+
+// lines is a log that may be read while it is written.
+type lines struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *lines) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(p)
+}
+
+func (l *lines) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.b.String(), text)
+}
+
+// A write that takes as long as an election looks like one from outside. The log says
+// what it was, and not more than once in ten seconds.
+func TestSlowDiskIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log lines
+		l := newLab(t, func(o *Options) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) }, abc...)
+		lead, named := l.leader(), func() int { return log.count("the disk is slow") }
+		disk := l.disks[lead.name].log
+		slowPut := func(d time.Duration) {
+			t.Helper()
+			disk.stall()
+			go func() {
+				time.Sleep(d)
+				disk.thaw()
+			}()
+			put(t, lead.Node, "/k", "v")
+		}
+		slowPut(lead.opts.ElectionTimeout / 2)
+		time.Sleep(size(2*slowEvery, time.Minute))
+		if named() != 0 {
+			t.Error("a write of half an election timeout was called slow")
+		}
+		for range 3 {
+			slowPut(lead.opts.ElectionTimeout + 100*time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		if got := named(); got != 1 {
+			t.Errorf("three slow writes within seconds gave %d lines", got)
+		}
+		time.Sleep(size(2*slowEvery, time.Minute))
+		if got := named(); got != 2 {
+			t.Errorf("later there are %d lines; the ones that were held back are one more", got)
+		}
+	})
+}
+
+// A witness that is alone for an hour says so sixty times, not once a second.
+func TestComplaintsAreNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		log := newHCLogger(slog.New(slog.NewTextHandler(&out, nil)))
+		for range 3600 {
+			for _, peer := range []raft.ServerID{"a", "b"} {
+				log.Error("failed to make requestVote RPC", "target", raft.Server{ID: peer}, "term", 4)
+			}
+			time.Sleep(time.Second)
+		}
+		log.Error("something else")
+		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+		if len(lines) != 2*60+1 || strings.Contains(lines[0], "repeated") || !strings.Contains(lines[2], "repeated=59") {
+			t.Errorf("%d lines:\n%s\n%s", len(lines), lines[0], lines[2])
 		}
 	})
 }

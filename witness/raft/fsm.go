@@ -14,9 +14,12 @@ import (
 )
 
 // published is one state together with the signal that a newer one exists.
+//
+// Both are swapped in one step, so that a reader who takes the channel and then the state
+// cannot miss a change between them.
 type published struct {
 	state   *witness.State
-	changed chan struct{}
+	changed chan struct{} // closed when the next state is published
 	news    chan struct{} // see Node.News
 }
 
@@ -27,22 +30,24 @@ type batch struct {
 	late   bool // see Node.OnEvents
 }
 
-// machine is the state machine as hashicorp/raft drives it: from one goroutine,
+// fsm is the state machine as hashicorp/raft drives it: from one goroutine,
 // except for State and Changed.
-type machine struct {
+type fsm struct {
 	cur     atomic.Pointer[published]
 	emit    func(batch) // must not block
 	late    func(*raft.Log, witness.Stamp) bool
-	heard   func(*witness.State)
-	observe func(time.Duration) // time to apply one batch
-	urgent  func(index uint64)  // followers should not have to wait for the next entry to learn of this one
-	last    time.Time           // of the batch before
+	heard   func(*witness.State) // gets each state before anybody else can see it
+	observe func(time.Duration)  // time to apply one batch
+	urgent  func(index uint64)   // followers should not have to wait for the next entry to learn of this one
+	last    time.Time            // of the batch before
 }
 
-var _ raft.BatchingFSM = (*machine)(nil)
+var _ raft.BatchingFSM = (*fsm)(nil)
 
-func newMachine() *machine {
-	m := &machine{
+// newFSM returns one that tells nobody, as is needed to read a log offline. Open
+// connects it to the node.
+func newFSM() *fsm {
+	m := &fsm{
 		urgent:  func(uint64) {},
 		emit:    func(batch) {},
 		late:    func(*raft.Log, witness.Stamp) bool { return false },
@@ -53,7 +58,7 @@ func newMachine() *machine {
 	return m
 }
 
-func (m *machine) publish(s *witness.State, news bool) {
+func (m *fsm) publish(s *witness.State, news bool) {
 	old := m.cur.Load()
 	next := &published{state: s, changed: make(chan struct{}), news: old.news}
 	if news {
@@ -67,6 +72,8 @@ func (m *machine) publish(s *witness.State, news bool) {
 // quietTime without an entry lets nobody expect the next one soon.
 const quietTime = 20 * time.Millisecond
 
+// routine commands are the daily traffic of etcd clients. They alone do not wake those who
+// wait for [Node.News], or the leader's loop would run for every write.
 func routine(cmd witness.Command) bool {
 	switch cmd.(type) {
 	case witness.Txn, witness.LeaseGrant, witness.LeaseCheckpoint:
@@ -76,12 +83,12 @@ func routine(cmd witness.Command) bool {
 }
 
 // Apply implements raft.FSM.
-func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
+func (m *fsm) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
 // ApplyBatch applies committed entries in order and publishes the last state.
 // An entry that cannot be decoded stops the process: skipping it would make
 // this witness disagree with the others without anybody noticing.
-func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 	start := time.Now()
 	s := m.cur.Load().state
 	out := make([]any, len(logs))
@@ -104,6 +111,8 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	}
 	m.heard(s)
 	m.publish(s, news)
+	// Under a stream of writes the next AppendEntries carries the commit index anyway, and
+	// a message of its own would only compete with it.
 	if news || start.Sub(m.last) > quietTime {
 		m.urgent(s.Index)
 	}
@@ -116,6 +125,8 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 }
 
 // snapshotHeader is the first line of a snapshot.
+//
+// The rest is witness.State.Marshal, byte for byte. Both are stored forms.
 type snapshotHeader struct {
 	Format int    `json:"format"`
 	Index  uint64 `json:"index"`
@@ -125,7 +136,7 @@ type snapshotHeader struct {
 const snapshotFormat = 1
 
 // Snapshot implements raft.FSM: states are immutable, so the pointer is enough.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot{m.cur.Load().state}, nil
 }
 
@@ -140,6 +151,8 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
+// write encodes the state once and hashes those very bytes; State.Hash would encode it
+// again. It runs on a goroutine of Raft beside the state machine, which goes on applying.
 func (s snapshot) write(w io.Writer) error {
 	body, err := s.state.Marshal()
 	if err != nil {
@@ -161,7 +174,7 @@ func (snapshot) Release() {}
 
 // Restore replaces the state by a snapshot and publishes it. It refuses one
 // whose content does not have the hash that its writer recorded.
-func (m *machine) Restore(rc io.ReadCloser) error {
+func (m *fsm) Restore(rc io.ReadCloser) error {
 	s, err := readSnapshot(rc)
 	if err != nil {
 		return err
@@ -191,6 +204,8 @@ func readSnapshot(r io.Reader) (*witness.State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
+	// The state is encoded again on purpose. A hash of the body would find damage, but not
+	// a field that this version does not know and has dropped in silence.
 	if got := s.Hash(); got != head.Hash {
 		return nil, fmt.Errorf("snapshot of entry %d has state hash %s, its header says %s: it is damaged or was written by an incompatible version", head.Index, got, head.Hash)
 	}

@@ -3,88 +3,37 @@ package raft
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"io"
 	"net"
+	"strings"
 	"testing"
 
-	"quorate/witness"
+	"quorate/test/must"
 )
 
-// FuzzReadSnapshot: any bytes give a state or an error, and a state that is given
-// goes on: the entries after it can be applied.
-func FuzzReadSnapshot(f *testing.F) {
-	s := witness.New()
-	for i, cmd := range []witness.Command{
-		witness.Bootstrap{ClusterID: 7, Level: witness.Level}, witness.LeaseGrant{ID: 1, TTL: 9}, putCmd("/k", "v", 1), witness.NodeKey{Node: "a", Public: "b"},
-	} {
-		s, _, _ = s.Apply(witness.Entry{Index: uint64(i + 1), Term: 1, Cmd: cmd})
-	}
-	var whole bytes.Buffer
-	if err := (snapshot{s}).write(&whole); err != nil {
-		f.Fatal(err)
-	}
-	f.Add(whole.Bytes(), false)
-	_, body, _ := bytes.Cut(whole.Bytes(), []byte("\n"))
-	f.Add(body, true)
-	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
-		if seal { // with a header that is right, as only a witness writes it
-			s, err := witness.Unmarshal(raw)
-			if err != nil {
-				return
-			}
-			head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.Index, Hash: s.Hash()})
-			if err != nil {
-				t.Fatal(err)
-			}
-			raw = append(append(head, '\n'), raw...)
-		}
-		s, err := readSnapshot(bytes.NewReader(raw))
-		if err != nil {
-			return
-		}
-		for _, cmd := range []witness.Command{witness.Touch{}, putCmd("/k", "w", 0), witness.LeaseRevoke{ID: 1}, witness.Configure{}} {
-			s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
-		}
-	})
-}
-
-// FuzzStranger sends any bytes to the peer port, before and after a greeting. It
-// lets nobody in who does not greet, and a call that is none costs a connection.
+// FuzzStranger sends any bytes to the peer port, before and after a handshake. It
+// lets nobody in who does not shake hands, and a call that is none costs a connection.
 func FuzzStranger(f *testing.F) {
 	var hello bytes.Buffer
-	if err := writeGreeting(&hello, kindRPC, greeting{Version: greetingVersion, Cluster: "lab", From: "b", Disk: "2"}); err != nil {
-		f.Fatal(err)
-	}
+	must.NoError(f, writeHandshake(&hello, kindRPC, handshake{Version: protocolVersion, Cluster: "lab", From: "b", Disk: "2"}))
 	frame := bytes.NewBuffer(bytes.Clone(hello.Bytes()))
-	if err := writeFrame(frame, 1, 4, []byte{0, 0, 1, 0}, []byte("echo"), []byte("x")); err != nil {
-		f.Fatal(err)
-	}
+	must.NoError(f, writeFrame(frame, 1, 4, []byte{0, 0, 1, 0}, []byte("echo"), []byte("x")))
 	f.Add(hello.Bytes())
 	f.Add(frame.Bytes())
 	f.Add([]byte{kindRaft, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		p := &port{conns: map[*trackedConn]struct{}{}, meet: func(byte, *greeting) error { return nil }, seen: func(string) *sighting { return nil }}
-		p.self = func() greeting {
-			return greeting{Version: greetingVersion, Cluster: "lab", From: "a", Disk: "1"}
+		p := &transport{conns: map[*trackedConn]struct{}{}, meet: func(byte, *handshake) error { return nil }, seen: func(string) *lastSeen { return nil }}
+		p.self = func() handshake {
+			return handshake{Version: protocolVersion, Cluster: "lab", From: "a", Disk: "1"}
 		}
 		client, server := net.Pipe()
 		go func() {
 			_, _ = client.Write(raw)
 			_ = client.Close()
 		}()
-		go func() { // whatever is answered is read
-			buf := make([]byte, 4096)
-			for {
-				if _, err := client.Read(buf); err != nil {
-					return
-				}
-			}
-		}()
-		c, err := p.track(server)
-		if err != nil {
-			t.Fatal(err)
-		}
-		conn, kind, g, err := p.answer(c)
+		go func() { _, _ = io.Copy(io.Discard, client) }() // whatever is answered is read
+		c := must.Get(p.track(server))(t)
+		conn, kind, g, err := p.respond(c)
 		if err != nil {
 			_ = c.Close()
 			return
@@ -97,5 +46,31 @@ func FuzzStranger(f *testing.F) {
 			serveCalls(conn, g.From, func(string) Handler { return echo })
 		}
 		_ = conn.Close()
+	})
+}
+
+func FuzzReadHandshake(f *testing.F) {
+	var b strings.Builder
+	must.NoError(f, writeHandshake(&b, kindRPC, handshake{From: "a", Disk: "1"}))
+	f.Add([]byte(b.String()))
+	f.Add([]byte{kindRaft, 0, 2, '{', '}'})
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		kind, g, err := readHandshake(strings.NewReader(string(raw)))
+		if err == nil && (kind != kindRaft && kind != kindRPC || g.From == "" || g.Disk == "") {
+			t.Errorf("accepted %q", raw)
+		}
+	})
+}
+
+func FuzzReadFrame(f *testing.F) {
+	var b strings.Builder
+	must.NoError(f, writeFrame(&b, 1, 2, []byte("body")))
+	f.Add([]byte(b.String()))
+	f.Add([]byte{0x01, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 0, 0, 0, 0})
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		_, _, rest, err := readFrame(strings.NewReader(string(raw)))
+		if err == nil && len(rest) > len(raw) {
+			t.Errorf("%d bytes out of %d", len(rest), len(raw))
+		}
 	})
 }

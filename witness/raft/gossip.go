@@ -22,15 +22,15 @@ type gossip struct {
 }
 
 // hints posts what memberlist reports; it never acts on the library's goroutine.
-type hints struct{ book *peerBook }
+type hints struct{ peers *peerTable }
 
 var _ memberlist.EventDelegate = hints{}
 
 // NotifyJoin implements memberlist.EventDelegate.
-func (h hints) NotifyJoin(m *memberlist.Node) { h.book.hint(m.Name, true) }
+func (h hints) NotifyJoin(m *memberlist.Node) { h.peers.hint(m.Name, true) }
 
 // NotifyLeave implements memberlist.EventDelegate.
-func (h hints) NotifyLeave(m *memberlist.Node) { h.book.hint(m.Name, false) }
+func (h hints) NotifyLeave(m *memberlist.Node) { h.peers.hint(m.Name, false) }
 
 // NotifyUpdate implements memberlist.EventDelegate.
 func (h hints) NotifyUpdate(*memberlist.Node) {}
@@ -46,6 +46,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	}
 	cfg := memberlist.DefaultLANConfig()
 	cfg.Name = n.opts.Name
+	// Packets of another cluster are dropped even if both were given the same key.
 	cfg.Label = n.opts.Cluster
 	cfg.BindAddr = host
 	if cfg.BindPort, err = strconv.Atoi(port); err != nil {
@@ -53,7 +54,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	}
 	cfg.AdvertisePort = cfg.BindPort
 	cfg.SecretKey = n.opts.GossipKey
-	cfg.Events = hints{n.book}
+	cfg.Events = hints{n.peers}
 	cfg.TCPTimeout = gossipTime
 	cfg.DeadNodeReclaimTime = time.Nanosecond // a witness that was killed may come back at another address
 	cfg.LogOutput = gossipLog{n.opts.Refused}
@@ -120,6 +121,7 @@ func (l gossipLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// stop may be called on nil, which is a node without gossip.
 func (g *gossip) stop() {
 	if g == nil {
 		return

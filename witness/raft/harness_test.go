@@ -1,30 +1,64 @@
 package raft
 
 import (
+	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
+	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
+	"runtime/debug"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/test/must"
+	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/kv"
 	"quorate/witness/raft/memnet"
+	"quorate/witness/raft/raftlog"
 )
 
-// lab is a cluster in memory, meant for a synctest bubble: virtual time, the
-// real transport, Raft and peer port over memnet.
+// The laboratory of this package. A simulated cluster costs some milliseconds of processor
+// for each of its seconds, whether anything happens in it or not: its tests run one after the
+// other, and wait no longer than they have to. Those with real sockets and disks only
+// wait, and run side by side afterwards.
+
+var long = flag.Bool("long", false, "campaigns and quiet times at their full length")
+
+// size is short, or full with -long.
+func size[T any](short, full T) T {
+	if *long {
+		return full
+	}
+	return short
+}
+
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "6") // the command line is read later, and wins
+	debug.SetGCPercent(400)
+	os.Exit(m.Run())
+}
+
+var abc = []string{"a", "b", "c"}
+
+// lab is a cluster of real nodes: transport, Raft and state machine.
 type lab struct {
 	t     *testing.T
-	net   *memnet.Net
+	net   *memnet.Net // nil: loopback TCP, and logs on the disk
 	dir   string
 	peers map[string]string
 	disks map[string]*disk
@@ -40,129 +74,273 @@ type disk struct {
 
 type running struct {
 	*Node
+	name   string
 	cancel context.CancelFunc
 	done   chan error
 }
 
+// trio runs a test in virtual time, with the simulated witnesses a, b and c.
+func trio(t *testing.T, f func(*testing.T, *lab)) {
+	synctest.Test(t, func(t *testing.T) { f(t, newLab(t, nil, abc...)) })
+}
+
+// each runs a subtest in virtual time for every case.
+func each[C any](t *testing.T, cases map[string]C, f func(*testing.T, C)) {
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { f(t, c) }) })
+	}
+}
+
+// newLab starts a simulated cluster, for a synctest bubble: network and logs are in memory,
+// and the address of a witness is its name.
 func newLab(t *testing.T, tune func(*Options), names ...string) *lab {
-	l := &lab{
-		t: t, net: memnet.New(), dir: t.TempDir(), peers: map[string]string{},
-		disks: map[string]*disk{}, live: map[string]*running{}, tune: tune,
+	l := &lab{t: t, net: memnet.New(), dir: fastDir(t), tune: tune}
+	return l.found(names, func(name string) string { return name })
+}
+
+// newReal starts a cluster in real time, with sockets and files.
+func newReal(t *testing.T, tune func(*Options), names ...string) *lab {
+	l := &lab{t: t, dir: t.TempDir(), tune: tune}
+	return l.found(names, func(string) string { return ports.Addr(t) })
+}
+
+func (l *lab) found(names []string, address func(name string) string) *lab {
+	l.peers, l.disks, l.live = map[string]string{}, map[string]*disk{}, map[string]*running{}
+	for _, name := range names {
+		l.peers[name] = address(name)
 	}
-	for _, n := range names {
-		l.peers[n] = n
-	}
-	for _, n := range names {
-		l.start(n)
-	}
-	t.Cleanup(l.stop)
+	l.t.Cleanup(l.stopAll)
+	l.startAll(names...)
 	return l
 }
 
-func (l *lab) start(name string) *running { return l.startAt(name, name) }
+// fastDir is in memory if it can be: a witness syncs a dozen small files at each start.
+func fastDir(t *testing.T) string {
+	if free, _ := freeSpace("/dev/shm"); free > 4*raftlog.NeedFree {
+		if dir, err := os.MkdirTemp("/dev/shm", "quorate-"); err == nil {
+			t.Cleanup(func() { _ = os.RemoveAll(dir) })
+			return dir
+		}
+	}
+	return t.TempDir()
+}
 
-// startAt starts a node whose address may be another one than before.
-func (l *lab) startAt(name, addr string) *running {
-	l.t.Helper()
-	d := l.disks[name]
-	if d == nil {
-		d = &disk{log: newStallStore(), snaps: raft.NewInmemSnapshotStore()}
-		l.disks[name] = d
-	}
-	ln, err := l.net.Listen(addr)
-	if err != nil {
-		l.t.Fatal(err)
-	}
+// options are those of a founder, or of a witness that joins if it is none of the peers.
+func (l *lab) options(name, addr string) Options {
 	o := Options{
-		Name: name, Cluster: "lab", DataDir: filepath.Join(l.dir, name),
-		Listener: ln, Dial: l.net.Dialer(addr), Peers: l.peers, Bootstrap: l.peers[name] != "",
-		Join: l.peers[name] == "", Advertise: addr,
-		Meta:     map[string]string{"client": "http://" + name},
-		LogStore: d.log, StableStore: d.log, Snapshots: d.snaps,
-		Log: testLog(l.t, name),
+		Name: name, Cluster: "lab", DataDir: filepath.Join(l.dir, name), Listen: addr, Advertise: addr,
+		Peers: l.peers, Bootstrap: l.peers[name] != "", Join: l.peers[name] == "",
+		Meta: map[string]string{"client": "http://" + name}, Log: testLog(l.t, name),
+	}
+	if l.net != nil {
+		d := cmp.Or(l.disks[name], &disk{log: newStallStore(), snaps: raft.NewInmemSnapshotStore()})
+		l.disks[name] = d
+		o.Listener, o.Dial = must.Get(l.net.Listen(addr))(l.t), l.net.Dialer(addr)
+		o.LogStore, o.StableStore, o.Snapshots = d.log, d.log, d.snaps
 	}
 	LAN(&o)
 	if l.tune != nil {
 		l.tune(&o)
 	}
-	n, err := Open(o)
-	if err != nil {
-		l.t.Fatal(err)
+	return o
+}
+
+func (l *lab) start(name string) *running { return l.startAt(name, cmp.Or(l.peers[name], name)) }
+
+func (l *lab) startAll(names ...string) {
+	for _, name := range names {
+		l.start(name)
 	}
-	return l.run(name, n)
+}
+
+// startAt starts a node whose address may be another one than before.
+func (l *lab) startAt(name, addr string) *running {
+	return l.run(name, must.Get(Open(l.options(name, addr)))(l.t))
 }
 
 func (l *lab) run(name string, n *Node) *running {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Node: n, cancel: cancel, done: make(chan error, 1)}
+	r := &running{Node: n, name: name, cancel: cancel, done: make(chan error, 1)}
 	l.live[name] = r
 	go func() { r.done <- n.Run(ctx) }()
 	return r
 }
 
-// crash ends a node that nobody reaches any more. What it sent last arrives after
-// its end: if it led, that may be Raft's TimeoutNow, and one more election follows.
-func (l *lab) crash(name string) {
-	l.net.Isolate(name)
+// end ends a node and returns what Run said.
+func (l *lab) end(name string) error {
 	r := l.live[name]
 	delete(l.live, name)
 	r.cancel()
-	<-r.done
-	l.net.Rejoin(name)
+	return <-r.done
 }
 
-func (l *lab) stop() {
-	l.net.Heal()
-	for name, r := range l.live {
-		r.cancel()
-		if err := <-r.done; err != nil {
+// stop ends nodes in good order.
+func (l *lab) stop(names ...string) {
+	for _, name := range names {
+		if err := l.end(name); err != nil {
 			l.t.Errorf("node %s: %v", name, err)
 		}
 	}
 }
 
-// leader waits for a leader among the live nodes, except those named.
+func (l *lab) stopAll() {
+	if l.net != nil {
+		l.net.Heal()
+	}
+	l.stop(slices.Collect(maps.Keys(l.live))...)
+}
+
+// crash ends nodes that nobody reaches any more. What one sent last arrives after
+// its end: if it led, that may be Raft's TimeoutNow, and one more election follows.
+func (l *lab) crash(names ...string) {
+	for _, name := range names {
+		l.net.Isolate(name)
+		_ = l.end(name)
+		l.net.Rejoin(name)
+	}
+}
+
+// outage crashes nodes, and starts them again after a while.
+func (l *lab) outage(length time.Duration, names ...string) {
+	l.crash(names...)
+	time.Sleep(length)
+	l.startAll(names...)
+}
+
+// isolate cuts each of the nodes off from all others.
+func (l *lab) isolate(names ...string) {
+	for _, name := range names {
+		l.net.Isolate(name)
+	}
+}
+
+// partition isolates nodes for a while.
+func (l *lab) partition(length time.Duration, names ...string) {
+	l.isolate(names...)
+	time.Sleep(length)
+	l.net.Heal()
+}
+
+// leader waits for a leader among the live nodes, except those named. In real time it has to
+// prove itself: on a busy machine leaders come and go.
 func (l *lab) leader(except ...string) *running {
 	l.t.Helper()
-	for range 3000 {
-		for name, r := range l.live {
-			if r.IsLeader() && !strings.Contains(strings.Join(except, " "), name) {
-				return r
-			}
-		}
-		time.Sleep(10 * time.Millisecond)
+	var lead *running
+	began := time.Now()
+	until(l.t, "there is a leader", func() bool {
+		return l.any(func(r *running) bool {
+			lead = r
+			return r.IsLeader() && !slices.Contains(except, r.name) && (l.net != nil || r.VerifyLeader(l.t.Context()) == nil)
+		})
+	})
+	if took := time.Since(began); l.net != nil && took > 30*time.Second {
+		l.t.Fatalf("no leader for %s", took)
 	}
-	l.t.Fatal("no leader")
-	return nil
+	return lead
+}
+
+// depose isolates a leader and waits for the next one.
+func (l *lab) depose(old *running) {
+	l.t.Helper()
+	l.isolate(old.name)
+	l.leader(old.name)
+}
+
+// upgraded waits until the cluster uses the newest feature level, and returns its leader.
+func (l *lab) upgraded() *running {
+	l.t.Helper()
+	until(l.t, "the feature level rises", func() bool { return l.leader().State().Level == witness.Level })
+	return l.leader()
 }
 
 func (l *lab) followers() []*running {
 	lead := l.leader()
-	var out []*running
-	for _, r := range l.live {
-		if r != lead {
-			out = append(out, r)
+	return slices.DeleteFunc(slices.Collect(maps.Values(l.live)), func(r *running) bool { return r == lead })
+}
+
+func (l *lab) follower() *running { return l.followers()[0] }
+
+func (l *lab) any(is func(*running) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(l.live)), is)
+}
+
+// allKnow says whether every node knows that of every member.
+func (l *lab) allKnow(is func(Member) bool) bool {
+	return !l.any(func(r *running) bool { return slices.ContainsFunc(r.Members(), func(m Member) bool { return !is(m) }) })
+}
+
+// settle waits until all live nodes have applied the same entries, and compares their states.
+func (l *lab) settle() {
+	l.t.Helper()
+	lead, states := l.leader(), map[string]*witness.State{}
+	until(l.t, "all nodes apply everything", func() bool {
+		index := lead.State().Index
+		return !l.any(func(r *running) bool {
+			states[r.name] = r.State()
+			return states[r.name].Index != index
+		})
+	})
+	want := states[lead.name].Hash()
+	for name, s := range states {
+		if got := s.Hash(); got != want {
+			l.t.Errorf("state of %s has hash %s, leader %s", name, got, want)
+		}
+	}
+}
+
+// heal joins all links and waits until all have caught up.
+func (l *lab) heal() {
+	l.t.Helper()
+	l.net.Heal()
+	l.settle()
+}
+
+// put writes a key through the leader.
+func (l *lab) put(key, value string) {
+	l.t.Helper()
+	put(l.t, l.leader().Node, key, value)
+}
+
+// fill writes so many keys below a prefix.
+func (l *lab) fill(prefix string, keys int) {
+	l.t.Helper()
+	for i := range keys {
+		l.put(fmt.Sprint(prefix, i), "v")
+	}
+}
+
+// events returns "kind: text" of the leader's events that match.
+func (l *lab) events(pattern string) (out []string) {
+	match := regexp.MustCompile(pattern)
+	for _, ev := range l.leader().State().Events(0) {
+		if line := ev.Kind + ": " + ev.Text; match.MatchString(line) {
+			out = append(out, line)
 		}
 	}
 	return out
 }
 
-// settle waits until all live nodes have the same state and compares hashes.
-func (l *lab) settle() {
-	l.t.Helper()
-	lead := l.leader()
-	until(l.t, "all nodes apply everything", func() bool {
-		for _, r := range l.live {
-			if r.State().Index != lead.State().Index {
-				return false
-			}
+func (r *running) hasLease(id int64) bool {
+	_, ok := r.State().KV.Lease(id)
+	return ok
+}
+
+// says is whether there is an error with this text.
+func says(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
+
+// jitter is a network that takes base, and up to more on top of it. One message
+// in rare takes spike.
+func jitter(seed uint64, base, more, spike time.Duration, rare int) func(string, string) time.Duration {
+	var mu sync.Mutex
+	rnd := rand.New(rand.NewPCG(seed, 0))
+	return func(string, string) time.Duration {
+		mu.Lock()
+		defer mu.Unlock()
+		d := base + time.Duration(rnd.Int64N(int64(more)))
+		if rnd.IntN(rare) == 0 {
+			d += spike
 		}
-		return true
-	})
-	for name, r := range l.live {
-		if got, want := r.State().Hash(), lead.State().Hash(); got != want {
-			l.t.Errorf("state of %s has hash %s, leader %s", name, got, want)
-		}
+		return d
 	}
 }
 
@@ -215,6 +393,8 @@ type stallStore struct {
 	*raft.InmemStore
 	gate chan struct{} // one token: the disk works
 	full atomic.Bool   // it has no room for entries
+
+	writes atomic.Int64 // of entries
 }
 
 func newStallStore() *stallStore {
@@ -232,6 +412,7 @@ func (s *stallStore) pass() {
 
 func (s *stallStore) StoreLog(l *raft.Log) error { s.pass(); return s.InmemStore.StoreLog(l) }
 func (s *stallStore) StoreLogs(l []*raft.Log) error {
+	s.writes.Add(1)
 	s.pass()
 	if s.full.Load() {
 		return syscall.ENOSPC
@@ -249,10 +430,7 @@ func counter(t *testing.T, n *Node, name, label string) float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(n.metrics)
-	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	families := must.Get(reg.Gather())(t)
 	sum := 0.0
 	for _, f := range families {
 		if f.GetName() != "quorate_node_"+name {

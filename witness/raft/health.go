@@ -34,6 +34,8 @@ func (n *Node) Healthy(ctx context.Context) error {
 	}
 	turns := func() error {
 		err := r.VerifyLeader().Error() // any answer comes from the loop
+		// "Not the leader" is a healthy answer. A restart brings no majority back, and a
+		// watchdog that resets every witness of a parted cluster only adds to the harm.
 		if errors.Is(err, raft.ErrRaftShutdown) {
 			return err
 		}
@@ -45,6 +47,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 	if n.ReadOnly() {
 		return nil
 	}
+	// The question itself may be what finds the disk read-only.
 	if err := answersIn(ctx, &n.health.io, n.writes); err != nil && !n.ReadOnly() {
 		return fmt.Errorf("the disk does not answer: %w", err)
 	}
@@ -58,7 +61,7 @@ func (n *Node) Stalls() uint64 { return n.health.stalls.Load() }
 // are proof enough.
 func (n *Node) writes() error {
 	log := n.stores.log
-	if age := log.watch.age(); age > n.opts.DiskTimeout {
+	if age := log.timer.age(); age > n.opts.DiskTimeout {
 		return fmt.Errorf("a write of the log began %s ago", age.Round(time.Second))
 	}
 	now := log.written.Load()
@@ -82,7 +85,7 @@ func (n *Node) askDisk() error {
 	if err != nil {
 		return n.stores.log.notice(errors.Join(err, f.Close()))
 	}
-	err = errors.Join(f.Sync(), forget(f))
+	err = errors.Join(f.Sync(), dropCache(f))
 	if err == nil {
 		_, err = f.ReadAt(make([]byte, 1), 0)
 	}
@@ -91,6 +94,9 @@ func (n *Node) askDisk() error {
 
 // answersIn runs f and waits for it until ctx ends. What hangs is not asked a
 // second time: busy stays set until it returns.
+//
+// A goroutine in a system call cannot be cancelled, so without that each question to a
+// dead disk would leave one more behind.
 func answersIn(ctx context.Context, busy *atomic.Bool, f func() error) error {
 	if !busy.CompareAndSwap(false, true) {
 		return errors.New("the last question is still open")

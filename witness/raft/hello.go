@@ -13,13 +13,17 @@ import (
 const helloEvery = 2 * time.Second
 
 // helloMessage is what one member tells another, in both directions.
+//
+// It is beside the log on purpose: it changes all the time, is needed most when there is
+// no majority, and would wear out the disk of an idle cluster. Nothing in it decides who
+// holds what.
 type helloMessage struct {
 	Meta   map[string]string `json:"meta,omitempty"`
 	Level  int               `json:"level"`  // witness.Level of its version
 	Index  uint64            `json:"index"`  // of the last applied entry
 	Digest uint64            `json:"digest"` // of the state after it
 
-	Elapsed witness.Time `json:"elapsed,omitempty"` // see stopwatch; 0 = not sure
+	Elapsed witness.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
 
 	Gap *witness.Gap `json:"gap,omitempty"` // its last long time without a majority
 
@@ -32,30 +36,31 @@ type helloMessage struct {
 
 func (n *Node) ownHello(to string) helloMessage {
 	s := n.State()
-	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.trips.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.port.addr, Found: n.foundAt(to)}
-	if now, sure := n.watch.at(time.Now()); sure {
+	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.rtts.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.transport.addr, Found: n.foundAt(to)}
+	if now, sure := n.elapsed.at(time.Now()); sure {
 		h.Elapsed = now
 	}
 	return h
 }
 
-// greetPeers exchanges hellos until ctx ends. It carries what the members
+// exchangeHellos exchanges hellos until ctx ends. It carries what the members
 // publish about themselves and finds states that have come apart.
-func (n *Node) greetPeers(ctx context.Context) {
+func (n *Node) exchangeHellos(ctx context.Context) {
 	for {
 		for _, s := range n.servers() {
 			name := string(s.ID)
 			if name != n.opts.Name {
 				n.background.start(func() {
 					if _, err := n.hello(ctx, name); ctx.Err() == nil {
-						n.book.missed(name, err) // silence shows as age
+						n.peers.missed(name, err) // silence shows as age
 						n.readmit(name)
 					}
 				})
 			}
 		}
 		n.forgetRemoved()
-		n.port.cut(n.expelled) // a connection that is open would be as good as a membership
+		// A connection that is open would be as good as a membership.
+		n.transport.cut(func(name string) bool { return name != "" && n.isRemoved(name) })
 		n.raiseLevel(ctx)
 		if !pause(ctx, helloEvery) {
 			return
@@ -63,6 +68,7 @@ func (n *Node) greetPeers(ctx context.Context) {
 	}
 }
 
+// hello makes one exchange with a member and returns its answer, which is also recorded.
 func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloEvery)
 	defer cancel()
@@ -76,7 +82,7 @@ func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
 	if err != nil {
 		return h, err
 	}
-	n.trips.took(name, time.Since(start))
+	n.rtts.observe(name, time.Since(start))
 	if err := json.Unmarshal(resp, &h); err != nil {
 		return h, err
 	}
@@ -93,20 +99,24 @@ func (n *Node) answerHello(_ context.Context, from string, req []byte) ([]byte, 
 	return json.Marshal(n.ownHello(from))
 }
 
+// hearHello records a hello, whether it came as a call or as an answer: a witness that
+// cannot be dialled is still heard.
 func (n *Node) hearHello(name string, h helloMessage) {
 	if h.Elapsed > 0 {
-		n.watch.hear(h.Elapsed, time.Now(), true)
+		n.elapsed.hear(h.Elapsed, time.Now(), true)
 	}
 	if h.Index > 0 {
-		n.book.sees(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
+		n.peers.noteIndex(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
 	}
 	if n.foundAt(name) != "" { // clients are sent there when the leader has agreed
-		h.Meta = n.book.get(name).Meta
+		h.Meta = n.peers.get(name).Meta
 	}
 	peer, _ := n.addressOf(name)
-	if err := n.book.heard(name, peer, h, n.State().Index); err != nil {
+	if err := n.peers.heard(name, peer, h, n.State().Index); err != nil {
 		n.opts.Log.Warn("cannot remember a witness", "witness", name, "err", err)
 	}
+	// Digests compare only at the same index, as in an idle cluster. It is said and no
+	// more: nobody can tell from two digests which one is wrong.
 	if s := n.State(); s.Index == h.Index && s.Digest() != h.Digest {
 		n.opts.Log.Error("two witnesses applied the same entries and hold different states: stop the one whose state is wrong, wipe it and let it join under a new name",
 			"witness", name, "index", h.Index, "digest", h.Digest, "own_digest", s.Digest())
@@ -116,12 +126,12 @@ func (n *Node) hearHello(name string, h helloMessage) {
 // forgetRemoved forgets what was known of witnesses that are no members.
 func (n *Node) forgetRemoved() {
 	r := n.rt()
+	// A witness that joins has no membership yet, and would forget everybody.
 	if r == nil || len(r.GetConfiguration().Configuration().Servers) == 0 {
 		return
 	}
-	n.trips.forget(n.isMember)
-	err := n.book.forget(n.isMember)
-	if err != nil {
+	n.rtts.forget(n.isMember)
+	if err := n.peers.forget(n.isMember); err != nil {
 		n.opts.Log.Warn("cannot forget removed witnesses", "err", err)
 	}
 }
@@ -132,7 +142,7 @@ func (n *Node) rememberCluster(ctx context.Context) {
 	for {
 		changed := n.Changed()
 		now := n.State().ClusterID
-		if n.opts.DataDir == "" || now != 0 && now == n.born.Load() {
+		if n.opts.DataDir == "" || now != 0 && now == n.clusterID.Load() {
 			return
 		}
 		if now != 0 {
@@ -141,7 +151,7 @@ func (n *Node) rememberCluster(ctx context.Context) {
 			if err := writeJSON(filepath.Join(n.opts.DataDir, identityFile), id); err != nil {
 				n.opts.Log.Warn("cannot write down the cluster of this witness", "err", err)
 			} else {
-				n.born.Store(now)
+				n.clusterID.Store(now)
 				return
 			}
 		}

@@ -22,6 +22,9 @@ const (
 // identity says whose data a directory holds. Disk is a random number made when
 // the directory was first used: a witness that returns with its old name and
 // another number has lost its log, and with it the memory of whom it voted for.
+//
+// Raft's safety rests on term, vote and log outliving a restart (thesis 3.8); a server
+// that has lost them must come back as another server.
 type identity struct {
 	Format  int    `json:"format"`
 	Node    string `json:"node"`
@@ -43,9 +46,9 @@ func MemberIDOf(name string) uint64 {
 	return 1
 }
 
-// claim makes dir ours, or says why it is not. It also proves that the disk
+// claimDataDir makes dir ours, or says why it is not. It also proves that the disk
 // takes writes: a witness that cannot write must not vote.
-func claim(o *Options) (identity, error) {
+func claimDataDir(o *Options) (identity, error) {
 	if o.DataDir == "" {
 		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}, nil
 	}
@@ -59,7 +62,7 @@ func claim(o *Options) (identity, error) {
 	raw, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return create(path, o)
+		return createIdentity(path, o)
 	case err != nil:
 		return identity{}, fmt.Errorf("cannot read the identity of the data directory: %w", err)
 	}
@@ -73,6 +76,8 @@ func claim(o *Options) (identity, error) {
 	if id.Cluster != o.Cluster {
 		return identity{}, fmt.Errorf("data directory %s belongs to the witness cluster %q, this one is %q: use an empty directory, or correct the cluster name", o.DataDir, id.Cluster, o.Cluster)
 	}
+	// The identity without its log is the worst case: peers would see the old disk number
+	// and trust a vote that has no memory behind it.
 	if there, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot look for the log in %s: %w", o.DataDir, err)
 	} else if o.LogStore == nil && !there {
@@ -81,7 +86,7 @@ func claim(o *Options) (identity, error) {
 	return id, nil
 }
 
-func create(path string, o *Options) (identity, error) {
+func createIdentity(path string, o *Options) (identity, error) {
 	if there, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot look for the log in %s: %w", o.DataDir, err)
 	} else if there {
@@ -101,8 +106,7 @@ func proveWritable(dir string) error {
 		return err
 	}
 	_, err = f.Write(make([]byte, 64<<10))
-	err = errors.Join(err, f.Sync(), f.Close(), os.Remove(f.Name()))
-	return err
+	return errors.Join(err, f.Sync(), f.Close(), os.Remove(f.Name()))
 }
 
 // writeJSON replaces a small file so that a power cut leaves the old or the new.
@@ -123,6 +127,7 @@ func writeJSON(path string, v any) error {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
+	// The rename is durable only when its directory is synced.
 	d, err := os.Open(filepath.Dir(path))
 	if err != nil {
 		return err

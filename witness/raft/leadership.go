@@ -22,7 +22,7 @@ type leadership struct {
 
 	began time.Time // when it took office
 
-	lease *lessor
+	lease *lessor // deadlines; never taken over from another leadership
 
 	unmarker unmarker
 
@@ -31,6 +31,8 @@ type leadership struct {
 	ready chan struct{} // closed when the barrier and the first entry are applied
 }
 
+// isReady says that it has taken office and has not ended. Before that the state may lack
+// entries of earlier terms, and leases have no deadlines.
 func (l *leadership) isReady() bool {
 	select {
 	case <-l.ready:
@@ -43,6 +45,9 @@ func (l *leadership) isReady() bool {
 // clock is cluster time on a leader: the state's time at its election plus its
 // own monotonic time since. It never runs backwards, and stands still while
 // there is no leader.
+//
+// No wall clock takes part, so a step of NTP ends nothing. A clock that stands still can
+// only make waits longer, which is the safe side for every timeout in the state.
 type clock struct {
 	mu    sync.Mutex
 	base  witness.Time
@@ -64,6 +69,9 @@ func (c *clock) now() witness.Time {
 }
 
 // following lasts as long as this node believes in the same leader.
+//
+// Requests that were forwarded hang on its context, so that they end with the leader
+// instead of with their timeout.
 type following struct {
 	ctx context.Context
 	end context.CancelFunc
@@ -97,22 +105,16 @@ func (n *Node) followLeader(ctx context.Context, r *raft.Raft) {
 
 // followLeadership starts and ends leaderships as Raft elects and deposes us.
 func (n *Node) followLeadership(ctx context.Context, r *raft.Raft) {
-	var end func()
-	defer func() {
-		if end != nil {
-			end()
-		}
-	}()
+	end := func() {}
+	defer func() { end() }()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case leads := <-r.LeaderCh():
 			// Raft drops signals that nobody took: a second "true" is a new term.
-			if end != nil {
-				end()
-				end = nil
-			}
+			end()
+			end = func() {}
 			if leads {
 				end = n.beginLeadership(ctx, r)
 			}
@@ -129,11 +131,7 @@ func (n *Node) beginLeadership(parent context.Context, r *raft.Raft) (end func()
 		n.background.start(l.serveWork) // refused in a shutdown, when nobody needs them
 	}
 	n.lead.Store(l)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		n.leadTerm(l, r)
-	}()
+	done, _ := background(ctx, func(context.Context) { n.leadTerm(l, r) })
 	return func() {
 		n.lead.CompareAndSwap(l, nil)
 		cancel()
@@ -146,11 +144,9 @@ func (n *Node) beginLeadership(parent context.Context, r *raft.Raft) (end func()
 // is applied, then an entry makes the term visible, then all leases get their
 // full time, and only then is anything answered.
 func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
-	for {
-		err := n.await(l.ctx, r.Barrier(0))
-		if err == nil {
-			break
-		}
+	// A new leader has all committed entries, but learns which they are only by
+	// committing one of its own term (thesis 6.4).
+	for n.await(l.ctx, r.Barrier(0)) != nil {
 		if !pause(l.ctx, 50*time.Millisecond) {
 			return
 		}
@@ -160,9 +156,12 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 	}
 	s := n.State()
 	l.clock.start(s.Now)
+	// Raft's own no-op never reaches the state machine. This entry does, and gives the
+	// state the term by which it voids what earlier leaders still have under way.
 	first := witness.Command(witness.Touch{})
+	// The time without a leader needs a feature level that all witnesses know.
 	if s.Level > 1 {
-		first = n.sinceBirth(s, time.Now())
+		first = n.firstTouch(s, time.Now())
 	}
 	if s.ClusterID == 0 {
 		first = witness.Bootstrap{ClusterID: randomID(), Level: *n.opts.level}
@@ -223,10 +222,8 @@ func endWith(f raft.Future, ended chan struct{}) {
 
 // pause waits and reports whether ctx is still alive.
 func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false
@@ -241,9 +238,14 @@ func randomID() uint64 {
 
 // IsLeader reports whether this node leads and has taken office. It may be out
 // of date; [Node.VerifyLeader] is not.
-func (n *Node) IsLeader() bool {
-	l := n.lead.Load()
-	return l != nil && l.isReady()
+func (n *Node) IsLeader() bool { return n.inOffice() != nil }
+
+// inOffice returns the leadership of this node if it has taken office, or nil.
+func (n *Node) inOffice() *leadership {
+	if l := n.lead.Load(); l != nil && l.isReady() {
+		return l
+	}
+	return nil
 }
 
 // Leader returns the name and member id of the leader as far as this node
@@ -267,7 +269,7 @@ func (n *Node) Term() uint64 { return n.State().Term }
 // Now returns cluster time: of this moment on the leader, of the last applied
 // entry elsewhere.
 func (n *Node) Now() witness.Time {
-	if l := n.lead.Load(); l != nil && l.isReady() {
+	if l := n.inOffice(); l != nil {
 		return l.clock.now()
 	}
 	return n.State().Now

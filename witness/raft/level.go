@@ -17,6 +17,9 @@ const levelHeard = 3 * helloEvery
 func (n *Node) Settled() { n.trial.Store(false) }
 
 // level is what this witness can promise to understand from now on.
+//
+// A level cannot be lowered again: its entries stay in the log, and a version that does
+// not know them stops at the first one.
 func (n *Node) level() int {
 	if n.trial.Load() {
 		return min(n.State().Level, *n.opts.level)
@@ -32,6 +35,7 @@ func (n *Node) raiseLevel(ctx context.Context) {
 		return
 	}
 	common := n.level()
+	// All, not a majority: every member applies every entry.
 	for _, m := range n.Members() {
 		if time.Since(m.Heard) > levelHeard {
 			return // it may be an old one

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +14,12 @@ import (
 )
 
 // links are the outgoing call connections, one per peer.
+//
+// They are apart from Raft's own connections, so that a proof of leadership does not wait
+// behind a snapshot that is being sent.
 type links struct {
-	port *port
-	addr func(name string) (string, bool) // where a member listens
+	transport *transport
+	addr      func(name string) (string, bool) // where a member listens
 
 	tasks *tasks
 
@@ -23,6 +27,8 @@ type links struct {
 	peers map[string]*peerLink
 }
 
+// peerLink dials on demand. Its lock for that is a channel, so that who waits for it can
+// give up with its context.
 type peerLink struct {
 	dialing chan struct{} // held by whoever dials
 
@@ -69,6 +75,7 @@ func (p *peerLink) drop() {
 
 func (l *links) connect(ctx context.Context, name string) (*callConn, error) {
 	p := l.peer(name)
+	// The common case takes no turn.
 	if c := p.live(); c != nil {
 		return c, nil
 	}
@@ -78,6 +85,7 @@ func (l *links) connect(ctx context.Context, name string) (*callConn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	// Whoever had the turn before may have connected.
 	if c := p.live(); c != nil {
 		return c, nil
 	}
@@ -85,7 +93,7 @@ func (l *links) connect(ctx context.Context, name string) (*callConn, error) {
 	if !ok {
 		return nil, fmt.Errorf("no witness is called %q", name)
 	}
-	conn, err := l.port.dial(ctx, kindRPC, name, addr)
+	conn, err := l.transport.dial(ctx, kindRPC, name, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +119,8 @@ func (l *links) call(ctx context.Context, name, method string, req []byte) ([]by
 
 // ask is call for methods that answer at once: a peer that lets the deadline
 // pass is cut off, so that the next call does not wait on a dead connection.
+//
+// A host that vanished resets nothing, and TCP would take minutes to notice.
 func (l *links) ask(ctx context.Context, name, method string, req []byte) ([]byte, error) {
 	resp, err := l.call(ctx, name, method, req)
 	if ctx.Err() == context.DeadlineExceeded {
@@ -119,22 +129,11 @@ func (l *links) ask(ctx context.Context, name, method string, req []byte) ([]byt
 	return resp, err
 }
 
-// handlers are the internal calls that this node answers.
-type handlers struct {
-	mu sync.RWMutex
-	m  map[string]Handler
-}
-
-func (h *handlers) get(method string) Handler {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	return h.m[method]
-}
-
-func (h *handlers) set(method string, f Handler) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.m[method] = f
+// handler returns what answers an internal call, or nil.
+func (n *Node) handler(method string) Handler {
+	h, _ := n.handlers.Load(method)
+	f, _ := h.(Handler)
+	return f
 }
 
 // hosted are the internal calls that other packages answer.
@@ -148,9 +147,9 @@ func Calls() []string {
 // Handle registers fn for internal calls named method; fn must return soon after its context ends.
 func (n *Node) Handle(method string, fn Handler) {
 	if !slices.Contains(hosted, method) {
-		panic("nobody has decided who may call " + method + ": add it to node.hosted and to docs/calls.md")
+		panic("nobody has decided who may call " + method + ": add it to raft.hosted and to docs/calls.md")
 	}
-	n.handlers.set(method, fn)
+	n.handlers.Store(method, fn)
 }
 
 // Call asks the witness called node. A request that was sent is never sent
@@ -158,7 +157,7 @@ func (n *Node) Handle(method string, fn Handler) {
 // that witness cannot be reached.
 func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
 	if node == n.opts.Name {
-		h := n.handlers.get(method)
+		h := n.handler(method)
 		if h == nil {
 			return nil, &witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q", method)}
 		}
@@ -177,6 +176,8 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 }
 
 func (n *Node) serveCalls(conn net.Conn, from string) {
-	n.book.cameFrom(from, conn.RemoteAddr())
-	serveCalls(conn, from, n.handlers.get)
+	if remote := conn.RemoteAddr(); remote != nil {
+		n.peers.amend(from, func(p *peerInfo) { p.from = cmp.Or(hostOf(remote), p.from) })
+	}
+	serveCalls(conn, from, n.handler)
 }

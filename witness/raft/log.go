@@ -16,13 +16,13 @@ import (
 type hcLogger struct {
 	hclog.Logger // answers what is not worth answering: names, levels, writers
 	log          *slog.Logger
-	said         *said
+	limiter      *logLimiter
 }
 
-// A witness that stands alone, for a day or for a month, makes Raft complain every
-// second, and logs are kept on cards that wear out. The same complaint about the same
-// peer is logged once in repeatEvery, with how often it came.
-type said struct {
+// logLimiter keeps Raft from filling the log. A witness that stands alone, for a day or for a
+// month, makes it complain every second, and logs are kept on cards that wear out. The same
+// complaint about the same peer is logged once in repeatEvery, with how often it came.
+type logLimiter struct {
 	mu    sync.Mutex
 	lines map[string]*repeated
 }
@@ -38,7 +38,7 @@ const (
 )
 
 // again says whether a complaint is to be logged now, and how often it was not.
-func (s *said) again(what string, now time.Time) (before int, yes bool) {
+func (s *logLimiter) again(what string, now time.Time) (before int, yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last := s.lines[what]; last != nil && now.Sub(last.at) < repeatEvery {
@@ -57,7 +57,7 @@ func (s *said) again(what string, now time.Time) (before int, yes bool) {
 var _ hclog.Logger = hcLogger{}
 
 func newHCLogger(log *slog.Logger) hclog.Logger {
-	return hcLogger{Logger: hclog.NewNullLogger(), log: log, said: &said{lines: map[string]*repeated{}}}
+	return hcLogger{Logger: hclog.NewNullLogger(), log: log, limiter: &logLimiter{lines: map[string]*repeated{}}}
 }
 
 func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
@@ -76,11 +76,13 @@ func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
 		case fmt.Stringer:
 			args[i] = a.String()
 		}
+		// Of the arguments only the peer tells complaints apart: terms and errors change
+		// from one to the next.
 		if i%2 == 1 && slices.Contains([]any{"target", "peer", "server-id", "from"}, args[i-1]) {
 			about += fmt.Sprint(" ", args[i])
 		}
 	}
-	before, yes := l.said.again(about, time.Now())
+	before, yes := l.limiter.again(about, time.Now())
 	if !yes {
 		return
 	}
@@ -95,7 +97,7 @@ func (l hcLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args.
 func (hcLogger) IsWarn() bool                    { return true }
 func (hcLogger) IsError() bool                   { return true }
 func (l hcLogger) With(args ...any) hclog.Logger {
-	return hcLogger{Logger: l.Logger, log: l.log.With(args...), said: l.said}
+	return hcLogger{Logger: l.Logger, log: l.log.With(args...), limiter: l.limiter}
 }
 func (l hcLogger) Named(string) hclog.Logger      { return l }
 func (l hcLogger) ResetNamed(string) hclog.Logger { return l }

@@ -17,6 +17,10 @@ import (
 
 // memberRequest asks the leader for a change of membership, for its verdict about
 // one, or to let another witness lead.
+//
+// Membership changes by one server at a time (thesis 4.1): any majority before a step
+// overlaps any majority after it, so there is no joint configuration. Each step looks at
+// the membership as it is, so a change that was interrupted can be repeated.
 type memberRequest struct {
 	Op     string                `json:"op"` // of the change, or one of the following
 	Name   string                `json:"name"`
@@ -30,6 +34,7 @@ const (
 	opJudge    = "judge"    // say what the change would do
 )
 
+// requestFor fills both forms, for a leader that is not upgraded yet.
 func requestFor(c witness.MemberChange) memberRequest {
 	return memberRequest{Op: c.Op, Name: c.Name, Addr: c.Peer, Change: &c}
 }
@@ -73,6 +78,8 @@ func (n *Node) JudgeMember(ctx context.Context, c witness.MemberChange) (witness
 // and goes on where it stopped.
 func (n *Node) ChangeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
 	var v witness.MemberVerdict
+	// A leader is not made to remove itself (thesis 4.2.2). The verdict comes first, so
+	// that a change that will be refused costs no election.
 	if lead, _ := n.Leader(); leaves(&c) && c.Name == lead {
 		v, err := n.JudgeMember(ctx, c)
 		if err == nil {
@@ -94,6 +101,8 @@ func leaves(c *witness.MemberChange) bool {
 	return c.Op == witness.MemberRemove || c.Op == witness.MemberDemote || c.Op == witness.MemberReplace
 }
 
+// askMember has the leader carry req out; v, if not nil, gets its verdict. It may take
+// much longer than other requests, since a new member copies the log meanwhile.
 func (n *Node) askMember(ctx context.Context, req memberRequest, v *witness.MemberVerdict) error {
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
@@ -137,7 +146,8 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 	if req.Op == opTransfer {
 		return witness.MemberVerdict{}, n.transfer(ctx, r, c.Name)
 	}
-	v, err := n.State().JudgeMember(n.seats(ctx), n.opts.Name, c)
+	// Judged here and now, by who answers the leader: the caller's view may be old.
+	v, err := n.State().JudgeMember(n.probeMembers(ctx), n.opts.Name, c)
 	if req.Op == opJudge || err != nil {
 		return v, err
 	}
@@ -145,53 +155,57 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 		return v, err
 	}
 	if leaves(&c) && c.Name == n.opts.Name && len(votersOf(r)) > 1 {
-		return v, n.giveWay(ctx, l, r)
+		return v, n.stepAside(ctx, l, r)
 	}
 	switch c.Op {
 	case witness.MemberAdd, witness.MemberPromote:
-		err = n.takeIn(ctx, l, r, c, &v)
+		err = n.addAndPromote(ctx, l, r, c, &v)
 	case witness.MemberRemove, witness.MemberDemote:
-		err = n.takeOut(ctx, l, r, c)
+		err = n.removeOrDemote(ctx, l, r, c)
 	case witness.MemberReplace:
 		err = n.replace(ctx, l, r, c)
 	case witness.MemberUpdate:
-		err = n.readdress(ctx, l, r, c, true)
+		err = n.updateAddress(ctx, l, r, c, true)
 	}
 	return v, err
 }
 
 // replace does what is left to do of a replacement.
+//
+// The order keeps a majority without the newcomer at every step. A dead witness goes
+// before the new one gets its vote: of four voters with one dead, three would be needed,
+// the untried one among them. A living one goes last.
 func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
 	in, out := c, c
 	in.Op, in.Name = witness.MemberAdd, c.With
 	out.Op, out.Peer = witness.MemberRemove, ""
 	if at, ok := n.addressOf(c.Name); ok && at == c.Peer { // the new one stands in its place
-		if err := n.takeOut(ctx, l, r, out); err != nil {
+		if err := n.removeOrDemote(ctx, l, r, out); err != nil {
 			return err
 		}
 	}
 	if !n.votes(c.With) {
-		if err := n.copyLog(ctx, l, r, in); err != nil {
+		if err := n.addNonvoter(ctx, l, r, in); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(n.seats(ctx), func(s witness.Seat) bool { return s.Name == c.Name && !s.Alive }) {
-			if err := n.takeOut(ctx, l, r, out); err != nil {
+		if slices.ContainsFunc(n.probeMembers(ctx), func(s witness.Seat) bool { return s.Name == c.Name && !s.Alive }) {
+			if err := n.removeOrDemote(ctx, l, r, out); err != nil {
 				return err
 			}
 		}
-		if err := n.giveVote(ctx, l, r, in); err != nil {
+		if err := n.promote(ctx, l, r, in); err != nil {
 			return err
 		}
 	}
 	if !n.isMember(c.Name) {
 		return nil
 	}
-	return n.takeOut(ctx, l, r, out)
+	return n.removeOrDemote(ctx, l, r, out)
 }
 
-// giveWay hands the leadership over, so that the next leader makes the change:
+// stepAside hands the leadership over, so that the next leader makes the change:
 // the caller looks for it, since the change was certainly not made here.
-func (n *Node) giveWay(ctx context.Context, l *leadership, r *raft.Raft) error {
+func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error {
 	if err := n.transfer(ctx, r, ""); err != nil {
 		return err
 	}
@@ -202,8 +216,8 @@ func (n *Node) giveWay(ctx context.Context, l *leadership, r *raft.Raft) error {
 	return errNotTaken
 }
 
-// seats returns the membership with those alive that answer now.
-func (n *Node) seats(ctx context.Context) []witness.Seat {
+// probeMembers returns the membership with those alive that answer now.
+func (n *Node) probeMembers(ctx context.Context) []witness.Seat {
 	servers := n.servers()
 	out := make([]witness.Seat, len(servers))
 	var wg sync.WaitGroup
@@ -237,38 +251,38 @@ func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.M
 	if op == witness.MemberUpdate || op == witness.MemberRemove {
 		cmd.From, _ = n.addressOf(c.Name)
 	}
+	// The log has room for one rule.
 	if len(c.Override) > 0 {
 		cmd.Rule = c.Override[0]
 	}
 	if n.State().Level < witness.Needs(cmd) {
 		return nil
 	}
-	res, err := n.append(ctx, l, n.rt(), witness.Attribute(ctx, n.State().Level, cmd))
-	if err == nil && res.Err != nil {
-		err = res.Err
-	}
-	return err
+	return outcome(n.append(ctx, l, n.rt(), witness.Attribute(ctx, n.State().Level, cmd)))
 }
 
-// takeIn adds a witness without a vote, waits until it has the log, and gives it
+// addAndPromote adds a witness without a vote, waits until it has the log, and gives it
 // a vote. That is judged anew, into v: another witness may have failed meanwhile.
-func (n *Node) takeIn(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, v *witness.MemberVerdict) error {
+func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, v *witness.MemberVerdict) error {
 	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
 		c.Peer = at
 	}
-	if err := n.copyLog(ctx, l, r, c); err != nil || n.votes(c.Name) {
+	if err := n.addNonvoter(ctx, l, r, c); err != nil || n.votes(c.Name) {
 		return err
 	}
-	now, err := n.State().JudgeMember(n.seats(ctx), n.opts.Name, c)
+	now, err := n.State().JudgeMember(n.probeMembers(ctx), n.opts.Name, c)
 	v.After, v.Warnings = now.After, now.Warnings
 	if err = cmp.Or(err, now.Err()); err != nil || now.After.Voters == now.Before.Voters {
 		return err
 	}
-	return n.giveVote(ctx, l, r, c)
+	return n.promote(ctx, l, r, c)
 }
 
-// copyLog makes a witness a member without a vote, and waits until it has the log.
-func (n *Node) copyLog(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+// addNonvoter makes a witness a member without a vote, and waits until it has the log.
+//
+// A voter with an empty log would count towards the majority and could confirm nothing
+// until it has caught up (thesis 4.2.1).
+func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
 	id, addr := raft.ServerID(c.Name), raft.ServerAddress(c.Peer)
 	if at, ok := n.addressOf(c.Name); !ok || at != c.Peer {
 		if err := n.record(ctx, l, witness.MemberAdd, c); err != nil {
@@ -280,9 +294,12 @@ func (n *Node) copyLog(ctx context.Context, l *leadership, r *raft.Raft, c witne
 	}
 	wait, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
+	// A fixed mark: under steady writes it would never be level with the leader.
 	target := n.State().Index
 	for {
 		h, err := n.hello(wait, c.Name)
+		// Its version is known only once it answers. It would stop at the first entry that
+		// it cannot read, so it is taken out again.
 		if now := n.State().Level; err == nil && h.Level < now {
 			return errors.Join(tooOld(c.Name, h.Level, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
 		}
@@ -295,7 +312,7 @@ func (n *Node) copyLog(ctx context.Context, l *leadership, r *raft.Raft, c witne
 	}
 }
 
-func (n *Node) giveVote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
 	if n.votes(c.Name) {
 		return nil // its invitation was quicker
 	}
@@ -305,10 +322,10 @@ func (n *Node) giveVote(ctx context.Context, l *leadership, r *raft.Raft, c witn
 	return n.record(ctx, l, witness.MemberPromote, c)
 }
 
-// takeOut removes a witness, or takes its vote only. Its name is retired first:
+// removeOrDemote removes a witness, or takes its vote only. Its name is retired first:
 // if the removal then fails, it can be repeated, and nobody else can have the name.
-func (n *Node) takeOut(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
-	return n.reseat(ctx, func() error {
+func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+	return n.exclusively(ctx, func() error {
 		if err := n.record(ctx, l, c.Op, c); err != nil {
 			return err
 		}
@@ -319,5 +336,5 @@ func (n *Node) takeOut(ctx context.Context, l *leadership, r *raft.Raft, c witne
 	})
 }
 
-// expelled says whether a witness was removed, and is no member any more.
-func (n *Node) expelled(name string) bool { return n.State().Removed(name) != 0 && !n.isMember(name) }
+// isRemoved says whether a witness was removed, and is no member any more.
+func (n *Node) isRemoved(name string) bool { return n.State().Removed(name) != 0 && !n.isMember(name) }

@@ -1,6 +1,11 @@
 package raft
 
 import (
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -8,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -16,7 +22,7 @@ import (
 func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const leases, ttl = 1000, 20
-		l := newLab(t, nil, "a", "b", "c")
+		l := newLab(t, nil, abc...)
 		lead := l.leader()
 		var wg sync.WaitGroup
 		for i := range leases {
@@ -27,15 +33,10 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		dead := l.followers()[0].opts.Name
-		var live []*Node // at which the clients ask
-		for name, r := range l.live {
-			if name != dead {
-				live = append(live, r.Node)
-			}
-		}
+		dead := l.follower().name
+		live := slices.DeleteFunc(slices.Collect(maps.Values(l.live)), func(r *running) bool { return r.name == dead }) // at which the clients ask
 		var renewed, lost atomic.Int64
-		stop := make(chan struct{})
+		renewing, stop := context.WithCancel(t.Context())
 		for i := range leases {
 			wg.Go(func() {
 				for n := i; ; n++ {
@@ -47,10 +48,8 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 					if err == nil {
 						renewed.Add(1)
 					}
-					select {
-					case <-stop:
+					if !pause(renewing, ttl*time.Second/3) {
 						return
-					case <-time.After(ttl * time.Second / 3):
 					}
 				}
 			})
@@ -62,63 +61,49 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 			t.Errorf("a witness that does not run was given a vote: %v", err)
 		}
 		l.start("d") // and now the same again
-		if _, err := l.leader().ChangeMember(t.Context(), change); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
 		if v, err := l.leader().ChangeMember(t.Context(), change); err != nil || len(v.Steps) != 0 {
 			t.Errorf("once more: %+v, %v", v, err)
 		}
 		time.Sleep(3 * ttl * time.Second)
-		close(stop)
+		stop()
 		wg.Wait()
 		l.settle()
 		s := l.leader().State()
-		held := 0
-		for range s.KV.Leases() {
-			held++
-		}
+		held := len(slices.Collect(s.KV.Leases()))
 		if lost.Load() > 0 || held != leases || renewed.Load() < 5*leases {
 			t.Errorf("%d of %d leases held after %d renewals, %d clients lost theirs", held, leases, renewed.Load(), lost.Load())
 		}
 		if got := len(l.leader().Members()); got != 3 || s.Removed(dead) == 0 {
 			t.Errorf("%d members; %s removed at %d", got, dead, s.Removed(dead))
 		}
-		var told []string
-		for _, ev := range s.Events(0) {
-			if strings.HasPrefix(ev.Kind, "member-") {
-				told = append(told, ev.Kind)
-			}
-		}
-		if got := strings.Join(told, " "); got != "member-add member-remove member-promote" {
+		if got := l.events("^member-"); !regexp.MustCompile(`^member-add:.*\nmember-remove:.*\nmember-promote:.*$`).MatchString(strings.Join(got, "\n")) {
 			t.Errorf("events: %s", got)
 		}
 	})
 }
 
 func TestRemoveTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		if err := l.followers()[0].RemoveMember(t.Context(), l.leader().opts.Name); err == nil || !strings.Contains(err.Error(), "member.spare") {
+	trio(t, func(t *testing.T, l *lab) {
+		if err := l.follower().RemoveMember(t.Context(), l.leader().name); !says(err, "member.spare") {
 			t.Fatalf("one of three living witnesses was removed: %v", err)
 		}
 		for _, askLeader := range []bool{true, false} {
 			lead := l.leader()
-			asked, gone := lead, lead.opts.Name
+			asked, gone := lead, lead.name
 			if !askLeader {
-				asked = l.followers()[0]
+				asked = l.follower()
 			}
 			change := witness.MemberChange{Op: witness.MemberRemove, Name: gone, Override: []string{"member.spare"}}
-			if _, err := asked.ChangeMember(t.Context(), change); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(asked.ChangeMember(t.Context(), change))(t)
 			next := l.leader(gone)
 			put(t, next.Node, "/k", gone)
 			// It never gets back in: neither by itself nor under its old name.
 			until(t, "a removed witness is refused at the peer port", func() bool {
-				_, err := lead.port.dial(t.Context(), kindRPC, next.opts.Name, next.opts.Name)
-				return err != nil && strings.Contains(err.Error(), "was removed from this cluster")
+				_, err := lead.transport.dial(t.Context(), kindRPC, next.name, next.name)
+				return says(err, "was removed from this cluster")
 			})
-			if err := next.AddMember(t.Context(), gone, gone); err == nil || !strings.Contains(err.Error(), "member.name") {
+			if err := next.AddMember(t.Context(), gone, gone); !says(err, "member.name") {
 				t.Errorf("%s was taken in again: %v", gone, err)
 			}
 			l.crash(gone)
@@ -130,21 +115,13 @@ func TestRemoveTheLeader(t *testing.T) {
 }
 
 func TestReplaceAtTheSameAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		put(t, l.leader().Node, "/k", "v")
-		dead := l.followers()[0].opts.Name
+	trio(t, func(t *testing.T, l *lab) {
+		l.put("/k", "v")
+		dead := l.follower().name
 		l.crash(dead)
-		ln, err := l.net.Listen(dead)
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.tune = func(o *Options) { o.Listener, o.Advertise = ln, dead }
-		l.start("d")
+		l.startAt("d", dead)
 		change := witness.MemberChange{Op: witness.MemberReplace, Name: dead, With: "d", Peer: dead}
-		if _, err := l.leader().ChangeMember(t.Context(), change); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
 		l.settle()
 		if got := l.live["d"].Members(); len(got) != 3 {
 			t.Errorf("members %+v", got)
@@ -153,46 +130,152 @@ func TestReplaceAtTheSameAddress(t *testing.T) {
 }
 
 func TestRoundTripsAreKnownToAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
+	trio(t, func(t *testing.T, l *lab) {
 		l.leader()
-		until(t, "every witness knows all round trips", func() bool {
-			for _, n := range l.live {
-				for _, m := range n.Members() {
-					if len(m.RTT) != 2 {
-						return false
-					}
-				}
-			}
-			return true
-		})
+		until(t, "every witness knows all round trips", func() bool { return l.allKnow(func(m Member) bool { return len(m.RTT) == 2 }) })
 	})
 }
 
 // A removed witness has open connections to the others. They are cut as well, or
 // whoever has its machine could go on to change everything.
 func TestRemovedWitnessIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		gone := l.followers()[0]
+	trio(t, func(t *testing.T, l *lab) {
+		gone := l.follower()
 		put(t, gone.Node, "/k", "member") // through the leader
-		change := witness.MemberChange{Op: witness.MemberRemove, Name: gone.opts.Name, Override: []string{"member.spare"}}
-		if _, err := l.leader().ChangeMember(t.Context(), change); err != nil {
-			t.Fatal(err)
-		}
+		change := witness.MemberChange{Op: witness.MemberRemove, Name: gone.name, Override: []string{"member.spare"}}
+		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
 		time.Sleep(2 * helloEvery)
 		for _, n := range l.live {
 			if n == gone {
 				continue
 			}
-			raw, err := witness.EncodeCommand(putCmd("/k", "gone", 0), witness.Stamp{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := gone.links.call(t.Context(), n.opts.Name, methodPropose, raw); err == nil {
-				t.Errorf("%s was removed, and %s still takes its proposals", gone.opts.Name, n.opts.Name)
+			raw := must.Get(witness.EncodeCommand(putCmd("/k", "gone", 0), witness.Stamp{}))(t)
+			if _, err := gone.links.call(t.Context(), n.name, methodPropose, raw); err == nil {
+				t.Errorf("%s was removed, and %s still takes its proposals", gone.name, n.name)
 			}
 		}
-		l.crash(gone.opts.Name)
+		l.crash(gone.name)
+	})
+}
+
+func TestAddAndRemoveMembers(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		l.put("/k", "v")
+		f := l.follower()
+		d := l.start("d")
+		must.NoError(t, f.AddMember(t.Context(), "d", "d"))
+		l.settle()
+		if len(d.Members()) != 4 || d.State().KV.Get("/k") == nil {
+			t.Errorf("new member: %+v", d.Members())
+		}
+		if err := l.leader().AddMember(t.Context(), "e", "a"); witness.ErrorCode(err) != witness.CodeConflict {
+			t.Errorf("an address in use was accepted: %v", err)
+		}
+		gone := "a"
+		must.NoError(t, l.leader().RemoveMember(t.Context(), gone))
+		l.crash(gone)
+		l.put("/k", "w")
+		l.settle()
+		if got := len(d.Members()); got != 3 {
+			t.Errorf("%d members after a removal", got)
+		}
+	})
+}
+
+// A rolling upgrade: the feature level rises when the last witness is upgraded,
+// and not before. An older version is not taken in afterwards.
+func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const old = witness.Level - 1
+		version := old
+		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
+		l.leader()
+		put(t, l.live["a"].Node, "/k", "v")
+		version = witness.Level
+		for _, name := range abc {
+			time.Sleep(10 * time.Second) // hellos are exchanged
+			if got := l.leader().State().Level; got != old {
+				t.Fatalf("level %d before %s is upgraded, want %d", got, name, old)
+			}
+			l.outage(0, name)
+			l.leader()
+		}
+		l.upgraded()
+		l.settle()
+
+		version = old
+		l.start("d")
+		err := l.leader().AddMember(t.Context(), "d", "d")
+		if witness.ErrorCode(err) != witness.CodeRefused {
+			t.Errorf("a witness of an older version is taken in: %v", err)
+		}
+		until(t, "it is no member any more", func() bool { return len(l.leader().Members()) == 3 })
+	})
+}
+
+// A version on trial may have to make room for the one before it, which could not start
+// on the log of a higher level: it waits until it is kept.
+func TestLevelWaitsForATrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		version, trial := witness.Level-1, false
+		l := newLab(t, func(o *Options) { o.level, o.Trial = new(version), trial }, abc...)
+		l.leader()
+		version = witness.Level
+		for _, name := range abc {
+			trial = name == "c"
+			l.outage(0, name)
+			l.leader()
+		}
+		time.Sleep(time.Minute)
+		if got := l.leader().State().Level; got != witness.Level-1 {
+			t.Errorf("level %d while c may go back", got)
+		}
+		l.live["c"].Settled()
+		l.upgraded()
+	})
+}
+
+// One of three is down, and a newcomer is lost at any moment of its coming, or after it.
+// The running two keep their leader, and confirm every write.
+func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
+	for _, op := range []string{witness.MemberAdd, witness.MemberReplace} {
+		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += size(60*time.Millisecond, 20*time.Millisecond) {
+			t.Run(fmt.Sprint(op, " ", lost), func(t *testing.T) {
+				trio(t, func(t *testing.T, l *lab) {
+					l.net.Delay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
+					lead, down := l.leader(), l.follower().name
+					l.crash(down)
+					l.start("d")
+					term := lead.rt().CurrentTerm()
+					change := witness.MemberChange{Op: op, Name: "d", Peer: "d"}
+					if op == witness.MemberReplace {
+						change.Name, change.With = down, "d"
+					}
+					go func() { _, _ = lead.ChangeMember(t.Context(), change) }()
+					until(t, "it begins", func() bool { return lead.isMember("d") })
+					time.Sleep(lost)
+					l.net.Isolate("d")
+					for range 10 {
+						if _, err := lead.Propose(t.Context(), putCmd("/k", "v", 0)); err != nil || lead.rt().CurrentTerm() != term {
+							t.Fatalf("term %d after %d: %v", lead.rt().CurrentTerm(), term, err)
+						}
+						time.Sleep(300 * time.Millisecond)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		lead, down := l.leader(), l.follower().name
+		l.crash(down)
+		l.start("d")
+		if err := lead.AddMember(t.Context(), "d", "d"); err != nil || !lead.isMember("d") || lead.votes("d") {
+			t.Fatalf("%v: %+v", err, lead.servers())
+		}
+		l.start(down)
+		until(t, "it votes", func() bool { return lead.AddMember(t.Context(), "d", "d") == nil && lead.votes("d") })
 	})
 }

@@ -37,9 +37,9 @@ func (n *Node) Members() []Member {
 	for _, s := range n.servers() {
 		m := Member{Name: string(s.ID), ID: MemberIDOf(string(s.ID)), PeerAddr: string(s.Address), Voter: s.Suffrage == raft.Voter}
 		if m.Name == n.opts.Name {
-			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = maps.Clone(n.opts.Meta), time.Now(), true, n.level(), n.trips.shortest()
+			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = maps.Clone(n.opts.Meta), time.Now(), true, n.level(), n.rtts.shortest()
 		} else {
-			p := n.book.get(m.Name)
+			p := n.peers.get(m.Name)
 			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = p.Meta, p.heard, p.alive, p.level, p.rtt
 		}
 		m.Impaired = n.impairment(m.Name, m.PeerAddr)
@@ -50,20 +50,25 @@ func (n *Node) Members() []Member {
 }
 
 // servers returns the present membership, or the initial one.
+//
+// It is the latest in the log, committed or not, as Raft uses it (thesis 4.1). Before Raft
+// runs it is what the disk has, so that the rollback check knows whom to ask.
 func (n *Node) servers() []raft.Server {
 	if r := n.rt(); r != nil {
 		if s := r.GetConfiguration().Configuration().Servers; len(s) > 0 {
 			return s
 		}
 	}
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	if len(n.recall.servers) > 0 {
-		return n.recall.servers
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	if len(n.guard.servers) > 0 {
+		return n.guard.servers
 	}
 	return initialServers(n.opts.Peers)
 }
 
+// initialServers sorts by name: every founder writes this as entry 1 of its own log, and
+// those have to be equal.
 func initialServers(peers map[string]string) []raft.Server {
 	var out []raft.Server
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
@@ -72,6 +77,7 @@ func initialServers(peers map[string]string) []raft.Server {
 	return out
 }
 
+// nameAt is for Raft, which dials addresses, while handshake and certificate go by name.
 func (n *Node) nameAt(addr string) string {
 	for _, s := range n.servers() {
 		if string(s.Address) == addr {
@@ -121,6 +127,7 @@ func (n *Node) transfer(ctx context.Context, r *raft.Raft, name string) error {
 	return memberError(n.await(ctx, r.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))))
 }
 
+// memberError does not say that a change has failed: its entry may be in the log.
 func memberError(err error) error {
 	if err == nil {
 		return nil

@@ -9,13 +9,14 @@ type metrics struct {
 	apply    prometheus.Histogram
 	forwards *prometheus.CounterVec
 	rounds   *prometheus.CounterVec
-	wakes    *prometheus.CounterVec
+	early    *prometheus.CounterVec
+	wakes    *prometheus.CounterVec // early under its name of 0.1.0, for one release
 	marks    prometheus.Counter
 	dropped  prometheus.Counter
 	pauses   prometheus.Counter
 	stalls   prometheus.Counter
 
-	leader, term, index, digest, leases, contact, disk *prometheus.Desc
+	gauges []*prometheus.Desc // in the order of Collect
 }
 
 var _ prometheus.Collector = (*metrics)(nil)
@@ -39,23 +40,26 @@ func newMetrics(n *Node) *metrics {
 		}),
 		forwards: vec("forwards_total", "Requests sent on to the leader.", "call"),
 		rounds:   vec("verify_rounds_total", "Quorum rounds by which a leader proved its leadership.", "outcome"),
-		wakes:    vec("wakes_total", "Times that this follower was made to stand for election before Raft's own timer.", "reason"),
+		early:    vec("early_elections_total", "Times that this follower was made to stand for election before Raft's own timer.", "reason"),
+		wakes:    vec("wakes_total", "Former name of quorate_node_early_elections_total.", "reason"),
 		marks:    counter("lease_marks_total", "Leases about which the time left was written to the log, as nobody renewed them for a while."),
 		dropped:  counter("event_batches_dropped_total", "Event batches lost because their listener was too slow."),
 		pauses:   counter("pauses_total", "Pauses of this process after which all leases got their full time again."),
 		stalls:   counter("disk_stalls_total", "Times that a log write took too long and the node left its peers."),
-		leader:   desc("leader", "1 if this witness leads and is ready."),
-		term:     desc("term", "Raft term of the last applied entry."),
-		index:    desc("applied_index", "Log index of the last applied entry."),
-		digest:   desc("state_digest", "Low 48 bits of the rolling state digest; equal on all witnesses at the same applied_index."),
-		leases:   desc("leases", "Leases that exist."),
-		contact:  desc("contact_age_seconds", "Age of the last confirmed contact with a quorum; -1 = none yet."),
-		disk:     desc("disk_write_age_seconds", "How long the oldest log write under way has taken."),
+		gauges: []*prometheus.Desc{
+			desc("leader", "1 if this witness leads and is ready."),
+			desc("term", "Raft term of the last applied entry."),
+			desc("applied_index", "Log index of the last applied entry."),
+			desc("state_digest", "Low 48 bits of the rolling state digest; equal on all witnesses at the same applied_index."),
+			desc("leases", "Leases that exist."),
+			desc("contact_age_seconds", "Age of the last confirmed contact with a quorum; -1 = none yet."),
+			desc("disk_write_age_seconds", "How long the oldest log write under way has taken."),
+		},
 	}
 }
 
 func (m *metrics) counters() []prometheus.Collector {
-	return []prometheus.Collector{m.apply, m.forwards, m.rounds, m.wakes, m.marks, m.dropped, m.pauses, m.stalls}
+	return []prometheus.Collector{m.apply, m.forwards, m.rounds, m.early, m.wakes, m.marks, m.dropped, m.pauses, m.stalls}
 }
 
 // Describe implements prometheus.Collector.
@@ -63,7 +67,7 @@ func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, c := range m.counters() {
 		c.Describe(ch)
 	}
-	for _, d := range []*prometheus.Desc{m.leader, m.term, m.index, m.digest, m.leases, m.contact, m.disk} {
+	for _, d := range m.gauges {
 		ch <- d
 	}
 }
@@ -73,7 +77,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for _, c := range m.counters() {
 		c.Collect(ch)
 	}
-	gauge := func(d *prometheus.Desc, v float64) { ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v) }
+	// One state for index and digest: they are compared between witnesses as a pair. A
+	// float64 holds 48 bits of the digest exactly.
 	s := m.node.State()
 	leads := 0.0
 	if m.node.IsLeader() {
@@ -87,11 +92,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	if c := m.node.Contact(); c != never {
 		contact = c.Seconds()
 	}
-	gauge(m.leader, leads)
-	gauge(m.term, float64(s.Term))
-	gauge(m.index, float64(s.Index))
-	gauge(m.digest, float64(s.Digest()&(1<<48-1)))
-	gauge(m.leases, float64(leases))
-	gauge(m.contact, contact)
-	gauge(m.disk, m.node.stores.log.watch.age().Seconds())
+	digest, disk := float64(s.Digest()&(1<<48-1)), m.node.stores.log.timer.age().Seconds()
+	for i, v := range []float64{leads, float64(s.Term), float64(s.Index), digest, float64(leases), contact, disk} {
+		ch <- prometheus.MustNewConstMetric(m.gauges[i], prometheus.GaugeValue, v)
+	}
 }

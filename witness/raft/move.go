@@ -12,36 +12,36 @@ import (
 
 // A witness that is started at another address stays the same witness: key and disk prove it.
 // They prove as much of a copy of its machine, and two with one vote could make two majorities.
-// So whoever is greeted from another address looks at both before it listens (admit), and the
+// So whoever gets a handshake from another address looks at both before it listens (admit), and the
 // leader then changes the membership (followMoves). Nobody asks for a vote anywhere but at the
 // address in the membership.
 
 const (
-	lookTime  = 3 * helloEvery / 4 // who is silent for so long is not there; a hello outlasts it
-	lookAgain = 5 * time.Second
+	probeTimeout = 3 * helloEvery / 4 // who is silent for so long is not there; a hello outlasts it
+	probeAgain   = 5 * time.Second
 )
 
 var errCopy = errors.New("one of the two is a copy: switch it off, and start the other one again if it is to move")
 
-// whereabouts is what was found of a process that says it is elsewhere than the membership has it.
-type whereabouts struct {
-	run, from, to string
+// relocation is what was found of a process that says it is elsewhere than the membership has it.
+type relocation struct {
+	run, from, to string // the process; its address in the membership; the one that it claims
 	when          time.Time
 	moved         bool  // it answers at the new address only
 	err           error // why it is not listened to
 }
 
-// definite returns the address that a witness gives as its own; "" if that only says that it listens everywhere.
-func definite(addr string) string {
+// routable returns the address that a witness gives as its own; "" if that only says that it listens everywhere.
+func routable(addr string) string {
 	if host := witness.HostOf(addr); host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return addr
 }
 
-// look returns which process of a witness answers at an address. Neither side takes note of the other.
-func (p *port) look(ctx context.Context, name, addr string) (run string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+// probe returns which process of a witness answers at an address. Neither side takes note of the other.
+func (p *transport) probe(ctx context.Context, name, addr string) (run string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	raw, err := p.dialer(ctx, addr)
 	if err != nil {
@@ -54,7 +54,7 @@ func (p *port) look(ctx context.Context, name, addr string) (run string, err err
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	self := p.self()
-	self.To, self.Look = name, true
+	self.To, self.Probe = name, true
 	_, g, err := p.exchange(c, kindRPC, self)
 	if err == nil && (g.From != name || g.Cluster != self.Cluster) {
 		err = fmt.Errorf("this address belongs to witness %q of %q", g.From, g.Cluster)
@@ -64,13 +64,17 @@ func (p *port) look(ctx context.Context, name, addr string) (run string, err err
 
 // locate looks for a witness at its old address and at its new one. run names the process that
 // says so; "" = whichever answers at the new one.
+//
+// The outcomes: another process at the old address is a copy; the same one at both has not
+// moved; silence at the old one and an answer at the new one is a move. Silence proves
+// little, see "A witness that moves" in docs/DESIGN.md.
 func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bool, err error) {
 	var old string
 	var gone error
-	done, cancel := background(ctx, func(ctx context.Context) { old, gone = n.port.look(ctx, name, from) })
+	done, cancel := background(ctx, func(ctx context.Context) { old, gone = n.transport.probe(ctx, name, from) })
 	defer cancel()
 	if run == "" {
-		run, err = n.port.look(ctx, name, to)
+		run, err = n.transport.probe(ctx, name, to)
 	} else if name != n.opts.Name {
 		there, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -79,7 +83,7 @@ func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bo
 				cancel() // that settles it
 			}
 		}()
-		_, err = n.port.look(there, name, to)
+		_, err = n.transport.probe(there, name, to)
 	}
 	<-done
 	switch {
@@ -95,60 +99,53 @@ func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bo
 
 // admit says why a witness that has connected from another address is not listened to. A copy
 // stays one as long as it runs, or it would take over when the original is restarted.
-func (n *Node) admit(g *greeting) error {
+func (n *Node) admit(g *handshake) error {
 	from, member := n.addressOf(g.From)
-	p := n.book.get(g.From)
+	p := n.peers.get(g.From)
 	if !member || g.At == "" || g.At == from || p.Disk != "" && p.Disk != g.Disk { // another disk is refused as such
 		return nil
 	}
 	w := p.elsewhere
-	if w.run == g.Run && (errors.Is(w.err, errCopy) || w.from == from && time.Since(w.when) < lookAgain) {
+	// A probe takes up to lookTime and a witness opens several connections: the last
+	// result stands for a while.
+	if w.run == g.Run && (errors.Is(w.err, errCopy) || w.from == from && time.Since(w.when) < probeAgain) {
 		return w.err
 	}
-	w = whereabouts{run: g.Run, from: from, to: g.At}
+	w = relocation{run: g.Run, from: from, to: g.At}
 	w.moved, w.err = n.locate(context.Background(), g.From, g.Run, from, g.At)
 	// Only the leader is sure to have the present membership; others must be able to get it.
 	if other := n.nameAt(g.At); w.moved && other != "" && other != g.From && n.IsLeader() {
 		w.moved, w.err = false, fmt.Errorf("address %s belongs to witness %q", g.At, other)
 	}
 	w.when = time.Now()
-	n.book.located(g.From, w)
+	n.peers.update(g.From, func(p *peerInfo) { p.elsewhere = w })
 	return w.err
 }
 
 // readmit looks again for a witness that is connected already: the membership, or where it
-// answers, may have changed since its greeting.
+// answers, may have changed since its handshake.
 func (n *Node) readmit(name string) {
-	if p := n.book.get(name); time.Since(p.heard) < impairedAfter {
-		_ = n.admit(&greeting{From: name, Disk: p.Disk, Run: p.Seen.Run, At: definite(p.addr)}) // the book has the result
+	if p := n.peers.get(name); time.Since(p.heard) < impairedAfter {
+		_ = n.admit(&handshake{From: name, Disk: p.Disk, Run: p.Seen.Run, At: routable(p.addr)}) // the book has the result
 	}
-}
-
-func (b *peerBook) located(name string, w whereabouts) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.known[name] == nil {
-		b.known[name] = &peerInfo{}
-	}
-	b.known[name].elsewhere = w
 }
 
 // foundAt returns where this node has found a witness that is not where the membership has it, or "".
 func (n *Node) foundAt(name string) string {
 	at, _ := n.addressOf(name)
-	if p := n.book.get(name); p.elsewhere.moved && p.elsewhere.from == at && p.elsewhere.run == p.Seen.Run {
+	if p := n.peers.get(name); p.elsewhere.moved && p.elsewhere.from == at && p.elsewhere.run == p.Seen.Run {
 		return p.elsewhere.to
 	}
 	return ""
 }
 
-// unwelcome says why the others refuse this witness at its address, or returns nil.
-func (n *Node) unwelcome() *witness.Impairment {
+// ownMoveRefused says why the others refuse this witness at its address, or returns nil.
+func (n *Node) ownMoveRefused() *witness.Impairment {
 	known, _ := n.addressOf(n.opts.Name)
-	if at := definite(n.port.addr); at != "" && at != known {
+	if at := routable(n.transport.addr); at != "" && at != known {
 		for _, s := range n.servers() {
 			var why refusedError
-			if string(s.Address) != at && errors.As(n.book.get(string(s.ID)).err, &why) { // there it meets itself
+			if string(s.Address) != at && errors.As(n.peers.get(string(s.ID)).err, &why) { // there it meets itself
 				return refusedMove(n.opts.Name, at, string(why))
 			}
 		}

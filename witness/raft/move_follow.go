@@ -14,15 +14,16 @@ import (
 
 // followMoves lets the membership follow the witnesses while this one leads, until ctx ends.
 func (n *Node) followMoves(ctx context.Context) {
+	// A refusal lasts until somebody acts: it is logged when its reason changes.
 	said := map[string]string{}
 	for pause(ctx, helloEvery/2) {
-		l := n.lead.Load()
+		l := n.inOffice()
 		for _, s := range n.servers() {
 			var err error
 			name := string(s.ID)
-			if l != nil && l.isReady() {
+			if l != nil {
 				err = n.followMove(ctx, l, name, string(s.Address))
-			} else if i := n.unwelcome(); i != nil && name == i.Witness {
+			} else if i := n.ownMoveRefused(); i != nil && name == i.Witness {
 				err = errors.New(i.Why)
 			}
 			if err != nil && ctx.Err() == nil && said[name] != err.Error() {
@@ -33,6 +34,9 @@ func (n *Node) followMoves(ctx context.Context) {
 	}
 }
 
+// followMove brings three things into line: where a witness was found, where Raft has it
+// (known), and where the state says that it went. A move is two entries, one for the state
+// and one for Raft, and a leader can be lost between them.
 func (n *Node) followMove(ctx context.Context, l *leadership, name, known string) error {
 	to, told := n.newAddress(name), n.State().MovedTo(name)
 	moves := to != "" && to != known
@@ -43,10 +47,10 @@ func (n *Node) followMove(ctx context.Context, l *leadership, name, known string
 	defer cancel()
 	c := witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "it was started there"}
 	if moves {
-		return n.readdress(ctx, l, n.rt(), c, false)
+		return n.updateAddress(ctx, l, n.rt(), c, false)
 	}
 	// A leader was lost between the record and the change, and the witness has gone back.
-	return n.reseat(ctx, func() error {
+	return n.exclusively(ctx, func() error {
 		c.By, c.Reason = "witness "+n.opts.Name, "its move was not completed"
 		if c.Peer, _ = n.addressOf(name); c.Peer == "" || c.Peer == n.State().MovedTo(name) {
 			return nil
@@ -59,45 +63,46 @@ func (n *Node) followMove(ctx context.Context, l *leadership, name, known string
 // of another one: behind a router it cannot tell at which address it is reached.
 func (n *Node) newAddress(name string) string {
 	if name != n.opts.Name {
-		if time.Since(n.book.get(name).heard) > impairedAfter {
+		if time.Since(n.peers.get(name).heard) > impairedAfter {
 			return ""
 		}
 		return n.foundAt(name)
 	}
-	at, servers := definite(n.port.addr), n.servers()
+	at, servers := routable(n.transport.addr), n.servers()
 	for _, s := range servers {
-		if len(votersOf(n.rt())) == 1 || n.book.get(string(s.ID)).found == at {
+		if len(votersOf(n.rt())) == 1 || n.peers.get(string(s.ID)).found == at {
 			return at
 		}
 	}
 	return ""
 }
 
-// readdress makes the others look for a witness at another address, if it answers there, and
+// updateAddress makes the others look for a witness at another address, if it answers there, and
 // no other process of it at the old one: a wrong address would cost its vote. One that answers
 // at both is moved only by order.
-func (n *Node) readdress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, ordered bool) error {
+func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, ordered bool) error {
 	from, _ := n.addressOf(c.Name)
 	run := ""
 	if c.Name == n.opts.Name {
-		run = n.greeting().Run
+		run = n.ownHandshake().Run
 	}
 	moved, err := n.locate(ctx, c.Name, run, from, c.Peer)
 	if err == nil && !moved && !ordered {
 		return nil
 	}
 	if err == nil && c.Name != n.opts.Name { // it is still there, and has its disk
-		wait, cancel := context.WithTimeout(ctx, greetTimeout)
+		wait, cancel := context.WithTimeout(ctx, handshakeTimeout)
 		defer cancel()
 		var conn net.Conn
-		if conn, err = n.port.dial(wait, kindRPC, c.Name, c.Peer); err == nil {
+		if conn, err = n.transport.dial(wait, kindRPC, c.Name, c.Peer); err == nil {
 			_ = conn.Close()
 		}
 	}
 	if err != nil {
 		return &witness.Error{Code: witness.CodeConflict, Msg: err.Error()}
 	}
-	return n.reseat(ctx, func() error {
+	return n.exclusively(ctx, func() error {
+		// Asked again under the lock: the probes took seconds.
 		switch other := n.nameAt(c.Peer); {
 		case other == c.Name:
 			return nil
@@ -114,11 +119,11 @@ func (n *Node) readdress(ctx context.Context, l *leadership, r *raft.Raft, c wit
 	})
 }
 
-// reseat makes one move or removal at a time: a move would bring back who has just been removed.
-func (n *Node) reseat(ctx context.Context, change func() error) error {
+// exclusively makes one move or removal at a time: a move would bring back who has just been removed.
+func (n *Node) exclusively(ctx context.Context, change func() error) error {
 	select {
-	case n.reseating <- struct{}{}:
-		defer func() { <-n.reseating }()
+	case n.memberLock <- struct{}{}:
+		defer func() { <-n.memberLock }()
 		return change()
 	case <-ctx.Done():
 		return memberError(ctx.Err())

@@ -2,7 +2,6 @@ package raft
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -17,22 +17,20 @@ import (
 func movers(t *testing.T, names ...string) *lab {
 	l := newLab(t, func(o *Options) { o.Meta["client"] = o.Advertise }, names...)
 	l.net.Delay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
-	until(t, "the feature level", func() bool { return l.leader().State().Level == witness.Level })
+	l.upgraded()
 	time.Sleep(2 * helloEvery)
 	return l
 }
 
 // move kills a node and starts it elsewhere. Its old address swallows what is sent there.
 func (l *lab) move(name, to string) {
-	r := l.live[name]
-	l.net.Isolate(r.port.addr)
-	r.cancel()
-	<-r.done
+	l.isolate(l.live[name].transport.addr)
+	_ = l.end(name)
 	l.net.Rejoin(to)
 	l.startAt(name, to)
 }
 
-// knows says whether a node has a voter at this address, in all that it knows of it.
+// knows why whether a node has a voter at this address, in all that it knows of it.
 func (r *running) knows(name, at string) bool {
 	for _, m := range r.Members() {
 		if told := r.State().MovedTo(name); m.Name == name {
@@ -55,7 +53,7 @@ func TestAWitnessMoves(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := movers(t, strings.Fields(names)...)
 			for i := range 6 { // always the leader
-				name, to := l.leader().opts.Name, fmt.Sprint("place", i)
+				name, to := l.leader().name, fmt.Sprint("place", i)
 				l.move(name, to)
 				l.arrives(name, to)
 			}
@@ -66,8 +64,8 @@ func TestAWitnessMoves(t *testing.T) {
 // The one that has moved is the only one that can be elected.
 func TestALeaderRecordsItsOwnMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := movers(t, "a", "b", "c")
-		name, down := l.leader().opts.Name, l.followers()[0].opts.Name
+		l := movers(t, abc...)
+		name, down := l.leader().name, l.follower().name
 		l.crash(down)
 		l.move(name, "new")
 		l.arrives(name, "new")
@@ -77,15 +75,15 @@ func TestALeaderRecordsItsOwnMove(t *testing.T) {
 }
 
 func TestAMoveIsUndoneAtAnyMoment(t *testing.T) {
-	for after := time.Duration(0); after < 12*time.Second; after += 430 * time.Millisecond {
+	for after := time.Duration(0); after < 12*time.Second; after += size(1290*time.Millisecond, 430*time.Millisecond) {
 		synctest.Test(t, func(t *testing.T) {
-			l := movers(t, "a", "b", "c")
-			lead, name := l.leader(), l.followers()[0].opts.Name
+			l := movers(t, abc...)
+			lead, name := l.leader(), l.follower().name
 			term := lead.rt().CurrentTerm()
 			l.move(name, "new")
 			time.Sleep(after)
 			l.move(name, name)
-			time.Sleep(greetTimeout) // for what was under way
+			time.Sleep(handshakeTimeout) // for what was under way
 			l.arrives(name, name)
 			if lead.rt().CurrentTerm() != term {
 				t.Errorf("back after %s: there was an election", after)
@@ -97,16 +95,14 @@ func TestAMoveIsUndoneAtAnyMoment(t *testing.T) {
 // A leader was lost between its two entries, and the witness is back at its old address.
 func TestAMoveThatWasOnlyRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := movers(t, "a", "b", "c")
-		if _, err := l.leader().Propose(t.Context(), witness.MemberCmd{Op: witness.MemberUpdate, Name: "c", From: "c", Peer: "new"}); err != nil {
-			t.Fatal(err)
-		}
+		l := movers(t, abc...)
+		must.Get(l.leader().Propose(t.Context(), witness.MemberCmd{Op: witness.MemberUpdate, Name: "c", From: "c", Peer: "new"}))(t)
 		l.arrives("c", "c")
 	})
 }
 
 func TestAMoveIsRefused(t *testing.T) {
-	for says, happens := range map[string]func(l *lab, name, down string){
+	for why, happens := range map[string]func(l *lab, name, down string){
 		"does not answer at nowhere": func(l *lab, name, _ string) {
 			l.tune = func(o *Options) { o.Advertise, o.Meta["client"] = "nowhere", "nowhere" }
 			l.move(name, "new")
@@ -123,30 +119,30 @@ func TestAMoveIsRefused(t *testing.T) {
 			l.start("copy")
 		},
 	} {
-		t.Run(says, func(t *testing.T) {
+		t.Run(why, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := movers(t, "a", "b", "c", "d", "e")
 				lead, others := l.leader(), l.followers()
-				name, term := others[0].opts.Name, lead.rt().CurrentTerm()
-				seen := lead.book.get(name).Seen.Run
-				happens(l, name, others[1].opts.Name)
+				name, term := others[0].name, lead.rt().CurrentTerm()
+				seen := lead.peers.get(name).Seen.Run
+				happens(l, name, others[1].name)
 				time.Sleep(20 * time.Second)
 				mover := l.live[name]
 				if clone := l.live["copy"]; clone != nil {
 					if _, err := lead.ChangeMember(t.Context(), witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: "copy"}); err == nil {
 						t.Error("a person could give the vote to the copy")
 					}
-					if lead.book.get(name).Seen.Run != seen || len(impairments(lead)) > 0 {
+					if lead.peers.get(name).Seen.Run != seen || len(impairments(lead)) > 0 {
 						t.Errorf("the copy is held against the original: %v", impairments(lead))
 					}
 					mover = clone
 					l.crash(name) // nor does it take over at the next restart
 					time.Sleep(20 * time.Second)
-				} else if i := lead.impairment(name, name); i == nil || !strings.Contains(i.Why, says) {
-					t.Errorf("the leader says %+v", i)
+				} else if i := lead.impairment(name, name); i == nil || !strings.Contains(i.Why, why) {
+					t.Errorf("the leader why %+v", i)
 				}
-				if i := mover.impairment(name, name); i == nil || !strings.Contains(i.Why, says) {
-					t.Errorf("it says of itself %+v", i)
+				if i := mover.impairment(name, name); i == nil || !strings.Contains(i.Why, why) {
+					t.Errorf("it why of itself %+v", i)
 				}
 				if !lead.knows(name, name) || !others[2].knows(name, name) || lead.rt().CurrentTerm() != term {
 					t.Errorf("something has changed: %+v", lead.Members())
@@ -159,7 +155,7 @@ func TestAMoveIsRefused(t *testing.T) {
 // Behind a router a witness may not know the address at which the others reach it.
 func TestWhoAnswersWhereItIsKnownStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := movers(t, "a", "b", "c")
+		l := movers(t, abc...)
 		l.tune = func(o *Options) { o.Advertise, o.Meta["client"] = "inside", "c" }
 		l.move("c", "c")
 		l.arrives("c", "c")
@@ -169,42 +165,12 @@ func TestWhoAnswersWhereItIsKnownStays(t *testing.T) {
 	})
 }
 
-func TestGossipFollowsAWitnessThatWasKilled(t *testing.T) {
-	start := func(name, ip string) *gossip {
-		n := &Node{book: &peerBook{known: map[string]*peerInfo{}}, opts: Options{Name: name, GossipListen: ip + ":0", Refused: func(string, net.Addr, error) {}}}
-		g, err := n.startGossip(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = g.list.Shutdown() })
-		return g
-	}
-	a := start("a", "127.83.7.1")
-	finds := func(b *gossip) bool {
-		_, _ = a.list.Join([]string{b.list.LocalNode().Address()})
-		return a.node.book.get("b").alive
-	}
-	b := start("b", "127.83.7.2")
-	until(t, "they meet", func() bool { return finds(b) })
-	_ = b.list.Shutdown()
-	until(t, "it is missed", func() bool { return !a.node.book.get("b").alive })
-	b = start("b", "127.83.7.3")
-	for range 3 {
-		if finds(b) {
-			return
-		}
-	}
-	t.Error("it is not taken at its new address")
-}
-
-// The witness is back, and has greeted, just before the membership gets the address that it has left.
+// The witness is back, and has shaken hands, just before the membership gets the address that it has left.
 func TestAMoveThatCameTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := movers(t, "a", "b", "c")
-		lead, name := l.leader(), l.followers()[0].opts.Name
-		if err := lead.rt().AddNonvoter(raft.ServerID(name), "left", 0, 0).Error(); err != nil {
-			t.Fatal(err)
-		}
+		l := movers(t, abc...)
+		lead, name := l.leader(), l.follower().name
+		must.NoError(t, lead.rt().AddNonvoter(raft.ServerID(name), "left", 0, 0).Error())
 		time.Sleep(time.Second)
 		l.arrives(name, name)
 	})

@@ -20,41 +20,46 @@ import (
 // Node is one witness of a cluster. Its methods may be called from any
 // goroutine; before and after [Node.Run] they answer as without a leader.
 type Node struct {
-	opts     Options
-	id       identity
-	stores   *stores
-	herald   herald
-	cache    raft.LogStore
-	port     *port
-	links    *links
-	book     *peerBook
-	trips    trips
-	watch    stopwatch
-	gap      atomic.Pointer[ownGap] // the last long time without a majority
-	born     atomic.Uint64          // id of the cluster, as the data directory has it
-	trial    atomic.Bool            // see Options
-	handlers handlers
-	machine  *machine
-	events   *eventQueue
-	metrics  *metrics
-	verifier verifier
-	slot     chan struct{} // held while an entry is stamped and queued
+	opts      Options
+	id        identity
+	clusterID atomic.Uint64 // id of the cluster, as the data directory has it
+	trial     atomic.Bool   // see Options
+	opened    time.Time
+	ran       atomic.Bool // Run or Close has been called
 
-	reseating chan struct{} // held while a witness is moved or removed
+	// The log and what is made of it.
+	stores *stores
+	cache  raft.LogStore // stores.log with its newest entries in memory; Raft sees only this
+	fsm    *fsm
+	events *eventQueue
+	slot   chan struct{} // held while an entry is stamped and queued
+	guard  rollbackGuard
 
-	raft       atomic.Pointer[raft.Raft]
-	raftEnded  chan struct{} // closed when no goroutine of Raft runs any more
-	lead       atomic.Pointer[leadership]
+	// The other witnesses.
+	transport  *transport
+	links      *links
+	handlers   sync.Map // method → Handler
+	commits    commitNotifier
+	peers      *peerTable
+	rtts       rttWindow
+	memberLock chan struct{} // held while a witness is moved or removed
+
+	// Time, for reports.
+	elapsed elapsedClock
+	gap     atomic.Pointer[ownGap] // the last long time without a majority
+
+	raft       atomic.Pointer[raft.Raft]  // nil until the rollback check has passed
+	raftEnded  chan struct{}              // closed when no goroutine of Raft runs any more
+	lead       atomic.Pointer[leadership] // not nil from the election on, before it has taken office
 	followed   atomic.Pointer[following]
 	verified   atomic.Pointer[time.Time] // start of the last successful round
 	current    atomic.Pointer[time.Time] // when the state was last known to be the present one
 	declares   func() bool               // logDeclares, once
-	background tasks
+	handedOver time.Time                 // when it last gave up a leadership that it could not exercise; of trackAttendance
+	verifier   verifier
+	background tasks // goroutines that Run waits for before it closes the log
 	health     health
-	ran        atomic.Bool
-	opened     time.Time
-	yielded    time.Time // when it last gave up a leadership that it could not exercise; of attend
-	recall     recall
+	metrics    *metrics
 }
 
 // maxQueued bounds the entries that wait to be taken into the log. Raft writes
@@ -71,19 +76,19 @@ func Open(o Options) (*Node, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
-	id, err := claim(&o)
+	id, err := claimDataDir(&o)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := os.Stat(filepath.Join(o.DataDir, recoveryFile)); o.DataDir != "" && err == nil {
 		return nil, fmt.Errorf("the recovery of %s was interrupted: run `witnessd recover` again", o.DataDir)
 	}
-	book, err := openPeerBook(o.DataDir)
+	book, err := openPeerTable(o.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	generation := o.generation() // before the disk is read, so that no restore falls in between
-	m, err := openMemory(&o)
+	m, err := openBootRecord(&o)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +99,8 @@ func Open(o Options) (*Node, error) {
 	if err := m.mayFollow(st); err != nil {
 		return nil, errors.Join(err, st.close())
 	}
+	// The floor outlives restarts: a witness that went back may be started again before it
+	// has caught up.
 	st.gate.set(m.Floor)
 	ln := o.Listener
 	if ln == nil {
@@ -109,35 +116,39 @@ func Open(o Options) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(err, st.close(), ln.Close())
 	}
-	n := &Node{opts: o, id: id, stores: st, cache: smallEntries{cache, st.log}, book: book, machine: newMachine(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
-	n.recall.m, n.recall.back = m, make(chan error, 1)
-	n.recall.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
-	n.recall.generation, st.log.restored = generation, n.restored
-	n.reseating = make(chan struct{}, 1)
-	n.born.Store(id.ClusterID)
+	n := &Node{opts: o, id: id, stores: st, cache: smallEntries{cache, st.log}, peers: book, fsm: newFSM(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
+	n.guard.record, n.guard.fatal = m, make(chan error, 1)
+	n.guard.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
+	n.guard.generation, st.log.checkGeneration = generation, n.checkGeneration
+	n.memberLock = make(chan struct{}, 1)
+	n.clusterID.Store(id.ClusterID)
 	n.trial.Store(o.Trial)
 	n.followed.Store(newFollowing())
 	n.declares = sync.OnceValue(n.logDeclares)
-	n.handlers.m = n.ownHandlers()
-	n.herald.n, n.herald.followers = n, map[raft.ServerID]*follower{}
-	n.machine.urgent = func(index uint64) { n.herald.tell("", index) }
-	n.port = newPort(ln, &o)
-	n.port.self = n.greeting
-	n.port.meet = n.meetPeer
-	n.port.admit = n.admit
-	n.port.seen = n.book.seen
-	n.port.named = n.nameAt
-	n.port.rpc = n.serveCalls
-	n.links = &links{port: n.port, addr: n.addressOf, tasks: &n.background, peers: map[string]*peerLink{}}
+	for method, h := range n.ownHandlers() {
+		n.handlers.Store(method, h)
+	}
+	n.commits.n, n.commits.followers = n, map[raft.ServerID]*followerProgress{}
+	n.fsm.urgent = func(index uint64) { n.commits.notify("", index) }
+	n.transport = newTransport(ln, &o)
+	n.transport.self = n.ownHandshake
+	n.transport.meet = n.meetPeer
+	n.transport.admit = n.admit
+	n.transport.seen = n.peers.seen
+	n.transport.named = n.nameAt
+	n.transport.rpc = n.serveCalls
+	n.links = &links{transport: n.transport, addr: n.addressOf, tasks: &n.background, peers: map[string]*peerLink{}}
 	n.metrics = newMetrics(n)
 	n.events = newEventQueue(n.metrics.dropped)
-	n.machine.emit, n.machine.late = n.events.put, n.lateness(last)
-	n.machine.heard = func(s *witness.State) {
+	n.fsm.emit, n.fsm.late = n.events.put, n.lateness(last)
+	n.fsm.heard = func(s *witness.State) {
 		st.log.confirm(s.Index)
-		n.watch.hear(s.Elapsed(), time.Now(), s.Index > last)
+		// Entries that were in the log at the start say nothing of how long the witness
+		// was off.
+		n.elapsed.hear(s.Elapsed(), time.Now(), s.Index > last)
 	}
 	st.log.lost = n.keepLost
-	n.machine.observe = func(d time.Duration) { n.metrics.apply.Observe(d.Seconds()) }
+	n.fsm.observe = func(d time.Duration) { n.metrics.apply.Observe(d.Seconds()) }
 	if o.Registerer != nil {
 		if err := o.Registerer.Register(n.metrics); err != nil {
 			return nil, errors.Join(fmt.Errorf("cannot register metrics: %w", err), n.Close())
@@ -151,15 +162,17 @@ func (n *Node) Close() error {
 	if !n.ran.CompareAndSwap(false, true) {
 		return nil
 	}
-	n.port.close()
+	n.transport.close()
 	return n.stores.close()
 }
 
-func (n *Node) greeting() greeting {
-	starts, run, sure := n.recall.self()
-	return greeting{
-		Version: greetingVersion, Cluster: n.opts.Cluster, ClusterID: cmp.Or(n.State().ClusterID, n.born.Load()),
-		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Sure: sure, At: definite(n.port.addr),
+// ownHandshake is what this witness says of itself. After a restart the state is empty
+// until a leader says what is committed, so the cluster id then comes from the disk.
+func (n *Node) ownHandshake() handshake {
+	starts, run, sure := n.guard.self()
+	return handshake{
+		Version: protocolVersion, Cluster: n.opts.Cluster, ClusterID: cmp.Or(n.State().ClusterID, n.clusterID.Load()),
+		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Resolved: sure, At: routable(n.transport.addr),
 	}
 }
 
@@ -167,17 +180,17 @@ func (n *Node) greeting() greeting {
 func (n *Node) rt() *raft.Raft { return n.raft.Load() }
 
 // State returns the state after the last applied entry. It is immutable.
-func (n *Node) State() *witness.State { return n.machine.cur.Load().state }
+func (n *Node) State() *witness.State { return n.fsm.cur.Load().state }
 
 // Changed returns a channel that is closed when a state newer than the present
 // one is published. Take the channel before the state, or a change between the
 // two is missed.
-func (n *Node) Changed() <-chan struct{} { return n.machine.cur.Load().changed }
+func (n *Node) Changed() <-chan struct{} { return n.fsm.cur.Load().changed }
 
 // waitApplied waits until the entry with this index is part of the state.
 func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 	for {
-		p := n.machine.cur.Load()
+		p := n.fsm.cur.Load()
 		if p.state.Index >= index {
 			return nil
 		}
@@ -209,4 +222,4 @@ func asNoQuorum(err error, format string, args ...any) error {
 }
 
 // News is Changed without the routine of clients: writes and leases that cause no event and change no DNS answer.
-func (n *Node) News() <-chan struct{} { return n.machine.cur.Load().news }
+func (n *Node) News() <-chan struct{} { return n.fsm.cur.Load().news }

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -46,6 +47,11 @@ type Options struct {
 	// "gossip"; it must be quick. Default: a line in the log.
 	Refused func(port string, remote net.Addr, err error)
 
+	// The first three are Raft's. A follower that hears nothing for HeartbeatTimeout
+	// stands for election; a leader sends five to ten times as often. A leader that hears no
+	// majority for LeaderLeaseTimeout steps down, but that is no lease to read by: see
+	// [Node.VerifyLeader]. ElectionTimeout is also the margin that a new leader adds to
+	// every lease.
 	HeartbeatTimeout   time.Duration // default 1 s; [LAN] uses 300 ms
 	ElectionTimeout    time.Duration // default HeartbeatTimeout
 	LeaderLeaseTimeout time.Duration // default HeartbeatTimeout / 2
@@ -87,39 +93,18 @@ type Options struct {
 // a dead leader is replaced, and writes go on, after about a second.
 func LAN(o *Options) { o.HeartbeatTimeout = 300 * time.Millisecond }
 
-const (
-	defaultHeartbeat   = time.Second
-	defaultDiskTimeout = 5 * time.Second
-)
-
 // complete fills in the defaults and reports every fault at once.
 func (o *Options) complete() error {
-	if o.HeartbeatTimeout == 0 {
-		o.HeartbeatTimeout = defaultHeartbeat
-	}
-	if o.ElectionTimeout == 0 {
-		o.ElectionTimeout = o.HeartbeatTimeout
-	}
-	if o.LeaderLeaseTimeout == 0 {
-		o.LeaderLeaseTimeout = o.HeartbeatTimeout / 2
-	}
-	if o.DiskTimeout == 0 {
-		o.DiskTimeout = defaultDiskTimeout
-	}
-	if o.level == nil {
-		o.level = new(witness.Level)
-	}
+	o.HeartbeatTimeout = cmp.Or(o.HeartbeatTimeout, time.Second)
+	o.ElectionTimeout = cmp.Or(o.ElectionTimeout, o.HeartbeatTimeout)
+	o.LeaderLeaseTimeout = cmp.Or(o.LeaderLeaseTimeout, o.HeartbeatTimeout/2)
+	o.DiskTimeout = cmp.Or(o.DiskTimeout, 5*time.Second)
+	o.SnapshotThreshold = cmp.Or(o.SnapshotThreshold, 8192)
+	o.TrailingLogs = cmp.Or(o.TrailingLogs, 10240)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.level = cmp.Or(o.level, new(witness.Level))
 	if o.wall == nil {
 		o.wall = time.Now
-	}
-	if o.SnapshotThreshold == 0 {
-		o.SnapshotThreshold = 8192
-	}
-	if o.TrailingLogs == 0 {
-		o.TrailingLogs = 10240
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
 	}
 	if o.Refused == nil {
 		o.Refused = func(port string, remote net.Addr, err error) {
@@ -133,6 +118,7 @@ func (o *Options) complete() error {
 func (o *Options) validate() error {
 	var faults []error
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
+	// The name is a DNS label in the witness's certificate.
 	if o.Name == "" || len(o.Name) > 63 {
 		fault("node name %q: give every witness a name of 1 to 63 bytes", o.Name)
 	}

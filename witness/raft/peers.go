@@ -15,11 +15,14 @@ import (
 )
 
 // peerInfo is what this node remembers of another one, also across restarts.
+//
+// The exported fields are members.json. Its loss costs no safety of Raft itself, only the
+// chance to notice a wiped or restored peer.
 type peerInfo struct {
-	Disk string            `json:"disk"`
+	Disk string            `json:"disk"` // as first met; see identity
 	Meta map[string]string `json:"meta,omitempty"`
 	Peer string            `json:"peer,omitempty"` // in the membership; for KnownPeers
-	Seen sighting          `json:"seen,omitzero"`
+	Seen lastSeen          `json:"seen,omitzero"`  // what the peer is told of itself, to notice a rollback
 
 	heard time.Time                // last hello; zero since the start of this process
 	level int                      // feature level that its version knows, as of then
@@ -34,23 +37,23 @@ type peerInfo struct {
 	stored   time.Time           // when it last had all that was decided a moment before
 	target   uint64              // what it has to have applied for the next time
 
-	elsewhere whereabouts // of its last process that greeted from another address
-	found     string      // where it has found this witness, if not at the address in the membership
+	elsewhere relocation // of its last process that connected from another address
+	found     string     // where it has found this witness, if not at the address in the membership
 
 	present bool // this witness was in touch with a majority at the last hello
 }
 
-// peerBook remembers the other witnesses: their addresses for clients, and the
+// peerTable remembers the other witnesses: their addresses for clients, and the
 // disk with which each was first seen.
-type peerBook struct {
+type peerTable struct {
 	path string // empty: in memory only
 
 	mu    sync.Mutex
 	known map[string]*peerInfo
 }
 
-func openPeerBook(dir string) (*peerBook, error) {
-	b := &peerBook{known: map[string]*peerInfo{}}
+func openPeerTable(dir string) (*peerTable, error) {
+	b := &peerTable{known: map[string]*peerInfo{}}
 	if dir == "" {
 		return b, nil
 	}
@@ -71,7 +74,7 @@ func openPeerBook(dir string) (*peerBook, error) {
 // KnownPeers returns host:port of the other members by name, as the witness with this data
 // directory has last heard them. It may run meanwhile.
 func KnownPeers(dir string) (map[string]string, error) {
-	b, err := openPeerBook(dir)
+	b, err := openPeerTable(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -84,21 +87,44 @@ func KnownPeers(dir string) (map[string]string, error) {
 	return out, nil
 }
 
+// entry returns what is known of a witness, and makes room for one that is new: forget
+// drops it again if it is no member. The lock is held.
+func (b *peerTable) entry(name string) *peerInfo {
+	if b.known[name] == nil {
+		b.known[name] = &peerInfo{}
+	}
+	return b.known[name]
+}
+
+// update changes what is known of a witness, in memory only.
+func (b *peerTable) update(name string, change func(*peerInfo)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	change(b.entry(name))
+}
+
+// amend is update for a witness that is known already; others stay unknown.
+func (b *peerTable) amend(name string, change func(*peerInfo)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.known[name]; p != nil {
+		change(p)
+	}
+}
+
 // meet checks the disk of a peer against the one it had before, and notes its start.
-func (b *peerBook) meet(g *greeting) error {
+func (b *peerTable) meet(g *handshake) error {
 	name, disk := g.From, g.Disk
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.known[name]
-	if p == nil {
-		p = &peerInfo{}
-		b.known[name] = p
-	}
+	p := b.entry(name)
 	if p.Disk == disk {
-		if g.Run == p.Seen.Run || g.Starts <= p.Seen.Starts && !g.Sure {
+		// The count never sinks by a peer's mere word: the higher one is the evidence of
+		// its rollback. Only one that has dealt with that (Sure) begins anew.
+		if g.Run == p.Seen.Run || g.Starts <= p.Seen.Starts && !g.Resolved {
 			return nil
 		}
-		if p.Seen.Starts, p.Seen.Run = g.Starts, g.Run; g.Sure {
+		if p.Seen.Starts, p.Seen.Run = g.Starts, g.Run; g.Resolved {
 			p.Seen.Index = 0
 		}
 		return b.save()
@@ -106,22 +132,19 @@ func (b *peerBook) meet(g *greeting) error {
 	if p.Disk != "" {
 		return fmt.Errorf("witness %q %w (disk %s, it had %s) and may have voted before: remove it from the cluster and let it join under a new name", name, errWithoutLog, disk, p.Disk)
 	}
-	p.Disk, p.Seen = disk, sighting{Starts: g.Starts, Run: g.Run}
+	p.Disk, p.Seen = disk, lastSeen{Starts: g.Starts, Run: g.Run}
 	return b.save()
 }
 
 // heard records a hello of the member at peer. own is the entry that this node has applied.
-func (b *peerBook) heard(name, peer string, h helloMessage, own uint64) error {
+func (b *peerTable) heard(name, peer string, h helloMessage, own uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := b.known[name]
-	if p == nil {
-		p = &peerInfo{}
-		b.known[name] = p
-	}
+	p := b.entry(name)
 	p.heard, p.level, p.rtt, p.gap = time.Now(), h.Level, h.RTT, h.Gap
 	p.impaired, p.addr, p.found = h.Impaired, h.Peer, h.Found
-	p.stores(h.Index, own, p.heard)
+	p.noteProgress(h.Index, own, p.heard)
+	// An idle cluster writes nothing: hellos come every two seconds, for years.
 	if maps.Equal(p.Meta, h.Meta) && p.Peer == peer {
 		return nil
 	}
@@ -130,44 +153,42 @@ func (b *peerBook) heard(name, peer string, h helloMessage, own uint64) error {
 }
 
 // seen returns what a peer is told of itself.
-func (b *peerBook) seen(name string) *sighting {
+func (b *peerTable) seen(name string) *lastSeen {
 	p := b.get(name)
 	p.Seen.Disk = p.Disk
 	return &p.Seen
 }
 
-// sees notes which entry a peer has, and whether this witness was in touch then. It is
+// noteIndex notes which entry a peer has, and whether this witness was in touch then. It is
 // kept on the disk with the next change, and at the end.
-func (b *peerBook) sees(name string, index uint64, present bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.known[name]; p != nil {
-		p.Seen.Index, p.present = max(p.Seen.Index, index), present
+func (b *peerTable) noteIndex(name string, index uint64, present bool) {
+	b.amend(name, func(p *peerInfo) { p.Seen.Index, p.present = max(p.Seen.Index, index), present })
+}
+
+// missed notes why a witness did not answer; nil: it did.
+func (b *peerTable) missed(name string, err error) {
+	if note := func(p *peerInfo) { p.err = err }; err != nil {
+		b.update(name, note)
+	} else {
+		b.amend(name, note)
 	}
 }
 
-// keep writes down what is known.
-func (b *peerBook) keep() error {
+// flush writes down what is known.
+func (b *peerTable) flush() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.save()
 }
 
 // hint records what gossip says.
-func (b *peerBook) hint(name string, alive bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	p := b.known[name]
-	if p == nil {
-		p = &peerInfo{} // forget drops it again if it is no member
-		b.known[name] = p
-	}
-	p.alive = alive
+func (b *peerTable) hint(name string, alive bool) {
+	b.update(name, func(p *peerInfo) { p.alive = alive })
 }
 
 // forget drops everybody that keep does not name, so that a removed witness
 // may return with a new disk.
-func (b *peerBook) forget(keep func(name string) bool) error {
+func (b *peerTable) forget(keep func(name string) bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := len(b.known)
@@ -178,7 +199,8 @@ func (b *peerBook) forget(keep func(name string) bool) error {
 	return b.save()
 }
 
-func (b *peerBook) get(name string) peerInfo {
+// get returns a copy; of a witness that is not known, the zero value.
+func (b *peerTable) get(name string) peerInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.known[name]; p != nil {
@@ -191,7 +213,7 @@ func (b *peerBook) get(name string) peerInfo {
 
 // save is called with the lock held; it writes only when something changed,
 // which is rare.
-func (b *peerBook) save() error {
+func (b *peerTable) save() error {
 	if b.path == "" {
 		return nil
 	}
@@ -199,4 +221,12 @@ func (b *peerBook) save() error {
 		return fmt.Errorf("cannot record what is known of the other witnesses: %w", err)
 	}
 	return nil
+}
+
+// noteProgress notes how far a witness has applied the log, by its hello: it is up to date when it
+// has all that this one had at an earlier hello. While nothing is decided it always is.
+func (p *peerInfo) noteProgress(index, own uint64, now time.Time) {
+	if p.stored.IsZero() || index >= p.target {
+		p.stored, p.target = now, own
+	}
 }

@@ -51,9 +51,14 @@ func (n *Node) ownHandlers() map[string]Handler {
 // again, so a no-quorum error may mean that the command was or will be applied
 // (the message says so). Without a leader the error comes after about two
 // seconds. An error in the result is returned as error, too.
+//
+// Raft's cure for a repeated command is a session with serial numbers for each client
+// (thesis 6.3). The log has none: as with etcd, the caller is told that the outcome is
+// unknown, and guards its command by a comparison if it wants to repeat it.
 func (n *Node) Propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
 	var res witness.Result
 	cmd = witness.Attribute(ctx, n.State().Level, cmd)
+	// Without a stamp: only the leader's clock goes into the log.
 	raw, err := witness.EncodeCommand(cmd, witness.Stamp{})
 	if err != nil {
 		return res, err
@@ -63,17 +68,26 @@ func (n *Node) Propose(ctx context.Context, cmd witness.Command) (witness.Result
 		res, err = n.append(ctx, l, n.rt(), cmd)
 		return err
 	}, func(resp []byte) error { return json.Unmarshal(resp, &res) })
+	return res, outcome(res, err)
+}
+
+// outcome is the error of a proposal: that it was not committed, or what applying it said.
+// A nil *witness.Error must not become an error that is not nil.
+func outcome(res witness.Result, err error) error {
 	if err == nil && res.Err != nil {
-		err = res.Err
+		return res.Err
 	}
-	return res, err
+	return err
 }
 
 // ProposeLocal is Propose for commands that only a leader may issue, such as
 // plans: it is never forwarded, and fails at once on a node that does not lead.
+//
+// What a leader has concluded from its own view of time must not be committed by a
+// successor, who may have heard from the holder since.
 func (n *Node) ProposeLocal(ctx context.Context, cmd witness.Command) (witness.Result, error) {
-	l := n.lead.Load()
-	if l == nil || !l.isReady() {
+	l := n.inOffice()
+	if l == nil {
 		return witness.Result{}, errNotLeading
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTime)
@@ -82,10 +96,7 @@ func (n *Node) ProposeLocal(ctx context.Context, cmd witness.Command) (witness.R
 	if errors.Is(err, errNotTaken) {
 		err = errNotLeading
 	}
-	if err == nil && res.Err != nil {
-		err = res.Err
-	}
-	return res, err
+	return res, outcome(res, err)
 }
 
 // repeat says whether a request may be sent again when its fate is not known.
@@ -123,6 +134,8 @@ func (n *Node) seekLeader(ctx context.Context, again repeat, method string, req 
 	}
 }
 
+// tryLeader makes one attempt. Whether an error wraps errNotTaken is all that the caller
+// knows about the fate of the request.
 func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 	local func(context.Context, *leadership) error, remote func([]byte) error,
 ) error {
@@ -133,6 +146,7 @@ func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 		}
 		return local(ctx, l)
 	}
+	// Taken before the name, so that a change between the two ends this attempt.
 	followed := n.followed.Load()
 	name, _ := n.Leader()
 	if name == "" || name == n.opts.Name {
@@ -185,6 +199,7 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 	if err != nil {
 		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
 	}
+	// These are conclusions of one leader from its own clock or from whom it has heard.
 	switch cmd.(type) {
 	case witness.LeaseExpire, witness.LeaseCheckpoint, witness.QnetdExpire, witness.Bootstrap, witness.LevelCmd, witness.Reborn:
 		return nil, &witness.Error{Code: witness.CodeRefused, Msg: "only the leader itself proposes a " + witness.Kind(cmd)}
@@ -200,7 +215,8 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 	if err != nil {
 		return nil, err
 	}
-	n.herald.tell(from, res.Index)
+	// The follower's client may read next, and waits there for this entry.
+	n.commits.notify(from, res.Index)
 	return json.Marshal(res)
 }
 
@@ -208,6 +224,7 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 // entry was certainly not appended; after any other error its fate is open.
 func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witness.Command) (witness.Result, error) {
 	var none witness.Result
+	// Refused before the log: a witness that cannot decode a committed entry stops.
 	if need, now := witness.Needs(cmd), n.State().Level; need > now {
 		return none, n.notYet(need, now)
 	}
@@ -232,6 +249,8 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 		done()
 		return none, err
 	}
+	// done runs when the fate of the entry is known, not when the caller gives up: until
+	// then an expiry of the same id must stay out of the log.
 	err = n.await(ctx, f, done)
 	switch {
 	case err == nil:
@@ -240,6 +259,8 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 			return none, &witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("applying a %s answered %T", witness.Kind(cmd), f.Response())}
 		}
 		return res, nil
+	// Raft returns these three before it appends. After ErrLeadershipLost the entry is in
+	// the log, and the next leader may commit it.
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
 		return none, fmt.Errorf("%w: %w", errNotTaken, err)
 	}
@@ -255,6 +276,7 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd witne
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", errNotTaken, ctx.Err())
 	}
+	// The stamp would be of the clock of a leadership that has ended.
 	if r == nil || n.lead.Load() != l {
 		return nil, errNotTaken
 	}

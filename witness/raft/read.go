@@ -15,6 +15,10 @@ import (
 // every command whose effect anybody could have seen before the call. On a
 // follower it asks the leader how far to wait. Without a leader that can prove
 // itself it returns a no-quorum error.
+//
+// This is the read index of thesis 6.4: it costs a round trip and writes nothing. Reads by
+// a leader's lease (6.4.1) would save the round trip, and trust clocks of machines that
+// can be paused.
 func (n *Node) Barrier(ctx context.Context) error {
 	var index uint64
 	err := n.atLeader(ctx, harmless, methodReadIndex, nil, func(ctx context.Context, l *leadership) error {
@@ -33,6 +37,8 @@ func (n *Node) Barrier(ctx context.Context) error {
 // readIndex returns the index of the last command that was committed when the
 // call began, after proving that this node leads.
 func (n *Node) readIndex(ctx context.Context, l *leadership) (uint64, error) {
+	// The index first, then the proof: a leader that still leads afterwards has missed no
+	// commit before it.
 	index, err := n.lastCommand(n.rt())
 	if err != nil {
 		return 0, err
@@ -73,6 +79,6 @@ func (n *Node) answerReadIndex(ctx context.Context, from string, _ []byte) ([]by
 	if err != nil {
 		return nil, err
 	}
-	n.herald.tell(from, index)
+	n.commits.notify(from, index)
 	return json.Marshal(index)
 }

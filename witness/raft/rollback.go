@@ -19,18 +19,18 @@ import (
 // signs tell it, before it can give a vote:
 //
 //   - the others know how often it was started, and which entry it had: they say so in
-//     the greeting that opens every connection, also those that ask for its vote;
+//     the handshake that opens every connection, also those that ask for its vote;
 //   - the generation of the virtual machine is another one, see rollback_generation.go;
 //   - nothing else does. What all three witnesses have forgotten, nobody knows.
 //
 // Such a witness asks the others (rollback_ask.go), and then votes and stands only with
 // a log that reaches as far as theirs did (rollback_vote.go).
 
-// memoryFile holds what a witness remembers of its own starts.
-const memoryFile = "memory.json"
+// bootRecordFile holds what a witness remembers of its own starts.
+const bootRecordFile = "memory.json"
 
-// memory is the content of memoryFile.
-type memory struct {
+// bootRecord is the content of memoryFile.
+type bootRecord struct {
 	Starts     uint64   `json:"starts"` // how often this directory was started
 	Generation string   `json:"generation,omitempty"`
 	Floor      position `json:"floor,omitzero"` // see voteGate
@@ -48,8 +48,8 @@ type memory struct {
 
 // rollback says how far a witness went back.
 type rollback struct {
-	Had     uint64 `json:"had,omitempty"` // the last entry that it had, as far as others know
-	Has     uint64 `json:"has"`
+	Had     uint64 `json:"had,omitempty"`     // the last entry that it had, as far as others know
+	Has     uint64 `json:"has"`               // the last entry that it was found with
 	Sign    string `json:"sign"`              // by which it was noticed, in words
 	Doubt   bool   `json:"doubt,omitempty"`   // the generation is the only sign
 	Blind   bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
@@ -59,6 +59,8 @@ type rollback struct {
 }
 
 // position is the end of a log, in the order in which Raft compares them.
+//
+// The later term wins, and only then the higher index (thesis 3.6.1).
 type position struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
@@ -68,21 +70,21 @@ func (p position) compare(q position) int {
 	return cmp.Or(cmp.Compare(p.Term, q.Term), cmp.Compare(p.Index, q.Index))
 }
 
-// sighting is what others have seen of a witness. It tells it so, and compares.
-type sighting struct {
+// lastSeen is what others have seen of a witness. It tells it so, and compares.
+type lastSeen struct {
 	Starts uint64 `json:"starts,omitempty"`
 	Run    string `json:"run,omitempty"`   // of the process
 	Index  uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
-	Disk   string `json:"disk,omitempty"`  // of which this was seen; only in a greeting
+	Disk   string `json:"disk,omitempty"`  // of which this was seen; only in a handshake
 }
 
-// openMemory counts a start.
-func openMemory(o *Options) (*memory, error) {
-	m := &memory{run: randomHex()}
+// openBootRecord counts a start.
+func openBootRecord(o *Options) (*bootRecord, error) {
+	m := &bootRecord{run: randomHex()}
 	if o.DataDir == "" {
 		return m, nil
 	}
-	m.path = filepath.Join(o.DataDir, memoryFile)
+	m.path = filepath.Join(o.DataDir, bootRecordFile)
 	raw, err := os.ReadFile(m.path)
 	if err == nil {
 		err = json.Unmarshal(raw, m)
@@ -90,11 +92,13 @@ func openMemory(o *Options) (*memory, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s, which says how often this witness was started, cannot be read: delete it if the disk is sound; the others know: %w", m.path, err)
 	}
+	// On the disk before any peer hears of this start, or a crash now would look like a
+	// rollback.
 	m.Starts++
 	return m, m.save()
 }
 
-func (m *memory) save() error {
+func (m *bootRecord) save() error {
 	if m.path == "" {
 		return nil
 	}
@@ -102,49 +106,51 @@ func (m *memory) save() error {
 }
 
 // note begins another rollback, and keeps a loss of which nobody was told yet.
-func (m *memory) note(r *rollback) {
+func (m *bootRecord) note(r *rollback) {
 	if old := m.Rollback; old != nil && (old.Lost > 0 || old.Blind) {
 		m.Untold = append(m.Untold, old)
 	}
 	m.Rollback = r
 }
 
-// forgetMemory is for a new life: all that it says is of a log, and of witnesses, that are gone.
-func forgetMemory(dir string) error {
-	return writeJSON(filepath.Join(dir, memoryFile), memory{})
+// resetBootRecord is for a new life: all that it says is of a log, and of witnesses, that are gone.
+func resetBootRecord(dir string) error {
+	return writeJSON(filepath.Join(dir, bootRecordFile), bootRecord{})
 }
 
 // contradicts says why a witness that was seen so cannot have the memory m, with a log
 // that ends at last; "" if it can.
-func (s *sighting) contradicts(m *memory, last uint64) string {
+func (s *lastSeen) contradicts(m *bootRecord, last uint64) string {
 	switch {
 	case s.Index > last:
 		return fmt.Sprintf("it had entry %d, and its log ends with %d", s.Index, last)
+	// Another process was seen with this count or a higher one: this start is not the
+	// first to use it. That finds a rollback even if no entry was written since the copy.
 	case s.Run != m.run && s.Starts >= m.Starts:
 		return fmt.Sprintf("it was started %d times before, and remembers %d", s.Starts, m.Starts-1)
 	}
 	return ""
 }
 
-// recollection is what a witness answers to one that went back.
-type recollection struct {
+// peerReport is what a witness answers to one that went back.
+type peerReport struct {
 	Term    uint64            `json:"term"`
 	Last    position          `json:"last"`
 	Back    bool              `json:"back,omitempty"`    // it went back itself
 	Present bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
-	Seen    sighting          `json:"seen"`              // of the one that asks
+	Seen    lastSeen          `json:"seen"`              // of the one that asks
 	Voters  map[string]string `json:"voters"`            // name → address, as it knows them
 }
 
 // inquiry is what a witness has found out from the others. It is pure.
 type inquiry struct {
 	self    string
-	own     recollection
-	answers map[string]recollection
+	own     peerReport
+	answers map[string]peerReport
 }
 
 // furthest returns the answer with the longest log, which may be the own one.
-func (q *inquiry) furthest() recollection {
+func (q *inquiry) furthest() peerReport {
 	best := q.own
 	for _, name := range slices.Sorted(maps.Keys(q.answers)) {
 		if a := q.answers[name]; a.Last.compare(best.Last) > 0 {
@@ -188,5 +194,6 @@ func (q *inquiry) count() (missing []string, enough, present bool) {
 			present = present || a.Present
 		}
 	}
+	// Of two voters the other one is enough: it was part of every majority.
 	return missing, sound > 0 && sound >= min(len(voters)/2+1, len(voters)-1), present
 }

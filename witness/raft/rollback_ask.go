@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,87 +19,90 @@ const (
 	askAgain     = 500 * time.Millisecond
 )
 
-// errWentBack ends Run when a witness learns that it went back while it runs, as after a
+// errRolledBack ends Run when a witness learns that it went back while it runs, as after a
 // snapshot of a machine that was running: what it has in memory is as old.
-var errWentBack = errors.New("this witness was put back to an earlier state, and others know more of it than it does: it stops, and asks them when it is started again")
+var errRolledBack = errors.New("this witness was put back to an earlier state, and others know more of it than it does: it stops, and asks them when it is started again")
 
-// recall guards what the witness remembers of itself.
-type recall struct {
+// rollbackGuard guards what the witness remembers of itself.
+type rollbackGuard struct {
 	mu      sync.Mutex
-	m       *memory
-	back    chan error    // why this process cannot go on
+	record  *bootRecord
+	fatal   chan error    // why this process cannot go on
 	servers []raft.Server // as the disk has them, until Raft runs
-	said    string
-	settled bool // this process has asked: what others saw of earlier ones does not count
+	said    string        // what it waits for, as last logged
+	settled bool          // this process has asked: what others saw of earlier ones does not count
 
 	generation string      // of the machine when this process began
 	stale      atomic.Bool // it has become another one
 }
 
 // end ends the process once.
-func (r *recall) end(err error) {
+func (r *rollbackGuard) end(err error) {
 	select {
-	case r.back <- err:
+	case r.fatal <- err:
 	default:
 	}
 }
 
-// keep writes down how far the log is known to be confirmed.
-func (r *recall) keep(confirmed uint64) error {
+// saveConfirmed writes down how far the log is known to be confirmed.
+func (r *rollbackGuard) saveConfirmed(confirmed uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.m.Confirmed = confirmed
-	return r.m.save()
+	r.record.Confirmed = confirmed
+	return r.record.save()
 }
 
-// self is what this witness says of itself when it greets.
-func (r *recall) self() (starts uint64, run string, sure bool) {
+// self is what this witness says of itself in a handshake.
+func (r *rollbackGuard) self() (starts uint64, run string, sure bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.m.Starts, r.m.run, r.settled
+	return r.record.Starts, r.record.run, r.settled
 }
 
-// asking says whether this witness has to ask before it may take part.
-func (n *Node) asking() bool {
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	r := n.recall.m.Rollback
+// rollbackPending says whether this witness has to ask before it may take part.
+func (n *Node) rollbackPending() bool {
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	r := n.guard.record.Rollback
 	return r != nil && !r.Settled
 }
 
-// asks says what this witness still has to learn, for those who look at its health; "" if
+// rollbackStatus says what this witness still has to learn, for those who look at its health; "" if
 // it takes part.
-func (n *Node) asks() string {
-	if !n.asking() {
+func (n *Node) rollbackStatus() string {
+	if !n.rollbackPending() {
 		return ""
 	}
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
 	what := "was put back to an earlier state"
-	if r := n.recall.m.Rollback; r != nil && r.Doubt {
+	if r := n.guard.record.Rollback; r != nil && r.Doubt {
 		what = "has another generation ID, as a machine that was put back,"
 	}
-	return what + " and does not vote: " + cmp.Or(n.recall.said, "it asks the others what it has forgotten")
+	return what + " and does not vote: " + cmp.Or(n.guard.said, "it asks the others what it has forgotten")
 }
 
-// wentBack notes by which sign this witness learnt that it went back.
-func (n *Node) wentBack(had, has uint64, sign string) {
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	m := n.recall.m
+// noteRollback notes by which sign this witness learnt that it went back.
+func (n *Node) noteRollback(had, has uint64, sign string) {
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
+	// Several peers report the same rollback. A mere doubt, though, is replaced by the
+	// proof.
 	if r := m.Rollback; r != nil && !r.Settled && !r.Doubt {
 		r.Had = max(r.Had, had)
 		return
 	}
-	n.recall.settled = false
+	n.guard.settled = false
 	m.note(&rollback{Had: had, Has: has, Sign: sign})
 	n.opts.Log.Error("this witness was put back to an earlier state, and asks the others before it votes", "sign", sign)
 	if err := m.save(); err != nil {
 		n.opts.Log.Error("cannot write down that this witness went back", "err", err)
 	}
+	// Raft has term and vote in its memory, and cannot be made to read them again.
 	if n.rt() != nil {
-		n.recall.end(errWentBack)
-		n.background.start(func() { n.port.isolate(true) }) // until it has ended
+		n.guard.end(errRolledBack)
+		n.background.start(func() { n.transport.isolate(true) }) // until it has ended
 	}
 }
 
@@ -117,6 +121,7 @@ func (st *stores) readEnd() (position, error) {
 	}
 	p := position{l.Term, l.Index}
 	snaps, serr := st.snaps.List()
+	// After a snapshot was installed the log may be empty.
 	if len(snaps) > 0 && snaps[0].Index > p.Index {
 		p = position{snaps[0].Term, snaps[0].Index}
 	}
@@ -125,47 +130,50 @@ func (st *stores) readEnd() (position, error) {
 
 // meetPeer lets a witness in by the disk that it was known with, unless one of the two
 // has to ask first. One that was removed keeps away.
-func (n *Node) meetPeer(kind byte, g *greeting) error {
-	if n.restored() != nil {
-		return errAsking
+func (n *Node) meetPeer(kind byte, g *handshake) error {
+	if n.checkGeneration() != nil {
+		return errRollbackPending
 	}
-	if at := n.State().Removed(g.From); n.expelled(g.From) {
+	if at := n.State().Removed(g.From); n.isRemoved(g.From) {
 		return fmt.Errorf("witness %q was removed from this cluster at entry %d: give it an empty data directory and a new name, and add it", g.From, at)
 	}
-	if err := n.book.meet(g); err != nil {
+	if err := n.peers.meet(g); err != nil {
 		return err
 	}
+	// What was seen of another disk is not about this memory.
 	if g.Seen != nil && g.Seen.Disk == n.id.Disk && n.opts.DataDir != "" {
 		n.compare(g.From, g.Seen)
 	}
-	if kind == kindRaft && n.asking() {
-		return errAsking
+	// Internal calls go on, since others that went back need this one's answer. Votes and
+	// entries come over connections of Raft only.
+	if kind == kindRaft && n.rollbackPending() {
+		return errRollbackPending
 	}
 	return nil
 }
 
 // compare holds what another witness has seen of this one against the own memory.
-func (n *Node) compare(from string, s *sighting) {
+func (n *Node) compare(from string, s *lastSeen) {
 	end, err := n.stores.readEnd()
 	if err != nil {
-		return // as while Raft removes entries; the next greeting compares again
+		return // as while Raft removes entries; the next handshake compares again
 	}
 	last := end.Index
-	n.recall.mu.Lock()
-	why := s.contradicts(n.recall.m, last)
-	if n.recall.settled && s.Run != n.recall.m.run {
+	n.guard.mu.Lock()
+	why := s.contradicts(n.guard.record, last)
+	if n.guard.settled && s.Run != n.guard.record.run {
 		why = ""
 	}
-	n.recall.mu.Unlock()
+	n.guard.mu.Unlock()
 	if why != "" {
-		n.wentBack(s.Index, last, from+" says that "+why)
+		n.noteRollback(s.Index, last, from+" says that "+why)
 	}
 }
 
-// recollect asks the others what they know of this witness, before Raft starts and may
+// checkRollback asks the others what they know of this witness, before Raft starts and may
 // give a vote. As a rule that takes one round trip. If it went back it returns only when
 // it may take part again.
-func (n *Node) recollect(ctx context.Context) error {
+func (n *Node) checkRollback(ctx context.Context) error {
 	if n.opts.DataDir == "" {
 		return nil
 	}
@@ -176,25 +184,25 @@ func (n *Node) recollect(ctx context.Context) error {
 	if len(servers) == 0 {
 		return nil // it never took part
 	}
-	n.recall.mu.Lock()
-	n.recall.servers = servers
-	n.recall.mu.Unlock()
+	n.guard.mu.Lock()
+	n.guard.servers = servers
+	n.guard.mu.Unlock()
 	q := n.inquire(ctx)
-	for n.asking() {
-		if err := n.restored(); err != nil {
+	for n.rollbackPending() {
+		if err := n.checkGeneration(); err != nil {
 			return err // the answers are as old as the memory
 		}
 		why := q.open()
 		if why == "" {
-			if err := n.settle(&q); err != nil {
+			if err := n.resolveRollback(&q); err != nil {
 				return err
 			}
 			break
 		}
-		n.recall.mu.Lock()
-		news := why != n.recall.said
-		n.recall.said = why
-		n.recall.mu.Unlock()
+		n.guard.mu.Lock()
+		news := why != n.guard.said
+		n.guard.said = why
+		n.guard.mu.Unlock()
 		if news {
 			n.opts.Log.Error("this witness went back to an earlier state and does not vote: " + why)
 		}
@@ -212,10 +220,9 @@ func (st *stores) servers(o *Options) ([]raft.Server, error) {
 	if err != nil || !old {
 		return nil, err
 	}
-	cfg := raft.DefaultConfig()
-	cfg.LocalID, cfg.Logger, cfg.NoSnapshotRestoreOnStart = raft.ServerID(o.Name), newHCLogger(o.Log), true
-	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress()))
-	had, err := raft.GetConfiguration(cfg, newMachine(), st.log, st.stable, st.snaps, trans)
+	cfg, trans := o.offline()
+	cfg.NoSnapshotRestoreOnStart = true
+	had, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
 	return had.Servers, err
 }
 
@@ -224,39 +231,35 @@ func (st *stores) servers(o *Options) ([]raft.Server, error) {
 func (n *Node) inquire(ctx context.Context) inquiry {
 	ctx, cancel := context.WithTimeout(ctx, n.opts.ElectionTimeout)
 	defer cancel()
-	q := inquiry{self: n.opts.Name, own: n.recollection(""), answers: map[string]recollection{}}
-	type answer struct {
-		name string
-		recollection
-		err error
-	}
+	q := inquiry{self: n.opts.Name, own: n.reportFor(""), answers: map[string]peerReport{}}
 	ask := func(voters map[string]string) {
-		answers, asked := make(chan answer, len(voters)), 0
+		var mu sync.Mutex
+		var asking sync.WaitGroup
+		known := maps.Clone(q.answers)
 		for name, addr := range voters {
-			if _, known := q.answers[name]; known || name == n.opts.Name {
+			if _, ok := known[name]; ok || name == n.opts.Name {
 				continue
 			}
-			asked++
-			go func() {
-				a := answer{name: name}
-				a.recollection, a.err = n.askPast(ctx, name, addr)
-				answers <- a
-			}()
+			asking.Go(func() {
+				if a, err := n.askReport(ctx, name, addr); err == nil {
+					mu.Lock()
+					defer mu.Unlock()
+					q.answers[name] = a
+				}
+			})
 		}
-		for range asked {
-			if a := <-answers; a.err == nil {
-				q.answers[a.name] = a.recollection
-			}
-		}
+		asking.Wait()
 	}
 	ask(q.own.Voters)
 	ask(q.furthest().Voters) // the own membership may be an old one
 	return q
 }
 
-func (n *Node) askPast(ctx context.Context, name, addr string) (recollection, error) {
-	var a recollection
-	conn, err := n.port.dial(ctx, kindRPC, name, addr)
+// askReport uses a connection of its own, not links: the voter may be in no membership
+// that this witness has, and the handshake, which brings the evidence, is wanted anew.
+func (n *Node) askReport(ctx context.Context, name, addr string) (peerReport, error) {
+	var a peerReport
+	conn, err := n.transport.dial(ctx, kindRPC, name, addr)
 	if err != nil {
 		return a, err
 	}
@@ -272,9 +275,9 @@ func (n *Node) askPast(ctx context.Context, name, addr string) (recollection, er
 	return a, err
 }
 
-// recollection is what this witness answers to another one.
-func (n *Node) recollection(from string) recollection {
-	a := recollection{Last: n.stores.end(), Back: n.asking(), Voters: map[string]string{}}
+// reportFor is what this witness answers to another one.
+func (n *Node) reportFor(from string) peerReport {
+	a := peerReport{Last: n.stores.end(), Back: n.rollbackPending(), Voters: map[string]string{}}
 	if r := n.rt(); r != nil {
 		a.Term = r.CurrentTerm()
 	} else {
@@ -285,21 +288,21 @@ func (n *Node) recollection(from string) recollection {
 			a.Voters[string(s.ID)] = string(s.Address)
 		}
 	}
-	p := n.book.get(from)
+	p := n.peers.get(from)
 	a.Present, a.Seen = p.present, p.Seen
 	return a
 }
 
 func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, error) {
-	a := n.recollection(from)
+	a := n.reportFor(from)
 	var err error
 	if a.Last, err = n.stores.readEnd(); err != nil {
 		return nil, fmt.Errorf("cannot read the end of the log, ask again: %w", err)
 	}
-	n.recall.mu.Lock()
-	if floor := n.recall.m.Floor; floor.compare(a.Last) > 0 {
+	n.guard.mu.Lock()
+	if floor := n.guard.record.Floor; floor.compare(a.Last) > 0 {
 		a.Last = floor // it went back itself, and has not got again all that it may have acknowledged
 	}
-	n.recall.mu.Unlock()
+	n.guard.mu.Unlock()
 	return json.Marshal(a)
 }

@@ -20,9 +20,9 @@ func (n *Node) compareGeneration() error {
 	if err != nil {
 		return err
 	}
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	m, now := n.recall.m, n.recall.generation
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m, now := n.guard.record, n.guard.generation
 	asks := m.Rollback != nil && !m.Rollback.Settled
 	switch {
 	case n.opts.IgnoreGeneration && m.Generation != "":
@@ -30,10 +30,13 @@ func (n *Node) compareGeneration() error {
 			n.opts.Log.Warn("this witness is told to ignore the generation ID, and votes without having asked the others", "sign", m.Rollback.Sign)
 			m.Rollback = nil
 		}
+	// An ID that cannot be read now is no change, and the last one is kept for the next
+	// start.
 	case now == "" || now == m.Generation:
 		return nil
+	// A witness without a log has promised nothing, as the first start of a cloned image.
 	case m.Generation != "" && last.Index > 0 && !asks:
-		n.recall.settled = false
+		n.guard.settled = false
 		m.note(&rollback{Has: last.Index, Doubt: true, Sign: fmt.Sprintf("its machine has the generation ID %s, and had %s", now, m.Generation)})
 		n.opts.Log.Error("this witness may have been put back to an earlier state, and asks the others before it votes", "sign", m.Rollback.Sign)
 	}
@@ -41,20 +44,20 @@ func (n *Node) compareGeneration() error {
 	return m.save()
 }
 
-// restored ends a witness whose machine was restored with its memory. The next process finds
+// checkGeneration ends a witness whose machine was restored with its memory. The next process finds
 // the old generation on the disk, and asks. It is called before a write and not after: an old
 // leader must not give an index of its term to a second entry.
-func (n *Node) restored() error {
-	if n.recall.generation == "" {
+func (n *Node) checkGeneration() error {
+	if n.guard.generation == "" {
 		return nil
 	}
-	if now := n.opts.generation(); now != "" && now != n.recall.generation && !n.recall.stale.Swap(true) {
-		n.port.isolate(true)
-		n.opts.Log.Error("this machine has got another generation ID while the witness ran", "had", n.recall.generation, "has", now)
-		n.recall.end(errWentBack)
+	if now := n.opts.generation(); now != "" && now != n.guard.generation && !n.guard.stale.Swap(true) {
+		n.transport.isolate(true)
+		n.opts.Log.Error("this machine has got another generation ID while the witness ran", "had", n.guard.generation, "has", now)
+		n.guard.end(errRolledBack)
 	}
-	if n.recall.stale.Load() {
-		return errWentBack
+	if n.guard.stale.Load() {
+		return errRolledBack
 	}
 	return nil
 }

@@ -17,8 +17,8 @@ func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
 	ids := map[string]*atomic.Int32{"a": {}, "b": {}, "c": {}}
 	l := newLab(t, func(o *Options) {
 		o.Generation = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) } // as long as a real one: events have a limit
-	}, "a", "b", "c")
-	put(t, l.leader().Node, "/before", "v")
+	}, abc...)
+	l.put("/before", "v")
 	l.settle()
 	time.Sleep(2 * helloEvery)
 	return l, ids
@@ -27,21 +27,15 @@ func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
 func (l *lab) waits(name, whom string) {
 	l.t.Helper()
 	time.Sleep(10 * time.Second)
-	if got := l.live[name].asks(); !strings.Contains(got, "waits for "+whom) {
+	if got := l.live[name].rollbackStatus(); !strings.Contains(got, "waits for "+whom) {
 		l.t.Fatalf("%s does not wait for %s: %q", name, whom, got)
 	}
 }
 
-func (l *lab) told(text string) {
+// told waits for an event.
+func (l *lab) told(pattern string) {
 	l.t.Helper()
-	until(l.t, "an event with "+text, func() bool {
-		for _, e := range l.leader().State().Events(0) {
-			if strings.Contains(e.Text, text) {
-				return true
-			}
-		}
-		return false
-	})
+	until(l.t, "an event with "+pattern, func() bool { return l.events(pattern) != nil })
 }
 
 func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
@@ -51,8 +45,7 @@ func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
 		ids["b"].Add(1)
 		l.start("b")
 		l.supervise()
-		l.crash("a")
-		l.crash("b")
+		l.crash("a", "b")
 		ids["b"].Add(1)
 		l.start("b")
 		l.waits("b", "a")
@@ -61,37 +54,33 @@ func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
 
 // No time passes between the restore and what the witness is asked to do.
 func TestGenerationChangesUnderARunningWitness(t *testing.T) {
-	for name, do := range map[string]func(*Node) error{
+	each(t, map[string]func(*Node) error{
 		"vote":     func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
 		"entry":    func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
-		"greeting": func(n *Node) error { return n.meetPeer(kindRPC, &greeting{From: "c", Disk: n.book.get("c").Disk}) },
+		"handshake": func(n *Node) error { return n.meetPeer(kindRPC, &handshake{From: "c", Disk: n.peers.get("c").Disk}) },
 		"idle":     nil,
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l, ids := virtual(t)
-				b := l.live["b"]
-				ids["b"].Add(1)
-				if do != nil && do(b.Node) == nil {
-					t.Fatal("it goes on with its old memory")
-				}
-				time.Sleep(time.Second)
-				if len(b.done) == 0 || !errors.Is(<-b.done, errWentBack) {
-					t.Fatal("it has not stopped for that")
-				}
-				l.crash("a")
-				l.start("b")
-				l.waits("b", "a")
-				l.start("a")
-				l.told("nothing is known to be lost")
-			})
-		})
-	}
+	}, func(t *testing.T, do func(*Node) error) {
+		l, ids := virtual(t)
+		b := l.live["b"]
+		ids["b"].Add(1)
+		if do != nil && do(b.Node) == nil {
+			t.Fatal("it goes on with its old memory")
+		}
+		time.Sleep(time.Second)
+		if len(b.done) == 0 || !errors.Is(<-b.done, errRolledBack) {
+			t.Fatal("it has not stopped for that")
+		}
+		l.crash("a")
+		l.start("b")
+		l.waits("b", "a")
+		l.start("a")
+		l.told("nothing is known to be lost")
+	})
 }
 
 // Some machines get another generation whenever they are switched on.
 func TestGenerationsAllChangeInAPowerCut(t *testing.T) {
-	for name, wayOut := range map[string]func(*lab){
+	each(t, map[string]func(*lab){
 		"the third comes": func(l *lab) {
 			l.start("c")
 			l.told("Nobody can tell")
@@ -99,30 +88,24 @@ func TestGenerationsAllChangeInAPowerCut(t *testing.T) {
 		"the owner knows better": func(l *lab) {
 			l.tune = func(o *Options) { o.IgnoreGeneration = true }
 			for _, name := range []string{"a", "b"} {
-				l.crash(name)
-				l.start(name)
+				l.outage(0, name)
 			}
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l, ids := virtual(t)
-				for name, id := range ids {
-					l.crash(name)
-					id.Add(1)
-				}
-				l.start("a")
-				l.start("b")
-				l.waits("a", "c")
-				wayOut(l)
-				l.supervise()
-				l.settle()
-				if l.leader().State().KV.Len() != 1 {
-					t.Error("the key is lost")
-				}
-			})
-		})
-	}
+	}, func(t *testing.T, wayOut func(*lab)) {
+		l, ids := virtual(t)
+		for name, id := range ids {
+			l.crash(name)
+			id.Add(1)
+		}
+		l.startAll("a", "b")
+		l.waits("a", "c")
+		wayOut(l)
+		l.supervise()
+		l.settle()
+		if l.leader().State().KV.Len() != 1 {
+			t.Error("the key is lost")
+		}
+	})
 }
 
 // What another witness has seen is no doubt that a setting could end.
@@ -130,16 +113,14 @@ func TestGenerationIgnoredAfterAProvenRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, ids := virtual(t)
 		old := l.copyOf("b")
-		put(t, l.leader().Node, "/acknowledged", "v")
+		l.put("/acknowledged", "v")
 		time.Sleep(2 * helloEvery)
-		l.crash("a")
-		l.crash("b")
+		l.crash("a", "b")
 		l.putBack("b", old)
 		ids["b"].Add(1)
 		l.start("b")
 		l.waits("b", "a")
-		l.crash("b")
-		l.crash("c")
+		l.crash("b", "c")
 		l.tune = func(o *Options) { o.IgnoreGeneration = true }
 		l.start("b")
 		l.waits("b", "a")

@@ -26,6 +26,7 @@ func (l *watchedLog) marked(es []*raft.Log) []*raft.Log {
 	if len(es) == 0 {
 		return es
 	}
+	// A copy: Raft keeps the entry, and sends it to others.
 	last := *es[len(es)-1]
 	last.Extensions = binary.AppendUvarint(nil, l.confirmed.Load())
 	return append(append(make([]*raft.Log, 0, len(es)), es[:len(es)-1]...), &last)
@@ -34,12 +35,13 @@ func (l *watchedLog) marked(es []*raft.Log) []*raft.Log {
 // GetLog implements raft.LogStore.
 func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	err := l.LogStore.GetLog(index, e)
+	// The mark is of this disk, and must not be replicated.
 	e.Extensions = nil
 	return err
 }
 
-// recall reads how far the log was confirmed when it was last written.
-func (l *watchedLog) recall() error {
+// loadConfirmed reads how far the log was confirmed when it was last written.
+func (l *watchedLog) loadConfirmed() error {
 	last, err := l.LastIndex()
 	if err != nil || last == 0 {
 		return err
@@ -63,6 +65,10 @@ func (l *watchedLog) confirm(index uint64) {
 
 // loses returns the last of the confirmed entries that would be removed from the end of
 // the log, or 0.
+//
+// A follower drops a conflicting suffix as a matter of course (thesis 3.5). That a
+// committed entry is among it is what leader completeness (3.6) rules out, as long as all
+// disks remember.
 func (l *watchedLog) loses(first, last uint64) uint64 {
 	confirmed := l.confirmed.Load()
 	head, err := l.FirstIndex()
@@ -76,9 +82,9 @@ func (l *watchedLog) loses(first, last uint64) uint64 {
 // keepLost writes confirmed entries that the others have lost into a file, for people, and
 // ends this node: its state has them.
 func (n *Node) keepLost(first, confirmed uint64) error {
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	m := n.recall.m
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
 	if m.Rollback != nil && m.Rollback.Kept != "" {
 		return errLostEntries // Raft tries again until it is stopped
 	}
@@ -105,18 +111,20 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 	if err := m.save(); err != nil {
 		return err
 	}
-	n.recall.end(errLostEntries)
+	n.guard.end(errLostEntries)
 	return errLostEntries
 }
 
 // mayFollow tells the log how far it was confirmed, and lets a witness that has kept what
 // the others lost start again.
-func (m *memory) mayFollow(st *stores) error {
+func (m *bootRecord) mayFollow(st *stores) error {
 	r := m.Rollback
 	st.log.confirm(m.Confirmed)
 	if r == nil || r.Kept == "" {
 		return nil
 	}
+	// The entries are in their file, so this time the leader may remove them. A snapshot
+	// cannot be cut like that.
 	st.log.confirmed.Store(min(st.log.confirmed.Load(), r.Has))
 	m.Confirmed = 0
 	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= r.Lost {

@@ -9,16 +9,17 @@ import (
 	"quorate/witness"
 )
 
-// settle lets this witness take part again: in no term in which it may have voted, and
+// resolveRollback lets this witness take part again: in no term in which it may have voted, and
 // for nobody whose log is shorter than the longest that there is.
-func (n *Node) settle(q *inquiry) error {
+func (n *Node) resolveRollback(q *inquiry) error {
 	best, term := q.furthest(), q.own.Term
-	n.recall.mu.Lock()
-	defer n.recall.mu.Unlock()
-	m := n.recall.m
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
 	r := m.Rollback
 	for _, a := range q.answers {
 		term, r.Had = max(term, a.Term), max(r.Had, a.Seen.Index)
+		// Beyond all that was seen, or the next start would look like a rollback again.
 		m.Starts = max(m.Starts, a.Seen.Starts+1)
 	}
 	if best.Last.Index < r.Had {
@@ -31,10 +32,12 @@ func (n *Node) settle(q *inquiry) error {
 	}
 	n.stores.gate.set(position{}) // it would refuse the vote for nobody; Raft does not run yet
 	stable := n.stores.stable
+	// A vote for a name that no witness has uses up the vote of this term: whomever it had
+	// chosen in it, it cannot choose a second one.
 	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
 		return fmt.Errorf("cannot write down the term of the others: %w", err)
 	}
-	r.Settled, m.Floor, n.recall.settled = true, floor, true
+	r.Settled, m.Floor, n.guard.settled = true, floor, true
 	m.run = randomHex() // what was seen of this process until now does not count any more
 	n.stores.gate.set(floor)
 	n.opts.Log.Info("this witness has asked what it had forgotten, and takes part again", "term", term, "entry", best.Last.Index)
@@ -44,31 +47,34 @@ func (n *Node) settle(q *inquiry) error {
 // maxNote is what the state takes: a longer note would be proposed and refused for ever.
 const maxNote = 500
 
-// tellRollback writes into the log that this witness went back.
-func (n *Node) tellRollback(ctx context.Context) {
+// reportRollback writes into the log that this witness went back.
+//
+// It tries until a leader takes the note, and forgets it only then: after a crash in
+// between it is told twice rather than never.
+func (n *Node) reportRollback(ctx context.Context) {
 	for {
-		n.recall.mu.Lock()
-		m := n.recall.m
+		n.guard.mu.Lock()
+		m := n.guard.record
 		r := m.Rollback
 		if len(m.Untold) > 0 {
 			r = m.Untold[0]
 		}
 		if r == nil || !r.Settled {
-			n.recall.mu.Unlock()
+			n.guard.mu.Unlock()
 			return
 		}
 		text := r.text(n.opts.Name)
 		note := witness.AuditNote{Node: n.opts.Name, Kind: witness.NoteRollback, Text: text[:min(len(text), maxNote)]}
-		n.recall.mu.Unlock()
+		n.guard.mu.Unlock()
 		if n.State().Level >= witness.Needs(note) {
 			if _, err := n.Propose(ctx, note); err == nil {
-				n.recall.mu.Lock()
+				n.guard.mu.Lock()
 				if m.Rollback == r { // else a new one has begun meanwhile
 					m.Rollback = nil
 				}
 				m.Untold = slices.DeleteFunc(m.Untold, func(u *rollback) bool { return u == r })
 				err = m.save()
-				n.recall.mu.Unlock()
+				n.guard.mu.Unlock()
 				if err != nil {
 					n.opts.Log.Warn("cannot write down that the others were told", "err", err)
 				}

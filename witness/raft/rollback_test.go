@@ -2,7 +2,6 @@ package raft
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -26,15 +26,10 @@ type image struct {
 func (l *lab) copyOf(name string) image {
 	l.t.Helper()
 	from, im := l.disks[name].log, image{log: newStallStore(), folder: l.t.TempDir()}
-	last, err := from.LastIndex()
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	last := must.Get(from.LastIndex())(l.t)
 	for i := uint64(1); i <= last; i++ {
 		var e raft.Log
-		if err := from.GetLog(i, &e); err != nil {
-			l.t.Fatal(err)
-		}
+		must.NoError(l.t, from.GetLog(i, &e))
 		_ = im.log.StoreLog(&e)
 	}
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm"} {
@@ -45,9 +40,7 @@ func (l *lab) copyOf(name string) image {
 	if v, err := from.Get([]byte("LastVoteCand")); err == nil {
 		_ = im.log.Set([]byte("LastVoteCand"), v)
 	}
-	if err := os.CopyFS(im.folder, os.DirFS(filepath.Join(l.dir, name))); err != nil {
-		l.t.Fatal(err)
-	}
+	must.NoError(l.t, os.CopyFS(im.folder, os.DirFS(filepath.Join(l.dir, name))))
 	return im
 }
 
@@ -55,12 +48,8 @@ func (l *lab) copyOf(name string) image {
 func (l *lab) putBack(name string, im image) {
 	l.t.Helper()
 	dir := filepath.Join(l.dir, name)
-	if err := os.RemoveAll(dir); err != nil {
-		l.t.Fatal(err)
-	}
-	if err := os.CopyFS(dir, os.DirFS(im.folder)); err != nil {
-		l.t.Fatal(err)
-	}
+	must.NoError(l.t, os.RemoveAll(dir))
+	must.NoError(l.t, os.CopyFS(dir, os.DirFS(im.folder)))
 	l.disks[name].log = im.log
 }
 
@@ -72,7 +61,7 @@ func (l *lab) supervise() {
 		for name, r := range l.live {
 			select {
 			case err := <-r.done:
-				if !errors.Is(err, errWentBack) && !errors.Is(err, errLostEntries) {
+				if !errors.Is(err, errRolledBack) && !errors.Is(err, errLostEntries) {
 					l.t.Fatalf("%s ended: %v", name, err)
 				}
 				l.start(name)
@@ -94,19 +83,17 @@ func TestRestoredMachineDoesNotVote(t *testing.T) {
 		l := newLab(t, func(o *Options) {
 			id := generation[o.Name]
 			o.Generation = func() string { return id }
-		}, "a", "b", "c")
-		put(t, l.leader().Node, "/before", "v")
+		}, abc...)
+		l.put("/before", "v")
 		l.settle()
 		old := l.copyOf("b")
 		l.crash("c")
-		put(t, l.leader().Node, "/acknowledged", "v")
+		l.put("/acknowledged", "v")
 		until(t, "both have it", func() bool { return l.live["a"].State().KV.Len() == 2 && l.live["b"].State().KV.Len() == 2 })
-		l.crash("a")
-		l.crash("b")
+		l.crash("a", "b")
 		l.putBack("b", old)
 		generation["b"] = "2"
-		l.start("b")
-		l.start("c")
+		l.startAll("b", "c")
 		time.Sleep(time.Minute)
 		for name, n := range l.live {
 			if n.IsLeader() {
@@ -119,20 +106,19 @@ func TestRestoredMachineDoesNotVote(t *testing.T) {
 			t.Errorf("%d of 2 keys are left", got)
 		}
 		l.crash("a") // and from here on it counts as before
-		put(t, l.leader().Node, "/after", "v")
+		l.put("/after", "v")
 	})
 }
 
 // Two of three folders are put back, while the third witness runs and has everything.
 func TestFoldersPutBack(t *testing.T) {
-	for round := range 10 {
-		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t, nil, "a", "b", "c")
-			put(t, l.leader().Node, "/before", "v")
+	for round := 0; round < 10; round += size(3, 1) {
+		trio(t, func(t *testing.T, l *lab) {
+			l.put("/before", "v")
 			l.settle()
 			images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
 			for range 20 {
-				put(t, l.leader().Node, "/acknowledged", "v")
+				l.put("/acknowledged", "v")
 			}
 			l.settle()
 			time.Sleep(2 * helloEvery)
@@ -141,8 +127,7 @@ func TestFoldersPutBack(t *testing.T) {
 				l.putBack(name, images[name])
 			}
 			l.net.Cut("c", "a")
-			l.start("a")
-			l.start("b")
+			l.startAll("a", "b")
 			time.Sleep(time.Duration(round) * 200 * time.Millisecond)
 			l.net.Heal()
 			l.supervise()
@@ -151,7 +136,7 @@ func TestFoldersPutBack(t *testing.T) {
 				t.Errorf("round %d: %d of 2 keys are left", round, got)
 			}
 			l.crash("c")
-			put(t, l.leader().Node, "/after", "v")
+			l.put("/after", "v")
 		})
 	}
 }
@@ -159,36 +144,22 @@ func TestFoldersPutBack(t *testing.T) {
 // Two of three folders are put back while the third witness is off, so nobody notices. It comes back with entries that
 // the others have lost: they are named and kept, instead of removed in silence from the log and not from the state.
 func TestLostEntriesAreNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, nil, "a", "b", "c")
-		put(t, l.leader().Node, "/before", "v")
+	trio(t, func(t *testing.T, l *lab) {
+		l.put("/before", "v")
 		l.settle()
 		images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
-		for i := range 5 {
-			put(t, l.leader().Node, fmt.Sprint("/acknowledged/", i), "v")
-		}
+		l.fill("/acknowledged/", 5)
 		l.settle()
-		for _, name := range []string{"c", "a", "b"} {
-			l.crash(name)
-		}
+		l.crash("c", "a", "b")
 		for name, im := range images {
 			l.putBack(name, im)
 			l.start(name)
 		}
-		for i := range 3 {
-			put(t, l.leader().Node, fmt.Sprint("/later/", i), "v")
-		}
+		l.fill("/later/", 3)
 		l.start("c")
 		time.Sleep(10 * time.Second)
 		l.supervise()
-		until(t, "the log says so", func() bool {
-			for _, e := range l.leader().State().Events(0) {
-				if e.Kind == witness.NoteRollback && strings.Contains(e.Text, "had been confirmed, and the other witnesses have lost them") {
-					return true
-				}
-			}
-			return false
-		})
+		l.told("^" + witness.NoteRollback + ":.*had been confirmed, and the other witnesses have lost them")
 		l.settle()
 		kept, _ := filepath.Glob(filepath.Join(l.dir, "c", "lost-*.jsonl"))
 		if len(kept) != 1 {
@@ -205,16 +176,51 @@ func TestLostEntriesAreNamed(t *testing.T) {
 func TestConfirmedIsWrittenWithTheLog(t *testing.T) {
 	dir := t.TempDir()
 	for i := uint64(1); i <= 3; i++ {
-		st, err := openStores(&Options{DataDir: dir, Log: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
+		st := must.Get(openStores(&Options{DataDir: dir, Log: slog.New(slog.DiscardHandler)}))(t)
 		if got := st.log.confirmed.Load(); got != max(i, 1)-1 {
 			t.Errorf("after %d writes: confirmed up to %d", i-1, got)
 		}
 		st.log.confirm(i)
-		if err := errors.Join(st.log.StoreLogs([]*raft.Log{{Index: i, Term: 1, Data: []byte("x")}}), st.close()); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, errors.Join(st.log.StoreLogs([]*raft.Log{{Index: i, Term: 1, Data: []byte("x")}}), st.close()))
+	}
+}
+
+// Two are put back and go on; then the third comes, and knows how far they had been.
+func TestThirdKnowsThatTwoWentBack(t *testing.T) {
+	for name, off := range map[string]bool{"off": true, "cut": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, _ := virtual(t)
+				images := map[string]image{"a": l.copyOf("a"), "b": l.copyOf("b")}
+				l.fill("/acknowledged/", 50)
+				time.Sleep(2 * helloEvery)
+				// No election in between: a leader takes seconds to end, and with a newer term the log of c would count.
+				l.net.Cut("a", "b")
+				if l.net.Isolate("c"); off {
+					l.crash("c")
+				}
+				l.crash("a", "b")
+				l.net.Heal()
+				l.net.Isolate("c")
+				for name, im := range images {
+					l.putBack(name, im)
+					l.start(name)
+				}
+				time.Sleep(5 * time.Second)
+				put(t, l.leader("c").Node, "/later", "v")
+				if l.net.Heal(); off {
+					l.start("c")
+				}
+				for range 3 {
+					time.Sleep(5 * time.Second)
+					l.supervise()
+				}
+				l.told("c has kept them in")
+				l.settle()
+				if got := l.events("witness c was put back"); got != nil {
+					t.Error(got)
+				}
+			})
+		})
 	}
 }

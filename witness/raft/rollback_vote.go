@@ -7,12 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errForgetful = errors.New("this witness was put back to an earlier state: it votes for nobody, itself included, whose log is shorter than those of the others were")
+var errVoteBelowFloor = errors.New("this witness was put back to an earlier state: it votes for nobody, itself included, whose log is shorter than those of the others were")
 
 // voteGate keeps a witness that went back from a vote that it would not give if it
 // remembered: for somebody whose log is shorter than its own was. Its log may have been as
 // long as the floor, the longest of the others; once it is that long again, Raft compares
 // by itself. Raft stores each vote before it gives it, first the term and then for whom.
+//
+// The library has no hook for a vote. So an observer notes each request, and the stable
+// store fails the write of the vote, which Raft answers with a refusal.
 type voteGate struct {
 	mu    sync.Mutex
 	floor position
@@ -22,7 +25,9 @@ type voteGate struct {
 }
 
 var (
-	stableVoteTerm = []byte("LastVoteTerm") // hashicorp/raft's own keys
+	// The keys of hashicorp/raft in its stable store.
+	stableTerm     = []byte("CurrentTerm")
+	stableVoteTerm = []byte("LastVoteTerm")
 	stableVoteFor  = []byte("LastVoteCand")
 )
 
@@ -52,6 +57,9 @@ func (g *voteGate) shut() bool {
 }
 
 // begin keeps the term of a vote until it is known for whom it is.
+//
+// Stored alone, it would stand beside the candidate of an earlier term, and Raft would
+// take that for a vote that it has given and may repeat.
 func (g *voteGate) begin(term uint64) (kept bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,8 +76,9 @@ func (g *voteGate) end(candidate []byte) (term *uint64, err error) {
 	defer g.mu.Unlock()
 	term, g.term = g.term, nil
 	log := position{g.asked.LastLogTerm, g.asked.LastLogIndex}
+	// A vote for itself follows no request, so it never matches and is refused, too.
 	if term != nil && (g.asked.Term != *term || string(g.asked.Addr) != string(candidate) || log.compare(g.floor) < 0) {
-		return nil, errForgetful
+		return nil, errVoteBelowFloor
 	}
 	return term, nil
 }

@@ -40,6 +40,7 @@ var errNotTaken = errors.New("not executed")
 // the caller as it is.
 type Handler func(ctx context.Context, from string, req []byte) ([]byte, error)
 
+// writeFrame writes with one call: one record of TLS, and as a rule one packet.
 func writeFrame(w io.Writer, id uint64, b byte, parts ...[]byte) error {
 	size := frameHead - 4
 	for _, p := range parts {
@@ -82,6 +83,9 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 }
 
 // serveCalls answers the calls of one connection until it ends.
+//
+// Calls run side by side and are answered in any order. When maxCalls are under way the
+// connection is not read on, which holds the caller back.
 func serveCalls(conn net.Conn, from string, handler func(method string) Handler) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -95,7 +99,7 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 		status, resp := answerCall(ctx, from, method, req, handler(method))
 		out <- struct{}{}
 		defer func() { <-out }()
-		_ = conn.SetWriteDeadline(time.Now().Add(greetTimeout))
+		_ = conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
 		if writeFrame(conn, id, status, resp) != nil {
 			_ = conn.Close() // ends the reader as well
 		}
@@ -107,6 +111,8 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 		if err != nil || len(rest) < 4+n {
 			return
 		}
+		// What is left of the caller's time, not a deadline: the two clocks have nothing
+		// in common.
 		timeout := time.Duration(binary.BigEndian.Uint32(rest)) * time.Millisecond
 		method, req := string(rest[4:4+n]), rest[4+n:]
 		if method == methodTerm {
@@ -137,6 +143,8 @@ func answerCall(ctx context.Context, from, method string, req []byte, h Handler)
 	return statusOK, resp
 }
 
+// encodeError keeps code and rule, so that a client gets the same error from a follower as
+// from the leader.
 func encodeError(err error) []byte {
 	var e *witness.Error
 	if !errors.As(err, &e) {
@@ -161,7 +169,7 @@ type callConn struct {
 	done  chan struct{} // closed when the connection is dead
 
 	mu      sync.Mutex
-	pending map[uint64]chan callResult
+	pending map[uint64]chan callResult // by id; each has room for its answer, so read never waits
 	next    uint64
 }
 
@@ -218,13 +226,15 @@ func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte,
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", errNotTaken, ctx.Err())
 	}
+	// From here on the request may arrive, and no error says errNotTaken unless the peer
+	// does.
 	left := maxCallTime
 	if d, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(d))
 	}
 	var ms [4]byte
 	binary.BigEndian.PutUint32(ms[:], uint32(max(left, 0)/time.Millisecond))
-	_ = c.conn.SetWriteDeadline(time.Now().Add(greetTimeout))
+	_ = c.conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
 	err := writeFrame(c.conn, id, byte(len(method)), ms[:], []byte(method), req)
 	<-c.write
 	if err != nil {

@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"quorate/witness/raft/raftlog"
 )
 
 const (
@@ -33,20 +32,16 @@ func (n *Node) Run(ctx context.Context) error {
 	if !n.ran.CompareAndSwap(false, true) {
 		return errors.New("a node runs once: open a new one")
 	}
-	events := make(chan struct{})
-	eventsDone := make(chan struct{})
-	go func() {
-		defer close(eventsDone)
-		n.events.run(events)
-	}()
+	eventsDone, endEvents := background(context.Background(), func(ctx context.Context) { n.events.run(ctx.Done()) })
 	err := n.run(ctx)
-	n.port.close()
+	n.transport.close()
+	// With a disk that hangs, some of it waits for futures of Raft that never end.
 	if !errors.Is(err, errDiskStalled) {
 		n.background.wait()
 	}
-	close(events)
+	endEvents()
 	<-eventsDone
-	if kerr := errors.Join(n.book.keep(), n.recall.keep(n.stores.log.confirmed.Load())); kerr != nil {
+	if kerr := errors.Join(n.peers.flush(), n.guard.saveConfirmed(n.stores.log.confirmed.Load())); kerr != nil {
 		n.opts.Log.Warn("cannot write down how far the others were", "err", kerr)
 	}
 	if errors.Is(err, errDiskStalled) {
@@ -64,11 +59,12 @@ func (n *Node) run(parent context.Context) error {
 	if err := n.compareGeneration(); err != nil {
 		return fmt.Errorf("cannot compare the generation ID of this machine with the last one, check the disk: %w", err)
 	}
-	n.port.work.start(n.port.serve)
+	// The port answers before Raft runs: witnesses that start together ask each other.
+	n.transport.work.start(n.transport.serve)
 	if n.opts.TLS == nil && n.opts.Dial == nil {
 		n.opts.Log.Warn("the peer port has no TLS: whoever can reach it can take part in decisions")
 	}
-	if err := n.recollect(ctx); err != nil {
+	if err := n.checkRollback(ctx); err != nil {
 		if parent.Err() != nil {
 			return nil
 		}
@@ -79,15 +75,14 @@ func (n *Node) run(parent context.Context) error {
 		return err
 	}
 	r.RegisterObserver(raft.NewObserver(nil, false, n.stores.gate.hear))
-	leadDone, lead := background(parentless(), func(ctx context.Context) { n.followLeadership(ctx, r) })
-	helloDone, _ := background(ctx, n.greetPeers)
-	bornDone, _ := background(ctx, n.rememberCluster)
-	followDone, _ := background(ctx, func(ctx context.Context) { n.followLeader(ctx, r) })
-	wakeDone, _ := background(ctx, func(ctx context.Context) { n.watchLeader(ctx, r) })
-	currentDone, _ := background(ctx, n.followCurrent)
-	attendDone, _ := background(ctx, n.attend)
-	toldDone, _ := background(ctx, n.tellRollback)
-	movesDone, _ := background(ctx, n.followMoves)
+	// Not of ctx: the leadership ends after its hand-over.
+	leadDone, lead := background(context.Background(), func(ctx context.Context) { n.followLeadership(ctx, r) })
+	var loops sync.WaitGroup
+	loops.Go(func() { n.followLeader(ctx, r) })
+	loops.Go(func() { n.watchLeader(ctx, r) })
+	for _, loop := range []func(context.Context){n.exchangeHellos, n.rememberCluster, n.trackFreshness, n.trackAttendance, n.reportRollback, n.followMoves} {
+		loops.Go(func() { loop(ctx) })
+	}
 	gossip, err := n.startGossip(ctx)
 	if err == nil {
 		err = n.watchDisk(ctx)
@@ -98,31 +93,10 @@ func (n *Node) run(parent context.Context) error {
 	cancel()
 	lead()
 	<-leadDone
-	<-helloDone
-	<-bornDone
-	<-followDone
-	<-wakeDone
-	<-currentDone
-	<-attendDone
-	<-toldDone
-	<-movesDone
+	loops.Wait()
 	gossip.stop()
-	n.port.isolate(true)
+	n.transport.isolate(true)
 	return errors.Join(err, n.stopRaft(r))
-}
-
-// parentless is a context for work that outlives the caller's on purpose: the
-// leadership ends after its hand-over.
-func parentless() context.Context { return context.Background() }
-
-func background(parent context.Context, f func(context.Context)) (done chan struct{}, cancel func()) {
-	ctx, cancel := context.WithCancel(parent)
-	done = make(chan struct{})
-	go func() {
-		defer close(done)
-		f(ctx)
-	}()
-	return done, cancel
 }
 
 func (n *Node) startRaft() (*raft.Raft, error) {
@@ -132,15 +106,19 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	cfg.HeartbeatTimeout = n.opts.HeartbeatTimeout
 	cfg.ElectionTimeout = n.opts.ElectionTimeout
 	cfg.LeaderLeaseTimeout = n.opts.LeaderLeaseTimeout
+	// How long a follower may wait to hear of a commit when nothing else is sent; see
+	// commitNotifier.
 	cfg.CommitTimeout = min(cfg.CommitTimeout, n.opts.HeartbeatTimeout/6)
 	cfg.SnapshotThreshold = n.opts.SnapshotThreshold
 	cfg.TrailingLogs = n.opts.TrailingLogs
+	// Run alone decides when Raft ends. A removed witness stays up, and can say why it is
+	// refused.
 	cfg.ShutdownOnRemove = false
 	cfg.NoLegacyTelemetry = true
 	cfg.Logger = logger
 	// No pipelining: with that of v1.8.0 replication to a follower can stop for good.
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftLayer{n.port}, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: max(5*n.opts.ElectionTimeout, 2*time.Second), Logger: logger,
+		Stream: streamLayer{n.transport}, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: max(5*n.opts.ElectionTimeout, 2*time.Second), Logger: logger,
 	})
 	fail := func(err error) (*raft.Raft, error) {
 		return nil, errors.Join(err, trans.Close())
@@ -150,6 +128,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		return fail(fmt.Errorf("cannot read the log: %w", err))
 	}
 	switch {
+	// Bootstrap and Join count only for an empty directory, so both may stay in the
+	// configuration.
 	case old:
 	case n.opts.Bootstrap:
 		c := raft.Configuration{Servers: initialServers(n.opts.Peers)}
@@ -159,8 +139,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	case !n.opts.Join:
 		return fail(fmt.Errorf("data directory %s is empty: start the first witnesses of a cluster with bootstrap and a new or replaced one with join", n.opts.DataDir))
 	}
-	n.herald.NetworkTransport = trans
-	r, err := raft.NewRaft(cfg, n.machine, n.cache, n.stores.stable, n.stores.snaps, &n.herald)
+	n.commits.NetworkTransport = trans
+	r, err := raft.NewRaft(cfg, n.fsm, n.cache, n.stores.stable, n.stores.snaps, &n.commits)
 	if err != nil {
 		return fail(fmt.Errorf("cannot start from what is on disk; if it stays so, wipe the data directory and let this witness join under a new name: %w", err))
 	}
@@ -182,6 +162,9 @@ func (n *Node) stopRaft(r *raft.Raft) error {
 }
 
 // handOver passes leadership on, if it can be done quickly.
+//
+// The successor is told to stand at once (thesis 3.10), so writes pause for a round trip
+// instead of a timeout.
 func (n *Node) handOver(r *raft.Raft) {
 	if r.State() != raft.Leader || len(votersOf(r)) < 2 {
 		return
@@ -191,57 +174,4 @@ func (n *Node) handOver(r *raft.Raft) {
 	if err := n.await(ctx, r.LeadershipTransfer()); err != nil {
 		n.opts.Log.Info("leadership was not handed over; the others elect after a timeout", "err", err)
 	}
-}
-
-// slowEvery is how often slow writes are worth a line in the log at most.
-const slowEvery = 10 * time.Second
-
-// watchDisk returns when ctx ends, with nil, or when the disk is lost. While a
-// write takes too long the node keeps off its peers: hashicorp/raft would go on
-// sending heartbeats and hold the leadership that it cannot exercise (specs:
-// its issues 503, 612, 614, 666). The others elect; this node follows them as
-// soon as the write ends.
-func (n *Node) watchDisk(ctx context.Context) error {
-	limit := n.opts.DiskTimeout
-	away, retired := false, false
-	var slow time.Duration // slowest write that was not reported yet
-	var reported time.Time
-	for pause(ctx, max(limit/10, time.Millisecond)) {
-		if err := n.restored(); err != nil {
-			return err
-		}
-		select {
-		case err := <-n.recall.back:
-			return err
-		default:
-		}
-		slow = max(slow, n.stores.log.watch.slowest())
-		if slow >= n.opts.ElectionTimeout && time.Since(reported) >= slowEvery {
-			n.opts.Log.Warn("the disk is slow: a log write took longer than an election, and every request waited for it", "took", slow)
-			slow, reported = 0, time.Now()
-		}
-		age := n.stores.log.watch.age()
-		switch {
-		case retired: // until it is started again with another disk
-		case n.ReadOnly() || mountedReadOnly(n.opts.DataDir):
-			n.stores.log.readOnly.Store(true)
-			retired = true
-			n.retire(n.rt())
-		case n.stores.log.stuck.Load():
-			return raftlog.ErrStuck
-		case age > stallFactor*limit:
-			return errDiskStalled
-		case age > limit && !away:
-			away = true
-			n.metrics.stalls.Inc()
-			n.health.stalls.Add(1)
-			n.port.isolate(true)
-			n.opts.Log.Error("a log write does not end; this witness keeps off its peers until it does", "age", age)
-		case age <= limit && away:
-			away = false
-			n.port.isolate(false)
-			n.opts.Log.Info("the disk answers again; this witness rejoins its peers")
-		}
-	}
-	return nil
 }

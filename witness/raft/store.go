@@ -16,11 +16,14 @@ import (
 )
 
 // stores is what a node keeps on disk.
+//
+// Log and stable store are wrapped. The wrappers are the only place where the node sees
+// what Raft is about to promise, and can time it or refuse it.
 type stores struct {
 	log    *watchedLog
 	stable raft.StableStore
 	snaps  raft.SnapshotStore
-	closer io.Closer
+	closer io.Closer // nil if both stores were handed in
 	gate   *voteGate
 }
 
@@ -48,8 +51,8 @@ func openStores(o *Options) (*stores, error) {
 			s.stable = disk.Stable()
 		}
 	}
-	s.log = &watchedLog{LogStore: logs, restored: func() error { return nil }}
-	if err := s.log.recall(); err != nil {
+	s.log = &watchedLog{LogStore: logs, checkGeneration: func() error { return nil }}
+	if err := s.log.loadConfirmed(); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot read the end of the log: %w", err), s.close())
 	}
 	s.gate = &voteGate{own: s.end}
@@ -64,15 +67,15 @@ func openStores(o *Options) (*stores, error) {
 	return s, nil
 }
 
-// watch knows how long the oldest write that is under way has taken.
-type watch struct {
+// writeTimer knows how long the oldest write that is under way has taken.
+type writeTimer struct {
 	mu      sync.Mutex
 	started map[uint64]time.Time
 	next    uint64
 	longest time.Duration // of the writes that ended since it was asked for
 }
 
-func (w *watch) begin() (end func()) {
+func (w *writeTimer) begin() (end func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.started == nil {
@@ -90,7 +93,7 @@ func (w *watch) begin() (end func()) {
 }
 
 // slowest returns how long the slowest write took that ended since the last call.
-func (w *watch) slowest() time.Duration {
+func (w *writeTimer) slowest() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	took := w.longest
@@ -99,7 +102,7 @@ func (w *watch) slowest() time.Duration {
 }
 
 // age returns how long the oldest write under way has taken; 0 if there is none.
-func (w *watch) age() time.Duration {
+func (w *writeTimer) age() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var oldest time.Duration
@@ -112,20 +115,23 @@ func (w *watch) age() time.Duration {
 // watchedLog measures the writes of a log.
 type watchedLog struct {
 	raft.LogStore
-	watch   watch
+	timer   writeTimer
 	written atomic.Uint64 // entries
 	stuck   atomic.Bool   // no write will ever succeed again
 
 	readOnly atomic.Bool // the file system takes no writes
 
-	confirmed atomic.Uint64                  // an entry up to which the log is known to be confirmed
-	lost      func(first, last uint64) error // is told of those that a leader wants removed
-	restored  func() error                   // is asked before each entry and each vote
+	confirmed       atomic.Uint64                  // an entry up to which the log is known to be confirmed
+	lost            func(first, last uint64) error // is told of those that a leader wants removed
+	checkGeneration func() error                   // is asked before each entry and each vote
 
 	failed atomic.Pointer[error] // of the last write of entries; nil = it succeeded
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
+//
+// An embedded interface hides it. Without it Raft leaves a gap behind an installed
+// snapshot, which raft-wal refuses for ever.
 func (l *watchedLog) IsMonotonic() bool {
 	m, ok := l.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
@@ -136,10 +142,10 @@ func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 
 // StoreLogs implements raft.LogStore.
 func (l *watchedLog) StoreLogs(es []*raft.Log) error {
-	if err := l.restored(); err != nil {
+	if err := l.checkGeneration(); err != nil {
 		return err
 	}
-	defer l.watch.begin()()
+	defer l.timer.begin()()
 	l.written.Add(uint64(len(es)))
 	err := l.notice(l.LogStore.StoreLogs(l.marked(es)))
 	if errors.Is(err, raftlog.ErrStuck) {
@@ -156,7 +162,7 @@ func (l *watchedLog) DeleteRange(first, last uint64) error {
 	if end := l.loses(first, last); end > 0 && l.lost != nil {
 		return l.lost(first, end)
 	}
-	defer l.watch.begin()()
+	defer l.timer.begin()()
 	return l.notice(l.LogStore.DeleteRange(first, last))
 }
 
@@ -169,9 +175,9 @@ type watchedStable struct {
 
 // Set implements raft.StableStore.
 func (s watchedStable) Set(k, v []byte) error {
-	defer s.log.watch.begin()()
+	defer s.log.timer.begin()()
 	if bytes.Equal(k, stableVoteFor) {
-		if err := s.log.restored(); err != nil {
+		if err := s.log.checkGeneration(); err != nil {
 			return err
 		}
 		term, err := s.gate.end(v)
@@ -190,15 +196,17 @@ func (s watchedStable) SetUint64(k []byte, v uint64) error {
 	if bytes.Equal(k, stableVoteTerm) && s.gate.begin(v) {
 		return nil // it is stored with the candidate, if that gets the vote
 	}
-	defer s.log.watch.begin()()
+	defer s.log.timer.begin()()
 	err := s.log.notice(s.StableStore.SetUint64(k, v))
-	if err != nil && s.log.withoutDisk(k) {
+	if err != nil && s.log.toleratesLostWrite(k) {
 		return nil
 	}
 	return err
 }
 
 // smallEntries keeps large entries out of a cache that counts entries, not bytes.
+//
+// 512 entries of maxCommand would be 4 GiB.
 type smallEntries struct {
 	*raft.LogCache
 	disk raft.LogStore

@@ -1,6 +1,9 @@
 package raft
 
-import "sync"
+import (
+	"context"
+	"sync"
+)
 
 // tasks are goroutines that somebody waits for. Unlike a bare WaitGroup, one may
 // be started while another goroutine begins to wait: it is then refused.
@@ -27,4 +30,15 @@ func (t *tasks) wait() {
 	t.closed = true
 	t.mu.Unlock()
 	t.wg.Wait()
+}
+
+// background runs f until it returns; cancel asks it to, and done is closed when it has.
+func background(parent context.Context, f func(context.Context)) (done chan struct{}, cancel func()) {
+	ctx, cancel := context.WithCancel(parent)
+	done = make(chan struct{})
+	go func() {
+		defer close(done)
+		f(ctx)
+	}()
+	return done, cancel
 }

@@ -23,14 +23,18 @@ var errNotLeading = &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witnes
 
 // verifier batches proofs of leadership: whoever asks while a round is under
 // way waits for the next one, which starts after the question.
+//
+// Joining the round under way would be wrong: its answers may be older than the question.
+// So a caller waits for two round trips at most, however many ask.
 type verifier struct {
 	mu      sync.Mutex
-	next    *round
-	running bool
+	next    *round // what callers wait for; nil if nobody does
+	running bool   // the goroutine of rounds lives
 
 	quick []string // voters, those that answered last first; of the round under way
 }
 
+// round is one question to a majority. start and err may be read once done is closed.
 type round struct {
 	done  chan struct{}
 	start time.Time
@@ -79,6 +83,8 @@ func (n *Node) verify(ctx context.Context, l *leadership) (time.Time, error) {
 	if r.err != nil {
 		return time.Time{}, r.err
 	}
+	// The round may have proved a later leadership of this node, whose deadlines are not
+	// those of l.
 	if n.lead.Load() != l {
 		return time.Time{}, errNotLeading
 	}
@@ -98,6 +104,8 @@ func (n *Node) rounds() {
 			return
 		}
 		v.mu.Unlock()
+		// Before anything is sent: the proof holds for this moment, however late its
+		// answers are read.
 		r.start = time.Now()
 		r.err = n.round()
 		outcome := "ok"
@@ -125,6 +133,7 @@ func (n *Node) round() error {
 	}
 	voters := votersOf(r)
 	need := len(voters)/2 + 1
+	// A leader whose removal is under way leads without a vote of its own (thesis 4.2.2).
 	if i := slices.Index(voters, n.opts.Name); i >= 0 {
 		voters = slices.Delete(voters, i, i+1)
 		need--
@@ -138,6 +147,7 @@ func (n *Node) round() error {
 		name string
 		err  error
 	}
+	// Room for all: those that come after the majority must not block their goroutines.
 	answers := make(chan answer, len(voters))
 	waiting := 0
 	ask := func(count int) bool {
@@ -168,6 +178,8 @@ func (n *Node) round() error {
 			case a.err == nil:
 				need--
 				n.verifier.quick = slices.Insert(slices.DeleteFunc(n.verifier.quick, func(name string) bool { return name == a.name }), 0, a.name)
+			// One later term is enough, though a majority might still agree: Raft steps
+			// down as soon as it meets that voter.
 			case errors.Is(a.err, errDeposed):
 				return errNotLeading
 			default:
@@ -233,6 +245,8 @@ func (n *Node) askTerm(ctx context.Context, name string, term uint64) error {
 	if len(resp) != 8 {
 		return errors.New("malformed answer")
 	}
+	// A lower term confirms as well as the same one: that voter has elected nobody after
+	// us.
 	if binary.BigEndian.Uint64(resp) > term {
 		return errDeposed
 	}
@@ -272,5 +286,5 @@ func (n *Node) Contact() time.Duration {
 			return 0
 		}
 	}
-	return max(n.heard(), n.outdated())
+	return max(n.heard(), n.staleness())
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -21,110 +22,68 @@ func begin(lost ...string) func(*witness.State) (witness.Entry, error) {
 	}
 }
 
-func TestPlantedStateIsTheFirst(t *testing.T) {
-	o := single(t)
-	n, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	old := &running{Node: n}
-	stop := start(t, old)
+func TestRestoredStateIsTheFirst(t *testing.T) {
+	t.Parallel()
+	r, o := single(t)
+	n := r.start("a")
 	until(t, "the state is there", func() bool { return n.IsLeader() && n.State().KV.Len() == 50 })
 	e, _ := begin()(n.State())
 	s, _, _ := n.State().Apply(e)
 	fresh := Options{Name: "x", Cluster: o.Cluster, DataDir: filepath.Join(t.TempDir(), "x"), Listen: "127.0.0.1:0", Advertise: "127.0.0.1:7400", Peers: map[string]string{"x": "127.0.0.1:7400", "y": "127.0.0.1:7401"}, Bootstrap: true}
-	if err := Plant(fresh, s); err != nil {
-		t.Fatal(err)
-	}
-	if err := Plant(fresh, s); err == nil || !strings.Contains(err.Error(), "takes an empty one") {
-		t.Errorf("planted over a witness: %v", err)
+	must.NoError(t, Restore(fresh, s))
+	if err := Restore(fresh, s); !says(err, "takes an empty one") {
+		t.Errorf("restored over a witness: %v", err)
 	}
 	for range 2 { // and it is still so after a restart
-		x, err := Open(fresh)
-		if err != nil {
-			t.Fatal(err)
-		}
-		halt := start(t, &running{Node: x})
-		until(t, "the planted witness leads alone", x.IsLeader)
-		put(t, x, "/after", "v")
+		x := r.run("x", must.Get(Open(fresh))(t))
+		until(t, "the restored witness leads alone", x.IsLeader)
+		put(t, x.Node, "/after", "v")
 		if got := x.State(); got.ClusterID != 99 || got.Life != 1 || got.KV.Len() != 51 || got.Index <= s.Index || len(x.Members()) != 1 || got.Term <= s.Term {
 			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v", got.ClusterID, got.Life, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Members())
 		}
 		// A witness of the old cluster is refused, and refuses.
-		conn, err := net.Dial("tcp", n.port.ln.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := x.port.track(conn)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := x.port.greet(c, kindRPC, ""); err == nil || !strings.Contains(err.Error(), "different witness clusters") {
+		conn := must.Get(net.Dial("tcp", n.transport.ln.Addr().String()))(t)
+		c := must.Get(x.transport.track(conn))(t)
+		if _, err := x.transport.initiate(c, kindRPC, ""); !says(err, "different witness clusters") {
 			t.Errorf("the old cluster was let in: %v", err)
 		}
 		_ = c.Close()
-		halt()
-	}
-	stop()
-}
-
-func start(t *testing.T, r *running) (stop func()) {
-	t.Helper()
-	l := &lab{t: t, live: map[string]*running{}}
-	run := l.run(r.opts.Name, r.Node)
-	return func() {
-		run.cancel()
-		if err := <-run.done; err != nil {
-			t.Errorf("Run: %v", err)
-		}
+		r.stop("x")
 	}
 }
 
 // elected ends the log of a stopped witness with an election that no command followed.
 func elected(t *testing.T, o Options) {
 	t.Helper()
-	if err := o.complete(); err != nil {
-		t.Fatal(err)
-	}
-	st, err := openStores(&o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var last raft.Log
-	i, err := st.log.LastIndex()
-	if err == nil {
-		err = st.log.GetLog(i, &last)
-	}
-	next := &raft.Log{Index: i + 1, Term: last.Term + 1, Type: raft.LogNoop}
-	if err = errors.Join(err, st.log.StoreLog(next), st.stable.SetUint64(stableTerm, next.Term), st.close()); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, o.complete())
+	st := must.Get(openStores(&o))(t)
+	last := must.Get(st.readEnd())(t)
+	next := &raft.Log{Index: last.Index + 1, Term: last.Term + 1, Type: raft.LogNoop}
+	must.NoError(t, errors.Join(st.log.StoreLog(next), st.stable.SetUint64(stableTerm, next.Term), st.close()))
 }
 
 func TestRecoverASurvivor(t *testing.T) {
-	r := newReal(t, nil, "a", "b", "c")
+	t.Parallel()
+	r := newReal(t, nil, abc...)
 	for i := range 20 {
-		put(t, r.leader().Node, "/k", strings.Repeat("v", i+1))
+		r.put("/k", strings.Repeat("v", i+1))
 	}
 	r.settle()
-	until(t, "the cluster is written down", func() bool { return r.live["b"].born.Load() != 0 })
-	o := r.options("a")
-	o.Listener, o.Listen = nil, "127.0.0.1:0"
-	if _, err := Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")); err == nil || !strings.Contains(err.Error(), "in use") {
+	until(t, "the cluster is written down", func() bool { return r.live["b"].clusterID.Load() != 0 })
+	o := r.options("a", r.peers["a"])
+	if _, err := Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")); !says(err, "in use") {
 		t.Fatalf("a running witness was recovered: %v", err)
 	}
-	for _, name := range []string{"a", "b", "c"} {
-		r.stop(name)
-	}
+	r.stop(abc...)
 	// Without a majority it does not know what of its log is confirmed; it still says
 	// whose it is, or a new cluster would take it for a newcomer.
 	b := r.start("b")
-	if s := b.State(); s.ClusterID != 0 || b.greeting().ClusterID == 0 {
-		t.Errorf("a restarted witness greets as one of cluster %x, its state is one of %x", b.greeting().ClusterID, s.ClusterID)
+	if s := b.State(); s.ClusterID != 0 || b.ownHandshake().ClusterID == 0 {
+		t.Errorf("a restarted witness calls itself one of cluster %x, its state is one of %x", b.ownHandshake().ClusterID, s.ClusterID)
 	}
 	r.stop("b")
 	for lost, want := range map[string]string{"b": "c may still live", "b,c,d": `"d" is no other witness`} {
-		if _, err := Recover(t.Context(), o, strings.Split(lost, ","), begin()); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Recover(t.Context(), o, strings.Split(lost, ","), begin()); !says(err, want) {
 			t.Errorf("lost %s: %v", lost, err)
 		}
 	}
@@ -134,29 +93,31 @@ func TestRecoverASurvivor(t *testing.T) {
 	if _, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err == nil {
 		t.Fatal("no error")
 	}
-	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "interrupted") {
+	if _, err := Open(o); !says(err, "interrupted") {
 		t.Fatalf("half a recovery was started: %v", err)
 	}
-	s, err := Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := must.Get(Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")))(t)
 	// A crash at the very end: what is done is not done again.
-	if err := writeJSON(filepath.Join(o.DataDir, recoveryFile), recovery{Lost: []string{"b", "c"}, ClusterID: s.ClusterID}); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, writeJSON(filepath.Join(o.DataDir, recoveryFile), recovery{Lost: []string{"b", "c"}, ClusterID: s.ClusterID}))
 	if again, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err != nil || again.Hash() != s.Hash() {
 		t.Fatalf("one more life begins: %v", err)
 	}
-	n, err := Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stop := start(t, &running{Node: n})
+	n := r.start("a")
 	until(t, "the survivor leads alone", n.IsLeader)
-	put(t, n, "/after", "v")
+	put(t, n.Node, "/after", "v")
 	if got := n.State(); got.KV.Len() != 2 || got.ClusterID != 99 || got.Removed("b") == 0 || got.Index <= s.Index {
 		t.Errorf("%d keys, cluster %d, b removed at %d", got.KV.Len(), got.ClusterID, got.Removed("b"))
 	}
-	stop()
+}
+
+func TestRecoverForgetsWhatWasKept(t *testing.T) {
+	t.Parallel()
+	r := newReal(t, nil, abc...)
+	r.put("/k", "v")
+	r.settle()
+	o := r.options("a", r.peers["a"])
+	r.stop(abc...)
+	must.NoError(t, writeJSON(filepath.Join(o.DataDir, bootRecordFile), bootRecord{Rollback: &rollback{Had: 4, Has: 2, Lost: 3, Settled: true, Kept: "lost"}}))
+	must.Get(Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")))(t)
+	_ = must.Get(Open(o))(t).Close()
 }

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -12,23 +13,10 @@ import (
 // confirmed before: clients read its state without asking anybody else. Patroni
 // demotes a healthy primary when a witness that has just started shows no keys.
 func TestContactMeansCurrent(t *testing.T) {
-	for name, fault := range map[string]func(l *lab){
-		"all witnesses restarted": func(l *lab) {
-			for _, name := range []string{"a", "b", "c"} {
-				l.crash(name)
-			}
-			time.Sleep(5 * time.Second)
-			for _, name := range []string{"a", "b", "c"} {
-				l.start(name)
-			}
-		},
+	each(t, map[string]func(l *lab){
+		"all witnesses restarted": func(l *lab) { l.outage(5*time.Second, abc...) },
 		"a new leader isolated before it took office": func(l *lab) {
-			for _, name := range []string{"a", "b", "c"} {
-				l.crash(name)
-			}
-			for _, name := range []string{"a", "b", "c"} {
-				l.start(name)
-			}
+			l.outage(0, abc...)
 			var elected *running
 			for start := time.Now(); elected == nil && time.Since(start) < time.Minute; time.Sleep(time.Millisecond) {
 				for _, r := range l.live {
@@ -40,74 +28,68 @@ func TestContactMeansCurrent(t *testing.T) {
 			if elected == nil {
 				l.t.Fatal("nobody was elected")
 			}
-			l.net.Isolate(elected.opts.Name)
+			l.net.Isolate(elected.name)
 			until(l.t, "it steps down", func() bool { return elected.lead.Load() == nil })
 			l.net.Heal()
 		},
 		"a follower restarted": func(l *lab) {
-			name := l.followers()[0].opts.Name
+			name := l.follower().name
 			l.crash(name)
-			put(l.t, l.leader().Node, "/k", "newer")
+			l.put("/k", "newer")
 			time.Sleep(time.Second) // the others have it, too
 			l.start(name)
 		},
 		"a follower isolated": func(l *lab) {
-			f := l.followers()[0]
-			l.net.Isolate(f.opts.Name)
+			f := l.follower()
+			l.net.Isolate(f.name)
 			time.Sleep(5 * time.Second)
 			for range 50 {
-				put(l.t, l.leader().Node, "/k", "newer")
+				l.put("/k", "newer")
 			}
 			time.Sleep(time.Second)
 			l.net.Heal()
 		},
 		"the leader isolated": func(l *lab) {
 			old := l.leader()
-			l.net.Isolate(old.opts.Name)
+			l.net.Isolate(old.name)
 			time.Sleep(5 * time.Second)
 			for range 50 {
-				put(l.t, l.leader(old.opts.Name).Node, "/k", "newer")
+				put(l.t, l.leader(old.name).Node, "/k", "newer")
 			}
 			time.Sleep(time.Second)
 			l.net.Heal()
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t, nil, "a", "b", "c")
-				l.net.Delay(jitter(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
-				l.settle()
-				for range 100 {
-					put(t, l.leader().Node, "/k", "v")
+	}, func(t *testing.T, fault func(l *lab)) {
+		l := newLab(t, nil, abc...)
+		l.net.Delay(jitter(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
+		l.settle()
+		for range 100 {
+			l.put("/k", "v")
+		}
+		l.settle()
+		fault(l)
+		var confirmed uint64
+		for _, r := range l.live {
+			confirmed = max(confirmed, r.State().Index)
+		}
+		confirmed = max(confirmed, 100) // if everybody has started anew: what was confirmed before
+		seen := map[string]bool{}
+		for range size(6000, 20_000) {
+			for name, r := range l.live {
+				if r.Contact() > r.opts.ElectionTimeout {
+					continue
 				}
-				l.settle()
-				fault(l)
-				var confirmed uint64
-				for _, r := range l.live {
-					confirmed = max(confirmed, r.State().Index)
+				seen[name] = true
+				if at := r.State().Index; at < confirmed {
+					t.Fatalf("%s is in touch and shows index %d; %d was confirmed before", name, at, confirmed)
 				}
-				if confirmed < 100 {
-					confirmed = 100 // everybody has started anew: what was confirmed before
-				}
-				seen := map[string]bool{}
-				for range 20_000 {
-					for name, r := range l.live {
-						if r.Contact() > r.opts.ElectionTimeout {
-							continue
-						}
-						seen[name] = true
-						if at := r.State().Index; at < confirmed {
-							t.Fatalf("%s is in touch and shows index %d; %d was confirmed before", name, at, confirmed)
-						}
-					}
-					time.Sleep(time.Millisecond)
-				}
-				if len(seen) != len(l.live) {
-					t.Errorf("only %v came in touch again", seen)
-				}
-			})
-		})
-	}
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if len(seen) != len(l.live) {
+			t.Errorf("only %v came in touch again", seen)
+		}
+	})
 }
 
 func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
@@ -115,15 +97,12 @@ func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t, nil, "a", "b")
 		for _, declared := range []bool{false, true} {
-			until(t, "the level", func() bool { return l.leader().State().Level == witness.Level })
+			l.upgraded()
 			if declared {
-				if _, err := l.leader().Propose(witness.WithAttribution(t.Context(), &witness.Attribution{By: "anna"}), anna); err != nil {
-					t.Fatal(err)
-				}
+				must.Get(l.leader().Propose(witness.WithAttribution(t.Context(), &witness.Attribution{By: "anna"}), anna))(t)
 			}
 			l.settle()
-			l.crash("a")
-			l.crash("b")
+			l.crash("a", "b")
 			a := l.start("a")
 			if err := a.Replayed(t.Context()); (err != nil) != declared {
 				t.Errorf("alone, somebody is declared: %v: %v", declared, err)

@@ -14,39 +14,42 @@ const (
 	kindRPC  = 'Q'
 )
 
-// maxGreeting bounds what a stranger can make us read.
-const maxGreeting = 4 << 10
+// maxHandshake bounds what a stranger can make us read.
+const maxHandshake = 4 << 10
 
-// greeting opens every connection, in both directions. It keeps apart what
+// handshake opens every connection, in both directions. It keeps apart what
 // hashicorp/raft would mix: other clusters, wrong addresses, and a witness that
 // lost its disk and still uses its old name.
-type greeting struct {
+//
+// On the wire it is the kind of the connection (one byte), a length (two bytes, big
+// endian) and this JSON. Unknown fields are ignored, so new ones need no new Version.
+type handshake struct {
 	Version   int    `json:"v"`
 	Cluster   string `json:"cluster"`
 	ClusterID uint64 `json:"cluster_id,omitempty"` // 0 = not known yet
 	From      string `json:"from"`
-	To        string `json:"to,omitempty"` // empty = whoever listens there
-	Disk      string `json:"disk"`
+	To        string `json:"to,omitempty"`     // empty = whoever listens there
+	Disk      string `json:"disk"`             // see identity
 	Refuse    string `json:"refuse,omitempty"` // in an answer: why the connection ends here
 
-	At   string `json:"at,omitempty"`   // where it says that it is reached, see move.go
-	Look bool   `json:"look,omitempty"` // it only wants to know who answers
+	At    string `json:"at,omitempty"`   // where it says that it is reached, see move.go
+	Probe bool   `json:"look,omitempty"` // it only wants to know who answers
 
-	Starts uint64    `json:"starts,omitempty"` // how often this witness was started, see memory
-	Run    string    `json:"run,omitempty"`    // of this process
-	Sure   bool      `json:"sure,omitempty"`   // it went back and has asked: what was seen of it before is void
-	Seen   *sighting `json:"seen,omitempty"`   // what was seen of the other one
+	Starts   uint64    `json:"starts,omitempty"` // how often this witness was started, see bootRecord
+	Run      string    `json:"run,omitempty"`    // of this process
+	Resolved bool      `json:"sure,omitempty"`   // it went back and has asked: what was seen of it before is void
+	Seen     *lastSeen `json:"seen,omitempty"`   // what was seen of the other one
 }
 
-const greetingVersion = 1
+const protocolVersion = 1
 
-func writeGreeting(w io.Writer, kind byte, g greeting) error {
+func writeHandshake(w io.Writer, kind byte, g handshake) error {
 	raw, err := json.Marshal(g)
 	if err != nil {
 		return err
 	}
-	if len(raw) > maxGreeting {
-		return fmt.Errorf("greeting of %d bytes is longer than %d", len(raw), maxGreeting)
+	if len(raw) > maxHandshake {
+		return fmt.Errorf("greeting of %d bytes is longer than %d", len(raw), maxHandshake)
 	}
 	buf := []byte{kind}
 	buf = binary.BigEndian.AppendUint16(buf, uint16(len(raw)))
@@ -54,17 +57,19 @@ func writeGreeting(w io.Writer, kind byte, g greeting) error {
 	return err
 }
 
-func readGreeting(r io.Reader) (kind byte, g greeting, err error) {
+func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	var head [3]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, g, err
 	}
+	// The msgpack decoder of Raft trusts its input: nothing reaches it before this has
+	// passed.
 	if head[0] != kindRaft && head[0] != kindRPC {
 		return 0, g, fmt.Errorf("first byte 0x%02x is not from a witness", head[0])
 	}
 	size := binary.BigEndian.Uint16(head[1:])
-	if size > maxGreeting {
-		return 0, g, fmt.Errorf("greeting of %d bytes is longer than %d", size, maxGreeting)
+	if size > maxHandshake {
+		return 0, g, fmt.Errorf("greeting of %d bytes is longer than %d", size, maxHandshake)
 	}
 	raw := make([]byte, size)
 	if _, err := io.ReadFull(r, raw); err != nil {
@@ -81,12 +86,13 @@ func readGreeting(r io.Reader) (kind byte, g greeting, err error) {
 
 // accepts says why the node described by own must not talk to the one that
 // sent g, or returns nil.
-func (own greeting) accepts(g greeting) error {
+func (own handshake) accepts(g handshake) error {
 	switch {
-	case g.Version != greetingVersion:
-		return fmt.Errorf("%q speaks version %d of the peer protocol, %q speaks %d: run the same version on both", g.From, g.Version, own.From, greetingVersion)
+	case g.Version != protocolVersion:
+		return fmt.Errorf("%q speaks version %d of the peer protocol, %q speaks %d: run the same version on both", g.From, g.Version, own.From, protocolVersion)
 	case g.Cluster != own.Cluster:
 		return fmt.Errorf("%q belongs to the witness cluster %q, %q to %q: correct the peer addresses", g.From, g.Cluster, own.From, own.Cluster)
+	// A witness that joins has no id yet, and learns it from the log.
 	case g.ClusterID != 0 && own.ClusterID != 0 && g.ClusterID != own.ClusterID:
 		return fmt.Errorf("%q and %q belong to different witness clusters (%x and %x) of the same name: wipe the one that was set up by mistake and let it join", g.From, own.From, g.ClusterID, own.ClusterID)
 	case g.To != "" && g.To != own.From:

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,18 +17,21 @@ import (
 	"quorate/witness/lobby"
 )
 
-const greetTimeout = 5 * time.Second
+// handshakeTimeout bounds TLS and the handshake together, and each write of an internal
+// call.
+const handshakeTimeout = 5 * time.Second
 
 var (
-	errLooked = errors.New("a witness that only looked whether this one is there")
-	errAsking = errors.New("this witness was put back to an earlier state, and takes part when it has asked the others")
+	// These two end a connection without a report: nobody was refused who should not be.
+	errProbed          = errors.New("a witness that only looked whether this one is there")
+	errRollbackPending = errors.New("this witness was put back to an earlier state, and takes part when it has asked the others")
 )
 
 var errIsolated = errors.New("this witness keeps off its peers because its disk does not answer")
 
-// port is the peer port: it accepts and dials connections, greets, and hands
+// transport is the peer port: it accepts and dials connections, shakes hands, and hands
 // them to Raft or to the internal calls by their first byte.
-type port struct {
+type transport struct {
 	ln     net.Listener
 	addr   string // advertised
 	dialer DialFunc
@@ -36,20 +40,20 @@ type port struct {
 
 	refused func(port string, remote net.Addr, err error)
 
-	self  func() greeting
-	meet  func(kind byte, g *greeting) error
-	admit func(g *greeting) error     // before meet, of those that connect; may be nil
-	seen  func(name string) *sighting // what is known of a peer
-	named func(addr string) string    // name of the member at addr, or ""
-	rpc   func(conn net.Conn, from string)
+	self  func() handshake                    // made anew for each connection
+	meet  func(kind byte, g *handshake) error // the last word on a peer, on both sides
+	admit func(g *handshake) error            // before meet, of those that connect; may be nil
+	seen  func(name string) *lastSeen         // what is known of a peer
+	named func(addr string) string            // name of the member at addr, or ""
+	rpc   func(conn net.Conn, from string)    // serves internal calls until the connection ends
 
-	raft  chan net.Conn
+	raft  chan net.Conn // accepted connections, for streamLayer.Accept
 	done  chan struct{}
-	lobby lobby.Lobby
+	lobby lobby.Lobby // bounds connections that have not shown a witness's name yet
 	work  tasks
 
 	mu       sync.Mutex
-	conns    map[*trackedConn]struct{}
+	conns    map[*trackedConn]struct{} // all that are open, in both directions
 	isolated bool
 	closed   bool
 }
@@ -63,42 +67,36 @@ func (a peerAddr) String() string { return string(a) }
 // trackedConn is a connection that the port can cut.
 type trackedConn struct {
 	net.Conn
-	port *port
-	peer string // name of the witness at the other end; "" until it has greeted
+	transport *transport
+	peer      string // name of the witness at the other end; "" until it has shaken hands
 }
 
 // Close implements net.Conn.
 func (c *trackedConn) Close() error {
-	c.port.mu.Lock()
-	delete(c.port.conns, c)
-	c.port.mu.Unlock()
+	c.transport.mu.Lock()
+	delete(c.transport.conns, c)
+	c.transport.mu.Unlock()
 	return c.Conn.Close()
 }
 
-func newPort(ln net.Listener, o *Options) *port {
-	p := &port{
+func newTransport(ln net.Listener, o *Options) *transport {
+	p := &transport{
 		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, refused: o.Refused,
 		raft:  make(chan net.Conn),
 		done:  make(chan struct{}),
 		conns: map[*trackedConn]struct{}{},
-		seen:  func(string) *sighting { return nil },
+		seen:  func(string) *lastSeen { return nil },
 	}
 	if p.dialer == nil {
 		var d net.Dialer
 		p.dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	}
-	p.addr = o.Advertise
-	if p.addr == "" {
-		p.addr = o.Peers[o.Name]
-	}
-	if p.addr == "" {
-		p.addr = ln.Addr().String()
-	}
+	p.addr = cmp.Or(o.Advertise, o.Peers[o.Name], ln.Addr().String())
 	return p
 }
 
 // track takes a connection under control, or closes it if there is none to be.
-func (p *port) track(c net.Conn) (*trackedConn, error) {
+func (p *transport) track(c net.Conn) (*trackedConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || p.isolated {
@@ -108,34 +106,32 @@ func (p *port) track(c net.Conn) (*trackedConn, error) {
 		}
 		return nil, errors.Join(err, c.Close())
 	}
-	t := &trackedConn{Conn: c, port: p}
+	t := &trackedConn{Conn: c, transport: p}
 	p.conns[t] = struct{}{}
 	return t, nil
 }
 
 // isolate cuts all connections and keeps new ones away while on is true.
-func (p *port) isolate(on bool) {
+//
+// It is the one way to take a node out of the cluster that does not go through the main
+// loop of Raft, which may hang in a write. To the others it is a partition, which Raft
+// survives at any moment.
+func (p *transport) isolate(on bool) {
 	p.mu.Lock()
 	p.isolated = on
-	conns := p.conns
-	if on {
-		p.conns = map[*trackedConn]struct{}{}
-	}
 	p.mu.Unlock()
-	if !on {
-		return
-	}
-	for c := range conns {
-		_ = c.Conn.Close() // the peers notice by themselves
+	if on {
+		p.cut(func(string) bool { return true })
 	}
 }
 
-// cut closes the connections of the witnesses that gone names.
-func (p *port) cut(gone func(name string) bool) {
+// cut closes the connections of the witnesses that gone names; it is asked with "" for those
+// that are still in their handshake.
+func (p *transport) cut(gone func(name string) bool) {
 	p.mu.Lock()
 	var conns []*trackedConn
 	for c := range p.conns {
-		if c.peer != "" && gone(c.peer) {
+		if gone(c.peer) {
 			conns = append(conns, c)
 		}
 	}
@@ -145,40 +141,38 @@ func (p *port) cut(gone func(name string) bool) {
 	}
 }
 
-// greeted notes who is at the other end.
-func (c *trackedConn) greeted(peer string) {
-	c.port.mu.Lock()
-	defer c.port.mu.Unlock()
+// identified notes who is at the other end.
+func (c *trackedConn) identified(peer string) {
+	c.transport.mu.Lock()
+	defer c.transport.mu.Unlock()
 	c.peer = peer
 }
 
 // close ends the port and waits for everything that it started.
-func (p *port) close() {
+func (p *transport) close() {
 	p.mu.Lock()
 	already := p.closed
 	p.closed = true
-	conns := p.conns
-	p.conns = map[*trackedConn]struct{}{}
 	p.mu.Unlock()
 	if already {
 		return
 	}
 	close(p.done)
 	_ = p.ln.Close()
-	for c := range conns {
-		_ = c.Conn.Close()
-	}
+	p.cut(func(string) bool { return true })
 	p.work.wait()
 }
 
 // serve accepts connections until the port is closed.
-func (p *port) serve() {
+func (p *transport) serve() {
 	for {
 		c, err := p.ln.Accept()
 		if err != nil {
 			select {
 			case <-p.done:
 				return
+			// Out of file descriptors, for example: that passes, and the port must outlive
+			// it.
 			case <-time.After(50 * time.Millisecond):
 			}
 			if !errors.Is(err, net.ErrClosed) {
@@ -202,17 +196,17 @@ func hostOf(a net.Addr) string {
 	return host
 }
 
-// receive greets. A witness needs its place only until then.
-func (p *port) receive(raw net.Conn, guest *lobby.Guest) {
+// receive does the handshake. A witness needs its place only until then.
+func (p *transport) receive(raw net.Conn, guest *lobby.Guest) {
 	defer guest.Leave()
 	c, err := p.track(raw)
 	if err != nil {
 		return
 	}
-	conn, kind, g, err := p.answer(c)
+	conn, kind, g, err := p.respond(c)
 	if err != nil {
 		_ = c.Close()
-		if errors.Is(err, errLooked) || errors.Is(err, errAsking) {
+		if errors.Is(err, errProbed) || errors.Is(err, errRollbackPending) {
 			return
 		}
 		p.refused("peer", raw.RemoteAddr(), err)
@@ -232,9 +226,14 @@ func (p *port) receive(raw net.Conn, guest *lobby.Guest) {
 	}
 }
 
-// answer does the accepting side of a greeting.
-func (p *port) answer(c *trackedConn) (net.Conn, byte, greeting, error) {
-	_ = c.SetDeadline(time.Now().Add(greetTimeout))
+// respond does the accepting side of a handshake.
+//
+// The order matters. The certificate proves the name before anything is believed; a probe
+// is answered before admit, which would probe in turn; and meet, which writes to the disk,
+// comes last, so that who is refused leaves no trace. A refusal is sent with its reason,
+// for the other side's operator.
+func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
+	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	var conn net.Conn = c
 	prove := func(string) error { return nil }
 	if p.tls != nil {
@@ -242,22 +241,23 @@ func (p *port) answer(c *trackedConn) (net.Conn, byte, greeting, error) {
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
 		tc := tls.Server(c, cfg)
 		if err := tc.Handshake(); err != nil {
-			return nil, 0, greeting{}, fmt.Errorf("TLS: %w", err)
+			return nil, 0, handshake{}, fmt.Errorf("TLS: %w", err)
 		}
 		prove = tc.ConnectionState().PeerCertificates[0].VerifyHostname
 		conn = tc
 	}
-	kind, g, err := readGreeting(conn)
+	kind, g, err := readHandshake(conn)
+	// It has shown a witness's certificate and gone: its dial was cancelled.
 	if errors.Is(err, io.EOF) && p.tls != nil {
-		return nil, 0, g, errLooked
+		return nil, 0, g, errProbed
 	}
 	if err != nil {
 		return nil, 0, g, err
 	}
 	self := p.self()
 	self.Seen = p.seen(g.From)
-	if err = prove(g.From); err == nil && g.Look {
-		return nil, 0, g, errors.Join(errLooked, writeGreeting(conn, kind, self))
+	if err = prove(g.From); err == nil && g.Probe {
+		return nil, 0, g, errors.Join(errProbed, writeHandshake(conn, kind, self))
 	}
 	if err == nil {
 		err = self.accepts(g)
@@ -272,18 +272,18 @@ func (p *port) answer(c *trackedConn) (net.Conn, byte, greeting, error) {
 		self.Refuse = err.Error()
 	}
 	self.To = g.From
-	if werr := writeGreeting(conn, kind, self); werr != nil || err != nil {
+	if werr := writeHandshake(conn, kind, self); werr != nil || err != nil {
 		if err == nil { // it has not waited for admit, and is no stranger for that
-			err = errLooked
+			err = errProbed
 		}
 		return nil, 0, g, errors.Join(err, werr)
 	}
-	c.greeted(g.From)
+	c.identified(g.From)
 	return conn, kind, g, c.SetDeadline(time.Time{})
 }
 
 // dial opens a connection of one kind to the peer called name ("" = unknown).
-func (p *port) dial(ctx context.Context, kind byte, name, addr string) (net.Conn, error) {
+func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net.Conn, error) {
 	p.mu.Lock()
 	isolated := p.isolated
 	p.mu.Unlock()
@@ -298,8 +298,9 @@ func (p *port) dial(ctx context.Context, kind byte, name, addr string) (net.Conn
 	if err != nil {
 		return nil, err
 	}
+	// A deadline in the past is how a blocked read is interrupted.
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
-	conn, err := p.greet(c, kind, name)
+	conn, err := p.initiate(c, kind, name)
 	if !stop() {
 		err = errors.Join(err, ctx.Err())
 	}
@@ -310,8 +311,8 @@ func (p *port) dial(ctx context.Context, kind byte, name, addr string) (net.Conn
 	return conn, c.SetDeadline(time.Time{})
 }
 
-// exchange sends a greeting to the witness that it names, and reads the answer.
-func (p *port) exchange(conn net.Conn, kind byte, self greeting) (net.Conn, greeting, error) {
+// exchange sends a handshake to the witness that it names, and reads the answer.
+func (p *transport) exchange(conn net.Conn, kind byte, self handshake) (net.Conn, handshake, error) {
 	if p.tls != nil {
 		cfg := p.tls().Clone()
 		if self.To != "" {
@@ -319,19 +320,19 @@ func (p *port) exchange(conn net.Conn, kind byte, self greeting) (net.Conn, gree
 		}
 		tc := tls.Client(conn, cfg)
 		if err := tc.Handshake(); err != nil {
-			return nil, greeting{}, fmt.Errorf("TLS: %w", err)
+			return nil, handshake{}, fmt.Errorf("TLS: %w", err)
 		}
 		conn = tc
 	}
-	if err := writeGreeting(conn, kind, self); err != nil {
-		return nil, greeting{}, err
+	if err := writeHandshake(conn, kind, self); err != nil {
+		return nil, handshake{}, err
 	}
-	_, g, err := readGreeting(conn)
+	_, g, err := readHandshake(conn)
 	return conn, g, err
 }
 
-// greet does the dialling side of a greeting.
-func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
+// initiate does the dialling side of a handshake.
+func (p *transport) initiate(c *trackedConn, kind byte, name string) (net.Conn, error) {
 	self := p.self()
 	self.To, self.Seen = name, p.seen(name)
 	conn, g, err := p.exchange(c, kind, self)
@@ -341,6 +342,8 @@ func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
 	if g.Refuse != "" {
 		return nil, refusedError(g.Refuse)
 	}
+	// An answer is for whoever has dialled; that the right witness gave it is checked
+	// below.
 	g.To = ""
 	if err := self.accepts(g); err != nil {
 		return nil, refusedError(err.Error())
@@ -348,41 +351,41 @@ func (p *port) greet(c *trackedConn, kind byte, name string) (net.Conn, error) {
 	if name != "" && g.From != name {
 		return nil, fmt.Errorf("this address belongs to witness %q: correct the peer addresses", g.From)
 	}
-	c.greeted(g.From)
+	c.identified(g.From)
 	return conn, p.meet(kind, &g)
 }
 
-// raftLayer is the port as hashicorp/raft sees it. Only the stream is ours:
+// streamLayer is the port as hashicorp/raft sees it. Only the stream is ours:
 // around another transport than its own, raft silently turns pre-vote off.
-type raftLayer struct{ port *port }
+type streamLayer struct{ transport *transport }
 
-var _ raft.StreamLayer = raftLayer{}
+var _ raft.StreamLayer = streamLayer{}
 
 // Accept implements net.Listener.
-func (l raftLayer) Accept() (net.Conn, error) {
+func (l streamLayer) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.port.raft:
+	case c := <-l.transport.raft:
 		return c, nil
-	case <-l.port.done:
+	case <-l.transport.done:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close implements net.Listener.
-func (l raftLayer) Close() error {
-	l.port.close()
+func (l streamLayer) Close() error {
+	l.transport.close()
 	return nil
 }
 
 // Addr implements net.Listener.
-func (l raftLayer) Addr() net.Addr { return peerAddr(l.port.addr) }
+func (l streamLayer) Addr() net.Addr { return peerAddr(l.transport.addr) }
 
 // Dial implements raft.StreamLayer.
-func (l raftLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return l.port.dial(ctx, kindRaft, l.port.named(string(addr)), string(addr))
+	return l.transport.dial(ctx, kindRaft, l.transport.named(string(addr)), string(addr))
 }
 
 // Uses says how many places strangers have taken at the port between witnesses.
-func (n *Node) Uses() []lobby.Use { return n.port.lobby.Uses()[:1] }
+func (n *Node) Uses() []lobby.Use { return n.transport.lobby.Uses()[:1] }

@@ -12,22 +12,26 @@ import (
 	"quorate/witness"
 )
 
-// followCurrent watches whether the local state may be shown as the present one.
+// trackFreshness watches whether the local state may be shown as the present one.
 //
 // To hear a leader is not enough: after a start, or after a time apart, its
 // heartbeats arrive before the entries that were committed meanwhile, and until
 // those are applied the state is an old one, empty after a first start. So each
 // time contact was lost the node asks the leader how far the log goes, and counts
 // as in touch only when it has applied that.
-func (n *Node) followCurrent(ctx context.Context) {
+func (n *Node) trackFreshness(ctx context.Context) {
 	every := n.currentTick()
 	caught := false
 	for last := time.Now(); pause(ctx, every); last = time.Now() {
 		if n.IsLeader() {
 			caught = true // a leader has applied everything before it takes office
+			// The second case is a pause of this process: the last contact may be fresh again
+			// by now, and entries were missed all the same.
 		} else if n.heard() > n.opts.ElectionTimeout || time.Since(last) > n.opts.ElectionTimeout {
 			caught = false
 		}
+		// Taken before the barrier, which vouches for the moment of its call and no later
+		// one.
 		began := time.Now()
 		if !caught {
 			caught = n.catchUp(ctx)
@@ -54,9 +58,9 @@ func (n *Node) currentTick() time.Duration {
 	return min(max(n.opts.ElectionTimeout/20, 5*time.Millisecond), 50*time.Millisecond)
 }
 
-// outdated returns how old the local state may be beyond what the age of the last
+// staleness returns how old the local state may be beyond what the age of the last
 // contact says: zero as a rule, a very long time before the first contact.
-func (n *Node) outdated() time.Duration {
+func (n *Node) staleness() time.Duration {
 	t := n.current.Load()
 	if t == nil {
 		return never
@@ -97,6 +101,9 @@ func (n *Node) Replayed(ctx context.Context) error {
 }
 
 // logDeclares says whether an entry of the log, confirmed or not, may declare a principal.
+//
+// A search in the bytes may find too much, and a log that cannot be read counts as a yes:
+// both errors keep people out for a while, the opposite one would let anybody in.
 func (n *Node) logDeclares() bool {
 	kind := []byte(strconv.Quote(witness.Kind(witness.SetPrincipal{}))) // by itself, or within a command that says by whom
 	last, err := n.cache.LastIndex()

@@ -22,5 +22,5 @@ func freeSpace(dir string) (free uint64, known bool) {
 	return fs.Bavail * uint64(fs.Bsize), true
 }
 
-// forget drops what the kernel has cached of a file, so that reading it asks the disk.
-func forget(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+// dropCache drops what the kernel has cached of a file, so that reading it asks the disk.
+func dropCache(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

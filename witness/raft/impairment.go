@@ -21,11 +21,15 @@ const impairedAfter = 3 * helloEvery
 
 // selfImpaired says why this witness cannot do its part, or returns nil. The others learn
 // of it by its hellos, as long as those reach them.
+//
+// The order of the cases is that of the remedies: a witness that waits after a rollback
+// stores nothing by design, and one with a broken disk would also look as if the leader
+// did not reach it.
 func (n *Node) selfImpaired() *witness.Impairment {
 	i := &witness.Impairment{Witness: n.opts.Name, Cause: witness.ImpairedDisk}
 	err := n.stores.log.failed.Load()
 	free, known := freeSpace(n.opts.DataDir)
-	back := n.asks()
+	back := n.rollbackStatus()
 	switch {
 	case back != "":
 		i.Cause, i.Why = witness.ImpairedRolledBack, back
@@ -35,7 +39,7 @@ func (n *Node) selfImpaired() *witness.Impairment {
 		i.Why, i.Detail = "stores nothing of the log: "+(*err).Error(), (*err).Error()
 	case known && free < raftlog.NeedFree:
 		i.Cause, i.Why = witness.ImpairedDiskFull, fmt.Sprintf("has %d MB left on its disk, and its log soon needs %d", free>>20, raftlog.NeedFree>>20)
-	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && n.watchedFor() > impairedAfter:
+	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
 		i.Cause, i.Why = witness.ImpairedUnreachable, "gets nothing of the log: the leader does not reach it"
 	default:
 		return nil
@@ -43,13 +47,12 @@ func (n *Node) selfImpaired() *witness.Impairment {
 	return i
 }
 
-// watchedFor is how long this node runs.
-func (n *Node) watchedFor() time.Duration { return time.Since(n.opened) }
-
-// yield hands the leadership over when this witness may soon store nothing: each write that
+// handOverIfImpaired hands the leadership over when this witness may soon store nothing: each write that
 // fails on a leader costs an election, and it may be elected again.
-func (n *Node) yield() {
-	if !n.IsLeader() || time.Since(n.yielded) < silentAfter {
+func (n *Node) handOverIfImpaired() {
+	// Not more often: two witnesses whose disks fill together would pass it back and
+	// forth.
+	if !n.IsLeader() || time.Since(n.handedOver) < silentAfter {
 		return
 	}
 	own := n.selfImpaired()
@@ -58,7 +61,7 @@ func (n *Node) yield() {
 	}
 	for _, m := range n.Members() {
 		if m.Name != n.opts.Name && m.Voter && m.Impaired == nil && time.Since(m.Heard) < backWithin {
-			n.yielded = time.Now()
+			n.handedOver = time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 			defer cancel()
 			n.opts.Log.Warn("this witness hands its leadership over: "+own.Text(), "to", m.Name, "err", n.transfer(ctx, n.rt(), m.Name))
@@ -69,23 +72,29 @@ func (n *Node) yield() {
 
 // impairment says why a member cannot be relied on as far as this witness knows; nil if it
 // can, or if it is silent and nobody knows why.
+//
+// Raft knows only that a follower answers. One that answers and stores nothing still looks
+// like the third of three, and the next failure stops all decisions: so it is named, and
+// the rules for changes of membership do not count it as alive.
 func (n *Node) impairment(name, addr string) *witness.Impairment {
 	if name == n.opts.Name {
-		i := cmp.Or(n.unwelcome(), n.selfImpaired())
+		i := cmp.Or(n.ownMoveRefused(), n.selfImpaired())
 		if i != nil && i.Cause == witness.ImpairedUnreachable {
 			return nil // whoever asks it is told that it is cut off
 		}
 		return i
 	}
-	p, now := n.book.get(name), time.Now()
+	p, now := n.peers.get(name), time.Now()
 	i := &witness.Impairment{Witness: name}
 	if now.Sub(p.heard) > impairedAfter {
-		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*lookAgain {
+		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*probeAgain {
 			return refusedMove(name, w.to, w.err.Error())
 		}
 		return whySilent(i, &p, addr)
 	}
 	switch {
+	// Of its own disk a witness knows best; why it is not reached is seen better from
+	// here.
 	case p.impaired != nil && p.impaired.Cause != witness.ImpairedUnreachable:
 		i.Cause, i.Why, i.Detail = p.impaired.Cause, short(p.impaired.Why), short(p.impaired.Detail)
 	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
@@ -118,6 +127,9 @@ func whyUnreachable(i *witness.Impairment, p *peerInfo, addr string) {
 }
 
 // whySilent reads in the last error what ails a witness; nil if that may be anything.
+//
+// The cases go from the most telling to the least: a refused connection is what every
+// stopped witness gives, whatever stopped it.
 func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairment {
 	if p.err == nil {
 		return nil
@@ -147,6 +159,8 @@ func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairm
 }
 
 // short bounds what another witness says.
+//
+// It ends up in the log and in answers of the API.
 func short(s string) string { return s[:min(len(s), 300)] }
 
 var errWithoutLog = errors.New("has come back without its log")
@@ -155,31 +169,3 @@ var errWithoutLog = errors.New("has come back without its log")
 type refusedError string
 
 func (e refusedError) Error() string { return "refused: " + string(e) }
-
-// stores notes how far a witness has applied the log, by its hello: it is up to date when it
-// has all that this one had at an earlier hello. While nothing is decided it always is.
-func (p *peerInfo) stores(index, own uint64, now time.Time) {
-	if p.stored.IsZero() || index >= p.target {
-		p.stored, p.target = now, own
-	}
-}
-
-// missed notes why a witness did not answer; nil: it did.
-func (b *peerBook) missed(name string, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.known[name]; p != nil {
-		p.err = err
-	} else if err != nil {
-		b.known[name] = &peerInfo{err: err} // forget drops it again if it is no member
-	}
-}
-
-// cameFrom notes from where a witness has connected.
-func (b *peerBook) cameFrom(name string, remote net.Addr) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.known[name]; p != nil && remote != nil {
-		p.from = cmp.Or(hostOf(remote), p.from)
-	}
-}

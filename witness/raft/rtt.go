@@ -1,33 +1,34 @@
 package raft
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
 )
 
-// keptTrips is how many round trips to each witness are looked at: with one every
+// keptRTTs is how many round trips to each witness are looked at: with one every
 // two seconds, those of half a minute.
-const keptTrips = 15
+const keptRTTs = 15
 
-// trips remembers how long the latest hellos took. The shortest one is what the
+// rttWindow remembers how long the latest hellos took. The shortest one is what the
 // network costs; the others were held up by a busy machine.
-type trips struct {
+type rttWindow struct {
 	mu sync.Mutex
 	m  map[string][]time.Duration
 }
 
-func (t *trips) took(name string, d time.Duration) {
+func (t *rttWindow) observe(name string, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.m == nil {
 		t.m = map[string][]time.Duration{}
 	}
 	kept := append(t.m[name], d)
-	t.m[name] = kept[max(0, len(kept)-keptTrips):]
+	t.m[name] = kept[max(0, len(kept)-keptRTTs):]
 }
 
-func (t *trips) shortest() map[string]time.Duration {
+func (t *rttWindow) shortest() map[string]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	out := make(map[string]time.Duration, len(t.m))
@@ -38,12 +39,8 @@ func (t *trips) shortest() map[string]time.Duration {
 }
 
 // forget drops the witnesses that keep does not name.
-func (t *trips) forget(keep func(name string) bool) {
+func (t *rttWindow) forget(keep func(name string) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for name := range t.m {
-		if !keep(name) {
-			delete(t.m, name)
-		}
-	}
+	maps.DeleteFunc(t.m, func(name string, _ []time.Duration) bool { return !keep(name) })
 }

@@ -27,12 +27,13 @@ type recovery struct {
 	ClusterID uint64   `json:"cluster_id,omitempty"` // of the new life, from just before it is written
 }
 
-var stableTerm = []byte("CurrentTerm") // hashicorp/raft's own key
-
-// Plant makes an empty data directory that of the first witness of a cluster,
+// Restore makes an empty data directory that of the first witness of a cluster,
 // which begins with a state. [Options] are those with which it is started later.
 // What an interrupted call leaves behind is refused by [Open]: wipe it.
-func Plant(o Options, s *witness.State) error {
+//
+// The state becomes a snapshot with a membership of one, and the log begins behind it. The
+// identity is written last: a directory with a log and no identity does not open.
+func Restore(o Options, s *witness.State) error {
 	if err := o.complete(); err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func Plant(o Options, s *witness.State) error {
 	}
 	err = st.stable.SetUint64(stableTerm, s.Term)
 	if err == nil {
-		err = st.plant(&o, s)
+		err = st.writeFirstSnapshot(&o, s)
 	}
 	if err = errors.Join(err, st.close()); err != nil {
 		return fmt.Errorf("write the first state: %w", err)
@@ -61,9 +62,9 @@ func Plant(o Options, s *witness.State) error {
 	return writeJSON(path, identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex(), ClusterID: s.ClusterID})
 }
 
-// plant writes a snapshot after which this witness stands alone.
-func (st *stores) plant(o *Options, s *witness.State) error {
-	if err := forgetMemory(o.DataDir); err != nil {
+// writeFirstSnapshot writes a snapshot after which this witness stands alone.
+func (st *stores) writeFirstSnapshot(o *Options, s *witness.State) error {
+	if err := resetBootRecord(o.DataDir); err != nil {
 		return err
 	}
 	there, err := st.snaps.List() // the newest first
@@ -74,7 +75,7 @@ func (st *stores) plant(o *Options, s *witness.State) error {
 	if len(there) > 0 { // of an election after the last command: raft begins with the snapshot of the highest term
 		term = max(term, there[0].Term)
 	}
-	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress())) // to encode addresses; it sends nothing
+	_, trans := o.offline()
 	sink, err := st.snaps.Create(raft.SnapshotVersionMax, s.Index, term, o.alone(), s.Index, trans)
 	if err != nil {
 		return err
@@ -86,19 +87,25 @@ func (o *Options) alone() raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(o.Name), Address: raft.ServerAddress(o.ownAddress())}}}
 }
 
-func (o *Options) ownAddress() string {
-	for _, addr := range []string{o.Advertise, o.Peers[o.Name]} {
-		if addr != "" {
-			return addr
-		}
-	}
-	return o.Listen
+func (o *Options) ownAddress() string { return cmp.Or(o.Advertise, o.Peers[o.Name], o.Listen) }
+
+// offline returns what the functions of Raft ask for that work on the stores alone. The
+// transport only encodes addresses; it sends nothing.
+func (o *Options) offline() (*raft.Config, raft.Transport) {
+	cfg := raft.DefaultConfig()
+	cfg.LocalID, cfg.Logger = raft.ServerID(o.Name), newHCLogger(o.Log)
+	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress()))
+	return cfg, trans
 }
 
 // Recover lets a stopped witness go on alone when a majority is lost for good. It
 // must name every other witness: one that is forgotten may live, and decide
 // otherwise. change makes the entry with which the new life begins. Entries that
 // this witness has, and that no majority confirmed, count as confirmed.
+//
+// It is two steps, Raft's RecoverCluster and the snapshot with the new incarnation.
+// Between them the witness could lead alone under the old cluster id and the old epochs,
+// so a marker keeps it from starting until both are done.
 func Recover(ctx context.Context, o Options, lost []string, change func(*witness.State) (witness.Entry, error)) (*witness.State, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
@@ -111,7 +118,7 @@ func Recover(ctx context.Context, o Options, lost []string, change func(*witness
 	if err != nil {
 		return nil, err
 	}
-	if _, err := claim(&o); err != nil {
+	if _, err := claimDataDir(&o); err != nil {
 		return nil, err
 	}
 	st, err := openStores(&o) // refuses the log of a running witness
@@ -144,13 +151,13 @@ func interrupted(marker string, lost []string) (*recovery, error) {
 	return &r, nil
 }
 
+// recover does both steps. again is the marker of an earlier attempt, whose first step
+// may have replaced the membership: that is not compared with lost a second time.
 func (st *stores) recover(ctx context.Context, o *Options, lost []string, again *recovery, marker string, change func(*witness.State) (witness.Entry, error)) (*witness.State, error) {
-	cfg := raft.DefaultConfig()
-	cfg.LocalID, cfg.Logger = raft.ServerID(o.Name), newHCLogger(o.Log)
-	_, trans := raft.NewInmemTransport(raft.ServerAddress(o.ownAddress()))
-	m := newMachine()
+	cfg, trans := o.offline()
+	m := newFSM()
 	if again == nil {
-		had, err := raft.GetConfiguration(cfg, newMachine(), st.log, st.stable, st.snaps, trans)
+		had, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the membership: %w", err)
 		}
@@ -179,10 +186,12 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	if res.Err != nil {
 		return nil, res.Err
 	}
+	// The new id goes first: a later attempt that finds it in the state knows that all is
+	// done.
 	if err := writeJSON(marker, recovery{lost, next.ClusterID}); err != nil {
 		return nil, err
 	}
-	return next, st.plant(o, next)
+	return next, st.writeFirstSnapshot(o, next)
 }
 
 // allNamed wants every other witness among the lost ones, and nobody else.
