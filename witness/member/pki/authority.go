@@ -2,7 +2,6 @@ package pki
 
 import (
 	"crypto"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
@@ -17,17 +16,12 @@ const (
 	AuthorityLife = 20 * 365 * 24 * time.Hour
 	WitnessLife   = 365 * 24 * time.Hour
 	ClientLife    = 365 * 24 * time.Hour
-	// Early is how far before its making a certificate begins: clocks differ, and a
-	// certificate from tomorrow is refused.
-	Early = 24 * time.Hour
 )
 
 // Authority signs the certificates of one witness cluster.
 type Authority struct {
 	Cluster string
-	Cert    *x509.Certificate
-
-	key crypto.Signer
+	Issuer
 }
 
 // NewAuthority makes the authority of a witness cluster.
@@ -35,33 +29,15 @@ func NewAuthority(cluster string, life time.Duration, now time.Time) (*Authority
 	if err := CheckName("cluster", cluster); err != nil {
 		return nil, err
 	}
-	key, err := NewKey()
+	subject := pkix.Name{CommonName: "Quorate " + cluster, Organization: []string{"Quorate witnesses"}}
+	root, err := NewIssuer(subject, []*url.URL{{Scheme: Scheme, Host: cluster, Path: "/authority"}}, life, now)
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{
-		SerialNumber:          Serial(),
-		Subject:               pkix.Name{CommonName: "Quorate " + cluster, Organization: []string{"Quorate witnesses"}},
-		NotBefore:             now.Add(-Early),
-		NotAfter:              now.Add(life),
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		MaxPathLenZero:        true,
-		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-		URIs:                  []*url.URL{{Scheme: Scheme, Host: cluster, Path: "/authority"}},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		return nil, err
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, err
-	}
-	return &Authority{Cluster: cluster, Cert: cert, key: key}, nil
+	return &Authority{Cluster: cluster, Issuer: root}, nil
 }
 
-// ParseAuthority reads what [Authority.PEM] and [Authority.KeyPEM] wrote.
+// ParseAuthority reads what [Issuer.PEM] and [Issuer.KeyPEM] wrote.
 func ParseAuthority(cert, key []byte) (*Authority, error) {
 	certs, err := ParseCerts(cert)
 	if err != nil {
@@ -71,26 +47,20 @@ func ParseAuthority(cert, key []byte) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the key of the authority: %w", err)
 	}
-	a := &Authority{Cert: certs[0], key: signer}
-	for _, u := range a.Cert.URIs {
+	a := new(Authority)
+	for _, u := range certs[0].URIs {
 		if u.Scheme == Scheme && u.Path == "/authority" {
 			a.Cluster = u.Host
 		}
 	}
-	switch {
-	case !a.Cert.IsCA || a.Cluster == "":
+	if a.Cluster == "" {
 		return nil, errors.New("this is not the certificate of the authority of a witness cluster")
-	case !SameKey(a.Cert.PublicKey, signer.Public()):
-		return nil, errors.New("the certificate and the key of the authority do not belong together")
+	}
+	if a.Issuer, err = IssuerOf(certs[0], signer); err != nil {
+		return nil, err
 	}
 	return a, nil
 }
-
-// PEM is the authority's certificate, which everybody may have.
-func (a *Authority) PEM() []byte { return EncodeCert(a.Cert.Raw) }
-
-// KeyPEM is the authority's private key: whoever has it can be any witness.
-func (a *Authority) KeyPEM() ([]byte, error) { return EncodeKey(a.key) }
 
 // SignWitness signs the certificate of a witness: its name and its addresses, IP
 // or DNS.
@@ -141,22 +111,11 @@ func (a *Authority) sign(name string, t *x509.Certificate, public crypto.PublicK
 	if err := CheckName("name", name); err != nil {
 		return nil, err
 	}
-	if life <= 0 {
-		return nil, errors.New("a certificate must be good for some time")
+	cert, err := a.Issue(t, public, life, now)
+	if errors.Is(err, ErrEnded) {
+		err = fmt.Errorf("%w: docs/identity.md tells how to replace it", err)
 	}
-	t.SerialNumber, t.BasicConstraintsValid, t.KeyUsage = Serial(), true, x509.KeyUsageDigitalSignature
-	t.NotBefore, t.NotAfter = now.Add(-Early), now.Add(life)
-	if t.NotAfter.After(a.Cert.NotAfter) {
-		t.NotAfter = a.Cert.NotAfter
-	}
-	if !now.Before(t.NotAfter) {
-		return nil, fmt.Errorf("the authority ended on %s and signs nothing any more: docs/identity.md tells how to replace it", a.Cert.NotAfter.Format(time.DateOnly))
-	}
-	der, err := x509.CreateCertificate(rand.Reader, t, a.Cert, public, a.key)
-	if err != nil {
-		return nil, err
-	}
-	return x509.ParseCertificate(der)
+	return cert, err
 }
 
 // Life is how long a certificate was good for when it was signed.

@@ -10,4 +10,7 @@
 // Only a witness's certificate opens the port between witnesses, whoever signed
 // it: the certificate of a client, or of a web server by the same company's
 // authority, is no vote.
+//
+// It keeps no state and asks no log: who may have a certificate is decided in package
+// enrol. Start with issuer.go, then authority.go and identity.go.
 package pki

@@ -76,8 +76,8 @@ func SameKey(a, b crypto.PublicKey) bool {
 	return ok && k.Equal(b)
 }
 
-// Serial returns a new serial number of 127 random bits.
-func Serial() *big.Int {
+// serial returns a new serial number of 127 random bits.
+func serial() *big.Int {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		panic(err) // crypto/rand never fails on Linux

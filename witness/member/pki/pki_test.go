@@ -13,51 +13,40 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/lobby"
 )
 
-func must[T any](t *testing.T) func(T, error) T {
-	return func(v T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
-	}
-}
-
 func authority(t *testing.T, cluster string) *Authority {
 	t.Helper()
-	return must[*Authority](t)(NewAuthority(cluster, AuthorityLife, time.Now()))
+	return must.Get(NewAuthority(cluster, AuthorityLife, time.Now()))(t)
 }
 
 // witness writes the identity of a witness into a folder of its own.
 func witness(t *testing.T, ca *Authority, name string, life time.Duration, now time.Time) *Identity {
 	t.Helper()
-	key := must[crypto.Signer](t)(NewKey())
-	cert := must[*x509.Certificate](t)(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), life, now))
+	key := must.Get(NewKey())(t)
+	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), life, now))(t)
 	return identity(t, ca, cert, key)
 }
 
 func identity(t *testing.T, ca *Authority, cert *x509.Certificate, key crypto.Signer) *Identity {
 	t.Helper()
 	files := NodeFiles(filepath.Join(t.TempDir(), "identity"))
-	if err := WriteIdentity(files, ca.Cert, cert, key); err != nil {
-		t.Fatal(err)
-	}
-	return must[*Identity](t)(OpenIdentity(files))
+	must.NoError(t, WriteIdentity(files, ca.Cert, cert, key))
+	return must.Get(OpenIdentity(files))(t)
 }
 
 func principal(t *testing.T, ca *Authority, name string) *Identity {
 	t.Helper()
-	key := must[crypto.Signer](t)(NewKey())
-	return identity(t, ca, must[*x509.Certificate](t)(ca.SignPrincipal(name, key.Public(), ClientLife, time.Now())), key)
+	key := must.Get(NewKey())(t)
+	return identity(t, ca, must.Get(ca.SignPrincipal(name, key.Public(), ClientLife, time.Now()))(t), key)
 }
 
 // shake connects two ends over a real socket and returns what each of them says.
 func shake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error) {
 	t.Helper()
-	ln := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	ln := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer ln.Close()
 	done := make(chan error, 1)
 	go func() {
@@ -72,7 +61,7 @@ func shake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error
 		}
 		done <- err
 	}()
-	raw := must[net.Conn](t)(net.Dial("tcp", ln.Addr().String()))
+	raw := must.Get(net.Dial("tcp", ln.Addr().String()))(t)
 	defer raw.Close()
 	conn := tls.Client(raw, client)
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
@@ -129,9 +118,7 @@ func TestWitnessOfAnotherClusterOfTheSameAuthority(t *testing.T) {
 	a := witness(t, x, "a", WitnessLife, time.Now())
 	b := witness(t, y, "b", WitnessLife, time.Now())
 	both := append(x.PEM(), y.PEM()...)
-	if err := Replace(a.Files().CA, both, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, Replace(a.Files().CA, both, 0o644))
 	mine := b.Peer()
 	mine.RootCAs, mine.VerifyConnection = a.Now().Pool, nil
 	if s, _ := shake(t, a.Peer(), named(mine, "a")); s == nil || !strings.Contains(s.Error(), `cluster "y", this is "x"`) {
@@ -167,16 +154,12 @@ func TestRenewalInPlace(t *testing.T) {
 	if at := RenewAt(old); at.Sub(now) < 39*time.Minute || at.Sub(now) > 41*time.Minute {
 		t.Errorf("an hour is renewed after %s", at.Sub(now))
 	}
-	fresh := must[*x509.Certificate](t)(ca.Renew(old, now.Add(40*time.Minute)))
-	if err := Replace(a.Files().Cert, EncodeCert(fresh.Raw), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	fresh := must.Get(ca.Renew(old, now.Add(40*time.Minute)))(t)
+	must.NoError(t, Replace(a.Files().Cert, EncodeCert(fresh.Raw), 0o644))
 	if got := a.Now().Leaf; !got.Equal(fresh) || Life(got) != Life(old) || got.DNSNames[0] != "a" || len(got.IPAddresses) != 1 {
 		t.Errorf("renewed: %v until %s", got.DNSNames, got.NotAfter)
 	}
-	if err := os.WriteFile(a.Files().Key, []byte("half a k"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(a.Files().Key, []byte("half a k"), 0o600))
 	if !a.Now().Leaf.Equal(fresh) || a.Fault() == nil {
 		t.Error("half a key is in use, or nobody is told")
 	}
@@ -201,8 +184,8 @@ func TestCheckWitness(t *testing.T) {
 
 func TestToken(t *testing.T) {
 	ca := authority(t, "quorate")
-	token := must[*Token](t)(NewToken(ca.Cert, []string{"https://10.0.1.11:8080", "https://[fd00::1]:8080"}))
-	got := must[*Token](t)(ParseToken(" " + token.String() + "\n"))
+	token := must.Get(NewToken(ca.Cert, []string{"https://10.0.1.11:8080", "https://[fd00::1]:8080"}))(t)
+	got := must.Get(ParseToken(" " + token.String() + "\n"))(t)
 	if got.Hash() != token.Hash() || got.Issued.IsZero() || !got.Issued.Equal(token.Issued) || len(got.Servers) != 2 || got.Servers[1] != token.Servers[1] || got.Authority != sha256.Sum256(ca.Cert.Raw) {
 		t.Errorf("%+v", got)
 	}
@@ -216,7 +199,7 @@ func TestToken(t *testing.T) {
 // Who knows only the fingerprint tells nothing to anybody else.
 func TestPinned(t *testing.T) {
 	ca := authority(t, "quorate")
-	token := must[*Token](t)(NewToken(ca.Cert, []string{"https://x"}))
+	token := must.Get(NewToken(ca.Cert, []string{"https://x"}))(t)
 	var found *x509.Certificate
 	pinned := Pinned(token.Authority, func(c *x509.Certificate) { found = c })
 	if _, err := shake(t, witness(t, ca, "a", WitnessLife, time.Now()).Server(), pinned); err != nil || found == nil || !found.Equal(ca.Cert) {
@@ -256,7 +239,7 @@ func FuzzParseToken(f *testing.F) {
 func TestListener(t *testing.T) {
 	ca := authority(t, "quorate")
 	id := witness(t, ca, "a", WitnessLife, time.Now())
-	raw := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	raw := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	why := make(chan string, 1000)
 	l := Listen((&lobby.Lobby{Strangers: 64}).Listen(raw), id.Server(), func(_ net.Addr, err error) { why <- Reason(err) })
 	served := make(chan struct{})
@@ -273,7 +256,7 @@ func TestListener(t *testing.T) {
 	}()
 	var silent []net.Conn
 	for range 64 {
-		silent = append(silent, must[net.Conn](t)(net.Dial("tcp", raw.Addr().String())))
+		silent = append(silent, must.Get(net.Dial("tcp", raw.Addr().String()))(t))
 	}
 	var dialer net.Dialer
 	dialer.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}
@@ -285,7 +268,7 @@ func TestListener(t *testing.T) {
 	if err != nil {
 		t.Errorf("a client from elsewhere is shut out: %v", err)
 	}
-	silent = append(silent, must[net.Conn](t)(net.Dial("tcp", raw.Addr().String())))
+	silent = append(silent, must.Get(net.Dial("tcp", raw.Addr().String()))(t))
 	if got := <-why; got != "too many at once" {
 		t.Errorf("one too many is refused: %s", got)
 	}
@@ -299,7 +282,7 @@ func TestListener(t *testing.T) {
 }
 
 func TestEveryTypoAndCutOfATokenIsNamed(t *testing.T) {
-	text := must[*Token](t)(NewToken(authority(t, "quorate").Cert, []string{"https://10.0.1.11:8080", "https://10.0.2.11:8080"})).String()
+	text := must.Get(NewToken(authority(t, "quorate").Cert, []string{"https://10.0.1.11:8080", "https://10.0.2.11:8080"}))(t).String()
 	for i := len(tokenPrefix); i < len(text); i++ {
 		damaged := []string{text[:i], text[:i] + text[i+1:]}
 		for c := '!'; c <= '~'; c++ {

@@ -4,24 +4,17 @@ import (
 	"crypto/x509"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // TestClustersAreNoPrincipals: one authority signs for people, programs, witnesses and
 // corosync clusters, and each certificate opens its own door only, whatever its name.
 func TestClustersAreNoPrincipals(t *testing.T) {
 	now := time.Now()
-	ca, err := NewAuthority("quorate", time.Hour, now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cluster, err := ca.SignQdevice("admin", key.Public(), time.Hour, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(NewAuthority("quorate", time.Hour, now))(t)
+	key := must.Get(NewKey())(t)
+	cluster := must.Get(ca.SignQdevice("admin", key.Public(), time.Hour, now))(t)
 	if _, kind, name, ok := PrincipalOf(cluster); ok {
 		t.Errorf("a cluster named admin is the %s %s", kind, name)
 	}
@@ -39,18 +32,9 @@ func TestClustersAreNoPrincipals(t *testing.T) {
 	if s, c := shake(t, clients, named(principal(t, ca, "admin").Client(), "127.0.0.1")); s != nil || c != nil {
 		t.Errorf("a port for clients refuses an admin: %v, %v", s, c)
 	}
-	person, err := ca.SignPrincipal("hacluster", key.Public(), time.Hour, now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, err := ca.SignWitness("hacluster", nil, key.Public(), time.Hour, now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	server, err := ca.SignQnetd("Qnetd Server", key.Public(), now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	person := must.Get(ca.SignPrincipal("hacluster", key.Public(), time.Hour, now))(t)
+	node := must.Get(ca.SignWitness("hacluster", nil, key.Public(), time.Hour, now))(t)
+	server := must.Get(ca.SignQnetd("Qnetd Server", key.Public(), now))(t)
 	for _, c := range []*x509.Certificate{person, node, server} {
 		if CheckQdevice([]*x509.Certificate{c}, "quorate") == nil {
 			t.Errorf("%s %v may vote as a cluster", c.Subject, c.URIs)

@@ -26,6 +26,15 @@ func NewRequest(key crypto.Signer) ([]byte, error) {
 // ParseRequest returns the public key of a request, PEM or DER, that its private
 // key has signed.
 func ParseRequest(raw []byte) (crypto.PublicKey, error) {
+	req, err := ReadRequest(raw)
+	if err != nil {
+		return nil, err
+	}
+	return req.PublicKey, nil
+}
+
+// ReadRequest is ParseRequest for those who want the names in it, too. Nothing vouches for them.
+func ReadRequest(raw []byte) (*x509.CertificateRequest, error) {
 	if block, _ := pem.Decode(raw); block != nil {
 		raw = block.Bytes
 	}
@@ -45,5 +54,5 @@ func ParseRequest(raw []byte) (crypto.PublicKey, error) {
 	default:
 		return nil, errors.New("use a key for ECDSA, Ed25519 or RSA")
 	}
-	return req.PublicKey, nil
+	return req, nil
 }

@@ -2,7 +2,6 @@ package authority
 
 import (
 	"crypto"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -29,9 +28,6 @@ const (
 const (
 	caLife   = 30 * 365 * 24 * time.Hour
 	leafLife = 10 * 365 * 24 * time.Hour
-	// early is how far before its making a certificate begins: the nodes' clocks
-	// differ, and a certificate from tomorrow is refused.
-	early = 24 * time.Hour
 )
 
 // Name is the common name of an authority, as corosync-qnetd-certutil has it.
@@ -40,12 +36,10 @@ const Name = "QNet CA"
 // ErrNone is returned by [Open] for a directory without an authority.
 var ErrNone = errors.New("there is no authority")
 
-// Authority signs certificates.
+// Authority is a [pki.Issuer] that lives in a directory, with a copy of all that it has signed.
 type Authority struct {
-	Cert *x509.Certificate
-
+	pki.Issuer
 	dir string
-	key crypto.Signer
 }
 
 // Create makes an authority in dir, which is made if it is not there. It never
@@ -54,25 +48,11 @@ func Create(dir string, now time.Time) (*Authority, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	key, err := pki.NewKey()
+	root, err := pki.NewIssuer(pkix.Name{CommonName: Name}, nil, caLife, now)
 	if err != nil {
 		return nil, err
 	}
-	template := &x509.Certificate{
-		SerialNumber:          pki.Serial(),
-		Subject:               pkix.Name{CommonName: Name},
-		NotBefore:             now.Add(-early),
-		NotAfter:              now.Add(caLife),
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		MaxPathLenZero:        true,
-		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		return nil, err
-	}
-	keyPEM, err := pki.EncodeKey(key)
+	keyPEM, err := root.KeyPEM()
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +60,7 @@ func Create(dir string, now time.Time) (*Authority, error) {
 	if err := pki.WriteNew(filepath.Join(dir, KeyFile), keyPEM, 0o600); err != nil {
 		return nil, err
 	}
-	if err := pki.WriteNew(filepath.Join(dir, CertFile), pki.EncodeCert(der), 0o644); err != nil {
+	if err := pki.WriteNew(filepath.Join(dir, CertFile), root.PEM(), 0o644); err != nil {
 		return nil, err
 	}
 	return Open(dir)
@@ -106,19 +86,15 @@ func Open(dir string) (*Authority, error) {
 		return nil, err
 	}
 	cert, err := ReadCert(certPath)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case !cert.IsCA:
-		return nil, fmt.Errorf("%s is not the certificate of an authority", certPath)
-	case !pki.SameKey(cert.PublicKey, key.Public()):
-		return nil, fmt.Errorf("%s and %s do not belong together", certPath, keyPath)
 	}
-	return &Authority{Cert: cert, dir: dir, key: key}, nil
+	root, err := pki.IssuerOf(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("%s and %s: %w", certPath, keyPath, err)
+	}
+	return &Authority{Issuer: root, dir: dir}, nil
 }
-
-// PEM is the authority's certificate, as nodes and witnesses import it.
-func (a *Authority) PEM() []byte { return pki.EncodeCert(a.Cert.Raw) }
 
 func readKey(path string) (crypto.Signer, error) {
 	raw, err := os.ReadFile(path)
@@ -138,6 +114,7 @@ func ReadCert(path string) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The tools of NSS export DER; openssl puts words and keys around its PEM.
 	for block, rest := pem.Decode(raw); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "CERTIFICATE" {
 			raw = block.Bytes

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -19,27 +20,17 @@ func TestAuthority(t *testing.T) {
 	if _, err := Open(dir); !errors.Is(err, ErrNone) {
 		t.Errorf("open nothing: %v", err)
 	}
-	ca, err := Create(dir, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(Create(dir, now))(t)
 	if _, err := Create(dir, now); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("create over one: %v", err)
 	}
-	if _, err := ca.Server(now); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(ca.Server(now))(t)
 	if _, err := tls.LoadX509KeyPair(filepath.Join(dir, ServerCertFile), filepath.Join(dir, ServerKeyFile)); err != nil {
 		t.Error(err)
 	}
 	_, request, err := NewKey("hacluster")
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := ca.Sign(request, false, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
+	cert := must.Get(ca.Sign(request, false, now))(t)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
@@ -58,15 +49,9 @@ func TestAuthority(t *testing.T) {
 func TestEnd(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ca")
 	made := time.Now().Add(-caLife + leafLife/2)
-	ca, err := Create(dir, made)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(Create(dir, made))(t)
 	_, request, _ := NewKey("hacluster")
-	cert, err := ca.Sign(request, false, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	cert := must.Get(ca.Sign(request, false, time.Now()))(t)
 	if cert.NotAfter.After(ca.Cert.NotAfter) {
 		t.Errorf("%v outlives its authority, %v", cert.NotAfter, ca.Cert.NotAfter)
 	}
@@ -87,27 +72,15 @@ func TestEnd(t *testing.T) {
 
 func TestNotAnAuthority(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ca")
-	ca, err := Create(dir, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := ca.issue("hacluster", nil, ca.key.Public(), time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, CertFile), pki.EncodeCert(leaf.Raw), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(Create(dir, time.Now()))(t)
+	leaf := must.Get(ca.issue("hacluster", nil, ca.Cert.PublicKey, time.Now()))(t)
+	must.NoError(t, os.WriteFile(filepath.Join(dir, CertFile), pki.EncodeCert(leaf.Raw), 0o644))
 	if _, err := Open(dir); err == nil {
 		t.Error("a cluster's certificate is taken for an authority's")
 	}
 	second := filepath.Join(t.TempDir(), "ca")
-	if _, err := Create(second, time.Now()); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(filepath.Join(second, CertFile), filepath.Join(dir, CertFile)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(Create(second, time.Now()))(t)
+	must.NoError(t, os.Rename(filepath.Join(second, CertFile), filepath.Join(dir, CertFile)))
 	if _, err := Open(dir); err == nil || !strings.Contains(err.Error(), "belong together") {
 		t.Errorf("the certificate of another authority: %v", err)
 	}
@@ -128,9 +101,7 @@ func TestNames(t *testing.T) {
 
 func FuzzParseRequest(f *testing.F) {
 	_, request, err := NewKey("hacluster")
-	if err != nil {
-		f.Fatal(err)
-	}
+	must.NoError(f, err)
 	f.Add(request.Raw)
 	f.Add([]byte("-----BEGIN NEW CERTIFICATE REQUEST-----\n-----END NEW CERTIFICATE REQUEST-----\n"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -144,30 +115,14 @@ func FuzzParseRequest(f *testing.F) {
 func TestStockKeyForms(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "key")
-	key := strings.TrimSpace(keyPEM(t))
-	if err := os.WriteFile(path, []byte("Bag Attributes\n    friendlyName: QNet CA\n"+key+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(Create(dir, time.Now()))(t)
+	key := strings.TrimSpace(string(must.Get(ca.KeyPEM())(t)))
+	must.NoError(t, os.WriteFile(path, []byte("Bag Attributes\n    friendlyName: QNet CA\n"+key+"\n"), 0o600))
 	if _, err := readKey(path); err != nil {
 		t.Error(err)
 	}
-	if err := os.WriteFile(path, []byte("nothing"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(path, []byte("nothing"), 0o600))
 	if _, err := readKey(path); err == nil {
 		t.Error("nothing is read as a key")
 	}
-}
-
-func keyPEM(t *testing.T) string {
-	t.Helper()
-	dir := filepath.Join(t.TempDir(), "ca")
-	if _, err := Create(dir, time.Now()); err != nil {
-		t.Fatal(err)
-	}
-	raw, err := os.ReadFile(filepath.Join(dir, KeyFile))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(raw)
 }

@@ -3,16 +3,13 @@ package authority
 import (
 	"crypto"
 	"crypto/rand"
-	"crypto/rsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -35,21 +32,12 @@ func (e *TakenError) Error() string {
 // ParseRequest reads a PKCS#10 request, DER or PEM, and checks it as a cluster's
 // request: signed by its own key, named after the cluster, with a key of today.
 func ParseRequest(raw []byte) (*x509.CertificateRequest, error) {
-	if block, _ := pem.Decode(raw); block != nil {
-		raw = block.Bytes
-	}
-	request, err := x509.ParseCertificateRequest(raw)
+	request, err := pki.ReadRequest(raw)
 	if err != nil {
-		return nil, fmt.Errorf("not a certificate request as `corosync-qdevice-net-certutil -r` makes it: %w", err)
-	}
-	if err := request.CheckSignature(); err != nil {
-		return nil, fmt.Errorf("the request is not signed by the key that it is for: %w", err)
+		return nil, fmt.Errorf("%w; `corosync-qdevice-net-certutil -r` makes a certificate request", err)
 	}
 	if err := checkName(request.Subject.CommonName); err != nil {
 		return nil, err
-	}
-	if key, is := request.PublicKey.(*rsa.PublicKey); is && key.N.BitLen() < 2048 {
-		return nil, fmt.Errorf("the request's RSA key has %d bits; make one with at least 2048", key.N.BitLen())
 	}
 	return request, nil
 }
@@ -59,6 +47,8 @@ func checkName(cluster string) error {
 	switch {
 	case cluster == "":
 		return errors.New("the certificate would have no cluster name (common name)")
+	// Clients check the server's common name and no usage: a cluster called so could pose
+	// as a witness to all others.
 	case cluster == Name || cluster == wire.ServerName:
 		return fmt.Errorf("%q is not a cluster's name: it is the name of the witnesses' own certificates", cluster)
 	case len(cluster) > 64:
@@ -83,9 +73,12 @@ func (a *Authority) Sign(request *x509.CertificateRequest, again bool, now time.
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return nil, err
+	// The same key again is a renewal. All nodes of a cluster share one key, so another
+	// one most likely means another cluster that was given the same name.
 	case !again && !pki.SameKey(old.PublicKey, request.PublicKey):
-		return nil, &TakenError{Cluster: cluster, Since: old.NotBefore.Add(early)}
+		return nil, &TakenError{Cluster: cluster, Since: old.NotBefore.Add(pki.Early)}
 	}
+	// Without an extended usage, as corosync-qnetd-certutil signs them.
 	cert, err := a.issue(cluster, nil, request.PublicKey, now)
 	if err != nil {
 		return nil, err
@@ -139,32 +132,18 @@ func (a *Authority) Server(now time.Time) (*x509.Certificate, error) {
 }
 
 func (a *Authority) issue(name string, usage []x509.ExtKeyUsage, key crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
-	end := now.Add(leafLife)
-	if end.After(a.Cert.NotAfter) {
-		end = a.Cert.NotAfter
+	// Key encipherment is for the RSA keys that the stock tools make.
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageKeyEncipherment, ExtKeyUsage: usage}
+	cert, err := a.Issue(template, key, leafLife, now)
+	if errors.Is(err, pki.ErrEnded) {
+		err = fmt.Errorf("%w. Make a new one in another directory and import it on all nodes", err)
 	}
-	if !now.Before(end) {
-		return nil, fmt.Errorf("the authority ended on %s: it signs nothing any more. Make a new one in another directory and import it on all nodes",
-			a.Cert.NotAfter.Format(time.DateOnly))
-	}
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber:          pki.Serial(),
-		Subject:               pkix.Name{CommonName: name},
-		NotBefore:             now.Add(-early),
-		NotAfter:              end,
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment,
-		ExtKeyUsage:           usage,
-	}, a.Cert, key, a.key)
-	if err != nil {
-		return nil, err
-	}
-	return x509.ParseCertificate(der)
+	return cert, err
 }
 
 // Issued is a certificate in an authority's directory.
 type Issued struct {
-	File string
+	File string // relative to the directory
 	Cert *x509.Certificate
 }
 
@@ -182,7 +161,6 @@ func (a *Authority) List() ([]Issued, error) {
 			names = append(names, filepath.Join(issuedFolder, e.Name()))
 		}
 	}
-	slices.Sort(names[1:])
 	for _, name := range names {
 		cert, err := ReadCert(filepath.Join(a.dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -200,6 +178,9 @@ func (a *Authority) List() ([]Issued, error) {
 const Warning = 90 * 24 * time.Hour
 
 // Expiry is a sentence about a certificate that has ended or will soon, or "".
+//
+// An expired certificate of the witnesses only makes qdevice warn; that of a cluster is
+// refused, and costs it the quorum device.
 func Expiry(cert *x509.Certificate, now time.Time) string {
 	left := cert.NotAfter.Sub(now)
 	switch day := cert.NotAfter.Format(time.DateOnly); {

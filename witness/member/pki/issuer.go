@@ -1,0 +1,83 @@
+package pki
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"net/url"
+	"time"
+)
+
+// Early is how far before its making a certificate begins: clocks differ, and a
+// certificate from tomorrow is refused.
+const Early = 24 * time.Hour
+
+// Issuer is a root certificate with its key: the one place where certificates are signed.
+// It has no opinion on names. [Authority] adds those of a witness cluster, and package
+// corosync/authority those of a quorum device that stands alone.
+type Issuer struct {
+	Cert *x509.Certificate
+
+	key crypto.Signer
+}
+
+// ErrEnded is wrapped by the error of an issuer whose own certificate has expired.
+var ErrEnded = errors.New("signs nothing any more")
+
+// NewIssuer makes a key and a root with these names. It signs leaves only, no other authority.
+func NewIssuer(subject pkix.Name, uris []*url.URL, life time.Duration, now time.Time) (Issuer, error) {
+	key, err := NewKey()
+	if err != nil {
+		return Issuer{}, err
+	}
+	root := Issuer{key: key, Cert: &x509.Certificate{
+		Subject: subject, URIs: uris, NotAfter: now.Add(life),
+		IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+	}}
+	root.Cert, err = root.create(root.Cert, key.Public(), now)
+	return root, err
+}
+
+// IssuerOf puts a certificate and a key together that were read from somewhere.
+func IssuerOf(cert *x509.Certificate, key crypto.Signer) (Issuer, error) {
+	switch {
+	case !cert.IsCA:
+		return Issuer{}, errors.New("this is not the certificate of an authority")
+	case !SameKey(cert.PublicKey, key.Public()):
+		return Issuer{}, errors.New("the certificate and the key of the authority do not belong together")
+	}
+	return Issuer{Cert: cert, key: key}, nil
+}
+
+// PEM is the issuer's certificate, which everybody may have.
+func (i *Issuer) PEM() []byte { return EncodeCert(i.Cert.Raw) }
+
+// KeyPEM is the issuer's private key: whoever has it can be anybody.
+func (i *Issuer) KeyPEM() ([]byte, error) { return EncodeKey(i.key) }
+
+// Issue signs a leaf with the names and usages of t. It ends with the issuer at the latest,
+// so that the date in it is the one on which it stops working.
+func (i *Issuer) Issue(t *x509.Certificate, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+	if life <= 0 {
+		return nil, errors.New("a certificate must be good for some time")
+	}
+	if !now.Before(i.Cert.NotAfter) {
+		return nil, fmt.Errorf("the authority ended on %s and %w", i.Cert.NotAfter.Format(time.DateOnly), ErrEnded)
+	}
+	t.KeyUsage |= x509.KeyUsageDigitalSignature
+	t.NotAfter = now.Add(min(life, i.Cert.NotAfter.Sub(now)))
+	return i.create(t, public, now)
+}
+
+// create completes a template and signs it.
+func (i *Issuer) create(t *x509.Certificate, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
+	t.SerialNumber, t.NotBefore, t.BasicConstraintsValid = serial(), now.Add(-Early), true
+	der, err := x509.CreateCertificate(rand.Reader, t, i.Cert, public, i.key)
+	if err != nil {
+		return nil, err
+	}
+	return x509.ParseCertificate(der)
+}
