@@ -16,16 +16,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/cluster/corosync/wire"
 )
 
 // signed makes a certificate; parent nil signs itself, as an authority.
 func signed(t *testing.T, name string, parent *tls.Certificate, from, to time.Time) tls.Certificate {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: from, NotAfter: to,
 		IsCA: parent == nil, BasicConstraintsValid: true,
@@ -34,14 +32,8 @@ func signed(t *testing.T, name string, parent *tls.Certificate, from, to time.Ti
 	if parent != nil {
 		issuer, signer = parent.Leaf, parent.PrivateKey
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), signer)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	der := must.Get(x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), signer))(t)
+	leaf := must.Get(x509.ParseCertificate(der))(t)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
 }
 

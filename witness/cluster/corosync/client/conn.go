@@ -33,8 +33,8 @@ type Conn struct {
 	reader *wire.Reader
 
 	mu  sync.Mutex
-	seq uint32
-	buf []byte
+	seq uint32 // the next one; one counter for all requests but echoes, as in corosync-qdevice
+	buf []byte // reused for encoding
 }
 
 // Handshake makes nc a connection of the cluster: PREINIT and, unless config is
@@ -44,11 +44,13 @@ type Conn struct {
 // error nc is closed.
 func Handshake(ctx context.Context, nc net.Conn, cluster string, config *tls.Config, firstSeq uint32) (*Conn, error) {
 	c := &Conn{net: nc, reader: wire.NewReader(nc, wire.MaxMessage), seq: firstSeq}
+	// A deadline in the past is how a blocked read is interrupted.
 	stop := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })
 	err := c.preinit(cluster, config != nil)
 	if err == nil && config != nil {
 		err = c.startTLS(ctx, config)
 	}
+	// Too late, though it went well: the deadline is set, or about to be.
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -62,6 +64,8 @@ func Handshake(ctx context.Context, nc net.Conn, cluster string, config *tls.Con
 	return c, nil
 }
 
+// preinit is stricter than corosync-qdevice with "tls: on", which goes on in plain text if
+// the server offers nothing else: whoever sits in between could ask for that.
 func (c *Conn) preinit(cluster string, withTLS bool) error {
 	seq := c.NextSeq()
 	if err := c.Send(wire.Preinit{Seq: seq, Cluster: cluster}); err != nil {
@@ -82,6 +86,7 @@ func (c *Conn) preinit(cluster string, withTLS bool) error {
 }
 
 func (c *Conn) startTLS(ctx context.Context, config *tls.Config) error {
+	// STARTTLS has no reply; the ClientHello follows at once.
 	if err := c.Send(wire.StartTLS{Seq: c.NextSeq()}); err != nil {
 		return err
 	}
@@ -162,11 +167,7 @@ func (c *Conn) Send(m wire.Message) error {
 // Receive waits for one message from the server. Any error ends the connection:
 // a message that only a client sends is one.
 func (c *Conn) Receive() (wire.Message, error) {
-	f, err := c.reader.Next()
-	if err != nil {
-		return nil, err
-	}
-	m, err := wire.Decode(f)
+	m, err := c.reader.Message()
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,7 @@ func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time
 		return fmt.Errorf("the server's certificate is made out to %q, not to %q", leaf.Subject.CommonName, wire.ServerName)
 	}
 	options := x509.VerifyOptions{
+		// Any usage: stock certificates name none.
 		Roots: authorities, Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	}
 	for _, c := range chain[1:] {
@@ -46,6 +47,7 @@ func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time
 	if now.After(leaf.NotAfter) || now.Before(leaf.NotBefore) {
 		warn(fmt.Sprintf("the certificate of the server is valid from %s to %s only: replace it",
 			leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly)))
+		// The chain is still checked, for the middle of the certificate's life.
 		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)
 	}
 	if _, err := leaf.Verify(options); err != nil {

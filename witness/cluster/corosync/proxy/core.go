@@ -46,6 +46,8 @@ const prompt = margin / 2
 // qdevice with the given one: twice the announced interval is never less than
 // qdevice may hold a vote after the last request that a witness has received.
 func Heartbeat(local, lease time.Duration) time.Duration {
+	// The worst case: an echo is answered in the last moment of the lease, and the proxy
+	// stops. qdevice gives up two intervals after that request, which is echoDelay old.
 	hold := 2*local + max(0, lease-echoDelay(local)) + margin
 	return (hold + 1) / 2
 }
@@ -117,11 +119,11 @@ func (Note) action()       {}
 type Core struct {
 	config Config
 	now    time.Duration
-	out    []Action
+	out    []Action // of the step under way
 	done   bool
 
 	local local
-	links []*link
+	links []*link   // at most one is live, and at most one initing
 	next  int       // id of the next link
 	peers []witness // to choose from
 
@@ -170,6 +172,7 @@ func (c *Core) take(e Event) {
 	case LocalClosed:
 		c.end(e.Why)
 	case Ready:
+		// Here and below: events of a link that was dropped may still be on their way.
 		if l := c.link(e.ID); l != nil && l.state == dialling {
 			l.state = ready
 		}
@@ -196,6 +199,7 @@ func (c *Core) expire() {
 
 // work does what is due.
 func (c *Core) work() {
+	// No check of the lease is needed: expire has run in this very step.
 	for len(c.local.echoes) > 0 && c.local.echoes[0].due <= c.now {
 		c.sendLocal(c.local.echoes[0].reply)
 		c.local.echoes = c.local.echoes[1:]
@@ -230,6 +234,8 @@ func (c *Core) end(why string) {
 
 // Next is when Step must be called at the latest, event or not.
 func (c *Core) Next() time.Duration {
+	// This mirrors expire and work, case by case. The + 1 is for their strict comparisons:
+	// a step at the limit itself would do nothing, and be asked for again.
 	next := c.local.heard + c.silence() + 1
 	at := func(t time.Duration) { next = min(next, t) }
 	if c.established {
@@ -268,7 +274,10 @@ func (c *Core) link(id int) *link        { return c.find(func(l *link) bool { re
 
 func (c *Core) live() *link { return c.find(func(l *link) bool { return l.state == live }) }
 
-func (c *Core) initing() *link              { return c.find(func(l *link) bool { return l.state == initing }) }
+func (c *Core) initing() *link { return c.find(func(l *link) bool { return l.state == initing }) }
+
+// echoInterval is how often the proxy asks a witness: so often that a lease is nearly
+// whole when the witness is lost.
 func (c *Core) echoInterval() time.Duration { return c.config.Lease / 12 }
 
 // patience is how long a witness may take to answer an echo request before others

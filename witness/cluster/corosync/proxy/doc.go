@@ -18,5 +18,6 @@
 //     with that ([wire.OptHold]). Without the promise it ends with it.
 //
 // [Core] is all of it but sockets: it takes events and the time, and returns
-// what to do. [Proxy] does it.
+// what to do. [Proxy] does it. Start with [Core.Step]; local.go is the side of qdevice,
+// link.go that of the witnesses. "Up" is towards a witness.
 package proxy

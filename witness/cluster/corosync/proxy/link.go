@@ -12,7 +12,7 @@ import (
 type link struct {
 	id, witness int
 	state       linkState
-	seq         uint32
+	seq         uint32        // of the last request; the witness never sees the numbers of qdevice
 	asked       time.Duration // when INIT was sent
 	beaten      time.Duration // when the last echo request was sent
 	echoSeq     uint32
@@ -20,6 +20,8 @@ type link struct {
 	replies     map[uint32]*waiting // by sequence number: whose answer it will be; nil = nobody's
 }
 
+// sent is an echo request to a witness. Its answer confirms the session as of at, not as
+// of its arrival: it may have lain in a buffer for any time.
 type sent struct {
 	seq uint32
 	at  time.Duration
@@ -85,15 +87,20 @@ func (c *Core) race(suspected *link) {
 		}
 	}
 	l := c.find(func(l *link) bool { return l.state == ready })
+	// One INIT at a time: each takes the place of the node's session, so two would end
+	// each other.
 	if l == nil || c.initing() != nil || c.local.init == nil {
 		return
 	}
+	// The new INIT ends its session, and an ACK of it may be older than what the new one
+	// says. A NACK is safe whenever it comes.
 	if suspected != nil {
 		suspected.state = draining
 	}
 	init := *c.local.init
 	init.Seq, init.Hold = l.nextSeq(), true
 	init.HeartbeatMS = uint32(Heartbeat(c.local.heartbeat, c.config.Lease).Milliseconds())
+	// The ring of qdevice's own INIT may be long gone.
 	if c.local.membership != nil {
 		init.Ring = c.local.membership.Ring
 	}
@@ -120,6 +127,7 @@ func (c *Core) lost(l *link, why string) {
 	peer := &c.peers[l.witness]
 	peer.again = c.now + redial
 	c.drop(l)
+	// An INIT_REPLY that still waits was of this session.
 	if l.state == live {
 		c.local.welcome = nil
 	}
@@ -134,6 +142,7 @@ func (c *Core) lost(l *link, why string) {
 }
 
 func (c *Core) fromWitness(l *link, m wire.Message) {
+	// Never passed on: qdevice would exit, while another witness may do.
 	if e, is := m.(wire.ServerError); is {
 		c.lost(l, "it answers SERVER_ERROR "+e.Code.String())
 		return
@@ -164,16 +173,16 @@ func (c *Core) initReply(l *link, m wire.InitReply) {
 	case c.now-l.asked >= c.initPatience(): // the process stood still
 		c.lost(l, "its INIT_REPLY came too late")
 		return
+	// qdevice has its session and cannot be told. The lease ends it if all refuse.
 	case m.Code != wire.NoError && c.established:
 		c.lost(l, "it refuses the session: "+m.Code.String())
 		return
 	case m.Code != wire.NoError:
-		m.Seq = c.local.init.Seq
-		m.Options = slices.DeleteFunc(slices.Clone(m.Options), func(o wire.Option) bool { return o == wire.OptHold })
-		c.sendLocal(m)
+		c.sendLocal(c.asLocal(m))
 		c.end(fmt.Sprintf("witness %d refuses the session: %v", l.witness, m.Code))
 		return
 	}
+	// Backdated, so that the first echo request leaves in this step.
 	l.state, l.beaten = live, c.now-c.echoInterval()
 	l.replies = map[uint32]*waiting{}
 	c.peers[l.witness].why = ""
@@ -187,15 +196,21 @@ func (c *Core) initReply(l *link, m wire.InitReply) {
 		c.replay(l)
 		return
 	}
+	c.local.welcome = new(c.asLocal(m)) // INIT may have taken long, and with it the confirmation is old
+}
+
+// asLocal makes the answer of a witness one to the INIT of qdevice, which has not asked for HOLD.
+func (c *Core) asLocal(m wire.InitReply) wire.InitReply {
 	m.Seq = c.local.init.Seq
 	m.Options = slices.DeleteFunc(slices.Clone(m.Options), func(o wire.Option) bool { return o == wire.OptHold })
-	c.local.welcome = &m // INIT may have taken long, and with it the confirmation is old
+	return m
 }
 
 func (c *Core) fromLive(l *link, m wire.Message) {
 	switch m := m.(type) {
 	case wire.EchoReply:
 		seq, _ := m.Seq()
+		// A reply that matches no request has no time that it could confirm.
 		if len(l.echoes) == 0 || l.echoes[0].seq != seq {
 			c.lost(l, fmt.Sprintf("it answers echo request %d out of turn", seq))
 			return

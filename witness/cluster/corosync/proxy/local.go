@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"slices"
 	"time"
 
 	"quorate/witness/cluster/corosync/wire"
@@ -8,12 +9,14 @@ import (
 
 // local is what corosync-qdevice has said. It is what a new witness is told.
 type local struct {
-	heard     time.Duration // when it last said something
-	cluster   bool          // PREINIT was taken
-	init      *wire.Init
+	heard     time.Duration   // when it last said something
+	cluster   bool            // PREINIT was taken
+	init      *wire.Init      // nil until qdevice has sent one that is in order
 	welcome   *wire.InitReply // waits for a prompt confirmation
 	heartbeat time.Duration
 
+	// The newest of each kind. A witness decides on these alone, so they are the whole
+	// session.
 	keepActive *bool
 	config     *wire.NodeList
 	membership *wire.NodeList
@@ -60,6 +63,8 @@ const (
 	maxHeartbeat = 2 * time.Minute
 )
 
+// fromLocal takes a message of qdevice. Whatever is wrong ends the connection without a
+// SERVER_ERROR: after that qdevice would exit, after a close it comes back.
 func (c *Core) fromLocal(m wire.Message) {
 	if m.Type().FromServer() {
 		c.end("the client sent what only a server sends: " + m.Type().String())
@@ -101,6 +106,7 @@ func (c *Core) preinit(m wire.Preinit) {
 	case m.Cluster != c.config.Cluster:
 		c.end("the client is of cluster \"" + m.Cluster + "\", but the certificate of this proxy is for \"" + c.config.Cluster + "\"")
 	default:
+		// From here on witnesses are dialled, so that TLS is done when INIT comes.
 		c.local.cluster = true
 		c.sendLocal(wire.PreinitReply{Seq: m.Seq, TLS: wire.TLSUnsupported})
 	}
@@ -113,6 +119,7 @@ func (c *Core) localInit(m wire.Init) {
 		c.refuse(m, wire.PreinitRequired)
 	case c.local.init != nil:
 		c.end("the client sent INIT twice")
+	// The upper limit is for what the witnesses will be told, which is longer.
 	case heartbeat < minHeartbeat || Heartbeat(heartbeat, c.config.Lease) > maxHeartbeat:
 		c.refuse(m, wire.InvalidHeartbeatInterval)
 	default:
@@ -122,10 +129,7 @@ func (c *Core) localInit(m wire.Init) {
 
 // refuse answers INIT as a server would, and ends.
 func (c *Core) refuse(m wire.Init, code wire.ErrorCode) {
-	c.sendLocal(wire.InitReply{
-		Code: code, Seq: m.Seq, Messages: wire.Types(), Options: wire.Options(), MaxRequest: wire.MaxMessage, MaxReply: wire.MaxMessage,
-		Algorithms: []wire.Algorithm{wire.AlgorithmFFSplit, wire.Algorithm2NodeLMS, wire.AlgorithmLMS},
-	})
+	c.sendLocal(wire.NewInitReply(m.Seq, code))
 	c.end("the client's INIT is refused: " + code.String())
 }
 
@@ -162,6 +166,7 @@ func (c *Core) request(m wire.Message) {
 		w.seq = m.Seq
 	}
 	c.local.waiting = append(c.local.waiting, w)
+	// Without a witness it waits for the replay.
 	if l := c.live(); l != nil {
 		c.forward(l, m, &w)
 	}
@@ -170,9 +175,12 @@ func (c *Core) request(m wire.Message) {
 // vote gives qdevice a vote of a witness. answer is the number under which the
 // witness waits for it to be answered; a vote out of a reply has none.
 func (c *Core) vote(l *link, v wire.Vote, ring wire.RingID, answer *uint32) {
+	// Witnesses number their votes by session, and qdevice has one session with several.
 	c.local.voteSeq++
 	if answer != nil {
 		if len(c.local.votes) == maxVotes {
+			// A lost answer is safe: the witness goes on waiting, and gives nobody the
+			// vote.
 			c.local.votes = c.local.votes[1:]
 		}
 		c.local.votes = append(c.local.votes, vote{local: c.local.voteSeq, link: l.id, upstream: *answer})
@@ -181,27 +189,24 @@ func (c *Core) vote(l *link, v wire.Vote, ring wire.RingID, answer *uint32) {
 }
 
 // voteAnswered passes the answer on to the witness that gave the vote, and to no
-// other.
+// other. The proxy never answers in its place: the answer to a NACK says that the node has
+// cast it, and lets the other side have the vote.
 func (c *Core) voteAnswered(m wire.VoteInfoReply) {
-	for i, v := range c.local.votes {
-		if v.local != m.Seq {
-			continue
-		}
-		c.local.votes = append(c.local.votes[:i:i], c.local.votes[i+1:]...)
-		if l := c.link(v.link); l != nil {
-			c.sendUp(l, wire.VoteInfoReply{Seq: v.upstream})
-		}
+	i := slices.IndexFunc(c.local.votes, func(v vote) bool { return v.local == m.Seq })
+	if i < 0 {
 		return
 	}
+	if l := c.link(c.local.votes[i].link); l != nil {
+		c.sendUp(l, wire.VoteInfoReply{Seq: c.local.votes[i].upstream})
+	}
+	c.local.votes = slices.Delete(c.local.votes, i, i+1)
 }
 
 // answered takes a request of qdevice off the list; false = it is not there.
 func (c *Core) answered(w waiting) bool {
-	for i, x := range c.local.waiting {
-		if x == w {
-			c.local.waiting = append(c.local.waiting[:i:i], c.local.waiting[i+1:]...)
-			return true
-		}
+	i := slices.Index(c.local.waiting, w)
+	if i >= 0 {
+		c.local.waiting = slices.Delete(c.local.waiting, i, i+1)
 	}
-	return false
+	return i >= 0
 }

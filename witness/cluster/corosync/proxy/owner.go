@@ -34,6 +34,8 @@ func OwnerIsRoot(nc net.Conn) error {
 		return fmt.Errorf("cannot tell whose connection it is: %w", err)
 	}
 	defer f.Close()
+	// TCP has no SO_PEERCRED. But on loopback the other end is in this machine's table,
+	// with the two addresses the other way round.
 	uid, err := owner(f, remote, local)
 	if err != nil {
 		return fmt.Errorf("cannot tell whose connection it is: %w", err)

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 const procTable = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
@@ -44,15 +46,9 @@ func TestOwnerIsRoot(t *testing.T) {
 			continue
 		}
 		defer l.Close()
-		out, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		out := must.Get(net.Dial("tcp", l.Addr().String()))(t)
 		defer out.Close()
-		in, err := l.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		in := must.Get(l.Accept())(t)
 		defer in.Close()
 		if err := OwnerIsRoot(in); err != nil {
 			t.Errorf("a connection of our own (user %d): %v", os.Getuid(), err)

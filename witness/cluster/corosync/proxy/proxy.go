@@ -14,11 +14,11 @@ import (
 // Proxy serves the corosync-qdevice of this machine. Fill in the exported
 // fields, then call Open and Run once each.
 type Proxy struct {
-	Listen    string   // loopback host:port
-	Witnesses []string // host:port of each
-	Cluster   string   // corosync's cluster_name; the common name of the certificate
-	TLS       *tls.Config
-	Lease     time.Duration
+	Listen    string        // loopback host:port
+	Witnesses []string      // host:port of each
+	Cluster   string        // corosync's cluster_name; the common name of the certificate
+	TLS       *tls.Config   // towards the witnesses, see client.TLSConfig; nil = plain text
+	Lease     time.Duration // see [DefaultLease]; longer bridges more, and delays a failover
 	Log       *slog.Logger
 
 	// Trusted says whether a connection may be that of qdevice; nil is
@@ -96,6 +96,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 			_ = nc.Close()
 			continue
 		}
+		// The old session ends first: two of one node would take each other's place at the
+		// witnesses.
 		end()
 		sessions.Wait()
 		session, cancel := context.WithCancel(ctx)

@@ -37,11 +37,14 @@ func (c *Core) replay(l *link) {
 	}
 	if c.local.config != nil {
 		list := *c.local.config
+		// To this session it is the first one.
 		list.List = wire.ListInitialConfig
 		c.forward(l, list, c.newest(wire.TypeNodeList, wire.ListInitialConfig, wire.ListChangedConfig))
 	}
 	if c.local.membership != nil {
 		list := *c.local.membership
+		// A later HEURISTICS_CHANGE is folded in, or the witness would decide on the old
+		// result first.
 		list.Heuristics = c.local.heuristics
 		c.forward(l, list, c.newest(wire.TypeNodeList, wire.ListMembership))
 	}

@@ -27,6 +27,9 @@ type connected struct {
 }
 
 // serving is one connection of qdevice: the core, and the sockets for it.
+//
+// One goroutine steps the core and never blocks on a socket: reading, writing and dialling
+// are done by others, which report as events. So the lease ends on time whoever hangs.
 type serving struct {
 	p      *Proxy
 	core   *Core
@@ -59,6 +62,7 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 		local: nc, ctx: ctx, events: make(chan Event, 16), out: make(chan wire.Message, maxQueue), ups: map[int]*up{},
 		limit: writeTime,
 	}
+	// It ends when nc is closed.
 	go s.readLocal()
 	written := make(chan struct{})
 	go func() {
@@ -84,10 +88,9 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 	for !s.core.Done() {
 		timer.Reset(s.core.Next() - time.Since(s.start))
 		var e Event
-		switch {
-		case len(s.late) > 0:
+		if len(s.late) > 0 {
 			e, s.late = s.late[0], s.late[1:]
-		default:
+		} else {
 			select {
 			case <-ctx.Done():
 				return
@@ -103,8 +106,10 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 			}
 			u.conn, e = c.conn, c.Ready
 			go s.readUp(c.ID, c.conn)
-			go s.write(u.ctx, u.out, c.conn.Send, func(err error) Event { return UpClosed{c.ID, err.Error()} })
+			go s.writeUp(c.ID, u)
 		}
+		// The time is read now, after the wait: a pause of the process must show in this
+		// step.
 		for _, a := range s.core.Step(time.Since(s.start), e) {
 			s.do(a)
 		}
@@ -151,15 +156,15 @@ func queue(to chan<- wire.Message, m wire.Message) bool {
 	}
 }
 
-// write sends what is queued, and reports the first failure.
-func (s *serving) write(ctx context.Context, from <-chan wire.Message, send func(wire.Message) error, failed func(error) Event) {
+// writeUp sends what is queued for a witness, and reports the first failure.
+func (s *serving) writeUp(id int, u *up) {
 	for {
 		select {
-		case <-ctx.Done():
+		case <-u.ctx.Done():
 			return
-		case m := <-from:
-			if err := send(m); err != nil {
-				s.post(failed(err))
+		case m := <-u.out:
+			if err := u.conn.Send(m); err != nil {
+				s.post(UpClosed{id, err.Error()})
 				return
 			}
 		}
@@ -205,11 +210,7 @@ func (s *serving) post(e Event) bool {
 func (s *serving) readLocal() {
 	r := wire.NewReader(s.local, wire.MaxMessage)
 	for {
-		f, err := r.Next()
-		var m wire.Message
-		if err == nil {
-			m, err = wire.Decode(f)
-		}
+		m, err := r.Message()
 		switch {
 		case errors.Is(err, io.EOF):
 			s.post(LocalClosed{"corosync-qdevice has closed it"})
@@ -224,6 +225,7 @@ func (s *serving) readLocal() {
 	}
 }
 
+// dial gives up after a lease: a witness that takes longer is of no use to this session.
 func (s *serving) dial(ctx context.Context, a Dial) {
 	ctx, cancel := context.WithTimeout(ctx, s.p.Lease)
 	defer cancel()

@@ -8,4 +8,9 @@
 // once a second that it lives. How long each side waits before it takes the
 // other for gone is chosen so that no client holds a vote that was given away:
 // see docs/qnetd.md and docs/DESIGN.md.
+//
+// No vote is decided here: that is the state machine, with package vote. To follow a
+// message, read session.go, handle.go, pipeline.go and watch.go, in this order; contact.go
+// and keeper.go are the two sides of the timing. HB in comments is the client's heartbeat
+// interval, 8 s unless corosync.conf says otherwise.
 package qnetd

@@ -30,6 +30,8 @@ func (c *session) admit(err error) *ending {
 func (c *session) pace(cluster string) *ending {
 	host, _ := c.s.Node.State().HostByAddress(c.remote.String())
 	if !c.s.entries.Wait(cluster+" "+host, messageWait) {
+		// On record, so that its silence from now on is not taken for a reason to power it
+		// off.
 		c.s.turnAway(c.addr, "too many messages")
 		return c.deny("too many requests")
 	}
@@ -37,6 +39,7 @@ func (c *session) pace(cluster string) *ending {
 	return nil
 }
 
+// turnAway reports a client that this witness could not serve (safety rule 10).
 func (s *Server) turnAway(remote, why string) {
 	if s.Hearing != nil {
 		s.Hearing.TurnedAway(remote, "", why)

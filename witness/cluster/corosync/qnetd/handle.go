@@ -11,16 +11,24 @@ import (
 )
 
 // serverError refuses a message. A client that gets it exits for good.
+//
+// So it is kept for what corosync-qnetd answers so, faults of the client that no second
+// attempt would mend. Whatever may pass, or is ours, closes the connection: dropped.
 func (c *session) serverError(code wire.ErrorCode, seq *uint32) *ending {
 	c.send(wire.ServerError{Seq: seq, Code: code})
 	return nil
 }
 
+// dropped is an end of which the client may know nothing, so its vote counts on for a
+// while.
 func dropped(format string, args ...any) *ending {
 	return &ending{witness.GoneDropped, fmt.Sprintf(format, args...)}
 }
 
 // handle takes one message; it returns why the connection shall end, or nil.
+//
+// The checks come in the order of corosync-qnetd, so that a message with two faults gets
+// the same code. Only echoes are answered here; all else is answered from the log.
 func (c *session) handle(f wire.Frame) *ending {
 	if f.Type.FromServer() {
 		return c.serverError(wire.UnexpectedMessage, nil)
@@ -28,9 +36,6 @@ func (c *session) handle(f wire.Frame) *ending {
 	m, err := wire.Decode(f)
 	if err != nil {
 		return c.undecoded(f, err)
-	}
-	if end := c.checkTLS(f.Type); end != nil {
-		return end
 	}
 	switch m := m.(type) {
 	case wire.Preinit:
@@ -46,6 +51,7 @@ func (c *session) handle(f wire.Frame) *ending {
 	if c.waiting.Load() > inMax {
 		return dropped("more than %d messages wait for an answer", inMax)
 	}
+	// Echoes cost no entry, and holding one back would cost the client its vote.
 	if f.Type != wire.TypeEchoRequest {
 		if end := c.pace(c.cluster); end != nil {
 			return end
@@ -53,6 +59,8 @@ func (c *session) handle(f wire.Frame) *ending {
 	}
 	switch m := m.(type) {
 	case wire.EchoRequest:
+		// An echo renews the client's lease on its vote. A witness that is cut off must
+		// not give it, while the others pass the vote on.
 		if !c.s.contact.fresh() {
 			return dropped("no contact with the leader")
 		}
@@ -72,6 +80,8 @@ func (c *session) handle(f wire.Frame) *ending {
 		c.mu.Lock()
 		nacked := m.Seq == c.sent && c.sentAs == vote.NACK
 		c.mu.Unlock()
+		// Only the answer to the newest NACK frees the vote for others. That to an ACK or
+		// to an overtaken vote changes nothing, and is not worth an entry.
 		if nacked {
 			c.submit(witness.QnetdOp{Kind: witness.QnetdAnswered, Seq: m.Seq}, func(witness.QnetdReply) {})
 		}
@@ -94,6 +104,7 @@ func (c *session) undecoded(f wire.Frame, err error) *ending {
 		return dropped("%v", err)
 	}
 	var missing *wire.MissingError
+	// Nothing of it is believed, not even its sequence number.
 	if !errors.As(err, &missing) {
 		return c.serverError(code, nil)
 	}
@@ -105,14 +116,12 @@ func (c *session) undecoded(f wire.Frame, err error) *ending {
 	case f.Type == wire.TypePreinit:
 		return c.serverError(code, seq)
 	case f.Type != wire.TypeInit:
-		if end := c.checkTLS(f.Type); end != nil {
-			return end
-		}
 		if !c.init {
 			code = wire.InitRequired
 		}
 		return c.serverError(code, seq)
 	}
+	// An INIT that lacks something is refused in an INIT_REPLY, like one with a bad value.
 	if end, ok := c.mayInit(seq); !ok {
 		return end
 	}
@@ -123,23 +132,13 @@ func (c *session) undecoded(f wire.Frame, err error) *ending {
 	return nil
 }
 
-// checkTLS asks again with every message of a session whether it is protected as
-// the server demands.
-func (c *session) checkTLS(t wire.Type) *ending {
-	if !c.init || t == wire.TypeInit || t == wire.TypePreinit || t == wire.TypeStartTLS {
-		return nil
-	}
-	if c.s.TLS.Mode == TLSRequired && c.tls == nil {
-		return c.serverError(wire.TLSIsRequired, nil)
-	}
-	return nil
-}
-
 func (c *session) onPreinit(m wire.Preinit) *ending {
 	if c.init {
 		return dropped("PREINIT in a session")
 	}
 	c.asked = m.Cluster
+	// corosync-qnetd serves any name. Here the client is closed, and keeps trying until
+	// somebody declares its cluster.
 	if c.s.Node.State().QnetdCluster(m.Cluster) == nil {
 		return dropped("the cluster %.64q is not declared here: declare it with kind: corosync", m.Cluster)
 	}
@@ -162,6 +161,10 @@ func (c *session) onStartTLS(m wire.StartTLS) *ending {
 }
 
 // mayInit checks what comes before an INIT is looked at.
+//
+// corosync-qnetd asks about TLS again with every message; here no session begins without
+// it, and none can leave it. If this says no without an ending, the client was answered
+// and the connection stays.
 func (c *session) mayInit(seq *uint32) (*ending, bool) {
 	if c.init {
 		return dropped("a second INIT"), false
@@ -170,6 +173,8 @@ func (c *session) mayInit(seq *uint32) (*ending, bool) {
 		c.deny("no TLS")
 		return c.serverError(wire.TLSIsRequired, seq), false
 	}
+	// One authority signs for all clusters: the handshake alone would let each vote as any
+	// other.
 	if c.tls != nil && c.s.TLS.CertRequired {
 		if err := certificate(c.tls, c.name); err != nil {
 			return dropped("%v, not of %q", err, c.name), false
@@ -178,6 +183,8 @@ func (c *session) mayInit(seq *uint32) (*ending, bool) {
 	return nil, true
 }
 
+// onInit checks what one witness can tell. Whether algorithm and tie breaker agree with
+// the other nodes, which may be connected elsewhere, is for the log to say.
 func (c *session) onInit(m wire.Init) *ending {
 	if end, ok := c.mayInit(&m.Seq); !ok {
 		return end
@@ -207,10 +214,13 @@ func (c *session) onInit(m wire.Init) *ending {
 	if !c.s.contact.fresh() {
 		return dropped("no contact with the leader")
 	}
+	// Before the answer of the log: the entry may be committed whatever becomes of this
+	// connection, and then its end has to follow it there.
 	c.init, c.cluster, c.node, c.hold = true, cl.Name, m.NodeID, m.Hold
 	c.hb.Store(m.HeartbeatMS)
 	c.alive()
 	c.s.lobby.Recognise(c.raw.RemoteAddr().String(), cl.Name)
+	// No longer a stranger: a flood of idle connections cannot push it out.
 	c.guest.Leave()
 	op := witness.QnetdOp{
 		Kind: witness.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
@@ -232,14 +242,11 @@ func (c *session) onInit(m wire.Init) *ending {
 
 // initReply answers an INIT. It lists the option of the proxy only to a proxy.
 func (c *session) initReply(seq uint32, code wire.ErrorCode, hold bool) {
-	options := wire.Options()
+	reply := wire.NewInitReply(seq, code)
 	if hold {
-		options = append(options, wire.OptHold)
+		reply.Options = append(reply.Options, wire.OptHold)
 	}
-	c.send(wire.InitReply{
-		Code: code, Seq: seq, Messages: wire.Types(), Options: options, MaxRequest: wire.MaxMessage, MaxReply: wire.MaxMessage,
-		Algorithms: []wire.Algorithm{wire.AlgorithmFFSplit, wire.Algorithm2NodeLMS, wire.AlgorithmLMS},
-	})
+	c.send(reply)
 }
 
 func (c *session) onSetOption(m wire.SetOption) *ending {
@@ -253,8 +260,10 @@ func (c *session) onSetOption(m wire.SetOption) *ending {
 	if m.KeepActive != nil {
 		c.keepActive = *m.KeepActive
 	}
+	// The entry has no way to say "unchanged", so it carries the values in force.
 	op.KeepActive, op.Hold = c.keepActive, c.hold
 	c.submit(op, func(r witness.QnetdReply) {
+		// Only now: owner and leader have to count with the same interval.
 		if op.Heartbeat != 0 {
 			c.hb.Store(op.Heartbeat)
 		}
@@ -270,6 +279,7 @@ func (c *session) onNodeList(m wire.NodeList) *ending {
 	op := witness.QnetdOp{Ring: ringIn(m.Ring), Heuristics: vote.Heuristics(m.Heuristics), Quorate: m.Quorate}
 	for _, n := range m.Nodes {
 		op.Nodes = append(op.Nodes, n.NodeID)
+		// A node that leaves in good order is no loser to be fenced.
 		if n.State == wire.NodeLeaving {
 			op.Leaving = append(op.Leaving, n.NodeID)
 		}
@@ -283,10 +293,13 @@ func (c *session) onNodeList(m wire.NodeList) *ending {
 	case wire.ListMembership:
 		op.Kind = witness.QnetdMembership
 	default:
+		// No algorithm looks at the nodes of a quorum list.
 		op.Kind, op.Nodes = witness.QnetdQuorum, nil
 	}
 	c.submit(op, func(r witness.QnetdReply) {
 		if !c.refused(r, m.Seq) {
+			// The ring is the one that the state has decided for: the client ignores a
+			// vote for another.
 			c.send(wire.NodeListReply{Seq: m.Seq, List: m.List, Ring: ringOut(r.Ring), Vote: wire.Vote(r.Vote)})
 		}
 	})

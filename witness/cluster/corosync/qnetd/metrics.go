@@ -7,6 +7,8 @@ import (
 )
 
 // metrics of one witness's clients.
+//
+// Who has the vote is state, and the same everywhere: it is not counted here.
 type metrics struct {
 	accepted, received, sent prometheus.Counter
 	batch, commit            prometheus.Histogram

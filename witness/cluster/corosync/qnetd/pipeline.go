@@ -10,22 +10,27 @@ import (
 
 // Bounds of what waits for the log.
 const (
-	batchMax    = 256              // messages in one entry
-	queueMax    = 8192             // messages that wait; a client that adds more is cut off
-	answerMax   = 10 * time.Second // an answer that takes longer is none: the client is cut off
-	proposeMax  = 4 * time.Second
-	proposeWait = 50 * time.Millisecond
+	batchMax = 256  // messages in one entry
+	queueMax = 8192 // messages that wait; a client that adds more is cut off
+	// Well within the 30 s for which corosync waits for a vote, so that the client has
+	// time to try another witness.
+	answerMax   = 10 * time.Second      // an answer that takes longer is none: the client is cut off
+	proposeMax  = 4 * time.Second       // for one attempt
+	proposeWait = 50 * time.Millisecond // between two attempts
 )
 
 // pending is a message on its way through the log.
 type pending struct {
 	op    witness.QnetdOp
-	since time.Time
+	since time.Time                                           // when it was queued
 	done  func(r witness.QnetdReply, index uint64, err error) // must not block
 }
 
 // pipeline puts the messages of all clients of this witness into the log: those
 // that come while an entry is on its way go together into the next.
+//
+// One entry is under way at a time. That keeps the order of each session, and when a
+// switch fails under hundreds of clusters they share a few syncs of the disk.
 type pipeline struct {
 	s  *Server
 	in chan *pending
@@ -38,6 +43,8 @@ func newPipeline(s *Server) *pipeline {
 var errBusy = errors.New("too many messages wait for the log")
 
 // put queues a message. Messages of one session keep their order.
+//
+// It never waits: the caller holds a lock of its session.
 func (p *pipeline) put(op witness.QnetdOp, done func(witness.QnetdReply, uint64, error)) error {
 	select {
 	case p.in <- &pending{op: op, since: time.Now(), done: done}:
@@ -56,14 +63,8 @@ func (p *pipeline) run(ctx context.Context) error {
 		case first := <-p.in:
 			batch = append(batch, first)
 		}
-		for len(batch) < batchMax {
-			select {
-			case next := <-p.in:
-				batch = append(batch, next)
-				continue
-			default:
-			}
-			break
+		for len(batch) < batchMax && len(p.in) > 0 { // nobody else receives
+			batch = append(batch, <-p.in)
 		}
 		p.commit(ctx, batch)
 	}
@@ -92,6 +93,8 @@ func (p *pipeline) commit(ctx context.Context, batch []*pending) {
 		if err == nil {
 			err = errors.New("the log answered something else")
 		}
+		// Only the lack of a leader passes by itself. The entry may be committed after
+		// all; the sessions end either way, and reconcile clears what is left of them.
 		if ctx.Err() != nil || time.Since(batch[0].since) > answerMax || !errors.Is(err, witness.ErrNoQuorum) {
 			p.s.Log.Warn("messages of qdevice clients did not get into the log; their connections end", "messages", len(batch), "err", err)
 			for _, m := range batch {
@@ -99,11 +102,9 @@ func (p *pipeline) commit(ctx context.Context, batch []*pending) {
 			}
 			return
 		}
-		timer := time.NewTimer(proposeWait)
 		select {
 		case <-ctx.Done():
-		case <-timer.C:
+		case <-time.After(proposeWait):
 		}
-		timer.Stop()
 	}
 }

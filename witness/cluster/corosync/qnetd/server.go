@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,8 +56,8 @@ type Server struct {
 
 	pace     lobby.Pace // by connection
 	entries  lobby.Pace // by cluster and host
-	boot     uint64
-	addr     string
+	boot     uint64     // random, of this process: tells its sessions from those of an earlier one
+	addr     string     // with the port that Open was given, so that each new listener has the same
 	pipe     *pipeline
 	keeper   keeper
 	contact  contact
@@ -63,7 +65,7 @@ type Server struct {
 	metrics  metrics
 	sessions struct {
 		sync.Mutex
-		next uint64
+		next uint64              // number of the last connection; never used twice within a boot
 		over bool                // no more are taken
 		all  map[uint64]*session // every connection
 	}
@@ -89,9 +91,7 @@ func (s *Server) Open() error {
 	s.boot = binary.LittleEndian.Uint64(b[:])>>1 | 1
 	s.sessions.all = map[uint64]*session{}
 	s.pipe = newPipeline(s)
-	if s.Limits.Clients == 0 {
-		s.Limits.Clients = 20000
-	}
+	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
 	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }
 	s.keeper.node, s.keeper.log, s.keeper.contact = s.Node, s.Log, s.Contact
@@ -116,6 +116,7 @@ func (s *Server) Run(ctx context.Context) error {
 	g.Go(func() error { return s.keeper.run(ctx) })
 	err := g.Wait()
 	s.sessions.Lock()
+	// First, or a connection that was just accepted would slip in behind dropAll.
 	s.sessions.over = true
 	s.sessions.Unlock()
 	s.dropAll("this witness stops")
@@ -128,6 +129,10 @@ const gateTick = 50 * time.Millisecond
 
 // gate listens while this witness is in contact with the leader, and neither
 // listens nor keeps a connection otherwise.
+//
+// The listener is really closed, so that the kernel refuses: corosync-qdevice tries the
+// next address of its host name only then. One that accepts and says nothing, or closes,
+// would be dialled for ever.
 func (s *Server) gate(ctx context.Context) error {
 	tick := time.NewTicker(gateTick)
 	defer tick.Stop()
@@ -153,6 +158,7 @@ func (s *Server) gate(ctx context.Context) error {
 		case !fresh && l != nil:
 			stop()
 			s.Log.Warn("no confirmed contact with the leader: qnetd refuses connections and ends its sessions", "limit", s.Contact)
+			// An ffsplit client casts a NACK at once then, rather than after up to 2 HB.
 			s.dropAll("no contact with the leader")
 		}
 		select {
@@ -205,12 +211,14 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	s.sessions.next++
 	ses := newSession(s, conn, s.sessions.next)
 	s.sessions.all[ses.conn] = ses
+	// The lobby may push another stranger out from within this call, under our lock.
 	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() { go ses.drop(witness.GoneDropped, "too many connections without a session") })
 	return ses, true
 }
 
-// forget ends the life of a session here.
-func (s *Server) forget(ses *session) { // a session of the log: once the log knows of its end
+// forget ends the life of a session here. One that the log knows is kept until the log
+// knows of its end, or reconcile would report that end first, and with a worse cause.
+func (s *Server) forget(ses *session) {
 	ses.guest.Leave()
 	s.sessions.Lock()
 	delete(s.sessions.all, ses.conn)
@@ -221,11 +229,7 @@ func (s *Server) forget(ses *session) { // a session of the log: once the log kn
 func (s *Server) list() []*session {
 	s.sessions.Lock()
 	defer s.sessions.Unlock()
-	out := make([]*session, 0, len(s.sessions.all))
-	for _, ses := range s.sessions.all {
-		out = append(out, ses)
-	}
-	return out
+	return slices.Collect(maps.Values(s.sessions.all))
 }
 
 func (s *Server) has(conn uint64) bool {
@@ -264,6 +268,7 @@ func (q *quiet) warn(log *slog.Logger, key, msg string, args ...any) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
+	// Keys contain addresses, which strangers choose.
 	if q.last == nil || len(q.last) > 1000 {
 		q.last = map[string]time.Time{}
 	}

@@ -31,12 +31,15 @@ const (
 )
 
 // session is one connection of a client.
+//
+// Four goroutines meet in it: its reader, its writer, the pipeline with the answers of the
+// log, and the server's watch with votes. The groups of fields say whose they are.
 type session struct {
 	asked      string // cluster that the client has named; of the reader
 	turnedAway bool   // and got no session for; of the reader
 
 	s      *Server
-	conn   uint64
+	conn   uint64 // its number; with owner and boot, the session's name in the log
 	remote netip.Addr
 	addr   string
 	guest  *lobby.Guest
@@ -44,21 +47,21 @@ type session struct {
 	// Of the goroutine that reads.
 	raw        net.Conn
 	tls        *tls.Conn
-	under      *finConn // below it
+	under      *finConn // below tls
 	preinit    bool
 	name       string // corosync's name of the cluster
 	init       bool   // an INIT was sent on to the log
-	keepActive bool
-	hold       bool
+	keepActive bool   // as last set by SET_OPTION
+	hold       bool   // the client is a proxy, see wire.OptHold
 
 	cluster string // as declared; set before known
 	node    uint32
 	known   atomic.Bool   // the log has the session
 	born    atomic.Uint64 // the entry that made it
-	hb      atomic.Uint32
-	waiting atomic.Int32 // messages in the pipeline
+	hb      atomic.Uint32 // HB in ms; 0 = no session, and messages extend no deadline
+	waiting atomic.Int32  // messages in the pipeline
 
-	out     chan outgoing
+	out     chan outgoing // to the writer
 	closing sync.Once
 	ended   atomic.Pointer[ending]
 
@@ -66,12 +69,12 @@ type session struct {
 	op    uint64     // its last number
 
 	mu      sync.Mutex
-	sent    uint32    // number of the last VOTE_INFO that was sent
-	sentAs  vote.Vote // and what it was
-	heardAt time.Time // last message
-	looked  *witness.Cluster
-	answers uint64 // number of the newest message whose answer is on its way
-	timing  bool   // a timer of stock lms runs
+	sent    uint32           // number of the last VOTE_INFO that was sent
+	sentAs  vote.Vote        // and what it was
+	heardAt time.Time        // last message
+	looked  *witness.Cluster // as of the last look; states are immutable, so the same pointer is no news
+	answers uint64           // number of the newest message whose answer is on its way
+	timing  bool             // a timer of stock lms runs
 }
 
 type outgoing struct {
@@ -79,6 +82,8 @@ type outgoing struct {
 	echo bool // to be sent only while the contact with the leader is fresh
 }
 
+// ending says how a connection ended. cause is one of witness.Gone…, goes into the log,
+// and decides for how long the node's ACK is reckoned with; why is for people.
 type ending struct{ cause, why string }
 
 func newSession(s *Server, conn net.Conn, number uint64) *session {
@@ -102,6 +107,8 @@ func (c *session) serve() {
 	done := make(chan struct{})
 	var writer sync.WaitGroup
 	writer.Go(func() { c.write(done) })
+	// If we have dropped it, the reader only sees a closed socket: our reason came first,
+	// and stays.
 	cause, why := c.read()
 	c.drop(cause, why)
 	close(done)
@@ -127,8 +134,7 @@ func (c *session) serve() {
 // read returns how the connection ended.
 func (c *session) read() (cause, why string) {
 	_ = c.raw.SetReadDeadline(time.Now().Add(strangerMax))
-	var in io.Reader = c.raw
-	r := wire.NewReader(in, wire.MaxMessage)
+	r := wire.NewReader(c.raw, wire.MaxMessage)
 	for {
 		f, err := r.Next()
 		if _, refused := wire.CodeOf(err); err == nil || refused {
@@ -144,6 +150,9 @@ func (c *session) read() (cause, why string) {
 					continue
 				}
 			}
+			// The kernel sends a FIN for a killed process, too, and corosync counts the
+			// last vote of that for another 1.25 HB. Only close_notify is the client's own
+			// word.
 			if c.under != nil && c.under.fin.Load() {
 				return witness.GoneBroken, "its connection ended, and it did not say so: it was killed"
 			}
@@ -153,10 +162,13 @@ func (c *session) read() (cause, why string) {
 		c.s.metrics.received.Inc()
 		end := c.handle(f)
 		if end != nil {
+			// Without contact the fault is ours, and nothing that the cluster's owner
+			// could mend.
 			c.turnedAway = !c.init && c.asked != "" && end.why != "" && c.s.contact.fresh()
 			return end.cause, end.why
 		}
 		if f.Type == wire.TypeStartTLS && c.tls != nil {
+			// Nothing is lost by the change: a Reader never reads ahead.
 			r = wire.NewReader(c.tls, wire.MaxMessage)
 		}
 	}
@@ -178,6 +190,9 @@ func endOf(err error) (cause, why string) {
 }
 
 // alive restarts the time after which a silent client is dead.
+//
+// That time is longer than the client's own patience. corosync-qnetd waits 1.5 HB where
+// its client waits 2, and so has two quorate sides for up to 4 s.
 func (c *session) alive() {
 	now := time.Now()
 	c.mu.Lock()
@@ -195,6 +210,8 @@ func (c *session) write(done <-chan struct{}) {
 		case <-done:
 			return
 		case o := <-c.out:
+			// Asked a second time: the reply may have waited here, or the process been
+			// paused, since handle has asked.
 			if o.echo && !c.s.contact.fresh() {
 				c.drop(witness.GoneDropped, "no contact with the leader")
 				return
@@ -215,6 +232,8 @@ func (c *session) write(done <-chan struct{}) {
 }
 
 // send queues a message; a client that does not read is cut off.
+//
+// It never waits, since one such client would hold up the answers and votes of all.
 func (c *session) send(m wire.Message) {
 	raw, err := wire.Append(nil, m)
 	if err != nil {
@@ -246,10 +265,15 @@ func (c *session) startTLS() error {
 }
 
 // submit sends something on to the log; done may be nil.
+//
+// done runs on the pipeline's goroutine, in the order of submission, and only if the
+// session still counts.
 func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 	c.queue.Lock()
 	defer c.queue.Unlock()
 	op.Cluster, op.Node, op.Conn = c.cluster, c.node, c.conn
+	// By its number the state knows a message that is proposed again. Beginning and end
+	// need none: the number of the connection makes them unique.
 	if op.Kind != witness.QnetdInit && op.Kind != witness.QnetdDown {
 		c.op++
 		op.Op = c.op
@@ -269,6 +293,8 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 			c.s.turnAway(c.addr, "the log does not answer")
 			c.drop(witness.GoneDropped, "the log does not answer: "+err.Error())
 		case done == nil:
+		// Another connection of the node has taken over, or the leader has given this one
+		// up.
 		case r.Gone:
 			c.drop(witness.GoneDropped, "the session is void: "+r.Why)
 		default:

@@ -53,6 +53,9 @@ func (c *finConn) Read(p []byte) (int, error) {
 
 // certificate checks that a client shows the certificate of its cluster: its
 // chain was verified in the handshake, its common name is the cluster's.
+//
+// That proves the cluster and not the node: all nodes share the key, and any of them can
+// claim the id of another.
 func certificate(conn *tls.Conn, cluster string) error {
 	state := conn.ConnectionState()
 	if len(state.VerifiedChains) == 0 {

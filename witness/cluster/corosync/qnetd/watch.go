@@ -15,8 +15,12 @@ const (
 )
 
 // watch sends the votes that the state has for the clients of this witness.
+//
+// Votes are state, not messages: a witness sends what its sessions should have heard, so a
+// change of leader between NACK and ACK loses nothing, and states may be skipped.
 func (s *Server) watch(ctx context.Context) error {
 	for {
+		// The channel first, or a change between the two would be missed.
 		changed := s.Node.Changed()
 		state := s.Node.State()
 		for _, c := range s.list() {
@@ -27,18 +31,15 @@ func (s *Server) watch(ctx context.Context) error {
 			return nil
 		case <-changed:
 		}
-		timer := time.NewTimer(watchPause)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
+		time.Sleep(watchPause)
 	}
 }
 
 // look sends the newest vote of a session if it was not sent yet. A session that
 // the state gave to another connection of the same node ends.
 func (c *session) look(state *witness.State) {
+	// The leader's answer to INIT may come before this witness has applied the entry: an
+	// older state lacks the session, and that is not its end.
 	if !c.known.Load() || state.Index < c.born.Load() {
 		return
 	}
@@ -59,6 +60,8 @@ func (c *session) look(state *witness.State) {
 		go c.drop(witness.GoneDropped, "another connection of the node took over, or the session is over")
 		return
 	}
+	// Stock lms judges by stored values, and gets out of a wait only by asking again after
+	// HB/4.
 	if own.Want == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && cl.Quorum.Algorithm == vote.LMS && !c.timing {
 		c.timing = true
 		time.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
@@ -66,6 +69,7 @@ func (c *session) look(state *witness.State) {
 	if own.VoteSeq == c.sent || own.Vote == vote.None {
 		return
 	}
+	// The state has seen messages that the client has no answer to yet.
 	if own.Ops > c.answers {
 		c.looked = nil // replied looks again
 		return
@@ -103,6 +107,9 @@ func (s *Server) owns(q *witness.QuorumSession, conn uint64) bool {
 
 // reconcile ends sessions in the state that this witness does not have: those of
 // its former life, and those whose end did not get into the log.
+//
+// The leader would end them by time only if this witness were silent, but it reports for
+// all sessions at once. The cause is "dropped", as nobody knows what the client has seen.
 func (s *Server) reconcile(ctx context.Context) error {
 	tick := time.NewTicker(reconcileEvery)
 	defer tick.Stop()
@@ -122,6 +129,8 @@ func (s *Server) reconcile(ctx context.Context) error {
 			}
 			for i := range c.Quorum.Nodes {
 				q := c.Quorum.Nodes[i].Session
+				// A session is here before it is in the log, so one that is just beginning
+				// is never taken for a leftover.
 				if q == nil || q.Owner != s.Node.Name() || q.Boot == s.boot && s.has(q.Conn) {
 					continue
 				}

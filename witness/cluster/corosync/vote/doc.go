@@ -8,4 +8,6 @@
 //
 // A result only says which votes are wanted. Whoever sends them must send every
 // NACK first, and an ACK only after each NACK was answered.
+//
+// Start with [Ballot] and [Run] in types.go, then ffsplit.go.
 package vote

@@ -3,6 +3,7 @@ package vote
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // ffsplit gives the vote to a majority, and of equal halves to the better one.
@@ -18,9 +19,12 @@ func (b *Ballot) ffsplit(r *Result) {
 	}
 	r.Stable = true
 	r.step("vote.stable", true, "all connected nodes agree on the configuration, and on the membership that they share")
+	// In the order of connection, as the stock server walks them: better is no total
+	// order.
 	best := -1
 	for i := range b.Clients {
 		better, rule, why := b.better(i, best)
+		// A partition is not compared with itself in the explanation.
 		if best < 0 || !b.same(i, best) {
 			r.step(rule, better, "%s", why)
 		}
@@ -55,9 +59,12 @@ func (b *Ballot) unstable() string {
 		}
 		for j := range b.Clients {
 			y := &b.Clients[j]
+			// Asked for both orders of each pair, so subset comes to equality.
 			if i != j && !subset(x.Config, y.Config) {
 				return fmt.Sprintf("node %d is configured with nodes %s, node %d with %s: they must be the same", x.ID, list(x.Config), y.ID, list(y.Config))
 			}
+			// Nodes report a new ring one after the other. Deciding between the reports
+			// would set a partition against its own past.
 			if i != j && slices.Contains(x.Members, y.ID) && (x.Ring != y.Ring || !subset(x.Members, y.Members)) {
 				return fmt.Sprintf("node %d sees node %d in its membership %s (nodes %s), but that one is in %s (nodes %s): one of them will see the change",
 					x.ID, y.ID, x.Ring, list(x.Members), y.Ring, list(y.Members))
@@ -80,14 +87,9 @@ func (b *Ballot) score(i int) (score, active int) {
 			continue
 		}
 		active++
-		switch b.Clients[j].Heuristics {
-		case Pass:
-			score++
-		case Fail:
-			score--
-		}
+		score += b.Clients[j].Heuristics.score()
 	}
-	return score + active, active
+	return score, active
 }
 
 // better says whether the partition of client i is to be preferred to that of
@@ -96,10 +98,14 @@ func (b *Ballot) better(i, best int) (bool, string, string) {
 	c := &b.Clients[i]
 	n, half := len(c.Members), len(c.Config)/2
 	part := "the partition of nodes " + list(c.Members)
+	// A minority gets nothing even if it is the only one connected: the majority may run
+	// on without the device.
 	if len(c.Config)%2 == 1 || n != half {
 		return n > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes", part, n, len(c.Config))
 	}
 	score, active := b.score(i)
+	// Against nobody these are zero, so a lone half wins, with failed heuristics and
+	// without the tie breaker, too.
 	bestScore, bestActive := b.score(best)
 	switch {
 	case score != bestScore:
@@ -107,12 +113,15 @@ func (b *Ballot) better(i, best int) (bool, string, string) {
 	case active != bestActive:
 		return active > bestActive, "vote.active", fmt.Sprintf("%s is one half and has %d connected nodes, the other %d", part, active, bestActive)
 	}
+	// keep_active_partition: services stay where they run, instead of following the tie
+	// breaker when its node is back. It counts only if all nodes ask for it.
 	if best >= 0 && !slices.ContainsFunc(b.Clients, func(c Client) bool { return !c.KeepActive }) {
 		mine, other := slices.Contains(b.Selected, c.ID), slices.Contains(b.Selected, b.Clients[best].ID)
 		if mine != other {
 			return mine, "vote.keep-active", fmt.Sprintf("%s is one half as good as the other; the vote was with nodes %s and stays there", part, list(b.Selected))
 		}
 	}
+	// Of the configured nodes, where lms takes the connected ones.
 	preferred := b.TieBreaker.among(c.Config)
 	ok := slices.Contains(c.Members, preferred)
 	return ok, "vote.tie-breaker", fmt.Sprintf("%s is one half as good as the other; the tie breaker is node %d", part, preferred)
@@ -123,12 +132,5 @@ func list(ids []uint32) string {
 	if len(ids) == 0 {
 		return "(none)"
 	}
-	out := ""
-	for i, id := range ids {
-		if i > 0 {
-			out += ", "
-		}
-		out += fmt.Sprint(id)
-	}
-	return out
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(ids), "[]"), " ", ", ")
 }

@@ -21,6 +21,8 @@ func (b *Ballot) lms(r *Result) {
 			r.step("vote.stable", false, "node %d shares its membership with a node that is in another ring: one of them will see the change", c.ID)
 		case parts > 0 && c.Ring == winner:
 			r.Votes[i] = ACK
+		// A node that boots alone must not take the vote from one that runs the services.
+		// It stays a newcomer, or its next message would win the tie break.
 		case parts > 1 && b.newcomer(i, c.Ring):
 			r.Votes[i], r.Fleeting[i] = NACK, true
 			r.step("vote.newcomer", false, "node %d is new, and another partition has the vote", c.ID)
@@ -89,13 +91,14 @@ func (b *Ballot) newcomer(i int, ring Ring) bool {
 // partition is one ring with what speaks for it.
 type partition struct {
 	ring       Ring
-	num, score int
+	num, score int // connected clients; the sum of their Heuristics.score
 }
 
 func (b *Ballot) partitions() []partition {
 	var parts []partition
 	for i := range b.Clients {
 		c := &b.Clients[i]
+		// corosync has formed no ring yet.
 		if c.Ring.Seq == 0 {
 			continue
 		}
@@ -105,13 +108,7 @@ func (b *Ballot) partitions() []partition {
 			parts = append(parts, partition{ring: c.Ring})
 		}
 		parts[k].num++
-		parts[k].score++
-		switch c.Heuristics {
-		case Pass:
-			parts[k].score++
-		case Fail:
-			parts[k].score--
-		}
+		parts[k].score += c.Heuristics.score()
 	}
 	return parts
 }
@@ -158,6 +155,7 @@ func (b *Ballot) winner(r *Result) (Ring, int) {
 		r.step("vote.score", true, "ring %s has the best score", best[0].ring)
 		return best[0].ring, count
 	}
+	// Of all partitions, not of those that share the best score: so does the stock server.
 	best = leading(parts, func(p partition) int { return p.num })
 	if len(best) == 1 {
 		r.step("vote.active", true, "ring %s has the most connected nodes", best[0].ring)
@@ -200,6 +198,7 @@ func StrictLMS(b *Ballot, i int, ring Ring) (v Vote, fleeting bool) {
 		best = leading(parts, func(p partition) int { return p.num })
 	}
 	if len(best) > 1 {
+		// The stock fault: a tie breaker that names another node falls to the last client.
 		k := len(b.Clients) - 1
 		if b.TieBreaker.Mode != TieNode {
 			var ids []uint32

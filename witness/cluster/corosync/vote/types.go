@@ -74,6 +74,18 @@ const (
 // String returns the name that corosync-qnetd-tool prints.
 func (h Heuristics) String() string { return [...]string{"Undefined", "Pass", "Fail"}[min(h, 2)] }
 
+// score is what a connected node adds to its partition: one for being there, and one more
+// or less for its heuristics.
+func (h Heuristics) score() int {
+	switch h {
+	case Pass:
+		return 2
+	case Fail:
+		return 0
+	}
+	return 1
+}
+
 // TieBreaker names the node that decides between equal halves.
 type TieBreaker struct {
 	Mode uint8  `json:"mode"`           // 1 lowest, 2 highest, 3 Node
@@ -127,7 +139,7 @@ type Client struct {
 	Members    []uint32 // nodes of its membership; empty = not said yet
 	Ring       Ring     // of its membership; before the first, of its start
 	Heuristics Heuristics
-	KeepActive bool
+	KeepActive bool // ffsplit: it asks for keep_active_partition
 	Last       Vote // lms and 2nodelms: the last ACK or NACK that counts; None = a newcomer
 }
 
@@ -166,6 +178,9 @@ func (r *Result) step(rule string, yes bool, format string, args ...any) {
 }
 
 // Run decides a ballot. An algorithm that is not offered gives no votes.
+//
+// It runs inside the state machine, on every witness and at every replay: other votes
+// for the same ballot would part the states of two versions.
 func Run(b *Ballot) Result {
 	r := Result{Votes: make([]Vote, len(b.Clients)), Fleeting: make([]bool, len(b.Clients))}
 	switch b.Algorithm {

@@ -1,7 +1,5 @@
 package wire
 
-import "errors"
-
 // Frame is a message as it came: its type and its options, undecoded.
 type Frame struct {
 	Type Type
@@ -16,9 +14,8 @@ func Decode(f Frame) (Message, error) {
 	if !f.Type.Known() {
 		return nil, &UnsupportedError{Type: f.Type}
 	}
-	o, err := scan(f.Body)
-	var bad *DecodeError
-	if errors.As(err, &bad) {
+	o, bad := scan(f.Body)
+	if bad != nil {
 		bad.Type = f.Type
 		return nil, bad
 	}
@@ -29,6 +26,9 @@ func Decode(f Frame) (Message, error) {
 }
 
 // required are the options without which a receiver refuses a message.
+//
+// A server asks for no sequence number in PREINIT, INIT and SET_OPTION, while a client
+// asks for it in the replies to the first two.
 var required = map[Type][]Option{
 	TypePreinit:      {OptClusterName},
 	TypePreinitReply: {OptSeq, OptTLSSupported, OptTLSCertRequired},
@@ -54,6 +54,7 @@ func (o *options) missing(t Type) []Option {
 			out = append(out, opt)
 		}
 	}
+	// A vote is for a ring, so a membership without one could not be answered.
 	if t == TypeNodeList && o.has(OptNodeListType) {
 		if o.list == ListMembership && !o.has(OptRingID) {
 			out = append(out, OptRingID)
@@ -65,6 +66,7 @@ func (o *options) missing(t Type) []Option {
 	return out
 }
 
+// message takes what belongs to the type; options of other messages are dropped.
 func (o *options) message(f Frame) Message {
 	switch f.Type {
 	case TypePreinit:
@@ -124,6 +126,7 @@ func (o *options) setOption() SetOption {
 	}
 }
 
+// optional tells an option that was left out from one that is zero.
 func optional[T any](o *options, opt Option, v T) *T {
 	if !o.has(opt) {
 		return nil

@@ -6,14 +6,13 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func body(t testing.TB, digits string) []byte {
 	t.Helper()
-	raw, err := hex.DecodeString(strings.ReplaceAll(digits, " ", ""))
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(hex.DecodeString(strings.ReplaceAll(digits, " ", "")))(t)
 	return raw
 }
 

@@ -11,6 +11,7 @@ import (
 // that of version 3.0.3. It returns an error, and dst as it was, for a value
 // that the protocol cannot carry.
 func Append(dst []byte, m Message) ([]byte, error) {
+	// The header is filled in last, when the length is known.
 	e := encoder{out: append(dst, make([]byte, HeaderSize)...)}
 	m.encode(&e)
 	body := len(e.out) - len(dst) - HeaderSize
@@ -27,6 +28,9 @@ func Append(dst []byte, m Message) ([]byte, error) {
 	return e.out, nil
 }
 
+// encoder keeps its first error and goes on, so that the methods below read as the layout
+// of their messages. It refuses what [Decode] would: a malformed message makes a client
+// drop its connection, and with ffsplit its vote.
 type encoder struct {
 	out []byte
 	err error
@@ -107,6 +111,7 @@ func (m StartTLS) encode(e *encoder) { e.seq(m.Seq) }
 
 func (m Init) encode(e *encoder) {
 	e.seq(m.Seq)
+	// Optional here, while a reply must have both lists even if they are empty.
 	if len(m.Messages) > 0 {
 		u16s(e, OptSupportedMessages, m.Messages)
 	}
@@ -126,6 +131,7 @@ func (m Init) encode(e *encoder) {
 	e.out = append(e.out, byte(m.TieBreaker.Mode))
 	e.out = binary.BigEndian.AppendUint32(e.out, m.TieBreaker.NodeID)
 	e.ring(m.Ring)
+	// Last, and only if set: an INIT without it is byte for byte that of corosync-qdevice.
 	if m.Hold {
 		e.flag(OptHold, true)
 	}
@@ -160,6 +166,8 @@ func (m SetOption) encode(e *encoder) {
 
 func (m SetOptionReply) encode(e *encoder) { SetOption(m).encode(e) }
 
+// The body is options already. It is checked, since the receiver decodes it like any
+// other.
 func (m EchoRequest) encode(e *encoder) {
 	if _, err := scan(m.Body); err != nil {
 		e.err = err
@@ -195,6 +203,7 @@ func (n NodeInfo) encode(e *encoder) {
 	if n.NodeID == 0 {
 		e.fail(OptNodeInfo, "has node id 0")
 	}
+	// Nested options, each with its header of four bytes.
 	length := 8
 	if n.DataCenterID != 0 {
 		length += 8

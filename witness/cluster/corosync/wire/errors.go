@@ -11,25 +11,28 @@ type ErrorCode uint16
 
 // Reply error codes.
 const (
+	// What corosync-qdevice does with them differs: after 15, 16 and 17 in an INIT_REPLY
+	// it connects again; after any other, and after any SERVER_ERROR, ffsplit and 2nodelms
+	// clients exit. An lms client always tries again.
 	NoError                         ErrorCode = 0
 	UnsupportedNeededMessage        ErrorCode = 1
 	UnsupportedNeededOption         ErrorCode = 2
-	TLSIsRequired                   ErrorCode = 3
+	TLSIsRequired                   ErrorCode = 3 // INIT in plain text at a server that requires TLS
 	UnsupportedMessage              ErrorCode = 4
 	MessageTooLong                  ErrorCode = 5
 	PreinitRequired                 ErrorCode = 6
 	DoesntContainRequiredOption     ErrorCode = 7
-	UnexpectedMessage               ErrorCode = 8
+	UnexpectedMessage               ErrorCode = 8 // of a type that only a server sends, or out of turn
 	ErrorDecodingMessage            ErrorCode = 9
 	InternalError                   ErrorCode = 10
 	InitRequired                    ErrorCode = 11
-	UnsupportedAlgorithm            ErrorCode = 12
-	InvalidHeartbeatInterval        ErrorCode = 13
-	UnsupportedAlgorithmMessage     ErrorCode = 14
+	UnsupportedAlgorithm            ErrorCode = 12 // also 2nodelms with other than two configured nodes
+	InvalidHeartbeatInterval        ErrorCode = 13 // outside of 1 to 120 s
+	UnsupportedAlgorithmMessage     ErrorCode = 14 // ASK_FOR_VOTE under ffsplit
 	TieBreakerDiffersFromOtherNodes ErrorCode = 15
 	AlgorithmDiffersFromOtherNodes  ErrorCode = 16
-	DuplicateNodeID                 ErrorCode = 17
-	InvalidConfigNodeList           ErrorCode = 18
+	DuplicateNodeID                 ErrorCode = 17 // another connection of the cluster has this id
+	InvalidConfigNodeList           ErrorCode = 18 // under ffsplit, a list without its sender
 	InvalidMembershipNodeList       ErrorCode = 19
 )
 

@@ -22,9 +22,6 @@ type Reader struct {
 // NewReader reads from r frames of at most limit bytes, header included.
 func NewReader(r io.Reader, limit int) *Reader { return &Reader{r: r, limit: limit} }
 
-// SetLimit changes the limit from the next frame on.
-func (r *Reader) SetLimit(limit int) { r.limit = limit }
-
 // Next reads the next frame. Its body is the caller's. A frame that is refused
 // for its header gives [*TooLongError] or [*UnsupportedError]; the next call, or
 // [Reader.Skip], reads and drops what is left of it. io.EOF is the end between
@@ -39,6 +36,7 @@ func (r *Reader) Next() (Frame, error) {
 		return Frame{}, err
 	}
 	t, length := Type(binary.BigEndian.Uint16(header[:])), binary.BigEndian.Uint32(header[2:])
+	// In 64 bits: the announced length may be the highest of 32.
 	if total := uint64(length) + HeaderSize; total > uint64(r.limit) {
 		r.skip = uint64(length)
 		return Frame{}, &TooLongError{Type: t, Length: total, Limit: r.limit}
@@ -59,6 +57,15 @@ func (r *Reader) Next() (Frame, error) {
 	return Frame{Type: t, Body: body}, nil
 }
 
+// Message is [Reader.Next] and [Decode], for those to whom all errors are the same.
+func (r *Reader) Message() (Message, error) {
+	f, err := r.Next()
+	if err != nil {
+		return nil, err
+	}
+	return Decode(f)
+}
+
 // Skip drops what is left of a refused frame; without one it does nothing.
 func (r *Reader) Skip() error {
 	for r.skip > 0 {
@@ -71,6 +78,8 @@ func (r *Reader) Skip() error {
 	return nil
 }
 
+// ended is for errors inside a frame, where an end is no goodbye. The server tells by that
+// whether a client has withdrawn its vote.
 func ended(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF

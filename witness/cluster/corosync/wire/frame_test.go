@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"quorate/test/must"
 )
 
 // TestSplitAnywhere reads all vectors, one byte at a time and cut at every byte.
@@ -53,14 +55,9 @@ func TestTruncatedAnywhere(t *testing.T) {
 
 // TestNotOneByteMore: what follows STARTTLS belongs to TLS.
 func TestNotOneByteMore(t *testing.T) {
-	raw, err := Append(nil, StartTLS{Seq: 2})
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(Append(nil, StartTLS{Seq: 2}))(t)
 	in := strings.NewReader(string(raw) + "\x16\x03\x01")
-	if _, err := NewReader(in, MaxMessage).Next(); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(NewReader(in, MaxMessage).Next())(t)
 	if rest, _ := io.ReadAll(in); string(rest) != "\x16\x03\x01" {
 		t.Errorf("left for TLS: %x", rest)
 	}

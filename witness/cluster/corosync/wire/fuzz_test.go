@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"reflect"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // FuzzDecode: no input panics, and what decodes encodes to something that
@@ -35,10 +37,7 @@ func FuzzDecode(f *testing.F) {
 			if err != nil {
 				t.Fatalf("%+v does not encode: %v", m, err)
 			}
-			back, err := NewReader(bytes.NewReader(again), MaxClientMessage).Next()
-			if err != nil {
-				t.Fatal(err)
-			}
+			back := must.Get(NewReader(bytes.NewReader(again), MaxClientMessage).Next())(t)
 			if same, err := Decode(back); err != nil || !reflect.DeepEqual(same, m) {
 				t.Fatalf("%+v comes back as %+v, %v", m, same, err)
 			}

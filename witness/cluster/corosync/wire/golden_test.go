@@ -7,15 +7,14 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // golden reads testdata/golden.txt.
 func golden(t testing.TB) map[string][]byte {
 	t.Helper()
-	text, err := os.ReadFile("testdata/golden.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := must.Get(os.ReadFile("testdata/golden.txt"))(t)
 	out := map[string][]byte{}
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)

@@ -9,6 +9,9 @@ type Message interface {
 }
 
 // Preinit opens a connection.
+//
+// It travels in plain text, so its name is a claim until the client's certificate confirms
+// it. The name is all that tells clusters apart.
 type Preinit struct {
 	Seq     uint32
 	Cluster string // name of the cluster, without NUL
@@ -27,14 +30,14 @@ type StartTLS struct{ Seq uint32 }
 // Init makes the connection a session of a node.
 type Init struct {
 	Seq         uint32
-	Messages    []Type   // supported by the client
-	Options     []Option // supported by the client
-	NodeID      uint32
-	Algorithm   Algorithm
-	HeartbeatMS uint32 // interval of echo requests
+	Messages    []Type    // supported by the client
+	Options     []Option  // supported by the client
+	NodeID      uint32    // nodeid of corosync.conf; not authenticated, as all nodes share one certificate
+	Algorithm   Algorithm // must be the same on all nodes, as must TieBreaker
+	HeartbeatMS uint32    // interval of echo requests: 0.8 of quorum.device.timeout
 	TieBreaker  TieBreaker
-	Ring        RingID
-	Hold        bool // see [OptHold]; sent if true
+	Ring        RingID // stands for the membership until the first list of it
+	Hold        bool   // see [OptHold]; sent if true
 }
 
 // InitReply accepts or refuses a session; every field is sent either way.
@@ -56,6 +59,9 @@ type ServerError struct {
 }
 
 // SetOption changes options of a session; nil leaves one as it is.
+//
+// corosync-qdevice sends one right after INIT, with KeepActive; no known version changes
+// the heartbeat.
 type SetOption struct {
 	Seq         uint32
 	HeartbeatMS *uint32
@@ -70,12 +76,21 @@ type SetOptionReply struct {
 }
 
 // EchoRequest asks for its own body back. See [NewEchoRequest].
+//
+// It is the heartbeat. A client that finds its last request unanswered when the next one
+// is due drops the connection, so it holds a vote for up to two intervals without a
+// server. Requests are numbered apart from other messages, from 1 on each connection, and
+// a reply out of turn ends the client.
 type EchoRequest struct{ Body []byte }
 
 // EchoReply is the body of an [EchoRequest], unchanged.
 type EchoReply struct{ Body []byte }
 
 // NodeList tells the server what a node knows.
+//
+// A session begins with three: configuration, membership, quorum. After a new membership
+// corosync waits for the vote, for 30 s at most (sync_timeout), so the answer may take an
+// election.
 type NodeList struct {
 	Seq           uint32
 	List          ListType
@@ -105,6 +120,9 @@ type AskForVoteReply struct {
 }
 
 // VoteInfo is a vote that nobody asked for.
+//
+// A client takes it for [NoChange] if Ring is not the last that it has sent: a late vote
+// for an old membership does no harm.
 type VoteInfo struct {
 	Seq  uint32 // the server's own counter
 	Vote Vote
@@ -112,9 +130,14 @@ type VoteInfo struct {
 }
 
 // VoteInfoReply confirms a [VoteInfo].
+//
+// It comes after the vote was cast, and also for one that was ignored. The reply to a NACK
+// is what a server waits for before it sends an ACK to others.
 type VoteInfoReply struct{ Seq uint32 }
 
 // HeuristicsChange tells that the result of the regular heuristics has changed.
+//
+// Under ffsplit that can move the vote while the network stays as it is.
 type HeuristicsChange struct {
 	Seq        uint32
 	Heuristics Heuristics
@@ -146,6 +169,14 @@ func (VoteInfo) Type() Type              { return TypeVoteInfo }
 func (VoteInfoReply) Type() Type         { return TypeVoteInfoReply }
 func (HeuristicsChange) Type() Type      { return TypeHeuristicsChange }
 func (HeuristicsChangeReply) Type() Type { return TypeHeuristicsChangeReply }
+
+// NewInitReply answers an INIT with all that this version can do, but for [AlgorithmTest].
+func NewInitReply(seq uint32, code ErrorCode) InitReply {
+	return InitReply{
+		Code: code, Seq: seq, Messages: Types(), Options: Options(), MaxRequest: MaxMessage, MaxReply: MaxMessage,
+		Algorithms: []Algorithm{AlgorithmFFSplit, Algorithm2NodeLMS, AlgorithmLMS},
+	}
+}
 
 // NewEchoRequest makes the request that the shipped client sends.
 func NewEchoRequest(seq uint32) EchoRequest {

@@ -72,7 +72,7 @@ func badTieBreaker(m TieBreakerMode) string {
 }
 
 // scan reads all options of a body.
-func scan(body []byte) (options, error) {
+func scan(body []byte) (options, *DecodeError) {
 	var o options
 	err := each(body, func(opt Option, value []byte) *DecodeError {
 		if bit(opt) == 0 {
@@ -87,10 +87,7 @@ func scan(body []byte) (options, error) {
 		o.present |= bit(opt)
 		return nil
 	})
-	if err != nil {
-		return o, err
-	}
-	return o, nil
+	return o, err
 }
 
 // each calls take for every option, and fails if there is none.
@@ -117,6 +114,7 @@ func each(body []byte, take func(Option, []byte) *DecodeError) *DecodeError {
 
 // take stores one option, or says what is wrong with it.
 func (o *options) take(opt Option, v []byte) string {
+	// Behind this check no case below can read past the value.
 	if size, fixed := sizes[opt]; fixed && len(v) != size {
 		return fmt.Sprintf("is %d bytes long, but must be %d", len(v), size)
 	}
@@ -189,6 +187,7 @@ func (o *options) takeTieBreaker(v []byte) string {
 		return why
 	}
 	o.tieBreaker = TieBreaker{Mode: mode}
+	// The four bytes are always there, and mean nothing in the other modes.
 	if mode == TieNode {
 		o.tieBreaker.NodeID = binary.BigEndian.Uint32(v[1:])
 	}
@@ -223,7 +222,6 @@ func takeU16s[T ~uint16](to *[]T, v []byte) string {
 	if len(v)%2 != 0 {
 		return fmt.Sprintf("is a list of 16-bit numbers, but %d bytes long", len(v))
 	}
-	*to = nil
 	for ; len(v) > 0; v = v[2:] {
 		*to = append(*to, T(binary.BigEndian.Uint16(v)))
 	}

@@ -164,10 +164,10 @@ type Algorithm uint16
 
 // Decision algorithms.
 const (
-	AlgorithmTest     Algorithm = 0
-	AlgorithmFFSplit  Algorithm = 1
+	AlgorithmTest     Algorithm = 0 // ACK for everybody; not for production
+	AlgorithmFFSplit  Algorithm = 1 // one vote, for a majority or the better half
 	Algorithm2NodeLMS Algorithm = 2
-	AlgorithmLMS      Algorithm = 3
+	AlgorithmLMS      Algorithm = 3 // as many votes as nodes but one, so that the last node stays quorate
 )
 
 func (a Algorithm) String() string {
@@ -181,7 +181,7 @@ type NodeState uint8
 const (
 	NodeMember  NodeState = 1
 	NodeDead    NodeState = 2
-	NodeLeaving NodeState = 3
+	NodeLeaving NodeState = 3 // it has said that it goes: no failure
 )
 
 func (s NodeState) String() string {
@@ -193,10 +193,10 @@ type ListType uint8
 
 // Node lists.
 const (
-	ListInitialConfig ListType = 0
-	ListChangedConfig ListType = 1
-	ListMembership    ListType = 2
-	ListQuorum        ListType = 3
+	ListInitialConfig ListType = 0 // nodes of corosync.conf, at the start of a session
+	ListChangedConfig ListType = 1 // the same after a reload
+	ListMembership    ListType = 2 // nodes that see each other; this is what a vote is about
+	ListQuorum        ListType = 3 // what votequorum has made of it, with the state of each node
 )
 
 func (l ListType) String() string {
@@ -209,6 +209,9 @@ type Vote uint8
 
 // Votes.
 const (
+	// A client repeats an ACK or NACK to corosync every half quorum.device.timeout, and
+	// corosync counts the last one for a whole timeout. AskLater and WaitForReply stop
+	// that.
 	ACK          Vote = 1 // vote for this partition
 	NACK         Vote = 2 // do not
 	AskLater     Vote = 3 // nothing to say before more is known
@@ -252,6 +255,9 @@ type TieBreaker struct {
 }
 
 // RingID names a membership of corosync.
+//
+// NodeID is its representative, and Seq rises with each change. Two sides of a split may
+// have the same Seq, never the same pair.
 type RingID struct {
 	NodeID uint32
 	Seq    uint64
