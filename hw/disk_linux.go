@@ -38,3 +38,12 @@ func (r Root) gaveUp(major, minor uint32) bool {
 	}
 	return false
 }
+
+// Space returns the bytes that are free on the disk of a folder, and all that it has.
+func Space(dir string) (free, all uint64, ok bool) {
+	var s unix.Statfs_t
+	if unix.Statfs(dir, &s) != nil {
+		return 0, 0, false
+	}
+	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), true
+}

@@ -59,7 +59,7 @@ func TestBehindAtEveryDoor(t *testing.T) {
 	token := witness.Token{By: "test"}
 	token.ID, token.Hash, _ = witness.ParseSecret(witness.TokenPrefix, known)
 	for _, cmd := range []witness.Command{person("ann", witness.RoleAdmin), person("bob", witness.RoleOperator), witness.AddToken{Principal: "bob", Token: token}} {
-		c.eventually("principals", func() error { _, err := c.nodes[0].Backend.Propose(c.ctx, cmd); return err })
+		c.eventually("principals", func() error { _, err := c.nodes[0].node.Propose(c.ctx, cmd); return err })
 	}
 	api := c.nodes[0].HTTP
 	conn, err := grpc.NewClient(c.etcd[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -86,7 +86,7 @@ func TestBehindAtEveryDoor(t *testing.T) {
 	}
 	c.stop[1]()
 	c.stop[2]()
-	waitFor(t, "it is alone", c.nodes[0].Backend.Behind)
+	waitFor(t, "it is alone", c.nodes[0].node.Behind)
 	for final, ask := range doors {
 		if got := ask(); !regexp.MustCompile(`^503 .*has not caught up|Unavailable.*no leader`).MatchString(got) {
 			t.Errorf("in the place of %q: %s", final, got)
@@ -113,7 +113,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 		defer f.Close()
 		s, stop := serveLogged(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
 		waitFor(t, text, func() bool {
-			_, err := s.Backend.Propose(t.Context(), witness.AuditNote{Node: "w1", Kind: witness.NoteDisk, Text: text})
+			_, err := s.node.Propose(t.Context(), witness.AuditNote{Node: "w1", Kind: witness.NoteDisk, Text: text})
 			return err == nil
 		})
 		stop()
@@ -136,9 +136,9 @@ func TestOldEventsAreNoNews(t *testing.T) {
 func TestAdviceForAnAppliance(t *testing.T) {
 	t.Setenv(hw.TellEnv, "1")
 	c := startTrio(t)
-	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].Backend.Members()[2].Meta != nil })
+	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].node.Members()[2].Meta != nil })
 	c.stop[2]()
-	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].Backend.View().Witnesses().Word.OK() })
+	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().Witnesses().Word.OK() })
 	for _, path := range []string{"/v1/drift", "/v1/status"} {
 		if got := answerOf(t, c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"on":"w3"`) || !strings.Contains(got, "power button") {
 			t.Errorf("%s: %s", path, got)

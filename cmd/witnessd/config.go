@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -17,7 +18,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/dnsfailover"
-	"quorate/witness/etcdapi"
+	"quorate/hw/supervise"
+	"quorate/witness/audit/trail"
+	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/member/pki"
 )
 
@@ -37,13 +40,13 @@ type Config struct {
 	Qnetd   QnetdConfig       `yaml:"qnetd"`
 	Probe   ProbeConfig       `yaml:"probe"`
 	Fencing FencingConfig     `yaml:"fencing"`
-	Audit   AuditConfig       `yaml:"audit"`
+	Audit   trail.Config      `yaml:"audit"`
 	Timing  TimingConfig      `yaml:"timing"`
 	Log     LogConfig         `yaml:"log"`
 	Access  AccessConfig      `yaml:"access"`
 	Backup  BackupConfig      `yaml:"backup"`
 
-	Hardware HardwareConfig `yaml:"hardware"`
+	Hardware supervise.Config `yaml:"hardware"`
 
 	TLS   IdentityConfig `yaml:"tls"`
 	Clear []string       `yaml:"clear"` // ports that speak plain text: peer, http, etcd
@@ -126,11 +129,12 @@ func (c *DNSTLSConfig) load() (*tls.Config, error) {
 	if c.Listen == "" || c.Cert == "" || c.Key == "" {
 		return nil, errors.New("dns.tls: listen, cert and key belong together")
 	}
-	pair := &certificate{certFile: c.Cert, keyFile: c.Key}
-	if _, err := pair.get(nil); err != nil {
+	out, err := pki.ServeFiles(c.Cert, c.Key)
+	if err != nil {
 		return nil, fmt.Errorf("dns.tls: %w", err)
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: pair.get, NextProtos: []string{"dot"}}, nil
+	out.NextProtos = []string{"dot"}
+	return out, nil
 }
 
 // DNSTransferConfig is dnsfailover.Transfer in a file.
@@ -173,33 +177,6 @@ func (d *DNSConfig) rateLimit() uint32 {
 	return *d.RateLimit
 }
 
-// EtcdConfig is the port of the etcd API.
-type EtcdConfig struct {
-	ListenConfig `yaml:",inline"`
-	TLS          *TLSConfig `yaml:"tls"`         // nil = the certificate of this witness
-	Auth         string     `yaml:"auth"`        // access file; empty = everybody may do everything
-	Connections  int        `yaml:"connections"` // of known clients; default: by files and memory
-
-	tls    *tls.Config
-	access *etcdapi.Access
-}
-
-// load reads the files that the section names.
-func (e *EtcdConfig) load() error {
-	var faults []error
-	if e.TLS != nil {
-		var err error
-		e.tls, err = e.TLS.load()
-		faults = append(faults, err)
-	}
-	if e.Auth != "" {
-		var err error
-		e.access, err = etcdapi.LoadAccess(e.Auth)
-		faults = append(faults, err)
-	}
-	return errors.Join(faults...)
-}
-
 // ProbeConfig is how hosts are looked at.
 type ProbeConfig struct {
 	Interval time.Duration `yaml:"interval"` // default 500ms
@@ -214,6 +191,11 @@ type FencingConfig struct {
 	// AllowLocal lets devices be at addresses of this machine, and at loopback,
 	// link-local and metadata addresses: for tests.
 	AllowLocal bool `yaml:"allow_local"`
+}
+
+// BackupConfig is where this witness keeps its copies.
+type BackupConfig struct {
+	Dir string `yaml:"dir"` // default: backups/ in the data directory; better another disk
 }
 
 // TimingConfig holds the Raft timeouts.
@@ -273,28 +255,19 @@ func (c *Config) paths() []*string {
 }
 
 func (c *Config) setDefaults() {
-	if c.Cluster == "" {
-		c.Cluster = "quorate"
-	}
-	if c.Timing.Heartbeat == 0 {
-		c.Timing.Heartbeat = time.Second
-	}
-	if c.Timing.Election == 0 {
-		c.Timing.Election = c.Timing.Heartbeat
-	}
+	c.Cluster = cmp.Or(c.Cluster, "quorate")
+	c.Timing.Heartbeat = cmp.Or(c.Timing.Heartbeat, time.Second)
+	c.Timing.Election = cmp.Or(c.Timing.Election, c.Timing.Heartbeat)
 	if c.Etcd.Advertise == "" && c.Etcd.Listen != "" {
 		c.Etcd.Advertise = c.scheme(portEtcd) + c.Etcd.Listen
 	}
 	if c.HTTP.Advertise == "" && c.HTTP.Listen != "" {
 		c.HTTP.Advertise = c.scheme(portHTTP) + c.HTTP.Listen
 	}
-	if c.Peer.Advertise == "" {
-		c.Peer.Advertise = c.Peers[c.Node]
-	}
-	c.Qnetd.setDefaults()
-	if c.Log.Level == "" {
-		c.Log.Level = "info"
-	}
+	c.Peer.Advertise = cmp.Or(c.Peer.Advertise, c.Peers[c.Node])
+	c.Qnetd.TLS = cmp.Or(c.Qnetd.TLS, qnetd.TLSRequired)
+	c.Qnetd.ClientCert = cmp.Or(c.Qnetd.ClientCert, "required")
+	c.Log.Level = cmp.Or(c.Log.Level, "info")
 }
 
 // Validate returns every fault of the configuration, joined, or nil.
@@ -347,7 +320,7 @@ func (c *Config) Validate() error {
 	if err := c.Access.validate(); err != nil {
 		add("%w", err)
 	}
-	if err := c.Hardware.validate(); err != nil {
+	if err := c.Hardware.Validate(); err != nil {
 		add("%w", err)
 	}
 	transfer := c.DNS.Transfer.transfer()

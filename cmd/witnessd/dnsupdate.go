@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"quorate/dnsfailover"
+	"quorate/witness/access/rejected"
 	"quorate/witness/drift"
 	"quorate/witness/zone/view"
 )
@@ -34,7 +35,7 @@ func (c *DNSUpdateConfig) transfer() (t dnsfailover.Transfer) {
 }
 
 // updates returns what the DNS server needs; nothing without keys.
-func (c *DNSUpdateConfig) updates(b *backend, strange *strangers) dnsfailover.Updates {
+func (c *DNSUpdateConfig) updates(b *backend, refused *rejected.Connections) dnsfailover.Updates {
 	if len(c.Keys) == 0 {
 		return dnsfailover.Updates{}
 	}
@@ -47,7 +48,7 @@ func (c *DNSUpdateConfig) updates(b *backend, strange *strangers) dnsfailover.Up
 		}
 	}
 	out.Refused = func(key, zone, client, why string) {
-		strange.turnAway(drift.PortDNS, key, client, "zone "+zone+": "+why)
+		refused.Keep(drift.PortDNS, key, client, "zone "+zone+": "+why)
 	}
 	writer := &view.Writer{Node: b}
 	out.Write = func(ctx context.Context, c dnsfailover.Change) (uint64, error) {

@@ -4,11 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"log"
-	"log/slog"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,16 +13,6 @@ import (
 	"quorate/test/ports"
 	"quorate/witness/doctor"
 )
-
-func TestDoctorsChecksAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/doctor.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := doctor.Documentation(localChecks); !strings.Contains(string(page), want) {
-		t.Errorf("docs/doctor.md lacks this table:\n%s", want)
-	}
-}
 
 // askDoctor runs the command and returns the ids of what it found, but for the speed of
 // this disk and the clock of this machine.
@@ -38,7 +24,7 @@ func askDoctor(t *testing.T, config string) string {
 	c.SetArgs([]string{"doctor", "-o", "json", "--config", config})
 	err := c.ExecuteContext(t.Context())
 	var r doctor.Result
-	if json.Unmarshal(out.Bytes(), &r) != nil || errors.Is(err, errUnwell) != (len(r.Problems) > 0) {
+	if json.Unmarshal(out.Bytes(), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (len(r.Problems) > 0) {
 		t.Fatalf("%v: %s", err, out.Bytes())
 	}
 	var ids []string
@@ -83,7 +69,9 @@ func TestDoctor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	runOnce(t, cfg)
+	if err := cfg.forDoctor(t.Context()).OpenLog(); err != nil { // it makes the data directory as the witness does
+		t.Fatal(err)
+	}
 	want("after a run", "")
 	if err := os.Chmod(data, 0o755); err != nil {
 		t.Fatal(err)
@@ -96,32 +84,4 @@ func TestDoctor(t *testing.T) {
 		t.Fatal(err)
 	}
 	want("a damaged log", "log")
-}
-
-// runOnce makes the data directory as the witness does.
-func runOnce(t *testing.T, cfg *Config) {
-	t.Helper()
-	n, err := openNode(*cfg, new(strangers), slog.New(slog.DiscardHandler), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// Who looks whether the witness runs is no stranger: plain text at a port with TLS would be a
-// refused login in the log.
-func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
-	var strangers bytes.Buffer
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Quorate-Node", "w1") }))
-	server.Config.ErrorLog = log.New(&strangers, "", 0)
-	server.StartTLS()
-	cfg := &Config{Node: "w1"}
-	cfg.HTTP.Listen = server.Listener.Addr().String()
-	ok := answersAs(t.Context(), cfg)
-	server.Close() // waits for the connections, and so for what is logged of them
-	if !ok || strangers.Len() > 0 {
-		t.Errorf("it answers: %v; the witness logs %q", ok, &strangers)
-	}
 }

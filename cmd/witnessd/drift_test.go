@@ -4,12 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"quorate/witness/httpapi"
 )
@@ -41,7 +38,7 @@ func TestDrift(t *testing.T) {
 	}
 
 	c.stop[2]()
-	_, found := c.nodes[0].Compare.Look(t.Context())
+	_, found := c.nodes[0].drift.Look(t.Context())
 	if len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Nodes, []string{"w3"}) {
 		t.Errorf("with w3 away: %+v", found)
 	}
@@ -56,37 +53,5 @@ func TestDrift(t *testing.T) {
 	}
 	if !slices.ContainsFunc(status.Attention, func(a httpapi.Attention) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
 		t.Errorf("the status does not tell: %+v", status.Attention)
-	}
-}
-
-// A reader who asks all the time does not make the witnesses run programs all the time.
-func TestReportsAreMadeOnceASecond(t *testing.T) {
-	dir := t.TempDir()
-	ran := filepath.Join(dir, "ran")
-	if err := os.WriteFile(filepath.Join(dir, "nft"), []byte("#!/bin/sh\necho x >>"+ran+"\necho rules\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	c := startTrio(t)
-	begin := time.Now()
-	for range 100 {
-		if c.nodes[0].Compare.report(t.Context()).Firewall == "" {
-			t.Fatal("the rules are not looked at")
-		}
-	}
-	raw, err := os.ReadFile(ran)
-	if n := strings.Count(string(raw), "x"); err != nil || n > int(time.Since(begin)/driftFresh)+2 {
-		t.Errorf("100 reports within %s ran the program %d times, %v", time.Since(begin), n, err)
-	}
-}
-
-func TestLoopback(t *testing.T) {
-	for text, want := range map[string]bool{
-		"0100007F": true, "00000000": false, "0B01000A": false, "7F00000A": false,
-		"00000000000000000000000001000000": true, "00000000000000000000000000000000": false,
-	} {
-		if loopback(text) != want {
-			t.Errorf("%s: %t", text, !want)
-		}
 	}
 }

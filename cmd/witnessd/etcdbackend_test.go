@@ -26,7 +26,7 @@ type trio struct {
 	etcd  [3]string
 	data  [3]string
 	conns [3]*clientv3.Client
-	nodes [3]*Services
+	nodes [3]*parts
 	stop  [3]func()
 }
 
@@ -51,9 +51,9 @@ func startTrio(t *testing.T) *trio {
 		c.data[i] = cfg.Data
 		cfg.setDefaults()
 		nctx, stop := context.WithCancel(context.Background())
-		ready, done := make(chan *Services, 1), make(chan error, 1)
+		ready, done := make(chan *parts, 1), make(chan error, 1)
 		go func() {
-			done <- Run(nctx, Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *Services) { ready <- s }})
+			done <- Run(nctx, Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *parts) { ready <- s }})
 		}()
 		c.stop[i] = sync.OnceFunc(func() {
 			stop()
@@ -100,7 +100,7 @@ func (c *trio) leader() int {
 	at := -1
 	c.eventually("a leader", func() error {
 		for i, n := range c.nodes {
-			if n.Backend.IsLeader() {
+			if n.node.IsLeader() {
 				at = i
 				return nil
 			}
@@ -115,7 +115,7 @@ func (c *trio) move() {
 	c.Helper()
 	to := (c.leader() + 1) % 3
 	c.eventually("leadership of "+name(to), func() error {
-		if _, err := c.conns[(to+1)%3].MoveLeader(c.ctx, c.nodes[to].Backend.MemberID()); err != nil && !c.nodes[to].Backend.IsLeader() {
+		if _, err := c.conns[(to+1)%3].MoveLeader(c.ctx, c.nodes[to].node.MemberID()); err != nil && !c.nodes[to].node.IsLeader() {
 			return err
 		}
 		return nil
@@ -217,8 +217,8 @@ func TestPromotionWithManyLeases(t *testing.T) {
 			for id := n + 1; id <= leases; id += clients {
 				c.eventually("a lease", func() error {
 					_, err := pb.NewLeaseClient(c.conns[n%3].ActiveConnection()).LeaseGrant(c.ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: 600})
-					if err != nil && c.nodes[0].Backend.State().KV != nil {
-						if _, ok := c.nodes[0].Backend.State().KV.Lease(int64(id)); ok {
+					if err != nil && c.nodes[0].node.State().KV != nil {
+						if _, ok := c.nodes[0].node.State().KV.Lease(int64(id)); ok {
 							return nil // an earlier try has made it
 						}
 					}
@@ -248,14 +248,14 @@ func TestTermOfAWitnessAlone(t *testing.T) {
 	t.Parallel() // it waits
 	c := startTrio(t)
 	last := (c.leader() + 1) % 3
-	before := c.nodes[last].Backend.Term()
+	before := c.nodes[last].node.Term()
 	for i := range 3 {
 		if i != last {
 			c.stop[i]()
 		}
 	}
 	c.eventually("the witness knows that it is alone", func() error {
-		if c.nodes[last].Backend.etcd().Status().HasLeader {
+		if c.nodes[last].node.etcd().Status().HasLeader {
 			return fmt.Errorf("it still has a leader")
 		}
 		return nil

@@ -3,164 +3,139 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"golang.org/x/sync/errgroup"
-
 	"quorate/dnsfailover"
-	"quorate/witness/access/gate"
 	"quorate/witness/cluster/corosync/qnetd"
+	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
-	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
 	"quorate/witness/member/pki"
-	"quorate/witness/zone/view"
 )
 
-// fronts are the servers that clients talk to.
+// fronts are the servers that clients talk to. One that is off is nil.
 type fronts struct {
-	etcd   *etcdapi.Server // nil if it is off
-	dns    *dnsfailover.Server
-	api    http.Handler
-	places *lobby.Lobby // of the HTTP port
-	webL   net.Listener
-	qnet   *qnetd.Server // nil if it is off
-	gate   *gate.Gate
-	log    *slog.Logger
+	etcd  *etcdapi.Server
+	qnetd *qnetd.Server
+	dns   *dnsfailover.Server
+	api   http.Handler
 
-	etcdAddr, httpAddr, dnsAddr string
+	servers []worker                // of those that are on
+	lobbies map[string]*lobby.Lobby // by port
+
+	Etcd, HTTP, DNS, Qnetd string // addresses, with the ports that were chosen
 }
 
-// listen opens the ports of all front ends; nothing is served before start.
-func listen(cfg Config, b *backend, care fenceCare, strange *strangers, log *slog.Logger, reg *prometheus.Registry) (*fronts, error) {
-	f := &fronts{httpAddr: cfg.HTTP.Listen, etcdAddr: cfg.Etcd.Listen, dnsAddr: cfg.DNS.Listen}
-	gate, err := openGate(&cfg, b, log)
+func (p *parts) openEtcd() error {
+	cfg := &p.cfg.Etcd
+	if cfg.Listen == "" {
+		return nil
+	}
+	l, err := listenOn(cfg.Listen, "etcd API")
 	if err != nil {
-		return nil, err
+		return err
 	}
-	f.gate = gate
-	room := rooms{portPeer: b.Uses}
-	if cfg.Etcd.Listen != "" {
-		l, err := listenOn(cfg.Etcd.Listen, "etcd API")
-		if err != nil {
-			return nil, err
-		}
-		f.etcdAddr = l.Addr().String()
-		l = care.life.Sockets.Listen(care.life.Hearing.Listen(l))
-		f.etcd = &etcdapi.Server{Listener: l, Backend: b.etcd(), Log: log, TLS: cfg.Etcd.tls, Access: cfg.Etcd.access, Directory: &etcdapi.Principals{Gate: gate, State: b.State}, State: b.State}
-		f.etcd.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
-		f.etcd.Lobby.Known = cmp.Or(cfg.Etcd.Connections, placesFor(machineRoom()))
-		openPlaces(reg, portEtcd, &f.etcd.Lobby, b.State)
-		room[portEtcd] = f.etcd.Uses
-		if f.etcd.TLS == nil && !cfg.inClear(portEtcd) {
-			f.etcd.TLS = cfg.identity.Server("h2", "http/1.1")
-		}
-		f.etcd.Denied, f.etcd.Replayed, f.etcd.Behind = gate.Denied(portEtcd), b.Replayed, b.Behind
-		f.etcd.Lobby.TurnedAway = care.life.Hearing.TurnedAway
-		f.etcd.Refused = func(from net.Addr, err error) { strange.refuse(portEtcd, from, err) }
-		if cfg.Etcd.access != nil && f.etcd.TLS == nil {
-			log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", f.etcdAddr)
-		}
+	s := &etcdapi.Server{
+		Listener: p.life.Sockets.Listen(p.life.Hearing.Listen(l)), TLS: cfg.tls, Log: p.log,
+		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
+		Access: cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
+		Denied: p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
-	if cfg.Qnetd.Listen != "" {
-		var err error
-		if f.qnet, err = openQnetd(cfg, b, strange, care.life, care.certs.Qnetd, log, reg); err != nil {
-			return nil, f.closeAfter(err)
-		}
-		room["qnetd"] = f.qnet.Uses
-		f.qnet.Denied = gate.Denied(drift.PortQnetd)
+	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
+	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(machineRoom()))
+	s.Lobby.TurnedAway = p.life.Hearing.TurnedAway
+	p.openLobby(portEtcd, &s.Lobby)
+	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
+		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
 	}
-	keys, err := cfg.DNS.signingKeys()
+	p.etcd, p.Etcd, p.servers = s, l.Addr().String(), append(p.servers, s.Run)
+	if cfg.access != nil && s.TLS == nil {
+		p.log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", p.Etcd)
+	}
+	return nil
+}
+
+func (p *parts) openQnetd() error {
+	cfg := &p.cfg.Qnetd
+	if cfg.Listen == "" {
+		return nil
+	}
+	s := &qnetd.Server{
+		Listen: cfg.Listen, Node: p.node, Log: p.log, Track: p.life.Sockets.Track, Hearing: p.life.Hearing,
+		Contact: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
+		Denied:  p.gate.Denied(drift.PortQnetd),
+		Refused: func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
+		TLS:     qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
+	}
+	if cfg.own {
+		s.TLS.Config = p.cfg.identity.Qnetd(p.cfg.Cluster, func() (*tls.Certificate, error) { return p.certs.Qnetd(wire.ServerName) })
+	}
+	if err := s.Open(); err != nil {
+		return err
+	}
+	if cfg.TLS != qnetd.TLSRequired {
+		p.log.Warn("the quorum device can be used without TLS: whoever reaches the port can claim to be any node", "tls", cfg.TLS)
+	}
+	p.node.Handle(qnetd.AliveMethod, s.Alive)
+	p.qnetd, p.Qnetd, p.servers = s, s.Addr(), append(p.servers, s.Run)
+	return p.reg.Register(s)
+}
+
+func (p *parts) openDNS() error {
+	cfg := &p.cfg.DNS
+	if cfg.Listen == "" {
+		return nil
+	}
+	secure, err := cfg.TLS.load()
 	if err != nil {
-		return nil, f.closeAfter(err)
+		return err
 	}
-	source := &dnsSource{node: b, log: log, builder: &view.Builder{Keys: keys, Open: care.keys.open, Catalog: cfg.DNS.Transfer.Catalog}}
-	if cfg.DNS.Listen != "" {
-		secure, err := cfg.DNS.TLS.load()
-		if err != nil {
-			return nil, f.closeAfter(err)
-		}
-		var tlsAddrs []string
-		if secure != nil {
-			tlsAddrs = []string{cfg.DNS.TLS.Listen}
-		}
-		f.dns, err = dnsfailover.NewServer(dnsfailover.Config{
-			TLSAddrs: tlsAddrs, TLS: secure, Denied: gate.Denied(drift.PortDNS),
-			Addrs: []string{cfg.DNS.Listen}, Source: source, Log: log, Registerer: reg, ID: cfg.Node, Version: version,
-			RateLimit: cfg.DNS.rateLimit(), Transfer: cfg.DNS.Transfer.transfer(), Updates: cfg.DNS.Update.updates(b, strange),
-		})
-		if err != nil {
-			return nil, f.closeAfter(err)
-		}
-		source.server, room["dns"] = f.dns, f.dns.Uses
+	var tlsAddrs []string
+	if secure != nil {
+		tlsAddrs = []string{cfg.TLS.Listen}
 	}
-	l, err := listenOn(cfg.HTTP.Listen, "HTTP API")
+	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
+		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.Denied(drift.PortDNS),
+		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: version,
+		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(), Updates: cfg.Update.updates(p.node, p.rejected),
+	})
 	if err != nil {
-		return nil, f.closeAfter(err)
+		return err
+	}
+	p.zones.server, p.DNS, p.servers = p.dns, cfg.Listen, append(p.servers, p.dns.Run)
+	return nil
+}
+
+// openHTTP comes last, since its API shows all others.
+func (p *parts) openHTTP() error {
+	l, err := listenOn(p.cfg.HTTP.Listen, "HTTP API")
+	if err != nil {
+		return err
 	}
 	places := new(lobby.Lobby)
-	openPlaces(reg, portHTTP, places, b.State)
-	room[portHTTP], f.places = places.Uses, places
-	reg.MustRegister(room)
-	l = places.Listen(care.life.Sockets.Listen(l))
-	f.webL, f.httpAddr = l, l.Addr().String()
-	if !cfg.inClear(portHTTP) {
-		f.webL = pki.Listen(l, cfg.identity.Server("http/1.1"), func(from net.Addr, err error) { strange.refuse(portHTTP, from, err) })
+	p.openLobby(portHTTP, places)
+	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
+	l = places.Listen(p.life.Sockets.Listen(l))
+	if !p.cfg.inClear(portHTTP) {
+		l = pki.Listen(l, p.cfg.identity.Server("http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
 	}
-	strange.gate.Store(f.gate)
-	f.api = httpapi.New(httpapi.Options{
-		Access: placingGate{f.gate, places, b.State}, Room: room.uses, ClosedRoles: cfg.Access.RoleChecks == "closed", Replayed: b.Replayed,
-		Trace: source.trace, NewZoneKey: care.keys.order,
-		Drift: care.drift, Hardware: care.machine.Report, Updates: openUpdates(cfg.Data), Appliance: openAppliance(),
-		Backups:     care.backups,
-		Propagation: f.propagation(),
-		Backend:     httpBackend{b}, Qnetd: f.qnetdInfo(cfg.Qnetd), Zone: source.zoneText,
-		Checks: drivers.Checks(care.fencer.CheckSettings), ZoneWarnings: view.Warnings, Membership: b.Node, Log: log,
-		FenceTest: fenceTest(b, care.fencer, care.checker), DeclaredDevices: declaredDevices(cfg.Node, care.fencer), FenceWarnings: care.checker.Warnings, Secrets: care.secrets, Identity: care.certs,
-		Audit: care.history, Sign: care.history.notary.Sign,
-		Metrics: promhttp.HandlerFor(reg, promhttp.HandlerOpts{}),
-	})
-	f.log = log
-	return f, nil
-}
-
-func (f *fronts) closeAfter(err error) error {
-	if f.etcd != nil {
-		_ = f.etcd.Listener.Close()
-	}
-	return err
-}
-
-// start serves until ctx ends.
-func (f *fronts) start(g *errgroup.Group, ctx context.Context) {
-	if f.etcd != nil {
-		g.Go(func() error { return f.etcd.Run(ctx) })
-	}
-	if f.qnet != nil {
-		g.Go(func() error { return f.qnet.Run(ctx) })
-	}
-	g.Go(func() error { return f.gate.Run(ctx) })
-	if f.dns != nil {
-		g.Go(func() error { return f.dns.Run(ctx) })
-	}
-	web := httpapi.NewServer(ctx, f.places.Bodies(f.places.Answers(f.api)), f.log)
-	g.Go(func() error {
-		if err := web.Serve(f.webL); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("HTTP API: %w", err)
+	p.servers = append(p.servers, func(ctx context.Context) error {
+		web, ended := httpapi.NewServer(ctx, places.Bodies(places.Answers(p.api)), p.log), make(chan error, 1)
+		go func() { ended <- web.Serve(l) }()
+		select {
+		case err := <-ended:
+			return errors.Join(fmt.Errorf("HTTP API: %w", err), web.Close())
+		case <-ctx.Done():
 		}
-		return nil
-	})
-	g.Go(func() error {
-		<-ctx.Done()
+		defer func() { <-ended }()
 		sctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		if err := web.Shutdown(sctx); err != nil {
@@ -168,6 +143,51 @@ func (f *fronts) start(g *errgroup.Group, ctx context.Context) {
 		}
 		return nil
 	})
+	return nil
+}
+
+func listenOn(addr, what string) (net.Listener, error) {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot listen on %s: is the address on this machine, and is another program there? %w", what, addr, err)
+	}
+	return l, nil
+}
+
+// openLobby tells the lobby of a port for clients who is expected.
+func (p *parts) openLobby(port string, l *lobby.Lobby) {
+	l.Closed = func() bool { return p.node.State().HasPrincipals() }
+	l.Expected = func(addr netip.Addr) bool {
+		_, declared := p.node.State().HostByAddress(addr.String())
+		return declared
+	}
+	p.lobbies[port] = l
+}
+
+// placesFor returns how many known clients the etcd port takes where nothing is set. A quarter of the files is left for
+// strangers and all else, and half of the memory; a connection with TLS and a watch takes up to 96 KiB.
+func placesFor(files, memory uint64) int { return int(min(files/4*3, memory/2/(96<<10))) }
+
+// uses says how full each port is, in the order of their names.
+func (p *parts) uses() (out []lobby.Use) {
+	add := func(port string, uses []lobby.Use) {
+		for _, u := range uses {
+			u.Port = port
+			out = append(out, u)
+		}
+	}
+	if p.dns != nil {
+		add(drift.PortDNS, p.dns.Uses())
+	}
+	if p.etcd != nil {
+		add(portEtcd, p.etcd.Uses())
+	}
+	add(portHTTP, p.lobbies[portHTTP].Uses())
+	add(portPeer, p.node.Uses())
+	if p.qnetd != nil {
+		add(drift.PortQnetd, p.qnetd.Uses())
+	}
+	return out
 }
 
 // SessionEdges implements probe.Sessions.

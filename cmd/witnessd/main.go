@@ -18,6 +18,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"quorate/cmd/witnessctl/cli"
+	"quorate/witness/doctor"
 	"quorate/witness/escape"
 )
 
@@ -31,7 +32,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := command().ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		if !errors.Is(err, errUnwell) {
+		if !errors.Is(err, doctor.ErrUnwell) {
 			fmt.Fprintln(os.Stderr, "witnessd:", escape.Lines(err.Error()))
 		}
 		os.Exit(1)

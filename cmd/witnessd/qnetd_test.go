@@ -20,7 +20,7 @@ import (
 // one two-node cluster in plain text.
 type ballot struct {
 	*testing.T
-	nodes [3]*Services
+	nodes [3]*parts
 	stop  [3]func()
 }
 
@@ -38,9 +38,9 @@ func startBallot(t *testing.T) *ballot {
 		}
 		cfg.setDefaults()
 		ctx, cancel := context.WithCancel(context.Background())
-		ready, done := make(chan *Services, 1), make(chan error, 1)
+		ready, done := make(chan *parts, 1), make(chan error, 1)
 		go func() {
-			done <- Run(ctx, Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *Services) { ready <- s }})
+			done <- Run(ctx, Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *parts) { ready <- s }})
 		}()
 		b.stop[i] = sync.OnceFunc(func() {
 			cancel()
@@ -52,7 +52,7 @@ func startBallot(t *testing.T) *ballot {
 		b.nodes[i] = <-ready
 	}
 	b.eventually("the cluster is declared", func() error {
-		_, err := b.nodes[0].Backend.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
+		_, err := b.nodes[0].node.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
 			Hosts: []witness.Host{{Name: "h1", Addresses: []string{"127.0.0.1"}}, {Name: "h2", Addresses: []string{"127.0.0.2"}}},
 			Clusters: []witness.ClusterSpec{{Name: "lab", Kind: witness.KindCorosync, Qnetd: "labcluster", Members: []witness.MemberSpec{
 				{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
@@ -209,7 +209,7 @@ func TestQnetdSplit(t *testing.T) {
 	if err := two.wants(wire.NACK)(); err != nil {
 		t.Errorf("the winner has the vote, but %v", err)
 	}
-	s := b.nodes[0].Backend.State().Cluster("lab")
+	s := b.nodes[0].node.State().Cluster("lab")
 	if s.Holder != "n1" || s.Epoch != 2 {
 		t.Errorf("holder %q with epoch %d, want n1 with 2", s.Holder, s.Epoch)
 	}
@@ -218,7 +218,7 @@ func TestQnetdSplit(t *testing.T) {
 	again := b.connect(1, 2, wire.RingID{NodeID: 1, Seq: 13}, 1)
 	b.eventually("the node has its vote again", again.wants(wire.ACK))
 	b.eventually("its old connection ends", one.over)
-	if c := b.nodes[2].Backend.State().Cluster("lab"); c.Holder != "n1" || c.Epoch != 2 {
+	if c := b.nodes[2].node.State().Cluster("lab"); c.Holder != "n1" || c.Epoch != 2 {
 		t.Errorf("after the move: holder %q with epoch %d, want n1 with 2", c.Holder, c.Epoch)
 	}
 
@@ -235,7 +235,7 @@ func TestQnetdLeaderChange(t *testing.T) {
 	leader := 0
 	b.eventually("somebody leads", func() error {
 		for i, n := range b.nodes {
-			if n.Backend.IsLeader() {
+			if n.node.IsLeader() {
 				leader = i
 				return nil
 			}
@@ -247,7 +247,7 @@ func TestQnetdLeaderChange(t *testing.T) {
 	b.eventually("both nodes have the vote", two.wants(wire.ACK))
 	b.stop[leader]()
 	b.eventually("another one leads", func() error {
-		if b.nodes[(leader+1)%3].Backend.IsLeader() || b.nodes[(leader+2)%3].Backend.IsLeader() {
+		if b.nodes[(leader+1)%3].node.IsLeader() || b.nodes[(leader+2)%3].node.IsLeader() {
 			return nil
 		}
 		return fmt.Errorf("nobody leads")

@@ -58,12 +58,6 @@ func sayBegin(w io.Writer, who string, s *witness.State) {
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
-func nodeOptions(cfg *Config) raft.Options {
-	return raft.Options{
-		Name: cfg.Node, Cluster: cfg.Cluster, DataDir: cfg.Data, Listen: cfg.Peer.Listen, Advertise: cfg.Peer.Advertise, Peers: cfg.Peers,
-	}
-}
-
 func restoreCommand() *cobra.Command {
 	var config, file, key, keys, by string
 	var clock *string
@@ -88,7 +82,7 @@ of the restore, also if the same backup is restored again: so the clock has to b
 			if err != nil {
 				return err
 			}
-			b, content, err := readBackup(file, key, keys)
+			b, content, err := backup.OpenFile(file, key, keys)
 			if err != nil {
 				return err
 			}

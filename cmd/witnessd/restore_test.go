@@ -16,17 +16,17 @@ import (
 )
 
 // serve runs a witness until stop is called.
-func serve(t *testing.T, cfg *Config) (s *Services, stop func()) {
+func serve(t *testing.T, cfg *Config) (s *parts, stop func()) {
 	t.Helper()
 	return serveLogged(t, cfg, slog.New(slog.DiscardHandler))
 }
 
-func serveLogged(t *testing.T, cfg *Config, log *slog.Logger) (s *Services, stop func()) {
+func serveLogged(t *testing.T, cfg *Config, log *slog.Logger) (s *parts, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	ready, done := make(chan *Services, 1), make(chan error, 1)
+	ready, done := make(chan *parts, 1), make(chan error, 1)
 	go func() {
-		done <- Run(ctx, Options{Config: *cfg, Log: log, Ready: func(s *Services) { ready <- s }})
+		done <- Run(ctx, Options{Config: *cfg, Log: log, Ready: func(s *parts) { ready <- s }})
 	}()
 	select {
 	case s = <-ready:
@@ -89,16 +89,16 @@ func TestRestoreAndRecover(t *testing.T) {
 	}
 	_, cfg := node("w1", "peers: {w1: \"127.0.0.1:1\"}")
 	s, stop := serve(t, cfg)
-	waitFor(t, "a leader with a data key", func() bool { return s.Backend.IsLeader() && s.Backend.State().KeyVersion() == 1 })
+	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().KeyVersion() == 1 })
 	declared := witness.Config{
 		Backup:  witness.BackupSpec{Recipients: []string{public}},
 		Devices: []witness.Device{{Name: "bmc", Driver: "manual", Settings: map[string]string{"password": "sesame"}}},
 	}
-	if _, err := s.Backend.Propose(t.Context(), witness.Configure{Config: declared}); err != nil {
+	if _, err := s.node.Propose(t.Context(), witness.Configure{Config: declared}); err != nil {
 		t.Fatal(err)
 	}
 	waitFor(t, "the secret is sealed", func() bool {
-		return witness.Sealed(s.Backend.State().Config.Device("bmc").Settings["password"])
+		return witness.Sealed(s.node.State().Config.Device("bmc").Settings["password"])
 	})
 	var copies []string
 	waitFor(t, "the first copy on its own disk", func() bool {
@@ -106,7 +106,7 @@ func TestRestoreAndRecover(t *testing.T) {
 		if len(copies) > 0 {
 			return true
 		}
-		raw, err := s.Backups.Make() // the schedule looks once a minute
+		raw, err := s.backups.Make() // the schedule looks once a minute
 		if err == nil {
 			err = os.WriteFile(file, raw, 0o600)
 		}
@@ -133,9 +133,9 @@ func TestRestoreAndRecover(t *testing.T) {
 		t.Error("restored over a witness")
 	}
 	s, stop = serve(t, fresh)
-	waitFor(t, "the restored witness leads", s.Backend.IsLeader)
-	settings, err := s.Reveal("bmc", s.Backend.State().Config.Device("bmc").Settings)
-	if err != nil || settings["password"] != "sesame" || s.Backend.State().Life != 1 {
+	waitFor(t, "the restored witness leads", s.node.IsLeader)
+	settings, err := s.secrets.Reveal("bmc", s.node.State().Config.Device("bmc").Settings)
+	if err != nil || settings["password"] != "sesame" || s.node.State().Life != 1 {
 		t.Errorf("the secret of a device after a restore: %v", err)
 	}
 	stop()

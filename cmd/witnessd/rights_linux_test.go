@@ -11,6 +11,7 @@ import (
 
 	"quorate/cmd/witnessctl/cli"
 	"quorate/test/ports"
+	"quorate/witness/doctor"
 	"quorate/witness/escape"
 )
 
@@ -38,7 +39,7 @@ func TestRightsAreListed(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "https://"+api)
 	config := fmt.Sprintf("node: w1\ndata: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", ports.Addr(t), api)
 	cfg, err := loadIn(t, "etc", config)
-	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(cfg.exposedSecrets()) > 0 {
+	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(doctor.ExposedSecrets(cfg.secretFiles())) > 0 {
 		t.Fatalf("a configuration without a secret may be read by all: %v", err)
 	}
 	cfg, err = loadIn(t, "etc", config+"dns: {update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: "+textSecret+"}]}}")
@@ -55,7 +56,7 @@ func TestRightsAreListed(t *testing.T) {
 
 	waitFor(t, "the authority is in the state", func() bool {
 		_, err := os.Stat("etc/identity/ca.key")
-		return err != nil && s.Backend.State().HasPrincipals()
+		return err != nil && s.node.State().HasPrincipals()
 	})
 	var invited struct{ Token string }
 	_ = json.Unmarshal([]byte(ctl("member invite -o json")), &invited)

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
 
 	"quorate/cmd/witnessctl/cli"
 	"quorate/image/appliance"
 	"quorate/image/setup"
+	"quorate/witness/member/machine"
 )
 
 // setupCommand serves the set-up page of an appliance. Its first process is small and
@@ -34,36 +34,12 @@ nowhere else.`,
 			if err != nil {
 				return err
 			}
-			return (&setup.Page{Machine: firstProcess{appliance.SetupSocket}, Found: foundHere, Restoring: appliance.Restoring}).Serve(c.Context(), l)
+			return (&setup.Page{Machine: machine.FirstProcess{Socket: appliance.SetupSocket}, Found: foundHere, Restoring: appliance.Restoring}).Serve(c.Context(), l)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "where it listens")
 	c.AddCommand(withoutShell(restoreHereCommand(), "a file restore/"+appliance.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
 	return c
-}
-
-// firstProcess is the machine, by the socket of its first process.
-type firstProcess struct{ socket string }
-
-// Now implements setup.Machine.
-func (p firstProcess) Now(ctx context.Context) (*appliance.Known, error) {
-	return ask[appliance.Known](ctx, p, appliance.OrderNow, "")
-}
-
-// Show implements setup.Machine.
-func (p firstProcess) Show(ctx context.Context, text string) error {
-	_, err := appliance.Ask(ctx, p.socket, appliance.OrderShow, text)
-	return err
-}
-
-// Take implements setup.Machine.
-func (p firstProcess) Take(ctx context.Context, s *appliance.Settings) error {
-	raw, err := yaml.Marshal(s)
-	if err != nil {
-		return err
-	}
-	_, err = appliance.Ask(ctx, p.socket, appliance.OrderTake, string(raw))
-	return err
 }
 
 // foundHere has `witnessctl init` make a cluster, leaves the folder of the witness to

@@ -13,6 +13,7 @@ import (
 
 	"quorate/cmd/witnessctl/cli"
 	"quorate/image/appliance"
+	"quorate/witness/backup"
 )
 
 // restoreHereCommand is `restore` for a machine that has no configuration yet.
@@ -38,7 +39,7 @@ func restoreHere(w io.Writer, first cli.First, from string) error {
 	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
 		keys = ""
 	}
-	b, c, err := readBackup(filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile), keys)
+	b, c, err := backup.OpenFile(filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile), keys)
 	if err != nil {
 		return err
 	}

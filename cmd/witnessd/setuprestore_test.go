@@ -42,10 +42,10 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	}
 	s, stop := serve(t, old)
 	waitFor(t, "an authority, and a key for backups", func() bool {
-		_, err := s.Backend.Propose(t.Context(), witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}})
-		return err == nil && s.Backend.State().Authority() != nil
+		_, err := s.node.Propose(t.Context(), witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}})
+		return err == nil && s.node.State().Authority() != nil
 	})
-	raw, err := s.Backups.Make()
+	raw, err := s.backups.Make()
 	stop()
 	file, key := filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile)
 	if err := errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)); err != nil {

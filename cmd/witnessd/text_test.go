@@ -40,7 +40,7 @@ const textSecret = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 // doors is a witness with all its ports, for whoever has something to tell it.
 type doors struct {
 	*testing.T
-	*Services
+	*parts
 	token string
 	ca    *pki.Authority
 	certs []tls.Certificate // that are shown at the etcd port
@@ -151,14 +151,14 @@ http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {l
 	defer log.Close()
 	services, stop := serveLogged(t, cfg, slog.New(slog.NewMultiHandler(escape.Logger(log, slog.LevelDebug, false).Handler(), escape.Logger(log, slog.LevelDebug, true).Handler())))
 	defer stop()
-	d := &doors{T: t, Services: services, ca: ca}
+	d := &doors{T: t, parts: services, ca: ca}
 	waitFor(t, "the configuration is applied", func() bool {
 		d.ctl(fmt.Sprintf(`
 devices: [{name: bmc, driver: redfish, settings: {url: %q, username: op, password: secret, cert_sha256: "%x"}}]
 hosts: [{name: db1, addresses: [127.0.0.8]}, {name: db2, addresses: [127.0.0.9], fence: [{level: 1, device: bmc}]}]
 zones: [{name: example.org, ns: [{name: w1, address: 127.0.0.1}]}]
 clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members: [{name: pg1, host: db1}]}]`, bmc.URL, sha256.Sum256(bmc.Certificate().Raw)), "apply -f -")
-		return d.Backend.State().Cluster("demo") != nil && d.Backend.State().Level == witness.Level
+		return d.node.State().Cluster("demo") != nil && d.node.State().Level == witness.Level
 	})
 	tell := func(door func(int, func(string) string)) {
 		for i, text := range escapetest.Corpus {
@@ -184,7 +184,7 @@ clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members
 		}
 	}
 	for i, text := range escapetest.Corpus {
-		if got, want := d.Backend.State().Principal(fmt.Sprint("p", i)).Reviewer, string([]rune(text)); !strings.Contains(got, want) {
+		if got, want := d.node.State().Principal(fmt.Sprint("p", i)).Reviewer, string([]rune(text)); !strings.Contains(got, want) {
 			t.Errorf("%q is stored as %q", want, got)
 		}
 	}
@@ -217,7 +217,7 @@ func (d *doors) outputs(log string) string {
 	if check("metrics", metrics); !strings.Contains(metrics, "Qaleader") {
 		d.Errorf("no metric names the holder: %.300s", metrics)
 	}
-	for _, ev := range d.Backend.State().Events(0) {
+	for _, ev := range d.node.State().Events(0) {
 		check("syslog", archive.Source{}.Message(ev, archive.FormatSyslog))
 	}
 	raw, _ := os.ReadFile(log)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -121,3 +122,10 @@ func Documentation[S any](table []Check[S]) string {
 	}
 	return out
 }
+
+func one(grave bool, do, format string, args ...any) []Problem {
+	return []Problem{{Grave: grave, Text: fmt.Sprintf(format, args...), Do: do}}
+}
+
+// ErrUnwell ends the program with code 1; what is wrong has been said.
+var ErrUnwell = errors.New("something is wrong")

@@ -1,5 +1,6 @@
 // Package drift finds differences between witnesses that should be alike. Each
-// one reports about itself; Compare is a pure function of these reports.
+// one reports about itself; [Compare] is a pure function of these reports, and the
+// [Detector] collects them. It mends nothing, and no decision depends on it.
 package drift
 
 import (
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/hw"
 	"quorate/image/update"
 	"quorate/witness"
 )
@@ -26,7 +28,7 @@ type Self struct {
 	Sockets      []string          `json:"sockets,omitempty"`      // listening beyond loopback, as tcp/8080
 	Firewall     string            `json:"firewall,omitempty"`     // fingerprint of its rules; "" = not readable
 	Stalls       uint64            `json:"stalls,omitempty"`       // times its disk hung since it was started
-	Troubles     []OwnTrouble      `json:"troubles,omitempty"`     // with its machine
+	Troubles     []hw.Trouble      `json:"troubles,omitempty"`     // with its machine
 	Refused      []Refusal         `json:"refused,omitempty"`      // whom it turned away lately
 	Rights       []Right           `json:"rights,omitempty"`       // whom its own files let in
 	Wall         int64             `json:"wall"`                   // its clock, Unix milliseconds
@@ -37,14 +39,6 @@ type Right struct {
 	Name  string `json:"name"`
 	Kind  string `json:"kind"`
 	Opens string `json:"opens"`
-}
-
-// OwnTrouble is something about the machine of a witness, in its own words.
-type OwnTrouble struct {
-	Grave bool   `json:"grave"`
-	Text  string `json:"text"`
-	Do    string `json:"do"`
-	Run   string `json:"run,omitempty"` // command for its machine, if one ends it
 }
 
 // Expiry is one certificate of a witness.
@@ -171,7 +165,7 @@ func settings(heard []Heard, add func(Difference)) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		odd(heard, "drift.settings", true, name, each("make "+name+" in its witnessd.yaml what it is on the others, and then:", "systemctl restart witnessd"),
-			func(r *Self) string { return orNone(r.Settings[name]) }, add)
+			func(r *Self) string { return cmp.Or(r.Settings[name], "none") }, add)
 	}
 }
 
@@ -262,11 +256,4 @@ func clock(h *Heard, add func(Difference)) {
 		fmt.Sprintf("the clock of %s is %s %s that of the witness that asked", h.Node, h.Offset.Abs().Round(100*time.Millisecond), way),
 		look("let chrony or systemd-timesyncd set it: no decision depends on it, but certificates, signatures and records do", h.Node, "timedatectl set-ntp true"),
 	})
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "none"
-	}
-	return s
 }

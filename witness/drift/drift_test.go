@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/hw"
 	"quorate/witness"
 )
 
@@ -62,7 +63,7 @@ func TestCompare(t *testing.T) {
 		{"soon", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) }, "drift.certificate w1", now.AddDate(0, 0, 9).Format(time.DateOnly)},
 		{"expired", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "has expired on 2026-12-16"},
 		{"a weak supply", func(h []Heard) {
-			h[1].Troubles = []OwnTrouble{{true, "its power supply is too weak", "buy another", ""}}
+			h[1].Troubles = []hw.Trouble{{Grave: true, Text: "its power supply is too weak", Do: "buy another"}}
 		}, "drift.hardware w2", "w2: its power"},
 		{"a renamed corosync cluster", func(h []Heard) {
 			h[1].Refused = []Refusal{{Port: PortQnetd, Who: "shop2", From: "10.0.0.5", Why: "it is not declared here", Count: 9}}

@@ -1,6 +1,7 @@
 package drift
 
 import (
+	"cmp"
 	"fmt"
 
 	"quorate/witness"
@@ -34,16 +35,9 @@ func refused(s *Self, add func(Difference)) {
 			d.Text = fmt.Sprintf("%s has refused DNS updates of key %s from %s in the last 10 minutes: %s", s.Node, r.Who, r.From, r.Why)
 			d.Do = []witness.Remedy{{Text: "unless that is mended, correct the program there; this shows who has the say over which name:", Run: "witnessctl dns trace NAME"}}
 		default:
-			d.Text = fmt.Sprintf("%s refuses %s at port %s, from %s: %s", s.Node, orSomebody(r.Who), r.Port, r.From, r.Why)
+			d.Text = fmt.Sprintf("%s refuses %s at port %s, from %s: %s", s.Node, cmp.Or(r.Who, "somebody"), r.Port, r.From, r.Why)
 			d.Do = []witness.Remedy{{Text: "a client needs a new certificate, a witness a right clock; this shows which have ended:", Run: "witnessctl cert list"}}
 		}
 		add(d)
 	}
-}
-
-func orSomebody(who string) string {
-	if who == "" {
-		return "somebody"
-	}
-	return who
 }

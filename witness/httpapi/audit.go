@@ -19,15 +19,10 @@ type Audit interface {
 	Archived() (first, last uint64)
 	// Warnings returns what is wrong with the archive or with its proofs, for people.
 	Warnings() []string
-	// Export writes a range of events. An error that comes before anything is
+	// Export writes the events between two times, which may be zero, as jsonl or cef.
+	// An error that comes before anything is
 	// written is a *witness.Error if the range is to blame.
-	Export(ctx context.Context, w io.Writer, r AuditRange) error
-}
-
-// AuditRange says which events an export has, and how. Zero times have no effect.
-type AuditRange struct {
-	Since, Until time.Time
-	Format       string // jsonl or cef
+	Export(ctx context.Context, w io.Writer, since, until time.Time, format string) error
 }
 
 // AuditBody tells how far the history is archived and signed.
@@ -105,7 +100,7 @@ func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (Keys
 }
 
 func (a *API) auditExport(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
-	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) { a.export(ctx, w, AuditRange(*in)) })
+	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) { a.export(ctx, w, in.Since, in.Until, in.Format) })
 }
 
 func (a *API) auditWarnings(s *witness.State) []string {
@@ -123,13 +118,13 @@ func (a *API) auditWarnings(s *witness.State) []string {
 
 // export writes the file. An error in the middle breaks the connection, so that
 // nobody takes the half for the whole.
-func (a *API) export(ctx context.Context, w http.ResponseWriter, r AuditRange) {
+func (a *API) export(ctx context.Context, w http.ResponseWriter, since, until time.Time, format string) {
 	out := &begun{ResponseWriter: w}
 	w.Header().Set("Content-Type", "application/jsonl")
-	if r.Format != "jsonl" {
+	if format != "jsonl" {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	}
-	err := a.opts.Audit.Export(ctx, out, r)
+	err := a.opts.Audit.Export(ctx, out, since, until, format)
 	switch {
 	case err == nil:
 	case out.yes:

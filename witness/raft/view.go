@@ -18,14 +18,6 @@ func (n *Node) Name() string { return n.opts.Name }
 // Behind says whether the others may have decided what this witness does not know.
 func (n *Node) Behind() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
 
-// Witnesses names all witnesses, with a vote or without.
-func (n *Node) Witnesses() (names []string) {
-	for _, m := range n.Members() {
-		names = append(names, m.Name)
-	}
-	return names
-}
-
 // View is what a decision, or its explanation, is made from here and now.
 func (n *Node) View() witness.View {
 	v := witness.View{State: n.State(), Now: n.Now(), Alive: []string{n.Name()}}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/hw"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/drift"
@@ -161,7 +162,7 @@ func (w *walker) fails(what string) bool {
 	case "w3 is older":
 		w.reports.of("w3").Version = "0.1.0"
 	case "the disk of w2 fills":
-		w.reports.of("w2").Troubles = []drift.OwnTrouble{{Grave: true, Text: "only 150 MB are free for its data", Do: "remove what nobody needs; this shows what is largest:", Run: "du -xh / | sort -h | tail -20"}}
+		w.reports.of("w2").Troubles = []hw.Trouble{{Grave: true, Text: "only 150 MB are free for its data", Do: "remove what nobody needs; this shows what is largest:", Run: "du -xh / | sort -h | tail -20"}}
 	default:
 		return false
 	}

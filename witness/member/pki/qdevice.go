@@ -2,12 +2,14 @@ package pki
 
 import (
 	"crypto"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -62,4 +64,34 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 		return fmt.Errorf("the certificate of %q is not that of a corosync cluster: it has no URI %s", chain[0].Subject.CommonName, want)
 	}
 	return nil
+}
+
+// Qnetd returns the TLS of a quorum device whose certificates the witnesses sign
+// themselves: nothing has to be made, copied or renewed by a person.
+func (id *Identity) Qnetd(cluster string, sign func() (*tls.Certificate, error)) *tls.Config {
+	var mu sync.Mutex
+	var now *tls.Certificate
+	certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if now != nil && time.Now().Before(RenewAt(now.Leaf)) {
+			return now, nil
+		}
+		next, err := sign()
+		if err == nil {
+			now = next
+		}
+		return now, err
+	}
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12,
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			return &tls.Config{
+				MinVersion: tls.VersionTLS12, GetCertificate: certificate, SessionTicketsDisabled: true,
+				ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: id.Now().Pool,
+				// The same authority signs for people and programs: none of them is a cluster.
+				VerifyConnection: func(s tls.ConnectionState) error { return CheckQdevice(s.PeerCertificates, cluster) },
+			}, nil
+		},
+	}
 }

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"cmp"
+	"log/slog"
+	"net"
+	"path/filepath"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"quorate/dnsfailover/parent"
+	"quorate/fencing"
+	"quorate/hw"
+	"quorate/hw/supervise"
+	"quorate/witness"
+	"quorate/witness/access/gate"
+	"quorate/witness/access/rejected"
+	"quorate/witness/audit/trail"
+	"quorate/witness/backup"
+	"quorate/witness/drift"
+	"quorate/witness/host/drivers"
+	"quorate/witness/host/probe"
+	"quorate/witness/leader"
+	"quorate/witness/lobby"
+	"quorate/witness/member/enrol"
+	"quorate/witness/metrics"
+	"quorate/witness/secret/seal"
+	"quorate/witness/zone/view"
+)
+
+// parts are those of one witness that others need. What only runs stands in [parts.workers].
+type parts struct {
+	cfg *Config
+	log *slog.Logger
+	reg *prometheus.Registry
+
+	machine  *supervise.Machine
+	node     *backend
+	rejected *rejected.Connections
+	gate     *gate.Gate
+	secrets  *seal.Keeper
+	certs    *enrol.Keeper
+	trail    *trail.Trail
+	backups  *backup.Schedule
+	drift    *drift.Detector
+	life     *probe.Life
+	fencer   *leader.Fencer
+	checker  *leader.Checker
+	zoneKeys *zoneKeys
+	zones    *dnsSource
+
+	fronts
+}
+
+// dialHosts connects to what is declared as a host or a target.
+var dialHosts = (&net.Dialer{ControlContext: fencing.NoSecrets}).DialContext
+
+// lines are held by this process, whichever witness in it uses them.
+var lines = hw.Root("/").Lines()
+
+// open takes the data directory and all ports. Nothing runs yet.
+func (p *parts) open() error {
+	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*lobby.Lobby{}
+	n, err := openNode(p.cfg, p.rejected.Note, p.log, p.reg)
+	if err != nil {
+		return err
+	}
+	p.node = &backend{n, p.cfg}
+	p.machine.Begin()
+	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
+		if err := step(); err != nil {
+			if p.etcd != nil {
+				_ = p.etcd.Listener.Close()
+			}
+			_ = n.Close()
+			return err
+		}
+	}
+	n.OnEvents(metrics.Events(p.log, p.reg))
+	p.reg.MustRegister(
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		metrics.State(n.View), metrics.Machine(p.machine.Report), metrics.Ports(p.uses, p.lobbies),
+		metrics.Audit(n.State, p.trail.Archived, p.trail.Warnings), metrics.Backups(p.backups.Status), metrics.Drift(p.drift.Found),
+	)
+	return nil
+}
+
+func (p *parts) openTrust() (err error) {
+	cfg, node := p.cfg, p.node
+	if p.secrets, err = seal.Open(cfg.Data, node, p.log); err != nil {
+		return err
+	}
+	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Log: p.log}
+	oidc, err := cfg.Access.provider()
+	if err != nil {
+		return err
+	}
+	if oidc != nil {
+		trustPublic()
+	}
+	p.gate = gate.New(gate.Options{
+		Node: node, Behind: node.Behind, Waits: func() string { return node.View().Witnesses().Why },
+		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
+	})
+	p.rejected.Record = p.gate.Stranger
+	return nil
+}
+
+func (p *parts) openRecords() (err error) {
+	cfg, node := p.cfg, p.node
+	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, Data: cfg.Data, Version: version, Identity: cfg.identity, Log: p.log}); err != nil {
+		return err
+	}
+	maker := &backup.Maker{Cluster: cfg.Cluster, Witness: cfg.Node, Version: version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
+	for _, key := range cfg.DNS.Keys {
+		maker.DNSKeys = append(maker.DNSKeys, key.File)
+	}
+	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: maker.Make, Log: p.log}
+	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
+		return drift.Self{
+			Node: cfg.Node, Site: cfg.Site, Version: version, Level: witness.Level,
+			Settings: cfg.common(), Certificates: cfg.certificates(), Rights: cfg.rights(),
+			Stalls: node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Lately(),
+		}
+	}}
+	node.Handle(drift.Method, p.drift.Answer)
+	return nil
+}
+
+func (p *parts) openFencing() error {
+	cfg, node := p.cfg, p.node
+	p.life = &probe.Life{Node: node, Sockets: &probe.Sockets{}, Hearing: &probe.Hearing{State: node.State}, Dial: dialHosts}
+	node.Handle(probe.LifeMethod, p.life.Answer)
+	p.fencer = &leader.Fencer{Life: p.life, Short: p.life.Hearing.Short, Drivers: drivers.Fence(cfg.Node, lines), Reveal: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.checker = &leader.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: leader.CheckTiming{Interval: cfg.Fencing.Check}}
+	return nil
+}
+
+func (p *parts) openZones() error {
+	keys, err := p.cfg.DNS.signingKeys()
+	p.zoneKeys = &zoneKeys{node: p.node, seal: p.secrets, log: p.log, name: p.cfg.Node, parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
+	p.zones = &dnsSource{node: p.node, log: p.log, builder: &view.Builder{Keys: keys, Open: p.zoneKeys.open, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	return err
+}

@@ -1,0 +1,255 @@
+// Package supervise has a witness restarted when it hangs: it feeds the watchdog of the machine and that of
+// systemd, but only while the witness is healthy, and shows its state on a lamp.
+//
+// It knows nothing of what a witness does: health and state are functions that it is given. Start at [Open].
+package supervise
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+
+	"quorate/hw"
+)
+
+// Config says what the witness does with its machine. Looking at it needs
+// no setting.
+type Config struct {
+	// Watchdog arms the machine's watchdog with this timeout. Default: it is left to
+	// others, such as systemd or the appliance's first process.
+	Watchdog time.Duration `yaml:"watchdog"`
+	LED      string        `yaml:"led"` // that shows the state of the witness: a name below /sys/class/leds, or auto
+	// IgnoreGeneration is for a virtual machine without a generation ID, or whose ID changes without a restore.
+	IgnoreGeneration bool `yaml:"ignore_generation"`
+
+	Root hw.Root `yaml:"-"` // default /; tests have boards of their own
+}
+
+// shortestWatchdog leaves time to ask three times whether the witness is well.
+const shortestWatchdog = 6 * time.Second
+
+// Validate returns the fault of the settings, or nil.
+func (c *Config) Validate() error {
+	if c.Watchdog != 0 && c.Watchdog < shortestWatchdog {
+		return fmt.Errorf("hardware.watchdog: %s is too short for a busy disk: take %s or more", c.Watchdog, shortestWatchdog)
+	}
+	return nil
+}
+
+const (
+	startTime = 5 * time.Minute // for a long log to be read
+	stopTime  = time.Minute
+	lookEvery = time.Minute
+	lookFresh = 5 * time.Second // an answer that is newer need not be renewed
+)
+
+// Machine is the hardware under this witness.
+type Machine struct {
+	log     *slog.Logger
+	root    hw.Root
+	data    string // directory of the witness
+	monitor *hw.Monitor
+	dog     *hw.Dog // nil: somebody else's work
+	lamp    *hw.LED // nil: none is used
+	tells   bool    // another process has the lamp, and is told
+	told    hw.State
+
+	healthy atomic.Pointer[func(context.Context) error]
+	spared  atomic.Int64 // until when nothing is asked: Unix nanoseconds
+	missed  atomic.Int32 // questions in a row without a good answer
+
+	mu   sync.Mutex
+	last hw.Report
+	seen time.Time
+
+	stop context.CancelFunc
+	done sync.WaitGroup
+	end  func() error // of the note that the witness runs
+}
+
+// Open arms the watchdog, before anything that may hang, and feeds it until
+// Close. What is not there is no error.
+func Open(c Config, data string, log *slog.Logger) *Machine {
+	root := cmp.Or(c.Root, "/")
+	m := &Machine{log: log, root: root, data: data, monitor: hw.NewMonitor(root, data), end: func() error { return nil }}
+	m.monitor.Wanted = c.Watchdog > 0
+	m.spare(startTime)
+	if c.Watchdog > 0 {
+		var err error
+		if m.dog, err = root.Arm(c.Watchdog); errors.Is(err, hw.ErrFed) {
+			log.Warn("hardware.watchdog is set, but the watchdog belongs to somebody else already: leave it out", "err", err)
+		} else if err != nil {
+			log.Error("this witness feeds no watchdog: if it hangs, the machine stays as it is", "err", err)
+		} else {
+			log.Info("watchdog armed", "device", m.dog.Identity, "timeout", m.dog.Timeout, "wanted", c.Watchdog)
+		}
+	}
+	m.tells = OnAppliance()
+	if c.LED != "" && !m.tells {
+		var err error
+		if m.lamp, err = root.LED(c.LED); err != nil {
+			log.Warn("no lamp shows the state of this witness", "err", err)
+		}
+	}
+	m.show(hw.Starting)
+	ctx, stop := context.WithCancel(context.Background())
+	m.stop = stop
+	if m.dog != nil || m.lamp != nil || m.tells {
+		m.done.Go(func() { m.guard(ctx) })
+	}
+	return m
+}
+
+// spare lets the watchdog be fed for a while without a question.
+func (m *Machine) spare(d time.Duration) { m.spared.Store(time.Now().Add(d).UnixNano()) }
+
+// Begin notes that the witness runs, and tells how it ended the last time.
+func (m *Machine) Begin() {
+	last, end, err := m.root.Running(m.data)
+	if err != nil {
+		m.log.Warn("it will not be known how this run ended", "err", err)
+	}
+	m.monitor.LastEnd, m.end = last, end
+	switch last {
+	case hw.EndWatchdog:
+		m.log.Error("the watchdog has restarted this machine")
+	case hw.EndAbrupt:
+		m.log.Warn("this machine stopped without notice: its power failed, it crashed, or its watchdog restarted it")
+	case hw.EndKilled:
+		m.log.Warn("this witness was killed, or crashed, the last time")
+	}
+}
+
+// guard feeds the watchdog, but only while the witness is healthy.
+func (m *Machine) guard(ctx context.Context) {
+	every := shortestWatchdog / 3
+	if m.dog != nil && m.dog.Timeout > 0 {
+		every = time.Duration(m.dog.Timeout) * time.Second / 3
+	}
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if err := m.well(ctx, every); err != nil {
+			if m.missed.Add(1) == 1 {
+				m.log.Error("not healthy: the watchdog, if there is one, restarts this machine if it stays so", "err", err)
+			}
+			continue
+		}
+		m.missed.Store(0)
+		if m.dog == nil {
+			continue
+		}
+		if err := m.dog.Feed(); err != nil {
+			m.log.Error("the watchdog cannot be fed", "err", err)
+		}
+	}
+}
+
+func (m *Machine) well(ctx context.Context, within time.Duration) error {
+	if time.Now().UnixNano() < m.spared.Load() {
+		return nil
+	}
+	ask := m.healthy.Load()
+	if ask == nil {
+		return fmt.Errorf("the witness has not started within %s", startTime)
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	return (*ask)(ctx)
+}
+
+// Run looks at the machine and shows the state of the witness until ctx ends.
+func (m *Machine) Run(ctx context.Context, state func() hw.State, healthy func(context.Context) error) error {
+	m.healthy.Store(&healthy)
+	m.spared.Store(0)
+	defer m.spare(stopTime)
+	look, lamp := time.NewTicker(lookEvery), time.NewTicker(time.Second)
+	defer look.Stop()
+	defer lamp.Stop()
+	if m.lamp == nil && !m.tells {
+		lamp.Stop()
+	}
+	m.Report()
+	for {
+		select {
+		case <-look.C:
+			m.Report()
+		case <-lamp.C:
+			if m.fails() {
+				m.show(hw.Failed)
+			} else {
+				m.show(state())
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// fails says whether this witness cannot do its part. One late answer is no sign of that:
+// a busy machine gives it, and the watchdog has time for another question.
+func (m *Machine) fails() bool { return m.missed.Load() > 1 }
+
+func (m *Machine) show(s hw.State) {
+	if m.tells && s != m.told {
+		m.told = s
+		if _, err := daemon.SdNotify(false, hw.NotifyState+string(s)); err != nil {
+			m.log.Warn("nobody shows the state of this witness", "err", err)
+		}
+	}
+	if m.lamp == nil {
+		return
+	}
+	if err := m.lamp.Show(s); err != nil {
+		m.log.Warn("the lamp cannot be used", "led", m.lamp.Name, "err", err)
+		m.lamp = nil
+	}
+}
+
+// Report looks at the machine, unless somebody just did.
+func (m *Machine) Report() hw.Report {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if now := time.Now(); now.Sub(m.seen) > lookFresh {
+		m.last, m.seen = m.monitor.Look(now), now
+	}
+	return m.last
+}
+
+// Close ends the care for the machine. After an orderly end the watchdog is
+// disarmed; otherwise it goes on counting, and whoever starts the witness again in
+// time feeds it.
+func (m *Machine) Close(orderly bool) {
+	m.stop()
+	m.done.Wait()
+	var err error
+	if orderly {
+		err = m.end()
+	}
+	if m.dog != nil && orderly {
+		err = errors.Join(err, m.dog.Close())
+	}
+	if m.lamp != nil {
+		err = errors.Join(err, m.lamp.Close())
+	}
+	if err != nil {
+		m.log.Warn("the machine was not left as it was found", "err", err)
+	}
+}
+
+// OnAppliance says whether the first process of an appliance has started this one.
+// Elsewhere anybody on the machine could listen in its place.
+func OnAppliance() bool { return os.Getenv(hw.TellEnv) != "" }

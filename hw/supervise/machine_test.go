@@ -1,0 +1,101 @@
+package supervise
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"testing/synctest"
+	"time"
+
+	"quorate/hw"
+)
+
+// TestTellsItsState: where another process has the lamp, the witness tells it what to
+// show, and does not touch it.
+func TestTellsItsState(t *testing.T) {
+	root, trigger := t.TempDir(), "sys/class/leds/ACT/trigger"
+	if err := os.CopyFS(root, fstest.MapFS{trigger: {Data: []byte("none [mmc0] timer")}}); err != nil {
+		t.Fatal(err)
+	}
+	signs, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer signs.Close()
+	t.Setenv("NOTIFY_SOCKET", signs.LocalAddr().String())
+	if OnAppliance() {
+		t.Error("this machine takes itself for an appliance")
+	}
+	t.Setenv(hw.TellEnv, "1")
+	m := Open(Config{LED: hw.AnyLED, Root: hw.Root(root)}, t.TempDir(), slog.New(slog.DiscardHandler))
+	m.show(hw.Leading)
+	m.show(hw.Leading)
+	m.show(hw.NoQuorum)
+	m.Close(true)
+	buf := make([]byte, 100)
+	for _, want := range []hw.State{hw.Starting, hw.Leading, hw.NoQuorum} {
+		n, err := signs.Read(buf)
+		if got := string(buf[:n]); err != nil || got != hw.NotifyState+string(want) {
+			t.Errorf("told %q, %v; want %s", got, err, want)
+		}
+	}
+	if got, _ := os.ReadFile(filepath.Join(root, trigger)); !strings.Contains(string(got), "mmc0") {
+		t.Errorf("the lamp was touched: %s", got)
+	}
+}
+
+// TestOneLateAnswer: on a machine with much to do the first question came right into the
+// first vote, and its lamp said for two seconds that the witness cannot do its part.
+func TestOneLateAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Machine{log: slog.New(slog.DiscardHandler)}
+		answers := []error{errors.New("late"), nil, errors.New("late"), errors.New("late"), nil}
+		ask := func(context.Context) (err error) {
+			err, answers = answers[0], answers[1:]
+			return err
+		}
+		m.healthy.Store(&ask)
+		ctx, stop := context.WithCancel(t.Context())
+		go m.guard(ctx)
+		time.Sleep(time.Second)
+		for i, want := range []bool{false, false, false, true, false} {
+			time.Sleep(shortestWatchdog / 3)
+			if got := m.fails(); got != want {
+				t.Errorf("answer %d: the lamp says failed: %t", i+1, got)
+			}
+		}
+		stop()
+		synctest.Wait()
+	})
+}
+
+// TestOneAtATime: two who feed watchdogs never meet in the node, which would take the
+// second question for a sign that the first one hangs.
+func TestOneAtATime(t *testing.T) {
+	open := make(chan struct{}, 1)
+	ask := oneAtATime(func(context.Context) error {
+		select {
+		case open <- struct{}{}:
+			defer func() { <-open }()
+			time.Sleep(time.Millisecond)
+			return nil
+		default:
+			return errors.New("the last question is still open")
+		}
+	})
+	answers := make(chan error)
+	for range 8 {
+		go func() { answers <- ask(t.Context()) }()
+	}
+	for range 8 {
+		if err := <-answers; err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package supervise
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// TestSystemdIsTold: ready at the start, signs of life while the witness is
+// healthy and no other, and the end.
+func TestSystemdIsTold(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "notify")
+	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	t.Setenv("NOTIFY_SOCKET", path)
+	t.Setenv("WATCHDOG_USEC", "20000")
+	t.Setenv("WATCHDOG_PID", "")
+	next := func() string {
+		t.Helper()
+		if err := socket.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		buf := make([]byte, 1000)
+		n, err := socket.Read(buf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(buf[:n])
+	}
+
+	var broken atomic.Bool
+	var since atomic.Int32 // questions since it broke
+	healthy := func(context.Context) error {
+		if broken.Load() {
+			since.Add(1)
+			return errors.New("the disk is gone")
+		}
+		return nil
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- Systemd(ctx, healthy, slog.New(slog.DiscardHandler)) }()
+	for _, want := range []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"} {
+		if got := next(); got != want {
+			t.Fatalf("%q, want %q", got, want)
+		}
+	}
+	broken.Store(true)
+	for since.Load() == 0 {
+		next()
+	}
+	for since.Load() < 5 { // at most one sign of life was on its way
+		next()
+	}
+	for range 3 {
+		if got := next(); got != "STATUS=the disk is gone" {
+			t.Fatalf("a broken witness says %q", got)
+		}
+	}
+	cancel()
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	for got := next(); got != "STOPPING=1"; got = next() {
+		if got != "STATUS=the disk is gone" {
+			t.Fatalf("at the end: %q", got)
+		}
+	}
+}

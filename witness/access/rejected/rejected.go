@@ -1,0 +1,114 @@
+// Package rejected counts the connections that a witness did not let in, and keeps in mind those whose owner
+// can end the reason. It refuses nobody: the ports do, and tell [Connections.Note].
+package rejected
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"quorate/witness"
+	"quorate/witness/drift"
+	"quorate/witness/member/pki"
+)
+
+// Connections has what one witness did not let in.
+type Connections struct {
+	// Record has a refusal put into the log. It is set before any port is served; nil records none.
+	Record func(port, reason, from string)
+
+	count *prometheus.CounterVec
+
+	mu     sync.Mutex
+	lately map[drift.Refusal]seen // without their count
+}
+
+// seen is how often a client was turned away, and when for the last time.
+type seen struct {
+	count uint64
+	last  time.Time
+}
+
+const (
+	refusedFor = 10 * time.Minute // a client that does not come again has been mended, or is gone
+	maxRefused = 50               // names that clients give themselves are kept
+)
+
+// Keep keeps in mind a client whose owner can end the reason, for the status of all witnesses.
+func (c *Connections) Keep(port, who, from, why string) {
+	if host, _, err := net.SplitHostPort(from); err == nil {
+		from = host
+	}
+	key := drift.Refusal{Port: port, Who: who[:min(len(who), 100)], From: from, Why: why[:min(len(why), 300)]}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.lately[key]; !known && len(c.lately) >= maxRefused {
+		return
+	}
+	if c.lately == nil {
+		c.lately = map[drift.Refusal]seen{}
+	}
+	c.lately[key] = seen{c.lately[key].count + 1, time.Now()}
+}
+
+// Lately returns whom this witness has turned away lately.
+func (c *Connections) Lately() []drift.Refusal {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var out []drift.Refusal
+	for r, n := range c.lately {
+		if time.Since(n.last) > refusedFor {
+			delete(c.lately, r)
+			continue
+		}
+		r.Count = n.count
+		out = append(out, r)
+	}
+	slices.SortFunc(out, func(a, b drift.Refusal) int {
+		return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Who, b.Who), cmp.Compare(a.From, b.From), cmp.Compare(a.Why, b.Why))
+	})
+	return out
+}
+
+// New returns them, counted in reg.
+func New(reg prometheus.Registerer) *Connections {
+	c := &Connections{count: prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "quorate_refused_connections_total", Help: "Connections that were not let in, by port and reason.",
+	}, []string{"port", "reason"})}
+	reg.MustRegister(c.count)
+	return c
+}
+
+// Note counts a connection that was not let in at a port.
+func (c *Connections) Note(port string, remote net.Addr, err error) {
+	from, reason := "", pki.Reason(err)
+	if remote != nil {
+		from = remote.String()
+	}
+	var invalid x509.CertificateInvalidError
+	if errors.As(err, &invalid) && invalid.Reason == x509.Expired && invalid.Cert != nil {
+		c.Keep(port, invalid.Cert.Subject.CommonName, from, reason)
+	}
+	c.tell(port, reason, from)
+}
+
+// NoteJoin counts an invitation that was good for nothing.
+func (c *Connections) NoteJoin(from string, err error) {
+	var e *witness.Error
+	if errors.As(err, &e) && e.Rule != "" {
+		c.tell("join", e.Rule, from)
+	}
+}
+
+func (c *Connections) tell(port, reason, from string) {
+	c.count.WithLabelValues(port, reason).Inc()
+	if c.Record != nil && reason != pki.HungUp {
+		c.Record(port, reason, from)
+	}
+}

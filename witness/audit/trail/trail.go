@@ -1,0 +1,135 @@
+// Package trail is the audit trail of one witness: it puts the archive, the checkpoint signer and the
+// forwarder to syslog together. What each of them does stands in its own package. Start at [Open].
+package trail
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"quorate/hw"
+	"quorate/witness"
+	"quorate/witness/audit/archive"
+	"quorate/witness/audit/signer"
+	"quorate/witness/audit/syslog"
+	"quorate/witness/member/pki"
+)
+
+// Config is how much of the history this witness keeps.
+type Config struct {
+	MaxMiB     int64         `yaml:"max_mib"`    // size of the archive; default 1024, or a quarter of the disk
+	MaxAge     time.Duration `yaml:"max_age"`    // default: as long as there is room
+	Checkpoint uint64        `yaml:"checkpoint"` // events between two signatures; default 256
+}
+
+// maxBytes leaves room for the log on a small disk, such as that of an appliance;
+// 0 = the archive's own default.
+func (c *Config) maxBytes(_, disk uint64, known bool) int64 {
+	const usual = 1 << 30
+	if c.MaxMiB == 0 && known && disk/4 < usual {
+		return int64(disk / 4)
+	}
+	return c.MaxMiB << 20
+}
+
+// Options is what a trail is made with.
+type Options struct {
+	Config
+	Node     witness.Node
+	Data     string        // directory of the witness
+	Version  string        // of this program, for exports
+	Identity *pki.Identity // shown to collectors that ask for a certificate; nil = none
+	Log      *slog.Logger
+}
+
+// Trail keeps, signs and exports the history for one witness.
+type Trail struct {
+	Signer *signer.Notary
+
+	opts    Options
+	archive *archive.Archive
+	failed  atomic.Pointer[string] // why the archive cannot be written now
+}
+
+// Open reads or makes the key and the archive.
+func Open(o Options) (*Trail, error) {
+	a := &Trail{opts: o}
+	var err error
+	a.Signer, err = signer.Open(signer.Options{
+		Dir: o.Data, Node: o.Node, Log: o.Log, Every: o.Checkpoint,
+		Archived: func() (uint64, string, uint64) { return a.archive.Position() },
+	})
+	if err != nil {
+		return nil, err
+	}
+	a.archive, err = archive.Open(archive.Options{
+		Dir: filepath.Join(o.Data, "audit"), Witness: o.Node.Name(), Log: o.Log, Sign: a.Signer.Checkpoint,
+		MaxBytes: o.maxBytes(hw.Space(o.Data)), MaxAge: o.MaxAge,
+	})
+	return a, err
+}
+
+// Archive writes the events of every new state to the disk until ctx ends.
+func (a *Trail) Archive(ctx context.Context) error {
+	return (&archive.Follower{Archive: a.archive, Node: a.opts.Node, Failed: func(err error) {
+		if err == nil {
+			a.failed.Store(nil)
+			return
+		}
+		a.failed.Store(new("the archive of events cannot be written here: " + err.Error()))
+	}}).Run(ctx)
+}
+
+// Forward sends them to the collectors, while this witness leads, until ctx ends.
+func (a *Trail) Forward(ctx context.Context) error {
+	f := &syslog.Forwarder{Node: a.opts.Node, Archive: a.archive, Source: a.source, Log: a.opts.Log}
+	f.Identity = func() *tls.Certificate {
+		if a.opts.Identity == nil {
+			return nil
+		}
+		return &a.opts.Identity.Now().Cert
+	}
+	return f.Run(ctx)
+}
+
+// Archived returns the oldest and the newest event that are on the disk.
+func (a *Trail) Archived() (first, last uint64) {
+	last, _, _ = a.archive.Position()
+	return a.archive.First(), last
+}
+
+// Warnings returns what is wrong with the archive or with its proofs.
+func (a *Trail) Warnings() []string {
+	out := a.Signer.Wrong()
+	if text := a.failed.Load(); text != nil {
+		out = append(out, *text)
+	}
+	return out
+}
+
+// Export writes the events between two times, which may be zero.
+func (a *Trail) Export(_ context.Context, w io.Writer, since, until time.Time, format string) error {
+	want := archive.Range{Since: since, Until: until}
+	if format == archive.FormatCEF {
+		out := bufio.NewWriterSize(w, 64<<10)
+		if err := a.archive.ExportCEF(out, want, a.source()); err != nil {
+			return err
+		}
+		return out.Flush()
+	}
+	return a.archive.Export(w, want, archive.Keys(a.opts.Node.State()), func(e *archive.End) error {
+		e.Witness = a.opts.Node.Name()
+		e.Key, e.Sig = a.Signer.Sign(func(string) []byte { return e.Text() })
+		return nil
+	})
+}
+
+func (a *Trail) source() archive.Source {
+	return archive.Source{Host: a.opts.Node.Name(), Cluster: fmt.Sprintf("%016x", a.opts.Node.State().ClusterID), Version: a.opts.Version}
+}

@@ -1,0 +1,73 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"quorate/witness"
+)
+
+// Maker makes backups of what one witness knows.
+type Maker struct {
+	Cluster, Witness, Version string
+
+	State    func() *witness.State
+	DataKeys func(*witness.State) (map[uint64][]byte, error)
+	Sign     Sign
+	DNSKeys  []string // files with which the witnesses sign zones: the state does not have them
+}
+
+// Make returns a backup of the present state.
+func (k *Maker) Make() ([]byte, error) {
+	s := k.State()
+	keys, err := k.DataKeys(s)
+	if err != nil {
+		return nil, err
+	}
+	content := &Content{State: s, Keys: keys, Files: map[string][]byte{}}
+	for _, file := range k.DNSKeys {
+		if content.Files["dns/"+filepath.Base(file)], err = os.ReadFile(file); err != nil {
+			return nil, err
+		}
+	}
+	var out bytes.Buffer
+	m := Manifest{Cluster: k.Cluster, Witness: k.Witness, Version: k.Version, Wall: time.Now().UnixMilli()}
+	sign := k.Sign
+	if s.Signer(k.Witness).InUse() == nil { // nobody could check it yet
+		sign = nil
+	}
+	_, err = Write(&out, content, m, s.Config.Backup.Recipients, sign)
+	return out.Bytes(), err
+}
+
+// OpenFile opens a backup with the private key in a file. keys has the public
+// keys of the witnesses that may have made it; "" = anybody.
+func OpenFile(path, key, keys string) (*Backup, *Content, error) {
+	if path == "" || key == "" {
+		return nil, nil, errors.New("name the backup with --backup, and the file with its private key with --key")
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer f.Close()
+	b, err := Read(f)
+	if err != nil {
+		return nil, nil, err
+	}
+	if keys != "" {
+		if err := b.Trusted(keys); err != nil {
+			return nil, nil, err
+		}
+	}
+	k, err := os.Open(key)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer k.Close()
+	c, err := b.Open(k)
+	return b, c, err
+}

@@ -1,0 +1,78 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// clockSynced asks the kernel, adjtimex(2): whoever keeps the clock tells it.
+func clockSynced() (synced, known bool) {
+	state, err := unix.Adjtimex(&unix.Timex{})
+	return state != unix.TIME_ERROR, err == nil
+}
+
+func checkOwner(_ context.Context, p *Machine) []Problem {
+	info, err := os.Stat(p.Data)
+	if err != nil {
+		if errors.Is(err, os.ErrNotExist) {
+			return nil // it is made at the first start
+		}
+		return one(true, "correct its path and owner", "the data directory cannot be looked at: %v", err)
+	}
+	if !info.IsDir() {
+		return one(true, "correct `data` in the configuration", "%s is no directory", p.Data)
+	}
+	if info.Mode().Perm()&0o077 != 0 {
+		return one(false, "chmod 700 "+p.Data, "the data directory has mode %04o: others can reach the keys in it", info.Mode().Perm())
+	}
+	return nil
+}
+
+// otherReaders says who can read a file and need not, as chmod names them. Of a file that
+// is somebody else's, or that root gave to a group, the group is how the witness gets at it.
+func otherReaders(info os.FileInfo) (who string) {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) == os.Geteuid() && (stat.Uid != 0 || stat.Gid == 0) && info.Mode()&0o040 != 0 {
+		who = "g"
+	}
+	if info.Mode()&0o004 != 0 {
+		who += "o"
+	}
+	return who
+}
+
+// AsOwner runs the doctor again with the rights of the witness, if root calls it:
+// what root can read and write proves nothing, and what root writes the witness
+// could not open. done is false if there is no need to.
+func AsOwner(ctx context.Context, dir, config, format string, out io.Writer) (done bool, err error) {
+	info, err := os.Stat(dir)
+	if os.Geteuid() != 0 || err != nil {
+		return false, nil
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	if !ok || owner.Uid == 0 {
+		return false, nil
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return true, err
+	}
+	c := exec.CommandContext(ctx, self, "doctor", "--config", config, "--output", format)
+	c.Stdout, c.Stderr = out, io.Discard
+	c.SysProcAttr = &syscall.SysProcAttr{
+		Credential:  &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid},
+		AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}, // as the unit gives it
+	}
+	var exit *exec.ExitError
+	if err := c.Run(); errors.As(err, &exit) && exit.ExitCode() == 1 {
+		return true, ErrUnwell
+	} else if err != nil {
+		return true, err
+	}
+	return true, nil
+}

@@ -1,0 +1,17 @@
+//go:build !linux
+
+package doctor
+
+import (
+	"context"
+	"io"
+	"os"
+)
+
+func clockSynced() (synced, known bool) { return false, false }
+
+func otherReaders(os.FileInfo) string { return "" }
+
+func checkOwner(context.Context, *Machine) []Problem { return nil }
+
+func AsOwner(context.Context, string, string, string, io.Writer) (bool, error) { return false, nil }

@@ -1,0 +1,71 @@
+package doctor
+
+import (
+	"bytes"
+	"fmt"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"quorate/hw"
+	"quorate/hw/supervise"
+)
+
+func TestDoctorOnGeneration(t *testing.T) {
+	cpu, id := &fstest.MapFile{Data: []byte("flags : fpu hypervisor")}, hw.GenerationFile[1:]
+	for name, c := range map[string]struct {
+		files  fstest.MapFS
+		ignore bool
+		want   string
+	}{
+		"metal":      {nil, false, "[]"},
+		"none":       {fstest.MapFS{"proc/cpuinfo": cpu}, false, "shows no generation ID"},
+		"ignored":    {fstest.MapFS{"proc/cpuinfo": cpu}, true, "[]"},
+		"unreadable": {fstest.MapFS{"proc/cpuinfo": cpu, id: {}}, false, "cannot be read"},
+		"there":      {fstest.MapFS{"proc/cpuinfo": cpu, id: {Data: make([]byte, 4096)}}, false, "[]"},
+	} {
+		dir := t.TempDir()
+		if err := os.CopyFS(dir, c.files); err != nil {
+			t.Fatal(err)
+		}
+		got := Generation(supervise.Config{Root: hw.Root(dir), IgnoreGeneration: c.ignore})
+		if (len(got) == 0) != (c.want == "[]") || !strings.Contains(fmt.Sprint(got), c.want) {
+			t.Errorf("%s: %v, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestUnitGivesTheGeneration(t *testing.T) {
+	unit, err := os.ReadFile("../../image/package/witnessd.service")
+	if err != nil || !strings.Contains(string(unit), "quorate "+hw.GenerationFile) {
+		t.Errorf("the unit does not give %s to the witness: %v", hw.GenerationFile, err)
+	}
+}
+
+func TestDoctorsChecksAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../../docs/doctor.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := Documentation(MachineChecks); !strings.Contains(string(page), want) {
+		t.Errorf("docs/doctor.md lacks this table:\n%s", want)
+	}
+}
+
+// Who looks whether the witness runs is no stranger: plain text at a port with TLS would be a
+// refused login in the log.
+func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
+	var strangers bytes.Buffer
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Quorate-Node", "w1") }))
+	server.Config.ErrorLog = log.New(&strangers, "", 0)
+	server.StartTLS()
+	ok := Answers(t.Context(), "w1", "https://", server.Listener.Addr().String())
+	server.Close() // waits for the connections, and so for what is logged of them
+	if !ok || strangers.Len() > 0 {
+		t.Errorf("it answers: %v; the witness logs %q", ok, &strangers)
+	}
+}

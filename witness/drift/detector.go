@@ -1,0 +1,143 @@
+package drift
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"quorate/witness"
+)
+
+const (
+	lookEvery  = time.Minute
+	backWithin = 5 * time.Second // until a witness that is back is not called silent any more
+	askTime    = 3 * time.Second
+	freshFor   = time.Second // a report is as good as a new one: it runs a program
+)
+
+// Method is the call between witnesses that [Detector.Answer] answers.
+const Method = "drift.report"
+
+// Peer is a witness as this one knows it.
+type Peer struct {
+	Name      string
+	Heard     time.Time
+	Appliance bool // nobody can log in to it
+}
+
+// Detector compares this witness with the others, at its own pace.
+type Detector struct {
+	Call  func(ctx context.Context, node, method string, req []byte) ([]byte, error)
+	Peers func() []Peer // this witness too
+	Self  func() Self   // what its parts know; sockets, firewall and clock are added here
+
+	found atomic.Pointer[[]Difference]
+	mu    sync.Mutex
+	self  Self      // the last report of this witness
+	made  time.Time // and when it was made
+}
+
+// Answer gives the report of this witness to another one.
+func (d *Detector) Answer(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+	return json.Marshal(d.report(ctx))
+}
+
+// Run compares until ctx ends.
+func (d *Detector) Run(ctx context.Context) error {
+	tick := time.NewTicker(backWithin)
+	defer tick.Stop()
+	for last := time.Now(); ; {
+		select {
+		case now := <-tick.C:
+			if now.Sub(last) >= lookEvery || d.back() {
+				last = now
+				d.Look(ctx)
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// back says whether a witness is heard that gave no report the last time.
+func (d *Detector) back() bool {
+	return slices.ContainsFunc(d.Found(), func(f Difference) bool {
+		return f.ID == Silent && slices.ContainsFunc(d.Peers(), func(m Peer) bool {
+			return slices.Contains(f.Nodes, m.Name) && time.Since(m.Heard) < backWithin
+		})
+	})
+}
+
+// Found returns what the last look has found.
+func (d *Detector) Found() []Difference {
+	if f := d.found.Load(); f != nil {
+		return *f
+	}
+	return nil
+}
+
+// Look asks all witnesses for their reports and compares them.
+func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
+	members := d.Peers()
+	heard := make([]Heard, len(members))
+	var appliances []string
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() { heard[i] = d.ask(ctx, m.Name) })
+		if m.Appliance {
+			appliances = append(appliances, m.Name)
+		}
+	}
+	wg.Wait()
+	found := Compare(heard, time.Now())
+	for i := range found {
+		found[i].Do = witness.ForAppliances(found[i].Do, appliances)
+	}
+	var reports []Self
+	for i := range heard {
+		if heard[i].Err == "" {
+			reports = append(reports, heard[i].Self)
+		}
+	}
+	if ctx.Err() == nil {
+		d.found.Store(&found)
+	}
+	return reports, found
+}
+
+func (d *Detector) ask(ctx context.Context, name string) Heard {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	h := Heard{Self: Self{Node: name}}
+	before := time.Now()
+	raw, err := d.Call(ctx, name, Method, nil)
+	if err == nil {
+		err = json.Unmarshal(raw, &h.Self)
+	}
+	if err != nil {
+		h.Err = err.Error()
+		return h
+	}
+	h.Node = name // whatever it says
+	h.Within = time.Since(before) / 2
+	h.Offset = time.UnixMilli(h.Wall).Sub(before.Add(h.Within))
+	return h
+}
+
+// report is what this witness says of itself. Whoever may read may ask for it, on
+// all witnesses, as often as they like.
+func (d *Detector) report(ctx context.Context) Self {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.made.IsZero() || time.Since(d.made) > freshFor {
+		d.self = d.Self()
+		d.self.Sockets, d.self.Firewall = openSockets(), firewall(ctx)
+		d.made = time.Now()
+	}
+	r := d.self
+	r.Wall = time.Now().UnixMilli() // last, for the offset
+	return r
+}

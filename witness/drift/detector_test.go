@@ -1,0 +1,41 @@
+package drift
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A reader who asks all the time does not make the witnesses run programs all the time.
+func TestReportsAreMadeOnceASecond(t *testing.T) {
+	dir := t.TempDir()
+	ran := filepath.Join(dir, "ran")
+	if err := os.WriteFile(filepath.Join(dir, "nft"), []byte("#!/bin/sh\necho x >>"+ran+"\necho rules\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	d := &Detector{Self: func() Self { return Self{} }}
+	begin := time.Now()
+	for range 100 {
+		if d.report(t.Context()).Firewall == "" {
+			t.Fatal("the rules are not looked at")
+		}
+	}
+	raw, err := os.ReadFile(ran)
+	if n := strings.Count(string(raw), "x"); err != nil || n > int(time.Since(begin)/freshFor)+2 {
+		t.Errorf("100 reports within %s ran the program %d times, %v", time.Since(begin), n, err)
+	}
+}
+
+func TestLoopback(t *testing.T) {
+	for text, want := range map[string]bool{
+		"0100007F": true, "00000000": false, "0B01000A": false, "7F00000A": false,
+		"00000000000000000000000001000000": true, "00000000000000000000000000000000": false,
+	} {
+		if loopback(text) != want {
+			t.Errorf("%s: %t", text, !want)
+		}
+	}
+}

@@ -1,0 +1,74 @@
+// Package machine is how a witness that is an appliance speaks to the first process of its machine: it hands over
+// settings and updates, learns when a version is kept, and gets news of both into the log.
+//
+// It changes nothing itself, and could not: the first process checks and decides. Start at [FirstProcess].
+package machine
+
+import (
+	"context"
+	"errors"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/hw"
+	"quorate/image/appliance"
+	"quorate/witness"
+)
+
+// FirstProcess is the machine, by the socket of its first process.
+type FirstProcess struct{ Socket string }
+
+// Settings implements httpapi.Appliance.
+func (p FirstProcess) Settings(ctx context.Context) (*hw.Settings, error) {
+	return ask[hw.Settings](ctx, p, appliance.OrderSettings, "")
+}
+
+// Change implements httpapi.Appliance.
+func (p FirstProcess) Change(ctx context.Context, c hw.Change) (*hw.Trial, error) {
+	raw, err := yaml.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	return ask[hw.Trial](ctx, p, appliance.OrderChange, string(raw))
+}
+
+// Confirm implements httpapi.Appliance.
+func (p FirstProcess) Confirm(ctx context.Context, id string) (*hw.Trial, error) {
+	return ask[hw.Trial](ctx, p, appliance.OrderConfirm, id)
+}
+
+func ask[T any](ctx context.Context, p FirstProcess, order, text string) (out *T, err error) {
+	if text, err = appliance.Ask(ctx, p.Socket, order, text); err == nil {
+		err = yaml.Unmarshal([]byte(text), &out)
+	}
+	return out, refusedBy("settings.check", err)
+}
+
+// refusedBy gives a refusal of the first process the rule under which the API tells it.
+func refusedBy(rule string, err error) error {
+	if errors.As(err, new(appliance.Refusal)) {
+		return &witness.Error{Code: witness.CodeRefused, Rule: rule, Msg: appliance.Line(err)}
+	}
+	return err
+}
+
+// Now implements setup.Machine.
+func (p FirstProcess) Now(ctx context.Context) (*appliance.Known, error) {
+	return ask[appliance.Known](ctx, p, appliance.OrderNow, "")
+}
+
+// Show implements setup.Machine.
+func (p FirstProcess) Show(ctx context.Context, text string) error {
+	_, err := appliance.Ask(ctx, p.Socket, appliance.OrderShow, text)
+	return err
+}
+
+// Take implements setup.Machine.
+func (p FirstProcess) Take(ctx context.Context, s *appliance.Settings) error {
+	raw, err := yaml.Marshal(s)
+	if err != nil {
+		return err
+	}
+	_, err = appliance.Ask(ctx, p.Socket, appliance.OrderTake, string(raw))
+	return err
+}

@@ -1,0 +1,86 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/image/update"
+	"quorate/witness"
+)
+
+const (
+	versionsEvery = time.Second // the machine starts again soon after it has told
+	versionsAgain = 5 * time.Second
+	versionsTime  = 10 * time.Second
+)
+
+// News gets into the log what the first process of an appliance tells of its
+// versions and settings. It leaves a file for each; a file goes when its news are in the log.
+type News struct {
+	Node witness.Node
+	Dir  string
+	Log  *slog.Logger
+}
+
+// Run looks for news until ctx ends.
+func (v *News) Run(ctx context.Context) error {
+	for wait := versionsEvery; ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait):
+		}
+		if wait = versionsEvery; !v.tell(ctx) {
+			wait = versionsAgain
+		}
+	}
+}
+
+// tell proposes the news in their order; false if the log does not take them now.
+func (v *News) tell(ctx context.Context) bool {
+	files, _ := filepath.Glob(filepath.Join(v.Dir, "*.yaml")) // the pattern is right
+	for _, file := range files {
+		raw, err := os.ReadFile(file)
+		var n update.Note
+		if err == nil {
+			err = yaml.Unmarshal(raw, &n)
+		}
+		if err != nil {
+			v.Log.Error("news about a version of this machine cannot be read", "file", file, "err", err)
+		} else {
+			pctx, cancel := context.WithTimeout(ctx, versionsTime)
+			var news witness.Command = witness.MachineVersion{
+				Node: v.Node.Name(), Step: n.Step, Version: n.Version, Before: n.Before, By: n.By, Key: n.Key, Reason: n.Reason,
+			}
+			if n.Change != "" {
+				news = witness.MachineSettings{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
+			}
+			_, err = v.Node.Propose(pctx, news)
+			cancel()
+			if err != nil {
+				return false // there is no leader now, or an older witness would not understand it
+			}
+		}
+		if err := errors.Join(os.Remove(file), v.flush()); err != nil {
+			v.Log.Error("news about a version of this machine get into the log again and again", "err", err)
+			return false
+		}
+	}
+	return true
+}
+
+// flush makes sure that news do not come back after a power cut, which often follows
+// upon a new version.
+func (v *News) flush() error {
+	dir, err := os.Open(v.Dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

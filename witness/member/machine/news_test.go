@@ -1,0 +1,48 @@
+package machine
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/image/update"
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+)
+
+// TestVersionNews keeps the news of the first process until the log has them, in order.
+// Each step that it can name is one that the log knows.
+func TestVersionNews(t *testing.T) {
+	l := memlog.New()
+	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: 2})
+	before := l.State().LastEvent()
+	l.Lead("")
+	v := &News{l, t.TempDir(), slog.New(slog.DiscardHandler)}
+	steps := []string{update.Installed, update.Kept, update.Returned, update.Lost, update.Refused, update.Found}
+	for i, step := range steps {
+		raw, err := yaml.Marshal(update.Note{Step: step, Version: "2", Before: "1", By: "anna"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	left := func() int {
+		files, err := os.ReadDir(v.Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(files)
+	}
+	if v.tell(t.Context()) || left() != len(steps) {
+		t.Errorf("without a leader %d news are left of %d", left(), len(steps))
+	}
+	l.Lead("w1")
+	if !v.tell(t.Context()) || left() != 0 || int(l.State().LastEvent()-before) != len(steps) {
+		t.Errorf("%d news left, in the log: %+v", left(), l.State().Events(0))
+	}
+}

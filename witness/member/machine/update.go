@@ -1,0 +1,90 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"quorate/hw"
+	"quorate/image/appliance"
+	"quorate/witness"
+)
+
+const (
+	longest   = 128 << 20       // bytes of an update
+	reserve   = 64 << 20        // bytes of the disk that the log may need meanwhile
+	KeptTime  = 5 * time.Second // between two questions whether this version is kept
+	checkTime = 3 * time.Minute // for the disk to take it and read it back
+)
+
+// Updates receives new versions for the machine. What it does with them is not for
+// this process to decide: it may not even write there.
+type Updates struct{ file string }
+
+// OpenUpdates keeps what comes of an update in the data directory.
+func OpenUpdates(data string) Updates {
+	u := Updates{filepath.Join(data, "update")}
+	_ = os.Remove(u.file) // what nobody has finished
+	return u
+}
+
+// Settle tells the node when the first process says that this version is not on trial, or
+// not any more: until then the one before it may come back.
+func Settle(ctx context.Context, settled func(), socket string, every time.Duration) error {
+	for !kept(ctx, socket) {
+		select {
+		case <-time.After(every):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	settled()
+	return nil
+}
+
+// kept asks once. What is no answer is no yes: the first process may be about to start the
+// machine again.
+func kept(ctx context.Context, socket string) bool {
+	ctx, cancel := context.WithTimeout(ctx, KeptTime)
+	defer cancel()
+	_, err := appliance.Ask(ctx, socket, appliance.OrderKept, "")
+	return err == nil
+}
+
+// Take implements httpapi.Updates.
+func (u Updates) Take(offset int64, piece []byte) error {
+	flags := os.O_WRONLY
+	if offset == 0 {
+		flags |= os.O_CREATE | os.O_TRUNC
+	}
+	f, err := os.OpenFile(u.file, flags, 0o600)
+	if err != nil {
+		return &witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("the update does not go on here: begin it anew: %v", err)}
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if info.Size() != offset || offset+int64(len(piece)) > longest {
+		return &witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("%d bytes of the update are here, and this piece begins at %d: begin it anew", info.Size(), offset)}
+	}
+	if free, _, ok := hw.Space(filepath.Dir(u.file)); ok && free < reserve+uint64(len(piece)) {
+		return errors.Join(&witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("the disk has %d MB left, which the log may need: the update is not taken", free>>20)}, os.Remove(u.file))
+	}
+	if _, err := f.WriteAt(piece, offset); err != nil {
+		return errors.Join(err, os.Remove(u.file)) // the log needs the room more
+	}
+	return nil
+}
+
+// Install implements httpapi.Updates.
+func (u Updates) Install(ctx context.Context, by string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	defer cancel()
+	v, err := appliance.Ask(ctx, appliance.WitnessSocket, appliance.OrderInstall, by)
+	return v, refusedBy("update.check", err)
+}

@@ -1,0 +1,77 @@
+package machine
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"quorate/witness"
+)
+
+// TestPiecesOfAnUpdate takes pieces in order only: one that is lost or doubled must
+// not end in a file that looks whole.
+func TestPiecesOfAnUpdate(t *testing.T) {
+	u := Updates{filepath.Join(t.TempDir(), "update")}
+	conflict := func(offset int64) {
+		t.Helper()
+		var e *witness.Error
+		if err := u.Take(offset, []byte("x")); !errors.As(err, &e) || e.Code != witness.CodeConflict {
+			t.Errorf("a piece at %d: %v", offset, err)
+		}
+	}
+	take := func(offset int64, text string) {
+		t.Helper()
+		if err := u.Take(offset, []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	conflict(7) // nothing has begun
+	take(0, "an old ")
+	take(7, "one that is given up")
+	take(0, "new ")
+	conflict(0 + 3)
+	conflict(5)
+	take(4, "version")
+	conflict(4)
+	if raw, err := os.ReadFile(u.file); err != nil || string(raw) != "new version" {
+		t.Errorf("%q, %v", raw, err)
+	}
+}
+
+// TestTrialEnds: as long as the first process does not say that this version is kept, or
+// says nothing, the one before may come back.
+func TestTrialEnds(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "update")
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	node, ended := make(chan struct{}), make(chan error, 1)
+	go func() { ended <- Settle(t.Context(), func() { close(node) }, socket, time.Millisecond) }()
+	for _, answer := range []string{"", "refused\n", "done\n"} {
+		c, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-node:
+			t.Fatal("the trial is over too soon")
+		default:
+		}
+		if line, err := bufio.NewReader(c).ReadString('\n'); line != "kept\n" {
+			t.Errorf("%q, %v", line, err)
+		}
+		_, _ = io.WriteString(c, answer)
+		_ = c.Close()
+	}
+	<-node
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,48 @@
+package metrics
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"quorate/witness"
+)
+
+func TestMetricsOfFenceDevices(t *testing.T) {
+	cfg := witness.Config{Hosts: []witness.Host{{Name: "db1", Addresses: []string{"10.0.0.1"}}}}
+	for i, name := range []string{"own", "other", "new", "person"} {
+		cfg.Devices = append(cfg.Devices, witness.Device{Name: name, Driver: "fake"})
+		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, witness.FenceStep{Level: i + 1, Device: name})
+	}
+	s := witness.New()
+	for _, cmd := range []witness.Command{witness.LevelCmd{Level: 2}, witness.Configure{Config: cfg}, witness.Observe{Witness: "w1", Items: []witness.Observation{
+		{Host: "db1", Kind: witness.SignalPower, Device: "own", Follows: true},
+		{Host: "db1", Kind: witness.SignalPower, Device: "other", Down: true, Detail: "it answers"},
+		{Host: "db1", Kind: witness.SignalFence, Device: "person", Down: true, Detail: witness.PathPassive},
+	}}} {
+		var res witness.Result
+		if s, res, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: cmd}); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+	}
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(State(func() witness.View { return witness.View{State: s} }))
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, f := range families {
+		if what, ok := strings.CutPrefix(f.GetName(), "quorate_fence_device_"); ok {
+			for _, m := range f.Metric {
+				got[m.Label[0].GetValue()+" "+what] = m.Gauge.GetValue()
+			}
+		}
+	}
+	want := map[string]float64{"own proven": 1, "own wrong": 0, "other proven": 0, "other wrong": 1, "new proven": 0, "new wrong": 0}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
