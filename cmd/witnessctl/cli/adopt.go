@@ -1,6 +1,27 @@
 package cli
 
-import "github.com/spf13/cobra"
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/escape"
+	"quorate/witness/httpapi"
+	"quorate/witness/manifest"
+)
 
 // adoptOptions is what `witnessctl cluster adopt` is told.
 type adoptOptions struct {
@@ -9,43 +30,196 @@ type adoptOptions struct {
 	namespace string
 	dry       bool
 
-	corosync, algorithm, by string
+	corosync, algorithm string
 }
 
-func adoptCommand(a *app) *cobra.Command {
+func (a *app) adopt(c *cobra.Command) action {
 	o := &adoptOptions{}
-	c := &cobra.Command{
-		Use: "adopt FILE...|URL", Short: "Declare a cluster that runs already, from its own configuration",
-		Long: `adopt reads what a Patroni cluster says of itself: one configuration file of each
-member, a folder of them, or the REST API of any member. It asks for the BMC of each
-host and its password, declares the cluster, has the witnesses test the BMCs, and
-writes a script: each host runs it once, and its Patroni uses the witnesses. Without
-a terminal the passwords are the lines of standard input, in the order of the hosts.
-
-With --corosync it reads corosync.conf instead. A BMC may be left out there, where
-Pacemaker has fence agents of its own. It signs the certificate of the cluster, and
-the script makes the witnesses its quorum device: each node runs it once. What
-excludes one, such as two_node, is taken out.`,
-		Example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf",
-		Args: func(c *cobra.Command, args []string) error {
-			if o.corosync != "" {
-				return cobra.NoArgs(c, args)
-			}
-			return cobra.MinimumNArgs(1)(c, args)
-		},
-		RunE: func(c *cobra.Command, args []string) error {
-			if o.corosync != "" {
-				return a.adoptCorosync(c.Context(), o)
-			}
-			o.sources = args
-			return a.adoptPatroni(c.Context(), o)
-		},
-	}
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "HOST=https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS; what is missing is asked for")
 	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni's namespace, which its REST API does not tell (default service)")
 	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the declaration, with --corosync the new corosync.conf too; change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "corosync.conf of a node; - reads standard input")
 	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit", "of the quorum device: ffsplit, or lms if more than half of the nodes may fail")
-	c.Flags().StringVar(&o.by, "by", defaultBy(), "who asks, for the record")
-	return c
+	c.Args = func(c *cobra.Command, args []string) error {
+		if o.corosync != "" {
+			return cobra.NoArgs(c, args)
+		}
+		return cobra.MinimumNArgs(1)(c, args)
+	}
+	return func(ctx context.Context, args []string) error {
+		if o.corosync != "" {
+			return a.adoptCorosync(ctx, o)
+		}
+		o.sources = args
+		return a.adoptPatroni(ctx, o)
+	}
+}
+
+// takeIn declares a cluster with its BMCs, and tests those. It returns the addresses of the witnesses, for its hosts.
+func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]string, optional bool) ([]string, error) {
+	if err := a.askBMCs(ctx, found, bmcs, optional); err != nil {
+		return nil, err
+	}
+	addresses, err := a.witnessAddresses(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.declare(ctx, found); err != nil {
+		return nil, err
+	}
+	return addresses, a.testBMCs(ctx, found)
+}
+
+// witnessAddresses are the IP addresses of all witnesses.
+func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
+	var body httpapi.MembersBody
+	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
+		return nil, err
+	}
+	var out []string
+	for _, m := range body.Members {
+		u, err := url.Parse(m.API)
+		if err != nil || u.Hostname() == "" {
+			return nil, fmt.Errorf("the address of witness %s is not known: is it down? Try again when it runs", m.Name)
+		}
+		found, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, found...)
+	}
+	return out, nil
+}
+
+// declare adds what was found to the configuration, and takes nothing away. Hosts that
+// are there keep their fence devices, and a cluster its policies.
+func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
+	now, err := a.config(ctx)
+	if err != nil {
+		return err
+	}
+	fresh := witness.Config{Devices: found.Config.Devices}
+	var faults []error
+	for _, h := range found.Config.Hosts {
+		i := slices.IndexFunc(now.Config.Hosts, func(x witness.Host) bool { return x.Name == h.Name })
+		switch {
+		case i < 0:
+			fresh.Hosts = append(fresh.Hosts, h)
+		case !slices.ContainsFunc(h.Addresses, func(ip string) bool { return slices.Contains(now.Config.Hosts[i].Addresses, ip) }):
+			faults = append(faults, fmt.Errorf("another host %s is declared, with the address %v", h.Name, now.Config.Hosts[i].Addresses))
+		case len(h.Fence) > 0 && len(now.Config.Hosts[i].Fence) == 0:
+			now.Config.Hosts[i].Fence = h.Fence
+			fresh.Hosts = append(fresh.Hosts, now.Config.Hosts[i])
+		}
+	}
+	for _, c := range found.Config.Clusters {
+		i := slices.IndexFunc(now.Config.Clusters, func(x witness.ClusterSpec) bool { return x.Name == c.Name })
+		switch {
+		case i < 0:
+			fresh.Clusters = append(fresh.Clusters, c)
+		case now.Config.Clusters[i].Kind != c.Kind || !sameHosts(&now.Config.Clusters[i], &c):
+			faults = append(faults, fmt.Errorf("another cluster %s is declared already, with other nodes: to the witnesses two clusters of one name are one", c.Name))
+		}
+	}
+	if err := errors.Join(faults...); err != nil {
+		return err
+	}
+	_, err = a.patch(ctx, &fresh, now.Version, query("by", a.by, "file", "adopted"))
+	return err
+}
+
+func sameHosts(a, b *witness.ClusterSpec) bool {
+	return slices.EqualFunc(a.Members, b.Members, func(x, y witness.MemberSpec) bool { return x.Host == y.Host && x.Node == y.Node })
+}
+
+func writeAdopted(w io.Writer, found *adopt.Cluster) {
+	for _, note := range found.Notes {
+		fmt.Fprintf(w, "# %s\n", escape.Line(note))
+	}
+	if raw, err := manifest.Render(&found.Config); err == nil {
+		_, _ = w.Write(raw)
+	}
+}
+
+// askBMCs gives each host its BMC: what --bmc does not say is asked. Hosts of a cluster that
+// has fence agents of its own may be left without one.
+func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[string]string, optional bool) error {
+	for name := range given {
+		if !slices.ContainsFunc(found.Config.Hosts, func(h witness.Host) bool { return h.Name == name }) {
+			return fmt.Errorf("--bmc %s: the cluster has no such host; `--dry-run` shows them", name)
+		}
+	}
+	for i := range found.Config.Hosts {
+		h := &found.Config.Hosts[i]
+		address := given[h.Name]
+		if address == "" {
+			var err error
+			if address, err = a.line(fmt.Sprintf("BMC of %s (%s), such as https://USER@10.0.1.121, or ipmi://%s: ", h.Name, strings.Join(h.Addresses, ", "), map[bool]string{true: "; nothing for none"}[optional]), false); optional && address == "" {
+				continue
+			} else if err != nil || address == "" {
+				return fmt.Errorf("who shall power %s off? Say --bmc %[1]s=https://USER@ADDRESS; other fence devices stand in a file (docs/fencing.md)", h.Name)
+			}
+		}
+		u, err := url.Parse(address)
+		if err != nil || u.Host == "" || u.User.Username() == "" || u.Scheme != "https" && u.Scheme != "ipmi" {
+			return fmt.Errorf("the BMC of %s: say https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", h.Name)
+		}
+		if _, open := u.User.Password(); open {
+			return fmt.Errorf("the BMC of %s: leave the password out, others can read it there; it is asked for", h.Name)
+		}
+		password, err := a.line(fmt.Sprintf("password of %s at %s: ", u.User.Username(), u.Host), true)
+		if err != nil {
+			return err
+		}
+		d := witness.Device{Name: "bmc-" + h.Name, Driver: "ipmi", Settings: map[string]string{"address": u.Host, "username": u.User.Username(), "password": password}}
+		if u.Scheme == "https" {
+			pin, err := fingerprint(ctx, u)
+			if err != nil {
+				return fmt.Errorf("the BMC of %s does not answer from here: %w", h.Name, err)
+			}
+			fmt.Fprintf(a.err, "%s: its certificate is taken for the right one, SHA-256 %s\n", u.Host, pin)
+			d.Driver, d.Settings = "redfish", map[string]string{"url": "https://" + u.Host, "username": u.User.Username(), "password": password, "cert_sha256": pin}
+		}
+		found.Config.Devices = append(found.Config.Devices, d)
+		h.Fence = []witness.FenceStep{{Level: 1, Device: d.Name}}
+	}
+	return nil
+}
+
+// fingerprint returns the SHA-256 of the certificate that a BMC shows.
+func fingerprint(ctx context.Context, u *url.URL) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	defer cancel()
+
+	dialer := tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true}} // nothing is sent: the certificate is what we want to know
+	c, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443")))
+	if err != nil {
+		return "", err
+	}
+	defer c.Close()
+	sum := sha256.Sum256(c.(*tls.Conn).ConnectionState().PeerCertificates[0].Raw)
+	return hex.EncodeToString(sum[:]), nil
+}
+
+// testBMCs has the witnesses log in at each BMC.
+func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
+	var faults []error
+	for _, h := range found.Config.Hosts {
+		if len(h.Fence) == 0 {
+			continue
+		}
+		tests := a.testFence(ctx, h.Name)
+		if slices.ContainsFunc(tests, func(t fenceTest) bool { return t.ready() }) {
+			continue
+		}
+		why := tests[0].Error
+		for _, d := range tests[0].Test.Devices {
+			why += strings.Join(d.Faults, "; ")
+		}
+		faults = append(faults, fmt.Errorf("the BMC of %s cannot power it off: %s", h.Name, why))
+	}
+	if len(faults) > 0 {
+		return &exitError{code: ExitUnproven, err: fmt.Errorf("%w\nThe cluster is declared, and its hosts do not use the witnesses yet: give the command again", errors.Join(faults...))}
+	}
+	return nil
 }

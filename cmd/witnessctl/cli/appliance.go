@@ -22,9 +22,34 @@ import (
 // returnTime is how long a machine may take to answer again with its old settings.
 const returnTime = 3 * time.Minute
 
-func applianceCommand(a *app) *cobra.Command {
-	return group("appliance", "See and change the settings of witnesses that are appliances", "  witnessctl appliance show w2\n  witnessctl appliance set w2 ntp=10.0.2.1",
-		applianceShowCommand(a), applianceSetCommand(a))
+func (a *app) applianceCommand() command {
+	return command{
+		use: "appliance", short: "See and change the settings of witnesses that are appliances",
+		example: "  witnessctl appliance show w2\n  witnessctl appliance set w2 ntp=10.0.2.1",
+		sub: []command{
+			{
+				use: "show NAME", args: cobra.ExactArgs(1), run: a.showAppliance, short: "Show the settings of an appliance, and what it has from the network",
+				example: "  witnessctl appliance show w2",
+			},
+			{
+				use: "set NAME SETTING=VALUE...", args: cobra.MinimumNArgs(2), changes: recorded, flags: a.changeAppliance, short: "Change settings of an appliance; it goes back by itself if they do not work",
+				long: `set changes address, gateway, dns, ntp, interface, bond, vlan, syslog or patience of an
+appliance (docs/appliance.md). What is not named stays; SETTING= brings the default
+back; a list has commas.
+
+The machine only tries the change. It keeps it when what you named answers, the
+witness votes, and this command has reached it again. Otherwise, and if you end this
+command, everything is as before after --limit.
+
+With another address, interface, bond or vlan the witness is away for some seconds.
+Members, certificate and name servers follow an address; the configurations of
+databases do not: ` + "`witnessctl doctor`" + ` reminds you of them.
+
+Exit code 2: the change was refused. 1: it was tried and undone.`,
+				example: "  witnessctl appliance set w2 ntp=10.0.2.1,10.0.1.1 syslog='udp 10.0.1.5'\n  witnessctl appliance set w2 address=10.0.2.21/24",
+			},
+		},
+	}
 }
 
 // at returns a client of one witness.
@@ -41,38 +66,26 @@ func (a *app) at(ctx context.Context, name string) (*app, error) {
 	if body.Members[i].API == "" {
 		return nil, fmt.Errorf("the others have not heard of %s since they started: name its own address with --server", name)
 	}
-	there := *a
-	there.servers = []string{body.Members[i].API}
-	return &there, nil
+	return a.only(body.Members[i].API), nil
 }
 
-func applianceShowCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "show NAME", Short: "Show the settings of an appliance, and what it has from the network",
-		Example: "  witnessctl appliance show w2", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			var body httpapi.ApplianceBody
-			there, err := a.at(c.Context(), args[0])
-			if err == nil {
-				err = there.get(c.Context(), "/v1/appliance", nil, &body)
-			}
-			if err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) {
-				for _, name := range appliance.Names {
-					if text := body.Named[name]; text != "" {
-						fmt.Fprintf(w, "%-10s %s\n", name, text)
-					} else if text := body.Found[name]; text != "" {
-						fmt.Fprintf(w, "%-10s %s (automatic)\n", name, text)
-					}
-				}
-				if body.Trial != nil {
-					fmt.Fprintf(w, "\nLast change, by %s: %s\n", body.Trial.By, trialText(args[0], body.Trial))
-				}
-			})
-		},
+func (a *app) showAppliance(ctx context.Context, args []string) error {
+	there, err := a.at(ctx, args[0])
+	if err != nil {
+		return err
 	}
+	return do(ctx, there, get("/v1/appliance", nil), func(w io.Writer, body *httpapi.ApplianceBody) {
+		for _, name := range appliance.Names {
+			if text := body.Named[name]; text != "" {
+				fmt.Fprintf(w, "%-10s %s\n", name, text)
+			} else if text := body.Found[name]; text != "" {
+				fmt.Fprintf(w, "%-10s %s (automatic)\n", name, text)
+			}
+		}
+		if body.Trial != nil {
+			fmt.Fprintf(w, "\nLast change, by %s: %s\n", body.Trial.By, trialText(args[0], body.Trial))
+		}
+	})
 }
 
 func trialText(name string, t *hw.Trial) string {
@@ -85,55 +98,36 @@ func trialText(name string, t *hw.Trial) string {
 	return name + map[string]string{hw.TrialPlanned: " would try ", hw.TrialTried: " tries ", hw.TrialKept: " is well, and keeps "}[t.State] + t.Change
 }
 
-func applianceSetCommand(a *app) *cobra.Command {
+func (a *app) changeAppliance(c *cobra.Command) action {
 	order := httpapi.SettingsOrder{Settings: map[string]string{}}
 	var limit time.Duration
-	c := &cobra.Command{
-		Use: "set NAME SETTING=VALUE...", Short: "Change settings of an appliance; it goes back by itself if they do not work",
-		Long: `set changes address, gateway, dns, ntp, interface, bond, vlan, syslog or patience of an
-appliance (docs/appliance.md). What is not named stays; SETTING= brings the default
-back; a list has commas.
-
-The machine only tries the change. It keeps it when what you named answers, the
-witness votes, and this command has reached it again. Otherwise, and if you end this
-command, everything is as before after --limit.
-
-With another address, interface, bond or vlan the witness is away for some seconds.
-Members, certificate and name servers follow an address; the configurations of
-databases do not: ` + "`witnessctl doctor`" + ` reminds you of them.
-
-Exit code 2: the change was refused. 1: it was tried and undone.`,
-		Example: "  witnessctl appliance set w2 ntp=10.0.2.1,10.0.1.1 syslog='udp 10.0.1.5'\n  witnessctl appliance set w2 address=10.0.2.21/24",
-		Args:    cobra.MinimumNArgs(2),
-		RunE: func(c *cobra.Command, args []string) error {
-			var faults []error
-			for _, arg := range args[1:] {
-				name, text, ok := strings.Cut(arg, "=")
-				if _, twice := order.Settings[name]; !ok || twice {
-					faults = append(faults, fmt.Errorf("%q: write each setting once, as ntp=10.0.2.1,10.0.1.1", arg))
-				}
-				order.Settings[name] = text
-			}
-			if limit < 30*time.Second || limit > 30*time.Minute {
-				faults = append(faults, fmt.Errorf("--limit %s: take 30s to 30m", limit))
-			}
-			if order.Limit = limit.Seconds(); len(faults) > 0 {
-				return errors.Join(faults...)
-			}
-			return a.setAppliance(c.Context(), args[0], order)
-		},
-	}
 	c.Flags().DurationVar(&limit, "limit", 3*time.Minute, "after which the machine goes back, unless it was found well")
 	c.Flags().BoolVar(&order.Force, "force", false, "also while another witness is away: nothing is decided while this one is, too")
 	c.Flags().BoolVar(&order.DryRun, "dry-run", false, "check the settings, say what would be different, and change nothing")
-	return c
+	return func(ctx context.Context, args []string) error {
+		var faults []error
+		for _, arg := range args[1:] {
+			name, text, ok := strings.Cut(arg, "=")
+			if _, twice := order.Settings[name]; !ok || twice {
+				faults = append(faults, fmt.Errorf("%q: write each setting once, as ntp=10.0.2.1,10.0.1.1", arg))
+			}
+			order.Settings[name] = text
+		}
+		if limit < 30*time.Second || limit > 30*time.Minute {
+			faults = append(faults, fmt.Errorf("--limit %s: take 30s to 30m", limit))
+		}
+		if order.Limit = limit.Seconds(); len(faults) > 0 {
+			return errors.Join(faults...)
+		}
+		return a.setAppliance(ctx, args[0], order)
+	}
 }
 
 func (a *app) setAppliance(ctx context.Context, name string, order httpapi.SettingsOrder) error {
 	var body httpapi.TrialBody
 	there, err := a.at(ctx, name)
 	if err == nil {
-		err = there.post(ctx, "/v1/appliance", order, false, &body)
+		err = there.send(ctx, post("/v1/appliance", order), &body)
 	}
 	if t := body.Trial; err == nil && t != nil && t.State == hw.TrialTried {
 		a.say("%s, and goes back in %s unless it is well", trialText(name, t), since(t.Limit))
@@ -166,15 +160,13 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (httpap
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(t.Limit)*time.Second+returnTime)
 	defer cancel()
 	for began, said := time.Now(), ""; ; {
-		select {
-		case <-ctx.Done():
+		if !pause(ctx, time.Second) {
 			return httpapi.TrialBody{}, fmt.Errorf("the change was not confirmed, so the machine goes back by itself; `witnessctl events` and its console say more: %w", ctx.Err())
-		case <-time.After(time.Second):
 		}
 		var body httpapi.TrialBody
 		var api *httpapi.Error
 		why := "it does not answer"
-		switch err := a.post(ctx, "/v1/appliance/confirm", httpapi.TrialOrder{ID: t.ID, Force: force}, true, &body); {
+		switch err := a.send(ctx, post("/v1/appliance/confirm", httpapi.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
 		case errors.As(err, &api) && api.Code == witness.CodeRefused:
 			return body, err
 		case api != nil:

@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -25,19 +25,16 @@ import (
 // timePerMiB is what a small and busy witness is given to read and check a configuration.
 const timePerMiB = 10 * time.Second
 
-// change says how a configuration is changed, and in whose name.
+// change says how a configuration is changed.
 type change struct {
-	by, reason string
-	yes        []string
-	base       uint64
-	dry        bool
-	given      *cobra.Command // the command itself
+	yes   []string
+	base  uint64
+	dry   bool
+	given *cobra.Command // the command itself
 }
 
 func (ch *change) flags(c *cobra.Command) {
 	ch.given = c
-	c.Flags().StringVar(&ch.by, "by", defaultBy(), "who applies it, for the record")
-	c.Flags().StringVar(&ch.reason, "reason", "", "why, for the record")
 	c.Flags().StringSliceVar(&ch.yes, "yes", nil, "names of what runs and loses something by it: instead of being asked")
 	c.Flags().Uint64Var(&ch.base, "base", 0, "the version that this is based on, or that the plan showed; refuse if another one holds")
 	c.Flags().BoolVar(&ch.dry, "dry-run", false, "show the plan: each change and what it means; change nothing")
@@ -82,14 +79,10 @@ is shown first, and you are asked for its name; without a terminal --yes NAME sa
 --dry-run prints the command that does what it has shown, and nothing else.
 `
 
-func applyCommand(a *app) *cobra.Command {
-	var files []string
-	var ch change
-	var prune bool
-	c := &cobra.Command{
-		Use: "apply -f FILE", Short: "Declare what stands in files; everything else stays", Args: cobra.NoArgs,
-		SuggestFor: []string{"diff"},
-		Long: `apply declares what stands in files and folders. What has the name of something that
+func (a *app) applyCommand() command {
+	return command{
+		use: "apply -f FILE", changes: recorded, flags: a.apply, short: "Declare what stands in files; everything else stays",
+		long: `apply declares what stands in files and folders. What has the name of something that
 is declared already takes its place as a whole; what no file names stays as it is. With
 --prune the files are the whole configuration, and what they do not name is taken away.
 
@@ -99,32 +92,35 @@ masked secret (********) of an unchanged device keeps its value, so what config 
 can be edited and applied.
 
 ` + exitHelp,
-		Example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'
+		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'
   witnessctl apply -f common.yaml -f clusters/ --dry-run
   witnessctl apply -f everything/ --prune --yes demo`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			d, err := a.declaration(files)
-			if err != nil {
-				return err
-			}
-			if faults := d.Own(offline()); len(faults) > 0 {
-				return invalid(faults)
-			}
-			raw, err := manifest.Render(d.Config)
-			if err != nil {
-				return err
-			}
-			method := http.MethodPatch
-			if prune {
-				method = http.MethodPut
-			}
-			return a.change(c.Context(), call{method: method, body: raw, kind: "application/yaml"}, ch, !slices.Contains(files, stdinName), d)
-		},
 	}
+}
+
+func (a *app) apply(c *cobra.Command) action {
+	var files []string
+	var ch change
+	var prune bool
 	fileFlag(c, &files)
 	ch.flags(c)
 	c.Flags().BoolVar(&prune, "prune", false, "take away what the files do not name")
-	return c
+	c.SuggestFor = []string{"diff"}
+	return func(ctx context.Context, _ []string) error {
+		d, err := a.declaration(files)
+		if err != nil {
+			return err
+		}
+		raw, err := rendered(d)
+		if err != nil {
+			return err
+		}
+		method := http.MethodPatch
+		if prune {
+			method = http.MethodPut
+		}
+		return a.change(ctx, call{method: method, body: raw, kind: "application/yaml"}, ch, !slices.Contains(files, stdinName), d)
+	}
 }
 
 // change asks for a change of the configuration, and for the names of what loses by it. ask says
@@ -135,13 +131,8 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 	names := c.query
 	var send func(dry bool) (*httpapi.Applied, error)
 	send = func(dry bool) (*httpapi.Applied, error) {
-		q := url.Values{"by": {ch.by}}
-		for k, v := range names {
-			q[k] = v
-		}
-		if len(ch.yes) > 0 {
-			q.Set("confirm", strings.Join(ch.yes, ","))
-		}
+		q := query("by", a.by, "confirm", strings.Join(ch.yes, ","))
+		maps.Copy(q, names)
 		if ch.base != 0 {
 			q.Set("base", strconv.FormatUint(ch.base, 10))
 		}
@@ -219,13 +210,10 @@ func (a *app) whole(ctx context.Context, d *manifest.Declared, base uint64) ([]b
 	return raw, cmp.Or(base, now.Version), err
 }
 
-// askFor asks somebody to type a name. There is one reader for all answers: it reads ahead.
+// askFor asks somebody to type a name.
 func (a *app) askFor(name string) bool {
 	fmt.Fprintf(a.out, "type %s to go on: ", name)
-	if a.answers == nil {
-		a.answers = bufio.NewReader(a.stdin)
-	}
-	answer, _ := a.answers.ReadString('\n')
+	answer, _ := a.readLine()
 	if strings.TrimSpace(answer) == name {
 		return true
 	}
@@ -261,41 +249,72 @@ func inFiles(err error, d *manifest.Declared, sent []byte) error {
 	return err
 }
 
-func invalid(faults manifest.Faults) error {
+// rendered is what files declare, as a witness takes it.
+func rendered(d *manifest.Declared) ([]byte, error) {
+	if faults := d.Own(offline()); len(faults) > 0 {
+		return nil, invalid(faults)
+	}
+	return manifest.Render(d.Config)
+}
+
+func invalid(faults manifest.Faults) *httpapi.Error {
 	return &httpapi.Error{Code: witness.CodeInvalid, Message: faults.Error(), Faults: faults}
 }
 
-func configCommand(a *app) *cobra.Command {
-	c := &cobra.Command{
-		Use: "config", Short: "Print the configuration as YAML, secrets masked", Args: cobra.NoArgs,
-		Example: "  witnessctl config > quorate.yaml\n  witnessctl config -o json",
-		RunE: func(c *cobra.Command, _ []string) error {
-			body, err := a.config(c.Context())
-			if err != nil {
-				return err
-			}
-			raw, err := manifest.Render(&body.Config)
-			if err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) {
-				fmt.Fprintf(w, "# version %d\n%s", body.Version, raw)
-			})
+func (a *app) configCommand() command {
+	return command{
+		use: "config", run: a.printConfig, short: "Print the configuration as YAML, secrets masked",
+		example: "  witnessctl config > quorate.yaml\n  witnessctl config -o json",
+		sub: []command{
+			{
+				use: "remove KIND/NAME...", args: cobra.MinimumNArgs(1), changes: recorded, flags: a.removeConfig, short: "Take things out of the configuration by name",
+				long: `remove takes things away that are named as KIND/NAME, with one of these kinds:
+` + strings.Join(manifest.Kinds(), ", ") + `.
+What others still need cannot go: name them as well.
+
+` + confirmHelp + "\n" + exitHelp,
+				example: "  witnessctl config remove host/db4 device/bmc4\n  witnessctl config remove zone/db.example.org --yes db.example.org",
+			},
 		},
 	}
-	c.AddCommand(configRemoveCommand(a))
-	return c
 }
 
-// configBody is the configuration that holds.
-type configBody struct {
-	httpapi.Meta
-	Version uint64         `json:"version"`
-	Config  witness.Config `json:"config"`
+func (a *app) printConfig(ctx context.Context, _ []string) error {
+	body, err := a.config(ctx)
+	if err != nil {
+		return err
+	}
+	raw, err := manifest.Render(&body.Config)
+	if err != nil {
+		return err
+	}
+	return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "# version %d\n%s", body.Version, raw) })
 }
 
-func (a *app) config(ctx context.Context) (*configBody, error) {
-	var body configBody
-	err := a.get(ctx, "/v1/config", nil, &body)
-	return &body, err
+func (a *app) config(ctx context.Context) (*httpapi.ConfigBody, error) {
+	return fetch[httpapi.ConfigBody](ctx, a, "/v1/config")
+}
+
+// patch declares some things, unless the configuration has changed since the version base.
+func (a *app) patch(ctx context.Context, cfg *witness.Config, base uint64, q url.Values) (version uint64, err error) {
+	raw, err := manifest.Render(cfg)
+	if err != nil {
+		return 0, err
+	}
+	q.Set("base", strconv.FormatUint(base, 10))
+	var done httpapi.Applied
+	err = a.send(ctx, call{method: http.MethodPatch, path: "/v1/config", query: q, body: raw, kind: "application/yaml", again: true}, &done)
+	return done.Version, err
+}
+
+func (a *app) removeConfig(c *cobra.Command) action {
+	var ch change
+	ch.flags(c)
+	return func(ctx context.Context, args []string) error {
+		return a.remove(ctx, args, ch)
+	}
+}
+
+func (a *app) remove(ctx context.Context, names []string, ch change) error {
+	return a.change(ctx, call{method: http.MethodDelete, query: url.Values{"name": {strings.Join(names, ",")}}}, ch, true, nil)
 }

@@ -27,7 +27,7 @@ var looking = []string{
 // found here before it can change something in nobody's name.
 func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
 	changes := 0
-	each(newRoot(&app{}), func(c *cobra.Command) {
+	walk(newRoot(&app{}), func(c *cobra.Command) {
 		path, _ := strings.CutPrefix(c.CommandPath(), "witnessctl ")
 		if !c.Runnable() || slices.Contains(looking, path) {
 			return

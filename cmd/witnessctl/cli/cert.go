@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -17,8 +18,28 @@ import (
 	"quorate/witness/member/pki"
 )
 
-func certCommand(a *app) *cobra.Command {
-	return group("cert", "Certificates of clients, and when all of them end", "  witnessctl cert list\n  witnessctl cert issue patroni", issueCommand(a), certListCommand(a))
+func (a *app) certCommand() command {
+	return command{
+		use: "cert", short: "Certificates of clients, and when all of them end",
+		example: "  witnessctl cert list\n  witnessctl cert issue patroni",
+		sub: []command{
+			{
+				use: "issue NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.issueCert, short: "Make a certificate for a person or a program",
+				long: `issue makes a key here, has the witnesses sign a certificate for it, and writes
+both with the authority's certificate: NAME.key, NAME.pem, ca.pem. NAME is the
+principal as which its owner is known. With --out it writes a client.yaml, too, so
+that QUORATE_CONFIG is all that witnessctl needs.`,
+				example: "  witnessctl cert issue patroni\n  witnessctl cert issue ann --ttl 90d --out ann",
+			},
+			{
+				use: "list", aliases: []string{"status"}, run: a.listCerts, short: "All certificates, and when they end",
+				long: `list shows the certificates that the witnesses use, and those that they have signed,
+the next one to end first. A witness renews its own when two thirds of its life are
+over; whoever has another one is warned 30, 14 and 7 days before the end.`,
+				example: "  witnessctl cert list\n  witnessctl cert status -o json",
+			},
+		},
+	}
 }
 
 // issued is what `cert issue` has written.
@@ -30,49 +51,39 @@ type issued struct {
 	Until time.Time `json:"until"`
 }
 
-func issueCommand(a *app) *cobra.Command {
-	var ttl lifetime
-	var out, by string
-	c := &cobra.Command{
-		Use: "issue NAME", Short: "Make a certificate for a person or a program",
-		Long: `issue makes a key here, has the witnesses sign a certificate for it, and writes
-both with the authority's certificate: NAME.key, NAME.pem, ca.pem. NAME is the
-principal as which its owner is known. With --out it writes a client.yaml, too, so
-that QUORATE_CONFIG is all that witnessctl needs.`,
-		Example: "  witnessctl cert issue patroni\n  witnessctl cert issue ann --ttl 90d --out ann", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			name := args[0]
-			if err := pki.CheckName("name", name); err != nil {
-				return err
-			}
-			key, body, err := a.signed(c.Context(), httpapi.CertOrder{Name: name, TTL: time.Duration(ttl).Seconds(), By: by})
-			if err != nil {
-				return err
-			}
-			certs, err := pki.ParseCerts([]byte(body.Cert + body.CA))
-			if err != nil || len(certs) != 2 {
-				return fmt.Errorf("the answer has no certificate: %w", err)
-			}
-			files := clientFiles(out, name)
-			if err := pki.WriteIdentity(files, certs[1], certs[0], key); err != nil {
-				return err
-			}
-			if out != "." {
-				if err := (clientConfig{Servers: body.Servers, CA: files.CA, Cert: files.Cert, Key: files.Key}).save(filepath.Join(out, clientFile)); err != nil {
-					return err
-				}
-			}
-			made := issued{name, files.CA, files.Cert, files.Key, certs[0].NotAfter}
-			return a.print(made, func(w io.Writer) {
-				fmt.Fprintf(w, "%s and %s are for %q until %s; %s is the authority of the witnesses.\n", made.Cert, made.Key, name, made.Until.Local().Format(time.DateOnly), made.CA)
-			})
-		},
-	}
-	ttl = lifetime(pki.ClientLife)
+func (a *app) issueCert(c *cobra.Command) action {
+	ttl := lifetime(pki.ClientLife)
+	var out string
+
 	c.Flags().Var(&ttl, "ttl", "how long it is good for, such as 90d or 12h")
 	c.Flags().StringVar(&out, "out", ".", "folder for the files")
-	c.Flags().StringVar(&by, "by", defaultBy(), "who asks, for the record")
-	return c
+	return func(ctx context.Context, args []string) error {
+		name := args[0]
+		if err := pki.CheckName("name", name); err != nil {
+			return err
+		}
+		key, body, err := a.signed(ctx, httpapi.CertOrder{Name: name, TTL: time.Duration(ttl).Seconds(), By: a.by})
+		if err != nil {
+			return err
+		}
+		cert, ca, err := certificates(body.Cert, body.CA)
+		if err != nil {
+			return err
+		}
+		files := clientFiles(out, name)
+		if err := pki.WriteIdentity(files, ca, cert, key); err != nil {
+			return err
+		}
+		if out != "." {
+			if err := (clientConfig{Servers: body.Servers, CA: files.CA, Cert: files.Cert, Key: files.Key}).save(filepath.Join(out, clientFile)); err != nil {
+				return err
+			}
+		}
+		made := issued{name, files.CA, files.Cert, files.Key, cert.NotAfter}
+		return a.print(made, func(w io.Writer) {
+			fmt.Fprintf(w, "%s and %s are for %q until %s; %s is the authority of the witnesses.\n", made.Cert, made.Key, name, made.Until.Local().Format(time.DateOnly), made.CA)
+		})
+	}
 }
 
 // signed makes a key here, and has the witnesses sign the certificate that is ordered for it.
@@ -87,33 +98,33 @@ func (a *app) signed(ctx context.Context, order httpapi.CertOrder) (crypto.Signe
 	}
 	order.Request = string(request)
 	var body httpapi.CertAnswer
-	return key, &body, a.post(ctx, "/v1/certificates", order, false, &body)
+	return key, &body, a.send(ctx, post("/v1/certificates", order), &body)
 }
 
-func certListCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Aliases: []string{"status"}, Short: "All certificates, and when they end",
-		Long: `list shows the certificates that the witnesses use, and those that they have signed,
-the next one to end first. A witness renews its own when two thirds of its life are
-over; whoever has another one is warned 30, 14 and 7 days before the end.`,
-		Example: "  witnessctl cert list\n  witnessctl cert status -o json", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			var body httpapi.CertsBody
-			if err := a.get(c.Context(), "/v1/certificates", nil, &body); err != nil {
-				return err
-			}
-			slices.SortStableFunc(body.Certificates, func(x, y *witness.Certificate) int { return cmp.Compare(x.Until, y.Until) })
-			return a.print(body, func(w io.Writer) {
-				readOnlyNote(w, &body.Meta)
-				t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}
-				for _, c := range body.Certificates {
-					t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until*1000), left(time.Until(time.Unix(c.Until, 0))), dash(c.By), c.Serial)
-				}
-				t.write(w)
-				writeEntrants(w, body.Entrants)
-			})
-		},
+// certificates reads what the witnesses have signed, and their authority.
+func certificates(signed, authority string) (cert, ca *x509.Certificate, err error) {
+	certs, err := pki.ParseCerts([]byte(signed + authority))
+	if err != nil || len(certs) != 2 {
+		return nil, nil, fmt.Errorf("the answer has no certificate: %w", err)
 	}
+	return certs[0], certs[1], nil
+}
+
+func (a *app) listCerts(ctx context.Context, _ []string) error {
+	var body httpapi.CertsBody
+	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil {
+		return err
+	}
+	slices.SortStableFunc(body.Certificates, func(x, y *witness.Certificate) int { return cmp.Compare(x.Until, y.Until) })
+	return a.print(body, func(w io.Writer) {
+		readOnlyNote(w, &body.Meta)
+		t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}
+		for _, c := range body.Certificates {
+			t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until*1000), left(time.Until(time.Unix(c.Until, 0))), dash(c.By), c.Serial)
+		}
+		t.write(w)
+		writeEntrants(w, body.Entrants)
+	})
 }
 
 // left words the rest of a life.

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,39 +28,65 @@ type call struct {
 	method string
 	path   string
 	query  url.Values
+	json   any // the body, or:
 	body   []byte
 	kind   string        // content type of the body
 	wait   time.Duration // how long the witness is told to wait
 	again  bool          // doing it twice does no harm
+	state  bool          // it reads the state, so --consistent holds for it
 }
 
-// get reads path into out.
-func (a *app) get(ctx context.Context, path string, query url.Values, out any) error {
-	if a.consistent {
-		if query == nil {
-			query = url.Values{}
+// get reads the state at a path.
+func get(path string, query url.Values) call {
+	return call{method: http.MethodGet, path: path, query: query, again: true, state: true}
+}
+
+func post(path string, in any) call { return call{method: http.MethodPost, path: path, json: in} }
+
+// put replaces what is at a path. Its base keeps it from being done twice.
+func put(path string, in any) call { return call{method: http.MethodPut, path: path, json: in} }
+
+// repeatable lets a call go to the next witness although the first one may have got it.
+func (c call) repeatable() call {
+	c.again = true
+	return c
+}
+
+// query takes names and values in turn, and leaves out what is empty.
+func query(pairs ...string) url.Values {
+	q := url.Values{}
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			q.Set(pair[0], pair[1])
 		}
-		query.Set("consistent", "1")
 	}
-	return a.send(ctx, call{method: http.MethodGet, path: path, query: query, again: true}, out)
+	return q
 }
 
-// replace puts in where path is. Its base keeps it from being done twice.
-func (a *app) replace(ctx context.Context, path string, in, out any) error {
-	raw, err := json.Marshal(in)
-	if err != nil {
+// do makes a call and prints its answer: by write for people, else as it came.
+func do[T any](ctx context.Context, a *app, c call, write func(io.Writer, *T)) error {
+	var body T
+	if err := a.send(ctx, c, &body); err != nil {
 		return err
 	}
-	return a.send(ctx, call{method: http.MethodPut, path: path, body: raw, kind: "application/json"}, out)
+	return a.print(&body, func(w io.Writer) { write(w, &body) })
 }
 
-// post sends in as JSON. again says that doing it twice does no harm.
-func (a *app) post(ctx context.Context, path string, in any, again bool, out any) error {
-	raw, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	return a.send(ctx, call{method: http.MethodPost, path: path, body: raw, kind: "application/json", again: again}, out)
+// fetch returns what is at a path; after an error that is empty, not nil.
+func fetch[T any](ctx context.Context, a *app, path string) (*T, error) {
+	var body T
+	return &body, a.get(ctx, path, nil, &body)
+}
+
+func (a *app) get(ctx context.Context, path string, query url.Values, out any) error {
+	return a.send(ctx, get(path, query), out)
+}
+
+// only returns a client that asks one witness.
+func (a *app) only(server string) *app {
+	there := *a
+	there.servers = []string{server}
+	return &there
 }
 
 // send tries the witnesses in turn. A witness that is down, or has no quorum,
@@ -101,6 +129,10 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 	case noQuorum != nil:
 		return noQuorum
 	}
+	return nobodyAnswers(failures)
+}
+
+func nobodyAnswers(failures []error) error {
 	return fmt.Errorf("no witness answers; is --server right, and do they run?\n  %w", errors.Join(failures...))
 }
 
@@ -147,18 +179,26 @@ func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error
 		return nil, err
 	}
 	defer res.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
-	if err != nil {
+	if err := refusal(res); err != nil {
 		return nil, err
 	}
-	if res.StatusCode/100 != 2 {
-		return nil, decodeError(res.StatusCode, raw)
-	}
-	return raw, nil
+	return io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
 }
 
 // request sends one request and returns the answer, whatever it says.
 func (a *app) request(ctx context.Context, server string, c call) (*http.Response, error) {
+	if c.json != nil {
+		raw, err := json.Marshal(c.json)
+		if err != nil {
+			return nil, err
+		}
+		c.body, c.kind = raw, "application/json"
+	}
+	if c.state && a.consistent {
+		given := c.query
+		c.query = query("consistent", "1")
+		maps.Copy(c.query, given)
+	}
 	target := server + c.path
 	if len(c.query) > 0 {
 		target += "?" + c.query.Encode()

@@ -1,69 +1,104 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"quorate/witness"
 	"quorate/witness/httpapi"
 )
 
-type clusterList struct {
-	httpapi.Meta
-	Clusters []httpapi.ClusterView `json:"clusters"`
-}
-
-type clusterBody struct {
-	httpapi.Meta
-	Cluster httpapi.ClusterView `json:"cluster"`
-}
-
-func clusterCommand(a *app) *cobra.Command {
-	return group("cluster", "The clusters: who holds them, why, and what happened",
-		"  witnessctl cluster list\n  witnessctl cluster explain demo",
-		clusterListCommand(a), clusterShowCommand(a), explainCommand(a), historyCommand(a), prepareCommand(a), adoptCommand(a), clusterRemoveCommand(a))
-}
-
-func clusterListCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Short: "All clusters with their holders and members, and how protected they are", Args: cobra.NoArgs,
-		Long: `list shows all clusters, and how protected each is now:
+func (a *app) clusterCommand() command {
+	return command{
+		use: "cluster", short: "The clusters: who holds them, why, and what happened",
+		example: "  witnessctl cluster list\n  witnessctl cluster explain demo",
+		sub: []command{
+			{
+				use: "list", run: show(a, "/v1/clusters", writeClusterList), short: "All clusters with their holders and members, and how protected they are",
+				long: `list shows all clusters, and how protected each is now:
 
 ` + wordsHelp + `
 
 witnessctl cluster show says why, and what ends it.`,
-		Example: "  witnessctl cluster list\n  witnessctl cluster list -o json | jq '.clusters[].holder'",
-		RunE: func(c *cobra.Command, _ []string) error {
-			var list clusterList
-			if err := a.get(c.Context(), "/v1/clusters", nil, &list); err != nil {
-				return err
-			}
-			return a.print(list, func(w io.Writer) {
-				readOnlyNote(w, &list.Meta)
-				writeClusters(w, list.Clusters)
-			})
+				example: "  witnessctl cluster list\n  witnessctl cluster list -o json | jq '.clusters[].holder'",
+			},
+			{
+				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s", writeCluster), short: "One cluster: members, policy, the change under way",
+				example: "  witnessctl cluster show demo",
+			},
+			{
+				use: "explain CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/explain", writeExplanation), short: "Why a cluster is as it is, and why nothing else happens",
+				long: `explain prints the outcome in one sentence and then every rule that was
+evaluated: its id, its verdict, what went in, and what it says. It does so for
+decisions and for "nothing to do" alike.`,
+				example: "  witnessctl cluster explain demo",
+			},
+			{
+				use: "history CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, flags: a.history, short: "The failovers and switchovers of a cluster; --run shows one as a timeline",
+				long: `history lists the failovers, switchovers and interruptions of a cluster. Outage is
+how long clients could not write, as the witnesses saw it; "-" if they could not
+see that. docs/durations.md says what each phase of a timeline means.`,
+				example: "  witnessctl cluster history demo\n  witnessctl cluster history demo --run last",
+			},
+			{
+				use: "prepare CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.prepare, short: "Lower the TTL of a cluster's names ahead of a planned change",
+				long: `prepare lowers the TTL of the names primary and replica, so that resolvers follow a
+planned switchover at once: give it the old TTL as time, then make the change. It ends
+when its time is over, or with --clear.
+
+` + exitHelp,
+				example: "  witnessctl cluster prepare demo --for 30m --reason 'moving tonight'\n  witnessctl cluster prepare demo --clear --reason 'moved'",
+			},
+			{
+				use: "adopt FILE...|URL", changes: recorded, flags: a.adopt, short: "Declare a cluster that runs already, from its own configuration",
+				long: `adopt reads what a Patroni cluster says of itself: one configuration file of each
+member, a folder of them, or the REST API of any member. It asks for the BMC of each
+host and its password, declares the cluster, has the witnesses test the BMCs, and
+writes a script: each host runs it once, and its Patroni uses the witnesses. Without
+a terminal the passwords are the lines of standard input, in the order of the hosts.
+
+With --corosync it reads corosync.conf instead. A BMC may be left out there, where
+Pacemaker has fence agents of its own. It signs the certificate of the cluster, and
+the script makes the witnesses its quorum device: each node runs it once. What
+excludes one, such as two_node, is taken out.`,
+				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf",
+			},
+			{
+				use: "remove CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: recorded, flags: a.removeCluster, short: "Take a cluster away, with the hosts and devices that only it has",
+				long: `remove takes a cluster out of the configuration, together with the hosts that nothing
+else runs on and their fence devices. Its history and its epochs are kept: "cluster
+history" goes on answering, and a later declaration goes on where it ended.
+
+` + confirmHelp + "\n" + exitHelp,
+				example: "  witnessctl cluster remove demo --dry-run\n  witnessctl cluster remove demo --yes demo --reason 'moved to the cloud'",
+			},
 		},
 	}
+}
+
+func writeClusterList(w io.Writer, list *httpapi.ClusterList) {
+	readOnlyNote(w, &list.Meta)
+	writeClusters(w, list.Clusters)
 }
 
 func writeClusters(w io.Writer, clusters []httpapi.ClusterView) {
 	t := &table{head: []string{"Cluster", "Holder", "Epoch", "Health", "Members"}}
 	for i := range clusters {
 		c := &clusters[i]
-		members := make([]string, len(c.Members))
-		for j := range c.Members {
-			members[j] = brief(&c.Members[j])
-		}
-		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(members, ", "))
+
+		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(each(c.Members, brief), ", "))
 	}
 	t.write(w)
 }
 
 // brief is a member in a few characters: its role, its lag, what is wrong.
-func brief(m *httpapi.MemberView) string {
+func brief(m httpapi.MemberView) string {
 	switch {
 	case m.Fenced:
 		return m.Name + " fenced"
@@ -79,25 +114,9 @@ func brief(m *httpapi.MemberView) string {
 	return m.Name + " replica"
 }
 
-func clusterShowCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "show CLUSTER", Short: "One cluster: members, policy, the change under way",
-		Example: "  witnessctl cluster show demo",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeClusters,
-		RunE: func(c *cobra.Command, args []string) error {
-			var body clusterBody
-			if err := a.get(c.Context(), path("clusters", args[0]), nil, &body); err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) {
-				readOnlyNote(w, &body.Meta)
-				writeCluster(w, &body.Cluster)
-			})
-		},
-	}
-}
-
-func writeCluster(w io.Writer, c *httpapi.ClusterView) {
+func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
+	readOnlyNote(w, &body.Meta)
+	c := &body.Cluster
 	writeHealth(w, &c.Health)
 	t := &table{head: []string{"Member", "Host", "Role", "State", "TL", "Lag", "Ready"}}
 	for i := range c.Members {
@@ -121,13 +140,10 @@ func writeCluster(w io.Writer, c *httpapi.ClusterView) {
 	}
 	p := c.Policy
 	fmt.Fprintf(w, "holder      %s, epoch %d\n", holder, c.Epoch)
-	fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", orDefault(p.Fencing, "required"), orDefault(p.Fast, "off"), orDefault(p.OnUnproven, "hold"))
+	fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "off"), cmp.Or(p.OnUnproven, "hold"))
 	if p.Guarded() {
-		grades := make([]string, 0, 4)
-		for _, g := range p.Unlocking() {
-			grades = append(grades, string(g))
-		}
-		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), orDefault(p.Approval, "none"))
+		grades := each(p.Unlocking(), func(g witness.Grade) string { return string(g) })
+		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
 	if c.Zone != "" {
 		zone := strings.TrimSuffix(c.Zone, ".")
@@ -152,22 +168,72 @@ func writeCluster(w io.Writer, c *httpapi.ClusterView) {
 	}
 }
 
-func orDefault(s, def string) string {
-	if s == "" {
-		return def
-	}
-	return s
+// clusterNames are for the completion of a shell.
+func (a *app) clusterNames(ctx context.Context) ([]string, error) {
+	list, err := fetch[httpapi.ClusterList](ctx, a, "/v1/clusters")
+	return each(list.Clusters, func(c httpapi.ClusterView) string { return c.Name }), err
 }
 
-// completeClusters offers the names of the clusters.
-func (a *app) completeClusters(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(c, args, func(ctx context.Context) ([]string, error) {
-		var list clusterList
-		err := a.get(ctx, "/v1/clusters", nil, &list)
-		names := make([]string, len(list.Clusters))
-		for i := range list.Clusters {
-			names[i] = list.Clusters[i].Name
+func (a *app) removeCluster(c *cobra.Command) action {
+	var ch change
+	ch.flags(c)
+	return func(ctx context.Context, args []string) error {
+		body, err := a.config(ctx)
+		if err != nil {
+			return err
 		}
-		return names, err
-	})
+		spec := body.Config.Cluster(args[0])
+		if spec == nil {
+			return fmt.Errorf("there is no cluster %q; `witnessctl cluster list` shows them", args[0])
+		}
+		return a.remove(ctx, onlyOf(&body.Config, spec), ch)
+	}
+}
+
+// onlyOf returns a cluster with the hosts and devices that nothing else has, as KIND/NAME.
+func onlyOf(cfg *witness.Config, spec *witness.ClusterSpec) []string {
+	out := []string{"cluster/" + spec.Name}
+	gone := map[string]bool{}
+	for _, m := range spec.Members {
+		answered := slices.ContainsFunc(cfg.Pools, func(p witness.PoolSpec) bool {
+			return slices.ContainsFunc(p.Targets, func(t witness.TargetSpec) bool { return t.Host == m.Host })
+		})
+		if !answered {
+			gone[m.Host] = true
+			out = append(out, "host/"+m.Host)
+		}
+	}
+	needed := map[string]bool{}
+	for _, w := range cfg.Witnesses {
+		for _, d := range w.PoweredBy {
+			needed[d] = true
+		}
+	}
+	for _, h := range cfg.Hosts {
+		for _, f := range h.Fence {
+			needed[f.Device] = needed[f.Device] || !gone[h.Name]
+		}
+	}
+	for _, d := range cfg.Devices {
+		if stays, known := needed[d.Name]; known && !stays {
+			out = append(out, "device/"+d.Name)
+		}
+	}
+	return out
+}
+
+func (a *app) prepare(c *cobra.Command) action {
+	span := forFlag(c)
+	var undo bool
+	c.Flags().BoolVar(&undo, "clear", false, "take it back")
+	return func(ctx context.Context, args []string) error {
+		order := httpapi.PrepareBody{State: witness.ForcePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
+		text := "a change of %s is prepared"
+		if undo {
+			order.State, text = witness.ForceClear, "no change of %s is prepared any more"
+		}
+		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *httpapi.PoolOrdered) {
+			fmt.Fprintf(w, "entry %d: "+text+"\n", done.ID, args[0])
+		})
+	}
 }

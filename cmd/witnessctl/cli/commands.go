@@ -2,14 +2,13 @@
 
 package cli
 
-import "github.com/spf13/cobra"
-
-func commands(a *app) []*cobra.Command {
-	return []*cobra.Command{
-		initCommand(a), joinCommand(a), certCommand(a),
-		auditCommand(a), epochCommand(a),
-		statusCommand(a), wordsCommand(a), doctorCommand(a), watchCommand(a), clusterCommand(a), switchoverCommand(a), fenceCommand(a), dnsCommand(a), eventsCommand(a),
-		validateCommand(a), applyCommand(a), configCommand(a), secretsCommand(a), memberCommand(a), backupCommand(a), qnetdCommand(a), qdeviceCommand(a), completionCommand(),
-		applianceCommand(a), upgradeCommand(a), consoleCommand(a), accessCommand(a), tokenCommand(a), breakGlassCommand(a),
+// commands has a row for each first word of a command line.
+func commands(a *app) []command {
+	return []command{
+		a.initCommand(), a.joinCommand(), a.certCommand(),
+		a.auditCommand(), a.epochCommand(),
+		a.statusCommand(), a.wordsCommand(), a.doctorCommand(), a.watchCommand(), a.clusterCommand(), a.switchoverCommand(), a.fenceCommand(), a.dnsCommand(), a.eventsCommand(),
+		a.validateCommand(), a.applyCommand(), a.configCommand(), a.secretsCommand(), a.memberCommand(), a.backupCommand(), a.qnetdCommand(), a.qdeviceCommand(), completionCommand(),
+		a.applianceCommand(), a.upgradeCommand(), a.consoleCommand(), a.accessCommand(), a.tokenCommand(), a.breakGlassCommand(),
 	}
 }

@@ -24,26 +24,27 @@ import (
 	"quorate/witness/escape"
 )
 
-func consoleCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "console-log COLLECTOR", Short: "Send the kernel's log to a syslog server, as an appliance does",
-		Long: `console-log reads the kernel's log from its standard input, /dev/kmsg, and sends each
+func (a *app) consoleCommand() command {
+	return command{
+		use: "console-log COLLECTOR", args: cobra.ExactArgs(1), run: a.consoleLog, short: "Send the kernel's log to a syslog server, as an appliance does",
+		long: `console-log reads the kernel's log from its standard input, /dev/kmsg, and sends each
 line to a syslog server (RFC 5424) until it is ended. While the server does not take
 them the lines wait in the kernel; when that has no more room, the oldest are lost, and
 their number is sent. An appliance starts it for the setting "syslog".`,
-		Example: "  witnessctl console-log 'udp 10.0.1.5'\n  witnessctl console-log 'tcp siem.example.org:1514'", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			to, err := appliance.ParseCollector(args[0])
-			if err != nil {
-				return err
-			}
-			host, err := os.Hostname()
-			if err != nil {
-				return err
-			}
-			return (&consoleLog{to: to, host: host, uptime: uptime, log: escape.Logger(a.err, slog.LevelInfo, false)}).run(c.Context(), a.stdin)
-		},
+		example: "  witnessctl console-log 'udp 10.0.1.5'\n  witnessctl console-log 'tcp siem.example.org:1514'",
 	}
+}
+
+func (a *app) consoleLog(ctx context.Context, args []string) error {
+	to, err := appliance.ParseCollector(args[0])
+	if err != nil {
+		return err
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	return (&consoleLog{to: to, host: host, uptime: uptime, log: escape.Logger(a.err, slog.LevelInfo, false)}).run(ctx, a.stdin)
 }
 
 // consoleLog sends the kernel's log to a collector.

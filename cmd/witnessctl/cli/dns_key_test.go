@@ -14,7 +14,7 @@ func TestDNSKey(t *testing.T) {
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
 		a := &app{out: &out, format: "table"}
-		c := dnsKeyCommand(a)
+		c := a.dnsKeyCommand().build(a, "dns")
 		c.SetArgs(args)
 		c.SetOut(&out)
 		c.SetErr(&out)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,8 +11,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/spf13/cobra"
 
 	"quorate/witness/httpapi"
 )
@@ -39,38 +38,26 @@ type fetchedBy struct {
 	Late bool   `json:"late"`
 }
 
-func dnsPropagationCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "propagation [NAME]", Short: "Which resolvers fetched a new answer after a change, and when",
-		Long: `propagation asks every witness of --server who came for the new answer within ten minutes
-of a change. A resolver that honours the TTL asks again before it is over, if its clients
-ask at all: one marked late had none, or keeps answers longer. "dns test" tells which.
-Late ones are counted by network, too.`,
-		Example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
-		Args:    cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			var bodies []httpapi.SpreadsBody
-			var faults []error
-			for _, server := range a.servers {
-				one := *a
-				one.servers = []string{server}
-				var body httpapi.SpreadsBody
-				if err := one.send(c.Context(), call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
-					faults = append(faults, err)
-					continue
-				}
-				bodies = append(bodies, body)
-			}
-			if len(bodies) == 0 {
-				return errors.Join(faults...)
-			}
-			for _, err := range faults {
-				fmt.Fprintln(a.err, "witnessctl: left out:", err)
-			}
-			changes := merge(bodies, args)
-			return a.print(changes, func(w io.Writer) { writeSpreading(w, changes) })
-		},
+func (a *app) propagation(ctx context.Context, args []string) error {
+	var bodies []httpapi.SpreadsBody
+	var faults []error
+	for _, server := range a.servers {
+
+		var body httpapi.SpreadsBody
+		if err := a.only(server).send(ctx, call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
+			faults = append(faults, err)
+			continue
+		}
+		bodies = append(bodies, body)
 	}
+	if len(bodies) == 0 {
+		return errors.Join(faults...)
+	}
+	for _, err := range faults {
+		fmt.Fprintln(a.err, "witnessctl: left out:", err)
+	}
+	changes := merge(bodies, args)
+	return a.print(changes, func(w io.Writer) { writeSpreading(w, changes) })
 }
 
 // merge puts what the witnesses saw of the same change together, newest first.

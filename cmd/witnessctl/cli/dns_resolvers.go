@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,48 +28,37 @@ type resolverReport struct {
 // longestTest bounds how long resolvers are watched.
 const longestTest = 3 * time.Minute
 
-func dnsTestCommand(a *app) *cobra.Command {
+func (a *app) testResolvers(c *cobra.Command) action {
 	var resolvers []string
-	c := &cobra.Command{
-		Use: "test NAME --resolver ADDRESS,…", Short: "Whether resolvers honour the TTL of a name",
-		Long: `test asks each resolver for a name again and again, for twice the TTL that the witnesses
-give, and compares: a resolver that raises the TTL, or goes on answering when it is over,
-keeps clients at the old address after a failover.`,
-		Example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			ttl, err := a.ownTTL(c.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			watch := 2*time.Duration(ttl)*time.Second + 3*time.Second
-			if watch > longestTest {
-				return fmt.Errorf("the TTL of %s is %d s: testing that would take %s; lower the TTL first", args[0], ttl, watch)
-			}
-			reports := make([]resolverReport, len(resolvers))
-			var wg sync.WaitGroup
-			for i, r := range resolvers {
-				wg.Go(func() { reports[i] = testResolver(c.Context(), args[0], r, ttl, watch) })
-			}
-			wg.Wait()
-			if err := a.print(reports, func(w io.Writer) {
-				for _, r := range reports {
-					fmt.Fprintf(w, "%s: %s\n", r.Resolver, r.Says)
-				}
-			}); err != nil {
-				return err
-			}
-			for _, r := range reports {
-				if !r.Honours {
-					return errors.New("not every resolver has shown that it honours the TTL")
-				}
-			}
-			return nil
-		},
-	}
 	c.Flags().StringSliceVar(&resolvers, "resolver", nil, "addresses of resolvers, with or without a port")
 	_ = c.MarkFlagRequired("resolver")
-	return c
+	return func(ctx context.Context, args []string) error {
+		ttl, err := a.ownTTL(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		watch := 2*time.Duration(ttl)*time.Second + 3*time.Second
+		if watch > longestTest {
+			return fmt.Errorf("the TTL of %s is %d s: testing that would take %s; lower the TTL first", args[0], ttl, watch)
+		}
+		reports := make([]resolverReport, len(resolvers))
+		var wg sync.WaitGroup
+		for i, r := range resolvers {
+			wg.Go(func() { reports[i] = testResolver(ctx, args[0], r, ttl, watch) })
+		}
+		wg.Wait()
+		if err := a.print(reports, func(w io.Writer) {
+			for _, r := range reports {
+				fmt.Fprintf(w, "%s: %s\n", r.Resolver, r.Says)
+			}
+		}); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(reports, func(r resolverReport) bool { return !r.Honours }) {
+			return errors.New("not every resolver has shown that it honours the TTL")
+		}
+		return nil
+	}
 }
 
 // ownTTL returns the TTL in seconds with which the witnesses answer a name.
@@ -110,10 +100,7 @@ func testResolver(ctx context.Context, name, resolver string, ttl uint32, watch 
 		default:
 			samples = append(samples, ttlSample{time.Since(began), reply.Answer[len(reply.Answer)-1].Header().Ttl})
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(500 * time.Millisecond):
-		}
+		pause(ctx, 500*time.Millisecond)
 	}
 	if len(samples) < 3 {
 		return resolverReport{Resolver: resolver, Says: fmt.Sprintf("no verdict: %v", last)}

@@ -43,36 +43,37 @@ var clusterChecks = []doctor.Check[*clinic]{
 	{ID: "attention", What: "what the status says about clusters, hosts that cannot be fenced, approvals, and zones whose `ns` names an address that a witness has left", Look: checkAttention},
 }
 
-func doctorCommand(a *app) *cobra.Command {
-	config := "/etc/quorate/witnessd.yaml"
-	c := &cobra.Command{
-		Use: "doctor", Short: "Say in plain words what is wrong, worst first, and what to do",
-		Long: `doctor looks for everything that is wrong, and says what to do, worst first: with the
+func (a *app) doctorCommand() command {
+	return command{
+		use: "doctor", flags: a.doctor, short: "Say in plain words what is wrong, worst first, and what to do",
+		long: `doctor looks for everything that is wrong, and says what to do, worst first: with the
 witnesses that --server names, and, on a machine that has the configuration of a
 witness, with that machine; the witness need not run there. It changes nothing.
 
 Exit code 1: something is wrong. docs/doctor.md lists the checks.`,
-		Example: "  witnessctl doctor\n  witnessctl doctor -o json",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			r, err := localDoctor(c.Context(), config)
-			if err != nil {
-				return err
-			}
-			r.Checks += len(clusterChecks)
-			r.Problems = append(r.Problems, doctor.Run(c.Context(), clusterChecks, a.examine(c.Context()))...)
-			doctor.Sort(r.Problems)
-			if err := a.print(r, r.Write); err != nil {
-				return err
-			}
-			if len(r.Problems) > 0 {
-				return &exitError{ExitError, fmt.Errorf("%s", count(len(r.Problems), "problem"))}
-			}
-			return nil
-		},
+		example: "  witnessctl doctor\n  witnessctl doctor -o json",
 	}
+}
+
+func (a *app) doctor(c *cobra.Command) action {
+	config := "/etc/quorate/witnessd.yaml"
 	c.Flags().StringVar(&config, "config", config, "configuration of the witness on this machine, if it has one")
-	return c
+	return func(ctx context.Context, _ []string) error {
+		r, err := localDoctor(ctx, config)
+		if err != nil {
+			return err
+		}
+		r.Checks += len(clusterChecks)
+		r.Problems = append(r.Problems, doctor.Run(ctx, clusterChecks, a.examine(ctx))...)
+		doctor.Sort(r.Problems)
+		if err := a.print(r, r.Write); err != nil {
+			return err
+		}
+		if len(r.Problems) > 0 {
+			return &exitError{ExitError, fmt.Errorf("%s", count(len(r.Problems), "problem"))}
+		}
+		return nil
+	}
 }
 
 // localDoctor lets the witness's own program look at this machine: it alone reads

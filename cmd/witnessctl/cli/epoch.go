@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,10 +29,7 @@ func (f *epochFlags) flags(c *cobra.Command) {
 }
 
 func (f *epochFlags) path(cluster string) string {
-	if f.file != "" {
-		return f.file
-	}
-	return "/run/quorate/" + url.PathEscape(cluster) + ".token"
+	return cmp.Or(f.file, "/run/quorate/"+url.PathEscape(cluster)+".token")
 }
 
 // check checks a token, and that no higher epoch has been seen.
@@ -54,39 +52,58 @@ func (f *epochFlags) check(cluster string, r *epoch.Receipt) (*epoch.Token, erro
 	return t, err
 }
 
-func epochCommand(a *app) *cobra.Command {
-	return group("epoch", "Prove that this machine holds a cluster, before something is mounted or started",
-		"  witnessctl epoch get demo --member pg1\n  witnessctl epoch verify demo --member pg1", epochGetCommand(a), epochVerifyCommand(a))
-}
-
-func epochGetCommand(a *app) *cobra.Command {
-	var f epochFlags
-	var wait time.Duration
-	c := &cobra.Command{
-		Use: "get CLUSTER", Short: "Fetch a signed token for the holder of a cluster", Args: cobra.ExactArgs(1),
-		Long: `get asks the witnesses for a token that says that the member holds the cluster now,
+func (a *app) epochCommand() command {
+	return command{
+		use: "epoch", short: "Prove that this machine holds a cluster, before something is mounted or started",
+		example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch verify demo --member pg1",
+		sub: []command{
+			{
+				use: "get CLUSTER", args: cobra.ExactArgs(1), flags: a.getEpoch, short: "Fetch a signed token for the holder of a cluster",
+				long: `get asks the witnesses for a token that says that the member holds the cluster now,
 checks it, and writes it to a file. Only the present holder is given one: not a
 holder whose lease is dead, or whose machine is being powered off. It is good for
 some seconds, on this machine, until its next start.`,
-		Example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
-		RunE: func(c *cobra.Command, args []string) error {
-			r, err := a.fetchToken(c.Context(), args[0], f.member, wait)
-			if err != nil {
-				return err
-			}
-			t, err := f.check(args[0], r)
-			if err != nil {
-				return err
-			}
-			if err := r.Save(f.path(args[0])); err != nil {
-				return err
-			}
-			return a.printToken(t)
+				example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
+			},
+			a.verifyEpochCommand(),
 		},
 	}
+}
+
+func (a *app) verifyEpochCommand() command {
+	return command{
+		use: "verify CLUSTER", args: cobra.ExactArgs(1), flags: a.verifyEpoch, short: "Check the token of this machine, without any witness",
+		long: `verify succeeds if the token was signed by a witness, is for this cluster and
+member, was fetched on this machine since its last start some seconds ago, and no
+higher epoch has been seen here. Use it in front of what only the holder may do.
+
+Exit codes of its own:
+  0  the member holds the cluster
+  1  the files cannot be read
+  2  the token is stale, forged, or for something else`,
+		example: "  witnessctl epoch verify demo --member pg1\n  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
+	}
+}
+
+func (a *app) getEpoch(c *cobra.Command) action {
+	var f epochFlags
+	var wait time.Duration
 	f.flags(c)
 	c.Flags().DurationVar(&wait, "wait", 0, "how long to ask again while the member does not hold the cluster")
-	return c
+	return func(ctx context.Context, args []string) error {
+		r, err := a.fetchToken(ctx, args[0], f.member, wait)
+		if err != nil {
+			return err
+		}
+		t, err := f.check(args[0], r)
+		if err != nil {
+			return err
+		}
+		if err := r.Save(f.path(args[0])); err != nil {
+			return err
+		}
+		return a.printToken(t)
+	}
 }
 
 // askPause is between two questions whether a member holds by now.
@@ -110,41 +127,26 @@ func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.
 		if !again || time.Now().Add(askPause).After(until) {
 			return nil, err
 		}
-		select {
-		case <-ctx.Done():
+		if !pause(ctx, askPause) {
 			return nil, ctx.Err()
-		case <-time.After(askPause):
 		}
 	}
 }
 
-func epochVerifyCommand(a *app) *cobra.Command {
+func (a *app) verifyEpoch(c *cobra.Command) action {
 	var f epochFlags
-	c := &cobra.Command{
-		Use: "verify CLUSTER", Short: "Check the token of this machine, without any witness", Args: cobra.ExactArgs(1),
-		Long: `verify succeeds if the token was signed by a witness, is for this cluster and
-member, was fetched on this machine since its last start some seconds ago, and no
-higher epoch has been seen here. Use it in front of what only the holder may do.
-
-Exit codes of its own:
-  0  the member holds the cluster
-  1  the files cannot be read
-  2  the token is stale, forged, or for something else`,
-		Example: "  witnessctl epoch verify demo --member pg1\n  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
-		RunE: func(_ *cobra.Command, args []string) error {
-			r, err := epoch.Load(f.path(args[0]))
-			if err != nil {
-				return err
-			}
-			t, err := f.check(args[0], r)
-			if err != nil {
-				return err
-			}
-			return a.printToken(t)
-		},
-	}
 	f.flags(c)
-	return c
+	return func(_ context.Context, args []string) error {
+		r, err := epoch.Load(f.path(args[0]))
+		if err != nil {
+			return err
+		}
+		t, err := f.check(args[0], r)
+		if err != nil {
+			return err
+		}
+		return a.printToken(t)
+	}
 }
 
 func (a *app) printToken(t *epoch.Token) error {

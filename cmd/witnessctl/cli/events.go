@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,45 +19,34 @@ import (
 	"quorate/witness"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
 )
 
-type eventsBody struct {
-	httpapi.Meta
-	Last   uint64           `json:"last"`
-	Gap    bool             `json:"gap"`
-	Events []*witness.Event `json:"events"`
+func (a *app) eventsCommand() command {
+	return command{
+		use: "events", flags: a.events, short: "What happened; --follow shows more as it happens",
+		example: "  witnessctl events\n  witnessctl events --follow\n  witnessctl events --since 1200 -o json",
+	}
 }
 
-func eventsCommand(a *app) *cobra.Command {
+func (a *app) events(c *cobra.Command) action {
 	var follow bool
 	var from int64
-	c := &cobra.Command{
-		Use: "events", Short: "What happened; --follow shows more as it happens",
-		Example: "  witnessctl events\n  witnessctl events --follow\n  witnessctl events --since 1200 -o json",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if follow {
-				return a.followEvents(c.Context(), from)
-			}
-			var body eventsBody
-			if err := a.get(c.Context(), "/v1/events", url.Values{"since": {strconv.FormatInt(from, 10)}}, &body); err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) {
-				readOnlyNote(w, &body.Meta)
-				if body.Gap {
-					fmt.Fprintln(w, "(earlier events are no longer kept)")
-				}
-				for _, ev := range body.Events {
-					fmt.Fprintln(w, eventLine(ev))
-				}
-			})
-		},
-	}
 	c.Flags().BoolVar(&follow, "follow", false, "go on until interrupted; as JSON, one event on a line")
 	c.Flags().Int64Var(&from, "since", -50, "events after this number; a negative one shows so many of the newest")
-	return c
+	return func(ctx context.Context, _ []string) error {
+		if follow {
+			return a.followEvents(ctx, from)
+		}
+		return do(ctx, a, get("/v1/events", query("since", strconv.FormatInt(from, 10))), func(w io.Writer, body *httpapi.EventsBody) {
+			readOnlyNote(w, &body.Meta)
+			if body.Gap {
+				fmt.Fprintln(w, "(earlier events are no longer kept)")
+			}
+			for _, ev := range body.Events {
+				fmt.Fprintln(w, eventLine(ev))
+			}
+		})
+	}
 }
 
 func eventLine(ev *witness.Event) string {
@@ -87,9 +77,7 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 		if failures++; failures > 3*len(a.servers) {
 			return fmt.Errorf("no witness streams events: %w", reason(err))
 		}
-		select {
-		case <-time.After(500 * time.Millisecond):
-		case <-ctx.Done():
+		if !pause(ctx, 500*time.Millisecond) {
 			return nil
 		}
 	}
@@ -133,9 +121,8 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 		return err
 	}
 	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		raw, _ := io.ReadAll(io.LimitReader(res.Body, manifest.MaxBytes))
-		return decodeError(res.StatusCode, raw)
+	if err := refusal(res); err != nil {
+		return err
 	}
 	lines := bufio.NewScanner(res.Body)
 	lines.Buffer(nil, 4<<20)
@@ -153,8 +140,23 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 			return err
 		}
 	}
-	if err := lines.Err(); err != nil {
-		return err
+	return cmp.Or(lines.Err(), io.ErrUnexpectedEOF)
+}
+
+// told is what the text of an event leaves out of who gave the command behind it.
+func told(ev *witness.Event) string {
+	if ev.Who == nil {
+		return ""
 	}
-	return io.ErrUnexpectedEOF
+	out := ""
+	if by := ev.Who.String(); by != "" && !strings.Contains(ev.Text, by) {
+		out += ", by " + by
+	}
+	if why := ev.Who.Reason; why != "" && !strings.Contains(ev.Text, why) {
+		out += ": " + why
+	}
+	if t := ev.Who.Ticket; t != "" && !strings.Contains(ev.Text, t) {
+		out += " [" + t + "]"
+	}
+	return out
 }

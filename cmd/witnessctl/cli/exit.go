@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 
 	"quorate/witness"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
+	"quorate/witness/manifest"
 )
 
 // The exit codes. They are stable: scripts depend on them.
@@ -104,14 +108,15 @@ func (a *app) reportAPI(e *httpapi.Error) {
 	}
 }
 
-// decodeError reads the body of an answer that is no success.
-func decodeError(status int, raw []byte) error {
+// refusal returns what an answer says that is no success.
+func refusal(res *http.Response) error {
+	if res.StatusCode/100 == 2 {
+		return nil
+	}
+	raw, err := io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
 	var e httpapi.Error
 	if json.Unmarshal(raw, &e) != nil || e.Code == "" {
-		return fmt.Errorf("the answer is no witness's: status %d, %.200q; is --server right?", status, raw)
+		return cmp.Or(err, fmt.Errorf("the answer is no witness's: status %d, %.200q; is --server right?", res.StatusCode, raw))
 	}
 	return &e
 }
-
-// count words a number of things.
-func count(n int, what string) string { return witness.Count(n, what) }

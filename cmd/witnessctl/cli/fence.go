@@ -1,12 +1,12 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,69 +14,117 @@ import (
 	"quorate/witness/httpapi"
 )
 
-type fencesBody struct {
-	httpapi.Meta
-	Hosts   []httpapi.HostView `json:"hosts"`
-	Actions []*witness.Action  `json:"actions"`
-}
+func (a *app) fenceCommand() command {
+	return command{
+		use: "fence", short: "Power hosts off and on with proof, and see what is fenced",
+		example: "  witnessctl fence status\n  witnessctl fence off db3 --reason 'smoke'",
+		sub: []command{
+			{
+				use: "status [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, run: a.fenceStatus, short: "What is fenced, by which devices, and the signs of life of each host",
+				example: "  witnessctl fence status\n  witnessctl fence status db1 -o json",
+			},
+			{
+				use: "off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("off"), short: "Power a host off and wait for the proof",
+				long: `fence off cuts the power of a host at once, without a shutdown, and reads back
+that it is off. It is refused, by a rule that the message names, for the host of
+a living holder, for more than half of a cluster, and for a host that was powered
+off too often lately. Where the policy of the cluster wants a second person, it
+ends with exit code 3 and goes on with ` + "`fence approve`" + `.
 
-func fenceCommand(a *app) *cobra.Command {
-	return group("fence", "Power hosts off and on with proof, and see what is fenced",
-		"  witnessctl fence status\n  witnessctl fence off db3 --reason 'smoke'",
-		fenceStatusCommand(a), fencePowerCommand(a, "off"), fencePowerCommand(a, "on"), fencePowerCommand(a, "reboot"),
-		confirmOffCommand(a), approveCommand(a, "approve"), approveCommand(a, "deny"), fenceHistoryCommand(a), fenceTestCommand(a))
-}
+` + exitHelp,
+				example: "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n  witnessctl fence off db3 --reason 'monitoring' --yes --timeout 1m\n  witnessctl fence off db3 --reason test --dry-run",
+			},
+			{
+				use: "on HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("on"), short: "Power a host on and wait for the proof",
+				long: `fence on gives a host its power back. It is refused while a cluster waits for the
+proof that this host is off.
 
-func fenceStatusCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "status [HOST]", Short: "What is fenced, by which devices, and the signs of life of each host",
-		Example: "  witnessctl fence status\n  witnessctl fence status db1 -o json",
-		Args:    cobra.MaximumNArgs(1), ValidArgsFunction: a.completeHosts,
-		RunE: func(c *cobra.Command, args []string) error {
-			var body fencesBody
-			if err := a.get(c.Context(), "/v1/fences", nil, &body); err != nil {
-				return err
-			}
-			if len(args) == 1 {
-				if err := body.only(args[0]); err != nil {
-					return err
-				}
-			}
-			return a.print(body, func(w io.Writer) {
-				readOnlyNote(w, &body.Meta)
-				writeFences(w, &body)
-			})
+` + exitHelp,
+				example: "  witnessctl fence on db3 --by anna --reason 'new power supply'",
+			},
+			{
+				use: "reboot HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("reboot"), short: "Power a host off, wait for the proof, and power it on again",
+				long: `fence reboot is off, proven, on; never the restart command of a device, which
+cannot be verified. The rules are those of fence off. If the host is off and does
+not come back, the command has succeeded and says so: look at the host.
+
+` + exitHelp,
+				example: "  witnessctl fence reboot db3 --by anna --reason 'hangs since noon'",
+			},
+			{
+				use: "confirm-off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.confirmOff, short: "Confirm, by your name, that a host is off",
+				long: `confirm-off records that a named person knows a host to be off, and releases what
+waited for that proof. Look at the host first: if it still runs, two hosts may
+accept writes. It is refused while the host talks to the witnesses.
+
+` + exitHelp,
+				example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",
+			},
+			{
+				use: "approve REQUEST", args: cobra.ExactArgs(1), changes: needsReason, flags: a.approve, short: "Agree, as a second person, to a request that waits for it",
+				long: `approve lets a request go on that waits for a second person: another one than
+who asked. Its rules are looked at again, as things are now. A request that nobody
+agrees to in time is refused by itself.
+
+` + exitHelp,
+				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
+			},
+			{
+				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.deny, short: "Refuse a request that waits for a second person",
+				long:    "deny ends a request that waits for a second person. Whoever asked may deny it too.\n\n" + exitHelp,
+				example: "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'",
+			},
+			{
+				use: "history [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, flags: a.fenceHistory, short: "Power actions of the past: who asked, why, by which rule, with what proof",
+				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
+			},
+			{
+				use: "test HOST", args: cobra.ExactArgs(1), complete: a.hostNames, run: a.testHost, short: "Ask a host's fence devices, from every witness, whether they could power it off now",
+				long: `fence test does all that a power-off does but the command: it connects, logs in,
+compares the identity, reads the power state and looks for the privilege. It asks
+every witness that --server names, since each has its own way to the devices, and
+changes nothing. The witnesses do the same by themselves every few minutes:
+fence status shows what they found.
+
+It ends with 5 if no witness could power the host off.
+
+` + exitHelp,
+				example: "  witnessctl fence test db1\n  witnessctl --server http://w1:8080,http://w2:8080,http://w3:8080 fence test db1",
+			},
 		},
 	}
 }
 
-// only keeps one host and its actions.
-func (b *fencesBody) only(name string) error {
-	host := b.host(name)
-	if host == nil {
-		return fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", name)
+// fences returns all hosts with their actions, or the one that is named.
+func (a *app) fences(ctx context.Context, only ...string) (*httpapi.FencesBody, error) {
+	body, err := fetch[httpapi.FencesBody](ctx, a, "/v1/fences")
+	if err != nil || len(only) == 0 {
+		return body, err
 	}
-	b.Hosts = []httpapi.HostView{*host}
-	kept := []*witness.Action{}
-	for _, act := range b.Actions {
-		if act.Host == name {
-			kept = append(kept, act)
-		}
+	body.Hosts = slices.DeleteFunc(body.Hosts, func(h httpapi.HostView) bool { return h.Name != only[0] })
+	body.Actions = slices.DeleteFunc(body.Actions, func(act *witness.Action) bool { return act.Host != only[0] })
+	if len(body.Hosts) == 0 {
+		return nil, fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", only[0])
 	}
-	b.Actions = kept
-	return nil
+	return body, nil
 }
 
-func (b *fencesBody) host(name string) *httpapi.HostView {
-	for i := range b.Hosts {
-		if b.Hosts[i].Name == name {
-			return &b.Hosts[i]
-		}
-	}
-	return nil
+// hostNames are for the completion of a shell.
+func (a *app) hostNames(ctx context.Context) ([]string, error) {
+	body, err := a.fences(ctx)
+	return each(body.Hosts, func(h httpapi.HostView) string { return h.Name }), err
 }
 
-func writeFences(w io.Writer, b *fencesBody) {
+func (a *app) fenceStatus(ctx context.Context, args []string) error {
+	body, err := a.fences(ctx, args...)
+	if err != nil {
+		return err
+	}
+	return a.print(body, func(w io.Writer) { writeFences(w, body) })
+}
+
+func writeFences(w io.Writer, b *httpapi.FencesBody) {
+	readOnlyNote(w, &b.Meta)
 	t := &table{head: []string{"Host", "Site", "Runs", "Fenced", "Devices", "Could be fenced by", "Takes", "Silent to"}}
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
@@ -117,68 +165,97 @@ func writeFences(w io.Writer, b *fencesBody) {
 	t.write(w)
 }
 
-// confirmOff shows what a power-off means and asks for the name of the host.
-func (a *app) confirmOff(ctx context.Context, host string) error {
-	if !isTerminal(a.stdin) {
-		return fmt.Errorf("this cuts the power of %s at once; nobody is here to confirm that: say --yes if you mean it", host)
-	}
-	var body fencesBody
-	if err := a.get(ctx, "/v1/fences", nil, &body); err != nil {
-		return err
-	}
-	h := body.host(host)
-	if h == nil {
-		return fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", host)
-	}
-	runs := "it runs no member of a cluster"
-	if h.Member != "" {
-		runs = fmt.Sprintf("it runs %s of cluster %s", h.Member, h.Cluster)
-	}
-	fmt.Fprintf(a.err, "This cuts the power of %s at once, without a shutdown; %s.\nType the name of the host to go on: ", host, runs)
-	line, err := bufio.NewReader(a.stdin).ReadString('\n')
-	if err != nil && line == "" {
-		return fmt.Errorf("not confirmed: %w", err)
-	}
-	if got := strings.TrimSpace(line); got != host {
-		return fmt.Errorf("not confirmed: %q is not %q; nothing is done", got, host)
-	}
-	return nil
-}
-
-func confirmOffCommand(a *app) *cobra.Command {
-	var w who
-	c := &cobra.Command{
-		Use: "confirm-off HOST", Short: "Confirm, by your name, that a host is off",
-		Long: `confirm-off records that a named person knows a host to be off, and releases what
-waited for that proof. Look at the host first: if it still runs, two hosts may
-accept writes. It is refused while the host talks to the witnesses.
-
-` + exitHelp,
-		Example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeHosts,
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := w.check(); err != nil {
-				return err
-			}
-			w.wait, w.timeout = true, time.Minute
-			return a.order(c.Context(), &w, path("hosts", args[0], "confirm-off"), func(key string) any {
-				return map[string]string{"by": w.by, "reason": w.reason, "key": key}
-			})
-		},
-	}
-	w.flags(c)
-	return c
-}
-
-// completeHosts offers the names of the hosts.
-func (a *app) completeHosts(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(c, args, func(ctx context.Context) ([]string, error) {
-		var body fencesBody
-		err := a.get(ctx, "/v1/fences", nil, &body)
-		names := make([]string, len(body.Hosts))
-		for i := range body.Hosts {
-			names[i] = body.Hosts[i].Name
+func writeFenceHistory(w io.Writer, body *httpapi.FenceHistoryBody) {
+	readOnlyNote(w, &body.Meta)
+	t := &table{head: []string{"Action", "Kind", "Host", "Outcome", "Grade", "Asked by", "Approved by", "Rule", "Why"}}
+	for _, rec := range body.Records {
+		act, asked, approved := rec.Action, "the witnesses", "-"
+		if rec.Request != nil {
+			asked = rec.Request.By
+			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap witness.Approval) string { return ap.By }), ", "))
 		}
-		return names, err
-	})
+		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.Why))
+	}
+	t.write(w)
 }
+
+func (a *app) fenceHistory(c *cobra.Command) action {
+	limit := c.Flags().Int("limit", 50, "how many, at most 1000")
+	return func(ctx context.Context, args []string) error {
+		return do(ctx, a, get("/v1/fences/history", query("limit", strconv.Itoa(*limit), "host", optional(args, 0))), writeFenceHistory)
+	}
+}
+
+// proofOf is the grade of what proved a power-off; a power-on proves nothing, and neither does one that failed.
+func proofOf(act *witness.Action) string {
+	if act.Grade == witness.GradeUnknown {
+		return "-"
+	}
+	return dash(string(act.Grade))
+}
+
+// fencers says who could power a host off now.
+func fencers(h *httpapi.HostView) string {
+	switch {
+	case len(h.Fencers) > 0:
+		return strings.Join(h.Fencers, ", ")
+	case h.Fenceable == witness.ReadyNo:
+		return "nobody"
+	}
+	return "not known"
+}
+
+func took(seconds float64) string {
+	if seconds == 0 {
+		return "-"
+	}
+	return since(seconds)
+}
+
+// writePaths names what keeps witnesses from powering hosts off, and what a
+// single failure would take away.
+func writePaths(w io.Writer, b *httpapi.FencesBody) {
+	for i := range b.Hosts {
+		h := &b.Hosts[i]
+		var lost findings
+		for _, p := range h.Paths {
+			if !p.Ready && p.Detail != witness.PathPassive {
+				lost.add(p.Witness, fmt.Sprintf("cannot use %s: %s", p.Device, dash(p.Detail)))
+			}
+		}
+		lost.write(w, "! "+h.Name+": %s %s\n")
+		for _, t := range h.Trust {
+			if t.Wrong != "" {
+				fmt.Fprintf(w, "! %s: %s is not its device: %s\n", h.Name, t.Device, t.Wrong)
+			}
+		}
+		for _, text := range h.Warnings {
+			fmt.Fprintf(w, "? %s\n", text)
+		}
+	}
+	if never := neverFollowed(b); len(never) > 0 {
+		fmt.Fprintf(w, "? never seen to go off together with its host: %s. A swapped cable or a wrong outlet shows only then, and `fast: on` waits for the lease until it has: prove it in a quiet hour, one replica after another, by `witnessctl fence reboot HOST`\n",
+			strings.Join(never, ", "))
+	}
+}
+
+// neverFollowed lists the devices that could be those of another machine that runs, too.
+func neverFollowed(b *httpapi.FencesBody) []string {
+	var out []string
+	for i := range b.Hosts {
+		h := &b.Hosts[i]
+		for _, d := range h.Devices {
+			passive := slices.ContainsFunc(h.Paths, func(p witness.FencePath) bool { return p.Device == d.Device && p.Detail == witness.PathPassive })
+			known := slices.ContainsFunc(h.Trust, func(t witness.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
+			if !passive && !known {
+				out = append(out, d.Device+" ("+h.Name+")")
+			}
+		}
+	}
+	if len(out) > maxNever {
+		out = append(out[:maxNever], fmt.Sprintf("and %d more", len(out)-maxNever))
+	}
+	return out
+}
+
+const maxNever = 8

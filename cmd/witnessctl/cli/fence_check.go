@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"quorate/witness"
 	"quorate/witness/httpapi"
 )
 
@@ -26,41 +25,15 @@ type fenceTest struct {
 
 // ready says whether some level has all of its devices ready.
 func (f *fenceTest) ready() bool {
-	failed, levels := map[int]bool{}, map[int]bool{}
+	failed := map[int]bool{}
 	for _, d := range f.Test.Devices {
-		levels[d.Level] = true
 		failed[d.Level] = failed[d.Level] || !d.Ready
 	}
-	for n := range levels {
-		if !failed[n] {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(slices.Collect(maps.Values(failed)), false)
 }
 
 // fenceTestTime is longer than a witness needs to give up on every device.
 const fenceTestTime = 20 * time.Second
-
-func fenceTestCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "test HOST", Short: "Ask a host's fence devices, from every witness, whether they could power it off now",
-		Long: `fence test does all that a power-off does but the command: it connects, logs in,
-compares the identity, reads the power state and looks for the privilege. It asks
-every witness that --server names, since each has its own way to the devices, and
-changes nothing. The witnesses do the same by themselves every few minutes:
-fence status shows what they found.
-
-It ends with 5 if no witness could power the host off.
-
-` + exitHelp,
-		Example: "  witnessctl fence test db1\n  witnessctl --server http://w1:8080,http://w2:8080,http://w3:8080 fence test db1",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeHosts,
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.tested(args[0], a.testFence(c.Context(), args[0]))
-		},
-	}
-}
 
 // testFence asks every witness to test the fence devices of a host.
 func (a *app) testFence(ctx context.Context, host string) []fenceTest {
@@ -68,10 +41,8 @@ func (a *app) testFence(ctx context.Context, host string) []fenceTest {
 	var all sync.WaitGroup
 	for i, server := range a.servers {
 		all.Go(func() {
-			one := *a
-			one.servers = []string{server}
 			tests[i].Server = server
-			err := one.send(ctx, call{
+			err := a.only(server).send(ctx, call{
 				method: http.MethodPost, path: path("hosts", host, "fence-test"), wait: fenceTestTime, again: true,
 			}, &tests[i])
 			if err != nil {
@@ -83,7 +54,8 @@ func (a *app) testFence(ctx context.Context, host string) []fenceTest {
 	return tests
 }
 
-func (a *app) tested(host string, tests []fenceTest) error {
+func (a *app) testHost(ctx context.Context, args []string) error {
+	host, tests := args[0], a.testFence(ctx, args[0])
 	able, failed := []string{}, []string{}
 	for i := range tests {
 		switch {
@@ -109,11 +81,7 @@ func writeTests(w io.Writer, tests []fenceTest) {
 	t := &table{head: []string{"Witness", "Level", "Device", "Ready", "State", "Proven", "Took"}}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
-			ready := witness.ReadyYes
-			if !d.Ready {
-				ready = witness.ReadyNo
-			}
-			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, ready, dash(d.State), yesNo(d.Follows), since(d.Took))
+			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, yesNo(d.Ready), dash(d.State), yesNo(d.Follows), since(d.Took))
 		}
 	}
 	t.write(w)

@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
+	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,76 +19,29 @@ import (
 	"quorate/witness/httpapi"
 )
 
-// powerFlags are those of the commands that switch a host.
-type powerFlags struct {
-	who
-	yes, dryRun bool
-	requester   string
-	within      time.Duration
-}
-
-func (p *powerFlags) order(op, host, key string) httpapi.FenceOrder {
-	o := httpapi.FenceOrder{
-		Op: op, Host: host, By: p.by, Reason: p.reason, Requester: p.requester, Key: key, Override: p.override, DryRun: p.dryRun,
-	}
-	if p.within > 0 {
-		o.Timeout = p.within.String()
-	}
-	return o
-}
-
-func fencePowerCommand(a *app, op string) *cobra.Command {
-	var p powerFlags
-	cuts := op != "on" // the power of a running machine
-	c := &cobra.Command{
-		Use: op + " HOST", Short: "Power a host " + op + " and wait for the proof",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeHosts,
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := p.check(); err != nil {
-				return err
-			}
-			if cuts && !p.yes && !p.dryRun {
-				if err := a.confirmOff(c.Context(), args[0]); err != nil {
+// power orders off, on or reboot.
+func (a *app) power(op string) func(*cobra.Command) action {
+	return func(c *cobra.Command) action {
+		o, order := orderFlags(c, 3*time.Minute), httpapi.FenceOrder{Op: op}
+		c.Flags().BoolVar(&order.DryRun, "dry-run", false, "say what would happen, rule by rule, and change nothing")
+		c.Flags().StringVar(&order.Requester, "requester", "", "host or member on whose behalf a program asks; refused if it does not hold the vote")
+		within := c.Flags().Duration("within", 0, "give the order up if it is not over by then (default: never)")
+		var yes bool
+		cuts := op != "on" // the power of a running machine
+		if cuts {
+			c.Flags().BoolVar(&yes, "yes", false, "do not ask to type the name of the host")
+		}
+		return func(ctx context.Context, args []string) error {
+			if cuts && !yes && !order.DryRun {
+				if err := a.askForHost(ctx, args[0]); err != nil {
 					return err
 				}
 			}
-			return a.order(c.Context(), &p.who, "/v1/fences", func(key string) any { return p.order(op, args[0], key) })
-		},
+			order.Host, order.By, order.Reason = args[0], a.by, a.reason
+			order.Key, order.Override, order.Timeout = o.idempotencyKey(), o.override, positive(*within)
+			return a.order(ctx, o, "/v1/fences", order)
+		}
 	}
-	p.flags(c)
-	p.waitFlags(c, 3*time.Minute)
-	c.Flags().BoolVar(&p.dryRun, "dry-run", false, "say what would happen, rule by rule, and change nothing")
-	c.Flags().StringVar(&p.requester, "requester", "", "host or member on whose behalf a program asks; refused if it does not hold the vote")
-	c.Flags().DurationVar(&p.within, "within", 0, "give the order up if it is not over by then (default: never)")
-	if cuts {
-		c.Flags().BoolVar(&p.yes, "yes", false, "do not ask to type the name of the host")
-	}
-	switch op {
-	case "off":
-		c.Long = `fence off cuts the power of a host at once, without a shutdown, and reads back
-that it is off. It is refused, by a rule that the message names, for the host of
-a living holder, for more than half of a cluster, and for a host that was powered
-off too often lately. Where the policy of the cluster wants a second person, it
-ends with exit code 3 and goes on with ` + "`fence approve`" + `.
-
-` + exitHelp
-		c.Example = "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n  witnessctl fence off db3 --reason 'monitoring' --yes --timeout 1m\n  witnessctl fence off db3 --reason test --dry-run"
-	case "reboot":
-		c.Short = "Power a host off, wait for the proof, and power it on again"
-		c.Long = `fence reboot is off, proven, on; never the restart command of a device, which
-cannot be verified. The rules are those of fence off. If the host is off and does
-not come back, the command has succeeded and says so: look at the host.
-
-` + exitHelp
-		c.Example = "  witnessctl fence reboot db3 --by anna --reason 'hangs since noon'"
-	default:
-		c.Long = `fence on gives a host its power back. It is refused while a cluster waits for the
-proof that this host is off.
-
-` + exitHelp
-		c.Example = "  witnessctl fence on db3 --by anna --reason 'new power supply'"
-	}
-	return c
 }
 
 // writePreview shows what a dry run found.
@@ -98,178 +54,210 @@ func writePreview(w io.Writer, body *httpapi.RequestBody) {
 	t.write(w)
 }
 
-func approveCommand(a *app, verb string) *cobra.Command {
-	var w who
-	c := &cobra.Command{
-		Use: verb + " REQUEST", Short: "Agree, as a second person, to a request that waits for it",
-		Long: `approve lets a request go on that waits for a second person: another one than
-who asked. Its rules are looked at again, as things are now. A request that nobody
-agrees to in time is refused by itself.
+// answer is the word of a second person: approve or deny.
+func (a *app) answer(ctx context.Context, request, verb string) (*httpapi.RequestBody, error) {
+	if _, err := strconv.ParseUint(request, 10, 64); err != nil {
+		return nil, errors.New("name a request by its number: the order that waits has printed it, and `witnessctl events` shows it")
+	}
+	var body httpapi.RequestBody
+	return &body, a.send(ctx, post(path("requests", request, verb), httpapi.ApprovalOrder{By: a.by, Reason: a.reason}), &body)
+}
+
+func (a *app) approve(c *cobra.Command) action {
+	var o ordering
+	o.waitFlags(c, 3*time.Minute)
+	return func(ctx context.Context, args []string) error {
+		body, err := a.answer(ctx, args[0], "approve")
+		switch {
+		case err != nil:
+			return err
+		case o.wait || body.Request.Status == witness.StatusDone:
+			return a.conclude(ctx, o.timeout, body)
+		}
+		return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "request %d goes on\n", body.Request.ID) })
+	}
+}
+
+func (a *app) deny(ctx context.Context, args []string) error {
+	body, err := a.answer(ctx, args[0], "deny")
+	if err != nil {
+		return err
+	}
+	return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "request %d is refused: %s\n", body.Request.ID, body.Request.Msg) })
+}
+
+// askForHost shows what a power-off means and asks for the name of the host.
+func (a *app) askForHost(ctx context.Context, host string) error {
+	if !isTerminal(a.stdin) {
+		return fmt.Errorf("this cuts the power of %s at once; nobody is here to confirm that: say --yes if you mean it", host)
+	}
+	body, err := a.fences(ctx, host)
+	if err != nil {
+		return err
+	}
+	runs := "it runs no member of a cluster"
+	if h := body.Hosts[0]; h.Member != "" {
+		runs = fmt.Sprintf("it runs %s of cluster %s", h.Member, h.Cluster)
+	}
+	fmt.Fprintf(a.err, "This cuts the power of %s at once, without a shutdown; %s.\nType the name of the host to go on: ", host, runs)
+	line, err := a.readLine()
+	if err != nil && line == "" {
+		return fmt.Errorf("not confirmed: %w", err)
+	}
+	if got := strings.TrimSpace(line); got != host {
+		return fmt.Errorf("not confirmed: %q is not %q; nothing is done", got, host)
+	}
+	return nil
+}
+
+func (a *app) confirmOff(c *cobra.Command) action {
+	o := &ordering{wait: true, timeout: time.Minute}
+	o.keyFlag(c)
+	return func(ctx context.Context, args []string) error {
+		return a.order(ctx, o, path("hosts", args[0], "confirm-off"), map[string]string{"by": a.by, "reason": a.reason, "key": o.idempotencyKey()})
+	}
+}
+
+// pollTime is how long one witness is asked to wait for the end of a request
+// before the next look.
+const pollTime = 20 * time.Second
+
+// ordering is how an order is given and waited for.
+type ordering struct {
+	key      string
+	override []string
+	wait     bool
+	timeout  time.Duration
+}
+
+func orderFlags(c *cobra.Command, timeout time.Duration) *ordering {
+	o := &ordering{}
+	o.keyFlag(c)
+	o.waitFlags(c, timeout)
+	c.Flags().StringSliceVar(&o.override, "override", nil, "ids of the rules to override; every override is recorded")
+	return o
+}
+
+func (o *ordering) keyFlag(c *cobra.Command) {
+	c.Flags().StringVar(&o.key, "key", "", "idempotency key: repeating a command with its key does not do it twice (default: a new one)")
+}
+
+func (o *ordering) waitFlags(c *cobra.Command, timeout time.Duration) {
+	c.Flags().BoolVar(&o.wait, "wait", true, "wait until it is over")
+	c.Flags().DurationVar(&o.timeout, "timeout", timeout, "how long to wait")
+}
+
+func (o *ordering) idempotencyKey() string { return cmp.Or(o.key, rand.Text()) }
+
+// order sends a request and follows it to its end. It has an idempotency key, which makes it safe to
+// send it to another witness when the first one does not answer.
+func (a *app) order(ctx context.Context, o *ordering, target string, order any) error {
+	var body httpapi.RequestBody
+	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil {
+		return err
+	}
+	if body.Preview != nil {
+		return a.print(body, func(out io.Writer) { writePreview(out, &body) })
+	}
+	if !o.wait && body.Request.Status != witness.StatusApproval {
+		return a.print(body, func(out io.Writer) {
+			fmt.Fprintf(out, "request %d is taken; `witnessctl events` tells how it goes on\n", body.Request.ID)
+		})
+	}
+	return a.conclude(ctx, o.timeout, &body)
+}
+
+// conclude waits for the end of a request, and makes it that of the program.
+func (a *app) conclude(ctx context.Context, timeout time.Duration, body *httpapi.RequestBody) error {
+	if err := a.follow(ctx, timeout, body); err != nil {
+		return err
+	}
+	if err := a.print(body, func(out io.Writer) {
+		if body.Request.Status == witness.StatusDone {
+			fmt.Fprintf(out, "done: %s\n", body.Request.Msg)
+		}
+	}); err != nil {
+		return err
+	}
+	return verdict(body, timeout)
+}
+
+// follow waits for the end of a request; a witness that dies meanwhile is
+// replaced by the next one.
+func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.RequestBody) error {
+	until := time.Now().Add(timeout)
+	id := body.Request.ID
+	for body.Request.Open() && body.Request.Status != witness.StatusApproval {
+		left := time.Until(until)
+		if left <= 0 {
+			return nil
+		}
+		wait := min(left, pollTime)
+		var next httpapi.RequestBody
+		err := a.send(ctx, call{
+			method: http.MethodGet, path: path("requests", fmt.Sprint(id)), again: true, wait: wait,
+			query: url.Values{"wait": {wait.Round(time.Millisecond).String()}, "consistent": {"1"}},
+		}, &next)
+		switch {
+		case err == nil:
+			*body = next
+		case ctx.Err() != nil:
+			return fmt.Errorf("interrupted; request %d goes on without you, and `witnessctl events` tells how", id)
+		default: // perhaps the leader is changing: look again soon
+			pause(ctx, min(left, time.Second))
+		}
+	}
+	return nil
+}
+
+// verdict turns the end of a request into an exit code.
+func verdict(body *httpapi.RequestBody, timeout time.Duration) error {
+	r := body.Request
+	fail := &httpapi.Error{Meta: body.Meta, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	switch {
+	case r.Status == witness.StatusDone:
+		return nil
+	case r.Status == witness.StatusApproval:
+		return &exitError{ExitApproval, fmt.Errorf("request %d waits for a second person, who agrees with `witnessctl fence approve %d --by NAME --reason TEXT`; nothing is done before", r.ID, r.ID)}
+	case r.Status == witness.StatusRefused:
+		fail.Code = witness.CodeRefused
+	case r.Status == witness.StatusFailed && r.Kind == witness.RequestSwitchover:
+		fail.Code = witness.CodeConflict
+	case r.Status == witness.StatusFailed:
+		fail.Code = witness.CodeUnproven
+	default:
+		code := ExitError
+		if r.Kind != witness.RequestSwitchover {
+			code = ExitUnproven
+		}
+		return &exitError{code, fmt.Errorf("%s of %s%s is still %s after %s; it goes on, and `witnessctl events` tells how", r.Kind, r.Host, r.Cluster, r.Status, timeout)}
+	}
+	return &reported{fail}
+}
+
+// reported is an error whose structured form is on the output already.
+type reported struct{ err *httpapi.Error }
+
+func (r *reported) Error() string { return r.err.Error() }
+func (r *reported) Unwrap() error { return r.err }
+
+func (a *app) switchoverCommand() command {
+	return command{
+		use: "switchover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: needsReason, flags: a.switchover, short: "Move a cluster to another member in good order",
+		long: `switchover asks Patroni to move the cluster while its holder is alive, and waits
+until the new holder is granted. For a lost holder the witnesses fail over by
+themselves: see cluster explain.
 
 ` + exitHelp,
-		Example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
-		Args:    cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := w.check(); err != nil {
-				return err
-			}
-			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
-				return errors.New("name a request by its number: the order that waits has printed it, and `witnessctl events` shows it")
-			}
-			var body httpapi.RequestBody
-			if err := a.post(c.Context(), path("requests", args[0], verb), httpapi.ApprovalOrder{By: w.by, Reason: w.reason}, false, &body); err != nil {
-				return err
-			}
-			if verb == "deny" {
-				return a.print(body, func(out io.Writer) {
-					fmt.Fprintf(out, "request %d is refused: %s\n", body.Request.ID, body.Request.Msg)
-				})
-			}
-			if w.wait {
-				if err := a.follow(c.Context(), w.timeout, &body); err != nil {
-					return err
-				}
-			}
-			if err := a.print(body, func(out io.Writer) {
-				if body.Request.Status == witness.StatusDone {
-					fmt.Fprintf(out, "done: %s\n", body.Request.Msg)
-				} else if !w.wait {
-					fmt.Fprintf(out, "request %d goes on\n", body.Request.ID)
-				}
-			}); err != nil || !w.wait {
-				return err
-			}
-			return verdict(&body, w.timeout)
-		},
-	}
-	c.Flags().StringVar(&w.by, "by", defaultBy(), "who answers, for the record")
-	c.Flags().StringVar(&w.reason, "reason", "", "why, for the record (required)")
-	if verb == "deny" {
-		c.Short = "Refuse a request that waits for a second person"
-		c.Long = "deny ends a request that waits for a second person. Whoever asked may deny it too.\n\n" + exitHelp
-		c.Example = "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'"
-		return c
-	}
-	c.Flags().BoolVar(&w.wait, "wait", true, "wait until it is over")
-	c.Flags().DurationVar(&w.timeout, "timeout", 3*time.Minute, "how long to wait")
-	return c
-}
-
-func fenceHistoryCommand(a *app) *cobra.Command {
-	limit := 50
-	c := &cobra.Command{
-		Use: "history [HOST]", Short: "Power actions of the past: who asked, why, by which rule, with what proof",
-		Example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
-		Args:    cobra.MaximumNArgs(1), ValidArgsFunction: a.completeHosts,
-		RunE: func(c *cobra.Command, args []string) error {
-			query := url.Values{"limit": {strconv.Itoa(limit)}}
-			if len(args) == 1 {
-				query.Set("host", args[0])
-			}
-			var body struct {
-				httpapi.Meta
-				Records []httpapi.FenceRecord `json:"records"`
-			}
-			if err := a.get(c.Context(), "/v1/fences/history", query, &body); err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) {
-				readOnlyNote(w, &body.Meta)
-				writeFenceHistory(w, body.Records)
-			})
-		},
-	}
-	c.Flags().IntVar(&limit, "limit", limit, "how many, at most 1000")
-	return c
-}
-
-func writeFenceHistory(w io.Writer, records []httpapi.FenceRecord) {
-	t := &table{head: []string{"Action", "Kind", "Host", "Outcome", "Grade", "Asked by", "Approved by", "Rule", "Why"}}
-	for _, rec := range records {
-		act, asked, approved := rec.Action, "the witnesses", "-"
-		if rec.Request != nil {
-			asked = rec.Request.By
-			var names []string
-			for _, ap := range rec.Request.Approvals {
-				names = append(names, ap.By)
-			}
-			approved = dash(strings.Join(names, ", "))
-		}
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.Why))
-	}
-	t.write(w)
-}
-
-// proofOf is the grade of what proved a power-off; a power-on proves nothing, and neither does one that failed.
-func proofOf(act *witness.Action) string {
-	if act.Grade == witness.GradeUnknown {
-		return "-"
-	}
-	return dash(string(act.Grade))
-}
-
-// fencers says who could power a host off now.
-func fencers(h *httpapi.HostView) string {
-	switch {
-	case len(h.Fencers) > 0:
-		return strings.Join(h.Fencers, ", ")
-	case h.Fenceable == witness.ReadyNo:
-		return "nobody"
-	}
-	return "not known"
-}
-
-func took(seconds float64) string {
-	if seconds == 0 {
-		return "-"
-	}
-	return since(seconds)
-}
-
-// writePaths names what keeps witnesses from powering hosts off, and what a
-// single failure would take away.
-func writePaths(w io.Writer, b *fencesBody) {
-	for i := range b.Hosts {
-		h := &b.Hosts[i]
-		var lost findings
-		for _, p := range h.Paths {
-			if !p.Ready && p.Detail != witness.PathPassive {
-				lost.add(p.Witness, fmt.Sprintf("cannot use %s: %s", p.Device, dash(p.Detail)))
-			}
-		}
-		lost.write(w, "! "+h.Name+": %s %s\n")
-		for _, t := range h.Trust {
-			if t.Wrong != "" {
-				fmt.Fprintf(w, "! %s: %s is not its device: %s\n", h.Name, t.Device, t.Wrong)
-			}
-		}
-		for _, text := range h.Warnings {
-			fmt.Fprintf(w, "? %s\n", text)
-		}
-	}
-	if never := neverFollowed(b); len(never) > 0 {
-		fmt.Fprintf(w, "? never seen to go off together with its host: %s. A swapped cable or a wrong outlet shows only then, and `fast: on` waits for the lease until it has: prove it in a quiet hour, one replica after another, by `witnessctl fence reboot HOST`\n",
-			strings.Join(never, ", "))
+		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover demo --to pg2 --by anna --reason 'ticket 4711'",
 	}
 }
 
-// neverFollowed lists the devices that could be those of another machine that runs, too.
-func neverFollowed(b *fencesBody) []string {
-	var out []string
-	for i := range b.Hosts {
-		h := &b.Hosts[i]
-		for _, d := range h.Devices {
-			passive := slices.ContainsFunc(h.Paths, func(p witness.FencePath) bool { return p.Device == d.Device && p.Detail == witness.PathPassive })
-			known := slices.ContainsFunc(h.Trust, func(t witness.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
-			if !passive && !known {
-				out = append(out, d.Device+" ("+h.Name+")")
-			}
-		}
+func (a *app) switchover(c *cobra.Command) action {
+	o := orderFlags(c, 90*time.Second)
+	to := c.Flags().String("to", "", "the member that shall take over (default: the one with the least lag)")
+	return func(ctx context.Context, args []string) error {
+		order := httpapi.SwitchoverOrder{To: *to, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override}
+		return a.order(ctx, o, path("clusters", args[0], "switchover"), order)
 	}
-	if len(out) > maxNever {
-		out = append(out[:maxNever], fmt.Sprintf("and %d more", len(out)-maxNever))
-	}
-	return out
 }
-
-const maxNever = 8

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func each(c *cobra.Command, f func(*cobra.Command)) {
+func walk(c *cobra.Command, f func(*cobra.Command)) {
 	f(c)
 	for _, sub := range c.Commands() {
-		each(sub, f)
+		walk(sub, f)
 	}
 }
 
@@ -22,7 +22,7 @@ func each(c *cobra.Command, f func(*cobra.Command)) {
 // program takes.
 func TestEveryHelpHasAnExample(t *testing.T) {
 	seen := 0
-	each(newRoot(&app{}), func(c *cobra.Command) {
+	walk(newRoot(&app{}), func(c *cobra.Command) {
 		seen++
 		if c.Short == "" || c.Example == "" {
 			t.Errorf("%s: short %q, example %q", c.CommandPath(), c.Short, c.Example)
@@ -91,7 +91,7 @@ func document() string {
 	root := newRoot(&app{})
 	b.WriteString("# witnessctl\n\n<!-- Made from the commands by `go test ./cmd/witnessctl/cli -run TestDocumentation -update-docs`. -->\n\n")
 	b.WriteString(root.Long + "\n\n```\n" + outdent(root.Example) + "\n```\n\nFlags of all commands:\n\n" + flagList(root.PersistentFlags()))
-	each(root, func(c *cobra.Command) {
+	walk(root, func(c *cobra.Command) {
 		if !c.Runnable() || c.HasSubCommands() || c.Name() == "help" {
 			return
 		}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -131,12 +132,7 @@ func (a *app) identify(named bool) error {
 		value         *string
 		env, fallback string
 	}{{&a.identity.ca, "QUORATE_CA", c.CA}, {&a.identity.cert, "QUORATE_CERT", c.Cert}, {&a.identity.key, "QUORATE_KEY", c.Key}, {&a.identity.token, "QUORATE_TOKEN", c.Token}} {
-		if *f.value == "" {
-			*f.value = os.Getenv(f.env)
-		}
-		if *f.value == "" {
-			*f.value = f.fallback
-		}
+		*f.value = cmp.Or(*f.value, os.Getenv(f.env), f.fallback)
 	}
 	a.tls, err = a.identity.load()
 	return err

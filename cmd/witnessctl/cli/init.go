@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"crypto"
 	"crypto/x509"
 	"errors"
@@ -19,11 +20,10 @@ import (
 
 // initOptions is what `witnessctl init` is told.
 type initOptions struct {
-	name, address, site, cluster, dir, data string
-	witnesses                               []string // NAME=ADDRESS, for a fixed set
-	client, keyOut, keyIn                   string
-	authorityLife, nodeLife, clientLife     lifetime
-	start                                   startFlags
+	setup                                        // of the first witness, or what those of a fixed set share
+	witnesses                           []string // NAME=ADDRESS, for a fixed set
+	client, keyOut, keyIn               string
+	authorityLife, nodeLife, clientLife lifetime
 }
 
 // founded is what `witnessctl init` has made.
@@ -38,11 +38,10 @@ type founded struct {
 	config clientConfig // that of the operator
 }
 
-func initCommand(a *app) *cobra.Command {
-	o := &initOptions{authorityLife: lifetime(pki.AuthorityLife), nodeLife: lifetime(pki.WitnessLife), clientLife: lifetime(pki.ClientLife)}
-	c := &cobra.Command{
-		Use: "init --name NAME --address ADDRESS", Short: "Set up and start the first witness of a new cluster, with its certificates",
-		Long: `init makes everything that the first witness needs, on its own machine: the
+func (a *app) initCommand() command {
+	return command{
+		use: "init --name NAME --address ADDRESS", flags: a.initialize, short: "Set up and start the first witness of a new cluster, with its certificates",
+		long: `init makes everything that the first witness needs, on its own machine: the
 certificate authority of the cluster, the certificate and the configuration of
 the witness, and your own certificate, with which witnessctl works at once.
 
@@ -57,30 +56,17 @@ instead: copy each to /etc/quorate of its machine.
 The key of the authority goes into the replicated state when the first witness
 leads, sealed to the witnesses, and its file is removed. --ca-key-out keeps a copy
 for the day on which all witnesses are lost.`,
-		Example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
+		example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
   witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --dir out`,
-		Args:              cobra.NoArgs,
-		PersistentPreRunE: a.anew,
-		RunE: func(c *cobra.Command, _ []string) error {
-			made, err := o.found(time.Now())
-			if err != nil {
-				return err
-			}
-			if first := made.Witnesses[0]; first.service {
-				if err := a.begin(c.Context(), first, o.start.wait, &made.config, "leads", a.invitations(&made.Invitations)); err != nil {
-					return err
-				}
-			}
-			return a.print(made, func(w io.Writer) { o.next(w, made) })
-		},
 	}
+}
+
+func (a *app) initialize(c *cobra.Command) action {
+	o := &initOptions{authorityLife: lifetime(pki.AuthorityLife), nodeLife: lifetime(pki.WitnessLife), clientLife: lifetime(pki.ClientLife)}
 	f := c.Flags()
-	f.StringVar(&o.name, "name", "", "name of the witness for its whole life, such as w1")
-	f.StringVar(&o.address, "address", "", "IP address, or host name, at which the others and the clients reach it")
-	f.StringVar(&o.site, "site", "", "where it stands")
+	o.flags(a, c)
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
-	f.StringVar(&o.dir, "dir", "/etc/quorate", "folder of its configuration")
-	f.StringVar(&o.data, "data", "/var/lib/quorate", "folder of its log, on its machine")
+
 	f.StringArrayVar(&o.witnesses, "witness", nil, "NAME=ADDRESS[=SITE] of a witness of a fixed set")
 	f.StringVar(&o.client, "client", "", "folder of your own certificate (default ~/.config/quorate; DIR/client with --witness)")
 	f.StringVar(&o.keyOut, "ca-key-out", "", "file for a copy of the authority's key; keep it offline")
@@ -88,8 +74,19 @@ for the day on which all witnesses are lost.`,
 	f.Var(&o.authorityLife, "ca-life", "how long the authority is good for")
 	f.Var(&o.nodeLife, "node-life", "how long a witness's certificate is good for; it is renewed by itself")
 	f.Var(&o.clientLife, "client-life", "how long your own certificate is good for")
-	o.start.flags(f)
-	return c
+
+	return func(ctx context.Context, _ []string) error {
+		made, err := o.found(time.Now())
+		if err != nil {
+			return err
+		}
+		if first := made.Witnesses[0]; first.service {
+			if err := a.begin(ctx, first, o.wait, &made.config, "leads", a.invitations(&made.Invitations)); err != nil {
+				return err
+			}
+		}
+		return a.print(made, func(w io.Writer) { o.next(w, made) })
+	}
 }
 
 // list returns the witnesses to set up, or every fault.
@@ -105,11 +102,11 @@ func (o *initOptions) list() ([]*newWitness, error) {
 		out = append(out, w)
 	}
 	if len(o.witnesses) == 0 {
-		if o.name == "" || o.address == "" {
+		if o.Name == "" || o.Address == "" {
 			return nil, errors.New("name the first witness with --name, and with --address where the others will reach it")
 		}
-		add(o.name, o.address, o.site, o.dir, o.start.here(o.dir))
-	} else if o.name != "" || o.address != "" || o.site != "" {
+		add(o.Name, o.Address, o.site, o.Dir, o.starts())
+	} else if o.Name != "" || o.Address != "" || o.site != "" {
 		faults = append(faults, errors.New("--witness is for all witnesses of a fixed set: --name, --address and --site are for one"))
 	}
 	for _, text := range o.witnesses {
@@ -118,7 +115,7 @@ func (o *initOptions) list() ([]*newWitness, error) {
 			faults = append(faults, fmt.Errorf("--witness %q is not NAME=ADDRESS", text))
 			continue
 		}
-		add(parts[0], parts[1], parts[2], filepath.Join(o.dir, parts[0]), false)
+		add(parts[0], parts[1], parts[2], filepath.Join(o.Dir, parts[0]), false)
 	}
 	for _, w := range out {
 		for _, other := range out {
@@ -149,7 +146,7 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 	list, err := o.list()
 	if o.client == "" {
 		if o.client = clientFolder(); len(o.witnesses) > 0 {
-			o.client = filepath.Join(o.dir, "client")
+			o.client = filepath.Join(o.Dir, "client")
 		}
 	}
 	if name := filepath.Join(o.client, clientFile); o.client == "" {
@@ -224,10 +221,7 @@ func (o *initOptions) write(w *newWitness, ca *pki.Authority, own keyPair, caKey
 	if err := w.makeFolders(); err != nil {
 		return err
 	}
-	if err := pki.WriteIdentity(pki.NodeFiles(w.identity()), ca.Cert, own.cert, own.key); err != nil {
-		return err
-	}
-	if err := pki.Replace(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+	if err := w.writeIdentity(ca.Cert, own, gossip); err != nil {
 		return err
 	}
 	if err := pki.Replace(filepath.Join(w.identity(), pki.AuthorityKeyFile), caKey, 0o600); err != nil {

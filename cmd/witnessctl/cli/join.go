@@ -24,47 +24,6 @@ import (
 	"quorate/witness/member/pki"
 )
 
-func inviteCommand(a *app) *cobra.Command {
-	var ttl time.Duration
-	var by, address string
-	c := &cobra.Command{
-		Use: "invite [NAME]...", Short: "Let one new witness in, once",
-		Long: `invite prints a token with which one new witness can join, once, within --ttl. It
-names the authority of this cluster, so that the new witness knows whom it talks
-to. Whoever has the token can become a witness: hand it over like a password.
-
-Several names get a token each; with -o json, one object after the other.`,
-		Example: "  witnessctl member invite w2 w3\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m", Args: cobra.MaximumNArgs(4),
-		RunE: func(c *cobra.Command, names []string) error {
-			if len(names) > 1 && address != "" {
-				return errors.New("--address is that of one witness: invite each by itself")
-			} else if len(names) == 0 {
-				names = []string{""}
-			}
-			for i, name := range names {
-				var body httpapi.InviteAnswer
-				err := a.post(c.Context(), "/v1/invites", httpapi.InviteOrder{Name: name, TTL: ttl.Seconds(), By: by, Address: address}, false, &body)
-				if err == nil {
-					err = a.print(body, func(w io.Writer) {
-						if i == 0 {
-							fmt.Fprintf(w, "Within %s, paste the token into the page of a new appliance; or on another machine:\n", since(body.TTL))
-						}
-						fmt.Fprintf(w, "\n  witnessctl join %s --name %s --address %s\n", body.Token, cmp.Or(name, "NAME"), cmp.Or(address, "ADDRESS"))
-					})
-				}
-				if err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good for")
-	c.Flags().StringVar(&address, "address", "", "where the new witness will be, to learn now if a member has that address")
-	c.Flags().StringVar(&by, "by", defaultBy(), "who invites, for the record")
-	return c
-}
-
 // joined is what `witnessctl join` has made.
 type joined struct {
 	*newWitness
@@ -72,12 +31,10 @@ type joined struct {
 	Members []string `json:"members,omitempty"` // the witnesses, if this one votes already
 }
 
-func joinCommand(a *app) *cobra.Command {
-	w := &newWitness{}
-	start := startFlags{}
-	c := &cobra.Command{
-		Use: "join TOKEN --name NAME --address ADDRESS", Short: "Set this machine up as a further witness, and start it",
-		Long: `join makes this machine a witness of the cluster that invited it: it gets its
+func (a *app) joinCommand() command {
+	return command{
+		use: "join TOKEN --name NAME --address ADDRESS", args: cobra.ExactArgs(1), flags: a.join, short: "Set this machine up as a further witness, and start it",
+		long: `join makes this machine a witness of the cluster that invited it: it gets its
 certificate and writes its configuration. Where systemd runs it starts the
 witness, now and at every start of the machine, and waits until it has a vote.
 Elsewhere, with --no-start, or with another --dir, start witnessd yourself; the
@@ -92,39 +49,36 @@ other side has proven to belong to the cluster that the token names.
 
 Exit code 2 means that asking again is of no use: the token is damaged, has
 ended, was used or is of another cluster, or the name or the address is taken.`,
-		Example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south", Args: cobra.ExactArgs(1),
-		PersistentPreRunE: a.anew,
-		RunE: func(c *cobra.Command, args []string) error {
-			w.service = start.here(w.Dir)
-			servers, err := w.join(c.Context(), args[0])
-			if err != nil {
+		example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south",
+	}
+}
+
+func (a *app) join(c *cobra.Command) action {
+	s := &setup{}
+	s.flags(a, c)
+	w := &s.newWitness
+	return func(ctx context.Context, args []string) error {
+		w.service = s.starts()
+		servers, err := w.join(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		made := joined{newWitness: w}
+		client, path, err := w.leaveClient(servers)
+		if made.Client = path; err != nil {
+			a.say("witnessctl has no configuration here, for: %v", err) // the witness is set up all the same
+		}
+		if w.service {
+			var body httpapi.MembersBody
+			if err := a.begin(ctx, w, s.wait, client, "has a vote", a.votes(w.Name, &body)); err != nil {
 				return err
 			}
-			made := joined{newWitness: w}
-			client, path, err := w.leaveClient(servers)
-			if made.Client = path; err != nil {
-				a.say("witnessctl has no configuration here, for: %v", err) // the witness is set up all the same
+			for _, m := range body.Members {
+				made.Members = append(made.Members, m.Name)
 			}
-			if w.service {
-				var body httpapi.MembersBody
-				if err := a.begin(c.Context(), w, start.wait, client, "has a vote", a.votes(w.Name, &body)); err != nil {
-					return err
-				}
-				for _, m := range body.Members {
-					made.Members = append(made.Members, m.Name)
-				}
-			}
-			return a.print(made, func(out io.Writer) { made.next(out) })
-		},
+		}
+		return a.print(made, func(out io.Writer) { made.next(out) })
 	}
-	f := c.Flags()
-	f.StringVar(&w.Name, "name", "", "name of the witness for its whole life; one that no witness ever had")
-	f.StringVar(&w.Address, "address", "", "IP address, or host name, at which the others and the clients reach it")
-	f.StringVar(&w.site, "site", "", "where it stands")
-	f.StringVar(&w.Dir, "dir", "/etc/quorate", "folder of its configuration")
-	f.StringVar(&w.data, "data", "/var/lib/quorate", "folder of its log")
-	start.flags(f)
-	return c
 }
 
 // next tells what there is now, and what to do.
@@ -170,16 +124,11 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 		return nil, err
 	}
 	w.cluster = got.Cluster
-	certs, err := pki.ParseCerts([]byte(got.Cert + got.CA))
-	if err != nil || len(certs) != 2 {
-		return nil, fmt.Errorf("the answer has no certificate: %w", err)
+	cert, ca, err := certificates(got.Cert, got.CA)
+	if err != nil {
+		return nil, err
 	}
-	if got.Gossip != "" {
-		if err := pki.Replace(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(got.Gossip+"\n"), 0o600); err != nil {
-			return nil, err
-		}
-	}
-	if err := pki.WriteIdentity(pki.NodeFiles(w.identity()), certs[1], certs[0], key); err != nil {
+	if err := w.writeIdentity(ca, keyPair{cert, key}, got.Gossip); err != nil {
 		return nil, err
 	}
 	return got.Servers, w.writeConfig() // last: with it the machine is a witness
@@ -213,7 +162,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 		return nil, err
 	}
 	var failures []error
-	code, foreign := ExitError, 0
+	code, others := ExitError, 0
 	for _, server := range token.Servers {
 		var ca *x509.Certificate
 		client := &http.Client{Timeout: attemptTime, Transport: &http.Transport{
@@ -221,7 +170,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 		}}
 		if !strings.HasPrefix(server, "https://") {
 			failures = append(failures, fmt.Errorf("%s: it speaks no TLS, so nothing secret is sent there", server))
-			foreign++
+			others++
 			continue
 		}
 		got, err := ask(ctx, client, server, raw)
@@ -232,7 +181,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 		case err == nil:
 			return got, nil
 		case errors.Is(err, pki.ErrOtherAuthority):
-			foreign++
+			others++
 		case !errors.As(err, &refused):
 		case refused.Code == witness.CodeRefused:
 			return nil, refused
@@ -243,7 +192,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
 	}
-	if foreign > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
+	if others > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
 		code = ExitRefused
 	}
 	return nil, &exitError{code, errors.New("no witness lets this one in:\n  " + errors.Join(failures...).Error())}
@@ -260,13 +209,10 @@ func ask(ctx context.Context, client *http.Client, server string, order []byte) 
 		return nil, err
 	}
 	defer res.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
-	if err != nil {
+	if err := refusal(res); err != nil {
 		return nil, err
 	}
-	if res.StatusCode != http.StatusOK {
-		return nil, decodeError(res.StatusCode, raw)
-	}
+	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
 	out := new(httpapi.JoinAnswer)
-	return out, decode(raw, out)
+	return out, cmp.Or(err, decode(raw, out))
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -27,7 +28,7 @@ func TestCommandsOfAnAppliance(t *testing.T) {
 	}
 	var there []string
 	for _, c := range machineCommands(new(app)) {
-		there = append(there, c.Name())
+		there = append(there, strings.Fields(c.use)[0])
 	}
 	slices.Sort(called)
 	slices.Sort(there)

@@ -1,6 +1,10 @@
 // Package cli is the program witnessctl: it asks and commands the witnesses of
 // Quorate. It is a package because witnessd is also witnessctl when it is called so:
 // the appliance then carries the code that both have in common once.
+//
+// It decides nothing and knows the witnesses by their HTTP API alone. Start reading at command.go, which says what
+// a row is, and at commands.go, which names the table of each subject; client.go makes the calls, output.go prints
+// their answers, and exit.go turns every failure into a sentence and an exit code.
 package cli
 
 import (

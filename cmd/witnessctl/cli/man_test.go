@@ -22,7 +22,7 @@ func TestManPages(t *testing.T) {
 		dir = t.TempDir()
 	}
 	root := newRoot(&app{})
-	each(root, func(c *cobra.Command) {
+	walk(root, func(c *cobra.Command) {
 		if f := c.Flags().Lookup("by"); f != nil {
 			f.DefValue = "you@this-machine"
 		}

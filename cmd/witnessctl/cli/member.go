@@ -1,13 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -17,169 +16,139 @@ import (
 	"quorate/witness/httpapi"
 )
 
-const memberExample = "  witnessctl member list\n  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'"
+func (a *app) memberCommand() command {
+	return command{
+		use: "member", short: "Which witnesses there are",
+		example: "  witnessctl member list\n  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
+		sub: []command{
+			{use: "list", run: show(a, "/v1/members", writeMembers), short: "The witnesses, and who could become one"},
+			{
+				use: "invite [NAME]...", args: cobra.MaximumNArgs(4), changes: recorded, flags: a.invite, short: "Let one new witness in, once",
+				long: `invite prints a token with which one new witness can join, once, within --ttl. It
+names the authority of this cluster, so that the new witness knows whom it talks
+to. Whoever has the token can become a witness: hand it over like a password.
 
-func memberCommand(a *app) *cobra.Command {
-	list := &cobra.Command{
-		Use: "list", Short: "The witnesses, and who could become one", Example: "  witnessctl member list", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			var body httpapi.MembersBody
-			if err := a.get(c.Context(), "/v1/members", nil, &body); err != nil {
-				return err
-			}
-			return a.printMembers(&body)
-		},
-	}
-	move := &cobra.Command{
-		Use: "move-leader [NAME]", Short: "Let another witness lead, before maintenance of the leader",
-		Example: "  witnessctl member move-leader w2", Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			order := map[string]string{}
-			if len(args) == 1 {
-				order["to"] = args[0]
-			}
-			var body httpapi.MembersBody
-			if err := a.post(c.Context(), "/v1/leader", order, false, &body); err != nil {
-				return err
-			}
-			return a.printMembers(&body)
-		},
-	}
-	return group("member", "Which witnesses there are", memberExample, list, inviteCommand(a), memberCheckCommand(a), memberAddCommand(a), memberReplaceCommand(a), memberUpdateCommand(a),
-		memberRemoveCommand(a), memberVoteCommand(a, true), memberVoteCommand(a, false), move)
-}
-
-// memberFlags are the flags of every change of membership.
-func memberFlags(c *cobra.Command, o *httpapi.MemberOrder) {
-	c.Flags().StringVar(&o.By, "by", defaultBy(), "who asks, for the record")
-	c.Flags().StringVar(&o.Reason, "reason", "", "why, for the record")
-	c.Flags().StringSliceVar(&o.Override, "override", nil, "ids of the rules to override; those that protect the quorum cannot be")
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would be done, and what may fail after it; change nothing")
-}
-
-func memberAddCommand(a *app) *cobra.Command {
-	var in httpapi.NewMember
-	c := &cobra.Command{
-		Use: "add NAME PEER-ADDRESS", Short: "Take in a witness that was started to join",
-		Long: `add takes in a witness that was started with join: true. It gets a vote as soon as
+Several names get a token each; with -o json, one object after the other.`,
+				example: "  witnessctl member invite w2 w3\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m",
+			},
+			{
+				use: "check", run: a.checkMembers, short: "What a single failure would take from the witnesses",
+				long: `check looks at what is declared of the witnesses (site, uplink, hypervisor, feed,
+depends_on) and at the round trips that they measure. Marked with "!!" is what would
+leave no majority. Exit code 2 if there is such a risk.`,
+			},
+			{
+				use: "add NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(addMember), short: "Take in a witness that was started to join",
+				long: `add takes in a witness that was started with join: true. It gets a vote as soon as
 it has the log; until then the command may be repeated. A witness whose disk was
 lost needs a name that was never used: its old vote must not be cast twice.
 While a voter is down it gets no vote that the others would depend on.`,
-		Example: "  witnessctl member add w4 10.0.3.11:7400\n  witnessctl member add w4 10.0.3.11:7400 --dry-run", Args: cobra.ExactArgs(2),
-		RunE: func(c *cobra.Command, args []string) error {
-			in.Name, in.Peer = args[0], args[1]
-			return a.changeMember(c.Context(), http.MethodPost, "/v1/members", in, in.DryRun)
-		},
-	}
-	memberFlags(c, &in.MemberOrder)
-	return c
-}
-
-func memberRemoveCommand(a *app) *cobra.Command {
-	var o httpapi.MemberOrder
-	c := &cobra.Command{
-		Use: "remove NAME", Short: "Take a witness out for good",
-		Long: `remove takes a witness out. If it leads, it hands the leadership over first. Its
+				example: "  witnessctl member add w4 10.0.3.11:7400\n  witnessctl member add w4 10.0.3.11:7400 --dry-run",
+			},
+			{
+				use: "replace OLD NEW PEER-ADDRESS", args: cobra.ExactArgs(3), changes: recorded, flags: a.replaceMember, short: "Take a new witness in, and then the old one out",
+				long: `replace takes in a witness that was started with join: true, waits until it has the
+log, gives it a vote, and removes the old one, first if that is dead. Interrupted, it
+may be repeated, and goes on where it stopped. The new one needs a name that was never
+used; it may have the address of the old one, which is then removed first.`,
+				example: "  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
+			},
+			{
+				use: "update NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(updateMember), short: "Say where a witness is now, when its address has changed",
+				long: `update makes the others look for a witness at another address. It keeps its log and
+its vote. It has to answer at the new address; otherwise nothing is changed.
+A witness whose own configuration has the new address needs no command.`,
+				example: "  witnessctl member update w3 10.0.3.12:7400 --reason 'new uplink'",
+			},
+			{
+				use: "remove NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(removeMember), short: "Take a witness out for good",
+				long: `remove takes a witness out. If it leads, it hands the leadership over first. Its
 name is never taken in again. It is refused if no majority would be left alive, and,
 unless member.spare is overridden, if no witness might fail after it.`,
-		Example: "  witnessctl member remove w3 --reason 'moved to another site'", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			q := url.Values{"by": {o.By}, "reason": {o.Reason}}
-			if len(o.Override) > 0 {
-				q.Set("override", strings.Join(o.Override, ","))
-			}
-			if o.DryRun {
-				q.Set("dry_run", "true")
-			}
-			var body httpapi.MembersBody
-			if err := a.send(c.Context(), call{method: http.MethodDelete, path: path("members", args[0]), query: q, wait: memberWait, again: o.DryRun}, &body); err != nil {
-				return err
-			}
-			return a.printVerdict(&body, o.DryRun)
+				example: "  witnessctl member remove w3 --reason 'moved to another site'",
+			},
+			{
+				use: "promote NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(setVote(true)), short: "Give a vote to a witness that has none",
+				example: "  witnessctl member promote w4",
+			},
+			{
+				use: "demote NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(setVote(false)), short: "Take the vote of a witness, which keeps its copy of the log",
+				example: "  witnessctl member demote w4 --reason 'its line is bad'",
+			},
+			{
+				use: "move-leader [NAME]", args: cobra.MaximumNArgs(1), changes: recorded, run: a.moveLeader, short: "Let another witness lead, before maintenance of the leader",
+				example: "  witnessctl member move-leader w2",
+			},
 		},
 	}
-	memberFlags(c, &o)
-	return c
 }
 
 // memberWait is how long one request may take in which a witness copies the log.
 const memberWait = 40 * time.Second
 
-func memberReplaceCommand(a *app) *cobra.Command {
-	var in httpapi.NewMember
-	var limit time.Duration
-	c := &cobra.Command{
-		Use: "replace OLD NEW PEER-ADDRESS", Short: "Take a new witness in, and then the old one out",
-		Long: `replace takes in a witness that was started with join: true, waits until it has the
-log, gives it a vote, and removes the old one, first if that is dead. Interrupted, it
-may be repeated, and goes on where it stopped. The new one needs a name that was never
-used; it may have the address of the old one, which is then removed first.`,
-		Example: "  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'", Args: cobra.ExactArgs(3),
-		RunE: func(c *cobra.Command, args []string) error {
-			in.Name, in.Peer = args[1], args[2]
-			for giveUp := time.Now().Add(limit); ; {
-				err := a.changeMember(c.Context(), http.MethodPost, path("members", args[0], "replace"), in, in.DryRun)
-				var api *httpapi.Error
-				if !errors.As(err, &api) || api.Code != witness.CodeNoQuorum || time.Now().After(giveUp) {
-					return err
-				}
-				fmt.Fprintln(a.err, "not done yet:", api)
-				select {
-				case <-time.After(2 * time.Second):
-				case <-c.Context().Done():
-					return err
-				}
+// memberChange has what all changes of membership share; order makes the call of one.
+func (a *app) memberChange(order func(o httpapi.MemberOrder, args []string) call) func(*cobra.Command) action {
+	return func(c *cobra.Command) action {
+		var o httpapi.MemberOrder
+		c.Flags().StringSliceVar(&o.Override, "override", nil, "ids of the rules to override; those that protect the quorum cannot be")
+		c.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would be done, and what may fail after it; change nothing")
+		return func(ctx context.Context, args []string) error {
+			o.By, o.Reason = a.by, a.reason
+			change := order(o, args)
+			change.wait = memberWait
+			var body httpapi.MembersBody
+			if err := a.send(ctx, change, &body); err != nil {
+				return err
 			}
-		},
+			return a.printVerdict(&body, o.DryRun)
+		}
 	}
-	memberFlags(c, &in.MemberOrder)
-	c.Flags().DurationVar(&limit, "timeout", 5*time.Minute, "how long to go on trying while the new witness copies the log")
-	return c
 }
 
-func memberUpdateCommand(a *app) *cobra.Command {
-	var in httpapi.AddressOrder
-	c := &cobra.Command{
-		Use: "update NAME PEER-ADDRESS", Short: "Say where a witness is now, when its address has changed",
-		Long: `update makes the others look for a witness at another address. It keeps its log and
-its vote. It has to answer at the new address; otherwise nothing is changed.
-A witness whose own configuration has the new address needs no command.`,
-		Example: "  witnessctl member update w3 10.0.3.12:7400 --reason 'new uplink'", Args: cobra.ExactArgs(2),
-		RunE: func(c *cobra.Command, args []string) error {
-			in.Peer = args[1]
-			return a.changeMember(c.Context(), http.MethodPost, path("members", args[0], "address"), in, in.DryRun)
-		},
-	}
-	memberFlags(c, &in.MemberOrder)
-	return c
+func addMember(o httpapi.MemberOrder, args []string) call {
+	return post("/v1/members", httpapi.NewMember{Name: args[0], Peer: args[1], MemberOrder: o}).repeatable()
 }
 
-func memberVoteCommand(a *app, vote bool) *cobra.Command {
-	in := httpapi.VoteOrder{Vote: vote}
-	c := &cobra.Command{
-		Use: "promote NAME", Short: "Give a vote to a witness that has none", Args: cobra.ExactArgs(1),
-		Example: "  witnessctl member promote w4",
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeMember(c.Context(), http.MethodPost, path("members", args[0], "vote"), in, in.DryRun)
-		},
-	}
-	if !vote {
-		c.Use, c.Short, c.Example = "demote NAME", "Take the vote of a witness, which keeps its copy of the log", "  witnessctl member demote w4 --reason 'its line is bad'"
-	}
-	memberFlags(c, &in.MemberOrder)
-	return c
+func updateMember(o httpapi.MemberOrder, args []string) call {
+	return post(path("members", args[0], "address"), httpapi.AddressOrder{Peer: args[1], MemberOrder: o}).repeatable()
 }
 
-func (a *app) changeMember(ctx context.Context, method, path string, in any, dry bool) error {
-	raw, err := json.Marshal(in)
-	if err != nil {
-		return err
+func removeMember(o httpapi.MemberOrder, args []string) call {
+	q := query("by", o.By, "reason", o.Reason, "override", strings.Join(o.Override, ","))
+	if o.DryRun {
+		q.Set("dry_run", "true")
 	}
-	var body httpapi.MembersBody
-	if err := a.send(ctx, call{method: method, path: path, body: raw, kind: "application/json", wait: memberWait, again: true}, &body); err != nil {
-		return err
+	return call{method: http.MethodDelete, path: path("members", args[0]), query: q, again: o.DryRun}
+}
+
+func setVote(vote bool) func(httpapi.MemberOrder, []string) call {
+	return func(o httpapi.MemberOrder, args []string) call {
+		return post(path("members", args[0], "vote"), httpapi.VoteOrder{Vote: vote, MemberOrder: o}).repeatable()
 	}
-	return a.printVerdict(&body, dry)
+}
+
+func (a *app) replaceMember(c *cobra.Command) action {
+	limit := c.Flags().Duration("timeout", 5*time.Minute, "how long to go on trying while the new witness copies the log")
+	replace := a.memberChange(func(o httpapi.MemberOrder, args []string) call {
+		return post(path("members", args[0], "replace"), httpapi.NewMember{Name: args[1], Peer: args[2], MemberOrder: o}).repeatable()
+	})(c)
+	return func(ctx context.Context, args []string) error {
+		for giveUp := time.Now().Add(*limit); ; {
+			err := replace(ctx, args)
+			var api *httpapi.Error
+			if !errors.As(err, &api) || api.Code != witness.CodeNoQuorum || time.Now().After(giveUp) {
+				return err
+			}
+			fmt.Fprintln(a.err, "not done yet:", api)
+			if !pause(ctx, 2*time.Second) {
+				return err
+			}
+		}
+	}
+}
+
+func (a *app) moveLeader(ctx context.Context, args []string) error {
+	return do(ctx, a, post("/v1/leader", map[string]string{"to": optional(args, 0)}), writeMembers)
 }
 
 // printVerdict shows the witnesses after a change, or what a change would do.
@@ -191,7 +160,7 @@ func (a *app) printVerdict(body *httpapi.MembersBody, dry bool) error {
 				fmt.Fprintln(a.err, "warning:", w)
 			}
 		}
-		return a.printMembers(body)
+		return a.print(body, func(w io.Writer) { writeMembers(w, body) })
 	}
 	err := a.print(body, func(w io.Writer) {
 		for i, step := range v.Steps {
@@ -219,14 +188,52 @@ func (a *app) printVerdict(body *httpapi.MembersBody, dry bool) error {
 	return &exitError{ExitRefused, errors.New(text)}
 }
 
-func (a *app) printMembers(body *httpapi.MembersBody) error {
-	return a.print(body, func(w io.Writer) {
-		readOnlyNote(w, &body.Meta)
-		t := &table{head: []string{"Witness", "Leads", "Alive", "Vote", "Peer", "API"}}
-		for _, m := range body.Members {
-			t.add(m.Name, yesNo(m.Name == body.Leader), aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
+func writeMembers(w io.Writer, body *httpapi.MembersBody) {
+	readOnlyNote(w, &body.Meta)
+	t := &table{head: []string{"Witness", "Leads", "Alive", "Vote", "Peer", "API"}}
+	for _, m := range body.Members {
+		t.add(m.Name, yesNo(m.Name == body.Leader), aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
+	}
+	t.write(w)
+	writeEntrants(w, body.Entrants)
+}
+
+func (a *app) invite(c *cobra.Command) action {
+	var ttl time.Duration
+	var address string
+	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good for")
+	c.Flags().StringVar(&address, "address", "", "where the new witness will be, to learn now if a member has that address")
+	return func(ctx context.Context, names []string) error {
+		if len(names) > 1 && address != "" {
+			return errors.New("--address is that of one witness: invite each by itself")
+		} else if len(names) == 0 {
+			names = []string{""}
 		}
-		t.write(w)
-		writeEntrants(w, body.Entrants)
-	})
+		for i, name := range names {
+			order := httpapi.InviteOrder{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
+			err := do(ctx, a, post("/v1/invites", order), func(w io.Writer, body *httpapi.InviteAnswer) {
+				if i == 0 {
+					fmt.Fprintf(w, "Within %s, paste the token into the page of a new appliance; or on another machine:\n", since(body.TTL))
+				}
+				fmt.Fprintf(w, "\n  witnessctl join %s --name %s --address %s\n", body.Token, cmp.Or(name, "NAME"), cmp.Or(address, "ADDRESS"))
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// writeEntrants lists who could become a witness, if anybody could.
+func writeEntrants(w io.Writer, list []witness.Entrant) {
+	if len(list) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "These could come in as witnesses, and have not yet; `witnessctl member remove NAME` shuts a name out:")
+	t := &table{head: []string{"Name", "Has", "Until", "By", "Asked from"}}
+	for _, e := range list {
+		t.add(cmp.Or(e.Name, "(anybody)"), e.Has, when(e.Until), dash(e.By), dash(e.From))
+	}
+	t.write(w)
 }

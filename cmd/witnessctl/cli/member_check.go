@@ -1,39 +1,29 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"quorate/witness/httpapi"
 )
 
-func memberCheckCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "check", Short: "What a single failure would take from the witnesses",
-		Long: `check looks at what is declared of the witnesses (site, uplink, hypervisor, feed,
-depends_on) and at the round trips that they measure. Marked with "!!" is what would
-leave no majority. Exit code 2 if there is such a risk.`,
-		Example: "  witnessctl member check", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			var body httpapi.MemberCheck
-			if err := a.get(c.Context(), "/v1/members/check", nil, &body); err != nil {
-				return err
-			}
-			if err := a.print(body, func(w io.Writer) { writeMemberCheck(w, &body) }); err != nil {
-				return err
-			}
-			for _, r := range body.Risks {
-				if r.Fatal {
-					return &exitError{ExitRefused, fmt.Errorf("one failure can stop all decisions")}
-				}
-			}
-			return nil
-		},
+func (a *app) checkMembers(ctx context.Context, _ []string) error {
+	var body httpapi.MemberCheck
+	if err := a.get(ctx, "/v1/members/check", nil, &body); err != nil {
+		return err
 	}
+	if err := a.print(body, func(w io.Writer) { writeMemberCheck(w, &body) }); err != nil {
+		return err
+	}
+	for _, r := range body.Risks {
+		if r.Fatal {
+			return &exitError{ExitRefused, fmt.Errorf("one failure can stop all decisions")}
+		}
+	}
+	return nil
 }
 
 func writeMemberCheck(w io.Writer, body *httpapi.MemberCheck) {

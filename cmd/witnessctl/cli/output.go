@@ -2,15 +2,18 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
+	"quorate/witness"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
@@ -40,7 +43,7 @@ func (a *app) print(v any, human func(w io.Writer)) error {
 // what was stored, and so does whoever asks for a document.
 func (a *app) decode(raw []byte, out any) error {
 	switch out.(type) {
-	case *[]byte, *configBody, *httpapi.CertAnswer:
+	case *[]byte, *httpapi.ConfigBody, *httpapi.CertAnswer:
 	default:
 		if a.format == formatTable {
 			raw = escape.Strings(raw)
@@ -179,12 +182,7 @@ func (t *table) list(w io.Writer) {
 }
 
 // dash stands for an empty cell.
-func dash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
+func dash(s string) string { return cmp.Or(s, "-") }
 
 func yesNo(ok bool) string {
 	if ok {
@@ -220,3 +218,24 @@ func since(s float64) string {
 
 // when words the wall time of an entry, in the local zone.
 func when(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04:05") }
+
+// each words every item of a list.
+func each[T any](items []T, word func(T) string) []string {
+	out := make([]string, len(items))
+	for i, item := range items {
+		out[i] = word(item)
+	}
+	return out
+}
+
+// readOnlyNote warns of an answer that may be out of date.
+func readOnlyNote(w io.Writer, m *httpapi.Meta) {
+	if m.ReadOnly {
+		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; this may be out of date\n", m.Node, since(m.Age))
+	}
+}
+
+func sorted(names []string) []string { slices.Sort(names); return names }
+
+// count words a number of things.
+func count(n int, what string) string { return witness.Count(n, what) }

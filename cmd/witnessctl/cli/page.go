@@ -8,6 +8,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/term"
+
 	"quorate/witness/escape"
 )
 
@@ -30,8 +32,8 @@ func newPage(out any) *page {
 
 // coloured follows https://no-color.org and the TERM of those who see no colours.
 func coloured() bool {
-	term := os.Getenv("TERM")
-	return os.Getenv("NO_COLOR") == "" && term != "" && term != "dumb"
+	kind := os.Getenv("TERM")
+	return os.Getenv("NO_COLOR") == "" && kind != "" && kind != "dumb"
 }
 
 // lines returns the page as it is shown.
@@ -174,4 +176,20 @@ func (f *foldedWriter) Write(p []byte) (int, error) {
 	show.Write(f.rest.Next(end))
 	_, err := io.WriteString(f.out, strings.Join(show.lines(), "\n")+"\n")
 	return len(p), err
+}
+
+// isTerminal says whether somebody sits at the other end of f.
+func isTerminal(f any) bool {
+	file, ok := f.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+// screenSize returns the columns and rows of a terminal, or 80 and 24.
+func screenSize(f any) (cols, rows int) {
+	if file, ok := f.(*os.File); ok {
+		if cols, rows, err := term.GetSize(int(file.Fd())); err == nil && cols > 0 {
+			return cols, rows
+		}
+	}
+	return 80, 24
 }

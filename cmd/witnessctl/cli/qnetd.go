@@ -1,9 +1,10 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"io"
-	"net/url"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,32 +12,29 @@ import (
 	"quorate/witness/httpapi"
 )
 
-func qnetdCommand(a *app) *cobra.Command {
-	var cluster string
-	var verbose bool
-	status := &cobra.Command{
-		Use: "status", Short: "What corosync-qnetd-tool -s -v and -l -v print, from all witnesses",
-		Long: `status prints the state of the quorum device in the words of corosync-qnetd-tool:
+func (a *app) qnetdCommand() command {
+	return command{
+		use: "qnetd", short: "The quorum device for corosync",
+		example: "  witnessctl qnetd status",
+		sub: []command{
+			{
+				use: "status", flags: a.qnetdStatus, short: "What corosync-qnetd-tool -s -v and -l -v print, from all witnesses",
+				long: `status prints the state of the quorum device in the words of corosync-qnetd-tool:
 first what -s -v prints, of the witness that answers, then what -l -v prints, of
 the clients of all witnesses. Each cluster ends with its decision in one
 sentence. With --verbose the lines follow that only a replicated device has.`,
-		Example: "  witnessctl qnetd status\n  witnessctl qnetd status --cluster labcluster --verbose",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			query := url.Values{}
-			if cluster != "" {
-				query.Set("cluster", cluster)
-			}
-			var body httpapi.QnetdBody
-			if err := a.get(c.Context(), "/v1/qnetd", query, &body); err != nil {
-				return err
-			}
-			return a.print(body, func(w io.Writer) { writeQnetd(w, &body, verbose) })
+				example: "  witnessctl qnetd status\n  witnessctl qnetd status --cluster labcluster --verbose",
+			},
 		},
 	}
-	status.Flags().StringVarP(&cluster, "cluster", "c", "", "this cluster only, by its name here or in corosync.conf")
-	status.Flags().BoolVarP(&verbose, "verbose", "v", false, "also what a stock corosync-qnetd does not have")
-	return group("qnetd", "The quorum device for corosync", "  witnessctl qnetd status", status)
+}
+
+func (a *app) qnetdStatus(c *cobra.Command) action {
+	cluster := c.Flags().StringP("cluster", "c", "", "this cluster only, by its name here or in corosync.conf")
+	verbose := c.Flags().BoolP("verbose", "v", false, "also what a stock corosync-qnetd does not have")
+	return func(ctx context.Context, _ []string) error {
+		return do(ctx, a, get("/v1/qnetd", query("cluster", *cluster)), func(w io.Writer, body *httpapi.QnetdBody) { writeQnetd(w, body, *verbose) })
+	}
 }
 
 func writeQnetd(w io.Writer, b *httpapi.QnetdBody, verbose bool) {
@@ -114,12 +112,5 @@ func writeQnetdCluster(w io.Writer, c *httpapi.QnetdCluster, verbose bool) {
 }
 
 func idList(ids []uint32) string {
-	if len(ids) == 0 {
-		return "(none)"
-	}
-	out := make([]string, len(ids))
-	for i, id := range ids {
-		out[i] = fmt.Sprint(id)
-	}
-	return strings.Join(out, ", ")
+	return cmp.Or(strings.Join(each(ids, func(id uint32) string { return fmt.Sprint(id) }), ", "), "(none)")
 }

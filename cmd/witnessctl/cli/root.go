@@ -2,10 +2,13 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/user"
 	"slices"
@@ -13,8 +16,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"quorate/witness"
+	"quorate/witness/httpapi"
 )
 
 // app is what all commands share.
@@ -28,10 +33,11 @@ type app struct {
 	format     string
 	consistent bool
 
-	identity identityFlags
-	client   *clientConfig
-	tls      *tls.Config
-	who      *witness.Attribution // nil = the command changes nothing
+	identity           identityFlags
+	client             *clientConfig
+	tls                *tls.Config
+	by, reason, ticket string               // as they were typed
+	who                *witness.Attribution // nil = the command changes nothing
 }
 
 const defaultServer = "http://127.0.0.1:8080"
@@ -63,25 +69,19 @@ QUORATE_CONFIG names, says where they are and who you are; ` + "`witnessctl init
 			return a.check()
 		},
 	}
-	server := os.Getenv("QUORATE_SERVER")
-	if server == "" {
-		server = defaultServer
-	}
+	server := cmp.Or(os.Getenv("QUORATE_SERVER"), defaultServer)
 	flags := root.PersistentFlags()
 	flags.StringSliceVar(&a.servers, "server", strings.Split(server, ","), "URLs of witnesses, tried in order (environment: QUORATE_SERVER)")
 	flags.StringVarP(&a.format, "output", "o", formatTable, "output as table, json or yaml")
 	flags.BoolVar(&a.consistent, "consistent", false, "ask a quorum before reading, instead of one witness's own state")
 	a.identity.flags(flags)
 	root.SetFlagErrorFunc(flagFault)
-	root.AddCommand(commands(a)...)
-	accountable(root)
-	tellUsage(root)
-	root.InitDefaultHelpCmd()
-	for _, c := range root.Commands() {
-		if c.Name() == "help" {
-			c.Example = "  witnessctl help fence off"
-		}
+	for _, row := range commands(a) {
+		root.AddCommand(row.build(a, root.Use))
 	}
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Example = "  witnessctl help fence off"
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{formatTable, formatJSON, formatYAML}, cobra.ShellCompDirectiveNoFileComp))
 	return root
 }
@@ -107,67 +107,102 @@ func (a *app) check() error {
 	return nil
 }
 
-// group is a command that only holds others.
-func group(use, short, example string, commands ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{
-		Use: use, Short: short, Example: example, Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			return fmt.Errorf("%s needs a verb; `%s --help` lists them", c.CommandPath(), c.CommandPath())
-		},
-	}
-	c.AddCommand(commands...)
-	return c
-}
-
-func completionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "completion bash|zsh|fish|powershell", Short: "Print a completion script for a shell",
-		Example:   "  source <(witnessctl completion bash)\n  witnessctl completion fish > ~/.config/fish/completions/witnessctl.fish",
-		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
-		ValidArgs: []string{"bash", "zsh", "fish", "powershell"},
-		RunE: func(c *cobra.Command, args []string) error {
-			root, w := c.Root(), c.OutOrStdout()
-			switch args[0] {
-			case "bash":
-				return root.GenBashCompletionV2(w, true)
-			case "zsh":
-				return root.GenZshCompletion(w)
-			case "fish":
-				return root.GenFishCompletion(w, true)
-			}
-			return root.GenPowerShellCompletionWithDesc(w)
-		},
+func completionCommand() command {
+	return command{
+		use: "completion bash|zsh|fish|powershell", args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs), flags: completion, short: "Print a completion script for a shell",
+		example: "  source <(witnessctl completion bash)\n  witnessctl completion fish > ~/.config/fish/completions/witnessctl.fish",
 	}
 }
 
-// who are the flags by which a person answers for a command.
-type who struct {
-	by, reason string
-	override   []string
-	key        string
-	wait       bool
-	timeout    time.Duration
-}
-
-func (w *who) flags(c *cobra.Command) {
-	c.Flags().StringVar(&w.by, "by", defaultBy(), "who asks, for the record")
-	c.Flags().StringVar(&w.reason, "reason", "", "why, for the record (required)")
-	c.Flags().StringVar(&w.key, "key", "", "idempotency key: repeating a command with its key does not do it twice (default: a new one)")
-}
-
-func (w *who) waitFlags(c *cobra.Command, timeout time.Duration) {
-	c.Flags().BoolVar(&w.wait, "wait", true, "wait until it is over")
-	c.Flags().DurationVar(&w.timeout, "timeout", timeout, "how long to wait")
-	c.Flags().StringSliceVar(&w.override, "override", nil, "ids of the rules to override; every override is recorded")
-}
-
-var errNoReason = errors.New("say why with --reason: it is recorded with the decision")
-
-func (w *who) check() error {
-	if strings.TrimSpace(w.reason) == "" {
-		return errNoReason
+func completion(c *cobra.Command) action {
+	c.ValidArgs = []string{"bash", "zsh", "fish", "powershell"}
+	return func(_ context.Context, args []string) error {
+		root, w := c.Root(), c.OutOrStdout()
+		switch args[0] {
+		case "bash":
+			return root.GenBashCompletionV2(w, true)
+		case "zsh":
+			return root.GenZshCompletion(w)
+		case "fish":
+			return root.GenFishCompletion(w, true)
+		}
+		return root.GenPowerShellCompletionWithDesc(w)
 	}
-	return nil
+}
+
+// readLine returns the next line of the input. There is one reader for all answers: it reads ahead.
+func (a *app) readLine() (string, error) {
+	if a.answers == nil {
+		a.answers = bufio.NewReader(a.stdin)
+	}
+	return a.answers.ReadString('\n')
+}
+
+// line asks for one line; without a terminal it is the next of standard input.
+func (a *app) line(question string, secret bool) (string, error) {
+	fmt.Fprint(a.err, question)
+	if f, ok := a.stdin.(*os.File); ok && secret && term.IsTerminal(int(f.Fd())) {
+		raw, err := term.ReadPassword(int(f.Fd()))
+		fmt.Fprintln(a.err)
+		return string(raw), err
+	}
+	text, err := a.readLine()
+	if text = strings.TrimRight(text, "\r\n"); text == "" && err != nil {
+		return "", fmt.Errorf("nobody answers: %w", err)
+	}
+	return text, nil
+}
+
+// confirm asks a question on the terminal; anything but yes is no.
+func (a *app) confirm(question string) bool {
+	fmt.Fprintf(a.out, "%s [y/N] ", question)
+	answer, _ := a.readLine()
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes"
+}
+
+// say tells of progress where it does not get into the output.
+func (a *app) say(format string, args ...any) { fmt.Fprintf(a.err, format+"\n", args...) }
+
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// machineCommands are those that the first process of an appliance calls, and its set-up
+// page. The linker leaves out all others there.
+func machineCommands(a *app) []command {
+	return []command{a.initCommand(), a.joinCommand(), a.consoleCommand()}
+}
+
+// signs takes from the flags in whose name a command is. Whoever is known to the
+// witnesses is named only if they say so: user and host of this machine add nothing.
+func (a *app) signs(c *cobra.Command) {
+	if c.Flags().Lookup("ticket") == nil {
+		return
+	}
+	if known := a.identity.token != "" || a.identity.cert != ""; known && !c.Flags().Changed("by") {
+		a.by = ""
+	}
+	line := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	a.who = &witness.Attribution{By: line(a.by), Reason: line(a.reason), Ticket: line(a.ticket)}
+}
+
+// attribute puts it into a request. A command that cannot say in whose name it is would be
+// a fault of ours, which a test finds; nobody's failover waits for that.
+func (a *app) attribute(req *http.Request) {
+	if a.who == nil {
+		return
+	}
+	for name, value := range map[string]string{httpapi.HeaderBy: a.who.By, httpapi.HeaderReason: a.who.Reason, httpapi.HeaderTicket: a.who.Ticket} {
+		if value != "" {
+			req.Header.Set(name, value)
+		}
+	}
 }
 
 // defaultBy returns user@host, or "" when neither is known.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -15,11 +16,10 @@ import (
 	"quorate/witness/lobby"
 )
 
-func statusCommand(a *app) *cobra.Command {
-	var byWord bool
-	c := &cobra.Command{
-		Use: "status", Short: "How protected everything is now, the witnesses, and what needs attention",
-		Long: `status begins with the worst of the witnesses and the clusters, in one word:
+func (a *app) statusCommand() command {
+	return command{
+		use: "status", flags: a.status, short: "How protected everything is now, the witnesses, and what needs attention",
+		long: `status begins with the worst of the witnesses and the clusters, in one word:
 
 ` + wordsHelp + `
 
@@ -27,22 +27,24 @@ then which witnesses there are, how the clusters do, and what needs a person.
 
 With --exit-code the exit code says the word: 0 protected or unfenced, 10 unprotected,
 11 switchover, 12 suspect, 13 failover, 14 down. Without it, an answer is a success.`,
-		Example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			var s httpapi.StatusBody
-			if err := a.get(c.Context(), "/v1/status", nil, &s); err != nil {
-				return err
-			}
-			a.learn(s.Members)
-			if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil || !byWord {
-				return err
-			}
-			return exitByWord(s.Health.Word)
-		},
+		example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code",
 	}
+}
+
+func (a *app) status(c *cobra.Command) action {
+	var byWord bool
 	c.Flags().BoolVar(&byWord, "exit-code", false, "let the exit code say the word")
-	return c
+	return func(ctx context.Context, _ []string) error {
+		var s httpapi.StatusBody
+		if err := a.get(ctx, "/v1/status", nil, &s); err != nil {
+			return err
+		}
+		a.learn(s.Members)
+		if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil || !byWord {
+			return err
+		}
+		return exitByWord(s.Health.Word)
+	}
 }
 
 // exitByWord ends the program with the code of a word; one of a later version, which
@@ -145,11 +147,43 @@ func writeAttention(w io.Writer, at *httpapi.Attention) {
 	doctor.WriteSteps(w, at.Do)
 }
 
-// readOnlyNote warns of an answer that may be out of date.
-func readOnlyNote(w io.Writer, m *httpapi.Meta) {
-	if m.ReadOnly {
-		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; this may be out of date\n", m.Node, since(m.Age))
+// wordsCommand explains what status and the lists say, without asking anybody.
+func (a *app) wordsCommand() command {
+	return command{
+		use: "explain [WORD]", args: cobra.MaximumNArgs(1), run: a.explainWord, short: "What a word such as failover or unprotected means, its causes, and what ends each",
+		long: `explain says what the words of status, watch and cluster list mean:
+
+` + wordsHelp + `
+
+With a word, or with one of the causes that -o json names, it has the causes and what ends
+each. Why one cluster is as it is says witnessctl cluster explain.`,
+		example: "  witnessctl explain unprotected\n  witnessctl explain no-path",
 	}
 }
 
-func sorted(names []string) []string { slices.Sort(names); return names }
+func (a *app) explainWord(_ context.Context, args []string) error {
+	if len(args) == 0 {
+		return a.print(witness.HealthCauses, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
+	}
+	var found []witness.HealthCause
+	var words []string
+	for _, c := range witness.HealthCauses {
+		if string(c.Word) == args[0] || c.ID == args[0] {
+			found = append(found, c)
+		}
+		if len(words) == 0 || words[len(words)-1] != string(c.Word) {
+			words = append(words, string(c.Word))
+		}
+	}
+	if len(found) == 0 {
+		return fmt.Errorf("%q is none of the words %s, and none of their causes", args[0], strings.Join(words, ", "))
+	}
+	return a.print(found, func(w io.Writer) {
+		for _, c := range found {
+			fmt.Fprintf(w, "%s (%s): %s\n", c.Word, c.ID, c.What)
+			if c.Do != "" {
+				fmt.Fprintf(w, "    %s\n", c.Do)
+			}
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"io/fs"
@@ -39,15 +40,12 @@ func (a *app) readFile(file string) (raw []byte, name string, err error) {
 	return raw, file, err
 }
 
-// shownNames are files as people call them.
-func shownNames(files []string) []string {
-	out := slices.Clone(files)
-	for i := range out {
-		if out[i] == stdinName {
-			out[i] = "stdin"
-		}
+// shownName is a file as people call it.
+func shownName(file string) string {
+	if file == stdinName {
+		return "stdin"
 	}
-	return out
+	return file
 }
 
 // declaration reads files and folders that are taken together.
@@ -95,12 +93,10 @@ func inFolder(folder string) ([]string, error) {
 // offline are the checks that need no witness.
 func offline() manifest.Checks { return drivers.Checks(drivers.Offline) }
 
-func validateCommand(a *app) *cobra.Command {
-	var files []string
-	var online bool
-	c := &cobra.Command{
-		Use: "validate -f FILE", Short: "Every fault of a configuration, with file and line", Args: cobra.NoArgs,
-		Long: `validate reads files and prints all their faults as file:line: message: their form, the
+func (a *app) validateCommand() command {
+	return command{
+		use: "validate -f FILE", flags: a.validate, short: "Every fault of a configuration, with file and line",
+		long: `validate reads files and prints all their faults as file:line: message: their form, the
 settings of fence devices and DNS providers, records of zones. It needs no witness, and
 takes the files for the whole configuration. With --online a witness looks as well:
 whether it fits what is declared already and what runs there, and whether the fence
@@ -109,38 +105,42 @@ that does not exist, another model or another machine is a fault, with what was 
 
 Warnings tell what a single failure would take from the fencing of a host, and which DNS
 records lead to a name that does not exist; they keep nothing from being applied.`,
-		Example: "  witnessctl validate -f quorate.yaml\n  witnessctl validate -f common.yaml -f clusters/ --online",
-		RunE: func(c *cobra.Command, _ []string) error {
-			d, err := a.declaration(files)
-			if err != nil {
-				return err
-			}
-			checked := httpapi.Checked{Valid: true, Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []witness.Loss{}}
-			left := "left to --online: whether it fits what is declared already and what runs there"
-			if online {
-				left = "the witnesses would take it"
-				err = a.ask(c, d, &checked)
-			} else {
-				err = alone(d)
-				checked.Warnings = d.Warnings(&witness.Config{}, (*witness.Config).Warnings, view.Warnings)
-			}
-			if err != nil {
-				return err
-			}
-			return a.print(checked, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is valid; %s\n", strings.Join(shownNames(files), ", "), left)
-				for _, f := range checked.Warnings {
-					fmt.Fprintf(w, "warning: %s\n", f)
-				}
-				for _, name := range witness.Unconfirmed(checked.Losses, nil) {
-					fmt.Fprintf(w, "warning: %s runs and loses something by it: see `witnessctl apply --dry-run`\n", name)
-				}
-			})
-		},
+		example: "  witnessctl validate -f quorate.yaml\n  witnessctl validate -f common.yaml -f clusters/ --online",
 	}
+}
+
+func (a *app) validate(c *cobra.Command) action {
+	var files []string
+	var online bool
 	fileFlag(c, &files)
 	c.Flags().BoolVar(&online, "online", false, "let a witness check it too, with what is declared there and with the fence devices")
-	return c
+	return func(ctx context.Context, _ []string) error {
+		d, err := a.declaration(files)
+		if err != nil {
+			return err
+		}
+		checked := httpapi.Checked{Valid: true, Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []witness.Loss{}}
+		left := "left to --online: whether it fits what is declared already and what runs there"
+		if online {
+			left = "the witnesses would take it"
+			err = a.ask(ctx, d, &checked)
+		} else {
+			err = alone(d)
+			checked.Warnings = d.Warnings(&witness.Config{}, (*witness.Config).Warnings, view.Warnings)
+		}
+		if err != nil {
+			return err
+		}
+		return a.print(checked, func(w io.Writer) {
+			fmt.Fprintf(w, "%s is valid; %s\n", strings.Join(each(files, shownName), ", "), left)
+			for _, f := range checked.Warnings {
+				fmt.Fprintf(w, "warning: %s\n", f)
+			}
+			for _, name := range witness.Unconfirmed(checked.Losses, nil) {
+				fmt.Fprintf(w, "warning: %s runs and loses something by it: see `witnessctl apply --dry-run`\n", name)
+			}
+		})
+	}
 }
 
 // alone looks at files as the whole configuration.
@@ -149,7 +149,7 @@ func alone(d *manifest.Declared) error {
 	if len(faults) == 0 {
 		return nil
 	}
-	err := &httpapi.Error{Code: witness.CodeInvalid, Message: faults.Error(), Faults: faults}
+	err := invalid(faults)
 	if slices.ContainsFunc(faults, func(f manifest.Fault) bool { return f.Missing != "" }) {
 		err.Explain = "what is not declared in these files may be in others, or on the witnesses already: name all files, or add --online"
 	}
@@ -160,11 +160,8 @@ func alone(d *manifest.Declared) error {
 const devicesTime = 25 * time.Second
 
 // ask lets a witness look at files beside what is declared there.
-func (a *app) ask(c *cobra.Command, d *manifest.Declared, checked *httpapi.Checked) error {
-	if faults := d.Own(offline()); len(faults) > 0 {
-		return invalid(faults)
-	}
-	raw, err := manifest.Render(d.Config)
+func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Checked) error {
+	raw, err := rendered(d)
 	if err != nil {
 		return err
 	}
@@ -172,7 +169,7 @@ func (a *app) ask(c *cobra.Command, d *manifest.Declared, checked *httpapi.Check
 		method: http.MethodPost, path: "/v1/config/validate", query: url.Values{"devices": {"true"}}, body: raw, kind: "application/yaml",
 		wait: devicesTime, again: true,
 	}
-	if err := a.send(c.Context(), look, checked); err != nil {
+	if err := a.send(ctx, look, checked); err != nil {
 		return inFiles(err, d, raw)
 	}
 	checked.Faults, checked.Warnings = d.Relocate(checked.Faults, raw), d.Relocate(checked.Warnings, raw)

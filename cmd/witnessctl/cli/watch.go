@@ -15,40 +15,41 @@ import (
 	"quorate/witness/httpapi"
 )
 
-func watchCommand(a *app) *cobra.Command {
-	var interval time.Duration
-	c := &cobra.Command{
-		Use: "watch", Short: "Status, clusters and events on one screen, until q",
-		Long: `watch shows status, clusters and the latest events, and refreshes them until q or
+func (a *app) watchCommand() command {
+	return command{
+		use: "watch", flags: a.watch, short: "Status, clusters and events on one screen, until q",
+		long: `watch shows status, clusters and the latest events, and refreshes them until q or
 Ctrl-C. When the output is no terminal it prints them once for each change.`,
-		Example: "  witnessctl watch\n  witnessctl watch --interval 5s",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if interval < 100*time.Millisecond {
-				return fmt.Errorf("--interval %s is too short: 100ms or more", interval)
-			}
-			ctx, cancel := context.WithCancel(c.Context())
-			defer cancel()
-			if a.format != formatTable || !isTerminal(a.out) {
-				return a.watchPlain(ctx, interval)
-			}
-			return a.watchScreen(ctx, cancel, interval)
-		},
+		example: "  witnessctl watch\n  witnessctl watch --interval 5s",
 	}
+}
+
+func (a *app) watch(c *cobra.Command) action {
+	var interval time.Duration
 	c.Flags().DurationVar(&interval, "interval", time.Second, "pause between two looks")
-	return c
+	return func(ctx context.Context, _ []string) error {
+		if interval < 100*time.Millisecond {
+			return fmt.Errorf("--interval %s is too short: 100ms or more", interval)
+		}
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		if a.format != formatTable || !isTerminal(a.out) {
+			return a.watchPlain(ctx, interval)
+		}
+		return a.watchScreen(ctx, cancel, interval)
+	}
 }
 
 // picture is what watch shows.
 type picture struct {
 	Status   httpapi.StatusBody    `json:"status"`
 	Clusters []httpapi.ClusterView `json:"clusters"`
-	Events   eventsBody            `json:"events"`
+	Events   httpapi.EventsBody    `json:"events"`
 }
 
 func (a *app) look(ctx context.Context) (*picture, error) {
 	v := &picture{}
-	var list clusterList
+	var list httpapi.ClusterList
 	if err := a.get(ctx, "/v1/status", nil, &v.Status); err != nil {
 		return nil, err
 	}
@@ -128,15 +129,6 @@ func (a *app) watchPlain(ctx context.Context, interval time.Duration) error {
 		if !pause(ctx, interval) {
 			return nil
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strconv"
@@ -13,24 +14,6 @@ import (
 	"quorate/witness/doctor"
 	"quorate/witness/httpapi"
 )
-
-func explainCommand(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "explain CLUSTER", Short: "Why a cluster is as it is, and why nothing else happens",
-		Long: `explain prints the outcome in one sentence and then every rule that was
-evaluated: its id, its verdict, what went in, and what it says. It does so for
-decisions and for "nothing to do" alike.`,
-		Example: "  witnessctl cluster explain demo",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeClusters,
-		RunE: func(c *cobra.Command, args []string) error {
-			var ex httpapi.Explanation
-			if err := a.get(c.Context(), path("clusters", args[0], "explain"), nil, &ex); err != nil {
-				return err
-			}
-			return a.print(ex, func(w io.Writer) { writeExplanation(w, &ex) })
-		},
-	}
-}
 
 func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
 	fmt.Fprintln(w, ex.Sentence)
@@ -55,37 +38,25 @@ func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
 	}
 }
 
-func historyCommand(a *app) *cobra.Command {
+func (a *app) history(c *cobra.Command) action {
 	var which string
-	c := &cobra.Command{
-		Use: "history CLUSTER", Short: "The failovers and switchovers of a cluster; --run shows one as a timeline",
-		Long: `history lists the failovers, switchovers and interruptions of a cluster. Outage is
-how long clients could not write, as the witnesses saw it; "-" if they could not
-see that. docs/durations.md says what each phase of a timeline means.`,
-		Example: "  witnessctl cluster history demo\n  witnessctl cluster history demo --run last",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeClusters,
-		RunE: func(c *cobra.Command, args []string) error {
-			var h httpapi.History
-			if err := a.get(c.Context(), path("clusters", args[0], "history"), nil, &h); err != nil {
-				return err
-			}
-			if which == "" {
-				return a.print(h, func(w io.Writer) {
-					readOnlyNote(w, &h.Meta)
-					writeHistory(w, &h)
-				})
-			}
-			run, err := findRun(&h, which)
-			if err != nil {
-				return err
-			}
-			return a.print(run, func(w io.Writer) {
-				_ = report.Timeline(w, run.Run, report.Options{Cluster: h.Cluster}) // w is a buffer
-			})
-		},
-	}
 	c.Flags().StringVar(&which, "run", "", "number of a run, or last")
-	return c
+	return func(ctx context.Context, args []string) error {
+		var h httpapi.History
+		if err := a.get(ctx, path("clusters", args[0], "history"), nil, &h); err != nil {
+			return err
+		}
+		if which == "" {
+			return a.print(h, func(w io.Writer) { writeHistory(w, &h) })
+		}
+		run, err := findRun(&h, which)
+		if err != nil {
+			return err
+		}
+		return a.print(run, func(w io.Writer) {
+			_ = report.Timeline(w, run.Run, report.Options{Cluster: h.Cluster}) // w is a buffer
+		})
+	}
 }
 
 func findRun(h *httpapi.History, which string) (*report.Record, error) {
@@ -108,6 +79,7 @@ func findRun(h *httpapi.History, which string) (*report.Record, error) {
 }
 
 func writeHistory(w io.Writer, h *httpapi.History) {
+	readOnlyNote(w, &h.Meta)
 	if r := h.Removed; r != nil {
 		fmt.Fprintf(w, "%s is declared no more: taken away by %s on %s at epoch %d\n", h.Cluster, dash(r.By), when(r.Wall), r.Epoch)
 	}

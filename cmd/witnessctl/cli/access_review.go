@@ -1,0 +1,229 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+	"quorate/witness/drift"
+	"quorate/witness/escape"
+	"quorate/witness/httpapi"
+	"quorate/witness/member/pki"
+)
+
+// review is what a reviewer has to know of one principal, or of another way in.
+type review struct {
+	Principal string   `json:"principal"`
+	Kind      string   `json:"kind"`
+	Roles     string   `json:"roles"`
+	Used      string   `json:"last_used"`
+	Reviewed  string   `json:"last_review"`
+	Notes     []string `json:"notes"`
+}
+
+func (a *app) review(c *cobra.Command) action {
+	var unused, expiring time.Duration
+	var certify, markdown bool
+	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour, "point out what was not used for so long")
+	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "point out what expires within this time")
+	c.Flags().BoolVar(&certify, "certify", false, "record that you have looked at them and found them right")
+	c.Flags().BoolVar(&markdown, "markdown", false, "write a table in Markdown")
+	return func(ctx context.Context, args []string) error {
+		if certify && strings.TrimSpace(a.reason) == "" {
+			return errNoReason
+		}
+		list, names, err := a.reviews(ctx, args, unused, expiring)
+		if err != nil {
+			return err
+		}
+		if certify {
+			order := httpapi.ReviewOrder{Principals: names, ReasonOrder: httpapi.ReasonOrder{By: a.by, Reason: a.reason}}
+			if err := a.send(ctx, post("/v1/access/review", order), nil); err != nil {
+				return err
+			}
+		}
+		if markdown {
+			writeMarkdown(a.out, list)
+			return nil
+		}
+		return a.print(list, func(out io.Writer) {
+			t := &table{head: []string{"Principal", "Kind", "Roles", "Last used", "Last review", "Look at"}}
+			for _, r := range list {
+				t.add(r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, dash(strings.Join(r.Notes, "; ")))
+			}
+			t.write(out)
+			if certify {
+				fmt.Fprintf(out, "recorded: %s certified\n", count(len(names), "principal"))
+			}
+		})
+	}
+}
+
+// reviews returns the rows about some principals, or about all rights; and the principals among them.
+func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.Duration) (list []review, names []string, err error) {
+	body, err := a.access(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	var certs httpapi.CertsBody
+	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
+		return nil, nil, err
+	}
+	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *witness.Certificate) bool { return c.Until*1000 <= body.Now })
+	for _, p := range body.Principals {
+		if len(only) > 0 && !slices.Contains(only, p.Name) {
+			continue
+		}
+		r := inspect(&p, body.Now, unused, expiring)
+		for _, c := range certs.Certificates {
+			if c.Kind == pki.KindPrincipal && c.Name == p.Name {
+				r.Notes = append(r.Notes, certificateNote(c, certs.Standing[c.Serial]))
+			}
+		}
+		list, names = append(list, r), append(names, p.Name)
+	}
+	switch {
+	case len(only) > len(list):
+		return nil, nil, errors.New("not all of them are declared; `witnessctl access list` shows who is")
+	case len(only) > 0:
+		return list, names, nil
+	}
+	others, err := a.otherRights(ctx, body, &certs)
+	return append(list, others...), names, err
+}
+
+// inspect notes what deserves a look, at a time in Unix milliseconds.
+func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration) review {
+	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), Used: usedAt(p.Used), Reviewed: "never", Notes: []string{}}
+	if p.Reviewed != 0 {
+		r.Reviewed = when(p.Reviewed)[:10] + " by " + p.Reviewer
+	}
+	idle := func(used, made int64) bool { return now-max(used, made) > unused.Milliseconds() }
+	if idle(p.Used, p.Made) {
+		r.Notes = append(r.Notes, "not used for "+days(unused))
+	}
+	for _, g := range p.Roles {
+		if g.String() == "admin" {
+			r.Notes = append(r.Notes, "may do everything")
+		}
+	}
+	if p.Kind == witness.Program && p.Owner == "" {
+		r.Notes = append(r.Notes, "nobody answers for it (--owner)")
+	}
+	if others := slices.Concat(p.Certificates, p.Logins); len(others) > 0 {
+		r.Notes = append(r.Notes, "comes in as "+strings.Join(others, ", ")+" too")
+	}
+	for _, t := range p.Tokens {
+		switch {
+		case t.Expires == 0:
+			r.Notes = append(r.Notes, "token "+t.ID+" never expires")
+		case t.Expires <= now:
+			r.Notes = append(r.Notes, "token "+t.ID+" has expired")
+		case t.Expires-now < expiring.Milliseconds():
+			r.Notes = append(r.Notes, "token "+t.ID+" expires on "+when(t.Expires)[:10])
+		}
+		if idle(t.Used, t.Made) {
+			r.Notes = append(r.Notes, "token "+t.ID+" not used for "+days(unused))
+		} else if t.Used == 0 {
+			r.Notes = append(r.Notes, "token "+t.ID+" was never used")
+		}
+	}
+	return r
+}
+
+func days(d time.Duration) string { return count(int(d/(24*time.Hour)), "day") }
+
+func writeMarkdown(w io.Writer, list []review) {
+	fmt.Fprint(w, "| Principal | Kind | Roles | Last used | Last review | Look at |\n|---|---|---|---|---|---|\n")
+	for _, r := range list {
+		for _, text := range []string{r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, strings.Join(r.Notes, "; ")} {
+			fmt.Fprintf(w, "| %s ", escape.Markdown(text))
+		}
+		fmt.Fprintln(w, "|")
+	}
+}
+
+// right is a row of a review for what opens a door and is no principal.
+func right(name, kind, opens, used string, notes ...string) review {
+	return review{Principal: name, Kind: kind, Roles: opens, Used: used, Reviewed: "-", Notes: append([]string{}, notes...)}
+}
+
+// certificateNote words a certificate for a review.
+func certificateNote(c *witness.Certificate, standing string) string {
+	note := fmt.Sprintf("certificate %.8s until %s", c.Serial, when(c.Until * 1000)[:10])
+	if standing != witness.StandingCame && standing != "" {
+		note += ": " + standing
+	}
+	return note
+}
+
+// otherRights returns all ways in beside the principals.
+func (a *app) otherRights(ctx context.Context, access *httpapi.AccessBody, certs *httpapi.CertsBody) ([]review, error) {
+	var out []review
+	for _, e := range certs.Entrants {
+		out = append(out, right(cmp.Or(e.Name, "(anybody)"), e.Has, "witness", "never", fmt.Sprintf("could come in until %s, by %s", when(e.Until), dash(e.By))))
+	}
+	for _, c := range certs.Certificates {
+		note := certificateNote(c, certs.Standing[c.Serial])
+		switch {
+		case c.Kind == pki.KindQdevice:
+			out = append(out, right(c.Name, "certificate", "quorum device", "-", note))
+		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(access.Principals, func(p httpapi.PrincipalView) bool { return p.Name == c.Name }):
+			out = append(out, right(c.Name, "certificate", "-", "-", note, "gets whatever this name is granted"))
+		}
+	}
+	if access.Open {
+		out = append(out, right(witness.AnonymousName, "anybody", witness.RoleAdmin, "-", "on ports in clear, until somebody is declared"))
+	}
+	for _, name := range access.OpenFor {
+		out = append(out, right(witness.AnonymousName, "anybody", "cluster:"+name, "-", "on ports in clear, until it is closed"))
+	}
+	if access.Glass > 0 {
+		out = append(out, right(witness.BreakGlassName, count(access.Glass, "code"), witness.RoleAdmin, "never"))
+	}
+	declared, err := a.config(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range declared.Config.Backup.Recipients {
+		out = append(out, right(key, "backup key", "opens backups", "-", "they hold all secrets"))
+	}
+	local, err := a.localRights(ctx)
+	return append(out, local...), err
+}
+
+// localRights returns what the witnesses grant by their own files, which may differ.
+func (a *app) localRights(ctx context.Context) ([]review, error) {
+	var body httpapi.DriftBody
+	err := a.get(ctx, "/v1/drift", nil, &body)
+	if api := new(httpapi.Error); errors.As(err, &api) && api.Code == witness.CodeNotFound {
+		return nil, nil // an API without a witness around it has no files
+	}
+	var all []drift.Right
+	at := map[drift.Right][]string{}
+	for _, self := range body.Reports {
+		for _, r := range self.Rights {
+			if at[r] = append(at[r], self.Node); len(at[r]) == 1 {
+				all = append(all, r)
+			}
+		}
+	}
+	var out []review
+	for _, r := range all {
+		out = append(out, right(r.Name, r.Kind, r.Opens, "-", "in the files of "+strings.Join(at[r], ", ")))
+	}
+	for _, f := range body.Findings {
+		if f.ID == drift.Silent {
+			out = append(out, right("(unknown)", "-", "-", "-", strings.Join(f.Nodes, ", ")+" does not answer: the keys in its files are not listed"))
+		}
+	}
+	return out, err
+}
