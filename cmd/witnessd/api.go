@@ -16,8 +16,8 @@ import (
 	"quorate/witness/access/rejected"
 	"quorate/witness/backup"
 	"quorate/witness/host/drivers"
+	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
-	"quorate/witness/leader"
 	"quorate/witness/lobby"
 	"quorate/witness/member/enrol"
 	"quorate/witness/member/machine"
@@ -37,8 +37,8 @@ func (p *parts) httpAPI(places *lobby.Lobby) http.Handler {
 		Checks: drivers.Checks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
 		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Node, p.fencer),
 
-		Zone: p.zones.zoneText, ZoneWarnings: view.Warnings, Trace: p.zones.trace,
-		NewZoneKey: p.zoneKeys.order, Propagation: p.propagation(),
+		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,
+		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
 	}
 	if supervise.OnAppliance() {
 		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: appliance.WitnessSocket}
@@ -117,7 +117,7 @@ func (p *parts) qnetdInfo() func() httpapi.QnetdInfo {
 }
 
 // fenceTest asks the fence devices of a host from here, as the API shows it.
-func fenceTest(b *backend, f *leader.Fencer, c *leader.Checker) func(context.Context, string) (httpapi.FenceTest, error) {
+func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Context, string) (httpapi.FenceTest, error) {
 	return func(ctx context.Context, host string) (httpapi.FenceTest, error) {
 		res, err := f.Check(ctx, b.State(), host)
 		if err != nil {
@@ -146,7 +146,7 @@ const declaredTime = 20 * time.Second
 
 // declaredDevices asks the fence devices of a configuration from here, before it holds. A relay on the board of another
 // witness is for that one to ask.
-func declaredDevices(node string, f *leader.Fencer) func(context.Context, *witness.Config, []string) map[string]httpapi.DeviceTest {
+func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witness.Config, []string) map[string]httpapi.DeviceTest {
 	return func(ctx context.Context, cfg *witness.Config, names []string) map[string]httpapi.DeviceTest {
 		ctx, cancel := context.WithTimeout(ctx, declaredTime)
 		defer cancel()

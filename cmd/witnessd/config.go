@@ -22,6 +22,7 @@ import (
 	"quorate/witness/audit/trail"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/member/pki"
+	"quorate/witness/zone/view"
 )
 
 // Config is what one witness needs to know of itself. Everything that holds
@@ -79,7 +80,7 @@ type DNSConfig struct {
 	// Transfer names the secondaries that may take whole zones.
 	Transfer DNSTransferConfig `yaml:"transfer"`
 	// Update has the keys with which programs may write records (RFC 2136).
-	Update DNSUpdateConfig `yaml:"update"`
+	Update view.UpdateConfig `yaml:"update"`
 	// Keys sign zones (DNSSEC). All witnesses need the same ones.
 	Keys []DNSKeyConfig `yaml:"keys"`
 	// TLS is DNS over TLS, RFC 7858.
@@ -327,7 +328,7 @@ func (c *Config) Validate() error {
 	if err := transfer.Validate(); err != nil {
 		add("dns.transfer: %w", err)
 	}
-	update := c.DNS.Update.transfer()
+	update := c.DNS.Update.Transfer()
 	if err := update.Validate(); err != nil {
 		add("dns.update: %w", err)
 	}

@@ -13,8 +13,8 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/simulated"
 	"quorate/witness/host/drivers"
+	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
-	"quorate/witness/leader"
 )
 
 // TestDeclaredDevicesAreAsked: a device that cannot be right is a fault before it is declared, with what was found and what
@@ -35,7 +35,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	fencer := &leader.Fencer{Drivers: drivers.Fence("w1", nil), AllowLocal: true, Timing: fencing.Timing{Contact: 30e9, Call: 30e9}}
+	fencer := &fence.Fencer{Drivers: drivers.Fence("w1", nil), AllowLocal: true, Timing: fencing.Timing{Contact: 30e9, Call: 30e9}}
 	api := httpapi.New(httpapi.Options{
 		Backend: httpapi.NewMemory(httpapi.NodeInfo{Name: "w1", Quorum: true}), Checks: drivers.Checks(fencer.CheckSettings), DeclaredDevices: declaredDevices("w1", fencer),
 	})

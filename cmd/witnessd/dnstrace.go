@@ -9,11 +9,13 @@ import (
 )
 
 // trace explains the answer that this witness gives now, or would give if it served DNS.
-func (d *dnsSource) trace(name, typ string, client netip.Addr) (*httpapi.Trace, error) {
-	s := d.node.State()
-	explain := func() (*dnsfailover.Trace, error) { return d.View().Trace(name, typ, d.Contact(), client) }
-	if d.server != nil {
-		explain = func() (*dnsfailover.Trace, error) { return d.server.Trace(name, typ, client) }
+func (p *parts) trace(name, typ string, client netip.Addr) (*httpapi.Trace, error) {
+	s := p.zones.Node.State()
+	explain := func() (*dnsfailover.Trace, error) {
+		return p.zones.View().Trace(name, typ, p.zones.Contact(), client)
+	}
+	if p.dns != nil {
+		explain = func() (*dnsfailover.Trace, error) { return p.dns.Trace(name, typ, client) }
 	}
 	t, err := explain()
 	if err != nil {
@@ -31,13 +33,13 @@ func (d *dnsSource) trace(name, typ string, client netip.Addr) (*httpapi.Trace, 
 }
 
 // propagation returns what the API shows of how changes spread; nil without a DNS server.
-func (f *fronts) propagation() func() []httpapi.Spread {
-	if f.dns == nil {
+func (p *parts) propagation() func() []httpapi.Spread {
+	if p.dns == nil {
 		return nil
 	}
 	return func() []httpapi.Spread {
 		out := []httpapi.Spread{}
-		for _, sp := range f.dns.Propagation() {
+		for _, sp := range p.dns.Propagation() {
 			change := httpapi.Spread{Name: sp.Name, Index: sp.Index, Wall: sp.At.UnixMilli(), TTL: sp.TTL, More: sp.More, Resolvers: []httpapi.Fetch{}}
 			for _, fetch := range sp.Resolvers {
 				change.Resolvers = append(change.Resolvers, httpapi.Fetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})

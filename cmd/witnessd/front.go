@@ -105,12 +105,15 @@ func (p *parts) openDNS() error {
 	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
 		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.Denied(drift.PortDNS),
 		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: version,
-		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(), Updates: cfg.Update.updates(p.node, p.rejected),
+		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
+		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
+			p.rejected.Keep(drift.PortDNS, key, client, "zone "+zone+": "+why)
+		}),
 	})
 	if err != nil {
 		return err
 	}
-	p.zones.server, p.DNS, p.servers = p.dns, cfg.Listen, append(p.servers, p.dns.Run)
+	p.DNS, p.servers = cfg.Listen, append(p.servers, p.dns.Run)
 	return nil
 }
 

@@ -20,12 +20,13 @@ import (
 	"quorate/witness/backup"
 	"quorate/witness/drift"
 	"quorate/witness/host/drivers"
+	"quorate/witness/host/fence"
 	"quorate/witness/host/probe"
-	"quorate/witness/leader"
 	"quorate/witness/lobby"
 	"quorate/witness/member/enrol"
 	"quorate/witness/metrics"
 	"quorate/witness/secret/seal"
+	"quorate/witness/zone/dnssec"
 	"quorate/witness/zone/view"
 )
 
@@ -45,10 +46,10 @@ type parts struct {
 	backups  *backup.Schedule
 	drift    *drift.Detector
 	life     *probe.Life
-	fencer   *leader.Fencer
-	checker  *leader.Checker
-	zoneKeys *zoneKeys
-	zones    *dnsSource
+	fencer   *fence.Fencer
+	checker  *fence.Checker
+	zoneKeys *dnssec.Keys
+	zones    *view.Source
 
 	fronts
 }
@@ -132,14 +133,14 @@ func (p *parts) openFencing() error {
 	cfg, node := p.cfg, p.node
 	p.life = &probe.Life{Node: node, Sockets: &probe.Sockets{}, Hearing: &probe.Hearing{State: node.State}, Dial: dialHosts}
 	node.Handle(probe.LifeMethod, p.life.Answer)
-	p.fencer = &leader.Fencer{Life: p.life, Short: p.life.Hearing.Short, Drivers: drivers.Fence(cfg.Node, lines), Reveal: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
-	p.checker = &leader.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: leader.CheckTiming{Interval: cfg.Fencing.Check}}
+	p.fencer = &fence.Fencer{Life: p.life, Short: p.life.Hearing.Short, Drivers: drivers.Fence(cfg.Node, lines), Reveal: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.Check}}
 	return nil
 }
 
 func (p *parts) openZones() error {
 	keys, err := p.cfg.DNS.signingKeys()
-	p.zoneKeys = &zoneKeys{node: p.node, seal: p.secrets, log: p.log, name: p.cfg.Node, parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
-	p.zones = &dnsSource{node: p.node, log: p.log, builder: &view.Builder{Keys: keys, Open: p.zoneKeys.open, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	p.zoneKeys = &dnssec.Keys{Node: p.node, Sealer: p.secrets, Log: p.log, InFiles: len(p.cfg.DNS.Keys) > 0, Parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
+	p.zones = &view.Source{Node: p.node, Silence: p.node.Contact, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
 	return err
 }

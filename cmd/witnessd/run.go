@@ -62,8 +62,7 @@ func (p *parts) workers() []worker {
 	healthy := supervise.Health(node.Healthy, p.api)
 	all := append(p.servers,
 		// Deciding and fencing.
-		(&leader.Loop{Node: node, Executor: p.fencer, Log: log}).Run,
-		(&compactor{node: node, log: log}).Run,
+		(&leader.Loop{Node: node, Executor: p.fencer, Rows: p.leaderRows(), Log: log}).Run,
 		p.checker.Run,
 
 		// Looking at hosts.
@@ -72,10 +71,6 @@ func (p *parts) workers() []worker {
 		(&probe.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Zones.
-		p.zoneKeys.Run,
-		p.zoneKeys.watchParents,
-		(&resigner{node: node, log: log, signs: len(cfg.DNS.Keys) > 0}).Run,
-		(&foreigner{node: node, name: cfg.Node, reveal: p.secrets.Reveal, dial: dialProviders(cfg.Fencing.AllowLocal), log: log}).Run,
 
 		// Trust.
 		p.gate.Run,

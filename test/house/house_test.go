@@ -50,7 +50,7 @@ var tools = []string{
 // tools, and the shells of their own room: no other, unless it stands here. The longest matching folder wins.
 var uses = map[string][]string{
 	"witness":                 nil,
-	"witness/leader":          {"fencing"},
+	"witness/host/fence":      {"fencing"},
 	"witness/zone":            {"dnsfailover"},
 	"witness/drift":           {"image/update", "hw"},
 	"witness/httpapi":         {"witness/manifest", "witness/cluster/report", "witness/drift", "hw"},
@@ -59,7 +59,7 @@ var uses = map[string][]string{
 	"witness/audit/trail":     {"hw"},
 	"witness/access/rejected": {"witness/drift"},
 	"witness/member/machine":  {"image/appliance", "image/update", "hw"},
-	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/leader", "witness/manifest", "witness/zone/view"},
+	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view"},
 	"fencing":                 nil,
 	"dnsfailover":             {"witness/lobby", "dnsfailover"},
 	"hw/supervise":            {"hw"},

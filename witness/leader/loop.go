@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/agenda"
 )
 
 // Executor does one action on real devices and says how it ended. It returns
@@ -18,120 +17,137 @@ type Executor interface {
 	Execute(ctx context.Context, s *witness.State, a *witness.Action) witness.Finished
 }
 
+// Row is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
+// one that is slow, or waits for the network, delays neither a failover nor another row.
+type Row struct {
+	Name      string        // for the journal
+	Every     time.Duration // from the end of one look to the next
+	News      bool          // look after each change of the state as well
+	Followers bool          // look on all witnesses: it has to remember what it will need as a leader
+	// Look is never run twice at a time. propose returns when the fate of the command is known; one that
+	// was not taken is for a later look to make again.
+	Look func(ctx context.Context, v witness.View, propose func(witness.Command))
+	// Wait returns when what Look has left running has ended; may be nil.
+	Wait func()
+}
+
 // Loop decides and executes. The fields are set before Run.
 type Loop struct {
 	Node     witness.Node
 	Executor Executor
+	Rows     []Row // beside the one of witness.Due, which is always there
 	Log      *slog.Logger
 
-	running map[string]bool // actions in the hands of this process
-	seen    *witness.State  // when due last looked
-	agenda  agenda.Agenda[string]
-	done    chan string
-	wg      sync.WaitGroup
+	core Core
+	done chan string // actions that have ended
+	wg   sync.WaitGroup
 }
 
-// How often the loop looks again when only time can change the answer, and how
-// long one action may take in all.
 const (
-	tick       = 100 * time.Millisecond
-	idleTick   = 250 * time.Millisecond
+	idleTick   = 250 * time.Millisecond // between two looks of a leader that waits for nothing
 	proposeMax = 5 * time.Second
-	actionMax  = 80 * time.Second
 	retryPause = 300 * time.Millisecond
-	maxRounds  = 100 // of plans at one look, so that a fault cannot spin
-	maxPlans   = 64  // of one round: they share their way to the disks
-	maxActions = 256 // at a time
-	maxOrdered = 64  // more for orders, which must not wait for the dead BMCs of a whole site
 )
 
-// Run loops until ctx ends, and returns after every action it started ended.
+// Run loops until ctx ends, and returns after every row and every action it started ended.
 func (l *Loop) Run(ctx context.Context) error {
-	l.running, l.done = map[string]bool{}, make(chan string, maxActions+maxOrdered)
+	l.core = Core{Name: l.Node.Name(), SinceRenewal: l.Node.SinceRenewal}
+	l.done = make(chan string, maxActions+maxOrdered)
 	defer l.wg.Wait()
-	for {
+	for _, row := range append([]Row{due()}, l.Rows...) {
+		l.wg.Go(func() { l.keep(ctx, row) })
+	}
+	for ctx.Err() == nil {
 		changed := l.Node.Changed()
-		s := l.Node.State()
 		wait := 10 * time.Second
 		if l.Node.IsLeader() {
 			wait = idleTick
-			if witness.Busy(s) {
+			if witness.Busy(l.Node.State()) {
 				wait = tick
 			}
-			l.due(ctx, l.Node.View())
 			l.decide(ctx)
-			l.pools(ctx)
-			l.abandon(ctx)
 		}
 		l.start(ctx)
-		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(wait):
 		case id := <-l.done:
-			delete(l.running, id)
+			l.core.Ended(id)
 		}
-		timer.Stop()
 		for len(l.done) > 0 {
-			delete(l.running, <-l.done)
-		}
-		if ctx.Err() != nil {
-			return nil
+			l.core.Ended(<-l.done)
 		}
 	}
+	return nil
 }
 
-// decide proposes plans until there is nothing more to decide.
+// decide proposes until there is nothing more to decide.
 func (l *Loop) decide(ctx context.Context) {
-	for range maxRounds {
-		plans := witness.DecideSome(l.Node.View(), maxPlans)
-		pctx, cancel := context.WithTimeout(ctx, proposeMax)
+	for r := l.core.Next(l.Node.View(), Round{}); len(r.Commands) > 0; r = l.core.Next(l.Node.View(), r) {
 		var all sync.WaitGroup
 		var taken atomic.Bool
-		for _, plan := range plans {
+		for _, cmd := range r.Commands {
 			all.Go(func() {
-				if _, err := l.Node.ProposeLocal(pctx, witness.PlanCmd{Plan: *plan}); err == nil {
+				if l.propose(ctx, "clusters", cmd) {
 					taken.Store(true)
-				} else if witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
-					l.Log.Warn("plan not taken", "cluster", plan.Cluster, "rule", plan.Rule, "err", err)
 				}
 			})
 		}
 		all.Wait()
-		if cancel(); !taken.Load() {
-			return
-		}
+		r.Taken = taken.Load()
 		l.start(ctx)
 	}
 }
 
-// abandon ends actions whose executor is silent and which nobody else may take
-// over, because what they were planned for is no more: they would keep others
-// from the host, and be done whenever their executor comes back.
-func (l *Loop) abandon(ctx context.Context) {
-	for _, a := range witness.Abandoned(l.Node.View()) {
-		pctx, cancel := context.WithTimeout(ctx, proposeMax)
-		_, err := l.Node.ProposeLocal(pctx, witness.Finished{
-			Action: a.ID, Executor: l.Node.Name(), Outcome: witness.Unknown, Grade: witness.GradeUnknown,
-			Reason: "its executor did not report in time, and what it was planned for is no more, so nobody else does it",
-		})
-		cancel()
-		if err != nil {
-			l.Log.Debug("action not ended", "action", a.ID, "err", err)
-			return
+// propose commits a command if this witness leads, and says whether the log has taken it.
+func (l *Loop) propose(ctx context.Context, row string, cmd witness.Command) bool {
+	pctx, cancel := context.WithTimeout(ctx, proposeMax)
+	defer cancel()
+	_, err := l.Node.ProposeLocal(pctx, cmd)
+	if err != nil && ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
+		l.Log.Warn("not taken by the log; it waits for the next look", "about", row, "command", witness.Kind(cmd), "err", err)
+	}
+	return err == nil
+}
+
+// due is the row of all that follows from a view alone.
+func due() Row {
+	var last witness.View
+	return Row{Name: "due", Every: idleTick, News: true, Look: func(_ context.Context, v witness.View, propose func(witness.Command)) {
+		for _, cmd := range witness.Due(v, last) {
+			propose(cmd)
+		}
+		last = v
+	}}
+}
+
+// keep gives a row its turns until ctx ends.
+func (l *Loop) keep(ctx context.Context, row Row) {
+	if row.Wait != nil {
+		defer row.Wait()
+	}
+	for ctx.Err() == nil {
+		var changed <-chan struct{}
+		if row.News {
+			changed = l.Node.Changed()
+		}
+		wait := max(row.Every, time.Second)
+		if row.Followers || l.Node.IsLeader() {
+			wait = row.Every
+			row.Look(ctx, l.Node.View(), func(cmd witness.Command) { l.propose(ctx, row.Name, cmd) })
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(wait):
 		}
 	}
 }
 
 // start executes the pending actions that are this witness's own.
 func (l *Loop) start(ctx context.Context) {
-	for _, a := range l.Node.State().PendingActions() {
-		mine := a.Executor == l.Node.Name() || a.Executor == "" && l.Node.IsLeader()
-		if !mine || l.running[a.ID] || len(l.running) >= cap(l.done) || a.Request == 0 && len(l.running) >= maxActions {
-			continue
-		}
-		l.running[a.ID] = true
+	for _, a := range l.core.Start(l.Node.State(), l.Node.IsLeader()) {
 		l.wg.Go(func() {
 			if !l.execute(ctx, a) {
 				pause(ctx, retryPause) // or a leader without a quorum would ask without end
@@ -164,13 +180,10 @@ func (l *Loop) execute(ctx context.Context, a *witness.Action) bool {
 		return false
 	}
 	s := l.Node.State()
-	if now := s.Action(a.ID); now == nil || now.Outcome != witness.Pending {
-		return true
-	}
-	if why := witness.Moot(s, a); why != "" {
-		l.report(ctx, witness.Finished{
-			Action: a.ID, Executor: l.Node.Name(), Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "not done: " + why,
-		})
+	if execute, instead := l.core.Admit(s, a); !execute {
+		if instead != nil {
+			l.report(ctx, *instead)
+		}
 		return true
 	}
 	l.Log.Info("action starts", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
@@ -201,11 +214,9 @@ func (l *Loop) left(ctx context.Context, a *witness.Action) (time.Duration, erro
 
 // pause waits, but not longer than ctx lasts.
 func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-	case <-timer.C:
+	case <-time.After(d):
 	}
 }
 
@@ -229,7 +240,7 @@ func (l *Loop) report(ctx context.Context, f witness.Finished) {
 		}
 		l.Log.Warn("outcome not recorded yet", "action", f.Action, "outcome", f.Outcome, "err", err)
 		pause(ctx, tick)
-		if a := l.Node.State().Action(f.Action); a == nil || a.Outcome != witness.Pending {
+		if !Pending(l.Node.State(), f.Action) {
 			return
 		}
 	}

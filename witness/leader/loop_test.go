@@ -3,58 +3,43 @@ package leader
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 )
 
-// run starts a loop and returns what ends it.
-func run(t *testing.T, n witness.Node, e Executor) (stop func()) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- (&Loop{Node: n, Executor: e, Log: slog.New(slog.DiscardHandler)}).Run(ctx) }()
-	return func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Errorf("Run: %v", err)
-		}
-	}
-}
+// unverified leads and can write, but no quorum confirms it when it asks.
+type unverified struct{ *memlog.Node }
+
+func (unverified) VerifyLeader(context.Context) error { return witness.ErrNoQuorum }
 
 func TestLeaderFencesBeforeRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.patroni(t, witness.FastOff)
-		c.leader = "w1"
-		h := &hands{answer: proven, hold: make(chan struct{})}
-		stop := run(t, &node{cluster: c, name: "w1"}, h)
-		defer stop()
-		c.must(t, witness.LeaseExpire{IDs: []int64{1}, Term: c.term})
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
+		run(t, c, h)
+		c.Expire(t, 1)
 		time.Sleep(time.Second)
-		if h.count() != 1 || c.holder().Holder != "pg1" {
-			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.holder().Holder)
+		if h.count() != 1 || c.Demo().Holder != "pg1" {
+			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.Demo().Holder)
 		}
 		close(h.hold)
 		time.Sleep(time.Second)
-		if got := c.holder(); got.Holder != "" || got.Release.Grade != witness.GradeObserved {
+		if got := c.Demo(); got.Holder != "" || got.Release.Grade != witness.GradeObserved {
 			t.Errorf("after the proof: holder %q, release %+v", got.Holder, got.Release)
 		}
 	})
 }
 
 func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.patroni(t, witness.FastOff)
-		c.leader = "w1"
-		h := &hands{answer: proven}
-		n := &node{cluster: c, name: "w1", cutOff: true}
-		stop := run(t, n, h)
-		defer stop()
-		c.must(t, witness.LeaseExpire{IDs: []int64{1}, Term: c.term})
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		h := &fakeExecutor{answer: proven}
+		n := unverified{c}
+		run(t, n, h)
+		c.Expire(t, 1)
 		time.Sleep(10 * time.Second)
 		if h.count() != 0 {
 			t.Errorf("a leader without a quorum touched a device %d times", h.count())
@@ -66,84 +51,76 @@ func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
 }
 
 func TestNextLeaderCarriesOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.patroni(t, witness.FastOff)
-		c.leader = "w1"
-		first := &hands{answer: proven, hold: make(chan struct{})}
-		stop1 := run(t, &node{cluster: c, name: "w1"}, first)
-		second := &hands{answer: proven}
-		stop2 := run(t, &node{cluster: c, name: "w2"}, second)
-		defer stop2()
-		c.must(t, witness.LeaseExpire{IDs: []int64{1}, Term: c.term})
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		first := &fakeExecutor{answer: proven, hold: make(chan struct{})}
+		stop1 := run(t, c, first)
+		second := &fakeExecutor{answer: proven}
+		run(t, c.Witness("w2"), second)
+		c.Expire(t, 1)
 		time.Sleep(time.Second)
 		if first.count() != 1 || second.count() != 0 {
 			t.Fatalf("leader did %d, follower %d", first.count(), second.count())
 		}
-		c.lead("w2")
+		c.Lead("w2")
 		time.Sleep(time.Second)
-		if second.count() != 1 || c.holder().Holder != "" {
-			t.Errorf("the next leader did %d, holder %q", second.count(), c.holder().Holder)
+		if second.count() != 1 || c.Demo().Holder != "" {
+			t.Errorf("the next leader did %d, holder %q", second.count(), c.Demo().Holder)
 		}
 		stop1()
 	})
 }
 
 func TestAssignedWitnessExecutes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.patroni(t, witness.FastOff)
-		follower := &hands{answer: proven}
-		n := &node{cluster: c, name: "w2", cutOff: true}
-		c.must(t, witness.LeaseExpire{IDs: []int64{1}, Term: c.term})
-		plan := witness.Decide((&node{cluster: c, name: "w1"}).View())
-		plan.Actions[0].Executor = "w2"
-		c.must(t, witness.PlanCmd{Plan: *plan})
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		follower := &fakeExecutor{answer: proven}
+		n := c.Witness("w2")
+		n.CutOff(true)
+		c.Expire(t, 1)
+		assign(t, c, "w2")
 		stop := run(t, n, follower)
 		time.Sleep(15 * time.Second)
 		if follower.count() != 0 {
 			t.Fatal("an assigned witness without contact to the quorum touched the device")
 		}
 		stop()
-		n.cutOff = false
-		stop = run(t, n, follower)
-		defer stop()
+		n.CutOff(false)
+		run(t, n, follower)
 		time.Sleep(15 * time.Second)
-		if follower.count() != 1 || c.holder().Holder != "" {
-			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.holder().Holder)
+		if follower.count() != 1 || c.Demo().Holder != "" {
+			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.Demo().Holder)
 		}
 	})
 }
 
 func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.patroni(t, witness.FastOff)
-		c.leader = "w1"
-		h := &hands{answer: proven}
-		stop := run(t, &node{cluster: c, name: "w1", failures: 5}, h)
-		defer stop()
-		c.must(t, witness.LeaseExpire{IDs: []int64{1}, Term: c.term})
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		h := &fakeExecutor{answer: proven}
+		failures := 5
+		c.Filter(func(cmd witness.Command) error {
+			if _, ok := cmd.(witness.Finished); ok && failures > 0 {
+				failures--
+				return witness.ErrNoQuorum
+			}
+			return nil
+		})
+		run(t, c, h)
+		c.Expire(t, 1)
 		time.Sleep(5 * time.Second)
-		if h.count() != 1 || c.holder().Holder != "" {
-			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.holder().Holder)
+		if h.count() != 1 || c.Demo().Holder != "" {
+			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.Demo().Holder)
 		}
 	})
 }
 
 func TestUnprovenIsTriedAgainLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
-		c.patroni(t, witness.FastOff)
-		c.leader = "w1"
-		h := &hands{answer: witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "the BMC is silent"}}
-		stop := run(t, &node{cluster: c, name: "w1"}, h)
-		defer stop()
-		c.must(t, witness.LeaseExpire{IDs: []int64{1}, Term: c.term})
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		h := &fakeExecutor{answer: witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "the BMC is silent"}}
+		run(t, c, h)
+		c.Expire(t, 1)
 		time.Sleep(time.Minute - time.Second) // the next attempt is due at the full minute, and would end the hold just now
 		tries := h.count()
-		if tries < 3 || tries > 8 || c.holder().Holder != "pg1" || c.holder().Guard.Held == "" {
-			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.holder().Holder, c.holder().Guard)
+		if tries < 3 || tries > 8 || c.Demo().Holder != "pg1" || c.Demo().Guard.Held == "" {
+			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.Demo().Holder, c.Demo().Guard)
 		}
 	})
 }
@@ -151,27 +128,52 @@ func TestUnprovenIsTriedAgainLater(t *testing.T) {
 func TestLateRenewalIsASign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.patroni(t, witness.FastOn)
-		c.leader = "w1"
-		stop := run(t, &node{cluster: c, name: "w1"}, &hands{})
-		defer stop()
+		c.Patroni(t, witness.FastOn)
+		run(t, c, &fakeExecutor{})
 		set := func(d time.Duration) {
-			c.mu.Lock()
-			c.since[1] = d
-			c.mu.Unlock()
+			c.SetRenewal(1, d)
 			time.Sleep(time.Second)
 		}
 		set(witness.RenewalLimit(witness.PatroniSetting{}) - time.Millisecond)
-		if c.holder().Overdue != nil {
+		if c.Demo().Overdue != nil {
 			t.Error("a renewal in time is called late")
 		}
 		set(witness.RenewalLimit(witness.PatroniSetting{}) + time.Millisecond)
-		if c.holder().Overdue == nil {
+		if c.Demo().Overdue == nil {
 			t.Error("a late renewal is no sign")
 		}
 		set(0)
-		if c.holder().Overdue != nil {
+		if c.Demo().Overdue != nil {
 			t.Error("the sign stays after the renewal")
+		}
+	})
+}
+
+// A row that hangs delays neither a failover nor another row, and a follower looks only at the rows that ask for it.
+func TestRows(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		var looks [2][2]atomic.Int32 // by witness and row
+		for i, name := range []string{"w1", "w2"} {
+			count := func(row int) func(context.Context, witness.View, func(witness.Command)) {
+				return func(context.Context, witness.View, func(witness.Command)) { looks[i][row].Add(1) }
+			}
+			memlog.Go(t, (&Loop{Node: c.Witness(name), Executor: &fakeExecutor{answer: proven}, Log: slog.New(slog.DiscardHandler), Rows: []Row{
+				{Every: time.Second, Look: func(ctx context.Context, _ witness.View, _ func(witness.Command)) { <-ctx.Done() }},
+				{Every: time.Minute, Look: count(0)},
+				{Every: time.Minute, Look: count(1), Followers: true},
+			}}).Run)
+		}
+		time.Sleep(time.Second)
+		c.Expire(t, 1)
+		time.Sleep(time.Second)
+		if c.Demo().Holder != "" {
+			t.Error("the failover waits for a row")
+		}
+		before := c.State().Index
+		time.Sleep(10 * time.Minute)
+		got := [4]int32{looks[0][0].Load(), looks[0][1].Load(), looks[1][0].Load(), looks[1][1].Load()}
+		if got != [4]int32{11, 11, 0, 11} || c.State().Index != before {
+			t.Errorf("in ten idle minutes: %v looks, %d entries", got, c.State().Index-before)
 		}
 	})
 }

@@ -19,15 +19,15 @@ import (
 	"quorate/fencing/relay"
 	"quorate/fencing/watchdog"
 	"quorate/witness"
-	"quorate/witness/leader"
+	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
 	"quorate/witness/zone/view"
 )
 
 // Fence returns the fence drivers as the witness of a name has them. A relay on a board belongs
 // to one witness, whose lines these are.
-func Fence(node string, lines gpio.Lines) map[string]leader.Driver {
-	return map[string]leader.Driver{
+func Fence(node string, lines gpio.Lines) map[string]fence.Driver {
+	return map[string]fence.Driver{
 		"agent":    func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
 		"gpio":     func(settings map[string]string) (fencing.Device, error) { return gpio.Open(settings, node, lines) },
 		"ipmi":     func(settings map[string]string) (fencing.Device, error) { return ipmi.Open(settings) },
@@ -72,7 +72,7 @@ func Offline(d witness.Device) error {
 		d.Settings = maps.Clone(d.Settings)
 		delete(d.Settings, "ca_file")
 	}
-	return (&leader.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
+	return (&fence.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
 }
 
 // faults makes one of each line of an error: see errors.Join.

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"quorate/dnsfailover/provider"
+	"quorate/fencing"
+	"quorate/witness/etcdapi"
+	"quorate/witness/leader"
+	"quorate/witness/zone/dnssec"
+	"quorate/witness/zone/external"
+)
+
+// leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Due.
+func (p *parts) leaderRows() []leader.Row {
+	updater := &external.Updater{Node: p.node, Reveal: p.secrets.Reveal, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	return []leader.Row{
+		leader.Compaction(p.node, etcdapi.DefaultQuota),
+		{Name: "zone keys", Every: time.Minute, Look: p.zoneKeys.Reseal},
+		{Name: "parent zones", Every: dnssec.ParentEvery, Look: p.zoneKeys.AskParents},
+		{Name: "signatures", Every: time.Minute, Look: p.zoneKeys.Resign},
+		{Name: "external records", Every: time.Second, News: true, Look: updater.Look, Wait: updater.Wait},
+	}
+}
+
+// dialProviders reaches providers where fence devices may be: not at this machine and at
+// addresses at which clouds give out secrets.
+func dialProviders(allowLocal bool) provider.Dial {
+	dialer := fencing.Dialer(5 * time.Second)
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		trustPublic()
+		if allowLocal {
+			return dialer.DialContext(ctx, network, address)
+		}
+		return dialer.DialContext(fencing.OnlyRemote(ctx), network, address)
+	}
+}

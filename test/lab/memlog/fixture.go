@@ -1,0 +1,69 @@
+package memlog
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"quorate/witness"
+	"quorate/witness/kv"
+)
+
+// Go runs a part of a witness until stop is called, or the test ends.
+func Go(t testing.TB, run func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- run(ctx) }()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		if err := <-done; err != nil {
+			t.Errorf("Run: %v", err)
+		}
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+// InBubble runs a test in virtual time, on the log of three witnesses with the cluster of [Node.Patroni].
+// w1 leads, and hears none of the others until the test says so.
+func InBubble(t *testing.T, test func(*testing.T, *Node)) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New("w1", "w2", "w3")
+		n.SetAlive()
+		n.Patroni(t, witness.FastOff)
+		test(t, n)
+	})
+}
+
+// Patroni declares the cluster "demo" of pg1 to pg3 on h1 to h3, behind one device "bmc" of the driver
+// "fake". pg1 holds it with lease 1, and the others are healthy replicas.
+func (s *shared) Patroni(t testing.TB, fast string) {
+	t.Helper()
+	cfg := witness.Config{Devices: []witness.Device{{Name: "bmc", Driver: "fake"}}}
+	spec := witness.ClusterSpec{Name: "demo", Kind: witness.KindPatroni, Fast: fast}
+	for _, n := range []string{"1", "2", "3"} {
+		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "h" + n, Addresses: []string{"10.0.0." + n}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}})
+		spec.Members = append(spec.Members, witness.MemberSpec{Name: "pg" + n, Host: "h" + n})
+	}
+	cfg.Clusters = []witness.ClusterSpec{spec}
+	s.Must(t, witness.Configure{Config: cfg})
+	for i, n := range []string{"1", "2", "3"} {
+		s.Must(t, witness.LeaseGrant{ID: int64(i + 1), TTL: 30}, Put("members/pg"+n, `{"role":"replica","state":"running"}`, int64(i+1)))
+	}
+	s.Must(t, Put("leader", "pg1", 1))
+}
+
+// Put writes a key of the cluster "demo", as Patroni does.
+func Put(key, value string, lease int64) witness.Command {
+	return witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})}
+}
+
+// Demo returns the cluster of [Node.Patroni] as it is now.
+func (s *shared) Demo() *witness.Cluster { return s.State().Cluster("demo") }
+
+// Expire ends a lease as the present leader would.
+func (s *shared) Expire(t testing.TB, lease int64) {
+	t.Helper()
+	s.Must(t, witness.LeaseExpire{IDs: []int64{lease}, Term: read(s, &s.term)})
+}

@@ -1,0 +1,113 @@
+package fence
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness"
+)
+
+// HostCheck is what this witness found out about the fence devices of a host.
+type HostCheck struct {
+	Host    string
+	State   fencing.PowerState // of the host, as far as its devices agree
+	Devices []DeviceCheck      // in the order of the levels
+}
+
+// DeviceCheck is one device's part of it.
+type DeviceCheck struct {
+	Device   string // as declared
+	Level    int
+	Ready    bool
+	Passive  bool // switches nothing by itself: a person, or a watchdog in the machine
+	State    fencing.PowerState
+	Raw      string
+	Found    string   // what answered: its model, serial number and the like, as far as it tells
+	Faults   []string // each keeps it from being ready
+	Certain  bool     // the device itself says so: to look again would be for nothing
+	Warnings []string
+	Took     time.Duration // of the whole host: devices are asked at the same time
+
+	Alive bool   // it says on, and so does the host itself
+	Wrong string // it says off, and the host is alive: why it does not count, whatever Ready says
+}
+
+// Check asks every fence device of a host whether it could power it off now:
+// everything that a power-off does but the command. It changes nothing.
+func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (HostCheck, error) {
+	spec := s.Config.Host(name)
+	if spec == nil {
+		return HostCheck{}, &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("there is no host %q; `witnessctl fence status` lists them", name)}
+	}
+	began := time.Now()
+	levels := f.host(s.Config, spec)
+	var passive []bool
+	for _, level := range levels.Levels {
+		for _, dev := range level {
+			_, is := dev.(fencing.Passive)
+			passive = append(passive, is)
+		}
+	}
+	res := fencing.Check(f.reach(ctx), levels, f.Timing)
+	out := HostCheck{Host: name, State: res.State, Devices: make([]DeviceCheck, len(res.Devices))}
+	steps := stepsOf(spec)
+	for i := range res.Devices {
+		out.Devices[i] = judged(s.Config, steps[i], &res.Devices[i])
+		out.Devices[i].Took = time.Since(began)
+		if passive[i] {
+			out.Devices[i].Passive, out.Devices[i].Ready = true, false
+		}
+	}
+	f.compare(ctx, s, &out)
+	return out, nil
+}
+
+func judged(cfg *witness.Config, step witness.FenceStep, d *fencing.DeviceState) DeviceCheck {
+	out := DeviceCheck{Device: step.Device, Level: step.Level, State: d.Reading.State, Raw: d.Reading.Raw, Found: d.Reading.Identity}
+	if d.Readiness != nil {
+		out.Faults = append(out.Faults, d.Readiness.Faults...)
+		out.Warnings = append(out.Warnings, d.Readiness.Warnings...)
+	}
+	if fault := misnamed(cfg, step.Device, d); fault != "" {
+		out.Faults = append(out.Faults, fault)
+	}
+	out.Certain = d.Permanent || d.Error == "" && len(out.Faults) > 0
+	switch {
+	case len(out.Faults) > 0:
+	case d.Error != "":
+		out.Faults = append(out.Faults, d.Error)
+	case d.Reading.State == fencing.PowerUnknown || d.Reading.State == "":
+		out.Faults = append(out.Faults, fmt.Sprintf("its power state %q cannot be understood, so off could not be proven", d.Reading.Raw))
+	}
+	out.Ready = len(out.Faults) == 0
+	return out
+}
+
+// CheckDeclared asks fence devices as a configuration declares them, whether it holds or not. It changes nothing on them.
+// Those that switch nothing by themselves are absent.
+func (f *Fencer) CheckDeclared(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
+	cfg = cfg.Indexed()
+	found := map[string]DeviceCheck{}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	turn := make(chan struct{}, checkParallel)
+	for _, name := range names {
+		dev := f.open(cfg, name)
+		if _, passive := dev.(fencing.Passive); passive {
+			continue
+		}
+		wg.Go(func() {
+			turn <- struct{}{}
+			defer func() { <-turn }()
+			state := fencing.Check(f.reach(ctx), fencing.Host{Name: name, Levels: []fencing.Level{{dev}}}, f.Timing)
+			mu.Lock()
+			defer mu.Unlock()
+			found[name] = judged(cfg, witness.FenceStep{Device: name, Level: 1}, &state.Devices[0])
+		})
+	}
+	wg.Wait()
+	return found
+}

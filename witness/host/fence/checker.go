@@ -1,0 +1,209 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/agenda"
+)
+
+// CheckTiming says how often devices are looked at.
+type CheckTiming struct {
+	Interval time.Duration // between two checks of a host, give or take a fifth; default 5 min
+	Again    time.Duration // after a failed one, and after a power action; default 15 s
+	Limit    time.Duration // for one host; default 15 s
+}
+
+const (
+	checkParallel = 8 // hosts at a time
+	proposeMax    = 5 * time.Second
+	firstSpread   = 30 * time.Second
+	soon          = 2 * time.Second // within which a witness follows the news of another one
+)
+
+// Checker looks at the fence devices of every host again and again, so that a
+// path that is broken is known before it is needed. It reports edges only. That a
+// device is silent is reported when it was seen twice, since BMCs restart, too; a
+// refused login at once. What one witness finds makes the others look as well.
+type Checker struct {
+	Node   witness.Node
+	Fencer *Fencer
+	Timing CheckTiming
+	Log    *slog.Logger
+
+	mu     sync.Mutex
+	failed map[string]bool       // host and device → the last check failed
+	warned map[string][]string   // host → warnings of the latest check
+	heard  map[string]uint64     // each host with fence devices → the last report of another witness that was followed
+	turns  agenda.Agenda[string] // of those that are not busy
+	busy   map[string]bool
+	seen   *witness.State // at the last pick
+	wg     sync.WaitGroup
+}
+
+func (c *Checker) defaults() {
+	c.Timing.Interval = cmp.Or(max(c.Timing.Interval, 0), 5*time.Minute)
+	c.Timing.Again = cmp.Or(max(c.Timing.Again, 0), min(15*time.Second, c.Timing.Interval))
+	c.Timing.Limit = cmp.Or(max(c.Timing.Limit, 0), 15*time.Second)
+	c.failed, c.heard, c.busy = map[string]bool{}, map[string]uint64{}, map[string]bool{}
+	c.seen = witness.New()
+}
+
+// Run checks until ctx ends, and returns after every check it started ended.
+func (c *Checker) Run(ctx context.Context) error {
+	c.defaults()
+	defer c.wg.Wait()
+	ticker := time.NewTicker(min(time.Second, c.Timing.Again))
+	defer ticker.Stop()
+	for {
+		for _, host := range c.pick(c.Node.State()) {
+			c.wg.Go(func() { c.check(ctx, host) })
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+	}
+}
+
+// Tested reports what a test found that a person asked for: it outweighs an older
+// power-off that failed, since they may have mended the device.
+func (c *Checker) Tested(ctx context.Context, res *HostCheck) {
+	var items []witness.Observation
+	for i := range res.Devices {
+		d := &res.Devices[i]
+		if !d.Passive && !d.Ready && !d.Certain {
+			c.lookAgain(res.Host, d.Device)
+		}
+		if d.Passive || !d.Ready && !d.Certain {
+			continue
+		}
+		for _, p := range c.Node.State().Host(res.Host).Paths {
+			if p.Device == d.Device && p.Witness == c.Node.Name() && p.Ready != d.Ready {
+				items = append(items, witness.Observation{
+					Host: res.Host, Kind: witness.SignalFence, Device: d.Device, Down: !d.Ready, Tried: p.Tried, Detail: strings.Join(d.Faults, "; "),
+				})
+			}
+		}
+	}
+	seen, _ := c.power(res)
+	c.report(ctx, append(items, seen...))
+}
+
+// lookAgain counts the silence that a test met as the first of the two, and brings the second look forward.
+func (c *Checker) lookAgain(host, device string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	again := time.Now().Add(c.Timing.Again)
+	if _, known := c.heard[host]; known {
+		c.failed[host+"\x00"+device] = true
+		c.hurry(host, again)
+	}
+}
+
+func (c *Checker) check(ctx context.Context, host string) {
+	cctx, cancel := context.WithTimeout(ctx, c.Timing.Limit)
+	res, err := c.Fencer.Check(cctx, c.Node.State(), host)
+	cancel()
+	next := c.Timing.Interval*4/5 + rand.N(max(c.Timing.Interval*2/5, 1))
+	if err == nil && ctx.Err() == nil {
+		c.remember(&res)
+		items, again := c.edges(&res)
+		seen, wrong := c.power(&res)
+		if !c.report(ctx, append(items, seen...)) || again || wrong {
+			next = c.Timing.Again
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.busy, host)
+	c.schedule(host, time.Now().Add(next))
+}
+
+// remember keeps the warnings of a check, and logs those that are new: they are
+// this witness's own view, and no matter for the log of all.
+func (c *Checker) remember(res *HostCheck) {
+	var now []string
+	for i := range res.Devices {
+		for _, text := range res.Devices[i].Warnings {
+			now = append(now, res.Devices[i].Device+": "+text)
+		}
+	}
+	c.mu.Lock()
+	before := c.warned[res.Host]
+	if c.warned == nil {
+		c.warned = map[string][]string{}
+	}
+	c.warned[res.Host] = now
+	c.mu.Unlock()
+	for _, text := range now {
+		if !slices.Contains(before, text) {
+			c.Log.Warn("a fence device deserves attention", "host", res.Host, "warning", text)
+		}
+	}
+}
+
+// Warnings returns what deserves attention of a host's devices, as this witness
+// last saw them: a certificate that expires, a clock that is wrong, a password
+// that anybody on the path can read.
+func (c *Checker) Warnings(host string) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.warned[host]
+}
+
+// edges compares a check with what the state says this witness knows. again
+// says that a failure has to be seen once more before it counts.
+func (c *Checker) edges(res *HostCheck) (items []witness.Observation, again bool) {
+	known, tried := map[string]bool{}, map[string]bool{}
+	for _, p := range c.Node.State().Host(res.Host).Paths {
+		if p.Witness == c.Node.Name() {
+			known[p.Device], tried[p.Device] = p.Ready, p.Tried
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range res.Devices {
+		d := &res.Devices[i]
+		key := res.Host + "\x00" + d.Device
+		detail := strings.Join(d.Faults, "; ")
+		if d.Passive {
+			detail = witness.PathPassive
+			c.failed[key] = true // it is not expected to become ready: no second look
+		}
+		before, reported := known[d.Device]
+		twice := c.failed[key]
+		c.failed[key] = !d.Ready
+		switch {
+		case reported && (before == d.Ready || tried[d.Device]):
+		case !d.Ready && !twice && !d.Certain:
+			again = true
+		default:
+			items = append(items, witness.Observation{
+				Host: res.Host, Kind: witness.SignalFence, Device: d.Device, Down: !d.Ready, Detail: detail,
+			})
+		}
+	}
+	return items, again
+}
+
+func (c *Checker) report(ctx context.Context, items []witness.Observation) bool {
+	if len(items) == 0 {
+		return true
+	}
+	pctx, cancel := context.WithTimeout(ctx, proposeMax)
+	defer cancel()
+	_, err := c.Node.Propose(pctx, witness.Observe{Witness: c.Node.Name(), Items: items})
+	if err != nil {
+		c.Log.Debug("findings about fence devices not recorded", "host", items[0].Host, "err", err)
+	}
+	return err == nil
+}

@@ -1,0 +1,108 @@
+package fence
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness"
+)
+
+// Life looks for signs of life of a host.
+type Life interface {
+	// Since returns, in words, the first sign of life later than after that any witness
+	// saw of a host, or "" if none did within look.
+	Since(ctx context.Context, host string, after time.Time, look time.Duration) string
+}
+
+// How long signs of life are looked for. An honest power-off takes longer by the
+// first one; where the proof took seconds anyway, there is time for the next
+// keepalive of an open connection.
+const (
+	lookAfterProof = 100 * time.Millisecond
+	lookAtLeisure  = 1500 * time.Millisecond
+	slowReading    = time.Second     // a reading may be as old as this when its answer comes
+	coasting       = 2 * time.Second // a machine may go on without its outlets, by what its power supplies still hold
+)
+
+// outlasts takes back a sign of life that the host gave while it could still run without power, if it is silent afterwards. off
+// is when the device first said off. A host that was just heard has to be silent for longer than one that was not.
+func outlasts(ctx context.Context, life Life, host, sign string, off time.Time) string {
+	for sign != "" && time.Since(off) < coasting {
+		select {
+		case <-ctx.Done():
+		case <-time.After(lookAfterProof):
+		}
+		sign = life.Since(ctx, host, time.Now(), lookAtLeisure)
+	}
+	return sign
+}
+
+var power = []witness.Observation{{Kind: witness.SignalPower}}
+
+// compare holds what the devices of a host say against the host's own signs of life.
+// The witnesses look only if a device says off, or was not seen to say on yet.
+func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck) {
+	news := func(d *DeviceCheck) bool {
+		t := s.Trust(res.Host, d.Device)
+		return d.State == fencing.PowerOff || d.State == fencing.PowerOn && (!t.Alive || t.Wrong != "")
+	}
+	if f.Life == nil || !slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool { return news(&d) }) {
+		return
+	}
+	read := time.Now()
+	sign := f.Life.Since(ctx, res.Host, read, lookAtLeisure)
+	alive := sign != ""
+	if slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool { return d.State == fencing.PowerOff }) { // maybe since a moment ago
+		sign = outlasts(ctx, f.Life, res.Host, sign, read)
+	}
+	for i := range res.Devices {
+		switch d := &res.Devices[i]; {
+		case d.State == fencing.PowerOn:
+			d.Alive = alive
+		case d.State == fencing.PowerOff && sign != "":
+			d.Wrong = fmt.Sprintf("%s; %s", sign, wrong(s.Config, []string{d.Device}))
+		}
+	}
+}
+
+// power returns what a check has found out about devices beside their host that the
+// state does not know yet. wrong says that somebody may be mending one. A check proves no
+// device: a host that is silent beside an off may have been cut off before, and run on.
+func (c *Checker) power(res *HostCheck) (items []witness.Observation, wrong bool) {
+	s := c.Node.State()
+	if s.Level < witness.Needs(witness.Observe{Items: power}) {
+		return nil, false
+	}
+	for i := range res.Devices {
+		d := &res.Devices[i]
+		t := s.Trust(res.Host, d.Device)
+		o := witness.Observation{Host: res.Host, Kind: witness.SignalPower, Device: d.Device, Down: d.Wrong != "", Detail: d.Wrong}
+		switch {
+		case d.Passive:
+		case o.Down && t.Wrong == "", d.Alive && (t.Wrong != "" || !t.Alive):
+			items = append(items, o)
+		}
+		wrong = wrong || o.Down
+	}
+	return items, wrong
+}
+
+// wrong names the likely mistake behind devices that say off of a host that is alive.
+func wrong(cfg *witness.Config, devices []string) string {
+	var out []string
+	for _, name := range devices {
+		text := name
+		if d := cfg.Device(name); d != nil && len(d.Switches()) > 0 {
+			text += " (" + strings.Join(d.Switches(), ", ") + ")"
+		}
+		out = append(out, text)
+	}
+	if len(out) > 1 {
+		return strings.Join(out, " and ") + " say off, and do not feed it alone"
+	}
+	return strings.Join(out, "") + " says off, and is not its device"
+}

@@ -1,0 +1,195 @@
+package fence
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/fencing"
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+)
+
+// body is a host as the witnesses hear it: alive until it is switched off.
+type body struct {
+	mu    sync.Mutex
+	alive func() bool
+}
+
+func (b *body) Since(_ context.Context, host string, _ time.Time, look time.Duration) string {
+	b.mu.Lock()
+	alive := b.alive
+	b.mu.Unlock()
+	if alive() {
+		return host + " still answers w2: 10.0.0.1:5432 takes connections"
+	}
+	time.Sleep(look)
+	return ""
+}
+
+func (b *body) set(alive func() bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.alive = alive
+}
+
+// runs says whether the machine of a BMC runs: it takes a moment to go off.
+func (b *bmc) runs() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.state == fencing.PowerOn || time.Since(b.turned) < 10*time.Millisecond
+}
+
+// A device that says off of a host that is alive stands in the state long before it is
+// needed; its off proves nothing until it is mended, and then it does again.
+func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		c.Must(t, witness.LevelCmd{Level: 2})
+		b, h := &bmc{state: fencing.PowerOff}, &body{alive: func() bool { return true }} // an outlet that nobody uses
+		f := fencer(b)
+		f.Life = h
+		_, stop := check(t, c, f)
+		time.Sleep(time.Minute)
+		if got := c.State().Misled("h1"); len(got) != 1 || !strings.Contains(got[0].Wrong, "still answers w2") {
+			t.Fatalf("while all is well: %+v", got)
+		}
+		if can := c.State().Fencers("h1"); len(can) != 0 {
+			t.Errorf("%v count as able to power it off", can)
+		}
+		off := func() witness.Finished {
+			return f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+		}
+		if got := off(); got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "h1 still answers w2") || !strings.Contains(got.Reason, "is not its device") {
+			t.Errorf("a power-off by it: %s, %s", got.Outcome, got.Reason)
+		}
+		h.set(b.runs)
+		b.set(func(b *bmc) { b.state = fencing.PowerOn })
+		time.Sleep(time.Minute)
+		if got := c.State().Misled("h1"); len(got) != 0 || len(c.State().Fencers("h1")) != 1 {
+			t.Fatalf("after it said on: %+v", got)
+		}
+		stop()
+		got := off()
+		c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
+		if got.Outcome != witness.Confirmed || !c.State().Trust("h1", "bmc").Follows {
+			t.Errorf("a power-off by the right device: %s, %s, %+v", got.Outcome, got.Reason, got.Paths)
+		}
+	})
+}
+
+// What an honest power-off takes longer, so that signs of life can be heard.
+func TestSignsOfLifeCostLittle(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		took := func(life Life) time.Duration {
+			b := &bmc{state: fencing.PowerOn}
+			f := fencer(b)
+			if f.Life = life; life != nil {
+				f.Life.(*body).set(b.runs)
+			}
+			began := time.Now()
+			if got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"}); got.Outcome != witness.Confirmed {
+				t.Fatalf("%s: %s", got.Outcome, got.Reason)
+			}
+			return time.Since(began)
+		}
+		if more := took(&body{}) - took(nil); more <= 0 || more > 150*time.Millisecond {
+			t.Errorf("an honest power-off takes %s longer", more)
+		}
+	})
+}
+
+// A machine goes on for a moment on what is left in its power supply. Its outlet said off already, and is the right one.
+func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
+	for name, rest := range map[string]time.Duration{"a server": 80 * time.Millisecond, "a small machine with a large supply": 900 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+				c.Must(t, witness.LevelCmd{Level: 2})
+				b := &bmc{state: fencing.PowerOn}
+				f := fencer(b)
+				f.Life = &body{alive: func() bool {
+					b.mu.Lock()
+					defer b.mu.Unlock()
+					return b.state == fencing.PowerOn || time.Since(b.turned) < rest
+				}}
+				got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+				c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
+				if got.Outcome != witness.Confirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
+					t.Errorf("%s: %s; %+v", got.Outcome, got.Reason, got.Paths)
+				}
+			})
+		})
+	}
+}
+
+// With one of two feeds off before, the other one shows whether the host hangs on them. Only that one has followed it.
+func TestOneFeedFollows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		host := witness.Host{Name: "h1", Addresses: []string{"10.0.0.1"}}
+		feeds, cfg := map[string]*bmc{"a": {state: fencing.PowerOff}, "b": {state: fencing.PowerOn}}, witness.Config{}
+		for _, name := range []string{"a", "b"} {
+			cfg.Devices = append(cfg.Devices, witness.Device{Name: name, Driver: "fake", Settings: map[string]string{"feed": name}})
+			host.Fence = append(host.Fence, witness.FenceStep{Level: 1, Device: name})
+		}
+		cfg.Hosts = []witness.Host{host}
+		c.Must(t, witness.LevelCmd{Level: 2}, witness.Configure{Config: cfg})
+		for _, goesOn := range []bool{false, true} {
+			feeds["b"].set(func(b *bmc) { b.state = fencing.PowerOn })
+			f := &Fencer{
+				Drivers: map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return feeds[s["feed"]].open(s), nil }},
+				Life:    &body{alive: func() bool { return goesOn || feeds["b"].runs() }},
+			}
+			got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+			follow := ""
+			for _, item := range got.Paths {
+				if item.Follows {
+					follow += item.Device
+				}
+			}
+			if want := map[bool]witness.Outcome{false: witness.Confirmed, true: witness.Unknown}[goesOn]; got.Outcome != want || (follow == "b") == goesOn {
+				t.Errorf("the host goes on: %t: %s, %q follows: %s", goesOn, got.Outcome, follow, got.Reason)
+			}
+		}
+	})
+}
+
+// A host that is silent may be cut off, and a device that is then switched off, by us or by others, may feed a stranger.
+func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+			c.Must(t, witness.LevelCmd{Level: 2})
+			b, h := &bmc{state: fencing.PowerOn}, &body{alive: func() bool { return true }}
+			f := fencer(b)
+			f.Life = h
+			check(t, c, f)
+			run(t, c, f)
+			time.Sleep(time.Minute)
+			h.set(func() bool { return false })
+			c.Must(t, witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "h3", Kind: witness.SignalReach, Down: true}}})
+			if ordered {
+				c.Must(t, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "h3", By: "anna", Reason: "gone"}})
+			} else {
+				b.set(func(b *bmc) { b.state = fencing.PowerOff })
+			}
+			time.Sleep(20 * time.Minute)
+			if got := c.State().Proven("h3"); got || b.runs() {
+				t.Errorf("ordered: %t, proven: %t, on: %t", ordered, got, b.runs())
+			}
+		})
+	}
+}
+
+// That a witness without descriptors hears nothing of a host does not bear out a device.
+func TestWhoCannotLookProvesNothing(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		f := fencer(&bmc{state: fencing.PowerOn})
+		f.Life, f.Short = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
+		got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+		if got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "too many open files") {
+			t.Errorf("%s: %s", got.Outcome, got.Reason)
+		}
+	})
+}

@@ -1,0 +1,63 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/fencing"
+	"quorate/witness"
+)
+
+// anotherHost is the part of the fault of misnamed by which it is known in the reports of all witnesses.
+const anotherHost = "and that is another host"
+
+// misnamed is a fault where the machine behind a device goes by the name of another declared host: then an address or a
+// cable was exchanged, and that one would be powered off instead. A name that is outdated is confirmed in the settings.
+func misnamed(cfg *witness.Config, device string, d *fencing.DeviceState) string {
+	if d.Readiness == nil || d.Readiness.HostName == "" {
+		return ""
+	}
+	other := ""
+	for i := range cfg.Hosts {
+		h := &cfg.Hosts[i]
+		if !sameName(h.Name, d.Readiness.HostName) {
+			continue
+		}
+		if slices.ContainsFunc(h.Fence, func(f witness.FenceStep) bool { return f.Device == device }) {
+			return ""
+		}
+		other = h.Name
+	}
+	if other == "" {
+		return ""
+	}
+	return fmt.Sprintf("the machine behind it calls itself %q, "+anotherHost+", %s: correct the device's address, or which device the host names; if only the name is outdated, confirm it by the setting hostname: %s",
+		d.Readiness.HostName, other, d.Readiness.HostName)
+}
+
+// spareOthers keeps orders from the devices of a host that a check found to be another host's. Only these are asked again
+// first, as the cables may have been put right since; all others lose no time.
+func (f *Fencer) spareOthers(ctx context.Context, s *witness.State, spec *witness.Host, host fencing.Host) {
+	steps, paths := stepsOf(spec), s.Host(spec.Name).Paths
+	for _, level := range host.Levels {
+		for i := range level {
+			name := steps[0].Device
+			steps = steps[1:]
+			if !slices.ContainsFunc(paths, func(p witness.FencePath) bool { return p.Device == name && strings.Contains(p.Detail, anotherHost) }) {
+				continue
+			}
+			if faults := f.CheckDeclared(ctx, s.Config, []string{name})[name].Faults; len(faults) > 0 {
+				level[i] = fencing.Unusable(name, errors.New(strings.Join(faults, "; ")))
+			}
+		}
+	}
+}
+
+// sameName compares host names, of which one may lack its domain.
+func sameName(a, b string) bool {
+	a, b = strings.ToLower(strings.TrimSuffix(a, ".")), strings.ToLower(strings.TrimSuffix(b, "."))
+	return a == b || strings.HasPrefix(a, b+".") || strings.HasPrefix(b, a+".")
+}

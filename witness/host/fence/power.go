@@ -1,0 +1,203 @@
+package fence
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness"
+)
+
+// Driver opens a device from its declared settings. It does no I/O, and
+// reports every fault in the settings at once.
+type Driver func(settings map[string]string) (fencing.Device, error)
+
+// Fencer executes power actions on the declared devices.
+type Fencer struct {
+	Drivers map[string]Driver
+	Timing  fencing.Timing
+	// Reveal returns the settings of a device with its secrets in clear; nil
+	// takes them as they are.
+	Reveal func(device string, settings map[string]string) (map[string]string, error)
+	// AllowLocal lets devices be at addresses of this machine, and at loopback,
+	// link-local and metadata addresses.
+	AllowLocal bool
+	// Life looks for signs of life of hosts; nil sees none.
+	Life Life
+	// Short says what this witness has lacked since a moment to look for them, or ""; nil = nothing.
+	Short func(since time.Time) string
+}
+
+// reach limits the addresses at which devices are reached.
+func (f *Fencer) reach(ctx context.Context) context.Context {
+	if f.AllowLocal {
+		return ctx
+	}
+	return fencing.OnlyRemote(ctx)
+}
+
+// Execute powers the host of an action off or on, as the state declares it.
+func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *witness.Action) witness.Finished {
+	spec := s.Config.Host(a.Host)
+	if spec == nil {
+		return witness.Finished{Outcome: witness.Refused, Grade: witness.GradeUnknown, Reason: "host " + a.Host + " is declared no more"}
+	}
+	ctx = f.reach(ctx)
+	var life *alive
+	if a.Kind == witness.ActionFenceOff {
+		spec = believed(s, spec)
+		life = f.watch(ctx, s, spec)
+	}
+	host := f.host(s.Config, spec)
+	f.spareOthers(ctx, s, spec, host)
+	var res fencing.Result
+	switch a.Kind {
+	case witness.ActionFenceOff:
+		res = fencing.Off(ctx, host, f.Timing)
+	case witness.ActionFenceOn:
+		res = fencing.On(ctx, host, f.Timing)
+	default:
+		return witness.Finished{Outcome: witness.Refused, Grade: witness.GradeUnknown, Reason: "this witness cannot execute " + a.Kind}
+	}
+	evidence, err := json.Marshal(res.Evidence)
+	if err != nil {
+		return witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: fmt.Sprintf("the evidence cannot be written: %v", err)}
+	}
+	out := witness.Finished{Outcome: witness.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
+	if grade := witness.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
+		out.Grade = grade
+	}
+	if a.Kind == witness.ActionFenceOff && s.Level >= witness.Needs(witness.Finished{Paths: tried}) && !errors.Is(ctx.Err(), context.Canceled) {
+		out.Paths = showed(spec, &host, res.Evidence.Devices)
+	}
+	if a.Kind == witness.ActionFenceOff && res.Outcome == fencing.Confirmed {
+		life.judge(ctx, s, spec, &res, &out)
+	}
+	return out
+}
+
+var tried = []witness.Observation{{Tried: true}}
+
+// showed says which devices of a host did their part in a power-off, and which did
+// not. One that fails at or after the command fails at what no check tries.
+func showed(spec *witness.Host, host *fencing.Host, devices []fencing.DeviceEvidence) []witness.Observation {
+	var out []witness.Observation
+	steps, i := stepsOf(spec), 0
+	for _, level := range host.Levels {
+		for _, dev := range level {
+			if i == len(devices) {
+				return out // the levels after the one that proved it were not needed
+			}
+			d, step := &devices[i], steps[i]
+			i++
+			if _, passive := dev.(fencing.Passive); passive || d.Stopped {
+				continue
+			}
+			ordered := slices.ContainsFunc(d.Steps, func(s fencing.Step) bool { return s.What == fencing.StepOff })
+			out = append(out, witness.Observation{
+				Host: spec.Name, Kind: witness.SignalFence, Device: step.Device, Down: d.Error != "", Tried: ordered || d.Error == "", Detail: d.Error,
+			})
+		}
+	}
+	return out
+}
+
+// byDevices are the grades that a device can earn. Outcomes and grades are the same words in package
+// fencing and in the log; any other grade, such as a person's word, proves nothing here.
+var byDevices = []witness.Grade{witness.GradeObserved, witness.GradeFeeds, witness.GradeSelf, witness.GradeUnknown}
+
+// believed leaves out the levels of a host with a device whose off proves nothing, if
+// another level is left. Whatever such a device switches, it is not this host.
+func believed(s *witness.State, spec *witness.Host) *witness.Host {
+	out := *spec
+	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f witness.FenceStep) bool { return s.Misleads(spec.Name, f.Level) })
+	if len(out.Fence) == 0 {
+		return spec // its off counts only if it follows the host this time
+	}
+	return &out
+}
+
+// alive watches a host while it is powered off.
+type alive struct {
+	life   Life
+	short  func(since time.Time) string
+	before chan string // a sign from when the order was on its way; nil: it does not matter
+}
+
+// watch looks, beside the power-off, whether the host is alive when it begins: a device
+// whose off then comes with silence is surely the right one.
+func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *witness.Host) *alive {
+	a := &alive{life: f.Life, short: f.Short}
+	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f witness.FenceStep) bool { return !s.Trust(spec.Name, f.Device).Follows }) {
+		return a
+	}
+	a.before = make(chan string, 1)
+	began := time.Now()
+	go func() { a.before <- f.Life.Since(ctx, spec.Name, began, lookAfterProof) }()
+	return a
+}
+
+// judge compares a proof with the host's own signs. One that comes after it voids it.
+func (a *alive) judge(ctx context.Context, s *witness.State, spec *witness.Host, res *fencing.Result, out *witness.Finished) {
+	if a.life == nil {
+		return
+	}
+	proved, on := provedBy(spec, res)
+	look := lookAtLeisure
+	if len(on) == len(proved) {
+		look = lookAfterProof
+	}
+	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
+	began := time.Now()
+	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
+	if sign == "" && a.short != nil && a.short(began) != "" {
+		out.Outcome, out.Grade = witness.Unknown, witness.GradeUnknown
+		out.Reason = fmt.Sprintf("%s is said to be off, but this witness could not look for signs of life (%s). Treat it as running; nothing was released", spec.Name, a.short(began))
+		return
+	}
+	follows := sign == "" && len(on) > 0 && a.before != nil && <-a.before != ""
+	if sign != "" {
+		out.Outcome, out.Grade = witness.Unknown, witness.GradeUnknown
+		out.Reason = fmt.Sprintf("%s; %s, so it says nothing about %s. Treat it as running; nothing was released", sign, wrong(s.Config, proved), spec.Name)
+	}
+	if s.Level < witness.Needs(witness.Observe{Items: power}) || sign == "" && !follows {
+		return
+	}
+	if follows {
+		proved = on
+	}
+	for _, device := range proved {
+		out.Paths = append(out.Paths, witness.Observation{
+			Host: spec.Name, Kind: witness.SignalPower, Device: device, Down: sign != "", Follows: follows, Detail: sign,
+		})
+	}
+}
+
+// saidOff is from when on signs of life speak against a proof.
+func saidOff(res *fencing.Result) time.Time {
+	if at := res.Evidence.Since.Add(slowReading); at.Before(res.Evidence.Finished) {
+		return at
+	}
+	return res.Evidence.Finished
+}
+
+// provedBy returns the devices of the level that proved a host off, and those of them
+// that said on before.
+func provedBy(spec *witness.Host, res *fencing.Result) (devices, on []string) {
+	for i, step := range stepsOf(spec) {
+		if i >= len(res.Evidence.Devices) {
+			break
+		}
+		if d := &res.Evidence.Devices[i]; d.Level == res.Evidence.Level {
+			devices = append(devices, step.Device)
+			if slices.ContainsFunc(d.Readings, func(r fencing.Reading) bool { return r.State == fencing.PowerOn }) {
+				on = append(on, step.Device)
+			}
+		}
+	}
+	return devices, on
+}

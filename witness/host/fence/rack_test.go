@@ -1,0 +1,124 @@
+package fence
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+
+	"quorate/fencing"
+	"quorate/fencing/pdu"
+	"quorate/fencing/redfish"
+	"quorate/fencing/simulated"
+	"quorate/fencing/simulated/snmppdu"
+	"quorate/witness"
+)
+
+var realDrivers = map[string]Driver{
+	"pdu":     func(s map[string]string) (fencing.Device, error) { return pdu.Open(s) },
+	"redfish": func(s map[string]string) (fencing.Device, error) { return redfish.Open(s) },
+}
+
+// rack is h1 to h3 on simulated devices, and a declaration of these in which that of h1 has a slip.
+type rack struct {
+	declared [3]witness.Device
+	on       func(host int) bool // the truth, from 0
+	dark     bool                // what is declared for h1 is off, so a reading can show the slip
+}
+
+// bmcs are those of the hosts, and of a fourth machine.
+type bmcs struct {
+	at            [3]int // which one is declared for each host
+	named, pinned bool   // not every BMC knows a name, and not every operator pins
+	spare         bool   // the fourth machine is off
+}
+
+func rackOfBMCs(t *testing.T, c bmcs) (r rack) {
+	var serving sync.WaitGroup
+	t.Cleanup(serving.Wait)
+	var all [4]*simulated.BMC
+	for i := range all {
+		system := simulated.System{SerialNumber: fmt.Sprint("CZ470", i)}
+		if c.named {
+			system.HostName = fmt.Sprint("h", i+1)
+		}
+		if c.spare && i == 3 {
+			system.Power = simulated.Off
+		}
+		b, err := simulated.New(simulated.Config{Systems: []simulated.System{system}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all[i] = b
+		serving.Go(func() { _ = b.Run(t.Context()) })
+	}
+	for i, j := range c.at {
+		settings := map[string]string{"url": all[j].URL(), "cert_sha256": all[j].Fingerprint(), "username": "admin", "password": "password"}
+		if c.pinned {
+			settings["serial"] = fmt.Sprint("CZ470", i)
+		}
+		r.declared[i] = witness.Device{Driver: "redfish", Settings: settings}
+	}
+	r.on = func(host int) bool { return all[host].Power("1") == simulated.On }
+	r.dark = !r.on(c.at[0])
+	return r
+}
+
+// rackOfOutlets hangs on two chained units of eight outlets. A number may slip beyond them.
+func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
+	model := []string{"apc-rpdu2", "apc-epdu", "cyberpower-epdu2", "raritan-px2"}[rng.IntN(4)]
+	profile := snmppdu.Profiles()[model]
+	name := func(unit, outlet int) string { return fmt.Sprintf("%d.%d", unit+1, outlet+1) }
+	profile.Outlets = nil
+	for i := range 16 {
+		s := snmppdu.Socket{Name: name(i/8, i%8), Row: name(i/8, i%8), Unit: i/8 + 1, Number: i%8 + 1}
+		if profile.Unit != "" { // one table for all units
+			s.Row = fmt.Sprint(i + 1)
+		}
+		profile.Outlets = append(profile.Outlets, s)
+	}
+	p := snmppdu.Make(profile)
+	l, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	go func() { _ = (&snmppdu.Agent{PDU: p}).Serve(l) }()
+
+	order, names := rng.Perm(16), profile.Names()
+	feeds := []string{names[order[0]], names[order[1]], names[order[2]]}
+	for _, unused := range order[10:] {
+		p.SwitchOff(names[unused])
+	}
+	at := slices.Clone(feeds)
+	switch unit, outlet := order[0]/8, order[0]%8; slip {
+	case "outlet":
+		at[0] = name(unit, (outlet+1+rng.IntN(8))%9)
+	case "unit":
+		at[0] = name((unit+1+rng.IntN(2))%3, outlet)
+	default:
+		at[0], at[1] = at[1], at[0]
+	}
+	for i, outlet := range at {
+		r.declared[i] = witness.Device{Driver: "pdu", Settings: map[string]string{
+			"address": l.LocalAddr().String(), "model": model, "outlets": outlet, "version": "2c", "community": "private",
+			"timeout": "10s", "call_timeout": "30s", "linger": "1s",
+		}}
+	}
+	r.on = func(host int) bool { return slices.Contains(p.On(), feeds[host]) }
+	r.dark = !slices.Contains(p.On(), at[0])
+	return r
+}
+
+// declare puts the devices of the rack in place of those of a configuration.
+func (r *rack) declare(cfg witness.Config) witness.Command {
+	cfg.Hosts, cfg.Devices = slices.Clone(cfg.Hosts), nil
+	for i, d := range r.declared {
+		d.Name = fmt.Sprint("d", i+1)
+		cfg.Devices = append(cfg.Devices, d)
+		cfg.Hosts[i].Fence = []witness.FenceStep{{Level: 1, Device: d.Name}}
+	}
+	return witness.Configure{Config: cfg}
+}

@@ -1,0 +1,118 @@
+package fence
+
+import (
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/fencing"
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+)
+
+// A refused login is told by the witness that meets it first, at once, and the
+// others look for themselves without waiting for their turn.
+func TestARefusedLoginIsToldAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+		c.Patroni(t, witness.FastOff)
+		b := &bmc{state: fencing.PowerOn}
+		var nodes []*memlog.Node
+		for _, name := range []string{"w1", "w2", "w3"} {
+			n := c.Witness(name)
+			nodes = append(nodes, n)
+			check(t, n, fencer(b))
+		}
+		time.Sleep(10 * time.Minute)
+		if word := nodes[0].View().Health("demo"); word.Word != witness.Protected {
+			t.Fatalf("%+v", word)
+		}
+		b.set(func(b *bmc) { b.fault, b.permanent = "401 the password was changed", true })
+		first := time.Duration(0)
+		for began := time.Now(); nodes[0].View().Health("demo").Cause != witness.CauseNoPath; time.Sleep(100 * time.Millisecond) {
+			if time.Since(began) > 10*time.Minute {
+				t.Fatalf("nobody tells: %+v", nodes[0].State().Host("h1").Paths)
+			}
+			if first == 0 && len(nodes[0].State().Fencers("h1")) < 3 {
+				first = time.Since(began)
+			}
+			if first != 0 && time.Since(began) > first+5*time.Second {
+				t.Fatalf("one witness told after %s, the others have not looked %s later", first, time.Since(began)-first)
+			}
+		}
+		b.set(func(b *bmc) { b.fault = "" })
+		time.Sleep(6 * time.Minute)
+		if h := nodes[0].View().Health("demo"); h.Word != witness.Protected {
+			t.Errorf("after the password is right again: %+v", h)
+		}
+	})
+}
+
+// A device that answers every question and refuses the order is no path, whatever
+// the checks say afterwards.
+func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+		c.Patroni(t, witness.FastOff)
+		b := &bmc{state: fencing.PowerOn, refuses: true}
+		checker := &Checker{Node: c, Fencer: fencer(b), Log: slog.New(slog.DiscardHandler)}
+		memlog.Go(t, checker.Run)
+		run(t, c, fencer(b))
+		time.Sleep(10 * time.Minute)
+		if h := c.View().Health("demo"); h.Word != witness.Protected {
+			t.Fatalf("%+v", h)
+		}
+		c.Expire(t, 1)
+		time.Sleep(5 * time.Minute)
+		h := c.View().Health("demo")
+		if h.Word != witness.Down || len(h.Do) == 0 || len(c.State().Fencers("h1")) != 0 {
+			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().Guard.Attempts, h, c.State().Fencers("h1"))
+		}
+		index := c.State().Index
+		// A person has mended it, and lets it be tested.
+		b.set(func(b *bmc) { b.refuses = false })
+		res, err := fencer(b).Check(t.Context(), c.State(), "h1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		checker.Tested(t.Context(), &res)
+		if len(c.State().Fencers("h1")) != 1 || c.State().Index == index {
+			t.Errorf("after a good test: %+v", c.State().Host("h1").Paths)
+		}
+		time.Sleep(time.Minute)
+		if c.Demo().Holder != "" {
+			t.Errorf("the host is not powered off: %+v", c.Demo().Guard)
+		}
+	})
+}
+
+// A test that a person asked for and that meets silence is the first look of two: status tells within seconds, and
+// not only when the next turn has come.
+func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+		c.Patroni(t, witness.FastOff)
+		b := &bmc{state: fencing.PowerOn}
+		checker := &Checker{Node: c, Fencer: fencer(b), Timing: CheckTiming{Interval: time.Hour}, Log: slog.New(slog.DiscardHandler)}
+		memlog.Go(t, checker.Run)
+		time.Sleep(10 * time.Minute)
+		b.set(func(b *bmc) { b.fault = "no answer" })
+		time.Sleep(time.Minute)
+		if len(c.State().Fencers("h1")) != 1 {
+			t.Fatal("known before anybody looked")
+		}
+		res, err := fencer(b).Check(t.Context(), c.State(), "h1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		checker.Tested(t.Context(), &res)
+		time.Sleep(20 * time.Second)
+		if who := c.State().Fencers("h1"); len(who) != 0 {
+			t.Errorf("after a test that met silence it could still be fenced by %v", who)
+		}
+	})
+}

@@ -1,0 +1,178 @@
+package leader
+
+import (
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/agenda"
+)
+
+const (
+	tick       = 100 * time.Millisecond // until the next look, when only time can change the answer
+	actionMax  = 80 * time.Second       // of one action in all
+	maxSignals = 500                    // observations of one entry
+	maxRounds  = 100                    // of plans at one look, so that a fault cannot spin
+	maxPlans   = 64                     // of one round: they share their way to the disks
+	maxActions = 256                    // at a time
+	maxOrdered = 64                     // more for orders, which must not wait for the dead BMCs of a whole site
+)
+
+// Core says what a witness proposes and executes next. It reads no clock and does nothing itself. It is
+// not safe for concurrent use, but for Admit.
+type Core struct {
+	Name string // of the witness
+	// SinceRenewal is that of [witness.Node].
+	SinceRenewal func(lease int64) (time.Duration, bool)
+
+	running map[string]bool       // actions in the hands of this process
+	seen    *witness.State        // when signals last looked
+	agenda  agenda.Agenda[string] // clusters, by cluster time
+}
+
+// Round is commands that the leader proposes side by side.
+type Round struct {
+	Commands []witness.Command
+	Taken    bool // set by whoever proposes: the log has taken at least one
+
+	plans int // rounds of plans so far
+	stage stage
+}
+
+// stage is where a look of the leader stands. The order matters: a holder that renews again must be
+// known before it is judged, and an action is given up only if no plan has handed it to somebody else.
+type stage int
+
+const (
+	signalling stage = iota + 1
+	planning
+	abandoning
+)
+
+// Next returns the round after one whose fate is known, from a view that is taken afterwards. The zero
+// Round begins a look of the leader, and one without commands ends it.
+func (c *Core) Next(v witness.View, last Round) Round {
+	if last.stage < signalling {
+		if cmds := c.signals(v); len(cmds) > 0 {
+			return Round{Commands: cmds, stage: signalling}
+		}
+	}
+	if last.stage < planning || last.stage == planning && last.Taken && last.plans < maxRounds {
+		next := Round{stage: planning, plans: last.plans + 1}
+		for _, plan := range witness.DecideSome(v, maxPlans) {
+			next.Commands = append(next.Commands, witness.PlanCmd{Plan: *plan})
+		}
+		if len(next.Commands) > 0 {
+			return next
+		}
+	}
+	if last.stage < abandoning {
+		return Round{Commands: c.abandon(v), stage: abandoning}
+	}
+	return Round{}
+}
+
+// signals is what time alone brings about for a cluster: reports of holders whose renewal is late and of those that are back in
+// time, and ends of preparations. It looks at the clusters that have changed, or whose moment has come.
+func (c *Core) signals(v witness.View) []witness.Command {
+	s, now := v.State, time.Time{}.Add(v.Now)
+	if c.seen == nil || c.seen.Term != s.Term {
+		c.seen = witness.New()
+	}
+	for name := range s.ChangedClusters(c.seen) {
+		c.agenda.By(name, now)
+	}
+	c.seen = s
+	var items []witness.Observation
+	var commands []witness.Command
+	for _, name := range c.agenda.Due(now) {
+		cl := s.Cluster(name)
+		if cl == nil {
+			continue
+		}
+		if cl.Prepared != nil {
+			c.agenda.By(name, now.Add(tick))
+		}
+		if end, over := cl.PreparedOver(v.Now); over {
+			commands = append(commands, end)
+		}
+		if cl.Holder == "" || cl.Guard != nil || cl.Quorum != nil {
+			continue
+		}
+		since, ok := c.SinceRenewal(cl.HolderLease)
+		limit := witness.RenewalLimit(cl.Settings)
+		late := since > limit
+		if ok && !late && cl.Overdue == nil {
+			c.agenda.By(name, now.Add(limit-since))
+			continue
+		}
+		c.agenda.By(name, now.Add(tick))
+		if ok && late != (cl.Overdue != nil) && len(items) < maxSignals {
+			detail := "renewed " + since.Round(time.Millisecond).String() + " ago"
+			if late {
+				detail += ", expected every " + limit.String()
+			}
+			items = append(items, witness.Observation{Cluster: name, Kind: witness.SignalRenewal, Down: late, Detail: detail})
+		}
+	}
+	if len(items) > 0 {
+		commands = append(commands, witness.Observe{Witness: c.Name, Items: items})
+	}
+	return commands
+}
+
+// abandon ends actions whose executor is silent and which nobody else may take
+// over, because what they were planned for is no more: they would keep others
+// from the host, and be done whenever their executor comes back.
+func (c *Core) abandon(v witness.View) (out []witness.Command) {
+	for _, a := range witness.Abandoned(v) {
+		out = append(out, c.undone(a, "its executor did not report in time, and what it was planned for is no more, so nobody else does it"))
+	}
+	return out
+}
+
+func (c *Core) undone(a *witness.Action, why string) witness.Finished {
+	return witness.Finished{Action: a.ID, Executor: c.Name, Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: why}
+}
+
+// Start returns the pending actions that are this witness's own and not in its hands yet. They are
+// from now on, until Ended.
+func (c *Core) Start(s *witness.State, leads bool) (out []*witness.Action) {
+	if c.running == nil {
+		c.running = map[string]bool{}
+	}
+	for _, a := range s.PendingActions() {
+		mine := a.Executor == c.Name || a.Executor == "" && leads
+		if !mine || c.running[a.ID] || len(c.running) >= maxActions+maxOrdered || a.Request == 0 && len(c.running) >= maxActions {
+			continue
+		}
+		c.running[a.ID] = true
+		out = append(out, a)
+	}
+	return out
+}
+
+// Ended takes an action out of this witness's hands, whatever came of it. If it is still pending,
+// Start returns it again.
+func (c *Core) Ended(id string) { delete(c.running, id) }
+
+// Running counts the actions in hand.
+func (c *Core) Running() int { return len(c.running) }
+
+// Admit is the last word before a device is touched, from a state that is taken after the witness has
+// proven its right to act. For an action that is pending but obsolete, it returns the outcome to record instead.
+func (c *Core) Admit(s *witness.State, a *witness.Action) (execute bool, instead *witness.Finished) {
+	if !Pending(s, a.ID) {
+		return false, nil
+	}
+	if why := witness.Moot(s, a); why != "" {
+		f := c.undone(a, "not done: "+why)
+		return false, &f
+	}
+	return true, nil
+}
+
+// Pending says whether an action still takes an outcome.
+func Pending(s *witness.State, id string) bool {
+	a := s.Action(id)
+	return a != nil && a.Outcome == witness.Pending
+}

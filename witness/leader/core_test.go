@@ -1,0 +1,41 @@
+package leader_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/kv"
+	"quorate/witness/leader"
+	"quorate/witness/sim"
+)
+
+// An entry makes the leader look at its own cluster, and a site that fails is decided in few rounds.
+func TestLoopOfAThousand(t *testing.T) {
+	c, asked := memlog.New(), 0
+	c.Freeze(time.Now())
+	c.Must(t, sim.Many(1000)...)
+	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
+	for range 100 {
+		core.Next(c.View(), leader.Round{})
+		c.Must(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/c7/status"), Value: []byte(`{"optime":1}`)})})
+		c.Advance(100 * time.Millisecond)
+	}
+	if asked < 1000 || asked > 1100 {
+		t.Errorf("%d looks at a cluster", asked)
+	}
+	for id := range int64(300) {
+		c.Must(t, witness.LeaseRevoke{ID: id + 1})
+	}
+	var round leader.Round
+	for range 5 {
+		round = core.Next(c.View(), round)
+		c.Must(t, round.Commands...)
+		round.Taken = true
+	}
+	v := c.View()
+	if n := len(v.State.PendingActions()); n != 300 {
+		t.Errorf("%d power-offs are planned; %s", n, witness.Judge(v, "c1").Sentence)
+	}
+}

@@ -1,0 +1,65 @@
+package leader
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+)
+
+// newCluster is three witnesses. w1 leads, and hears none of the others until a test says so.
+func newCluster() *memlog.Node {
+	c := memlog.New("w1", "w2", "w3")
+	c.SetAlive()
+	return c
+}
+
+// run starts the loop of a witness and returns what ends it before the test does.
+func run(t *testing.T, n witness.Node, e Executor) (stop func()) {
+	return memlog.Go(t, (&Loop{Node: n, Executor: e, Log: slog.New(slog.DiscardHandler)}).Run)
+}
+
+// fakeExecutor is an executor that counts what it does and answers as told.
+type fakeExecutor struct {
+	mu     sync.Mutex
+	done   []string
+	answer witness.Finished
+	hold   chan struct{} // if not nil, an action lasts until it is closed
+}
+
+func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *witness.Action) witness.Finished {
+	h.mu.Lock()
+	h.done = append(h.done, a.Kind+" "+a.Host)
+	h.mu.Unlock()
+	if h.hold != nil {
+		select {
+		case <-h.hold:
+		case <-ctx.Done():
+			return witness.Finished{Outcome: witness.Unknown, Reason: "interrupted"}
+		}
+	}
+	return h.answer
+}
+
+func (h *fakeExecutor) count() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.done)
+}
+
+var proven = witness.Finished{Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "read Off twice"}
+
+func order(kind string) witness.Command {
+	return witness.RequestCmd{Request: witness.Request{Kind: kind, Host: "h3", By: "anna", Reason: "x"}}
+}
+
+// assign commits the next plan, with its action given to a witness by name.
+func assign(t *testing.T, c *memlog.Node, executor string) {
+	t.Helper()
+	plan := witness.Decide(c.View())
+	plan.Actions[0].Executor = executor
+	c.Must(t, witness.PlanCmd{Plan: *plan})
+}

@@ -1,0 +1,95 @@
+package dnssec
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"quorate/dnsfailover"
+	"quorate/dnsfailover/parent"
+	"quorate/witness"
+	"quorate/witness/zone/view"
+)
+
+const (
+	// ParentEvery is how often the parent zone of a new key is asked at first; later it is once in
+	// parentSeldom: there are zones whose parent never will have a DS record.
+	ParentEvery  = 5 * time.Minute
+	parentSeldom = time.Hour
+	// leastDSTime is how long a DS record is taken to live at least. A new leader has not seen the
+	// old one, and no registry has a longer TTL.
+	leastDSTime = 24 * time.Hour
+)
+
+// AskParents asks the parent zones whether they name the keys that wait for it, or none any more.
+func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(witness.Command)) {
+	if z.asked == nil {
+		z.asked, z.ttl = map[string]time.Time{}, map[string]time.Duration{}
+	}
+	ended := map[string]bool{}
+	for _, k := range v.State.ZoneKeys() {
+		pause := min((v.Now-k.Since)/12, parentSeldom)
+		ends := v.State.LeavesDNSSEC(k.Zone) && !k.ZSK
+		if k.Idle != 0 || k.Stage != witness.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
+			continue
+		}
+		z.asked[k.Zone] = time.Now()
+		ended[k.Zone] = ends // all keys of a zone end together
+		if err := z.askParent(ctx, v.State, k, propose); err != nil && ctx.Err() == nil {
+			z.Log.Info("a DNS key waits for the parent zone", "zone", k.Zone, "key", k.ID, "stage", k.Stage, "why", err)
+		}
+	}
+}
+
+// askParent records that the parent zone names a key, or no key of an ending zone, if all its name servers
+// say so; and that it names one again, if any of them does.
+func (z *Keys) askParent(ctx context.Context, s *witness.State, k witness.ZoneKey, propose func(witness.Command)) error {
+	var answer parent.Answer
+	servers, next := view.Declared(s.Config, k.Zone).Parent, witness.KeyActive
+	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
+	switch {
+	case k.Stage == witness.KeyEnding:
+		next = witness.KeyLeaving
+		answer, err = z.Parent.Forgot(ctx, k.Zone, servers)
+	case k.Stage == witness.KeyLeaving:
+		next = witness.KeyEnding
+		if answer, _ = z.Parent.Forgot(ctx, k.Zone, servers); !answer.Named { // who cannot ask has been told by a person
+			return nil
+		}
+		err = nil // the key may be sealed for others: it is not needed
+	case err == nil:
+		answer, err = z.Parent.Names(ctx, k.Zone, servers, dnsfailover.SigningKey{Private: private, SEP: true}.NamedBy)
+	}
+	z.ttl[k.Zone] = max(z.ttl[k.Zone], answer.TTL)
+	if err != nil {
+		return err
+	}
+	longest, err := longestTTL(s, k.Zone)
+	if err != nil {
+		return err
+	}
+	propose(witness.MoveZoneKey{
+		Zone: k.Zone, ID: k.ID, Stage: next, DSTime: max(leastDSTime, z.ttl[k.Zone], longest),
+		By: fmt.Sprintf("%s, which has asked %s", z.Node.Name(), strings.Join(answer.Servers, ", ")),
+	})
+	return nil
+}
+
+// longestTTL returns that of all records of a zone: some may be kept that only the old key has signed.
+func longestTTL(s *witness.State, zone string) (time.Duration, error) {
+	view, err := new(view.Builder).View(s)
+	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })
+	if at < 0 {
+		return 0, errors.Join(fmt.Errorf("zone %s is not served", zone), err)
+	}
+	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
+	for set := range view.Zones[at].Sets() {
+		out = max(out, set.TTL)
+	}
+	return time.Duration(out) * time.Second, nil
+}

@@ -1,0 +1,223 @@
+package dnssec
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"quorate/witness"
+)
+
+// hourOfKeys is what resolvers can learn of a zone and of its parent within one hour.
+type hourOfKeys struct {
+	served                 bool
+	keys, keysBy, recordBy []string
+	parents                [2][]string // DS records of each of its servers
+}
+
+// keyStory plays a zone, its parent and the people of both at random. Keys are names: what is tested is the order of
+// events, and nothing is signed.
+type keyStory struct {
+	*rand.Rand
+	t        *testing.T
+	s        *witness.State
+	now      time.Duration
+	made     int
+	cds      bool // the parent zone reads CDS records
+	parents  [2][]string
+	history  []hourOfKeys
+	asked    []string // the last orders
+	declared bool
+	backup   *witness.State
+	when     time.Duration // of the backup
+}
+
+const (
+	storyTTL  = 48 * time.Hour // of records
+	storyKeep = int(storyTTL / time.Hour)
+	storyDS   = 24 // hours
+)
+
+func (k *keyStory) apply(c witness.Command) bool {
+	next, res, _ := k.s.Apply(witness.Entry{Index: k.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: k.now}, Cmd: c})
+	k.s = next
+	return res.Err == nil
+}
+
+func (k *keyStory) configure(declared bool) {
+	var cfg witness.Config
+	if k.declared = declared; declared {
+		cfg.Zones = []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}
+	}
+	k.apply(witness.Configure{Config: cfg})
+}
+
+// order is something that people do, at any time.
+func (k *keyStory) order() {
+	keys := k.s.ZoneKeys()
+	move := func(stage string) {
+		if len(keys) > 0 {
+			k.apply(witness.MoveZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTime: storyTTL, By: "anna"})
+		}
+	}
+	what := []string{"key", "zsk", "remove", "keep", "undeclare", "wait"}[k.IntN(6)]
+	switch what {
+	case "key", "zsk":
+		k.made++
+		id := fmt.Sprint(k.made)
+		k.apply(witness.AddZoneKey{Keep: storyTTL, By: "anna", Key: witness.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: witness.SealedPrefix + "0:" + id}})
+	case "remove":
+		if k.declared { // or it says that nobody needs the keys
+			move(witness.KeyEnding)
+		}
+	case "keep":
+		move(witness.KeyIncoming)
+	case "undeclare":
+		k.configure(false) // by mistake
+	}
+	k.asked = append(k.asked, fmt.Sprintf("%s: %s", k.now, what))
+}
+
+// restore begins a new life with a backup, if that has the keys that the parent zone may know of: others are lost.
+func (k *keyStory) restore() {
+	named := func(s *witness.State) (out []string) {
+		for _, key := range s.ZoneKeys() {
+			if !key.ZSK {
+				out = append(out, key.ID)
+			}
+		}
+		return out
+	}
+	if k.backup == nil || !k.declared || len(k.backup.Config.Zones) == 0 || !slices.Equal(named(k.backup), named(k.s)) {
+		k.backup, k.when = k.s, k.now
+		return
+	}
+	k.s, k.now = k.backup, k.when
+	k.apply(witness.Reborn{ClusterID: k.s.ClusterID + 1, Level: witness.Level, From: "a backup", Node: "w9", Public: "key"})
+	k.asked = append(k.asked, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
+	for i := range k.history { // what lost zone signing keys have signed, nobody can validate again
+		k.history[i].recordBy = k.history[i].keysBy
+	}
+	k.backup = nil
+}
+
+// lead does what the leader does.
+func (k *keyStory) lead() {
+	for _, step := range witness.DueZoneKeys(k.s, k.now) {
+		k.apply(step)
+	}
+	for _, key := range k.s.ZoneKeys() {
+		next := ""
+		switch names := func(ds []string) bool { return slices.Contains(ds, key.ID) }; {
+		case key.Idle != 0:
+		case key.Stage == witness.KeyReady && names(k.parents[0]) && names(k.parents[1]):
+			next = witness.KeyActive
+		case key.Stage == witness.KeyEnding && len(k.parents[0])+len(k.parents[1]) == 0:
+			next = witness.KeyLeaving
+		}
+		if next != "" {
+			k.apply(witness.MoveZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTime: storyTTL, By: "w1"})
+		}
+	}
+}
+
+// look writes down what is served in this hour, and lets the parent zone follow.
+func (k *keyStory) look() {
+	signing, err := (&Keys{Sealer: clearSeal{}}).Open(k.s, "a.test.")
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	h := hourOfKeys{served: k.declared, parents: k.parents}
+	var cds []string
+	ending := false
+	for _, key := range signing {
+		h.keys = append(h.keys, key.Private)
+		if key.SEP && !key.Published {
+			h.keysBy = append(h.keysBy, key.Private)
+		} else if !key.Published {
+			h.recordBy = append(h.recordBy, key.Private)
+		}
+		ending = ending || key.Ending
+		if key.SEP && !key.Published && !key.Unnamed && !key.Ending {
+			cds = append(cds, key.Private)
+		}
+	}
+	if len(h.recordBy) == 0 {
+		h.recordBy = h.keysBy
+	}
+	k.history = append(k.history, h)
+	if !k.cds {
+		cds = nil
+		for _, key := range k.s.ZoneKeys() { // what `dns key list` shows to people
+			if key.Stage == witness.KeyReady {
+				cds = append(cds, key.ID)
+			}
+		}
+	}
+	if k.declared && (len(cds) > 0 || ending) {
+		for i := range k.parents { // one server after the other
+			if k.IntN(10) == 0 {
+				k.parents[i] = cds
+			}
+		}
+	}
+}
+
+// check asks whether every resolver can validate, whatever it has kept.
+func (k *keyStory) check(seed uint64) {
+	now := len(k.history) - 1
+	fail := func(format string, args ...any) {
+		k.t.Helper()
+		k.t.Fatalf("seed %d, hour %d: %s\n%v\n%+v", seed, now, fmt.Sprintf(format, args...), k.asked, k.s.ZoneKeys())
+	}
+	common := func(a, b []string) bool {
+		return slices.ContainsFunc(a, func(x string) bool { return slices.Contains(b, x) })
+	}
+	secure := -1
+	for d := max(0, now-storyDS); d <= now; d++ {
+		for _, ds := range k.history[d].parents {
+			if len(ds) == 0 {
+				continue
+			}
+			secure = d
+			for i := max(0, now-1); i <= now; i++ {
+				if h := k.history[i]; h.served && !common(ds, h.keysBy) {
+					fail("the parent zone named %v in hour %d, the keys of hour %d are signed by %v", ds, d, i, h.keysBy)
+				}
+			}
+		}
+	}
+	for r := max(0, now-storyKeep+1); r <= now && secure >= 0; r++ {
+		for i := max(0, now-1); i <= now; i++ {
+			if h := k.history[i]; h.served && k.history[r].served && !common(k.history[r].recordBy, h.keys) {
+				fail("records of hour %d are signed by %v, the keys of hour %d are %v, and the parent zone named one in hour %d", r, k.history[r].recordBy, i, h.keys, secure)
+			}
+		}
+	}
+}
+
+// Whatever people order, and whenever: no resolver takes an answer for forged, with anything that it has kept.
+func TestZoneKeysAtRandom(t *testing.T) {
+	for seed := range uint64(200) {
+		k := &keyStory{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), cds: seed%2 == 0}
+		k.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+		k.configure(true)
+		busy := 5 + k.IntN(100)
+		for range 1500 {
+			switch {
+			case !k.declared && k.IntN(20) == 0:
+				k.configure(true)
+			case k.IntN(busy) == 0:
+				k.order()
+			case k.IntN(100) == 0:
+				k.restore()
+			}
+			k.lead()
+			k.look()
+			k.check(seed)
+			k.now += time.Hour
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package external
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+)
+
+// Names that fail again and again take no turn from one that has to change now, and another text of the
+// same failure is no entry of the log each time.
+func TestExternalRecordsTakeTurns(t *testing.T) {
+	l := memlog.New()
+	cfg := witness.Config{
+		Zones:     []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
+		Pools:     []witness.PoolSpec{{Name: "web", Zone: "a.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1"}, Level: 1}}}},
+		Providers: []witness.Provider{{Name: "p", Driver: "powerdns"}, {Name: "q", Driver: "powerdns"}},
+	}
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
+		cfg.Foreign = append(cfg.Foreign, witness.ForeignSpec{Name: name, Zone: "corp.test", Record: name, Provider: "p", Pool: "web"})
+	}
+	cfg.Foreign[4].Provider = "q"
+	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	l.Must(t, witness.Configure{Config: cfg})
+	for _, plan := range witness.DueForeign(l.State()) {
+		l.Must(t, plan)
+	}
+	now := time.Now()
+	f := &Updater{Node: l, busy: map[string]bool{"provider q": true}, again: map[string]time.Time{
+		"a": now.Add(-time.Second), "b": now.Add(-2 * time.Second), "c": now.Add(-time.Hour), "d": now.Add(time.Second),
+	}}
+	turn := func(want string) {
+		t.Helper()
+		got := f.next(l.State(), now)
+		if len(got) != 1 || got["provider p"].Name != want {
+			t.Fatalf("the turn is of %v, want %s", got, want)
+		}
+	}
+	turn("c")
+	for name, item := range l.State().Foreign() {
+		if name == "c" {
+			l.Must(t, witness.ForeignDone{Name: "c", Index: item.Index, OK: true, By: "w1"})
+		}
+	}
+	turn("b") // c is written, and only looked at again when there is nothing else
+
+	attempts := 0
+	f.Log = slog.New(slog.DiscardHandler)
+	f.Reveal = func(string, map[string]string) (map[string]string, error) {
+		attempts++
+		return nil, fmt.Errorf("from port %d", attempts)
+	}
+	before := l.State().Index
+	for i := range 5 {
+		item := f.next(l.State(), now)["provider p"]
+		if a := f.try(t.Context(), item, l.State().Config.Provider("p"), i == 0); a.told != (i == 0) || a.pause == 0 {
+			t.Errorf("attempt %d: %+v", i, a)
+		}
+	}
+	if got := l.State().Index - before; got != 1 {
+		t.Errorf("%d entries for one failure", got)
+	}
+
+	item := f.next(l.State(), now)["provider p"]
+	l.CutOff(true)
+	if a := f.try(t.Context(), item, l.State().Config.Provider("p"), true); a.pause == 0 {
+		t.Errorf("a leader that cannot prove that it leads tries again without a pause: %+v", a)
+	}
+	l.CutOff(false)
+	if err := f.mayWrite(t.Context(), item); err != nil {
+		t.Error(err)
+	}
+	l.Must(t, witness.ForeignPlan{Name: item.Name, Parent: item.Index, Values: []string{"192.0.2.9"}})
+	if err := f.mayWrite(t.Context(), item); !errors.Is(err, errReplaced) {
+		t.Errorf("a plan that was replaced while it was under way: %v", err)
+	}
+}

@@ -1,0 +1,161 @@
+package external
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/libdns/libdns"
+
+	"quorate/dnsfailover"
+	"quorate/dnsfailover/provider"
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/leader"
+	"quorate/witness/zone/view"
+)
+
+const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
+
+// followPool writes a name into the zone corp.test of a provider when a pool moves. A leader
+// that slept cannot write what is old over what is new, or it does not stay there.
+func followPool(t *testing.T, driver string, settings map[string]string) {
+	t.Helper()
+	l := memlog.New()
+	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	l.Must(t, witness.Configure{Config: witness.Config{
+		Zones: []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
+		Pools: []witness.PoolSpec{{Name: "web", Zone: "a.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{
+			{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Level: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Level: 2},
+		}}},
+		Providers: []witness.Provider{{Name: "other", Driver: driver, Settings: settings}},
+		Foreign:   []witness.ForeignSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
+	}})
+	inClear := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
+	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), Reveal: inClear, Dial: new(net.Dialer).DialContext}
+	run := func() (stop func()) {
+		return memlog.Go(t, (&leader.Loop{Node: l, Log: f.Log, Rows: []leader.Row{{Every: time.Second, News: true, Look: f.Look, Wait: f.Wait}}}).Run)
+	}
+	stop := run()
+	at := l.State().Config.Provider("other")
+	p, err := provider.Open(at.Driver, at.Settings, f.Dial)
+	if err != nil {
+		t.Fatal(err)
+	}
+	answers := func() (out []string, err error) {
+		found, err := p.Find(t.Context(), "corp.test", "www")
+		for _, r := range found {
+			out = append(out, r.RR().Data)
+		}
+		return out, err
+	}
+	written := func(want ...string) *witness.Foreign {
+		t.Helper()
+		var got []string
+		var err error
+		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(20 * time.Millisecond) {
+			got, err = answers()
+			for _, item := range l.State().Foreign() {
+				if err == nil && slices.Equal(got, want) && item.Done {
+					return item
+				}
+			}
+		}
+		t.Fatalf("the server answers %v (%v), want %v", got, err, want)
+		return nil
+	}
+	old := written("192.0.2.1", "2001:db8::1")
+	l.Must(t, witness.PoolOrder{Pool: "web", Target: "a", State: witness.ForceDown, By: "anna", Reason: "test"})
+	written("192.0.2.2")
+	stop()
+	if _, err := f.write(t.Context(), old, at); err == nil || !strings.Contains(err.Error(), "does not know yet") {
+		t.Errorf("an old plan is written over a new one: %v", err)
+	}
+	if got, err := answers(); err != nil || !slices.Equal(got, []string{"192.0.2.2"}) {
+		t.Errorf("%v %v", got, err)
+	}
+	if provider.LookAgain(driver) == 0 {
+		return
+	}
+	slept := []libdns.Record{libdns.TXT{Name: "_quorate.www", Text: fmt.Sprint("quorate entry ", old.Index)}, libdns.Address{Name: "www", IP: netip.MustParseAddr("192.0.2.1")}}
+	if err := p.Swap(t.Context(), "corp.test", nil, slept); err != nil {
+		t.Fatal(err)
+	}
+	clear(f.look) // as for the next leader
+	run()
+	written("192.0.2.2")
+}
+
+// fakePowerDNS keeps the sets of a zone as PowerDNS does; the real one is in the tests of the driver.
+func fakePowerDNS(t *testing.T) http.HandlerFunc {
+	type set struct {
+		Name       string            `json:"name"`
+		Type       string            `json:"type"`
+		TTL        int               `json:"ttl"`
+		ChangeType string            `json:"changetype,omitempty"`
+		Records    []json.RawMessage `json:"records"`
+	}
+	var mu sync.Mutex
+	sets := map[string]set{}
+	return func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		var body struct {
+			Sets []set `json:"rrsets"`
+		}
+		if r.Method == "GET" {
+			body.Sets = slices.Collect(maps.Values(sets))
+			if err := json.NewEncoder(w).Encode(body); err != nil {
+				t.Error(err)
+			}
+			return
+		}
+		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+			t.Error(err)
+		}
+		for _, s := range body.Sets {
+			delete(sets, s.Name+s.Type)
+			if s.ChangeType == "REPLACE" {
+				s.ChangeType = ""
+				sets[s.Name+s.Type] = s
+			}
+		}
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+// PowerDNS knows no condition: what a leader that slept has put back is found, and written anew.
+func TestExternalRecordIsLookedAtAgain(t *testing.T) {
+	server := httptest.NewServer(fakePowerDNS(t))
+	defer server.Close()
+	followPool(t, "powerdns", map[string]string{"url": server.URL, "token": secret})
+}
+
+// Another installation of Quorate is the other name server.
+func TestExternalRecord(t *testing.T) {
+	other := memlog.New("x")
+	other.Must(t, witness.Bootstrap{ClusterID: 2, Level: witness.Level},
+		witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{Name: "corp.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
+	source := &view.Source{Node: other, Silence: func() time.Duration { return 0 }, Builder: new(view.Builder), Log: slog.New(slog.DiscardHandler)}
+	writer := &view.Writer{Node: other}
+	server, err := dnsfailover.NewServer(dnsfailover.Config{
+		Addrs: []string{"127.0.0.1:0"}, Source: source,
+		Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: "k", Secret: secret}}, Write: writer.Write},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	memlog.Go(t, server.Run)
+	<-server.Ready()
+	followPool(t, "rfc2136", map[string]string{"server": server.Addrs()[0].String(), "key": "k", "secret": secret})
+}

@@ -1,0 +1,46 @@
+package view
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+
+	"quorate/dnsfailover"
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+)
+
+// A witness that cannot open the key of a zone tries again when it may have been given the data key, not
+// with each entry of the log: that would be a build of all zones and a line in its journal each time.
+func TestZoneKeyThatCannotBeOpened(t *testing.T) {
+	st := memlog.New()
+	st.Must(t,
+		witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: testConfig()},
+		witness.NodeKey{Node: "w1", Public: "one"}, witness.NodeKey{Node: "w2", Public: "two"},
+		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "box"}}},
+	)
+	tries := 0
+	d := &Source{Node: st, Log: slog.New(slog.DiscardHandler), Builder: &Builder{
+		Open: func(s *witness.State, _ string) ([]dnsfailover.SigningKey, error) {
+			if tries++; s.Box(1, "w2") == "" {
+				return nil, errors.New("not sealed to w2")
+			}
+			return nil, nil
+		},
+	}}
+	for range 5 {
+		st.Must(t, witness.Touch{})
+		d.View()
+	}
+	if tries != 1 {
+		t.Errorf("%d tries while nothing has changed", tries)
+	}
+	st.Must(t, witness.SealKey{Version: 1, Node: "w2", Public: "two", Box: "box"})
+	for range 5 {
+		st.Must(t, witness.Touch{})
+		d.View()
+	}
+	if tries != 2 {
+		t.Errorf("%d tries after the key came", tries)
+	}
+}

@@ -1,0 +1,54 @@
+package view
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"quorate/dnsfailover"
+	"quorate/witness"
+)
+
+// UpdateConfig has the keys with which programs may write records (RFC 2136). All
+// witnesses need the same ones.
+type UpdateConfig struct {
+	Keys []UpdateKey `yaml:"keys"`
+}
+
+// UpdateKey is a TSIG key, and the zones that it may write to.
+type UpdateKey struct {
+	Name      string   `yaml:"name"`
+	Algorithm string   `yaml:"algorithm"`
+	Secret    string   `yaml:"secret"`
+	Zones     []string `yaml:"zones"` // empty = all
+}
+
+// Transfer has the keys as dnsfailover checks them.
+func (c *UpdateConfig) Transfer() (t dnsfailover.Transfer) {
+	for _, k := range c.Keys {
+		t.Keys = append(t.Keys, dnsfailover.Key{Name: k.Name, Algorithm: k.Algorithm, Secret: k.Secret})
+	}
+	return t
+}
+
+// Updates returns what the DNS server needs; nothing without keys. refused is told of each update that is turned away.
+func (c *UpdateConfig) Updates(node witness.Node, refused func(key, zone, client, why string)) dnsfailover.Updates {
+	if len(c.Keys) == 0 {
+		return dnsfailover.Updates{}
+	}
+	may := map[string][]string{}
+	out := dnsfailover.Updates{Keys: c.Transfer().Keys, Refused: refused}
+	for _, k := range c.Keys {
+		for _, zone := range k.Zones {
+			may[absolute(k.Name)] = append(may[absolute(k.Name)], absolute(zone))
+		}
+	}
+	writer := &Writer{Node: node}
+	out.Write = func(ctx context.Context, c dnsfailover.Change) (uint64, error) {
+		if list := may[absolute(c.By)]; len(list) > 0 && !slices.Contains(list, absolute(c.Zone)) {
+			return 0, fmt.Errorf("%w: key %s may not write to zone %s", dnsfailover.ErrRefused, c.By, c.Zone)
+		}
+		return writer.Write(ctx, c)
+	}
+	return out
+}
