@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -154,6 +155,25 @@ type Readiness struct {
 	HostName string   `json:"hostname,omitempty"` // as the machine has told its BMC, if the settings do not name it
 }
 
+// ReadinessOf begins with what Read has returned: no answer is a fault.
+func ReadinessOf(reading Reading, err error) (Readiness, error) {
+	r := Readiness{Reading: reading}
+	r.Fault(err)
+	return r, err
+}
+
+// Fault notes err, unless it is nil.
+func (r *Readiness) Fault(err error) {
+	if err != nil {
+		r.Faults = append(r.Faults, err.Error())
+	}
+}
+
+// Warn notes a warning.
+func (r *Readiness) Warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
+}
+
 // Ready reports whether Off would be expected to work.
 func (r Readiness) Ready() bool { return len(r.Faults) == 0 }
 
@@ -172,3 +192,18 @@ const (
 	MaxDevices = 16 // in all levels together
 	MaxParts   = 8  // of one device
 )
+
+// Passive is a Device that switches nothing and proves nothing by itself: a person, or a watchdog in the machine. It says in
+// an operation's reason what has to happen instead, and stands in the last level. On leaves it out.
+type Passive interface {
+	Device
+	Passive()
+}
+
+// active is the level without its passive devices.
+func (l Level) active() Level {
+	return slices.DeleteFunc(slices.Clone(l), func(d Device) bool {
+		_, passive := d.(Passive)
+		return passive
+	})
+}

@@ -59,19 +59,17 @@ func TestBMCThatJustRestarted(t *testing.T) {
 		}, 8},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b := &starting{blind: 15 * time.Second, order: c.order, runs: true}
-				b.machine.state = func(time.Duration) fencing.PowerState {
-					if b.isBlind() || !b.runs {
-						return fencing.PowerOff
-					}
-					return fencing.PowerOn
+			b := &starting{blind: 15 * time.Second, order: c.order, runs: true}
+			b.machine.state = func(time.Duration) fencing.PowerState {
+				if b.isBlind() || !b.runs {
+					return fencing.PowerOff
 				}
-				r := fencing.Off(t.Context(), host(fencing.Level{b}), fencing.Timing{})
-				if r.Outcome != fencing.Confirmed || b.runs || len(b.commands) != c.orders {
-					t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, b.commands, b.runs, r.Reason)
-				}
-			})
+				return fencing.PowerOn
+			}
+			r := fence(t, fencing.Level{b})
+			if r.Outcome != fencing.Confirmed || b.runs || len(b.commands) != c.orders {
+				t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, b.commands, b.runs, r.Reason)
+			}
 		})
 	}
 }
@@ -80,29 +78,25 @@ func TestBMCThatJustRestarted(t *testing.T) {
 func TestFoundOff(t *testing.T) {
 	for name, answer := range map[string]error{"takes the order": nil, "is off already": fencing.ErrAlready} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				m := &machine{state: func(time.Duration) fencing.PowerState { return fencing.PowerOff }, offErr: func(int) error { return answer }}
-				r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-				if took := r.Evidence.Finished.Sub(r.Evidence.Started); r.Outcome != fencing.Confirmed || len(m.commands) != 1 || took != 20*time.Second {
-					t.Errorf("%s after %v, orders at %v: %s", r.Outcome, took, m.commands, r.Reason)
-				}
-				if !r.Evidence.Since.Equal(r.Evidence.Started) || !strings.Contains(r.Reason, "for 20s after the order") {
-					t.Errorf("off since %v: %s", r.Evidence.Since, r.Reason)
-				}
-			})
+			m := &machine{state: always(fencing.PowerOff), offErr: func(int) error { return answer }}
+			r := fence(t, fencing.Level{m})
+			if r.Outcome != fencing.Confirmed || len(m.commands) != 1 || took(r) != 20*time.Second {
+				t.Errorf("%s after %v, orders at %v: %s", r.Outcome, took(r), m.commands, r.Reason)
+			}
+			if !r.Evidence.Since.Equal(r.Evidence.Started) || !strings.Contains(r.Reason, "for 20s after the order") {
+				t.Errorf("off since %v: %s", r.Evidence.Since, r.Reason)
+			}
 		})
 	}
 }
 
 // TestOrderNeverTaken: a device that says off and takes no order has proved nothing.
 func TestOrderNeverTaken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &machine{state: func(time.Duration) fencing.PowerState { return fencing.PowerOff }, offErr: func(int) error { return errors.New("503") }}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "took no order") {
-			t.Errorf("%s: %s", r.Outcome, r.Reason)
-		}
-	})
+	m := &machine{state: always(fencing.PowerOff), offErr: func(int) error { return errors.New("503") }}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "took no order") {
+		t.Errorf("%s: %s", r.Outcome, r.Reason)
+	}
 }
 
 // TestOffPhaseOfAReboot: somebody reboots the machine, and it is off at this moment. It is only proven off once it stays so.
@@ -125,55 +119,51 @@ func TestOffPhaseOfAReboot(t *testing.T) {
 
 // TestSilenceAfterTheOrder: a BMC that does not answer for a while after it took the order may have restarted and forgotten it.
 func TestSilenceAfterTheOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		runs := true
-		m := &machine{}
-		m.state = func(since time.Duration) fencing.PowerState {
-			if !runs || (since >= 0 && since < 12*time.Second) {
-				return fencing.PowerOff
-			}
-			return fencing.PowerOn
+	runs := true
+	m := &machine{}
+	m.state = func(since time.Duration) fencing.PowerState {
+		if !runs || (since >= 0 && since < 12*time.Second) {
+			return fencing.PowerOff
 		}
-		m.readErr = func(since time.Duration) error {
-			if since >= 0 && since < 3*time.Second {
-				return errors.New("connection refused")
-			}
-			return nil
+		return fencing.PowerOn
+	}
+	m.readErr = func(since time.Duration) error {
+		if since >= 0 && since < 3*time.Second {
+			return errors.New("connection refused")
 		}
-		m.offErr = func(int) error {
-			runs = runs && m.since() < 12*time.Second
-			return nil
-		}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed || runs || len(m.commands) != 3 {
-			t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, m.commands, runs, r.Reason)
-		}
-	})
+		return nil
+	}
+	m.offErr = func(int) error {
+		runs = runs && m.since() < 12*time.Second
+		return nil
+	}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || runs || len(m.commands) != 3 {
+		t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, m.commands, runs, r.Reason)
+	}
 }
 
 // TestARepeatedOrderFails: a BMC that took an order, did nothing, and does not answer the next one may be restarting. What it
 // says afterwards is no effect of the first.
 func TestARepeatedOrderFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &machine{}
-		runs := func() bool { return m.commands[len(m.commands)-1]-m.commands[0] < 15*time.Second }
-		m.offErr = func(n int) error {
-			if n == 2 {
-				return errors.New("connection reset")
-			}
-			return nil
+	m := &machine{}
+	runs := func() bool { return m.commands[len(m.commands)-1]-m.commands[0] < 15*time.Second }
+	m.offErr = func(n int) error {
+		if n == 2 {
+			return errors.New("connection reset")
 		}
-		m.state = func(since time.Duration) fencing.PowerState {
-			if since >= 0 && !runs() || since > 5050*ms && since < 15*time.Second {
-				return fencing.PowerOff
-			}
-			return fencing.PowerOn
+		return nil
+	}
+	m.state = func(since time.Duration) fencing.PowerState {
+		if since >= 0 && !runs() || since > 5050*ms && since < 15*time.Second {
+			return fencing.PowerOff
 		}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed || runs() {
-			t.Errorf("%s, orders at %v: %s", r.Outcome, m.commands, r.Reason)
-		}
-	})
+		return fencing.PowerOn
+	}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || runs() {
+		t.Errorf("%s, orders at %v: %s", r.Outcome, m.commands, r.Reason)
+	}
 }
 
 // TestAnOrderWorksOnce: once a machine that was off is on again, its next off is not the effect of the order before.

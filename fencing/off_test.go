@@ -50,42 +50,38 @@ func TestPollingSchedule(t *testing.T) {
 }
 
 func TestTwoConsecutiveReadings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		// Off in single readings at 0, 300 and 600 ms; really off from 2 s on.
-		m := &machine{state: func(since time.Duration) fencing.PowerState {
-			if since >= 2*time.Second || (since >= 0 && since%(300*ms) == 0) {
-				return fencing.PowerOff
-			}
-			return fencing.PowerOn
-		}}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if took := r.Evidence.Finished.Sub(r.Evidence.Started); r.Outcome != fencing.Confirmed || took < 2*time.Second {
-			t.Errorf("%s after %v: %s", r.Outcome, took, r.Reason)
+	// Off in single readings at 0, 300 and 600 ms; really off from 2 s on.
+	m := &machine{state: func(since time.Duration) fencing.PowerState {
+		if since >= 2*time.Second || (since >= 0 && since%(300*ms) == 0) {
+			return fencing.PowerOff
 		}
-	})
+		return fencing.PowerOn
+	}}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || took(r) < 2*time.Second {
+		t.Errorf("%s after %v: %s", r.Outcome, took(r), r.Reason)
+	}
 }
 
 // TestUnansweredReadingBreaksTheRow: Off, silence, Off are not two consecutive readings.
 func TestUnansweredReadingBreaksTheRow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := 0
-		m := &machine{state: func(time.Duration) fencing.PowerState { return fencing.PowerOff }}
-		m.readErr = func(since time.Duration) error {
-			if n++; n%2 == 0 {
-				return errors.New("no route to host")
-			}
-			return nil
+	n := 0
+	m := &machine{state: always(fencing.PowerOff)}
+	m.readErr = func(since time.Duration) error {
+		if n++; n%2 == 0 {
+			return errors.New("no route to host")
 		}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome == fencing.Confirmed {
-			t.Error(r.Reason)
-		}
-	})
+		return nil
+	}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome == fencing.Confirmed {
+		t.Error(r.Reason)
+	}
 }
 
 // TestOutcomes: what one device does, and what becomes of it after how long.
 func TestOutcomes(t *testing.T) {
-	never := func(time.Duration) fencing.PowerState { return fencing.PowerOn }
+	never := always(fencing.PowerOn)
 	cases := map[string]struct {
 		m        *machine
 		want     fencing.Outcome
@@ -105,7 +101,7 @@ func TestOutcomes(t *testing.T) {
 		"401 after it":        {&machine{readErr: failAfterCommand(permanent("401"))}, fencing.Unknown, 0, 1, "401"},
 		"vanishes":            {&machine{readErr: failAfterCommand(errors.New("connection refused"))}, fencing.Unknown, 4900 * ms, 1, "vanished"},
 		"proves nothing":      {&machine{proves: fencing.GradeUnknown}, fencing.Unknown, 50 * ms, 1, ""},
-		"transition for ever": {&machine{state: func(time.Duration) fencing.PowerState { return fencing.PowerTransition }}, fencing.Unknown, 20 * time.Second, 4, "transition"},
+		"transition for ever": {&machine{state: always(fencing.PowerTransition)}, fencing.Unknown, 20 * time.Second, 4, "transition"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -143,72 +139,64 @@ func failAfterCommand(err error) func(time.Duration) error {
 
 // TestLevels: AND inside a level, the next level at once after a failure, and no level after a proof.
 func TestLevels(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stalled := &machine{name: "bmc", stall: true}
-		a := &machine{name: "outlet-a", proves: fencing.GradeFeedsOff, state: offAfter(3 * time.Second)}
-		b := &machine{name: "outlet-b", proves: fencing.GradeFeedsOff, state: offAfter(2 * time.Second)}
-		unused := &machine{name: "unused"}
-		r := fencing.Off(t.Context(), host(fencing.Level{stalled}, fencing.Level{a, b}, fencing.Level{unused}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed || r.Evidence.Grade != fencing.GradeFeedsOff || r.Evidence.Level != 2 {
-			t.Fatalf("%+v", r)
-		}
-		// 4.9 s for the stalled one, then the maximum of the outlets and not their sum.
-		if took := r.Evidence.Finished.Sub(r.Evidence.Started); took != 7950*ms {
-			t.Errorf("took %v", took)
-		}
-		if !a.started.Equal(b.started) || len(unused.reads) > 0 || unused.closed > 0 {
-			t.Errorf("a at %v, b at %v, unused %v", a.started, b.started, unused.reads)
-		}
-		if len(r.Evidence.Devices) != 3 || r.Evidence.Devices[1].Identity != "serial outlet-a" {
-			t.Errorf("%+v", r.Evidence.Devices)
-		}
-	})
+	stalled := &machine{name: "bmc", stall: true}
+	a := &machine{name: "outlet-a", proves: fencing.GradeFeedsOff, state: offAfter(3 * time.Second)}
+	b := &machine{name: "outlet-b", proves: fencing.GradeFeedsOff, state: offAfter(2 * time.Second)}
+	unused := &machine{name: "unused"}
+	r := fence(t, fencing.Level{stalled}, fencing.Level{a, b}, fencing.Level{unused})
+	if r.Outcome != fencing.Confirmed || r.Evidence.Grade != fencing.GradeFeedsOff || r.Evidence.Level != 2 {
+		t.Fatalf("%+v", r)
+	}
+	// 4.9 s for the stalled one, then the maximum of the outlets and not their sum.
+	if took(r) != 7950*ms {
+		t.Errorf("took %v", took(r))
+	}
+	if !a.started.Equal(b.started) || len(unused.reads) > 0 || unused.closed > 0 {
+		t.Errorf("a at %v, b at %v, unused %v", a.started, b.started, unused.reads)
+	}
+	if len(r.Evidence.Devices) != 3 || r.Evidence.Devices[1].Identity != "serial outlet-a" {
+		t.Errorf("%+v", r.Evidence.Devices)
+	}
 }
 
 // TestOneFeedStaysOn is the dual-fed host whose second outlet never switches: never a success.
 func TestOneFeedStaysOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := &machine{name: "a", proves: fencing.GradeFeedsOff}
-		b := &machine{name: "b", proves: fencing.GradeFeedsOff, state: func(time.Duration) fencing.PowerState { return fencing.PowerOn }}
-		r := fencing.Off(t.Context(), host(fencing.Level{a, b}), fencing.Timing{})
-		if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "level 1, b:") || strings.Contains(r.Reason, "level 1, a:") {
-			t.Errorf("%s: %s", r.Outcome, r.Reason)
-		}
-	})
+	a := &machine{name: "a", proves: fencing.GradeFeedsOff}
+	b := &machine{name: "b", proves: fencing.GradeFeedsOff, state: always(fencing.PowerOn)}
+	r := fence(t, fencing.Level{a, b})
+	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "level 1, b:") || strings.Contains(r.Reason, "level 1, a:") {
+		t.Errorf("%s: %s", r.Outcome, r.Reason)
+	}
 }
 
 // TestFailureStopsTheLevel: a level that cannot pass any more does not hold up the next one.
 func TestFailureStopsTheLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		wrong := &machine{name: "wrong", readErr: func(time.Duration) error { return permanent("401") }}
-		slow := &machine{name: "slow", state: offAfter(10 * time.Second)}
-		next := &machine{name: "next"}
-		r := fencing.Off(t.Context(), host(fencing.Level{wrong, slow}, fencing.Level{next}), fencing.Timing{})
-		if took := r.Evidence.Finished.Sub(r.Evidence.Started); r.Outcome != fencing.Confirmed || took > 200*ms {
-			t.Errorf("%s after %v: %s", r.Outcome, took, r.Reason)
-		}
-		if slow.closed != 1 || slow.closeErr != nil {
-			t.Errorf("the stopped device was closed %d times, context %v", slow.closed, slow.closeErr)
-		}
-	})
+	wrong := &machine{name: "wrong", readErr: func(time.Duration) error { return permanent("401") }}
+	slow := &machine{name: "slow", state: offAfter(10 * time.Second)}
+	next := &machine{name: "next"}
+	r := fence(t, fencing.Level{wrong, slow}, fencing.Level{next})
+	if r.Outcome != fencing.Confirmed || took(r) > 200*ms {
+		t.Errorf("%s after %v: %s", r.Outcome, took(r), r.Reason)
+	}
+	if slow.closed != 1 || slow.closeErr != nil {
+		t.Errorf("the stopped device was closed %d times, context %v", slow.closed, slow.closeErr)
+	}
 }
 
 func TestWeakestGrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := fencing.Off(t.Context(), host(fencing.Level{&machine{}, &machine{proves: fencing.GradeFeedsOff}}), fencing.Timing{})
-		if r.Evidence.Grade != fencing.GradeFeedsOff {
-			t.Errorf("%s", r.Evidence.Grade)
-		}
-	})
+	r := fence(t, fencing.Level{&machine{}, &machine{proves: fencing.GradeFeedsOff}})
+	if r.Evidence.Grade != fencing.GradeFeedsOff {
+		t.Errorf("%s", r.Evidence.Grade)
+	}
 }
 
 func TestOperationDeadlineAndCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		on := func(time.Duration) fencing.PowerState { return fencing.PowerOn }
+		on := always(fencing.PowerOn)
 		a, b := &machine{name: "a", state: on}, &machine{name: "b", state: on}
 		r := fencing.Off(t.Context(), host(fencing.Level{a}, fencing.Level{b}), fencing.Timing{Attempt: 8 * time.Second, Operation: 10 * time.Second})
-		if took := r.Evidence.Finished.Sub(r.Evidence.Started); r.Outcome != fencing.Unknown || took != 10*time.Second {
-			t.Errorf("%s after %v: %s", r.Outcome, took, r.Reason)
+		if r.Outcome != fencing.Unknown || took(r) != 10*time.Second {
+			t.Errorf("%s after %v: %s", r.Outcome, took(r), r.Reason)
 		}
 		if !strings.Contains(r.Reason, "the 10s allowed for the whole operation are over") {
 			t.Error(r.Reason)
@@ -246,35 +234,33 @@ func TestUnusableAndInvalid(t *testing.T) {
 
 // TestEvidenceIsBounded: devices that answer long nonsense until the deadline do not fill the log.
 func TestEvidenceIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		noise := strings.Repeat("\x00<é\"\n\xff\u2028", 500)
-		var level fencing.Level
-		for range fencing.MaxDevices {
-			n := 0
-			m := &machine{name: noise, offErr: func(int) error { return errors.New(noise) }}
-			m.state = func(time.Duration) fencing.PowerState { return fencing.PowerState(strings.Repeat("x", 3)) }
-			m.parts = func(time.Duration) []fencing.Part {
-				return slices.Repeat([]fencing.Part{{Name: noise, State: fencing.PowerState(noise), Raw: noise}}, fencing.MaxParts+1)
+	noise := strings.Repeat("\x00<é\"\n\xff\u2028", 500)
+	var level fencing.Level
+	for range fencing.MaxDevices {
+		n := 0
+		m := &machine{name: noise, offErr: func(int) error { return errors.New(noise) }}
+		m.state = func(time.Duration) fencing.PowerState { return fencing.PowerState(strings.Repeat("x", 3)) }
+		m.parts = func(time.Duration) []fencing.Part {
+			return slices.Repeat([]fencing.Part{{Name: noise, State: fencing.PowerState(noise), Raw: noise}}, fencing.MaxParts+1)
+		}
+		m.readErr = func(time.Duration) error {
+			if n++; n > 1 && n%3 == 0 {
+				return errors.New(noise)
 			}
-			m.readErr = func(time.Duration) error {
-				if n++; n > 1 && n%3 == 0 {
-					return errors.New(noise)
-				}
-				return nil
-			}
-			level = append(level, m)
+			return nil
 		}
-		r := fencing.Off(t.Context(), host(level), fencing.Timing{})
-		data, err := json.Marshal(r)
-		if err != nil || len(data) > fencing.MaxEvidenceBytes {
-			t.Fatalf("%d bytes, %v", len(data), err)
-		}
-		d := r.Evidence.Devices[0]
-		if d.DroppedReadings == 0 || d.DroppedSteps == 0 || d.Steps[0].What != "first contact" {
-			t.Errorf("dropped %d readings, %d steps; first step %q", d.DroppedReadings, d.DroppedSteps, d.Steps[0].What)
-		}
-		t.Logf("%d bytes for %d devices", len(data), fencing.MaxDevices)
-	})
+		level = append(level, m)
+	}
+	r := fence(t, level)
+	data, err := json.Marshal(r)
+	if err != nil || len(data) > fencing.MaxEvidenceBytes {
+		t.Fatalf("%d bytes, %v", len(data), err)
+	}
+	d := r.Evidence.Devices[0]
+	if d.DroppedReadings == 0 || d.DroppedSteps == 0 || d.Steps[0].What != "first contact" {
+		t.Errorf("dropped %d readings, %d steps; first step %q", d.DroppedReadings, d.DroppedSteps, d.Steps[0].What)
+	}
+	t.Logf("%d bytes for %d devices", len(data), fencing.MaxDevices)
 }
 
 // TestMeterThatLags: a device that says off beside the watts of before reads unknown until its meter falls. That is all that the
@@ -307,5 +293,54 @@ func TestMeterThatLags(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// slow takes a while for each answer.
+type slow struct {
+	machine
+	takes time.Duration
+}
+
+func (s *slow) Read(ctx context.Context) (fencing.Reading, error) {
+	r, err := s.machine.Read(ctx)
+	time.Sleep(s.takes)
+	return r, err
+}
+
+// TestIntervalCountsTheAnswer: readings are asked for every 50 ms although each answer takes 20, and a device that takes
+// 90 keeps half of the interval for itself.
+func TestIntervalCountsTheAnswer(t *testing.T) {
+	for takes, want := range map[time.Duration][]time.Duration{
+		20 * ms: {0, 20 * ms, 70 * ms, 120 * ms, 170 * ms, 220 * ms, 270 * ms, 320 * ms, 390 * ms},
+		90 * ms: {0, 90 * ms, 205 * ms, 320 * ms, 460 * ms},
+	} {
+		m := &slow{machine: machine{state: offAfter(300 * ms)}, takes: takes}
+		if takes == 90*ms {
+			m.state = offAfter(200 * ms)
+		}
+		r := fence(t, fencing.Level{m})
+		if r.Outcome != fencing.Confirmed || fmt.Sprint(m.reads) != fmt.Sprint(want) {
+			t.Errorf("answers take %v: %s, read at %v, want %v", takes, r.Outcome, m.reads, want)
+		}
+	}
+}
+
+// stopped is the context of a process that was stopped beyond its deadline and goes on: nothing has ended it yet.
+type stopped struct{ context.Context }
+
+func (stopped) Deadline() (time.Time, bool) { return time.Now().Add(-time.Second), true }
+
+// A process that wakes up after its time sends no command: its successor may have done the opposite since.
+func TestNoCommandAfterTheTimeIsOver(t *testing.T) {
+	ctx := stopped{context.Background()}
+	f := newFeed("outlet 1", 0)
+	host := fencing.Host{Name: "db1", Levels: []fencing.Level{{f}}}
+	if res := fencing.Off(ctx, host, fencing.Timing{}); len(f.orders) > 0 || res.Outcome != fencing.Refused {
+		t.Errorf("off: %d commands, %s", len(f.orders), res.Outcome)
+	}
+	f.on = false
+	if res := fencing.On(ctx, host, fencing.Timing{}); len(f.orders) > 0 || res.Outcome == fencing.Confirmed {
+		t.Errorf("on: %d commands, %s: %s", len(f.orders), res.Outcome, res.Reason)
 	}
 }

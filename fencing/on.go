@@ -38,21 +38,3 @@ func On(ctx context.Context, host Host, t Timing) Result {
 			"it is not sure that %s is on: %s. Look at these devices, then switch it on again.", host.Name, op.failures()))
 	}
 }
-
-// Rebooted is the result of Reboot. The fence succeeded if Off is Confirmed; On says whether the host came back, and
-// is nil if the host was not proven off: then it is not switched on either.
-type Rebooted struct {
-	Off Result  `json:"off"`
-	On  *Result `json:"on,omitempty"`
-}
-
-// Reboot powers the host off, proves it, and powers it on. It never uses a device's own cycle or restart command:
-// they cannot be verified.
-func Reboot(ctx context.Context, host Host, t Timing) Rebooted {
-	r := Rebooted{Off: Off(ctx, host, t)}
-	if r.Off.Outcome == Confirmed {
-		on := On(ctx, host, t)
-		r.On = &on
-	}
-	return r
-}

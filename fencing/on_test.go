@@ -26,7 +26,7 @@ func TestOnOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bmc := &machine{name: "bmc", state: onAfter(time.Second)}
 		a := &machine{name: "a", state: onAfter(2 * time.Second)}
-		b := &machine{name: "b", state: func(time.Duration) fencing.PowerState { return fencing.PowerOn }}
+		b := &machine{name: "b", state: always(fencing.PowerOn)}
 		r := fencing.On(t.Context(), host(fencing.Level{bmc}, fencing.Level{a, b}), fencing.Timing{})
 		if r.Outcome != fencing.Confirmed {
 			t.Fatal(r.Reason)
@@ -75,7 +75,7 @@ func TestOnConflict(t *testing.T) {
 
 func TestState(t *testing.T) {
 	bmc := func(s fencing.PowerState) *machine {
-		return &machine{name: "bmc", state: func(time.Duration) fencing.PowerState { return s }}
+		return &machine{name: "bmc", state: always(s)}
 	}
 	outlet := func(s fencing.PowerState) *machine {
 		m := bmc(s)
@@ -105,7 +105,7 @@ func TestState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				started := time.Now()
-				if s := fencing.State(t.Context(), c.host, fencing.Timing{}); s.State != c.want {
+				if s := fencing.Check(t.Context(), c.host, fencing.Timing{}); s.State != c.want {
 					t.Errorf("%+v, want %s", s, c.want)
 				}
 				if took := time.Since(started); took > 5*time.Second {
@@ -147,7 +147,7 @@ func TestOnLeavesPassiveDevicesOut(t *testing.T) {
 // TestOnSaysThatNothingWasSwitched: whoever powers on a host that hangs has to learn that it was never off.
 func TestOnSaysThatNothingWasSwitched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &machine{state: func(time.Duration) fencing.PowerState { return fencing.PowerOn }}
+		m := &machine{state: always(fencing.PowerOn)}
 		r := fencing.On(t.Context(), host(fencing.Level{m}), fencing.Timing{})
 		if r.Outcome != fencing.Confirmed || len(m.commands) > 0 || !strings.Contains(r.Reason, "on already") {
 			t.Errorf("%s, commands %v: %s", r.Outcome, m.commands, r.Reason)

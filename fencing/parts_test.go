@@ -46,13 +46,13 @@ func TestTogether(t *testing.T) {
 func TestDriverThatOverstates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{
-			state: func(time.Duration) fencing.PowerState { return fencing.PowerOff },
+			state: always(fencing.PowerOff),
 			parts: func(time.Duration) []fencing.Part { return outlets(fencing.PowerOff, fencing.PowerOn) },
 		}
 		if r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{}); r.Outcome != fencing.Unknown {
 			t.Errorf("%s: %s", r.Outcome, r.Reason)
 		}
-		if s := fencing.State(t.Context(), host(fencing.Level{m}), fencing.Timing{}); s.State == fencing.PowerOff {
+		if s := fencing.Check(t.Context(), host(fencing.Level{m}), fencing.Timing{}); s.State == fencing.PowerOff {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -60,24 +60,22 @@ func TestDriverThatOverstates(t *testing.T) {
 
 // TestPartsCostTheSlowest: two outlets of one device take as long as the slower one, and each has evidence of its own.
 func TestPartsCostTheSlowest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &machine{proves: fencing.GradeFeedsOff}
-		m.parts = func(since time.Duration) []fencing.Part {
-			return outlets(offAfter(2*time.Second)(since), offAfter(3*time.Second)(since))
+	m := &machine{proves: fencing.GradeFeedsOff}
+	m.parts = func(since time.Duration) []fencing.Part {
+		return outlets(offAfter(2*time.Second)(since), offAfter(3*time.Second)(since))
+	}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || r.Evidence.DeviceTime != 3*time.Second || len(m.commands) != 1 {
+		t.Fatalf("%s after %v, commands at %v: %s", r.Outcome, r.Evidence.DeviceTime, m.commands, r.Reason)
+	}
+	parts := r.Evidence.Devices[0].Parts
+	if len(parts) != 2 || parts[0].Part != "outlet 3" || parts[1].Part != "outlet 5" {
+		t.Fatalf("%+v", parts)
+	}
+	for _, p := range parts {
+		n := len(p.Readings)
+		if n != 3 || p.Readings[0].State != fencing.PowerOn || p.Readings[n-1].State != fencing.PowerOff || p.Readings[n-2].State != fencing.PowerOff {
+			t.Errorf("%s: %+v", p.Part, p.Readings)
 		}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed || r.Evidence.DeviceTime != 3*time.Second || len(m.commands) != 1 {
-			t.Fatalf("%s after %v, commands at %v: %s", r.Outcome, r.Evidence.DeviceTime, m.commands, r.Reason)
-		}
-		parts := r.Evidence.Devices[0].Parts
-		if len(parts) != 2 || parts[0].Part != "outlet 3" || parts[1].Part != "outlet 5" {
-			t.Fatalf("%+v", parts)
-		}
-		for _, p := range parts {
-			n := len(p.Readings)
-			if n != 3 || p.Readings[0].State != fencing.PowerOn || p.Readings[n-1].State != fencing.PowerOff || p.Readings[n-2].State != fencing.PowerOff {
-				t.Errorf("%s: %+v", p.Part, p.Readings)
-			}
-		}
-	})
+	}
 }

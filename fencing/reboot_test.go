@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 )
 
 // feed is one outlet that obeys after a delay, and remembers when it really was off and when it was told what.
@@ -94,16 +95,13 @@ func (f *feed) times() (off, on time.Time) {
 func TestRebootTakesBothFeedsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newFeed("a", time.Second), newFeed("b", 4*time.Second)
-		r := fencing.Reboot(t.Context(), host(fencing.Level{a, b}), fencing.Timing{})
-		if r.Off.Outcome != fencing.Confirmed || r.On == nil || r.On.Outcome != fencing.Confirmed {
-			t.Fatalf("%+v", r)
-		}
+		r := fencetest.Reboot(t, host(fencing.Level{a, b}), fencing.Timing{})
 		aOff, aOn := a.times()
 		bOff, bOn := b.times()
 		if !aOn.After(bOff) || !bOn.After(aOff) {
 			t.Errorf("a was off from %v to %v, b from %v to %v: the host had power all the time", aOff, aOn, bOff, bOn)
 		}
-		if took := r.Off.Evidence.Finished.Sub(r.Off.Evidence.Started); took != 4050*time.Millisecond {
+		if took := took(r); took != 4050*time.Millisecond {
 			t.Errorf("off took %v, want that of the slower feed", took)
 		}
 		if !a.orders[0].at.Equal(b.orders[0].at) {
@@ -135,8 +133,7 @@ func TestOffIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newFeed("a", time.Second), newFeed("b", time.Second)
 		b.stuckOn = true
-		r := fencing.Reboot(t.Context(), host(fencing.Level{a, b}), fencing.Timing{})
-		if r.Off.Outcome != fencing.Unknown || r.On != nil {
+		if r := fencing.Off(t.Context(), host(fencing.Level{a, b}), fencing.Timing{}); r.Outcome != fencing.Unknown {
 			t.Fatalf("%+v", r)
 		}
 		for _, f := range []*feed{a, b} {
@@ -159,8 +156,8 @@ func TestRebootThatStaysOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newFeed("a", time.Second)
 		a.stuck = true
-		r := fencing.Reboot(t.Context(), host(fencing.Level{a}), fencing.Timing{AttemptOn: 5 * time.Second})
-		if r.Off.Outcome != fencing.Confirmed || r.On == nil || r.On.Outcome != fencing.Unknown || !strings.Contains(r.On.Reason, "not sure that db1 is on") {
+		fencetest.Off(t, fencing.Timing{}, fencing.Confirmed, "", a)
+		if r := fencing.On(t.Context(), host(fencing.Level{a}), fencing.Timing{AttemptOn: 5 * time.Second}); r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "not sure that db1 is on") {
 			t.Errorf("%+v", r)
 		}
 	})

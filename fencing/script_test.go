@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"quorate/fencing"
@@ -91,7 +93,9 @@ func (m *machine) command() error {
 	return nil
 }
 
-func (m *machine) Check(context.Context) (fencing.Readiness, error) { return fencing.Readiness{}, nil }
+func (m *machine) Check(ctx context.Context) (fencing.Readiness, error) {
+	return fencing.ReadinessOf(m.Read(ctx))
+}
 
 func (m *machine) Close(ctx context.Context) error {
 	m.mu.Lock()
@@ -106,3 +110,15 @@ var _ fencing.Device = (*machine)(nil)
 func permanent(text string) error { return fmt.Errorf("%w: %s", fencing.ErrPermanent, text) }
 
 func host(levels ...fencing.Level) fencing.Host { return fencing.Host{Name: "db1", Levels: levels} }
+
+// fence switches a host off in virtual time, with the default timing.
+func fence(t *testing.T, levels ...fencing.Level) (r fencing.Result) {
+	synctest.Test(t, func(t *testing.T) { r = fencing.Off(t.Context(), host(levels...), fencing.Timing{}) })
+	return r
+}
+
+func always(state fencing.PowerState) func(time.Duration) fencing.PowerState {
+	return func(time.Duration) fencing.PowerState { return state }
+}
+
+func took(r fencing.Result) time.Duration { return r.Evidence.Finished.Sub(r.Evidence.Started) }

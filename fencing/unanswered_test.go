@@ -65,12 +65,10 @@ func TestOrdersThatAreNeverAnswered(t *testing.T) {
 	for _, takes := range []time.Duration{3200 * time.Millisecond, 5 * time.Second, 7500 * time.Millisecond} {
 		for _, hears := range []time.Duration{400 * time.Millisecond, 5 * time.Second} {
 			t.Run(fmt.Sprintf("%s, read for %s", takes, hears), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					r := fencing.Off(t.Context(), host(fencing.Level{&slowPDU{on: true, takes: takes, hears: hears}}), fencing.Timing{})
-					if r.Outcome != fencing.Confirmed {
-						t.Errorf("%s after %s: %s", r.Outcome, r.Evidence.Finished.Sub(r.Evidence.Started), r.Reason)
-					}
-				})
+				r := fence(t, fencing.Level{&slowPDU{on: true, takes: takes, hears: hears}})
+				if r.Outcome != fencing.Confirmed {
+					t.Errorf("%s after %s: %s", r.Outcome, r.Evidence.Finished.Sub(r.Evidence.Started), r.Reason)
+				}
 			})
 		}
 	}
@@ -111,4 +109,30 @@ func TestRefusedIsNotUnanswered(t *testing.T) {
 			t.Error("confirmed, though no order was taken")
 		}
 	})
+}
+
+// once fails the first command.
+func once(err error) func(int) error {
+	return func(n int) error {
+		if n == 1 {
+			return err
+		}
+		return nil
+	}
+}
+
+// TestNoCommandIntoSilence: a command that was not answered may have been carried out. Nothing more is sent before the
+// device has told its state.
+func TestNoCommandIntoSilence(t *testing.T) {
+	m := &machine{state: offAfter(0), offErr: once(errors.New("not answered"))}
+	m.readErr = func(since time.Duration) error {
+		if since >= 0 && since < 4*time.Second {
+			return errors.New("not answered")
+		}
+		return nil
+	}
+	r := fence(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || len(m.commands) != 2 || m.commands[1] < 4*time.Second {
+		t.Errorf("%s, commands at %v: %s", r.Outcome, m.commands, r.Reason)
+	}
 }

@@ -1,9 +1,7 @@
 package agent_test
 
 import (
-	"context"
-	"encoding/json"
-	"flag"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,20 +12,12 @@ import (
 
 	"quorate/fencing"
 	"quorate/fencing/agent"
+	"quorate/fencing/fencetest"
 )
 
-const password = "s3cret/of the=agent"
+const password = fencetest.Secret + "/of the=agent"
 
-// TestMain lets many tests wait at the same time: they wait for agents that hang.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if flag.Lookup("test.fuzz").Value.String() == "" { // there it is the number of processes
-		if err := flag.Set("test.parallel", "16"); err != nil {
-			panic(err)
-		}
-	}
-	m.Run()
-}
+func TestMain(m *testing.M) { fencetest.Main(m, 32) }
 
 // script makes a fence agent of a shell script and returns its directory. The script finds the options in variables such as
 // $action, and the folder of the machines' states in $dir.
@@ -67,21 +57,11 @@ exit 1
 
 func open(t *testing.T, c agent.Config) *agent.Device {
 	t.Helper()
-	if c.Agent == "" {
-		c.Agent = "fence_test"
-	}
+	c.Agent = cmp.Or(c.Agent, "fence_test")
 	if c.Options == nil {
 		c.Options = map[string]string{"password": password}
 	}
-	d, err := agent.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
-
-func host(d fencing.Device) fencing.Host {
-	return fencing.Host{Name: "db1", Levels: []fencing.Level{{d}}}
+	return fencetest.Open(t, agent.New, c)
 }
 
 // config is patient: these agents are shells, which take their time on a loaded machine.
@@ -143,15 +123,9 @@ on)`, 1), "|| echo on", "|| echo off", 1),
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := script(t, c.script)
-			r := fencing.Off(context.Background(), host(open(t, c.config(dir))), fencing.Timing{Operation: 2 * time.Minute, Linger: time.Second})
-			if r.Outcome != c.outcome || !strings.Contains(r.Reason, c.reason) {
-				t.Fatalf("%s, want %s with %q: %s", r.Outcome, c.outcome, c.reason, r.Reason)
-			}
+			fencetest.Off(t, fencing.Timing{Operation: 2 * time.Minute, Linger: time.Second}, c.outcome, c.reason, open(t, c.config(dir)))
 			if got := read(t, dir, "state"); c.state != "" && got != c.state {
 				t.Errorf("the machine is %q, want %q", got, c.state)
-			}
-			if data, err := json.Marshal(r); err != nil || strings.Contains(string(data), password) || len(data) > fencing.MaxEvidenceBytes {
-				t.Errorf("%v, %d bytes: %.300s", err, len(data), data)
 			}
 		})
 	}
@@ -177,7 +151,7 @@ func TestPlugs(t *testing.T) {
 on)`, 1))
 			c := config(dir, "3", "5")
 			c.Parallel, c.AttemptTimeout = &parallel, 8*time.Second
-			r := fencing.Off(context.Background(), host(open(t, c)), fencing.Timing{})
+			r := fencetest.Try(t, fencing.Timing{}, open(t, c))
 			if r.Outcome != fencing.Unknown || read(t, dir, "state3") != "off" {
 				t.Fatalf("%s: %s", r.Outcome, r.Reason)
 			}
@@ -250,14 +224,12 @@ func TestCheck(t *testing.T) {
 func TestNotRun(t *testing.T) {
 	t.Parallel()
 	missing := open(t, config(t.TempDir()))
-	if r := fencing.Off(context.Background(), host(missing), fencing.Timing{}); r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "not installed") {
-		t.Errorf("%s: %s", r.Outcome, r.Reason)
-	}
+	fencetest.Off(t, fencing.Timing{}, fencing.Refused, "not installed", missing)
 	dir := script(t, honest)
 	if err := os.Chmod(filepath.Join(dir, "fence_test"), 0o777); err != nil {
 		t.Fatal(err)
 	}
-	r := fencing.Off(context.Background(), host(open(t, config(dir))), fencing.Timing{})
+	r := fencetest.Try(t, fencing.Timing{}, open(t, config(dir)))
 	if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "chmod o-w") || read(t, dir, "calls") != "" {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
@@ -265,26 +237,16 @@ func TestNotRun(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	_, err := agent.Open(map[string]string{
+	fencetest.Refuses(t, agent.Open, map[string]string{
 		"agent": "fence_ipmilan", "plug": "1,1", "proves": "hope", "parallel": "maybe", "status_timeout": "0s", "ip": "10.0.0.1",
 		"option.action": "reboot", "option.method": "cycle", "option.delay": "5", "option.debug_file": "/tmp/x",
 		"option.password": "a\naction=on", "option.password_script": "/tmp/evil",
-	})
-	if err == nil {
-		t.Fatal("accepted")
-	}
-	for _, want := range []string{
+	}, "",
 		"plug: ", "proves: ", "parallel: ", "status_timeout: ", "written option.ip", "option.action ", "option.method=cycle",
 		"option.delay ", "option.debug_file ", "option.password has more", "option.password_script ",
-	} {
-		if !strings.Contains(err.Error(), "agent: "+want) && !strings.Contains(err.Error(), want) {
-			t.Errorf("no fault %q: %v", want, err)
-		}
-	}
+	)
 	for _, name := range []string{"../../bin/sh", "fence_scsi", "fence_ack_manual", "sh", ""} {
-		if _, err := agent.Open(map[string]string{"agent": name}); err == nil {
-			t.Errorf("agent %q accepted", name)
-		}
+		fencetest.Refuses(t, agent.Open, map[string]string{"agent": name}, "")
 	}
 	if _, err := agent.Open(map[string]string{"agent": "fence_ipmilan", "option.ip": "10.0.0.1", "option.method": "onoff"}); err != nil {
 		t.Error(err)

@@ -2,9 +2,7 @@ package agent
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -42,53 +40,28 @@ type Config struct {
 // settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Options: map[string]string{}}
-	var faults []error
-	durations := map[string]*time.Duration{
+	fields := fencing.Fields{
+		"name": &c.Name, "agent": &c.Agent, "proves": (*string)(&c.Proves), "parallel": fencing.Parsed(&c.Parallel, parseBool),
+		"plug":           func(value string) error { c.Plugs = fencing.List(value); return nil },
 		"status_timeout": &c.StatusTimeout, "call_timeout": &c.CallTimeout, "attempt_timeout": &c.AttemptTimeout,
 	}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[key]
-		var err error
+	for key := range settings {
 		if option, ok := strings.CutPrefix(key, optionPrefix); ok {
-			c.Options[option] = value
-			continue
-		}
-		switch d := durations[key]; {
-		case d != nil:
-			if *d, err = time.ParseDuration(value); err == nil && *d <= 0 {
-				err = errors.New("must be positive")
+			fields[key] = func(value string) error { c.Options[option] = value; return nil }
+		} else if fields[key] == nil {
+			fields[key] = func(string) error {
+				return fmt.Errorf("no such setting; what is meant for the agent is written %s%s", optionPrefix, key)
 			}
-		case key == "name":
-			c.Name = value
-		case key == "agent":
-			c.Agent = value
-		case key == "plug":
-			c.Plugs = strings.FieldsFunc(value, func(r rune) bool { return r == ',' || r == ' ' })
-		case key == "proves":
-			c.Proves = fencing.Grade(value)
-		case key == "parallel":
-			err = parseBool(value, &c.Parallel)
-		default:
-			err = fmt.Errorf("no such setting; what is meant for the agent is written %s%s", optionPrefix, key)
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("agent: %s: %w", key, err))
 		}
 	}
-	device, err := New(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
+	return fencing.Open("agent", settings, &c, New, fields)
 }
 
-func parseBool(value string, to **bool) error {
-	yes := value == "true"
-	if !yes && value != "false" {
-		return fmt.Errorf("%q is neither true nor false", value)
+func parseBool(value string) (*bool, error) {
+	if value != "true" && value != "false" {
+		return nil, fmt.Errorf("%q is neither true nor false", value)
 	}
-	*to = &yes
-	return nil
+	return new(value == "true"), nil
 }
 
 var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
@@ -96,39 +69,31 @@ var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
 // New makes a device. It does no I/O. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
 	t := traitOf(c.Agent)
-	faults := t.faultsOf(c.Options)
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf("agent: "+format, args...)) }
-
+	faults := fencing.Faults{Driver: "agent"}
 	if !agentName.MatchString(c.Agent) {
-		fault("agent: %q is not the name of a fence agent, such as fence_ipmilan", c.Agent)
+		faults.Add("agent: %q is not the name of a fence agent, such as fence_ipmilan", c.Agent)
 	}
 	if t.useless != "" {
-		fault("agent: %s cannot be used: %s", c.Agent, t.useless)
+		faults.Add("agent: %s cannot be used: %s", c.Agent, t.useless)
 	}
 	if len(c.Plugs) > fencing.MaxParts {
-		fault("plug: %d plugs; the limit is %d: declare a second device", len(c.Plugs), fencing.MaxParts)
+		faults.Add("plug: %d plugs; the limit is %d: declare a second device", len(c.Plugs), fencing.MaxParts)
 	}
-	seen := map[string]bool{}
-	for _, plug := range c.Plugs {
-		if seen[plug] || plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
-			fault("plug: %q is named twice or is no plug", plug)
+	t.checkOptions(&faults, c.Options)
+	for i, plug := range c.Plugs {
+		if slices.Contains(c.Plugs[:i], plug) || plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
+			faults.Add("plug: %q is named twice or is no plug", plug)
 		}
-		seen[plug] = true
 	}
 	c.Proves = cmp.Or(c.Proves, t.proves)
 	if t.useless == "" && c.Proves != fencing.GradeObservedOff && c.Proves != fencing.GradeFeedsOff {
-		fault("proves: %q is neither %s nor %s", c.Proves, fencing.GradeObservedOff, fencing.GradeFeedsOff)
+		faults.Add("proves: %q is neither %s nor %s", c.Proves, fencing.GradeObservedOff, fencing.GradeFeedsOff)
 	}
-	if len(faults) > 0 {
-		slices.SortFunc(faults, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
-		return nil, errors.Join(faults...)
+	if err := faults.Err(); err != nil {
+		return nil, err
 	}
-	if c.Name == "" {
-		c.Name = strings.TrimSpace(c.Agent + " " + strings.Join(c.Plugs, ","))
-	}
-	if c.Parallel == nil {
-		c.Parallel = &t.parallel
-	}
+	c.Name = cmp.Or(c.Name, strings.TrimSpace(c.Agent+" "+strings.Join(c.Plugs, ",")))
+	c.Parallel = cmp.Or(c.Parallel, &t.parallel)
 	c.StatusTimeout = cmp.Or(c.StatusTimeout, 10*time.Second)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 30*time.Second)
 	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, 45*time.Second)

@@ -225,33 +225,28 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 
 // Check reads the state, and compares the options with those that the agent lists.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	var ready fencing.Readiness
 	reading, err := d.Read(ctx)
-	ready.Reading = reading
+	ready, err := fencing.ReadinessOf(reading, err)
 	if err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
 		return ready, err
 	}
 	if reading.State == fencing.PowerUnknown {
 		ready.Faults = append(ready.Faults, fmt.Sprintf("the agent tells no state that can be believed: %s", reading.Raw))
 	}
-	warn := func(format string, args ...any) {
-		ready.Warnings = append(ready.Warnings, fmt.Sprintf(format, args...))
-	}
 	if d.trait.risk != low {
-		warn("%s: risk of a false success %s: %s", d.config.Agent, d.trait.risk, d.trait.why)
+		ready.Warn("%s: risk of a false success %s: %s", d.config.Agent, d.trait.risk, d.trait.why)
 	}
 	if demand := d.trait.demand; demand != "" && d.config.Options[demand] == "" {
-		warn("set %s%s: without it the agent chooses which machine it switches", optionPrefix, demand)
+		ready.Warn("set %s%s: without it the agent chooses which machine it switches", optionPrefix, demand)
 	}
 	names, err := d.options(ctx)
 	if err != nil {
-		warn("its options could not be checked: %v", err)
+		ready.Warn("its options could not be checked: %v", err)
 		return ready, nil
 	}
 	for _, option := range slices.Sorted(maps.Keys(d.config.Options)) {
 		if !slices.Contains(names, option) {
-			warn("%s has no option %s and ignores it: is it misspelt?", d.config.Agent, option)
+			ready.Warn("%s has no option %s and ignores it: is it misspelt?", d.config.Agent, option)
 		}
 	}
 	return ready, nil

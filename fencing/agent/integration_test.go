@@ -3,7 +3,6 @@
 package agent_test
 
 import (
-	"context"
 	"errors"
 	"net"
 	"os"
@@ -14,6 +13,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/fencing/agent"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated"
 )
 
@@ -21,28 +21,13 @@ import (
 
 func startBMC(t *testing.T, faults ...simulated.Fault) (*simulated.BMC, agent.Config) {
 	t.Helper()
-	bmc, err := simulated.New(simulated.Config{Password: "bmc-password"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- bmc.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-	if err := bmc.SetFault(faults...); err != nil {
-		t.Fatal(err)
-	}
+	bmc := simulated.Start(t, simulated.Config{Password: password}, faults...)
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(bmc.URL(), "https://"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return bmc, agent.Config{Agent: "fence_redfish", StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute, Options: map[string]string{
-		"ip": host, "ipport": port, "username": "admin", "password": "bmc-password", "ssl_insecure": "1",
+		"ip": host, "ipport": port, "username": "admin", "password": password, "ssl_insecure": "1",
 		"systems_uri": "/redfish/v1/Systems/1", "power_timeout": "3",
 	}}
 }
@@ -52,8 +37,7 @@ func TestFenceRedfish(t *testing.T) {
 	t.Parallel()
 	bmc, c := startBMC(t)
 	tm := fencing.Timing{Operation: 5 * time.Minute, AttemptOn: 2 * time.Minute}
-	r := fencing.Reboot(t.Context(), host(open(t, c)), tm)
-	if r.Off.Outcome != fencing.Confirmed || r.On == nil || r.On.Outcome != fencing.Confirmed || bmc.Power("1") != simulated.On {
+	if r := fencetest.Reboot(t, fencetest.Host(open(t, c)), tm); bmc.Power("1") != simulated.On {
 		t.Fatalf("%+v", r)
 	}
 	var order []string
@@ -81,12 +65,9 @@ func TestFenceRedfishFaults(t *testing.T) {
 			bmc, c := startBMC(t, fault)
 			c.StatusTimeout, c.AttemptTimeout = 12*time.Second, 20*time.Second
 			started := time.Now()
-			r := fencing.Off(t.Context(), host(open(t, c)), fencing.Timing{Operation: time.Minute})
+			r := fencetest.Try(t, fencing.Timing{Operation: time.Minute}, open(t, c))
 			if r.Outcome != outcome || bmc.Power("1") != simulated.On {
 				t.Errorf("%s, the machine is %s: %s", r.Outcome, bmc.Power("1"), r.Reason)
-			}
-			if strings.Contains(r.Reason, "bmc-password") {
-				t.Errorf("the password is in %s", r.Reason)
 			}
 			t.Logf("%s after %v: %s", r.Outcome, time.Since(started), r.Reason)
 		})
@@ -103,7 +84,7 @@ func TestFenceDummy(t *testing.T) {
 	c := agent.Config{
 		Agent: "fence_dummy", Options: map[string]string{"status_file": file}, StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute,
 	}
-	r := fencing.Off(t.Context(), host(open(t, c)), fencing.Timing{Operation: 5 * time.Minute})
+	r := fencetest.Try(t, fencing.Timing{Operation: 5 * time.Minute}, open(t, c))
 	if data, err := os.ReadFile(file); r.Outcome != fencing.Confirmed || string(data) != "off" {
 		t.Fatalf("%s, the file says %q (%v): %s", r.Outcome, data, err, r.Reason)
 	}

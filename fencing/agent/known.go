@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -102,24 +102,23 @@ var reserved = map[string]string{
 	"help":                    "it does nothing but print", "version": "it does nothing but print", "quiet": "what the agent says is evidence",
 }
 
-// faultsOf lists what is wrong with the options for this agent.
-func (t trait) faultsOf(options map[string]string) []error {
-	var faults []error
-	for name, value := range options {
+// checkOptions notes what is wrong with the options for this agent.
+func (t trait) checkOptions(faults *fencing.Faults, options map[string]string) {
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		value := options[name]
 		if why := reserved[name]; why != "" {
-			faults = append(faults, fmt.Errorf("agent: option.%s cannot be set: %s", name, why))
+			faults.Add("option.%s cannot be set: %s", name, why)
 		}
 		if slices.Contains(t.forbid, name) && value != "onoff" {
-			faults = append(faults, fmt.Errorf("agent: option.%s=%s cannot be verified: leave it out", name, value))
+			faults.Add("option.%s=%s cannot be verified: leave it out", name, value)
 		}
 		if strings.ContainsAny(value, "\r\n\x00") {
-			faults = append(faults, fmt.Errorf("agent: option.%s has more than one line, which the agent would read as further options", name))
+			faults.Add("option.%s has more than one line, which the agent would read as further options", name)
 		}
 		if name == "" || strings.ContainsAny(name, " \t=#\r\n\x00") {
-			faults = append(faults, fmt.Errorf("agent: option.%q is not a name of an option", name))
+			faults.Add("option.%q is not a name of an option", name)
 		}
 	}
-	return faults
 }
 
 // secret reports whether an option's value must not be seen. What is not known to be harmless by its name counts as one.

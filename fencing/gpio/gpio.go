@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"time"
 
@@ -37,49 +35,49 @@ type Config struct {
 // fault at once; README.md lists the settings.
 func Open(settings map[string]string, here string, lines Lines) (fencing.Device, error) {
 	c := Config{Line: -1, Off: true, Sense: -1}
-	var faults []error
-	texts := map[string]*string{"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip}
-	numbers := map[string]*int{"line": &c.Line, "sense": &c.Sense}
-	levels := map[string]*bool{"off": &c.Off, "sense_off": &c.SenseOff}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[key]
-		var err error
-		if text, ok := texts[key]; ok {
-			*text = value
-		} else if n, ok := numbers[key]; ok {
-			if *n, err = strconv.Atoi(value); err == nil && (*n < 0 || *n > 1023) {
-				err = fmt.Errorf("%d is no number of a line", *n)
-			}
-		} else if level, ok := levels[key]; ok {
-			if *level = value == "high"; !*level && value != "low" {
-				err = fmt.Errorf("%q is neither high nor low", value)
-			}
-		} else {
-			err = errors.New("no such setting")
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("gpio: %s: %w", key, err))
-		}
+	build := func(c Config) (*Device, error) {
+		c.Name = cmp.Or(c.Name, fmt.Sprintf("%s %s:%d", c.Witness, c.Chip, c.Line))
+		return &Device{config: c, here: here, lines: lines}, c.validate(settings)
 	}
+	return fencing.Open("gpio", settings, &c, build, fencing.Fields{
+		"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip,
+		"line": fencing.Parsed(&c.Line, parseLine), "off": fencing.Parsed(&c.Off, parseLevel),
+		"sense": fencing.Parsed(&c.Sense, parseLine), "sense_off": fencing.Parsed(&c.SenseOff, parseLevel),
+	})
+}
+
+func parseLine(value string) (int, error) {
+	n, err := strconv.Atoi(value)
+	if err == nil && (n < 0 || n > 1023) {
+		err = fmt.Errorf("%d is no number of a line", n)
+	}
+	return n, err
+}
+
+func parseLevel(value string) (high bool, err error) {
+	if value != "high" && value != "low" {
+		err = fmt.Errorf("%q is neither high nor low", value)
+	}
+	return value == "high", err
+}
+
+func (c Config) validate(settings map[string]string) error {
+	faults := fencing.Faults{Driver: "gpio"}
 	if c.Witness == "" {
-		faults = append(faults, errors.New("gpio: witness: say on whose board the relay is; the same line of another witness may switch another machine"))
+		faults.Add("witness: say on whose board the relay is; the same line of another witness may switch another machine")
 	}
 	if c.Chip == "" {
-		faults = append(faults, errors.New("gpio: chip: say which, by its label, as `gpiodetect` shows it"))
+		faults.Add("chip: say which, by its label, as `gpiodetect` shows it")
 	}
 	if settings["line"] == "" {
-		faults = append(faults, errors.New("gpio: line: say which line of the chip drives the relay"))
+		faults.Add("line: say which line of the chip drives the relay")
 	}
 	if settings["sense"] == "" {
-		faults = append(faults, errors.New("gpio: sense: say which line tells whether there is power behind the relay; without one, off could never be proven"))
+		faults.Add("sense: say which line tells whether there is power behind the relay; without one, off could never be proven")
 	} else if c.Line == c.Sense {
-		faults = append(faults, errors.New("gpio: sense: it must be another line than the one that drives the relay"))
+		faults.Add("sense: it must be another line than the one that drives the relay")
 	}
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
-	}
-	c.Name = cmp.Or(c.Name, fmt.Sprintf("%s %s:%d", c.Witness, c.Chip, c.Line))
-	return &Device{config: c, here: here, lines: lines}, nil
+	return faults.Err()
 }
 
 // Device is the power of one machine behind one relay.

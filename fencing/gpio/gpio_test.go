@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 )
 
 // wired is a board with a relay on line 17 and an optocoupler on line 27.
@@ -70,7 +71,7 @@ func TestOff(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				res := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{dev}}}, fencing.Timing{})
+				res := fencetest.Try(t, fencing.Timing{}, dev)
 				if got := res.Outcome == fencing.Confirmed; got != c.proven {
 					t.Errorf("proven: %t: %+v", got, res)
 				}

@@ -14,11 +14,11 @@ import (
 	"github.com/bougou/go-ipmi/pkg/transport/udp"
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
 )
 
-const password = "a-secret-of-BMC"
+const password = fencetest.Secret + "-of-BMC"
 
 var guid = [16]byte{0x33, 0x22, 0x11, 0, 0x55, 0x44, 0x77, 0x66, 0x88, 0x99, 0xaa, 0xbb, 0xcc, 0xdd, 0xee, 0xff}
 
@@ -190,19 +190,4 @@ func config(m *machine) ipmi.Config {
 	return ipmi.Config{Name: "bmc", Address: m.address, Username: "fence", Password: password}
 }
 
-func open(t *testing.T, c ipmi.Config) *ipmi.Device {
-	t.Helper()
-	d, err := ipmi.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
-
-func host(devices ...fencing.Device) fencing.Host {
-	h := fencing.Host{Name: "db1"}
-	for _, d := range devices {
-		h.Levels = append(h.Levels, fencing.Level{d})
-	}
-	return h
-}
+func open(t testing.TB, c ipmi.Config) *ipmi.Device { return fencetest.Open(t, ipmi.New, c) }

@@ -5,9 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,88 +42,58 @@ type Config struct {
 // settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	var faults []error
-	texts := map[string]*string{
+	return fencing.Open("ipmi", settings, &c, New, fencing.Fields{
 		"name": &c.Name, "address": &c.Address, "username": &c.Username, "password": &c.Password, "guid": &c.GUID,
-		"privilege": &c.Privilege,
-	}
-	durations := map[string]*time.Duration{"call_timeout": &c.CallTimeout, "resend": &c.Resend}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[key]
-		var err error
-		if text, ok := texts[key]; ok {
-			*text = value
-		} else if d, ok := durations[key]; ok {
-			*d, err = time.ParseDuration(value)
-			if err == nil && *d <= 0 {
-				err = errors.New("must be positive")
-			}
-		} else if key == "cipher_suites" {
-			c.CipherSuites, err = parseSuites(value)
-		} else {
-			err = errors.New("no such setting")
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("ipmi: %s: %w", key, err))
-		}
-	}
-	device, err := New(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
+		"privilege": &c.Privilege, "cipher_suites": fencing.Parsed(&c.CipherSuites, parseSuites),
+		"call_timeout": &c.CallTimeout, "resend": &c.Resend,
+	})
 }
 
 func parseSuites(value string) ([]int, error) {
-	var suites []int
-	for _, field := range strings.FieldsFunc(value, func(r rune) bool { return r == ',' || r == ' ' }) {
-		suite, err := strconv.Atoi(field)
-		if err != nil {
-			return nil, fmt.Errorf("%q is no number: write 17,3", field)
-		}
-		suites = append(suites, suite)
+	suites, err := fencing.Numbers(value)
+	if err != nil {
+		err = fmt.Errorf("%w: write 17,3", err)
 	}
-	return suites, nil
+	return suites, err
 }
 
 // New makes a device. It does no I/O. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	var faults []error
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf("ipmi: "+format, args...)) }
+	faults := fencing.Faults{Driver: "ipmi"}
 
 	address, err := withPort(c.Address)
 	if err != nil {
-		fault("address: %w", err)
+		faults.Add("address: %w", err)
 	}
 	if c.Username == "" || c.Password == "" {
-		fault("username and password are both needed")
+		faults.Add("username and password are both needed")
 	}
 	if len(c.Username) > maxUser {
-		fault("username: IPMI allows %d bytes", maxUser)
+		faults.Add("username: IPMI allows %d bytes", maxUser)
 	}
 	if len(c.Password) > maxPassword {
-		fault("password: IPMI allows %d bytes; a longer one would be cut off silently", maxPassword)
+		faults.Add("password: IPMI allows %d bytes; a longer one would be cut off silently", maxPassword)
 	}
 	guid, err := parseGUID(c.GUID)
 	if err != nil {
-		fault("guid: %w", err)
+		faults.Add("guid: %w", err)
 	}
 	if len(c.CipherSuites) == 0 {
 		c.CipherSuites = []int{17, 3}
 	}
 	for _, suite := range c.CipherSuites {
 		if _, ok := suites[suite]; !ok {
-			fault("cipher_suites: %d is refused, because without authentication or encryption anybody can fake \"off\": only 17 and 3", suite)
+			faults.Add("cipher_suites: %d is refused, because without authentication or encryption anybody can fake \"off\": only 17 and 3", suite)
 		}
 	}
 	privilege, ok := map[string]types.PrivilegeLevel{
 		"": types.PrivilegeLevelOperator, "operator": types.PrivilegeLevelOperator, "administrator": types.PrivilegeLevelAdministrator,
 	}[c.Privilege]
 	if !ok {
-		fault("privilege: %q is neither operator nor administrator", c.Privilege)
+		faults.Add("privilege: %q is neither operator nor administrator", c.Privilege)
 	}
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	if err := faults.Err(); err != nil {
+		return nil, err
 	}
 	c.Name = cmp.Or(c.Name, c.Address)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)

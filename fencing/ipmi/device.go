@@ -182,33 +182,28 @@ func (d *Device) lost(ctx context.Context) {
 
 // Check logs in with the privilege that switching off needs, and reads the state.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	var ready fencing.Readiness
 	reading, status, err := d.read(ctx)
-	ready.Reading = reading
+	ready, err := fencing.ReadinessOf(reading, err)
 	if err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
 		return ready, err
 	}
-	warn := func(format string, args ...any) {
-		ready.Warnings = append(ready.Warnings, fmt.Sprintf(format, args...))
-	}
 	if reading.State == fencing.PowerUnknown {
-		warn("the BMC answers, but tells no power state (%s)", reading.Raw)
+		ready.Warn("the BMC answers, but tells no power state (%s)", reading.Raw)
 	}
 	if d.guid == nil {
-		warn("the machine is not pinned: set guid %q, so that a swapped board or cable cannot fence another one", format(d.session.guid[:]))
+		ready.Warn("the machine is not pinned: set guid %q, so that a swapped board or cable cannot fence another one", format(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {
-		warn("cipher suite 3 authenticates by SHA-1: enable 17 on the BMC")
+		ready.Warn("cipher suite 3 authenticates by SHA-1: enable 17 on the BMC")
 	}
 	if d.privilege == types.PrivilegeLevelAdministrator {
-		warn("the login asks for administrator; operator is enough to switch a machine off")
+		ready.Warn("the login asks for administrator; operator is enough to switch a machine off")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
-		warn("the machine starts by itself when its outlets are switched on again (power restore policy always-on)")
+		ready.Warn("the machine starts by itself when its outlets are switched on again (power restore policy always-on)")
 	}
 	if n := d.session.guard.droppedSoFar(); n > 0 {
-		warn("%d answers from %s were dropped because they were not authentic or belonged to no request", n, d.address)
+		ready.Warn("%d answers from %s were dropped because they were not authentic or belonged to no request", n, d.address)
 	}
 	return ready, nil
 }

@@ -1,10 +1,7 @@
 package ipmi_test
 
 import (
-	"context"
 	"encoding/binary"
-	"encoding/json"
-	"flag"
 	"strings"
 	"sync"
 	"testing"
@@ -14,34 +11,11 @@ import (
 	"github.com/bougou/go-ipmi/pkg/types"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
 )
 
-// TestMain lets many tests wait at the same time: they wait for BMCs that never answer, and hardly compute.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if flag.Lookup("test.fuzz").Value.String() == "" { // there it is the number of processes
-		if err := flag.Set("test.parallel", "64"); err != nil {
-			panic(err)
-		}
-	}
-	m.Run()
-}
-
-// impatient gives up on a device that answers and is never off; its silence it bears for long, since machines have loads.
-func impatient() fencing.Timing {
-	return fencing.Timing{Attempt: 10 * time.Second, Contact: 30 * time.Second, Call: 30 * time.Second}
-}
-
-// brief gives up on a device that has fallen silent.
-func brief() fencing.Timing {
-	return fencing.Timing{Attempt: 20 * time.Second, Contact: 4 * time.Second, Call: 4 * time.Second}
-}
-
-// patient is for cases that must come to the device's own answer.
-func patient() fencing.Timing {
-	return fencing.Timing{Operation: 2 * time.Minute, Attempt: time.Minute, AttemptOn: time.Minute, Contact: 30 * time.Second, Call: 30 * time.Second, Linger: 500 * time.Millisecond}
-}
+func TestMain(m *testing.M) { fencetest.Main(m, 64) }
 
 // Datagrams, as the wire sees them.
 func kind(p []byte) byte {
@@ -143,20 +117,17 @@ func TestFaults(t *testing.T) {
 			if c.config != nil {
 				c.config(&cfg)
 			}
-			tm := patient()
+			tm := fencetest.Patient
 			switch {
 			case c.reason == "first contact" || c.reason == "vanished":
-				tm = brief()
+				tm = fencetest.Brief
 			case c.outcome == fencing.Unknown || name == "not now":
-				tm = impatient()
+				tm = fencetest.Impatient
 			case c.outcome == fencing.Confirmed:
 				cfg.CallTimeout, cfg.Resend = 30*time.Second, 300*time.Millisecond
 			}
 			started := time.Now()
-			r := fencing.Off(context.Background(), host(open(t, cfg)), tm)
-			if r.Outcome != c.outcome || !strings.Contains(r.Reason, c.reason) {
-				t.Fatalf("%s, want %s with %q: %s", r.Outcome, c.outcome, c.reason, r.Reason)
-			}
+			r := fencetest.Off(t, tm, c.outcome, c.reason, open(t, cfg))
 			if took := time.Since(started); took > time.Minute {
 				t.Errorf("it took %v", took)
 			}
@@ -168,12 +139,8 @@ func TestFaults(t *testing.T) {
 					t.Errorf("chassis control %d was sent; only power down may be", control)
 				}
 			}
-			data, err := json.Marshal(r)
-			if err != nil || strings.Contains(string(data), password) {
-				t.Errorf("%v; evidence %s", err, data)
-			}
-			if c.outcome == fencing.Confirmed && (r.Evidence.Grade != fencing.GradeObservedOff || !strings.Contains(string(data), "guid=33221100")) {
-				t.Errorf("evidence %s", data)
+			if c.outcome == fencing.Confirmed && (r.Evidence.Grade != fencing.GradeObservedOff || !strings.Contains(r.Evidence.Devices[0].Identity, "guid=33221100")) {
+				t.Errorf("evidence %+v", r.Evidence)
 			}
 		})
 	}
@@ -205,9 +172,9 @@ func TestBMCThatJustRestarted(t *testing.T) {
 			return []byte{0, 0, 0}, types.CodeOK
 		}
 	})
-	tm := patient()
+	tm := fencetest.Patient
 	tm.Linger = 20 * time.Second
-	r := fencing.Off(context.Background(), host(open(t, config(m))), tm)
+	r := fencetest.Try(t, tm, open(t, config(m)))
 	if r.Outcome != fencing.Confirmed || m.running() || len(m.controls) < 2 {
 		t.Errorf("%s, the machine is on: %t, %d orders: %s", r.Outcome, m.running(), len(m.controls), r.Reason)
 	}
@@ -286,10 +253,7 @@ func TestForgedOff(t *testing.T) {
 					return [][]byte{p}
 				}
 			})
-			r := fencing.Off(context.Background(), host(open(t, config(m))), impatient())
-			if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "last state on") {
-				t.Fatalf("%s: %s", r.Outcome, r.Reason)
-			}
+			fencetest.Off(t, fencetest.Impatient, fencing.Unknown, "last state on", open(t, config(m)))
 		})
 	}
 }
@@ -344,25 +308,19 @@ func TestSessions(t *testing.T) {
 	m := startBMC(t, options{sessions: 1})
 	for range 3 {
 		m.set(func() { m.on = true })
-		if r := fencing.Off(context.Background(), host(open(t, config(m))), patient()); r.Outcome != fencing.Confirmed {
-			t.Fatalf("%s: %s", r.Outcome, r.Reason)
-		}
+		fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", open(t, config(m)))
 	}
 	m.set(func() { m.on = true })
 	other := open(t, config(m))
 	if _, err := other.Read(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r := fencing.Off(context.Background(), host(open(t, config(m))), patient())
-	if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no session left") {
-		t.Fatalf("%s: %s", r.Outcome, r.Reason)
-	}
+	fencetest.Off(t, fencetest.Patient, fencing.Refused, "no session left", open(t, config(m)))
 	if err := other.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestReboot: off is proven, then on; cycle and reset are never sent.
 // TestSessionThatLostItsPrivilege: a BMC that refuses an old session takes a new one.
 func TestSessionThatLostItsPrivilege(t *testing.T) {
 	t.Parallel()
@@ -386,17 +344,17 @@ func TestSessionThatLostItsPrivilege(t *testing.T) {
 			return []byte{power, 0, 0}, types.CodeOK
 		}
 	})
-	r := fencing.Off(context.Background(), host(open(t, config(m))), fencing.Timing{})
+	r := fencetest.Try(t, fencetest.Patient, open(t, config(m)))
 	if r.Outcome != fencing.Confirmed || m.running() || opened != 2 {
 		t.Errorf("%s after %d sessions: %s", r.Outcome, opened, r.Reason)
 	}
 }
 
+// TestReboot: off is proven, then on; cycle and reset are never sent.
 func TestReboot(t *testing.T) {
 	t.Parallel()
 	m := startBMC(t, options{})
-	r := fencing.Reboot(context.Background(), host(open(t, config(m))), patient())
-	if r.Off.Outcome != fencing.Confirmed || r.On == nil || r.On.Outcome != fencing.Confirmed || !m.running() {
+	if r := fencetest.Reboot(t, fencetest.Host(open(t, config(m))), fencetest.Patient); !m.running() {
 		t.Fatalf("%+v", r)
 	}
 	if string(m.controls) != "\x00\x01" {
@@ -409,9 +367,9 @@ func TestNextLevel(t *testing.T) {
 	t.Parallel()
 	bad, good := startBMC(t, options{}), startBMC(t, options{})
 	bad.set(func() { bad.wire = silent(func(bool, []byte) bool { return true }) })
-	tm := patient()
+	tm := fencetest.Patient
 	tm.Contact = 2 * time.Second
-	r := fencing.Off(context.Background(), host(open(t, config(bad)), open(t, config(good))), tm)
+	r := fencetest.Try(t, tm, open(t, config(bad)), open(t, config(good)))
 	if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 || good.running() || !bad.running() {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
@@ -440,21 +398,10 @@ func TestCheck(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	_, err := ipmi.Open(map[string]string{
-		"address": "http://bmc/", "username": strings.Repeat("u", 17), "password": strings.Repeat("p", 21), "guid": "12",
+	fencetest.Refuses(t, ipmi.Open, map[string]string{
+		"address": "http://bmc/", "username": strings.Repeat("u", 17), "password": fencetest.Secret + strings.Repeat("p", 15), "guid": "12",
 		"cipher_suites": "0,x", "privilege": "god", "call_timeout": "-1s", "colour": "red",
-	})
-	if err == nil {
-		t.Fatal("accepted")
-	}
-	for _, want := range []string{"address", "username", "password", "guid", "cipher_suites", "privilege", "call_timeout", "colour"} {
-		if !strings.Contains(err.Error(), "ipmi: "+want) {
-			t.Errorf("no fault about %s: %v", want, err)
-		}
-	}
-	if strings.Contains(err.Error(), "ppp") {
-		t.Errorf("the password is in the error: %v", err)
-	}
+	}, "ipmi: ", "address", "username", "password", "guid", "cipher_suites", "privilege", "call_timeout", "colour")
 	d, err := ipmi.Open(map[string]string{"address": "bmc.example", "username": "fence", "password": "p", "cipher_suites": "17"})
 	if err != nil || d.Name() != "bmc.example" {
 		t.Fatal(d, err)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
 	"quorate/test/ports"
 )
@@ -148,16 +149,16 @@ func taken(s fencing.Step) bool { return s.What == fencing.StepOff && s.Error ==
 func TestSimulator(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
-	r := fencing.Off(t.Context(), host(open(t, s.config())), patient())
+	r := fencetest.Try(t, fencetest.Patient, open(t, s.config()))
 	if r.Outcome != fencing.Confirmed || s.really(t) != "off" {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
 	t.Logf("off: device %v, overhead %v, %s", r.Evidence.DeviceTime, r.Evidence.Overhead, r.Evidence.Devices[0].Identity)
-	again := fencing.Off(t.Context(), host(open(t, s.config())), patient())
+	again := fencetest.Try(t, fencetest.Patient, open(t, s.config()))
 	if again.Outcome != fencing.Confirmed || !slices.ContainsFunc(again.Evidence.Devices[0].Steps, taken) {
 		t.Errorf("already off: %s, %+v", again.Outcome, again.Evidence.Devices[0].Steps)
 	}
-	on := fencing.On(t.Context(), host(open(t, s.config())), patient())
+	on := fencing.On(t.Context(), fencetest.Host(open(t, s.config())), fencetest.Patient)
 	if on.Outcome != fencing.Confirmed || s.really(t) != "on" {
 		t.Errorf("%s: %s", on.Outcome, on.Reason)
 	}
@@ -170,7 +171,7 @@ func TestSimulatorRefuses(t *testing.T) {
 	wrong, gone := s.config(), s.config()
 	wrong.Password, gone.Address = "wrong", "127.0.0.1:1"
 	for name, c := range map[string]ipmi.Config{"wrong password": wrong, "no BMC": gone} {
-		r := fencing.Off(t.Context(), host(open(t, c)), patient())
+		r := fencetest.Try(t, fencetest.Patient, open(t, c))
 		if r.Outcome != fencing.Refused || s.really(t) != "on" {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
@@ -188,10 +189,10 @@ func TestSimulatorGUID(t *testing.T) {
 	_, guid, _ := strings.Cut(strings.SplitN(out, "\n", 2)[0], ":")
 	right, wrong := s.config(), s.config()
 	right.GUID, wrong.GUID = strings.TrimSpace(guid), strings.Repeat("ab", 16)
-	if r := fencing.Off(t.Context(), host(open(t, wrong)), patient()); r.Outcome != fencing.Refused || s.really(t) != "on" {
+	if r := fencetest.Try(t, fencetest.Patient, open(t, wrong)); r.Outcome != fencing.Refused || s.really(t) != "on" {
 		t.Errorf("wrong GUID: %s: %s", r.Outcome, r.Reason)
 	}
-	if r := fencing.Off(t.Context(), host(open(t, right)), patient()); r.Outcome != fencing.Confirmed || s.really(t) != "off" {
+	if r := fencetest.Try(t, fencetest.Patient, open(t, right)); r.Outcome != fencing.Confirmed || s.really(t) != "off" {
 		t.Errorf("GUID %q: %s: %s", right.GUID, r.Outcome, r.Reason)
 	}
 }
@@ -217,7 +218,7 @@ func TestSimulatorAndAgent(t *testing.T) {
 	c := s.config()
 	c.CipherSuites = []int{3}
 	started := time.Now()
-	r := fencing.Off(t.Context(), host(open(t, c)), patient())
+	r := fencetest.Try(t, fencetest.Patient, open(t, c))
 	ours := time.Since(started)
 	if out, code := agent("status"); r.Outcome != fencing.Confirmed || code != 2 || s.really(t) != "off" {
 		t.Errorf("ours %s, fence_ipmilan status: exit %d %s", r.Outcome, code, out)

@@ -1,11 +1,9 @@
 package manual
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -29,45 +27,30 @@ type Config struct {
 // Open makes a device from textual settings. Its error reports every fault at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	var faults []error
-	texts := map[string]*string{"name": &c.Name, "instructions": &c.Instructions, "contact": &c.Contact}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if text, ok := texts[key]; ok {
-			*text = settings[key]
-		} else {
-			faults = append(faults, fmt.Errorf("manual: %s: no such setting", key))
-		}
-	}
-	device, err := New(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
+	return fencing.Open("manual", settings, &c, New, fencing.Fields{"name": &c.Name, "instructions": &c.Instructions, "contact": &c.Contact})
 }
 
 // New makes a device. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	var faults []error
+	faults := fencing.Faults{Driver: "manual"}
 	if strings.TrimSpace(c.Instructions) == "" {
-		faults = append(faults, errors.New("manual: instructions: say where the machine is and what to pull; whoever reads it is in a hurry"))
+		faults.Add("instructions: say where the machine is and what to pull; whoever reads it is in a hurry")
 	}
 	for _, text := range []struct {
 		setting, value string
 		limit          int
 	}{{"instructions", c.Instructions, maxInstructions}, {"contact", c.Contact, maxContact}} {
 		if len(text.value) > text.limit {
-			faults = append(faults, fmt.Errorf("manual: %s: %d bytes; the limit is %d", text.setting, len(text.value), text.limit))
+			faults.Add("%s: %d bytes; the limit is %d", text.setting, len(text.value), text.limit)
 		}
 		if strings.ContainsFunc(text.value, unicode.IsControl) {
-			faults = append(faults, fmt.Errorf("manual: %s: one line only", text.setting))
+			faults.Add("%s: one line only", text.setting)
 		}
 	}
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	if err := faults.Err(); err != nil {
+		return nil, err
 	}
-	if c.Name == "" {
-		c.Name = "by hand"
-	}
+	c.Name = cmp.Or(c.Name, "by hand")
 	return &Device{config: c}, nil
 }
 

@@ -13,36 +13,31 @@ import (
 // Check identifies the PDU, reads every outlet, and asks what its owner calls them. Whether the user or community may write
 // shows only when it does.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	var ready fencing.Readiness
 	r, err := d.Read(ctx)
-	ready.Reading = r
+	ready, err := fencing.ReadinessOf(r, err)
 	if err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
 		return ready, err
 	}
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
-	warn := func(format string, args ...any) {
-		ready.Warnings = append(ready.Warnings, fmt.Sprintf(format, args...))
-	}
 	if err := d.mayWrite(ctx); err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
+		ready.Fault(err)
 	}
 	for _, p := range r.Parts {
 		if p.State != fencing.PowerOn && p.State != fencing.PowerOff {
-			warn("%s is %s: it may be locked, in error, or waiting for a delayed command", p.Name, p.Raw)
+			ready.Warn("%s is %s: it may be locked, in error, or waiting for a delayed command", p.Name, p.Raw)
 		}
 	}
 	ready.Reading.Identity += d.labels(ctx)
 	if d.countsFromZero(ctx) {
-		warn("the PDU counts outlets from 0: outlet %s is the one after it on the panel, where that counts from 1", d.outlets[0].name)
+		ready.Warn("the PDU counts outlets from 0: outlet %s is the one after it on the panel, where that counts from 1", d.outlets[0].name)
 	}
 	if d.config.Version != "3" {
-		warn("SNMP version %s sends the write community in clear text: whoever is on the path can switch every outlet of %s and fake what it says; use version 3",
+		ready.Warn("SNMP version %s sends the write community in clear text: whoever is on the path can switch every outlet of %s and fake what it says; use version 3",
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		warn("the PDU is not pinned: set sysname, so that an exchanged address cannot switch another one")
+		ready.Warn("the PDU is not pinned: set sysname, so that an exchanged address cannot switch another one")
 	}
 	return ready, nil
 }

@@ -1,7 +1,7 @@
 package pdu
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -69,71 +69,42 @@ var (
 // at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	var faults []error
-	texts := map[string]*string{
+	number := func(to **int) any { return fencing.Parsed(to, parseNumber) }
+	return fencing.Open("pdu", settings, &c, New, fencing.Fields{
 		"name": &c.Name, "address": &c.Address, "model": &c.Model, "outlets": &c.Outlets, "sysname": &c.SysName,
 		"version": &c.Version, "community": &c.Community, "username": &c.Username, "context": &c.Context,
 		"auth_protocol": &c.AuthProtocol, "auth_password": &c.AuthPassword,
 		"priv_protocol": &c.PrivProtocol, "priv_password": &c.PrivPassword,
+		"timeout": &c.Timeout, "call_timeout": &c.CallTimeout, "linger": &c.Linger,
+
 		"object_id": &c.Custom.ObjectID, "off_oid": &c.Custom.OffOID, "on_oid": &c.Custom.OnOID, "status_oid": &c.Custom.StatusOID,
-		"only_if_oid": &c.Custom.OnlyIfOID,
+		"off_value": number(&c.Custom.OffValue), "on_value": number(&c.Custom.OnValue),
+		"status_off": number(&c.Custom.StatusOff), "status_on": number(&c.Custom.StatusOn),
+		"only_if_oid": &c.Custom.OnlyIfOID, "only_if_value": number(&c.Custom.OnlyIfValue),
+	})
+}
+
+func parseNumber(value string) (*int, error) {
+	n, err := strconv.ParseInt(value, 10, 32)
+	if err != nil {
+		err = fmt.Errorf("%q is not a whole number", value)
 	}
-	durations := map[string]*time.Duration{"timeout": &c.Timeout, "call_timeout": &c.CallTimeout, "linger": &c.Linger}
-	numbers := map[string]**int{
-		"off_value": &c.Custom.OffValue, "on_value": &c.Custom.OnValue,
-		"status_off": &c.Custom.StatusOff, "status_on": &c.Custom.StatusOn, "only_if_value": &c.Custom.OnlyIfValue,
-	}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[key]
-		var err error
-		if text, ok := texts[key]; ok {
-			*text = value
-		} else if d, ok := durations[key]; ok {
-			*d, err = time.ParseDuration(value)
-			if err == nil && *d <= 0 {
-				err = errors.New("must be positive")
-			}
-		} else if n, ok := numbers[key]; ok {
-			var v int64
-			v, err = strconv.ParseInt(value, 10, 32)
-			*n = new(int)
-			**n = int(v)
-			if err != nil {
-				err = fmt.Errorf("%q is not a whole number", value)
-			}
-		} else {
-			err = errors.New("no such setting")
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("pdu: %s: %w", key, err))
-		}
-	}
-	device, err := New(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
+	return new(int(n)), err
 }
 
 // New makes a device. It does no I/O. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	faults := &faultList{}
+	faults := &faultList{fencing.Faults{Driver: "pdu"}}
 	host, port := faults.address(c.Address)
 	rows := faults.rows(&c)
 	outlets := faults.outlets(rows, c.Outlets)
 	faults.access(&c)
-	if c.Timeout == 0 {
-		c.Timeout = time.Second
-	}
-	if c.CallTimeout == 0 {
-		c.CallTimeout = 5 * time.Second
-	}
-	if err := errors.Join(faults.list...); err != nil {
+	c.Timeout = cmp.Or(c.Timeout, time.Second)
+	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
+	if err := faults.Err(); err != nil {
 		return nil, err
 	}
-	if c.Name == "" {
-		c.Name = fmt.Sprintf("%s outlet %s", c.Address, join(outlets))
-	}
+	c.Name = cmp.Or(c.Name, fmt.Sprintf("%s outlet %s", c.Address, join(outlets)))
 	return &Device{config: c, host: host, port: port, forms: rows, outlets: outlets}, nil
 }
 
@@ -145,11 +116,8 @@ func join(outlets []outlet) string {
 	return strings.Join(list, ", ")
 }
 
-type faultList struct{ list []error }
-
-func (f *faultList) add(format string, args ...any) {
-	f.list = append(f.list, fmt.Errorf("pdu: "+format, args...))
-}
+// faultList has the checks of the settings as its methods.
+type faultList struct{ fencing.Faults }
 
 func (f *faultList) address(text string) (host string, port uint16) {
 	host, service, err := net.SplitHostPort(text)
@@ -158,7 +126,7 @@ func (f *faultList) address(text string) (host string, port uint16) {
 	}
 	number, err := strconv.ParseUint(service, 10, 16)
 	if err != nil || number == 0 || host == "" || strings.ContainsAny(host, "/ @") {
-		f.add("address: %q is not of the form host[:port], without a scheme", text)
+		f.Add("address: %q is not of the form host[:port], without a scheme", text)
 	}
 	return host, uint16(number)
 }
@@ -169,7 +137,7 @@ func (f *faultList) rows(c *Config) []*model {
 		return []*model{f.custom(&c.Custom)}
 	}
 	if c.Custom != (Custom{}) {
-		f.add("object_id, off_oid, on_oid, status_oid and their values: only with model custom")
+		f.Add("object_id, off_oid, on_oid, status_oid and their values: only with model custom")
 	}
 	if list := forms(c.Model); list != nil {
 		return list
@@ -178,14 +146,14 @@ func (f *faultList) rows(c *Config) []*model {
 	for _, m := range models {
 		known = append(known, m.name)
 	}
-	f.add("model: %q is not one of %s, custom", c.Model, strings.Join(slices.Compact(slices.Sorted(slices.Values(known))), ", "))
+	f.Add("model: %q is not one of %s, custom", c.Model, strings.Join(slices.Compact(slices.Sorted(slices.Values(known))), ", "))
 	return nil
 }
 
 func (f *faultList) outlets(forms []*model, text string) []outlet {
 	var list []outlet
 	if strings.TrimSpace(text) == "" {
-		f.add("outlets: list every outlet of this PDU that feeds the host; one that is missing keeps it running")
+		f.Add("outlets: list every outlet of this PDU that feeds the host; one that is missing keeps it running")
 		return nil
 	}
 	if forms == nil {
@@ -195,58 +163,52 @@ func (f *faultList) outlets(forms []*model, text string) []outlet {
 		o, err := forms[0].parseOutlet(part) // all forms number them alike
 		switch {
 		case err != nil:
-			f.add("outlets: %v", err)
+			f.Add("outlets: %v", err)
 		case slices.ContainsFunc(list, func(other outlet) bool { return slices.Equal(o.index, other.index) }):
-			f.add("outlets: %s is listed twice", o.name)
+			f.Add("outlets: %s is listed twice", o.name)
 		default:
 			list = append(list, o)
 		}
 	}
 	if len(list) > fencing.MaxParts {
-		f.add("outlets: %d are more than the limit of %d", len(list), fencing.MaxParts)
+		f.Add("outlets: %d are more than the limit of %d", len(list), fencing.MaxParts)
 	}
 	return list
 }
 
 // access checks how the PDU is logged in to.
 func (f *faultList) access(c *Config) {
-	if c.Version == "" {
-		c.Version = "3"
-	}
+	c.Version = cmp.Or(c.Version, "3")
 	if _, ok := versions[c.Version]; !ok {
-		f.add("version: %q is not one of 3, 2c, 1", c.Version)
+		f.Add("version: %q is not one of 3, 2c, 1", c.Version)
 		return
 	}
 	if c.Version != "3" {
 		if c.Community == "" {
-			f.add("community: version %s needs the write community", c.Version)
+			f.Add("community: version %s needs the write community", c.Version)
 		}
 		if c.Username+c.AuthProtocol+c.AuthPassword+c.PrivProtocol+c.PrivPassword+c.Context != "" {
-			f.add("username, auth_*, priv_* and context belong to version 3, but version is %s", c.Version)
+			f.Add("username, auth_*, priv_* and context belong to version 3, but version is %s", c.Version)
 		}
 		return
 	}
 	if c.Community != "" {
-		f.add("community belongs to versions 1 and 2c, but version is 3")
+		f.Add("community belongs to versions 1 and 2c, but version is 3")
 	}
 	if c.Username == "" {
-		f.add("username: version 3 needs one")
+		f.Add("username: version 3 needs one")
 	}
-	if c.AuthProtocol == "" {
-		c.AuthProtocol = "SHA"
-	}
-	if c.PrivProtocol == "" {
-		c.PrivProtocol = "AES"
-	}
+	c.AuthProtocol = cmp.Or(c.AuthProtocol, "SHA")
+	c.PrivProtocol = cmp.Or(c.PrivProtocol, "AES")
 	if _, ok := authKinds[c.AuthProtocol]; !ok {
-		f.add("auth_protocol: %q is not one of %s", c.AuthProtocol, strings.Join(slices.Sorted(maps.Keys(authKinds)), ", "))
+		f.Add("auth_protocol: %q is not one of %s", c.AuthProtocol, strings.Join(slices.Sorted(maps.Keys(authKinds)), ", "))
 	}
 	if _, ok := privKinds[c.PrivProtocol]; !ok {
-		f.add("priv_protocol: %q is not one of %s", c.PrivProtocol, strings.Join(slices.Sorted(maps.Keys(privKinds)), ", "))
+		f.Add("priv_protocol: %q is not one of %s", c.PrivProtocol, strings.Join(slices.Sorted(maps.Keys(privKinds)), ", "))
 	}
 	for key, value := range map[string]string{"auth_password": c.AuthPassword, "priv_password": c.PrivPassword} {
 		if len(value) < 8 { // RFC 3414, section 11.2
-			f.add("%s: needs at least 8 characters", key)
+			f.Add("%s: needs at least 8 characters", key)
 		}
 	}
 }

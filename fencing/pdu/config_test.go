@@ -10,29 +10,19 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/test/ports"
 )
 
 func TestOpenReportsEveryFault(t *testing.T) {
-	_, err := Open(map[string]string{
-		"address": "https://pdu/", "model": "apc-rpdu3", "outlets": "", "version": "3", "community": "topsecret",
-		"auth_protocol": "MD5", "auth_password": "short", "priv_protocol": "DES", "timeout": "soon", "call_timeout": "-1s",
+	fencetest.Refuses(t, Open, map[string]string{
+		"address": "https://pdu/", "model": "apc-rpdu3", "outlets": "", "version": "3", "community": fencetest.Secret,
+		"auth_protocol": "MD5", "auth_password": fencetest.Secret, "priv_protocol": "DES", "timeout": "soon", "call_timeout": "-1s",
 		"off_value": "many", "colour": "blue",
-	})
-	if err == nil {
-		t.Fatal("accepted")
-	}
-	for _, want := range []string{
+	}, "",
 		"address:", "model:", "outlets:", "community belongs", "username:", "auth_protocol:", "auth_password:", "priv_protocol:",
 		"priv_password:", "timeout:", "call_timeout:", "off_value:", "only with model custom", "colour: no such setting",
-	} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q is not reported:\n%v", want, err)
-		}
-	}
-	if strings.Contains(err.Error(), "topsecret") || strings.Contains(err.Error(), "short") {
-		t.Errorf("the error shows a secret:\n%v", err)
-	}
+	)
 }
 
 // minimal are the settings that a device needs.
@@ -81,22 +71,17 @@ func TestOpenRefuses(t *testing.T) {
 		"are the same value":                    {"model": "custom", "status_off": "1", "status_on": "1"},
 		"is not an OID":                         {"model": "custom", "off_oid": "sysName.0"},
 	} {
-		if _, err := Open(minimal(more)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: %v, want %q", more, err, want)
-		}
+		fencetest.Refuses(t, Open, minimal(more), "", want)
 	}
 }
 
 // TestCustom: a GUDE Expert Power Control 8226 (GUDEADS-EPC8226-MIB), as it had to be described before the table had it.
 func TestCustom(t *testing.T) {
 	column := ".1.3.6.1.4.1.28507.58.1.3.1.2.1.3"
-	d, err := Open(minimal(map[string]string{
+	d := fencetest.Open(t, Open, minimal(map[string]string{
 		"model": "custom", "object_id": ".1.3.6.1.4.1.28507.58", "off_oid": column, "status_oid": column,
 		"off_value": "0", "on_value": "1", "status_off": "0", "status_on": "1",
 	}))
-	if err != nil {
-		t.Fatal(err)
-	}
 	m, o := d.(*Device).forms[0], d.(*Device).outlets[1]
 	if off, on, status := m.oid(m.off.oid, o), m.oid(m.on.oid, o), m.oid(m.status, o); off != column+".5" || on != off || status != off {
 		t.Errorf("off %s, on %s, status %s", off, on, status)
@@ -126,10 +111,7 @@ func TestCancelEndsACall(t *testing.T) {
 		settings := minimal(version)
 		pdu := silent(t)
 		settings["address"], settings["timeout"], settings["call_timeout"] = pdu.LocalAddr().String(), "1h", "1h"
-		d, err := Open(settings)
-		if err != nil {
-			t.Fatal(err)
-		}
+		d := fencetest.Open(t, Open, settings)
 		stopped := errors.New("another device failed")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		done := make(chan error, 1)
@@ -154,22 +136,13 @@ func TestCancelEndsACall(t *testing.T) {
 func TestSilentPDU(t *testing.T) {
 	settings := minimal(nil)
 	settings["address"], settings["timeout"] = silent(t).LocalAddr().String(), "20ms"
-	d, err := Open(settings)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{d}}}, fencing.Timing{Contact: 200 * time.Millisecond})
-	if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no answer") {
-		t.Errorf("%s: %s", r.Outcome, r.Reason)
-	}
+	d := fencetest.Open(t, Open, settings)
+	fencetest.Off(t, fencing.Timing{Contact: 200 * time.Millisecond}, fencing.Refused, "no answer", d)
 }
 
 func TestNothingSpeaksSNMPThere(t *testing.T) {
 	address := ports.Addr(t)
-	d, err := Open(minimal(map[string]string{"address": address}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := fencetest.Open(t, Open, minimal(map[string]string{"address": address}))
 	defer d.Close(t.Context())
 	if _, err := d.Read(t.Context()); err == nil || !strings.Contains(err.Error(), "nothing speaks SNMP there") {
 		t.Errorf("%v", err)

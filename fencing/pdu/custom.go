@@ -13,7 +13,7 @@ func (f *faultList) custom(c *Custom) *model {
 	}
 	number := func(key string, v *int) int {
 		if v == nil {
-			f.add("%s: model custom needs it", key)
+			f.Add("%s: model custom needs it", key)
 			return 0
 		}
 		return *v
@@ -44,7 +44,7 @@ func (f *faultList) custom(c *Custom) *model {
 	for _, o := range oids {
 		oid, ok := parseOID(o.value)
 		if !ok {
-			f.add("%s: %q is not an OID below %s", o.key, o.value, strings.Trim(enterprises, "."))
+			f.Add("%s: %q is not an OID below %s", o.key, o.value, strings.Trim(enterprises, "."))
 			continue
 		}
 		below := strings.TrimPrefix(oid, enterprises)
@@ -55,13 +55,13 @@ func (f *faultList) custom(c *Custom) *model {
 		}
 	}
 	if m.states.off == m.states.on {
-		f.add("status_off and status_on are the same value, %d", m.states.off)
+		f.Add("status_off and status_on are the same value, %d", m.states.off)
 	}
 	if m.off == m.on {
-		f.add("off_value and on_value are the same value, %d, of the same column", m.off.value)
+		f.Add("off_value and on_value are the same value, %d, of the same column", m.off.value)
 	}
 	if known := m.contradicts(); known != "" {
-		f.add("off_oid, on_oid: model %s has its commands there, and other values or another column of states: name that model", known)
+		f.Add("off_oid, on_oid: model %s has its commands there, and other values or another column of states: name that model", known)
 	}
 	return m
 }

@@ -1,7 +1,6 @@
 package pdu
 
 import (
-	"flag"
 	"maps"
 	"net"
 	"slices"
@@ -12,17 +11,11 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
 )
 
-// TestMain lets many tests wait at the same time: they wait for agents that never come round, and hardly compute.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if err := flag.Set("test.parallel", "16"); err != nil {
-		panic(err)
-	}
-	m.Run()
-}
+func TestMain(m *testing.M) { fencetest.Main(m, 64) }
 
 // serve lets an agent answer on a loopback port.
 func serve(t *testing.T, a *snmppdu.Agent) string {
@@ -59,15 +52,8 @@ func openDevice(t *testing.T, address, model, outlets string, more ...string) *D
 	for i := 0; i < len(more); i += 2 {
 		settings[more[i]] = more[i+1]
 	}
-	d, err := Open(settings)
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := fencetest.Open(t, Open, settings)
 	return d.(*Device)
-}
-
-func hostOf(d fencing.Device) fencing.Host {
-	return fencing.Host{Name: "db1", Levels: []fencing.Level{{d}}}
 }
 
 // roomy has time for a busy machine. Off has to last longer than the reboots of these tests.
@@ -90,6 +76,7 @@ func products() []string { return slices.Sorted(maps.Keys(snmppdu.Profiles())) }
 
 // TestEveryProduct plays every product as its MIB describes it: the outlet that is declared goes off and on, and no other.
 func TestEveryProduct(t *testing.T) {
+	t.Parallel()
 	tested := map[string]bool{}
 	for i, name := range products() {
 		version := []string{"1", "2c"}[i%2] // version 1 has no words for what is missing
@@ -104,14 +91,11 @@ func TestEveryProduct(t *testing.T) {
 					continue
 				}
 				d := openDevice(t, address, p.Profile.Model, outlet, "version", version)
-				off := fencing.Off(t.Context(), hostOf(d), roomy)
-				if off.Outcome != fencing.Confirmed {
-					t.Fatalf("outlet %s: %s: %s", outlet, off.Outcome, off.Reason)
-				}
+				fencetest.Off(t, roomy, fencing.Confirmed, "", d)
 				if got := slices.DeleteFunc(slices.Clone(all), func(o string) bool { return o == outlet }); !slices.Equal(p.On(), got) {
 					t.Fatalf("outlet %s was to be off alone; on are %v", outlet, p.On())
 				}
-				if on := fencing.On(t.Context(), hostOf(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.On(), all) {
+				if on := fencing.On(t.Context(), fencetest.Host(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.On(), all) {
 					t.Fatalf("outlet %s: %s: %s; on are %v", outlet, on.Outcome, on.Reason, p.On())
 				}
 			}
@@ -127,6 +111,7 @@ func TestEveryProduct(t *testing.T) {
 
 // TestMissingOutlet: the one after the last does not exist, whatever the PDU reads there. The answer says which ones do.
 func TestMissingOutlet(t *testing.T) {
+	t.Parallel()
 	for _, name := range products() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -140,7 +125,7 @@ func TestMissingOutlet(t *testing.T) {
 			outlet := last[:at] + strconv.Itoa(number+1)
 			address := serve(t, &snmppdu.Agent{PDU: p})
 			for _, version := range []string{"1", "2c"} {
-				r := fencing.Off(t.Context(), hostOf(openDevice(t, address, p.Profile.Model, outlet, "version", version)), roomy)
+				r := fencetest.Try(t, roomy, openDevice(t, address, p.Profile.Model, outlet, "version", version))
 				_, has, found := strings.Cut(r.Reason, "no outlet "+outlet+": it has ")
 				has = strings.Split(has, ";")[0]
 				to := has[strings.LastIndex(has, " ")+1:] // a unit that has a default is left out
@@ -158,6 +143,7 @@ func TestMissingOutlet(t *testing.T) {
 // TestSomebodysReboot: an outlet in the off phase of a reboot goes on by itself, whatever is ordered meanwhile. Products that
 // tell so are never read off; with the others, off has to last.
 func TestSomebodysReboot(t *testing.T) {
+	t.Parallel()
 	for _, name := range products() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -172,7 +158,7 @@ func TestSomebodysReboot(t *testing.T) {
 				t.Errorf("in the off phase it is %s %q, %v", r.State, r.Raw, err)
 			}
 			p.Reboot(outlet, 200*time.Millisecond)
-			res := fencing.Off(t.Context(), hostOf(d), roomy)
+			res := fencetest.Try(t, roomy, d)
 			if res.Outcome != fencing.Confirmed || slices.Contains(p.On(), outlet) {
 				t.Errorf("%s, on are %v: %s", res.Outcome, p.On(), res.Reason)
 			}
@@ -184,6 +170,7 @@ func TestSomebodysReboot(t *testing.T) {
 // TestFailedRelay: a relay whose contacts do not open leaves the outlet on. Product lines that tell it, or measure what still
 // goes through the outlet, are not read off.
 func TestFailedRelay(t *testing.T) {
+	t.Parallel()
 	told := 0
 	for _, name := range products() {
 		p := product(t, name)
@@ -198,10 +185,7 @@ func TestFailedRelay(t *testing.T) {
 			t.Parallel()
 			p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Welded}})
 			outlet := p.Profile.Outlets[0].Name
-			r := fencing.Off(t.Context(), hostOf(openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet)), brief)
-			if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, says) {
-				t.Errorf("%s: %s", r.Outcome, r.Reason)
-			}
+			fencetest.Off(t, brief, fencing.Unknown, says, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet))
 		})
 	}
 	if told < 18 {
@@ -211,6 +195,7 @@ func TestFailedRelay(t *testing.T) {
 
 // TestWrongModel puts every model on every product. Nothing is ever written, and what would fit is named.
 func TestWrongModel(t *testing.T) {
+	t.Parallel()
 	for _, name := range products() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
 )
 
@@ -160,12 +161,9 @@ func play(t *testing.T, n uint64, name string, profile snmppdu.Profile) fencing.
 		var turn atomic.Uint64
 		losses := noise.Uint64() & noise.Uint64() & noise.Uint64() // one of eight
 		lose := func() bool { return lossy && losses>>(turn.Add(1)%64)&1 == 1 }
-		d, err := New(Config{Address: "127.0.0.1", Model: profile.Model, Outlets: strings.Join(outlets, ","), Version: []string{"1", "2c"}[rng.IntN(2)], Community: "private"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		d := fencetest.Open(t, New, Config{Address: "127.0.0.1", Model: profile.Model, Outlets: strings.Join(outlets, ","), Version: []string{"1", "2c"}[rng.IntN(2)], Community: "private"})
 		d.wire = func() net.Conn { return connect(&snmppdu.Agent{PDU: p}, lose) }
-		return hostOf(d)
+		return fencetest.Host(d)
 	}
 	time.Sleep(10 * time.Second) // something may have happened before
 	if one(4) {

@@ -11,6 +11,7 @@ import (
 	"github.com/gosnmp/gosnmp"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
 )
 
@@ -134,17 +135,14 @@ func TestScriptedAgents(t *testing.T) {
 			t.Parallel()
 			a := script(t)
 			c.script(a)
-			d, err := Open(map[string]string{
+			d := fencetest.Open(t, Open, map[string]string{
 				"address": serve(t, a.agent), "model": "apc-rpdu", "outlets": "3,5", "version": "2c", "community": "private", "timeout": "100ms",
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			timing := limit
 			if c.want == fencing.Confirmed {
 				timing.Attempt, timing.Operation = time.Minute, time.Minute
 			}
-			r := fencing.Off(t.Context(), hostOf(d), timing)
+			r := fencetest.Try(t, timing, d)
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			if r.Outcome != c.want || !strings.Contains(r.Reason, c.says) {
@@ -170,10 +168,7 @@ func TestOneOutletPerRequest(t *testing.T) {
 		a.agent.Set(req, out)
 		return out
 	}
-	d, err := Open(map[string]string{"address": serve(t, a.agent), "model": "apc-rpdu", "outlets": "3,5", "version": "2c", "community": "private"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := fencetest.Open(t, Open, map[string]string{"address": serve(t, a.agent), "model": "apc-rpdu", "outlets": "3,5", "version": "2c", "community": "private"})
 	if err := errors.Join(d.Off(t.Context()), d.On(t.Context()), d.Close(t.Context())); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package pdu
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,12 +11,14 @@ import (
 	"github.com/gosnmp/gosnmp"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
 )
 
 // TestUnitLeavesTheChain: the rows of four PDUs on one port move up when the first one leaves. The outlet is found where it is
 // now, and one of the unit that left is not taken for another's.
 func TestUnitLeavesTheChain(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"apc-rpdu2/four-on-a-port", "apc-epdu/two-on-a-port", "cyberpower-epdu2/four-on-a-port"} {
 		p := product(t, name)
 		address := serve(t, &snmppdu.Agent{PDU: p})
@@ -29,11 +32,11 @@ func TestUnitLeavesTheChain(t *testing.T) {
 		if r, err := second.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
 			t.Errorf("%s: outlet 2.3 in its new row: %s, %v", name, r.State, err)
 		}
-		if r := fencing.Off(t.Context(), hostOf(second), roomy); r.Outcome != fencing.Confirmed || slices.Contains(p.On(), "2.3") {
+		if r := fencetest.Try(t, roomy, second); r.Outcome != fencing.Confirmed || slices.Contains(p.On(), "2.3") {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
 		written := len(p.Sets())
-		r := fencing.Off(t.Context(), hostOf(first), brief)
+		r := fencetest.Try(t, brief, first)
 		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no outlet 3: it has 2.1 to 2.") || len(p.Sets()) != written {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
@@ -42,11 +45,12 @@ func TestUnitLeavesTheChain(t *testing.T) {
 
 // TestMarkedPlugs: a command would also switch what somebody else has marked on this PDU.
 func TestMarkedPlugs(t *testing.T) {
+	t.Parallel()
 	p := product(t, "wti-power")
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, "3")
 	p.Mark("5", 2)
 	time.AfterFunc(200*time.Millisecond, func() { p.Reboot("3", time.Hour) }) // by somebody else: no effect of an order that was not given
-	if r := fencing.Off(t.Context(), hostOf(d), brief); r.Outcome != fencing.Refused || !slices.Contains(p.On(), "5") || len(p.Sets()) > 0 {
+	if r := fencetest.Try(t, brief, d); r.Outcome != fencing.Refused || !slices.Contains(p.On(), "5") || len(p.Sets()) > 0 {
 		t.Errorf("%s, on are %v: %s", r.Outcome, p.On(), r.Reason)
 	}
 	ready, err := d.Check(t.Context())
@@ -54,14 +58,13 @@ func TestMarkedPlugs(t *testing.T) {
 		t.Errorf("%+v, %v", ready, err)
 	}
 	p.Mark("5", 0)
-	if r := fencing.Off(t.Context(), hostOf(d), roomy); r.Outcome != fencing.Confirmed {
-		t.Errorf("%s: %s", r.Outcome, r.Reason)
-	}
+	fencetest.Off(t, roomy, fencing.Confirmed, "", d)
 	lawful(t, p)
 }
 
 // TestSignsContradict: an iPDU whose firmware says that column 11 is a threshold, and whose column 11 has the type of a state.
 func TestSignsContradict(t *testing.T) {
+	t.Parallel()
 	for firmware, column := range map[string]string{"OPDP_sLEN_v01.3_4": "INTEGER", "OPDP_sIBM_v01.3_3": "INTEGER", "OPDP_sIBM_v01.2_1": "GAUGE", "other": "GAUGE"} {
 		profile := snmppdu.Profiles()["ibm-ipdu"]
 		profile.More = slices.Clone(profile.More)
@@ -74,7 +77,7 @@ func TestSignsContradict(t *testing.T) {
 			}
 		}
 		p := snmppdu.Make(profile)
-		r := fencing.Off(t.Context(), hostOf(openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), profile.Model, "3")), brief)
+		r := fencetest.Try(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), profile.Model, "3"))
 		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, firmware) || len(p.Sets()) > 0 {
 			t.Errorf("%s, %s: %s: %s", firmware, column, r.Outcome, r.Reason)
 		}
@@ -84,13 +87,14 @@ func TestSignsContradict(t *testing.T) {
 // TestWrittenAndReadBack: an operator's own description names a threshold for the state. What would be written there would be
 // read back, and nothing has shown that it is an outlet's.
 func TestWrittenAndReadBack(t *testing.T) {
+	t.Parallel()
 	profile := snmppdu.Profiles()["netio-snmp"]
 	column := "47952.1.1.2.1"
 	profile.More = []snmppdu.Object{{OID: column + ".3", Type: "INTEGER", Value: "6000", Writable: true}}
 	p := snmppdu.Make(profile)
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.47952.1",
 		"off_oid", ".1.3.6.1.4.1."+column, "status_oid", ".1.3.6.1.4.1."+column, "off_value", "0", "on_value", "1", "status_off", "0", "status_on", "1")
-	r := fencing.Off(t.Context(), hostOf(d), brief)
+	r := fencetest.Try(t, brief, d)
 	if r.Outcome == fencing.Confirmed || len(p.Sets()) > 0 || !strings.Contains(r.Evidence.Devices[0].Steps[1].Error, "is the model right?") {
 		t.Errorf("%s: %s; written: %+v; %+v", r.Outcome, r.Reason, p.Sets(), r.Evidence.Devices[0].Steps)
 	}
@@ -99,6 +103,7 @@ func TestWrittenAndReadBack(t *testing.T) {
 // TestRestartInTheMiddle: the PDU takes the order, restarts before it has carried it out, and says off until it has asked its
 // relays.
 func TestRestartInTheMiddle(t *testing.T) {
+	t.Parallel()
 	p := product(t, "apc-rpdu")
 	a := &snmppdu.Agent{PDU: p}
 	restarted := make(chan struct{})
@@ -119,7 +124,7 @@ func TestRestartInTheMiddle(t *testing.T) {
 		}
 		return out
 	}
-	r := fencing.Off(t.Context(), hostOf(openDevice(t, serve(t, a), "apc-rpdu", "3")), brief)
+	r := fencetest.Try(t, brief, openDevice(t, serve(t, a), "apc-rpdu", "3"))
 	<-restarted
 	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "restarted") {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
@@ -130,7 +135,7 @@ func TestRestartInTheMiddle(t *testing.T) {
 func TestNotAPDU(t *testing.T) {
 	p := snmppdu.Make(snmppdu.Profile{ObjectID: "21317"})
 	for _, model := range []string{"aten-pe", "apc-rpdu"} {
-		r := fencing.Off(t.Context(), hostOf(openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), model, "3")), brief)
+		r := fencetest.Try(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), model, "3"))
 		if r.Outcome != fencing.Refused || len(p.Sets()) > 0 {
 			t.Errorf("%s: %s", r.Outcome, r.Reason)
 		}
@@ -140,6 +145,7 @@ func TestNotAPDU(t *testing.T) {
 
 // TestCustomOnlyIf: an operator's own description names the column that tells a failed relay.
 func TestCustomOnlyIf(t *testing.T) {
+	t.Parallel()
 	profile := snmppdu.Profiles()["vertiv-geist"]
 	profile.ObjectID = "99999.1"
 	p := snmppdu.Make(profile)
@@ -147,10 +153,7 @@ func TestCustomOnlyIf(t *testing.T) {
 	column := ".1.3.6.1.4.1.21239.5.2.3.5.1."
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.99999.1", "off_oid", column+"6", "off_value", "4",
 		"on_value", "2", "status_oid", column+"4", "status_off", "2", "status_on", "1", "only_if_oid", column+"5", "only_if_value", "2")
-	r := fencing.Off(t.Context(), hostOf(d), brief)
-	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "only_if_oid") {
-		t.Errorf("%s: %s", r.Outcome, r.Reason)
-	}
+	fencetest.Off(t, brief, fencing.Unknown, "only_if_oid", d)
 }
 
 // TestCheckNamesOutlets: a person knows a wrong outlet by the name that its owner has given it.
@@ -186,5 +189,20 @@ func TestNewSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = d.failed(errStale)
+	}
+}
+
+// A PDU that falls silent while its table is walked has not said that an outlet is missing: that would end all tries.
+func TestBrokenWalkIsNoMissingOutlet(t *testing.T) {
+	t.Parallel()
+	p := product(t, "cyberpower-epdu2/four-on-a-port")
+	address := serve(t, &snmppdu.Agent{PDU: p, Change: func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+		if request.PDUType == gosnmp.GetBulkRequest {
+			return nil
+		}
+		return answer
+	}})
+	if _, err := openDevice(t, address, p.Profile.Model, "2.3").Read(t.Context()); err == nil || errors.Is(err, fencing.ErrPermanent) {
+		t.Error(err)
 	}
 }

@@ -3,7 +3,6 @@
 package redfish_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
@@ -118,11 +118,8 @@ func TestBenchOverhead(t *testing.T) {
 func TestBenchNextLevel(t *testing.T) {
 	var ours []time.Duration
 	for range benchRuns(t) {
-		bad, good := startBMC(t, simulated.Config{}), startBMC(t, simulated.Config{})
-		if err := bad.SetFault(simulated.StallTLS); err != nil {
-			t.Fatal(err)
-		}
-		r := fencing.Off(t.Context(), host(open(t, config(bad)), open(t, config(good))), fencing.Timing{})
+		bad, good := startBMC(t, simulated.Config{}, simulated.StallTLS), startBMC(t, simulated.Config{})
+		r := fencing.Off(t.Context(), fencetest.Host(open(t, config(bad)), open(t, config(good))), fencing.Timing{})
 		if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 			t.Fatalf("%s: %s", r.Outcome, r.Reason)
 		}
@@ -158,7 +155,7 @@ func fenceMany(t *testing.T, n int, device time.Duration) time.Duration {
 	started := time.Now()
 	for _, d := range devices {
 		wg.Go(func() {
-			if r := fencing.Off(context.Background(), host(d), fencing.Timing{}); r.Outcome != fencing.Confirmed {
+			if r := fencing.Off(t.Context(), fencetest.Host(d), fencing.Timing{}); r.Outcome != fencing.Confirmed {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}
 		})

@@ -15,67 +15,57 @@ import (
 
 // Check logs in, reads the state, compares the identity, looks for ForceOff and for the privilege to send it.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	var ready fencing.Readiness
 	reading, err := d.Read(ctx)
-	ready.Reading = reading
+	ready, err := fencing.ReadinessOf(reading, err)
 	if err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
 		return ready, err
 	}
-	fault := func(err error) {
-		if err != nil {
-			ready.Faults = append(ready.Faults, err.Error())
-		}
-	}
 	if !d.answered {
-		fault(fmt.Errorf("the BMC answers, but not with a system that can be read (%s)", reading.Raw))
+		ready.Fault(fmt.Errorf("the BMC answers, but not with a system that can be read (%s)", reading.Raw))
 		return ready, nil
 	}
 	if d.config.HostName == "" {
 		ready.HostName = d.last.hostName
 	}
-	warn := func(format string, args ...any) {
-		ready.Warnings = append(ready.Warnings, fmt.Sprintf(format, args...))
-	}
-	fault(d.verify(d.last))
-	fault(d.guest())
+	ready.Fault(d.verify(d.last))
+	ready.Fault(d.guest())
 	if d.pinned() && !d.known && reading.State != fencing.PowerOn {
-		warn("the machine does not tell its %s while it is off: whether it is the right one is seen when it is on", strings.Join(d.pins(), " and "))
+		ready.Warn("the machine does not tell its %s while it is off: whether it is the right one is seen when it is on", strings.Join(d.pins(), " and "))
 	}
 	_, _, err = d.action(gofishsystem.ForceOffResetType)
 	switch {
 	case errors.Is(err, fencing.ErrAlready):
 	case err != nil:
-		fault(err)
+		ready.Fault(err)
 	default:
 		if len(d.last.allowed) == 0 && d.last.actionInfo == "" {
-			warn("the BMC lists no reset types: ForceOff will be tried without knowing that it is offered")
+			ready.Warn("the BMC lists no reset types: ForceOff will be tried without knowing that it is offered")
 		}
 		if _, _, err := d.action(gofishsystem.OnResetType); err != nil {
-			warn("once it is off, the machine cannot be switched on again from here: %v", err)
+			ready.Warn("once it is off, the machine cannot be switched on again from here: %v", err)
 		}
 	}
 	switch {
 	case reading.State != fencing.PowerUnknown:
 	case reading.Raw == "":
-		fault(errors.New("the system has no PowerState: that it is off could never be proven; fence this host by its outlets"))
+		ready.Fault(errors.New("the system has no PowerState: that it is off could never be proven; fence this host by its outlets"))
 	default:
-		fault(fmt.Errorf("the power state %q is not one of Redfish's: that it is off could not be proven", reading.Raw))
+		ready.Fault(fmt.Errorf("the power state %q is not one of Redfish's: that it is off could not be proven", reading.Raw))
 	}
 	if d.last.virtual() {
-		warn("%s is a virtual machine: when it is off, the machine that it runs on is not", describe(d.uri, d.last))
+		ready.Warn("%s is a virtual machine: when it is off, the machine that it runs on is not", describe(d.uri, d.last))
 	}
 	if d.config.Insecure {
-		warn("the BMC's certificate is not verified: whoever is on the path can read the password and fake the power state; pin it by cert_sha256 %s", d.wire.fingerprint())
+		ready.Warn("the BMC's certificate is not verified: whoever is on the path can read the password and fake the power state; pin it by cert_sha256 %s", d.wire.fingerprint())
 	}
 	for _, why := range d.wire.aging(time.Now()) {
-		warn("%s", why)
+		ready.Warn("%s", why)
 	}
 	if why := d.privilege(); why != "" {
-		warn("%s", why)
+		ready.Warn("%s", why)
 	}
 	for _, why := range d.unpinned(d.others()) { // the last, since every system of an enclosure is read
-		warn("%s", why)
+		ready.Warn("%s", why)
 	}
 	return ready, nil
 }

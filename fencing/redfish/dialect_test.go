@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
@@ -45,7 +46,7 @@ func TestOffWhenOff(t *testing.T) {
 				}
 			}))
 			defer bmc.Close()
-			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Insecure: true, System: "/redfish/v1/Systems/1"})
+			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: fencing.Trust{Insecure: true}, System: "/redfish/v1/Systems/1"})
 			err := d.Off(t.Context())
 			if errors.Is(err, fencing.ErrAlready) != c.already || (err == nil) != (c.status == 204) {
 				t.Errorf("%v", err)
@@ -67,13 +68,10 @@ func TestRedirects(t *testing.T) {
 		"port":           {simulated.RedirectPort, redfish.AuthBasic, "https://127.0.0.1:8080"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bmc := startBMC(t, simulated.Config{})
-			if err := bmc.SetFault(c.fault); err != nil {
-				t.Fatal(err)
-			}
+			bmc := startBMC(t, simulated.Config{}, c.fault)
 			cfg := config(bmc)
 			cfg.URL, cfg.System, cfg.Auth = strings.Replace(bmc.URL(), "127.0.0.1", "localhost", 1), "/redfish/v1/Systems/1", c.auth
-			r := fencing.Off(t.Context(), host(open(t, cfg)), patient())
+			r := fencetest.Try(t, fencetest.Patient, open(t, cfg))
 			if off := bmc.Power("1") == simulated.Off; off != (c.says == "") || (r.Outcome == fencing.Confirmed) != off || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}

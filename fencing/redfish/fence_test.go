@@ -2,85 +2,40 @@ package redfish_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"flag"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
 
-const password = "a-secret-of-the-BMC"
+const password = fencetest.Secret + "-of-the-BMC"
 
-// TestMain lets many tests wait at the same time: they wait for BMCs that never answer, and hardly compute.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if flag.Lookup("test.fuzz").Value.String() == "" { // there it is the number of processes
-		if err := flag.Set("test.parallel", "16"); err != nil {
-			panic(err)
-		}
-	}
-	m.Run()
-}
+func TestMain(m *testing.M) { fencetest.Main(m, 64) }
 
-// timing has the real intervals and shorter patience, for devices that never come round.
+// timing is for devices that never come round.
 func timing() fencing.Timing {
-	return fencing.Timing{Attempt: 6 * time.Second, Contact: 3 * time.Second, Call: 3 * time.Second}
+	return fencing.Timing{Attempt: 6 * time.Second, Contact: 3 * time.Second, Call: 3 * time.Second, PollFast: time.Second}
 }
 
-// patient is for cases that must succeed, also on a loaded machine.
-func patient() fencing.Timing {
-	return fencing.Timing{Operation: 2 * time.Minute, Attempt: time.Minute, AttemptOn: time.Minute, Contact: 30 * time.Second, Call: 30 * time.Second, Linger: 500 * time.Millisecond}
-}
-
-func startBMC(t *testing.T, c simulated.Config) *simulated.BMC {
+func startBMC(t testing.TB, c simulated.Config, faults ...simulated.Fault) *simulated.BMC {
 	t.Helper()
 	c.Password = password
-	bmc, err := simulated.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- bmc.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-	return bmc
+	return simulated.Start(t, c, faults...)
 }
 
 func config(bmc *simulated.BMC) redfish.Config {
 	return redfish.Config{
-		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, CertSHA256: bmc.Fingerprint(),
+		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, Trust: fencing.Trust{CertSHA256: bmc.Fingerprint()},
 		CallTimeout: 30 * time.Second, // the tests' Timing bounds the calls
 	}
 }
 
-func openFor(bmc *simulated.BMC) (fencing.Device, error) { return redfish.New(config(bmc)) }
-
-func open(t *testing.T, c redfish.Config) *redfish.Device {
-	t.Helper()
-	d, err := redfish.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
-
-func host(devices ...fencing.Device) fencing.Host {
-	h := fencing.Host{Name: "db1"}
-	for _, d := range devices {
-		h.Levels = append(h.Levels, fencing.Level{d})
-	}
-	return h
-}
+func open(t testing.TB, c redfish.Config) *redfish.Device { return fencetest.Open(t, redfish.New, c) }
 
 // TestFaults drives the whole way, over HTTPS, against a BMC with each of its faults.
 func TestFaults(t *testing.T) {
@@ -162,20 +117,17 @@ func TestFaults(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bmc := startBMC(t, c.config)
+			bmc := startBMC(t, c.config, c.faults...)
 			if c.off {
 				if err := bmc.SetPower("1", simulated.Off); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := bmc.SetFault(c.faults...); err != nil {
-				t.Fatal(err)
-			}
 			cfg := config(bmc)
 			cfg.Auth, cfg.System, cfg.Chassis = c.auth, c.system, c.chassis
 			tm := timing()
 			if c.want.outcome != unknown && !strings.Contains(c.want.reason, "first contact") && !strings.Contains(c.want.reason, "not off within") {
-				tm = patient()
+				tm = fencetest.Patient
 			}
 			if name == "post never answered" {
 				tm.Call = time.Second // what is waited for
@@ -184,17 +136,13 @@ func TestFaults(t *testing.T) {
 				cfg.Serial = "SN1"
 				reset(t, bmc)
 			}
-			r := fencing.Off(context.Background(), host(open(t, cfg)), tm)
-			if r.Outcome != c.want.outcome {
-				t.Fatalf("%s, want %s: %s", r.Outcome, c.want.outcome, r.Reason)
-			}
+			r := fencetest.Off(t, tm, c.want.outcome, c.want.reason, open(t, cfg))
 			if got := bmc.Power("1"); got != c.want.power {
 				t.Errorf("the machine is %s, want %s", got, c.want.power)
 			}
-			if !strings.Contains(r.Reason, c.want.reason) {
-				t.Errorf("the reason lacks %q: %s", c.want.reason, r.Reason)
+			if r.Outcome == confirmed {
+				checkProof(t, r.Evidence)
 			}
-			checkEvidence(t, r)
 			if n := bmc.Connections(); strings.HasPrefix(name, "healthy") && n != 1 {
 				t.Errorf("%d connections; a BMC gets one", n)
 			}
@@ -219,32 +167,13 @@ func reset(t *testing.T, bmc *simulated.BMC) {
 func faults(f ...simulated.Fault) []simulated.Fault  { return f }
 func systems(s ...simulated.System) simulated.Config { return simulated.Config{Systems: s} }
 
-// checkEvidence holds what is true of every result.
-func checkEvidence(t *testing.T, r fencing.Result) {
+// checkProof wants the BMC's own word for off, twice, and what it was said of.
+func checkProof(t *testing.T, e fencing.Evidence) {
 	t.Helper()
-	data, err := json.Marshal(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if strings.Contains(string(data), password) {
-		t.Errorf("the evidence holds the password: %s", data)
-	}
-	if len(data) > fencing.MaxEvidenceBytes {
-		t.Errorf("%d bytes of evidence", len(data))
-	}
-	if (r.Outcome == fencing.Confirmed) != (r.Evidence.Grade == fencing.GradeObservedOff) {
-		t.Errorf("outcome %s has grade %s", r.Outcome, r.Evidence.Grade)
-	}
-	if r.Outcome != fencing.Confirmed {
-		return
-	}
-	d := r.Evidence.Devices[len(r.Evidence.Devices)-1]
+	d := e.Devices[len(e.Devices)-1]
 	n := len(d.Readings)
-	if n < 2 || d.Readings[n-1].Raw != "Off" || d.Readings[n-2].Raw != "Off" {
-		t.Errorf("confirmed without two Off readings at the end: %s", data)
-	}
-	if !strings.Contains(d.Identity, "/redfish/v1/Systems/1 uuid=") {
-		t.Errorf("the evidence does not say what was read: %q", d.Identity)
+	if e.Grade != fencing.GradeObservedOff || d.Readings[n-1].Raw != "Off" || d.Readings[n-2].Raw != "Off" || !strings.Contains(d.Identity, "/redfish/v1/Systems/1 uuid=") {
+		t.Errorf("%+v", e)
 	}
 }
 
@@ -257,12 +186,8 @@ func TestNothingConfirmsARunningMachine(t *testing.T) {
 		}
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
-			bmc := startBMC(t, simulated.Config{})
-			// On top of the fault, no command ever has an effect.
-			if err := bmc.SetFault(fault, simulated.Lie); err != nil {
-				t.Fatal(err)
-			}
-			r := fencing.Off(context.Background(), host(open(t, config(bmc))), timing())
+			bmc := startBMC(t, simulated.Config{}, fault, simulated.Lie) // on top of the fault, no command ever has an effect
+			r := fencetest.Try(t, timing(), open(t, config(bmc)))
 			if r.Outcome == fencing.Confirmed {
 				t.Fatalf("a running machine was confirmed off: %+v", r)
 			}
@@ -278,18 +203,15 @@ func TestNextLevel(t *testing.T) {
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
-			bad, good := startBMC(t, simulated.Config{}), startBMC(t, simulated.Config{})
-			if err := bad.SetFault(fault); err != nil {
-				t.Fatal(err)
-			}
+			bad, good := startBMC(t, simulated.Config{}, fault), startBMC(t, simulated.Config{})
 			first, second := config(bad), config(good)
 			first.Name, second.Name = "first", "second"
-			tm := patient()
+			tm := fencetest.Patient
 			tm.Attempt, tm.Contact = 15*time.Second, 3*time.Second
 			if fault == simulated.Lie {
 				tm.Attempt = 5 * time.Second
 			}
-			r := fencing.Off(context.Background(), host(open(t, first), open(t, second)), tm)
+			r := fencetest.Try(t, tm, open(t, first), open(t, second))
 			if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 				t.Fatalf("%s by level %d: %s", r.Outcome, r.Evidence.Level, r.Reason)
 			}
@@ -321,7 +243,7 @@ func TestLevelInParallel(t *testing.T) {
 	}
 	first, second := startBMC(t, simulated.Config{OnOff: meet(a, b)}), startBMC(t, simulated.Config{OnOff: meet(b, a)})
 	h := fencing.Host{Name: "db1", Levels: []fencing.Level{{open(t, config(first)), open(t, config(second))}}}
-	if r := fencing.Off(context.Background(), h, patient()); r.Outcome != fencing.Confirmed {
+	if r := fencing.Off(t.Context(), h, fencetest.Patient); r.Outcome != fencing.Confirmed {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
 }
@@ -329,15 +251,9 @@ func TestLevelInParallel(t *testing.T) {
 // TestReboot: off is proven, and On is repeated while the BMC says that it conflicts.
 func TestReboot(t *testing.T) {
 	t.Parallel()
-	bmc := startBMC(t, simulated.Config{})
-	if err := bmc.SetFault(simulated.ConflictOnOn); err != nil {
-		t.Fatal(err)
-	}
-	h := host(open(t, config(bmc)))
-	r := fencing.Reboot(context.Background(), h, patient())
-	if r.Off.Outcome != fencing.Confirmed || r.On == nil || r.On.Outcome != fencing.Confirmed {
-		t.Fatalf("%+v", r)
-	}
+	bmc := startBMC(t, simulated.Config{}, simulated.ConflictOnOn)
+	h := fencetest.Host(open(t, config(bmc)))
+	fencetest.Reboot(t, h, fencetest.Patient)
 	var order []string
 	for _, c := range bmc.Commands() {
 		order = append(order, c.ResetType)
@@ -345,21 +261,8 @@ func TestReboot(t *testing.T) {
 	if got := strings.Join(order, " "); got != "ForceOff On On On" || bmc.Power("1") != simulated.On {
 		t.Errorf("commands %q, the machine is %s", got, bmc.Power("1"))
 	}
-	if s := fencing.State(context.Background(), h, patient()); s.State != fencing.PowerOn {
+	if s := fencing.Check(t.Context(), h, fencetest.Patient); s.State != fencing.PowerOn {
 		t.Errorf("state %+v", s)
-	}
-}
-
-// TestRebootWithoutProof: a host that is not proven off is not switched on.
-func TestRebootWithoutProof(t *testing.T) {
-	t.Parallel()
-	bmc := startBMC(t, simulated.Config{})
-	if err := bmc.SetFault(simulated.StuckPoweringOff); err != nil {
-		t.Fatal(err)
-	}
-	r := fencing.Reboot(context.Background(), host(open(t, config(bmc))), timing())
-	if r.Off.Outcome != fencing.Unknown || r.On != nil {
-		t.Fatalf("%+v", r)
 	}
 }
 
@@ -367,13 +270,13 @@ func TestRebootWithoutProof(t *testing.T) {
 func TestSomebodyReboots(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, rack(simulated.PDU{Outlets: []string{"A1", "A3"}}))
-	tm := patient()
+	tm := fencetest.Patient
 	tm.Linger = 3 * time.Second
 	for name, dev := range map[string]fencing.Device{"1": open(t, config(bmc)), "1/A1": outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets = "A1" })} {
 		if err := bmc.Cycle(name, time.Second); err != nil {
 			t.Fatal(err)
 		}
-		if r := fencing.Off(context.Background(), host(dev), tm); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
+		if r := fencetest.Try(t, tm, dev); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
 			t.Errorf("%s is %s: %s: %s", name, bmc.Power(name), r.Outcome, r.Reason)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
@@ -41,7 +42,7 @@ func TestIdentity(t *testing.T) {
 			bmc := startBMC(t, blades)
 			cfg := config(bmc)
 			cfg.System, cfg.UUID, cfg.Serial, cfg.HostName = c.pin.System, c.pin.UUID, c.pin.Serial, c.pin.HostName
-			r := fencing.Off(t.Context(), host(open(t, cfg)), patient())
+			r := fencetest.Try(t, fencetest.Patient, open(t, cfg))
 			want := fencing.Confirmed
 			if c.want == "" {
 				want = fencing.Refused
@@ -105,16 +106,13 @@ func TestCheck(t *testing.T) {
 			if len(c.config.Systems) == 0 {
 				c.config.Systems = []simulated.System{{SerialNumber: "SN1"}}
 			}
-			bmc := startBMC(t, c.config)
-			if err := bmc.SetFault(c.faults...); err != nil {
-				t.Fatal(err)
-			}
+			bmc := startBMC(t, c.config, c.faults...)
 			cfg := config(bmc)
 			cfg.Serial = "SN1"
 			if c.change != nil {
 				c.change(&cfg)
 			}
-			state := fencing.Check(t.Context(), host(open(t, cfg)), patient())
+			state := fencing.Check(t.Context(), fencetest.Host(open(t, cfg)), fencetest.Patient)
 			r := state.Devices[0].Readiness
 			text := strings.Join(append(r.Faults, r.Warnings...), "; ")
 			if r.Ready() != c.ready || !strings.Contains(text, c.mention) || (c.mention == "" && text != "") {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
@@ -128,14 +129,11 @@ func TestSlow(t *testing.T) {
 
 func (a adversary) start(t *testing.T) *simulated.BMC {
 	t.Helper()
-	bmc := startBMC(t, a.config)
+	bmc := startBMC(t, a.config, a.faults...)
 	if a.off {
 		if err := bmc.SetPower("1", simulated.Off); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := bmc.SetFault(a.faults...); err != nil {
-		t.Fatal(err)
 	}
 	return bmc
 }
@@ -164,7 +162,7 @@ func fenceByUs(t *testing.T, a adversary, bmc *simulated.BMC) said {
 		return said{}
 	}
 	started := time.Now()
-	r := fencing.Off(t.Context(), host(d), fencing.Timing{Attempt: 6 * time.Second})
+	r := fencing.Off(t.Context(), fencetest.Host(d), fencing.Timing{Attempt: 6 * time.Second})
 	return said{says: string(r.Outcome), off: r.Outcome == fencing.Confirmed, is: bmc.Power("1"), took: time.Since(started)}
 }
 

@@ -3,7 +3,6 @@ package redfish
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -32,46 +31,37 @@ func (c *OutletConfig) paths() bool {
 // error reports every fault at once; README.md lists the settings.
 func OpenOutlets(settings map[string]string) (fencing.Device, error) {
 	var c OutletConfig
-	faults := c.parse(settings, map[string]*string{"pdu": &c.PDU, "serial": &c.Serial, "outlets": &c.Outlets, "group": &c.Group})
-	device, err := NewOutlets(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
+	return fencing.Open("redfish", settings, &c, NewOutlets, c.fields(fencing.Fields{"pdu": &c.PDU, "serial": &c.Serial, "outlets": &c.Outlets, "group": &c.Group}))
 }
 
 // NewOutlets makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
 func NewOutlets(c OutletConfig) (*Outlets, error) {
-	var faults []error
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf("redfish: "+format, args...)) }
-	link, err := New(c.Config)
-	if err != nil {
-		faults = append(faults, err)
-	}
+	faults := fencing.Faults{Driver: "redfish"}
 	for part := range strings.SplitSeq(c.Outlets, ",") {
 		switch part = strings.TrimSpace(part); {
 		case part == "":
 		case slices.Contains(c.outlets, part):
-			fault("outlets: %s is listed twice", part)
+			faults.Add("outlets: %s is listed twice", part)
 		default:
 			c.outlets = append(c.outlets, part)
 		}
 	}
 	switch {
 	case len(c.outlets) == 0 && c.Group == "":
-		fault("outlets or group: list every outlet of this PDU that feeds the host, or name a group of them; one that is missing keeps it running")
+		faults.Add("outlets or group: list every outlet of this PDU that feeds the host, or name a group of them; one that is missing keeps it running")
 	case len(c.outlets) > 0 && c.Group != "":
-		fault("outlets and group: give one of them")
+		faults.Add("outlets and group: give one of them")
 	case len(c.outlets) > fencing.MaxParts:
-		fault("outlets: %d are more than the limit of %d", len(c.outlets), fencing.MaxParts)
+		faults.Add("outlets: %d are more than the limit of %d", len(c.outlets), fencing.MaxParts)
 	}
 	for _, name := range append([]string{c.PDU, c.Group}, c.outlets...) {
 		if strings.HasPrefix(name, "/") || !strings.Contains(name, "/") {
 			continue
 		}
-		fault("pdu, outlets, group: %q is neither an ID nor a path that begins with a slash", redact(name))
+		faults.Add("pdu, outlets, group: %q is neither an ID nor a path that begins with a slash", redact(name))
 	}
-	if err := errors.Join(faults...); err != nil {
+	link, err := New(c.Config)
+	if err = errors.Join(err, faults.Err()); err != nil {
 		return nil, err
 	}
 	if c.Name == "" {
@@ -86,15 +76,9 @@ const longestCycle = 15
 
 // Check reads every outlet and makes sure that each can be switched. It changes nothing.
 func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
-	var ready fencing.Readiness
-	reading, err := d.Read(ctx)
-	ready.Reading = reading
+	ready, err := fencing.ReadinessOf(d.Read(ctx))
 	if err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
 		return ready, err
-	}
-	warn := func(format string, args ...any) {
-		ready.Warnings = append(ready.Warnings, fmt.Sprintf(format, args...))
 	}
 	to := d.outlets
 	if d.group != nil {
@@ -102,28 +86,28 @@ func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, s := range to {
 		if _, err := d.target(s, "Off"); err != nil {
-			ready.Faults = append(ready.Faults, err.Error())
+			ready.Fault(err)
 		}
 	}
 	for _, s := range d.all() {
 		if s.last.locked {
-			warn("%s is locked: the PDU may refuse to switch it off", s.name)
+			ready.Warn("%s is locked: the PDU may refuse to switch it off", s.name)
 		}
 		if s.last.delay > 0 {
-			warn("%s goes off %g s after the command (PowerOffDelaySeconds): set it to 0", s.name, s.last.delay)
+			ready.Warn("%s goes off %g s after the command (PowerOffDelaySeconds): set it to 0", s.name, s.last.delay)
 		}
 		if s.last.cycle > longestCycle {
-			warn("%s is off for %g s in a power cycle, which looks like a lasting off: set PowerCycleDelaySeconds to %d at most", s.name, s.last.cycle, longestCycle)
+			ready.Warn("%s is off for %g s in a power cycle, which looks like a lasting off: set PowerCycleDelaySeconds to %d at most", s.name, s.last.cycle, longestCycle)
 		}
 	}
 	if d.group != nil && len(d.outlets) == 0 {
-		warn("%s does not list its outlets, so its own word has to be taken for all of them: list them by the setting outlets", d.group.name)
+		ready.Warn("%s does not list its outlets, so its own word has to be taken for all of them: list them by the setting outlets", d.group.name)
 	}
 	if d.config.Insecure {
-		warn("the PDU's certificate is not verified: whoever is on the path can read the password and fake the power state; pin it by cert_sha256 %s", d.link.wire.fingerprint())
+		ready.Warn("the PDU's certificate is not verified: whoever is on the path can read the password and fake the power state; pin it by cert_sha256 %s", d.link.wire.fingerprint())
 	}
 	if d.config.Serial == "" {
-		warn("the PDU is not pinned: set serial %q, so that an exchanged address cannot switch another one", d.serial)
+		ready.Warn("the PDU is not pinned: set serial %q, so that an exchanged address cannot switch another one", d.serial)
 	}
 	return ready, nil
 }

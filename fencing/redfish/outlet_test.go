@@ -1,13 +1,13 @@
 package redfish_test
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
@@ -20,11 +20,7 @@ func outletsOf(t *testing.T, bmc *simulated.BMC, change func(*redfish.OutletConf
 	if change != nil {
 		change(&c)
 	}
-	d, err := redfish.NewOutlets(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
+	return fencetest.Open(t, redfish.NewOutlets, c)
 }
 
 // TestOutlets drives outlets and groups over HTTPS, with the faults of PDUs. Off is claimed only if it is so.
@@ -86,18 +82,12 @@ func TestOutlets(t *testing.T) {
 			t.Parallel()
 			cfg := rack(c.pdu)
 			cfg.Delay = c.delay
-			bmc := startBMC(t, cfg)
-			if err := bmc.SetFault(c.faults...); err != nil {
-				t.Fatal(err)
-			}
+			bmc := startBMC(t, cfg, c.faults...)
 			tm := timing()
 			if c.want == confirmed {
-				tm = patient()
+				tm = fencetest.Patient
 			}
-			r := fencing.Off(context.Background(), host(outletsOf(t, bmc, c.change)), tm)
-			if r.Outcome != c.want || !strings.Contains(r.Reason, c.says) {
-				t.Errorf("%s: %s", r.Outcome, r.Reason)
-			}
+			r := fencetest.Off(t, tm, c.want, c.says, outletsOf(t, bmc, c.change))
 			if r.Outcome == confirmed {
 				if bmc.Power("1/A1") != "Off" || bmc.Power("1/A3") != "Off" || r.Evidence.Grade != fencing.GradeFeedsOff || len(r.Evidence.Devices[0].Parts) < 2 {
 					t.Errorf("a false success, or no evidence: A1 %s, A3 %s, %+v", bmc.Power("1/A1"), bmc.Power("1/A3"), r.Evidence)
@@ -119,15 +109,12 @@ const base = "/redfish/v1/PowerEquipment/RackPDUs/1"
 func TestTwoRacks(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, simulated.Config{PDUs: []simulated.PDU{{ID: "left"}, {ID: "right"}}})
-	r := fencing.Off(context.Background(), host(outletsOf(t, bmc, nil)), patient())
-	if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "2 PDUs") {
-		t.Errorf("%s: %s", r.Outcome, r.Reason)
-	}
-	r = fencing.Off(context.Background(), host(outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" })), patient())
+	r := fencetest.Off(t, fencetest.Patient, fencing.Refused, "2 PDUs", outletsOf(t, bmc, nil))
+	r = fencetest.Try(t, fencetest.Patient, outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" }))
 	if r.Outcome != fencing.Confirmed || bmc.Power("right/A1") != "Off" || bmc.Power("left/A1") != "On" {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
-	on := fencing.On(context.Background(), host(outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" })), patient())
+	on := fencing.On(t.Context(), fencetest.Host(outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" })), fencetest.Patient)
 	if on.Outcome != fencing.Confirmed || bmc.Power("right/A3") != "On" {
 		t.Errorf("%s: %s", on.Outcome, on.Reason)
 	}
@@ -138,9 +125,7 @@ func TestGroupIsOneCommand(t *testing.T) {
 	bmc := startBMC(t, rack(simulated.PDU{Groups: map[string][]string{"db1": {"A1", "A3"}}}))
 	d := outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets, c.Group = "", "db1" })
 	connections := bmc.Connections()
-	if r := fencing.Off(context.Background(), host(d), patient()); r.Outcome != fencing.Confirmed {
-		t.Fatal(r.Reason)
-	}
+	fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", d)
 	for _, c := range bmc.Commands() {
 		if c.ResetType != "Off" || c.Status != 204 {
 			t.Errorf("%+v", c)
@@ -165,10 +150,7 @@ func TestOutletCheck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bmc := startBMC(t, rack(simulated.PDU{SerialNumber: "PDU77"}))
-			if err := bmc.SetFault(c.faults...); err != nil {
-				t.Fatal(err)
-			}
+			bmc := startBMC(t, rack(simulated.PDU{SerialNumber: "PDU77"}), c.faults...)
 			d := outletsOf(t, bmc, nil)
 			r, err := d.Check(t.Context())
 			if err = errors.Join(err, d.Close(t.Context())); err != nil || r.Ready() != c.ready || !strings.Contains(strings.Join(r.Warnings, "\n"), c.warnings) {
@@ -182,20 +164,10 @@ func TestOutletCheck(t *testing.T) {
 }
 
 func TestOpenOutletsReportsEveryFault(t *testing.T) {
-	_, err := redfish.OpenOutlets(map[string]string{
+	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{
 		"url": "ftp://pdu", "username": "admin", "outlets": "A1,A1,Outlets/B", "group": "db1", "system": "/redfish/v1/Systems/1", "colour": "blue",
-	})
-	if err == nil {
-		t.Fatal("accepted")
-	}
-	for _, want := range []string{"url", "password", "A1 is listed twice", "give one of them", "neither an ID", "system: no such setting", "colour: no such setting"} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q is not reported:\n%v", want, err)
-		}
-	}
-	if _, err := redfish.OpenOutlets(map[string]string{"url": "https://pdu", "username": "u", "password": "p"}); err == nil || !strings.Contains(err.Error(), "outlets or group") {
-		t.Errorf("%v", err)
-	}
+	}, "", "url", "password", "A1 is listed twice", "give one of them", "neither an ID", "system: no such setting", "colour: no such setting")
+	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{"url": "https://pdu", "username": "u", "password": "p"}, "", "outlets or group")
 	d, err := redfish.OpenOutlets(map[string]string{"url": "https://pdu", "username": "u", "password": "p", "outlets": "A1, A3"})
 	if err != nil || d.Name() != "pdu outlet A1, A3" {
 		t.Errorf("%v, %v", d, err)

@@ -1,12 +1,12 @@
 package redfish_test
 
 import (
-	"context"
 	"slices"
 	"testing"
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated"
 )
 
@@ -25,28 +25,6 @@ func BenchmarkOverhead(b *testing.B) {
 }
 
 func fenceOnce(b *testing.B, delay time.Duration) time.Duration {
-	bmc, err := simulated.New(simulated.Config{Password: password, Delay: delay})
-	if err != nil {
-		b.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- bmc.Run(ctx) }()
-	defer func() {
-		cancel()
-		if err := <-done; err != nil {
-			b.Error(err)
-		}
-	}()
-	device, err := openFor(bmc)
-	if err != nil {
-		b.Fatal(err)
-	}
-	started := time.Now()
-	r := fencing.Off(ctx, host(device), patient())
-	took := time.Since(started)
-	if r.Outcome != fencing.Confirmed {
-		b.Fatal(r.Reason)
-	}
-	return took
+	r := fencetest.Off(b, fencetest.Patient, fencing.Confirmed, "", open(b, config(startBMC(b, simulated.Config{Delay: delay}))))
+	return r.Evidence.Finished.Sub(r.Evidence.Started)
 }

@@ -1,11 +1,13 @@
 package redfish
 
 import (
+	"crypto/x509"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"quorate/fencing"
 )
@@ -56,7 +58,11 @@ func FuzzParsers(f *testing.F) {
 	for _, seed := range []string{
 		`{"PowerState":"Off","Actions":{"#ComputerSystem.Reset":{"target":"/x","ResetType@Redfish.AllowableValues":["On"]}}}`,
 		`{"Parameters":[{"Name":"ResetType","AllowableValues":["On","ForceOff"]}]}`,
-		`{"Members":[{"@odata.id":"/redfish/v1/Systems/1"}],"Members@odata.nextLink":"/next"}`, `null`, `[]`, ``, `{"PowerState":null}`,
+		`{"Members":[{"@odata.id":"/redfish/v1/Systems/1"}],"Members@odata.nextLink":"/next"}`,
+		`{"PowerState":"Off"}`, `{"PowerState":"off"}`, `{"powerstate":"Off"}`, `{"PowerState":null}`, `{"PowerState":["Off"]}`, ``, `[]`, `null`,
+		`{"@odata.type":"#Chassis.v1_0_0.Chassis","PowerState":"Off"}`,
+		`{"Actions":{"#ComputerSystem.Reset":{"target":"/x","ResetType@Redfish.AllowableValues":["ForceOff",1]}}}`,
+		`{"Members":[{"@odata.id":"/a"}],"Members@odata.nextLink":"/b"}`, `{"Parameters":[{"Name":"ResetType","AllowableValues":["On"]}]}`,
 	} {
 		f.Add([]byte(seed))
 	}
@@ -114,5 +120,31 @@ func TestReadmeListsSettings(t *testing.T) {
 		if !strings.Contains(string(readme), "\n| `"+key+"` |") {
 			t.Errorf("README.md does not list the setting %q", key)
 		}
+	}
+}
+
+func TestAging(t *testing.T) {
+	now := time.Date(2026, 11, 25, 12, 0, 0, 0, time.UTC)
+	for name, c := range map[string]struct {
+		notAfter time.Time
+		ahead    time.Duration
+		want     string
+	}{
+		"young":      {now.AddDate(0, 3, 0), 2 * time.Minute, ""},
+		"soon":       {now.AddDate(0, 0, 20), 0, "expires on 2026-12-15"},
+		"expired":    {now.AddDate(0, 0, -1), 0, "expired on 2026-11-24"},
+		"clock slow": {now.AddDate(1, 0, 0), -time.Hour, "clock is 1h0m0s off"},
+		"clock fast": {now.AddDate(1, 0, 0), 6 * time.Minute, "clock is 6m0s off"},
+	} {
+		var w wire
+		w.cert.Store(&x509.Certificate{NotAfter: c.notAfter})
+		w.ahead.Store(&c.ahead)
+		got := strings.Join(w.aging(now), "; ")
+		if (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+	if got := new(wire).aging(now); len(got) > 0 {
+		t.Errorf("nothing seen, yet %q", got)
 	}
 }

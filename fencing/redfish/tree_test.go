@@ -1,7 +1,6 @@
 package redfish_test
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -9,6 +8,7 @@ import (
 	"testing"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 )
@@ -85,7 +85,7 @@ func TestTrees(t *testing.T) {
 			cfg := config(bmc)
 			cfg.System, cfg.UUID, cfg.Serial = c.pin.System, c.pin.UUID, c.pin.Serial
 
-			ready := fencing.Check(t.Context(), host(open(t, cfg)), patient()).Devices[0].Readiness
+			ready := fencing.Check(t.Context(), fencetest.Host(open(t, cfg)), fencetest.Patient).Devices[0].Readiness
 			text := strings.Join(append(ready.Faults, ready.Warnings...), "; ")
 			if ready.Ready() == c.unready || !strings.Contains(text, c.checked) || c.checked == "" && text != "" {
 				t.Errorf("check: ready %v: %s", ready.Ready(), text)
@@ -98,11 +98,11 @@ func TestTrees(t *testing.T) {
 			}
 
 			tm := timing()
-			tm.Contact, tm.Call = patient().Contact, patient().Call // these BMCs answer, however busy the machine is
+			tm.Contact, tm.Call = fencetest.Patient.Contact, fencetest.Patient.Call // these BMCs answer, however busy the machine is
 			if c.goes != "" && c.says == "" {
-				tm = patient()
+				tm = fencetest.Patient
 			}
-			r := fencing.Off(context.Background(), host(open(t, cfg)), tm)
+			r := fencetest.Try(t, tm, open(t, cfg))
 			if (r.Outcome == fencing.Confirmed) != (c.goes != "" && c.says == "") || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}

@@ -1,7 +1,6 @@
 package redfish
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -39,21 +38,13 @@ type wire struct {
 	ahead  atomic.Pointer[time.Duration]    // of our clock the BMC's, by the latest Date header; whole seconds
 }
 
-func newWire(c Config, origin *url.URL, t trust) *wire {
-	w := &wire{origin: origin, limit: c.CallTimeout, call: context.Background()}
-	config := t.tls()
+func newWire(c Config, origin *url.URL, config *tls.Config) *wire {
+	w := &wire{base: fencing.Transport(config, c.DialTimeout, c.CallTimeout), origin: origin, limit: c.CallTimeout, call: context.Background()}
+	w.base.IdleConnTimeout = 30 * time.Second
+	verify := config.VerifyConnection
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		w.cert.Store(state.PeerCertificates[0])
-		return t.verifyPin(state.PeerCertificates[0])
-	}
-	w.base = &http.Transport{
-		Proxy:                 nil, // never: a BMC is reached directly, or not at all
-		DialContext:           fencing.Dialer(c.DialTimeout).DialContext,
-		TLSClientConfig:       config,
-		TLSHandshakeTimeout:   c.CallTimeout,
-		ResponseHeaderTimeout: c.CallTimeout,
-		MaxConnsPerHost:       1, // many BMCs serve one connection well and two badly
-		IdleConnTimeout:       30 * time.Second,
+		return verify(state)
 	}
 	return w
 }
@@ -118,30 +109,6 @@ func (b *body) Close() error {
 	_, _ = io.Copy(io.Discard, b.Reader) // bounded in size and time; without it a new connection is made
 	return b.closer.Close()
 }
-
-func (t trust) tls() *tls.Config {
-	c := &tls.Config{MinVersion: tls.VersionTLS12}
-	switch {
-	case t.cert != nil || t.spki != nil:
-		c.InsecureSkipVerify = true // verifyPin judges instead, and says more than a chain would
-	case t.ca != nil:
-		c.RootCAs = x509.NewCertPool()
-		c.RootCAs.AppendCertsFromPEM(t.ca)
-	case t.insecure:
-		c.InsecureSkipVerify = true
-	}
-	return c
-}
-
-func (t trust) verifyPin(leaf *x509.Certificate) error {
-	cert, spki := sha256.Sum256(leaf.Raw), sha256.Sum256(leaf.RawSubjectPublicKeyInfo)
-	if (t.cert != nil && !bytes.Equal(t.cert, cert[:])) || (t.spki != nil && !bytes.Equal(t.spki, spki[:])) {
-		return errPin
-	}
-	return nil
-}
-
-func anyCertificate(pem []byte) bool { return x509.NewCertPool().AppendCertsFromPEM(pem) }
 
 // distrusted reports whether err says that the BMC is not who it should be, which no retry changes.
 func distrusted(err error) bool {

@@ -2,12 +2,10 @@ package relay
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,9 +22,7 @@ type Config struct {
 	Outputs  []int  // all must be off
 	Identity string // MAC address or serial number that the device must have; checked before anything is sent
 
-	CAFile     string // PEM; default: the system's authorities
-	CertSHA256 string // fingerprint of the certificate
-	Insecure   bool   // http, or any certificate: whoever is on the path can fake "off"
+	fencing.Trust // Insecure allows http as well
 
 	DialTimeout time.Duration // default 2 s
 	CallTimeout time.Duration // one request and its whole answer; default 5 s
@@ -36,101 +32,57 @@ type Config struct {
 // README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	var faults []error
-	texts := map[string]*string{
+	return fencing.Open("relay", settings, &c, New, fencing.Fields{
 		"name": &c.Name, "model": &c.Model, "url": &c.URL, "username": &c.Username, "password": &c.Password, "identity": &c.Identity,
-		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256,
-	}
-	durations := map[string]*time.Duration{"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[key]
-		var err error
-		if text, ok := texts[key]; ok {
-			*text = value
-		} else if d, ok := durations[key]; ok {
-			if *d, err = time.ParseDuration(value); err == nil && *d <= 0 {
-				err = errors.New("must be positive")
-			}
-		} else {
-			switch key {
-			case "insecure":
-				c.Insecure, err = strconv.ParseBool(value)
-			case "output":
-				c.Outputs, err = parseOutputs(value)
-			default:
-				err = errors.New("no such setting")
-			}
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("relay: %s: %w", key, err))
-		}
-	}
-	device, err := New(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
-}
-
-func parseOutputs(value string) ([]int, error) {
-	var outputs []int
-	for _, text := range strings.FieldsFunc(value, func(r rune) bool { return r == ',' || r == ' ' }) {
-		n, err := strconv.Atoi(text)
-		if err != nil {
-			return nil, fmt.Errorf("%q is no number", text)
-		}
-		outputs = append(outputs, n)
-	}
-	return outputs, nil
+		"output":  fencing.Parsed(&c.Outputs, fencing.Numbers),
+		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "insecure": &c.Insecure,
+		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
+	})
 }
 
 // New makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	var faults []error
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf("relay: "+format, args...)) }
+	faults := fencing.Faults{Driver: "relay"}
 
 	p, ok := protocols[c.Model]
 	if !ok {
-		fault("model: %q is none of %s", c.Model, strings.Join(slices.Sorted(maps.Keys(protocols)), ", "))
+		faults.Add("model: %q is none of %s", c.Model, strings.Join(slices.Sorted(maps.Keys(protocols)), ", "))
 	}
 	origin, err := url.Parse(c.URL)
 	switch {
 	case err != nil || origin.Host == "" || (origin.Scheme != "https" && origin.Scheme != "http"):
-		fault("url: not of the form https://host[:port]") // it may hold a password, so it is not repeated
+		faults.Add("url: not of the form https://host[:port]") // it may hold a password, so it is not repeated
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		fault("url: over http whoever is on the path can fake \"off\" and switch the outlet: use https, or set insecure")
+		faults.Add("url: over http whoever is on the path can fake \"off\" and switch the outlet: use https, or set insecure")
 	case origin.User != nil || strings.Trim(origin.Path, "/") != "" || origin.RawQuery != "" || origin.Fragment != "":
-		fault("url: give only http[s]://host[:port]; the login has settings of its own")
+		faults.Add("url: give only http[s]://host[:port]; the login has settings of its own")
 	}
 	if len(c.Outputs) == 0 || len(c.Outputs) > fencing.MaxParts {
-		fault("output: name 1 to %d outputs, separated by commas", fencing.MaxParts)
+		faults.Add("output: name 1 to %d outputs, separated by commas", fencing.MaxParts)
 	}
 	for i, n := range c.Outputs {
 		if ok && (n < p.first || n > p.last) {
-			fault("output: %s has outputs %d to %d, but not %d", c.Model, p.first, p.last, n)
+			faults.Add("output: %s has outputs %d to %d, but not %d", c.Model, p.first, p.last, n)
 		}
 		if slices.Contains(c.Outputs[:i], n) {
-			fault("output: %d is named twice", n)
+			faults.Add("output: %d is named twice", n)
 		}
 	}
 	if c.Identity != "" && ok && p.identity == nil {
-		fault("identity: a %s cannot be asked who it is", c.Model)
+		faults.Add("identity: a %s cannot be asked who it is", c.Model)
 	}
 	if c.Username != "" && c.Password == "" {
-		fault("password: a user name alone is no login")
+		faults.Add("password: a user name alone is no login")
 	}
-	tls, err := trust(c)
-	if err != nil {
-		faults = append(faults, err)
-	}
-	if len(faults) > 0 {
-		return nil, errors.Join(faults...)
+	trust := c.TLS(&faults, errPin)
+	if err := faults.Err(); err != nil {
+		return nil, err
 	}
 	if c.Name == "" {
 		c.Name = fmt.Sprintf("%s %s", origin.Host, strings.Trim(strings.ReplaceAll(fmt.Sprint(c.Outputs), " ", ","), "[]"))
 	}
 	c.Username = cmp.Or(c.Username, "admin")
 	c.DialTimeout, c.CallTimeout = cmp.Or(c.DialTimeout, 2*time.Second), cmp.Or(c.CallTimeout, 5*time.Second)
-	return &Device{config: c, protocol: p, origin: origin, wire: newWire(c, p, tls)}, nil
+	return &Device{config: c, protocol: p, origin: origin, wire: newWire(c, p, trust)}, nil
 }

@@ -161,11 +161,9 @@ func (d *Device) switchAll(ctx context.Context, value string) error {
 
 // Check does all but switching.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
-	var ready fencing.Readiness
 	reading, err := d.Read(ctx)
-	ready.Reading = reading
+	ready, err := fencing.ReadinessOf(reading, err)
 	if err != nil {
-		ready.Faults = append(ready.Faults, err.Error())
 		return ready, err
 	}
 	for _, part := range reading.Parts {
@@ -173,31 +171,28 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			ready.Faults = append(ready.Faults, fmt.Sprintf("%s tells no state that can be read (%s): %s", part.Name, part.Raw, d.present(ctx)))
 		}
 	}
-	warn := func(format string, args ...any) {
-		ready.Warnings = append(ready.Warnings, fmt.Sprintf(format, args...))
-	}
 	for _, output := range d.config.Outputs {
 		if d.protocol.advise == nil {
 			break
 		}
 		answers, err := d.ask(ctx, d.protocol.settings, output)
 		if err != nil {
-			warn("its settings cannot be read: %v", err)
+			ready.Warn("its settings cannot be read: %v", err)
 		} else if advice := d.protocol.advise(answers, output); advice != "" {
-			warn("%s", advice)
+			ready.Warn("%s", advice)
 		}
 	}
 	if d.config.Insecure {
-		warn("the connection is not protected: whoever is on the path can fake \"off\" and switch the outlets; keep it on a network of its own")
+		ready.Warn("the connection is not protected: whoever is on the path can fake \"off\" and switch the outlets; keep it on a network of its own")
 	}
 	if d.config.Password == "" {
-		warn("the device takes commands without a login: set a password there and here")
+		ready.Warn("the device takes commands without a login: set a password there and here")
 	}
 	if d.config.Identity == "" && d.protocol.identity != nil {
-		warn("the device is not pinned: set identity to its MAC address or serial number, so that an exchanged address cannot fence another machine")
+		ready.Warn("the device is not pinned: set identity to its MAC address or serial number, so that an exchanged address cannot fence another machine")
 	}
 	if d.protocol.lacking != "" {
-		warn("the model %s is experimental: %s", d.config.Model, d.protocol.lacking)
+		ready.Warn("the model %s is experimental: %s", d.config.Model, d.protocol.lacking)
 	}
 	return ready, nil
 }

@@ -1,10 +1,7 @@
 package relay_test
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,56 +9,23 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/relay"
 )
 
-// TestMain lets many tests wait at the same time: they wait for relays that never answer, and hardly compute.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if flag.Lookup("test.fuzz").Value.String() == "" { // there it is the number of processes
-		if err := flag.Set("test.parallel", "64"); err != nil {
-			panic(err)
-		}
-	}
-	m.Run()
-}
-
-func patient() fencing.Timing {
-	return fencing.Timing{Operation: 2 * time.Minute, Attempt: time.Minute, AttemptOn: time.Minute, Contact: 30 * time.Second, Call: 30 * time.Second, Linger: 500 * time.Millisecond}
-}
-
-// impatient gives up on a device that answers and is never off; its silence it bears for long, since machines have loads.
-func impatient() fencing.Timing {
-	return fencing.Timing{Attempt: 10 * time.Second, Contact: 30 * time.Second, Call: 30 * time.Second}
-}
-
-// brief gives up on a device that has fallen silent.
-func brief() fencing.Timing {
-	return fencing.Timing{Attempt: 20 * time.Second, Contact: 4 * time.Second, Call: 4 * time.Second}
-}
+func TestMain(m *testing.M) { fencetest.Main(m, 128) }
 
 // models with two of their outputs.
 var models = map[string][2]int{"shelly-gen1": {0, 1}, "shelly-gen2": {0, 1}, "tasmota": {1, 2}, "netio": {1, 3}, "gude": {2, 5}}
 
 func config(s *sim, outputs ...int) relay.Config {
 	return relay.Config{
-		Name: "relay", Model: s.model, URL: s.url, Insecure: true, Username: user, Password: password, Outputs: outputs, Identity: mac,
+		Name: "relay", Model: s.model, URL: s.url, Trust: fencing.Trust{Insecure: true}, Username: user, Password: password, Outputs: outputs, Identity: mac,
 		CallTimeout: 30 * time.Second,
 	}
 }
 
-func open(t *testing.T, c relay.Config) *relay.Device {
-	t.Helper()
-	d, err := relay.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
-}
-
-func host(d fencing.Device) fencing.Host {
-	return fencing.Host{Name: "db1", Levels: []fencing.Level{{d}}}
-}
+func open(t testing.TB, c relay.Config) *relay.Device { return fencetest.Open(t, relay.New, c) }
 
 func TestModels(t *testing.T) {
 	t.Parallel()
@@ -69,16 +33,13 @@ func TestModels(t *testing.T) {
 		t.Run(model, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, model, outputs[0], outputs[1], 7)
-			r := fencing.Reboot(context.Background(), host(open(t, config(s, outputs[:]...))), patient())
-			if r.Off.Outcome != fencing.Confirmed || r.Off.Evidence.Grade != fencing.GradeFeedsOff || r.On == nil || r.On.Outcome != fencing.Confirmed {
+			if r := fencetest.Reboot(t, fencetest.Host(open(t, config(s, outputs[:]...))), fencetest.Patient); r.Evidence.Grade != fencing.GradeFeedsOff {
 				t.Fatalf("%+v", r)
 			}
 			if !s.running(outputs[0]) || !s.running(outputs[1]) || !s.running(7) {
 				t.Error("an output is off")
 			}
-			if off := fencing.Off(context.Background(), host(open(t, config(s, outputs[1]))), patient()); off.Outcome != fencing.Confirmed {
-				t.Errorf("%s: %s", off.Outcome, off.Reason)
-			}
+			fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", open(t, config(s, outputs[1])))
 			if !s.running(outputs[0]) || s.running(outputs[1]) || !s.running(7) {
 				t.Error("the wrong output was switched")
 			}
@@ -121,14 +82,14 @@ func TestFaults(t *testing.T) {
 				if c.config != nil {
 					c.config(&cfg)
 				}
-				tm := patient()
+				tm := fencetest.Patient
 				switch {
 				case name == "silent" || name == "vanishes":
-					tm = brief()
+					tm = fencetest.Brief
 				case c.outcome == fencing.Unknown:
-					tm = impatient()
+					tm = fencetest.Impatient
 				}
-				r := fencing.Off(context.Background(), host(open(t, cfg)), tm)
+				r := fencetest.Try(t, tm, open(t, cfg))
 				// A device that answers everything with the same nonsense is not recognised, or reads as unknown.
 				if r.Outcome == fencing.Confirmed || c.outcome == fencing.Refused && r.Outcome != fencing.Refused {
 					t.Fatalf("%s, want %s: %s", r.Outcome, c.outcome, r.Reason)
@@ -138,9 +99,6 @@ func TestFaults(t *testing.T) {
 				}
 				if c.on != s.running(outputs[0]) && r.Outcome == fencing.Refused {
 					t.Errorf("refused, but the output is on: %t", s.running(outputs[0]))
-				}
-				if data, err := json.Marshal(r); err != nil || strings.Contains(string(data), "s3cret") {
-					t.Errorf("%v; the password is in the evidence: %s", err, data)
 				}
 				if !s.running(7) {
 					t.Error("another output was switched off")
@@ -170,10 +128,7 @@ func TestOffThatIsNone(t *testing.T) {
 					t.Parallel()
 					s := start(t, model, append(others, outputs[0])...)
 					s.set(fault)
-					r := fencing.Off(context.Background(), host(open(t, config(s, outputs[0]))), impatient())
-					if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, c.reason) {
-						t.Errorf("%s: %s", r.Outcome, r.Reason)
-					}
+					fencetest.Off(t, fencetest.Impatient, fencing.Unknown, c.reason, open(t, config(s, outputs[0])))
 				})
 			}
 		}
@@ -186,10 +141,8 @@ func TestDigest(t *testing.T) {
 	for _, algorithm := range []string{"SHA-256", "MD5"} {
 		s := start(t, "shelly-gen2", 0)
 		s.algo = algorithm
-		if r := fencing.Off(context.Background(), host(open(t, config(s, 0))), patient()); r.Outcome != fencing.Confirmed {
-			t.Errorf("%s: %s: %s", algorithm, r.Outcome, r.Reason)
-		}
-		if all := strings.Join(s.seen(), "\n"); strings.Contains(all, "s3cret") {
+		fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", open(t, config(s, 0)))
+		if all := strings.Join(s.seen(), "\n"); strings.Contains(all, fencetest.Secret) {
 			t.Error(all)
 		}
 	}
@@ -203,7 +156,7 @@ func TestTasmotaAddress(t *testing.T) {
 	c.Identity = ""
 	c.URL = "http://127.0.0.1:1"
 	_, err := open(t, c).Read(t.Context())
-	if err == nil || strings.Contains(err.Error(), "s3cret") || strings.Contains(err.Error(), "cmnd") {
+	if err == nil || strings.Contains(err.Error(), fencetest.Secret) || strings.Contains(err.Error(), "cmnd") {
 		t.Errorf("%v", err)
 	}
 }
@@ -245,20 +198,9 @@ func TestMissingOutput(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	_, err := relay.Open(map[string]string{
-		"model": "toaster", "url": "http://u:hidden@x/y", "output": "x", "cert_sha256": "12", "insecure": "perhaps", "call_timeout": "0s", "colour": "red",
-	})
-	if err == nil {
-		t.Fatal("accepted")
-	}
-	for _, want := range []string{"model", "url", "output", "cert_sha256", "insecure", "call_timeout", "colour"} {
-		if !strings.Contains(err.Error(), "relay: "+want) {
-			t.Errorf("no fault about %s: %v", want, err)
-		}
-	}
-	if strings.Contains(err.Error(), "hidden") {
-		t.Error(err)
-	}
+	fencetest.Refuses(t, relay.Open, map[string]string{
+		"model": "toaster", "url": "http://u:" + fencetest.Secret + "@x/y", "output": "x", "cert_sha256": "12", "insecure": "perhaps", "call_timeout": "0s", "colour": "red",
+	}, "relay: ", "model", "url", "output", "cert_sha256", "insecure", "call_timeout", "colour")
 	for _, bad := range []relay.Config{
 		{Model: "netio", URL: "https://x", Outputs: []int{0}},
 		{Model: "netio", URL: "https://x", Outputs: []int{1, 1}},
@@ -285,7 +227,7 @@ func TestLoginIsNotHammered(t *testing.T) {
 	if n := len(s.seen()); n != 1 {
 		t.Errorf("%d requests: %q", n, s.seen())
 	}
-	r := fencing.Off(context.Background(), host(open(t, c)), patient())
+	r := fencetest.Try(t, fencetest.Patient, open(t, c))
 	if r.Outcome != fencing.Refused || len(s.seen()) != 2 {
 		t.Errorf("%s after %d requests", r.Outcome, len(s.seen()))
 	}
@@ -300,12 +242,31 @@ func TestRestartBySomebody(t *testing.T) {
 			t.Parallel()
 			s := start(t, model, outputs[0])
 			s.restart(outputs[0], time.Second)
-			tm := patient()
+			tm := fencetest.Patient
 			tm.Linger = 3 * time.Second
-			r := fencing.Off(context.Background(), host(open(t, config(s, outputs[0]))), tm)
+			r := fencetest.Try(t, tm, open(t, config(s, outputs[0])))
 			if r.Outcome != fencing.Confirmed || s.running(outputs[0]) || r.Evidence.Finished.Before(s.back()) {
 				t.Errorf("%s, running %t: %s", r.Outcome, s.running(outputs[0]), r.Reason)
 			}
 		})
+	}
+}
+
+// TestRefusedLoginIsForgotten: a Shelly with firmware 2.0.0 has places for 32 logins. Others have filled them since ours,
+// and it answers 429 to the old one, for as long as it is used; only who asks without any gets a new one, after a time.
+func TestRefusedLoginIsForgotten(t *testing.T) {
+	t.Parallel()
+	s := start(t, "shelly-gen2", 0)
+	d := open(t, config(s, 0))
+	if _, err := d.Read(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	refused := s.crowd()
+	r := fencetest.Try(t, fencetest.Patient, d)
+	if r.Outcome != fencing.Confirmed || s.running(0) {
+		t.Errorf("%s: %s", r.Outcome, r.Reason)
+	}
+	if n := refused(); n < 2 || n > 8 {
+		t.Errorf("refused %d times: each one counts as a failed login there", n)
 	}
 }

@@ -16,11 +16,13 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"quorate/fencing/fencetest"
 )
 
 const (
 	user     = "admin"
-	password = "s3cret&of=the relay"
+	password = fencetest.Secret + "&of=the relay"
 	mac      = "24:A4:2C:39:11:5A"
 )
 

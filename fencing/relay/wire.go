@@ -1,19 +1,13 @@
 package relay
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -39,14 +33,7 @@ type wire struct {
 func (w *wire) forget() { w.client.Transport = w.login() }
 
 func newWire(c Config, p protocol, config *tls.Config) *wire {
-	base := &http.Transport{
-		Proxy:                 nil, // never: a relay is reached directly, or not at all
-		DialContext:           fencing.Dialer(c.DialTimeout).DialContext,
-		TLSClientConfig:       config,
-		TLSHandshakeTimeout:   c.CallTimeout,
-		ResponseHeaderTimeout: c.CallTimeout,
-		MaxConnsPerHost:       1,
-	}
+	base := fencing.Transport(config, c.DialTimeout, c.CallTimeout)
 	w := &wire{base: base, login: func() http.RoundTripper { return base }}
 	if p.auth == "digest" && c.Password != "" {
 		w.login = func() http.RoundTripper {
@@ -129,45 +116,3 @@ func (d *Device) unreached(ctx context.Context, err error) error {
 }
 
 var errPin = errors.New("its certificate does not have the pinned fingerprint: it was renewed, or somebody is in between")
-
-func trust(c Config) (*tls.Config, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: c.Insecure}
-	ways := 0
-	for _, given := range []bool{c.CAFile != "", c.CertSHA256 != "", c.Insecure} {
-		if given {
-			ways++
-		}
-	}
-	if ways > 1 {
-		return nil, errors.New("relay: give only one of ca_file, cert_sha256 and insecure")
-	}
-	if c.CAFile != "" {
-		pem, err := os.ReadFile(c.CAFile)
-		if err != nil {
-			return nil, fmt.Errorf("relay: ca_file: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("relay: ca_file: %s holds no certificate in PEM form", c.CAFile)
-		}
-	}
-	if c.CertSHA256 != "" {
-		if _, sum, whole := strings.Cut(c.CertSHA256, "Fingerprint="); whole { // the whole line of openssl
-			c.CertSHA256 = strings.TrimSpace(sum)
-		}
-		want, err := hex.DecodeString(strings.ReplaceAll(c.CertSHA256, ":", ""))
-		if err != nil || len(want) != sha256.Size {
-			if want, err = base64.StdEncoding.DecodeString(c.CertSHA256); err != nil || len(want) != sha256.Size {
-				return nil, errors.New("relay: cert_sha256: not a SHA-256 fingerprint: give 64 hex digits or 44 characters of base64")
-			}
-		}
-		config.InsecureSkipVerify = true // VerifyConnection judges instead
-		config.VerifyConnection = func(state tls.ConnectionState) error {
-			if got := sha256.Sum256(state.PeerCertificates[0].Raw); !bytes.Equal(got[:], want) {
-				return errPin
-			}
-			return nil
-		}
-	}
-	return config, nil
-}

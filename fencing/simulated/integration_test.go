@@ -42,27 +42,9 @@ func agent(t *testing.T, bmc *simulated.BMC, args ...string) (int, string) {
 	}
 }
 
-func run(t *testing.T, c simulated.Config) *simulated.BMC {
-	t.Helper()
-	bmc, err := simulated.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- bmc.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-	return bmc
-}
-
 // TestAgentDrivesSimulation: the agent finds the system by itself and switches it as it would a real one.
 func TestAgentDrivesSimulation(t *testing.T) {
-	bmc := run(t, simulated.Config{Delay: 300 * time.Millisecond})
+	bmc := simulated.Start(t, simulated.Config{Delay: 300 * time.Millisecond})
 	steps := []struct {
 		action string
 		code   int // of the agent: status 0 on, 2 off
@@ -106,13 +88,13 @@ func TestAgentAndDriverAgree(t *testing.T) {
 		{simulated.NoForceOff},
 	} {
 		t.Run(string(append(faults, "healthy")[0]), func(t *testing.T) {
-			theirs, ours := run(t, simulated.Config{}), run(t, simulated.Config{})
+			theirs, ours := simulated.Start(t, simulated.Config{}), simulated.Start(t, simulated.Config{})
 			if err := errors.Join(theirs.SetFault(faults...), ours.SetFault(faults...)); err != nil {
 				t.Fatal(err)
 			}
 			code, out := agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "--power-timeout", "3", "-o", "off")
 			device, err := redfish.New(redfish.Config{
-				URL: ours.URL(), Username: "admin", Password: "password", CertSHA256: ours.Fingerprint(), System: "/redfish/v1/Systems/1",
+				URL: ours.URL(), Username: "admin", Password: "password", Trust: fencing.Trust{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -128,11 +110,11 @@ func TestAgentAndDriverAgree(t *testing.T) {
 // TestAgentTimes prints what both need above the machine's own time. It asserts nothing: it is a measurement.
 func TestAgentTimes(t *testing.T) {
 	const delay = 1500 * time.Millisecond
-	theirs, ours := run(t, simulated.Config{Delay: delay}), run(t, simulated.Config{Delay: delay})
+	theirs, ours := simulated.Start(t, simulated.Config{Delay: delay}), simulated.Start(t, simulated.Config{Delay: delay})
 	started := time.Now()
 	agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "-o", "off")
 	agentTime := time.Since(started) - delay
-	device, err := redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", CertSHA256: ours.Fingerprint()})
+	device, err := redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", Trust: fencing.Trust{CertSHA256: ours.Fingerprint()}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 // TestGofishDrivesPDU lets gofish, which is not ours, find the PDU and switch an outlet and a group by its own types.
 func TestGofishDrivesPDU(t *testing.T) {
-	bmc := start(t, Config{PDUs: []PDU{{Groups: map[string][]string{"db1": {"A2", "A3"}}}}})
+	bmc := Start(t, Config{PDUs: []PDU{{Groups: map[string][]string{"db1": {"A2", "A3"}}}}})
 	client, err := gofish.Connect(gofish.ClientConfig{Endpoint: bmc.URL(), Username: "admin", Password: "password", BasicAuth: true, Insecure: true})
 	if err != nil {
 		t.Fatal(err)

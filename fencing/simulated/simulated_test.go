@@ -14,24 +14,6 @@ import (
 	"time"
 )
 
-func start(t *testing.T, c Config) *BMC {
-	t.Helper()
-	bmc, err := New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- bmc.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
-	return bmc
-}
-
 // ask sends a request with the right login; it returns status 0 if there was no answer.
 func ask(t *testing.T, bmc *BMC, method, path, body string) (int, map[string]any, http.Header) {
 	t.Helper()
@@ -75,7 +57,7 @@ func await(t *testing.T, what string, ok func() bool) {
 
 // TestLinks walks every link from the root: each leads to a resource that says the same path of itself.
 func TestLinks(t *testing.T) {
-	bmc := start(t, Config{Systems: []System{{}, {ID: "blade", ActionInfo: true}}, PDUs: []PDU{{Groups: map[string][]string{"db1": {"A1", "A2"}}}}})
+	bmc := Start(t, Config{Systems: []System{{}, {ID: "blade", ActionInfo: true}}, PDUs: []PDU{{Groups: map[string][]string{"db1": {"A1", "A2"}}}}})
 	seen := map[string]bool{}
 	queue := []string{root + "/"}
 	for len(queue) > 0 {
@@ -129,7 +111,7 @@ func TestHooks(t *testing.T) {
 			return nil
 		}
 	}
-	bmc = start(t, Config{OnOff: hook("off"), OnOn: hook("on")})
+	bmc = Start(t, Config{OnOff: hook("off"), OnOn: hook("on")})
 	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Fatal(status)
 	}
@@ -158,7 +140,7 @@ func TestHooks(t *testing.T) {
 
 // TestLaterCommandWins: an On during a slow off is what remains.
 func TestLaterCommandWins(t *testing.T) {
-	bmc := start(t, Config{Delay: time.Hour})
+	bmc := Start(t, Config{Delay: time.Hour})
 	reset(t, bmc, forceOff)
 	bmc.SetDelay(0)
 	reset(t, bmc, `{"ResetType":"On"}`)
@@ -172,7 +154,7 @@ func TestLaterCommandWins(t *testing.T) {
 }
 
 func TestLogin(t *testing.T) {
-	bmc := start(t, Config{Password: "other"})
+	bmc := Start(t, Config{Password: "other"})
 	for path, want := range map[string]int{root: 200, "/redfish": 200, root + "/Systems/1": 401, root + "/Nothing": 404} {
 		if status, _, _ := ask(t, bmc, http.MethodGet, path, ""); status != want {
 			t.Errorf("%s: %d, want %d", path, status, want)
@@ -184,7 +166,7 @@ func TestLogin(t *testing.T) {
 }
 
 func TestVanishAndComeBack(t *testing.T) {
-	bmc := start(t, Config{})
+	bmc := Start(t, Config{})
 	if err := bmc.SetFault(VanishAfterPost); err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +185,7 @@ func TestVanishAndComeBack(t *testing.T) {
 }
 
 func TestControl(t *testing.T) {
-	bmc := start(t, Config{})
+	bmc := Start(t, Config{})
 	control := bmc.Control()
 	do := func(method, path, body string) (int, string) {
 		w := httptest.NewRecorder()

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"quorate/fencing"
 )
 
 // Kind of the watchdog in the machine.
@@ -44,21 +46,20 @@ const (
 
 // Validate reports every fault at once.
 func (c Contract) Validate() error {
-	var faults []error
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf("watchdog: "+format, args...)) }
+	faults := fencing.Faults{Driver: "watchdog"}
 	if c.Kind != Hardware && c.Kind != Software {
-		fault("kind: %q is neither %s nor %s", c.Kind, Hardware, Software)
+		faults.Add("kind: %q is neither %s nor %s", c.Kind, Hardware, Software)
 	}
 	if c.Timeout < minTimeout || c.Timeout > maxTimeout {
-		fault("timeout: %v is not between %v and %v", c.Timeout, minTimeout, maxTimeout)
+		faults.Add("timeout: %v is not between %v and %v", c.Timeout, minTimeout, maxTimeout)
 	}
 	if c.Feed < 0 || c.Feed > maxTimeout {
-		fault("feed: %v is not between 0 and %v", c.Feed, maxTimeout)
+		faults.Add("feed: %v is not between 0 and %v", c.Feed, maxTimeout)
 	}
 	if least := c.leastMargin(); c.Margin != 0 && c.Margin < least {
-		fault("margin: %v is less than the %v that clocks and the reset need", c.Margin, least)
+		faults.Add("margin: %v is less than the %v that clocks and the reset need", c.Margin, least)
 	}
-	return errors.Join(faults...)
+	return faults.Err()
 }
 
 // leastMargin: what clocks can run apart over the whole time, and a second for the reset.

@@ -1,12 +1,9 @@
 package watchdog
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"time"
 
 	"quorate/fencing"
@@ -21,32 +18,11 @@ type Config struct {
 // Open makes a device from textual settings. Its error reports every fault at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Contract: Contract{Kind: Hardware}}
-	var faults []error
-	durations := map[string]*time.Duration{"timeout": &c.Timeout, "feed": &c.Feed, "margin": &c.Margin}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[key]
-		var err error
-		switch d := durations[key]; {
-		case d != nil:
-			*d, err = time.ParseDuration(value)
-		case key == "name":
-			c.Name = value
-		case key == "kind":
-			c.Kind = Kind(value)
-		case key == "nowayout":
-			c.Nowayout, err = strconv.ParseBool(value)
-		default:
-			err = errors.New("no such setting")
-		}
-		if err != nil {
-			faults = append(faults, fmt.Errorf("watchdog: %s: %w", key, err))
-		}
-	}
-	device, err := New(c)
-	if err = errors.Join(append(faults, err)...); err != nil {
-		return nil, err
-	}
-	return device, nil
+	duration := func(to *time.Duration) any { return fencing.Parsed(to, time.ParseDuration) } // zero is allowed
+	return fencing.Open("watchdog", settings, &c, New, fencing.Fields{
+		"name": &c.Name, "kind": (*string)(&c.Kind), "nowayout": &c.Nowayout,
+		"timeout": duration(&c.Timeout), "feed": duration(&c.Feed), "margin": duration(&c.Margin),
+	})
 }
 
 // New makes a device. Its error reports every fault at once.
@@ -54,9 +30,7 @@ func New(c Config) (*Device, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	if c.Name == "" {
-		c.Name = "watchdog"
-	}
+	c.Name = cmp.Or(c.Name, "watchdog")
 	return &Device{config: c}, nil
 }
 
@@ -70,9 +44,6 @@ func (d *Device) Name() string { return d.config.Name }
 
 // Passive: nothing is switched from here.
 func (d *Device) Passive() {}
-
-// Contract is what the machine promises.
-func (d *Device) Contract() Contract { return d.config.Contract }
 
 // Read never proves anything: silence is judged on the log's clock, which a driver does not have.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {

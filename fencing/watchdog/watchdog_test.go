@@ -2,11 +2,11 @@ package watchdog_test
 
 import (
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/watchdog"
 )
 
@@ -85,34 +85,14 @@ func TestProven(t *testing.T) {
 
 // TestNeverProves: the driver itself proves nothing, whatever time has passed.
 func TestNeverProves(t *testing.T) {
-	d, err := watchdog.New(watchdog.Config{Contract: contract()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := fencing.Host{Name: "db1", Levels: []fencing.Level{{d}}}
-	r := fencing.Off(t.Context(), h, fencing.Timing{})
-	if r.Outcome != fencing.Refused || r.Evidence.Grade != fencing.GradeUnknown || !strings.Contains(r.Reason, "32.5s") {
-		t.Errorf("%s %s: %s", r.Outcome, r.Evidence.Grade, r.Reason)
-	}
+	d := fencetest.Open(t, watchdog.New, watchdog.Config{Contract: contract()})
+	fencetest.Off(t, fencing.Timing{}, fencing.Refused, "32.5s", d)
 }
 
 func TestSettings(t *testing.T) {
-	_, err := watchdog.Open(map[string]string{"timeout": "1h", "feed": "-1s", "margin": "x", "kind": "cat", "nowayout": "perhaps", "colour": "red"})
-	if err == nil {
-		t.Fatal("accepted")
-	}
-	for _, want := range []string{"timeout", "feed", "margin", "kind", "nowayout", "colour"} {
-		if !strings.Contains(err.Error(), "watchdog: "+want) {
-			t.Errorf("no fault about %s: %v", want, err)
-		}
-	}
-	if _, err := watchdog.Open(map[string]string{"timeout": "10s", "margin": "1s"}); err == nil {
-		t.Error("a margin without room for clocks was accepted")
-	}
-	soft, err := watchdog.Open(map[string]string{"timeout": "10s", "kind": "software"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "1h", "feed": "-1s", "margin": "x", "kind": "cat", "nowayout": "perhaps", "colour": "red"}, "watchdog: ", "timeout", "feed", "margin", "kind", "nowayout", "colour")
+	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "10s", "margin": "1s"}, "")
+	soft := fencetest.Open(t, watchdog.Open, map[string]string{"timeout": "10s", "kind": "software"})
 	if ready, err := soft.Check(t.Context()); err != nil || ready.Ready() {
 		t.Errorf("%+v, %v", ready, err)
 	}

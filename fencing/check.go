@@ -14,7 +14,7 @@ type HostState struct {
 	Devices []DeviceState `json:"devices"`
 }
 
-// DeviceState is one device's share of it. Readiness is set by Check only.
+// DeviceState is one device's share of it.
 type DeviceState struct {
 	Device    string     `json:"device"`
 	Level     int        `json:"level"`
@@ -24,26 +24,9 @@ type DeviceState struct {
 	Permanent bool       `json:"permanent,omitempty"` // as ErrPermanent: to ask again would be for nothing
 }
 
-// State reads every device of the host once, all at the same time, and closes them.
-func State(ctx context.Context, host Host, t Timing) HostState {
-	return survey(ctx, host, t, func(ctx context.Context, dev Device, s *DeviceState) error {
-		r, err := dev.Read(ctx)
-		s.Reading = r
-		return err
-	})
-}
-
 // Check asks every device of the host whether it could fence now, all at the same time, and closes them. It changes
 // nothing. A device that fails it is still used by Off.
 func Check(ctx context.Context, host Host, t Timing) HostState {
-	return survey(ctx, host, t, func(ctx context.Context, dev Device, s *DeviceState) error {
-		r, err := dev.Check(ctx)
-		s.Readiness, s.Reading = &r, r.Reading
-		return err
-	})
-}
-
-func survey(ctx context.Context, host Host, t Timing, ask func(context.Context, Device, *DeviceState) error) HostState {
 	t = t.withDefaults()
 	var devices []DeviceState
 	var wg sync.WaitGroup
@@ -61,8 +44,8 @@ func survey(ctx context.Context, host Host, t Timing, ask func(context.Context, 
 				own := timingFor(dev, t)
 				call, cancel := context.WithTimeoutCause(ctx, own.Contact, noContact(own))
 				defer cancel()
-				err := ask(call, dev, s)
-				s.Reading = s.Reading.sober()
+				ready, err := dev.Check(call)
+				s.Readiness, s.Reading = &ready, ready.Reading.sober()
 				if err != nil {
 					s.Reading.State = PowerUnknown
 					s.Error, s.Permanent = clip(withCause(call, err).Error(), maxText), errors.Is(err, ErrPermanent)
