@@ -8,7 +8,7 @@ import (
 )
 
 func BenchmarkRespond(b *testing.B) {
-	ix := mustCompile(b, mustBuild(b, benchZones(), benchCluster()))
+	ix := mustIndex(b, benchZones(), benchCluster())
 	query := wire{qd: 1, question: question("primary.pg.example.test.", dns.TypeA, dns.ClassINET)}.packet()
 	for b.Loop() {
 		responder{}.respond(ix, 0, query, transportUDP)
@@ -26,10 +26,7 @@ func BenchmarkPublish(b *testing.B) {
 				clusters = append(clusters, c)
 			}
 			for b.Loop() {
-				view, err := Build(1, benchZones(), clusters)
-				if err != nil {
-					b.Fatal(err)
-				}
+				view := buildAt(b, 1, benchZones(), clusters)
 				mustCompile(b, view)
 			}
 		})

@@ -1,21 +1,12 @@
 package dnsfailover
 
 import (
-	"net/netip"
 	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/miekg/dns"
 )
-
-func addrs(texts ...string) []netip.Addr {
-	var out []netip.Addr
-	for _, s := range texts {
-		out = append(out, netip.MustParseAddr(s))
-	}
-	return out
-}
 
 // values returns the values of one set of a view; ok is false without the set.
 func values(view *View, name string, typ uint16) (list []string, ok bool) {
@@ -63,7 +54,7 @@ func TestBuildFencedPrimary(t *testing.T) {
 	ix := mustCompile(t, view)
 	for _, q := range []string{"pg1.pg.example.test. A", "only.example.test. A", "none.primary.pg.example.test. A"} {
 		c := testCase{question: q, ns: []string{soa7}}
-		c.check(t, ask(t, ix, c))
+		c.run(t, ix)
 	}
 }
 
@@ -95,10 +86,7 @@ func TestBuildSettings(t *testing.T) {
 // TestBuildDefaults also has the negative TTL follow the SOA's when that is shorter.
 func TestBuildDefaults(t *testing.T) {
 	zone := ZoneSpec{Name: "Example.TEST", NS: []NameServer{{Name: "ns", Addrs: addrs("192.0.2.1")}}}
-	view, err := Build(1<<32+5, []ZoneSpec{zone}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := buildAt(t, 1<<32+5, []ZoneSpec{zone}, nil)
 	z := view.Zones[0]
 	if z.Name != "example.test." || z.Serial != 5 || z.TTL != 5 || z.NegativeTTL != 5 || z.NSTTL != 3600 || z.Admin != "hostmaster.example.test." {
 		t.Errorf("zone %+v", z)
@@ -108,7 +96,7 @@ func TestBuildDefaults(t *testing.T) {
 		question: "no.example.test. A", rcode: dns.RcodeNameError,
 		ns: []string{"example.test. 3 SOA ns.example.test. hostmaster.example.test. 42 1200 180 1209600 900"},
 	}
-	c.check(t, ask(t, mustCompile(t, mustBuild(t, []ZoneSpec{zone})), c))
+	c.run(t, mustIndex(t, []ZoneSpec{zone}))
 }
 
 func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
@@ -126,15 +114,11 @@ func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
 		{Name: "a.b", Zone: "example.test"},
 		{Name: "odd", Zone: "example.test", PrimaryPolicy: RolePolicy{WhenEmpty: "sometimes", WhenStale: PolicyFixed}},
 	})
-	for _, want := range []string{
+	wantFaults(t, err,
 		`zone "bad zone" is not served`, "broken.example.test. A is not served", "primary.pg.example.test. A is not served",
 		`member "node.with.dots" gets no name`, `name "replica" is reserved`, `cluster "pg" of zone example.test. appears twice`,
 		`no zone "nowhere.test"`, `cluster "a.b" is not published`, `"sometimes" of primary is unknown`, "fixed without a fallback",
-	} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("no fault %q in:\n%v", want, err)
-		}
-	}
+	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")
 	if _, ok := values(view, "broken.example.test.", dns.TypeA); ok {
@@ -162,7 +146,7 @@ func TestHolderIsQuoted(t *testing.T) {
 	c.Primary = &Target{Name: `a"b\c` + "\n; evil", Addrs: addrs("10.0.0.1")}
 	c.Members = nil
 	view, _ := Build(1, benchZones(), []ClusterView{c})
-	a := resolve(mustCompile(t, view), 0, dns.Question{Name: "primary.pg.example.test.", Qtype: dns.TypeTXT, Qclass: dns.ClassINET}, false)
+	a := resolve(mustCompile(t, view), 0, in("primary.pg.example.test.", dns.TypeTXT), false)
 	if len(a.answer) != 1 {
 		t.Fatalf("answer %v", a)
 	}
@@ -208,14 +192,7 @@ func TestBuildFindsAllFaults(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Build(1, tt.zones, nil)
-			if err == nil {
-				t.Fatal("no fault found")
-			}
-			for _, want := range tt.want {
-				if !strings.Contains(err.Error(), want) {
-					t.Errorf("no fault %q in:\n%v", want, err)
-				}
-			}
+			wantFaults(t, err, tt.want...)
 			if got := strings.Count(err.Error(), "\n") + 1; got < len(tt.want) {
 				t.Errorf("%d faults for %d", got, len(tt.want))
 			}
@@ -227,7 +204,7 @@ func TestBuildFindsAllFaults(t *testing.T) {
 func TestNoService(t *testing.T) {
 	c := benchCluster()
 	c.NoService = true
-	ix := mustCompile(t, mustBuild(t, benchZones(), c))
+	ix := mustIndex(t, benchZones(), c)
 	for name, n := range ix.names() {
 		if strings.HasPrefix(name, "_") || n.find(dns.TypeSRV) != nil && strings.HasSuffix(name, ".pg.example.test.") {
 			t.Errorf("%s exists", name)

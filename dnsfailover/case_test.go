@@ -45,7 +45,7 @@ func benchZones() []ZoneSpec {
 			{Name: "insub", Type: dns.TypeCNAME, Values: []string{"www.sub"}},
 			{Name: "old", Type: dns.TypeDNAME, Values: []string{"deep"}},
 			{Name: "old", Type: dns.TypeTXT, Values: []string{`"moved"`}},
-			{Name: "abroad", Type: dns.TypeDNAME, Values: []string{"other.test."}},
+			{Name: "elsewhere", Type: dns.TypeDNAME, Values: []string{"other.test."}},
 			{Name: "circle", Type: dns.TypeDNAME, Values: []string{"circle"}},
 			{Name: "stretch", Type: dns.TypeDNAME, Values: []string{longName}},
 		},
@@ -75,24 +75,6 @@ func benchCluster() ClusterView {
 		Replicas: []Target{target("pg2", "10.0.0.2"), target("pg3", "2001:db8::3")},
 		Members:  []Target{primary, target("pg2", "10.0.0.2"), target("pg3", "2001:db8::3"), target("pg4", "10.0.0.4")},
 	}
-}
-
-func mustBuild(t testing.TB, zones []ZoneSpec, clusters ...ClusterView) *View {
-	t.Helper()
-	view, err := Build(42, zones, clusters)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return view
-}
-
-func mustCompile(t testing.TB, view *View) *index {
-	t.Helper()
-	ix, err := compile(view, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ix
 }
 
 const soa7 = "example.test. 7 IN SOA ns1.example.test. ops.example.test. 42 15 5 3600 7"
@@ -277,8 +259,8 @@ var exitCases = []testCase{
 		answer: []string{"old.example.test. 60 DNAME deep.example.test.", "a.b.old.example.test. 60 CNAME a.b.deep.example.test."},
 	},
 	{
-		name: "dname elsewhere", question: "www.abroad.example.test. A",
-		answer: []string{"abroad.example.test. 60 DNAME other.test.", "www.abroad.example.test. 60 CNAME www.other.test."},
+		name: "dname elsewhere", question: "www.elsewhere.example.test. A",
+		answer: []string{"elsewhere.example.test. 60 DNAME other.test.", "www.elsewhere.example.test. 60 CNAME www.other.test."},
 	},
 	{name: "the dname's own name", question: "old.example.test. TXT", answer: []string{`old.example.test. 60 TXT "moved"`}},
 	{name: "the dname's own name, nodata", question: "old.example.test. A", ns: []string{soa7}},

@@ -2,6 +2,7 @@ package dnsfailover
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"net/netip"
 	"testing"
@@ -22,12 +23,7 @@ func unhex(t *testing.T, s string) []byte {
 func secretOf(t *testing.T, s string) *cookies {
 	t.Helper()
 	raw := unhex(t, s)
-	word := func(b []byte) (w uint64) {
-		for i := range 8 {
-			w |= uint64(b[i]) << (8 * i)
-		}
-		return w
-	}
+	word := binary.LittleEndian.Uint64
 	c := newCookies()
 	c.secrets.Store(&[2][2]uint64{{word(raw), word(raw[8:])}, newSecret()})
 	return c
@@ -101,23 +97,15 @@ func TestCookieIsValidForItsClientAndHour(t *testing.T) {
 
 // Options over the slow path; the fast path is compared with it.
 func TestOptions(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones(), benchCluster()))
+	ix := mustIndex(t, benchZones(), benchCluster())
 	r := responder{id: "w1", cookies: newCookies(), client: netip.MustParseAddr("192.0.2.1"), now: 1000}
 	ask := func(options ...dns.EDNS0) *dns.Msg {
 		t.Helper()
 		m := new(dns.Msg).SetQuestion("primary.pg.example.test.", dns.TypeA)
 		m.SetEdns0(1232, false)
 		m.IsEdns0().Option = options
-		raw, err := m.Pack()
-		if err != nil {
-			t.Fatal(err)
-		}
-		out, _ := r.respond(ix, 0, raw, transportUDP)
-		reply := new(dns.Msg)
-		if err := reply.Unpack(out); err != nil {
-			t.Fatal(err)
-		}
-		return reply
+		out, _ := r.respond(ix, 0, pack(t, m), transportUDP)
+		return unpack(t, out)
 	}
 	cookie := func(s string) dns.EDNS0 { return &dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: s} }
 	first := ask(cookie("0102030405060708")).IsEdns0().Option

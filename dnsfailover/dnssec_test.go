@@ -2,6 +2,8 @@ package dnsfailover
 
 import (
 	"bytes"
+	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -23,11 +25,7 @@ func signedView(t testing.TB, at time.Time, keys []SigningKey, clusters ...Clust
 	for i := range zones {
 		zones[i].Keys, zones[i].SignedAt = keys, at
 	}
-	view, err := Build(42, zones, clusters, benchPools()...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return view
+	return buildAt(t, 42, zones, clusters, benchPools()...)
 }
 
 // mustVerify checks every signature of a section against the zone's keys.
@@ -86,10 +84,7 @@ func mustVerify(t testing.TB, ix *index, at time.Time, rrs []dns.RR) (sets int) 
 
 func TestEverythingIsSigned(t *testing.T) {
 	at := time.Date(2026, 11, 25, 22, 0, 0, 0, time.UTC)
-	ix, err := compile(signedView(t, at, testKeys(t), benchCluster()), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ix := mustCompile(t, signedView(t, at, testKeys(t), benchCluster()))
 	names := []string{"nx.example.test.", "x.wild.example.test.", "a.b.nx.example.test.", "EXAMPLE.test."}
 	for name := range ix.names() {
 		names = append(names, name)
@@ -99,14 +94,14 @@ func TestEverythingIsSigned(t *testing.T) {
 			if ix.zoneOf(fqdn(name)) == nil {
 				continue
 			}
-			a := resolve(ix, 0, dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}, true)
+			a := resolve(ix, 0, in(name, typ), true)
 			if a.rcode != dns.RcodeSuccess && a.rcode != dns.RcodeNameError {
 				continue
 			}
 			if mustVerify(t, ix, at, a.answer)+mustVerify(t, ix, at, a.authority) == 0 {
 				t.Errorf("%s %s: nothing", name, typeName(typ))
 			}
-			plain := resolve(ix, 0, dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}, false)
+			plain := resolve(ix, 0, in(name, typ), false)
 			for _, rr := range append(plain.answer, plain.authority...) {
 				if rr.Header().Rrtype == dns.TypeRRSIG || rr.Header().Rrtype == dns.TypeNSEC && typ != dns.TypeNSEC && typ != dns.TypeANY {
 					t.Errorf("%s %s without DO: %s", name, typeName(typ), rr)
@@ -120,14 +115,8 @@ func TestEverythingIsSigned(t *testing.T) {
 // the signatures of what has changed.
 func TestSignaturesAreDeterministicAndKept(t *testing.T) {
 	at := time.Date(2026, 11, 25, 10, 0, 0, 0, time.UTC)
-	one, err := compile(signedView(t, at, testKeys(t), benchCluster()), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	other, err := compile(signedView(t, at.Add(5*time.Hour), testKeys(t), benchCluster()), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	one := mustCompile(t, signedView(t, at, testKeys(t), benchCluster()))
+	other := mustCompile(t, signedView(t, at.Add(5*time.Hour), testKeys(t), benchCluster()))
 	a, b := one.zones["example.test."].records(), other.zones["example.test."].records()
 	if removed, added := difference(a, b); len(removed)+len(added) > 0 {
 		t.Errorf("two witnesses differ: %v %v", removed, added)
@@ -151,10 +140,7 @@ func TestSignaturesAreDeterministicAndKept(t *testing.T) {
 	if before < 20 || fresh == 0 || fresh > 3 {
 		t.Errorf("%d signatures at first, %d new ones after the epoch changed", before, fresh)
 	}
-	next, err := compile(signedView(t, at.Add(24*time.Hour), testKeys(t), benchCluster()), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	next := mustCompile(t, signedView(t, at.Add(24*time.Hour), testKeys(t), benchCluster()))
 	if removed, _ := difference(a, next.zones["example.test."].records()); len(removed) < 20 {
 		t.Errorf("only %d records changed on the next day", len(removed))
 	}
@@ -213,12 +199,8 @@ func TestRollOver(t *testing.T) {
 
 // The fast path answers signed queries as the slow path does.
 func TestFastPathAgreesOnASignedZone(t *testing.T) {
-	source := new(StaticSource)
-	source.Set(signedView(t, time.Now(), testKeys(t), benchCluster()))
-	s, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: source, ID: "w1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	source := sourceOf(signedView(t, time.Now(), testKeys(t), benchCluster()))
+	s := newServer(t, Config{Source: source, ID: "w1"})
 	s.publish(source.View())
 	took, all := 0, 0
 	names := []string{"nx.example.test.", "x.wild.example.test."}
@@ -245,9 +227,9 @@ func TestEndingKeyAsksForDeletion(t *testing.T) {
 	zones := benchZones()
 	zones[0].Keys = testKeys(t)
 	zones[0].Keys[0].Ending = true
-	ix := mustCompile(t, mustBuild(t, zones))
+	ix := mustIndex(t, zones)
 	for typ, want := range map[uint16][]byte{dns.TypeCDS: {0, 0, 0, 0, 0}, dns.TypeCDNSKEY: {0, 0, 3, 0, 0}} {
-		a := resolve(ix, 0, dns.Question{Name: "example.test.", Qtype: typ, Qclass: dns.ClassINET}, true)
+		a := resolve(ix, 0, in("example.test.", typ), true)
 		if len(a.answer) != 2 {
 			t.Fatalf("%s: %v", typeName(typ), a.answer)
 		}
@@ -256,5 +238,95 @@ func TestEndingKeyAsksForDeletion(t *testing.T) {
 		if err != nil || !bytes.Equal(packed[n-len(want):n], want) {
 			t.Errorf("%s: %x, %v", a.answer[0], packed[:n], err)
 		}
+	}
+}
+
+// A managed name that has lost all its records is signed as well: what is denied there is not in the list of what
+// there is. TXT is the type that stands for the others, and may be one of them.
+func TestWithdrawnTextsAreDenied(t *testing.T) {
+	at := time.Date(2026, 12, 17, 10, 0, 0, 0, time.UTC)
+	pg1 := Target{Name: "pg1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, Fenced: true, Data: map[string]string{"note TXT": "here", "note MX": "1 mail"}}
+	cluster := ClusterView{Name: "pg", Zone: "example.test", Members: []Target{pg1}}
+	pool := PoolView{Name: "texts", Record: "texts", Zone: "example.test", All: []PoolTarget{{Name: "a", Data: map[string]string{"TXT": "a", "MX": "1 a"}}}}
+	ix := mustCompile(t, buildAt(t, 42, []ZoneSpec{{Name: "example.test", NS: []NameServer{{Name: "ns"}}, Keys: testKeys(t), SignedAt: at}}, []ClusterView{cluster}, pool))
+	for _, name := range []string{"note.primary.pg.example.test.", "texts.example.test."} {
+		for _, typ := range []uint16{dns.TypeTXT, dns.TypeMX, dns.TypeA} {
+			a := resolve(ix, 0, in(name, typ), true)
+			for _, rr := range a.authority {
+				if nsec, ok := rr.(*dns.NSEC); ok && len(a.answer) == 0 && slices.Contains(nsec.TypeBitMap, typ) {
+					t.Errorf("%s %s: denied by %s", name, typeName(typ), nsec)
+				}
+			}
+		}
+	}
+}
+
+// Whatever a signed zone has lost or been given: an answer without records has a proof that says so, and one with
+// records of a type that the proof knows.
+func TestDenialsAreTrueAtRandom(t *testing.T) {
+	g := newGen(t)
+	declared := []string{"TXT", "MX", "x TXT", "x MX", "x HTTPS", "y CNAME", "_z._tcp SRV"}
+	values := map[string]string{"TXT": "text", "MX": "1 mail", "HTTPS": "1 .", "CNAME": "mail", "SRV": "0 0 1 mail"}
+	data := func() map[string]string {
+		out := map[string]string{}
+		for _, d := range declared {
+			if g.IntN(3) == 0 {
+				out[d] = values[d[strings.LastIndex(d, " ")+1:]]
+			}
+		}
+		return out
+	}
+	denied := 0
+	for range 60 {
+		zones, clusters := g.state()
+		zones[0].Keys, zones[0].SignedAt = testKeys(t), time.Now()
+		for i := range clusters {
+			for j := range clusters[i].Members {
+				clusters[i].Members[j].Data = data()
+			}
+		}
+		var pools []PoolView
+		for i := range 3 {
+			p := PoolView{Name: fmt.Sprint("p", i), Record: fmt.Sprint("p", i), Zone: "example.test", Policy: g.policy(), Choice: []Choice{ChoiceSame, ChoiceWeighted}[g.IntN(2)]}
+			for j := range 3 {
+				p.All = append(p.All, PoolTarget{Name: fmt.Sprint(j), Addrs: g.addrs(), Fenced: g.IntN(3) == 0, Data: data()})
+			}
+			p.Targets, p.Last = p.All[:g.IntN(4)], p.All[g.IntN(4):]
+			pools = append(pools, p)
+		}
+		view, _ := Build(1, zones, clusters, pools...)
+		ix := mustCompile(t, view)
+		for name := range ix.zones["example.test."].names() {
+			for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeMX, dns.TypeHTTPS, dns.TypeCNAME, dns.TypeSRV} {
+				a := resolveFor(ix, 0, in(name, typ), true, testClient)
+				if a.rcode != dns.RcodeSuccess {
+					continue
+				}
+				last := name // of a chain of aliases
+				for _, rr := range a.answer {
+					if alias, ok := rr.(*dns.CNAME); ok && typ != dns.TypeCNAME {
+						last = fqdn(alias.Target)
+					}
+				}
+				proof := ix.zones["example.test."].names()[last].find(dns.TypeNSEC)
+				if proof == nil {
+					if len(a.answer) == 0 && slices.ContainsFunc(a.authority, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeNSEC }) {
+						denied++
+					}
+					continue // it has nothing but names below it
+				}
+				types := proof.rrs[0].(*dns.NSEC).TypeBitMap
+				has := slices.ContainsFunc(a.answer, func(rr dns.RR) bool { return rr.Header().Rrtype == typ })
+				if !has {
+					denied++
+				}
+				if has != slices.Contains(types, typ) || !has && typ != dns.TypeCNAME && slices.Contains(types, dns.TypeCNAME) {
+					t.Fatalf("%s %s: %v, and the proof is %s\n%+v\n%+v", name, typeName(typ), a.answer, proof.rrs[0], clusters, pools)
+				}
+			}
+		}
+	}
+	if denied < 1000 {
+		t.Errorf("only %d denials were seen", denied)
 	}
 }

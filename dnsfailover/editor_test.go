@@ -14,8 +14,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// world is what views are made of, and a server that has followed all its changes.
-type world struct {
+// fixture is what views are made of, and a server that has followed all its changes.
+type fixture struct {
 	index    uint64
 	zones    []ZoneSpec
 	clusters []ClusterView
@@ -25,24 +25,21 @@ type world struct {
 	server   *Server
 }
 
-func newWorld(t *testing.T, zones []ZoneSpec, clusters []ClusterView) *world {
-	s, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: new(StaticSource), Transfer: Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &world{zones: zones, clusters: clusters, editor: NewEditor(zones, clusters), server: s}
+func newFixture(t *testing.T, zones []ZoneSpec, clusters []ClusterView) *fixture {
+	s := newServer(t, Config{Source: new(StaticSource), Transfer: Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}})
+	return &fixture{zones: zones, clusters: clusters, editor: NewEditor(zones, clusters), server: s}
 }
 
-func (w *world) publish() (*published, error) {
+func (w *fixture) publish() (*published, error) {
 	w.index++
 	view, err := w.editor.View(w.index, w.zones, w.pools, w.off)
 	w.server.publish(view)
 	return w.server.current.Load(), err
 }
 
-// whole compiles the world from nothing and without branches: all sets are records of their zone, and every
+// whole compiles the fixture from nothing and without branches: all sets are records of their zone, and every
 // fenced address is withheld from all of them.
-func (w *world) whole(t *testing.T) (*index, error) {
+func (w *fixture) whole(t *testing.T) (*index, error) {
 	e := NewEditor(w.zones, w.clusters)
 	view, err := e.View(w.index, w.zones, w.pools, w.off)
 	for _, c := range e.clusters {
@@ -55,7 +52,7 @@ func (w *world) whole(t *testing.T) (*index, error) {
 	return mustCompile(t, view), err
 }
 
-func (w *world) change(t *testing.T, g gen) {
+func (w *fixture) change(t *testing.T, g gen) {
 	zones, clusters := g.state()
 	i, z := g.IntN(len(w.clusters)), &w.zones[0]
 	switch c := &w.clusters[i]; g.IntN(14) {
@@ -93,7 +90,7 @@ func TestEditedEqualsWhole(t *testing.T) {
 	const apex = "example.test."
 	g := gen{rand.New(rand.NewPCG(*seedFlag, 17))}
 	zones, clusters := g.state()
-	w := newWorld(t, append(zones, ZoneSpec{Name: "h1.c1.example.test", NS: zones[0].NS}), clusters)
+	w := newFixture(t, append(zones, ZoneSpec{Name: "h1.c1.example.test", NS: zones[0].NS}), clusters)
 	same := func(what string, got, want any) {
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Fatalf("view %d, %s:\n%v\nwant\n%v", w.index, what, got, want)
@@ -138,7 +135,7 @@ func TestChangeCostsWhatChanged(t *testing.T) {
 			clusters[i].Name = fmt.Sprint("c", i)
 			zones[0].Records = append(zones[0].Records, RRset{Name: fmt.Sprint("app", i), Type: dns.TypeCNAME, Values: []string{fmt.Sprint("primary.c", i)}})
 		}
-		w, c := newWorld(t, zones, clusters), clusters[5]
+		w, c := newFixture(t, zones, clusters), clusters[5]
 		return testing.AllocsPerRun(10, func() {
 			c.Primary, c.Epoch = &c.Members[c.Epoch%2], c.Epoch+1
 			w.editor.Set(5, c)
@@ -169,6 +166,20 @@ func TestStormBecomesFewViews(t *testing.T) {
 		}
 		if time.Sleep(time.Second); len(views) > 51 || s.current.Load().ix.view != source.View() {
 			t.Errorf("%d views of 1000 changes in a second, the last of %d", len(views), s.current.Load().ix.view.Index)
+		}
+	})
+}
+
+func TestViewsTakeHalfTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var work duty
+		for i := range 100 {
+			began := time.Now()
+			time.Sleep(time.Second)
+			rest := work.rest(began)
+			if time.Sleep(rest); i < 10 && rest != 0 || i > 10 && rest != time.Second {
+				t.Fatalf("after view %d it rests for %s", i, rest)
+			}
 		}
 	})
 }

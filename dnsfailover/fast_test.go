@@ -13,23 +13,6 @@ import (
 	"github.com/miekg/dns"
 )
 
-// fastServer is a server that has published the zones of the other tests.
-func fastServer(t testing.TB, rate uint32) (*Server, *StaticSource) {
-	t.Helper()
-	source := new(StaticSource)
-	view, err := Build(42, benchZones(), []ClusterView{benchCluster()}, benchPools()...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	source.Set(view)
-	s, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: source, ID: "w1", RateLimit: rate})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.publish(source.View())
-	return s, source
-}
-
 var testClient = netip.MustParseAddr("192.0.2.1")
 
 // canonical makes two replies comparable: names in upper case letters that a
@@ -37,10 +20,7 @@ var testClient = netip.MustParseAddr("192.0.2.1")
 // count; everything else does.
 func canonical(t testing.TB, raw []byte) *dns.Msg {
 	t.Helper()
-	var m dns.Msg
-	if err := m.Unpack(raw); err != nil {
-		t.Fatalf("reply does not parse: %v: %x", err, raw)
-	}
+	m := unpack(t, raw)
 	for _, section := range [][]dns.RR{m.Answer, m.Ns, m.Extra} {
 		for i, rr := range section {
 			lower, err := dns.NewRR(strings.ToLower(rr.String()))
@@ -52,7 +32,7 @@ func canonical(t testing.TB, raw []byte) *dns.Msg {
 			section[i].Header().Rdlength = 0
 		}
 	}
-	return &m
+	return m
 }
 
 // compareFast requires the fast path to answer as the slow path, or not at all.
@@ -73,8 +53,10 @@ func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 	if !bytes.Equal(slow[:headerSize], out[:headerSize]) {
 		t.Fatalf("headers differ: fast %x, slow %x, query %x", out[:headerSize], slow[:headerSize], packet)
 	}
-	if got, want := canonical(t, out[:r.n]), canonical(t, slow); !reflect.DeepEqual(got, want) {
-		t.Fatalf("query %x\nfast %v\nslow %v", packet, got, want)
+	if !reflect.DeepEqual(unpack(t, out[:r.n]), unpack(t, slow)) { // most are equal as they are, and canonical is dear
+		if got, want := canonical(t, out[:r.n]), canonical(t, slow); !reflect.DeepEqual(got, want) {
+			t.Fatalf("query %x\nfast %v\nslow %v", packet, got, want)
+		}
 	}
 	end := q.end
 	if !bytes.Equal(out[headerSize:end], packet[headerSize:end]) {
@@ -100,11 +82,7 @@ func queryFor(t testing.TB, name string, typ uint16, variant int) []byte {
 	if variant&64 != 0 {
 		m.CheckingDisabled, m.AuthenticatedData = true, true
 	}
-	raw, err := m.Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return raw
+	return pack(t, m)
 }
 
 // Every name of the zones and names beside and below them, every type, every
@@ -133,7 +111,7 @@ func TestFastPathAgrees(t *testing.T) {
 	if took < all/3 {
 		t.Errorf("only %d of %d queries took the fast path", took, all)
 	}
-	for _, must := range []struct {
+	for _, sure := range []struct {
 		name string
 		typ  uint16
 	}{
@@ -145,8 +123,8 @@ func TestFastPathAgrees(t *testing.T) {
 		{"nx.example.test.", dns.TypeA},
 	} {
 		for variant := range 16 {
-			if variant&2 != 0 && !compareFast(t, s, queryFor(t, must.name, must.typ, variant|32)) {
-				t.Errorf("%s %s, variant %d, took the slow path", must.name, typeName(must.typ), variant)
+			if variant&2 != 0 && !compareFast(t, s, queryFor(t, sure.name, sure.typ, variant|32)) {
+				t.Errorf("%s %s, variant %d, took the slow path", sure.name, typeName(sure.typ), variant)
 			}
 		}
 	}
@@ -222,11 +200,7 @@ func TestStaleNodeTakesTheSlowPath(t *testing.T) {
 	packet := queryFor(t, "primary.pg.example.test.", dns.TypeA, 2|32)
 	ask := func() *dns.Msg {
 		w.begin()
-		m := new(dns.Msg)
-		if err := m.Unpack(out[:w.answer(packet, out, netip.AddrPortFrom(testClient, 1))]); err != nil {
-			t.Fatal(err)
-		}
-		return m
+		return unpack(t, out[:w.answer(packet, out, netip.AddrPortFrom(testClient, 1))])
 	}
 	if m := ask(); m.Rcode != dns.RcodeSuccess || len(m.Answer) == 0 {
 		t.Fatalf("in touch: %v", m)
@@ -250,10 +224,7 @@ func TestRateLimit(t *testing.T) {
 		if n == 0 {
 			return "dropped"
 		}
-		m := new(dns.Msg)
-		if err := m.Unpack(out[:n]); err != nil {
-			t.Fatal(err)
-		}
+		m := unpack(t, out[:n])
 		switch {
 		case m.Truncated && len(m.Answer)+len(m.Ns) == 0:
 			return "truncated"
@@ -281,10 +252,7 @@ func TestRateLimit(t *testing.T) {
 	full := make([]byte, clientCookie+serverCookie)
 	s.cookies.fill(full, []byte("12345678"), testClient, w.now.seconds)
 	m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: fmt.Sprintf("%x", full)}}
-	raw, err := m.Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := pack(t, m)
 	for range 30 {
 		if got := ask(raw); got != "answered" {
 			t.Fatalf("with a valid cookie: %s", got)

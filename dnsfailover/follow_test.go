@@ -33,7 +33,7 @@ func TestClusterData(t *testing.T) {
 		{name: "https", question: "primary.pg.example.test. HTTPS", answer: []string{"primary.pg.example.test. 5 HTTPS 1 . port=8008"}},
 		{name: "alias", question: "console.replica.pg.example.test. A", answer: []string{"console.replica.pg.example.test. 5 CNAME pg2.console.other.test."}},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.check(t, ask(t, ix, c)) })
+		t.Run(c.name, func(t *testing.T) { c.run(t, ix) })
 	}
 }
 
@@ -55,7 +55,7 @@ func TestClusterDataWithoutHolder(t *testing.T) {
 		c.LastPrimary, c.Primary = c.Primary, nil
 		c.Members[0].Fenced = tt.fenced
 		c.PrimaryPolicy = RolePolicy{WhenEmpty: tt.policy, Fallback: addrs("203.0.113.9")}
-		got := resolve(mustCompile(t, mustBuild(t, benchZones(), c)), 0, dns.Question{Name: "primary.pg.example.test.", Qtype: dns.TypeMX, Qclass: dns.ClassINET}, false)
+		got := resolve(mustIndex(t, benchZones(), c), 0, in("primary.pg.example.test.", dns.TypeMX), false)
 		mx := ""
 		for _, rr := range got.answer {
 			if m, ok := rr.(*dns.MX); ok { // else the alias of a role that nobody has
@@ -99,10 +99,7 @@ func TestPoolDataOfAllTargets(t *testing.T) {
 	a, b := poolTarget("a", "198.51.100.1"), poolTarget("b", "198.51.100.2")
 	a.Data, b.Data = map[string]string{"MX": "10 a"}, map[string]string{"mx": "10 b"}
 	p := PoolView{Name: "p", Zone: "example.test", Record: "p", Targets: []PoolTarget{b}, All: []PoolTarget{a, b}}
-	view, err := Build(1, benchZones(), nil, p)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := buildAt(t, 1, benchZones(), nil, p)
 	checkValues(t, view, "p.example.test.", dns.TypeMX, "10 b")
 	p.All = []PoolTarget{{Name: "a", Data: map[string]string{"CNAME": "a", "NS": "x"}}, {Name: "b", Data: map[string]string{"CNAME": "b b"}}}
 	if faults := CheckPools(benchZones()[0], []PoolView{p})[0]; len(faults) != 2 || !strings.Contains(faults[1].Error(), `value "b b"`) {

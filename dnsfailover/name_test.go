@@ -1,20 +1,18 @@
 package dnsfailover
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 // Names that DNS allows and real zones have are read, answered, written as text and read again.
 func TestNamesThatDNSAllows(t *testing.T) {
-	raw, err := os.ReadFile("testdata/names.zone")
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Read(t, "testdata/names.zone")
 	zone := ZoneSpec{Name: "corp.example", NS: []NameServer{{Name: "ns1", Addrs: addrs("192.0.2.53")}}}
 	more := "Dr\\.\\ Who TXT a\n\\@ TXT at\n\\$x TXT b\nx\\;\\(y TXT c\n\\* .corp.example. TXT d\n"
 	records, _, faults := ImportZone(zone, string(raw)+strings.Replace(more, "\\* .", "\\*.", 1))
@@ -27,7 +25,7 @@ func TestNamesThatDNSAllows(t *testing.T) {
 		t.Fatalf("%v, read again:\n%s\nfrom\n%s", faults, FormatRecords(zone.Name, again), text)
 	}
 	zone.Records = again
-	ix := mustCompile(t, mustBuild(t, []ZoneSpec{zone}))
+	ix := mustIndex(t, []ZoneSpec{zone})
 	for question, want := range map[string]string{
 		`Front\032Desk._ipp._tcp TXT`: `"txtvers=1"`, `front\ desk._ipp._tcp TXT`: `"txtvers=1"`, `_ipp._tcp PTR`: `Front\032Desk._ipp._tcp.corp.example.`,
 		`a-*.apps TXT`: `"heritage=external-dns,external-dns/owner=default"`, `WKS$01 A`: "192.0.2.78", `Dr\.\032Who TXT`: `"a"`, `\064 TXT`: `"at"`, `$x TXT`: `"b"`, `x\;\(y TXT`: `"c"`,
@@ -35,15 +33,8 @@ func TestNamesThatDNSAllows(t *testing.T) {
 	} {
 		at := strings.LastIndex(question, " ")
 		query := new(dns.Msg).SetQuestion(question[:at]+".corp.example.", dns.StringToType[question[at+1:]])
-		packed, err := query.Pack()
-		if err != nil {
-			t.Fatal(err)
-		}
-		raw, _ := new(responder).respond(ix, 0, packed, transportTCP)
-		reply := new(dns.Msg)
-		if err := reply.Unpack(raw); err != nil {
-			t.Fatal(err)
-		}
+		raw, _ := new(responder).respond(ix, 0, pack(t, query), transportTCP)
+		reply := unpack(t, raw)
 		if len(reply.Answer) != 1 || !strings.EqualFold(fqdn(reply.Answer[0].Header().Name), fqdn(query.Question[0].Name)) || strings.ReplaceAll(rdata(reply.Answer[0]), `\ `, `\032`) != want {
 			t.Errorf("%s: %v, want %s", question, reply, want)
 		}

@@ -44,15 +44,7 @@ func (a *absent) ask(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 
 // A secondary that was out of reach during a change has it soon after it is back, however long that took; and the pauses grow.
 func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
-	ix, err := compile(randomView(t, 7, rand.New(rand.NewPCG(5, 6))), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for apex := range ix.zones {
-		if len(ix.zones) > 1 {
-			delete(ix.zones, apex)
-		}
-	}
+	ix := mustCompile(t, randomView(t, 7, rand.New(rand.NewPCG(5, 6))))
 	for _, tt := range []struct {
 		away, within time.Duration
 		asked        int

@@ -44,7 +44,7 @@ func optRecord(size uint16, version byte, flags uint16, options []byte) []byte {
 }
 
 func TestHeaderRules(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones(), benchCluster()))
+	ix := mustIndex(t, benchZones(), benchCluster())
 	mail := question("mail.example.test.", dns.TypeA, dns.ClassINET)
 	opt := optRecord(4096, 0, 0, nil)
 	named := append([]byte{1, 'x'}, opt...)
@@ -92,22 +92,20 @@ func TestHeaderRules(t *testing.T) {
 	}
 }
 
-// reply asks and parses.
+// replyTo asks and parses.
 func replyTo(t *testing.T, ix *index, packet []byte, via transport) (*dns.Msg, []byte) {
 	t.Helper()
-	out, res := responder{id: "w1", version: "test"}.respond(ix, 0, packet, via)
-	if out == nil {
-		t.Fatalf("no reply: %+v", res)
-	}
-	m := new(dns.Msg)
-	if err := m.Unpack(out); err != nil {
-		t.Fatalf("reply does not parse: %v", err)
-	}
-	return m, out
+	out, _ := responder{id: "w1", version: "test"}.respond(ix, 0, packet, via)
+	return unpack(t, out), out
+}
+
+// asking is a query with an OPT record, or none.
+func asking(question, opt []byte) []byte {
+	return wire{qd: 1, ar: uint16(min(len(opt), 1)), question: question, rest: opt}.packet()
 }
 
 func TestFlagsAreCopiedOrCleared(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones()))
+	ix := mustIndex(t, benchZones())
 	q := question("MAIL.example.TEST.", dns.TypeA, dns.ClassINET)
 	for _, rd := range []uint16{0, bitRD} {
 		// AA, TC, RA, Z, AD, CD and an rcode in the query mean nothing.
@@ -125,7 +123,7 @@ func TestFlagsAreCopiedOrCleared(t *testing.T) {
 }
 
 func TestEDNS(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones()))
+	ix := mustIndex(t, benchZones())
 	q := question("mail.example.test.", dns.TypeA, dns.ClassINET)
 	unknown := []byte{0xFD, 0xE9, 0, 3, 1, 2, 3} // option 65001, local use
 	for _, tt := range []struct {
@@ -143,17 +141,12 @@ func TestEDNS(t *testing.T) {
 		{"version 1", optRecord(1232, 1, 0x8000, unknown), dns.RcodeBadVers, 0x8000},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := wire{qd: 1, question: q, rest: tt.opt}
-			if tt.opt != nil {
-				w.ar = 1
-			}
-			m, _ := replyTo(t, ix, w.packet(), transportUDP)
+			m, _ := replyTo(t, ix, asking(q, tt.opt), transportUDP)
 			opt := m.IsEdns0()
 			if (opt != nil) != (tt.opt != nil) {
 				t.Fatalf("OPT in reply: %v", opt)
 			}
-			rcode := m.Rcode
-			if rcode != tt.rcode {
+			if rcode := m.Rcode; rcode != tt.rcode {
 				t.Errorf("rcode %s, want %s", dns.RcodeToString[rcode], dns.RcodeToString[tt.rcode])
 			}
 			if wantAnswers := tt.rcode == dns.RcodeSuccess; (len(m.Answer) == 1) != wantAnswers {
@@ -173,7 +166,7 @@ func TestEDNS(t *testing.T) {
 }
 
 func TestClasses(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones()))
+	ix := mustIndex(t, benchZones())
 	for _, tt := range []struct {
 		name  string
 		typ   uint16
@@ -211,7 +204,7 @@ func TestTruncation(t *testing.T) {
 		name := "replica-" + string(rune('a'+i))
 		many.Replicas = append(many.Replicas, target(name, "10.1.0."+string(rune('1'+i%9))), target(name+"x", "2001:db8::"+string(rune('1'+i%9))))
 	}
-	ix := mustCompile(t, mustBuild(t, benchZones(), many))
+	ix := mustIndex(t, benchZones(), many)
 	big := question("big.example.test.", dns.TypeTXT, dns.ClassINET)
 	srv := question("_postgresql._tcp.replica.pg.example.test.", dns.TypeSRV, dns.ClassINET)
 	ns := question("example.test.", dns.TypeMX, dns.ClassINET)
@@ -234,11 +227,7 @@ func TestTruncation(t *testing.T) {
 		{"srv by TCP", srv, nil, transportTCP, 65535, false, 48},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := wire{qd: 1, question: tt.q, rest: tt.opt}
-			if tt.opt != nil {
-				w.ar = 1
-			}
-			m, out := replyTo(t, ix, w.packet(), tt.via)
+			m, out := replyTo(t, ix, asking(tt.q, tt.opt), tt.via)
 			if len(out) > tt.limit || m.Truncated != tt.truncated || len(m.Answer) != tt.answers {
 				t.Errorf("%d bytes (limit %d), TC %v, %d answers", len(out), tt.limit, m.Truncated, len(m.Answer))
 			}
@@ -257,7 +246,7 @@ func TestAdditionalGoesFirst(t *testing.T) {
 	for i := range 12 {
 		c.Replicas = append(c.Replicas, target("r"+string(rune('a'+i)), "10.1.0."+string(rune('1'+i%9))))
 	}
-	ix := mustCompile(t, mustBuild(t, benchZones(), c))
+	ix := mustIndex(t, benchZones(), c)
 	q := wire{qd: 1, question: question("_postgresql._tcp.replica.pg.example.test.", dns.TypeSRV, dns.ClassINET)}
 	whole, full := replyTo(t, ix, q.packet(), transportTCP)
 	if len(whole.Extra) != 12 {
@@ -287,12 +276,8 @@ func FuzzPacket(f *testing.F) {
 	} {
 		f.Add(w.packet())
 	}
-	source := new(StaticSource)
-	source.Set(mustBuild(f, benchZones(), benchCluster()))
-	server, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: source, ID: "w1"})
-	if err != nil {
-		f.Fatal(err)
-	}
+	source := sourceOf(mustBuild(f, benchZones(), benchCluster()))
+	server := newServer(f, Config{Source: source, ID: "w1"})
 	server.publish(source.View())
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		query := bytes.Clone(packet)

@@ -37,11 +37,7 @@ func benchPools() []PoolView {
 }
 
 func TestPoolAnswers(t *testing.T) {
-	view, err := Build(42, benchZones(), nil, benchPools()...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ix := mustCompile(t, view)
+	ix := mustCompile(t, buildAt(t, 42, benchZones(), nil, benchPools()...))
 	for _, c := range []testCase{
 		{name: "healthy targets", question: "apps.example.test. A", answer: []string{"apps.example.test. 60 A 198.51.100.1"}},
 		{name: "a family that only others have", question: "apps.example.test. AAAA", ns: []string{soa7}},
@@ -56,7 +52,7 @@ func TestPoolAnswers(t *testing.T) {
 		{name: "an hour without a quorum", question: "apps.example.test. A", age: 59 * time.Minute, answer: []string{"apps.example.test. 60 A 198.51.100.1"}, ede: 3},
 		{name: "longer", question: "apps.example.test. A", age: 61 * time.Minute, rcode: dns.RcodeServerFailure, noAA: true, ede: 22},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.check(t, ask(t, ix, c)) })
+		t.Run(c.name, func(t *testing.T) { c.run(t, ix) })
 	}
 }
 
@@ -76,14 +72,11 @@ func TestPoolWithoutTargets(t *testing.T) {
 		{PolicyAll, dns.RcodeSuccess, "198.51.100.1"}, // the other one is fenced
 		{PolicyFixed, dns.RcodeSuccess, "203.0.113.9"},
 	} {
-		view, err := Build(1, benchZones(), nil, PoolView{
+		view := buildAt(t, 1, benchZones(), nil, PoolView{
 			Name: "p", Zone: "example.test", Record: "p", Last: []PoolTarget{a, fenced}, All: []PoolTarget{a, fenced},
 			Policy: RolePolicy{WhenEmpty: tt.policy, Fallback: addrs("203.0.113.9"), TTL: 9},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := resolve(mustCompile(t, view), 0, dns.Question{Name: "p.example.test.", Qtype: dns.TypeA, Qclass: dns.ClassINET}, false)
+		got := resolve(mustCompile(t, view), 0, in("p.example.test.", dns.TypeA), false)
 		var values []string
 		for _, rr := range got.answer {
 			if rr.Header().Ttl != 9 {
@@ -110,14 +103,8 @@ func subnetAsk(t *testing.T, ix *index, name, subnet string, client netip.Addr) 
 		}
 		m.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_SUBNET{Code: dns.EDNS0SUBNET, Family: family, SourceNetmask: uint8(p.Bits()), Address: p.Addr().AsSlice()}}
 	}
-	raw, err := m.Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, _ := responder{client: client}.respond(ix, 0, raw, transportUDP)
-	if err := m.Unpack(out); err != nil {
-		t.Fatal(err)
-	}
+	out, _ := responder{client: client}.respond(ix, 0, pack(t, m), transportUDP)
+	m = unpack(t, out)
 	var got []string
 	for _, rr := range m.Answer {
 		if a, ok := rr.(*dns.A); ok {
@@ -133,11 +120,7 @@ func subnetAsk(t *testing.T, ix *index, name, subnet string, client netip.Addr) 
 
 // Answers by network, and the scope within which a resolver may give them to others.
 func TestPoolByNetwork(t *testing.T) {
-	view, err := Build(42, benchZones(), nil, benchPools()...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ix := mustCompile(t, view)
+	ix := mustCompile(t, buildAt(t, 42, benchZones(), nil, benchPools()...))
 	for _, tt := range []struct {
 		subnet, client, want string
 		scope                int
@@ -166,17 +149,9 @@ func TestPoolByNetwork(t *testing.T) {
 // target that goes takes only its own clients along.
 func TestPoolByWeight(t *testing.T) {
 	pools := benchPools()
-	view, err := Build(42, benchZones(), nil, pools...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ix := mustCompile(t, view)
+	ix := mustCompile(t, buildAt(t, 42, benchZones(), nil, pools...))
 	pools[1].Targets = append(slices.Clone(pools[1].Targets), poolTarget("d", "198.51.100.4"))
-	view, err = Build(43, benchZones(), nil, pools...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	more := mustCompile(t, view)
+	more := mustCompile(t, buildAt(t, 43, benchZones(), nil, pools...))
 	count := map[string]int{}
 	const clients = 4000
 	for i := range clients {
@@ -230,6 +205,51 @@ func TestPoolFaults(t *testing.T) {
 		}
 		if all := strings.Join(got, "\n"); (all == "") != (tt.want == "") || !strings.Contains(all, tt.want) {
 			t.Errorf("%s: got %q, want %q", tt.record, all, tt.want)
+		}
+	}
+}
+
+// A client network keeps its target when the TTL changes, as it does when another target falls, and
+// gets the addresses of both families, and the other records, from the same one.
+func TestShareOfANetworkIsOneTarget(t *testing.T) {
+	var targets []PoolTarget
+	for i := range 3 {
+		targets = append(targets, PoolTarget{
+			Name: fmt.Sprint("t", i), Addrs: addrs(fmt.Sprintf("198.51.100.%d", i), fmt.Sprintf("2001:db8::%d", i)),
+			Data: map[string]string{"TXT": fmt.Sprint("t", i), "_http._tcp SRV": fmt.Sprintf("0 0 %d www", i)},
+		})
+	}
+	serve := func(ttl uint32) *index {
+		return mustCompile(t, buildAt(t, 1, benchZones(), nil, PoolView{Name: "p", Zone: "example.test", Record: "share", Choice: ChoiceWeighted, Targets: targets, All: targets, Policy: RolePolicy{TTL: ttl}}))
+	}
+	good, bad := serve(60), serve(5)
+	for i := range 100 {
+		client := addrs(fmt.Sprintf("10.0.%d.1", i))[0]
+		pick := func(ix *index, name string, typ uint16) int {
+			a := resolveFor(ix, 0, in(name, typ), false, client)
+			switch rr := a.answer[0].(type) {
+			case *dns.A:
+				return int(rr.A[len(rr.A)-1])
+			case *dns.AAAA:
+				return int(rr.AAAA[15])
+			case *dns.SRV:
+				return int(rr.Port)
+			}
+			return int(a.answer[0].(*dns.TXT).Txt[0][1] - '0')
+		}
+		first := pick(good, "share.example.test.", dns.TypeA)
+		for _, q := range []struct {
+			what string
+			got  int
+		}{
+			{"with another TTL", pick(bad, "share.example.test.", dns.TypeA)},
+			{"for AAAA", pick(good, "share.example.test.", dns.TypeAAAA)},
+			{"for TXT", pick(good, "share.example.test.", dns.TypeTXT)},
+			{"for SRV", pick(good, "_http._tcp.share.example.test.", dns.TypeSRV)},
+		} {
+			if q.got != first {
+				t.Fatalf("%s gets target %d, and %d %s", client, first, q.got, q.what)
+			}
 		}
 	}
 }

@@ -27,10 +27,7 @@ func TestPropagation(t *testing.T) {
 		c := benchCluster()
 		p := target("pg1", primary)
 		c.Primary = &p
-		view, err := Build(index, benchZones(), []ClusterView{c}, benchPools()...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		view := buildAt(t, index, benchZones(), []ClusterView{c}, benchPools()...)
 		source.Set(view)
 		s.publish(view)
 	}
@@ -69,10 +66,7 @@ func TestPropagationIsBounded(t *testing.T) {
 		c := benchCluster()
 		p := target("pg1", fmt.Sprintf("10.0.1.%d", i%200))
 		c.Primary = &p
-		view, err := Build(100+i, benchZones(), []ClusterView{c})
-		if err != nil {
-			t.Fatal(err)
-		}
+		view := buildAt(t, 100+i, benchZones(), []ClusterView{c})
 		s.publish(view)
 	}
 	n := s.current.Load().ix.names()["primary.pg.example.test."]

@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -17,6 +18,12 @@ var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 takes a new o
 
 // gen makes random states from few hosts and addresses, so that they collide.
 type gen struct{ *rand.Rand }
+
+func newGen(t *testing.T) gen {
+	seed := cmp.Or(*seedFlag, rand.Uint64())
+	t.Logf("replay with -seed %d", seed)
+	return gen{rand.New(rand.NewPCG(seed, 0))}
+}
 
 func (g gen) addr() netip.Addr {
 	if g.IntN(3) == 0 {
@@ -86,12 +93,7 @@ func (g gen) state() ([]ZoneSpec, []ClusterView) {
 // TestNoAnswerNamesAFencedTarget asks every name of random states for every type,
 // in contact and out of contact.
 func TestNoAnswerNamesAFencedTarget(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("replay with -seed %d", seed)
-	g := gen{rand.New(rand.NewPCG(seed, 0))}
+	g := newGen(t)
 	fencedStates, addresses := 0, 0
 	for range 300 {
 		zones, clusters := g.state()
@@ -112,7 +114,7 @@ func TestNoAnswerNamesAFencedTarget(t *testing.T) {
 		for _, name := range names {
 			for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeSRV, dns.TypeHTTPS, dns.TypeNS, dns.TypeANY, dns.TypeMX} {
 				for _, age := range []time.Duration{0, 5 * time.Second, time.Hour} {
-					a := resolve(ix, age, dns.Question{Name: name, Qtype: typ, Qclass: dns.ClassINET}, false)
+					a := resolve(ix, age, in(name, typ), false)
 					addresses += check.answer(t, name, typ, a)
 					if name != names[0] && a.rcode == dns.RcodeNameError {
 						t.Errorf("%s %s: NXDOMAIN for a name that exists", name, typeName(typ))

@@ -45,14 +45,14 @@ func TestParseRecords(t *testing.T) {
 			// What was read is served as if it had been configured set by set.
 			spec := recordZone()
 			spec.Records = sets
-			read := mustCompile(t, mustBuild(t, []ZoneSpec{spec}))
+			read := mustIndex(t, []ZoneSpec{spec})
 			for i := range sets {
 				spec.Records[i].rrs = nil
 				if sets[i].TTL == 0 {
 					return // which a set for itself cannot ask for
 				}
 			}
-			set := mustCompile(t, mustBuild(t, []ZoneSpec{spec}))
+			set := mustIndex(t, []ZoneSpec{spec})
 			if removed, added := difference(set.zones["a.test."].records(), read.zones["a.test."].records()); len(removed)+len(added) > 0 {
 				t.Errorf("differs: %v %v", removed, added)
 			}
@@ -131,14 +131,7 @@ func FuzzRecords(f *testing.F) {
 		}
 		spec := recordZone()
 		spec.Records = sets
-		view, err := Build(42, []ZoneSpec{spec}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ix, err := compile(view, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		ix := mustCompile(t, buildAt(t, 42, []ZoneSpec{spec}, nil))
 		for i := range sets {
 			if _, err := (&dns.Msg{Answer: sets[i].rrs}).Pack(); err != nil {
 				t.Fatal(err)
@@ -149,9 +142,57 @@ func FuzzRecords(f *testing.F) {
 			t.Fatalf("%v in\n%s", faults, FormatRecords("a.test", sets))
 		}
 		spec.Records = again
-		back := mustCompile(t, mustBuild(t, []ZoneSpec{spec}))
+		back := mustIndex(t, []ZoneSpec{spec})
 		if removed, added := difference(ix.zones["a.test."].records(), back.zones["a.test."].records()); len(removed)+len(added) > 0 {
 			t.Fatalf("read again: %v became %v", removed, added)
 		}
 	})
+}
+
+// A zone file as BIND has it.
+const bindZone = `$ORIGIN .
+$TTL 86400	; 1 day
+a.test			IN SOA	ns.a.test. hostmaster.a.test. (
+				2026010101 ; serial
+				10800      ; refresh (3 hours)
+				3600 604800 86400 )
+			NS	ns.a.test.
+			MX	10 mail.a.test.
+			RRSIG	MX 13 2 86400 20260101000000 20250101000000 1 a.test. AAAA
+$ORIGIN a.test.
+mail			A	192.0.2.25
+ns			A	192.0.2.53
+$TTL 300	; 5 minutes
+sub			NS	ns.sub
+ns.sub			A	192.0.2.54
+www			CNAME	mail
+`
+
+func TestImportZone(t *testing.T) {
+	sets, notes, faults := ImportZone(recordZone(), bindZone)
+	if len(faults) > 0 {
+		t.Fatal(faults)
+	}
+	const want = `@      86400 MX 10 mail.a.test.
+mail   86400 A 192.0.2.25
+sub    NS ns.sub.a.test.
+ns.sub A 192.0.2.54
+www    CNAME mail.a.test.
+`
+	if got := FormatRecords("a.test", sets); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+	var why []string
+	for _, n := range notes {
+		why = append(why, n.Msg)
+	}
+	all := strings.Join(why, "\n")
+	for _, want := range []string{"a.test. SOA is left out", "a.test. NS is left out", "RRSIG is left out", "ns.a.test. A is left out"} {
+		if !strings.Contains(all, want) {
+			t.Errorf("no note %q in\n%s", want, all)
+		}
+	}
+	if len(notes) != 4 {
+		t.Errorf("%d notes", len(notes))
+	}
 }

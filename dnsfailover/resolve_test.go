@@ -10,47 +10,20 @@ import (
 	"github.com/miekg/dns"
 )
 
-// ask puts a case through the packet path, without sockets.
-func ask(t *testing.T, ix *index, c testCase) *dns.Msg {
-	t.Helper()
-	query, err := c.query(t).Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, res := responder{}.respond(ix, c.age, query, transportTCP)
-	if out == nil {
-		t.Fatalf("%s: no reply: %+v", c.question, res)
-	}
-	reply := new(dns.Msg)
-	if err := reply.Unpack(out); err != nil {
-		t.Fatalf("%s: reply does not parse: %v", c.question, err)
-	}
-	return reply
-}
-
 func TestResolve(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones(), benchCluster()))
-	for _, cases := range [][]testCase{staticCases, exitCases, managedCases} {
-		for _, c := range cases {
-			t.Run(c.name, func(t *testing.T) { c.check(t, ask(t, ix, c)) })
+	ix := mustIndex(t, benchZones(), benchCluster())
+	for _, c := range slices.Concat(staticCases, exitCases, managedCases) {
+		t.Run(c.name, func(t *testing.T) { c.run(t, ix) })
+	}
+}
+
+// A loop of aliases ends. So does a DNAME that leads to itself, and it is named once.
+func TestResolveLoopsEnd(t *testing.T) {
+	ix := mustIndex(t, benchZones())
+	for name, want := range map[string]int{"loop1.example.test.": maxChain, "x.circle.example.test.": 1 + maxChain} {
+		if a := resolve(ix, 0, in(name, dns.TypeA), false); a.rcode != dns.RcodeSuccess || len(a.answer) != want {
+			t.Errorf("%s: rcode %d with %d records, want 0 with %d", name, a.rcode, len(a.answer), want)
 		}
-	}
-}
-
-func TestResolveCNAMELoopEnds(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones()))
-	a := resolve(ix, 0, dns.Question{Name: "loop1.example.test.", Qtype: dns.TypeA, Qclass: dns.ClassINET}, false)
-	if a.rcode != dns.RcodeSuccess || len(a.answer) != maxChain {
-		t.Fatalf("rcode %d with %d records, want 0 with %d", a.rcode, len(a.answer), maxChain)
-	}
-}
-
-// A DNAME that leads to itself ends, and is named once.
-func TestResolveDNAMELoopEnds(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones()))
-	a := resolve(ix, 0, dns.Question{Name: "x.circle.example.test.", Qtype: dns.TypeA, Qclass: dns.ClassINET}, false)
-	if a.rcode != dns.RcodeSuccess || len(a.answer) != 1+maxChain {
-		t.Fatalf("rcode %d with %d records, want 0 with %d", a.rcode, len(a.answer), 1+maxChain)
 	}
 }
 
@@ -65,11 +38,8 @@ func TestReferralWithoutRoomForGlueIsTruncated(t *testing.T) {
 			RRset{Name: host, Type: dns.TypeAAAA, Values: []string{fmt.Sprintf("2001:db8::%d", i)}})
 	}
 	zones[0].Records = append(zones[0].Records, delegation)
-	ix := mustCompile(t, mustBuild(t, zones))
-	query, err := new(dns.Msg).SetQuestion("www.many.example.test.", dns.TypeA).Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
+	ix := mustIndex(t, zones)
+	query := pack(t, new(dns.Msg).SetQuestion("www.many.example.test.", dns.TypeA))
 	for via, cut := range map[transport]bool{transportUDP: true, transportTCP: false} {
 		out, _ := responder{}.respond(ix, 0, query, via)
 		m := new(dns.Msg)
@@ -80,19 +50,19 @@ func TestReferralWithoutRoomForGlueIsTruncated(t *testing.T) {
 }
 
 func TestResolveBeforeTheFirstView(t *testing.T) {
-	testCase{question: "example.test. SOA", rcode: dns.RcodeServerFailure, noAA: true, ede: 14}.check(t,
-		ask(t, nil, testCase{question: "example.test. SOA"}))
+	testCase{question: "example.test. SOA", rcode: dns.RcodeServerFailure, noAA: true, ede: 14}.run(t, nil)
 }
 
 // TestAnswersShareNothing asks everything, with the case changed too: no answer
 // may leave its mark on the records that all answers share.
 func TestAnswersShareNothing(t *testing.T) {
-	ix := mustCompile(t, mustBuild(t, benchZones(), benchCluster()))
+	ix := mustIndex(t, benchZones(), benchCluster())
 	before := allRecords(ix)
 	for _, c := range slices.Concat(staticCases, exitCases, managedCases) {
-		ask(t, ix, c)
-		c.question = strings.ToUpper(c.question)
-		ask(t, ix, c)
+		for _, c.question = range []string{c.question, strings.ToUpper(c.question)} {
+			out, _ := responder{}.respond(ix, c.age, pack(t, c.query(t)), transportTCP)
+			unpack(t, out)
+		}
 	}
 	if after := allRecords(ix); !slices.Equal(before, after) {
 		t.Errorf("records changed:\n%v\n%v", before, after)
@@ -130,10 +100,10 @@ func (p policyCase) run(t *testing.T) {
 		Name: "pg", Zone: "example.test.", Epoch: 7, TTL: 5,
 		Primary: p.primary, LastPrimary: p.last, PrimaryPolicy: p.policy,
 	}
-	ix := mustCompile(t, mustBuild(t, benchZones(), cluster))
+	ix := mustIndex(t, benchZones(), cluster)
 	for _, c := range p.want {
 		c.age = p.age
-		c.check(t, ask(t, ix, c))
+		c.run(t, ix)
 	}
 }
 
@@ -242,17 +212,15 @@ func TestBrokenSetIsServFail(t *testing.T) {
 	if err == nil {
 		t.Fatal("no fault reported")
 	}
-	testCase{question: "bad.example.test. A", rcode: dns.RcodeServerFailure, noAA: true, ede: 24}.check(t,
-		ask(t, ix, testCase{question: "bad.example.test. A"}))
-	testCase{question: "good.example.test. A", answer: []string{"good.example.test. 9 A 192.0.2.1"}}.check(t,
-		ask(t, ix, testCase{question: "good.example.test. A"}))
+	testCase{question: "bad.example.test. A", rcode: dns.RcodeServerFailure, noAA: true, ede: 24}.run(t, ix)
+	testCase{question: "good.example.test. A", answer: []string{"good.example.test. 9 A 192.0.2.1"}}.run(t, ix)
 }
 
 // Silence is for datagrams about managed names, and only without a quorum; TCP tells why.
 func TestSilentWhenStale(t *testing.T) {
 	c := benchCluster()
 	c.PrimaryPolicy.WhenStale = PolicySilent
-	ix := mustCompile(t, mustBuild(t, benchZones(), c))
+	ix := mustIndex(t, benchZones(), c)
 	for _, tt := range []struct {
 		name string
 		age  time.Duration

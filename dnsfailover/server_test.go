@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -17,50 +18,6 @@ import (
 	"github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
 )
-
-// patience bounds waits on a busy machine; nothing waits that long when it works.
-const patience = 30 * time.Second
-
-// start runs a server until the test ends and returns its addresses.
-func start(t *testing.T, cfg Config) []netip.AddrPort {
-	t.Helper()
-	if cfg.Addrs == nil {
-		cfg.Addrs = []string{"127.0.0.1:0"}
-	}
-	server, err := NewServer(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- server.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		select {
-		case err := <-done:
-			if err != nil {
-				t.Errorf("Run: %v", err)
-			}
-		case <-time.After(patience):
-			t.Error("Run did not end")
-		}
-	})
-	select {
-	case <-server.Ready():
-	case err := <-done:
-		done <- err
-		t.Fatalf("Run ended: %v", err)
-	case <-time.After(patience):
-		t.Fatal("server is not ready")
-	}
-	return server.Addrs()
-}
-
-func benchSource(t testing.TB) *StaticSource {
-	source := new(StaticSource)
-	source.Set(mustBuild(t, benchZones(), benchCluster()))
-	return source
-}
 
 func TestServerAnswersOverBothTransports(t *testing.T) {
 	for _, portable := range []bool{false, true} {
@@ -75,18 +32,11 @@ func TestServerAnswersOverBothTransports(t *testing.T) {
 func answersOverBothTransports(t *testing.T, source *StaticSource, addrs []netip.AddrPort) {
 	for _, network := range []string{"udp", "tcp"} {
 		for _, addr := range addrs {
-			client := &dns.Client{Net: network, Timeout: patience}
-			for _, cases := range [][]testCase{staticCases, managedCases} {
-				for _, c := range cases {
-					t.Run(network+"/"+c.name, func(t *testing.T) {
-						source.SetContact(c.age)
-						reply, _, err := client.Exchange(c.query(t), addr.String())
-						if err != nil {
-							t.Fatal(err)
-						}
-						c.check(t, reply)
-					})
-				}
+			for _, c := range slices.Concat(staticCases, managedCases) {
+				t.Run(network+"/"+c.name, func(t *testing.T) {
+					source.SetContact(c.age)
+					c.check(t, exchange(t, network, c.query(t), addr.String()))
+				})
 			}
 		}
 	}
@@ -95,13 +45,11 @@ func answersOverBothTransports(t *testing.T, source *StaticSource, addrs []netip
 func TestTruncatedThenTCP(t *testing.T) {
 	addr := start(t, Config{Source: benchSource(t)})[0].String()
 	q := testCase{question: "big.example.test. TXT"}.query(t)
-	reply, _, err := (&dns.Client{Net: "udp", Timeout: patience}).Exchange(q, addr)
-	if err != nil || !reply.Truncated || len(reply.Answer) != 0 {
-		t.Fatalf("UDP: %v %v", reply, err)
+	if reply := exchange(t, "udp", q, addr); !reply.Truncated || len(reply.Answer) != 0 {
+		t.Fatalf("UDP: %v", reply)
 	}
-	reply, _, err = (&dns.Client{Net: "tcp", Timeout: patience}).Exchange(q, addr)
-	if err != nil || reply.Truncated || len(reply.Answer) != 20 {
-		t.Fatalf("TCP: %v %v", reply, err)
+	if reply := exchange(t, "tcp", q, addr); reply.Truncated || len(reply.Answer) != 20 {
+		t.Fatalf("TCP: %v", reply)
 	}
 }
 
@@ -142,10 +90,7 @@ func framed(t *testing.T, id uint16, name string, typ uint16) []byte {
 	t.Helper()
 	m := new(dns.Msg).SetQuestion(name, typ)
 	m.Id = id
-	packed, err := m.Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
+	packed := pack(t, m)
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(packed))), packed...)
 }
 
@@ -227,19 +172,6 @@ func TestTCPConnectionsAreLimited(t *testing.T) {
 	}
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); ; {
-		if ok() {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("never happened: %s", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 // epochView is a view whose parts all tell its epoch.
 func epochView(t testing.TB, epoch uint64) *View {
 	t.Helper()
@@ -247,20 +179,15 @@ func epochView(t testing.TB, epoch uint64) *View {
 		Name: fmt.Sprintf("h%d", epoch), Port: uint16(epoch),
 		Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, byte(epoch >> 8), byte(epoch)})},
 	}
-	view, err := Build(epoch, benchZones(), []ClusterView{{
+	return buildAt(t, epoch, benchZones(), []ClusterView{{
 		Name: "pg", Zone: "example.test", Epoch: epoch, Primary: &holder, Members: []Target{holder},
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return view
 }
 
 // TestAnswersNeverMixViews swaps views as fast as it can while clients ask for an
 // SRV record with its address: both must be of one epoch, and epochs never fall.
 func TestAnswersNeverMixViews(t *testing.T) {
-	source := new(StaticSource)
-	source.Set(epochView(t, 1))
+	source := sourceOf(epochView(t, 1))
 	addr := start(t, Config{Source: source})[0].String()
 	const views, clients = 300, 4
 	ctx, cancel := context.WithCancel(context.Background())
@@ -330,10 +257,7 @@ func oneEpoch(reply *dns.Msg) (uint16, error) {
 
 func TestOlderViewIsIgnored(t *testing.T) {
 	source := new(StaticSource)
-	server, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: source})
-	if err != nil {
-		t.Fatal(err)
-	}
+	server := newServer(t, Config{Source: source})
 	server.publish(epochView(t, 9))
 	server.publish(epochView(t, 8))
 	server.publish(nil)
@@ -346,11 +270,7 @@ func TestFirstViewMayComeLate(t *testing.T) {
 	source := new(StaticSource)
 	addr := start(t, Config{Source: source})[0].String()
 	c := testCase{question: "example.test. SOA", rcode: dns.RcodeServerFailure, noAA: true, ede: 14}
-	reply, _, err := (&dns.Client{Timeout: patience}).Exchange(c.query(t), addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.check(t, reply)
+	c.check(t, exchange(t, "udp", c.query(t), addr))
 	source.Set(mustBuild(t, benchZones()))
 	eventually(t, "the first view is served", func() bool {
 		reply, _, err := new(dns.Client).Exchange(c.query(t), addr)
@@ -362,11 +282,8 @@ func TestMetrics(t *testing.T) {
 	source := benchSource(t)
 	reg := prometheus.NewRegistry()
 	addr := start(t, Config{Source: source, Registerer: reg})[0].String()
-	client := &dns.Client{Timeout: patience}
 	for _, q := range []string{"mail.example.test. A", "mail.example.test. A", "no.example.test. TYPE4711"} {
-		if _, _, err := client.Exchange(testCase{question: q}.query(t), addr); err != nil {
-			t.Fatal(err)
-		}
+		exchange(t, "udp", testCase{question: q}.query(t), addr)
 	}
 	source.SetContact(3 * time.Second)
 	for name, want := range map[string]float64{
@@ -405,21 +322,11 @@ func gather(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 
 func TestRunReportsATakenAddress(t *testing.T) {
 	taken := start(t, Config{Source: benchSource(t)})[0].String()
-	server, err := NewServer(Config{Source: benchSource(t), Addrs: []string{"127.0.0.1:0", taken}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = server.Run(t.Context())
-	if err == nil || !strings.Contains(err.Error(), taken) || !strings.Contains(err.Error(), "another program") {
-		t.Fatalf("error %v", err)
-	}
+	server := newServer(t, Config{Source: benchSource(t), Addrs: []string{"127.0.0.1:0", taken}})
+	wantFaults(t, server.Run(t.Context()), taken, "another program")
 }
 
 func TestConfigFaultsAreReportedTogether(t *testing.T) {
 	_, err := NewServer(Config{Addrs: []string{"localhost:53", "::1"}})
-	for _, want := range []string{"localhost:53", `"::1"`, "no source"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("error %v does not mention %s", err, want)
-		}
-	}
+	wantFaults(t, err, "localhost:53", `"::1"`, "no source")
 }

@@ -1,7 +1,6 @@
 package dnsfailover
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -43,15 +42,7 @@ func testCertificate(t *testing.T) (*tls.Config, *x509.CertPool) {
 
 func TestDNSOverTLS(t *testing.T) {
 	server, pool := testCertificate(t)
-	s, err := NewServer(Config{Source: benchSource(t), Addrs: []string{"127.0.0.1:0"}, TLSAddrs: []string{"127.0.0.1:0"}, TLS: server, TCPIdle: 300 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx) }()
-	defer func() { cancel(); <-ended }()
-	<-s.Ready()
+	s := serve(t, Config{Source: benchSource(t), TLSAddrs: []string{"127.0.0.1:0"}, TLS: server, TCPIdle: 300 * time.Millisecond})
 	addr := s.TLSAddrs()[0].String()
 	client := &dns.Client{Net: "tcp-tls", Timeout: patience, TLSConfig: &tls.Config{RootCAs: pool, ServerName: "ns1.example.test", NextProtos: []string{"dot"}}}
 	reply, _, err := client.Exchange(testCase{question: "big.example.test. TXT"}.query(t), addr)

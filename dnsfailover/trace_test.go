@@ -9,10 +9,7 @@ import (
 )
 
 func TestTrace(t *testing.T) {
-	view, err := Build(42, benchZones(), []ClusterView{benchCluster()}, benchPools()...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := buildAt(t, 42, benchZones(), []ClusterView{benchCluster()}, benchPools()...)
 	for _, tt := range []struct {
 		name, typ string
 		age       time.Duration
@@ -65,10 +62,7 @@ func TestServerTrace(t *testing.T) {
 		clusters = append(clusters, c)
 	}
 	source := new(StaticSource)
-	server, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: source})
-	if err != nil {
-		t.Fatal(err)
-	}
+	server := newServer(t, Config{Source: source})
 	if _, err := server.Trace("primary.pg7.example.test", "A", testClient); err == nil {
 		t.Error("a server without a view explains an answer")
 	}

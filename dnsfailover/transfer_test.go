@@ -3,6 +3,7 @@ package dnsfailover
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -35,11 +36,7 @@ func randomView(t testing.TB, index uint64, rnd *rand.Rand) *View {
 		}
 		zones[0].Records = append(zones[0].Records, rs)
 	}
-	view, err := Build(index, zones, []ClusterView{benchCluster()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return view
+	return buildAt(t, index, zones, []ClusterView{benchCluster()})
 }
 
 // fetch takes a zone, whole or from a serial on.
@@ -84,15 +81,13 @@ func patch(t testing.TB, zone map[string]bool, rrs []dns.RR) {
 		return // up to date
 	}
 	last := rrs[0].(*dns.SOA).Serial
-	second, ok := rrs[1].(*dns.SOA)
-	if !ok { // the zone as a whole
+	if _, ok := rrs[1].(*dns.SOA); !ok { // the zone as a whole
 		clear(zone)
 		for _, rr := range rrs[1:] {
 			zone[rr.String()] = true
 		}
 		return
 	}
-	_ = second
 	removing := false
 	for i, rr := range rrs[1:] {
 		if soa, is := rr.(*dns.SOA); is {
@@ -122,8 +117,7 @@ func patch(t testing.TB, zone map[string]bool, rrs []dns.RR) {
 // A secondary that follows random changes by IXFR has the zone that AXFR gives.
 func TestIncrementalTransferEqualsTheZone(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 4))
-	source := new(StaticSource)
-	source.Set(randomView(t, 1, rnd))
+	source := sourceOf(randomView(t, 1, rnd))
 	addr := start(t, Config{Source: source, Transfer: anywhere})[0]
 	zone := map[string]bool{}
 	whole, err := fetch(t, addr, 0, false, nil)
@@ -155,11 +149,7 @@ func TestIncrementalTransferEqualsTheZone(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := texts(whole[1:])
-		got := make([]string, 0, len(zone))
-		for text := range zone {
-			got = append(got, text)
-		}
-		slices.Sort(got)
+		got := slices.Sorted(maps.Keys(zone))
 		if !slices.Equal(got, want) {
 			t.Fatalf("index %d: after IXFR\n%s\nAXFR\n%s", index, strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
@@ -213,8 +203,7 @@ func TestLargeTransfer(t *testing.T) {
 	for i := range 3000 {
 		zones[0].Records = append(zones[0].Records, RRset{Name: fmt.Sprintf("n%d", i), Type: dns.TypeTXT, Values: []string{quoted(strings.Repeat("x", 100))}})
 	}
-	source := new(StaticSource)
-	source.Set(mustBuild(t, zones, benchCluster()))
+	source := sourceOf(mustBuild(t, zones, benchCluster()))
 	addr := start(t, Config{Source: source, Transfer: Transfer{Keys: []Key{transferKey}}})[0]
 	rrs, err := fetch(t, addr, 0, false, &transferKey)
 	if err != nil || len(rrs) < 3000 {
@@ -264,13 +253,33 @@ func TestTransferConfigFaults(t *testing.T) {
 		},
 		Notify: []Secondary{{}, {Addr: netip.MustParseAddrPort("192.0.2.1:53"), Key: "nobody"}},
 	}})
-	if err == nil {
-		t.Fatal("accepted")
+	wantFaults(t, err, "short.", "md5.", "twice. is configured twice", "bad name", "secondary 1 has no address", `key "nobody"`)
+}
+
+// secondaryOf serves a handler over UDP, with the key for transfers.
+func secondaryOf(t *testing.T, handler dns.HandlerFunc) netip.AddrPort {
+	ready, ended := make(chan struct{}), make(chan error, 1)
+	s := &dns.Server{
+		Addr: "127.0.0.1:0", Net: "udp", TsigSecret: map[string]string{fqdn(transferKey.Name): transferSecret},
+		Handler: handler, NotifyStartedFunc: func() { close(ready) },
 	}
-	for _, want := range []string{"short.", "md5.", "twice. is configured twice", "bad name", "secondary 1 has no address", `key "nobody"`} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("no word of %q in:\n%v", want, err)
-		}
+	go func() { ended <- s.ListenAndServe() }()
+	<-ready
+	t.Cleanup(func() { _ = s.Shutdown(); <-ended })
+	return netip.MustParseAddrPort(s.PacketConn.LocalAddr().String())
+}
+
+// wantNotified sends one signed NOTIFY, and wants an outcome.
+func wantNotified(t *testing.T, secondary netip.AddrPort, want string) {
+	t.Helper()
+	outcome := ""
+	n := &notifier{
+		to: Secondary{Addr: secondary}, key: Key{Name: fqdn(transferKey.Name), Algorithm: dns.HmacSHA256, Secret: transferSecret},
+		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
+	}
+	n.ask = n.exchange
+	if n.tell(t.Context(), &errand{zone: mustIndex(t, benchZones()).zones["example.test."]}); outcome != want {
+		t.Fatalf("the NOTIFY is %s, want %s", outcome, want)
 	}
 }
 
@@ -278,10 +287,7 @@ func TestTransferConfigFaults(t *testing.T) {
 // change only.
 func TestNotify(t *testing.T) {
 	var serial, asked atomic.Uint32
-	secondary := &dns.Server{Addr: "127.0.0.1:0", Net: "udp", TsigSecret: map[string]string{fqdn(transferKey.Name): transferSecret}}
-	ready := make(chan struct{})
-	secondary.NotifyStartedFunc = func() { close(ready) }
-	secondary.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) {
+	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) {
 		if m.Opcode == dns.OpcodeQuery { // has it taken the zone?
 			reply := new(dns.Msg).SetReply(m)
 			reply.Answer = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET}, Serial: serial.Load()}}
@@ -299,16 +305,12 @@ func TestNotify(t *testing.T) {
 		reply.SetTsig(fqdn(transferKey.Name), dns.HmacSHA256, 300, time.Now().Unix())
 		_ = w.WriteMsg(reply)
 	})
-	ended := make(chan error, 1)
-	go func() { ended <- secondary.ListenAndServe() }()
-	<-ready
-	defer func() { _ = secondary.Shutdown(); <-ended }()
 	source := new(StaticSource)
 	rnd := rand.New(rand.NewPCG(5, 6))
 	source.Set(randomView(t, 1, rnd))
 	start(t, Config{Source: source, Transfer: Transfer{
 		Keys:   []Key{transferKey},
-		Notify: []Secondary{{Addr: netip.MustParseAddrPort(secondary.PacketConn.LocalAddr().String()), Key: transferKey.Name}},
+		Notify: []Secondary{{Addr: secondary, Key: transferKey.Name}},
 	}})
 	eventually(t, "the secondary knows serial 1", func() bool { return serial.Load() == 1 })
 	for index := uint64(2); index <= 20; index++ {
@@ -319,55 +321,26 @@ func TestNotify(t *testing.T) {
 
 // The answer to a signed NOTIFY is recognised, or each would be repeated and hold up the next.
 func TestNotifyIsAcknowledged(t *testing.T) {
-	secondary := &dns.Server{Addr: "127.0.0.1:0", Net: "udp", TsigSecret: map[string]string{fqdn(transferKey.Name): transferSecret}}
-	ready, ended := make(chan struct{}), make(chan error, 1)
-	secondary.NotifyStartedFunc = func() { close(ready) }
-	secondary.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) {
+	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) {
 		reply := new(dns.Msg).SetReply(m)
 		reply.SetTsig(fqdn(transferKey.Name), dns.HmacSHA256, 300, time.Now().Unix())
 		_ = w.WriteMsg(reply)
 	})
-	go func() { ended <- secondary.ListenAndServe() }()
-	<-ready
-	defer func() { _ = secondary.Shutdown(); <-ended }()
-	ix, err := compile(randomView(t, 1, rand.New(rand.NewPCG(5, 6))), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	outcome := ""
-	key := transferKey
-	key.Name, key.Algorithm = fqdn(key.Name), dns.HmacSHA256
-	n := &notifier{
-		to: Secondary{Addr: netip.MustParseAddrPort(secondary.PacketConn.LocalAddr().String())}, key: key,
-		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
-	}
-	n.ask = n.exchange
-	for _, z := range ix.zones {
-		if n.tell(t.Context(), &errand{zone: z}); outcome != "acknowledged" {
-			t.Fatalf("the NOTIFY for %s is %s", z.apex, outcome)
-		}
-	}
+	wantNotified(t, secondary, "acknowledged")
 }
 
 // Secondaries take a NOTIFY from the addresses that they know as masters only, which are
 // those that the server listens on; a machine with several would send from another one.
 func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 	var from atomic.Value
-	secondary := &dns.Server{Addr: "127.0.0.1:0", Net: "udp"}
-	ready, ended := make(chan struct{}), make(chan error, 1)
-	secondary.NotifyStartedFunc = func() { close(ready) }
-	secondary.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) {
+	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) {
 		from.Store(w.RemoteAddr().(*net.UDPAddr).IP.String())
 		_ = w.WriteMsg(new(dns.Msg).SetReply(m))
 	})
-	go func() { ended <- secondary.ListenAndServe() }()
-	<-ready
-	defer func() { _ = secondary.Shutdown(); <-ended }()
-	source := new(StaticSource)
-	source.Set(randomView(t, 1, rand.New(rand.NewPCG(5, 6))))
+	source := sourceOf(randomView(t, 1, rand.New(rand.NewPCG(5, 6))))
 	start(t, Config{Addrs: []string{"127.0.0.2:0"}, Source: source, Transfer: Transfer{
 		Allow:  []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
-		Notify: []Secondary{{Addr: netip.MustParseAddrPort(secondary.PacketConn.LocalAddr().String())}},
+		Notify: []Secondary{{Addr: secondary}},
 	}})
 	eventually(t, "the secondary is told", func() bool { return from.Load() != nil })
 	if got := from.Load(); got != "127.0.0.2" {
@@ -377,10 +350,7 @@ func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 
 // A secondary that does not know the key or the address says so: it is not silent.
 func TestNotifyIsRefused(t *testing.T) {
-	secondary := &dns.Server{Addr: "127.0.0.1:0", Net: "udp"}
-	ready, ended := make(chan struct{}), make(chan error, 1)
-	secondary.NotifyStartedFunc = func() { close(ready) }
-	secondary.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, m *dns.Msg) { // as Knot does
+	secondary := secondaryOf(t, func(w dns.ResponseWriter, m *dns.Msg) { // as Knot does
 		reply := new(dns.Msg).SetRcode(m, dns.RcodeNotAuth)
 		reply.Extra = []dns.RR{&dns.TSIG{
 			Hdr: dns.RR_Header{Name: fqdn(transferKey.Name), Rrtype: dns.TypeTSIG, Class: dns.ClassANY}, Algorithm: dns.HmacSHA256,
@@ -392,25 +362,5 @@ func TestNotifyIsRefused(t *testing.T) {
 		}
 		_, _ = w.Write(raw)
 	})
-	go func() { ended <- secondary.ListenAndServe() }()
-	<-ready
-	defer func() { _ = secondary.Shutdown(); <-ended }()
-	ix, err := compile(randomView(t, 1, rand.New(rand.NewPCG(5, 6))), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	outcome := ""
-	key := transferKey
-	key.Name, key.Algorithm = fqdn(key.Name), dns.HmacSHA256
-	n := &notifier{
-		to: Secondary{Addr: netip.MustParseAddrPort(secondary.PacketConn.LocalAddr().String())}, key: key,
-		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
-	}
-	n.ask = n.exchange
-	for _, z := range ix.zones {
-		if n.tell(t.Context(), &errand{zone: z}); outcome != "refused" {
-			t.Fatalf("the NOTIFY for %s is %s", z.apex, outcome)
-		}
-		return
-	}
+	wantNotified(t, secondary, "refused")
 }

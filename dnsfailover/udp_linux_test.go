@@ -37,19 +37,13 @@ func TestReaderEndsUnderLoad(t *testing.T) {
 		cancel()
 		go c.Close() // waits for the reader
 	}}
-	s, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: source})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := newServer(t, Config{Source: source})
 	client, err := net.Dial("udp", c.LocalAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	query, err := new(dns.Msg).SetQuestion("example.test.", dns.TypeA).Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
+	query := pack(t, new(dns.Msg).SetQuestion("example.test.", dns.TypeA))
 	for range 4 * udpBatch {
 		if _, err := client.Write(query); err != nil {
 			t.Fatal(err)

@@ -1,9 +1,12 @@
 package dnsfailover
 
 import (
+	"context"
 	"errors"
+	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miekg/dns"
 )
@@ -14,14 +17,7 @@ func updated(t *testing.T, fill func(m *dns.Msg)) *dns.Msg {
 	t.Helper()
 	m := new(dns.Msg).SetUpdate("example.test.")
 	fill(m)
-	raw, err := m.Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if m = new(dns.Msg); m.Unpack(raw) != nil {
-		t.Fatal("an update does not parse")
-	}
-	return m
+	return unpack(t, pack(t, m))
 }
 
 func records(t *testing.T, texts ...string) (out []dns.RR) {
@@ -37,7 +33,7 @@ func records(t *testing.T, texts ...string) (out []dns.RR) {
 }
 
 func TestPrerequisites(t *testing.T) {
-	z := mustCompile(t, mustBuild(t, benchZones(), benchCluster())).zones["example.test."]
+	z := mustIndex(t, benchZones(), benchCluster()).zones["example.test."]
 	for _, tt := range []struct {
 		name string
 		fill func(m *dns.Msg)
@@ -108,5 +104,46 @@ func TestRewrite(t *testing.T) {
 	}
 	if got := FormatRecords("a.test", written); got != before {
 		t.Errorf("the records before were changed:\n%s", got)
+	}
+}
+
+func TestEachKeyHasABudgetOfUpdates(t *testing.T) {
+	written, denied := map[string]int{}, 0
+	s := newServer(t, Config{Source: benchSource(t), Denied: func(_, _, _ string) { denied++ }, Updates: Updates{
+		Keys:  []Key{{Name: "wild.", Secret: transferSecret}, {Name: "calm.", Secret: transferSecret}},
+		Write: func(_ context.Context, c Change) (uint64, error) { written[c.By]++; return 0, nil },
+	}})
+	s.pace.Rate, s.pace.Burst = 0.001, 2
+	s.publish(s.cfg.Source.View())
+	for _, key := range []string{"wild.", "wild.", "wild.", "calm."} {
+		msg, _, _ := dns.TsigGenerate(new(dns.Msg).SetUpdate("example.test.").SetTsig(key, dns.HmacSHA256, 300, time.Now().Unix()), transferSecret, "", false)
+		s.update(msg, netip.IPv6Loopback(), transportTCP)
+	}
+	if written["wild."] != 2 || written["calm."] != 1 || denied != 1 {
+		t.Errorf("%v are written, %d refused", written, denied)
+	}
+}
+
+// The answer to an update, which waits for the log, comes from the address that was asked: clients
+// drop it from another one.
+func TestUpdateIsAnsweredFromTheAddressThatWasAsked(t *testing.T) {
+	for _, portable := range []bool{false, true} {
+		source := sourceOf(mustBuild(t, benchZones()))
+		at := start(t, Config{
+			Addrs: []string{"0.0.0.0:0"}, Source: source, Portable: portable,
+			Updates: Updates{Write: func(context.Context, Change) (uint64, error) { return 0, nil }},
+		})[0]
+		client := &dns.Client{Timeout: time.Second}
+		asked := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), at.Port()).String()
+		var reply *dns.Msg
+		var err error
+		for range 10 { // datagrams may be lost
+			if reply, _, err = client.Exchange(new(dns.Msg).SetUpdate("example.test."), asked); err == nil {
+				break
+			}
+		}
+		if err != nil || reply.Rcode != dns.RcodeRefused {
+			t.Errorf("portable %t: %v, %v", portable, reply, err)
+		}
 	}
 }

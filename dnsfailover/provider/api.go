@@ -96,10 +96,10 @@ func (a *api) judge(answer *http.Response, raw []byte) error {
 	return a.failed("%s", text)
 }
 
-// bearer signs by a token.
-func bearer(token string) func(*http.Request, []byte) error {
+// tokenIn signs a request in JSON by a header.
+func tokenIn(header, value string) func(*http.Request, []byte) error {
 	return func(r *http.Request, _ []byte) error {
-		r.Header.Set("Authorization", "Bearer "+token)
+		r.Header.Set(header, value)
 		r.Header.Set("Content-Type", "application/json")
 		return nil
 	}
@@ -122,4 +122,30 @@ func (a *api) exchange(ctx context.Context, method, path string, in, out any) er
 		return a.failed("its answer cannot be read: %v", err)
 	}
 	return nil
+}
+
+// bearer returns an API in JSON that takes the setting token, which is what, as a bearer token. explain is as in api.
+func (o *options) bearer(name, address, what string, explain func([]byte) (string, bool)) *api {
+	token := o.need("token", what)
+	a := o.api(name, o.may("url", address), token)
+	a.sign, a.explain = tokenIn("Authorization", "Bearer "+token), explain
+	return a
+}
+
+// textAt explains an answer in JSON by the texts at some paths, such as error.message.
+func textAt(paths ...string) func([]byte) (string, bool) {
+	return func(body []byte) (string, bool) {
+		var words []string
+		for _, path := range paths {
+			var value any
+			_ = json.Unmarshal(body, &value) // what is no JSON is shown as it is
+			for key := range strings.SplitSeq(path, ".") {
+				object, _ := value.(map[string]any)
+				value = object[key]
+			}
+			text, _ := value.(string)
+			words = append(words, text)
+		}
+		return strings.TrimSpace(strings.Join(words, " ")), false
+	}
 }

@@ -30,10 +30,8 @@ const (
 )
 
 func openCloudflare(o *options) Provider {
-	token := o.need("token", "an API token that may edit DNS of the zone")
 	p := &cloudflare{zones: zoneIDs{set: o.may("zone_id", "")}}
-	p.api = o.api("Cloudflare", o.may("url", "https://api.cloudflare.com/client/v4"), token)
-	p.sign, p.explain = bearer(token), explainCloudflare
+	p.api = o.bearer("Cloudflare", "https://api.cloudflare.com/client/v4", "an API token that may edit DNS of the zone", explainCloudflare)
 	var err error
 	if p.proxied, err = strconv.ParseBool(o.may("proxied", "false")); err != nil {
 		o.fault("proxied: it is true or false")

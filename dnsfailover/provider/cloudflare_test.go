@@ -59,11 +59,7 @@ func (f *fakeCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (f *fakeCloudflare) batch(w http.ResponseWriter, r *http.Request) {
 	var in struct{ Deletes, Posts []cloudflareRecord }
-	decoder := json.NewDecoder(r.Body)
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&in); err != nil {
-		f.t.Error(err)
-	}
+	decode(f.t, r, &in)
 	now := slices.Clone(f.records)
 	for _, gone := range in.Deletes {
 		at := slices.IndexFunc(now, func(r cloudflareRecord) bool { return r.ID == gone.ID })
@@ -109,7 +105,7 @@ func TestCloudflare(t *testing.T) {
 	fake := &fakeCloudflare{t: t, least: 60, records: []cloudflareRecord{
 		{ID: "a", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 300}, {ID: "b", Type: "MX", Name: "db.corp.example", Content: "mail.corp.example", TTL: 300},
 	}}
-	story(t, open(t, "cloudflare", fake, map[string]string{"token": secret}), true, func() []string {
+	conform(t, open(t, "cloudflare", fake, map[string]string{"token": secret}), true, func() []string {
 		return slices.DeleteFunc(fake.addresses(), func(value string) bool { return value == "mail.corp.example" })
 	})
 	if fake.records[0].Type != "MX" {

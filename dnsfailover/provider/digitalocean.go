@@ -2,8 +2,6 @@ package provider
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,10 +13,8 @@ import (
 type digitalOcean struct{ *api }
 
 func openDigitalOcean(o *options) Provider {
-	token := o.need("token", "an API token with the scopes domain:read, create, update and delete")
-	p := digitalOcean{o.api("DigitalOcean", o.may("url", "https://api.digitalocean.com"), token)}
-	p.sign, p.explain = bearer(token), explainDigitalOcean
-	return Plain(p)
+	const token = "an API token with the scopes domain:read, create, update and delete"
+	return Plain(digitalOcean{o.bearer("DigitalOcean", "https://api.digitalocean.com", token, textAt("message"))})
 }
 
 type oceanRecord struct {
@@ -27,14 +23,6 @@ type oceanRecord struct {
 	Name string `json:"name"`
 	Data string `json:"data"`
 	TTL  int    `json:"ttl"`
-}
-
-func explainDigitalOcean(body []byte) (string, bool) {
-	var answer struct {
-		Message string `json:"message"`
-	}
-	_ = json.Unmarshal(body, &answer) // what is no JSON is shown as it is
-	return answer.Message, false
 }
 
 func (p digitalOcean) path(zone string) string {
@@ -87,7 +75,7 @@ func (p digitalOcean) SetRecords(ctx context.Context, zone string, records []lib
 		return nil, err
 	}
 	sets := setsOf(records)
-	there := only(all, func(r libdns.Record) bool { return has(sets, setsOf([]libdns.Record{r})[0]) })
+	there := only(all, func(r libdns.Record) bool { return has(sets, setOf(r)) })
 	for _, r := range records {
 		next := oceanRecordOf(r)
 		at := slices.IndexFunc(there, func(o libdns.Record) bool { return o.RR().Type == next.Type && o.RR().Data == next.Data })
@@ -110,14 +98,7 @@ func (p digitalOcean) SetRecords(ctx context.Context, zone string, records []lib
 
 // DeleteRecords implements libdns.RecordDeleter, for records that GetRecords has returned.
 func (p digitalOcean) DeleteRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
-	var gone []libdns.Record
-	for _, r := range records {
-		err := p.exchange(ctx, "DELETE", fmt.Sprintf("%s/%v", p.path(zone), dataOf(r)), nil, nil)
-		if err == nil {
-			gone = append(gone, r)
-		} else if !errors.Is(err, errMissing) {
-			return gone, err
-		}
-	}
-	return gone, nil
+	return deleteEach(records, func(r libdns.Record) error {
+		return p.exchange(ctx, "DELETE", fmt.Sprintf("%s/%v", p.path(zone), dataOf(r)), nil, nil)
+	})
 }

@@ -5,4 +5,6 @@
 // provider by [Plain]. Its interfaces know no condition, though, and a name that follows
 // a failover needs one: a writer that slept must not put back what was before. Providers
 // that can do it therefore implement [Provider] themselves.
+//
+// It does not decide what a name is to say. Start at Target.Write in provider.go; open.go has the table of drivers.
 package provider

@@ -13,14 +13,13 @@ import (
 // lossy does what it is asked, or not, and often says that it failed.
 func lossy(rnd *rand.Rand, api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		chance := rnd.IntN(10)
-		if chance != 0 {
-			if chance == 1 {
-				api.ServeHTTP(httptest.NewRecorder(), r)
-			} else {
-				api.ServeHTTP(w, r)
-				return
-			}
+		switch rnd.IntN(10) {
+		case 0:
+		case 1:
+			api.ServeHTTP(httptest.NewRecorder(), r)
+		default:
+			api.ServeHTTP(w, r)
+			return
 		}
 		w.WriteHeader(http.StatusBadGateway)
 	})
@@ -29,6 +28,7 @@ func lossy(rnd *rand.Rand, api http.Handler) http.Handler {
 // Whatever becomes of single requests: a name that is written again and again has its addresses in the end,
 // no others, and what belongs to others stays.
 func TestWriteThroughFaults(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		ocean := &fakeOcean{t: t, last: 9, records: []oceanRecord{{1, "MX", "db", "mail", 1800}, {2, "A", "db", "203.0.113.1", 1800}}}

@@ -2,8 +2,6 @@ package provider
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -19,10 +17,8 @@ type hetzner struct{ *api }
 const hetznerTTL = time.Minute
 
 func openHetzner(o *options) Provider {
-	token := o.need("token", "an API token of the project that has the zone, to read and write")
-	p := hetzner{o.api("Hetzner", o.may("url", "https://api.hetzner.cloud/v1"), token)}
-	p.sign, p.explain = bearer(token), explainHetzner
-	return Plain(p)
+	const token = "an API token of the project that has the zone, to read and write"
+	return Plain(hetzner{o.bearer("Hetzner", "https://api.hetzner.cloud/v1", token, textAt("error.code", "error.message"))})
 }
 
 type (
@@ -43,17 +39,6 @@ type (
 		} `json:"error"`
 	}
 )
-
-func explainHetzner(body []byte) (string, bool) {
-	var answer struct {
-		Error struct {
-			Code    string `json:"code"`
-			Message string `json:"message"`
-		} `json:"error"`
-	}
-	_ = json.Unmarshal(body, &answer) // what is no JSON is shown as it is
-	return strings.TrimSpace(answer.Error.Code + " " + answer.Error.Message), false
-}
 
 func (p hetzner) path(zone string) string {
 	return "/zones/" + strings.TrimSuffix(zone, ".") + "/rrsets"
@@ -158,15 +143,8 @@ func (p hetzner) put(ctx context.Context, zone string, records []libdns.Record, 
 
 // DeleteRecords implements libdns.RecordDeleter.
 func (p hetzner) DeleteRecords(ctx context.Context, zone string, records []libdns.Record) ([]libdns.Record, error) {
-	var gone []libdns.Record
-	for _, r := range records {
-		s := setsOf([]libdns.Record{r})[0]
-		err := p.act(ctx, p.path(zone)+"/"+s.name+"/"+s.typ+"/actions/remove_records", hetznerSet{Records: hetznerValues(s)})
-		if err == nil {
-			gone = append(gone, r)
-		} else if !errors.Is(err, errMissing) {
-			return gone, err
-		}
-	}
-	return gone, nil
+	return deleteEach(records, func(r libdns.Record) error {
+		s := setOf(r)
+		return p.act(ctx, p.path(zone)+"/"+s.name+"/"+s.typ+"/actions/remove_records", hetznerSet{Records: hetznerValues(s)})
+	})
 }

@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -72,10 +73,7 @@ func (o *options) need(name, what string) string {
 func (o *options) may(name, otherwise string) string {
 	value := o.settings[name]
 	delete(o.settings, name)
-	if value == "" {
-		return otherwise
-	}
-	return value
+	return cmp.Or(value, otherwise)
 }
 
 // api returns what speaks to an API over HTTP. secret never gets into an error.

@@ -2,6 +2,7 @@ package provider
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -53,7 +54,7 @@ func (p plain) Swap(ctx context.Context, zone string, old, next []libdns.Record)
 		}
 	}
 	sets := setsOf(addresses)
-	if left := only(old, func(r libdns.Record) bool { return !isMarker(r) && !has(sets, setsOf([]libdns.Record{r})[0]) }); len(left) > 0 {
+	if left := only(old, func(r libdns.Record) bool { return !isMarker(r) && !has(sets, setOf(r)) }); len(left) > 0 {
 		if _, err := p.DeleteRecords(ctx, zone, left); err != nil {
 			return err
 		}
@@ -64,4 +65,16 @@ func (p plain) Swap(ctx context.Context, zone string, old, next []libdns.Record)
 
 func only(records []libdns.Record, keep func(libdns.Record) bool) []libdns.Record {
 	return slices.DeleteFunc(slices.Clone(records), func(r libdns.Record) bool { return !keep(r) })
+}
+
+// deleteEach is DeleteRecords for an API that takes them one by one. What is not there any more is left out, and no error.
+func deleteEach(records []libdns.Record, remove func(libdns.Record) error) (gone []libdns.Record, _ error) {
+	for _, r := range records {
+		if err := remove(r); err == nil {
+			gone = append(gone, r)
+		} else if !errors.Is(err, errMissing) {
+			return gone, err
+		}
+	}
+	return gone, nil
 }

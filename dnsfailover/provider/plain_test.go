@@ -46,10 +46,8 @@ func (f *fakeOcean) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(raw)
 	case r.Method == "POST" && r.URL.Path == path:
 		var in oceanRecord
-		decoder := json.NewDecoder(r.Body)
-		decoder.DisallowUnknownFields()
-		if err := decoder.Decode(&in); err != nil || in.TTL < 30 || strings.Contains(in.Data, `"`) {
-			f.t.Errorf("%v: %+v", err, in)
+		if decode(f.t, r, &in); in.TTL < 30 || strings.Contains(in.Data, `"`) {
+			f.t.Errorf("%+v", in)
 		}
 		f.last++
 		in.ID = f.last
@@ -58,9 +56,7 @@ func (f *fakeOcean) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(`{"domain_record":{}}`))
 	case r.Method == "PUT" && id > 0:
 		at := slices.IndexFunc(f.records, func(r oceanRecord) bool { return r.ID == id })
-		if err := json.NewDecoder(r.Body).Decode(&f.records[at]); err != nil {
-			f.t.Error(err)
-		}
+		decode(f.t, r, &f.records[at])
 		f.records[at].ID = id
 		_, _ = w.Write([]byte(`{"domain_record":{}}`))
 	case r.Method == "DELETE" && id > 0:
@@ -85,7 +81,7 @@ func TestDigitalOcean(t *testing.T) {
 	if at := slices.IndexFunc(fake.records, func(r oceanRecord) bool { return r.Type == "A" && r.Name == "db" }); fake.records[at].TTL != 30 {
 		t.Errorf("an address that was there keeps its TTL: %+v", fake.records)
 	}
-	story(t, p, true, found(t, p))
+	conform(t, p, true, found(t, p))
 	if fake.records[0].Type != "NS" || fake.records[1].Type != "MX" || fake.records[2].Name != "www" {
 		t.Errorf("others' records are gone: %+v", fake.records)
 	}
@@ -111,11 +107,7 @@ func (f *fakeHetzner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Method == "POST" {
-		decoder := json.NewDecoder(r.Body)
-		decoder.DisallowUnknownFields()
-		if err := decoder.Decode(&in); err != nil {
-			f.t.Error(err)
-		}
+		decode(f.t, r, &in)
 	}
 	path := strings.Split(strings.TrimPrefix(r.URL.Path, "/zones/corp.example/rrsets"), "/")
 	switch {
@@ -191,6 +183,7 @@ func (f *fakeHetzner) act(w http.ResponseWriter, at int, action string, in hetzn
 }
 
 func TestHetzner(t *testing.T) {
+	t.Parallel()
 	fake := &fakeHetzner{t: t, sets: []hetznerSet{
 		{"@", "NS", 0, []hetznerValue{{"hydrogen.ns.hetzner.com."}}}, {"db", "A", 300, []hetznerValue{{"203.0.113.1"}}}, {"db", "MX", 300, []hetznerValue{{"10 mail"}}},
 	}}
@@ -199,7 +192,7 @@ func TestHetzner(t *testing.T) {
 	if fake.sets[fake.at("db", "A")].TTL != 60 {
 		t.Errorf("an address that was there keeps its TTL: %+v", fake.sets)
 	}
-	story(t, p, true, found(t, p))
+	conform(t, p, true, found(t, p))
 	if fake.at("@", "NS") < 0 || fake.at("db", "MX") < 0 {
 		t.Errorf("others' records are gone: %+v", fake.sets)
 	}

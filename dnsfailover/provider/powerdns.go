@@ -2,8 +2,6 @@ package provider
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
 	"net/url"
 
 	"github.com/libdns/libdns"
@@ -21,12 +19,7 @@ func openPowerDNS(o *options) Provider {
 	address := o.need("url", "the address of its API, such as https://dns.example:8081")
 	token := o.need("token", "the api-key of its configuration")
 	p := &powerDNS{api: o.api("PowerDNS", address, token), server: o.may("server", "localhost")}
-	p.explain = explainPowerDNS
-	p.sign = func(r *http.Request, _ []byte) error {
-		r.Header.Set("X-API-Key", token)
-		r.Header.Set("Content-Type", "application/json")
-		return nil
-	}
+	p.sign, p.explain = tokenIn("X-API-Key", token), textAt("error")
 	return p
 }
 
@@ -46,14 +39,6 @@ type (
 		Sets []powerSet `json:"rrsets"`
 	}
 )
-
-func explainPowerDNS(body []byte) (string, bool) {
-	var answer struct {
-		Error string `json:"error"`
-	}
-	_ = json.Unmarshal(body, &answer) // what is no JSON is shown as it is
-	return answer.Error, false
-}
 
 func (p *powerDNS) path(zone string) string {
 	return "/api/v1/servers/" + url.PathEscape(p.server) + "/zones/" + url.PathEscape(zone+".")

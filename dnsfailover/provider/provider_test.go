@@ -2,6 +2,7 @@ package provider
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/libdns/libdns"
+
+	"quorate/test/must"
 )
 
 const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
@@ -24,11 +27,23 @@ func open(t *testing.T, driver string, api http.Handler, settings map[string]str
 	server := httptest.NewServer(api)
 	t.Cleanup(server.Close)
 	settings["url"] = server.URL
+	return mustOpen(t, driver, settings)
+}
+
+func mustOpen(t *testing.T, driver string, settings map[string]string) Provider {
+	t.Helper()
 	p, err := Open(driver, settings, new(net.Dialer).DialContext)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	return p
+}
+
+// decode reads the body of a request as strictly as an API does.
+func decode(t *testing.T, r *http.Request, in any) {
+	decoder := json.NewDecoder(r.Body)
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(in); err != nil {
+		t.Error(err)
+	}
 }
 
 // interrupted lets somebody else do something right before the nth change.
@@ -45,10 +60,10 @@ func (p *interrupted) Swap(ctx context.Context, zone string, old, next []libdns.
 	return p.Provider.Swap(ctx, zone, old, next)
 }
 
-// story writes a name, writes it again, and never puts back what is old. conditional says whether
+// conform writes a name, writes it again, and never puts back what is old. conditional says whether
 // the provider keeps out a writer that slept between its last look and its change. shown returns
 // the addresses that the provider has.
-func story(t *testing.T, p Provider, conditional bool, shown func() []string) {
+func conform(t *testing.T, p Provider, conditional bool, shown func() []string) {
 	t.Helper()
 	at := func(p Provider, record string) *Target {
 		return &Target{Provider: p, Zone: "corp.example", Record: record, Lead: leads}

@@ -146,7 +146,7 @@ func TestRoute53(t *testing.T) {
 		{Name: "_other.db.corp.example.", Type: "TXT", TTL: 300, Records: []string{`"x"`}},
 	}}
 	p := open(t, "route53", fake, map[string]string{"access_key": "AKIDEXAMPLE", "secret": secret})
-	story(t, p, true, fake.addresses)
+	conform(t, p, true, fake.addresses)
 	if !slices.ContainsFunc(fake.sets, func(s awsSet) bool { return s.Type == "MX" }) || !slices.ContainsFunc(fake.sets, func(s awsSet) bool { return s.Name == "_other.db.corp.example." }) {
 		t.Errorf("others' records are gone: %+v", fake.sets)
 	}

@@ -4,7 +4,6 @@ package provider
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -76,10 +75,7 @@ socket-dir=DIR
 guardian=no
 write-pid=no
 `, port, secret, api)}, "pdns_server", "--config-dir=DIR", "--daemon=no", "--disable-syslog=yes")
-	p, err := Open("powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": secret}, new(net.Dialer).DialContext)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := mustOpen(t, "powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": secret})
 	pdns := p.(*powerDNS)
 	await(t, "PowerDNS", func() error {
 		return pdns.exchange(t.Context(), "POST", "/api/v1/servers/localhost/zones", map[string]any{"name": "corp.example.", "kind": "Native", "nameservers": []string{"ns.corp.example."}}, nil)
@@ -90,11 +86,8 @@ write-pid=no
 	}}, nil); err != nil {
 		t.Fatal(err)
 	}
-	story(t, p, false, found(t, p))
-	wrong, err := Open("powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": "wrong"}, new(net.Dialer).DialContext)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conform(t, p, false, found(t, p))
+	wrong := mustOpen(t, "powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": "wrong"})
 	if _, err := wrong.Find(t.Context(), "corp.example", "db"); err == nil || !strings.Contains(err.Error(), http.StatusText(http.StatusUnauthorized)) {
 		t.Errorf("with a wrong key: %v", err)
 	}
@@ -134,10 +127,7 @@ zone:
     zonefile-load: difference-no-serial
 `, port, secret),
 	}, "knotd", "-c", "DIR/knot.conf", "-s", "DIR/control")
-	p, err := Open("rfc2136", map[string]string{"server": "127.0.0.1:" + port, "key": "k", "secret": secret}, new(net.Dialer).DialContext)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := mustOpen(t, "rfc2136", map[string]string{"server": "127.0.0.1:" + port, "key": "k", "secret": secret})
 	await(t, "Knot", func() error { _, err := p.Find(t.Context(), "corp.example", "db"); return err })
-	story(t, p, true, found(t, p))
+	conform(t, p, true, found(t, p))
 }

@@ -1,7 +1,9 @@
 package provider
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,21 +34,13 @@ func setsOf(records []libdns.Record) []set {
 	return out
 }
 
+func setOf(r libdns.Record) set { return setsOf([]libdns.Record{r})[0] }
+
 func has(sets []set, s set) bool {
-	for i := range sets {
-		if sets[i].name == s.name && sets[i].typ == s.typ {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(sets, func(other set) bool { return other.name == s.name && other.typ == s.typ })
 }
 
-func ttlOr(ttl, usual time.Duration) int {
-	if ttl == 0 {
-		ttl = usual
-	}
-	return int(ttl / time.Second)
-}
+func ttlOr(ttl, usual time.Duration) int { return int(cmp.Or(ttl, usual) / time.Second) }
 
 // quoted writes a value as zone files have it; markers are short and plain.
 func quoted(typ, value string) string {

@@ -1,8 +1,6 @@
 package provider
 
 import (
-	"context"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -28,13 +26,7 @@ func TestUpdateSaysWhatIsWrongWithTheKey(t *testing.T) {
 		})
 		go func() { ended <- server.ListenAndServe() }()
 		<-ready
-		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, address)
-		}
-		p, err := Open("rfc2136", map[string]string{"server": server.Listener.Addr().String(), "key": "k.test", "secret": "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"}, dial)
-		if err != nil {
-			t.Fatal(err)
-		}
+		p := mustOpen(t, "rfc2136", map[string]string{"server": server.Listener.Addr().String(), "key": "k.test", "secret": "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"})
 		if _, err := p.Find(t.Context(), "corp.test", "db"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", dns.RcodeToString[int(code)], err)
 		}

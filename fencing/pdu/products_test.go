@@ -76,7 +76,6 @@ func products() []string { return slices.Sorted(maps.Keys(snmppdu.Profiles())) }
 
 // TestEveryProduct plays every product as its MIB describes it: the outlet that is declared goes off and on, and no other.
 func TestEveryProduct(t *testing.T) {
-	t.Parallel()
 	tested := map[string]bool{}
 	for i, name := range products() {
 		version := []string{"1", "2c"}[i%2] // version 1 has no words for what is missing
@@ -111,7 +110,6 @@ func TestEveryProduct(t *testing.T) {
 
 // TestMissingOutlet: the one after the last does not exist, whatever the PDU reads there. The answer says which ones do.
 func TestMissingOutlet(t *testing.T) {
-	t.Parallel()
 	for _, name := range products() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -195,7 +193,6 @@ func TestFailedRelay(t *testing.T) {
 
 // TestWrongModel puts every model on every product. Nothing is ever written, and what would fit is named.
 func TestWrongModel(t *testing.T) {
-	t.Parallel()
 	for _, name := range products() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
