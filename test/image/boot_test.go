@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -24,46 +22,12 @@ import (
 	"google.golang.org/grpc"
 
 	"quorate/hw"
-	"quorate/image"
 	"quorate/test/lab"
 	"quorate/witness/httpapi"
 )
 
 // slirp is the address that the DHCP server of QEMU gives to the first machine.
 const slirp = "10.0.2.15"
-
-// owned returns what an owner puts onto the boot partition to found a cluster, and
-// the folder of the owner's own certificate.
-func owned(t *testing.T, name, address string) (files []image.File, client string) {
-	t.Helper()
-	dir := t.TempDir()
-	command(t, nil, ctl(t), "init", "--witness", name+"="+address+"=north", "--dir", dir)
-	for _, file := range []string{"witnessd.yaml", "identity/node.pem", "identity/node.key", "identity/ca.pem", "identity/ca.key", "identity/gossip.key"} {
-		data, err := os.ReadFile(filepath.Join(dir, name, file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, image.File{Path: "/quorate/" + file, Data: data})
-	}
-	return files, filepath.Join(dir, "client")
-}
-
-func flash(t *testing.T, a *image.Appliance, files ...image.File) (disk string, size int) {
-	t.Helper()
-	uki, err := a.UKI()
-	if err != nil {
-		t.Fatal(err)
-	}
-	d, err := a.Disk(uki, files...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	disk = filepath.Join(t.TempDir(), "disk.img")
-	if err := d.Write(disk); err != nil {
-		t.Fatal(err)
-	}
-	return disk, len(uki)
-}
 
 // TestAppliance flashes a disk, puts the folder of a witness on it, and starts it.
 func TestAppliance(t *testing.T) {
@@ -136,7 +100,7 @@ func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
 			t.Errorf("%s: %v", network, r)
 		}
 	}
-	err := lab.Until(ctx, time.Minute, "an answer over TCP", func(ctx context.Context) error {
+	until(t, time.Minute, "an answer over TCP", func(ctx context.Context) error {
 		r, _, err := (&dns.Client{Net: "tcp"}).ExchangeContext(ctx, q, m.forward["tcp53"])
 		if err == nil && r.Rcode == dns.RcodeSuccess {
 			check("TCP", r)
@@ -144,9 +108,6 @@ func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
 		}
 		return fmt.Errorf("%v, %v", r, err)
 	})
-	if err != nil {
-		t.Error(err)
-	}
 	question, err := q.Pack()
 	if err != nil {
 		t.Fatal(err)

@@ -3,11 +3,8 @@
 package image
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
@@ -15,49 +12,37 @@ import (
 	"time"
 
 	"quorate/image"
-	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/cluster/corosync/authority"
 	qnetd "quorate/witness/cluster/corosync/wire"
-	"quorate/witness/httpapi"
 )
 
 // TestCluster sets up three machines as an owner does: the first from the folder that
 // `witnessctl init` has made, the second with a token in its settings, the third with one
 // on its set-up page. Then the leader loses its power.
 func TestCluster(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it needs three machines at a time")
-	}
+	needFull(t, true, "`make image-test` runs this one: it needs three machines at a time")
 	r := newRack(t)
 	a := appliance(t, "v9.1.0")
 	ca, corosync := certificates(t)
-	network := func(number int, more string) image.File {
-		return image.File{Path: "/appliance.yaml", Data: fmt.Appendf(nil, "address: 10.0.2.1%d/24\n%s", number, more)}
-	}
-	files, folder := owned(t, "w1", "10.0.2.11")
-	r.client, r.who = folder, identity(t, folder)
-	disk, _ := flash(t, a, append(append(files, corosync...), network(1, ""))...)
+	disk, _ := flash(t, a, append(r.founding(), corosync...)...)
 	machines, disks := []*vm{r.start(1, disk)}, []string{disk}
 	machines[0].says("this witness leads")
 
 	for number := 2; number <= 3; number++ {
 		name := fmt.Sprint("w", number)
-		var invite httpapi.InviteAnswer
-		if err := lab.Until(t.Context(), time.Minute, "an invitation", func(context.Context) error { return r.ctl(&invite, "member", "invite", name) }); err != nil {
-			t.Fatal(err)
-		}
+		token := r.invite(name)
 		if number == 3 {
-			disk, _ := flash(t, a, append(corosync, network(number, "patience: 4m\n"))...)
+			disk, _ := flash(t, a, append(corosync, settingsAt(number, "patience: 4m\n"))...)
 			m := r.start(number, disk)
 			machines, disks = append(machines, m), append(disks, disk)
-			settings := map[string]string{"name": name, "site": "west", "join": invite.Token, "address": m.address + "/24", "patience": "4m"}
-			if answer, err := m.readConsole(t.Context()).post(t.Context(), "/take", false, settings); err != nil {
+			settings := map[string]string{"name": name, "site": "west", "join": token, "address": m.address + "/24", "patience": "4m"}
+			if answer, err := m.readConsole().post(t.Context(), "/take", false, settings); err != nil {
 				t.Fatalf("%s, %v", answer, err)
 			}
 			continue
 		}
-		disk, _ := flash(t, a, append(corosync, network(number, "name: "+name+"\nsite: south\njoin: "+invite.Token+"\n"))...)
+		disk, _ := flash(t, a, append(corosync, settingsAt(number, "name: "+name+"\nsite: south\njoin: "+token+"\n"))...)
 		disks = append(disks, disk)
 		machines = append(machines, r.start(number, disk))
 	}
@@ -100,21 +85,15 @@ func TestCluster(t *testing.T) {
 }
 
 // certificates makes those of the quorum device, and the folder for the boot partition.
-func certificates(t *testing.T) (*authority.Authority, []image.File) {
+func certificates(t *testing.T) (ca *authority.Authority, files []image.File) {
 	t.Helper()
 	dir := t.TempDir()
 	ca, err := authority.Create(dir, time.Now())
-	if err == nil {
-		_, err = ca.Server(time.Now())
-	}
-	var out []image.File
+	must.NoError(t, err)
+	_, err = ca.Server(time.Now())
+	must.NoError(t, err)
 	for _, name := range []string{authority.CertFile, authority.ServerCertFile, authority.ServerKeyFile} {
-		raw, rerr := os.ReadFile(filepath.Join(dir, name))
-		err = errors.Join(err, rerr)
-		out = append(out, image.File{Path: "/qnetd/" + name, Data: raw})
+		files = append(files, image.File{Path: "/qnetd/" + name, Data: must.Read(t, filepath.Join(dir, name))})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ca, out
+	return ca, files
 }

@@ -17,7 +17,7 @@ var dataCuts = flag.Int("data-cuts", 50, "after how many power cuts the witness 
 
 // witnesses starts the witness after power cuts without a virtual machine, which takes
 // seconds: the kernel of this machine mounts the data partition, in a network of its own.
-func (f *film) witnesses(t *testing.T) {
+func (f *recording) witnesses(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root may mount a partition")
 	}

@@ -13,18 +13,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
 	"quorate/test/lab"
-	"quorate/witness/httpapi"
+	"quorate/test/must"
 )
 
 // TestRestoredMachine puts the appliance w1 back while w2, which alone knows more, is off.
 // w3 was off before, and has nothing to hold against w1: only the hypervisor can tell.
 func TestRestoredMachine(t *testing.T) {
-	need(t)
-	if !*full || *arch != "amd64" {
-		t.Skip("`make image-test` runs this one, for amd64: only there has QEMU a generation ID")
-	}
+	needFull(t, *arch == "amd64", "`make image-test` runs this one, for amd64: only there has QEMU a generation ID")
 	t.Run("disk", func(t *testing.T) { restoreMachine(t, false) })
 	t.Run("memory", func(t *testing.T) { restoreMachine(t, true) })
 }
@@ -32,9 +28,7 @@ func TestRestoredMachine(t *testing.T) {
 func restoreMachine(t *testing.T, memory bool) {
 	const device = "vmgenid,guid=01234567-89ab-cdef-0123-00000000000"
 	r, dir := newRack(t), t.TempDir()
-	files, folder := owned(t, "w1", "10.0.2.11")
-	r.client, r.who = folder, identity(t, folder)
-	disk, _ := flash(t, appliance(t, "v9.1.0"), append(files, image.File{Path: "/appliance.yaml", Data: []byte("address: 10.0.2.11/24\n")})...)
+	disk, _ := flash(t, appliance(t, "v9.1.0"), r.founding()...)
 	w1 := r.start(1, disk, "-device", device+"1", "-qmp", "unix:"+dir+"/qmp,server=on,wait=off")
 	w1.says("this witness leads")
 	w2, w3 := r.process(2), r.process(3)
@@ -87,9 +81,7 @@ func restoreMachine(t *testing.T, memory bool) {
 
 func (r *rack) until(what string, f func(context.Context) error) {
 	r.t.Helper()
-	if err := lab.Until(r.t.Context(), 2*time.Minute, what, f); err != nil {
-		r.t.Fatal(err)
-	}
+	until(r.t, 2*time.Minute, what, f)
 }
 
 // shows waits until witnessctl, asking one witness, prints a text.
@@ -120,27 +112,21 @@ type process struct {
 func (r *rack) process(number int) process {
 	t, name, address, dir := r.t, fmt.Sprint("w", number), fmt.Sprint("10.0.2.1", number), r.t.TempDir()
 	t.Helper()
-	must := func(err error) {
-		if err != nil {
-			t.Fatal(name, err)
-		}
-	}
 	host, err := r.lab.Host(t.Context(), name, address)
-	must(err)
-	var invite httpapi.InviteAnswer
-	r.until("an invitation", func(context.Context) error { return r.ctl(&invite, "member", "invite", name) })
+	must.NoError(t, err)
+	token := r.invite(name)
 	out, err := host.Exec(t.Context(), lab.Command{Env: []string{"HOME=" + dir}, Argv: []string{
-		ctl(t), "-o", "json", "join", invite.Token, "--name", name, "--address", address, "--site", name, "--dir", dir + "/etc", "--data", dir + "/data", "--no-start",
+		ctl(t), "-o", "json", "join", token, "--name", name, "--address", address, "--site", name, "--dir", dir + "/etc", "--data", dir + "/data", "--no-start",
 	}})
-	must(err)
+	must.NoError(t, err)
 	var made struct{ Client string }
-	must(json.Unmarshal([]byte(out), &made))
+	must.NoError(t, json.Unmarshal([]byte(out), &made))
 	p := process{client: filepath.Dir(made.Client), vm: &vm{t: t, address: address, reach: r.desk.DialContext}}
 	p.on = func() {
 		_, err := host.Start(lab.Command{Argv: []string{filepath.Join(bin, *arch, "v9.1.0", "witnessd"), "--config", dir + "/etc/witnessd.yaml"}})
-		must(err)
+		must.NoError(t, err)
 	}
-	p.off = func() { must(host.KillAll(context.Background())) }
+	p.off = func() { must.NoError(t, host.KillAll(context.Background())) }
 	t.Cleanup(p.off) // before its folder goes
 	p.on()
 	return p

@@ -15,17 +15,10 @@ import (
 // TestKernelWithoutFirmware starts the kernel of an EFI file as a hypervisor does, or a
 // boot loader that knows no EFI.
 func TestKernelWithoutFirmware(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one")
-	}
+	needFull(t, true, "`make image-test` runs this one")
 	a := appliance(t, "v9.1.0")
-	files, _ := owned(t, "w1", slirp)
-	disk, _ := flash(t, a, files...)
-	uki, err := a.UKI()
-	if err != nil {
-		t.Fatal(err)
-	}
+	disk, _ := flashWitness(t, a)
+	uki := ukiOf(t, a)
 	f, err := pe.NewFile(bytes.NewReader(uki))
 	if err != nil {
 		t.Fatal(err)

@@ -8,10 +8,10 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -25,7 +25,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -85,6 +86,20 @@ func need(t *testing.T) {
 	}
 }
 
+// needFull skips a test in the quick run, and on machines that it does not fit.
+func needFull(t *testing.T, fits bool, why string) {
+	t.Helper()
+	need(t)
+	if !*full || !fits {
+		t.Skip(why)
+	}
+}
+
+func until(t *testing.T, bound time.Duration, what string, f func(context.Context) error) {
+	t.Helper()
+	must.NoError(t, lab.Until(t.Context(), bound, what, f))
+}
+
 func command(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
@@ -94,48 +109,6 @@ func command(t *testing.T, env []string, name string, args ...string) string {
 		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
 	}
 	return string(out)
-}
-
-// appliance describes an image with the programs of a version.
-func appliance(t *testing.T, version string) *image.Appliance {
-	t.Helper()
-	command(t, nil, "../../image/debian.sh", *arch, debian)
-	return &image.Appliance{Arch: *arch, Version: version, Created: time.Unix(1_700_000_000, 0), Debian: debian, Level: 1, Programs: programs(t, *arch, version)}
-}
-
-// aged is a version that was built years ago.
-const aged = "v9.0.1"
-
-// programs builds those of a version once.
-func programs(t *testing.T, arch, version string) (out []image.File) {
-	t.Helper()
-	dir, built := filepath.Join(bin, arch, version), time.Now()
-	if version == aged {
-		built = built.AddDate(-3, 0, 0)
-	}
-	if _, err := os.Stat(dir); err != nil {
-		command(t, []string{"CGO_ENABLED=0", "GOARCH=" + arch}, "go", "build", "-tags", "grpcnotrace,appliance", "-trimpath", "-buildvcs=false",
-			"-ldflags", "-s -w -X main.version="+version+" -X main.built="+strconv.FormatInt(built.Unix(), 10),
-			"-o", dir+"/", "../../cmd/witness-init", "../../cmd/witnessd")
-	}
-	for _, p := range [][2]string{{"witness-init", "/init"}, {"witnessd", "/bin/witnessd"}} {
-		data, err := os.ReadFile(filepath.Join(dir, p[0]))
-		if err != nil {
-			t.Fatal(err)
-		}
-		out = append(out, image.File{Path: p[1], Mode: 0o755, Data: data})
-	}
-	return out
-}
-
-// ctl returns a witnessctl for this machine, whatever the appliance is made for.
-func ctl(t *testing.T) string {
-	t.Helper()
-	file := filepath.Join(bin, "witnessctl")
-	if _, err := os.Stat(file); err != nil {
-		command(t, []string{"CGO_ENABLED=0"}, "go", "build", "-trimpath", "-o", file, "../../cmd/witnessctl")
-	}
-	return file
 }
 
 // vm is a virtual machine that starts from a disk.
@@ -171,20 +144,22 @@ func start(t *testing.T, disk, address string, options ...string) *vm {
 }
 
 func (m *vm) start(disk string, options []string) {
-	t, address := m.t, m.address
-	t.Helper()
-	m.forward = map[string]string{}
-	rules := ""
-	for _, port := range served {
-		at := ports.Addr(t)
-		m.forward["tcp"+port] = at
-		rules += fmt.Sprintf(",hostfwd=tcp:%s-%s:%s", at, address, port)
-	}
+	m.t.Helper()
 	var ends string
-	m.wire, ends = newWire(t)
-	options = append(options, cable("user", "user,restrict=on"+rules)...)
+	m.wire, ends = newWire(m.t)
+	options = append(options, cable("user", "user,restrict=on"+m.forwarding())...)
 	options = append(options, cable("wire", "socket,"+ends)...)
 	m.run(disk, guestMAC, options)
+}
+
+// forwarding gives each served port one of this host, and returns the rules for QEMU.
+func (m *vm) forwarding() (rules string) {
+	m.forward = map[string]string{}
+	for _, port := range served {
+		m.forward["tcp"+port] = ports.Addr(m.t)
+		rules += fmt.Sprintf(",hostfwd=tcp:%s-%s:%s", m.forward["tcp"+port], m.address, port)
+	}
+	return rules
 }
 
 // cable plugs a network into the hub to which the machine's card is connected.
@@ -194,9 +169,7 @@ func cable(id, network string) []string {
 }
 
 func (m *vm) run(disk string, mac net.HardwareAddr, options []string) {
-	t := m.t
-	t.Helper()
-	m.more, m.ended = make(chan struct{}), make(chan struct{})
+	m.t.Helper()
 	board := boards[cmp.Or(m.board, *arch)]
 	boot := m.kernel
 	if boot == nil {
@@ -210,9 +183,17 @@ func (m *vm) run(disk string, mac net.HardwareAddr, options []string) {
 	if slices.Contains(options, "-nodefaults") { // the options have all devices
 		devices = nil
 	}
-	m.cmd = exec.Command(board.program, slices.Concat(board.options, boot, devices, []string{
-		"-nographic", "-monitor", "none", "-serial", "stdio", "-netdev", "hubport,id=card,hubid=0", "-action", "watchdog=reset",
+	m.launch(board.program, slices.Concat(board.options, boot, devices, []string{
+		"-netdev", "hubport,id=card,hubid=0", "-action", "watchdog=reset",
 	}, options)...)
+}
+
+// launch runs QEMU until the test ends, with the console at the first serial port.
+func (m *vm) launch(program string, options ...string) {
+	t := m.t
+	t.Helper()
+	m.more, m.ended = make(chan struct{}), make(chan struct{})
+	m.cmd = exec.Command(program, append([]string{"-nographic", "-monitor", "none", "-serial", "stdio"}, options...)...)
 	out, err := m.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -236,10 +217,7 @@ func (m *vm) firmware(disk string) []string {
 	t.Helper()
 	board, variables := boards[cmp.Or(m.board, *arch)], disk+".vars"
 	if _, err := os.Stat(variables); err != nil {
-		raw, err := os.ReadFile(board.vars)
-		if err = errors.Join(err, os.WriteFile(variables, raw, 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, variables, must.Read(t, board.vars))
 	}
 	return []string{"-drive", "if=pflash,format=raw,readonly=on,file=" + board.code, "-drive", "if=pflash,format=raw,file=" + variables}
 }
@@ -336,11 +314,17 @@ func identity(t *testing.T, dir string) *tls.Config {
 
 // ask sends a request to the API and returns the answer.
 func (m *vm) ask(ctx context.Context, who *tls.Config, method, path, body string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "https://"+m.address+":8080"+path, strings.NewReader(body))
+	client := &http.Client{Transport: &http.Transport{DialContext: m.dial, TLSClientConfig: who, DisableKeepAlives: true}}
+	return request(ctx, client, method, "https://"+m.address+":8080"+path, nil, body)
+}
+
+// request returns the body of the answer, also beside the error for one that is no success.
+func request(ctx context.Context, client *http.Client, method, url string, header http.Header, body string) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
-	client := &http.Client{Transport: &http.Transport{DialContext: m.dial, TLSClientConfig: who, DisableKeepAlives: true}}
+	maps.Copy(req.Header, header)
 	res, err := client.Do(req)
 	if err != nil {
 		return "", err
@@ -348,7 +332,26 @@ func (m *vm) ask(ctx context.Context, who *tls.Config, method, path, body string
 	defer res.Body.Close()
 	raw, err := io.ReadAll(res.Body)
 	if err == nil && res.StatusCode/100 != 2 {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, res.Status, raw)
+		err = fmt.Errorf("%s %s: %s: %s", method, url, res.Status, raw)
 	}
 	return string(raw), err
+}
+
+// socketDir is a folder whose path is short enough for a socket.
+func socketDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("", "qemu")
+	must.NoError(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+// dialQMP returns a connection on which QEMU takes commands.
+func dialQMP(t *testing.T, socket string) net.Conn {
+	t.Helper()
+	c, err := net.Dial("unix", socket)
+	must.NoError(t, err)
+	t.Cleanup(func() { c.Close() })
+	_, err = fmt.Fprint(c, `{"execute":"qmp_capabilities"}`)
+	must.NoError(t, err)
+	return c
 }

@@ -7,8 +7,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -17,18 +15,11 @@ import (
 
 // TestIPv6Only founds a cluster in a network without IPv4, and presses the power button.
 func TestIPv6Only(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("one more start of a virtual machine: -args -full")
-	}
+	needFull(t, true, "one more start of a virtual machine: -args -full")
 	const address = "fec0::5054:ff:fe12:3456" // what the card makes of the prefix that QEMU's router has
 	files, _ := owned(t, "w1", address)
 	disk, _ := flash(t, appliance(t, "v9.1.0"), files...)
-	dir, err := os.MkdirTemp("", "qemu") // a socket's path is short
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	dir := socketDir(t)
 	qmp := filepath.Join(dir, "qemu")
 	m := &vm{t: t, address: address}
 	m.run(disk, guestMAC, append(cable("user", "user,restrict=on,ipv4=off"), "-qmp", "unix:"+qmp+",server=on,wait=off"))
@@ -41,14 +32,7 @@ func TestIPv6Only(t *testing.T) {
 // press presses the power button, again and again: its driver comes when the witness votes.
 func (m *vm) press(qmp string) {
 	m.t.Helper()
-	c, err := net.Dial("unix", qmp)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.t.Cleanup(func() { c.Close() })
-	if _, err := fmt.Fprint(c, `{"execute":"qmp_capabilities"}`); err != nil {
-		m.t.Fatal(err)
-	}
+	c := dialQMP(m.t, qmp)
 	go func() {
 		for in := json.NewDecoder(c); in.Decode(new(any)) == nil; {
 		}
@@ -70,22 +54,12 @@ func (m *vm) press(qmp string) {
 // TestSeedTagsAndTime gives a machine its settings on a CD, as clouds do: its network is a
 // VLAN, in which nobody is but a time server.
 func TestSeedTagsAndTime(t *testing.T) {
-	need(t)
-	if !*full || *arch != "amd64" {
-		t.Skip("one more start of a virtual machine, with the drives of a PC: -args -full")
-	}
+	needFull(t, *arch == "amd64", "one more start of a virtual machine, with the drives of a PC: -args -full")
 	const tag, late = 7, time.Hour
-	dir := t.TempDir()
-	for name, text := range map[string]string{
+	iso := seedDisk(t, map[string]string{
 		"meta-data": "instance-id: w1\n",
 		"user-data": fmt.Sprintf("#cloud-config\nhostname: other\nquorate:\n  name: w1\n  vlan: %d\n  address: %s/24\n  ntp: %s\n", tag, slirp, ownIP),
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	iso := filepath.Join(t.TempDir(), "seed.iso")
-	command(t, nil, "genisoimage", "-quiet", "-output", iso, "-volid", "cidata", "-joliet", "-rock", dir)
+	})
 	disk, _ := flash(t, appliance(t, "v9.1.0"))
 	m := start(t, disk, slirp, "-no-reboot", "-drive", "if=none,id=cd,format=raw,readonly=on,file="+iso, "-device", "ide-cd,drive=cd")
 	go m.wire.tellTime(tag, late)

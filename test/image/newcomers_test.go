@@ -4,11 +4,10 @@ package image
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -19,7 +18,7 @@ func (o *office) newcomers() {
 	good, late, named := invite(""), invite("--ttl 1s"), invite("w7")
 	changed := func(change func(*pki.Token)) string {
 		t, err := pki.ParseToken(good)
-		o.must(err)
+		must.NoError(o.t, err)
 		change(t)
 		return t.String()
 	}
@@ -28,7 +27,7 @@ func (o *office) newcomers() {
 		o.t.Helper()
 		ways++
 		o.shows(4, want)
-		p := o.w[4].readConsole(ctx)
+		p := o.w[4].readConsole()
 		text, err := p.post(ctx, "/open", false, nil)
 		o.sees("# page: " + text)
 		for _, want := range append(more, want) {
@@ -75,9 +74,7 @@ func (o *office) newcomers() {
 
 	// Too late by NoCloud, then in time; with a clock that is years behind, and nobody to set it.
 	seed := func(token string) []string {
-		dir, iso := o.t.TempDir(), filepath.Join(o.t.TempDir(), "seed.iso")
-		o.must(os.WriteFile(filepath.Join(dir, "user-data"), []byte("quorate: {name: w4, ntp: 10.0.2.99, join: "+token+"}"), 0o600))
-		command(o.t, nil, "genisoimage", "-quiet", "-output", iso, "-volid", "cidata", "-joliet", "-rock", dir)
+		iso := seedDisk(o.t, map[string]string{"user-data": "quorate: {name: w4, ntp: 10.0.2.99, join: " + token + "}"})
 		return []string{"-rtc", "base=2020-01-01", "-drive", "if=virtio,format=raw,readonly=on,file=" + iso}
 	}
 	o.plug(4, "", seed(late)...)

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
 
@@ -46,20 +47,14 @@ func newOffice(t *testing.T) *office {
 		{chrony + "/usr/sbin/chronyd", "-d", "-x", "-u", "root", "local stratum 3", "allow", "cmdport 0", "bindcmdaddress /", "pidfile " + chrony + "/pid"},
 	} {
 		_, err := o.desk.Start(lab.Command{Argv: argv})
-		o.must(err)
+		must.NoError(o.t, err)
 	}
 	return o
 }
 
-func (o *office) must(err error) {
-	if o.t.Helper(); err != nil {
-		o.t.Fatal(err)
-	}
-}
-
 func (o *office) sh(line string) {
 	_, err := o.desk.Exec(o.t.Context(), lab.Command{Argv: []string{"sh", "-ec", line}})
-	o.must(err)
+	must.NoError(o.t, err)
 }
 
 // run types a line for witnessctl, and returns the terminal with the exit code, if there is one.
@@ -67,7 +62,7 @@ func (o *office) run(line string) string {
 	text, err := o.desk.Exec(o.t.Context(), lab.Command{
 		Argv: []string{"sh", "-c", ctl(o.t) + " " + line + ` 2>&1 || echo "exit code $?"`}, Env: []string{"QUORATE_CONFIG=" + filepath.Join(o.client, "client.yaml")},
 	})
-	o.must(err)
+	must.NoError(o.t, err)
 	return text
 }
 
@@ -84,7 +79,7 @@ func (o *office) types(line, want string) string {
 // looks repeats a command until it says so.
 func (o *office) looks(line, want string) (text string) {
 	o.t.Helper()
-	o.must(lab.UntilEvery(o.t.Context(), bootBound, gently, want, func(context.Context) error {
+	must.NoError(o.t, lab.UntilEvery(o.t.Context(), bootBound, gently, want, func(context.Context) error {
 		if text = o.run(line); !regexp.MustCompile(want).MatchString(text) {
 			return errors.New(text)
 		}
@@ -124,7 +119,7 @@ func (o *office) picture(name string) {
 		}
 	}
 	o.seen = nil
-	o.must(os.WriteFile("../../out/"+name+".svg", fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" width="890" height="%d" font-family="DejaVu Sans Mono, Menlo, monospace" font-size="13">
+	must.NoError(o.t, os.WriteFile("../../out/"+name+".svg", fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" width="890" height="%d" font-family="DejaVu Sans Mono, Menlo, monospace" font-size="13">
 <rect width="100%%" height="100%%" rx="6" fill="#15181c"/>
 %s
 </svg>

@@ -4,12 +4,10 @@ package image
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path"
@@ -21,6 +19,7 @@ import (
 
 	"quorate/image"
 	"quorate/image/fatrepair"
+	"quorate/test/must"
 )
 
 var (
@@ -28,101 +27,66 @@ var (
 	seed = flag.Uint64("seed", 1, "of the first of these moments; the next one has the next number")
 )
 
-// film is an update of a machine, write for write, from its first start until the new
+// recording is an update of a machine, write for write, from its first start until the new
 // version is kept.
-type film struct {
+type recording struct {
 	base     string // disk before the first write; beside it are the variables of its firmware
 	writes   []write
 	began    int // writes before somebody brought the update
 	old, new []byte
 }
 
-// shoot makes the film, or takes the one of the run before.
-func shoot(t *testing.T) *film {
+// recordUpdate makes the recording, or takes the one of the run before.
+func recordUpdate(t *testing.T) *recording {
 	t.Helper()
-	dir := filepath.Join(bin, "film")
-	f := &film{base: filepath.Join(dir, "disk")}
+	dir := filepath.Join(bin, "recording")
+	f := &recording{base: filepath.Join(dir, "disk")}
 	in := func(name string) string { return filepath.Join(dir, name) }
-	var err error
-	if _, serr := os.Stat(in("began")); serr != nil {
+	if _, err := os.Stat(in("began")); err != nil {
 		f.record(t, in)
 	}
-	began, berr := os.ReadFile(in("began"))
-	f.old, err = os.ReadFile(in("old"))
-	err = errors.Join(berr, err)
-	if f.new, berr = os.ReadFile(in("new")); berr == nil {
-		f.writes, berr = readWrites(in("log"))
-	}
-	if err = errors.Join(err, berr); err != nil {
-		t.Fatal(err)
-	}
-	f.began = int(binary.LittleEndian.Uint64(began))
+	f.old, f.new, f.began = must.Read(t, in("old")), must.Read(t, in("new")), int(binary.LittleEndian.Uint64(must.Read(t, in("began"))))
+	var err error
+	f.writes, err = readWrites(in("log"))
+	must.NoError(t, err)
 	t.Logf("%d writes, %d of them before the update", len(f.writes), f.began)
 	return f
 }
 
-func (f *film) record(t *testing.T, in func(string) string) {
+func (f *recording) record(t *testing.T, in func(string) string) {
 	t.Helper()
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	save := func(name string, data []byte) {
-		if err := os.WriteFile(in(name), data, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	version := func(v, name string) *image.Appliance {
-		a := appliance(t, v)
-		a.Programs = append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: public})
-		uki, err := a.UKI()
-		if err != nil {
-			t.Fatal(err)
-		}
-		save(name, uki)
-		return a
-	}
+	pub := newPublisher(t)
 	if err := errors.Join(os.RemoveAll(in("")), os.MkdirAll(in(""), 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	first, next := version("v9.1.0", "old"), version("v9.2.0", "new")
-	files, client := owned(t, "w1", slirp)
-	disk, _ := flash(t, first, files...)
+	first, next := pub.version("v9.1.0"), pub.version("v9.2.0")
+	must.Write(t, in("old"), ukiOf(t, first))
+	must.Write(t, in("new"), ukiOf(t, next))
+	disk, client := flashWitness(t, first)
 	command(t, nil, "cp", "--sparse=always", disk, f.base)
-	save("log", nil)
+	must.Write(t, in("log"), "")
 
 	m := &vm{t: t, address: slirp, log: in("log")}
 	m.start(disk, nil)
 	m.says("this witness leads")
 	command(t, nil, "cp", disk+".vars", f.base+".vars")
-	head := make([]byte, 24)
-	log, err := os.Open(in("log"))
-	if err == nil {
-		_, err = io.ReadFull(log, head)
-		err = errors.Join(err, log.Close())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	head := must.Read(t, in("log"))
 	command(t, nil, "cp", "-r", client, in("client"))
-	command(t, nil, "cp", updateOf(t, next, key), in("update"))
+	command(t, nil, "cp", pub.update(next), in("update"))
 	if out, err := m.operator(t, client)("upgrade", "--image", in("update"), "--limit", "5m"); err != nil {
 		t.Fatalf("%s, %v", out, err)
 	}
 	m.says("is well with version 9.2.0")
 	m.cut()
-	save("began", head[16:]) // the number of writes in the log
+	must.Write(t, in("began"), head[16:24]) // the number of writes in the log
 }
 
 // TestPowerCut cuts the power during an update: at every write, and then as often as
 // -cuts says, with a start of the machine after each. A disk that loses its power has all
 // that was flushed, and any part of what was written after that.
 func TestPowerCut(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it starts the machine some times")
-	}
-	f := shoot(t)
+	needFull(t, true, "`make image-test` runs this one: it starts the machine some times")
+	f := recordUpdate(t)
 	t.Run("every write", f.everyWrite)
 	t.Run("data", f.witnesses)
 	if *cuts > 0 {
@@ -137,10 +101,10 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// after returns the disk of a machine whose power was cut at a moment of the film, and
+// after returns the disk of a machine whose power was cut at a moment of the recording, and
 // says in words what happened to it. What the disk had not flushed is there after even
 // seeds, as when a machine is reset; after odd ones half of it is lost.
-func (f *film) after(t *testing.T, moment uint64) (disk, what string) {
+func (f *recording) after(t *testing.T, moment uint64) (disk, what string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(moment, 0))
 	n := f.began + r.IntN(len(f.writes)-f.began+1)
@@ -156,7 +120,7 @@ func (f *film) after(t *testing.T, moment uint64) (disk, what string) {
 }
 
 // start starts a machine whose power was cut.
-func (f *film) start(t *testing.T, moment uint64) {
+func (f *recording) start(t *testing.T, moment uint64) {
 	disk, what := f.after(t, moment)
 	began := time.Now()
 	m := start(t, disk, slirp)
@@ -172,7 +136,7 @@ func (f *film) start(t *testing.T, moment uint64) {
 }
 
 // disk returns what is on the disk after so many writes, without those that are lost.
-func (f *film) disk(t *testing.T, writes int, lost func(i int) bool) string {
+func (f *recording) disk(t *testing.T, writes int, lost func(i int) bool) string {
 	t.Helper()
 	disk := filepath.Join(t.TempDir(), "disk")
 	command(t, nil, "cp", "--sparse=always", f.base, disk)
@@ -195,7 +159,7 @@ func (f *film) disk(t *testing.T, writes int, lost func(i int) bool) string {
 
 // onceMore cuts the power while the new version is written, and installs it again: what
 // is left of the first time must not be in the way.
-func (f *film) onceMore(t *testing.T) {
+func (f *recording) onceMore(t *testing.T) {
 	n := f.began
 	for big := 0; big < 5 && n < len(f.writes); n++ {
 		if w := f.writes[n]; w.at >= 1<<20 && w.at < 1<<20+image.BootSize && len(w.data) >= 1<<20 {
@@ -219,7 +183,7 @@ func (f *film) onceMore(t *testing.T) {
 // everyWrite looks at the boot partition after each write of the update, and with each
 // single one lost that was not flushed by then. The old version is there whole, the new
 // one is whole or has no name that the boot loader takes, and the boot loader is there.
-func (f *film) everyWrite(t *testing.T) {
+func (f *recording) everyWrite(t *testing.T) {
 	base, err := os.Open(f.base)
 	if err != nil {
 		t.Fatal(err)
@@ -313,7 +277,7 @@ func again(disk []byte, w, lost write) {
 }
 
 // bootable reads the boot partition and checks the files from which a machine starts.
-func (f *film) bootable(boot []byte) (*fat, error) {
+func (f *recording) bootable(boot []byte) (*fat, error) {
 	fs, err := readFAT(boot)
 	if err != nil {
 		return nil, err

@@ -22,6 +22,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"quorate/image"
 	"quorate/test/lab"
 	"quorate/test/qdevice"
 	"quorate/witness/cluster/corosync/authority"
@@ -103,7 +104,7 @@ func (r *rack) ctl(out any, args ...string) error {
 func (r *rack) votes(machines ...*vm) {
 	r.t.Helper()
 	for _, m := range machines {
-		err := lab.Until(r.t.Context(), 2*bootBound, "a full quorum at "+m.address, func(ctx context.Context) error {
+		until(r.t, 2*bootBound, "a full quorum at "+m.address, func(ctx context.Context) error {
 			raw, err := m.ask(ctx, r.who, "GET", "/v1/status", "")
 			var s httpapi.StatusBody
 			if err = errors.Join(err, json.Unmarshal([]byte(raw), &s)); err != nil {
@@ -114,9 +115,6 @@ func (r *rack) votes(machines ...*vm) {
 			}
 			return nil
 		})
-		if err != nil {
-			r.t.Fatal(err)
-		}
 	}
 }
 
@@ -130,13 +128,10 @@ zones:
 
 func (r *rack) declare(m *vm) {
 	r.t.Helper()
-	err := lab.Until(r.t.Context(), time.Minute, "the configuration", func(ctx context.Context) error {
+	until(r.t, time.Minute, "the configuration", func(ctx context.Context) error {
 		_, err := m.ask(ctx, r.who, "PUT", "/v1/config?by=test", declared)
 		return err
 	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
 }
 
 // nodes are two of corosync, each with a witness of its own, and waits for their votes.
@@ -171,15 +166,12 @@ func (r *rack) nodes(ca *authority.Authority, machines []*vm) []*qdevice.Device 
 			r.t.Error(err)
 		}
 	})
-	err = lab.Until(r.t.Context(), 2*time.Minute, "the votes of corosync", func(context.Context) error {
+	until(r.t, 2*time.Minute, "the votes of corosync", func(context.Context) error {
 		if a, b := out[0].Cast(), out[1].Cast(); a.Vote != qnetd.ACK || b.Vote != qnetd.ACK {
 			return fmt.Errorf("%+v, %+v", a, b)
 		}
 		return nil
 	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
 	return out
 }
 
@@ -191,7 +183,7 @@ func (r *rack) serves(m *vm) {
 	r.t.Helper()
 	q := address()
 	for _, network := range []string{"udp", "tcp"} {
-		err := lab.Until(r.t.Context(), time.Minute, network+" DNS of "+m.address, func(ctx context.Context) error {
+		until(r.t, time.Minute, network+" DNS of "+m.address, func(ctx context.Context) error {
 			conn, err := m.dial(ctx, network, m.address+":53")
 			if err != nil {
 				return err
@@ -203,9 +195,6 @@ func (r *rack) serves(m *vm) {
 			}
 			return err
 		})
-		if err != nil {
-			r.t.Error(err)
-		}
 	}
 	r.writes([]*vm{m}, "at "+m.address)
 }
@@ -214,7 +203,7 @@ func (r *rack) serves(m *vm) {
 func (r *rack) writes(machines []*vm, value string) {
 	r.t.Helper()
 	for i, m := range machines {
-		err := lab.Until(r.t.Context(), bootBound, "the etcd API of "+m.address, func(ctx context.Context) error {
+		until(r.t, bootBound, "the etcd API of "+m.address, func(ctx context.Context) error {
 			c, err := clientv3.New(clientv3.Config{
 				Endpoints: []string{"https://" + m.address + ":2379"}, TLS: r.who, Context: ctx, DialTimeout: 20 * time.Second,
 				DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.desk.DialTCP)},
@@ -236,8 +225,19 @@ func (r *rack) writes(machines []*vm, value string) {
 			}
 			return err
 		})
-		if err != nil {
-			r.t.Fatal(err)
-		}
 	}
+}
+
+// founding returns the files with which w1 founds the cluster, whose operator the desk is from then on.
+func (r *rack) founding() []image.File {
+	files, client := owned(r.t, "w1", "10.0.2.11")
+	r.client, r.who = client, identity(r.t, client)
+	return append(files, settingsAt(1, ""))
+}
+
+// invite returns a token for a new witness.
+func (r *rack) invite(name string) string {
+	var answer httpapi.InviteAnswer
+	r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "member", "invite", name) })
+	return answer.Token
 }

@@ -3,17 +3,14 @@
 package image
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -23,8 +20,8 @@ import (
 	"quorate/witness/httpapi"
 )
 
-// losing is a rack whose owner has a backup.
-type losing struct {
+// disaster is a rack whose owner has a backup.
+type disaster struct {
 	*rack
 	image    *image.Appliance
 	safe     map[string][]byte // the files of a restore
@@ -35,14 +32,9 @@ type losing struct {
 // TestAllAreLost loses three appliances and restores them onto three new ones. Then two of these
 // are lost, and the third goes on alone. Then that one is lost, too.
 func TestAllAreLost(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it needs three machines at a time")
-	}
-	l := &losing{rack: newRack(t), image: appliance(t, "v9.1.0")}
-	files, folder := owned(t, "w1", "10.0.2.11")
-	l.client, l.who = folder, identity(t, folder)
-	disk, _ := flash(t, l.image, append(files, settingsAt(1, ""))...)
+	needFull(t, true, "`make image-test` runs this one: it needs three machines at a time")
+	l := &disaster{rack: newRack(t), image: appliance(t, "v9.1.0")}
+	disk, _ := flash(t, l.image, l.founding()...)
 	old := l.grow(l.start(1, disk), l.blank(), l.blank(), "w2", "w3")
 	l.save(old[0])
 	for _, m := range old {
@@ -68,16 +60,12 @@ func TestAllAreLost(t *testing.T) {
 	l.restoresByThePage()
 }
 
-func settingsAt(number int, more string) image.File {
-	return image.File{Path: "/appliance.yaml", Data: fmt.Appendf(nil, "address: 10.0.2.1%d/24\n%s", number, more)}
-}
-
-func (l *losing) blank() string {
+func (l *disaster) blank() string {
 	disk, _ := flash(l.t, l.image)
 	return disk
 }
 
-func (l *losing) withBackup(name string) string {
+func (l *disaster) withBackup(name string) string {
 	files := []image.File{settingsAt(1, "name: "+name+"\n")}
 	for name, raw := range l.safe {
 		files = append(files, image.File{Path: "/restore/" + name, Data: raw})
@@ -86,21 +74,12 @@ func (l *losing) withBackup(name string) string {
 	return disk
 }
 
-// put copies a file onto the boot partition of a machine that is off.
-func (l *losing) put(disk string, f image.File) {
-	name := filepath.Join(l.t.TempDir(), "file")
-	if err := os.WriteFile(name, f.Data, 0o600); err != nil {
-		l.t.Fatal(err)
-	}
-	command(l.t, nil, "mcopy", "-o", "-i", disk+"@@1M", name, "::"+f.Path)
-}
-
-func (l *losing) do(out any, args ...string) {
+func (l *disaster) do(out any, args ...string) {
 	l.t.Helper()
 	l.until(strings.Join(args, " "), func(context.Context) error { return l.ctl(out, args...) })
 }
 
-func (l *losing) status(m *vm) (s httpapi.StatusBody) {
+func (l *disaster) status(m *vm) (s httpapi.StatusBody) {
 	l.until("the status", func(ctx context.Context) error {
 		raw, err := m.ask(ctx, l.who, "GET", "/v1/status", "")
 		return errors.Join(err, json.Unmarshal([]byte(raw), &s))
@@ -109,13 +88,12 @@ func (l *losing) status(m *vm) (s httpapi.StatusBody) {
 }
 
 // grow lets two more machines join the first.
-func (l *losing) grow(first *vm, second, third string, names ...string) []*vm {
+func (l *disaster) grow(first *vm, second, third string, names ...string) []*vm {
 	first.says("this witness leads")
 	machines := []*vm{first}
 	for i, disk := range []string{second, third} {
-		var invite httpapi.InviteAnswer
-		l.do(&invite, "member", "invite", names[i])
-		l.put(disk, settingsAt(2+i, "name: "+names[i]+"\njoin: "+invite.Token+"\n"))
+		token := l.invite(names[i])
+		put(l.t, disk, settingsAt(2+i, "name: "+names[i]+"\njoin: "+token+"\n"))
 		machines = append(machines, l.start(2+i, disk))
 	}
 	l.votes(machines...)
@@ -123,7 +101,7 @@ func (l *losing) grow(first *vm, second, third string, names ...string) []*vm {
 }
 
 // save declares a zone and a database with its certificate, and takes a backup.
-func (l *losing) save(m *vm) {
+func (l *disaster) save(m *vm) {
 	private, public, err := backup.NewKey("test")
 	if err != nil {
 		l.t.Fatal(err)
@@ -150,14 +128,14 @@ func (l *losing) save(m *vm) {
 	l.safe = map[string][]byte{"quorate.backup": raw, "backup.key": []byte(private), "keys.json": keys}
 }
 
-func (l *losing) asDatabase(machines []*vm) {
+func (l *disaster) asDatabase(machines []*vm) {
 	r := *l.rack
 	r.who = l.database
 	r.writes(machines, fmt.Sprint("by the database at ", time.Now()))
 }
 
 // isBack wants a machine to serve alone, to the old certificates, in this life and above all that was.
-func (l *losing) isBack(m *vm, life int) {
+func (l *disaster) isBack(m *vm, life int) {
 	l.t.Helper()
 	l.asDatabase([]*vm{m})
 	l.serves(m)
@@ -170,7 +148,7 @@ func (l *losing) isBack(m *vm, life int) {
 }
 
 // hasNoKey looks at each byte of a disk.
-func (l *losing) hasNoKey(disk string) {
+func (l *disaster) hasNoKey(disk string) {
 	_, secret, _ := strings.Cut(string(l.safe["backup.key"]), "AGE-SECRET-KEY-")
 	grep := exec.Command("grep", "-qzF", strings.TrimSpace(secret), disk)
 	if err := grep.Run(); grep.ProcessState.ExitCode() != 1 {
@@ -179,16 +157,16 @@ func (l *losing) hasNoKey(disk string) {
 	l.lacks(disk, "restore")
 }
 
-func (l *losing) lacks(disk, name string) {
+func (l *disaster) lacks(disk, name string) {
 	if files := command(l.t, nil, "mdir", "-b", "-i", disk+"@@1M", "::/"); strings.Contains(files, name) {
 		l.t.Errorf("%s is still on the partition:\n%s", name, files)
 	}
 }
 
 // recovers lets w5 go on alone: not by an order that forgets somebody, through a power cut, and only once.
-func (l *losing) recovers(disk string) {
+func (l *disaster) recovers(disk string) {
 	order := func(lost string) *vm {
-		l.put(disk, image.File{Path: "/recover.yaml", Data: []byte("witness: w5\ncluster: quorate\ni_have_lost: " + lost + "\n")})
+		put(l.t, disk, image.File{Path: "/recover.yaml", Data: []byte("witness: w5\ncluster: quorate\ni_have_lost: " + lost + "\n")})
 		return l.start(2, disk)
 	}
 	m := order("w4")
@@ -216,7 +194,7 @@ func (l *losing) recovers(disk string) {
 }
 
 // restoresAfterACut cuts the power when the log is written, and the machine is about to be a witness.
-func (l *losing) restoresAfterACut() {
+func (l *disaster) restoresAfterACut() {
 	disk := l.withBackup("w7")
 	m := l.start(1, disk)
 	m.says("restored state")
@@ -230,24 +208,17 @@ func (l *losing) restoresAfterACut() {
 }
 
 // restoresByThePage has a machine without a clock, which refuses the backup on its partition. The browser knows the time.
-func (l *losing) restoresByThePage() {
+func (l *disaster) restoresByThePage() {
 	disk := l.withBackup("w8")
 	m := l.start(1, disk, "-rtc", "base=2001-01-01")
 	m.says("this machine does not know the time")
-	p := m.readConsole(l.t.Context())
+	p := m.readConsole()
 	send := func(method, path string, body []byte) string {
-		req, err := http.NewRequestWithContext(l.t.Context(), method, p.url+path, bytes.NewReader(body))
-		if err != nil {
+		text, err := request(l.t.Context(), p.client, method, p.url+path, http.Header{"Quorate-Code": {p.code}}, string(body))
+		if text == "" && err != nil { // a refusal has words, which are looked at below
 			l.t.Fatal(err)
 		}
-		req.Header.Set("Quorate-Code", p.code)
-		res, err := p.client.Do(req)
-		if err != nil {
-			l.t.Fatal(err)
-		}
-		defer res.Body.Close()
-		raw, _ := io.ReadAll(res.Body) // what is missing is missed below
-		return string(raw)
+		return text
 	}
 	restore := func(key []byte, want string) {
 		send("PUT", "/restore/quorate.backup", l.safe["quorate.backup"])

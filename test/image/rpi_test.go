@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"io"
 	"os"
@@ -17,8 +16,7 @@ import (
 	"time"
 
 	"quorate/image"
-	"quorate/image/update"
-	"quorate/test/ports"
+	"quorate/test/must"
 )
 
 // pi is a card in QEMU's model of a Raspberry Pi 3. That one has no firmware: the test
@@ -53,38 +51,18 @@ func (p *pi) start(try bool) *vm {
 		t.Fatal(err)
 	}
 	kernel, err := io.ReadAll(z)
-	line, lerr := os.ReadFile(filepath.Join(dir, "cmdline.txt"))
-	if err != nil || lerr != nil || os.WriteFile(filepath.Join(dir, "kernel"), kernel, 0o600) != nil {
-		t.Fatal(err, lerr)
-	}
-	m := &vm{t: t, address: slirp, forward: map[string]string{}, more: make(chan struct{}), ended: make(chan struct{})}
-	rules := ""
-	for _, port := range served {
-		m.forward["tcp"+port] = ports.Addr(t)
-		rules += fmt.Sprintf(",hostfwd=tcp:%s-%s:%s", m.forward["tcp"+port], slirp, port)
-	}
+	must.NoError(t, err)
+	must.Write(t, filepath.Join(dir, "kernel"), kernel)
+	line := must.Read(t, filepath.Join(dir, "cmdline.txt"))
+	m := &vm{t: t, address: slirp}
 	// QEMU 7.2 resets the machine as soon as its watchdog is armed, and has no graphics
 	// processor: the drivers of both stay away.
 	options := strings.Replace(strings.TrimSpace(string(line)), "serial0", "ttyAMA1", 1) +
 		" dwc_otg.lpm_enable=0 initcall_blacklist=bcm2835_wdt_driver_init,vchiq_driver_init"
-	m.cmd = exec.Command("qemu-system-aarch64", "-M", "raspi3b", "-nographic", "-monitor", "none", "-serial", "stdio",
+	m.launch("qemu-system-aarch64", "-M", "raspi3b",
 		"-kernel", filepath.Join(dir, "kernel"), "-initrd", filepath.Join(dir, "initramfs8"), "-dtb", filepath.Join(dir, "bcm2710-rpi-3-b.dtb"),
 		"-append", options, "-drive", "if=sd,format=raw,file="+p.card,
-		"-netdev", "user,id=net,restrict=on"+rules, "-device", "usb-net,netdev=net")
-	out, err := m.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := m.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go m.read(out)
-	t.Cleanup(func() {
-		m.cut()
-		if t.Failed() {
-			t.Logf("console:\n%s", strings.Join(m.console(), "\n"))
-		}
-	})
+		"-netdev", "user,id=net,restrict=on"+m.forwarding(), "-device", "usb-net,netdev=net")
 	return m
 }
 
@@ -93,15 +71,12 @@ func TestRaspberryPi(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-aarch64"); err != nil || !*full {
 		t.Skip("`make image-test` runs this one, with Debian's package qemu-system-arm")
 	}
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pub := newPublisher(t)
 	const parts = "../../out/rpi"
 	command(t, nil, "../../image/rpi.sh", parts)
 	system := func(version string) (*image.Appliance, []byte) {
 		a := &image.Appliance{Arch: "arm64", Version: version, Created: time.Unix(1_700_000_000, 0), Level: 1}
-		a.Programs = append(programs(t, a.Arch, version), image.File{Path: "/etc/update.pub", Mode: 0o644, Data: public})
+		a.Programs = append(programs(t, a.Arch, version), pub.public)
 		raw, err := a.System(parts)
 		if err != nil {
 			t.Fatal(err)
@@ -124,11 +99,7 @@ func TestRaspberryPi(t *testing.T) {
 	// The model's network card takes minutes for a megabyte, so the update is there already
 	// when somebody orders to install it.
 	_, next := system("v9.2.0")
-	signed, err := update.Sign(next, key)
-	file := filepath.Join(t.TempDir(), "quorate-rpi.update")
-	if err != nil || os.WriteFile(file, signed, 0o600) != nil {
-		t.Fatal(err)
-	}
+	file := pub.sign(next)
 	data := fmt.Sprintf("%s?offset=%d", p.card, 324<<20)
 	command(t, nil, "/usr/sbin/debugfs", "-w", "-R", "mkdir witness", data)
 	command(t, nil, "/usr/sbin/debugfs", "-w", "-R", "write "+file+" witness/update", data)

@@ -4,9 +4,6 @@ package image
 
 import (
 	"bytes"
-	"crypto/ed25519"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -18,10 +15,7 @@ import (
 // those of the owner and votes. From then on neither its first process nor its firmware
 // takes anything else, and what the firmware refuses costs some seconds.
 func TestSecureBoot(t *testing.T) {
-	need(t)
-	if !*full || *arch != "amd64" {
-		t.Skip("`make image-test` runs this one, on amd64: it starts the machine four times")
-	}
+	needFull(t, *arch == "amd64", "`make image-test` runs this one, on amd64: it starts the machine four times")
 	dir := t.TempDir()
 	if err := secureboot.Make(dir, "Laboratory", nil); err != nil {
 		t.Fatal(err)
@@ -30,22 +24,17 @@ func TestSecureBoot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pub := newPublisher(t)
 	version := func(v string, owner *image.Owner) *image.Appliance {
-		a := appliance(t, v)
-		a.Programs = append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: public})
+		a := pub.version(v)
 		a.Owner = owner
 		return a
 	}
 	owner := &image.Owner{Sign: keys.Sign, Enrol: keys.Enrol}
-	files, client := owned(t, "w1", slirp)
-	disk, _ := flash(t, version("v9.1.0", owner), files...)
+	disk, client := flashWitness(t, version("v9.1.0", owner))
 	unsigned := version("v9.3.0", nil)
-	unsignedUpdate := updateOf(t, unsigned, key)
-	next := updateOf(t, version("v9.2.0", owner), key)
+	unsignedUpdate := pub.update(unsigned)
+	next := pub.update(version("v9.2.0", owner))
 
 	start := func() *vm {
 		m := &vm{t: t, address: slirp, board: "amd64 with Secure Boot"}
@@ -70,21 +59,11 @@ func TestSecureBoot(t *testing.T) {
 
 	// Somebody who has the disk in hand puts newer versions there. Together they have as
 	// many tries as the firmware has entries for the boot loader, but one.
-	bare, err := unsigned.UKI()
-	if err != nil {
-		t.Fatal(err)
-	}
-	altered, err := version("v9.3.0", owner).UKI()
-	if err != nil {
-		t.Fatal(err)
-	}
+	bare := ukiOf(t, unsigned)
+	altered := ukiOf(t, version("v9.3.0", owner))
 	altered[bytes.Index(altered, []byte("rdinit=/init"))] ^= 0x20 // Rdinit
 	for name, efi := range map[string][]byte{"unsigned+2": bare, "altered+1": altered} {
-		file := filepath.Join(t.TempDir(), "new.efi")
-		if err := os.WriteFile(file, efi, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		command(t, nil, "mcopy", "-i", disk+"@@1M", file, "::/EFI/Linux/"+name+".efi")
+		put(t, disk, image.File{Path: "/EFI/Linux/" + name + ".efi", Data: efi})
 	}
 	m = start()
 	for range 3 {

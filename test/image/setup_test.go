@@ -11,16 +11,15 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"io"
+	"io/fs"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -36,12 +35,12 @@ type page struct {
 }
 
 // readConsole finds the page as a technician does.
-func (m *vm) readConsole(ctx context.Context) *page {
+func (m *vm) readConsole() *page {
 	m.t.Helper()
 	m.says("https://" + m.address)
 	p := &page{url: "https://" + m.address}
 	var print string
-	err := lab.Until(ctx, time.Minute, "a code and a fingerprint", func(context.Context) error {
+	until(m.t, time.Minute, "a code and a fingerprint", func(context.Context) error {
 		text := strings.Join(m.console(), "\n")
 		text = text[strings.LastIndex(text, "Set up this witness"):]
 		print = ""
@@ -55,9 +54,6 @@ func (m *vm) readConsole(ctx context.Context) *page {
 		p.code = code[1]
 		return nil
 	})
-	if err != nil {
-		m.t.Fatal(err)
-	}
 	p.client = &http.Client{Transport: &http.Transport{DialContext: m.dial, TLSClientConfig: &tls.Config{
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
@@ -75,81 +71,45 @@ func (p *page) post(ctx context.Context, path string, found bool, settings map[s
 	if err != nil {
 		return "", err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url+path, bytes.NewReader(body))
-	if err != nil {
-		return "", err
-	}
-	res, err := p.client.Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer res.Body.Close()
-	raw, err := io.ReadAll(res.Body)
-	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s", res.Status, raw)
-	}
-	return string(raw), err
+	return request(ctx, p.client, http.MethodPost, p.url+path, nil, string(body))
 }
 
 func unpack(t *testing.T, raw, dir string) {
 	t.Helper()
 	z, err := zip.NewReader(strings.NewReader(raw), int64(len(raw)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	for _, f := range z.File {
-		in, err := f.Open()
-		if err != nil {
-			t.Fatal(err)
-		}
-		data, err := io.ReadAll(in)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, filepath.Base(f.Name)), data, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		data, err := fs.ReadFile(z, f.Name)
+		must.NoError(t, err)
+		must.Write(t, filepath.Join(dir, filepath.Base(f.Name)), data)
 	}
 }
 
 // hear returns what the machine sends to a UDP port of ours, up to the datagram with a
 // text.
-func (w *wire) hear(t *testing.T, port uint16, text string) []string {
+func (w *wire) hear(t *testing.T, port uint16, text string) (heard []string) {
 	t.Helper()
-	if err := w.conn.SetReadDeadline(time.Now().Add(bootBound)); err != nil {
-		t.Fatal(err)
-	}
-	var heard []string
-	for buf := make([]byte, 2048); ; {
-		n, err := w.conn.Read(buf)
-		if err != nil {
-			t.Fatalf("%q does not come, only %d other datagrams: %v", text, len(heard), err)
-		}
-		switch f := buf[:n]; {
-		case n >= 42 && binary.BigEndian.Uint16(f[12:]) == 0x0806:
-			w.resolve(t, f)
-		case n >= 42 && f[23] == udp && bytes.Equal(f[30:34], ownIP.AsSlice()) && binary.BigEndian.Uint16(f[36:]) == port:
-			heard = append(heard, string(f[42:]))
-			if strings.Contains(heard[len(heard)-1], text) {
+	for f := range w.frames(t, bootBound) {
+		if f[23] == udp && bytes.Equal(f[30:34], ownIP.AsSlice()) && binary.BigEndian.Uint16(f[36:]) == port {
+			if heard = append(heard, string(f[42:])); bytes.Contains(f[42:], []byte(text)) {
 				return heard
 			}
 		}
 	}
+	t.Fatalf("%q does not come, only %d other datagrams", text, len(heard))
+	return nil
 }
 
 // TestSetupPage starts a machine that knows nothing, and makes it a witness with what
 // its console shows.
 func TestSetupPage(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("the quick run has one start of a machine; -full has all")
-	}
+	needFull(t, true, "the quick run has one start of a machine; -full has all")
 	disk, _ := flash(t, appliance(t, "v9.1.0"))
 	began := time.Now()
 	m := start(t, disk, slirp, "-no-reboot")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*bootBound)
 	defer cancel()
-	p := m.readConsole(ctx)
+	p := m.readConsole()
 	t.Logf("the page is there %.1f s after power-on", time.Since(began).Seconds())
 
 	// A cluster that does not answer, and another address: nothing changes.
@@ -185,16 +145,13 @@ func TestSetupPage(t *testing.T) {
 	}
 	m.says("state: leading")
 	who := identity(t, client)
-	err = lab.Until(ctx, time.Minute, "the status of the new cluster", func(ctx context.Context) error {
+	until(t, time.Minute, "the status of the new cluster", func(ctx context.Context) error {
 		status, err := m.ask(ctx, who, "GET", "/v1/status", "")
 		if err == nil && !strings.Contains(status, `"w1"`) {
 			err = fmt.Errorf("it says %s", status)
 		}
 		return err
 	})
-	if err != nil {
-		t.Error(err)
-	}
 	if page, err := p.post(ctx, "/open", false, nil); err == nil {
 		t.Errorf("the page is still there: %s", page)
 	}

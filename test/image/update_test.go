@@ -4,7 +4,6 @@ package image
 
 import (
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"io"
 	"net"
@@ -13,14 +12,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/image"
-	"quorate/image/update"
-	"quorate/test/lab"
 )
 
 // proxy lets witnessctl reach a machine by the address that it has in its network.
@@ -63,59 +59,26 @@ func pipe(to, from net.Conn) {
 	_ = from.Close()
 }
 
-// updateOf signs a version.
-func updateOf(t *testing.T, a *image.Appliance, key ed25519.PrivateKey) string {
-	t.Helper()
-	uki, err := a.UKI()
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := update.Sign(uki, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "quorate.update")
-	if err := os.WriteFile(file, raw, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
-}
-
 // TestUpdate brings versions to a machine: a good one, and those that it must refuse
 // or go back from.
 func TestUpdate(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it starts the machine seven times")
-	}
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	version := func(v string) *image.Appliance {
-		a := appliance(t, v)
-		a.Programs = append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: public})
-		return a
-	}
-	first := version("v9.1.0")
-	files, client := owned(t, "w1", slirp)
-	disk, _ := flash(t, first, files...)
-	next := updateOf(t, version("v0.2.0-rc1+20261225101440"), key)
-	_, stranger, _ := ed25519.GenerateKey(nil)
-	foreign := updateOf(t, version("v0.2.0-rc1+20261225101440"), stranger)
-	old := updateOf(t, first, key)
+	needFull(t, true, "`make image-test` runs this one: it starts the machine seven times")
+	pub := newPublisher(t)
+	first := pub.version("v9.1.0")
+	disk, client := flashWitness(t, first)
+	next := pub.update(pub.version("v0.2.0-rc1+20261225101440"))
+	foreign := newPublisher(t).update(pub.version("v0.2.0-rc1+20261225101440"))
+	old := pub.update(first)
 	// Its first process ends at once, so that the kernel panics.
-	broken := version("0abcdef+20261225101441")
+	broken := pub.version("0abcdef+20261225101441")
 	broken.Programs[0].Data = broken.Programs[1].Data
-	crash := updateOf(t, broken, key)
+	crash := pub.update(broken)
 
 	m := start(t, disk, slirp)
 	m.says("this witness leads")
 	ctl := m.operator(t, client)
 	// A processor that is emulated and busy takes seconds for the first connection.
-	if err := lab.Until(t.Context(), time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err }); err != nil {
-		t.Fatal(err)
-	}
+	until(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
 	upgrade := func(file string, more ...string) (string, error) {
 		return ctl(append([]string{"upgrade", "--image", file}, more...)...)
 	}
@@ -149,41 +112,28 @@ func TestUpdate(t *testing.T) {
 // TestUpdateThatHangs brings versions to a machine that neither crash nor work: the watchdog ends each
 // try, or the first process does, and in the end the old version is back.
 func TestUpdateThatHangs(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it starts the machine nine times")
-	}
-	public, key, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	version := func(v string, more ...image.File) *image.Appliance {
-		a := appliance(t, v)
-		a.Programs = append(append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: public}), more...)
-		return a
-	}
-	injector := withInjector(t).Programs[0].Data
-	stuck := version("v9.2.0", image.File{Path: "/etc/hangs", Mode: 0o644})
-	stuck.Programs = append(stuck.Programs, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: stuck.Programs[0].Data})
+	needFull(t, true, "`make image-test` runs this one: it starts the machine nine times")
+	pub := newPublisher(t)
+	injector := program(t, "v9.1.0", "./faultinjector")
+	stuck := pub.version("v9.2.0", image.File{Path: "/etc/hangs", Mode: 0o644})
+	stuck.Programs = append(stuck.Programs, executable("/bin/witness-init", stuck.Programs[0].Data))
 	stuck.Programs[0].Data = injector
-	deaf := version("v9.3.0")
-	deaf.Programs[0].Data = impatient(t, "v9.3.0")
+	deaf := pub.version("v9.3.0")
+	brief := overlay(t, "../../image/pid1/trial.go", "trialTime = 10 * time.Minute", "trialTime = time.Minute")
+	deaf.Programs[0].Data = program(t, "v9.3.0", "-overlay", brief, "../../cmd/witness-init")
 	deaf.Programs[1].Data = injector // runs, and answers nobody
 
-	files, client := owned(t, "w1", slirp)
-	disk, _ := flash(t, version("v9.1.0"), files...)
+	disk, client := flashWitness(t, pub.version("v9.1.0"))
 	m := start(t, disk, slirp)
 	m.says("this witness leads")
 	ctl := m.operator(t, client)
 	for _, tt := range []struct {
 		file, sign string
 	}{
-		{updateOf(t, stuck, key), "faultinjector: hang: <nil>"},
-		{updateOf(t, deaf, key), "quorate v9.3.0 starts"},
+		{pub.update(stuck), "faultinjector: hang: <nil>"},
+		{pub.update(deaf), "quorate v9.3.0 starts"},
 	} {
-		if err := lab.Until(t.Context(), time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err }); err != nil {
-			t.Fatal(err)
-		}
+		until(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
 		if out, err := ctl("upgrade", "--image", tt.file, "--limit", "1s"); err == nil || !strings.Contains(out, "starts it") {
 			t.Fatalf("%s, %v", out, err)
 		}
@@ -198,24 +148,10 @@ func TestUpdateThatHangs(t *testing.T) {
 		"version 9.3.0 is installed", "has gone back to version 9.1.0 by itself")
 }
 
-// impatient is a first process that gives a new version one minute instead of ten.
-func impatient(t *testing.T, version string) []byte {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "witness-init")
-	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + *arch}, "go", "build", "-tags", "grpcnotrace,appliance", "-trimpath", "-buildvcs=false",
-		"-ldflags", "-s -w -X main.version="+version+" -X main.built="+strconv.FormatInt(time.Now().Unix(), 10),
-		"-overlay", overlay(t, "../../image/pid1/trial.go", "trialTime = 10 * time.Minute", "trialTime = time.Minute", ""), "-o", file, "../../cmd/witness-init")
-	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return data
-}
-
 // expectEvents wants texts among the events about versions, in this order.
 func expectEvents(t *testing.T, ctl func(args ...string) (string, error), want ...string) {
 	t.Helper()
-	err := lab.Until(t.Context(), time.Minute, "the events", func(context.Context) error {
+	until(t, time.Minute, "the events", func(context.Context) error {
 		out, err := ctl("events", "-o", "json")
 		for _, text := range want {
 			_, after, found := strings.Cut(out, text)
@@ -226,34 +162,20 @@ func expectEvents(t *testing.T, ctl func(args ...string) (string, error), want .
 		}
 		return nil
 	})
-	if err != nil {
-		t.Error(err)
-	}
 }
 
 // TestDamagedVersion puts a file on the boot partition that ends in the middle, as a
 // copy does when somebody pulls the card: the version before it starts.
 func TestDamagedVersion(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it starts the machine twice")
-	}
+	needFull(t, true, "`make image-test` runs this one: it starts the machine twice")
 	a := appliance(t, "v9.1.0")
-	files, _ := owned(t, "w1", slirp)
-	disk, _ := flash(t, a, files...)
+	disk, _ := flashWitness(t, a)
 	m := start(t, disk, slirp)
 	m.says("this witness leads")
 	m.cut()
 
-	uki, err := appliance(t, "v9.2.0").UKI()
-	if err != nil {
-		t.Fatal(err)
-	}
-	half := filepath.Join(t.TempDir(), "half.efi")
-	if err := os.WriteFile(half, uki[:len(uki)*2/3], 0o600); err != nil {
-		t.Fatal(err)
-	}
-	command(t, nil, "mcopy", "-i", disk+"@@1M", half, "::/EFI/Linux/quorate-9.2.0+3.efi")
+	uki := ukiOf(t, appliance(t, "v9.2.0"))
+	put(t, disk, image.File{Path: "/EFI/Linux/quorate-9.2.0+3.efi", Data: uki[:len(uki)*2/3]})
 	m = start(t, disk, slirp)
 	m.says("Error loading")
 	m.says("quorate v9.1.0 starts")

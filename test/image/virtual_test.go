@@ -3,7 +3,6 @@
 package image
 
 import (
-	"context"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -16,16 +15,13 @@ import (
 	"time"
 
 	"quorate/image"
-	"quorate/witness/httpapi"
+	"quorate/test/must"
 )
 
 // TestVirtualMachines makes one cluster of the three files for hypervisors. Two of them learn
 // who they are from cloud-init's disk, and two are switched off as their hypervisors do it.
 func TestVirtualMachines(t *testing.T) {
-	need(t)
-	if !*full || *arch != "amd64" {
-		t.Skip("`make image-test` runs this one, for amd64: it needs three machines at a time")
-	}
+	needFull(t, *arch == "amd64", "`make image-test` runs this one, for amd64: it needs three machines at a time")
 	r, dir, a := newRack(t), t.TempDir(), appliance(t, "v9.1.0")
 	convert := func(a *image.Appliance, format string, files ...image.File) string {
 		raw, _ := flash(t, a, files...)
@@ -34,23 +30,15 @@ func TestVirtualMachines(t *testing.T) {
 		}
 		return raw + "." + format
 	}
-	file := func(name, text string) string {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return filepath.Join(dir, name)
-	}
+	file := func(name, text string) string { return must.Write(t, filepath.Join(dir, name), text) }
 	invite := func(name, site string) string {
-		var answer httpapi.InviteAnswer
-		r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "member", "invite", name) })
-		return "#cloud-config\nquorate:\n  site: " + site + "\n  join: " + answer.Token + "\n"
+		token := r.invite(name)
+		return "#cloud-config\nquorate:\n  site: " + site + "\n  join: " + token + "\n"
 	}
 	const scsi = "-nodefaults -m 512 -device virtio-scsi-pci -device scsi-hd,drive=disk -device virtio-net-pci,netdev=card,romfile=,mac=bc:24:11:00:00:0"
 
 	// QEMU has none of Hyper-V's devices.
-	files, folder := owned(t, "w1", "10.0.2.11")
-	r.client, r.who = folder, identity(t, folder)
-	disk := convert(besideInjector(t, *a), "vhdx", append(files, image.File{Path: "/appliance.yaml", Data: []byte("address: 10.0.2.11/24\n")})...)
+	disk := convert(besideInjector(t, *a), "vhdx", r.founding()...)
 	w1 := r.start(1, disk, append(strings.Fields(scsi+"1"), "-drive", "if=none,id=disk,format=vhdx,file="+disk, "-serial", "unix:"+dir+"/orders,server=on,wait=off")...)
 	w1.says("this witness leads")
 
@@ -94,14 +82,9 @@ func (m *vm) goesOff() {
 // besideInjector adds the fault injector, and leaves every other file what it is.
 func besideInjector(t *testing.T, a image.Appliance) *image.Appliance {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "faultinjector")
-	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + *arch}, "go", "build", "-trimpath", "-o", file, "./faultinjector")
-	data, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := program(t, a.Version, "./faultinjector")
 	a.Options = "rdinit=/faultinjector"
-	a.Programs = append(slices.Clone(a.Programs), image.File{Path: "/faultinjector", Mode: 0o755, Data: data}, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: a.Programs[0].Data})
+	a.Programs = append(slices.Clone(a.Programs), executable("/faultinjector", data), executable("/bin/witness-init", a.Programs[0].Data))
 	return &a
 }
 

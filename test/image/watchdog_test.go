@@ -9,30 +9,27 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/image"
-	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // TestWatchdog breaks machines in the ways in which a watchdog has to help, and leaves
 // others alone for the same time.
 func TestWatchdog(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it starts six machines")
-	}
+	needFull(t, true, "`make image-test` runs this one: it starts six machines")
 	const (
 		patience = time.Minute
 		dog      = 30 * time.Second
 		starts   = "quorate v9.1.0 starts"
 		votes    = "this witness leads"
 	)
-	a, without := withInjector(t), withInjector(t)
+	a := withInjector(t)
+	without := new(*a)
 	without.Options = "module_blacklist=i6300esb,iTCO_wdt,softdog"
 	for _, tc := range []struct {
 		name  string
@@ -117,13 +114,8 @@ type victim struct {
 
 func newVictim(t *testing.T, a *image.Appliance, patience time.Duration) *victim {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "qemu") // a socket's path is short
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	files, client := owned(t, "w1", slirp)
-	disk, _ := flash(t, a, append(files, image.File{Path: "/appliance.yaml", Data: fmt.Appendf(nil, "patience: %s\n", patience)})...)
+	dir := socketDir(t)
+	disk, client := flashWitness(t, a, settingsFile(fmt.Sprintf("patience: %s\n", patience)))
 	v := &victim{who: identity(t, client), orders: filepath.Join(dir, "orders"), qemu: filepath.Join(dir, "qemu")}
 	port := []string{"-serial", "unix:" + v.orders + ",server=on,wait=off"}
 	if *arch == "arm64" { // whose board has one serial port only
@@ -136,13 +128,10 @@ func newVictim(t *testing.T, a *image.Appliance, patience time.Duration) *victim
 // get asks the API, which knows nobody in the first moments of a cluster.
 func (v *victim) get(path string) (answer string) {
 	v.t.Helper()
-	err := lab.Until(v.t.Context(), time.Minute, "an answer", func(ctx context.Context) (err error) {
+	until(v.t, time.Minute, "an answer", func(ctx context.Context) (err error) {
 		answer, err = v.ask(ctx, v.who, "GET", path, "")
 		return err
 	})
-	if err != nil {
-		v.t.Fatal(err)
-	}
 	return answer
 }
 
@@ -164,19 +153,12 @@ func (v *victim) order(what string) {
 // whose controller hangs.
 func (v *victim) freezeDisk() {
 	v.t.Helper()
-	c, err := net.Dial("unix", v.qemu)
-	if err != nil {
-		v.t.Fatal(err)
-	}
-	v.t.Cleanup(func() { c.Close() })
+	c := dialQMP(v.t, v.qemu)
 	limit := func(rate int) error {
 		_, err := fmt.Fprintf(c, `{"execute":"block_set_io_throttle","arguments":{"device":"virtio0","bps":%d,"bps_rd":0,"bps_wr":0,"iops":0,"iops_rd":0,"iops_wr":0}}`, rate)
 		return err
 	}
-	_, err = fmt.Fprint(c, `{"execute":"qmp_capabilities"}`)
-	if err = errors.Join(err, limit(1)); err != nil {
-		v.t.Fatal(err)
-	}
+	must.NoError(v.t, limit(1))
 	go func() {
 		for in := json.NewDecoder(c); ; {
 			var m struct {
@@ -232,63 +214,14 @@ func (v *victim) endedBy(t *testing.T, want string) {
 	}
 }
 
-// blockable goes into the witness of this test alone: it stands still in the middle of
-// Raft's loop as soon as the fault injector wants it.
-const blockable = `package node
-
-import "os"
-
-func injectFault() {
-	if _, err := os.Stat("/run/blocked"); err == nil {
-		select {}
-	}
-}
-`
-
-// withInjector is an appliance with a fault injector, and a witness that lets itself be blocked.
+// withInjector is an appliance with a fault injector, and a witness that stands still in the middle of Raft's loop
+// as soon as the injector wants it.
 func withInjector(t *testing.T) *image.Appliance {
 	t.Helper()
+	const file, place = "../../witness/raft/store.go", "func (l *watchedLog) StoreLogs(es []*raft.Log) error {\n"
+	change := overlay(t, file, "import (", "import blocking \"os\"\nimport (", place, place+`if _, err := blocking.Stat("/run/blocked"); err == nil { select {} };`)
 	a := appliance(t, "v9.1.0")
-	dir := filepath.Join(bin, *arch, "withInjector")
-	if _, err := os.Stat(dir); err != nil {
-		const place = "func (l *watchedLog) StoreLogs(es []*raft.Log) error {\n"
-		change := overlay(t, "../../witness/raft/store.go", place, place+"\tinjectFault()\n", blockable)
-		env := []string{"CGO_ENABLED=0", "GOARCH=" + *arch}
-		command(t, env, "go", "build", "-ldflags", "-s -w", "-o", dir+"/", "./faultinjector")
-		command(t, env, "go", "build", "-tags", "grpcnotrace", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version=v9.1.0", "-overlay", change, "-o", dir+"/", "../../cmd/witnessd")
-	}
-	read := func(name string) []byte {
-		data, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return data
-	}
-	a.Programs = append(a.Programs, image.File{Path: "/bin/witness-init", Mode: 0o755, Data: a.Programs[0].Data})
-	a.Programs[0].Data, a.Programs[1].Data = read("faultinjector"), read("witnessd")
+	a.Programs = append(a.Programs, executable("/bin/witness-init", a.Programs[0].Data))
+	a.Programs[0].Data, a.Programs[1].Data = program(t, a.Version, "./faultinjector"), program(t, a.Version, "-overlay", change, "../../cmd/witnessd")
 	return a
-}
-
-// overlay tells the compiler of a change to a source file, and of a file beside it; see `go help build`.
-func overlay(t *testing.T, file, old, changed, added string) string {
-	t.Helper()
-	dir := t.TempDir()
-	file, err := filepath.Abs(file)
-	source, rerr := os.ReadFile(file)
-	text := strings.Replace(string(source), old, changed, 1)
-	if err = errors.Join(err, rerr); err != nil || text == string(source) {
-		t.Fatalf("the place in %s that this test changes is not there: %v", file, err)
-	}
-	files := map[string]string{file: filepath.Join(dir, "changed.go")}
-	err = os.WriteFile(filepath.Join(dir, "changed.go"), []byte(text), 0o600)
-	if added != "" {
-		files[filepath.Join(filepath.Dir(file), "added.go")] = filepath.Join(dir, "added.go")
-		err = errors.Join(err, os.WriteFile(filepath.Join(dir, "added.go"), []byte(added), 0o600))
-	}
-	list, lerr := json.Marshal(map[string]any{"Replace": files})
-	name := filepath.Join(dir, "overlay.json")
-	if err = errors.Join(err, lerr, os.WriteFile(name, list, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	return name
 }

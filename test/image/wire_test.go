@@ -5,12 +5,14 @@ package image
 import (
 	"bytes"
 	"encoding/binary"
+	"iter"
 	"net"
 	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -87,23 +89,30 @@ func (w *wire) sweep(t *testing.T, target netip.Addr, protocol byte, question fu
 	return slices.Compact(open)
 }
 
+// frames are those that arrive within a time and are long enough for a datagram. Questions for our address are answered
+// and left out. A frame is good until the next one.
+func (w *wire) frames(t *testing.T, within time.Duration) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		must.NoError(t, w.conn.SetReadDeadline(time.Now().Add(within)))
+		for buf := make([]byte, 2048); ; {
+			switch n, err := w.conn.Read(buf); {
+			case err != nil:
+				return
+			case n < 42:
+			case binary.BigEndian.Uint16(buf[12:]) == 0x0806:
+				w.resolve(t, buf[:n])
+			case !yield(buf[:n]):
+				return
+			}
+		}
+	}
+}
+
 // collect reads frames until the answer to a ping.
 func (w *wire) collect(t *testing.T, target netip.Addr, protocol byte, id, seq uint16) (open []int, ok bool) {
 	t.Helper()
-	buf := make([]byte, 2048)
-	if err := w.conn.SetReadDeadline(time.Now().Add(3 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	for {
-		n, err := w.conn.Read(buf)
-		if err != nil {
-			return open, false
-		}
-		f := buf[:n]
-		switch {
-		case n >= 42 && binary.BigEndian.Uint16(f[12:]) == 0x0806:
-			w.resolve(t, f)
-		case n >= 42 && binary.BigEndian.Uint16(f[12:]) == 0x0800 && bytes.Equal(f[26:30], target.AsSlice()) && bytes.Equal(f[30:34], ownIP.AsSlice()):
+	for f := range w.frames(t, 3*time.Second) {
+		if binary.BigEndian.Uint16(f[12:]) == 0x0800 && bytes.Equal(f[26:30], target.AsSlice()) && bytes.Equal(f[30:34], ownIP.AsSlice()) {
 			const synAck = 0x12
 			if protocol == tcp && f[23] == tcp && f[47]&synAck == synAck { // others repeat their answers for a while
 				open = append(open, int(binary.BigEndian.Uint16(f[34:])))
@@ -112,7 +121,7 @@ func (w *wire) collect(t *testing.T, target netip.Addr, protocol byte, id, seq u
 				open = append(open, int(binary.BigEndian.Uint16(f[34:])))
 			}
 			const unreachable = 3 // followed by the head of what was sent, RFC 792
-			if f[23] == icmp && f[34] == unreachable && n >= 66 {
+			if f[23] == icmp && f[34] == unreachable && len(f) >= 66 {
 				open = append(open, int(binary.BigEndian.Uint16(f[64:])))
 			}
 			if f[23] == icmp && f[34] == 0 && binary.BigEndian.Uint16(f[38:]) == id && binary.BigEndian.Uint16(f[40:]) == seq {
@@ -120,29 +129,18 @@ func (w *wire) collect(t *testing.T, target netip.Addr, protocol byte, id, seq u
 			}
 		}
 	}
+	return open, false
 }
 
 // ask sends a datagram to a port and returns the answer; the user-mode network lets no
 // datagram out of a machine that may reach nothing.
 func (w *wire) ask(t *testing.T, target netip.Addr, port uint16, question []byte) []byte {
 	t.Helper()
-	b := datagram(port, question)
-	buf := make([]byte, 2048)
 	for range 20 {
-		w.send(t, target, udp, b)
-		if err := w.conn.SetReadDeadline(time.Now().Add(3 * time.Second)); err != nil {
-			t.Fatal(err)
-		}
-		for {
-			n, err := w.conn.Read(buf)
-			if err != nil {
-				break // ask again
-			}
-			switch f := buf[:n]; {
-			case n >= 42 && binary.BigEndian.Uint16(f[12:]) == 0x0806:
-				w.resolve(t, f)
-			case n >= 42 && f[23] == udp && binary.BigEndian.Uint16(f[34:]) == port && binary.BigEndian.Uint16(f[36:]) == source:
-				return bytes.Clone(f[42:min(n, 34+int(binary.BigEndian.Uint16(f[38:])))])
+		w.send(t, target, udp, datagram(port, question))
+		for f := range w.frames(t, 3*time.Second) {
+			if f[23] == udp && binary.BigEndian.Uint16(f[34:]) == port && binary.BigEndian.Uint16(f[36:]) == source {
+				return bytes.Clone(f[42:min(len(f), 34+int(binary.BigEndian.Uint16(f[38:])))])
 			}
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"quorate/image"
 	settings "quorate/image/appliance"
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -24,10 +25,7 @@ var scenes = flag.String("scenes", "", "pattern for those of TestYear that follo
 // TestYear sets three machines up as docs/first-boot.md says, and lets happen what happens to
 // machines. Its log has what each screen said.
 func TestYear(t *testing.T) {
-	need(t)
-	if !*full {
-		t.Skip("`make image-test` runs this one: it needs four machines at a time")
-	}
+	needFull(t, true, "`make image-test` runs this one: it needs four machines at a time")
 	o := newOffice(t)
 	o.disks[0], _ = flash(t, appliance(t, aged), image.File{Path: "/appliance.yaml", Data: settings.Template})
 	o.walk()
@@ -60,9 +58,8 @@ func (o *office) restart(n int, file string, options ...string) {
 	if o.w[n] != nil {
 		o.w[n].cut()
 	}
-	if name := filepath.Join(o.t.TempDir(), "appliance.yaml"); file != "" {
-		o.must(os.WriteFile(name, []byte(file), 0o600))
-		command(o.t, nil, "mcopy", "-o", "-i", o.disks[n]+"@@1M", name, "::/")
+	if file != "" {
+		put(o.t, o.disks[n], settingsFile(file))
 	}
 	o.w[n] = o.start(n, o.disks[n], options...)
 }
@@ -80,14 +77,14 @@ func (o *office) walk() {
 		defer func(own string) { o.w[n].address = own }(o.w[n].address)
 		o.w[n].address = at
 		defer after(fmt.Sprintf("screen %d shows https://%s and a code", n, at))
-		return o.w[n].readConsole(ctx)
+		return o.w[n].readConsole()
 	}
 	ctl(o.t)
 	p, first := open(1, "10.0.2.51"), map[string]string{"name": "w1", "site": "north", "address": "10.0.2.11/24"}
 	file, err := p.post(ctx, "/identity", true, first)
-	o.must(err)
+	must.NoError(o.t, err)
 	_, err = p.post(ctx, "/take", true, first)
-	o.must(err)
+	must.NoError(o.t, err)
 	after("the page has taken w1, north, 10.0.2.11/24")
 	o.sees("$ unzip quorate-identity.zip -d ~/.config/quorate")
 	unpack(o.t, file, o.client)
@@ -98,7 +95,7 @@ func (o *office) walk() {
 	for i, site := range []string{"south", "west"} {
 		name := fmt.Sprint("w", i+2)
 		_, err := open(i+2, fmt.Sprint("10.0.2.1", i+2)).post(ctx, "/take", false, map[string]string{"name": name, "site": site, "join": invited[i]})
-		o.must(err)
+		must.NoError(o.t, err)
 		after("the page has taken " + name + ", " + site + " and its token")
 	}
 	o.looks("status", allVote)
@@ -119,9 +116,9 @@ func (o *office) walk() {
 // double is a machine that takes the address of a witness without a question.
 func (o *office) double() {
 	rude, err := o.lab.Host(o.t.Context(), "rude", "10.0.2.13")
-	o.must(err)
+	must.NoError(o.t, err)
 	_, err = rude.Exec(o.t.Context(), lab.Command{Argv: []string{"sh", "-ec", "arping -U -c1 -I eth0 10.0.2.13; ip addr flush dev eth0"}})
-	o.must(err)
+	must.NoError(o.t, err)
 	const said = "two machines have the address 10.0.2.13: w3"
 	o.shows(3, said)
 	o.looks("doctor", said)
@@ -138,10 +135,10 @@ func (o *office) visit() {
 	o.looks("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`) // and the power cut has undone nothing
 	o.looks("doctor", `w3: its time servers \(10.0.2.99\) are of no use`)
 	c, err := net.Dial("tcp", qmp)
-	o.must(err)
+	must.NoError(o.t, err)
 	defer c.Close()
 	_, err = fmt.Fprint(c, `{"execute":"qmp_capabilities"}{"execute":"set_link","arguments":{"name":"virtio-net-pci.0","up":false}}`)
-	o.must(err)
+	must.NoError(o.t, err)
 	o.shows(3, "eth0 has no cable, and eth1 has one")
 	o.looks("appliance show w3", "interface +eth1")
 }
@@ -149,7 +146,7 @@ func (o *office) visit() {
 // notebook changes a running witness, rightly and wrongly.
 func (o *office) notebook() {
 	zone := filepath.Join(o.t.TempDir(), "zone.yaml")
-	o.must(os.WriteFile(zone, []byte("zones: [{name: box.test, ns: [{name: ns, address: 10.0.2.13}]}]"), 0o600))
+	must.NoError(o.t, os.WriteFile(zone, []byte("zones: [{name: box.test, ns: [{name: ns, address: 10.0.2.13}]}]"), 0o600))
 	o.types("apply -f "+zone, "box.test")
 	o.types("appliance set w3 address=10.0.2.12/24", `has the address 10.0.2.12(.*\n)+exit code 2`)
 	o.types("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*; name: `)
