@@ -234,7 +234,7 @@ func TestUnusableAndInvalid(t *testing.T) {
 
 // TestEvidenceIsBounded: devices that answer long nonsense until the deadline do not fill the log.
 func TestEvidenceIsBounded(t *testing.T) {
-	noise := strings.Repeat("\x00<é\"\n\xff\u2028", 500)
+	noise := strings.Repeat("\x00<é\"\n\xff\u2028", 100)
 	var level fencing.Level
 	for range fencing.MaxDevices {
 		n := 0

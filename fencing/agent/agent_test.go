@@ -17,7 +17,7 @@ import (
 
 const password = fencetest.Secret + "/of the=agent"
 
-func TestMain(m *testing.M) { fencetest.Main(m, 32) }
+func TestMain(m *testing.M) { fencetest.Main(m, 16) }
 
 // script makes a fence agent of a shell script and returns its directory. The script finds the options in variables such as
 // $action, and the folder of the machines' states in $dir.

@@ -15,7 +15,7 @@ import (
 	"quorate/fencing/simulated/snmppdu"
 )
 
-func TestMain(m *testing.M) { fencetest.Main(m, 64) }
+func TestMain(m *testing.M) { fencetest.Main(m, 16) }
 
 // serve lets an agent answer on a loopback port.
 func serve(t *testing.T, a *snmppdu.Agent) string {
@@ -141,7 +141,6 @@ func TestMissingOutlet(t *testing.T) {
 // TestSomebodysReboot: an outlet in the off phase of a reboot goes on by itself, whatever is ordered meanwhile. Products that
 // tell so are never read off; with the others, off has to last.
 func TestSomebodysReboot(t *testing.T) {
-	t.Parallel()
 	for _, name := range products() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -168,7 +167,6 @@ func TestSomebodysReboot(t *testing.T) {
 // TestFailedRelay: a relay whose contacts do not open leaves the outlet on. Product lines that tell it, or measure what still
 // goes through the outlet, are not read off.
 func TestFailedRelay(t *testing.T) {
-	t.Parallel()
 	told := 0
 	for _, name := range products() {
 		p := product(t, name)

@@ -18,7 +18,6 @@ import (
 // TestUnitLeavesTheChain: the rows of four PDUs on one port move up when the first one leaves. The outlet is found where it is
 // now, and one of the unit that left is not taken for another's.
 func TestUnitLeavesTheChain(t *testing.T) {
-	t.Parallel()
 	for _, name := range []string{"apc-rpdu2/four-on-a-port", "apc-epdu/two-on-a-port", "cyberpower-epdu2/four-on-a-port"} {
 		p := product(t, name)
 		address := serve(t, &snmppdu.Agent{PDU: p})
@@ -45,7 +44,6 @@ func TestUnitLeavesTheChain(t *testing.T) {
 
 // TestMarkedPlugs: a command would also switch what somebody else has marked on this PDU.
 func TestMarkedPlugs(t *testing.T) {
-	t.Parallel()
 	p := product(t, "wti-power")
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, "3")
 	p.Mark("5", 2)
@@ -64,7 +62,6 @@ func TestMarkedPlugs(t *testing.T) {
 
 // TestSignsContradict: an iPDU whose firmware says that column 11 is a threshold, and whose column 11 has the type of a state.
 func TestSignsContradict(t *testing.T) {
-	t.Parallel()
 	for firmware, column := range map[string]string{"OPDP_sLEN_v01.3_4": "INTEGER", "OPDP_sIBM_v01.3_3": "INTEGER", "OPDP_sIBM_v01.2_1": "GAUGE", "other": "GAUGE"} {
 		profile := snmppdu.Profiles()["ibm-ipdu"]
 		profile.More = slices.Clone(profile.More)
@@ -87,7 +84,6 @@ func TestSignsContradict(t *testing.T) {
 // TestWrittenAndReadBack: an operator's own description names a threshold for the state. What would be written there would be
 // read back, and nothing has shown that it is an outlet's.
 func TestWrittenAndReadBack(t *testing.T) {
-	t.Parallel()
 	profile := snmppdu.Profiles()["netio-snmp"]
 	column := "47952.1.1.2.1"
 	profile.More = []snmppdu.Object{{OID: column + ".3", Type: "INTEGER", Value: "6000", Writable: true}}
@@ -103,7 +99,6 @@ func TestWrittenAndReadBack(t *testing.T) {
 // TestRestartInTheMiddle: the PDU takes the order, restarts before it has carried it out, and says off until it has asked its
 // relays.
 func TestRestartInTheMiddle(t *testing.T) {
-	t.Parallel()
 	p := product(t, "apc-rpdu")
 	a := &snmppdu.Agent{PDU: p}
 	restarted := make(chan struct{})
@@ -145,7 +140,6 @@ func TestNotAPDU(t *testing.T) {
 
 // TestCustomOnlyIf: an operator's own description names the column that tells a failed relay.
 func TestCustomOnlyIf(t *testing.T) {
-	t.Parallel()
 	profile := snmppdu.Profiles()["vertiv-geist"]
 	profile.ObjectID = "99999.1"
 	p := snmppdu.Make(profile)

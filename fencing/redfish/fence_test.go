@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"quorate/fencing"
@@ -15,11 +16,17 @@ import (
 
 const password = fencetest.Secret + "-of-the-BMC"
 
-func TestMain(m *testing.M) { fencetest.Main(m, 64) }
-
-// timing is for devices that never come round.
+// timing is for tests in virtual time. Each reading costs the processor, so they give up early.
 func timing() fencing.Timing {
-	return fencing.Timing{Attempt: 6 * time.Second, Contact: 3 * time.Second, Call: 3 * time.Second, PollFast: time.Second}
+	return fencing.Timing{Attempt: 6 * time.Second, Contact: 4 * time.Second, Call: 3 * time.Second, PollFast: time.Second, Linger: 2 * time.Second}
+}
+
+// virtual runs a case with a BMC in virtual time, where waiting is free and no load makes it late.
+func virtual(t *testing.T, name string, c simulated.Config, faults []simulated.Fault, run func(*testing.T, *simulated.BMC)) {
+	c.InMemory = true
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { run(t, startBMC(t, c, faults...)) })
+	})
 }
 
 func startBMC(t testing.TB, c simulated.Config, faults ...simulated.Fault) *simulated.BMC {
@@ -115,9 +122,7 @@ func TestFaults(t *testing.T) {
 		"flickers, and lies":  {faults: faults(simulated.FlickersOff, simulated.Lie), want: want{unknown, "On", ""}},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			bmc := startBMC(t, c.config, c.faults...)
+		virtual(t, name, c.config, c.faults, func(t *testing.T, bmc *simulated.BMC) {
 			if c.off {
 				if err := bmc.SetPower("1", simulated.Off); err != nil {
 					t.Fatal(err)
@@ -125,18 +130,11 @@ func TestFaults(t *testing.T) {
 			}
 			cfg := config(bmc)
 			cfg.Auth, cfg.System, cfg.Chassis = c.auth, c.system, c.chassis
-			tm := timing()
-			if c.want.outcome != unknown && !strings.Contains(c.want.reason, "first contact") && !strings.Contains(c.want.reason, "not off within") {
-				tm = fencetest.Patient
-			}
-			if name == "post never answered" {
-				tm.Call = time.Second // what is waited for
-			}
 			if name == "empty body, searching" { // somebody else's ForceOff is under way when the system is looked for
 				cfg.Serial = "SN1"
 				reset(t, bmc)
 			}
-			r := fencetest.Off(t, tm, c.want.outcome, c.want.reason, open(t, cfg))
+			r := fencetest.Off(t, timing(), c.want.outcome, c.want.reason, open(t, cfg).Via(bmc))
 			if got := bmc.Power("1"); got != c.want.power {
 				t.Errorf("the machine is %s, want %s", got, c.want.power)
 			}
@@ -158,7 +156,7 @@ func TestFaults(t *testing.T) {
 
 func reset(t *testing.T, bmc *simulated.BMC) {
 	t.Helper()
-	d := open(t, config(bmc))
+	d := open(t, config(bmc)).Via(bmc)
 	if err := errors.Join(d.Off(t.Context()), d.Close(t.Context())); err != nil {
 		t.Fatal(err)
 	}
@@ -184,10 +182,9 @@ func TestNothingConfirmsARunningMachine(t *testing.T) {
 		if fault == simulated.ReportsOff {
 			continue // cannot be told from off by Redfish alone: README.md, "Evidence"
 		}
-		t.Run(string(fault), func(t *testing.T) {
-			t.Parallel()
-			bmc := startBMC(t, simulated.Config{}, fault, simulated.Lie) // on top of the fault, no command ever has an effect
-			r := fencetest.Try(t, timing(), open(t, config(bmc)))
+		// On top of the fault, no command ever has an effect.
+		virtual(t, string(fault), simulated.Config{}, faults(fault, simulated.Lie), func(t *testing.T, bmc *simulated.BMC) {
+			r := fencetest.Try(t, timing(), open(t, config(bmc)).Via(bmc))
 			if r.Outcome == fencing.Confirmed {
 				t.Fatalf("a running machine was confirmed off: %+v", r)
 			}
@@ -201,17 +198,9 @@ func TestNextLevel(t *testing.T) {
 	for _, fault := range []simulated.Fault{
 		simulated.StallTLS, simulated.Unauthorized, simulated.VanishAfterPost, simulated.NoForceOff, simulated.Lie,
 	} {
-		t.Run(string(fault), func(t *testing.T) {
-			t.Parallel()
-			bad, good := startBMC(t, simulated.Config{}, fault), startBMC(t, simulated.Config{})
-			first, second := config(bad), config(good)
-			first.Name, second.Name = "first", "second"
-			tm := fencetest.Patient
-			tm.Attempt, tm.Contact = 15*time.Second, 3*time.Second
-			if fault == simulated.Lie {
-				tm.Attempt = 5 * time.Second
-			}
-			r := fencetest.Try(t, tm, open(t, first), open(t, second))
+		virtual(t, string(fault), simulated.Config{}, faults(fault), func(t *testing.T, bad *simulated.BMC) {
+			good := startBMC(t, simulated.Config{InMemory: true})
+			r := fencetest.Try(t, timing(), open(t, config(bad)).Via(bad), open(t, config(good)).Via(good))
 			if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 				t.Fatalf("%s by level %d: %s", r.Outcome, r.Evidence.Level, r.Reason)
 			}

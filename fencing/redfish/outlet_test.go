@@ -78,16 +78,10 @@ func TestOutlets(t *testing.T) {
 		"no such PDU":             {change: func(c *redfish.OutletConfig) { c.PDU = "9" }, want: refused, says: `PDU "9"`},
 	}
 	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			cfg := rack(c.pdu)
-			cfg.Delay = c.delay
-			bmc := startBMC(t, cfg, c.faults...)
-			tm := timing()
-			if c.want == confirmed {
-				tm = fencetest.Patient
-			}
-			r := fencetest.Off(t, tm, c.want, c.says, outletsOf(t, bmc, c.change))
+		cfg := rack(c.pdu)
+		cfg.Delay = c.delay
+		virtual(t, name, cfg, c.faults, func(t *testing.T, bmc *simulated.BMC) {
+			r := fencetest.Off(t, timing(), c.want, c.says, outletsOf(t, bmc, c.change).Via(bmc))
 			if r.Outcome == confirmed {
 				if bmc.Power("1/A1") != "Off" || bmc.Power("1/A3") != "Off" || r.Evidence.Grade != fencing.GradeFeedsOff || len(r.Evidence.Devices[0].Parts) < 2 {
 					t.Errorf("a false success, or no evidence: A1 %s, A3 %s, %+v", bmc.Power("1/A1"), bmc.Power("1/A3"), r.Evidence)

@@ -74,9 +74,7 @@ func TestTrees(t *testing.T) {
 		"no such serial":                    {tree: "card-beside-server", pin: redfish.Config{Serial: "RACK-9"}, says: "it has /redfish/v1/Systems/1 (", checked: "RACK-1", unready: true},
 		"lists what fits the present state": {tree: "offers-what-fits", pin: redfish.Config{Serial: "FIT-1"}, off: "0", goes: "0"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			bmc := startBMC(t, tree(t, c.tree))
+		virtual(t, name, tree(t, c.tree), nil, func(t *testing.T, bmc *simulated.BMC) {
 			if c.off != "" {
 				if err := bmc.SetPower(c.off, simulated.Off); err != nil {
 					t.Fatal(err)
@@ -85,7 +83,7 @@ func TestTrees(t *testing.T) {
 			cfg := config(bmc)
 			cfg.System, cfg.UUID, cfg.Serial = c.pin.System, c.pin.UUID, c.pin.Serial
 
-			ready := fencing.Check(t.Context(), fencetest.Host(open(t, cfg)), fencetest.Patient).Devices[0].Readiness
+			ready := fencing.Check(t.Context(), fencetest.Host(open(t, cfg).Via(bmc)), fencetest.Patient).Devices[0].Readiness
 			text := strings.Join(append(ready.Faults, ready.Warnings...), "; ")
 			if ready.Ready() == c.unready || !strings.Contains(text, c.checked) || c.checked == "" && text != "" {
 				t.Errorf("check: ready %v: %s", ready.Ready(), text)
@@ -97,12 +95,7 @@ func TestTrees(t *testing.T) {
 				t.Errorf("the check sent %v", bmc.Commands())
 			}
 
-			tm := timing()
-			tm.Contact, tm.Call = fencetest.Patient.Contact, fencetest.Patient.Call // these BMCs answer, however busy the machine is
-			if c.goes != "" && c.says == "" {
-				tm = fencetest.Patient
-			}
-			r := fencetest.Try(t, tm, open(t, cfg))
+			r := fencetest.Try(t, timing(), open(t, cfg).Via(bmc))
 			if (r.Outcome == fencing.Confirmed) != (c.goes != "" && c.says == "") || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}

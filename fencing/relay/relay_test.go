@@ -13,7 +13,7 @@ import (
 	"quorate/fencing/relay"
 )
 
-func TestMain(m *testing.M) { fencetest.Main(m, 128) }
+func TestMain(m *testing.M) { fencetest.Main(m, 64) }
 
 // models with two of their outputs.
 var models = map[string][2]int{"shelly-gen1": {0, 1}, "shelly-gen2": {0, 1}, "tasmota": {1, 2}, "netio": {1, 3}, "gude": {2, 5}}

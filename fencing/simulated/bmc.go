@@ -48,6 +48,7 @@ type System struct {
 // Config describes a BMC. All but Systems has a default.
 type Config struct {
 	Listen      string // default 127.0.0.1:0
+	InMemory    bool   // no socket: it is reached by Dial, as a test in virtual time needs it
 	User        string // default admin
 	Password    string // default password
 	Role        string // of the user: Administrator, Operator or ReadOnly; default Operator
@@ -118,7 +119,9 @@ func New(c Config) (*BMC, error) {
 	} else if b.cert, err = selfSigned(); err != nil {
 		return nil, fmt.Errorf("simulated BMC: making its certificate: %w", err)
 	}
-	if b.listener, err = net.Listen("tcp", c.Listen); err != nil {
+	if c.InMemory {
+		b.listener = &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+	} else if b.listener, err = net.Listen("tcp", c.Listen); err != nil {
 		return nil, fmt.Errorf("simulated BMC: %w", err)
 	}
 	return b, nil
