@@ -1,18 +1,13 @@
-// Command fence_witness is a fence agent for Pacemaker (FenceAgentAPI): it asks
-// the witnesses to power a node off or on, waits for the proof, and passes their
-// refusal on to the side that lost the vote.
+// Command fence_witness is a fence agent for Pacemaker: see witness/cluster/corosync/fenceagent.
 package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 
-	"quorate/witness/escape"
+	"quorate/witness/cluster/corosync/fenceagent"
 )
 
 // version is set at build time.
@@ -21,76 +16,7 @@ var version = "dev"
 func main() {
 	// The fencer ends an agent by a signal; what was ordered goes on without us.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
+	code := fenceagent.Run(ctx, version, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
-}
-
-// The exit codes of a fence agent.
-const (
-	exitOK   = 0
-	exitFail = 1
-	exitOff  = 2 // of status: the node is off
-)
-
-// run does what the command line, or without one the input, asks for.
-func run(ctx context.Context, argv []string, in io.Reader, out, errs io.Writer) int {
-	out, errs = escape.Writer(out, escape.Lines), escape.Writer(errs, escape.Lines) // Pacemaker logs both
-	fail := func(err error) int {
-		fmt.Fprintln(errs, "fence_witness:", err)
-		return exitFail
-	}
-	o := defaults()
-	var err error
-	if len(argv) > 0 {
-		o.byHand = true
-		err = o.parseArgs(argv)
-	} else {
-		err = o.parseInput(in)
-	}
-	if err != nil {
-		return fail(err)
-	}
-	switch {
-	case o.help, o.action == "manpage":
-		fmt.Fprint(out, help())
-		return exitOK
-	case o.version:
-		fmt.Fprintln(out, version)
-		return exitOK
-	case o.action == "metadata":
-		fmt.Fprint(out, metadata())
-		return exitOK
-	}
-	slow := time.After(min(settledTime, o.budget()))
-	late := func(err error) int {
-		if o.powers() && !o.byHand {
-			select { // or Pacemaker has spent its attempts before anybody can mend what is wrong
-			case <-slow:
-			case <-ctx.Done():
-			}
-		}
-		return fail(err)
-	}
-	if err := o.validate(); err != nil {
-		return late(err)
-	}
-	if o.action == "validate-all" {
-		return exitOK
-	}
-	c, err := newClient(o)
-	if err != nil {
-		return late(err)
-	}
-	a := agent{options: o, client: c, out: out, errs: errs, now: time.Now, node: "a nameless machine", tried: map[string]int{}}
-	if node, err := os.Hostname(); err == nil {
-		a.node = node
-	}
-	within, cancel := context.WithTimeout(ctx, o.budget())
-	defer cancel()
-	code, err := a.do(within)
-	if err != nil {
-		return late(err)
-	}
-	return code
 }

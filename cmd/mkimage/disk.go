@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"flag"
@@ -53,17 +54,8 @@ func disk(args []string) error {
 			return err
 		}
 	}
-	if *board != "" && *out == "" {
-		*out = "out/quorate-" + *board + ".img"
-	}
-	for _, d := range []struct {
-		value *string
-		text  string
-	}{{&a.Debian, "out/debian-" + a.Arch}, {bin, "out/bin-" + a.Arch}, {out, "out/quorate-" + a.Arch + ".img"}} {
-		if *d.value == "" {
-			*d.value = d.text
-		}
-	}
+	a.Debian, *bin = cmp.Or(a.Debian, "out/debian-"+a.Arch), cmp.Or(*bin, "out/bin-"+a.Arch)
+	*out = cmp.Or(*out, "out/quorate-"+cmp.Or(*board, a.Arch)+".img")
 	for from, to := range map[string]string{"witness-init": "/init", "witnessd": "/bin/witnessd"} {
 		data, err := os.ReadFile(filepath.Join(*bin, from))
 		if err != nil {

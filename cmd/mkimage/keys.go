@@ -20,32 +20,21 @@ Example:
 
 `
 
-// certificates are the values of a flag that may be repeated.
-type certificates []*x509.Certificate
-
-func (c *certificates) String() string { return "" }
-
-// Set implements flag.Value.
-func (c *certificates) Set(file string) error {
-	raw, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	cert, err := secureboot.Certificate(raw)
-	if err != nil {
-		return fmt.Errorf("%s: %w", file, err)
-	}
-	*c = append(*c, cert)
-	return nil
-}
-
 // keys makes the keys of Secure Boot.
 func keys(args []string) error {
 	f := flag.NewFlagSet("mkimage keys", flag.ExitOnError)
 	dir := f.String("dir", "secure-boot", "folder for the keys")
 	owner := f.String("owner", "Quorate", "name that the firmware shows for them")
-	var trust certificates
-	f.Var(&trust, "trust", "certificate whose programs may start as well, in PEM or DER; may be repeated. Cards with firmware of their own need that of Microsoft")
+	var trust []*x509.Certificate
+	f.Func("trust", "certificate whose programs may start as well, in PEM or DER; may be repeated. Cards with firmware of their own need that of Microsoft", func(file string) error {
+		raw, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		cert, err := secureboot.Certificate(raw)
+		trust = append(trust, cert)
+		return err
+	})
 	f.Usage = func() { fmt.Fprint(f.Output(), keysUsage); f.PrintDefaults() }
 	_ = f.Parse(args) // it exits
 	if err := secureboot.Make(*dir, *owner, trust); err != nil {

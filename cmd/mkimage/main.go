@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -40,9 +41,7 @@ func run() error {
 	if flag.NArg() > 0 {
 		return fmt.Errorf("there is no %q: disk, keys, or only options for an OCI image; -help shows examples", flag.Arg(0))
 	}
-	if *out == "" {
-		*out = filepath.Join("out", "quorate-"+*arch+".oci.tar")
-	}
+	*out = cmp.Or(*out, filepath.Join("out", "quorate-"+*arch+".oci.tar"))
 	o := &image.OCI{
 		Arch: *arch, Name: "quorate:" + *version, Created: image.Created(),
 		Entrypoint: []string{"/bin/witnessd"}, Cmd: []string{"--config", "/etc/quorate/witnessd.yaml"},

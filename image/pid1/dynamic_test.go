@@ -21,17 +21,11 @@ import (
 
 // lan4 is a machine with a configuration, and a DHCP server that does not hear the first
 // questions.
-func lan4(t *testing.T, number int, config string, deaf int64) (router, machine *room, card netlink.Link, server *server4.Server) {
+func lan4(t *testing.T, number int, config string, deaf int64) (router, machine *netns, card netlink.Link, server *server4.Server) {
 	t.Helper()
-	router, machine = newRoom(t), newRoom(t)
-	for name, text := range map[string]string{configDir + "/" + nodeName: config, resolver: ""} {
-		if err := os.MkdirAll(filepath.Join(machine.root, filepath.Dir(name)), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(machine.root, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	router, machine = newNetns(t), newNetns(t)
+	putFile(t, machine.root, nodeFile, config)
+	putFile(t, machine.root, resolver, "")
 	lan := fmt.Sprint("lan4", number)
 	card = cable(t, router, lan, machine, fmt.Sprint("machine4", number))
 	router.run(t, func() error {

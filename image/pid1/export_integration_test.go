@@ -50,12 +50,7 @@ func TestLinksOfTheWitness(t *testing.T) {
 
 // TestRelays: the witness of an appliance could switch no relay of its own board.
 func TestRelays(t *testing.T) {
-	dev := t.TempDir()
-	for _, name := range []string{"gpiochip0", "vda"} {
-		if err := os.WriteFile(filepath.Join(dev, name), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	dev := folderWith(t, map[string]string{"gpiochip0": "", "vda": ""})
 	grantRelays(dev)
 	for name, want := range map[string]uint32{"gpiochip0": uid, "vda": 0} {
 		info, err := os.Stat(filepath.Join(dev, name))
@@ -72,20 +67,11 @@ func TestRelays(t *testing.T) {
 // partition. What is left there is removed at the next start; another witness is not.
 func TestCopiedTwice(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
-	put := func(name, text string) {
-		t.Helper()
-		if err := os.MkdirAll(filepath.Dir(filepath.Join(from, name)), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(from, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	put("identity/node.key", "key")
+	putFile(t, from, "identity/node.key", "key")
 	if err := copyNode(from, to); err == nil || there(to, nodeName) {
 		t.Errorf("a folder without a configuration is taken: %v", err)
 	}
-	put(nodeName, "node: w1\n")
+	putFile(t, from, nodeName, "node: w1\n")
 	if err := copyNode(from, to); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +87,7 @@ func TestCopiedTwice(t *testing.T) {
 	if !isCopied(from, to) {
 		t.Error("what is left of the folder counts as another witness")
 	}
-	put("identity/node.key", "that of w2")
+	putFile(t, from, "identity/node.key", "that of w2")
 	if isCopied(from, to) {
 		t.Error("another witness counts as copied, and is removed")
 	}

@@ -3,15 +3,16 @@
 package pid1
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
 	"quorate/hw"
+	"quorate/test/must"
 )
 
 // lampBoard is a board with a green lamp.
@@ -19,24 +20,11 @@ func lampBoard(t *testing.T) (hw.Root, func() string) {
 	t.Helper()
 	root := t.TempDir()
 	dir := filepath.Join(root, "sys/class/leds/ACT")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
 	for _, name := range []string{"trigger", "delay_on", "delay_off", "brightness"} {
-		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		putFile(t, dir, name, "")
 	}
 	return hw.Root(root), func() string {
-		var out []string
-		for _, name := range []string{"trigger", "delay_on"} {
-			raw, err := os.ReadFile(filepath.Join(dir, name))
-			if err != nil {
-				t.Fatal(err)
-			}
-			out = append(out, string(raw))
-		}
-		return strings.Join(out, " ")
+		return fmt.Sprintf("%s %s", must.Read(t, dir+"/trigger"), must.Read(t, dir+"/delay_on"))
 	}
 }
 

@@ -3,9 +3,13 @@
 package pid1
 
 import (
+	"errors"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // TestGivesUpAgain: the witness became well in the last moment, and months later the machine
@@ -63,4 +67,15 @@ func TestHopeless(t *testing.T) {
 	if !g.hopeless() {
 		t.Error("a machine that hangs at its end is fed for ever")
 	}
+}
+
+// TestStuckWitness: a process that waits for a dead disk does not end, whatever it is
+// told. Whoever waits for it hangs as well, and the machine is never started again.
+func TestStuckWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const nobody = 1 << 30 // more than there can be
+		if err := stop(nobody, make(chan unix.WaitStatus)); !errors.Is(err, errStuck) {
+			t.Error(err)
+		}
+	})
 }

@@ -21,21 +21,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// room runs functions in a network of their own, below a folder of their own.
-type room struct {
+// netns runs functions in a network of their own, below a folder of their own.
+type netns struct {
 	do   chan func()
 	ns   *os.File
 	root string
 }
 
-// The first thread stays out of rooms: its network is that of the process.
+// The first thread stays out of namespaces: its network is that of the process.
 func init() { runtime.LockOSThread() }
 
-func newRoom(t *testing.T) *room { return roomAt(t, t.TempDir()) }
+func newNetns(t *testing.T) *netns { return netnsAt(t, t.TempDir()) }
 
-func roomAt(t *testing.T, root string) *room {
+func netnsAt(t *testing.T, root string) *netns {
 	t.Helper()
-	r := &room{do: make(chan func()), root: root}
+	r := &netns{do: make(chan func()), root: root}
 	ready := make(chan error)
 	go func() {
 		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
@@ -58,7 +58,7 @@ func roomAt(t *testing.T, root string) *room {
 	return r
 }
 
-func (r *room) run(t *testing.T, f func() error) {
+func (r *netns) run(t *testing.T, f func() error) {
 	t.Helper()
 	err := make(chan error)
 	r.do <- func() { err <- f() }
@@ -67,8 +67,8 @@ func (r *room) run(t *testing.T, f func() error) {
 	}
 }
 
-// cable joins two rooms, and returns the card of the machine.
-func cable(t *testing.T, router *room, lan string, machine *room, eth string) (card netlink.Link) {
+// cable joins two namespaces, and returns the card of the machine.
+func cable(t *testing.T, router *netns, lan string, machine *netns, eth string) (card netlink.Link) {
 	t.Helper()
 	router.run(t, func() error {
 		attrs := netlink.NewLinkAttrs()
@@ -184,11 +184,11 @@ func TestNetworkWithIPv6Only(t *testing.T) {
 		{name: "a witness that made it before there was a server", managed: true, alone: true, known: own, want: own},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			router, machine := newRoom(t), newRoom(t)
+			router, machine := newNetns(t), newNetns(t)
 			lan, eth := fmt.Sprint("lan", i), fmt.Sprint("machine", i) // package net remembers the numbers of cards, whichever network they are in
 			card := cable(t, router, lan, machine, eth)
 			for _, r := range []struct {
-				*room
+				*netns
 				card string
 			}{{router, lan}, {machine, eth}} {
 				r.run(t, func() error { return linkLocal(t.Context(), r.card) })

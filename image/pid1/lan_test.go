@@ -19,13 +19,14 @@ import (
 
 	"quorate/hw"
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // lan is a switch, which is also the router and every other machine. The process of the test
 // is the appliance, with a cable from eth0 to the port p0, and eth1 without one.
 type lan struct {
 	*testing.T
-	other           *room
+	other           *netns
 	cutOff, listens atomic.Bool
 	ended           chan error
 }
@@ -33,7 +34,7 @@ type lan struct {
 const otherMAC, ownMAC = "02:00:00:00:00:01", "02:00:00:00:00:10"
 
 // isolate runs a test again, in a process with a network of its own: what is started in the background
-// knows nothing of rooms. There it returns an empty folder; here "", when the test is over.
+// knows nothing of namespaces. There it returns an empty folder; here "", when the test is over.
 func isolate(t *testing.T) (folder string) {
 	if folder = os.Getenv("QUORATE_LAN"); folder == "" {
 		t.Parallel()
@@ -54,20 +55,14 @@ func inLAN(t *testing.T, name string, scene func(*lan)) {
 		if root == "" {
 			return
 		}
-		l := &lan{T: t, other: roomAt(t, "/"), ended: make(chan error, 1)}
+		l := &lan{T: t, other: netnsAt(t, "/"), ended: make(chan error, 1)}
 		l.sh("ip link add sw0 address " + otherMAC + " up type bridge mcast_snooping 0; ip addr add 10.9.0.1/24 dev sw0; ip addr add fd00::1/64 dev sw0 nodad")
 		l.card(0)
 		l.card(1)
 		l.sh("ip link set p1 down; cd " + root + "; mkdir -p run data/quorate sys/class/net/eth0/device sys/class/net/eth1/device")
-		l.must(syscall.Chroot(root))
+		must.NoError(l.T, syscall.Chroot(root))
 		scene(l)
 	})
-}
-
-func (l *lan) must(err error) {
-	if l.Helper(); err != nil {
-		l.Fatal(err)
-	}
 }
 
 // sh runs commands on the switch.
@@ -103,10 +98,10 @@ func (l *lan) dhcp(options string) (end func()) {
 // start brings the network up, of a witness that is known by an address or of a new machine.
 func (l *lan) start(known, text string) *settings {
 	if known != "" {
-		l.must(os.WriteFile(nodeFile, fmt.Appendf(nil, "peer: {listen: %q}", netip.AddrPortFrom(netip.MustParseAddr(known), 7400)), 0o600))
+		must.NoError(l.T, os.WriteFile(nodeFile, fmt.Appendf(nil, "peer: {listen: %q}", netip.AddrPortFrom(netip.MustParseAddr(known), 7400)), 0o600))
 	}
 	s, err := parseSettings([]byte("{name: w2, " + text + "}"))
-	l.must(err)
+	must.NoError(l.T, err)
 	l.Cleanup(background(l.Context(), func(ctx context.Context) {
 		l.ended <- s.attend(ctx, parseDrivers(""), l.cutOff.Load, func(netip.Addr) { l.listens.Store(true) })
 	}))
@@ -115,7 +110,7 @@ func (l *lan) start(known, text string) *settings {
 
 func (l *lan) until(want string, got func() string) {
 	l.Helper()
-	l.must(lab.Until(l.Context(), time.Minute, want, func(context.Context) error {
+	must.NoError(l.T, lab.Until(l.Context(), time.Minute, want, func(context.Context) error {
 		if text := got(); !strings.Contains(text, want) {
 			return errors.New(text)
 		}

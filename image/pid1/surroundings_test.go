@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // TestDoubleAddress has Linux and arping as the other machine.
@@ -20,7 +22,7 @@ func TestDoubleAddress(t *testing.T) {
 		inLAN(t, family+" is taken behind a port that opens late", func(l *lan) {
 			l.sh(c.takes + "; ip link set p0 nomaster")
 			console, err := os.Create("/run/console")
-			l.must(err)
+			must.NoError(l.T, err)
 			kernelLog = console
 			l.start("", fixed)
 			l.until("for the switch", func() string { said, _ := os.ReadFile(console.Name()); return string(said) })
@@ -44,7 +46,7 @@ func TestDoubleAddress(t *testing.T) {
 		})
 	}
 	inLAN(t, "the copy of a witness waits", func(l *lan) {
-		l.must(write(heldFile, []byte("10.9.0.1")))
+		must.NoError(l.T, write(heldFile, []byte("10.9.0.1")))
 		l.start("10.9.0.1", "address: 10.9.0.1/24")
 		l.until(otherMAC+" has the address 10.9.0.1", told)
 		l.until("[]", kernel)
@@ -106,7 +108,7 @@ func TestSurroundings(t *testing.T) {
 	inLAN(t, "two addresses of one network are taken away", func(l *lan) {
 		l.start("", "address: [10.9.0.7/24, 10.9.0.8/24], gateway: 10.9.0.1")
 		l.until("10.9.0.8 via", kernel)
-		l.must(clearNetwork())
+		must.NoError(l.T, clearNetwork())
 		l.until("[]", kernel)
 	})
 }

@@ -3,6 +3,7 @@
 package pid1
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"quorate/image/appliance"
 	"quorate/image/update"
@@ -63,10 +66,7 @@ func TestStage(t *testing.T) {
 // the machine took no version over the network any more.
 func TestStageBesideATag(t *testing.T) {
 	for _, name := range []string{"quorate-0.3.0-rc1.efi", "quorate-v0.3.0-rc1+2-1.efi", "quorate-0.3.0~rc1.efi"} {
-		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		dir := folderWith(t, map[string]string{name: ""})
 		if err := stage(dir, update.Number("v0.3.0-rc1"), "0.3.0", text("new")); err != nil || !there(dir, name) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -75,10 +75,7 @@ func TestStageBesideATag(t *testing.T) {
 
 // TestStageDamaged gives no name to what reads back as something else.
 func TestStageDamaged(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "quorate-0.2.0.efi"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	dir := folderWith(t, map[string]string{"quorate-0.2.0.efi": ""})
 	if err := stage(dir, "0.2.0", "0.2.1", copied{strings.NewReader("n3w"), "new"}); err == nil {
 		t.Error("a damaged copy is taken")
 	}
@@ -124,4 +121,27 @@ func TestKept(t *testing.T) {
 	if young.kept.Store(true); !kept(young) {
 		t.Error("a version that was kept is on trial")
 	}
+}
+
+// TestTrialEnds: a version whose witness runs and never becomes well has its time, and then
+// the machine starts again, with the version before it.
+func TestTrialEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCard(t, "1.0.0")
+		if err := c.runs("1.0.0").stage("1.0.0", "1.1.0", text(string(system("1.1.0")))); err != nil {
+			t.Fatal(err)
+		}
+		young := c.runs("1.1.0")
+		g := &guard{boot: time.Now(), loader: young}
+		ctx, restart := context.WithTimeout(t.Context(), 2*trialTime)
+		defer restart()
+		g.runs()
+		g.trial(ctx, young.trial(), restart)
+		if past := time.Since(g.boot); past < trialTime || past > trialTime+2*time.Second {
+			t.Errorf("the machine starts again after %s", past)
+		}
+		if ctx.Err() == nil || !g.onTrial() || c.starts(t, false) != "1.0.0" {
+			t.Errorf("on trial: %t; the next start brings %s, %v", g.onTrial(), c.starts(t, false), ctx.Err())
+		}
+	})
 }

@@ -70,6 +70,8 @@ var uses = map[string][]string{
 	"image/pid1":              {"image", "hw", "witness/member/pki", "witness/escape"},
 	"cmd":                     {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
 	"test":                    {"witness", "fencing", "dnsfailover", "test", "cmd"},
+
+	"witness/cluster/corosync/fenceagent": {"witness/httpapi"}, // it runs on the nodes, as a client of the API
 }
 
 func TestImports(t *testing.T) {

@@ -50,6 +50,13 @@ func (p *PDU) Configure(s Settings) {
 	p.settings = s
 }
 
+// SwitchOff is somebody else's, and lasts: an outlet that nobody uses.
+func (p *PDU) SwitchOff(outlet string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state.Outlets[outlet].On = false
+}
+
 // Reboot is somebody else's: the outlet is off now, and goes on after a while, whatever is ordered meanwhile.
 func (p *PDU) Reboot(outlet string, after time.Duration) {
 	p.mu.Lock()

@@ -1,4 +1,4 @@
-package main
+package fenceagent
 
 import (
 	"bytes"
@@ -129,7 +129,7 @@ func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, e
 			}
 			return nil
 		}
-		if final(err) || everywhere(err, stranger) {
+		if final(err) || everywhere(err, rejected) {
 			return err
 		}
 		select {
@@ -201,12 +201,12 @@ func final(err error) bool {
 	if !errors.As(err, &api) {
 		return false
 	}
-	return !api.ReadOnly && api.Code != witness.CodeNoQuorum && api.Code != witness.CodeExhausted && api.Code != witness.CodeInternal && !stranger(err)
+	return !api.ReadOnly && api.Code != witness.CodeNoQuorum && api.Code != witness.CodeExhausted && api.Code != witness.CodeInternal && !rejected(err)
 }
 
-// stranger says whether a witness does not let this one in. Another one may: it has the latest
+// rejected says whether a witness does not let this one in. Another one may: it has the latest
 // principals and certificates already.
-func stranger(err error) bool {
+func rejected(err error) bool {
 	var api *httpapi.Error
 	return errors.As(err, &api) && (api.Code == witness.CodeUnknown || api.Code == witness.CodeForbidden)
 }

@@ -1,4 +1,4 @@
-package main
+package fenceagent
 
 import (
 	"context"
@@ -67,7 +67,7 @@ func (a *agent) incident(ctx context.Context, h *httpapi.HostView) (string, erro
 // that is under way is followed; one that is over stands for this one only if it
 // was carried out and still holds.
 func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, incident string) error {
-	from := a.asker(v)
+	from := a.requester(v)
 	for n := a.tried[op]; ; n++ {
 		a.tried[op] = n // those before it are over, and do not hold
 		attempt := strconv.Itoa(n)
@@ -80,7 +80,7 @@ func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, inc
 		}
 		r := body.Request
 		fresh := r.ID > v.Index // its id is the index of its entry
-		if !fresh && over(r) {
+		if !fresh && !r.Open() {
 			if a.denied(r) {
 				return &endedError{request: r, explain: body.Explain}
 			}
@@ -107,9 +107,9 @@ func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, inc
 	}
 }
 
-// asker is the host that this machine is to the witnesses, or "": they refuse the
+// requester is the host that this machine is to the witnesses, or "": they refuse the
 // side that lost the vote.
-func (a *agent) asker(v *view) string {
+func (a *agent) requester(v *view) string {
 	short, _, _ := strings.Cut(a.node, ".")
 	for _, name := range []string{a.node, short} {
 		if h, err := a.find(v, name); err == nil {
@@ -138,8 +138,8 @@ func (a *agent) age(r *witness.Request) time.Duration {
 	return a.now().Sub(time.UnixMilli(r.Wall)).Abs()
 }
 
-// wish is an order as the witnesses take it.
-func (a *agent) wish(h *httpapi.HostView, from, op string) httpapi.FenceOrder {
+// fenceOrder is an order as the witnesses take it.
+func (a *agent) fenceOrder(h *httpapi.HostView, from, op string) httpapi.FenceOrder {
 	return httpapi.FenceOrder{
 		Op: op, Host: h.Name, Requester: from, By: "fence_witness on " + a.node,
 		Timeout: orderTime.String(),
@@ -149,7 +149,7 @@ func (a *agent) wish(h *httpapi.HostView, from, op string) httpapi.FenceOrder {
 
 func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key string) (httpapi.RequestBody, error) {
 	var body httpapi.RequestBody
-	order := a.wish(h, from, op)
+	order := a.fenceOrder(h, from, op)
 	order.Key = key
 	err := a.client.post(ctx, "/v1/fences", order, &body)
 	var api *httpapi.Error
@@ -168,14 +168,10 @@ func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key str
 	return body, nil
 }
 
-func over(r *witness.Request) bool {
-	return !r.Open()
-}
-
 // follow waits for the end of an order.
 func (a *agent) follow(ctx context.Context, body *httpapi.RequestBody) error {
 	id := body.Request.ID
-	for !over(body.Request) {
+	for body.Request.Open() {
 		wait := pollTime
 		if deadline, ok := ctx.Deadline(); ok {
 			wait = min(wait, time.Until(deadline))

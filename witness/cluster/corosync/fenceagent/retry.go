@@ -1,4 +1,4 @@
-package main
+package fenceagent
 
 import (
 	"context"
@@ -66,7 +66,7 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 			return err
 		}
 		before = err
-		for wait := true; wait; wait = ended.request.Status == witness.StatusRefused && !a.welcome(ctx, v, h) {
+		for wait := true; wait; wait = ended.request.Status == witness.StatusRefused && !a.wouldAccept(ctx, v, h) {
 			select {
 			case <-ctx.Done():
 				return err
@@ -84,13 +84,13 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 	}
 }
 
-// welcome says whether an order that was refused would not be now. It leaves no trace in the history.
-func (a *agent) welcome(ctx context.Context, v *view, h *httpapi.HostView) bool {
+// wouldAccept says whether an order that was refused would not be now. It leaves no trace in the history.
+func (a *agent) wouldAccept(ctx context.Context, v *view, h *httpapi.HostView) bool {
 	op := a.action
 	if op == "reboot" {
 		op = "off"
 	}
-	order := a.wish(h, a.asker(v), op)
+	order := a.fenceOrder(h, a.requester(v), op)
 	order.DryRun = true
 	var body httpapi.RequestBody
 	err := a.client.post(ctx, "/v1/fences", order, &body)

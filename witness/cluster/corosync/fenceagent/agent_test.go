@@ -1,4 +1,4 @@
-package main
+package fenceagent
 
 import (
 	"bytes"
@@ -22,9 +22,9 @@ import (
 	"quorate/witness/manifest"
 )
 
-// world is the real state machine behind the real API, with BMCs that do what the
+// fixture is the real state machine behind the real API, with BMCs that do what the
 // test wants.
-type world struct {
+type fixture struct {
 	t      *testing.T
 	mem    *httpapi.Memory
 	server *httptest.Server
@@ -33,9 +33,9 @@ type world struct {
 	offs   atomic.Int64
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := &world{t: t, mem: httpapi.NewMemory(httpapi.NodeInfo{
+	w := &fixture{t: t, mem: httpapi.NewMemory(httpapi.NodeInfo{
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, Quorum: true,
 		Members: []httpapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
 	})}
@@ -71,7 +71,7 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) apply(cmd witness.Command) {
+func (w *fixture) apply(cmd witness.Command) {
 	w.t.Helper()
 	if _, err := w.mem.Propose(context.Background(), cmd); err != nil {
 		w.t.Errorf("apply %T: %v", cmd, err)
@@ -79,7 +79,7 @@ func (w *world) apply(cmd witness.Command) {
 }
 
 // work does what the leader and the BMCs do.
-func (w *world) work() {
+func (w *fixture) work() {
 	if w.asleep.Load() {
 		return
 	}
@@ -102,7 +102,7 @@ func (w *world) work() {
 
 // agent calls the agent as Pacemaker does and returns its exit code, its output
 // and its errors.
-func (w *world) agent(input string) (int, string, string) {
+func (w *fixture) agent(input string) (int, string, string) {
 	w.t.Helper()
 	return call(w.t, input+"\nurl="+w.server.URL)
 }
@@ -110,12 +110,12 @@ func (w *world) agent(input string) (int, string, string) {
 func call(t *testing.T, input string) (int, string, string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := run(t.Context(), nil, strings.NewReader(input), &out, &errs)
+	code := Run(t.Context(), "dev", nil, strings.NewReader(input), &out, &errs)
 	return code, out.String(), errs.String()
 }
 
 func TestActions(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	for _, c := range []struct {
 		name, in  string
 		code      int
@@ -151,15 +151,15 @@ func TestMain(m *testing.M) {
 }
 
 // byHand calls the agent as people do, who want to know at once.
-func (w *world) byHand(argv ...string) (int, string) {
+func (w *fixture) byHand(argv ...string) (int, string) {
 	w.t.Helper()
 	var out, errs bytes.Buffer
-	code := run(w.t.Context(), append(argv, "-u", w.server.URL), nil, &out, &errs)
+	code := Run(w.t.Context(), "dev", append(argv, "-u", w.server.URL), nil, &out, &errs)
 	return code, errs.String()
 }
 
 func TestUnprovenIsFailure(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.silent.Store(5)
 	code, errs := w.byHand("-o", "off", "-n", "pg2")
 	if code != exitFail || !strings.Contains(errs, "not proven") {
@@ -180,7 +180,7 @@ func TestUnprovenIsFailure(t *testing.T) {
 // TestRefusalThatPasses: a refusal that may be over in a moment is waited for, without an order for each look. One of two
 // nodes is off, so that the other one may not be powered off, until it is on again.
 func TestRefusalThatPasses(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	looks := 0
 	api := w.server.Config.Handler
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
@@ -220,7 +220,7 @@ func TestRefusalThatPasses(t *testing.T) {
 
 // TestPersonSaysNo: that is not asked again.
 func TestPersonSaysNo(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	cfg := *w.mem.State().Config
 	cfg.Clusters = slices.Clone(cfg.Clusters)
 	cfg.Clusters[0].Approval = witness.ApprovalTwoPerson
@@ -257,13 +257,13 @@ func TestPersonSaysNo(t *testing.T) {
 
 // A fencer that loses its agent in mid-operation calls it again.
 func TestKilledAgentIsFollowedByAnother(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.asleep.Store(true)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan int, 1)
 	in := "action=off\nplug=pg2\nurl=" + w.server.URL
 	var out, errs bytes.Buffer
-	go func() { ended <- run(ctx, nil, strings.NewReader(in), &out, &errs) }()
+	go func() { ended <- Run(ctx, "dev", nil, strings.NewReader(in), &out, &errs) }()
 	ordered := func() bool {
 		for range w.mem.State().Requests() {
 			return true
@@ -318,7 +318,7 @@ func TestMetadata(t *testing.T) {
 
 // An incident is fenced once, however often the fencer asks; the next one again.
 func TestOneFenceForEachIncident(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	ask := func(action string, want int64) {
 		t.Helper()
 		if code, _, errs := w.agent("action=" + action + "\nplug=pg2"); code != exitOK {
@@ -359,7 +359,7 @@ func TestRepeatedRebootStands(t *testing.T) {
 // An order that nobody waits for any more, since the vote was being decided for
 // minutes, would hit another situation than the one that it was meant for.
 func TestOrdersAreGivenUp(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	if code, _, errs := w.agent("action=reboot\nport=pg2"); code != 0 {
 		t.Fatal(errs)
 	}
@@ -382,7 +382,7 @@ func TestHostileText(t *testing.T) {
 		}))
 		for _, action := range []string{"list", "status --plug other", "off --plug h"} {
 			var out strings.Builder
-			run(t.Context(), strings.Fields("--url "+server.URL+" --action "+action), nil, &out, &out)
+			Run(t.Context(), "dev", strings.Fields("--url "+server.URL+" --action "+action), nil, &out, &out)
 			if err := escapetest.Check(out.String()); err != nil || strings.Count(out.String(), "\n") != 1 || !strings.Contains(out.String(), "Q!z") {
 				t.Errorf("%s: %q: %v", action, out.String(), err)
 			}

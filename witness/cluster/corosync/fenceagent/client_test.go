@@ -1,4 +1,4 @@
-package main
+package fenceagent
 
 import (
 	"context"
@@ -84,7 +84,7 @@ func TestNobodyLetsTheAgentIn(t *testing.T) {
 }
 
 func TestEveryWitnessIsTried(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	alone := httptest.NewServer(httpapi.New(httpapi.Options{Backend: &cutOff{Memory: w.mem}}))
 	t.Cleanup(alone.Close)
 	wrong := httptest.NewServer(http.NotFoundHandler())
@@ -108,7 +108,7 @@ func TestNobodyAnswers(t *testing.T) {
 
 // Witnesses that elect a leader answer soon: the agent waits for it.
 func TestWaitsForALeader(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	alone := &cutOff{Memory: w.mem}
 	asked := make(chan struct{}, 1)
 	api := httpapi.New(httpapi.Options{Backend: alone})
@@ -163,7 +163,7 @@ func pair(t *testing.T, name string) (cert, key string, pool *x509.CertPool) {
 }
 
 func TestTLS(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	serverCert, serverKey, _ := pair(t, "witness")
 	cert, key, clients := pair(t, "cluster")
 	loaded, err := tls.LoadX509KeyPair(serverCert, serverKey)
