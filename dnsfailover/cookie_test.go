@@ -8,15 +8,13 @@ import (
 	"testing"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 func unhex(t *testing.T, s string) []byte {
 	t.Helper()
-	b, err := hex.DecodeString(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
+	return must.Get(hex.DecodeString(s))(t)
 }
 
 // secretOf reads a secret as RFC 9018 writes it.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 // testKeys are fixed, so that a test is the same each time.
@@ -50,7 +52,7 @@ func mustVerify(t testing.TB, ix *index, at time.Time, rrs []dns.RR) (sets int) 
 	signed := map[id]bool{}
 	for _, sig := range sigs {
 		key := id{strings.ToLower(sig.Header().Name), sig.TypeCovered}
-		for _, rr := range ix.zones[sig.SignerName].names()[sig.SignerName].find(dns.TypeDNSKEY).rrs {
+		for _, rr := range ix.zones[sig.SignerName].node(sig.SignerName).find(dns.TypeDNSKEY).rrs {
 			dnskey := rr.(*dns.DNSKEY)
 			if dnskey.KeyTag() != sig.KeyTag {
 				continue
@@ -132,10 +134,7 @@ func TestSignaturesAreDeterministicAndKept(t *testing.T) {
 	made := signatures(one)
 	moved := benchCluster()
 	moved.Epoch++
-	second, err := compile(signedView(t, at, testKeys(t), moved), one)
-	if err != nil {
-		t.Fatal(err)
-	}
+	second := must.Get(compile(signedView(t, at, testKeys(t), moved), one))(t)
 	before, fresh := len(made), len(slices.DeleteFunc(signatures(second), func(rr dns.RR) bool { return slices.Contains(made, rr) }))
 	if before < 20 || fresh == 0 || fresh > 3 {
 		t.Errorf("%d signatures at first, %d new ones after the epoch changed", before, fresh)
@@ -308,7 +307,7 @@ func TestDenialsAreTrueAtRandom(t *testing.T) {
 						last = fqdn(alias.Target)
 					}
 				}
-				proof := ix.zones["example.test."].names()[last].find(dns.TypeNSEC)
+				proof := ix.zones["example.test."].node(last).find(dns.TypeNSEC)
 				if proof == nil {
 					if len(a.answer) == 0 && slices.ContainsFunc(a.authority, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeNSEC }) {
 						denied++

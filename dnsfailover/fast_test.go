@@ -53,7 +53,7 @@ func compareFast(t testing.TB, s *Server, packet []byte) (fast bool) {
 	if !bytes.Equal(slow[:headerSize], out[:headerSize]) {
 		t.Fatalf("headers differ: fast %x, slow %x, query %x", out[:headerSize], slow[:headerSize], packet)
 	}
-	if !reflect.DeepEqual(unpack(t, out[:r.n]), unpack(t, slow)) { // most are equal as they are, and canonical is dear
+	if fast := unpack(t, out[:r.n]); !bytes.Equal(out[:r.n], slow) && !reflect.DeepEqual(fast, unpack(t, slow)) { // most are equal as they are, and canonical is dear
 		if got, want := canonical(t, out[:r.n]), canonical(t, slow); !reflect.DeepEqual(got, want) {
 			t.Fatalf("query %x\nfast %v\nslow %v", packet, got, want)
 		}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 func recordZone() ZoneSpec {
@@ -133,9 +135,7 @@ func FuzzRecords(f *testing.F) {
 		spec.Records = sets
 		ix := mustCompile(t, buildAt(t, 42, []ZoneSpec{spec}, nil))
 		for i := range sets {
-			if _, err := (&dns.Msg{Answer: sets[i].rrs}).Pack(); err != nil {
-				t.Fatal(err)
-			}
+			must.Get((&dns.Msg{Answer: sets[i].rrs}).Pack())(t)
 		}
 		again, faults := ParseRecords(recordZone(), FormatRecords("a.test", sets))
 		if len(faults) > 0 {

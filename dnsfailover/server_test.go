@@ -17,6 +17,8 @@ import (
 
 	"github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"quorate/test/must"
 )
 
 func TestServerAnswersOverBothTransports(t *testing.T) {
@@ -75,14 +77,9 @@ func repliesFromTheAddressAsked(t *testing.T, addr netip.AddrPort) {
 
 func dialTCP(t *testing.T, addr netip.AddrPort) net.Conn {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", addr.String(), patience)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get(net.DialTimeout("tcp", addr.String(), patience))(t)
 	t.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
 	return conn
 }
 
@@ -96,11 +93,7 @@ func framed(t *testing.T, id uint16, name string, typ uint16) []byte {
 
 func readFramed(t *testing.T, conn net.Conn) *dns.Msg {
 	t.Helper()
-	reply, err := (&dns.Conn{Conn: conn}).ReadMsg()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return reply
+	return must.Get((&dns.Conn{Conn: conn}).ReadMsg())(t)
 }
 
 func TestTCPPipelining(t *testing.T) {
@@ -118,9 +111,7 @@ func TestTCPPipelining(t *testing.T) {
 			t.Fatalf("reply %d has the ID %d", id, got)
 		}
 	}
-	if err := <-writeErr; err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, <-writeErr)
 }
 
 // TestTCPHalfAQueryDoesNotHoldReplies sends one query and the beginning of the
@@ -129,15 +120,11 @@ func TestTCPHalfAQueryDoesNotHoldReplies(t *testing.T) {
 	conn := dialTCP(t, start(t, Config{Source: benchSource(t), TCPIdle: patience * 4})[0])
 	second := framed(t, 2, "mail.example.test.", dns.TypeA)
 	for _, cut := range []int{1, 2, 20} {
-		if _, err := conn.Write(append(framed(t, 1, "mail.example.test.", dns.TypeA), second[:cut]...)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(conn.Write(append(framed(t, 1, "mail.example.test.", dns.TypeA), second[:cut]...)))(t)
 		if got := readFramed(t, conn).Id; got != 1 {
 			t.Fatalf("ID %d", got)
 		}
-		if _, err := conn.Write(second[cut:]); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(conn.Write(second[cut:]))(t)
 		if got := readFramed(t, conn).Id; got != 2 {
 			t.Fatalf("ID %d", got)
 		}
@@ -161,9 +148,7 @@ func TestTCPConnectionsAreLimited(t *testing.T) {
 	var held []net.Conn
 	for range 3 {
 		conn := dialTCP(t, addr)
-		if _, err := conn.Write(framed(t, 1, "mail.example.test.", dns.TypeA)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(conn.Write(framed(t, 1, "mail.example.test.", dns.TypeA)))(t)
 		readFramed(t, conn) // accepted for certain
 		held = append(held, conn)
 	}
@@ -302,10 +287,7 @@ func TestMetrics(t *testing.T) {
 
 func gather(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
-	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	families := must.Get(reg.Gather())(t)
 	out := make(map[string]float64)
 	for _, f := range families {
 		for _, m := range f.GetMetric() {

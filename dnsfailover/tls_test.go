@@ -13,28 +13,21 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 // testCertificate is a certificate for localhost, and who believes it.
 func testCertificate(t *testing.T) (*tls.Config, *x509.CertPool) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "ns1.example.test"}, DNSNames: []string{"ns1.example.test"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
+	der := must.Get(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))(t)
+	cert := must.Get(x509.ParseCertificate(der))(t)
 	pool := x509.NewCertPool()
 	pool.AddCert(cert)
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, NextProtos: []string{"dot"}}, pool
@@ -52,12 +45,8 @@ func TestDNSOverTLS(t *testing.T) {
 	// Who does not begin a handshake, or breaks it, is let go and harms nobody.
 	for _, sends := range []string{"", "\x00\x00", "GET / HTTP/1.0\r\n\r\n"} {
 		conn, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := conn.Write([]byte(sends)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
+		must.Get(conn.Write([]byte(sends)))(t)
 		_ = conn.SetReadDeadline(time.Now().Add(patience))
 		for buf := make([]byte, 512); err == nil; {
 			_, err = conn.Read(buf)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 func TestTrace(t *testing.T) {
@@ -69,10 +71,7 @@ func TestServerTrace(t *testing.T) {
 	view := mustBuild(t, zones, clusters...)
 	server.publish(view)
 	for _, tt := range [][2]string{{"primary.pg7.example.test", "A"}, {"mail.example.test", "A"}, {"nx.example.test", "A"}, {"example.test", "SOA"}} {
-		want, err := view.Trace(tt[0], tt[1], 0, testClient)
-		if err != nil {
-			t.Fatal(err)
-		}
+		want := must.Get(view.Trace(tt[0], tt[1], 0, testClient))(t)
 		if got, err := server.Trace(tt[0], tt[1], testClient); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%v: %+v, %v; want %+v", tt, got, err, want)
 		}

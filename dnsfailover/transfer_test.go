@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 const transferSecret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
@@ -120,10 +122,7 @@ func TestIncrementalTransferEqualsTheZone(t *testing.T) {
 	source := sourceOf(randomView(t, 1, rnd))
 	addr := start(t, Config{Source: source, Transfer: anywhere})[0]
 	zone := map[string]bool{}
-	whole, err := fetch(t, addr, 0, false, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	whole := must.Get(fetch(t, addr, 0, false, nil))(t)
 	patch(t, zone, whole)
 	serial, incremental := uint32(1), 0
 	for index := uint64(2); index < 120; index++ {
@@ -135,19 +134,13 @@ func TestIncrementalTransferEqualsTheZone(t *testing.T) {
 			rrs, err := fetch(t, addr, uint32(index), true, nil)
 			return err == nil && len(rrs) == 1 && rrs[0].(*dns.SOA).Serial == uint32(index)
 		})
-		rrs, err := fetch(t, addr, serial, true, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		rrs := must.Get(fetch(t, addr, serial, true, nil))(t)
 		if _, ok := rrs[1].(*dns.SOA); ok {
 			incremental++
 		}
 		patch(t, zone, rrs)
 		serial = uint32(index)
-		whole, err := fetch(t, addr, 0, false, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		whole := must.Get(fetch(t, addr, 0, false, nil))(t)
 		want := texts(whole[1:])
 		got := slices.Sorted(maps.Keys(zone))
 		if !slices.Equal(got, want) {

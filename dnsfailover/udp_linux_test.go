@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 // endingSource ends the server when the first batch is answered.
@@ -28,26 +30,18 @@ func (s *endingSource) Contact() time.Duration {
 
 // A reader ends though there is always more to read: who floods a witness cannot keep it from stopping.
 func TestReaderEndsUnderLoad(t *testing.T) {
-	c, err := listenUDP(netip.MustParseAddrPort("127.0.0.1:0"), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := must.Get(listenUDP(netip.MustParseAddrPort("127.0.0.1:0"), false))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	source := &endingSource{end: func() {
 		cancel()
 		go c.Close() // waits for the reader
 	}}
 	s := newServer(t, Config{Source: source})
-	client, err := net.Dial("udp", c.LocalAddr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := must.Get(net.Dial("udp", c.LocalAddr().String()))(t)
 	defer client.Close()
 	query := pack(t, new(dns.Msg).SetQuestion("example.test.", dns.TypeA))
 	for range 4 * udpBatch {
-		if _, err := client.Write(query); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(client.Write(query))(t)
 	}
 	if err := s.serveUDP(ctx, c); err != nil || source.calls > 1+udpBatch {
 		t.Errorf("%d queries were answered, and the end was in the first batch of %d; %v", source.calls-1, udpBatch, err)

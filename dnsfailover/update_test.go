@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 // updated packs an update and reads it again, as it comes from the wire: what makes a record
@@ -23,10 +25,7 @@ func updated(t *testing.T, fill func(m *dns.Msg)) *dns.Msg {
 func records(t *testing.T, texts ...string) (out []dns.RR) {
 	t.Helper()
 	for _, text := range texts {
-		rr, err := dns.NewRR(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		rr := must.Get(dns.NewRR(text))(t)
 		out = append(out, rr)
 	}
 	return out

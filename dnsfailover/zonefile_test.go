@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
 )
 
 // TestWriteZoneRoundTrip reads the text back and compares it with what is served.
@@ -14,9 +16,7 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 	c.Members[0].Fenced = true
 	view := mustBuild(t, benchZones(), c)
 	var text strings.Builder
-	if err := view.WriteZone(&text, "Example.TEST"); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, view.WriteZone(&text, "Example.TEST"))
 	want := make(map[string]bool)
 	for _, n := range mustCompile(t, view).zones["example.test."].names() {
 		for _, s := range n.sets {
@@ -37,9 +37,7 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 		}
 		delete(want, rr.String())
 	}
-	if err := zp.Err(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, zp.Err())
 	for rr := range want {
 		t.Errorf("record %v is served and not written", rr)
 	}

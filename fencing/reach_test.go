@@ -17,6 +17,7 @@ import (
 	"quorate/fencing/pdu"
 	"quorate/fencing/redfish"
 	"quorate/fencing/relay"
+	"quorate/test/must"
 )
 
 func TestCheckAddress(t *testing.T) {
@@ -42,10 +43,7 @@ func TestCheckAddress(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		t.Fatal(err)
-	}
+	addrs := must.Get(net.InterfaceAddrs())(t)
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && fencing.CheckRemote(p.Addr()) == nil {
 			t.Errorf("a device may be at %s, which is this machine", a)
@@ -56,10 +54,7 @@ func TestCheckAddress(t *testing.T) {
 // No driver reaches a device on this machine by a name that means it at the
 // moment of the connection: nothing arrives at the port.
 func TestNoDriverIsLedAstray(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	came := make(chan string, 100)
 	go func() {
@@ -72,10 +67,7 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 			_ = c.Close()
 		}
 	}()
-	u, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	u := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer u.Close()
 	go func() {
 		buf := make([]byte, 2000)
@@ -90,9 +82,7 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 	_, udp, _ := net.SplitHostPort(u.LocalAddr().String())
 	pin := strings.Repeat("ab", 32)
 	agents := t.TempDir() // an agent of our own, so that none has to be installed here
-	if err := os.WriteFile(filepath.Join(agents, "fence_ipmilan"), []byte("#!/bin/sh\n: >"+agents+"/ran\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(filepath.Join(agents, "fence_ipmilan"), []byte("#!/bin/sh\n: >"+agents+"/ran\n"), 0o700))
 	for name, open := range map[string]func() (fencing.Device, error){
 		"redfish": func() (fencing.Device, error) {
 			return redfish.Open(map[string]string{"url": "https://localhost:" + tcp, "username": "a", "password": "b", "cert_sha256": pin})

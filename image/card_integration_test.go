@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate/image/update"
+	"quorate/test/must"
 )
 
 // parts makes a folder as rpi.sh does, with small files.
@@ -23,12 +24,8 @@ func parts(t *testing.T) string {
 		kernel/overlays/rpi-poe.dtbo kernel/LICENSE.linux kernel/_build/upstream-url.txt
 		firmware/start.elf firmware/fixup.dat firmware/start4.elf firmware/fixup4.dat firmware/bootcode.bin firmware/LICENSE.broadcom`) {
 		file := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(name), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		must.Write(t, file, name)
 	}
 	return dir
 }
@@ -48,18 +45,10 @@ func tool(t *testing.T, name string, args ...string) string {
 func TestCard(t *testing.T) {
 	from := parts(t)
 	a := &Appliance{Arch: "arm64", Version: "v1.2.3", Created: time.Unix(1_700_000_000, 0), Level: 1, Programs: []File{{"/init", 0o755, []byte("program")}}}
-	system, err := a.System(from)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := a.Card(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	system := must.Get(a.System(from))(t)
+	c := must.Get(a.Card(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
 	file := filepath.Join(t.TempDir(), "card.img")
-	if err := c.Write(file); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, c.Write(file))
 	if r, err := update.Read(bytes.NewReader(system)); err != nil || r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
 		t.Errorf("the version says of itself: %+v, %v", r, err)
 	}
@@ -99,9 +88,7 @@ func TestCard(t *testing.T) {
 		t.Errorf("files: %q", got)
 	}
 	part := filepath.Join(t.TempDir(), "system")
-	if err := os.WriteFile(part, system, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, part, system)
 	tool(t, "fsck.vfat", "-n", part)
 
 	time.Sleep(2 * time.Second) // FAT counts in steps of that

@@ -7,11 +7,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // program is a 64-bit EFI program with one section, and symbols behind it.
@@ -40,24 +41,15 @@ func program() []byte {
 // TestUKI reads the sections back, and checks that none is over another one.
 func TestUKI(t *testing.T) {
 	parts := []Section{{".osrel", []byte("ID=quorate")}, {".initrd", bytes.Repeat([]byte{7}, 5000)}, {".linux", []byte("kernel")}}
-	raw, err := UKI(program(), parts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f, err := pe.NewFile(bytes.NewReader(raw))
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(UKI(program(), parts))(t)
+	f := must.Get(pe.NewFile(bytes.NewReader(raw)))(t)
 	free := uint32(4096)
 	for i, s := range f.Sections {
 		if s.VirtualAddress < free || s.VirtualAddress%4096 != 0 || s.Offset%512 != 0 {
 			t.Errorf("section %s is at %#x of the memory and %#x of the file", s.Name, s.VirtualAddress, s.Offset)
 		}
 		free = s.VirtualAddress + s.VirtualSize
-		data, err := s.Data()
-		if err != nil {
-			t.Fatal(err)
-		}
+		data := must.Get(s.Data())(t)
 		if i > 0 && !bytes.Equal(data[:s.VirtualSize], parts[i-1].Data) {
 			t.Errorf("section %s holds something else", s.Name)
 		}
@@ -74,10 +66,7 @@ func TestUKI(t *testing.T) {
 func TestInitramfs(t *testing.T) {
 	files := []File{{"/init", 0o755, []byte("program")}, {"/lib/modules/a.ko", 0o644, []byte("12345")}}
 	root := &Initramfs{Files: files, Dirs: []string{"/proc"}, Links: map[string]string{"/etc/quorate": "/data/quorate"}}
-	raw, err := root.Bytes()
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(root.Bytes())(t)
 	got := map[string]string{}
 	for at := 0; ; {
 		var mode, size, length int
@@ -116,9 +105,7 @@ func TestPartitionTable(t *testing.T) {
 	const sectors = 2048
 	disk := make(area, sectors*SectorSize)
 	parts := []Partition{{TypeESP, NamedGUID("a"), "quorate-boot", 64, 127}, {TypeLinux, NamedGUID("b"), "quorate-data", 128, 1023}}
-	if err := WriteGPT(disk, sectors, NamedGUID("disk"), parts); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, WriteGPT(disk, sectors, NamedGUID("disk"), parts))
 	le := binary.LittleEndian
 	for at, other := range map[uint64]uint64{1: sectors - 1, sectors - 1: 1} {
 		h := bytes.Clone(disk[at*SectorSize:][:92])
@@ -201,9 +188,7 @@ func TestModules(t *testing.T) {
 		"virtio-net": "alias=virtio:d00000001v*\x00depends=net_failover\x00", "net_failover": "depends=failover\x00", "failover": "depends=\x00",
 		"ext4": "softdep=pre: crc32c\x00depends=jbd2,built_in\x00alias=fs-ext4\x00", "jbd2": "depends=\x00", "other": "depends=\x00",
 	} {
-		if err := os.WriteFile(filepath.Join(dir, name+".ko"), object(info), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, filepath.Join(dir, name+".ko"), object(info))
 	}
 	files, missing, err := Modules(dir, []string{"ext4", "virtio_net", "nvme"})
 	if err != nil || !reflect.DeepEqual(missing, []string{"nvme"}) {

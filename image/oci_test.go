@@ -9,6 +9,8 @@ import (
 	"io"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 func sample() *OCI {
@@ -22,10 +24,7 @@ func sample() *OCI {
 func write(t *testing.T, o *OCI) []byte {
 	t.Helper()
 	var buf bytes.Buffer
-	n, err := o.WriteTo(&buf)
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := must.Get(o.WriteTo(&buf))(t)
 	if int(n) > buf.Len() || n == 0 {
 		t.Fatalf("WriteTo says %d bytes, wrote %d", n, buf.Len())
 	}
@@ -40,13 +39,8 @@ func untar(t *testing.T, r io.Reader) map[string][]byte {
 		if errors.Is(err, io.EOF) {
 			return out
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		raw, err := io.ReadAll(tr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
+		raw := must.Get(io.ReadAll(tr))(t)
 		out[h.Name] = raw
 	}
 }
@@ -63,9 +57,7 @@ func TestLayout(t *testing.T) {
 		return raw
 	}
 	parse := func(raw []byte, into any) {
-		if err := json.Unmarshal(raw, into); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, json.Unmarshal(raw, into))
 	}
 	var index struct{ Manifests []descriptor }
 	parse(tree["index.json"], &index)
@@ -81,14 +73,8 @@ func TestLayout(t *testing.T) {
 		}
 	}
 	parse(blob(manifest.Config), &config)
-	zr, err := gzip.NewReader(bytes.NewReader(blob(manifest.Layers[0])))
-	if err != nil {
-		t.Fatal(err)
-	}
-	layer, err := io.ReadAll(zr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	zr := must.Get(gzip.NewReader(bytes.NewReader(blob(manifest.Layers[0]))))(t)
+	layer := must.Get(io.ReadAll(zr))(t)
 	if config.Architecture != "arm64" || config.OS != "linux" || config.Rootfs.DiffIDs[0] != digest(layer) {
 		t.Errorf("config = %+v, layer is %s", config, digest(layer))
 	}

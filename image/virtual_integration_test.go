@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // converted makes a file of a small disk, and returns a way to run commands beside it.
@@ -15,15 +17,11 @@ func converted(t *testing.T, format string) func(script string) {
 	dir := t.TempDir()
 	sh := func(script string) {
 		t.Helper()
-		if err := run(nil, "sh", "-exc", `cd "$0"; `+script, dir); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, run(nil, "sh", "-exc", `cd "$0"; `+script, dir))
 	}
 	sh("yes | head -c 2M >raw; truncate -s 64M raw")
 	a := &Appliance{Arch: "amd64", Version: "r&d+20261225101440", Created: time.Unix(1_700_000_000, 0)}
-	if err := a.Convert(filepath.Join(dir, "raw"), format, filepath.Join(dir, "file")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, a.Convert(filepath.Join(dir, "raw"), format, filepath.Join(dir, "file")))
 	return sh
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"quorate/image"
+	"quorate/test/must"
 )
 
 var manDir = flag.String("man", "", "write the manual pages to this folder")
@@ -19,9 +20,7 @@ func TestManPages(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
-	if err := image.ManPages(newRoot(), "8", dir); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, image.ManPages(newRoot(), "8", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witness-agent.8"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)

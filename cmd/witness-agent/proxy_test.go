@@ -6,13 +6,13 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/cluster/corosync/authority"
 	"quorate/witness/cluster/corosync/wire"
 )
@@ -20,22 +20,12 @@ import (
 // files makes an authority and a certificate of a cluster, in the current folder.
 func files(t *testing.T, cluster string) {
 	t.Helper()
-	ca, err := authority.Create(cluster+"-ca", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(authority.Create(cluster+"-ca", time.Now()))(t)
 	key, request, err := authority.NewKey(cluster)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := ca.Sign(request, false, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
+	cert := must.Get(ca.Sign(request, false, time.Now()))(t)
 	for name, data := range map[string][]byte{".key": key, ".crt": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})} {
-		if err := os.WriteFile(cluster+name, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, cluster+name, data)
 	}
 }
 
@@ -115,14 +105,9 @@ func TestServes(t *testing.T) {
 		t.Errorf("the cluster is %q", started.Cluster)
 	}
 	for cluster, taken := range map[string]bool{"one": true, "two": false} {
-		conn, err := net.Dial("tcp", started.Listen)
-		if err != nil {
-			t.Fatal(err)
-		}
+		conn := must.Get(net.Dial("tcp", started.Listen))(t)
 		raw, _ := wire.Append(nil, wire.Preinit{Seq: 1, Cluster: cluster})
-		if _, err := conn.Write(raw); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(conn.Write(raw))(t)
 		f, err := wire.NewReader(conn, wire.MaxMessage).Next()
 		if (err == nil && f.Type == wire.TypePreinitReply) != taken {
 			t.Errorf("cluster %s: %v, %v", cluster, f.Type, err)

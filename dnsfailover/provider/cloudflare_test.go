@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // fakeCloudflare keeps one zone by the rules of Cloudflare's API, as its documentation has them.
@@ -130,9 +132,7 @@ func TestCloudflareExplains(t *testing.T) {
 			t.Errorf("want %q: %v", want, err)
 		}
 	}
-	if err := write(map[string]string{"proxied": "true"}, "corp.example", 0); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, write(map[string]string{"proxied": "true"}, "corp.example", 0))
 	if at := slices.IndexFunc(fake.records, func(r cloudflareRecord) bool { return r.Type == "A" }); !fake.records[at].Proxied || fake.records[at].Content != "192.0.2.1" {
 		t.Errorf("%+v", fake.records)
 	}

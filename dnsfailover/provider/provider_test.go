@@ -70,9 +70,7 @@ func conform(t *testing.T, p Provider, conditional bool, shown func() []string) 
 	}
 	write := func(entry uint64, addresses ...string) {
 		t.Helper()
-		if _, err := at(p, "db").Write(t.Context(), entry, addresses); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(at(p, "db").Write(t.Context(), entry, addresses))(t)
 		if got := shown(); !slices.Equal(got, addresses) {
 			t.Fatalf("after entry %d: %v, want %v", entry, got, addresses)
 		}
@@ -119,10 +117,7 @@ func conform(t *testing.T, p Provider, conditional bool, shown func() []string) 
 // found returns the addresses that a provider has.
 func found(t *testing.T, p Provider) func() []string {
 	return func() []string {
-		now, err := (&Target{Provider: p, Zone: "corp.example", Record: "db"}).look(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		now := must.Get((&Target{Provider: p, Zone: "corp.example", Record: "db"}).look(t.Context()))(t)
 		return now.addresses
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -23,22 +24,15 @@ func serve(t *testing.T, files map[string]string, program string, args ...string
 	dir := t.TempDir()
 	place := strings.NewReplacer("DIR", dir)
 	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(place.Replace(text)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, filepath.Join(dir, name), place.Replace(text))
 	}
 	for i := range args {
 		args[i] = place.Replace(args[i])
 	}
-	out, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(os.Create(filepath.Join(dir, "log")))(t)
 	server := exec.Command(program, args...)
 	server.Stdout, server.Stderr = out, out
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, server.Start())
 	t.Cleanup(func() {
 		_ = server.Process.Kill()
 		_ = server.Wait()

@@ -13,6 +13,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/agent"
 	"quorate/fencing/fencetest"
+	"quorate/test/must"
 )
 
 const password = fencetest.Secret + "/of the=agent"
@@ -38,9 +39,7 @@ echo "$action $plug" >>"$dir/calls"
 	// What another test starts meanwhile would hold the file open for writing, and then it cannot be run.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	if err := os.WriteFile(filepath.Join(dir, "fence_test"), []byte(text), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(filepath.Join(dir, "fence_test"), []byte(text), 0o755))
 	return dir
 }
 
@@ -189,9 +188,7 @@ func TestProcessGroup(t *testing.T) {
 		t.Fatal("it answered")
 	}
 	var child int
-	if _, err := fmt.Sscan(read(t, dir, "child"), &child); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(fmt.Sscan(read(t, dir, "child"), &child))(t)
 	for end := time.Now().Add(time.Minute); syscall.Kill(child, 0) == nil && !zombie(child); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			_ = syscall.Kill(child, syscall.SIGKILL)
@@ -226,9 +223,7 @@ func TestNotRun(t *testing.T) {
 	missing := open(t, config(t.TempDir()))
 	fencetest.Off(t, fencing.Timing{}, fencing.Refused, "not installed", missing)
 	dir := script(t, honest)
-	if err := os.Chmod(filepath.Join(dir, "fence_test"), 0o777); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Chmod(filepath.Join(dir, "fence_test"), 0o777))
 	r := fencetest.Try(t, fencing.Timing{}, open(t, config(dir)))
 	if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "chmod o-w") || read(t, dir, "calls") != "" {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
@@ -281,16 +276,12 @@ func TestAbsentOutletIsNotOff(t *testing.T) {
 	t.Parallel()
 	dir := script(t, `[ $action = list ] && printf '1,db1\n2,db2\n' && exit 0
 [ $action = status ] && [ $plug = 9 ] && echo "Status: OFF" && exit 2`+honest)
-	if err := os.Rename(filepath.Join(dir, "fence_test"), filepath.Join(dir, "fence_apc_snmp")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Rename(filepath.Join(dir, "fence_test"), filepath.Join(dir, "fence_apc_snmp")))
 	for plug, want := range map[string]fencing.PowerState{"1": fencing.PowerOff, "db2": fencing.PowerOff, "9": fencing.PowerUnknown} {
 		c := config(dir, plug)
 		c.Agent = "fence_apc_snmp"
 		d := open(t, c)
-		if err := d.Off(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, d.Off(t.Context()))
 		if r, err := d.Read(t.Context()); err != nil || r.State != want {
 			t.Errorf("plug %s: %v, %v; want %s", plug, r, err, want)
 		}

@@ -15,6 +15,7 @@ import (
 	"quorate/fencing/agent"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 // These tests run Debian's own agents (package fence-agents). Run them with go test -tags integration ./fencing/agent.
@@ -23,9 +24,7 @@ func startBMC(t *testing.T, faults ...simulated.Fault) (*simulated.BMC, agent.Co
 	t.Helper()
 	bmc := simulated.Start(t, simulated.Config{Password: password}, faults...)
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(bmc.URL(), "https://"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	return bmc, agent.Config{Agent: "fence_redfish", StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute, Options: map[string]string{
 		"ip": host, "ipport": port, "username": "admin", "password": password, "ssl_insecure": "1",
 		"systems_uri": "/redfish/v1/Systems/1", "power_timeout": "3",
@@ -78,9 +77,7 @@ func TestFenceRedfishFaults(t *testing.T) {
 func TestFenceDummy(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "status")
-	if err := os.WriteFile(file, []byte("on"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, file, "on")
 	c := agent.Config{
 		Agent: "fence_dummy", Options: map[string]string{"status_file": file}, StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute,
 	}

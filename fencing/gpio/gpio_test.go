@@ -8,6 +8,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
+	"quorate/test/must"
 )
 
 // wired is a board with a relay on line 17 and an optocoupler on line 27.
@@ -67,10 +68,7 @@ func TestOff(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				board := newWired()
 				c.board(board)
-				dev, err := Open(settings(c.change...), c.here, board)
-				if err != nil {
-					t.Fatal(err)
-				}
+				dev := must.Get(Open(settings(c.change...), c.here, board))(t)
 				res := fencetest.Try(t, fencing.Timing{}, dev)
 				if got := res.Outcome == fencing.Confirmed; got != c.proven {
 					t.Errorf("proven: %t: %+v", got, res)
@@ -81,9 +79,7 @@ func TestOff(t *testing.T) {
 				if !c.proven {
 					return
 				}
-				if err := dev.On(t.Context()); err != nil {
-					t.Fatal(err)
-				}
+				must.NoError(t, dev.On(t.Context()))
 				if r, err := dev.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
 					t.Errorf("after on: %+v, %v", r, err)
 				}
@@ -96,10 +92,7 @@ func TestCheck(t *testing.T) {
 	for driven, faults := range map[bool]int{false: 0, true: 1} {
 		board := newWired()
 		board.driven[27] = driven
-		dev, err := Open(settings(), "w3", board)
-		if err != nil {
-			t.Fatal(err)
-		}
+		dev := must.Get(Open(settings(), "w3", board))(t)
 		if r, err := dev.Check(t.Context()); err != nil || len(r.Faults) != faults {
 			t.Errorf("sense line driven: %t: %+v, %v", driven, r, err)
 		}

@@ -16,6 +16,7 @@ import (
 
 	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
+	"quorate/test/must"
 )
 
 const password = fencetest.Secret + "-of-BMC"
@@ -57,10 +58,7 @@ func startBMC(t *testing.T, o options) *machine {
 	if o.sessions > 0 {
 		b.Sessions = bmc.NewSessionStoreWithOptions(b.Clock(), bmc.WithMaxSessions(o.sessions))
 	}
-	user, err := b.Users.Add(2, "fence")
-	if err != nil {
-		t.Fatal(err)
-	}
+	user := must.Get(b.Users.Add(2, "fence"))(t)
 	user.SetPassword([]byte(password))
 	user.Enabled = true
 	user.ChannelAccess[1] = bmc.UserChannelAccess{MaxPrivilege: o.privilege, Enabled: true}
@@ -74,10 +72,7 @@ func startBMC(t *testing.T, o options) *machine {
 	registry.RegisterFunc(types.CommandChassisControl, func(_ context.Context, _ *handlers.HandlerContext, req []byte) ([]byte, types.CompletionCode, error) {
 		return nil, m.answerControl(req), nil
 	})
-	inner, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	inner := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	srv := server.NewServer(b, udp.Wrap(inner), server.WithHandlerRegistry(registry))
 	var wg sync.WaitGroup
@@ -138,15 +133,9 @@ func (m *machine) running() bool {
 // relay forwards between one console after another and the BMC, and lets wire tamper with every datagram.
 func (m *machine) relay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop func()) {
 	t.Helper()
-	outer, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	outer := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	m.address = outer.LocalAddr().String()
-	back, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	back := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	var mu sync.Mutex
 	var console *net.UDPAddr
 	pump := func(from *net.UDPConn, toConsole bool) {

@@ -13,6 +13,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
+	"quorate/test/must"
 )
 
 func TestMain(m *testing.M) { fencetest.Main(m, 64) }
@@ -312,9 +313,7 @@ func TestSessions(t *testing.T) {
 	}
 	m.set(func() { m.on = true })
 	other := open(t, config(m))
-	if _, err := other.Read(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(other.Read(t.Context()))(t)
 	fencetest.Off(t, fencetest.Patient, fencing.Refused, "no session left", open(t, config(m)))
 	if err := other.Close(t.Context()); err != nil {
 		t.Error(err)

@@ -19,6 +19,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -69,19 +70,12 @@ set_working_mc 0x20
 `, port, program, password))
 	write(t, filepath.Join(dir, "cmd"), 0o644, "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\nmc_enable 0x20\n")
 	state := filepath.Join(dir, "state")
-	if err := os.Mkdir(state, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	out, err := os.Create(filepath.Join(dir, "out"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Mkdir(state, 0o755))
+	out := must.Get(os.Create(filepath.Join(dir, "out")))(t)
 	cmd := exec.Command("ipmi_sim", "-c", filepath.Join(dir, "lan.conf"), "-f", filepath.Join(dir, "cmd"), "-s", state, "-n")
 	cmd.Stdout, cmd.Stderr, cmd.Dir = out, out, dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		_ = cmd.Wait()
@@ -101,9 +95,7 @@ set_working_mc 0x20
 
 func write(t *testing.T, path string, mode os.FileMode, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), mode); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(path, []byte(text), mode))
 }
 
 // ipmitool asks independently of our driver. The password goes by the environment.
@@ -126,10 +118,7 @@ func (s *simulator) ipmitool(t *testing.T, args ...string) (string, error) {
 // really is what the machine does: the file, and ipmitool's view of it.
 func (s *simulator) really(t *testing.T) string {
 	t.Helper()
-	raw, err := os.ReadFile(s.power)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Read(t, s.power)
 	file := map[string]string{"0": "off", "1": "on"}[strings.TrimSpace(string(raw))]
 	said, err := s.ipmitool(t, "chassis", "power", "status")
 	if err != nil || said != "Chassis Power is "+file {
@@ -182,10 +171,7 @@ func TestSimulatorRefuses(t *testing.T) {
 func TestSimulatorGUID(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
-	out, err := s.ipmitool(t, "mc", "guid")
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(s.ipmitool(t, "mc", "guid"))(t)
 	_, guid, _ := strings.Cut(strings.SplitN(out, "\n", 2)[0], ":")
 	right, wrong := s.config(), s.config()
 	right.GUID, wrong.GUID = strings.TrimSpace(guid), strings.Repeat("ab", 16)

@@ -11,6 +11,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -94,10 +95,7 @@ func TestCustom(t *testing.T) {
 // silent is a UDP socket that answers nothing.
 func silent(t *testing.T) net.PacketConn {
 	t.Helper()
-	l, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }

@@ -13,6 +13,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
+	"quorate/test/must"
 )
 
 func TestMain(m *testing.M) { fencetest.Main(m, 16) }
@@ -20,10 +21,7 @@ func TestMain(m *testing.M) { fencetest.Main(m, 16) }
 // serve lets an agent answer on a loopback port.
 func serve(t *testing.T, a *snmppdu.Agent) string {
 	t.Helper()
-	l, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	var done sync.WaitGroup
 	done.Go(func() {
 		if err := a.Serve(l); err != nil {
@@ -39,11 +37,7 @@ func serve(t *testing.T, a *snmppdu.Agent) string {
 
 func product(t *testing.T, name string) *snmppdu.PDU {
 	t.Helper()
-	p, err := snmppdu.New(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
+	return must.Get(snmppdu.New(name))(t)
 }
 
 func openDevice(t *testing.T, address, model, outlets string, more ...string) *Device {
@@ -116,10 +110,7 @@ func TestMissingOutlet(t *testing.T) {
 			p := product(t, name)
 			last := p.Profile.Outlets[len(p.Profile.Outlets)-1].Name
 			at := strings.LastIndex(last, ".") + 1
-			number, err := strconv.Atoi(last[at:])
-			if err != nil {
-				t.Fatal(err)
-			}
+			number := must.Get(strconv.Atoi(last[at:]))(t)
 			outlet := last[:at] + strconv.Itoa(number+1)
 			address := serve(t, &snmppdu.Agent{PDU: p})
 			for _, version := range []string{"1", "2c"} {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 var updateDocs = flag.Bool("update-docs", false, "rewrite the table of models in README.md")
@@ -14,10 +16,7 @@ var updateDocs = flag.Bool("update-docs", false, "rewrite the table of models in
 // TestDocumentation keeps the table of models in README.md. Regenerate it with -update-docs.
 func TestDocumentation(t *testing.T) {
 	const begin, end = "<!-- models -->\n", "<!-- end of models -->\n"
-	data, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := must.Read(t, "README.md")
 	before, rest, found := strings.Cut(string(data), begin)
 	_, after, ends := strings.Cut(rest, end)
 	if !found || !ends {

@@ -13,6 +13,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
+	"quorate/test/must"
 )
 
 // scripted is an APC Rack PDU whose answers a test changes, for what no real agent at hand does: real ones are in test/fencing.
@@ -169,9 +170,7 @@ func TestOneOutletPerRequest(t *testing.T) {
 		return out
 	}
 	d := fencetest.Open(t, Open, map[string]string{"address": serve(t, a.agent), "model": "apc-rpdu", "outlets": "3,5", "version": "2c", "community": "private"})
-	if err := errors.Join(d.Off(t.Context()), d.On(t.Context()), d.Close(t.Context())); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(d.Off(t.Context()), d.On(t.Context()), d.Close(t.Context())))
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var asked []string

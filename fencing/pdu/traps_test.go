@@ -13,6 +13,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/simulated/snmppdu"
+	"quorate/test/must"
 )
 
 // TestUnitLeavesTheChain: the rows of four PDUs on one port move up when the first one leaves. The outlet is found where it is
@@ -173,15 +174,11 @@ func TestNewSession(t *testing.T) {
 		if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
 			t.Fatalf("%s %q, %v", r.State, r.Raw, err)
 		}
-		if err := d.Off(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, d.Off(t.Context()))
 		if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOff {
 			t.Fatalf("%s %q, %v", r.State, r.Raw, err)
 		}
-		if err := d.On(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, d.On(t.Context()))
 		_ = d.failed(errStale)
 	}
 }

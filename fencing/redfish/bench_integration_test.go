@@ -19,6 +19,7 @@ import (
 	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 // runsVariable says how often each measurement is repeated; without it the benchmark is skipped.
@@ -50,22 +51,12 @@ func (r result) publish(t *testing.T) {
 		ratio = fmt.Sprintf("%.3f", r.Ratio)
 	}
 	fmt.Printf("%s ours=%.1f%s peer=%.1f%s ratio=%s\n", r.Name, r.Ours, r.Unit, r.Peer, r.Unit, ratio)
-	line, err := json.Marshal(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	line := must.Get(json.Marshal(r))(t)
 	out := filepath.Join("..", "..", "out")
-	if err := os.MkdirAll(out, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	f, err := os.OpenFile(filepath.Join(out, "bench.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.MkdirAll(out, 0o755))
+	f := must.Get(os.OpenFile(filepath.Join(out, "bench.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644))(t)
 	defer f.Close()
-	if _, err := f.Write(append(line, '\n')); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(f.Write(append(line, '\n')))(t)
 }
 
 func benchRuns(t *testing.T) int {

@@ -12,6 +12,7 @@ import (
 	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 const password = fencetest.Secret + "-of-the-BMC"
@@ -124,9 +125,7 @@ func TestFaults(t *testing.T) {
 	for name, c := range cases {
 		virtual(t, name, c.config, c.faults, func(t *testing.T, bmc *simulated.BMC) {
 			if c.off {
-				if err := bmc.SetPower("1", simulated.Off); err != nil {
-					t.Fatal(err)
-				}
+				must.NoError(t, bmc.SetPower("1", simulated.Off))
 			}
 			cfg := config(bmc)
 			cfg.Auth, cfg.System, cfg.Chassis = c.auth, c.system, c.chassis
@@ -157,9 +156,7 @@ func TestFaults(t *testing.T) {
 func reset(t *testing.T, bmc *simulated.BMC) {
 	t.Helper()
 	d := open(t, config(bmc)).Via(bmc)
-	if err := errors.Join(d.Off(t.Context()), d.Close(t.Context())); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(d.Off(t.Context()), d.Close(t.Context())))
 }
 
 func faults(f ...simulated.Fault) []simulated.Fault  { return f }
@@ -262,9 +259,7 @@ func TestSomebodyReboots(t *testing.T) {
 	tm := fencetest.Patient
 	tm.Linger = 3 * time.Second
 	for name, dev := range map[string]fencing.Device{"1": open(t, config(bmc)), "1/A1": outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets = "A1" })} {
-		if err := bmc.Cycle(name, time.Second); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, bmc.Cycle(name, time.Second))
 		if r := fencetest.Try(t, tm, dev); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
 			t.Errorf("%s is %s: %s: %s", name, bmc.Power(name), r.Outcome, r.Reason)
 		}

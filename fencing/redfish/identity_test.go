@@ -9,6 +9,7 @@ import (
 	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 // TestIdentity: of two blades behind one BMC, exactly the configured one is switched, or none.
@@ -72,9 +73,7 @@ func TestIdentityBlankedWhenOff(t *testing.T) {
 	if err := errors.Join(d.Off(t.Context()), d.Close(t.Context())); err != nil || len(bmc.Commands()) != 1 {
 		t.Errorf("%v, commands %v", err, bmc.Commands())
 	}
-	if err := bmc.SetPower("1", simulated.On); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, bmc.SetPower("1", simulated.On))
 	if err := d.Off(t.Context()); !errors.Is(err, fencing.ErrPermanent) || len(bmc.Commands()) != 1 {
 		t.Errorf("%v, commands %v", err, bmc.Commands())
 	}

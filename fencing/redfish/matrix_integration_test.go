@@ -18,6 +18,7 @@ import (
 	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 // adversary is a BMC as hostile as real ones are.
@@ -131,9 +132,7 @@ func (a adversary) start(t *testing.T) *simulated.BMC {
 	t.Helper()
 	bmc := startBMC(t, a.config, a.faults...)
 	if a.off {
-		if err := bmc.SetPower("1", simulated.Off); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, bmc.SetPower("1", simulated.Off))
 	}
 	return bmc
 }

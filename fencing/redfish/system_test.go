@@ -3,13 +3,13 @@ package redfish
 import (
 	"crypto/x509"
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/fencing"
+	"quorate/test/must"
 )
 
 func TestParseSystem(t *testing.T) {
@@ -97,10 +97,7 @@ func FuzzLocalPath(f *testing.F) {
 
 // TestReadmeListsSettings keeps the README and Open together.
 func TestReadmeListsSettings(t *testing.T) {
-	readme, err := os.ReadFile(filepath.Join(".", "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	readme := must.Read(t, filepath.Join(".", "README.md"))
 	for _, heading := range []string{"## Name", "## Description", "## Settings", "## Evidence", "## Examples", "## Faults tested"} {
 		if !strings.Contains(string(readme), "\n"+heading+"\n") {
 			t.Errorf("README.md lacks %q", heading)

@@ -2,7 +2,6 @@ package redfish_test
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,15 +10,13 @@ import (
 	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 // tree reads a file of testdata/trees: systems that behave as recorded ones do, with made-up names and numbers.
 func tree(t *testing.T, name string) simulated.Config {
 	t.Helper()
-	data, err := os.ReadFile(filepath.Join("testdata", "trees", name+".json"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := must.Read(t, filepath.Join("testdata", "trees", name+".json"))
 	var file struct {
 		About   string
 		Systems []simulated.System
@@ -76,9 +73,7 @@ func TestTrees(t *testing.T) {
 	} {
 		virtual(t, name, tree(t, c.tree), nil, func(t *testing.T, bmc *simulated.BMC) {
 			if c.off != "" {
-				if err := bmc.SetPower(c.off, simulated.Off); err != nil {
-					t.Fatal(err)
-				}
+				must.NoError(t, bmc.SetPower(c.off, simulated.Off))
 			}
 			cfg := config(bmc)
 			cfg.System, cfg.UUID, cfg.Serial = c.pin.System, c.pin.UUID, c.pin.Serial

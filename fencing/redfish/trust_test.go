@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -16,19 +15,15 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 func TestTrust(t *testing.T) {
 	bmc := startBMC(t, simulated.Config{})
-	cert, err := bmc.Certificate()
-	if err != nil {
-		t.Fatal(err)
-	}
+	cert := must.Get(bmc.Certificate())(t)
 	spki := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	caFile := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(caFile, bmc.CertificatePEM(), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, caFile, bmc.CertificatePEM())
 	cases := map[string]struct {
 		trust func(*redfish.Config)
 		ok    bool

@@ -11,6 +11,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/relay"
+	"quorate/test/must"
 )
 
 func TestMain(m *testing.M) { fencetest.Main(m, 64) }
@@ -258,9 +259,7 @@ func TestRefusedLoginIsForgotten(t *testing.T) {
 	t.Parallel()
 	s := start(t, "shelly-gen2", 0)
 	d := open(t, config(s, 0))
-	if _, err := d.Read(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(d.Read(t.Context()))(t)
 	refused := s.crowd()
 	r := fencetest.Try(t, fencetest.Patient, d)
 	if r.Outcome != fencing.Confirmed || s.running(0) {

@@ -14,6 +14,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 )
 
 // These tests let foreign code judge the simulation: Debian's fence_redfish (package fence-agents). Run them with
@@ -23,9 +24,7 @@ import (
 func agent(t *testing.T, bmc *simulated.BMC, args ...string) (int, string) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(strings.TrimPrefix(bmc.URL(), "https://"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	args = append([]string{"-a", host, "--ipport", port, "-l", "admin", "-p", "password", "--ssl-insecure"}, args...)
@@ -89,16 +88,11 @@ func TestAgentAndDriverAgree(t *testing.T) {
 	} {
 		t.Run(string(append(faults, "healthy")[0]), func(t *testing.T) {
 			theirs, ours := simulated.Start(t, simulated.Config{}), simulated.Start(t, simulated.Config{})
-			if err := errors.Join(theirs.SetFault(faults...), ours.SetFault(faults...)); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, errors.Join(theirs.SetFault(faults...), ours.SetFault(faults...)))
 			code, out := agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "--power-timeout", "3", "-o", "off")
-			device, err := redfish.New(redfish.Config{
+			device := must.Get(redfish.New(redfish.Config{
 				URL: ours.URL(), Username: "admin", Password: "password", Trust: fencing.Trust{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			}))(t)
 			r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{Attempt: 5 * time.Second})
 			if (code == 0) != (r.Outcome == fencing.Confirmed) {
 				t.Errorf("the agent: exit %d, %s\nours: %s, %s", code, out, r.Outcome, r.Reason)
@@ -114,10 +108,7 @@ func TestAgentTimes(t *testing.T) {
 	started := time.Now()
 	agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "-o", "off")
 	agentTime := time.Since(started) - delay
-	device, err := redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", Trust: fencing.Trust{CertSHA256: ours.Fingerprint()}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	device := must.Get(redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", Trust: fencing.Trust{CertSHA256: ours.Fingerprint()}}))(t)
 	started = time.Now()
 	r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{})
 	t.Logf("overhead with a device of %v: fence_redfish %v, ours %v (%s)", delay, agentTime, time.Since(started)-delay, r.Outcome)

@@ -5,19 +5,15 @@ import (
 
 	"github.com/stmcginnis/gofish"
 	"github.com/stmcginnis/gofish/redfish"
+
+	"quorate/test/must"
 )
 
 // TestGofishDrivesPDU lets gofish, which is not ours, find the PDU and switch an outlet and a group by its own types.
 func TestGofishDrivesPDU(t *testing.T) {
 	bmc := Start(t, Config{PDUs: []PDU{{Groups: map[string][]string{"db1": {"A2", "A3"}}}}})
-	client, err := gofish.Connect(gofish.ClientConfig{Endpoint: bmc.URL(), Username: "admin", Password: "password", BasicAuth: true, Insecure: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	equipment, err := client.Service.PowerEquipment()
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := must.Get(gofish.Connect(gofish.ClientConfig{Endpoint: bmc.URL(), Username: "admin", Password: "password", BasicAuth: true, Insecure: true}))(t)
+	equipment := must.Get(client.Service.PowerEquipment())(t)
 	pdus, err := equipment.RackPDUs()
 	if err != nil || len(pdus) != 1 {
 		t.Fatalf("%v, %v", pdus, err)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // ask sends a request with the right login; it returns status 0 if there was no answer.
@@ -19,10 +21,7 @@ func ask(t *testing.T, bmc *BMC, method, path, body string) (int, map[string]any
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, bmc.URL()+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	req := must.Get(http.NewRequestWithContext(ctx, method, bmc.URL()+path, strings.NewReader(body)))(t)
 	req.SetBasicAuth("admin", "password")
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	defer transport.CloseIdleConnections()
@@ -167,18 +166,14 @@ func TestLogin(t *testing.T) {
 
 func TestVanishAndComeBack(t *testing.T) {
 	bmc := Start(t, Config{})
-	if err := bmc.SetFault(VanishAfterPost); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, bmc.SetFault(VanishAfterPost))
 	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Errorf("the command was answered %d", status)
 	}
 	if status, _, _ := ask(t, bmc, http.MethodGet, root, ""); status != 0 {
 		t.Errorf("a vanished BMC answers %d", status)
 	}
-	if err := bmc.SetFault(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, bmc.SetFault())
 	if status, _, _ := ask(t, bmc, http.MethodGet, root, ""); status != 200 {
 		t.Errorf("it does not come back: %d", status)
 	}
@@ -229,15 +224,12 @@ func TestConfigIsChecked(t *testing.T) {
 // TestRunWaitsForHooks: nothing runs on after Run has returned.
 func TestRunWaitsForHooks(t *testing.T) {
 	begun, ended := make(chan struct{}), false
-	bmc, err := New(Config{OnOff: func(ctx context.Context, _ string) error {
+	bmc := must.Get(New(Config{OnOff: func(ctx context.Context, _ string) error {
 		close(begun)
 		<-ctx.Done()
 		ended = true
 		return ctx.Err()
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	}}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- bmc.Run(ctx) }()

@@ -4,14 +4,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // TestMerge: a file that named a time server took the fixed address away.
 func TestMerge(t *testing.T) {
 	before, err := Parse([]byte("{name: w2, address: 10.0.2.12/24, gateway: 10.0.2.1, vlan: 7, patience: 2m}"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	for file, want := range map[string]string{
 		string(Template):          "",
 		"\ufeffntp: [a, b]\r\n":   "ntp a, b instead of the default",

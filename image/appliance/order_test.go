@@ -5,14 +5,13 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func TestOrders(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "orders")
-	l, err := net.Listen("unix", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("unix", socket))(t)
 	defer l.Close()
 	go func() {
 		for {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"os"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func TestOneTargetIsOneText(t *testing.T) {
@@ -20,14 +22,8 @@ func roundTrip(t *testing.T, program []byte, code uint) {
 }
 
 func TestThisProgram(t *testing.T) {
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	program, err := os.ReadFile(self)
-	if err != nil {
-		t.Fatal(err)
-	}
+	self := must.Get(os.Executable())(t)
+	program := must.Read(t, self)
 	roundTrip(t, program, uint(len(program)))
 	for _, none := range []string{"", "no filtered program"} {
 		if _, err := Decode([]byte(none)); err == nil {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // volume returns a file system with some files, new.tmp among them.
@@ -27,9 +29,7 @@ func volume(t *testing.T) string {
 	run("mmd", "-i", file, "::/EFI", "::/EFI/Linux")
 	for _, name := range []string{"quorate-0.2.0.efi", "new.tmp", "later.txt"} {
 		from := filepath.Join(dir, name)
-		if err := os.WriteFile(from, bytes.Repeat([]byte(name), 20_000), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, from, bytes.Repeat([]byte(name), 20_000))
 		run("mcopy", "-i", file, from, "::/EFI/Linux/"+name)
 	}
 	return file
@@ -45,15 +45,9 @@ func check(t *testing.T, file string) (clean bool, found string) {
 // TestFAT mends a file system on which a file was cut off while it was written.
 func TestFAT(t *testing.T) {
 	file := volume(t)
-	f, err := os.OpenFile(file, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	f := must.Get(os.OpenFile(file, os.O_RDWR, 0))(t)
 	defer f.Close()
-	whole, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	whole := must.Read(t, file)
 	if freed, err := Repair(f, "OTHER   TMP"); freed != 0 || err != nil {
 		t.Errorf("one in order: %d, %v", freed, err)
 	}
@@ -65,9 +59,7 @@ func TestFAT(t *testing.T) {
 	start := int64(le.Uint16(whole[at+26:]))
 	table := sector * int64(le.Uint16(whole[14:]))
 	for _, copied := range []int64{0, sector * int64(le.Uint32(whole[36:]))} {
-		if _, err := f.WriteAt(make([]byte, 4), table+copied+4*(start+100)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(f.WriteAt(make([]byte, 4), table+copied+4*(start+100)))(t)
 	}
 	if clean, _ := check(t, file); clean {
 		t.Fatal("the file system is not damaged")
@@ -88,20 +80,12 @@ func TestFAT(t *testing.T) {
 // TestFATLeavesOthers changes nothing where a file that counts is damaged.
 func TestFATLeavesOthers(t *testing.T) {
 	file := volume(t)
-	whole, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	whole := must.Read(t, file)
 	whole[atState] = dirty
 	at := bytes.Index(whole, []byte("LATER   TXT"))
 	copy(whole[at+26:], whole[bytes.Index(whole, []byte("QUORAT~1EFI"))+26:][:2]) // the same clusters
-	if err := os.WriteFile(file, whole, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	f, err := os.OpenFile(file, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, file, whole)
+	f := must.Get(os.OpenFile(file, os.O_RDWR, 0))(t)
 	defer f.Close()
 	if _, err := Repair(f, "NEW     TMP"); err == nil {
 		t.Error("two files on the same clusters are no fault")

@@ -17,6 +17,7 @@ import (
 	"quorate/hw"
 	"quorate/image/appliance"
 	"quorate/image/update"
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -67,10 +68,7 @@ func TestTrialOfSettings(t *testing.T) {
 			b := &bench{dir: t.TempDir(), address: netip.MustParseAddr("10.0.2.12"), fault: c.fault}
 			ctx, cut := context.WithCancel(t.Context())
 			changes, order := b.start(), hw.Change{Named: map[string]string{"address": "10.0.2.22/24"}, Limit: 60}
-			trial, err := changes.begin(ctx, order)
-			if err != nil {
-				t.Fatal(err)
-			}
+			trial := must.Get(changes.begin(ctx, order))(t)
 			if _, err := changes.begin(ctx, order); err == nil {
 				t.Error("two trials at a time")
 			}

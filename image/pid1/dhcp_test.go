@@ -13,27 +13,23 @@ import (
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
 
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
 // TestLeaseIsRemembered: what a server says at each renewal is not written again.
 func TestLeaseIsRemembered(t *testing.T) {
-	ack, err := dhcpv4.New(
+	ack := must.Get(dhcpv4.New(
 		dhcpv4.WithYourIP(net.IPv4(10, 0, 2, 15)), dhcpv4.WithNetmask(net.CIDRMask(24, 32)), dhcpv4.WithLeaseTime(3600),
 		dhcpv4.WithRouter(net.IPv4(10, 0, 2, 1), net.IPv4(10, 0, 2, 2)), dhcpv4.WithDNS(net.IPv4(10, 0, 2, 3)),
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
+	))(t)
 	ack.UpdateOption(dhcpv4.OptSubnetMask(net.IPv4Mask(255, 0, 255, 0)))
 	if g := given(ack); len(g.Address) > 0 {
 		t.Errorf("the whole internet is in the network of %s", g.Address)
 	}
 	ack.UpdateOption(dhcpv4.OptSubnetMask(net.CIDRMask(24, 32)))
 	file, long := filepath.Join(t.TempDir(), "lease"), time.Unix(1e9, 0)
-	if err := errors.Join(save(file, given(ack)), os.Chtimes(file, long, long), save(file, given(ack))); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(save(file, given(ack)), os.Chtimes(file, long, long), save(file, given(ack))))
 	if info, err := os.Stat(file); err != nil || !info.ModTime().Equal(long) {
 		t.Errorf("the same is written again: %v", err)
 	}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // Only root can give files away.
@@ -15,13 +17,9 @@ import (
 // folders, and waits for the first process to write there, or to give it what is there.
 func TestLinksOfTheWitness(t *testing.T) {
 	own, disk := t.TempDir(), filepath.Join(t.TempDir(), "vda")
-	if err := os.WriteFile(disk, []byte("boot loader"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, disk, "boot loader")
 	for _, name := range []string{"witnessd.yaml", "witnessd.yaml.tmp", "versions"} {
-		if err := os.Symlink(disk, filepath.Join(own, name)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.Symlink(disk, filepath.Join(own, name)))
 	}
 	if raw, err := readOwn(own, "witnessd.yaml"); err == nil {
 		t.Errorf("it reads %q for the witness", raw)
@@ -36,10 +34,7 @@ func TestLinksOfTheWitness(t *testing.T) {
 	if err != nil || string(raw) != "boot loader" {
 		t.Errorf("the disk has %q, %v", raw, err)
 	}
-	info, err := os.Stat(disk)
-	if err != nil {
-		t.Fatal(err)
-	}
+	info := must.Get(os.Stat(disk))(t)
 	if owner := info.Sys().(*syscall.Stat_t).Uid; owner == uid {
 		t.Error("the witness owns the disk now")
 	}
@@ -53,10 +48,7 @@ func TestRelays(t *testing.T) {
 	dev := folderWith(t, map[string]string{"gpiochip0": "", "vda": ""})
 	grantRelays(dev)
 	for name, want := range map[string]uint32{"gpiochip0": uid, "vda": 0} {
-		info, err := os.Stat(filepath.Join(dev, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		info := must.Get(os.Stat(filepath.Join(dev, name)))(t)
 		if got := info.Sys().(*syscall.Stat_t).Uid; got != want {
 			t.Errorf("%s belongs to %d, want %d", name, got, want)
 		}
@@ -72,18 +64,12 @@ func TestCopiedTwice(t *testing.T) {
 		t.Errorf("a folder without a configuration is taken: %v", err)
 	}
 	putFile(t, from, nodeName, "node: w1\n")
-	if err := copyNode(from, to); err != nil {
-		t.Fatal(err)
-	}
-	if err := export(to, nodeName, []byte("node: w1\nqnetd: {}\n")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, copyNode(from, to))
+	must.NoError(t, export(to, nodeName, []byte("node: w1\nqnetd: {}\n")))
 	if !isCopied(from, to) {
 		t.Error("the whole folder is still there, and counts as another witness")
 	}
-	if err := os.Remove(filepath.Join(from, nodeName)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Remove(filepath.Join(from, nodeName)))
 	if !isCopied(from, to) {
 		t.Error("what is left of the folder counts as another witness")
 	}

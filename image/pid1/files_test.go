@@ -37,9 +37,7 @@ func TestForgetAttempt(t *testing.T) {
 		t.Errorf("the first attempt: %v", err)
 	}
 	dir = folderWith(t, map[string]string{"identity/node.key": "", "identity/node.pem": "", "identity/ca.key": ""})
-	if err := forgetAttempt(dir); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, forgetAttempt(dir))
 	if left, err := os.ReadDir(filepath.Join(dir, "identity")); err != nil || len(left) != 1 || left[0].Name() != "node.key" {
 		t.Errorf("left: %v, %v", left, err)
 	}
@@ -67,10 +65,7 @@ func TestRevisedConfiguration(t *testing.T) {
 
 func TestQnetdPart(t *testing.T) {
 	const config = "node: w2\nhttp: {listen: \"10.0.2.12:8080\"}\n"
-	more, err := withQnetd([]byte(config))
-	if err != nil {
-		t.Fatal(err)
-	}
+	more := must.Get(withQnetd([]byte(config)))(t)
 	whole := append([]byte(config), more...)
 	open, err := ports(whole)
 	if want := (port{unix.IPPROTO_TCP, 5403}); err != nil || !slices.Contains(open, want) {

@@ -33,21 +33,13 @@ func lampBoard(t *testing.T) (hw.Root, func() string) {
 func TestWitnessTellsItsState(t *testing.T) {
 	root, shows := lampBoard(t)
 	g := &guard{boot: time.Now(), lamp: lamp{root: root}}
-	signs, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	signs := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"}))(t)
 	heard, well := make(chan struct{}), make(chan struct{}, 1)
 	go func() { g.listen(signs, well); close(heard) }()
-	witness, err := net.Dial("unixgram", signs.LocalAddr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	witness := must.Get(net.Dial("unixgram", signs.LocalAddr().String()))(t)
 	defer witness.Close()
 	for _, line := range []string{hw.NotifyState + string(hw.Leading), "READY=1\n"} {
-		if _, err := witness.Write([]byte(line)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(witness.Write([]byte(line)))(t)
 	}
 	<-well // which came after the state
 	if got := shows(); got != "timer 1900" {
@@ -75,9 +67,7 @@ func TestWantedLamp(t *testing.T) {
 		t.Errorf("without a configuration: %s", got)
 	}
 	for text, want := range map[string]string{"node: w1\n": hw.AnyLED, "node: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
-		if err := os.WriteFile(filepath.Join(dir, nodeName), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, filepath.Join(dir, nodeName), text)
 		if got := wantedLED(dir); got != want {
 			t.Errorf("%q: %s", text, got)
 		}
@@ -90,9 +80,7 @@ func TestConsoles(t *testing.T) {
 		t.Error(got)
 	}
 	file := filepath.Join(t.TempDir(), "tty")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, file, "")
 	if err := showOn([]string{file + "9", file}, "a picture"); err == nil {
 		t.Error("a terminal that is not there is no error")
 	}

@@ -19,6 +19,8 @@ import (
 	"github.com/mdlayher/ndp"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"quorate/test/must"
 )
 
 // netns runs functions in a network of their own, below a folder of their own.
@@ -62,9 +64,7 @@ func (r *netns) run(t *testing.T, f func() error) {
 	t.Helper()
 	err := make(chan error)
 	r.do <- func() { err <- f() }
-	if err := <-err; err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, <-err)
 }
 
 // cable joins two namespaces, and returns the card of the machine.

@@ -4,10 +4,11 @@ package pid1
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func TestRestoreFiles(t *testing.T) {
@@ -20,9 +21,7 @@ func TestRestoreFiles(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		for name := range strings.FieldsSeq(names) {
-			if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must.Write(t, filepath.Join(dir, name), name)
 		}
 		files, err := restoreFiles(dir)
 		if got := fmt.Sprintf("%s %v", files, err); !strings.Contains(got, want) {

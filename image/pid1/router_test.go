@@ -10,23 +10,22 @@ import (
 	"github.com/mdlayher/ndp"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"quorate/test/must"
 )
 
 // TestRouter reads what another implementation of the protocol writes.
 func TestRouter(t *testing.T) {
 	server, near := netip.MustParseAddr("2001:db8::53"), netip.MustParseAddr("fe80::1")
 	net := netip.MustParsePrefix("2001:db8:1::/64")
-	raw, err := ndp.MarshalMessage(&ndp.RouterAdvertisement{OtherConfiguration: true, Options: []ndp.Option{
+	raw := must.Get(ndp.MarshalMessage(&ndp.RouterAdvertisement{OtherConfiguration: true, Options: []ndp.Option{
 		ndp.NewMTU(1280),
 		&ndp.PrefixInformation{PrefixLength: 64, Prefix: net.Addr(), AutonomousAddressConfiguration: true},
 		&ndp.PrefixInformation{PrefixLength: 64, Prefix: netip.MustParseAddr("2001:db8:2::"), OnLink: true},
 		&ndp.PrefixInformation{PrefixLength: 0, Prefix: netip.IPv6Unspecified(), AutonomousAddressConfiguration: true}, // all addresses would be in this network
 		&ndp.RecursiveDNSServer{Lifetime: ndp.Infinity, Servers: []netip.Addr{server, near}},
 		&ndp.RecursiveDNSServer{Servers: []netip.Addr{netip.MustParseAddr("2001:db8::54")}}, // its time is over
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	}}))(t)
 	want := &router{other: true, prefixes: []netip.Prefix{net}, dns: []netip.Addr{server, near.WithZone("eth0")}}
 	if got, err := parseRouter(raw, "eth0"); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v", got, err)

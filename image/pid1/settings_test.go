@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/sys/unix"
 
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -35,10 +36,7 @@ bond: [eth0, eth1]
 
 // TestSourcesAgree gives the same settings in the three ways in which an owner can.
 func TestSourcesAgree(t *testing.T) {
-	file, err := parseSettings([]byte(full))
-	if err != nil {
-		t.Fatal(err)
-	}
+	file := must.Get(parseSettings([]byte(full)))(t)
 	if len(file.Address) != 2 || len(file.DNS) != 2 || file.DNS[1].String() != "10.0.2.2" || len(file.Gateway) != 1 {
 		t.Errorf("settings = %+v", file)
 	}
@@ -65,14 +63,8 @@ func TestNothingSaid(t *testing.T) {
 // TestOfferedTimeServers: a machine that has joined wrote the time servers of DHCP into
 // its settings, and asked them for ever.
 func TestOfferedTimeServers(t *testing.T) {
-	ack, err := dhcpv4.New(dhcpv4.WithOption(dhcpv4.OptNTPServers(net.IPv4(10, 0, 2, 3))))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := parseSettings([]byte("name: w2"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	ack := must.Get(dhcpv4.New(dhcpv4.WithOption(dhcpv4.OptNTPServers(net.IPv4(10, 0, 2, 3)))))(t)
+	s := must.Get(parseSettings([]byte("name: w2")))(t)
 	s.uplink.Store(&uplink{Settings: *given(ack)})
 	if got := s.timeServers(); !reflect.DeepEqual(got, []string{"10.0.2.3"}) {
 		t.Errorf("asks %v", got)
@@ -88,10 +80,7 @@ func TestOfferedTimeServers(t *testing.T) {
 
 func TestOwnAddress(t *testing.T) {
 	for mac, want := range map[string]string{"52:54:00:12:34:56": "169.254.53.86/16", "52:54:00:12:ff:00": "169.254.2.0/16"} {
-		card, err := net.ParseMAC(mac)
-		if err != nil {
-			t.Fatal(err)
-		}
+		card := must.Get(net.ParseMAC(mac))(t)
 		if got := ownPrefix(card).String(); got != want {
 			t.Errorf("%s: %s, want %s", mac, got, want)
 		}
@@ -162,14 +151,10 @@ func TestLastWrite(t *testing.T) {
 	old, young, wrong := time.Unix(1_700_000_000, 0), time.Unix(1_750_000_000, 0), time.Unix(4_000_000_000, 0)
 	for name, at := range map[string]time.Time{"log/1.wal": old, "log/2.wal": young, "archive": old, "key": wrong} {
 		file := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, nil, 0o600), os.Chtimes(file, at, at)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, nil, 0o600), os.Chtimes(file, at, at)))
 	}
 	for _, folder := range []string{filepath.Join(dir, "log"), dir} {
-		if err := os.Chtimes(folder, old, old); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.Chtimes(folder, old, old))
 	}
 	if got := lastWrite(dir, old.AddDate(longestUse, 0, 0)); !got.Equal(young) {
 		t.Errorf("last write %s, want %s", got, young)

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // card is the memory card of a simulated Raspberry Pi: two partitions, and every write
@@ -69,9 +71,7 @@ func newCard(t *testing.T, version string) *card {
 	c := &card{dir: t.TempDir(), parts: map[int][]byte{2: make([]byte, 50_000), 3: make([]byte, 50_000)}}
 	copy(c.parts[2], system(version))
 	first := "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n"
-	if err := os.WriteFile(filepath.Join(c.dir, autobootFile), []byte(first), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, filepath.Join(c.dir, autobootFile), first)
 	return c
 }
 
@@ -149,9 +149,7 @@ func TestTryboot(t *testing.T) {
 		}
 		before := map[int][]byte{2: bytes.Clone(c.parts[2]), 3: bytes.Clone(c.parts[3])}
 		c.writes = nil
-		if err := old.stage(step.running, step.next, text(string(system(step.next)))); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, old.stage(step.running, step.next, text(string(system(step.next)))))
 		if n := c.cuts(before, func() {
 			if got := c.starts(t, false); got != step.running {
 				t.Errorf("while %s is written the card starts %q", step.next, got)
@@ -175,9 +173,7 @@ func TestTryboot(t *testing.T) {
 		want := step.running
 		if step.well {
 			runs, _ := young.where()
-			if err := young.start(runs); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, young.start(runs))
 			want = step.next
 		}
 		if got := c.starts(t, false); got != want {
@@ -224,9 +220,7 @@ func TestPartitionNames(t *testing.T) {
 			copy(raw[82:], "FAT32   ")
 		}
 		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file, raw, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, file, raw)
 		return file
 	}
 	fat, ext := device("fat", 71, "QUORATE    "), device("ext4", 1144, "quorate-data")

@@ -16,6 +16,7 @@ import (
 
 	"quorate/image/appliance"
 	"quorate/image/update"
+	"quorate/test/must"
 )
 
 // copied is a source that knows its text.
@@ -37,17 +38,10 @@ func (c copied) check(back *io.SectionReader) error {
 func TestStage(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"quorate-0.2.0.efi", "quorate-0.1.0.efi", "quorate-0.2.1+0-3.efi", "new.tmp"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, filepath.Join(dir, name), name)
 	}
-	if err := stage(dir, "0.2.0", "0.2.1", text("new")); err != nil {
-		t.Fatal(err)
-	}
-	files, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, stage(dir, "0.2.0", "0.2.1", text("new")))
+	files := must.Get(os.ReadDir(dir))(t)
 	got := map[string]string{}
 	for _, f := range files {
 		raw, _ := os.ReadFile(filepath.Join(dir, f.Name()))
@@ -99,15 +93,11 @@ func TestCountedPath(t *testing.T) {
 func TestKept(t *testing.T) {
 	card := newCard(t, "1.0.0")
 	old := card.runs("1.0.0")
-	if err := old.stage("1.0.0", "1.1.0", text(string(system("1.1.0")))); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, old.stage("1.0.0", "1.1.0", text(string(system("1.1.0")))))
 	kept := func(g *guard) bool {
 		t.Helper()
 		socket := filepath.Join(t.TempDir(), "orders")
-		if err := g.takeOrders(t.Context(), socket, func() { t.Error("the machine starts again") }); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, g.takeOrders(t.Context(), socket, func() { t.Error("the machine starts again") }))
 		_, err := appliance.Ask(t.Context(), socket, appliance.OrderKept, "")
 		return err == nil
 	}
@@ -128,9 +118,7 @@ func TestKept(t *testing.T) {
 func TestTrialEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCard(t, "1.0.0")
-		if err := c.runs("1.0.0").stage("1.0.0", "1.1.0", text(string(system("1.1.0")))); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, c.runs("1.0.0").stage("1.0.0", "1.1.0", text(string(system("1.1.0")))))
 		young := c.runs("1.1.0")
 		g := &guard{boot: time.Now(), loader: young}
 		ctx, restart := context.WithTimeout(t.Context(), 2*trialTime)

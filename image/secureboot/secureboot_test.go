@@ -17,6 +17,7 @@ import (
 	"github.com/foxboron/go-uefi/authenticode"
 
 	"quorate/image/update"
+	"quorate/test/must"
 )
 
 // program is a 64-bit EFI program with one section, and some bytes behind it.
@@ -71,24 +72,11 @@ func holds(efi []byte, cert *x509.Certificate) error {
 
 func TestSign(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
-	if err := Make(dir, "Quorate of the Northern Hospital", nil); err != nil {
-		t.Fatal(err)
-	}
-	s, err := Load(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := Make(other, "somebody", nil); err != nil {
-		t.Fatal(err)
-	}
-	stranger, err := Load(other)
-	if err != nil {
-		t.Fatal(err)
-	}
-	signed, err := s.Sign(program())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, Make(dir, "Quorate of the Northern Hospital", nil))
+	s := must.Get(Load(dir))(t)
+	must.NoError(t, Make(other, "somebody", nil))
+	stranger := must.Get(Load(other))(t)
+	signed := must.Get(s.Sign(program()))(t)
 	if again, _ := s.Sign(program()); !bytes.Equal(signed, again) {
 		t.Error("the same program has two signatures")
 	}
@@ -123,13 +111,8 @@ func TestSign(t *testing.T) {
 // other private keys are locked away.
 func TestMakeKeepsKeys(t *testing.T) {
 	dir := t.TempDir()
-	if err := Make(dir, "a", nil); err != nil {
-		t.Fatal(err)
-	}
-	raw, err := os.ReadFile(filepath.Join(dir, "PK.crt"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, Make(dir, "a", nil))
+	raw := must.Read(t, filepath.Join(dir, "PK.crt"))
 	cert, err := Certificate(raw)
 	if err != nil || cert.Subject.CommonName != "a PK" {
 		t.Fatalf("%v, %v", cert, err)
@@ -138,28 +121,19 @@ func TestMakeKeepsKeys(t *testing.T) {
 		t.Error("keys are replaced")
 	}
 	for _, name := range []string{"PK.key", "KEK.key"} {
-		if err := os.Remove(filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.Remove(filepath.Join(dir, name)))
 	}
 	if _, err := Load(dir); err != nil {
 		t.Error(err)
 	}
-	if err := os.Remove(filepath.Join(dir, "db.auth")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Remove(filepath.Join(dir, "db.auth")))
 	if _, err := Load(dir); err == nil {
 		t.Error("without its variable a firmware learns no key")
 	}
 
 	trusting := t.TempDir()
-	if err := Make(trusting, "c", []*x509.Certificate{cert}); err != nil {
-		t.Fatal(err)
-	}
-	s, err := Load(trusting)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, Make(trusting, "c", []*x509.Certificate{cert}))
+	s := must.Get(Load(trusting))(t)
 	if n := bytes.Count(db(s), cert.Raw); n != 1 {
 		t.Errorf("the certificate that is trusted besides is there %d times", n)
 	}

@@ -23,6 +23,7 @@ import (
 	"unicode/utf8"
 
 	"quorate/image/appliance"
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -79,19 +80,10 @@ func (b *browser) send(path string, o order) ([]byte, *http.Response) {
 	if o.Code == "" {
 		o.Code = b.code
 	}
-	body, err := json.Marshal(o)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	res, err := b.client.Post(b.url+path, "application/json", bytes.NewReader(body))
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	body := must.Get(json.Marshal(o))(b.t)
+	res := must.Get(b.client.Post(b.url+path, "application/json", bytes.NewReader(body)))(b.t)
 	defer res.Body.Close()
-	raw, err := io.ReadAll(res.Body)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	raw := must.Get(io.ReadAll(res.Body))(b.t)
 	return raw, res
 }
 
@@ -103,10 +95,7 @@ var (
 // serve starts the page, and reads the screen as a person would.
 func serve(t *testing.T, m *bench) (*browser, <-chan error) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	m.shown = make(chan string, 10)
 	p := &Page{Machine: m, address: func() netip.Addr { return m.address }, Found: func(_ context.Context, s *appliance.Settings, address string) ([]byte, error) {
 		return []byte("keys of " + s.Name + " at " + address), nil
@@ -141,14 +130,8 @@ func serve(t *testing.T, m *bench) (*browser, <-chan error) {
 
 func token(t *testing.T) string {
 	t.Helper()
-	ca, err := pki.NewAuthority("quorate", time.Hour, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := pki.NewToken(ca.Cert, []string{"https://10.0.1.11:8080"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(pki.NewAuthority("quorate", time.Hour, time.Now()))(t)
+	text := must.Get(pki.NewToken(ca.Cert, []string{"https://10.0.1.11:8080"}))(t)
 	return text.String()
 }
 
@@ -254,10 +237,7 @@ func TestWrongCode(t *testing.T) {
 			t.Errorf("%s: %d %+v", path, status, a)
 		}
 	}
-	res, err := b.client.Get(b.url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	res := must.Get(b.client.Get(b.url))(t)
 	defer res.Body.Close()
 	page, err := io.ReadAll(res.Body)
 	if err != nil || bytes.Contains(page, []byte("south")) || !strings.Contains(res.Header.Get("Content-Security-Policy"), "default-src 'none'") {

@@ -9,19 +9,14 @@ import (
 	"testing"
 
 	"quorate/image/appliance"
+	"quorate/test/must"
 )
 
 func (b *browser) upload(code, name, text string) int {
 	b.t.Helper()
-	req, err := http.NewRequest(http.MethodPut, b.url+"/restore/"+name, strings.NewReader(text))
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	req := must.Get(http.NewRequest(http.MethodPut, b.url+"/restore/"+name, strings.NewReader(text)))(b.t)
 	req.Header.Set(codeHeader, code)
-	res, err := b.client.Do(req)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	res := must.Get(b.client.Do(req))(b.t)
 	defer res.Body.Close()
 	return res.StatusCode
 }

@@ -8,14 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // TestTreesHaveAnOrder lives with a repository, and asks for its version after each step.
 func TestTreesHaveAnOrder(t *testing.T) {
-	script, err := filepath.Abs("../version.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
+	script := must.Get(filepath.Abs("../version.sh"))(t)
 	dir := t.TempDir()
 	version := func(step string) string {
 		cmd := exec.Command("bash", "-ec", `

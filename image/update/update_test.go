@@ -8,6 +8,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // open reads an update back as a machine does.
@@ -21,14 +23,9 @@ func open(raw []byte, key ed25519.PublicKey) ([]byte, error) {
 
 func TestSignature(t *testing.T) {
 	public, private, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	efi := bytes.Repeat([]byte("kernel"), 1000)
-	signed, err := Sign(efi, private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	signed := must.Get(Sign(efi, private))(t)
 	if got, err := open(signed, public); err != nil || !bytes.Equal(got, efi) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
@@ -55,10 +52,7 @@ func TestSignature(t *testing.T) {
 
 func TestKeyFile(t *testing.T) {
 	_, private, _ := ed25519.GenerateKey(nil)
-	der, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	der := must.Get(x509.MarshalPKCS8PrivateKey(private))(t)
 	got, err := ParseKey(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 	if err != nil || !got.Equal(private) {
 		t.Errorf("%v", err)

@@ -23,6 +23,7 @@ import (
 
 	"quorate/hw"
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
 
@@ -74,10 +75,7 @@ func (m *vm) checkAPI(ctx context.Context, t *testing.T, who *tls.Config) {
 	if err != nil || !strings.Contains(status, `"w1"`) {
 		t.Fatalf("status: %s, %v", status, err)
 	}
-	text, err := m.ask(ctx, who, "GET", "/metrics", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := must.Get(m.ask(ctx, who, "GET", "/metrics", ""))(t)
 	if found := resident.FindStringSubmatch(text); found != nil {
 		bytes, _ := strconv.ParseFloat(found[1], 64) // 0 is shown as such
 		t.Logf("witnessd has %.0f MiB of memory", bytes/(1<<20))
@@ -90,9 +88,7 @@ func (m *vm) checkAPI(ctx context.Context, t *testing.T, who *tls.Config) {
 
 func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
 	const zone = "zones:\n- name: box.test\n  ns: [{name: ns, address: " + slirp + "}]\n  records: |\n    www A 192.0.2.7\n"
-	if _, err := m.ask(ctx, who, "PUT", "/v1/config?by=test", zone); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(m.ask(ctx, who, "PUT", "/v1/config?by=test", zone))(t)
 	q := new(dns.Msg)
 	q.SetQuestion("www.box.test.", dns.TypeA)
 	check := func(network string, r *dns.Msg) {
@@ -108,31 +104,21 @@ func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
 		}
 		return fmt.Errorf("%v, %v", r, err)
 	})
-	question, err := q.Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
+	question := must.Get(q.Pack())(t)
 	r := new(dns.Msg)
-	if err := r.Unpack(m.wire.ask(t, netip.MustParseAddr(slirp), 53, question)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, r.Unpack(m.wire.ask(t, netip.MustParseAddr(slirp), 53, question)))
 	check("UDP", r)
 }
 
 func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
-	c, err := clientv3.New(clientv3.Config{
+	c := must.Get(clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + m.address + ":2379"}, TLS: who, Context: ctx, DialTimeout: time.Minute,
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return m.dial(ctx, "tcp", address)
 		})},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	}))(t)
 	defer c.Close()
-	if _, err := c.Put(ctx, "/service/demo/leader", "a"); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "/service/demo/leader", "a"))(t)
 	got, err := c.Get(ctx, "/service/demo/leader")
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "a" {
 		t.Errorf("got %v, %v", got, err)
@@ -143,9 +129,7 @@ func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
 func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
 	var body httpapi.TrialBody
 	text, err := m.ask(ctx, who, "POST", "/v1/appliance", `{"settings": {"address": "`+slirp+`/24"}}`)
-	if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(err, json.Unmarshal([]byte(text), &body)))
 	err = lab.UntilEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()

@@ -62,10 +62,7 @@ func TestCluster(t *testing.T) {
 	if got, want := last.wire.scan(t, target), []int{53, 2379, 5403, 7400, 7401, 8080}; !reflect.DeepEqual(got, want) {
 		t.Errorf("open TCP ports: %v, configured: %v", got, want)
 	}
-	question, err := address().Pack()
-	if err != nil {
-		t.Fatal(err)
-	}
+	question := must.Get(address().Pack())(t)
 	if got, want := last.wire.scanUDP(t, target, question), []int{53}; !reflect.DeepEqual(got, want) {
 		t.Errorf("UDP ports that answer a question for a name: %v, configured: %v", got, want)
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 var dataCuts = flag.Int("data-cuts", 50, "after how many power cuts the witness starts on the data partition without its machine")
@@ -26,9 +28,7 @@ func (f *recording) witnesses(t *testing.T) {
 		disk, what := f.after(t, *seed+uint64(i))
 		took := votes(t, disk, what)
 		slowest = max(slowest, took)
-		if err := os.Remove(disk); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.Remove(disk))
 	}
 	t.Logf("the witness votes after %d power cuts of %d, in %.1f s at most", *dataCuts, *dataCuts, slowest.Seconds())
 }
@@ -45,23 +45,16 @@ func votes(t *testing.T, disk, what string) time.Duration {
 	t.Helper()
 	root := t.TempDir()
 	for _, dir := range []string{"bin", "etc", "var/lib", "data", "tmp"} {
-		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
 	}
 	command(t, nil, "cp", filepath.Join(bin, *arch, "v9.2.0", "witnessd"), filepath.Join(root, "bin"))
 	command(t, nil, "ln", "-s", "/data/quorate", filepath.Join(root, "etc/quorate"))
 	command(t, nil, "ln", "-s", "/data/witness", filepath.Join(root, "var/lib/quorate"))
 	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "sh", "-c", onData, "sh", disk, root)
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(cmd.StdoutPipe())(t)
 	cmd.Stderr = cmd.Stdout
 	began := time.Now()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, cmd.Start())
 	bound := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
 	defer bound.Stop()
 	var said []string

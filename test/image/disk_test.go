@@ -119,14 +119,9 @@ func ukiOf(t *testing.T, a *image.Appliance) []byte {
 func flash(t *testing.T, a *image.Appliance, files ...image.File) (disk string, size int) {
 	t.Helper()
 	uki := ukiOf(t, a)
-	d, err := a.Disk(uki, files...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := must.Get(a.Disk(uki, files...))(t)
 	disk = filepath.Join(t.TempDir(), "disk.img")
-	if err := d.Write(disk); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, d.Write(disk))
 	return disk, len(uki)
 }
 

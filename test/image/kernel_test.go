@@ -5,11 +5,12 @@ package image
 import (
 	"bytes"
 	"debug/pe"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // TestKernelWithoutFirmware starts the kernel of an EFI file as a hypervisor does, or a
@@ -19,21 +20,13 @@ func TestKernelWithoutFirmware(t *testing.T) {
 	a := appliance(t, "v9.1.0")
 	disk, _ := flashWitness(t, a)
 	uki := ukiOf(t, a)
-	f, err := pe.NewFile(bytes.NewReader(uki))
-	if err != nil {
-		t.Fatal(err)
-	}
+	f := must.Get(pe.NewFile(bytes.NewReader(uki)))(t)
 	dir := t.TempDir()
 	part := func(name string) (text, file string) {
-		data, err := f.Section(name).Data()
-		if err != nil {
-			t.Fatal(err)
-		}
+		data := must.Get(f.Section(name).Data())(t)
 		data = data[:f.Section(name).VirtualSize] // the rest fills the last block
 		file = filepath.Join(dir, name)
-		if err := os.WriteFile(file, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, file, data)
 		return string(data), file
 	}
 	_, kernel := part(".linux")

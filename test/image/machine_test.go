@@ -194,14 +194,9 @@ func (m *vm) launch(program string, options ...string) {
 	t.Helper()
 	m.more, m.ended = make(chan struct{}), make(chan struct{})
 	m.cmd = exec.Command(program, append([]string{"-nographic", "-monitor", "none", "-serial", "stdio"}, options...)...)
-	out, err := m.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(m.cmd.StdoutPipe())(t)
 	m.cmd.Stderr, m.cmd.ExtraFiles = os.Stderr, m.plugs
-	if err := m.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, m.cmd.Start())
 	go m.read(out)
 	t.Cleanup(func() {
 		m.cut()
@@ -299,14 +294,8 @@ func (m *vm) dial(ctx context.Context, network, address string) (net.Conn, error
 // identity is the certificate that `witnessctl init` has made for the operator.
 func identity(t *testing.T, dir string) *tls.Config {
 	t.Helper()
-	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "admin.pem"), filepath.Join(dir, "admin.key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ca, err := os.ReadFile(filepath.Join(dir, "ca.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cert := must.Get(tls.LoadX509KeyPair(filepath.Join(dir, "admin.pem"), filepath.Join(dir, "admin.key")))(t)
+	ca := must.Read(t, filepath.Join(dir, "ca.pem"))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	return &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: roots, MinVersion: tls.VersionTLS13}

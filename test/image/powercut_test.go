@@ -56,9 +56,7 @@ func recordUpdate(t *testing.T) *recording {
 func (f *recording) record(t *testing.T, in func(string) string) {
 	t.Helper()
 	pub := newPublisher(t)
-	if err := errors.Join(os.RemoveAll(in("")), os.MkdirAll(in(""), 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(os.RemoveAll(in("")), os.MkdirAll(in(""), 0o700)))
 	first, next := pub.version("v9.1.0"), pub.version("v9.2.0")
 	must.Write(t, in("old"), ukiOf(t, first))
 	must.Write(t, in("new"), ukiOf(t, next))
@@ -141,18 +139,13 @@ func (f *recording) disk(t *testing.T, writes int, lost func(i int) bool) string
 	disk := filepath.Join(t.TempDir(), "disk")
 	command(t, nil, "cp", "--sparse=always", f.base, disk)
 	command(t, nil, "cp", f.base+".vars", disk+".vars")
-	out, err := os.OpenFile(disk, os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(os.OpenFile(disk, os.O_WRONLY, 0))(t)
 	defer out.Close()
 	for i, w := range f.writes[:writes] {
 		if lost(i) {
 			continue
 		}
-		if _, err := out.WriteAt(w.data, w.at); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(out.WriteAt(w.data, w.at))(t)
 	}
 	return disk
 }
@@ -184,15 +177,10 @@ func (f *recording) onceMore(t *testing.T) {
 // single one lost that was not flushed by then. The old version is there whole, the new
 // one is whole or has no name that the boot loader takes, and the boot loader is there.
 func (f *recording) everyWrite(t *testing.T) {
-	base, err := os.Open(f.base)
-	if err != nil {
-		t.Fatal(err)
-	}
+	base := must.Get(os.Open(f.base))(t)
 	defer base.Close()
 	boot := make([]byte, image.BootSize)
-	if _, err := base.ReadAt(boot, 1<<20); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(base.ReadAt(boot, 1<<20))(t)
 	var here []write // those to the boot partition, from its beginning
 	before := 0
 	for i, w := range f.writes {

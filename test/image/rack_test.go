@@ -24,6 +24,7 @@ import (
 
 	"quorate/image"
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/qdevice"
 	"quorate/witness/cluster/corosync/authority"
 	"quorate/witness/cluster/corosync/client"
@@ -43,10 +44,7 @@ type rack struct {
 
 func newRack(t *testing.T) *rack {
 	t.Helper()
-	l, err := lab.New(t.Context(), lab.Options{LogDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(lab.New(t.Context(), lab.Options{LogDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}))(t)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -54,10 +52,7 @@ func newRack(t *testing.T) *rack {
 			t.Error(err)
 		}
 	})
-	desk, err := l.Host(t.Context(), "desk", "10.0.2.100")
-	if err != nil {
-		t.Fatal(err)
-	}
+	desk := must.Get(l.Host(t.Context(), "desk", "10.0.2.100"))(t)
 	return &rack{t: t, lab: l, desk: desk}
 }
 
@@ -66,10 +61,7 @@ func newRack(t *testing.T) *rack {
 func (r *rack) start(number int, disk string, options ...string) *vm {
 	r.t.Helper()
 	name := fmt.Sprint("w", number)
-	plug, err := r.lab.Tap(r.t.Context(), name)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	plug := must.Get(r.lab.Tap(r.t.Context(), name))(r.t)
 	defer plug.Close()
 	m := &vm{t: r.t, address: fmt.Sprint("10.0.2.1", number), reach: r.desk.DialContext, plugs: []*os.File{plug}}
 	options = append(options, cable("lab", "tap,fd=3")...)
@@ -138,17 +130,9 @@ func (r *rack) declare(m *vm) {
 func (r *rack) nodes(ca *authority.Authority, machines []*vm) []*qdevice.Device {
 	r.t.Helper()
 	key, request, err := authority.NewKey("files")
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	signed, err := ca.Sign(request, false, time.Now())
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	cert, err := tls.X509KeyPair(pki.EncodeCert(signed.Raw), key)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must.NoError(r.t, err)
+	signed := must.Get(ca.Sign(request, false, time.Now()))(r.t)
+	cert := must.Get(tls.X509KeyPair(pki.EncodeCert(signed.Raw), key))(r.t)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	var out []*qdevice.Device

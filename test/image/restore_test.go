@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"quorate/image"
+	"quorate/test/must"
 	"quorate/witness/backup"
 	"quorate/witness/httpapi"
 )
@@ -103,9 +104,7 @@ func (l *disaster) grow(first *vm, second, third string, names ...string) []*vm 
 // save declares a zone and a database with its certificate, and takes a backup.
 func (l *disaster) save(m *vm) {
 	private, public, err := backup.NewKey("test")
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	must.NoError(l.t, err)
 	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node: 1", "", ", node: 2", "").Replace(declared) +
 		"backup: {recipients: [" + public + "]}\n"
 	l.until("the configuration", func(ctx context.Context) error {
@@ -121,9 +120,7 @@ func (l *disaster) save(m *vm) {
 	l.before = l.status(m)
 	raw, rerr := os.ReadFile(dir + "/backup")
 	cert, err := tls.LoadX509KeyPair(dir+"/patroni.pem", dir+"/patroni.key")
-	if err = errors.Join(err, rerr); err != nil {
-		l.t.Fatal(err)
-	}
+	must.NoError(l.t, errors.Join(err, rerr))
 	l.database = &tls.Config{RootCAs: l.who.RootCAs, Certificates: []tls.Certificate{cert}}
 	l.safe = map[string][]byte{"quorate.backup": raw, "backup.key": []byte(private), "keys.json": keys}
 }
@@ -230,9 +227,7 @@ func (l *disaster) restoresByThePage() {
 		}
 	}
 	other, _, err := backup.NewKey("other")
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	must.NoError(l.t, err)
 	restore([]byte(other), "this key does not open the backup")
 	restore(l.safe["backup.key"], `"name":"w9"`)
 	m.says("this witness leads")

@@ -42,14 +42,8 @@ func (p *pi) start(try bool) *vm {
 	dir := t.TempDir()
 	from := fmt.Sprintf("%s@@%dM", p.card, map[int]int{2: 68, 3: 196}[part])
 	command(t, nil, "mcopy", "-i", from, "::kernel8.img", "::initramfs8", "::bcm2710-rpi-3-b.dtb", "::cmdline.txt", dir)
-	packed, err := os.ReadFile(filepath.Join(dir, "kernel8.img"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	z, err := gzip.NewReader(bytes.NewReader(packed))
-	if err != nil {
-		t.Fatal(err)
-	}
+	packed := must.Read(t, filepath.Join(dir, "kernel8.img"))
+	z := must.Get(gzip.NewReader(bytes.NewReader(packed)))(t)
 	kernel, err := io.ReadAll(z)
 	must.NoError(t, err)
 	must.Write(t, filepath.Join(dir, "kernel"), kernel)
@@ -77,22 +71,14 @@ func TestRaspberryPi(t *testing.T) {
 	system := func(version string) (*image.Appliance, []byte) {
 		a := &image.Appliance{Arch: "arm64", Version: version, Created: time.Unix(1_700_000_000, 0), Level: 1}
 		a.Programs = append(programs(t, a.Arch, version), pub.public)
-		raw, err := a.System(parts)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Get(a.System(parts))(t)
 		return a, raw
 	}
 	a, first := system("v9.1.0")
 	files, client := owned(t, "w1", slirp)
-	c, err := a.Card(parts, first, files...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := must.Get(a.Card(parts, first, files...))(t)
 	p := &pi{t, filepath.Join(t.TempDir(), "card.img")}
-	if err := c.Write(p.card); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, c.Write(p.card))
 	if err := os.Truncate(p.card, 1<<30); err != nil { // QEMU takes only powers of two
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"quorate/image"
 	"quorate/image/secureboot"
+	"quorate/test/must"
 )
 
 // TestSecureBoot starts a machine that has no keys yet from a signed disk: it learns
@@ -17,13 +18,8 @@ import (
 func TestSecureBoot(t *testing.T) {
 	needFull(t, *arch == "amd64", "`make image-test` runs this one, on amd64: it starts the machine four times")
 	dir := t.TempDir()
-	if err := secureboot.Make(dir, "Laboratory", nil); err != nil {
-		t.Fatal(err)
-	}
-	keys, err := secureboot.Load(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, secureboot.Make(dir, "Laboratory", nil))
+	keys := must.Get(secureboot.Load(dir))(t)
 	pub := newPublisher(t)
 	version := func(v string, owner *image.Owner) *image.Appliance {
 		a := pub.version(v)

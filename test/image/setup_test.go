@@ -114,13 +114,9 @@ func TestSetupPage(t *testing.T) {
 
 	// A cluster that does not answer, and another address: nothing changes.
 	ca, err := pki.NewAuthority("other", time.Hour, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	token, err := pki.NewToken(ca.Cert, []string{"https://10.0.2.200:8080"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	_, err = p.post(ctx, "/take", false, map[string]string{"join": token.String(), "name": "w7", "address": "10.0.2.77/24"})
 	if err == nil || !strings.Contains(err.Error(), "no witness lets this one in") {
 		t.Fatalf("a token of nobody: %v", err)
@@ -131,9 +127,7 @@ func TestSetupPage(t *testing.T) {
 
 	first := map[string]string{"name": "w1", "site": "north", "syslog": "udp " + ownIP.String()}
 	file, err := p.post(ctx, "/identity", true, first)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	client := t.TempDir()
 	unpack(t, file, client)
 	if answer, err := p.post(ctx, "/take", true, first); err != nil || !strings.Contains(answer, "w1") {

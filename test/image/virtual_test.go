@@ -25,9 +25,7 @@ func TestVirtualMachines(t *testing.T) {
 	r, dir, a := newRack(t), t.TempDir(), appliance(t, "v9.1.0")
 	convert := func(a *image.Appliance, format string, files ...image.File) string {
 		raw, _ := flash(t, a, files...)
-		if err := a.Convert(raw, format, raw+"."+format); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, a.Convert(raw, format, raw+"."+format))
 		return raw + "." + format
 	}
 	file := func(name, text string) string { return must.Write(t, filepath.Join(dir, name), text) }
@@ -60,10 +58,7 @@ func TestVirtualMachines(t *testing.T) {
 	w2.press(dir + "/qmp")
 	w2.goesOff()
 	r.writes([]*vm{w1, w3}, "without w2")
-	orders, err := net.Dial("unix", dir+"/orders")
-	if err != nil {
-		t.Fatal(err)
-	}
+	orders := must.Get(net.Dial("unix", dir+"/orders"))(t)
 	defer orders.Close()
 	fmt.Fprintln(orders, "poweroff")
 	w1.goesOff()

@@ -143,9 +143,7 @@ func (v *victim) order(what string) {
 		_, err = fmt.Fprintln(c, what)
 		err = errors.Join(err, c.Close())
 	}
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	must.NoError(v.t, err)
 	v.says("faultinjector: " + what + ": <nil>")
 }
 

@@ -31,16 +31,10 @@ var (
 
 func newWire(t *testing.T) (w *wire, options string) {
 	t.Helper()
-	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	t.Cleanup(func() { conn.Close() })
 	at := ports.Addr(t)
-	qemu, err := net.ResolveUDPAddr("udp", at)
-	if err != nil {
-		t.Fatal(err)
-	}
+	qemu := must.Get(net.ResolveUDPAddr("udp", at))(t)
 	return &wire{conn, qemu}, "udp=" + conn.LocalAddr().String() + ",localaddr=" + at
 }
 
@@ -161,9 +155,7 @@ func (w *wire) resolve(t *testing.T, f []byte) {
 func (w *wire) write(t *testing.T, frame []byte) {
 	t.Helper()
 	frame = append(frame, make([]byte, max(0, 60-len(frame)))...)
-	if _, err := w.conn.WriteToUDP(frame, w.qemu); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(w.conn.WriteToUDP(frame, w.qemu))(t)
 }
 
 // send puts a payload into IPv4, RFC 791, and that into a frame.

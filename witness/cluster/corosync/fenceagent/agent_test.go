@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/escape/escapetest"
 	"quorate/witness/httpapi"
@@ -39,10 +40,7 @@ func newFixture(t *testing.T) *fixture {
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, Quorum: true,
 		Members: []httpapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
 	})}
-	raw, err := os.ReadFile("testdata/lab.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Read(t, "testdata/lab.yaml")
 	cfg, faults := manifest.Load("lab.yaml", raw, nil)
 	if cfg == nil {
 		t.Fatal(faults)
@@ -303,9 +301,7 @@ func TestMetadata(t *testing.T) {
 		t.Fatal(code, errs)
 	}
 	if *update {
-		if err := os.WriteFile("testdata/metadata.xml", []byte(out), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.WriteFile("testdata/metadata.xml", []byte(out), 0o644))
 	}
 	want, err := os.ReadFile("testdata/metadata.xml")
 	if err != nil || out != string(want) {

@@ -15,13 +15,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/httpapi"
@@ -49,10 +49,7 @@ func (c *cutOff) Barrier(ctx context.Context) error {
 // silent accepts connections and never answers.
 func silent(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	t.Cleanup(func() { _ = l.Close() })
 	return "http://" + l.Addr().String()
 }
@@ -132,31 +129,18 @@ func TestWaitsForALeader(t *testing.T) {
 // pair makes a certificate for 127.0.0.1 that signs itself, as PEM files.
 func pair(t *testing.T, name string) (cert, key string, pool *x509.CertPool) {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	private := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	der := must.Get(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))(t)
+	raw := must.Get(x509.MarshalPKCS8PrivateKey(private))(t)
 	dir := t.TempDir()
 	cert, key = filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	if err := os.WriteFile(cert, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, cert, text)
+	must.Write(t, key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw}))
 	pool = x509.NewCertPool()
 	pool.AppendCertsFromPEM(text)
 	return cert, key, pool
@@ -166,10 +150,7 @@ func TestTLS(t *testing.T) {
 	w := newFixture(t)
 	serverCert, serverKey, _ := pair(t, "witness")
 	cert, key, clients := pair(t, "cluster")
-	loaded, err := tls.LoadX509KeyPair(serverCert, serverKey)
-	if err != nil {
-		t.Fatal(err)
-	}
+	loaded := must.Get(tls.LoadX509KeyPair(serverCert, serverKey))(t)
 	server := httptest.NewUnstartedServer(w.server.Config.Handler)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it is meant to turn clients away
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{loaded}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"quorate/image"
+	"quorate/test/must"
 )
 
 var manDir = flag.String("man", "", "write the manual page to this folder")
@@ -17,9 +18,7 @@ func TestManPage(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
-	if err := image.ManText("fence_witness", "8", help(), dir); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, image.ManText("fence_witness", "8", help(), dir))
 	page, err := os.ReadFile(filepath.Join(dir, "fence_witness.8"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)
