@@ -38,7 +38,7 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			w.must(witness.UseGlass{ID: "g1", By: "x", Reason: "y", Token: witness.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
 			w.must(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, For: tc.asksFor}})
 			id := w.s.Index
-			plan := witness.Decide(witness.View{State: w.s, Now: w.s.Now, Voters: []string{"w1"}, Alive: []string{"w1"}})
+			plan := witness.Decide(witness.View{State: w.s, Presence: witness.Presence{Now: w.s.Now, Voters: []string{"w1"}, Alive: []string{"w1"}}})
 			if plan == nil || !plan.Await {
 				t.Fatalf("the tier wants a second person, the plan is %+v", plan)
 			}
@@ -69,7 +69,7 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 		Success: []kv.Op{{Put: &kv.PutRequest{Key: key, Value: []byte("pg-n1"), Lease: 1}}},
 	}})
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
-		v := witness.View{State: w.s, Now: w.s.Now, Voters: []string{"w1"}, Alive: []string{"w1"}}
+		v := witness.View{State: w.s, Presence: witness.Presence{Now: w.s.Now, Voters: []string{"w1"}, Alive: []string{"w1"}}}
 		ver, err := witness.Preview(v, witness.Request{Kind: witness.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
 		if err != nil || ver.Plan == nil || ver.Plan.Refuse || ver.Plan.Await != waits {
 			t.Errorf("%s: %v, %+v", name, err, ver.Plan)

@@ -3,238 +3,195 @@ package witness
 import (
 	"fmt"
 	"hash/fnv"
+	"net/netip"
+	"slices"
+	"strings"
 
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
+	"quorate/witness/member"
+	"quorate/witness/words"
+	"quorate/witness/zone"
 )
 
 // Apply returns the state after e, the answer for whoever proposed it, and the
 // events that it caused. It is deterministic and never changes s. An entry
 // that breaks a safety rule of the state machine itself makes it panic: a
 // witness that stops is safer than one that goes on wrongly.
-func (s *State) Apply(e Entry) (*State, Result, []Event) {
+func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	next := *s
-	a := &applier{s: &next, e: e}
+	next.wire()
+	a := &applier{Tx: entry.Tx{State: &next.Log, Entry: e}, State: &next}
+	a.Rooms = a
 	if c, ok := e.Cmd.(Attributed); ok {
-		a.e.Cmd, a.who = c.Cmd, &c.Who
+		a.Entry.Cmd, a.Who = c.Cmd, &c.Who
 	}
 	next.Index, next.Term = e.Index, e.Term
 	next.Now = max(s.Now, e.Stamp.Time)
 	next.Wall = e.Stamp.Wall
-	a.res.Index = e.Index
-	a.dispatch()
+
+	row, known := commands[a.Entry.Cmd.CommandName()]
+	if !known {
+		panic(fmt.Sprintf("witness: entry %d has command %T, which this version does not know", e.Index, a.Entry.Cmd))
+	}
+	row.Apply(a, a.Entry.Cmd)
 	a.refusal()
 	a.forgetDrafts(s)
-	if len(a.events) > 0 {
-		a.behind()
+	if len(a.Events) > 0 {
+		a.trail().Behind()
 	}
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
 		if next.Life == s.Life {
-			next.serials.next(next.ConfigVersion != s.ConfigVersion)
+			next.Serials.Next(next.ConfigVersion != s.ConfigVersion)
 		}
 	}
-	a.res.Revision = next.KV.Revision()
+	res := Result{Index: e.Index, Revision: next.KV.Revision(), ID: a.ID, Err: a.Err}
+	res.Txn, _ = a.Reply.(*kv.TxnResult)
+	res.Qnetd, _ = a.Reply.([]corosync.QnetdReply)
 	next.digest = a.mix(s.digest)
-	return &next, a.res, a.events
+	return &next, res, a.Events
 }
 
-// applier builds the next state. Its methods change a.s, which nobody else
-// sees yet, and replace, never modify, what a.s points to.
+// Result is what applying an entry answers to whoever proposed it. It travels
+// from the leader to a forwarding follower, so it is plain data.
+type Result struct {
+	Index    uint64                `json:"index"`
+	Revision int64                 `json:"rev,omitempty"` // key space revision after it
+	Txn      *kv.TxnResult         `json:"txn,omitempty"`
+	ID       uint64                `json:"id,omitempty"`    // of the request or plan that it made
+	Qnetd    []corosync.QnetdReply `json:"qnetd,omitempty"` // for each message of a QnetdCmd
+	Err      *entry.Error          `json:"err,omitempty"`
+}
+
+// applier is the transaction of the whole state.
 type applier struct {
-	s      *State
-	e      Entry
-	who    *Attribution // who gave the command, if that was said
-	res    Result
-	events []Event
-	extra  []byte // what the digest has to see beyond the key space and the events
+	entry.Tx
+	State *State
 }
 
-func (a *applier) dispatch() {
-	switch c := a.e.Cmd.(type) {
-	case Bootstrap:
-		if a.s.ClusterID == 0 {
-			mustKnow(c.Level)
-			a.s.ClusterID, a.s.Level = c.ClusterID, c.Level
-			if c.Level >= chainLevel {
-				a.startChain()
+// Archived, WitnessRemoved, Resealed, WitnessMoved and CausedBy are what one room may cause in another: see [Rooms].
+func (tx *applier) Archived() uint64 { return tx.State.Archived() }
+
+func (tx *applier) WitnessRemoved(name string) {
+	tx.pools().ForgetResults(func(w string) bool { return w == name })
+}
+
+func (tx *applier) Resealed() { tx.secrets().DropDataKeys() }
+
+// WitnessMoved lets `ns` follow a witness, and returns in how many zones. That is a new
+// version of the configuration, so that a change that was planned before does not undo it.
+func (tx *applier) WitnessMoved(from, now string) (zones int) {
+	f := member.FormerAddress{Peer: from, Now: now}
+	to, err := netip.ParseAddr(member.HostOf(f.Now))
+	if err != nil || f.Is(f.Now) {
+		return 0
+	}
+	cfg := *tx.State.Config
+	cfg.Zones = slices.Clone(cfg.Zones)
+	for i, z := range cfg.Zones {
+		if !slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.Is(ns.Address) }) {
+			continue
+		}
+		var servers []zone.NameServer
+		for _, ns := range z.NS {
+			if f.Is(ns.Address) {
+				ns.Address = to.String()
 			}
-			a.event(Event{Kind: "bootstrap", Text: fmt.Sprintf("witness cluster %016x is born", c.ClusterID)})
+			if !slices.Contains(servers, ns) {
+				servers = append(servers, ns)
+			}
 		}
-	case LevelCmd:
-		a.raiseLevel(c)
-	case Txn:
-		a.txn(c)
-	case LeaseGrant:
-		a.leaseGrant(c)
-	case LeaseRevoke:
-		a.leaseRevoke(c)
-	case LeaseExpire:
-		a.leaseExpire(c)
-	case LeaseCheckpoint:
-		a.checkpoint(c)
-	case Compact:
-		next, err := a.s.KV.Compact(c.Rev)
-		if err != nil {
-			a.res.Err = kvError(err)
-			return
+		cfg.Zones[i].NS = servers
+		zones++
+	}
+	if zones > 0 {
+		tx.setConfig(&cfg)
+		tx.State.DNSIndex = tx.Entry.Index
+	}
+	return zones
+}
+
+// observe takes the edges that a witness saw into the state.
+func (tx *applier) observe(o host.Observe) {
+	for _, item := range o.Items {
+		if item.Kind == host.SignalRenewal {
+			tx.clusters().ObserveRenewal(o.Witness, item)
+			continue
 		}
-		a.s.KV = next
-	case Configure:
-		if c.Last != nil {
-			a.configureEdited(c)
-		} else {
-			a.configure(c)
+		switch {
+		case item.Kind == host.SignalCheck:
+			tx.pools().ObservePool(o.Witness, item)
+		case tx.State.HostSpec(item.Host) == nil:
+		case item.Kind == host.SignalFence:
+			tx.hosts().ObservePath(o.Witness, item)
+		case item.Kind == host.SignalPower:
+			tx.hosts().ObservePower(o.Witness, item)
+		default:
+			tx.clusters().ObserveMember(o.Witness, item)
 		}
-	case ConfigPart:
-		a.configPart(c)
-	case Observe:
-		a.observe(c)
-	case RequestCmd:
-		a.request(c.Request)
-	case NodeKey, DataKey, SealKey, Reseal:
-		a.secrets(c)
-	case Reborn:
-		a.reborn(c)
-	case MemberCmd:
-		a.member(c)
-	case SetPrincipal, DropPrincipal, AddToken, DropToken, SetGlass, UseGlass, ReviewAccess, CloseCluster, AccessReport:
-		a.access(c)
-	case PoolVerdict:
-		a.poolVerdict(c)
-	case PoolOrder:
-		a.poolOrder(c)
-	case PrepareCluster:
-		a.prepareCluster(c)
-	case ForeignPlan:
-		a.foreignPlan(c)
-	case ForeignDone:
-		a.foreignDone(c)
-	case WriteRecords:
-		a.writeRecords(c)
-	case AddZoneKey:
-		a.addZoneKey(c)
-	case MoveZoneKey:
-		a.moveZoneKey(c)
-	case SignKey, Checkpoint, AuditNote:
-		a.signing(c)
-	case Forwarded:
-		a.forwarded(c)
-	case MachineSettings:
-		a.machineSettings(c)
-	case MachineVersion:
-		a.machineVersion(c)
-	case Authority, Invite, Enrol, Enrolled, Certificate:
-		a.identity(c)
-	case Approve:
-		a.approve(c)
-	case PlanCmd:
-		a.plan(c.Plan)
-	case Finished:
-		a.finished(c)
-	case QnetdCmd:
-		a.qnetd(c)
-	case QnetdExpire:
-		a.qnetdExpire(c)
-	case QnetdAlert:
-		a.qnetdAlert(c)
-	case RefreshDNS:
-		a.s.DNSIndex = a.e.Index
-	case WritesSeen:
-		a.writesSeen(c)
-	case Touch:
-		a.touch(c)
-	case Attendance:
-		a.attendance(c)
+	}
+}
+
+// refusal records a petition that was refused and left no other trace.
+func (tx *applier) refusal() {
+	p, ok := tx.Entry.Cmd.(entry.Attributable)
+	if !ok || tx.Err == nil || len(tx.Events) > 0 || tx.State.Level < entry.ChainLevel {
+		return
+	}
+	if _, ok := tx.Entry.Cmd.(Configure); ok && tx.Err.Code == entry.CodeConflict {
+		return // somebody else was faster, and it is asked again
+	}
+	by, what := p.Requester()
+	why := tx.Err.Msg
+	if tx.Err.Code == entry.CodeInvalid {
+		// Of several faults any may be named, and versions word them differently. Who
+		// asked was told; an event has to be the same on every witness.
+		why = "it is not valid"
+	}
+	tx.Event(entry.Event{
+		Kind: "refused", Level: entry.LevelWarn, Rule: tx.Err.Rule,
+		Text: fmt.Sprintf("%s asked for %s, refused: %s", words.OrUnknown(words.Short(by)), words.Short(what), why),
+	})
+}
+
+// CausedBy returns who can make an event happen as often as they like; "" for what always is recorded: power actions, proofs,
+// what people do, configuration and access.
+func (tx *applier) CausedBy(ev entry.Event) string {
+	if r := tx.State.Request(ev.Request); r != nil {
+		if strings.HasPrefix(ev.Kind, "requested-") || ev.Kind == "request-"+cluster.StatusRefused {
+			return tx.State.Program(r.Principal)
+		}
+		return ""
+	}
+	switch c := tx.Entry.Cmd.(type) {
+	case zone.WriteRecords:
+		return "DNS key " + words.Short(c.Key)
+	case cluster.RequestCmd:
+		return tx.State.Program(c.Request.Principal)
+	case cluster.PlanCmd:
+		if len(c.Plan.Actions) > 0 {
+			return ""
+		}
+	case host.Observe:
+		if ev.Kind != "signal" {
+			return ""
+		}
+	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ForeignPlan, zone.ForeignDone:
 	default:
-		panic(fmt.Sprintf("witness: entry %d has command %T, which this version does not know", a.e.Index, a.e.Cmd))
+		return ""
 	}
-}
-
-// record adds an event to the history, whatever its budget says.
-func (a *applier) record(ev Event) {
-	if ev.Level == "" {
-		ev.Level = LevelInfo
+	if ev.Kind == "undeclared" {
+		return "clusters that are not declared"
 	}
-	ev.Text = text([]byte(ev.Text))
-	a.s.eventSeq++
-	ev.Seq, ev.Index, ev.At, ev.Wall = a.s.eventSeq, a.e.Index, a.s.Now, a.s.Wall
-	if a.s.Level >= chainLevel {
-		ev.By, ev.Who = a.by(), a.who
-		a.link(&ev)
-	}
-	a.s.events = a.s.events.Set(ev.Seq, &ev)
-	a.forget()
-	a.events = append(a.events, ev)
-}
-
-// put publishes a changed copy of a cluster. decision marks changes that a
-// pending decision must not ignore: they make plans for the old version stale.
-func (a *applier) put(c *Cluster, decision bool) {
-	old := a.s.Cluster(c.Name)
-	if decision {
-		c.Version = a.e.Index
-	}
-	assertStep(old, c)
-	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryAnswers.set() || c.Spec.ReplicaAnswers.set()) && old.Degraded() != c.Degraded() {
-		a.answersMove(c.Name)
-	}
-	a.s.clusters = a.s.clusters.Set(c.Name, c)
-	a.attend(c)
-}
-
-// attend keeps the list of clusters that Decide has to look at.
-func (a *applier) attend(c *Cluster) {
-	need := c.Guard != nil || c.Overdue != nil || a.s.quorumNeeds(c) || a.s.unwon(c) && c.Would == 0
-	for i := 0; !need && c.Quorum == nil && i < len(c.Spec.Members); i++ {
-		for _, sig := range a.s.Host(c.Spec.Members[i].Host).Signals {
-			need = need || sig.Down
-		}
-	}
-	_, has := a.s.attn.Get(c.Name)
-	switch {
-	case need && !has:
-		a.s.attn = a.s.attn.Set(c.Name, struct{}{})
-	case !need && has:
-		a.s.attn = a.s.attn.Delete(c.Name)
-	}
-}
-
-// copyOf returns a copy of a cluster that may be changed and put back.
-func (a *applier) copyOf(name string) *Cluster {
-	c := *a.s.Cluster(name)
-	return &c
-}
-
-// sameAnswers says whether two versions of a cluster give the same DNS answers.
-func sameAnswers(x, y *Cluster) bool {
-	if x.Holder != y.Holder || x.Last != y.Last || (x.Guard == nil) != (y.Guard == nil) || x.Epoch != y.Epoch ||
-		len(x.Members) != len(y.Members) || moving(x) != moving(y) {
-		return false
-	}
-	for i := range x.Members {
-		m, n := &x.Members[i], &y.Members[i]
-		if m.Name != n.Name || m.Healthy() != n.Healthy() || m.Role != n.Role || m.ConnURL != n.ConnURL {
-			return false
-		}
-	}
-	return true
-}
-
-// commit makes next the key space and lets the clusters see what changed. how
-// says under which grade a leader key that is now gone was given up.
-func (a *applier) commit(next *kv.Store, evs []kv.Event, how Release) {
-	a.s.KV = next
-	for i := range evs {
-		if name, rest := a.s.bound(string(evs[i].KV.Key)); name != "" {
-			a.keyChanged(name, rest, &evs[i], how)
-		} else {
-			a.strangerLeads(&evs[i])
-		}
-	}
+	return words.Either(ev.Cluster == "", "", "cluster "+ev.Cluster)
 }
 
 // mix folds this entry into the rolling fingerprint.
-func (a *applier) mix(digest uint64) uint64 {
+func (tx *applier) mix(digest uint64) uint64 {
 	h := fnv.New64a()
 	var buf [48]byte
 	put := func(i int, v uint64) {
@@ -243,16 +200,16 @@ func (a *applier) mix(digest uint64) uint64 {
 		}
 	}
 	put(0, digest)
-	put(1, a.e.Index)
-	put(2, a.s.KV.Digest())
-	put(3, a.s.eventSeq)
-	put(4, uint64(a.s.Now))
-	put(5, a.s.DNSIndex)
+	put(1, tx.Entry.Index)
+	put(2, tx.State.KV.Digest())
+	put(3, tx.State.LastEvent())
+	put(4, uint64(tx.State.Now))
+	put(5, tx.State.DNSIndex)
 	_, _ = h.Write(buf[:])
-	_, _ = h.Write(a.extra)
-	for i := range a.events {
-		_, _ = h.Write([]byte(a.events[i].Text))
-		_, _ = h.Write([]byte(a.events[i].Hash))
+	_, _ = h.Write(tx.Extra)
+	for i := range tx.Events {
+		_, _ = h.Write([]byte(tx.Events[i].Text))
+		_, _ = h.Write([]byte(tx.Events[i].Hash))
 	}
 	return h.Sum64()
 }

@@ -62,7 +62,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 		}
-		if ver := witness.Judge(witness.View{State: w.s, Now: c.after}, "pg"); (ver.Decisive == "candidate.grantable") != c.held {
+		if ver := witness.Judge(witness.View{State: w.s, Presence: witness.Presence{Now: c.after}}, "pg"); (ver.Decisive == "candidate.grantable") != c.held {
 			t.Errorf("%s: [%s] %s", name, ver.Decisive, ver.Sentence)
 		}
 	}

@@ -2,209 +2,175 @@ package witness
 
 import (
 	"fmt"
+	"iter"
 	"slices"
-	"strings"
-	"time"
+
+	"quorate/witness/audit"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/member"
+	"quorate/witness/pool"
+	"quorate/witness/words"
+	"quorate/witness/zone"
 )
 
 // Config is what operators declare: who is there and which policy holds. It is
 // applied as a whole, versioned in the log, and the same on every witness.
 type Config struct {
-	Sites    []Site        `json:"sites,omitempty" yaml:"sites,omitempty"`
-	Devices  []Device      `json:"devices,omitempty" yaml:"devices,omitempty"`
-	Hosts    []Host        `json:"hosts,omitempty" yaml:"hosts,omitempty"`
-	Clusters []ClusterSpec `json:"clusters,omitempty" yaml:"clusters,omitempty"`
-	Tiers    []Tier        `json:"tiers,omitempty" yaml:"tiers,omitempty"`
-	Zones    []ZoneSpec    `json:"zones,omitempty" yaml:"zones,omitempty"`
-	Pools    []PoolSpec    `json:"pools,omitempty" yaml:"pools,omitempty"`
-	Foreign  []ForeignSpec `json:"foreign,omitempty" yaml:"foreign,omitempty"`
+	Sites    []host.Site           `json:"sites,omitempty" yaml:"sites,omitempty"`
+	Devices  []host.Device         `json:"devices,omitempty" yaml:"devices,omitempty"`
+	Hosts    []host.Host           `json:"hosts,omitempty" yaml:"hosts,omitempty"`
+	Clusters []cluster.ClusterSpec `json:"clusters,omitempty" yaml:"clusters,omitempty"`
+	Tiers    []Tier                `json:"tiers,omitempty" yaml:"tiers,omitempty"`
+	Zones    []zone.ZoneSpec       `json:"zones,omitempty" yaml:"zones,omitempty"`
+	Pools    []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
+	Foreign  []zone.ForeignSpec    `json:"foreign,omitempty" yaml:"foreign,omitempty"`
 
-	Providers []Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of foreign names
+	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of foreign names
 
-	Witnesses []WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
-	Backup    BackupSpec    `json:"backup,omitzero" yaml:"backup,omitempty"`
+	Witnesses []member.WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
+	Backup    BackupSpec           `json:"backup,omitzero" yaml:"backup,omitempty"`
 
-	Collectors []Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"` // that are sent every event
+	Collectors []audit.Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"` // that are sent every event
 
 	index *configIndex // see Indexed
 }
 
-// Site is a place that can fail as a whole.
-type Site struct {
-	Name         string `json:"name" yaml:"name"`
-	Region       string `json:"region,omitempty" yaml:"region,omitempty"`
-	Jurisdiction string `json:"jurisdiction,omitempty" yaml:"jurisdiction,omitempty"`
-	// Networks are those of the clients there. Pools with the choice "network" send them to targets near by.
-	Networks []string `json:"networks,omitempty" yaml:"networks,omitempty"`
+func hostName(h *host.Host) string { return h.Name }
+
+func deviceName(d *host.Device) string { return d.Name }
+
+func clusterName(c *cluster.ClusterSpec) string { return c.Name }
+
+func zoneName(z *zone.ZoneSpec) string { return z.Name }
+
+func poolName(p *pool.PoolSpec) string { return p.Name }
+
+// HasZone says whether a zone is declared; its name is in lower case, with a final dot.
+func (c *Config) HasZone(name string) bool {
+	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.Fqdn(z.Name) == name })
 }
 
-// Device is something that can switch a host's power: a BMC, an outlet.
-type Device struct {
-	Name     string            `json:"name" yaml:"name"`
-	Driver   string            `json:"driver" yaml:"driver"`
-	Feed     string            `json:"feed,omitempty" yaml:"feed,omitempty"` // that the device itself is powered by; for warnings
-	Site     string            `json:"site,omitempty" yaml:"site,omitempty"` // through which it is reached; for warnings
-	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
+// HasNames says whether DNS answers for anything, here or elsewhere.
+func (c *Config) HasNames() bool { return len(c.Zones)+len(c.Foreign) > 0 }
+
+// configIndex finds the things of one configuration by name.
+type configIndex struct {
+	of *Config // a copy is made to be changed, so the index does not hold for it
+
+	hosts, devices, clusters, pools map[string]int32
 }
 
-// Host is a machine that members of clusters run on.
-type Host struct {
-	Name      string      `json:"name" yaml:"name"`
-	Site      string      `json:"site,omitempty" yaml:"site,omitempty"`
-	Addresses []string    `json:"addresses" yaml:"addresses"`
-	Fence     []FenceStep `json:"fence,omitempty" yaml:"fence,omitempty"`
-}
-
-// FenceStep puts a device into a fencing level. Levels are tried in ascending
-// order; all devices of a level must succeed for the level to succeed.
-type FenceStep struct {
-	Level  int    `json:"level" yaml:"level"`
-	Device string `json:"device" yaml:"device"`
-}
-
-// The values of the policies of a cluster.
-const (
-	KindPatroni  = "patroni"
-	KindCorosync = "corosync"
-
-	FencingRequired = "required" // no release without proof; the default
-	FencingNone     = "none"     // leases behave as in etcd
-
-	// Of corosync clusters:
-	FencingOff       = "off"        // the witnesses power nothing off
-	FencingOnRequest = "on-request" // when the side that has the vote asks; the default
-	FencingProactive = "proactive"  // whoever lost the vote is powered off
-
-	FastOff     = "off"     // wait for the lease; the default
-	FastObserve = "observe" // say what fast fencing would have done
-	FastOn      = "on"      // fence as soon as two kinds of signal agree
-
-	UnprovenHold         = "hold"          // keep the key until there is proof; the default
-	UnprovenReleaseAfter = "release-after" // trust the self-fencing watchdog after ReleaseAfter
-)
-
-// ClusterSpec declares a cluster and its policy.
-type ClusterSpec struct {
-	Name         string       `json:"name" yaml:"name"`
-	Kind         string       `json:"kind" yaml:"kind"`
-	Namespace    string       `json:"namespace,omitempty" yaml:"namespace,omitempty"` // Patroni's; default "service"
-	Scope        string       `json:"scope,omitempty" yaml:"scope,omitempty"`         // Patroni's; default Name
-	Zone         string       `json:"zone,omitempty" yaml:"zone,omitempty"`
-	Fencing      string       `json:"fencing,omitempty" yaml:"fencing,omitempty"`
-	Fast         string       `json:"fast,omitempty" yaml:"fast,omitempty"`
-	OnUnproven   string       `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`
-	ReleaseAfter Duration     `json:"release_after,omitempty" yaml:"release_after,omitempty"`
-	NoHolder     string       `json:"no_holder,omitempty" yaml:"no_holder,omitempty"`         // DNS: nodata, servfail, last-good
-	MaxStale     Duration     `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`         // DNS: how old an answer may be
-	Tier         string       `json:"tier,omitempty" yaml:"tier,omitempty"`                   // how much it matters; see Tier
-	Approval     string       `json:"approval,omitempty" yaml:"approval,omitempty"`           // by a second person: none, overrides, two-person
-	ApprovalTime Duration     `json:"approval_time,omitempty" yaml:"approval_time,omitempty"` // how long an order waits for it; default 15m
-	FenceLimit   int          `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`     // power-offs of one host within FenceWindow
-	FenceWindow  Duration     `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`   // default 10m
-	Unlock       []Grade      `json:"unlock,omitempty" yaml:"unlock,omitempty"`               // grades of evidence that end an epoch; see Unlocking
-	Qnetd        string       `json:"qnetd,omitempty" yaml:"qnetd,omitempty"`                 // corosync's cluster_name; default Name
-	WaitForAll   string       `json:"wait_for_all,omitempty" yaml:"wait_for_all,omitempty"`   // corosync's; "no" = declared to be off; default "yes"
-	StrictLMS    string       `json:"strict_lms,omitempty" yaml:"strict_lms,omitempty"`       // "yes" = lms as stock corosync-qnetd has it
-	Members      []MemberSpec `json:"members" yaml:"members"`
-
-	// What its names answer on a bad day; what is not said follows NoHolder and MaxStale.
-	PrimaryAnswers AnswerPolicy `json:"primary_answers,omitzero" yaml:"primary_answers,omitempty"`
-	ReplicaAnswers AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
-}
-
-// MemberSpec says on which host a member of a cluster runs.
-type MemberSpec struct {
-	Name string `json:"name" yaml:"name"`
-	Host string `json:"host" yaml:"host"`
-	Port uint16 `json:"port,omitempty" yaml:"port,omitempty"` // of the service; default 5432
-	Node uint32 `json:"node,omitempty" yaml:"node,omitempty"` // corosync's nodeid
-
-	// Data has further records for the names of the roles that the member has, as TargetSpec.Data.
-	Data map[string]string `json:"data,omitempty" yaml:"data,omitempty"`
-}
-
-// ZoneSpec declares a DNS zone that the witnesses serve.
-type ZoneSpec struct {
-	Name        string       `json:"name" yaml:"name"`
-	Admin       string       `json:"admin,omitempty" yaml:"admin,omitempty"`
-	TTL         uint32       `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds, of managed names; default 5
-	NegativeTTL uint32       `json:"negative_ttl,omitempty" yaml:"negative_ttl,omitempty"`
-	NS          []NameServer `json:"ns" yaml:"ns"`
-
-	// Parent are the addresses, ip or ip:port, of all name servers of the parent zone, which are
-	// asked whether they name a new key. Without any they are looked up.
-	Parent []string `json:"parent,omitempty" yaml:"parent,omitempty"`
-
-	// Records are static records as RFC 1035 text. The DNS server reads and checks
-	// them; see dnsfailover.ParseRecords.
-	Records string `json:"records,omitempty" yaml:"records,omitempty"`
-}
-
-// needsDNS returns the feature level of what the configuration declares for DNS.
-func (c *Config) needsDNS() int {
-	if len(c.Pools)+len(c.Foreign)+len(c.Providers) > 0 || c.locatesClients() {
-		return 2
+// Indexed returns the same configuration, in which things are found by name without a search. It
+// must not be changed; a copy of it may, and is searched again. That of a [State] is indexed.
+func (c *Config) Indexed() *Config {
+	if c.lookup().of != nil {
+		return c
 	}
-	for i := range c.Clusters {
-		if c.Clusters[i].PrimaryAnswers.set() || c.Clusters[i].ReplicaAnswers.set() || c.Clusters[i].data() {
-			return 2
-		}
+	out := *c
+	out.index = &configIndex{
+		of: &out, hosts: positions(c.Hosts, hostName), devices: positions(c.Devices, deviceName),
+		clusters: positions(c.Clusters, clusterName), pools: positions(c.Pools, poolName),
 	}
-	for i := range c.Zones {
-		if c.Zones[i].Records != "" || len(c.Zones[i].Parent) > 0 {
-			return 2
-		}
-	}
-	return 0
+	return &out
 }
 
-// NameServer is one NS record of a zone with its address.
-type NameServer struct {
-	Name    string `json:"name" yaml:"name"`
-	Address string `json:"address" yaml:"address"`
+func (c *Config) lookup() configIndex {
+	if c.index == nil || c.index.of != c {
+		return configIndex{}
+	}
+	return *c.index
 }
 
-// Prefix returns the key prefix that a Patroni cluster lives under, ending in
-// a slash: Patroni's "/<namespace>/<scope>/".
-func (c *ClusterSpec) Prefix() string {
-	ns, scope := c.Namespace, c.Scope
-	for len(ns) > 0 && ns[0] == '/' {
-		ns = ns[1:]
+// positions says where each name stands first.
+func positions[T any](list []T, key func(*T) string) map[string]int32 {
+	at := make(map[string]int32, len(list))
+	for i := len(list) - 1; i >= 0; i-- {
+		at[key(&list[i])] = int32(i)
 	}
-	for len(ns) > 0 && ns[len(ns)-1] == '/' {
-		ns = ns[:len(ns)-1]
-	}
-	if ns == "" {
-		ns = "service"
-	}
-	if scope == "" {
-		scope = c.Name
-	}
-	return "/" + ns + "/" + scope + "/"
+	return at
 }
 
-// Guarded says whether the cluster's leader key is kept until its holder is
-// proven off.
-func (c *ClusterSpec) Guarded() bool { return c.Kind != KindCorosync && c.Fencing != FencingNone }
-
-// Member returns the declared member called name, or nil.
-func (c *ClusterSpec) Member(name string) *MemberSpec {
-	for i := range c.Members {
-		if c.Members[i].Name == name {
-			return &c.Members[i]
+func findNamed[T any](list []T, at map[string]int32, key func(*T) string, name string) *T {
+	if i, ok := at[name]; ok {
+		return &list[i]
+	}
+	for i := 0; at == nil && i < len(list); i++ {
+		if key(&list[i]) == name {
+			return &list[i]
 		}
 	}
 	return nil
 }
 
-// data says whether a member has records of its own.
-func (c *ClusterSpec) data() bool {
-	return slices.ContainsFunc(c.Members, func(m MemberSpec) bool { return len(m.Data) > 0 })
+// Host returns the declared host called name, or nil.
+func (c *Config) Host(name string) *host.Host {
+	return findNamed(c.Hosts, c.lookup().hosts, hostName, name)
 }
 
-// locatesClients says whether it is known at which site some clients are.
-func (c *Config) locatesClients() bool {
-	return slices.ContainsFunc(c.Sites, func(s Site) bool { return len(s.Networks) > 0 })
+// Device returns the declared device called name, or nil.
+func (c *Config) Device(name string) *host.Device {
+	return findNamed(c.Devices, c.lookup().devices, deviceName, name)
+}
+
+// Cluster returns the declared cluster called name, or nil.
+func (c *Config) Cluster(name string) *cluster.ClusterSpec {
+	return findNamed(c.Clusters, c.lookup().clusters, clusterName, name)
+}
+
+// Pool returns the declared pool called name, or nil.
+func (c *Config) Pool(name string) *pool.PoolSpec {
+	return findNamed(c.Pools, c.lookup().pools, poolName, name)
+}
+
+// Provider returns the declared provider called name, or nil.
+func (c *Config) Provider(name string) *zone.Provider {
+	for i := range c.Providers {
+		if c.Providers[i].Name == name {
+			return &c.Providers[i]
+		}
+	}
+	return nil
+}
+
+// Collector returns the declared collector called name, or nil.
+func (c *Config) Collector(name string) *audit.Collector {
+	for i := range c.Collectors {
+		if c.Collectors[i].Name == name {
+			return &c.Collectors[i]
+		}
+	}
+	return nil
+}
+
+// Settings returns all settings that may have secrets, by the place that they are sealed for:
+// the name of a device, or the place of a provider. They must not be changed.
+func (c *Config) Settings() iter.Seq2[string, map[string]string] {
+	return func(yield func(string, map[string]string) bool) {
+		for i := range c.Devices {
+			if !yield(c.Devices[i].Name, c.Devices[i].Settings) {
+				return
+			}
+		}
+		for i := range c.Providers {
+			if !yield(c.Providers[i].Place(), c.Providers[i].Settings) {
+				return
+			}
+		}
+	}
+}
+
+// WithSettings returns a copy in which the settings of every place are what change returns.
+func (c Config) WithSettings(change func(place string, settings map[string]string) map[string]string) Config {
+	c.Devices, c.Providers = slices.Clone(c.Devices), slices.Clone(c.Providers)
+	for i := range c.Devices {
+		c.Devices[i].Settings = change(c.Devices[i].Name, c.Devices[i].Settings)
+	}
+	for i := range c.Providers {
+		c.Providers[i].Settings = change(c.Providers[i].Place(), c.Providers[i].Settings)
+	}
+	return c
 }
 
 // Redacted returns a copy of the configuration with secret settings masked.
@@ -212,7 +178,7 @@ func (c Config) Redacted() Config {
 	return c.WithSettings(func(_ string, settings map[string]string) map[string]string {
 		masked := make(map[string]string, len(settings))
 		for k, v := range settings {
-			if SecretSetting(k) {
+			if entry.SecretSetting(k) {
 				v = "********"
 			}
 			masked[k] = v
@@ -221,32 +187,58 @@ func (c Config) Redacted() Config {
 	})
 }
 
-// secretSetting names the device settings that are never shown.
-var secretSetting = map[string]bool{"password": true, "token": true, "secret": true, "community": true, "auth_password": true, "priv_password": true}
-
-// secretWords mark a fence agent's own option (option.NAME) as a secret: there are too many agents to list theirs.
-var secretWords = []string{"pass", "secret", "token", "key", "community", "priv", "credential"}
-
-// SecretSetting says whether a device setting is never shown.
-func SecretSetting(name string) bool {
-	if option, ok := strings.CutPrefix(name, "option."); ok {
-		return slices.ContainsFunc(secretWords, func(word string) bool { return strings.Contains(strings.ToLower(option), word) })
-	}
-	return secretSetting[name]
+// locatesClients says whether it is known at which site some clients are.
+func (c *Config) locatesClients() bool {
+	return slices.ContainsFunc(c.Sites, func(s host.Site) bool { return len(s.Networks) > 0 })
 }
 
-// Duration is a time span that is written as text, such as "60s".
-type Duration time.Duration
+// Validate returns every fault of the configuration, in the order of the
+// document, or nothing when it can be applied. drivers are the fence drivers
+// that this program has; nil accepts any.
+func (c *Config) Validate(drivers map[string]bool) []host.Fault {
+	return c.validate(drivers, entry.Level)
+}
 
-// MarshalText writes the duration as time.Duration does.
-func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
-
-// UnmarshalText reads "60s", "2m" and the like.
-func (d *Duration) UnmarshalText(text []byte) error {
-	v, err := time.ParseDuration(string(text))
-	if err != nil {
-		return fmt.Errorf("%q is not a duration: write a number with a unit, such as 60s or 2m", text)
+// validate is Validate as the versions of a feature level have it.
+func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
+	v := &host.Validator{Config: c.Indexed(), Drivers: drivers, Level: level}
+	v.Sites(c.Sites)
+	v.Devices(c.Devices)
+	v.Hosts(c.Hosts)
+	if v.Level >= entry.PowerLevel {
+		v.Outlets(c.Hosts)
 	}
-	*d = Duration(v)
-	return nil
+	member.Validate(v, c.Witnesses)
+	validateBackup(v, &c.Backup)
+	zone.Validate(v, c.Zones)
+	cluster.Validate(v, c.Clusters, AllKinds)
+	validateTiers(v, c)
+	audit.Validate(v, c.Collectors)
+	pool.Validate(v, c.Pools)
+	zone.ValidateProviders(v, c.Providers)
+	zone.ValidateExternal(v, c.Foreign)
+	return v.Faults
+}
+
+// Risks returns, by host, what a single failure would take away from its fencing.
+func (c *Config) Risks() map[string][]string {
+	powers := map[string][]string{} // device → witnesses
+	for _, w := range c.Witnesses {
+		for _, d := range w.PoweredBy {
+			powers[d] = append(powers[d], w.Name)
+		}
+	}
+	return host.Risks(c.Devices, c.Hosts, powers)
+}
+
+// Warnings returns the risks as places in the document.
+func (c *Config) Warnings() []host.Fault {
+	risks := c.Risks()
+	out := append(host.OpenDoors(c.Devices), member.PlacementWarnings(c.Witnesses)...)
+	for i := range c.Hosts {
+		for _, text := range risks[c.Hosts[i].Name] {
+			out = append(out, host.Fault{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: text})
+		}
+	}
+	return out
 }

@@ -4,16 +4,24 @@ import (
 	"encoding/json"
 	"reflect"
 	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
+	"quorate/witness/words"
+	"quorate/witness/zone"
 )
 
 // ConfigEdit makes the long lists of a configuration out of those of the one before, so that the
 // log carries what changes and not what exists.
 type ConfigEdit struct {
-	Devices  []Splice[Device]      `json:"devices,omitempty"`
-	Hosts    []Splice[Host]        `json:"hosts,omitempty"`
-	Clusters []Splice[ClusterSpec] `json:"clusters,omitempty"`
-	Zones    []Splice[ZoneSpec]    `json:"zones,omitempty"`
-	Pools    []Splice[PoolSpec]    `json:"pools,omitempty"`
+	Devices  []Splice[host.Device]         `json:"devices,omitempty"`
+	Hosts    []Splice[host.Host]           `json:"hosts,omitempty"`
+	Clusters []Splice[cluster.ClusterSpec] `json:"clusters,omitempty"`
+	Zones    []Splice[zone.ZoneSpec]       `json:"zones,omitempty"`
+	Pools    []Splice[pool.PoolSpec]       `json:"pools,omitempty"`
 }
 
 // Splice is the next stretch of a list: Keep things of the old one, beginning at From, and then Add.
@@ -32,19 +40,19 @@ const (
 // ConfigEntries returns the commands that do what c does to this state, in their order; the last one
 // puts all of it into effect. They have only what differs, and each may be proposed again if its
 // answer was lost: id, which nobody has used, makes it count once. Below feature level 2 it is c alone.
-func (s *State) ConfigEntries(c Configure, id string) []Command {
+func (s *State) ConfigEntries(c Configure, id string) []entry.Command {
 	if s.Level < 2 {
-		return []Command{c}
+		return []entry.Command{c}
 	}
 	old, next, e := s.Config.Indexed(), &c.Config, &editor{}
 	at := old.lookup()
-	editList(e, &e.last.Devices, old.Devices, next.Devices, at.devices, (*Device).key)
-	editList(e, &e.last.Hosts, old.Hosts, next.Hosts, at.hosts, (*Host).key)
-	editList(e, &e.last.Clusters, old.Clusters, next.Clusters, at.clusters, (*ClusterSpec).key)
-	editList(e, &e.last.Zones, old.Zones, next.Zones, positions(old.Zones, (*ZoneSpec).key), (*ZoneSpec).key)
-	editList(e, &e.last.Pools, old.Pools, next.Pools, at.pools, (*PoolSpec).key)
+	editList(e, &e.last.Devices, old.Devices, next.Devices, at.devices, deviceName)
+	editList(e, &e.last.Hosts, old.Hosts, next.Hosts, at.hosts, hostName)
+	editList(e, &e.last.Clusters, old.Clusters, next.Clusters, at.clusters, clusterName)
+	editList(e, &e.last.Zones, old.Zones, next.Zones, positions(old.Zones, zoneName), zoneName)
+	editList(e, &e.last.Pools, old.Pools, next.Pools, at.pools, poolName)
 	next.Devices, next.Hosts, next.Clusters, next.Zones, next.Pools, next.index = nil, nil, nil, nil, nil, nil
-	var out []Command
+	var out []entry.Command
 	for i, edit := range e.full {
 		out = append(out, ConfigPart{ID: id, Base: s.ConfigVersion, Number: i, Edit: edit})
 	}
@@ -83,11 +91,11 @@ func editList[T any](e *editor, to *[]Splice[T], old, next []T, at map[string]in
 // edited returns c with the long lists that edits make of those of old; ok is false if they do not fit it.
 func (c Config) edited(old *Config, edits []ConfigEdit) (_ Config, ok bool) {
 	ok = len(c.Devices)+len(c.Hosts)+len(c.Clusters)+len(c.Zones)+len(c.Pools) == 0 &&
-		splice(&c.Devices, old.Devices, edits, func(e ConfigEdit) []Splice[Device] { return e.Devices }) &&
-		splice(&c.Hosts, old.Hosts, edits, func(e ConfigEdit) []Splice[Host] { return e.Hosts }) &&
-		splice(&c.Clusters, old.Clusters, edits, func(e ConfigEdit) []Splice[ClusterSpec] { return e.Clusters }) &&
-		splice(&c.Zones, old.Zones, edits, func(e ConfigEdit) []Splice[ZoneSpec] { return e.Zones }) &&
-		splice(&c.Pools, old.Pools, edits, func(e ConfigEdit) []Splice[PoolSpec] { return e.Pools })
+		splice(&c.Devices, old.Devices, edits, func(e ConfigEdit) []Splice[host.Device] { return e.Devices }) &&
+		splice(&c.Hosts, old.Hosts, edits, func(e ConfigEdit) []Splice[host.Host] { return e.Hosts }) &&
+		splice(&c.Clusters, old.Clusters, edits, func(e ConfigEdit) []Splice[cluster.ClusterSpec] { return e.Clusters }) &&
+		splice(&c.Zones, old.Zones, edits, func(e ConfigEdit) []Splice[zone.ZoneSpec] { return e.Zones }) &&
+		splice(&c.Pools, old.Pools, edits, func(e ConfigEdit) []Splice[pool.PoolSpec] { return e.Pools })
 	return c, ok
 }
 
@@ -117,4 +125,113 @@ func splice[T any](to *[]T, old []T, edits []ConfigEdit, list func(ConfigEdit) [
 	}
 	*to = slices.Clip(*to)
 	return true
+}
+
+// ConfigPart is a piece of a change of the configuration. It has no effect until a [Configure] brings
+// the last one; see [State.ConfigEntries].
+type ConfigPart struct {
+	ID     string     `json:"id"`               // of the change
+	Base   uint64     `json:"base,omitempty"`   // the version that is edited; 0 = none was ever set
+	Number int        `json:"number,omitempty"` // how many parts came before
+	Edit   ConfigEdit `json:"edit"`
+}
+
+func (ConfigPart) CommandName() string { return "config-part" }
+
+// configChanges is what a state knows of changes by their ids. Its lists are replaced, never changed.
+type configChanges struct {
+	Drafts []configDraft   `json:"config_drafts,omitempty"` // the one that has waited longest first
+	Taken  []configReceipt `json:"config_taken,omitempty"`  // the latest ones that took effect
+}
+
+type configDraft struct {
+	ID    string       `json:"id"`
+	At    entry.Time   `json:"at"` // of its latest part
+	Edits []ConfigEdit `json:"edits"`
+}
+
+type configReceipt struct {
+	ID      string `json:"id"`
+	Version uint64 `json:"version"`
+}
+
+const (
+	maxDrafts    = 4
+	maxParts     = 512         // of one change: the largest file that is read, with its secrets sealed
+	draftTime    = time.Minute // without a further part: its author has given up
+	keepReceipts = 256
+)
+
+// partsBefore returns the parts that have come of the change that p belongs to.
+func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error) {
+	for _, d := range s.changes.Drafts {
+		if d.ID == p.ID {
+			edits = d.Edits
+		}
+	}
+	switch {
+	case !words.GoodName(p.ID) || p.Number < 0 || p.Number >= maxParts:
+		return nil, entry.Errorf(entry.CodeInvalid, "a change of the configuration has an id and at most %d parts: apply fewer files at a time", maxParts)
+	case p.Base != s.ConfigVersion:
+		return nil, s.staleBase(p.Base)
+	case p.Number > len(edits):
+		return nil, entry.Errorf(entry.CodeConflict, "the first parts of this configuration were dropped after a long wait, so nothing is applied: apply again")
+	}
+	return slices.Clip(edits), nil
+}
+
+func (s *State) staleBase(base uint64) *entry.Error {
+	return entry.Errorf(entry.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, base)
+}
+
+func (tx *applier) configPart(p ConfigPart) {
+	edits, err := tx.State.partsBefore(&p)
+	switch {
+	case err != nil:
+		tx.Err = err
+	case p.Number < len(edits): // it came twice
+	case p.Number == 0 && len(tx.State.changes.Drafts) >= maxDrafts:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "%d large configurations are on their way already, so nothing is applied: apply again in a minute", maxDrafts)
+	default:
+		tx.dropDraft(p.ID)
+		tx.State.changes.Drafts = append(tx.State.changes.Drafts, configDraft{p.ID, tx.State.Now, append(edits, p.Edit)})
+	}
+}
+
+// configureEdited puts a change together, and applies it as if it had come whole.
+func (tx *applier) configureEdited(c Configure) {
+	p, taken := c.Last, tx.State.changes.Taken
+	if i := slices.IndexFunc(taken, func(r configReceipt) bool { return r.ID == p.ID }); i >= 0 {
+		tx.ID = taken[i].Version
+		return
+	}
+	edits, err := tx.State.partsBefore(p)
+	tx.dropDraft(p.ID)
+	if err != nil {
+		tx.Err = err
+		return
+	}
+	var fits bool
+	if c.Config, fits = c.Config.edited(tx.State.Config, append(edits, p.Edit)); !fits || p.Number != len(edits) {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no change of configuration version %d, so nothing is applied", p.Base)
+		return
+	}
+	tx.Entry.Cmd = c // a refusal tells of all that was asked for
+	if tx.replaceConfig(c); tx.Err == nil {
+		tx.State.changes.Taken = append(slices.Clone(taken[max(0, len(taken)-keepReceipts+1):]), configReceipt{p.ID, tx.ID})
+	}
+}
+
+func (tx *applier) dropDraft(id string) {
+	tx.State.changes.Drafts = slices.DeleteFunc(slices.Clone(tx.State.changes.Drafts), func(d configDraft) bool { return d.ID == id })
+}
+
+// forgetDrafts drops the parts of changes that will not be finished.
+func (tx *applier) forgetDrafts(before *State) {
+	if tx.State.ConfigVersion != before.ConfigVersion || tx.State.Life != before.Life {
+		tx.State.changes.Drafts = nil
+	}
+	if d := tx.State.changes.Drafts; len(d) > 0 && tx.State.Now-d[0].At > draftTime {
+		tx.dropDraft(d[0].ID)
+	}
 }

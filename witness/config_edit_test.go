@@ -5,31 +5,37 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 func manyClusters(n int) (cfg Config) {
 	for i := range 2 * n {
 		name := fmt.Sprint("h", i)
-		cfg.Devices = append(cfg.Devices, Device{Name: name, Driver: "redfish", Settings: map[string]string{"url": "https://" + name, "password": fmt.Sprintf("%0200d", i)}})
-		cfg.Hosts = append(cfg.Hosts, Host{Name: name, Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []FenceStep{{1, name}}})
+		cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "redfish", Settings: map[string]string{"url": "https://" + name, "password": fmt.Sprintf("%0200d", i)}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []host.FenceStep{{1, name}}})
 		if i%2 == 1 {
-			cfg.Clusters = append(cfg.Clusters, ClusterSpec{Name: fmt.Sprint("c", i/2), Kind: KindPatroni, Members: []MemberSpec{{Name: "a", Host: cfg.Hosts[i-1].Name}, {Name: "b", Host: name}}})
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: fmt.Sprint("c", i/2), Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "a", Host: cfg.Hosts[i-1].Name}, {Name: "b", Host: name}}})
 		}
 	}
 	return cfg
 }
 
 // logged applies commands as they come out of a log, in which none may be longer than limit.
-func logged(t testing.TB, s *State, limit int, cmds ...Command) *State {
+func logged(t testing.TB, s *State, limit int, cmds ...entry.Command) *State {
 	t.Helper()
 	for _, c := range cmds {
-		raw, _ := EncodeCommand(c, Stamp{})
+		raw, _ := EncodeCommand(c, entry.Stamp{})
 		c, _, err := DecodeCommand(raw)
 		if err != nil || len(raw) > limit {
 			t.Fatalf("an entry of %d bytes: %v", len(raw), err)
 		}
 		var res Result
-		if s, res, _ = s.Apply(Entry{Index: s.Index + 1, Term: 1, Cmd: c}); res.Err != nil {
+		if s, res, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: c}); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
@@ -37,14 +43,14 @@ func logged(t testing.TB, s *State, limit int, cmds ...Command) *State {
 }
 
 func withClusters(t testing.TB, n int) *State {
-	s := logged(t, New(), 100, Bootstrap{ClusterID: 1, Level: Level})
+	s := logged(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	return logged(t, s, partBytes, s.ConfigEntries(Configure{Config: manyClusters(n)}, "first")...)
 }
 
 func TestTheLogCarriesWhatChanges(t *testing.T) {
 	s, cfg := withClusters(t, 2000), manyClusters(2000)
-	cfg.Clusters[700].Fast = FastObserve
-	if s = logged(t, s, 500, s.ConfigEntries(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.Fast != FastObserve {
+	cfg.Clusters[700].Fast = cluster.FastObserve
+	if s = logged(t, s, 500, s.ConfigEntries(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.Fast != cluster.FastObserve {
 		t.Error("it is not changed")
 	}
 }
@@ -55,7 +61,7 @@ func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
 	for i, n := range []int{600, 20, 400, 400, 0, 3} {
 		cfg, before := manyClusters(n), s.ConfigVersion
 		rng.Shuffle(n, func(a, b int) { cfg.Hosts[a], cfg.Hosts[b] = cfg.Hosts[b], cfg.Hosts[a] })
-		cfg.Clusters = slices.DeleteFunc(cfg.Clusters, func(ClusterSpec) bool { return rng.IntN(9) == 0 })
+		cfg.Clusters = slices.DeleteFunc(cfg.Clusters, func(cluster.ClusterSpec) bool { return rng.IntN(9) == 0 })
 		cmds := s.ConfigEntries(Configure{Config: cfg}, fmt.Sprint(i))
 		for _, part := range cmds[:len(cmds)-1] {
 			raw, _ := logged(t, s, partBytes, part, part).Marshal()
@@ -73,21 +79,21 @@ func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
 
 func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
 	s := withClusters(t, 1)
-	hosts := func(list ...Splice[Host]) ConfigPart {
+	hosts := func(list ...Splice[host.Host]) ConfigPart {
 		return ConfigPart{ID: "x", Base: s.ConfigVersion, Edit: ConfigEdit{Hosts: list}}
 	}
 	for _, p := range []ConfigPart{
 		{ID: "x"},
 		{Base: s.ConfigVersion},
 		{ID: "x", Base: s.ConfigVersion, Number: 1},
-		hosts(Splice[Host]{From: 3}), hosts(Splice[Host]{From: -1}), hosts(Splice[Host]{Keep: -1}), hosts(Splice[Host]{Keep: 2}, Splice[Host]{Keep: 2}),
+		hosts(Splice[host.Host]{From: 3}), hosts(Splice[host.Host]{From: -1}), hosts(Splice[host.Host]{Keep: -1}), hosts(Splice[host.Host]{Keep: 2}, Splice[host.Host]{Keep: 2}),
 	} {
-		if next, res, _ := s.Apply(Entry{Index: s.Index + 1, Cmd: Configure{Last: &p}}); res.Err == nil || next.Config != s.Config {
+		if next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Cmd: Configure{Last: &p}}); res.Err == nil || next.Config != s.Config {
 			t.Errorf("%+v is taken", p)
 		}
 	}
 	s = logged(t, s, 200, hosts())
-	if s, _, _ = s.Apply(Entry{Index: s.Index + 1, Stamp: Stamp{Time: 2 * draftTime}, Cmd: Touch{}}); len(s.changes.Drafts) > 0 {
+	if s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: entry.Stamp{Time: 2 * draftTime}, Cmd: entry.Touch{}}); len(s.changes.Drafts) > 0 {
 		t.Error("a part that nobody finishes is kept")
 	}
 }
@@ -106,23 +112,23 @@ func TestAStateFindsWithoutSearching(t *testing.T) {
 }
 
 func TestAccessCostsLittleAmongThousands(t *testing.T) {
-	declare := func(i int) Command {
-		return SetPrincipal{Principal: Principal{Name: fmt.Sprint("p", i), Kind: Person, Roles: []Grant{{Role: RoleAdmin}}, Logins: []string{fmt.Sprint("l", i)}}}
+	declare := func(i int) entry.Command {
+		return access.SetPrincipal{Principal: access.Principal{Name: fmt.Sprint("p", i), Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}, Logins: []string{fmt.Sprint("l", i)}}}
 	}
 	s := withClusters(t, 1000)
 	for i := range 2000 {
 		s = logged(t, s, 500, declare(i))
 	}
-	if n := testing.AllocsPerRun(5, func() { s.Apply(Entry{Index: s.Index + 1, Cmd: declare(2000)}) }); n > 300 {
+	if n := testing.AllocsPerRun(5, func() { s.Apply(entry.Entry{Index: s.Index + 1, Cmd: declare(2000)}) }); n > 300 {
 		t.Errorf("one more principal takes %v allocations", n)
 	}
-	s = logged(t, s, 500, CloseCluster{Cluster: "c5"}, DropPrincipal{Name: "p7"})
-	if _, known := s.known.logins.Get("l7"); known || s.known.admins != 1999 {
+	s = logged(t, s, 500, access.CloseCluster{Cluster: "c5"}, access.DropPrincipal{Name: "p7"})
+	if _, known := s.Known.Logins.Get("l7"); known || s.Known.Admins != 1999 {
 		t.Error("a principal that was dropped is in the directory")
 	}
 	who, _ := s.Anonymous()
 	for name := range s.Clusters() {
-		if got := Authorize(s, who, MayUseKeys, Target{Cluster: name}); got.OK != (name != "c5") || len(fmt.Sprint(got)) > 300 {
+		if got := Authorize(s, who, access.MayUseKeys, access.Target{Cluster: name}); got.OK != (name != "c5") || len(fmt.Sprint(got)) > 300 {
 			t.Fatalf("%s: %.400v", name, got)
 		}
 	}

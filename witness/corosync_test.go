@@ -333,7 +333,7 @@ func (g *game) votes(c *modelClient) {
 	if k == nil {
 		return
 	}
-	n := g.s.Cluster("lab").Quorum.Node(c.id)
+	n := witness.QuorumOf(g.s.Cluster("lab")).Node(c.id)
 	mine := n != nil && n.Session != nil && n.Session.Conn == k.conn
 	k.dead = k.dead || k.init && !mine // its owner sees that it is void
 	if !k.dead && mine && n.Session.VoteSeq > k.sent {
@@ -360,7 +360,7 @@ func (g *game) votes(c *modelClient) {
 // expire is the leader's clock. It never ends anything before the client has
 // given up, or has lost its power.
 func (g *game) expire(c *modelClient) {
-	n := g.s.Cluster("lab").Quorum.Node(c.id)
+	n := witness.QuorumOf(g.s.Cluster("lab")).Node(c.id)
 	if n == nil {
 		return
 	}
@@ -425,7 +425,7 @@ func (g *game) settle() {
 	}
 	for _, c := range g.clients {
 		if c.counts != vote.ACK {
-			g.fail("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Judge(witness.View{State: g.s, Now: g.now}, "lab").Sentence)
+			g.fail("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Judge(witness.View{State: g.s, Presence: witness.Presence{Now: g.now}}, "lab").Sentence)
 		}
 	}
 }

@@ -2,14 +2,20 @@ package witness
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
+
+	"quorate/witness/entry"
 )
+
+// Kind returns the name under which a command stands in the log.
+func Kind(c entry.Command) string { return c.CommandName() }
 
 // envelope is the log form of a command.
 type envelope struct {
 	Kind  string          `json:"k"`
-	Stamp *Stamp          `json:"s,omitempty"`
+	Stamp *entry.Stamp    `json:"s,omitempty"`
 	Cmd   json.RawMessage `json:"c"`
 }
 
@@ -23,18 +29,18 @@ const (
 
 // EncodeCommand returns the log form of a command: JSON with a fixed order of
 // fields, so that the log can be read without this program.
-func EncodeCommand(c Command, s Stamp) ([]byte, error) {
+func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	cmd, err := json.Marshal(c)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s: %w", c.kind(), err)
+		return nil, fmt.Errorf("encode %s: %w", c.CommandName(), err)
 	}
 	stamp, err := json.Marshal(s)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s: %w", c.kind(), err)
+		return nil, fmt.Errorf("encode %s: %w", c.CommandName(), err)
 	}
 	// As json.Marshal of an envelope, which would read and copy cmd once more.
 	raw := make([]byte, 0, len(cmd)+len(stamp)+64)
-	raw = append(append(raw, beforeKind...), c.kind()...)
+	raw = append(append(raw, beforeKind...), c.CommandName()...)
 	raw = append(append(raw, beforeStamp...), stamp...)
 	raw = append(append(raw, beforeCmd...), cmd...)
 	return append(raw, afterCmd...), nil
@@ -42,7 +48,7 @@ func EncodeCommand(c Command, s Stamp) ([]byte, error) {
 
 // DecodeCommand reads what [EncodeCommand] wrote. It returns an error, and
 // never panics, on any other bytes.
-func DecodeCommand(raw []byte) (Command, Stamp, error) {
+func DecodeCommand(raw []byte) (entry.Command, entry.Stamp, error) {
 	if c, s, ok := decodePlain(raw); ok {
 		return c, s, nil
 	}
@@ -53,51 +59,116 @@ func DecodeCommand(raw []byte) (Command, Stamp, error) {
 // once; decodeAny reads it twice and copies it. What decodePlain accepts,
 // decodeAny reads in the same way: the command is one JSON value that reaches to
 // the end, so there is nothing else to read.
-func decodePlain(raw []byte) (Command, Stamp, bool) {
+func decodePlain(raw []byte) (entry.Command, entry.Stamp, bool) {
 	rest, ok := bytes.CutPrefix(raw, []byte(beforeKind))
 	if !ok {
-		return nil, Stamp{}, false
+		return nil, entry.Stamp{}, false
 	}
 	kind, rest, ok := bytes.Cut(rest, []byte(beforeStamp))
 	if !ok {
-		return nil, Stamp{}, false
+		return nil, entry.Stamp{}, false
 	}
-	dec, ok := kinds[string(kind)]
+	row, ok := commands[string(kind)]
 	if !ok {
-		return nil, Stamp{}, false
+		return nil, entry.Stamp{}, false
 	}
 	end := bytes.IndexByte(rest, '}') + 1 // a stamp has two numbers and no braces
-	var s Stamp
+	var s entry.Stamp
 	if end == 0 || json.Unmarshal(rest[:end], &s) != nil {
-		return nil, Stamp{}, false
+		return nil, entry.Stamp{}, false
 	}
 	cmd, ok := bytes.CutPrefix(rest[end:], []byte(beforeCmd))
 	if !ok {
-		return nil, Stamp{}, false
+		return nil, entry.Stamp{}, false
 	}
 	if cmd, ok = bytes.CutSuffix(cmd, []byte(afterCmd)); !ok {
-		return nil, Stamp{}, false
+		return nil, entry.Stamp{}, false
 	}
-	c, err := dec(cmd)
+	c, err := row.Decode(cmd)
 	return c, s, err == nil
 }
 
-func decodeAny(raw []byte) (Command, Stamp, error) {
+func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
 	var env envelope
 	if err := json.Unmarshal(raw, &env); err != nil {
-		return nil, Stamp{}, fmt.Errorf("decode log entry: %w", err)
+		return nil, entry.Stamp{}, fmt.Errorf("decode log entry: %w", err)
 	}
-	dec, ok := kinds[env.Kind]
+	row, ok := commands[env.Kind]
 	if !ok {
-		return nil, Stamp{}, fmt.Errorf("decode log entry: unknown kind %q: this witness is older than the one that wrote it; upgrade it", env.Kind)
+		return nil, entry.Stamp{}, fmt.Errorf("decode log entry: unknown kind %q: this witness is older than the one that wrote it; upgrade it", env.Kind)
 	}
-	c, err := dec(env.Cmd)
+	c, err := row.Decode(env.Cmd)
 	if err != nil {
-		return nil, Stamp{}, fmt.Errorf("decode log entry %s: %w", env.Kind, err)
+		return nil, entry.Stamp{}, fmt.Errorf("decode log entry %s: %w", env.Kind, err)
 	}
-	var s Stamp
+	var s entry.Stamp
 	if env.Stamp != nil {
 		s = *env.Stamp
 	}
 	return c, s, nil
+}
+
+// Attributed is a command together with who gave it, and why. Each of its events
+// has both.
+type Attributed struct {
+	Who entry.Attribution
+	Cmd entry.Command // a petition
+}
+
+func (Attributed) CommandName() string { return "attributed" }
+
+// Attribute puts a command into the name in which a context is, if it is one that
+// people give, and the feature level of the state allows for it.
+func Attribute(ctx context.Context, level int, c entry.Command) entry.Command {
+	who := entry.AttributionOf(ctx)
+	if _, ok := c.(entry.Attributable); !ok || who == nil || *who == (entry.Attribution{}) || level < 2 {
+		return c
+	}
+	return Attributed{who.Clipped(), c}
+}
+
+type attributedJSON struct {
+	Who  entry.Attribution `json:"who"`
+	Kind string            `json:"kind"`
+	Cmd  json.RawMessage   `json:"cmd"`
+}
+
+// MarshalJSON writes the command with its kind.
+func (c Attributed) MarshalJSON() ([]byte, error) {
+	raw, err := json.Marshal(c.Cmd)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(attributedJSON{c.Who, c.Cmd.CommandName(), raw})
+}
+
+// UnmarshalJSON reads it, and refuses what people do not command.
+func (c *Attributed) UnmarshalJSON(raw []byte) error {
+	var in attributedJSON
+	if err := json.Unmarshal(raw, &in); err != nil {
+		return err
+	}
+	row, known := commands[in.Kind]
+	if !known {
+		return fmt.Errorf("unknown kind %q: this witness is older than the one that wrote it; upgrade it", in.Kind)
+	}
+	cmd, err := row.Decode(in.Cmd)
+	if err != nil {
+		return err
+	}
+	if _, ok := cmd.(entry.Attributable); !ok {
+		return fmt.Errorf("a command of kind %q is in nobody's name", in.Kind)
+	}
+	c.Who, c.Cmd = in.Who, cmd
+	return nil
+}
+
+// Petition says whether a command is in the name of a person or a program, who waits
+// for the answer.
+func Petition(c entry.Command) bool {
+	if a, ok := c.(Attributed); ok {
+		c = a.Cmd
+	}
+	_, ok := c.(entry.Attributable)
+	return ok
 }

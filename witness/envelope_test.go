@@ -6,33 +6,37 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
+	"quorate/witness/member"
 )
 
-func putOf(size int) Txn {
-	return Txn{Req: kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("/bench/0001"), Value: []byte(strings.Repeat("v", size))}}}}}
+func putOf(size int) cluster.Txn {
+	return cluster.Txn{Req: kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("/bench/0001"), Value: []byte(strings.Repeat("v", size))}}}}}
 }
 
 // corpus is commands of many shapes, with characters that JSON escapes.
-func corpus() []Command {
-	return []Command{
-		Touch{},
-		Touch{Leaderless: 5},
-		Attendance{Silent: "w2", Since: 5, Alive: 2, Voters: 3},
-		Attendance{Without: &Gap{From: 5, To: 9}},
-		WritesSeen{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Began: true, After: 5, Before: 9},
-		Bootstrap{},
+func corpus() []entry.Command {
+	return []entry.Command{
+		entry.Touch{},
+		entry.Touch{Leaderless: 5},
+		member.Attendance{Silent: "w2", Since: 5, Alive: 2, Voters: 3},
+		member.Attendance{Without: &entry.Gap{From: 5, To: 9}},
+		cluster.WritesSeen{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Began: true, After: 5, Before: 9},
+		entry.Bootstrap{},
 		putOf(0), putOf(256),
-		LeaseGrant{ID: 1, TTL: 2},
-		LeaseRevoke{},
-		LeaseExpire{},
-		LeaseCheckpoint{},
-		Compact{},
+		cluster.LeaseGrant{ID: 1, TTL: 2},
+		cluster.LeaseRevoke{},
+		cluster.LeaseExpire{},
+		cluster.LeaseCheckpoint{},
+		cluster.Compact{},
 		Configure{},
-		Observe{},
-		RequestCmd{},
-		PlanCmd{},
-		Finished{Action: `a"b}<&>\u2028,"c":`, Reason: "ü\x00\xff", Evidence: json.RawMessage(`{ "k" : "<}" , "c" : [ 1 ] }`)},
+		host.Observe{},
+		cluster.RequestCmd{},
+		cluster.PlanCmd{},
+		cluster.Finished{Action: `a"b}<&>\u2028,"c":`, Reason: "ü\x00\xff", Evidence: json.RawMessage(`{ "k" : "<}" , "c" : [ 1 ] }`)},
 	}
 }
 
@@ -40,7 +44,7 @@ func corpus() []Command {
 // read and write the same log.
 func TestEncodeCommandIsAnEnvelope(t *testing.T) {
 	for _, c := range corpus() {
-		s := Stamp{Time: 12345, Wall: -7}
+		s := entry.Stamp{Time: 12345, Wall: -7}
 		got, err := EncodeCommand(c, s)
 		if err != nil {
 			t.Fatal(err)
@@ -49,7 +53,7 @@ func TestEncodeCommandIsAnEnvelope(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := json.Marshal(envelope{Kind: c.kind(), Stamp: &s, Cmd: cmd})
+		want, err := json.Marshal(envelope{Kind: c.CommandName(), Stamp: &s, Cmd: cmd})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +69,7 @@ func TestEncodeCommandIsAnEnvelope(t *testing.T) {
 // FuzzDecodeBothWays: what the short way reads, the long way reads alike.
 func FuzzDecodeBothWays(f *testing.F) {
 	for _, c := range corpus() {
-		raw, err := EncodeCommand(c, Stamp{Time: 1, Wall: 2})
+		raw, err := EncodeCommand(c, entry.Stamp{Time: 1, Wall: 2})
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -96,7 +100,7 @@ func FuzzDecodeBothWays(f *testing.F) {
 }
 
 func BenchmarkDecodeCommand(b *testing.B) {
-	raw, err := EncodeCommand(putOf(256), Stamp{Time: 1e9, Wall: 1e12})
+	raw, err := EncodeCommand(putOf(256), entry.Stamp{Time: 1e9, Wall: 1e12})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -119,7 +123,7 @@ func BenchmarkDecodeCommand(b *testing.B) {
 func BenchmarkEncodeCommand(b *testing.B) {
 	c := putOf(256)
 	for b.Loop() {
-		if _, err := EncodeCommand(c, Stamp{Time: 1e9, Wall: 1e12}); err != nil {
+		if _, err := EncodeCommand(c, entry.Stamp{Time: 1e9, Wall: 1e12}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -5,5 +5,5 @@ import (
 	"slices"
 )
 
-// Kinds returns the names of all kinds of command.
-func Kinds() []string { return slices.Sorted(maps.Keys(kinds)) }
+// CommandNames returns the names of all commands.
+func CommandNames() []string { return slices.Sorted(maps.Keys(commands)) }

@@ -72,7 +72,7 @@ func FuzzApply(f *testing.F) {
 
 // judgeAll asks for every decision and explanation; none may panic.
 func judgeAll(s *witness.State) {
-	v := witness.View{State: s, Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}}
+	v := witness.View{State: s, Presence: witness.Presence{Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}}}
 	if p := witness.Decide(v); p != nil {
 		_, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: s.Term, Cmd: witness.PlanCmd{Plan: *p}})
 	}

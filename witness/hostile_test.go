@@ -275,7 +275,7 @@ func (h *hostile) command(log []witness.Entry) witness.Command {
 }
 
 func (h *hostile) plain(log []witness.Entry) witness.Command {
-	kinds := slices.DeleteFunc(witness.Kinds(), func(k string) bool { return k == witness.Kind(witness.Attributed{}) })
+	kinds := slices.DeleteFunc(witness.CommandNames(), func(k string) bool { return k == witness.Kind(witness.Attributed{}) })
 	raw := fmt.Appendf(nil, `{"k":%q,"c":{}}`, kinds[h.pick(len(kinds))])
 	h.keep = 0
 	if h.pick(4) > 0 {

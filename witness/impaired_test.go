@@ -29,9 +29,9 @@ func TestImpairments(t *testing.T) {
 }
 
 func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
-	h := witness.View{State: witness.New(), Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []witness.Impairment{
+	h := witness.View{State: witness.New(), Presence: witness.Presence{Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []witness.Impairment{
 		{Witness: "w1", Cause: witness.ImpairedRolledBack, Why: "waits for w2"},
-	}}.Witnesses()
+	}}}.Witnesses()
 	if !strings.Contains(h.Why, "w1 waits for w2") || !strings.Contains(witness.Told(h.Do), "ignore_generation") {
 		t.Errorf("%+v", h)
 	}

@@ -3,6 +3,8 @@ package witness
 import (
 	"strings"
 	"testing"
+
+	"quorate/witness/zone"
 )
 
 // TestRecordsThatEnd: whoever takes a record away by a file has to say so, as for a whole zone;
@@ -20,9 +22,9 @@ func TestRecordsThatEnd(t *testing.T) {
 		{"www CNAME other\n", "@ MX, mail A, mail AAAA, www A, many TXT and 1 more"},
 	} {
 		s := New()
-		s.Config = &Config{Zones: []ZoneSpec{{Name: "example.org", Records: before}}}
+		s.Config = &Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: before}}}
 		got := ""
-		for _, l := range s.Losses(&Config{Zones: []ZoneSpec{{Name: "example.org", Records: c.after}}}) {
+		for _, l := range s.Losses(&Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}}}) {
 			got += l.Name + ": " + l.Text
 		}
 		if want := "example.org: these records end: " + c.gone; got != want && (c.gone != "" || got != "") {

@@ -3,6 +3,8 @@ package witness
 import (
 	"context"
 	"time"
+
+	"quorate/witness/entry"
 )
 
 // Node is one witness's end of the replicated log: all that a shell knows of it. witnessd hands out
@@ -18,7 +20,7 @@ type Node interface {
 	// View is the state together with cluster time and the witnesses alive.
 	View() View
 	// ElapsedAt is [State.Elapsed] at a moment of this process.
-	ElapsedAt(t time.Time) Time
+	ElapsedAt(t time.Time) entry.Time
 
 	// Leader names the leader as far as it is known here, or "".
 	Leader() (name string, id uint64)
@@ -34,9 +36,9 @@ type Node interface {
 
 	// Propose commits a command through whoever leads. It is never sent twice, so after
 	// [ErrNoQuorum] it may have been applied or not. An error in the result is returned as error, too.
-	Propose(ctx context.Context, c Command) (Result, error)
+	Propose(ctx context.Context, c entry.Command) (Result, error)
 	// ProposeLocal is Propose for what only a leader may say: it fails on a node that does not lead.
-	ProposeLocal(ctx context.Context, c Command) (Result, error)
+	ProposeLocal(ctx context.Context, c entry.Command) (Result, error)
 	// Call asks another witness, or this one, outside the log.
 	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)
 }

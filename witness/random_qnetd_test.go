@@ -37,8 +37,8 @@ func (g *nonsense) qnetd() witness.Command {
 			Heuristics: vote.Heuristics(g.rng.IntN(5)), KeepActive: g.rng.IntN(2) == 0, Quorate: g.rng.IntN(2) == 0,
 			Seq: uint32(g.rng.IntN(6)), Cause: pick(g, "closed", "broken", "dropped", "expired", "power", "x"),
 		}
-		if c := g.s.Cluster("cs"); c != nil && c.Quorum != nil {
-			if n := c.Quorum.Node(op.Node); n != nil && n.Session != nil && g.rng.IntN(4) > 0 { // a message that fits
+		if c := g.s.Cluster("cs"); c != nil && witness.QuorumOf(c) != nil {
+			if n := witness.QuorumOf(c).Node(op.Node); n != nil && n.Session != nil && g.rng.IntN(4) > 0 { // a message that fits
 				cmd.Owner, cmd.Boot, op.Conn, op.Op, op.Seq = n.Session.Owner, n.Session.Boot, n.Session.Conn, n.Session.Ops+1, n.Session.VoteSeq
 			}
 		}
@@ -49,8 +49,8 @@ func (g *nonsense) qnetd() witness.Command {
 
 func (g *nonsense) qnetdExpire() witness.Command {
 	ref := witness.QnetdRef{Cluster: pick(g, "cs", "cs", "pg", ""), Node: uint32(g.rng.IntN(4)), Index: uint64(g.rng.IntN(150))}
-	if c := g.s.Cluster(ref.Cluster); c != nil && c.Quorum != nil && g.rng.IntN(4) > 0 {
-		if n := c.Quorum.Node(ref.Node); n != nil && n.Session != nil {
+	if c := g.s.Cluster(ref.Cluster); c != nil && witness.QuorumOf(c) != nil && g.rng.IntN(4) > 0 {
+		if n := witness.QuorumOf(c).Node(ref.Node); n != nil && n.Session != nil {
 			ref.Index = n.Session.Index
 		} else if n != nil && n.Gone != nil {
 			ref.Index = n.Gone.Index
@@ -87,7 +87,7 @@ func TestNodeIDsOfThePast(t *testing.T) {
 	if r := say(900, hello); r.Gone {
 		t.Errorf("a declared node is refused: %s", r.Why)
 	}
-	if n := len(s.Cluster("cs").Quorum.Nodes); n > witness.MaxQuorumNodes {
+	if n := len(witness.QuorumOf(s.Cluster("cs")).Nodes); n > witness.MaxQuorumNodes {
 		t.Errorf("the state has %d nodes", n)
 	}
 }

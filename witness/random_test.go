@@ -130,7 +130,7 @@ func (g *nonsense) command() witness.Command {
 			By: "x", Reason: "y", Key: pick(g, "", "", "k1", "k2"), Override: pick(g, nil, []string{"fence.holder", "fence.blast-radius", "fence.rate"}),
 		}}
 	case 10, 11:
-		if p := witness.Decide(witness.View{State: g.s, Now: g.now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}); p != nil {
+		if p := witness.Decide(witness.View{State: g.s, Presence: witness.Presence{Now: g.now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}); p != nil {
 			return witness.PlanCmd{Plan: *p}
 		}
 		return witness.PlanCmd{Plan: g.plan()}
@@ -154,7 +154,7 @@ func (g *nonsense) config() witness.Config {
 		OnUnproven: pick(g, "hold", "release-after"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), ReleaseAfter: witness.Duration(20 * time.Second),
 		Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: pick(g, "h2", "h3")}},
 	}
-	if spec.Guarded() {
+	if witness.AllKinds.Of(&spec).Guarded(&spec) {
 		spec.Fast = pick(g, "on", "observe", "off")
 	}
 	cfg.Clusters = append(cfg.Clusters, spec)

@@ -36,7 +36,7 @@ func inReady(w *world, in input) {
 }
 
 func (w *world) view() witness.View {
-	return witness.View{State: w.s, Now: w.stamp.Time, Voters: w.voters, Alive: w.alive, Impaired: w.impaired, Lost: w.lost}
+	return witness.View{State: w.s, Presence: witness.Presence{Now: w.stamp.Time, Voters: w.voters, Alive: w.alive, Impaired: w.impaired, Lost: w.lost}}
 }
 
 // inDecide shows what the leader decides now and puts it into the log; with

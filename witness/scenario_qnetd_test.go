@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 )
 
@@ -126,14 +127,14 @@ func inQdevice(w *world, in input) {
 		op.Kind, op.KeepActive = witness.QnetdOption, in.at(3) == "yes"
 	case "answer":
 		op.Kind = witness.QnetdAnswered
-		if n := w.s.Cluster(cluster).Quorum.Node(node); n.Session != nil {
+		if n := witness.QuorumOf(w.s.Cluster(cluster)).Node(node); n.Session != nil {
 			op.Seq = n.Session.VoteSeq
 		}
 		if seq := in.at(3); seq != "" {
 			op.Seq = uint32(w.number(seq))
 		}
 	case "again": // its INIT, once more
-		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = witness.QnetdInit, w.s.Cluster(cluster).Quorum.Algorithm, 8000, w.s.Cluster(cluster).Quorum.TieBreaker
+		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = witness.QnetdInit, witness.QuorumOf(w.s.Cluster(cluster)).Algorithm, 8000, witness.QuorumOf(w.s.Cluster(cluster)).TieBreaker
 		op.Ring, op.Addr = ringOf(fmt.Sprintf("%d.1", node)), fmt.Sprintf("10.0.0.%d:4000", node)
 	case "timer":
 		op.Kind = witness.QnetdTimer
@@ -149,7 +150,7 @@ func inQdevice(w *world, in input) {
 // is over: `qexpire lab 1 [term=2]`.
 func inQexpire(w *world, in input) {
 	ref := witness.QnetdRef{Cluster: in.at(0), Node: uint32(w.number(in.at(1)))}
-	if n := w.s.Cluster(ref.Cluster).Quorum.Node(ref.Node); n != nil && n.Session != nil {
+	if n := witness.QuorumOf(w.s.Cluster(ref.Cluster)).Node(ref.Node); n != nil && n.Session != nil {
 		ref.Index = n.Session.Index
 	} else if n != nil && n.Gone != nil {
 		ref.Index = n.Gone.Index
@@ -160,11 +161,11 @@ func inQexpire(w *world, in input) {
 // inVotes shows where the vote of a cluster is.
 func inVotes(w *world, in input) {
 	c := w.s.Cluster(in.at(0))
-	q := c.Quorum
+	q := witness.QuorumOf(c)
 	w.say("%s, epoch %d, %s, phase %q", c.Name, c.Epoch, orNobody(c.Holder), q.Phase)
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
-		text := c.Spec.NodeName(n.ID)
+		text := corosync.NodeName(c.Spec, n.ID)
 		if s := n.Session; s != nil {
 			text += fmt.Sprintf(" at %s in %s: told %s %d", s.Owner, s.Ring, s.Vote, s.VoteSeq)
 			if s.Vote == vote.NACK && s.Answered {

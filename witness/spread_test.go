@@ -10,7 +10,7 @@ import (
 func (w *world2) settle() {
 	w.t.Helper()
 	for {
-		plan := witness.Decide(witness.View{State: w.s, Now: w.s.Now, Voters: []string{"w1"}, Alive: []string{"w1"}})
+		plan := witness.Decide(witness.View{State: w.s, Presence: witness.Presence{Now: w.s.Now, Voters: []string{"w1"}, Alive: []string{"w1"}}})
 		if plan != nil {
 			w.must(witness.PlanCmd{Plan: *plan})
 		}

@@ -2,171 +2,137 @@ package witness
 
 import (
 	"iter"
+	"maps"
+	"slices"
+	"time"
 
+	"quorate/witness/access"
+	"quorate/witness/audit"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
+	"quorate/witness/member"
+	"quorate/witness/pool"
+	"quorate/witness/secret"
+	"quorate/witness/zone"
 )
 
-// State is all that the witnesses agree on after some entry. It is immutable.
+// State is all that the witnesses agree on after some entry: the states of all rooms. It is immutable, and must not be copied: its
+// rooms point to each other.
 type State struct {
-	Index     uint64 // of the last applied entry
-	Term      uint64 // of the last applied entry
-	Now       Time   // cluster time of the last applied entry
-	Wall      int64  // Unix milliseconds of the last applied entry, for people
-	ClusterID uint64 // identity of this witness cluster
-	Life      int    // how often it was restored from a backup or recovered from a minority
-	Level     int    // feature level in use; see Level
+	entry.Log
+	host.Inventory
+	cluster.Registry
+	pool.Table
+	zone.Zones
+	access.Directory
+	member.Roster
+	secret.Keyring
+	audit.Trail
 
-	Leaderless Time // how long nobody led, since the first entry; see Elapsed
-	rollCall
+	Config *Config
 
-	KV *kv.Store // the key space served over the etcd API
-
-	Config        *Config
-	ConfigVersion uint64 // index of the entry that set Config; 0 = never
-	DNSIndex      uint64 // index of the last entry that changed a DNS answer
-	DNSWall       int64  // Unix milliseconds of that entry, from which signatures are valid
-	serials
 	changes configChanges
-
-	clusters kv.Map[string, *Cluster]
-	hosts    kv.Map[string, *HostState]
-	attn     kv.Map[string, struct{}] // clusters that Decide has to look at
-	answered kv.Map[string, uint64]   // cluster → the last entry that moved its DNS answers; in no snapshot
-	waiting  kv.Map[string, struct{}] // pending actions
-	open     kv.Map[uint64, struct{}] // unfinished requests
-	actions  kv.Map[string, *Action]  // pending and the latest finished ones
-	requests kv.Map[uint64, *Request] // pending and the latest finished ones
-	events   kv.Map[uint64, *Event]   // by sequence, the latest ones
-	born     kv.Map[int64, uint64]    // lease → index of its grant
-	rests    kv.Map[int64, LeaseRest] // leases that nobody renewed for a while
-	bind     map[string]string        // key prefix → cluster; replaced, never changed
-	above    map[string]bool          // the prefixes that those lie below; replaced, never changed
-	hostSpec map[string]*Host         // replaced, never changed
-	qnetd    map[string]string        // corosync cluster_name → cluster; replaced, never changed
-	hostAddr map[string]string        // address → host; replaced, never changed
-	members  map[string]memberRef     // host → the member on it; replaced, never changed
-	retired  kv.Map[string, *Retired] // clusters that are declared no more
-	nodeKeys kv.Map[string, string]   // witness → its public key
-	former   []FormerAddress          // that witnesses have left
-	removed  kv.Map[string, uint64]   // witnesses that were taken out → index of the entry
-	dataKeys []DataKey                // to the secrets of devices, oldest first; replaced, never changed
-	signers  kv.Map[string, *Signer]  // witness → how it signs
-	pools    kv.Map[string, *Pool]
-	zoneKeys []ZoneKey                 // in the order in which they came; replaced, never changed
-	written  kv.Map[string, []Written] // zone → records that programs wrote
-	foreign  kv.Map[string, *Foreign]
-	head     string                   // hash of the newest event
-	base     string                   // hash of the event before the first kept one
-	forwards kv.Map[string, *Forward] // collector → what it has taken
-	budgets  kv.Map[string, budget]
-	eventSeq uint64
-
-	authority    *Authority                   // replaced, never changed
-	invites      kv.Map[string, *Invitation]  // by hash
-	certificates kv.Map[string, *Certificate] // by serial number
-
-	principals   kv.Map[string, *Principal] // who may ask for something
-	known        directory                  // finds them
-	glass        []GlassCode                // not used yet; replaced, never changed
-	openClusters []string                   // whose programs need no principal yet; replaced, never changed
-	reports      kv.Map[string, reportMark] // the last access report of each witness
-
-	digest uint64
+	digest  uint64
 }
-
-type memberRef struct{ cluster, member string }
-
-// How much history a state keeps. What falls out stays in the log archive and
-// in reports; the limits bound memory and snapshots.
-const (
-	keepEvents   = 2000
-	keepActions  = 500
-	keepRequests = 500
-	keepRuns     = 50
-)
 
 // New returns the state before the first entry.
-func New() *State { return &State{KV: kv.New(), Config: &Config{}} }
-
-// Cluster returns the cluster called name, or nil.
-func (s *State) Cluster(name string) *Cluster { c, _ := s.clusters.Get(name); return c }
-
-// Clusters returns all clusters by name.
-func (s *State) Clusters() iter.Seq2[string, *Cluster] { return s.clusters.All() }
-
-// Host returns what is known of the host called name; never nil.
-func (s *State) Host(name string) *HostState {
-	if h, ok := s.hosts.Get(name); ok {
-		return h
-	}
-	return &HostState{Name: name}
+func New() *State {
+	s := &State{Config: &Config{}}
+	s.KV = kv.New()
+	s.wire()
+	return s
 }
 
-// HostByAddress returns the name of the declared host with this IP address.
-func (s *State) HostByAddress(ip string) (string, bool) { h, ok := s.hostAddr[ip]; return h, ok }
+// wire lets each room see those that it stands on, and the answers to what it asks of others. This is all that rooms know of
+// each other, beside [Rooms].
+func (s *State) wire() {
+	hosts := &s.Inventory
+	hosts.Log, hosts.Config = &s.Log, s.Config
+	s.Registry.Inventory, s.Registry.Config, s.Kinds, s.People = hosts, s.Config, AllKinds, &s.Directory
+	s.Table.Inventory, s.Table.Config = hosts, s.Config
+	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
+	s.Directory.Inventory, s.Scopes = hosts, s
+	s.Roster.Log, s.Trail.Log, s.Users = &s.Log, &s.Log, s
+}
 
-// Action returns an action by its id, or nil.
-func (s *State) Action(id string) *Action { a, _ := s.actions.Get(id); return a }
-
-// Actions returns the pending and the recently finished actions by id.
-func (s *State) Actions() iter.Seq2[string, *Action] { return s.actions.All() }
-
-// Request returns a request by its id, or nil.
-func (s *State) Request(id uint64) *Request { r, _ := s.requests.Get(id); return r }
-
-// Requests returns the pending and the recently finished requests by id.
-func (s *State) Requests() iter.Seq2[uint64, *Request] { return s.requests.All() }
-
-// Events returns the kept events from sequence number seq on.
-func (s *State) Events(seq uint64) iter.Seq2[uint64, *Event] { return s.events.From(seq) }
-
-// LastEvent returns the sequence number of the newest event.
-func (s *State) LastEvent() uint64 { return s.eventSeq }
+// declare makes the look-up tables for a new configuration.
+func (s *State) declare(cfg *Config) {
+	s.Config = cfg.Indexed()
+	s.wire()
+	s.Inventory.Declare(s.Config.Hosts)
+	s.Registry.Declare(s.Config.Clusters)
+}
 
 // Digest is a rolling fingerprint of everything applied so far: equal on two
 // witnesses that applied the same log, and cheap enough to compare always.
 func (s *State) Digest() uint64 { return s.digest }
 
-// MemberOn returns the cluster and the member that run on a host.
-func (s *State) MemberOn(host string) (cluster, member string, ok bool) {
-	m, ok := s.members[host]
-	return m.cluster, m.member, ok
+// ChangedClusters returns the names of the clusters that may differ from those of another state, or are in one of the two
+// only. The cost follows their number. Each put of a cluster's keys changes it.
+func (s *State) ChangedClusters(old *State) iter.Seq[string] {
+	return kv.Diff(old.ClusterStates(), s.ClusterStates())
 }
 
-// FencingHolder says whether a lease is that of a guarded holder whose host is
-// being powered off now.
-func (s *State) FencingHolder(lease int64) bool {
-	l, ok := s.KV.Lease(lease)
-	if !ok {
-		return false
-	}
-	for _, key := range l.Keys() {
-		if name, rest := s.bound(key); name != "" && rest == "leader" {
-			c := s.Cluster(name)
-			return c.HolderLease == lease && c.Guard != nil && c.Guard.Action != ""
-		}
-	}
-	return false
+// ChangedHosts is the same for what is known of hosts. What is declared of them changes with ConfigVersion.
+func (s *State) ChangedHosts(old *State) iter.Seq[string] {
+	return kv.Diff(old.HostStates(), s.HostStates())
 }
 
-// PendingActions returns the actions that wait for an executor, oldest first.
-func (s *State) PendingActions() []*Action {
-	var out []*Action
-	for id := range s.waiting.All() {
-		out = append(out, s.Action(id))
-	}
-	return out
+// SamePools says whether nothing about pools has changed from one state to another.
+func (s *State) SamePools(o *State) bool { return s.Table.Same(&o.Table) }
+
+// Violations checks the safety rules that can be seen in one state and in the step from prev to it. It returns one line for each
+// fault; the simulator calls it after every entry.
+func Violations(prev, next *State) []string {
+	return cluster.Violations(&prev.Registry, &next.Registry)
 }
 
-// bound returns the cluster that a key belongs to, and the rest of the key.
-func (s *State) bound(key string) (cluster, rest string) {
-	for i := 1; i < len(key); i++ {
-		if key[i] != '/' {
-			continue
-		}
-		if c, ok := s.bind[key[:i+1]]; ok {
-			return c, key[i+1:]
-		}
+// SealedTexts returns all that is sealed with a data key, and may return more.
+func (s *State) SealedTexts() (texts []string) {
+	for _, settings := range s.Config.Settings() {
+		texts = slices.AppendSeq(texts, maps.Values(settings))
 	}
-	return "", ""
+	if a := s.Authority(); a != nil {
+		texts = append(texts, a.Key, a.Gossip)
+	}
+	for _, k := range s.ZoneKeys() {
+		texts = append(texts, k.Private)
+	}
+	return texts
 }
+
+// Standing says whether the owner of a certificate has come since it was signed, or why
+// they cannot. Logins are known by principal and to the hour, not by certificate.
+func (s *State) Standing(c *member.Certificate, members []string) string {
+	came := false
+	switch c.Kind {
+	case "witness":
+		if came = slices.Contains(members, c.Name); !came && s.Removed(c.Name) != 0 {
+			return "removed"
+		}
+	case "qdevice":
+		cluster := s.QnetdCluster(c.Name)
+		if cluster == nil {
+			return "not declared"
+		}
+		came = cluster.Epoch > 0 || cluster.Kind().Status(cluster).InTouch > 0
+	default:
+		p := s.Principal(c.Name)
+		if p == nil {
+			return "not declared"
+		}
+		if p.Disabled {
+			return "disabled"
+		}
+		came = p.Used > 0 && p.Used >= c.From/int64(time.Hour/time.Second)
+	}
+	if came {
+		return StandingCame
+	}
+	return "has not come yet"
+}
+
+// StandingCame is the one standing that needs no look.
+const StandingCame = "has come"

@@ -3,6 +3,9 @@ package witness
 import (
 	"testing"
 	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // After a restore the parent zone may name a key that was made after the backup and is lost. So the newest one
@@ -19,12 +22,12 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 		"1 active, 2 incoming, 3z incoming": "1 active, 2 incoming, 3 incoming",
 	} {
 		p, stages := signed(t, before)
-		p.must(Reborn{ClusterID: p.s.ClusterID + 1, Level: Level, From: "a backup", Node: "w9", Public: "key"})
+		p.must(Reborn{ClusterID: p.s.ClusterID + 1, Level: entry.Level, From: "a backup", Node: "w9", Public: "key"})
 		if got := stages(); got != want {
 			t.Errorf("%s: %s, want %s", before, got, want)
 		}
 		for _, k := range p.s.ZoneKeys() {
-			if k.ZSK && k.Stage == KeyIncoming && k.Until != p.now+keySettle {
+			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.now+zone.KeySettle {
 				t.Errorf("%s: zone signing key %s signs in %s", before, k.ID, k.Until-p.now)
 			}
 		}
@@ -37,25 +40,25 @@ func TestZoneIsDeclaredAgain(t *testing.T) {
 	p, stages := signed(t, "1 active, 3z active, 2 incoming")
 	const before = "1 active, 3 active, 2 incoming"
 	p.must(Configure{Confirmed: []string{"web", "a.test"}})
-	p.now += IdleKeyTime - time.Hour
+	p.now += zone.IdleKeyTime - time.Hour
 	if due := DueZoneKeys(p.s, p.now); stages() != before || len(due) > 0 {
 		t.Fatalf("%s; due: %+v", stages(), due)
 	}
 	key := p.s.ZoneKeys()[0]
-	key.Private = SealedPrefix + "2:x"
-	p.must(AddZoneKey{Key: key}) // the data key is another one
-	for _, c := range []Command{MoveZoneKey{Zone: "a.test.", ID: "1"}, MoveZoneKey{Zone: "a.test.", ID: "2", Stage: KeyActive}, AddZoneKey{Key: ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}}} {
+	key.Private = entry.SealedPrefix + "2:x"
+	p.must(zone.AddZoneKey{Key: key}) // the data key is another one
+	for _, c := range []entry.Command{zone.MoveZoneKey{Zone: "a.test.", ID: "1"}, zone.MoveZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyActive}, zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}}} {
 		if err := p.apply(c); err == nil {
 			t.Errorf("%+v is taken", c)
 		}
 	}
 	p.must(Configure{Config: poolConfig(nil)})
-	if k := p.s.ZoneKeys(); stages() != before || k[0].Idle != 0 || k[2].Until != p.now+keySettle {
+	if k := p.s.ZoneKeys(); stages() != before || k[0].Idle != 0 || k[2].Until != p.now+zone.KeySettle {
 		t.Errorf("it is back, with %+v", k)
 	}
 
 	p.must(Configure{Confirmed: []string{"web", "a.test"}})
-	p.now += IdleKeyTime
+	p.now += zone.IdleKeyTime
 	due := DueZoneKeys(p.s, p.now)
 	if len(due) != 1 {
 		t.Fatalf("%+v", due)
@@ -66,7 +69,7 @@ func TestZoneIsDeclaredAgain(t *testing.T) {
 	}
 	p, stages = signed(t, "1 active")
 	p.must(Configure{Confirmed: []string{"web", "a.test"}})
-	if p.must(MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyEnding, By: "anna"}); stages() != "" {
+	if p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyEnding, By: "anna"}); stages() != "" {
 		t.Errorf("nobody wants them any more: %s", stages())
 	}
 }
@@ -77,7 +80,7 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 	p := newPools(t, nil)
 	add := func(id string, want time.Duration) {
 		t.Helper()
-		p.must(AddZoneKey{By: "anna", Key: ZoneKey{Zone: "a.test.", ID: id, DS: "ds", Private: SealedPrefix + "1:x"}, Keep: 24 * time.Hour})
+		p.must(zone.AddZoneKey{By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, DS: "ds", Private: entry.SealedPrefix + "1:x"}, Keep: 24 * time.Hour})
 		if k := p.s.ZoneKeys(); k[len(k)-1].Until-p.now != want {
 			t.Errorf("key %s is ready after %s, want %s", id, k[len(k)-1].Until-p.now, want)
 		}
@@ -85,10 +88,10 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 	add("1", 24*time.Hour)
 	p.now += time.Hour
 	add("2", 23*time.Hour) // it would overtake the first one
-	p.must(MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyEnding, By: "anna"})
-	p.must(MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyIncoming, By: "anna"})
+	p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyEnding, By: "anna"})
+	p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyIncoming, By: "anna"})
 	for _, k := range p.s.ZoneKeys() {
-		if k.Stage != KeyIncoming || k.Until-p.now != 23*time.Hour {
+		if k.Stage != zone.KeyIncoming || k.Until-p.now != 23*time.Hour {
 			t.Errorf("the way back is a shortcut: %+v", k)
 		}
 	}

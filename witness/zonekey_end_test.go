@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // signed is a state with the keys of a zone as a story left them: "1 active, 2 incoming, 3z active".
@@ -13,16 +16,16 @@ func signed(t *testing.T, keys string) (p *pools, stages func() string) {
 	for key := range strings.SplitSeq(keys, ", ") {
 		id, stage, _ := strings.Cut(key, " ")
 		id, zsk := strings.CutSuffix(id, "z")
-		p.must(AddZoneKey{By: "anna", Key: ZoneKey{Zone: "a.test.", ID: id, ZSK: zsk, DS: "ds of " + id, Private: SealedPrefix + "1:x"}})
-		if stage == KeyIncoming {
+		p.must(zone.AddZoneKey{By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, ZSK: zsk, DS: "ds of " + id, Private: entry.SealedPrefix + "1:x"}})
+		if stage == zone.KeyIncoming {
 			continue
 		}
-		p.now += keySettle
+		p.now += zone.KeySettle
 		for _, step := range DueZoneKeys(p.s, p.now) {
 			p.must(step)
 		}
-		if stage == KeyActive && !zsk {
-			p.must(MoveZoneKey{Zone: "a.test.", ID: id, Stage: KeyActive, By: "anna"})
+		if stage == zone.KeyActive && !zsk {
+			p.must(zone.MoveZoneKey{Zone: "a.test.", ID: id, Stage: zone.KeyActive, By: "anna"})
 		}
 	}
 	stages = func() string {
@@ -40,35 +43,35 @@ func signed(t *testing.T, keys string) (p *pools, stages func() string) {
 func TestZoneLeavesDNSSEC(t *testing.T) {
 	for _, keys := range []string{"1 active", "1 ready", "1 incoming", "1 active, 2 incoming", "1 active, 2 ready", "1 active, 3z active", "1 active, 3z active, 4z incoming"} {
 		p, stages := signed(t, keys)
-		refused := func(c Command, want string) {
+		refused := func(c entry.Command, want string) {
 			t.Helper()
 			if err := p.apply(c); err == nil || !strings.Contains(err.Msg, want) {
 				t.Errorf("%s: %+v: %v, want %q", keys, c, err, want)
 			}
 		}
-		step := func(stage string) MoveZoneKey {
-			return MoveZoneKey{Zone: "a.test.", ID: "1", Stage: stage, DSTime: 24 * time.Hour, By: "anna"}
+		step := func(stage string) zone.MoveZoneKey {
+			return zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: stage, DSTime: 24 * time.Hour, By: "anna"}
 		}
-		refused(step(KeyLeaving), "`witnessctl dns key remove")
-		p.must(step(KeyEnding))
+		refused(step(zone.KeyLeaving), "`witnessctl dns key remove")
+		p.must(step(zone.KeyEnding))
 		if !p.s.LeavesDNSSEC("a.test.") || p.s.DNSIndex != p.s.Index {
 			t.Errorf("%s: the parent zone is not told: %s", keys, stages())
 		}
-		refused(step(KeyEnding), "already")
+		refused(step(zone.KeyEnding), "already")
 		refused(step(""), "does not lead to")
-		refused(AddZoneKey{Key: ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: SealedPrefix + "1:x"}}, "dns key keep")
+		refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: entry.SealedPrefix + "1:x"}}, "dns key keep")
 		p.now += 100 * 24 * time.Hour
 		if due := DueZoneKeys(p.s, p.now); len(due) > 0 {
 			t.Errorf("%s: nobody has asked the parent zone, and time alone leads to %+v", keys, due)
 		}
-		p.must(step(KeyLeaving))
+		p.must(step(zone.KeyLeaving))
 		p.now += 23 * time.Hour
-		p.must(step(KeyEnding)) // there is a DS record again
+		p.must(step(zone.KeyEnding)) // there is a DS record again
 		p.now += 100 * 24 * time.Hour
 		if due := DueZoneKeys(p.s, p.now); len(due) > 0 {
 			t.Errorf("%s: the parent zone names a key again, and time alone leads to %+v", keys, due)
 		}
-		p.must(step(KeyLeaving))
+		p.must(step(zone.KeyLeaving))
 		refused(step(""), "for another 24h0m0s")
 		p.now += 24 * time.Hour
 		due := DueZoneKeys(p.s, p.now)
@@ -86,20 +89,20 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 func TestZoneStaysInDNSSEC(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		p, stages := signed(t, "1 active, 2 ready, 3z active")
-		back := MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyIncoming, By: "anna"}
+		back := zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyIncoming, By: "anna"}
 		if err := p.apply(back); err == nil || !strings.Contains(err.Msg, "does not leave DNSSEC") {
 			t.Errorf("back from nowhere: %v", err)
 		}
-		p.must(MoveZoneKey{Zone: "a.test.", ID: "2", Stage: KeyEnding, By: "anna"})
+		p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyEnding, By: "anna"})
 		if gone {
-			p.must(MoveZoneKey{Zone: "a.test.", ID: "2", Stage: KeyLeaving, DSTime: time.Hour, By: "anna"})
+			p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyLeaving, DSTime: time.Hour, By: "anna"})
 		}
 		p.must(back)
 		if stages() != "1 active, 2 incoming, 3 active" {
 			t.Error(stages())
 		}
-		p.now += keySettle
-		if due := DueZoneKeys(p.s, p.now); len(due) != 1 || due[0].ID != "2" || due[0].Stage != KeyReady {
+		p.now += zone.KeySettle
+		if due := DueZoneKeys(p.s, p.now); len(due) != 1 || due[0].ID != "2" || due[0].Stage != zone.KeyReady {
 			t.Errorf("%+v", due)
 		}
 	}
@@ -108,9 +111,9 @@ func TestZoneStaysInDNSSEC(t *testing.T) {
 // After a restore nobody knows what the parent zone has got since: it is asked once more.
 func TestZoneLeavesDNSSECAfterARestore(t *testing.T) {
 	p, stages := signed(t, "1 active")
-	p.must(MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyEnding, By: "anna"})
-	p.must(MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyLeaving, DSTime: time.Hour, By: "anna"})
-	p.must(Reborn{ClusterID: p.s.ClusterID + 1, Level: Level, From: "a backup", Node: "w9", Public: "key"})
+	p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyEnding, By: "anna"})
+	p.must(zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyLeaving, DSTime: time.Hour, By: "anna"})
+	p.must(Reborn{ClusterID: p.s.ClusterID + 1, Level: entry.Level, From: "a backup", Node: "w9", Public: "key"})
 	if stages() != "1 ending" {
 		t.Error(stages())
 	}

@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // A roll-over goes its steps by time, and cannot be hurried.
@@ -21,18 +24,18 @@ func TestZoneKeyRollOver(t *testing.T) {
 			p.must(step)
 		}
 	}
-	refused := func(c Command, want string) {
+	refused := func(c entry.Command, want string) {
 		t.Helper()
 		if err := p.apply(c); err == nil || !strings.Contains(err.Msg, want) {
 			t.Errorf("%+v: %v, want %q", c, err, want)
 		}
 	}
-	key := func(id string) AddZoneKey {
-		return AddZoneKey{By: "anna", Key: ZoneKey{Zone: "a.test.", ID: id, DS: "ds of " + id, Private: SealedPrefix + "1:x"}}
+	key := func(id string) zone.AddZoneKey {
+		return zone.AddZoneKey{By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, DS: "ds of " + id, Private: entry.SealedPrefix + "1:x"}}
 	}
-	seen := MoveZoneKey{Zone: "a.test.", ID: "1", Stage: KeyActive, DSTime: 24 * time.Hour, By: "anna"}
-	refused(AddZoneKey{Key: ZoneKey{Zone: "b.test.", ID: "1", DS: "x", Private: "x"}}, "not declared")
-	refused(AddZoneKey{Key: ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}}, "is sealed")
+	seen := zone.MoveZoneKey{Zone: "a.test.", ID: "1", Stage: zone.KeyActive, DSTime: 24 * time.Hour, By: "anna"}
+	refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "b.test.", ID: "1", DS: "x", Private: "x"}}, "not declared")
+	refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}}, "is sealed")
 	p.must(key("1"))
 	index := p.s.DNSIndex
 	if index != p.s.Index {
@@ -59,8 +62,8 @@ func TestZoneKeyRollOver(t *testing.T) {
 	if stages() != "1 leaving, 2 active" {
 		t.Fatal(stages())
 	}
-	refused(MoveZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
-	refused(MoveZoneKey{Zone: "a.test.", ID: "2"}, "does not lead to")
+	refused(zone.MoveZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
+	refused(zone.MoveZoneKey{Zone: "a.test.", ID: "2"}, "does not lead to")
 	raw, err := p.s.Marshal()
 	if err != nil {
 		t.Fatal(err)

@@ -21,7 +21,8 @@ const module = "quorate"
 var doors = map[string][]string{
 	"witness/kv":                    nil,
 	"witness/health":                {"witness/entry"},
-	"witness/entry":                 {"witness/kv"},
+	"witness/words":                 nil,
+	"witness/entry":                 {"witness/kv", "witness/words"},
 	"witness/host":                  {"witness/health"},
 	"witness/cluster":               {"witness/host"},
 	"witness/cluster/patroni":       {"witness/cluster", "witness/cluster/patroni/rules"},

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 )
 
@@ -85,10 +86,10 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (Qnet
 	}
 	v, sees, only := a.view(s), a.sees(ctx, s), in.Cluster
 	for name, c := range s.Clusters() {
-		if c.Quorum == nil || !sees(name, "") {
+		if witness.QuorumOf(c) == nil || !sees(name, "") {
 			continue
 		}
-		n := len(c.Quorum.Connected())
+		n := len(witness.QuorumOf(c).Connected())
 		out.Clients += n
 		if n > 0 {
 			out.Active++
@@ -101,7 +102,7 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (Qnet
 }
 
 func qnetdCluster(v witness.View, c *witness.Cluster, contact float64) QnetdCluster {
-	q := c.Quorum
+	q := witness.QuorumOf(c)
 	out := QnetdCluster{
 		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.Run,
 		Epoch: c.Epoch, Holder: c.Holder, NotVoting: q.NotVoting, Text: witness.Judge(v, c.Name).Sentence, Nodes: []QnetdNode{},
@@ -116,7 +117,7 @@ func qnetdCluster(v witness.View, c *witness.Cluster, contact float64) QnetdClus
 		e := n.Session
 		out.KeepActive = out.KeepActive && e.KeepActive
 		out.Nodes = append(out.Nodes, QnetdNode{
-			Node: n.ID, Member: c.Spec.NodeName(n.ID), Address: mapped(e.Addr), Heartbeat: e.Heartbeat, Config: e.Config, ConfigVersion: e.ConfigVersion,
+			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr), Heartbeat: e.Heartbeat, Config: e.Config, ConfigVersion: e.ConfigVersion,
 			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.AtMembership.String(), Regular: e.Regular.String(),
 			TLS: e.TLS, Verified: e.Verified, Vote: e.Said.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now - e.Since), Quorate: n.Quorate,
 			Silent: witness.PeerLimit(e.Heartbeat).Seconds(), OwnerSilent: witness.SessionLimit(e.Heartbeat, 0).Seconds() + contact,
@@ -139,9 +140,9 @@ func mapped(addr string) string {
 func quorumMembers(s *witness.State, c *witness.Cluster) []MemberView {
 	out := make([]MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
-		n := c.Quorum.Node(spec.Node)
+		n := witness.QuorumOf(c).Node(spec.Node)
 		mv := MemberView{Name: spec.Name, Host: spec.Host, Role: RoleReplica, Fenced: s.Host(spec.Host).Fenced}
-		held := slices.Contains(c.Quorum.Partition, spec.Node) && !c.Moving()
+		held := slices.Contains(witness.QuorumOf(c).Partition, spec.Node) && !c.Moving()
 		switch {
 		case n == nil || n.Session == nil:
 			mv.State, mv.Unfit = "not connected", "its qdevice is not connected"

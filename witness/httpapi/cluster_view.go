@@ -115,7 +115,7 @@ func viewCluster(v witness.View, c *witness.Cluster) ClusterView {
 // members returns all members by name: those that are declared and those that
 // report.
 func members(s *witness.State, c *witness.Cluster) []MemberView {
-	if c.Quorum != nil {
+	if witness.QuorumOf(c) != nil {
 		return quorumMembers(s, c)
 	}
 	out := make([]MemberView, 0, len(c.Spec.Members))

@@ -91,7 +91,7 @@ func (m *Memory) Barrier(context.Context) error {
 func (m *Memory) View() witness.View {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v := witness.View{State: m.state, Now: m.now}
+	v := witness.View{State: m.state, Presence: witness.Presence{Now: m.now}}
 	for _, member := range m.node.Members {
 		if !member.Voter {
 			v.Guests = append(v.Guests, member.Name)

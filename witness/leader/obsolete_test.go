@@ -66,7 +66,7 @@ func (c votes) says(t *testing.T, node uint32, ops ...witness.QnetdOp) {
 }
 
 func (c votes) quorum() *witness.Quorum {
-	return c.State().Cluster("lab").Quorum
+	return witness.QuorumOf(c.State().Cluster("lab"))
 }
 
 // A power-off whose executor was away is not done once the vote has moved: not if

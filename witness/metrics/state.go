@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/report"
 )
 
@@ -59,8 +60,8 @@ func putState(put sink, v witness.View) {
 		put("cluster_epoch", float64(c.Epoch), name)
 		put("cluster_held", flag(c.Guard != nil), name)
 		put("cluster_vacant", flag(c.Holder == ""), name)
-		if c.Quorum != nil {
-			put("qnetd_voting", flag(c.Voting() == ""), name)
+		if witness.QuorumOf(c) != nil {
+			put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
 			put("qnetd_moving", flag(c.Moving()), name)
 		}
 		if c.Holder != "" {

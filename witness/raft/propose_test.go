@@ -72,7 +72,7 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 					continue
 				}
 				logged++
-				ver := witness.JudgeRequest(witness.View{State: s, Now: s.Now, Alive: []string{"a"}}, r)
+				ver := witness.JudgeRequest(witness.View{State: s, Presence: witness.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
 				if ver.Plan == nil || !ver.Plan.Refuse || ver.Decisive != "request.late" {
 					t.Fatalf("request %d would be carried out after the outage: %+v", id, ver)
 				}

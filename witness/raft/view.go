@@ -20,7 +20,7 @@ func (n *Node) Behind() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
 
 // View is what a decision, or its explanation, is made from here and now.
 func (n *Node) View() witness.View {
-	v := witness.View{State: n.State(), Now: n.Now(), Alive: []string{n.Name()}}
+	v := witness.View{State: n.State(), Presence: witness.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
 	if leader, _ := n.Leader(); leader == "" || n.Behind() {
 		v.Lost = max(n.Contact(), 1)
 	}

@@ -29,7 +29,7 @@ func (h *Harm) Next(s *witness.State) witness.Command {
 		h.conns++
 		return witness.QnetdCmd{Owner: "w1", Boot: 1 << 40, Ops: []witness.QnetdOp{{
 			Kind: witness.QnetdInit, Cluster: h.Cluster, Node: member.Node, Conn: h.conns, Heartbeat: 1000, Addr: fmt.Sprintf("192.0.2.%d:1", n(2)), Verified: true,
-			Algorithm: s.Cluster(h.Cluster).Quorum.Algorithm, TieBreaker: s.Cluster(h.Cluster).Quorum.TieBreaker,
+			Algorithm: witness.QuorumOf(s.Cluster(h.Cluster)).Algorithm, TieBreaker: witness.QuorumOf(s.Cluster(h.Cluster)).TieBreaker,
 		}}}
 	}
 	lease := int64(1<<40 + n(2))

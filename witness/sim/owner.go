@@ -245,7 +245,7 @@ func (n *node) lookConns() {
 		if !c.known || n.st.Index < c.born {
 			continue
 		}
-		q := n.st.Cluster(c.d.c.name).Quorum.Node(c.d.id)
+		q := witness.QuorumOf(n.st.Cluster(c.d.c.name)).Node(c.d.id)
 		if q == nil || q.Session == nil || q.Session.Boot != n.own.boot || q.Session.Conn != c.number {
 			n.drop(c, witness.GoneDropped)
 			continue
@@ -268,7 +268,7 @@ func (n *node) reconcileConns() {
 		return
 	}
 	for _, c := range n.w.quorums {
-		for _, q := range n.st.Cluster(c.name).Quorum.Nodes {
+		for _, q := range witness.QuorumOf(n.st.Cluster(c.name)).Nodes {
 			s := q.Session
 			if s == nil || s.Owner != n.name || s.Boot == n.own.boot && n.hasConn(s.Conn) {
 				continue
@@ -325,8 +325,8 @@ func (n *node) watchConns(due time.Duration) {
 	kept := map[witness.QnetdRef]time.Duration{}
 	cmd := witness.QnetdExpire{Term: n.term}
 	for _, c := range w.quorums {
-		for i := range n.st.Cluster(c.name).Quorum.Nodes {
-			q := &n.st.Cluster(c.name).Quorum.Nodes[i]
+		for i := range witness.QuorumOf(n.st.Cluster(c.name)).Nodes {
+			q := &witness.QuorumOf(n.st.Cluster(c.name)).Nodes[i]
 			ref := witness.QnetdRef{Cluster: c.name, Node: q.ID}
 			at, limit := w.now, time.Duration(0)
 			switch {

@@ -41,7 +41,7 @@ func (n *node) reconcile() {
 }
 
 func (n *node) view() witness.View {
-	v := witness.View{State: n.st, Now: n.clock(), Alive: append(n.alive[:0], n.name)}
+	v := witness.View{State: n.st, Presence: witness.Presence{Now: n.clock(), Alive: append(n.alive[:0], n.name)}}
 	for _, m := range n.w.nodes {
 		v.Voters = append(v.Voters, m.name)
 		if m != n && n.w.hears(n, m) {

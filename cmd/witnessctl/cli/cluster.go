@@ -141,7 +141,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
 	p := c.Policy
 	fmt.Fprintf(w, "holder      %s, epoch %d\n", holder, c.Epoch)
 	fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "off"), cmp.Or(p.OnUnproven, "hold"))
-	if p.Guarded() {
+	if witness.AllKinds.Of(&p).Guarded(&p) {
 		grades := each(p.Unlocking(), func(g witness.Grade) string { return string(g) })
 		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}

@@ -98,7 +98,7 @@ func (r *Reporter) visitor() visit {
 			}
 			sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
-		return c.Spec.Guarded() && (troubled || c.Overdue != nil || c.Guard != nil)
+		return c.Guarded() && (troubled || c.Overdue != nil || c.Guard != nil)
 	}
 }
 

@@ -49,7 +49,7 @@ type reason struct {
 
 func reasonOf(s *witness.State, c *witness.Cluster) reason {
 	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.Switch != "" || c.Holder == "" && c.Last != ""}
-	if !c.Spec.Guarded() {
+	if !c.Guarded() {
 		return r // no decision can come of a probe
 	}
 	fast := c.Spec.Fast == witness.FastOn
@@ -101,7 +101,7 @@ func (r *rota) run(ctx context.Context) {
 func (r *rota) follow(s *witness.State, now time.Time) {
 	for name := range s.ChangedClusters(r.seen) {
 		c, st := s.Cluster(name), r.stops[name]
-		if c == nil || c.Quorum != nil {
+		if c == nil || witness.QuorumOf(c) != nil {
 			if st != nil {
 				r.count(st, false)
 			}

@@ -49,7 +49,7 @@ func TestNamesFollowTheVote(t *testing.T) {
 	names("one has seen a cut", "10.0.1.1", "10.0.1.2")
 	say(1, witness.QnetdOp{Kind: witness.QnetdMembership, Op: 3, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 13}})
 	names("the loser has been told")
-	say(2, witness.QnetdOp{Kind: witness.QnetdAnswered, Op: 4, Seq: st.State().Cluster("demo").Quorum.Node(2).Session.VoteSeq})
+	say(2, witness.QnetdOp{Kind: witness.QnetdAnswered, Op: 4, Seq: witness.QuorumOf(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
 	names("decided", "10.0.1.1")
 	if zone := zoneOf(t, st.State()); !strings.Contains(zone, `"epoch=2 holder=pg1"`) {
 		t.Errorf("the zone does not tell the holder:\n%s", zone)

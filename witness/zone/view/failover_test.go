@@ -59,7 +59,7 @@ func TestNamesFollowTheState(t *testing.T) {
 	st.Must(t, witness.LeaseExpire{IDs: []int64{1}, Term: 1})
 	has("guarded", "no "+primary("10.0.1.1"), "no "+primary("10.0.1.2"))
 
-	view := witness.View{State: st.State(), Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}
+	view := witness.View{State: st.State(), Presence: witness.Presence{Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}
 	plan := witness.Decide(view)
 	if plan == nil || len(plan.Actions) != 1 {
 		t.Fatalf("no power-off is decided: %+v", witness.Judge(view, "demo"))

@@ -88,7 +88,7 @@ func (f *fleet) put(cluster int, key, value string) {
 
 func (f *fleet) fence(cluster, member int) {
 	f.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: fmt.Sprintf("h%d-%d", cluster, member), By: "anna", Reason: "test"}})
-	if plan := witness.Decide(witness.View{State: f.s, Now: f.s.Now}); plan != nil {
+	if plan := witness.Decide(witness.View{State: f.s, Presence: witness.Presence{Now: f.s.Now}}); plan != nil {
 		f.apply(witness.PlanCmd{Plan: *plan})
 	}
 }

@@ -68,8 +68,8 @@ func TestResetProvesNothing(t *testing.T) {
 	}
 	_ = p.conn.(*net.TCPConn).SetLinger(0)
 	_ = p.conn.Close()
-	until(t, "its session is over", func() bool { return n.State().Cluster("lab").Quorum.Node(1).Session == nil })
-	g := n.State().Cluster("lab").Quorum.Node(1).Gone
+	until(t, "its session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
+	g := witness.QuorumOf(n.State().Cluster("lab")).Node(1).Gone
 	if g == nil || g.Void() < 2*8*time.Second {
 		t.Errorf("its vote is taken for void too early: %+v", g)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 )
 
 // keeper is what the leader does for all sessions: it ends those whose owner has
@@ -107,11 +108,11 @@ func (k *keeper) look(ctx context.Context, s *witness.State, now time.Time) {
 	var items []witness.QnetdRef
 	kept := map[witness.QnetdRef]time.Time{}
 	for name, c := range s.Clusters() {
-		if c.Quorum == nil {
+		if witness.QuorumOf(c) == nil {
 			continue
 		}
-		for i := range c.Quorum.Nodes {
-			n := &c.Quorum.Nodes[i]
+		for i := range witness.QuorumOf(c).Nodes {
+			n := &witness.QuorumOf(c).Nodes[i]
 			ref := witness.QnetdRef{Cluster: name, Node: n.ID}
 			var limit time.Duration
 			at := now
@@ -157,12 +158,12 @@ func (k *keeper) voting(ctx context.Context, s *witness.State, now time.Time) {
 	var items []witness.QnetdVoting
 	silent := map[string]time.Time{}
 	for name, c := range s.Clusters() {
-		if c.Quorum == nil {
+		if witness.QuorumOf(c) == nil {
 			continue
 		}
-		why := s.NotVoting(c)
+		why := corosync.NotVoting(&s.Registry, c)
 		if why == "" {
-			if c.Quorum.NotVoting != "" {
+			if witness.QuorumOf(c).NotVoting != "" {
 				items = append(items, witness.QnetdVoting{Cluster: name})
 			}
 			continue
@@ -172,7 +173,7 @@ func (k *keeper) voting(ctx context.Context, s *witness.State, now time.Time) {
 			since = now
 		}
 		silent[name] = since
-		if c.Quorum.NotVoting != why && now.Sub(since) > votingAfter {
+		if witness.QuorumOf(c).NotVoting != why && now.Sub(since) > votingAfter {
 			items = append(items, witness.QnetdVoting{Cluster: name, Why: why})
 		}
 	}

@@ -66,7 +66,7 @@ func (v *vigil) propose(c witness.Command) {
 }
 
 func (v *vigil) node(id uint32) *witness.QuorumNode {
-	return v.n.State().Cluster("lab").Quorum.Node(id)
+	return witness.QuorumOf(v.n.State().Cluster("lab")).Node(id)
 }
 
 // report has the owner of a node report every second for a while.
@@ -164,18 +164,18 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
 		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{Kind: witness.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: witness.GoneClosed}}})
 		time.Sleep(29 * time.Second)
-		if why := v.n.State().Cluster("lab").Quorum.NotVoting; why != "" {
+		if why := witness.QuorumOf(v.n.State().Cluster("lab")).NotVoting; why != "" {
 			t.Errorf("alert after 29 s: %s", why)
 		}
 		time.Sleep(5 * time.Second)
-		if why := v.n.State().Cluster("lab").Quorum.NotVoting; why != "n1 not connected" {
+		if why := witness.QuorumOf(v.n.State().Cluster("lab")).NotVoting; why != "n1 not connected" {
 			t.Errorf("the alert says %q", why)
 		}
 		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{
 			Kind: witness.QnetdInit, Cluster: "lab", Node: 1, Conn: 2, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
 		}}})
 		time.Sleep(3 * time.Second)
-		if why := v.n.State().Cluster("lab").Quorum.NotVoting; why != "" {
+		if why := witness.QuorumOf(v.n.State().Cluster("lab")).NotVoting; why != "" {
 			t.Errorf("the alert stays: %s", why)
 		}
 	})

@@ -208,7 +208,7 @@ func TestNoContact(t *testing.T) {
 	})
 	join(t, s, 1)
 	until(t, "the state has the new session", func() bool {
-		q := n.State().Cluster("lab").Quorum.Node(1)
+		q := witness.QuorumOf(n.State().Cluster("lab")).Node(1)
 		return q != nil && q.Session != nil && s.has(q.Session.Conn)
 	})
 }
@@ -239,7 +239,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 			break
 		}
 	}
-	until(t, "its session is over", func() bool { return n.State().Cluster("lab").Quorum.Node(1).Session == nil })
+	until(t, "its session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
 	join(t, s, 2)
 }
 
@@ -263,7 +263,7 @@ func TestDeadPeer(t *testing.T) {
 	hearUntil[wire.VoteInfo](p)
 	for p.hear() != nil {
 	}
-	until(t, "its session is over", func() bool { return n.State().Cluster("lab").Quorum.Node(1).Session == nil })
+	until(t, "its session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
 	if text := lastEvents(n); !strings.Contains(text, "silent for longer than its client waits") {
 		t.Errorf("the log does not say why:\n%s", text)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/witness"
 	"quorate/witness/cluster/corosync/authority"
 	"quorate/witness/cluster/corosync/client"
 	"quorate/witness/cluster/corosync/wire"
@@ -106,11 +107,11 @@ func TestTLS(t *testing.T) {
 			if !c.TLS() {
 				t.Error("the session is not encrypted")
 			}
-			if q := n.State().Cluster("lab").Quorum.Node(1).Session; !q.TLS || !q.Verified {
+			if q := witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session; !q.TLS || !q.Verified {
 				t.Errorf("the state says tls %t, verified %t", q.TLS, q.Verified)
 			}
 			_ = c.Close()
-			until(t, "the session is over", func() bool { return n.State().Cluster("lab").Quorum.Node(1).Session == nil })
+			until(t, "the session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
 			if mode == TLSOn { // that is what "on" means
 				if _, err := enter(t, s, p, "plain"); err != nil {
 					t.Error(err)
@@ -160,8 +161,8 @@ func TestBrokenTLSIsNotAGoodbye(t *testing.T) {
 		} else {
 			_ = nc.(*net.TCPConn).CloseWrite()
 		}
-		until(t, "the session is over", func() bool { return n.State().Cluster("lab").Quorum.Node(1).Session == nil })
-		if node := n.State().Cluster("lab").Quorum.Node(1); node.May == polite {
+		until(t, "the session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
+		if node := witness.QuorumOf(n.State().Cluster("lab")).Node(1); node.May == polite {
 			t.Errorf("polite=%t: the ACK may be counted: %t", polite, node.May)
 		}
 		_ = nc.Close()

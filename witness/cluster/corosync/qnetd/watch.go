@@ -51,8 +51,8 @@ func (c *session) look(state *witness.State) {
 	}
 	c.looked = cl
 	var own *witness.QuorumSession
-	if cl != nil && cl.Quorum != nil {
-		if n := cl.Quorum.Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
+	if cl != nil && witness.QuorumOf(cl) != nil {
+		if n := witness.QuorumOf(cl).Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
 			own = n.Session
 		}
 	}
@@ -62,7 +62,7 @@ func (c *session) look(state *witness.State) {
 	}
 	// Stock lms judges by stored values, and gets out of a wait only by asking again after
 	// HB/4.
-	if own.Want == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && cl.Quorum.Algorithm == vote.LMS && !c.timing {
+	if own.Want == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && witness.QuorumOf(cl).Algorithm == vote.LMS && !c.timing {
 		c.timing = true
 		time.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
 	}
@@ -124,18 +124,18 @@ func (s *Server) reconcile(ctx context.Context) error {
 		}
 		former := map[uint64][]witness.QnetdOp{}
 		for name, c := range s.Node.State().Clusters() {
-			if c.Quorum == nil {
+			if witness.QuorumOf(c) == nil {
 				continue
 			}
-			for i := range c.Quorum.Nodes {
-				q := c.Quorum.Nodes[i].Session
+			for i := range witness.QuorumOf(c).Nodes {
+				q := witness.QuorumOf(c).Nodes[i].Session
 				// A session is here before it is in the log, so one that is just beginning
 				// is never taken for a leftover.
 				if q == nil || q.Owner != s.Node.Name() || q.Boot == s.boot && s.has(q.Conn) {
 					continue
 				}
 				former[q.Boot] = append(former[q.Boot], witness.QnetdOp{
-					Kind: witness.QnetdDown, Cluster: name, Node: c.Quorum.Nodes[i].ID, Conn: q.Conn, Cause: witness.GoneDropped,
+					Kind: witness.QnetdDown, Cluster: name, Node: witness.QuorumOf(c).Nodes[i].ID, Conn: q.Conn, Cause: witness.GoneDropped,
 				})
 			}
 		}

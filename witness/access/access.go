@@ -1,0 +1,196 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Principal is somebody who may ask the witnesses for something: a person or a
+// program. What it may do is in its roles, and how it is known in its tokens,
+// certificates and logins.
+type Principal struct {
+	Name  string  `json:"name"`
+	Kind  string  `json:"kind" enum:"person,program"`
+	Owner string  `json:"owner,omitempty"` // of a program: the person who answers for it, and cannot agree to what it asks
+	Roles []Grant `json:"roles,omitempty"`
+
+	Tokens       []Token  `json:"tokens,omitempty"`
+	Certificates []string `json:"certificates,omitempty"` // common names by the user's own CA, beside the name itself
+	Logins       []string `json:"logins,omitempty"`       // names at the identity provider
+	Disabled     bool     `json:"disabled,omitempty"`
+
+	Version  uint64 `json:"version"`            // index of the entry that last changed it
+	Made     int64  `json:"made"`               // Unix milliseconds
+	Used     int64  `json:"used,omitempty"`     // Unix hour of the last login; for people
+	Reviewed int64  `json:"reviewed,omitempty"` // Unix milliseconds of the last re-certification
+	Reviewer string `json:"reviewer,omitempty"`
+}
+
+// The kinds of principal. Witnesses are known by their certificates and are
+// never declared.
+const (
+	Person  = "person"
+	Program = "program"
+	Machine = "witness"
+)
+
+// Token is a secret that a principal shows instead of a certificate. Only its
+// hash is kept, which is enough: the secret has 256 random bits.
+type Token struct {
+	ID      string  `json:"id"`
+	Hash    string  `json:"hash"`              // SHA-256 of the whole token, in hexadecimal
+	Roles   []Grant `json:"roles,omitempty"`   // narrows what its principal may do; empty = all of that
+	Expires int64   `json:"expires,omitempty"` // Unix milliseconds; 0 = never
+	By      string  `json:"by"`
+	Made    int64   `json:"made"`
+	Used    int64   `json:"used,omitempty"` // Unix hour of the last login
+	Text    string  `json:"text,omitempty"` // what it is for
+}
+
+// Expired says whether a token is no longer good at a wall time, in Unix
+// milliseconds.
+func (t *Token) Expired(wall int64) bool { return t.Expires != 0 && wall >= t.Expires }
+
+// Grant is a role within a scope. What is not named does not limit it.
+type Grant struct {
+	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, or cluster:NAME"`
+	Cluster string `json:"cluster,omitempty" doc:"only for this cluster and its hosts"`
+	Site    string `json:"site,omitempty" doc:"only for hosts at this site, and clusters that are wholly there"`
+	Tier    string `json:"tier,omitempty" doc:"only for clusters of this tier"`
+	As      string `json:"as,omitempty" doc:"fence orders only on behalf of this host"`
+}
+
+// String returns the grant as `witnessctl access grant` takes it.
+func (g Grant) String() string {
+	out := g.Role
+	for _, f := range [...][2]string{{"cluster", g.Cluster}, {"site", g.Site}, {"tier", g.Tier}, {"as", g.As}} {
+		if f[1] != "" {
+			out += " " + f[0] + "=" + f[1]
+		}
+	}
+	return out
+}
+
+// Permission is a kind of thing that somebody may do.
+type Permission string
+
+// The permissions.
+const (
+	MayRead       Permission = "read"
+	MaySwitch     Permission = "switchover"
+	MayTest       Permission = "fence-test"
+	MayFence      Permission = "fence"
+	MayConfirm    Permission = "confirm-off"
+	MayApprove    Permission = "approve"
+	MayUseKeys    Permission = "keys"      // of a cluster, over the etcd API
+	MayConfigure  Permission = "configure" // the declared configuration and its secrets
+	MayWitnesses  Permission = "witnesses" // who is a witness, and which one leads
+	MayGiveAccess Permission = "access"    // who may do what
+)
+
+// The roles. That of a cluster's own programs is written cluster:NAME.
+const (
+	RoleViewer   = "viewer"
+	RoleOperator = "operator"
+	RoleApprover = "approver"
+	RoleFencer   = "fencer"
+	RoleAdmin    = "admin"
+	roleCluster  = "cluster:"
+)
+
+// roles is the one table of who may do what; an admin may do everything.
+var roles = map[string][]Permission{
+	RoleViewer:   {MayRead},
+	RoleOperator: {MayRead, MaySwitch, MayTest},
+	RoleApprover: {MayRead, MayApprove},
+	RoleFencer:   {MayRead, MayTest, MayFence, MayConfirm},
+	roleCluster:  {MayRead, MayUseKeys},
+	Machine:      {MayRead, MayWitnesses},
+}
+
+// personal are the permissions that only people can use: a program has seen no
+// machine that is off, and two programs are no second person.
+var personal = []Permission{MayConfirm, MayApprove}
+
+// Allows says whether the role of a grant has a permission at all.
+func (g Grant) Allows(p Permission) bool {
+	role := g.Role
+	if strings.HasPrefix(role, roleCluster) {
+		role = roleCluster
+	}
+	return role == RoleAdmin || slices.Contains(roles[role], p)
+}
+
+// unbounded says whether a grant holds everywhere.
+func (g Grant) unbounded() bool {
+	return g.Cluster == "" && g.Site == "" && g.Tier == "" && g.As == "" && !strings.HasPrefix(g.Role, roleCluster)
+}
+
+// Who is somebody whose identity has been checked. Everything but Name is as the
+// check found it; what a declared principal may do is always looked up.
+type Who struct {
+	Name  string  `json:"name"`
+	Kind  string  `json:"kind"`
+	Token string  `json:"token,omitempty"` // id of the token that was shown
+	Until int64   `json:"until,omitempty"` // Unix milliseconds at which what was shown expires; 0 = never
+	Roles []Grant `json:"roles,omitempty"` // by an identity provider or for an open cluster, of somebody who is not declared
+	For   string  `json:"for,omitempty"`   // of a break-glass session: the person, as they said
+	Open  bool    `json:"open,omitempty"`  // nobody is declared, and the port is in clear: everybody may do everything
+}
+
+// Target is what somebody wants to do something to. Without a cluster, a host
+// or a witness it is everything.
+type Target struct {
+	Cluster   string
+	Host      string
+	Requester string // on whose behalf a fence order is
+	Witness   string
+	Order     string // by which the host or cluster was found; a refusal names this, and not them
+	Part      bool   // whatever of it is in their scope will do: the answer leaves out the rest
+}
+
+// Permit is the answer to a question of access.
+type Permit struct {
+	OK   bool
+	Rule string
+	Text string
+}
+
+func deny(rule, format string, args ...any) Permit {
+	return Permit{Rule: rule, Text: fmt.Sprintf(format, args...)}
+}
+
+// ParseGrant reads a role with its scope, such as "fencer cluster=demo site=north".
+func ParseGrant(text string) (Grant, error) {
+	fields := strings.Fields(text)
+	if len(fields) == 0 {
+		return Grant{}, entry.Errorf(entry.CodeInvalid, "no role is given")
+	}
+	g := Grant{Role: fields[0]}
+	for _, f := range fields[1:] {
+		key, value, _ := strings.Cut(f, "=")
+		at, known := map[string]*string{"cluster": &g.Cluster, "site": &g.Site, "tier": &g.Tier, "as": &g.As}[key]
+		if !known || value == "" || *at != "" {
+			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is no scope of a role: write cluster=, site=, tier= or as=, each once", f)
+		}
+		*at = value
+	}
+	if why := g.fault(); why != "" {
+		return Grant{}, entry.Errorf(entry.CodeInvalid, "%s", why)
+	}
+	return g, nil
+}
+
+func RolesWith(p Permission) []string {
+	out := []string{RoleAdmin}
+	for _, role := range words.SortedKeys(roles) {
+		if role != Machine && role != roleCluster && slices.Contains(roles[role], p) {
+			out = append(out, role)
+		}
+	}
+	return out
+}

@@ -1,0 +1,178 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Limits of what is kept about access.
+const (
+	maxPrincipals = 25000 // one for each cluster that may be declared, and people
+	maxTokens     = 50    // of one principal
+	maxGrants     = 100
+	maxAliases    = 20 // certificates or logins of one principal
+	maxGlass      = 50
+	maxAccessText = 500
+	maxReported   = 100 // items of a report
+	glassSessions = 10  // that are remembered
+)
+
+func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
+	p, old := c.Principal, tx.State.Principal(c.Principal.Name)
+	if err := tx.State.checkPrincipal(&p); err != nil {
+		return err
+	}
+	switch {
+	case old == nil && c.Base != 0:
+		return entry.Errorf(entry.CodeConflict, "principal %s is gone", p.Name)
+	case old != nil && c.Base != old.Version:
+		return entry.Errorf(entry.CodeConflict, "principal %s has changed meanwhile: look again", p.Name)
+	case old == nil && tx.State.principals.Len() >= maxPrincipals:
+		return entry.Errorf(entry.CodeExhausted, "there are %d principals already", maxPrincipals)
+	}
+	first := !tx.State.HasPrincipals()
+	p.Version, p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = tx.Entry.Index, tx.State.Wall, nil, 0, 0, ""
+	if c.Token != nil && old == nil {
+		if err := tx.State.checkToken(c.Token); err != nil {
+			return err
+		}
+		t := *c.Token
+		t.Made, t.Used = tx.State.Wall, 0
+		p.Tokens = []Token{t}
+	}
+	what := "is declared and"
+	if old != nil {
+		p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = old.Made, old.Tokens, old.Used, old.Reviewed, old.Reviewer
+		what = "had " + old.describe() + " and now"
+	}
+	if err := tx.putPrincipal(p.Name, &p); err != nil {
+		return err
+	}
+	tx.ID = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "principal", Level: entry.LevelWarn, Text: fmt.Sprintf("%s %s has %s, by %s%s", p.Name, what, p.describe(), words.OrUnknown(c.By), tx.Because(c.Reason))})
+	if first {
+		tx.firstPrincipal()
+	}
+	return nil
+}
+
+// firstPrincipal keeps the clusters that run open: they were told of no
+// principal, and to refuse their programs now would take every database down.
+func (tx Tx) firstPrincipal() {
+	open := tx.State.Scopes.Running()
+	tx.State.openClusters = open
+	if len(open) > 0 {
+		tx.Event(entry.Event{Kind: "access-open", Level: entry.LevelWarn, Text: fmt.Sprintf(
+			"from now on every request needs a principal, but for the programs of %s: give them theirs, then close each cluster with `witnessctl access close`", words.Some(open, 10))})
+	}
+}
+
+// putPrincipal replaces a principal, or drops it if p is nil. The last admin
+// stays: nobody could undo it.
+func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
+	next := *tx.State
+	next.storePrincipal(name, p)
+	if next.Known.Admins == 0 && !tx.State.HasPrincipals() {
+		return entry.Refusedf("access.last-admin", "the first principal has to be an admin: from then on nobody else could declare one")
+	}
+	if next.Known.Admins == 0 {
+		return entry.Refusedf("access.last-admin", "without %s nobody would be left who may do everything: declare another admin first", name)
+	}
+	tx.State.principals, tx.State.Known = next.principals, next.Known
+	return nil
+}
+
+func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
+	if tx.State.Principal(c.Name) == nil {
+		return entry.Errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", c.Name)
+	}
+	for name, p := range tx.State.Principals() {
+		if p.Owner == c.Name {
+			return entry.Refusedf("access.owner", "%s answers for %s: give that another owner first", c.Name, name)
+		}
+	}
+	if err := tx.putPrincipal(c.Name, nil); err != nil {
+		return err
+	}
+	tx.Event(entry.Event{Kind: "principal-dropped", Level: entry.LevelWarn, Text: fmt.Sprintf("%s is no principal any more, by %s%s", c.Name, words.OrUnknown(c.By), tx.Because(c.Reason))})
+	return nil
+}
+
+func (tx Tx) addToken(c AddToken) *entry.Error {
+	old := tx.State.Principal(c.Principal)
+	if old == nil || c.Principal == BreakGlassName {
+		return entry.Errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", c.Principal)
+	}
+	if err := tx.State.checkToken(&c.Token); err != nil {
+		return err
+	}
+	if len(old.Tokens) >= maxTokens {
+		return entry.Errorf(entry.CodeExhausted, "%s has %d tokens already: revoke some", old.Name, maxTokens)
+	}
+	p := *old
+	c.Token.Made, c.Token.Used = tx.State.Wall, 0
+	p.Tokens = append(slices.Clone(old.Tokens), c.Token)
+	if err := tx.putPrincipal(p.Name, &p); err != nil {
+		return err
+	}
+	text := fmt.Sprintf("%s is given token %s by %s", p.Name, c.Token.ID, words.OrUnknown(c.Token.By))
+	if len(c.Token.Roles) > 0 {
+		text += ", for " + listGrants(c.Token.Roles) + " only"
+	}
+	tx.Event(entry.Event{Kind: "token", Level: entry.LevelWarn, Text: text + tx.Because(c.Token.Text)})
+	return nil
+}
+
+func (tx Tx) dropToken(c DropToken) *entry.Error {
+	old, _ := tx.State.PrincipalOfToken(c.ID)
+	if old == nil {
+		return entry.Errorf(entry.CodeNotFound, "there is no token %q; `witnessctl token list` shows them", c.ID)
+	}
+	p := *old
+	p.Tokens = slices.DeleteFunc(slices.Clone(old.Tokens), func(t Token) bool { return t.ID == c.ID })
+	if err := tx.putPrincipal(p.Name, &p); err != nil {
+		return err
+	}
+	tx.Event(entry.Event{Kind: "token-revoked", Level: entry.LevelWarn, Text: fmt.Sprintf("token %s of %s is revoked by %s%s", c.ID, p.Name, words.OrUnknown(c.By), tx.Because(c.Reason))})
+	return nil
+}
+
+func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
+	if len(c.Principals) == 0 || len(c.Principals) > maxPrincipals || c.By == "" || len(c.By)+len(c.Reason) > maxAccessText {
+		return entry.Errorf(entry.CodeInvalid, "a review names the principals, who has looked, and what they found")
+	}
+	for _, name := range c.Principals {
+		if tx.State.Principal(name) == nil {
+			return entry.Errorf(entry.CodeNotFound, "there is no principal %q, or not any more: look again", name)
+		}
+	}
+	for _, name := range c.Principals {
+		p := *tx.State.Principal(name)
+		p.Reviewed, p.Reviewer = tx.State.Wall, c.By
+		tx.State.principals = tx.State.principals.Set(name, &p)
+	}
+	tx.Event(entry.Event{Kind: "access-review", Text: fmt.Sprintf("%s certifies what %s may do%s", c.By, words.Some(c.Principals, 10), tx.Because(c.Reason))})
+	return nil
+}
+
+func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
+	i := slices.Index(tx.State.openClusters, c.Cluster)
+	if i < 0 {
+		return entry.Errorf(entry.CodeNotFound, "cluster %q is not open to programs without a principal", c.Cluster)
+	}
+	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
+	tx.Event(entry.Event{Kind: "access-closed", Level: entry.LevelWarn, Cluster: c.Cluster, Text: fmt.Sprintf("the programs of %s need a principal from now on, by %s%s", c.Cluster, words.OrUnknown(c.By), tx.Because(c.Reason))})
+	return nil
+}
+
+// describe says what a principal may do, for an event.
+func (p *Principal) describe() string {
+	out := listGrants(p.Roles)
+	if p.Disabled {
+		out += " (disabled)"
+	}
+	return out
+}

@@ -1,0 +1,173 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Authorize says whether somebody may do something to a target now. Every front
+// end asks it, and nothing else decides. What no rule allows is refused.
+func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
+	if who.Open {
+		return Permit{true, "access.open", "nobody is declared, so everybody may do everything"}
+	}
+	grants, narrow, refused := s.grants(who)
+	if who.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
+		grants = s.openGrantsFor(t)
+	}
+	switch {
+	case refused.Rule != "":
+		return refused
+	case who.Kind == Machine && p != MayWitnesses && s.Scopes.Removed(strings.TrimPrefix(who.Name, Machine+":")) != 0:
+		return deny("access.witness", "%s was removed", who.Name) // its certificate may be good for a year
+	case who.Kind == Machine && p == MayWitnesses:
+		ok := t.Witness != "" && who.Name == Machine+":"+t.Witness
+		return Permit{ok, "access.witness", who.Name + " may only join and leave by itself"}
+	case who.Kind == Machine && p != MayRead:
+		return deny("access.witness", "%s may only read: to change something, show a certificate or a token of your own", who.Name)
+	case who.Kind != Person && slices.Contains(personal, p):
+		return deny("access.person", "%s is a %s, and %s takes a person", who.Name, who.Kind, p)
+	case !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(p) }):
+		return deny("access.role", "%s has no role that allows %s, such as %s; it has %s", who.Name, p, strings.Join(RolesWith(p), " or "), listGrants(grants))
+	}
+	i := s.covering(grants, p, t)
+	if i < 0 {
+		return deny("access.scope", "%s may do %s, but not to %s; it has %s", who.Name, p, t, listGrants(grants))
+	}
+	if len(narrow) > 0 && s.covering(narrow, p, t) < 0 {
+		return deny("access.token", "the token %s of %s does not allow %s to %s; it is for %s", who.Token, who.Name, p, t, listGrants(narrow))
+	}
+	if p == MayFence {
+		if refused := s.onBehalf(who, grants, narrow, t); refused.Rule != "" {
+			return refused
+		}
+	}
+	return Permit{true, "access.role", fmt.Sprintf("%s may do %s to %s as %s", who.Name, p, t, grants[i])}
+}
+
+// grants returns what somebody was given, and what their token narrows it to.
+func (s *Directory) grants(who Who) (all, narrow []Grant, refused Permit) {
+	if who.Kind == Machine {
+		return []Grant{{Role: Machine}}, nil, Permit{}
+	}
+	p := s.Principal(who.Name)
+	switch {
+	case who.Name == "":
+		return nil, nil, deny("access.unknown", "this needs a principal: show a certificate or a token")
+	case p == nil && len(who.Roles) > 0:
+		return who.Roles, nil, Permit{}
+	case p == nil:
+		return nil, nil, deny("access.unknown", "there is no principal %q, or not any more", who.Name)
+	case p.Disabled:
+		return nil, nil, deny("access.disabled", "%s is disabled", who.Name)
+	case who.Token == "":
+		return p.Roles, nil, Permit{}
+	}
+	if t := p.Token(who.Token); t != nil {
+		return p.Roles, t.Roles, Permit{}
+	}
+	return nil, nil, deny("access.token", "the token %s of %s was revoked", who.Token, who.Name)
+}
+
+// covering returns the place of the first grant that allows p to all of a
+// target, or -1.
+func (s *Directory) covering(grants []Grant, p Permission, t Target) int {
+	return slices.IndexFunc(grants, func(g Grant) bool { return g.Allows(p) && s.covers(g, p, t) })
+}
+
+// covers says whether a target lies in the scope of a grant, all of it.
+func (s *Directory) covers(g Grant, p Permission, t Target) bool {
+	cluster, site := t.Cluster, ""
+	if t.Host != "" {
+		spec := s.HostSpec(t.Host)
+		if spec == nil {
+			return g.unbounded() // only who may see everything is told that something is not there
+		}
+		cluster, site = s.Placed[t.Host].Cluster, spec.Site
+	}
+	if !s.Scopes.TierLets(cluster, g.Role, p) {
+		return false
+	}
+	if t.Part || g.unbounded() {
+		return true
+	}
+	tier, only, declared := s.Scopes.PlaceOf(cluster)
+	if t.Host == "" {
+		site = only
+	}
+	own, ofCluster := strings.CutPrefix(g.Role, roleCluster)
+	switch {
+	case t.Host == "" && !declared,
+		ofCluster && (!declared || own != cluster),
+		g.Cluster != "" && (!declared || g.Cluster != cluster),
+		g.Site != "" && g.Site != site,
+		g.Tier != "" && (!declared || g.Tier != tier):
+		return false
+	}
+	return true
+}
+
+// onBehalf looks at the second half of a fence order: it needs a role and a
+// vote. The vote is that of the requester, which the state machine judges
+// (authority.go); here it is made sure that nobody borrows a foreign one. A
+// Person may order in their own name, a program may not: a stolen secret of the
+// side that lost could power off the side that won.
+func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
+	asks, known := "", false
+	if t.Requester != "" {
+		if asks, known = s.Scopes.RequesterHost(t.Requester, t.Host); !known {
+			return deny("access.requester", "%q, on whose behalf this is asked, is no declared host, address or member", t.Requester)
+		}
+	}
+	_, clustered := s.Placed[t.Host]
+	fits := func(g Grant) bool {
+		switch {
+		case !g.Allows(MayFence) || !s.covers(g, MayFence, t):
+			return false
+		case asks == "":
+			return g.As == "" && (who.Kind == Person || !clustered || g.Role == RoleAdmin)
+		case g.As != "":
+			as, ok := s.Scopes.RequesterHost(g.As, t.Host)
+			return ok && as == asks
+		}
+		return s.covers(g, MayFence, Target{Host: asks})
+	}
+	switch {
+	case slices.ContainsFunc(grants, fits) && (len(narrow) == 0 || slices.ContainsFunc(narrow, fits)):
+		return Permit{}
+	case asks == "":
+		return deny("access.vote", "%s may have %s powered off or on only on behalf of a member that holds the vote: name it as requester", who.Name, t.Host)
+	}
+	return deny("access.requester", "%s may not ask on behalf of %s; it has %s", who.Name, t.Requester, listGrants(grants))
+}
+
+// String names a target in a sentence.
+func (t Target) String() string {
+	switch {
+	case t.Order != "":
+		return "order " + t.Order
+	case t.Host != "":
+		return "host " + t.Host
+	case t.Cluster != "":
+		return "cluster " + t.Cluster
+	case t.Witness != "":
+		return "witness " + t.Witness
+	}
+	return "everything"
+}
+
+func listGrants(list []Grant) string {
+	if len(list) == 0 {
+		return "no role"
+	}
+	out := make([]string, len(list))
+	for i, g := range list {
+		out[i] = g.String()
+	}
+	return strings.Join(out, ", ")
+}
+
+// LoginPrefix begins the name of somebody who is known by an identity provider
+// alone. No principal can be called so.
+const LoginPrefix = "oidc:"

@@ -1,0 +1,137 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// checkPrincipal returns all faults of a principal at once.
+func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
+	var faults []string
+	add := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
+	if !words.GoodName(p.Name) || p.Name == AnonymousName || p.Name == BreakGlassName {
+		add("%q cannot be the name of a principal: use letters, digits, '-', '_' and '.', at most 63", p.Name)
+	}
+	if p.Kind != Person && p.Kind != Program {
+		add("a principal is a %s or a %s, not %q", Person, Program, p.Kind)
+	}
+	if owner := s.Principal(p.Owner); p.Owner != "" && (p.Kind != Program || owner == nil || owner.Kind != Person) {
+		add("only a program has an owner, who is a declared person; %q is none", p.Owner)
+	}
+	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
+		add("a principal has at most %d roles, %d certificates and %d logins", maxGrants, maxAliases, maxAliases)
+	}
+	for _, g := range p.Roles {
+		if why := g.fault(); why != "" {
+			add("%s", why)
+		}
+	}
+	for _, name := range p.Certificates {
+		if other := s.PrincipalOfCertificate(name); badAlias(name) || other != nil && other.Name != p.Name {
+			add("a certificate of %q cannot be that of %s: it is no name, or belongs to somebody else", name, p.Name)
+		}
+	}
+	if other, taken := s.Known.certificates.Get(p.Name); taken && other != p.Name {
+		add("a certificate of %q is that of %s", p.Name, other)
+	}
+	for _, name := range p.Logins {
+		if other := s.PrincipalOfLogin(name); badAlias(name) || other != nil && other.Name != p.Name {
+			add("the login %q cannot be that of %s: it is no name, or belongs to somebody else", name, p.Name)
+		}
+	}
+	if len(faults) > 0 {
+		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	}
+	return nil
+}
+
+func badAlias(name string) bool { return strings.TrimSpace(name) == "" || len(name) > 200 }
+
+// fault says what is wrong with a grant, or "".
+func (g Grant) fault() string {
+	own, ofCluster := g.ClusterOf()
+	_, known := roles[g.Role]
+	switch {
+	case ofCluster && !words.GoodName(own):
+		return fmt.Sprintf("role %q names no cluster", g.Role)
+	case ofCluster && g != Grant{Role: g.Role}:
+		return fmt.Sprintf("role %s has its scope in its name", g.Role)
+	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == Machine || g.Role == roleCluster):
+		return fmt.Sprintf("there is no role %q; there are viewer, operator, approver, fencer, admin and cluster:NAME", g.Role)
+	case g.As != "" && g.Role != RoleFencer:
+		return fmt.Sprintf("as=%s is for the role fencer only", g.As)
+	}
+	for _, scope := range [...]string{g.Cluster, g.Site, g.Tier} {
+		if scope != "" && !words.GoodName(scope) {
+			return fmt.Sprintf("%q cannot be the name of a cluster, site or tier", scope)
+		}
+	}
+	if len(g.As) > 200 {
+		return "as is longer than 200 characters"
+	}
+	return ""
+}
+
+func (s *Directory) checkToken(t *Token) *entry.Error {
+	if !words.GoodName(t.ID) || len(t.Hash) != 64 || strings.Trim(t.Hash, "0123456789abcdef") != "" || len(t.By)+len(t.Text) > maxAccessText || t.Expires < 0 || len(t.Roles) > maxGrants {
+		return entry.Errorf(entry.CodeInvalid, "that is no token")
+	}
+	for _, g := range t.Roles {
+		if why := g.fault(); why != "" {
+			return entry.Errorf(entry.CodeInvalid, "%s", why)
+		}
+	}
+	if p, _ := s.PrincipalOfToken(t.ID); p != nil {
+		return entry.Errorf(entry.CodeConflict, "there is a token %s already", t.ID)
+	}
+	return nil
+}
+
+func (tx Tx) setBreakGlass(c SetGlass) *entry.Error {
+	seen := map[string]bool{}
+	for _, g := range c.Codes {
+		if !words.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
+			return entry.Errorf(entry.CodeInvalid, "that is no list of break-glass codes")
+		}
+		seen[g.ID] = true
+	}
+	if len(c.Codes) > maxGlass || len(c.By) > maxAccessText {
+		return entry.Errorf(entry.CodeInvalid, "there are at most %d break-glass codes", maxGlass)
+	}
+	if !tx.State.HasPrincipals() {
+		return entry.Refusedf("access.open", "nobody is declared, so there is no glass to break: declare an admin first")
+	}
+	tx.State.breakGlass = slices.Clone(c.Codes)
+	tx.Event(entry.Event{Kind: "break-glass-codes", Level: entry.LevelWarn, Text: fmt.Sprintf("%d break-glass codes take the place of all earlier ones, by %s", len(c.Codes), words.OrUnknown(c.By))})
+	return nil
+}
+
+// useBreakGlass uses up a code and opens the session that it stands for, as a
+// principal of its own: two codes are no two persons.
+func (tx Tx) useBreakGlass(c UseGlass) *entry.Error {
+	i := slices.IndexFunc(tx.State.breakGlass, func(g GlassCode) bool { return g.ID == c.ID })
+	if i < 0 {
+		return entry.Refusedf("access.break-glass", "there is no such code, or it was used")
+	}
+	if err := tx.State.checkToken(&c.Token); err != nil {
+		return err
+	}
+	if strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || len(c.By)+len(c.Reason)+len(c.Witness)+len(c.Address) > maxAccessText || c.Token.Expires == 0 {
+		return entry.Errorf(entry.CodeInvalid, "say who breaks the glass, and why")
+	}
+	tx.State.breakGlass = slices.Delete(slices.Clone(tx.State.breakGlass), i, i+1)
+	p := Principal{Name: BreakGlassName, Kind: Person, Roles: []Grant{{Role: RoleAdmin}}, Made: tx.State.Wall}
+	if old := tx.State.Principal(BreakGlassName); old != nil {
+		p.Tokens, p.Made = old.Tokens[max(0, len(old.Tokens)-glassSessions+1):], old.Made
+	}
+	c.Token.Made, c.Token.Used = tx.State.Wall, 0
+	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), tx.Entry.Index
+	tx.State.storePrincipal(p.Name, &p)
+	tx.Event(entry.Event{Kind: "break-glass", Level: entry.LevelAlert, Text: fmt.Sprintf(
+		"%s breaks the glass at %s from %s and may do everything for a short time: %s; %s left", c.By, c.Witness, words.OrUnknown(c.Address), c.Reason, words.Count(len(tx.State.breakGlass), "code"))})
+	return nil
+}

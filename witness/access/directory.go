@@ -1,0 +1,266 @@
+package access
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Directory is who may ask the witnesses for what.
+type Directory struct {
+	*host.Inventory
+	Scopes Scopes
+
+	principals   kv.Map[string, *Principal]
+	Known        directory                  // finds them; in no snapshot
+	breakGlass   []GlassCode                // not used yet; replaced, never changed
+	openClusters []string                   // whose programs need no principal yet; replaced, never changed
+	reports      kv.Map[string, ReportMark] // the last access report of each witness
+}
+
+// Scopes says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
+type Scopes interface {
+	TierLets(cluster, role string, p Permission) bool
+	PlaceOf(cluster string) (tier, site string, declared bool)
+	PrefixOf(cluster string) (prefix string, declared bool)
+	Bound(key string) (cluster, rest string)
+	RequesterHost(name, target string) (string, bool)
+	// Removed returns the entry with which a witness was removed, or 0.
+	Removed(witness string) uint64
+	// Running is sorted, but for up to maxUnsorted at its end.
+	Running() []string
+}
+
+const maxUnsorted = 100
+
+// Tx is an entry that changes who may do what.
+type Tx struct {
+	host.Tx
+	State *Directory
+}
+
+// Commands are those about access.
+var Commands = []entry.Row[Tx]{
+	answered(Tx.setPrincipal),
+	answered(Tx.dropPrincipal),
+	answered(Tx.addToken),
+	answered(Tx.dropToken),
+	answered(Tx.setBreakGlass),
+	answered(Tx.useBreakGlass),
+	answered(Tx.reviewAccess),
+	answered(Tx.closeCluster),
+	entry.On(2, Tx.accessReport),
+}
+
+// answered makes the row of a function that returns its refusal.
+func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Row[Tx] {
+	return entry.On(2, func(a Tx, c C) { a.Err = apply(a, c) })
+}
+
+// Save returns what a snapshot keeps.
+func (s *Directory) Save() (_ []*Principal, _ []GlassCode, open []string, _ []ReportMark) {
+	return words.Values(s.principals.All()), s.breakGlass, s.openClusters, words.Values(s.reports.All())
+}
+
+// Load takes back what Save returned.
+func (s *Directory) Load(principals []*Principal, codes []GlassCode, open []string, reports []ReportMark) error {
+	s.breakGlass, s.openClusters = codes, open
+	for _, m := range reports {
+		s.reports = s.reports.Set(m.Witness, m)
+	}
+	for _, p := range principals {
+		if p == nil {
+			return fmt.Errorf("an empty principal")
+		}
+		s.storePrincipal(p.Name, p)
+	}
+	return nil
+}
+
+// directory finds principals by what they show.
+type directory struct {
+	tokens, certificates, Logins kv.Map[string, string] // → name of the principal
+	Admins                       int                    // enabled ones that may do everything
+}
+
+// Principal returns the principal called name, or nil. It must not be changed.
+func (s *Directory) Principal(name string) *Principal { p, _ := s.principals.Get(name); return p }
+
+// Principals returns all principals by name.
+func (s *Directory) Principals() iter.Seq2[string, *Principal] { return s.principals.All() }
+
+// HasPrincipals says whether anybody is declared. Until then a port in clear
+// lets everybody do everything.
+func (s *Directory) HasPrincipals() bool { return s.principals.Len() > 0 }
+
+// PrincipalOfToken returns the principal that a token belongs to, and the token,
+// or nil twice.
+func (s *Directory) PrincipalOfToken(id string) (*Principal, *Token) {
+	name, _ := s.Known.tokens.Get(id)
+	p := s.Principal(name)
+	if p == nil {
+		return nil, nil
+	}
+	return p, p.Token(id)
+}
+
+// PrincipalOfCertificate returns the principal that is known by this common
+// name: its own name, or one that was declared for it; or nil.
+func (s *Directory) PrincipalOfCertificate(name string) *Principal {
+	if other, ok := s.Known.certificates.Get(name); ok {
+		return s.Principal(other)
+	}
+	return s.Principal(name)
+}
+
+// PrincipalOfLogin returns the principal that an identity provider knows by this
+// name, or nil. It has to be declared: a principal's own name is not enough,
+// since who may choose their name at the provider could choose any.
+func (s *Directory) PrincipalOfLogin(login string) *Principal {
+	name, _ := s.Known.Logins.Get(login)
+	return s.Principal(name)
+}
+
+// Token returns the token with this id, or nil.
+func (p *Principal) Token(id string) *Token {
+	for i := range p.Tokens {
+		if p.Tokens[i].ID == id {
+			return &p.Tokens[i]
+		}
+	}
+	return nil
+}
+
+// Admin says whether a principal may do everything, everywhere.
+func (p *Principal) Admin() bool {
+	return !p.Disabled && slices.ContainsFunc(p.Roles, func(g Grant) bool { return g.Role == RoleAdmin && g.unbounded() })
+}
+
+// GlassCodes returns the break-glass codes that were not used yet. The slice
+// must not be changed.
+func (s *Directory) GlassCodes() []GlassCode { return s.breakGlass }
+
+// OpenClusters returns the clusters that ran before the first principal was
+// declared, and whose programs need none until somebody closes them. The slice
+// must not be changed.
+func (s *Directory) OpenClusters() []string { return s.openClusters }
+
+// Anonymous is who has no credentials on a port in clear: whoever may do
+// everything while nobody is declared, and afterwards the programs of clusters
+// that are still open. ok is false if nobody may be anonymous.
+func (s *Directory) Anonymous() (who Who, ok bool) {
+	if !s.HasPrincipals() {
+		return Who{Open: true}, true
+	}
+	who = Who{Name: AnonymousName, Kind: Program}
+	for _, name := range s.openClusters {
+		who.Roles = append(who.Roles, openGrants(name)...)
+	}
+	return who, len(who.Roles) > 0
+}
+
+func openGrants(cluster string) []Grant {
+	return []Grant{{Role: roleCluster + cluster}, {Role: RoleFencer, Cluster: cluster}}
+}
+
+// openGrantsFor returns those of the many grants of the anonymous that decide about a target: the ones
+// of its cluster if that is open, or else of any that is.
+func (s *Directory) openGrantsFor(t Target) []Grant {
+	name, open := t.Cluster, s.openClusters
+	if t.Host != "" {
+		name = s.Placed[t.Host].Cluster
+	}
+	sorted := max(0, len(open)-maxUnsorted)
+	if _, found := slices.BinarySearch(open[:sorted], name); !found && !slices.Contains(open[sorted:], name) {
+		name = open[0]
+	}
+	return openGrants(name)
+}
+
+// The names that nobody can be given.
+const (
+	AnonymousName  = "anonymous"
+	BreakGlassName = "break-glass"
+)
+
+// ClusterOf returns the cluster whose keys a grant opens over the etcd API.
+func (g Grant) ClusterOf() (name string, ok bool) { return strings.CutPrefix(g.Role, roleCluster) }
+
+// storePrincipal replaces a principal, or drops it if p is nil, in a state that nobody sees yet.
+func (s *Directory) storePrincipal(name string, p *Principal) {
+	if old := s.Principal(name); old != nil {
+		s.Known.note(old, -1, kv.Map[string, string].Delete)
+	}
+	if p == nil {
+		s.principals = s.principals.Delete(name)
+		return
+	}
+	s.principals = s.principals.Set(name, p)
+	s.Known.note(p, 1, func(m kv.Map[string, string], shown string) kv.Map[string, string] { return m.Set(shown, name) })
+}
+
+// note counts a principal in or out, and edits the entry of all that it shows. No two show the same.
+func (d *directory) note(p *Principal, count int, edit func(kv.Map[string, string], string) kv.Map[string, string]) {
+	for i := range p.Tokens {
+		d.tokens = edit(d.tokens, p.Tokens[i].ID)
+	}
+	for _, c := range p.Certificates {
+		d.certificates = edit(d.certificates, c)
+	}
+	for _, l := range p.Logins {
+		d.Logins = edit(d.Logins, l)
+	}
+	if p.Admin() && p.Name != BreakGlassName {
+		d.Admins += count
+	}
+}
+
+// KeysOf returns the prefixes of the keys that somebody may read and write over
+// the etcd API, or that it is all of them. A role for a cluster that is not declared
+// opens the keys that Patroni has by default for that name.
+func (s *Directory) KeysOf(who Who) (prefixes []string, all bool) {
+	if s.Authorize(who, MayUseKeys, Target{}).OK {
+		return nil, true
+	}
+	grants, narrow, _ := s.grants(who)
+	for _, g := range slices.Concat(grants, narrow) {
+		name, ofCluster := g.ClusterOf()
+		if !ofCluster {
+			name = g.Cluster
+		}
+		switch prefix, declared := s.Scopes.PrefixOf(name); {
+		case prefix == "":
+		case declared && s.Authorize(who, MayUseKeys, Target{Cluster: name}).OK,
+			// It may be declared later, and no database may stop for want of that.
+			!declared && ofCluster && name != "" && opens(grants, name) && (len(narrow) == 0 || opens(narrow, name)):
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	return prefixes, false
+}
+
+// RefusedKey says what somebody lacks who may not use a key of the etcd API.
+func (s *Directory) RefusedKey(name, key string) Permit {
+	const rule = "access.keys"
+	if cluster, _ := s.Scopes.Bound(key + "/"); cluster != "" {
+		return deny(rule, "its role does not open the keys of cluster %s: `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
+	}
+	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
+		return deny(rule, "it asked for the keys /%s/%s/, and no such Patroni cluster is declared: `witnessctl cluster adopt` declares it, and makes its certificate and role", words.Short(parts[1]), words.Short(parts[2]))
+	}
+	return deny(rule, "it asked for the key %s, which only an admin may use", words.Short(key))
+}
+
+// opens says whether one of the grants is the role of a cluster.
+func opens(list []Grant, cluster string) bool {
+	return slices.ContainsFunc(list, func(g Grant) bool {
+		name, ok := g.ClusterOf()
+		return ok && name == cluster
+	})
+}

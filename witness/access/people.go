@@ -1,0 +1,74 @@
+package access
+
+import (
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// StillThere refuses an order of somebody whose access was taken away between
+// the witness that checked it and the log.
+func (s *Directory) StillThere(principal string) *entry.Error {
+	p := s.Principal(principal)
+	switch {
+	case principal == "", principal == AnonymousName, strings.HasPrefix(principal, LoginPrefix):
+		return nil
+	case p == nil:
+		return entry.Refusedf("access.unknown", "there is no principal %q any more", principal)
+	case p.Disabled:
+		return entry.Refusedf("access.disabled", "%s is disabled", principal)
+	case len(p.Roles) == 0:
+		return entry.Refusedf("access.role", "%s has no role any more", principal)
+	}
+	return nil
+}
+
+// SpeaksForMember says whether a principal is believed who names a member as requester: a program, or somebody whose identity
+// nobody could check.
+func (s *Directory) SpeaksForMember(principal string) bool {
+	p := s.Principal(principal)
+	return principal == "" || principal == AnonymousName || p != nil && p.Kind == Program
+}
+
+// Program returns whose budget pays for the events of a principal; "" for people and admins, which are all recorded.
+func (s *Directory) Program(name string) string {
+	p := s.Principal(name)
+	return words.Either(p != nil && p.Kind == Program && !p.Admin(), "program "+name, "")
+}
+
+// Person returns the person behind a principal, for whom two of them are one.
+// What an identity provider calls anna@example.org is taken for the same as a
+// principal anna: a wrong match asks for one more person, a missed one for none.
+func (s *Directory) Person(name string) string {
+	if p := s.Principal(name); p != nil && p.Owner != "" {
+		name = p.Owner
+	}
+	name, _, _ = strings.Cut(strings.TrimPrefix(strings.TrimSpace(name), LoginPrefix), "@")
+	return strings.ToLower(name)
+}
+
+// ShutOut says whether a principal has lost the keys of a cluster, and no other was given them in its place. Of the users
+// of an etcd.auth file nothing is known here.
+func (s *Directory) ShutOut(owner, cluster string) bool {
+	if s.Principal(owner) == nil || slices.Contains(s.openClusters, cluster) {
+		return false
+	}
+	for name, p := range s.Principals() {
+		if (name == owner || !p.Admin()) && s.Authorize(Who{Name: name, Kind: p.Kind}, MayUseKeys, Target{Cluster: cluster}).OK {
+			return false
+		}
+	}
+	return true
+}
+
+// NeedsRole says whether somebody has the role of one name of a cluster and not that of the other.
+func (s *Directory) NeedsRole(has, lacks string) bool {
+	for _, p := range s.principals.All() {
+		if opens(p.Roles, has) && !opens(p.Roles, lacks) {
+			return true
+		}
+	}
+	return slices.Contains(s.openClusters, has)
+}

@@ -1,0 +1,81 @@
+package audit
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Trail is how far the events have come outside the state: into the archives, under a signature, to the collectors.
+type Trail struct {
+	*entry.Log
+
+	signers  kv.Map[string, *Signer]  // by witness
+	forwards kv.Map[string, *Forward] // by collector
+}
+
+// Tx is an entry about the trail.
+type Tx struct {
+	*entry.Tx
+	State *Trail
+}
+
+// Commands are those about the trail.
+var Commands = []entry.Row[Tx]{
+	entry.On(2, Tx.signKey),
+	entry.On(2, Tx.auditCheckpoint),
+	entry.On(2, Tx.auditNote),
+	entry.On(2, Tx.forwarded),
+}
+
+func (tx Tx) auditNote(c AuditNote) {
+	level, ok := auditNotes[c.Kind]
+	if !ok || c.Text == "" || len(c.Text) > words.MaxNote || len(c.Node) > words.MaxNamed {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no note on an archive")
+		return
+	}
+	tx.Event(entry.Event{Kind: c.Kind, Level: level, Text: c.Text})
+}
+
+// Restore retires the keys of the witnesses that are lost; if that is nil, of all.
+func (tx Tx) Restore(lost []string) {
+	for name, g := range tx.State.signers.All() {
+		if g.InUse() == nil || lost != nil && !slices.Contains(lost, name) {
+			continue
+		}
+		next := *g
+		next.Keys = slices.Clone(g.Keys)
+		next.Keys[len(next.Keys)-1].Until = tx.Entry.Index
+		tx.State.signers = tx.State.signers.Set(name, &next)
+	}
+}
+
+// Load takes the signers and collectors of a snapshot.
+func (s *Trail) Load(signers []*Signer, forwards []*Forward) error {
+	return cmp.Or(
+		entry.Fill(&s.signers, "signer", signers, func(g *Signer) string { return g.Node }),
+		entry.Fill(&s.forwards, "collector", forwards, func(f *Forward) string { return f.Collector }),
+	)
+}
+
+// Behind tells once of each witness for whose archive half of what can be kept
+// is kept.
+func (tx Tx) Behind() {
+	if tx.State.Level < entry.ChainLevel || tx.State.LastEvent() < entry.KeepBehind/2 {
+		return
+	}
+	for name, g := range tx.State.signers.All() {
+		if g.Told || g.InUse() == nil || tx.State.LastEvent()-g.seq() < entry.KeepBehind/2 {
+			continue
+		}
+		next := *g
+		next.Told = true
+		tx.State.signers = tx.State.signers.Set(name, &next)
+		tx.Event(entry.Event{Kind: NoteGap, Level: entry.LevelAlert, Text: fmt.Sprintf(
+			"the archive of witness %s has %d events to take in: %d are kept for it, then it will miss the oldest; start that witness, or free its disk", name, tx.State.LastEvent()-g.seq(), entry.KeepBehind)})
+	}
+}

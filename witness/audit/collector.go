@@ -1,0 +1,128 @@
+package audit
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Collector is a system outside that is sent every event: syslog over TLS, RFC
+// 5424 and 5425. The leader sends; the log has up to where, so another one goes
+// on from there.
+type Collector struct {
+	Name       string `json:"name" yaml:"name"`
+	Address    string `json:"address" yaml:"address"`                             // host:port, usually port 6514
+	Format     string `json:"format,omitempty" yaml:"format,omitempty"`           // rfc5424 or cef; default rfc5424
+	ServerName string `json:"server_name,omitempty" yaml:"server_name,omitempty"` // in its certificate; default the host of Address
+	CA         string `json:"ca,omitempty" yaml:"ca,omitempty"`                   // PEM of who signs its certificate; default those of the system
+}
+
+const (
+	maxCollectors = 8
+	maxCA         = 64 << 10
+)
+
+func Validate(v *host.Validator, list []Collector) {
+	if len(list) > maxCollectors {
+		v.Add("collectors", "%d are declared, the limit is %d", len(list), maxCollectors)
+	}
+	seen := map[string]bool{}
+	for i := range list {
+		c, path := &list[i], fmt.Sprintf("collectors[%d]", i)
+		v.Name(seen, path+".name", c.Name, "collector")
+		if host, port, err := net.SplitHostPort(c.Address); err != nil || host == "" || port == "" {
+			v.Add(path+".address", "%q is not host:port; syslog over TLS has port 6514", c.Address)
+		}
+		if c.Format != "" && c.Format != "rfc5424" && c.Format != "cef" {
+			v.Add(path+".format", "%q: choose rfc5424 or cef", c.Format)
+		}
+		// What is in it, the leader sees: a parser may change between versions, and
+		// every version has to take the same configurations.
+		if c.CA != "" && (len(c.CA) > maxCA || !strings.Contains(c.CA, "-----BEGIN CERTIFICATE-----")) {
+			v.Add(path+".ca", "this is no certificate in PEM, or longer than %d bytes", maxCA)
+		}
+	}
+}
+
+// The stages of a collector that does not keep up.
+const (
+	ForwardFine       = 0
+	ForwardStalled    = 1 // it takes nothing; the events wait in the archives
+	ForwardEndangered = 2 // the archives are about to cut off what it has not taken
+	ForwardLost       = 3 // they have
+)
+
+type (
+	// Forwarded says up to where a collector has taken the events, and how it does.
+	Forwarded struct {
+		Collector string `json:"collector"`
+		Seq       uint64 `json:"seq"`
+		Stage     int    `json:"stage,omitempty"`
+		Text      string `json:"text,omitempty"` // why the stage is not fine
+	}
+	// Forward is what the witnesses know of a collector.
+	Forward = Forwarded
+)
+
+func (Forwarded) CommandName() string { return "forwarded" }
+
+// Forward returns up to where a declared collector has taken the events, or nil.
+func (s *Trail) Forward(collector string) *Forward {
+	f, _ := s.forwards.Get(collector)
+	return f
+}
+
+// Forwards returns that of all collectors, by name.
+func (s *Trail) Forwards() []*Forward { return words.Values(s.forwards.All()) }
+
+// Configure follows a new configuration. A new collector is sent what happens from
+// then on; exports have what was before.
+func (tx Tx) Configure(collectors []Collector) {
+	for name := range tx.State.forwards.All() {
+		if !slices.ContainsFunc(collectors, func(c Collector) bool { return c.Name == name }) {
+			tx.State.forwards = tx.State.forwards.Delete(name)
+		}
+	}
+	for i := range collectors {
+		if name := collectors[i].Name; tx.State.Forward(name) == nil {
+			tx.State.forwards = tx.State.forwards.Set(name, &Forward{Collector: name, Seq: tx.State.LastEvent()})
+		}
+	}
+}
+
+func (tx Tx) forwarded(c Forwarded) {
+	old := tx.State.Forward(c.Collector)
+	switch {
+	case old == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "collector %q is not declared", words.Short(c.Collector))
+		return
+	case c.Seq < old.Seq || c.Seq > tx.State.LastEvent():
+		tx.Err = entry.Errorf(entry.CodeConflict, "collector %s has taken the events up to %d", c.Collector, old.Seq)
+		return
+	case c.Stage < ForwardFine || c.Stage > ForwardLost:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "there is no stage %d", c.Stage)
+		return
+	}
+	c.Text = words.Short(c.Text)
+	tx.State.forwards = tx.State.forwards.Set(c.Collector, &c)
+	if c.Stage == old.Stage {
+		return
+	}
+	ev := entry.Event{Kind: NoteForward, Level: entry.LevelAlert}
+	switch c.Stage {
+	case ForwardFine:
+		ev.Level, ev.Text = entry.LevelInfo, fmt.Sprintf("collector %s takes events again", c.Collector)
+	case ForwardStalled:
+		ev.Text = fmt.Sprintf("collector %s takes no events, and those after number %d wait in the archives: %s", c.Collector, c.Seq, c.Text)
+	case ForwardEndangered:
+		ev.Text = fmt.Sprintf("the archives will soon cut off events that collector %s has not taken, those after number %d: %s", c.Collector, c.Seq, c.Text)
+	case ForwardLost:
+		ev.Text = fmt.Sprintf("collector %s misses events: %s", c.Collector, c.Text)
+	}
+	tx.Event(ev)
+}

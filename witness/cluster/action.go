@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"encoding/json"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// Outcome is how an action ended.
+type Outcome string
+
+// The outcomes. Only Confirmed unlocks anything.
+const (
+	Pending   Outcome = "pending"
+	Confirmed Outcome = "confirmed" // done and read back independently
+	Refused   Outcome = "refused"   // the device or a rule said no
+	Unknown   Outcome = "unknown"   // a time-out, a lie, a vanished device
+)
+
+// The kinds of action.
+const (
+	ActionFenceOff   = "fence-off"
+	ActionFenceOn    = "fence-on"
+	ActionRelease    = "release"    // effect in the log only
+	ActionSwitchover = "switchover" // effect in the log only
+)
+
+// Action is one intended deed. Its id is the index of the entry that made it
+// and its place in the plan.
+type Action struct {
+	ID       string          `json:"id"`
+	Index    uint64          `json:"index"` // of that entry
+	Kind     string          `json:"kind"`
+	Host     string          `json:"host,omitempty"`
+	Cluster  string          `json:"cluster,omitempty"`
+	Epoch    uint64          `json:"epoch,omitempty"`
+	Executor string          `json:"executor,omitempty"` // a witness; "" = whoever leads
+	Request  uint64          `json:"request,omitempty"`
+	Outcome  Outcome         `json:"outcome"`
+	Grade    host.Grade      `json:"grade,omitempty"`
+	Reason   string          `json:"reason,omitempty"`
+	Evidence json.RawMessage `json:"evidence,omitempty"`
+	Planned  entry.Time      `json:"planned"`
+	Ended    entry.Time      `json:"ended,omitempty"`
+	By       string          `json:"by,omitempty"`    // the witness that did it
+	Rule     string          `json:"rule,omitempty"`  // that led to it
+	Why      string          `json:"why,omitempty"`   // as the plan said
+	Limit    entry.Time      `json:"limit,omitempty"` // how long it may take, if the order said so
+
+	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was planned
+}
+
+// Plan is a decision: what shall happen, why, and on which state it rests.
+type Plan struct {
+	ID      uint64           `json:"id,omitempty"` // index of its entry
+	Cluster string           `json:"cluster"`
+	Parent  uint64           `json:"parent"` // Cluster.Version that it was made for
+	Epoch   uint64           `json:"epoch"`
+	Rule    string           `json:"rule"` // the rule that led to it
+	Why     string           `json:"why"`
+	Rules   []health.Finding `json:"rules,omitempty"` // all rules that were evaluated
+	Actions []PlanItem       `json:"actions,omitempty"`
+	Request uint64           `json:"request,omitempty"`
+	Refuse  bool             `json:"refuse,omitempty"` // the request is refused by Rule
+	Await   bool             `json:"await,omitempty"`  // the request waits for a second person
+	Format  int              `json:"v,omitempty"`      // see planFormat
+	Join    string           `json:"join,omitempty"`   // pending action that already does what the request asks
+}
+
+// PlanItem is one action of a plan.
+type PlanItem struct {
+	Kind     string `json:"kind"`
+	Host     string `json:"host,omitempty"`
+	Member   string `json:"member,omitempty"`
+	To       string `json:"to,omitempty"`
+	Executor string `json:"executor,omitempty"`
+	Condemn  bool   `json:"condemn,omitempty"`  // the holder's lease dies with this entry
+	Replaces string `json:"replaces,omitempty"` // pending action that this one takes over
+}
+
+// PlanCmd is a decision together with the intent to carry it out.
+type PlanCmd struct {
+	Plan Plan `json:"plan"`
+}
+
+func (PlanCmd) CommandName() string { return "plan" }
+
+// Finished reports how an action ended.
+type Finished struct {
+	Action   string          `json:"action"`
+	Executor string          `json:"executor"`
+	Outcome  Outcome         `json:"outcome"`
+	Grade    host.Grade      `json:"grade,omitempty"`
+	Reason   string          `json:"reason"`
+	Evidence json.RawMessage `json:"evidence,omitempty"`
+	// Paths says which devices did their part in a power-off, and which did not.
+	Paths []host.Observation `json:"paths,omitempty"`
+}
+
+func (Finished) CommandName() string { return "finished" }

@@ -1,0 +1,168 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+)
+
+// The policies of approval by a second person.
+const (
+	ApprovalNone      = "none"       // nobody is asked; the default
+	ApprovalOverrides = "overrides"  // for orders that override a rule, and for confirmations
+	ApprovalTwoPerson = "two-person" // for every power-off and every confirmation
+)
+
+const ApprovalTime = 15 * time.Minute // by default; older approvals would be of another situation
+
+// Approve is the word of a second person on a request that waits for it.
+type Approve struct {
+	Request uint64 `json:"request"`
+	By      string `json:"by"`
+	Reason  string `json:"reason"`
+	Deny    bool   `json:"deny,omitempty"`
+
+	Principal string `json:"principal,omitempty"` // whose identity was checked
+	For       string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
+}
+
+func (Approve) CommandName() string { return "approve" }
+
+// Approval records who agreed to a request, and when.
+type Approval struct {
+	By     string     `json:"by"`
+	Reason string     `json:"reason"`
+	At     entry.Time `json:"at"`
+	Wall   int64      `json:"wall"`
+	Index  uint64     `json:"index"`
+}
+
+// wantsApproval says whether the policy of the host's cluster asks for a second
+// person, and nobody has agreed yet. A program that asks for a member which
+// holds the vote is authorised by that vote, as long as it overrides nothing.
+func (s *Registry) wantsApproval(r *Request) bool {
+	ref, ok := s.Placed[r.Host]
+	if !ok || len(r.Approvals) > 0 {
+		return false
+	}
+	grave := r.Kind == RequestConfirmOff || len(r.Override) > 0
+	policy, _ := s.Config.ApprovalOf(s.Cluster(ref.Cluster).Spec)
+	switch policy {
+	case ApprovalOverrides:
+		return grave
+	case ApprovalTwoPerson:
+		return grave || !s.byVote(r) && (r.Kind == RequestFenceOff || r.Kind == RequestReboot)
+	}
+	return false
+}
+
+// byVote says whether a request stands on the vote of a member. Anybody could
+// name the holder as requester; of a person whose identity was checked it takes
+// nothing away.
+func (s *Registry) byVote(r *Request) bool {
+	return r.Requester != "" && s.People.SpeaksForMember(r.Principal)
+}
+
+// awaitApproval lets a request wait for a second person.
+func (tx Tx) awaitApproval(id uint64) {
+	r := tx.State.Request(id)
+	wait := ApprovalTime
+	if ref, ok := tx.State.Placed[r.Host]; ok {
+		_, wait = tx.State.Config.ApprovalOf(tx.State.Cluster(ref.Cluster).Spec)
+	}
+	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now+wait })
+	tx.Event(entry.Event{
+		Kind: "approval-wanted", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
+		Text: fmt.Sprintf("request %d of %s, %s of %s, waits for a second person: `witnessctl fence approve %d` within %s", id, r.By, r.Kind, r.Host, id, wait),
+	})
+}
+
+// approve takes the word of a second person.
+func (tx Tx) approve(c Approve) {
+	if err := c.validate(); err != nil {
+		tx.Err = err
+		return
+	}
+	if tx.Err = tx.State.People.StillThere(c.Principal); tx.Err != nil {
+		return
+	}
+	r := tx.State.Request(c.Request)
+	switch {
+	case r == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no request %d, or not any more", c.Request)
+	case r.Status != StatusApproval:
+		tx.Err = entry.Errorf(entry.CodeConflict, "request %d does not wait for approval: it is %s", r.ID, r.Status)
+	case tx.State.Now >= r.Expires:
+		tx.Err = entry.Refusedf("approval.expired", "request %d has waited too long for a second person; ask again", r.ID)
+		tx.endRequest(r.ID, StatusRefused, "approval.expired", "no second person agreed in time")
+	case c.Deny:
+		tx.endRequest(r.ID, StatusRefused, "approval.denied", fmt.Sprintf("%s denies it: %s", c.By, c.Reason))
+	case tx.State.People.StillThere(r.Principal) != nil:
+		tx.Err = tx.State.People.StillThere(r.Principal) // two have to agree who may still say something
+		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
+	case tx.State.samePerson(r, &c):
+		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree", r.By, r.ID)
+	default:
+		tx.agree(r.ID, c)
+	}
+	tx.ID = c.Request
+}
+
+func (tx Tx) agree(id uint64, c Approve) {
+	tx.editRequest(id, func(r *Request) {
+		r.Status, r.Leaderless = StatusPending, tx.State.Leaderless // and its rules are looked at again
+		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index})
+	})
+	r := tx.State.Request(id)
+	tx.Event(entry.Event{
+		Kind: "approved", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
+		Text: fmt.Sprintf("%s agrees to request %d of %s, %s of %s: %s", c.By, id, r.By, r.Kind, r.Host, c.Reason),
+	})
+	if r.Kind == RequestConfirmOff && tx.State.Level < entry.ConfirmLevel {
+		tx.confirmOff(r)
+	}
+}
+
+func (c *Approve) validate() *entry.Error {
+	var faults []string
+	if strings.TrimSpace(c.By) == "" {
+		faults = append(faults, "say who agrees (--by)")
+	}
+	if strings.TrimSpace(c.Reason) == "" {
+		faults = append(faults, "say why (--reason)")
+	}
+	if len(c.By) > 500 || len(c.Reason) > 500 {
+		faults = append(faults, "by and reason have at most 500 characters")
+	}
+	if len(faults) > 0 {
+		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	}
+	return nil
+}
+
+// samePerson says whether whoever agrees is who asked. Where identities were
+// checked, what somebody wrote as their name counts for nothing, but for the
+// Person whom a program names.
+func (s *Registry) samePerson(r *Request, c *Approve) bool {
+	if r.Principal == "" && c.Principal == "" {
+		return strings.EqualFold(strings.TrimSpace(r.By), strings.TrimSpace(c.By))
+	}
+	asked := []string{s.People.Person(cmp.Or(r.Principal, r.By)), s.People.Person(r.For)}
+	for _, second := range []string{s.People.Person(cmp.Or(c.Principal, c.By)), s.People.Person(c.For)} {
+		if second != "" && slices.Contains(asked, second) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c Approve) Requester() (by, what string) {
+	if c.Deny {
+		return c.By, fmt.Sprintf("the denial of request %d", c.Request)
+	}
+	return c.By, fmt.Sprintf("the approval of request %d", c.Request)
+}

@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// RequesterHost returns the host on whose behalf a program asks. It may be
+// named as a host, by an address, or as a member of the target's cluster.
+func (s *Registry) RequesterHost(name, target string) (string, bool) {
+	if s.HostSpec(name) != nil {
+		return name, true
+	}
+	if h, ok := s.HostAddr[name]; ok {
+		return h, true
+	}
+	if ref, ok := s.Placed[target]; ok {
+		if m := s.Cluster(ref.Cluster).Spec.Member(name); m != nil {
+			return m.Host, true
+		}
+	}
+	return "", false
+}
+
+// ruleVote: may the side that asks have this host powered off or on? It cannot
+// be overridden by the side that it is about.
+func ruleVote(s *Registry, r *Request) (bool, health.Finding) {
+	ok, text := judgeVote(s, r)
+	return ok, health.Finding{Rule: "fence.vote", Verdict: health.YesOrNo(ok), Inputs: "requester=" + r.Requester, Text: text}
+}
+
+func judgeVote(s *Registry, r *Request) (bool, string) {
+	host, known := s.RequesterHost(r.Requester, r.Host)
+	switch {
+	case !known:
+		return false, fmt.Sprintf("%q, on whose behalf this is asked, is no declared host, address or member: declare it, or ask in your own name", r.Requester)
+	case s.Host(host).Fenced:
+		return false, fmt.Sprintf("%s is fenced itself, so it asks for nothing", host)
+	}
+	own, isMember := s.Placed[host]
+	target, aims := s.Placed[r.Host]
+	switch {
+	case aims && (!isMember || own.Cluster != target.Cluster):
+		return false, fmt.Sprintf("%s is no member of %s, to which %s belongs, and has no say in it", host, target.Cluster, r.Host)
+	case !isMember:
+		return true, fmt.Sprintf("neither %s nor %s belongs to a cluster: there is no vote to hold", host, r.Host)
+	}
+	c := s.Cluster(own.Cluster)
+	ok, text := c.kind.Votes(s, c, host)
+	if !ok {
+		text = fmt.Sprintf("%s does not hold the vote of %s (%s): the side without the vote powers nobody off", host, c.Name, text)
+	}
+	return ok, text
+}
+
+// Obsolete says why a power action that is pending must not be begun any more, or "".
+// Nobody may wait for it any more; or the
+// vote may have moved while its executor was away. Its cause is gone if nobody
+// asked for it and the node has the vote again, or if everybody who asked for it
+// has lost the vote.
+func (s *Registry) Obsolete(a *Action) string {
+	if why := s.late(a); why != "" {
+		return why
+	}
+	if a.Kind != ActionFenceOff {
+		return ""
+	}
+	if a.Request == 0 {
+		if c := s.Cluster(a.Cluster); c != nil {
+			return c.kind.Obsolete(c, a.Host)
+		}
+		return ""
+	}
+	why := ""
+	for id := range s.openRequests.All() {
+		if r := s.Request(id); r.Action == a.ID {
+			ok, text := true, ""
+			if r.Requester != "" {
+				ok, text = judgeVote(s, r)
+			}
+			if ok {
+				return ""
+			}
+			why = text
+		}
+	}
+	return why
+}
+
+// late says why a power action must not be begun any more because nobody waits for it, or
+// "". What a failover needs, or the second half of a reboot, goes on whenever it can.
+func (s *Registry) late(a *Action) string {
+	if c := s.Cluster(a.Cluster); a.Request == 0 || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.Guard != nil && c.Guard.Action == a.ID {
+		return ""
+	}
+	if absence, yes := s.Forsaken(a.Leaderless); yes {
+		return absence + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
+	}
+	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now-a.Planned+gap > a.Limit {
+		return fmt.Sprintf("its time of %s was over before it could be begun; ask again if it is still wanted", words.Span(a.Limit))
+	}
+	return ""
+}
+
+// Holds says whether a member holds a cluster in this state, and on which host
+// it runs. Nobody holds whose lease is dead, whose host is fenced, or is being
+// powered off: its epoch may end at any moment. The error says why not.
+func (s *Registry) Holds(cluster, member string) (host string, err error) {
+	c := s.Cluster(cluster)
+	if c == nil {
+		return "", entry.Errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", cluster)
+	}
+	spec := c.Spec.Member(member)
+	if spec == nil {
+		return "", entry.Errorf(entry.CodeNotFound, "%q is no declared member of %s", member, cluster)
+	}
+	if ok, why := c.kind.Votes(s, c, spec.Host); !ok {
+		return "", entry.Refusedf("token.holder", "%s does not hold %s: %s", member, cluster, why)
+	}
+	if lease, ok := s.KV.Lease(c.HolderLease); c.Leased() && (!ok || lease.Dead || c.Holder != member) {
+		return "", entry.Refusedf("token.lease", "%s has no living lease on %s", member, cluster)
+	}
+	if s.Host(spec.Host).Fenced {
+		return "", entry.Refusedf("token.fenced", "%s, on which %s runs, was proven off and has not been seen on since", spec.Host, member)
+	}
+	for _, act := range s.PendingActions() {
+		if act.Host == spec.Host && act.Kind == ActionFenceOff {
+			return "", entry.Refusedf("token.fencing", "%s, on which %s runs, is being powered off", spec.Host, member)
+		}
+	}
+	return spec.Host, nil
+}

@@ -1,0 +1,195 @@
+package cluster
+
+import (
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// Check refuses a plan that is stale or unsafe in state s. It runs inside
+// Apply, on every witness, and stays small: the rules of Decide may change
+// between versions, these may not.
+func (s *Registry) Check(p *Plan) *entry.Error {
+	var c *Cluster
+	if p.Cluster != "" {
+		if c = s.Cluster(p.Cluster); c == nil {
+			return entry.Errorf(entry.CodeConflict, "plan for cluster %s, which is not declared", p.Cluster)
+		}
+		if p.Parent != c.Version || p.Epoch != c.Epoch {
+			return entry.Errorf(entry.CodeConflict, "plan for %s is stale: made for version %d and epoch %d, now %d and %d", c.Name, p.Parent, p.Epoch, c.Version, c.Epoch)
+		}
+	}
+	if p.Request != 0 {
+		if err := checkRequest(s, p); err != nil {
+			return err
+		}
+	}
+	if err := checkForm(s, c, p); err != nil {
+		return err
+	}
+	for i := range p.Actions {
+		if err := checkItem(s, c, p, &p.Actions[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkForm refuses plans that say nothing, or two things at once. The items of
+// a plan are checked on one state, so no item may change what another rests on.
+func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
+	answer := p.Refuse || p.Join != "" || p.Await
+	switch {
+	case answer && (p.Request == 0 || len(p.Actions) > 0):
+		return entry.Errorf(entry.CodeInvalid, "a plan that refuses or joins answers a request and does nothing else")
+	case !answer && len(p.Actions) == 0 && (p.Request != 0 || c == nil):
+		return entry.Errorf(entry.CodeInvalid, "a plan without actions and without an answer says nothing")
+	}
+	if p.Join != "" {
+		if a := s.Action(p.Join); a == nil || a.Outcome != Pending {
+			return entry.Errorf(entry.CodeConflict, "action %s is not pending any more", p.Join)
+		}
+	}
+	for i := range p.Actions {
+		for j := range i {
+			if p.Actions[i].Host == p.Actions[j].Host || p.Actions[i].Host == "" || p.Actions[i].Kind == ActionRelease {
+				return entry.Errorf(entry.CodeInvalid, "a plan has at most one action for each host, and a release or a switchover stands alone")
+			}
+		}
+	}
+	return nil
+}
+
+func checkRequest(s *Registry, p *Plan) *entry.Error {
+	if _, ok := s.openRequests.Get(p.Request); !ok {
+		return entry.Errorf(entry.CodeConflict, "request %d is over", p.Request)
+	}
+	replaces := len(p.Actions) > 0 && p.Actions[0].Replaces != ""
+	r := s.Request(p.Request)
+	expired := r.Status == StatusApproval && p.Refuse && s.Now >= r.Expires
+	switch {
+	case r.Status != StatusPending && !replaces && !expired:
+		return entry.Errorf(entry.CodeConflict, "request %d is already planned", p.Request)
+	case p.Await && !s.wantsApproval(r):
+		return entry.Unsafe("request %d needs no second person", p.Request)
+	case len(p.Actions) > 0 && !replaces && s.wantsApproval(r):
+		return entry.Unsafe("request %d needs the word of a second person", p.Request)
+	case (len(p.Actions) > 0 && !replaces || p.Join != "") && r.Requester != "" && r.Off == "":
+		if ok, f := ruleVote(s, r); !ok {
+			return entry.Unsafe("%s", f.Text)
+		}
+	}
+	return nil
+}
+
+func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
+	switch item.Kind {
+	case ActionFenceOff:
+		return checkFence(s, c, p, item)
+	case ActionFenceOn:
+		if p.Request == 0 || !asked(s, p, item) {
+			return entry.Unsafe("a host is powered on only when somebody asks")
+		}
+		if item.Condemn {
+			return entry.Unsafe("a power-on ends nobody's lease")
+		}
+		if c != nil && c.Guard != nil && c.Guard.Host == item.Host {
+			return entry.Unsafe("%s must be proven off before it is powered on", item.Host)
+		}
+		return checkAction(s, item)
+	case ActionRelease:
+		switch {
+		case c == nil || c.Guard == nil || c.Guard.Action != "":
+			return entry.Unsafe("there is no held guard to release")
+		case c.Spec.OnUnproven != UnprovenReleaseAfter:
+			return entry.Unsafe("the policy of %s is to hold without proof", c.Name)
+		case !c.Spec.Unlocks(host.GradeSelf):
+			return entry.Unsafe("the policy of %s does not take %s", c.Name, host.GradeSelf)
+		case c.Settings.Pause || c.Settings.Failsafe:
+			return entry.Unsafe("the watchdog of %s proves nothing: in maintenance mode Patroni does not arm it, in failsafe_mode a holder without witnesses feeds it", c.Name)
+		case c.Guard.Attempts == 0:
+			return entry.Unsafe("no power-off of %s was tried yet", c.Guard.Host)
+		case s.Now < SelfFenced(s, c):
+			return entry.Unsafe("the watchdog's time of %s is not over", c.Name)
+		}
+		return nil
+	case ActionSwitchover:
+		if c == nil || p.Request == 0 || !asked(s, p, item) || c.Guard != nil || c.Holder != item.Member || c.Current() != nil {
+			return entry.Unsafe("a switchover needs a request, a living holder and no other change under way")
+		}
+		return nil
+	case RequestConfirmOff:
+		if s.Level < entry.ConfirmLevel || p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
+			return entry.Unsafe("nobody has confirmed that %s is off", item.Host)
+		}
+		return nil
+	}
+	return entry.Errorf(entry.CodeInvalid, "unknown action %q", item.Kind)
+}
+
+// SelfFenced returns the time from which the watchdog of a guarded holder's
+// host must have reset it. The watchdog runs from the last renewal that the
+// holder knows of.
+func SelfFenced(s *Registry, c *Cluster) entry.Time {
+	return leaseOver(s, c) + min(entry.Time(c.Spec.ReleaseAfter), entry.Forever)
+}
+
+// asked says whether the request of a plan, which is open, asks for the item.
+func asked(s *Registry, p *Plan, item *PlanItem) bool {
+	r := s.Request(p.Request)
+	reboots := r.Kind == RequestReboot && (item.Kind == ActionFenceOff && r.Off == "" || item.Kind == ActionFenceOn && r.Off != "")
+	if r.Kind != item.Kind && !reboots {
+		return false
+	}
+	if item.Kind == ActionSwitchover {
+		return r.Cluster == p.Cluster
+	}
+	return r.Host == item.Host
+}
+
+// checkAction refuses a second action on a host while one is pending.
+func checkAction(s *Registry, item *PlanItem) *entry.Error {
+	if s.HostSpec(item.Host) == nil {
+		return entry.Errorf(entry.CodeConflict, "host %s is not declared", item.Host)
+	}
+	for id := range s.pendingActions.All() {
+		if a := s.Action(id); a.Host == item.Host && id != item.Replaces {
+			return entry.Errorf(entry.CodeConflict, "action %s on %s is still pending", id, item.Host)
+		}
+	}
+	return nil
+}
+
+// checkFence refuses a power-off without a cause that the state itself shows.
+func checkFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
+	if err := checkAction(s, item); err != nil {
+		return err
+	}
+	if p.Request != 0 {
+		if item.Condemn || !asked(s, p, item) {
+			return entry.Unsafe("request %d does not ask for that", p.Request)
+		}
+		return checkAsked(s, p, item) // asked for by name, and judged by the rules that it may override
+	}
+	if c == nil {
+		return entry.Unsafe("nobody asked for %s to be powered off", item.Host)
+	}
+	return c.kind.CheckFence(s, c, p, item)
+}
+
+// planFormat is what Decide writes into its plans. Check judges a plan by the
+// rules of its time: 0 are plans from before power-offs under way counted into
+// the blast radius, and before orders of people were checked for it again.
+const planFormat = 1
+
+// checkAsked looks once more at the caps on a power-off that somebody asked
+// for: between the decision and its entry another one may have been planned.
+func checkAsked(s *Registry, p *Plan, item *PlanItem) *entry.Error {
+	ref, ok := s.Placed[item.Host]
+	if !ok || p.Format == 0 || item.Replaces != "" {
+		return nil
+	}
+	if ok, f := RuleBlast(s, s.Cluster(ref.Cluster), item.Host, true); !ok && !s.Request(p.Request).Overrides(f.Rule) {
+		return entry.Unsafe("%s", f.Text)
+	}
+	return nil
+}

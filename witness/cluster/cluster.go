@@ -1,0 +1,150 @@
+package cluster
+
+import (
+	"encoding/json"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// Cluster is what the witnesses know of one managed cluster. It is immutable.
+type Cluster struct {
+	Spec    *ClusterSpec `json:"-"` // from the configuration; never nil
+	kind    Kind         // by its Spec; never nil
+	Name    string       `json:"name"`
+	Version uint64       `json:"version"` // index of the last change that a decision depends on
+	Epoch   uint64       `json:"epoch"`   // rises by one with every grant; the fencing token
+
+	Holder      string     `json:"holder,omitempty"`       // member that holds the leader key; "" = vacant
+	HolderHost  string     `json:"holder_host,omitempty"`  // the host it runs on
+	HolderLease int64      `json:"holder_lease,omitempty"` // lease of the leader key
+	HolderSince entry.Time `json:"holder_since,omitempty"`
+
+	Last    string   `json:"last,omitempty"`    // the holder before, while vacant
+	Guard   *Guard   `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept
+	Release *Release `json:"release,omitempty"` // how the last epoch ended
+
+	Members  []Member       `json:"members,omitempty"` // by name, as Patroni's own keys say
+	Settings PatroniSetting `json:"settings"`
+	Optime   int64          `json:"optime,omitempty"` // the leader's WAL position in bytes
+	// The position before that one, and when it changed; from feature level 2 on.
+	OptimeBefore int64        `json:"optime_before,omitempty"`
+	OptimeAt     entry.Time   `json:"optime_at,omitempty"`
+	Switch       string       `json:"switch,omitempty"`   // the failover key while Patroni works on it
+	Overdue      *host.Signal `json:"overdue,omitempty"`  // the holder's renewal is late
+	Would        uint64       `json:"would,omitempty"`    // entry that recorded "observe: would have fenced", or that nobody took over
+	Runs         []*Run       `json:"runs,omitempty"`     // newest last
+	Own          any          `json:"quorum,omitempty"`   // what only its kind reads; stored under the name that the first such kind gave it
+	Settle       entry.Time   `json:"settle,omitempty"`   // after a restore, until somebody holds it: see maySettle
+	Unheld       bool         `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
+	Prepared     *entry.Force `json:"prepared,omitempty"` // somebody says that a change is coming
+	Quiet        []WritesSeen `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
+}
+
+// Member is what a Patroni member says of itself in its key.
+type Member struct {
+	Name     string `json:"name"`
+	Host     string `json:"host,omitempty"`
+	Role     string `json:"role"`
+	State    string `json:"state"`
+	APIURL   string `json:"api_url,omitempty"`
+	ConnURL  string `json:"conn_url,omitempty"`
+	Position int64  `json:"position,omitempty"` // WAL bytes
+	Timeline int64  `json:"timeline,omitempty"`
+	Version  string `json:"version,omitempty"`
+	NoFail   bool   `json:"nofailover,omitempty"`
+	Lease    int64  `json:"lease,omitempty"`
+}
+
+// Healthy says whether a member can serve reads or take over.
+func (m *Member) Healthy() bool {
+	switch m.State {
+	case "running", "streaming", "in archive recovery":
+		return true
+	}
+	return false
+}
+
+// PatroniSetting is what matters to us of Patroni's dynamic configuration.
+// Times are in seconds, MaxLag in bytes.
+type PatroniSetting struct {
+	TTL      int64 `json:"ttl,omitempty"`
+	LoopWait int64 `json:"loop_wait,omitempty"`
+	MaxLag   int64 `json:"maximum_lag_on_failover,omitempty"`
+	Pause    bool  `json:"pause,omitempty"`
+	Failsafe bool  `json:"failsafe_mode,omitempty"`
+}
+
+// RenewalLimit is how long a holder may go without renewing before that is a
+// sign: Patroni renews once a loop_wait, plus what its loop itself takes.
+func RenewalLimit(p PatroniSetting) time.Duration {
+	loop := min(p.LoopWait, 3600)
+	if loop <= 0 {
+		loop = 10
+	}
+	return time.Duration(loop)*time.Second*12/10 + 1500*time.Millisecond
+}
+
+// SettleRule is the rule by which a holder may come back first.
+const SettleRule = "guard.settle"
+
+// SettleTime is what a holder gets to come back first, when a hold ends that
+// was not its fault: one turn of Patroni's loop.
+func SettleTime(p PatroniSetting) entry.Time { return RenewalLimit(p) }
+
+// Guard is the time between the death of a holder's lease and its release: the
+// leader key stays, renewals are refused, nobody else can be granted.
+type Guard struct {
+	Since    entry.Time `json:"since"`
+	Index    uint64     `json:"index"`
+	Cause    string     `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator
+	Host     string     `json:"host"`               // what must be proven off
+	Action   string     `json:"action,omitempty"`   // the pending fence
+	Attempts int        `json:"attempts"`           // fences that ended without proof
+	RetryAt  entry.Time `json:"retry_at,omitempty"` // not before
+	Held     string     `json:"held,omitempty"`     // rule that holds it, as last recorded
+	LastWhy  string     `json:"last_why,omitempty"` // why the last fence proved nothing
+}
+
+const causeExpired = "lease-expired"
+
+// Release says how an epoch ended.
+type Release struct {
+	Epoch  uint64     `json:"epoch"`
+	Member string     `json:"member"`
+	Grade  host.Grade `json:"grade"`
+	Index  uint64     `json:"index"`
+	At     entry.Time `json:"at"`
+	By     string     `json:"by,omitempty"`
+	Reason string     `json:"reason,omitempty"`
+}
+
+// MemberNamed returns the member called name, or nil.
+func (c *Cluster) MemberNamed(name string) *Member {
+	for i := range c.Members {
+		if c.Members[i].Name == name {
+			return &c.Members[i]
+		}
+	}
+	return nil
+}
+
+// Lag returns how many bytes of WAL a member is behind the leader's last known
+// position; never negative.
+func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Optime-m.Position) }
+
+// Current returns the run that is not over, or nil.
+func (c *Cluster) Current() *Run {
+	if n := len(c.Runs); n > 0 && (c.Runs[n-1].State == RunRunning || c.Runs[n-1].State == RunHeld) {
+		return c.Runs[n-1]
+	}
+	return nil
+}
+
+// UnmarshalJSON leaves Own as a *json.RawMessage: only its kind can read it, see [Registry.Load].
+func (c *Cluster) UnmarshalJSON(raw []byte) error {
+	type plain Cluster
+	c.Own = new(json.RawMessage)
+	return json.Unmarshal(raw, (*plain)(c))
+}

@@ -1,0 +1,183 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Declare makes the look-up tables for the clusters of a configuration.
+func (s *Registry) Declare(specs []ClusterSpec) {
+	s.Placed, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
+	s.above, s.qnetd = map[string]bool{}, map[string]string{}
+	for i := range specs {
+		c := &specs[i]
+		for _, m := range c.Members {
+			s.Placed[m.Host] = host.Placement{Cluster: c.Name, Member: m.Name}
+		}
+		prefix := s.Kinds.Prefix(c)
+		if prefix == "" {
+			s.qnetd[c.QnetdName()] = c.Name
+			continue
+		}
+		s.bind[prefix] = c.Name
+		for end := 1; end < len(prefix)-1; end++ {
+			if prefix[end] == '/' {
+				s.above[prefix[:end+1]] = true
+			}
+		}
+	}
+}
+
+// MayReplace refuses to take away what a holder or a running failover stands
+// on.
+func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
+	for name, c := range tx.State.clusters.All() {
+		spec := cfg.Cluster(name)
+		switch {
+		case spec == nil && c.kind.MayDrop(c) != nil:
+			return c.kind.MayDrop(c)
+		case spec == nil && c.Guard == nil:
+			continue
+		case spec != nil && (spec.Kind != c.Spec.Kind || spec.QnetdName() != c.Spec.QnetdName()):
+			return entry.Refusedf("config.rebind", "cluster %s is of kind %s and known to corosync as %q; to manage another one declare a cluster with another name", name, c.Spec.Kind, c.Spec.QnetdName())
+		case spec != nil && spec.Prefix() != c.Spec.Prefix():
+			return entry.Refusedf("config.rebind", "cluster %s has the keys %s; to manage %s declare a cluster with another name", name, c.Spec.Prefix(), spec.Prefix())
+		case c.Guard != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Holder) != c.HolderHost):
+			return entry.Refusedf("config.guarded", "cluster %s is in the middle of a failover: its fencing and its holder %s must stay until that is over", name, c.Holder)
+		case c.Holder != "" && tx.State.guarded(spec) && (hostOf(spec, c.Holder) == "" || c.HolderHost != "" && hostOf(spec, c.Holder) != c.HolderHost):
+			return entry.Refusedf("config.holder", "%s holds %s and must stay one of its members, on the same host; switch over first", c.Holder, name)
+		}
+	}
+	return tx.mayGuard(specs)
+}
+
+// mayGuard refuses fencing for clusters whose leader key, as it stands now,
+// the witnesses could not guard.
+func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
+	leads := map[int64]string{}
+	for i := range specs {
+		spec := &specs[i]
+		leader := tx.State.KV.Get(spec.Prefix() + "leader")
+		if !tx.State.guarded(spec) || leader == nil || len(leader.Value) == 0 {
+			continue
+		}
+		host := hostOf(spec, words.Text(leader.Value))
+		if host == "" {
+			return entry.Refusedf("config.unknown-holder", "cluster %s is led by %s, which is not one of its declared members: nobody could power it off", spec.Name, words.Text(leader.Value))
+		}
+		c := tx.State.Cluster(spec.Name)
+		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.Guard == nil) {
+			return entry.Refusedf("config.no-lease", "the leader key of cluster %s has no living lease, so it would never expire: let Patroni write it, or delete it, before fencing is required", spec.Name)
+		}
+		if tx.State.Host(host).Fenced && !tx.youngerThanProof(host, leader.Lease) {
+			return entry.Refusedf("config.fenced-holder", "the leader key of cluster %s names %s on %s, which was proven off: let that lease end before fencing is required", spec.Name, words.Text(leader.Value), host)
+		}
+		if other, shared := leads[leader.Lease]; shared {
+			return entry.Refusedf("config.shared-lease", "the leader keys of clusters %s and %s hang on the same lease: the end of one would end the other", other, spec.Name)
+		}
+		leads[leader.Lease] = spec.Name
+	}
+	return nil
+}
+
+// Configure gives every declared cluster its new spec, adds new ones from the
+// keys that are there already, and drops those that are declared no more.
+func (tx Tx) Configure(specs []ClusterSpec) {
+	tx.State.answered = kv.Map[string, uint64]{}
+	for name, c := range tx.State.clusters.All() {
+		if tx.State.Config.Cluster(name) == nil {
+			tx.endCluster(c)
+		}
+	}
+	tx.forgetRuns()
+	for i := range specs {
+		spec := &specs[i]
+		old := tx.State.Cluster(spec.Name)
+		if old == nil {
+			tx.adopt(spec)
+			continue
+		}
+		c := *old
+		c.Spec = spec
+		c.Members = append([]Member(nil), old.Members...)
+		for j := range c.Members {
+			c.Members[j].Host = ""
+			if m := spec.Member(c.Members[j].Name); m != nil {
+				c.Members[j].Host = m.Host
+			}
+		}
+		c.kind.Redeclare(tx, &c)
+		tx.Put(&c, true)
+	}
+}
+
+// adopt starts to manage a cluster. Keys that Patroni wrote before are taken
+// over as they are; the epochs go on where an earlier life of the name ended.
+func (tx Tx) adopt(spec *ClusterSpec) {
+	c := &Cluster{Name: spec.Name, Spec: spec, kind: tx.State.Kinds.Of(spec)}
+	if old := tx.State.Retired(spec.Name); old != nil {
+		c.Epoch, c.Runs = old.Epoch, old.Runs
+		c.Release = &Release{Epoch: old.Epoch, Grade: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: "the cluster was not managed in between"}
+		tx.State.retired = tx.State.retired.Delete(spec.Name)
+	}
+	c.kind.Adopt(tx, c)
+}
+
+// Retired is what is kept of a cluster that is declared no more, so that its history still
+// answers, and its epochs go on if it is declared again. It is immutable.
+type Retired struct {
+	Name  string `json:"name"`
+	Epoch uint64 `json:"epoch"`
+
+	// From feature level 2 on:
+	Runs  []*Run `json:"runs,omitempty"`  // newest last
+	Index uint64 `json:"index,omitempty"` // of the entry that took it away
+	Wall  int64  `json:"wall,omitempty"`  // Unix milliseconds of that
+	By    string `json:"by,omitempty"`    // who did it
+}
+
+// maxRetired bounds the clusters of the past whose runs are kept. Their epochs are kept for ever.
+const maxRetired = 1000
+
+// Retired returns what is kept of a cluster that is declared no more, or nil.
+func (s *Registry) Retired(name string) *Retired { r, _ := s.retired.Get(name); return r }
+
+// endCluster takes a cluster out of the state. A change that was under way has failed.
+func (tx Tx) endCluster(old *Cluster) {
+	r := &Retired{Name: old.Name, Epoch: old.Epoch}
+	if tx.State.Level >= 2 {
+		c := *old
+		if c.Current() != nil {
+			tx.Phase(&c, "removed", "the cluster is declared no more")
+			tx.editRun(&c, func(run *Run) { run.State = RunFailed })
+		}
+		r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, tx.By()+tx.Because("")
+		tx.Event(entry.Event{Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: fmt.Sprintf(
+			"cluster %s is declared no more, by %s: %s; its history and its epochs are kept", c.Name, words.OrUnknown(r.By), old.briefly())})
+	}
+	tx.State.retired = tx.State.retired.Set(old.Name, r)
+	tx.State.clusters = tx.State.clusters.Delete(old.Name)
+	tx.State.dirty = tx.State.dirty.Delete(old.Name)
+}
+
+// forgetRuns lets the runs of those clusters go that ended first, if there are too many.
+func (tx Tx) forgetRuns() {
+	var with []*Retired
+	for _, r := range tx.State.retired.All() {
+		if len(r.Runs) > 0 {
+			with = append(with, r)
+		}
+	}
+	slices.SortStableFunc(with, func(a, b *Retired) int { return cmp.Compare(a.Index, b.Index) })
+	for _, r := range with[:max(0, len(with)-maxRetired)] {
+		next := *r
+		next.Runs = nil
+		tx.State.retired = tx.State.retired.Set(next.Name, &next)
+	}
+}

@@ -1,0 +1,217 @@
+package corosync
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// cast runs the vote for a client that said something new, and returns what it
+// is answered at once. ACK and NACK always follow as messages of their own.
+func cast(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) QnetdReply {
+	runVote(tx, c)
+	if n.Session.Want == vote.WaitForReply || Of(c).Phase == PhaseWaiting && Of(c).Algorithm == vote.FFSplit {
+		return QnetdReply{Vote: vote.WaitForReply}
+	}
+	return QnetdReply{Vote: vote.NoChange}
+}
+
+// strict says whether a cluster is decided as stock lms does.
+func strict(c *cluster.Cluster) bool {
+	return Of(c).Algorithm == vote.LMS && c.Spec.StrictLMS == "yes"
+}
+
+// rerun runs the vote after somebody came or went. Stock lms does not.
+func rerun(tx cluster.Tx, c *cluster.Cluster) {
+	if !strict(c) {
+		runVote(tx, c)
+		return
+	}
+	if len(Of(c).Connected()) == 0 {
+		Of(c).Phase = PhaseIdle
+	}
+	advance(tx, c)
+}
+
+// runVote lets the connected nodes vote anew. It abandons what was under way.
+func runVote(tx cluster.Tx, c *cluster.Cluster) {
+	q := Of(c)
+	ballot := q.Ballot()
+	if len(ballot.Clients) == 0 {
+		q.Phase, q.Run = PhaseIdle, tx.Entry.Index
+		advance(tx, c)
+		return
+	}
+	beginRun(tx, c, vote.Run(ballot))
+}
+
+// beginRun begins a run with its result: the losers are told first.
+func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
+	q := Of(c)
+	q.Run, q.Phase = tx.Entry.Index, PhaseNACK
+	if q.Algorithm == vote.FFSplit && !r.Stable {
+		q.Phase = PhaseWaiting
+	}
+	for i, n := range q.Connected() {
+		n.Session.Want = r.Votes[i]
+		if r.Votes[i] == vote.NACK {
+			tell(tx, n, vote.NACK)
+			if !r.Fleeting[i] {
+				n.Last = vote.NACK
+			}
+		}
+	}
+	if q.Phase == PhaseWaiting {
+		return
+	}
+	if !slices.ContainsFunc(r.Votes, func(v vote.Vote) bool { return v == vote.ACK || v == vote.NACK }) {
+		q.Phase = PhaseWaiting
+		return
+	}
+	q.Selected = r.Selected
+	decided(tx, c)
+	advance(tx, c)
+}
+
+// castStrict runs lms for one client as the stock server does, on the values
+// that were stored before its message.
+func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.Ballot, ring vote.Ring) QnetdReply {
+	q := Of(c)
+	i := slices.IndexFunc(before.Clients, func(x vote.Client) bool { return x.ID == n.ID })
+	v, fleeting := vote.StrictLMS(before, i, ring)
+	n.Session.Want = v
+	if v == vote.WaitForReply {
+		return QnetdReply{Vote: v}
+	}
+	if v == vote.NACK {
+		tell(tx, n, v)
+		if !fleeting {
+			n.Last = v
+		}
+	}
+	q.Run, q.Phase = tx.Entry.Index, PhaseNACK
+	q.Selected = nil
+	for _, m := range q.Connected() {
+		if v == vote.ACK && m.Session.Want == vote.ACK && m.Session.Ring != n.Session.Ring {
+			m.Session.Want, m.Last = vote.NACK, vote.NACK // the stock server lets both have it
+			tell(tx, m, vote.NACK)
+		}
+		if m.Session.Want == vote.ACK {
+			q.Selected = append(append(q.Selected, m.ID), m.Session.Members...)
+		}
+	}
+	slices.Sort(q.Selected)
+	q.Selected = slices.Compact(q.Selected)
+	decided(tx, c)
+	advance(tx, c)
+	return QnetdReply{Vote: vote.NoChange}
+}
+
+// tell gives a client a vote for the membership that it has now.
+func tell(tx cluster.Tx, n *QuorumNode, v vote.Vote) {
+	s := n.Session
+	s.VoteSeq++
+	s.Vote, s.VoteRing, s.Answered, s.Said = v, s.Ring, false, v
+}
+
+// decided notes that another partition shall have the vote.
+func decided(tx cluster.Tx, c *cluster.Cluster) {
+	q := Of(c)
+	if c.Holder == "" || slices.Equal(q.Selected, q.Partition) {
+		return
+	}
+	to := "nobody"
+	if len(q.Selected) > 0 {
+		to = nodeNames(c.Spec, q.Selected)
+	}
+	kind := cluster.RunFailover
+	if !slices.ContainsFunc(q.Partition, func(id uint32) bool { return !slices.Contains(q.Selected, id) }) {
+		kind = cluster.RunHandover // nobody loses anything
+	}
+	tx.StartRun(c, cluster.Run{Kind: kind, From: c.Holder, To: to})
+	tx.Phase(c, "decided", fmt.Sprintf("the vote of %s goes from %s to %s", c.Name, c.Holder, to))
+}
+
+// advance sends the ACKs of a run once nobody else may count one.
+func advance(tx cluster.Tx, c *cluster.Cluster) {
+	q := Of(c)
+	switch q.Phase {
+	case PhaseIdle:
+		if c.Holder != "" && !slices.ContainsFunc(q.Nodes, func(n QuorumNode) bool { return n.May }) {
+			moveVote(tx, c, nil)
+		}
+		return
+	case PhaseNACK:
+	default:
+		return
+	}
+	if len(q.Withdrawing()) > 0 {
+		return
+	}
+	q.Phase = PhaseACK
+	for _, n := range q.Connected() {
+		if n.Session.Want == vote.ACK {
+			tell(tx, n, vote.ACK)
+			n.May, n.Gone, n.Last = true, nil, vote.ACK
+		}
+	}
+	moveVote(tx, c, q.Selected)
+}
+
+// moveVote makes a partition the holder; nil = nobody has the vote.
+func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
+	q := Of(c)
+	if slices.Equal(to, q.Partition) {
+		if run := c.Current(); run != nil {
+			tx.Phase(c, "kept", c.Holder+" keeps the vote of "+c.Name)
+			tx.EndRun(c, cluster.RunCompleted, c.Holder)
+		}
+		return
+	}
+	from := q.Partition
+	if c.Holder != "" {
+		how := cluster.Release{Grade: host.GradeWithdrawn, Reason: "every loser has answered its NACK or is surely gone"}
+		how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
+		c.Release = &how
+		c.Last = c.Holder
+	}
+	c.Holder, q.Partition = "", to
+	if len(to) == 0 {
+		text := fmt.Sprintf("nobody has the vote of %s any more", c.Name)
+		tx.Phase(c, "released", text)
+		tx.EndRun(c, cluster.RunFailed, "")
+		tx.Event(entry.Event{Kind: "released", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: text})
+		return
+	}
+	c.Epoch++
+	c.Holder, c.HolderSince, c.Last = nodeNames(c.Spec, to), tx.State.Now, ""
+	text := fmt.Sprintf("%s has the vote of %s with epoch %d", c.Holder, c.Name, c.Epoch)
+	if lost := markLosers(tx, c, from, to); lost != "" {
+		text += "; " + lost + " lost it"
+	}
+	tx.Phase(c, "granted", text)
+	tx.EndRun(c, cluster.RunCompleted, c.Holder)
+	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Epoch: c.Epoch, Text: text})
+}
+
+// markLosers marks the nodes that had the vote and have it no more, and names them.
+// One that left by itself did not lose it.
+func markLosers(tx cluster.Tx, c *cluster.Cluster, from, to []uint32) string {
+	q := Of(c)
+	var lost []uint32
+	for i := range q.Nodes {
+		n := &q.Nodes[i]
+		switch {
+		case slices.Contains(to, n.ID):
+			n.Lost, n.Attempts, n.RetryAt = 0, 0, 0
+		case slices.Contains(from, n.ID) && !n.Left:
+			n.Lost, n.Attempts, n.RetryAt = c.Epoch, 0, 0
+			lost = append(lost, n.ID)
+		}
+	}
+	return nodeNames(c.Spec, lost)
+}

@@ -1,0 +1,206 @@
+package corosync
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Name is what `kind:` says in the configuration.
+const Name = "corosync"
+
+// Kind is a corosync cluster whose quorum device the witnesses are. Its holder is the partition with their vote.
+type Kind struct{}
+
+// Of returns the sessions and the vote of a cluster; nil for one of another kind.
+func Of(c *cluster.Cluster) *Quorum {
+	q, _ := c.Own.(*Quorum)
+	return q
+}
+
+// Name returns [KindCorosync].
+func (Kind) Name() string { return Name }
+
+// Commands are what clients said, and what the leader concludes from their silence.
+func (Kind) Commands() []entry.Row[cluster.Tx] {
+	return []entry.Row[cluster.Tx]{entry.On(0, applyMessages), entry.On(0, qnetdExpire), entry.On(0, qnetdAlert)}
+}
+
+// Guarded is never so: there is no key to keep. What protects is that losers are told first.
+func (Kind) Guarded(*cluster.ClusterSpec) bool { return false }
+
+// Fences is so unless fencing is off.
+func (Kind) Fences(spec *cluster.ClusterSpec) bool { return spec.Fencing != cluster.FencingOff }
+
+// Adopt begins without sessions: nodes of a cluster that is not declared are turned away.
+func (Kind) Adopt(a cluster.Tx, c *cluster.Cluster) {
+	c.Own = &Quorum{}
+	a.Put(c, true)
+}
+
+// Redeclare may let time end an ACK that only a proof could before.
+func (Kind) Redeclare(_ cluster.Tx, c *cluster.Cluster) {
+	c.Own = Of(c).clone()
+	Of(c).declared(c.Spec)
+}
+
+// MayDrop refuses while a node may count an ACK: declared again, the cluster would not know of it.
+func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
+	if node := Of(c).counted(); node != "" {
+		return entry.Refusedf("config.voting", "%s of cluster %s may count its vote: stop the corosync-qdevice of its nodes before the cluster is declared no more", node, c.Name)
+	}
+	return nil
+}
+
+// Restore takes every node for one that may count an ACK.
+func (Kind) Restore(a cluster.Tx, c *cluster.Cluster) { c.Own = Of(c).restored(c.Spec, a.Entry.Index) }
+
+// Load reads the Quorum.
+func (Kind) Load(c *cluster.Cluster, own []byte) bool {
+	c.Own = &Quorum{}
+	return json.Unmarshal(own, c.Own) == nil
+}
+
+// Dirty is so while there is somebody to power off unasked.
+func (Kind) Dirty(_ *cluster.Registry, c *cluster.Cluster) bool {
+	return fencingPolicy(c.Spec) == cluster.FencingProactive && len(nodesToFence(c)) > 0
+}
+
+// Resting is never so: few clusters are dirty at a time.
+func (Kind) Resting(cluster.View, *cluster.Cluster) bool { return false }
+
+// Switchover refuses: that is for Pacemaker.
+func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
+	q.Plan("switchover.kind", fmt.Sprintf("%s is a corosync cluster: Pacemaker moves its resources (`crm_resource --move`), the witnesses only have its vote", c.Name)).Refuse = true
+}
+
+// Status: the vote moves from the moment at which the losers are told until the winners are.
+func (Kind) Status(c *cluster.Cluster) cluster.Status {
+	q := Of(c)
+	out := cluster.Status{Moving: q.Phase == PhaseNACK && !slices.Equal(q.Selected, q.Partition), Deciding: q.Phase == PhaseWaiting}
+	out.Degraded = out.Moving || len(q.Partition) < len(c.Spec.Members)
+	for i := range q.Nodes {
+		if q.Nodes[i].Session != nil {
+			out.InTouch++
+		}
+		out.InUse = out.InUse || out.InTouch > 0 || q.Nodes[i].May
+	}
+	return out
+}
+
+// Standing counts the life of a node from the start of its session.
+func (Kind) Standing(_ *cluster.Registry, c *cluster.Cluster, member string) cluster.Standing {
+	id := c.Spec.Member(member).Node
+	out := cluster.Standing{Holds: slices.Contains(Of(c).Partition, id)}
+	n := Of(c).Node(id)
+	if n == nil {
+		return out
+	}
+	if out.Attempts = n.Attempts; n.Session != nil {
+		out.InTouch, out.Since = true, n.Session.Index
+		out.Connected = fmt.Sprintf("the qdevice of %s is connected to %s: it is on and talks to the witnesses; stop it first, or wait until its session has expired", member, n.Session.Owner)
+	}
+	return out
+}
+
+// Leading is for ever while the node may count an ACK: it may keep that without the witnesses.
+func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) entry.Time {
+	if n := Of(c).Node(c.Spec.Member(member).Node); n != nil && n.May {
+		return entry.Forever
+	}
+	return 0
+}
+
+// ProofCost is a person's word, where no time ends an ACK.
+func (k Kind) ProofCost(c *cluster.Cluster) string {
+	return words.Either(k.Fences(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm), "a node that keeps the vote without the witnesses is taken for off by a person's word only", "")
+}
+
+// Validate checks the policies, and that nodes and clusters can be told apart on the wire.
+func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
+	names := v.Taken("cluster_name")
+	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingOff, cluster.FencingOnRequest, cluster.FencingProactive)
+	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".wait_for_all", c.WaitForAll, "", "yes", "no")
+	v.OneOf(p+".strict_lms", c.StrictLMS, "", "yes", "no")
+	foreign := map[string]string{"namespace": c.Namespace, "scope": c.Scope, "fast": c.Fast, "on_unproven": c.OnUnproven}
+	if c.ReleaseAfter != 0 {
+		foreign["release_after"] = "set"
+	}
+	cluster.Meaningless(v, p, c, foreign)
+	if c.Qnetd != "" && !words.GoodName(c.Qnetd) {
+		v.Add(p+".qnetd", "the cluster_name %q may only have letters, digits, '-', '_' and '.', at most 63", c.Qnetd)
+	} else if other, dup := names[c.QnetdName()]; dup {
+		v.Add(p+".qnetd", "cluster %q has the same cluster_name %q as cluster %q: the witnesses could not tell their nodes apart", c.Name, c.QnetdName(), other)
+	}
+	names[c.QnetdName()] = c.Name
+	cluster.ValidateMembers(v, p, c, false)
+	node := map[uint32]string{}
+	for i, m := range c.Members {
+		at := fmt.Sprintf("%s.members[%d]", p, i)
+		switch other, dup := node[m.Node]; {
+		case m.Node == 0:
+			v.Add(at+".node", "member %q has no node id: give it the nodeid that corosync.conf has", m.Name)
+		case dup:
+			v.Add(at+".node", "member %q has the same node id %d as member %q", m.Name, m.Node, other)
+		}
+		node[m.Node] = m.Name
+		if h := v.Config.Host(m.Host); c.Fencing == cluster.FencingProactive && h != nil && len(h.Fence) == 0 {
+			v.Add(at+".host", "cluster %q has fencing: proactive, but host %q has no fence device", c.Name, m.Host)
+		}
+	}
+	if v.Level >= 2 { // before, a mistyped approval was taken, and meant none
+		cluster.ValidateOrders(v, p, c)
+	}
+}
+
+// fencing returns the fencing policy of a corosync cluster.
+func fencingPolicy(c *cluster.ClusterSpec) string {
+	if c.Fencing == "" {
+		return cluster.FencingOnRequest
+	}
+	return c.Fencing
+}
+
+// NodeName returns the declared name of a node, or one made of its id.
+func NodeName(c *cluster.ClusterSpec, id uint32) string {
+	for i := range c.Members {
+		if c.Members[i].Node == id {
+			return c.Members[i].Name
+		}
+	}
+	return fmt.Sprintf("node-%d", id)
+}
+
+// NodeHost returns the declared host of a node, or "".
+func NodeHost(c *cluster.ClusterSpec, id uint32) string {
+	for i := range c.Members {
+		if c.Members[i].Node == id {
+			return c.Members[i].Host
+		}
+	}
+	return ""
+}
+
+// nodeNames joins the names of nodes as a holder's name has them.
+func nodeNames(c *cluster.ClusterSpec, ids []uint32) string {
+	names := make([]string, len(ids))
+	for i, id := range ids {
+		names[i] = NodeName(c, id)
+	}
+	return strings.Join(names, ",")
+}
+
+// ackWithoutExpiry says whether a client of the cluster keeps its ACK when it loses the
+// witnesses: 2nodelms always does; lms does with wait_for_all, which nobody can
+// see on the wire, so it is assumed unless the declaration says otherwise.
+func ackWithoutExpiry(c *cluster.ClusterSpec, a vote.Algorithm) bool {
+	return a == vote.TwoNodeLMS || a == vote.LMS && c.WaitForAll != "no"
+}

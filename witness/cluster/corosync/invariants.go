@@ -1,0 +1,61 @@
+package corosync
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync/vote"
+)
+
+// Faults returns what is wrong with the vote. One entry may have many steps, each of which was asserted as it was made.
+func (Kind) Faults(_ *cluster.Registry, old, c *cluster.Cluster) []string {
+	var out []string
+	if old != nil && c.Epoch < old.Epoch {
+		out = append(out, fmt.Sprintf("epoch of %s falls from %d to %d", c.Name, old.Epoch, c.Epoch))
+	}
+	q := Of(c)
+	if (c.Holder != "") != (len(q.Partition) > 0) {
+		out = append(out, fmt.Sprintf("%s has the holder %q and the partition %v", c.Name, c.Holder, q.Partition))
+	}
+	for i := range q.Nodes {
+		n := &q.Nodes[i]
+		if n.Session == nil {
+			if n.May != (n.Gone != nil) {
+				out = append(out, fmt.Sprintf("node %d of %s is gone: may=%t, but nobody waits for its end", n.ID, c.Name, n.May))
+			}
+			continue
+		}
+		if n.Session.Vote == vote.ACK && !n.May {
+			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not counted", n.ID, c.Name))
+		}
+		if q.Phase == PhaseACK && n.Session.Want == vote.ACK && !slices.Contains(q.Partition, n.ID) {
+			out = append(out, fmt.Sprintf("node %d of %s has an ACK outside the partition %v", n.ID, c.Name, q.Partition))
+		}
+	}
+	return out
+}
+
+// StepFault: no ACK may go out while somebody of another partition may still count one.
+func (Kind) StepFault(old, next *cluster.Cluster) string {
+	for i := range Of(next).Nodes {
+		n := &Of(next).Nodes[i]
+		if n.Session == nil || n.Session.Vote != vote.ACK {
+			continue
+		}
+		before := Of(old).Node(n.ID)
+		if before != nil && before.Session != nil && before.Session.Index == n.Session.Index && before.Session.VoteSeq == n.Session.VoteSeq {
+			continue // an ACK of before
+		}
+		for j := range Of(next).Nodes {
+			m := &Of(next).Nodes[j]
+			if m.May && (m.Session == nil || m.Session.Vote != vote.ACK) {
+				return fmt.Sprintf("node %d of %s is told ACK while node %d may still count one", n.ID, next.Name, m.ID)
+			}
+			if s := m.Session; s != nil && s.Want == vote.NACK && (s.Vote != vote.NACK || !s.Answered) {
+				return fmt.Sprintf("node %d of %s is told ACK before node %d has answered its NACK", n.ID, next.Name, m.ID)
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,268 @@
+package corosync
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// qnetdInit takes a new session, in place of one that the same node had.
+func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) QnetdReply {
+	q := Of(c)
+	old := q.Node(op.Node)
+	if old != nil && old.Session != nil && old.Session.Owner == cmd.Owner && old.Session.Boot == cmd.Boot && old.Session.Conn == op.Conn {
+		return QnetdReply{Ring: old.Session.Ring} // the same message again
+	}
+	if !op.Algorithm.Offered() {
+		return QnetdReply{Code: vote.CodeUnsupportedAlgorithm}
+	}
+	for _, n := range q.Connected() {
+		switch {
+		case n.ID == op.Node:
+		case q.TieBreaker != op.TieBreaker:
+			return QnetdReply{Code: qnetdTieBreakerDiffers}
+		case q.Algorithm != op.Algorithm:
+			return QnetdReply{Code: qnetdAlgorithmDiffers}
+		}
+	}
+	if old == nil && len(q.Nodes) >= MaxQuorumNodes { // ids of the past make room
+		q.Nodes = slices.DeleteFunc(q.Nodes, func(n QuorumNode) bool {
+			return n.Session == nil && !n.May && n.Lost == 0 && NodeHost(c.Spec, n.ID) == ""
+		})
+	}
+	if old == nil && len(q.Nodes) >= MaxQuorumNodes {
+		return QnetdReply{Gone: true, Why: fmt.Sprintf("%s has %d nodes already", c.Name, len(q.Nodes))}
+	}
+	n := q.grow(op.Node)
+	second := n.Session != nil || n.May
+	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) {
+		return QnetdReply{Gone: true, Why: "the node has had a newer connection to this witness"}
+	}
+	if n.Session != nil && !supersede(tx, c, n, op) {
+		tx.Put(c, false)
+		return QnetdReply{Code: qnetdDuplicateNode, Why: fmt.Sprintf("node %d of %s is connected from %s", n.ID, c.Name, n.Session.Addr)}
+	}
+	if n.Session == nil && (n.Left || !slices.Contains(q.Partition, n.ID)) {
+		n.Last = vote.None // a newcomer; a holder whose witness was lost is none
+	}
+	q.Orders++
+	q.Algorithm, q.TieBreaker = op.Algorithm, op.TieBreaker
+	n.Left, n.Gone = false, nil // what it may still count is the new session's to answer for
+	n.Session = &QuorumSession{
+		Owner: cmd.Owner, Boot: cmd.Boot, Conn: op.Conn, Index: tx.Entry.Index, Order: q.Orders, Since: tx.State.Now, Wall: tx.State.Wall,
+		Addr: op.Addr, TLS: op.TLS, Verified: op.Verified, Heartbeat: op.Heartbeat, Ring: op.Ring, Hold: op.Hold, Stale: second,
+	}
+	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
+		tx.PoweredOn(host)
+		tx.Event(entry.Event{Kind: "host-returned", Host: host, Cluster: c.Name, Text: host + " is on again: its qdevice reports"})
+	}
+	tx.Event(entry.Event{
+		Kind: "qnetd-connected", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
+		Text: fmt.Sprintf("%s of %s is connected to %s from %s (%s)", NodeName(c.Spec, n.ID), c.Name, cmd.Owner, op.Addr, op.Algorithm),
+	})
+	rerun(tx, c)
+	tx.Put(c, true)
+	return QnetdReply{Ring: op.Ring}
+}
+
+// supersede says whether a session may take the place of the one that its node
+// has: over TLS with the cluster's certificate, or from the same address. The
+// ACK that the node may count goes over to the new session. Two machines with
+// one node id would take turns for ever: that is noticed.
+func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bool {
+	moved := addressOf(op.Addr) != addressOf(n.Session.Addr)
+	if moved && !op.Verified {
+		return false
+	}
+	if moved {
+		n.Swaps = slices.DeleteFunc(slices.Clone(n.Swaps), func(t entry.Time) bool { return tx.State.Now-t > swapWindow })
+		if len(n.Swaps) >= maxSwaps {
+			tx.Event(entry.Event{
+				Kind: "qnetd-duplicate", Level: entry.LevelAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Rule: "qnetd.duplicate",
+				Text: fmt.Sprintf("node id %d of %s is used from %s and from %s in turn: two machines have the same nodeid; the second is refused", n.ID, c.Name, addressOf(n.Session.Addr), addressOf(op.Addr)),
+			})
+			return false
+		}
+		n.Swaps = append(n.Swaps, tx.State.Now)
+	}
+	tx.Event(entry.Event{
+		Kind: "qnetd-superseded", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
+		Text: fmt.Sprintf("%s of %s connects anew; its connection to %s is void", NodeName(c.Spec, n.ID), c.Name, n.Session.Owner),
+	})
+	return true
+}
+
+// addressOf returns the address of a client without its port.
+func addressOf(addr string) string {
+	ap, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return addr
+	}
+	return ap.Addr().Unmap().String()
+}
+
+// endSession ends a node's session and lets the others vote anew.
+func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) {
+	s, q := n.Session, Of(c)
+	if s == nil {
+		return
+	}
+	sticky := ackWithoutExpiry(c.Spec, q.Algorithm) && cause != gonePower
+	n.Session = nil
+	n.Left = cause == GoneClosed
+	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, Sticky: sticky}
+	switch {
+	case !n.May:
+	case sticky || g.Void() > 0:
+		n.Gone = g
+	default:
+		n.May, n.Gone = false, nil
+	}
+	level := entry.LevelWarn
+	if n.Left {
+		level = entry.LevelInfo
+	}
+	tx.Event(entry.Event{
+		Kind: "qnetd-disconnected", Level: level, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
+		Text: fmt.Sprintf("%s of %s is not connected any more: %s", NodeName(c.Spec, n.ID), c.Name, goneText(cause)),
+	})
+	rerun(tx, c)
+}
+
+// downCause is what the end of a session, as its witness saw it, says of the vote.
+func (s *QuorumSession) downCause(seen string) string {
+	switch {
+	case s.Stale: // nothing: the other session may be the one that lives
+		return goneStale
+	case s.Hold && seen != GoneExpired:
+		return goneHeld
+	case seen == GoneClosed || seen == GoneBroken || seen == GoneExpired:
+		return seen
+	}
+	return GoneDropped
+}
+
+func goneText(cause string) string {
+	switch cause {
+	case GoneClosed:
+		return "it ended its session"
+	case GoneBroken:
+		return "the connection broke"
+	case GoneExpired:
+		return "silent for longer than its client waits"
+	case gonePower:
+		return "it is proven off"
+	case goneStale:
+		return "nothing was heard on it; the session that it took the place of may be the newer one"
+	case goneHeld:
+		return "its proxy takes the vote to another connection"
+	}
+	return "its connection was ended, and its client may not know yet"
+}
+
+// nodeLeft notes that the others saw a node leave in good order: its votes are gone.
+func nodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
+	n := Of(c).Node(id)
+	if n == nil || n.Session != nil {
+		return // it still talks to us itself
+	}
+	n.Left = true
+	voidACK(tx, c, n)
+}
+
+// voidACK takes the ACK from a node that is not connected.
+func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
+	if !n.May {
+		return
+	}
+	n.May, n.Gone = false, nil
+	advance(tx, c)
+}
+
+// qnetdExpire ends what the leader saw expire.
+func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
+	if cmd.Term != tx.Entry.Term {
+		tx.Err = entry.Errorf(entry.CodeConflict, "sessions were watched in term %d, this is term %d", cmd.Term, tx.Entry.Term)
+		return
+	}
+	for _, ref := range cmd.Items {
+		c := tx.State.Cluster(ref.Cluster)
+		if c == nil || Of(c) == nil {
+			continue
+		}
+		c = tx.CopyOf(ref.Cluster)
+		c.Own = Of(c).clone()
+		n := Of(c).Node(ref.Node)
+		switch {
+		case n == nil:
+			continue
+		case n.Session != nil && n.Session.Index == ref.Index:
+			endSession(tx, c, n, GoneExpired)
+		case n.Session == nil && n.Gone != nil && n.Gone.Index == ref.Index && !n.Gone.Sticky:
+			voidACK(tx, c, n)
+		default:
+			continue
+		}
+		tx.Extra = fmt.Appendf(tx.Extra, "expire %s %d;", ref.Cluster, ref.Node)
+		tx.Put(c, true)
+	}
+}
+
+// qnetdAlert marks clusters whose device gives no full vote, or does again.
+func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
+	for _, item := range cmd.Items {
+		c := tx.State.Cluster(item.Cluster)
+		why := words.Text([]byte(item.Why))
+		if c == nil || Of(c) == nil || Of(c).NotVoting == why {
+			continue
+		}
+		c = tx.CopyOf(item.Cluster)
+		c.Own = Of(c).clone()
+		Of(c).NotVoting = why
+		if why == "" {
+			tx.Event(entry.Event{Kind: "qnetd-voting", Cluster: c.Name, Epoch: c.Epoch, Text: c.Name + " has its quorum device again: all its nodes are connected"})
+		} else {
+			tx.Event(entry.Event{
+				Kind: "qnetd-not-voting", Level: entry.LevelAlert, Cluster: c.Name, Epoch: c.Epoch, Rule: "qnetd.voting",
+				Text: fmt.Sprintf("the quorum device of %s gives no full vote: %s; look at corosync-qdevice there, and at the firewall for port 5403", c.Name, why),
+			})
+		}
+		tx.Put(c, false)
+	}
+}
+
+// ProvenOff ends the session of the node and its ACK, which others may have waited for.
+func (Kind) ProvenOff(a cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
+	c = a.CopyOf(c.Name)
+	c.Own = Of(c).clone()
+	spec := c.Spec.Member(member)
+	n := Of(c).Node(spec.Node)
+	if n == nil {
+		return
+	}
+	a.Phase(c, "proven-off", spec.Host+" is proven off")
+	if n.Session != nil {
+		endSession(a, c, n, gonePower)
+	}
+	voidACK(a, c, n)
+	n.Lost, n.Attempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
+	a.Put(c, true)
+}
+
+// Unproven sends a loser into its next attempt, later each time.
+func (Kind) Unproven(a cluster.Tx, c *cluster.Cluster, member string) {
+	c = a.CopyOf(c.Name)
+	c.Own = Of(c).clone()
+	n := Of(c).Node(c.Spec.Member(member).Node)
+	if n == nil {
+		return
+	}
+	n.Attempts++
+	n.RetryAt = a.State.Now + cluster.FenceBackoff(n.Attempts)
+	a.Put(c, true)
+}

@@ -1,0 +1,226 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// View is what a cluster is judged from: the agreed state, and what whoever looks knows of the witnesses.
+type View struct {
+	State *Registry
+	host.Presence
+}
+
+// Hosts returns the part that rules about hosts need.
+func (v View) Hosts() host.View {
+	return host.View{State: v.State.Inventory, Presence: v.Presence}
+}
+
+// at returns the state as it will be when a plan is applied that is proposed now.
+func (s *Registry) at(now entry.Time) *Registry {
+	log, hosts, soon := *s.Log, *s.Inventory, *s
+	log.Now, hosts.Log, soon.Inventory = max(log.Now, now), &log, &hosts
+	return &soon
+}
+
+// Verdict is the leader's judgement of one cluster or request: the plan that
+// follows, if any, and every rule that led to it or kept it away.
+type Verdict struct {
+	Subject  string           `json:"subject"`
+	Sentence string           `json:"sentence"` // the outcome in one sentence
+	Decisive string           `json:"decisive"` // the rule that settled it
+	Findings []health.Finding `json:"findings"`
+	Plan     *Plan            `json:"plan,omitempty"`
+}
+
+// How long decisions wait. All are cluster time.
+const (
+	actionTimeout = 90 * time.Second // after it another executor takes over
+	abandonTime   = 10 * time.Second // after that an action ends that no executor may take over
+	minBackoff    = 2 * time.Second
+	maxBackoff    = 30 * time.Second
+	lateWrite     = time.Minute // no write of a program that has been powered off arrives later
+)
+
+// FenceBackoff is the pause after the nth fence that proved nothing.
+func FenceBackoff(n int) entry.Time {
+	d := minBackoff
+	for i := 1; i < n && d < maxBackoff; i++ {
+		d *= 2
+	}
+	return min(d, maxBackoff)
+}
+
+// DecideSome is Decide for up to most plans that may be proposed side by side: each is of another cluster, and no rule
+// looks from one cluster to the next. The answer to a request comes alone.
+func (v View) DecideSome(most int) (plans []*Plan) {
+	soon := v.State.at(v.Now)
+	possible := func(p *Plan) bool { return p != nil && soon.Check(p) == nil }
+	for id := range v.State.openRequests.All() {
+		if r := v.State.Request(id); r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
+			if ver := v.JudgeRequest(r); possible(ver.Plan) {
+				return []*Plan{ver.Plan}
+			}
+		}
+	}
+	for name := range v.State.dirty.All() {
+		if c := v.State.Cluster(name); c == nil || c.kind.Resting(v, c) {
+			continue
+		}
+		if ver := v.Judge(name); possible(ver.Plan) {
+			if plans = append(plans, ver.Plan); len(plans) == most {
+				break
+			}
+		}
+	}
+	for id := range v.State.pendingActions.All() {
+		if len(plans) > 0 {
+			break
+		}
+		if plan := reassign(v, v.State.Action(id)); possible(plan) {
+			return []*Plan{plan}
+		}
+	}
+	return plans
+}
+
+// Busy says whether Decide can come to a plan by the passing of time alone.
+func (s *Registry) Busy() bool {
+	return s.dirty.Len() > 0 || s.pendingActions.Len() > 0 || s.openRequests.Len() > 0
+}
+
+// Judge evaluates all rules for one cluster. It is what `explain` shows, for
+// decisions and for non-decisions alike.
+func (v View) Judge(cluster string) Verdict {
+	c := v.State.Cluster(cluster)
+	if c == nil {
+		return Verdict{Subject: cluster, Sentence: "there is no such cluster", Decisive: "cluster.exists"}
+	}
+	j := &Judge{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
+	c.kind.Judge(j)
+	return j.Verdict
+}
+
+// Judge collects the findings for one cluster.
+type Judge struct {
+	View    View
+	Cluster *Cluster
+	Verdict Verdict
+}
+
+func (j *Judge) Find(rule, verdict, inputs, text string) {
+	j.Verdict.Findings = append(j.Verdict.Findings, health.Finding{Rule: rule, Verdict: verdict, Inputs: inputs, Text: text})
+}
+
+func (j *Judge) Settle(rule, format string, args ...any) {
+	j.Verdict.Decisive, j.Verdict.Sentence = rule, fmt.Sprintf(format, args...)
+}
+
+// Gate adds a finding and, when it says no, settles the verdict by it.
+func (j *Judge) Gate(ok bool, f health.Finding) bool {
+	j.Verdict.Findings = append(j.Verdict.Findings, f)
+	if !ok {
+		j.Settle(f.Rule, "%s", f.Text)
+	}
+	return ok
+}
+
+// Veto is a gate that is mentioned only when it says no.
+func (j *Judge) Veto(ok bool, f health.Finding) bool { return ok || j.Gate(ok, f) }
+
+func (j *Judge) Propose(rule, why string, items ...PlanItem) {
+	j.Verdict.Plan = &Plan{
+		Cluster: j.Cluster.Name, Parent: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Why: why,
+		Rules: j.Verdict.Findings, Actions: items, Format: planFormat,
+	}
+}
+
+// ExecutorFor returns the executor of the nth attempt on a host, from 0: the best of
+// those that have tried least often. "" is the leader, whoever that is.
+func ExecutorFor(v View, name string, n int) string {
+	list := host.Executors(v.Hosts(), name)
+	if len(list) == 0 {
+		return ""
+	}
+	tried := v.State.triedBy(name, n)
+	sort.SliceStable(list, func(i, j int) bool { return tried[list[i]] < tried[list[j]] })
+	if list[0] == v.Alive[0] {
+		return ""
+	}
+	return list[0]
+}
+
+// triedBy counts who made the latest n power-offs of a host.
+func (s *Registry) triedBy(host string, n int) map[string]int {
+	var by []string
+	for _, a := range s.actions.All() {
+		if a.Host == host && a.Kind == ActionFenceOff && a.Outcome != Pending {
+			by = append(by, a.By)
+		}
+	}
+	out := map[string]int{}
+	for _, w := range by[max(0, len(by)-n):] {
+		out[w]++
+	}
+	return out
+}
+
+// reassign gives an action to somebody else when its executor is silent.
+func reassign(v View, a *Action) *Plan {
+	late := v.Now-a.Planned > actionTimeout
+	// A witness that gets nothing of the log never learns of its action.
+	// Off may be done twice. On may not come after a later off: nobody else begins
+	// before the time of the first executor is surely over.
+	gone := a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Able(), a.Executor)
+	if !late && !gone {
+		return nil
+	}
+	p := &Plan{
+		Cluster: a.Cluster, Epoch: a.Epoch, Request: a.Request, Rule: "fence.executor",
+		Format: planFormat,
+	}
+	next := host.BestExecutor(v.Hosts(), a.Host, a.Executor)
+	if a.Kind == ActionFenceOn {
+		next = host.OnExecutor(v.Hosts(), a.Host, a.Executor)
+	}
+	p.Why = fmt.Sprintf("witness %s did not report on %s of %s in time; %s does it", orLeader(a.Executor), a.Kind, a.Host, orTheLeader(next))
+	p.Actions = []PlanItem{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID}}
+	if c := v.State.Cluster(a.Cluster); c != nil {
+		p.Parent, p.Epoch = c.Version, c.Epoch
+	} else {
+		p.Cluster = "" // declared no more
+	}
+	return p
+}
+
+// Abandoned returns the actions that are overdue and were given to nobody else,
+// because Check does not let them be planned anew.
+func (v View) Abandoned() []*Action {
+	var out []*Action
+	for _, a := range v.State.PendingActions() {
+		if v.Now-a.Planned > actionTimeout+abandonTime {
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
+func orTheLeader(executor string) string {
+	if executor == "" {
+		return "the leader"
+	}
+	return executor
+}
+
+func orLeader(executor string) string {
+	if executor == "" {
+		return "(the leader of then)"
+	}
+	return executor
+}

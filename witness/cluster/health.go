@@ -1,0 +1,88 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// Health says how protected a cluster is now, from all that is known.
+func (v View) Health(cluster string) health.Health {
+	c := v.State.Cluster(cluster)
+	if c == nil {
+		return health.Of(cluster, health.CauseNeverHeld, "", "there is no cluster %q", cluster)
+	}
+	if v.Lost > 0 { // as it was: who lives is not known any more
+		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
+	}
+	h := c.kind.Health(v, c)
+	if v.Lost > 0 {
+		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), words.Span(v.Lost), h.Word, h.Why)
+	}
+	if h.Word == health.Down || h.Word == health.Unprotected {
+		h.Do = append(h.Do, v.WayOut(cluster).Do...)
+	}
+	if h.Word == health.Down {
+		for id := range v.State.openRequests.All() {
+			if r := v.State.Request(id); r.Status == StatusApproval && v.State.Placed[r.Host].Cluster == cluster {
+				h.Do = health.SecondPerson(id)
+				h.Why += fmt.Sprintf("; request %d of %s, %s of %s, waits for a second person", id, r.By, r.Kind, r.Host)
+				break
+			}
+		}
+	}
+	return h
+}
+
+// Way is what keeps a cluster from being whole, and the steps that end it.
+type Way struct {
+	Missing []string // members that could not take over, each with the reason
+	Do      []health.Remedy
+}
+
+// WayOut says what a person has to do for a cluster: nothing for one that is whole,
+// and for one whose change goes on by itself. It is a pure function of what Judge sees.
+func (v View) WayOut(cluster string) Way {
+	c := v.State.Cluster(cluster)
+	if c == nil {
+		return Way{}
+	}
+	w := &Guide{State: v.State, Cluster: c}
+	c.kind.WayOut(v, w)
+	return w.Way
+}
+
+type Guide struct {
+	State   *Registry
+	Cluster *Cluster
+	Way
+}
+
+func (w *Guide) Add(text, on, run string) {
+	w.Do = append(w.Do, health.Remedy{Text: text, On: on, Run: run})
+}
+
+func (w *Guide) Miss(spec *MemberSpec, why string) {
+	w.Missing = append(w.Missing, spec.Name+" on "+spec.Host+" "+why)
+}
+
+// Off has the way back of a member whose host is off.
+func (w *Guide) Off(spec *MemberSpec) bool {
+	if !w.State.Host(spec.Host).Fenced {
+		return false
+	}
+	w.Miss(spec, "is powered off")
+	for id := range w.State.pendingActions.All() {
+		if w.State.Action(id).Host == spec.Host {
+			return true // somebody is at it
+		}
+	}
+	if ok, _ := w.State.RuleDevice(spec.Host); ok {
+		w.Add(fmt.Sprintf("when it is known why %s failed, power it on:", spec.Host), "", "witnessctl fence on "+spec.Host+" --reason 'back in service'")
+	} else {
+		w.Add(fmt.Sprintf("power %s on by its button: it has no fence device", spec.Host), "", "")
+	}
+	return true
+}

@@ -1,0 +1,236 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+)
+
+func (tx Tx) leaseExpire(c LeaseExpire) {
+	if c.Term != tx.Entry.Term {
+		return // a leader of an earlier term watched this deadline: void
+	}
+	for i, id := range c.IDs {
+		lease, ok := tx.State.KV.Lease(id)
+		if !ok || lease.Dead || i < len(c.Epochs) && c.Epochs[i] != lease.Epoch {
+			continue
+		}
+		tx.endLease(lease, causeExpired)
+	}
+}
+
+// endLease ends a lease. If it carries the leader key of a guarded cluster it
+// is dead from now on, but its keys stay: the holder must be proven off first.
+func (tx Tx) endLease(lease *kv.Lease, cause string) {
+	if c := tx.guardedBy(lease); c != nil {
+		tx.startPendingFence(c, cause)
+		return
+	}
+	next, evs, err := tx.State.KV.Revoke(lease.ID)
+	if err != nil {
+		panic(fmt.Sprintf("witness: revoke of live lease %d: %v", lease.ID, err))
+	}
+	tx.forgetLease(lease.ID)
+	tx.commit(next, evs, Release{Grade: host.GradeUnguarded, Reason: cause})
+}
+
+// guardedBy returns the guarded cluster whose holder lives by this lease.
+func (tx Tx) guardedBy(lease *kv.Lease) *Cluster {
+	for _, key := range lease.Keys() {
+		name, rest := tx.State.Bound(key)
+		if name == "" || rest != "leader" {
+			continue
+		}
+		if c := tx.State.Cluster(name); c.Guarded() && c.HolderLease == lease.ID {
+			return c
+		}
+	}
+	return nil
+}
+
+// leads says whether a lease carries the leader key of a guarded cluster.
+func (tx Tx) leads(id int64) bool {
+	lease, ok := tx.State.KV.Lease(id)
+	return ok && tx.State.AlsoLeads(lease, "") != ""
+}
+
+// startPendingFence kills the holder's lease and keeps its keys.
+func (tx Tx) startPendingFence(old *Cluster, cause string) {
+	next, err := tx.State.KV.Kill(old.HolderLease)
+	if err != nil {
+		panic(fmt.Sprintf("witness: kill of holder lease %d: %v", old.HolderLease, err))
+	}
+	tx.State.KV = next
+	tx.State.remaining = tx.State.remaining.Delete(old.HolderLease) // should it live again, then with its full time
+	c := *old
+	c.Guard = &Guard{Since: tx.State.Now, Index: tx.Entry.Index, Cause: cause, Host: c.HolderHost}
+	text := fmt.Sprintf("the lease of %s died (%s); its leader key stays until %s is proven off", c.Holder, cause, c.HolderHost)
+	tx.StartRun(&c, Run{Kind: RunFailover, From: c.Holder})
+	tx.suspected(&c)
+	tx.Phase(&c, "lease-dead", text)
+	tx.Event(entry.Event{Kind: "lease-dead", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	tx.Put(&c, true)
+}
+
+// provenOff marks a host as fenced and releases the cluster whose holder ran
+// on it.
+func (tx Tx) provenOff(host string, how Release) {
+	h := *tx.State.Host(host)
+	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Grade
+	tx.SetHost(&h)
+	tx.State.DNSIndex = tx.Entry.Index
+	if c, member := tx.State.clusterOn(host); c != nil {
+		c.kind.ProvenOff(tx, c, member, how)
+	}
+}
+
+// release ends the epoch of a guarded holder: its leader key, its member key
+// and the leases of both go in this very entry.
+func (tx Tx) release(name string, how Release) {
+	c := tx.State.Cluster(name)
+	tx.Refill(name)
+	prefix := c.Spec.Prefix()
+	leases := []int64{c.HolderLease}
+	if m := tx.State.KV.Get(prefix + "members/" + c.Holder); m != nil && m.Lease != 0 && m.Lease != c.HolderLease && !tx.leads(m.Lease) {
+		leases = append(leases, m.Lease)
+	}
+	for _, id := range leases {
+		next, evs, err := tx.State.KV.Revoke(id)
+		if err != nil {
+			continue // the lease is gone already; its keys are deleted below
+		}
+		tx.forgetLease(id)
+		tx.commit(next, evs, how)
+	}
+	for _, rest := range []string{"leader", "members/" + c.Holder} {
+		key := []byte(prefix + rest)
+		if tx.State.KV.Get(string(key)) == nil {
+			continue
+		}
+		next, _, evs, err := tx.State.KV.Txn(kv.DeleteTxn(kv.DeleteRequest{Key: key}))
+		if err != nil {
+			panic(fmt.Sprintf("witness: delete %s: %v", key, err))
+		}
+		tx.commit(next, evs, how)
+	}
+}
+
+// leaderGone follows a deleted leader key.
+func (tx Tx) leaderGone(name string, how Release) {
+	c := tx.CopyOf(name)
+	if c.Holder == "" {
+		return
+	}
+	tx.endEpoch(c, how)
+	tx.Put(c, true)
+}
+
+func (tx Tx) endEpoch(c *Cluster, how Release) {
+	how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
+	c.Release = &how
+	text := fmt.Sprintf("%s is released from epoch %d of %s: %s", c.Holder, c.Epoch, c.Name, how.Grade)
+	if how.By != "" {
+		text += " by " + how.By
+	}
+	tx.Phase(c, "released", text)
+	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	c.Last, c.Holder, c.HolderHost, c.HolderLease = c.Holder, "", "", 0
+	c.Guard, c.Overdue, c.Would = nil, nil, 0
+}
+
+// leaderPut follows a written leader key.
+func (tx Tx) leaderPut(name, member string, lease int64) {
+	c := tx.CopyOf(name)
+	switch c.Holder {
+	case "":
+		tx.grant(c, member, lease)
+	case member:
+		if c.Guard != nil {
+			tx.reinstate(c)
+		}
+		c.HolderLease = lease
+		c.Overdue = nil
+		tx.Put(c, true)
+	default: // only without guard: see guardKey
+		tx.endEpoch(c, Release{Grade: host.GradeUnguarded, Reason: "the leader key was overwritten"})
+		tx.Put(c, true)
+		tx.grant(tx.CopyOf(name), member, lease)
+	}
+}
+
+// grant begins a new epoch.
+func (tx Tx) grant(c *Cluster, member string, lease int64) {
+	c.Epoch++
+	c.Holder, c.HolderLease, c.HolderSince = member, lease, tx.State.Now
+	c.HolderHost = ""
+	if spec := c.Spec.Member(member); spec != nil {
+		c.HolderHost = spec.Host
+	}
+	c.Guard, c.Overdue, c.Would, c.Settle, c.Unheld = nil, nil, 0, 0, false
+	text := fmt.Sprintf("%s holds %s with epoch %d", member, c.Name, c.Epoch)
+	if run := c.Current(); run == nil && c.Last != "" && c.Last != member {
+		tx.StartRun(c, Run{Kind: RunHandover, From: c.Last, Reason: string(c.Release.Grade)})
+		c.Runs[len(c.Runs)-1].Epoch = c.Epoch - 1
+		tx.lastWrite(c, c.Epoch-1)
+	}
+	tx.Phase(c, "granted", text+"; DNS names it from this entry on")
+	tx.EndRun(c, RunCompleted, member)
+	c.Last = ""
+	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	tx.Put(c, true)
+}
+
+// reinstate gives the key back to a holder that returned while it was held and
+// nobody was powering it off: the same holder, the same epoch. The lease that
+// it lost lives again and ends as any other, with the keys that it still has.
+func (tx Tx) reinstate(c *Cluster) {
+	if next, err := tx.State.KV.Revive(c.HolderLease); err == nil {
+		tx.State.KV = next
+	}
+	text := fmt.Sprintf("%s came back with a live lease before anybody was granted; it holds %s again with epoch %d", c.Holder, c.Name, c.Epoch)
+	c.Guard = nil
+	tx.Phase(c, "reinstated", text)
+	tx.EndRun(c, RunCompleted, c.Holder)
+	tx.Event(entry.Event{Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+}
+
+// SeenOn ends the "fenced" mark of a host whose Patroni writes with a lease
+// that is younger than the proof: somebody has powered it on again. An older
+// lease shows the same when it is still used long after the proof, which was
+// then itself older than the lease.
+func (tx Tx) SeenOn(host string, lease int64) {
+	old := tx.State.Host(host)
+	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now-old.FencedAt <= lateWrite {
+		return
+	}
+	h := *old
+	h.Fenced = false
+	tx.SetHost(&h)
+	tx.State.DNSIndex = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "host-returned", Host: host, Text: host + " is on again: a member on it reports"})
+}
+
+// youngerThanProof says whether a lease was granted after the host was proven
+// off. Only a program that runs on it can know and use such a lease.
+func (tx Tx) youngerThanProof(host string, lease int64) bool {
+	born, ok := tx.State.grantedAt.Get(lease)
+	return ok && born > tx.State.Host(host).ProofIdx
+}
+
+// FencingHolder says whether a lease is that of a guarded holder whose host is
+// being powered off now.
+func (s *Registry) FencingHolder(lease int64) bool {
+	l, ok := s.KV.Lease(lease)
+	if !ok {
+		return false
+	}
+	for _, key := range l.Keys() {
+		if name, rest := s.Bound(key); name != "" && rest == "leader" {
+			c := s.Cluster(name)
+			return c.HolderLease == lease && c.Guard != nil && c.Guard.Action != ""
+		}
+	}
+	return false
+}

@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// assertStep panics when one entry would break a safety rule of DESIGN.md,
+// section 5, for one cluster. It guards against faults of our own: a witness
+// that stops is safer than one that goes on wrongly.
+func assertStep(old, next *Cluster) {
+	if fault := stepFault(old, next); fault != "" {
+		panic("witness: invariant broken: " + fault)
+	}
+}
+
+// stepFault returns what is wrong with the step from old to next, or "".
+func stepFault(old, next *Cluster) string {
+	if old == nil {
+		return ""
+	}
+	if fault := next.kind.StepFault(old, next); fault != "" {
+		return fault
+	}
+	granted := next.Epoch != old.Epoch
+	switch {
+	case next.Epoch < old.Epoch:
+		return fmt.Sprintf("epoch of %s falls from %d to %d", next.Name, old.Epoch, next.Epoch)
+	case next.Epoch > old.Epoch+1:
+		return fmt.Sprintf("epoch of %s jumps from %d to %d", next.Name, old.Epoch, next.Epoch)
+	case next.Holder != "" && next.Holder != old.Holder && !granted:
+		return fmt.Sprintf("%s becomes holder of %s without a new epoch", next.Holder, next.Name)
+	case next.Holder != "" && next.Guard != nil && next.Guard.Host != next.HolderHost:
+		return fmt.Sprintf("the guard of %s waits for %s, its holder is on %s", next.Name, next.Guard.Host, next.HolderHost)
+	case next.Holder == "" && next.Guard != nil:
+		return fmt.Sprintf("%s is guarded without a holder", next.Name)
+	}
+	if !next.Guarded() {
+		return ""
+	}
+	if granted && old.Holder != "" {
+		return fmt.Sprintf("%s is granted to %s while %s is not released", next.Name, next.Holder, old.Holder)
+	}
+	if granted && old.Epoch > 0 && (next.Release == nil || next.Release.Epoch != old.Epoch || next.Release.Grade == host.GradeUnknown || next.Release.Grade == "") {
+		return fmt.Sprintf("%s is granted epoch %d, but nothing says how epoch %d ended", next.Name, next.Epoch, old.Epoch)
+	}
+	if old.Holder != "" && next.Holder == "" && (next.Release == nil || next.Release.Epoch != old.Epoch) {
+		return fmt.Sprintf("%s loses its holder %s without a recorded release", next.Name, old.Holder)
+	}
+	if old.Guard != nil && next.Holder == "" && next.Release.Grade == host.GradeClean {
+		return fmt.Sprintf("%s is released from %s as clean while it is guarded", old.Holder, next.Name)
+	}
+	if old.Guard != nil && next.Holder == "" && !next.Spec.Unlocks(next.Release.Grade) {
+		return fmt.Sprintf("%s is released from %s as %s, which its policy does not take", old.Holder, next.Name, next.Release.Grade)
+	}
+	return ""
+}
+
+// outgrows says whether a step has added to keys of a cluster that have no room left.
+func outgrows(prev, next *Registry, c *Cluster) bool {
+	if prev.Level < entry.RoomLevel || prev.KV == next.KV || next.KV.Size() <= ClusterRoom {
+		return false
+	}
+	_, before := prev.RoomUsed(c)
+	_, after := next.RoomUsed(c)
+	return after > max(before, 1)
+}
+
+// Violations checks the safety rules that can be seen in one state and in the
+// step from prev to it. It returns one line per fault; the simulator calls it
+// after every entry.
+func Violations(prev, next *Registry) []string {
+	var out []string
+	for name, c := range next.clusters.All() {
+		old := prev.Cluster(name)
+		if old != nil && old.Spec == c.Spec && outgrows(prev, next, c) {
+			out = append(out, name+" grows beyond its room")
+		}
+		if old == c {
+			continue
+		}
+		if old != nil && next.Life != prev.Life { // see Reborn
+			if c.Epoch != next.Index || c.Epoch <= old.Epoch || c.Holder != "" {
+				out = append(out, fmt.Sprintf("%s begins a new life with epoch %d after %d, and the holder %q", name, c.Epoch, old.Epoch, c.Holder))
+			}
+			old = nil
+		}
+		out = append(out, c.kind.Faults(next, old, c)...)
+	}
+	for id := range next.remaining.All() {
+		if _, ok := next.LeaseRest(id); !ok {
+			out = append(out, fmt.Sprintf("lease %d is gone, dead or another one, but the time it has left is kept", id))
+		}
+	}
+	if next.Now < prev.Now {
+		out = append(out, "cluster time runs backwards")
+	}
+	if next.KV.Revision() < prev.KV.Revision() {
+		out = append(out, "the key space revision falls")
+	}
+	return out
+}

@@ -1,0 +1,235 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// JudgeRequest evaluates a pending request of a person or a program. Its
+// verdict always carries a plan: to do it, to join what is under way, or to
+// refuse it by a named rule.
+func (v View) JudgeRequest(r *Request) Verdict {
+	q := &RequestJudge{View: v, State: v.State, Request: r, Verdict: Verdict{Subject: fmt.Sprintf("request %d", r.ID)}}
+	if q.expired() {
+		return q.Verdict
+	}
+	switch r.Kind {
+	case RequestReboot:
+		q.reboot()
+	case RequestFenceOff:
+		q.fenceOff()
+	case RequestFenceOn:
+		q.fenceOn()
+	case RequestSwitchover:
+		q.switchover()
+	case RequestConfirmOff:
+		q.confirmOff()
+	}
+	return q.Verdict
+}
+
+// confirmOff records the word of a person. Its rules are those of Apply.
+func (q *RequestJudge) confirmOff() {
+	if q.State.HostSpec(q.Request.Host) == nil {
+		q.Plan("host.exists", "the host is declared no more").Refuse = true
+		return
+	}
+	q.Plan("confirm.person", fmt.Sprintf("%s confirms that %s is off: %s", q.Request.By, q.Request.Host, q.Request.Reason), PlanItem{Kind: q.Request.Kind, Host: q.Request.Host})
+}
+
+// expired refuses what nobody waits for any more: an order that is carried out
+// late hits another situation than the one that it was meant for.
+func (q *RequestJudge) expired() bool {
+	absence, forsaken := q.State.Forsaken(q.Request.Leaderless)
+	switch r := q.Request; {
+	case r.Status == StatusApproval && q.View.Now >= r.Expires:
+		q.Plan("approval.expired", "no second person agreed in time").Refuse = true
+	case r.Off != "": // the second half of a reboot: the host is off, and was not meant to stay so
+		return false
+	case r.Status == StatusPending && forsaken:
+		q.Plan("request.late", absence+" before it could be begun, so nobody waits for it any more; ask again if it is still wanted").Refuse = true
+	case r.Timeout > 0 && q.View.Now-r.At+q.State.Leaderless-r.Leaderless > r.Timeout:
+		q.Plan("request.timeout", fmt.Sprintf("it could not be begun within its %s; ask again if it is still wanted", r.Timeout)).Refuse = true
+	default:
+		return false
+	}
+	return true
+}
+
+type RequestJudge struct {
+	View    View
+	State   *Registry
+	Request *Request
+	Verdict Verdict
+
+	overrode []string // rules that said no
+}
+
+// Gate lets the request pass a rule, refuses it, or notes the override.
+func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
+	if !ok && q.Request.Overrides(f.Rule) {
+		f.Verdict = "overridden"
+		f.Text += "; overridden by " + q.Request.By + ": " + q.Request.Reason
+		if !slices.Contains(q.overrode, f.Rule) {
+			q.overrode = append(q.overrode, f.Rule)
+		}
+		ok = true
+	}
+	q.Verdict.Findings = append(q.Verdict.Findings, f)
+	if !ok {
+		q.Verdict.Sentence = f.Text
+		q.Plan(f.Rule, f.Text).Refuse = true
+	}
+	return ok
+}
+
+func (q *RequestJudge) Plan(rule, why string, items ...PlanItem) *Plan {
+	if len(items) > 0 && len(q.overrode) > 0 {
+		why += " (overrides " + strings.Join(q.overrode, ", ") + ")"
+	}
+	p := &Plan{Rule: rule, Why: why, Rules: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster, Format: planFormat}
+	if p.Cluster == "" {
+		if ref, ok := q.State.Placed[q.Request.Host]; ok {
+			p.Cluster = ref.Cluster
+		}
+	}
+	if c := q.State.Cluster(p.Cluster); c != nil {
+		p.Parent, p.Epoch = c.Version, c.Epoch
+	} else {
+		p.Cluster = "" // declared no more; the request is answered all the same
+	}
+	q.Verdict.Decisive, q.Verdict.Sentence, q.Verdict.Plan = rule, why, p
+	return p
+}
+
+// join makes the request share an action that is already under way. The steps
+// of a reboot are not shared: a power-off that was asked for is to last.
+func (q *RequestJudge) join(kind string) bool {
+	for id := range q.State.pendingActions.All() {
+		if a := q.State.Action(id); a.Host == q.Request.Host && a.Kind == kind && (kind == ActionFenceOn || !q.State.ofReboot(a)) {
+			q.Plan("fence.dedupe", fmt.Sprintf("%s of %s is under way already as action %s", kind, a.Host, id)).Join = id
+			return true
+		}
+	}
+	return false
+}
+
+func (q *RequestJudge) fenceOff() {
+	name := q.Request.Host
+	if !q.mayAsk() || q.join(ActionFenceOff) || !q.mayOff(name) {
+		return
+	}
+	q.Plan("fence.request", fmt.Sprintf("%s asks for power-off of %s: %s", q.Request.By, name, q.Request.Reason),
+		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
+}
+
+// mayAsk refuses the side that does not hold the vote.
+func (q *RequestJudge) mayAsk() bool {
+	if q.Request.Requester == "" {
+		return true
+	}
+	if q.voteMoves() {
+		return false
+	}
+	ok, f := ruleVote(q.State, q.Request)
+	q.Verdict.Findings = append(q.Verdict.Findings, f)
+	if !ok {
+		q.Plan(f.Rule, f.Text).Refuse = true
+	}
+	return ok
+}
+
+// mayOff are the rules that every power-off that somebody asks for must pass.
+func (q *RequestJudge) mayOff(host string) bool {
+	if !q.Gate(q.State.RuleDevice(host)) {
+		return false
+	}
+	if ref, ok := q.State.Placed[host]; ok {
+		c := q.State.Cluster(ref.Cluster)
+		if !c.kind.MayOff(q, c, ref.Member) || !q.Gate(ruleSpread(q.State, c, q.View.Now, host)) {
+			return false
+		}
+	}
+	return q.Gate(RuleRate(q.State, q.View.Now, host, true)) && q.approved()
+}
+
+// approved lets a request that passed every rule wait for a second person, if
+// the policy asks for one.
+func (q *RequestJudge) approved() bool {
+	if !q.State.wantsApproval(q.Request) {
+		return true
+	}
+	text := "the policy wants a second person to agree to this"
+	q.Verdict.Findings = append(q.Verdict.Findings, health.Finding{Rule: "approval.two-person", Verdict: health.Wait, Text: text})
+	q.Plan("approval.two-person", text).Await = true
+	return false
+}
+
+func (q *RequestJudge) fenceOn() {
+	name := q.Request.Host
+	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Gate(q.State.RuleDevice(name)) || !q.Gate(ruleUnfence(q.State, name)) {
+		return
+	}
+	q.Plan("unfence.request", fmt.Sprintf("%s asks for power-on of %s: %s", q.Request.By, name, q.Request.Reason),
+		PlanItem{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
+}
+
+// ruleUnfence: does a cluster wait for the proof that this host is off?
+func ruleUnfence(s *Registry, host string) (bool, health.Finding) {
+	c := s.pendingFenceOf(host)
+	text := "no cluster waits for a proof that " + host + " is off"
+	if ref, ok := s.Placed[host]; ok {
+		text = ref.Cluster + " does not wait for a proof that " + host + " is off"
+	}
+	if c != nil {
+		text = fmt.Sprintf("%s waits for the proof that %s is off; power it on after the release", c.Name, host)
+	}
+	return c == nil, health.Finding{Rule: "unfence.guarded", Verdict: health.YesOrNo(c == nil), Text: text}
+}
+
+func (q *RequestJudge) switchover() {
+	c := q.State.Cluster(q.Request.Cluster)
+	if c == nil {
+		q.Plan("cluster.exists", "the cluster is declared no more").Refuse = true
+		return
+	}
+	c.kind.Switchover(q, c)
+}
+
+// voteMoves says whether the vote of the cluster of whoever asks is on its way: the
+// request waits for it, since either side may get it.
+func (q *RequestJudge) voteMoves() bool {
+	host, known := q.State.RequesterHost(q.Request.Requester, q.Request.Host)
+	ref, isMember := q.State.Placed[host]
+	if !known || !isMember {
+		return false
+	}
+	c := q.State.Cluster(ref.Cluster)
+	if st := c.kind.Status(c); !st.Moving && !st.Deciding {
+		return false
+	}
+	q.Verdict.Findings = append(q.Verdict.Findings, health.Finding{Rule: "fence.vote", Verdict: health.Wait, Text: "the vote of " + c.Name + " is being decided"})
+	q.Verdict.Decisive, q.Verdict.Sentence = "fence.vote", fmt.Sprintf("%s asks to power off %s while the vote of %s is being decided: it waits for that", ref.Member, q.Request.Host, c.Name)
+	return true
+}
+
+// Preview says what would become of a request if it were made now, rule by
+// rule, and changes nothing. It returns an error for a request that would not
+// be taken at all.
+func (v View) Preview(r Request) (Verdict, *entry.Error) {
+	if err := r.validate(v.State); err != nil {
+		return Verdict{}, err
+	}
+	r.ID, r.Status, r.At = 0, StatusPending, v.Now
+	r.Approvals, r.Off = nil, ""
+	return v.JudgeRequest(&r), nil
+}
+
+// Overridable are the rules that a request for a power action may override by
+// name. What is not here protects the safety rules themselves.
+var Overridable = []string{"fence.blast-radius", "fence.holder", "fence.rate", "reboot.held-off"}

@@ -1,0 +1,205 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Txn changes the key space through the etcd API.
+type Txn struct {
+	Req kv.TxnRequest `json:"req"`
+}
+
+func (Txn) CommandName() string { return "txn" }
+
+// txn applies a change of the key space, unless the guard forbids it.
+func (tx Tx) txn(c Txn) {
+	next, res, evs, err := tx.State.KV.Txn(c.Req)
+	if err == nil && !tx.State.fits(next, evs) {
+		err = kv.ErrNoSpace
+	}
+	if err != nil {
+		tx.Err = entry.KvError(err)
+		return
+	}
+	if refusal := tx.guard(&change{req: &c.Req, done: res.Succeeded, next: next, evs: evs}); refusal != nil {
+		tx.Err = refusal
+		return
+	}
+	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // only afterwards is it known whether it has to be paid for
+	tx.commit(next, evs, Release{Grade: host.GradeClean})
+	if tx.State.DNSIndex != log.DNSIndex {
+		if tx.Err = tx.payAnswers(evs); tx.Err != nil {
+			*tx.State.Log, *tx.State.Inventory, *tx.State, tx.Events = log, hosts, before, nil
+			return
+		}
+	}
+	tx.Reply = &res
+	tx.trimHistory()
+}
+
+// commit makes next the key space and lets the clusters see what changed. how
+// says under which grade a leader key that is now gone was given up.
+func (tx Tx) commit(next *kv.Store, evs []kv.Event, how Release) {
+	tx.State.KV = next
+	for i := range evs {
+		if name, rest := tx.State.Bound(string(evs[i].KV.Key)); name != "" {
+			tx.keyChanged(name, rest, &evs[i], how)
+		} else {
+			tx.undeclaredLeads(&evs[i])
+		}
+	}
+}
+
+// keyChanged follows a key of a cluster; rest is its name below the prefix.
+func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
+	switch {
+	case rest != "leader":
+		tx.State.Cluster(name).kind.(Keyed).KeyChanged(tx, name, rest, ev)
+	case ev.Type != kv.Put:
+		tx.leaderGone(name, how)
+	case len(ev.KV.Value) == 0:
+		tx.leaderGone(name, Release{Grade: host.GradeUnguarded, Reason: "the leader key was emptied"})
+	default:
+		tx.leaderPut(name, words.Text(ev.KV.Value), ev.KV.Lease)
+	}
+}
+
+// change is a transaction that would take effect.
+type change struct {
+	req  *kv.TxnRequest
+	done bool      // its comparisons held
+	next *kv.Store // the key space after it
+	evs  []kv.Event
+}
+
+// guard refuses a change of the leader key of a guarded cluster by which
+// somebody could become holder before the present one is known to be gone.
+func (tx Tx) guard(ch *change) *entry.Error {
+	for i := range ch.evs {
+		name, rest := tx.State.Bound(string(ch.evs[i].KV.Key))
+		if name == "" || rest != "leader" {
+			continue
+		}
+		c := tx.State.Cluster(name)
+		if !c.Guarded() {
+			continue
+		}
+		err := tx.guardKey(c, ch, &ch.evs[i])
+		if err != nil {
+			err.Code = entry.CodeGuarded
+			tx.Event(entry.Event{Kind: "guard-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule, Text: err.Msg})
+			return err
+		}
+	}
+	return nil
+}
+
+func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
+	if ev.Type == kv.Delete {
+		switch {
+		case c.Holder == "":
+			return nil
+		case c.Guard != nil:
+			return entry.Refusedf("guard.fencing", "the leader key of %s stays until %s is proven off", c.Name, c.Holder)
+		case !ch.done || !compares(ch.req, ev.KV.Key):
+			return entry.Refusedf("guard.unconditional-delete", "the leader key of %s is held by %s; only a delete that compares the key's value or revision first, as Patroni's own does, gives it up", c.Name, c.Holder)
+		}
+		return nil
+	}
+	value := words.Text(ev.KV.Value)
+	lease, ok := ch.next.Lease(ev.KV.Lease)
+	if !ok || lease.Dead {
+		return entry.Refusedf("guard.no-lease", "a leader key of %s without a living lease would never expire", c.Name)
+	}
+	if other := tx.State.AlsoLeads(lease, c.Name); other != "" {
+		return entry.Refusedf("guard.shared-lease", "the lease of this leader key of %s carries the one of %s too: the end of one would end the other", c.Name, other)
+	}
+	if c.Holder == "" {
+		return tx.State.MayGrant(c, value)
+	}
+	switch {
+	case value != c.Holder:
+		return entry.Refusedf("guard.leader-taken", "%s holds %s with epoch %d and is not released; %s cannot take the leader key", c.Holder, c.Name, c.Epoch, value)
+	case c.Guard != nil && c.Guard.Action != "":
+		return entry.Refusedf("guard.fencing", "%s is being powered off as holder of %s; its leader key cannot be renewed", c.Holder, c.Name)
+	}
+	return nil
+}
+
+// MayGrant says whether a member may take the vacant leader key.
+func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
+	spec := c.Spec.Member(member)
+	if spec == nil {
+		return entry.Refusedf("grant.unknown-member", "%s is not a declared member of %s, so nobody could power it off; add it to the configuration", member, c.Name)
+	}
+	if h := s.Host(spec.Host); h.Fenced {
+		return entry.Refusedf("grant.fenced", "%s runs on %s, which was proven off and has not been seen on since", member, spec.Host)
+	}
+	return c.kind.(Keyed).MayGrant(s, c, member)
+}
+
+// compares says whether a transaction depends on the present content of a key.
+func compares(req *kv.TxnRequest, key []byte) bool {
+	for i := range req.Compare {
+		c := &req.Compare[i]
+		if string(c.Key) == string(key) && len(c.RangeEnd) == 0 && c.Result == kv.Equal && c.Target != kv.CompareVersion {
+			return true
+		}
+	}
+	return false
+}
+
+// AlsoLeads names a guarded cluster other than name whose leader key hangs on
+// the lease.
+func (s *Registry) AlsoLeads(lease *kv.Lease, name string) string {
+	for _, key := range lease.Keys() {
+		if other, rest := s.Bound(key); other != "" && other != name && rest == "leader" && s.Cluster(other).Guarded() {
+			return other
+		}
+	}
+	return ""
+}
+
+// payAnswers charges clusters for keys that have changed what DNS answers. The end of a lease is free: it only takes back
+// what was paid for. The code is the one refusal that Patroni never takes for a success, and asks again after.
+func (tx Tx) payAnswers(evs []kv.Event) *entry.Error {
+	if tx.State.Level < entry.RoomLevel || !tx.State.Config.HasNames() {
+		return nil
+	}
+	for i := range evs {
+		name, rest := tx.State.Bound(string(evs[i].KV.Key))
+		if name == "" {
+			continue
+		}
+		al := entry.OtherMoves
+		if rest == "leader" {
+			al = entry.HolderMoves
+		}
+		budget, ok := tx.Pay(al, "cluster "+name)
+		if !ok {
+			return &entry.Error{Code: entry.CodeGuarded, Rule: "budget.answers", Msg: fmt.Sprintf("too many %s: each makes DNS compute its answers anew, and one a second is taken; find out what writes them", budget)}
+		}
+
+		break // once for all its keys, or many of them could never be deleted together
+	}
+	return nil
+}
+
+// Compact drops key history below Rev.
+type Compact struct {
+	Rev int64 `json:"rev"`
+}
+
+func (Compact) CommandName() string { return "compact" }
+
+func (tx Tx) compact(c Compact) {
+	next, err := tx.State.KV.Compact(c.Rev)
+	if tx.Err = entry.KvError(err); err == nil {
+		tx.State.KV = next
+	}
+}

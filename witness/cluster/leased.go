@@ -1,0 +1,208 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Leased is the part of a [Keyed] kind that follows from the lease alone: a kind embeds it, and says the rest. The holder is the
+// value of the key "leader" below the prefix of the cluster; when its lease ends the key stays until its host is proven off.
+type Leased struct{}
+
+// Commands are none: members speak through the key space.
+func (Leased) Commands() []entry.Row[Tx] { return nil }
+
+// Guarded is so unless fencing is none.
+func (Leased) Guarded(spec *ClusterSpec) bool { return spec.Fencing != FencingNone }
+
+// Fences is the same as Guarded.
+func (k Leased) Fences(spec *ClusterSpec) bool { return k.Guarded(spec) }
+
+// Adopt takes the keys over that members wrote before the cluster was declared.
+func (Leased) Adopt(a Tx, c *Cluster) {
+	a.Put(c, true)
+	spec := c.Spec
+	prefix := spec.Prefix()
+	res, err := a.State.KV.Range(kv.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))})
+	if err != nil {
+		panic(fmt.Sprintf("witness: range %s: %v", prefix, err))
+	}
+	if leader := a.State.KV.Get(prefix + "leader"); leader != nil {
+		a.SeenOn(hostOf(spec, words.Text(leader.Value)), leader.Lease)
+	}
+	for _, kvp := range res.KVs {
+		a.keyChanged(spec.Name, string(kvp.Key[len(prefix):]), &kv.Event{Type: kv.Put, KV: kvp}, Release{})
+	}
+}
+
+// Redeclare follows the holder to the host that is declared now.
+func (Leased) Redeclare(a Tx, c *Cluster) {
+	if m := c.Spec.Member(c.Holder); m != nil {
+		c.HolderHost = m.Host
+	}
+	a.SeenOn(c.HolderHost, c.HolderLease)
+}
+
+// MayDrop refuses nothing: the keys stay, as in etcd.
+func (Leased) MayDrop(*Cluster) *entry.Error { return nil }
+
+// Load expects nothing beside the keys.
+func (Leased) Load(_ *Cluster, own []byte) bool { return len(own) == 0 }
+
+// CheckFence refuses the power-off of anybody but a holder whose lease is dead, or is condemned by two kinds of signal.
+func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
+	old := s.Action(item.Replaces)
+	again := old != nil && old.Outcome == Pending && old.Kind == item.Kind && old.Host == item.Host // judged when it was planned
+	if ok, f := RuleBlast(s, c, item.Host, p.Format > 0); !ok && !again {
+		return entry.Unsafe("%s", f.Text)
+	}
+	switch {
+	case c.HolderHost != item.Host:
+		return entry.Unsafe("%s does not hold %s", item.Host, c.Name)
+	case c.Guard != nil:
+		return nil
+	case !item.Condemn || c.Spec.Fast != FastOn || !c.Guarded() || c.Settings.Pause:
+		return entry.Unsafe("the lease of %s is alive", c.Holder)
+	case !suspected(s, c):
+		return entry.Unsafe("no two kinds of signal say that %s is gone", item.Host)
+	}
+	return nil
+}
+
+// Obsolete is never so: the holder cannot return while it is being powered off.
+func (Leased) Obsolete(*Cluster, string) string { return "" }
+
+// MayOff spares a holder whose lease is alive.
+func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
+	host, live := q.Request.Host, c.Holder == member && c.Guard == nil
+	return q.Gate(!live, health.Finding{
+		Rule: "fence.holder", Verdict: health.YesOrNo(!live),
+		Text: words.Either(live, fmt.Sprintf("%s runs %s, which holds %s with a live lease: powering it off would end a healthy service", host, member, c.Name),
+			fmt.Sprintf("%s runs %s, which does not hold %s with a live lease", host, member, c.Name)),
+	}) && q.Gate(RuleBlast(q.State, c, host, true))
+}
+
+// ProvenOff ends the epoch, if the member was the holder.
+func (Leased) ProvenOff(a Tx, c *Cluster, member string, how Release) {
+	if c.Holder != member {
+		return
+	}
+	if c.Guard == nil && c.Guarded() { // an operator overrode the live lease
+		a.startPendingFence(c, "operator")
+	}
+	c = a.CopyOf(c.Name)
+	a.Phase(c, "proven-off", fmt.Sprintf("%s is off: %s; %s", hostOf(c.Spec, member), how.Grade, how.Reason))
+	a.Put(c, true)
+	if c.Guarded() {
+		a.release(c.Name, how)
+	}
+}
+
+// Unproven has nothing to add: the pending fence counts its attempts itself.
+func (Leased) Unproven(Tx, *Cluster, string) {}
+
+// Status takes a member for in touch while it has a key.
+func (Leased) Status(c *Cluster) Status {
+	missing := func(spec MemberSpec) bool {
+		m := c.MemberNamed(spec.Name)
+		return m == nil || m.Name != c.Holder && !m.Healthy()
+	}
+	return Status{
+		Degraded: c.Holder == "" || c.Guard != nil || slices.ContainsFunc(c.Spec.Members, missing),
+		InUse:    c.Holder != "" || c.Guard != nil || len(c.Members) > 0, InTouch: len(c.Members),
+	}
+}
+
+// Standing counts the life of a member from the grant of its newest lease.
+func (Leased) Standing(s *Registry, c *Cluster, member string) Standing {
+	out := Standing{Holds: c.Holder == member}
+	if m := c.MemberNamed(member); m != nil {
+		out.InTouch = true
+		out.Since, _ = s.grantedAt.Get(m.Lease)
+	}
+	if granted, _ := s.grantedAt.Get(c.HolderLease); out.Holds {
+		out.Since = max(out.Since, granted)
+	}
+	return out
+}
+
+// Votes: the vote is the leader key, so it is with the host of the holder
+// as long as the holder's lease is alive.
+func (Leased) Votes(_ *Registry, c *Cluster, host string) (bool, string) {
+	switch {
+	case c.Holder == "":
+		return false, fmt.Sprintf("nobody holds %s now", c.Name)
+	case c.HolderHost != host:
+		return false, fmt.Sprintf("%s holds %s, not %s", c.HolderHost, c.Name, host)
+	case c.Guard != nil:
+		return false, fmt.Sprintf("the lease of %s, which held %s, is dead", host, c.Name)
+	}
+	return true, fmt.Sprintf("%s holds %s", host, c.Name)
+}
+
+// Leading: a holder steps down when the time of its lease is over; while the lease is alive nobody knows the end.
+func (Leased) Leading(s *Registry, c *Cluster, member string, now entry.Time) entry.Time {
+	switch {
+	case c.Holder != member || !c.Guarded():
+		return 0
+	case c.Guard == nil:
+		return entry.Forever
+	}
+	return max(leaseOver(s, c)-now, 0)
+}
+
+// ProofCost is the time of the lease, where fast fencing would not wait for it.
+func (Leased) ProofCost(c *Cluster) string {
+	return words.Either(c.Guarded() && c.Spec.Fast == FastOn, "a failover waits for the end of the lease, in spite of `fast: on`", "")
+}
+
+// StepFault has nothing to add to what holds for all kinds.
+func (Leased) StepFault(_, _ *Cluster) string { return "" }
+
+// Faults compares what a cluster says with the keys it stands on.
+func (Leased) Faults(s *Registry, old, c *Cluster) (out []string) {
+	if old != nil && old.Spec.Prefix() == c.Spec.Prefix() {
+		if f := stepFault(old, c); f != "" {
+			out = append(out, f)
+		}
+	}
+	leader := s.KV.Get(c.Spec.Prefix() + "leader")
+	switch {
+	case leader == nil && c.Holder != "":
+		out = append(out, fmt.Sprintf("%s has holder %s, but no leader key", c.Name, c.Holder))
+	case leader != nil && words.Text(leader.Value) != c.Holder:
+		out = append(out, fmt.Sprintf("%s has holder %s, but its leader key says %s", c.Name, c.Holder, leader.Value))
+	case leader != nil && c.Holder != "" && leader.Lease != c.HolderLease:
+		out = append(out, fmt.Sprintf("%s has lease %d, but its leader key has %d", c.Name, c.HolderLease, leader.Lease))
+	}
+	if leader != nil && c.Guarded() {
+		if lease, ok := s.KV.Lease(leader.Lease); c.Holder != "" && (!ok || lease.Dead != (c.Guard != nil)) {
+			out = append(out, fmt.Sprintf("%s: guard and the death of the holder's lease disagree", c.Name))
+		}
+	}
+	if c.Guarded() && c.Holder != "" && s.Host(c.HolderHost).Fenced {
+		out = append(out, fmt.Sprintf("%s has holder %s on %s, which is fenced", c.Name, c.Holder, c.HolderHost))
+	}
+	return out
+}
+
+// Leads returns the holder while its lease is alive.
+func (Leased) Leads(_ *Registry, c *Cluster) string {
+	return words.Either(c.Guard == nil, c.Holder, "")
+}
+
+// Standby is never so.
+func (Leased) Standby(*Registry, *Cluster) bool { return false }
+
+// Answers knows the primary only.
+func (k Leased) Answers(s *Registry, c *Cluster, check string) func(member string) bool {
+	return func(member string) bool { return check == "primary" && member == k.Leads(s, c) }
+}
+
+// Unfit finds fault with nobody.
+func (Leased) Unfit(*Registry, *Cluster, *Member) string { return "" }

@@ -1,0 +1,140 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// How often one host may be powered off within a window, unless the policy of
+// its cluster says otherwise. Retries of one power-off count once.
+const (
+	askedLimit     = 3  // of orders by people and programs
+	automaticLimit = 10 // counting those of the witnesses themselves too
+	rateWindow     = 10 * time.Minute
+	keepOffs       = 64
+)
+
+// RuleRate: has the host been powered off too often lately? It ends death
+// matches: a machine that boots, asks, and is shot again.
+func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, health.Finding) {
+	limit, window := automaticLimit, rateWindow
+	if asked {
+		limit = askedLimit
+	}
+	if ref, ok := s.Placed[host]; ok {
+		spec := s.Cluster(ref.Cluster).Spec
+		if spec.FenceLimit > 0 {
+			limit = spec.FenceLimit
+		}
+		if spec.FenceWindow > 0 {
+			window = min(entry.Time(spec.FenceWindow), entry.Forever)
+		}
+	}
+	n := 0
+	for _, at := range s.Host(host).Offs {
+		if now-at < window {
+			n++
+		}
+	}
+	ok := n < limit
+	return ok, health.Finding{
+		Rule: "fence.rate", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
+		Text: fmt.Sprintf("%s was powered off %s in %s; %d %s allowed", host, words.Count(n, "time"), window, limit, words.Is(limit)),
+	}
+}
+
+// ruleSpread: were too many hosts of the cluster powered off lately? What is off now
+// is not all: whoever goes from host to host, and waits for each to be back, never
+// has two of them down, and takes the whole cluster through a crash. Two hosts are
+// always allowed: with two nodes either may fail within the same minutes.
+func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, health.Finding) {
+	window := rateWindow
+	if c.Spec.FenceWindow > 0 {
+		window = min(entry.Time(c.Spec.FenceWindow), entry.Forever)
+	}
+	hit := 1
+	for _, m := range c.Spec.Members {
+		offs := s.Host(m.Host).Offs
+		if n := len(offs); m.Host != host && n > 0 && now-offs[n-1] < window {
+			hit++
+		}
+	}
+	n := len(c.Spec.Members)
+	ok := hit <= max(n/2, 2)
+	return ok, health.Finding{
+		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("hosts=%d members=%d window=%s", hit, n, window),
+		Text: fmt.Sprintf("with %s, %d of %d hosts of %s would have been powered off within %s; more than half, and more than two, must not be", host, hit, n, c.Name, window),
+	}
+}
+
+// countOff notes that a power-off of a host begins. The next attempt of a guard
+// that had no proof, and an action that changes hands, begin nothing new.
+func (tx Tx) countOff(item *PlanItem) {
+	if item.Kind != ActionFenceOff || item.Replaces != "" {
+		return
+	}
+	if c := tx.State.pendingFenceOf(item.Host); c != nil && c.Guard.Attempts > 0 {
+		return
+	}
+	if c, member := tx.State.clusterOn(item.Host); c != nil && c.kind.Standing(tx.State, c, member).Attempts > 0 {
+		return
+	}
+	h := *tx.State.Host(item.Host)
+	offs := append([]entry.Time(nil), h.Offs...)
+	h.Offs = append(offs[max(0, len(offs)-keepOffs+1):], tx.State.Now)
+	tx.SetHost(&h)
+}
+
+// uncountOff takes back that a power-off began which no device took: the host was not off for a moment. Else a BMC that
+// lets nobody in for a minute would use up all orders of the next ten.
+func (tx Tx) uncountOff(act *Action) {
+	h := *tx.State.Host(act.Host)
+	i := slices.Index(h.Offs, act.Planned)
+	if act.Outcome != Refused || i < 0 || tx.State.Level < 2 {
+		return
+	}
+	h.Offs = slices.Delete(slices.Clone(h.Offs), i, i+1)
+	tx.SetHost(&h)
+}
+
+// offPending counts the other hosts of a cluster that are being powered off.
+func offPending(s *Registry, c *Cluster, host string) int {
+	n := 0
+	for id := range s.pendingActions.All() {
+		a := s.Action(id)
+		if ref, ok := s.Placed[a.Host]; ok && ref.Cluster == c.Name && a.Kind == ActionFenceOff && a.Host != host && !s.Host(a.Host).Fenced {
+			n++
+		}
+	}
+	return n
+}
+
+// RuleBlast: would this fence leave a majority of the cluster powered off?
+// pending counts those that are being powered off now too.
+func RuleBlast(s *Registry, c *Cluster, host string, pending bool) (bool, health.Finding) {
+	fenced := 0
+	if pending {
+		fenced = offPending(s, c, host)
+	}
+	for _, m := range c.Spec.Members {
+		if m.Host != host && s.Host(m.Host).Fenced {
+			fenced++
+		}
+	}
+	n := len(c.Spec.Members)
+	ok := fenced+1 <= max(n/2, 1)
+	already := "off already"
+	if pending && offPending(s, c, host) > 0 {
+		already = "off already or being powered off"
+	}
+	return ok, health.Finding{
+		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
+		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, n),
+		Text:   fmt.Sprintf("%d of %d hosts of %s %s %s; more than half must never be", fenced, n, c.Name, words.Is(fenced), already),
+	}
+}

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Losses adds what clusters that are in use would lose by the next configuration, which has these clusters.
+func (s *Registry) Losses(to *host.Losses, next Config, specs []ClusterSpec) {
+	l := clusterLosses{to, s, next}
+	for name, c := range s.clusters.All() {
+		if !c.kind.Status(c).InUse {
+			continue
+		}
+		l.Kind, l.Name, l.Now = "cluster", name, c.briefly()
+		if spec := next.Cluster(name); spec == nil {
+			l.removed(c)
+		} else {
+			l.changed(c, spec)
+		}
+	}
+	l.renamed(specs)
+}
+
+type clusterLosses struct {
+	*host.Losses
+	s    *Registry
+	next Config
+}
+
+// briefly says who holds a cluster and how many members are in touch.
+func (c *Cluster) briefly() string {
+	holder, there := c.Holder, c.kind.Status(c).InTouch
+	members := fmt.Sprintf("%d of %d members are in touch", there, len(c.Spec.Members))
+	if holder == "" {
+		return "nobody holds it, " + members
+	}
+	return fmt.Sprintf("%s holds it with epoch %d, %s", holder, c.Epoch, members)
+}
+
+func (c *Cluster) lastHolder() string {
+	if c.Holder != "" {
+		return c.Holder
+	}
+	return "the last holder"
+}
+
+// levels counts the ways to power a host off.
+func levels(h *host.Host) int {
+	if h == nil {
+		return 0
+	}
+	return len(h.Levels())
+}
+
+func (l clusterLosses) removed(c *Cluster) {
+	switch {
+	case !c.Leased():
+		l.Add(host.LossVote, "its nodes are refused, and lose the vote of the quorum device")
+	case l.s.People.HasPrincipals() && c.Spec.Prefix() != (&ClusterSpec{Name: c.Name}).Prefix(): // others stay open: see KeysOf
+		l.Add(host.LossVote, "Patroni may not use its keys any more, and stops the primary within seconds: point it elsewhere first")
+	default:
+		l.Add(host.LossVote, "its leader key is guarded no more: somebody else can take it while %s may still write", c.lastHolder())
+	}
+	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) {
+		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
+	}
+	l.names(c.Spec)
+}
+
+// renamed finds databases that run here undeclared, and whose programs have the role of their
+// scope: under another name that opens their keys no more.
+func (l clusterLosses) renamed(specs []ClusterSpec) {
+	for _, u := range l.s.Undeclared() {
+		own := &ClusterSpec{Name: u.Scope}
+		for i := range specs {
+			c := &specs[i]
+			if c.Name == u.Scope || c.Scope != u.Scope || l.s.Kinds.Prefix(c) != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.People.NeedsRole(u.Scope, c.Name) {
+				continue
+			}
+			l.Kind, l.Name, l.Now = "cluster", c.Name, u.Leader+" leads it, and it is not declared"
+			l.Add(host.LossVote, "its Patroni has the role cluster:%s, which opens its keys no more, and stops the primary within seconds: name the cluster %s, or grant cluster:%s first", u.Scope, u.Scope, c.Name)
+		}
+	}
+}
+
+func (l clusterLosses) names(spec *ClusterSpec) {
+	if spec.Zone != "" {
+		l.Add(host.LossNames, "the names below %s.%s end: clients that ask for them find nothing", spec.Name, words.Fqdn(spec.Zone))
+	}
+}
+
+func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
+	for i := range c.Spec.Members {
+		old := &c.Spec.Members[i]
+		m := spec.Member(old.Name)
+		if m == nil {
+			if c.kind.Standing(l.s, c, old.Name).InTouch {
+				l.Add(host.LossVote, "%s is in touch and would be no member any more: it can neither hold %s nor take it over", old.Name, spec.Name)
+			}
+			continue
+		}
+		before, after := levels(l.s.HostSpec(old.Host)), levels(l.next.Host(m.Host))
+		if l.s.Kinds.Of(spec).Fences(spec) && after < before {
+			l.Add(host.LossProtection, "%s can be powered off in %s now, and in %d then", m.Host, words.Count(before, "way"), after)
+		}
+	}
+	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) && !l.s.Kinds.Of(spec).Fences(spec) {
+		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
+	}
+	if c.Spec.Zone != "" && (spec.Zone == "" || words.Fqdn(spec.Zone) != words.Fqdn(c.Spec.Zone)) {
+		l.names(c.Spec)
+	}
+}

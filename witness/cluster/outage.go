@@ -1,0 +1,245 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+)
+
+// The phases of a run that say when clients could write; docs/durations.md defines
+// these and the others.
+const (
+	PhaseLastWrite = "last-write" // the old primary took writes until here
+	PhaseWritable  = "writable"   // the new primary takes writes from here on
+)
+
+// RunInterruption is the kind of a run in which the holder took no writes for a while
+// and remained the holder: PostgreSQL was started again, by Patroni or by a person.
+const RunInterruption = "interruption"
+
+const (
+	shortOutage = time.Second            // a shorter interruption is not worth a run
+	clockError  = 300 * time.Millisecond // by which the clocks of witnesses may differ, at most
+	flutter     = 3 * time.Second        // writes for a shorter time between two outages are none to a client: Patroni restarts a crashed primary as a standby first
+	staleOutage = 2 * time.Minute        // what a single witness said so long before a run is about its own network
+)
+
+// WritesSeen is what a witness found out by asking Patroni again and again whether
+// the holder of an epoch takes writes: the moment at which that changed lies between
+// two answers. Times are as State.Elapsed counts. Reports use it; no decision does.
+type WritesSeen struct {
+	Witness string     `json:"from"`
+	Cluster string     `json:"cluster"`
+	Epoch   uint64     `json:"epoch"`
+	Member  string     `json:"member"`
+	Began   bool       `json:"began,omitempty"` // it began to take writes; otherwise it ended
+	After   entry.Time `json:"after"`           // the last answer before the change
+	Before  entry.Time `json:"before"`          // the first one after it, or the first that did not come
+}
+
+func (WritesSeen) CommandName() string { return "writes-seen" }
+
+// Phase returns the named phase of the run, the last one if there are several, or nil.
+func (r *Run) Phase(name string) *Phase {
+	for i := len(r.Phases) - 1; i >= 0; i-- {
+		if r.Phases[i].Name == name {
+			return &r.Phases[i]
+		}
+	}
+	return nil
+}
+
+// Outage returns how long clients could not write: from the last moment at which a
+// witness saw the old primary take writes to the first at which one saw the new one
+// do so. It may have been shorter by within. ok is false while one end is not known.
+func (r *Run) Outage() (length, within time.Duration, ok bool) {
+	last, first := r.Phase(PhaseLastWrite), r.Phase(PhaseWritable)
+	if last == nil || first == nil {
+		return 0, 0, false
+	}
+	return max(first.At-last.At, 0), last.Within + first.Within, true
+}
+
+// TakesWrites is false while at least two witnesses have heard that the holder takes
+// no writes, or cannot ask it.
+func (c *Cluster) TakesWrites() bool { return c.Holder != "" && len(c.quiet(c.Epoch)) < 2 }
+
+// quiet returns who says that the holder of an epoch takes no writes any more.
+func (c *Cluster) quiet(epoch uint64) []WritesSeen {
+	var out []WritesSeen
+	for _, w := range c.Quiet {
+		if w.Epoch == epoch {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// writesSeen keeps what a witness saw and adds it to the run that it is about.
+func (tx Tx) writesSeen(w WritesSeen) {
+	c := tx.State.Cluster(w.Cluster)
+	if c == nil || w.After < 0 || w.Before < w.After || w.Before > tx.State.Elapsed()+time.Second || w.Epoch > c.Epoch {
+		return
+	}
+	c = tx.CopyOf(w.Cluster)
+	before := c.quiet(w.Epoch)
+	c.Quiet = slices.DeleteFunc(slices.Clone(c.Quiet), func(old WritesSeen) bool {
+		return old.Epoch+1 < c.Epoch || old.Epoch == w.Epoch && old.Witness == w.Witness
+	})
+	if !w.Began {
+		c.Quiet = append(c.Quiet, w)
+		tx.lastWrite(c, w.Epoch)
+		if len(before) == 1 && !c.TakesWrites() && c.Holder == w.Member {
+			tx.Event(entry.Event{
+				Kind: "no-writes", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+				Text: fmt.Sprintf("%s takes no writes, or cannot be asked: %s and %s say so", w.Member, before[0].Witness, w.Witness),
+			})
+		}
+		tx.Put(c, false)
+		return
+	}
+	if len(before) > 1 && c.Current() == nil && c.Holder == w.Member && c.Epoch == w.Epoch {
+		tx.interruption(c, before, w.Before)
+	}
+	tx.writable(c, w)
+	tx.Put(c, false)
+}
+
+// interruption makes a run of an outage after which the holder is the same.
+func (tx Tx) interruption(c *Cluster, quiet []WritesSeen, end entry.Time) {
+	after, _ := lastOf(quiet)
+	if end-after < shortOutage {
+		return
+	}
+	if tx.goesOn(c, after) {
+		return
+	}
+	tx.StartRun(c, Run{Kind: RunInterruption, From: c.Holder})
+	tx.EndRun(c, RunCompleted, c.Holder)
+	c.Quiet = quiet
+	tx.lastWrite(c, c.Epoch)
+	c.Quiet = nil
+}
+
+// goesOn says whether an outage that began after a moment belongs to the last run: the
+// holder took writes between for an instant only, or came back in the middle of it.
+func (tx Tx) goesOn(c *Cluster, after entry.Time) bool {
+	i := len(c.Runs) - 1
+	if i < 0 || c.Runs[i].State != RunCompleted || c.Runs[i].To != c.Holder || c.Runs[i].NewEpoch != c.Epoch || len(c.Runs[i].Phases) == 0 {
+		return false
+	}
+	run := *c.Runs[i]
+	if p := run.Phase(PhaseWritable); p == nil {
+		return after <= run.Phases[len(run.Phases)-1].At
+	} else if after-p.At > flutter {
+		return false
+	}
+	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(p Phase) bool { return p.Name == PhaseWritable })
+	c.Runs = slices.Clone(c.Runs)
+	c.Runs[i] = &run
+	return true
+}
+
+// lastWrite marks the end of writes in the last run that began with this epoch.
+func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
+	quiet := c.quiet(epoch)
+	i := len(c.Runs) - 1
+	for i >= 0 && c.Runs[i].Epoch != epoch {
+		i--
+	}
+	if i < 0 || len(quiet) == 0 {
+		return
+	}
+	r := c.Runs[i]
+	after, before := lastOf(quiet)
+	if p := r.Phase(PhaseWritable); p != nil && before > p.At {
+		return // another end, after writes had begun again
+	}
+	first, end := tx.State.Elapsed(), entry.Time(0)
+	for _, p := range r.Phases {
+		if p.Name != PhaseLastWrite {
+			first, end = min(first, p.At), max(end, p.At)
+		}
+	}
+	if p := r.Phase("released"); p != nil {
+		end = p.At
+	} else if r == c.Current() {
+		end = 0
+	}
+	if end > 0 && after > end+clockError {
+		return // that run was over
+	}
+	if len(quiet) == 1 && first-before > staleOutage {
+		return
+	}
+	tx.mark(c, i, Phase{Name: PhaseLastWrite, Text: fmt.Sprintf("%s took writes until here", r.From)}, after, before)
+}
+
+// writable marks the moment from which the new primary takes writes.
+func (tx Tx) writable(c *Cluster, w WritesSeen) {
+	i := len(c.Runs) - 1
+	if i < 0 || c.Runs[i].State != RunCompleted || c.Runs[i].To != w.Member || c.Runs[i].NewEpoch != w.Epoch {
+		return
+	}
+	after, before, known := w.After, w.Before, c.Runs[i].Phase(PhaseWritable)
+	if known != nil {
+		after, before = firstOf(known.At-known.Within, known.At, after, before)
+	}
+	tx.mark(c, i, Phase{Name: PhaseWritable, Text: w.Member + " takes writes"}, after, before)
+	if known == nil {
+		text := fmt.Sprintf("%s takes writes as primary of %s", w.Member, c.Name)
+		if length, _, ok := c.Runs[i].Outage(); ok {
+			text += fmt.Sprintf("; clients could not write for about %.0f s", length.Seconds())
+		}
+		tx.Event(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.HolderHost, Epoch: w.Epoch, Text: text})
+	}
+}
+
+// mark puts a phase that lies between two times into a run, in the order of time. An
+// outage is shown as long as it may have been.
+func (tx Tx) mark(c *Cluster, i int, p Phase, after, before entry.Time) {
+	p.Within, p.At = before-after, before
+	if p.Name == PhaseLastWrite {
+		p.At = after
+	}
+	p.Index = cmp.Or(p.Index, tx.Entry.Index)
+	p.Wall = tx.State.Wall - (tx.State.Elapsed() - p.At).Milliseconds()
+	run := *c.Runs[i]
+	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(q Phase) bool { return q.Name == p.Name })
+	at := len(run.Phases)
+	for at > 0 && (run.Phases[at-1].At > p.At || run.Phases[at-1].At == p.At && p.Name == PhaseLastWrite) {
+		at--
+	}
+	run.Phases = slices.Insert(run.Phases, at, p)
+	run.Blackout = run.Blackout || tx.State.Blackout.Spans(run.Phases[0].At, run.Phases[len(run.Phases)-1].At)
+	c.Runs = slices.Clone(c.Runs)
+	c.Runs[i] = &run
+}
+
+// lastOf joins what several witnesses saw of the end of writes: the last answer that
+// somebody got counts, and the first refusal after it.
+func lastOf(seen []WritesSeen) (after, before entry.Time) {
+	for _, w := range seen {
+		after, before = max(after, w.After), max(before, w.Before)
+	}
+	for _, w := range seen {
+		if w.Before >= after {
+			before = min(before, w.Before)
+		}
+	}
+	return after, before
+}
+
+// firstOf joins two spans in which writes were seen to begin: the first answer that
+// somebody got counts, and the last refusal before it.
+func firstOf(a1, b1, a2, b2 entry.Time) (after, before entry.Time) {
+	before = min(b1, b2)
+	after = min(a1, a2)
+	if high := max(a1, a2); high <= before {
+		after = high
+	}
+	return after, before
+}

@@ -1,0 +1,134 @@
+package patroni
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// rulePaused: is Patroni told to leave the cluster alone?
+func rulePaused(c *cluster.Cluster) (bool, health.Finding) {
+	text := "Patroni manages " + c.Name
+	if c.Settings.Pause {
+		text = c.Name + " is in Patroni's maintenance mode (pause): no failover, so no power-off"
+	}
+	return !c.Settings.Pause, health.Finding{Rule: "patroni.managed", Verdict: health.YesOrNo(!c.Settings.Pause), Text: text}
+}
+
+// ruleRenewal: is the renewal of the holder's lease late?
+func ruleRenewal(c *cluster.Cluster) (bool, health.Finding) {
+	ok := c.Overdue != nil
+	text := "the lease of " + c.Holder + " was renewed in time"
+	if ok {
+		text = "the renewal of " + c.Holder + "'s lease is late: " + c.Overdue.Detail
+	}
+	return ok, health.Finding{Rule: "signal.renewal", Verdict: health.YesOrNo(ok), Text: text}
+}
+
+// ruleCandidate: is there a member that can take over?
+func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
+	var good, bad []string
+	race := raceOf(s, c)
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Name == c.Holder {
+			continue
+		}
+		if why := race.unfit(m); why != "" {
+			bad = append(bad, m.Name+": "+why)
+			continue
+		}
+		good = append(good, m.Name)
+	}
+	ok := len(good) > 0
+	text := fmt.Sprintf("%s can take over from %s", strings.Join(good, " and "), c.Holder)
+	if !ok {
+		text = fmt.Sprintf("no member of %s can take over from %s; powering it off would help nobody", c.Name, c.Holder)
+	}
+	return ok, health.Finding{
+		Rule: "candidate.exists", Verdict: health.YesOrNo(ok), Text: text,
+		Inputs: fmt.Sprintf("fit=%s unfit=%s", strings.Join(good, ","), strings.Join(bad, "; ")),
+	}
+}
+
+// ruleInTouch: do the witnesses see anybody alive who could take over? If the
+// network between them and all hosts fails, every host looks gone and every
+// lease ends, which is no sign against the holder: nobody could take over, and
+// with Patroni's failsafe_mode it may be leading on. Before a lease is dead a
+// candidate must be reachable, and not only just again: when a network heals,
+// the hosts come back one by one, the holder perhaps last. Afterwards its own
+// connections to the witnesses are enough, since a deployment may let members
+// dial in and no witness out.
+func ruleInTouch(v cluster.View, c *cluster.Cluster, leaseDead bool) (bool, health.Finding) {
+	var seen []string
+	race := raceOf(v.State, c)
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Name == c.Holder || race.unfit(m) != "" {
+			continue
+		}
+		silent, _, _ := host.RuleReach(v.Hosts(), m.Host, 0)
+		lost, _ := host.RuleSession(v.Hosts(), m.Host)
+		switch {
+		case leaseDead && !(silent && lost), !leaseDead && !silent && !v.State.JustBack(v.Now, m.Host):
+			seen = append(seen, m.Name)
+		}
+	}
+	ok := len(seen) > 0
+	text := "the witnesses are in touch with " + strings.Join(seen, " and ") + ", so it is not their own network that failed"
+	if !ok {
+		text = fmt.Sprintf("the witnesses are in touch with nobody who could take over %s: it may be their own network that failed", c.Name)
+	}
+	return ok, health.Finding{Rule: "candidate.in-touch", Verdict: health.YesOrNo(ok), Inputs: "in_touch=" + strings.Join(seen, ","), Text: text}
+}
+
+const grantableRule = "candidate.grantable"
+
+// ruleGrantable: would the witnesses themselves give the leader key to one of those whom Patroni lets take over?
+func ruleGrantable(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
+	var bad []string
+	race := raceOf(v.State, c)
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Name == c.Holder || race.unfit(m) != "" {
+			continue
+		}
+		why := ungrantable(v, c, m)
+		if why == "" {
+			return true, health.Finding{Rule: grantableRule, Verdict: health.Yes, Text: m.Name + " would be given the leader key"}
+		}
+		bad = append(bad, m.Name+": "+why)
+	}
+	return false, health.Finding{
+		Rule: grantableRule, Verdict: health.No,
+		Text: fmt.Sprintf("nobody could be given the leader key of %s, so powering %s off would help nobody (%s)", c.Name, c.HolderHost, strings.Join(bad, "; ")),
+	}
+}
+
+// ungrantable says what a member would be told who asks for the vacant key with the lease that it has now, or "".
+func ungrantable(v cluster.View, c *cluster.Cluster, m *cluster.Member) string {
+	s := v.State
+	if err := s.MayGrant(c, m.Name); err != nil {
+		return err.Msg
+	}
+	if !s.OwnRoom([]byte(c.Spec.Prefix()+"leader")) && s.KV.Size() > cluster.SharedRoom {
+		return "the store is full; delete keys, or upgrade all witnesses, which gives each cluster room of its own"
+	}
+	lease, ok := s.KV.Lease(m.Lease)
+	if !ok {
+		return ""
+	}
+	if other := s.AlsoLeads(lease, c.Name); other != "" {
+		return "its lease carries the leader key of " + other + "; restart its Patroni"
+	}
+	// A lease that outlives that of the holder by its whole time is renewed by somebody, whoever asked for it.
+	renewed := c.Guard != nil && int64((v.Now-c.Guard.Since)/time.Second) > lease.TTL
+	if !renewed && s.People.ShutOut(lease.Owner, c.Name) {
+		return fmt.Sprintf("%s may not write its keys any more; see `witnessctl access list`", lease.Owner)
+	}
+	return ""
+}

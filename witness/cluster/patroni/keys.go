@@ -1,0 +1,194 @@
+package patroni
+
+import (
+	"bytes"
+	"encoding/json"
+	"sort"
+	"strconv"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// KeyChanged follows Patroni's own keys: the members, their
+// positions and the settings are read from what Patroni writes anyway.
+func (Kind) KeyChanged(a cluster.Tx, name, rest string, ev *kv.Event) {
+	if a.State.Level >= entry.PatroniLevel && movesAnswers(rest, ev) {
+		a.AnswersMove(name)
+	}
+	switch rest = words.Text([]byte(rest)); {
+	case strings.HasPrefix(rest, "members/"):
+		memberChanged(a, name, rest[len("members/"):], ev)
+	case rest == "initialize" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
+		bootstraps(a, name, true)
+	case rest == "initialize" && ev.Type == kv.Delete:
+		bootstraps(a, name, false)
+	case rest == "config":
+		c := a.CopyOf(name)
+		c.Settings = cluster.PatroniSetting{}
+		if ev.Type == kv.Put {
+			c.Settings = parseSettings(ev.KV.Value)
+		}
+		a.Put(c, true)
+	case rest == "status" && ev.Type == kv.Put:
+		var status struct {
+			Optime int64 `json:"optime"`
+		}
+		if json.Unmarshal(ev.KV.Value, &status) == nil && status.Optime > 0 {
+			setOptime(a, name, status.Optime)
+		}
+	case rest == "optime/leader" && ev.Type == kv.Put:
+		if v, err := strconv.ParseInt(string(ev.KV.Value), 10, 64); err == nil {
+			setOptime(a, name, v)
+		}
+	case rest == "failover":
+		failoverKey(a, name, ev)
+	}
+}
+
+// movesAnswers says whether a key may change what names answer, beside the state of
+// members and their roles: settings do, and the tags of a member. By which rule is not
+// known here, so that it may change.
+func movesAnswers(rest string, ev *kv.Event) bool {
+	var before, after []byte
+	if ev.Prev != nil {
+		before = ev.Prev.Value
+	}
+	if ev.Type == kv.Put {
+		after = ev.KV.Value
+	}
+	if rest == "config" {
+		return !bytes.Equal(before, after)
+	}
+	return strings.HasPrefix(rest, "members/") && !rules.SameAnswers(before, after)
+}
+
+func setOptime(tx cluster.Tx, name string, pos int64) {
+	c := tx.CopyOf(name)
+	if tx.State.Level >= entry.PatroniLevel && pos != c.Optime {
+		c.OptimeBefore, c.OptimeAt = c.Optime, tx.State.Now
+	}
+	c.Optime = pos
+	tx.Put(c, false)
+}
+
+// memberChanged follows a member key.
+func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
+	c := tx.CopyOf(name)
+	members := make([]cluster.Member, 0, len(c.Members)+1)
+	for _, m := range c.Members {
+		if m.Name != member {
+			members = append(members, m)
+		}
+	}
+	if ev.Type == kv.Put {
+		m := parseMember(member, ev.KV)
+		if spec := c.Spec.Member(member); spec != nil {
+			m.Host = spec.Host
+			tx.SeenOn(spec.Host, ev.KV.Lease)
+		}
+		members = append(members, m)
+		sort.Slice(members, func(i, j int) bool { return members[i].Name < members[j].Name })
+	}
+	c.Members = members
+	tx.Put(c, false)
+}
+
+// parseSettings reads Patroni's dynamic configuration as Patroni does: a switch
+// may be "on", and a number a text. What is not readable is zero: unknown.
+func parseSettings(raw []byte) cluster.PatroniSetting {
+	var doc struct {
+		TTL      looseInt  `json:"ttl"`
+		LoopWait looseInt  `json:"loop_wait"`
+		MaxLag   looseInt  `json:"maximum_lag_on_failover"`
+		Pause    looseBool `json:"pause"`
+		Failsafe looseBool `json:"failsafe_mode"`
+	}
+	_ = json.Unmarshal(raw, &doc)
+	return cluster.PatroniSetting{TTL: int64(doc.TTL), LoopWait: int64(doc.LoopWait), MaxLag: int64(doc.MaxLag), Pause: bool(doc.Pause), Failsafe: bool(doc.Failsafe)}
+}
+
+type (
+	looseInt  int64
+	looseBool bool // patroni/utils.py, parse_bool
+)
+
+func (n *looseInt) UnmarshalJSON(raw []byte) error {
+	v, err := strconv.ParseInt(looseText(raw), 10, 64)
+	if err == nil {
+		*n = looseInt(v)
+	}
+	return nil
+}
+
+func (b *looseBool) UnmarshalJSON(raw []byte) error {
+	switch strings.ToLower(looseText(raw)) {
+	case "on", "true", "yes", "1":
+		*b = true
+	}
+	return nil
+}
+
+func looseText(raw []byte) string {
+	var s string
+	if json.Unmarshal(raw, &s) != nil {
+		return string(raw)
+	}
+	return s
+}
+
+func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
+	var doc struct {
+		Role     string         `json:"role"`
+		State    string         `json:"state"`
+		APIURL   string         `json:"api_url"`
+		ConnURL  string         `json:"conn_url"`
+		Position int64          `json:"xlog_location"`
+		Timeline int64          `json:"timeline"`
+		Version  string         `json:"version"`
+		Tags     map[string]any `json:"tags"`
+	}
+	m := cluster.Member{Name: name, Lease: kvp.Lease}
+	if json.Unmarshal(kvp.Value, &doc) != nil {
+		m.State = "unreadable"
+		return m
+	}
+	m.Role, m.State, m.APIURL, m.ConnURL = doc.Role, doc.State, doc.APIURL, doc.ConnURL
+	m.Position, m.Timeline, m.Version = doc.Position, doc.Timeline, doc.Version
+	m.NoFail, _ = doc.Tags["nofailover"].(bool)
+	return m
+}
+
+// failoverKey follows the key by which a switchover is asked of Patroni.
+func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
+	c := tx.CopyOf(name)
+	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {
+		c.Switch = words.Text(ev.KV.Value)
+		tx.Put(c, true)
+		return
+	}
+	c.Switch = ""
+	if run := c.Current(); run != nil && run.Kind == cluster.RunSwitchover && run.From == c.Holder && run.Epoch == c.Epoch {
+		tx.Phase(c, "given-up", "Patroni took the request back and kept "+c.Holder+"; its log says why")
+		tx.EndRun(c, cluster.RunFailed, "")
+	}
+	tx.Put(c, true)
+}
+
+// asksForSwitch says whether a failover key names anybody. Patroni 3.0.2 ends
+// a switchover by writing an empty document, later versions delete the key.
+func asksForSwitch(value []byte) bool {
+	var doc struct {
+		Leader    string `json:"leader"`
+		Member    string `json:"member"`
+		Candidate string `json:"candidate"`
+	}
+	if json.Unmarshal(value, &doc) != nil {
+		return len(value) > 0 // Patroni's oldest form, "leader:candidate"
+	}
+	return doc.Leader != "" || doc.Member != "" || doc.Candidate != ""
+}

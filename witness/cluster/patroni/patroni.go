@@ -1,0 +1,127 @@
+package patroni
+
+import (
+	"cmp"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// Name is what `kind:` says in the configuration.
+const Name = "patroni"
+
+// Kind is PostgreSQL under Patroni.
+type Kind struct{ cluster.Leased }
+
+// Name returns [KindPatroni].
+func (Kind) Name() string { return Name }
+
+// Validate checks the policies of fencing, and that the keys are those of no other cluster.
+func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
+	cluster.Meaningless(v, p, c, map[string]string{"qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS})
+	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingNone)
+	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
+	v.OneOf(p+".on_unproven", c.OnUnproven, "", cluster.UnprovenHold, cluster.UnprovenReleaseAfter)
+	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
+	if c.OnUnproven == cluster.UnprovenReleaseAfter && c.ReleaseAfter <= 0 {
+		v.Add(p+".release_after", "cluster %q releases without proof, but says not after how long: set release_after to the time within which the hosts' watchdog surely resets them", c.Name)
+	}
+	if !k.Guarded(c) && c.Fast == cluster.FastOn {
+		v.Add(p+".fast", "cluster %q wants fast fencing with fencing: none", c.Name)
+	}
+	cluster.ValidateUnlock(v, p, c)
+	cluster.ValidateOrders(v, p, c)
+	cluster.ValidatePrefix(v, p, c)
+	cluster.ValidateMembers(v, p, c, k.Guarded(c))
+}
+
+// Adopt notes that nobody has led the cluster here yet: see mayArrive.
+func (k Kind) Adopt(a cluster.Tx, c *cluster.Cluster) {
+	c.Unheld = a.State.Level >= entry.ChainLevel
+	k.Leased.Adopt(a, c)
+}
+
+// Restore gives a primary that the state does not know the time to step down: see maySettle.
+func (Kind) Restore(a cluster.Tx, c *cluster.Cluster) {
+	if c.Guarded() {
+		c.Settle = a.State.Now + selfDemotion(c.Settings)
+	}
+}
+
+// MayGrant refuses a replica while a primary may run that the witnesses have never granted.
+func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	return cmp.Or(mayArrive(s, c, member), maySettle(s, c, member))
+}
+
+// selfDemotion is how long a primary may go on that has lost the witnesses:
+// Patroni's ttl, with a margin for clocks and a slow loop.
+func selfDemotion(p cluster.PatroniSetting) entry.Time {
+	ttl := min(p.TTL, 3600)
+	if ttl <= 0 {
+		ttl = 30
+	}
+	return time.Duration(ttl)*time.Second*11/10 + 5*time.Second
+}
+
+// maySettle keeps replicas from taking a cluster over after a restore, as long as
+// a primary that the state does not know may still be running. Time alone proves
+// nothing: PostgreSQL may go on without its Patroni. So each other member has to
+// say itself that it is none, or its host has to be off.
+func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	if c.Settle == 0 {
+		return nil
+	}
+	if m := c.MemberNamed(member); m != nil && claimsPrimary(m) {
+		return nil
+	}
+	if s.Now >= c.Settle {
+		for _, other := range c.Spec.Members {
+			m := c.MemberNamed(other.Name)
+			if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
+				return entry.Refusedf("grant.restored", "the witnesses were restored, and %[1]s may still run as the primary of %[2]s: start its Patroni, or have it off (`witnessctl fence off %[3]s`, or `fence confirm-off %[3]s` if you know that it is)", other.Name, c.Name, other.Host)
+			}
+		}
+		return nil
+	}
+	return entry.Refusedf("grant.restored", "the witnesses were restored, and a primary of %s that they do not know may still run: %s, which is none, can take over in %s", c.Name, member, (c.Settle - s.Now).Round(time.Second))
+}
+
+// mayArrive keeps a replica from leading a cluster that is new here, as long as
+// its primary may still run with the store that it comes from. Whoever moves a
+// cluster points its members here one after the other, and a replica that came
+// first would find no leader. So every other member has to say itself that it is
+// no primary, or its host has to be off. Whoever has not said what it is counts as a
+// replica: Patroni goes on when that one write fails.
+func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	if m := c.MemberNamed(member); !c.Unheld || m != nil && claimsPrimary(m) {
+		return nil
+	}
+	for _, other := range c.Spec.Members {
+		m := c.MemberNamed(other.Name)
+		if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
+			return entry.Refusedf("grant.arriving", "%[1]s may still run as the primary of %[2]s with another store, and %[3]s is a replica: point the Patroni of %[1]s at the witnesses too, or have it off (`witnessctl fence off %[4]s`, or `fence confirm-off %[4]s` if you know that it is)", other.Name, c.Name, member, other.Host)
+		}
+	}
+	return nil
+}
+
+// bootstraps notes that a member makes a new database: Patroni writes an empty
+// initialize key then, and with a database that exists it writes the identifier of
+// that. A new one has no primary elsewhere, and its members come one by one. If it
+// comes to nothing Patroni deletes the key, and all is as it was before.
+func bootstraps(tx cluster.Tx, name string, begins bool) {
+	c := tx.State.Cluster(name)
+	if c == nil || tx.State.Level < entry.ChainLevel || c.Unheld != begins || !begins && (c.Holder != "" || c.HolderSince != 0) {
+		return
+	}
+	c = tx.CopyOf(name)
+	c.Unheld = !begins
+	tx.Put(c, true)
+}
+
+// claimsPrimary says whether a member calls itself the primary.
+func claimsPrimary(m *cluster.Member) bool {
+	return m.Role == "master" || m.Role == "primary" || m.Role == "standby_leader"
+}

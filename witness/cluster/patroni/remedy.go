@@ -1,0 +1,130 @@
+package patroni
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// WayOut goes by the rule that holds a failover, or by the members that are missing.
+func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
+	switch c := w.Cluster; {
+	case c.Guard != nil:
+		rule := v.Judge(c.Name).Decisive
+		if (rule == "fence.pending" || rule == "guard.fence") && !tries(v, c) {
+			rule = "fence.unproven" // one more attempt like those before it
+		}
+		outOfHold(w, rule)
+	case c.Holder != "" || c.Last != "": // before the first holder nothing is missing yet
+		if c.Settings.Pause {
+			resume(w)
+		}
+		missingMembers(w)
+	}
+}
+
+// outOfHold has the way out of a hold, by the rule that holds.
+func outOfHold(w *cluster.Guide, rule string) {
+	c, name := w.Cluster, w.Cluster.Guard.Host
+	switch rule {
+	case "fence.unproven", "fence.device":
+		w.Do = append(w.Do, host.RightDevice(name, w.State.Misled(name)...)...)
+		if c.Spec.Unlocks(host.GradePerson) {
+			w.Add(fmt.Sprintf("see for yourself that %s is off, by its lamps or its power cords, and say so:", name), "",
+				"witnessctl fence confirm-off "+name+" --reason 'I saw that it is off'")
+			return
+		}
+		w.Add(fmt.Sprintf("the policy of %s takes no person's word; mend the fence device of %s, whose faults are named by", c.Name, name), "", "witnessctl fence test "+name)
+	case "fence.rate":
+		w.Add(fmt.Sprintf("%s was powered off again and again; find out why, and power it off once more:", name), "",
+			"witnessctl fence off "+name+" --override fence.rate --reason 'it stays off now'")
+	case host.HeardRule:
+		w.Add("it goes on by itself when "+name+" was not hindered for one turn of its loop: end what overloads the witnesses. Only if "+c.Holder+" surely serves nobody, power it off:", "",
+			"witnessctl fence off "+name+" --reason 'it serves nobody'")
+	case grantableRule:
+		w.Add(fmt.Sprintf("mend that, or let %s itself come back:", c.Holder), name, restartPatroni)
+	case "candidate.in-touch":
+		w.Add("mend the network between the witnesses and the hosts. Only if "+c.Holder+" surely serves nobody, power it off:", "",
+			"witnessctl fence off "+name+" --reason 'it serves nobody'")
+	case "patroni.managed":
+		resume(w)
+	case "candidate.exists", "fence.blast-radius":
+		missingMembers(w)
+		w.Add(fmt.Sprintf("or let %s itself come back:", c.Holder), name, restartPatroni)
+	}
+}
+
+const restartPatroni = "systemctl restart patroni"
+
+// resume ends Patroni's maintenance mode, from a host where Patroni runs.
+func resume(w *cluster.Guide) {
+	on := w.Cluster.HolderHost
+	for i := range w.Cluster.Members {
+		if m := &w.Cluster.Members[i]; m.Host != "" && m.Healthy() && !w.State.Host(m.Host).Fenced && (w.Cluster.Guard == nil || m.Name != w.Cluster.Holder) {
+			on = m.Host
+			break
+		}
+	}
+	w.Add("when the maintenance is over:", on, patronictl(w.Cluster, "resume"))
+}
+
+// missingMembers has the way back of every declared member that could not take over.
+func missingMembers(w *cluster.Guide) {
+	someone, _ := ruleCandidate(w.State, w.Cluster)
+	race := raceOf(w.State, w.Cluster)
+	for i := range w.Cluster.Spec.Members {
+		spec := &w.Cluster.Spec.Members[i]
+		if spec.Name == w.Cluster.Holder || w.Off(spec) {
+			continue
+		}
+		switch m := w.Cluster.MemberNamed(spec.Name); {
+		case m == nil:
+			w.Miss(spec, "does not report")
+			w.Add(fmt.Sprintf("if %s does not come by itself, start it:", spec.Name), spec.Host, restartPatroni)
+		case m.Healthy() && someone:
+		case m.Healthy():
+			makeFit(w, race, spec, m)
+		case m.State == "stopped":
+			w.Miss(spec, "is stopped")
+			w.Add("", spec.Host, restartPatroni)
+		case m.State == "crashed" || strings.HasSuffix(m.State, " failed"):
+			w.Miss(spec, "cannot start ("+m.State+")")
+			w.Add(fmt.Sprintf("the log of PostgreSQL on %s says why. To copy its data anew from %s:", spec.Host, words.OrName(w.Cluster.Holder, "the primary")), spec.Host,
+				patronictl(w.Cluster, "reinit", spec.Name))
+		}
+	}
+}
+
+// makeFit has the way back of a member that runs, and that Patroni's rules keep from leading.
+func makeFit(w *cluster.Guide, r *race, spec *cluster.MemberSpec, m *cluster.Member) {
+	p, why := r.p.Member(m.Name), r.unfit(m)
+	if p == nil || why == "" {
+		return
+	}
+	switch tag, no := p.Tags.NoFailover(p.Version); {
+	case no:
+		tag, _, _ = strings.Cut(tag, " ")
+		w.Add("take "+tag+" out of the tags in patroni.yml of "+spec.Name+", and then:", spec.Host, "systemctl reload patroni")
+	case r.p.Forked(p) != "":
+		w.Miss(spec, "has a history of its own")
+		w.Add(fmt.Sprintf("what %s wrote by itself is in no other member: save it if it is needed. %s copy the data of the primary anew:", spec.Name, words.Either(r.p.Lost, "Once one leads,", "Then")), spec.Host,
+			patronictl(w.Cluster, "reinit", spec.Name))
+	default:
+		w.Add("see whether it catches up:", spec.Host, patronictl(w.Cluster, "list"))
+	}
+}
+
+// patronictl words a command for a cluster: Patroni knows it by its scope, and one of
+// Citus by a group besides.
+func patronictl(c *cluster.Cluster, verb string, members ...string) string {
+	parts := strings.Split(strings.Trim(c.Spec.Prefix(), "/"), "/")
+	scope, group := parts[len(parts)-1], ""
+	if _, err := strconv.Atoi(scope); err == nil && len(parts) > 2 {
+		scope, group = parts[len(parts)-2], " --group "+scope
+	}
+	return strings.Join(append([]string{"patronictl", verb, scope}, members...), " ") + group
+}

@@ -1,0 +1,134 @@
+package patroni
+
+import (
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// race is what Patroni's own rules say of a cluster: who may follow its holder, and what
+// each member answers to load balancers. It is read from the keys as Patroni wrote them,
+// whenever somebody asks, so that no rule of Patroni becomes part of Apply.
+type race struct {
+	s *cluster.Registry
+	c *cluster.Cluster
+	p rules.Cluster
+}
+
+func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
+	r := &race{s: s, c: c}
+	r.p.Set("config", nil) // Patroni's defaults, while there is no such key
+	for _, key := range []string{"config", "sync", "history", "failsafe"} {
+		if kv := s.KV.Get(c.Spec.Prefix() + key); kv != nil {
+			r.p.Set(key, kv.Value)
+		}
+	}
+	for i := range c.Members {
+		m := &c.Members[i]
+		if kv := s.KV.Get(c.Spec.Prefix() + "members/" + m.Name); kv != nil {
+			r.p.Set("members/"+m.Name, kv.Value)
+		}
+		if p := r.p.Member(m.Name); p != nil && s.Host(m.Host).Fenced {
+			p.State = "powered off" // it races no more, and nobody hears its vote
+		}
+	}
+	r.p.Leader, r.p.Lost, r.p.Optime = c.Holder, c.Guard != nil, written(c, s.Now)
+	if c.Holder == "" {
+		r.p.Leader, r.p.Lost = c.Last, true
+	}
+	return r
+}
+
+// unfit says why a member could not follow if the holder is lost, or "".
+func (r *race) unfit(m *cluster.Member) string { return r.judge(m, r.p.Unfit) }
+
+// unfitNow says why the holder could not hand over to a member in good order, or "".
+func (r *race) unfitNow(m *cluster.Member) string { return r.judge(m, r.p.UnfitNow) }
+
+func (r *race) judge(m *cluster.Member, rule func(*rules.Member) string) string {
+	p := r.p.Member(m.Name)
+	switch {
+	case m.Host == "":
+		return "not declared"
+	case r.s.Host(m.Host).Fenced:
+		return "its host is fenced"
+	case p == nil: // a name that is no text
+		return "state unreadable"
+	}
+	return rule(p)
+}
+
+// unwon says whether a race for a cluster may end with no winner, which is then recorded.
+// Nobody races in Patroni's maintenance mode.
+func unwon(s *cluster.Registry, c *cluster.Cluster) bool {
+	return s.Level >= entry.PatroniLevel && c.Holder == "" && c.Last != "" && c.Release != nil && !c.Settings.Pause
+}
+
+// racers returns the members that may take over from a holder that is gone, and why the
+// others may not.
+func racers(v cluster.View, c *cluster.Cluster) (fit []string, unfit string) {
+	race := raceOf(v.State, c)
+	for i := range c.Members {
+		if race.unfit(&c.Members[i]) == "" {
+			fit = append(fit, c.Members[i].Name)
+		}
+	}
+	return fit, whyUnfit(v, c)
+}
+
+// written returns the position that a member must have reached to lack nothing that is
+// known of. Patroni writes its position once a loop on each member, at different moments:
+// while the holder writes on, its last position may be newer than that of any other.
+func written(c *cluster.Cluster, now entry.Time) int64 {
+	if c.OptimeAt > 0 && c.Holder != "" && c.Guard == nil && now-c.OptimeAt < cluster.RenewalLimit(c.Settings) {
+		return c.OptimeBefore
+	}
+	return c.Optime
+}
+
+// Leads returns the member that leads a cluster for its clients, or "". A holder whose lease is dead
+// is none, except in Patroni's maintenance mode: there it runs on without a lease, and
+// nobody else can get the key, so its name must stay.
+func (Kind) Leads(s *cluster.Registry, c *cluster.Cluster) string {
+	switch {
+	case c.Holder != "" && c.Guard == nil:
+		return c.Holder
+	case s.Level < entry.PatroniLevel || !c.Settings.Pause:
+	case c.Holder != "" && !s.Host(c.HolderHost).Fenced:
+		return c.Holder
+	case c.Holder == "" && c.Release != nil && c.Release.Grade == host.GradeUnguarded:
+		if spec := c.Spec.Member(c.Last); spec != nil && !s.Host(spec.Host).Fenced {
+			return c.Last
+		}
+	}
+	return ""
+}
+
+// Standby is so with Patroni's standby_cluster.
+func (Kind) Standby(s *cluster.Registry, c *cluster.Cluster) bool {
+	return s.Level >= entry.PatroniLevel && raceOf(s, c).p.Settings.Standby
+}
+
+// Unfit judges by the rules of the Patroni that runs.
+func (Kind) Unfit(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
+	return raceOf(s, c).unfit(m)
+}
+
+// Answers says whether Patroni itself would answer a health check of load balancers, such
+// as "replica" or "read-only", with 200 on a member. One whose host is fenced has no answer.
+func (Kind) Answers(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
+	r := raceOf(s, c)
+	r.p.Leader = s.Leads(c)
+	r.p.Lost = r.p.Leader == ""
+	return func(member string) bool {
+		m := r.p.Member(member)
+		if spec := c.Spec.Member(member); spec != nil && s.Host(spec.Host).Fenced {
+			return false
+		}
+		if m == nil { // the holder counts from its grant on, even before its member key is there
+			m = &rules.Member{Name: member}
+		}
+		return r.p.Answers(m, check)
+	}
+}

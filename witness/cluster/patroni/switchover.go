@@ -1,0 +1,85 @@
+package patroni
+
+import (
+	"fmt"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// Switchover lets a living holder hand over to a member that Patroni would accept.
+func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
+	held := c.Holder != "" && c.Guard == nil
+	if !q.Gate(held, health.Finding{Rule: "switchover.holder", Verdict: health.YesOrNo(held), Text: words.Either(held, c.Holder+" holds "+c.Name+" with a live lease",
+		fmt.Sprintf("a switchover needs a living holder of %s; for a lost one the witnesses fail over by themselves (`witnessctl cluster explain %s`)", c.Name, c.Name))}) {
+		return
+	}
+	idle := c.Current() == nil && c.Switch == ""
+	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: words.Either(idle, "no other change of the holder of "+c.Name+" is under way",
+		"another change of the holder of "+c.Name+" is under way: wait for its end, `witnessctl cluster history "+c.Name+"` shows it")}) ||
+		!q.Gate(rulePaused(c)) || !q.Gate(ruleHandover(q.State, c, q.Request.To)) {
+		return
+	}
+	to := q.Request.To
+	if to == "" {
+		to = bestCandidate(q.State, c)
+	}
+	q.Plan("switchover.request", fmt.Sprintf("%s asks to move %s from %s to %s: %s", q.Request.By, c.Name, c.Holder, to, q.Request.Reason),
+		cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
+}
+
+// ruleHandover: is there a member to whom the holder can hand over in good order, or can
+// the wanted one take it?
+func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, health.Finding) {
+	if to == "" {
+		best := bestCandidate(s, c)
+		if best != "" {
+			return true, health.Finding{Rule: "candidate.exists", Verdict: health.Yes, Text: best + " can take over from " + c.Holder, Inputs: "best=" + best}
+		}
+		if ok, f := ruleCandidate(s, c); !ok {
+			return false, f
+		}
+		r := raceOf(s, c)
+		var bad []string
+		for i := range c.Members {
+			if m := &c.Members[i]; m.Name != c.Holder {
+				bad = append(bad, m.Name+": "+r.unfitNow(m))
+			}
+		}
+		return false, health.Finding{Rule: "candidate.exists", Verdict: health.No, Text: fmt.Sprintf("%s can hand %s over to nobody in good order: %s", c.Holder, c.Name, words.Some(bad, 5))}
+	}
+	why := ""
+	switch m := c.MemberNamed(to); {
+	case to == c.Holder:
+		why = "it holds the cluster already"
+	case m == nil:
+		why = "it is not a member that reports"
+	default:
+		why = raceOf(s, c).unfitNow(m)
+	}
+	text := to + " is fit to take over"
+	if why != "" {
+		text = fmt.Sprintf("%s cannot take over: %s", to, why)
+	}
+	return why == "", health.Finding{Rule: "switchover.target", Verdict: health.YesOrNo(why == ""), Text: text}
+}
+
+// bestCandidate returns the member that a switchover goes to: the one that Patroni's tags
+// prefer, and of those the one with the least lag.
+func bestCandidate(s *cluster.Registry, c *cluster.Cluster) string {
+	r := raceOf(s, c)
+	best, first, least := "", int64(0), int64(0)
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Name == c.Holder || r.unfitNow(m) != "" {
+			continue
+		}
+		p := r.p.Member(m.Name)
+		priority, lag := p.Tags.Priority(p.Version), c.Lag(m)
+		if best == "" || priority > first || priority == first && lag < least {
+			best, first, least = m.Name, priority, lag
+		}
+	}
+	return best
+}

@@ -1,0 +1,253 @@
+package cluster
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// plan takes a decision into the state, unless Check refuses it.
+func (tx Tx) plan(c PlanCmd) {
+	p := c.Plan
+	p.ID = tx.Entry.Index
+	if err := tx.State.Check(&p); err != nil {
+		tx.Err = err
+		return
+	}
+	tx.ID = p.ID
+	switch {
+	case p.Refuse:
+		tx.endRequest(p.Request, StatusRefused, p.Rule, p.Why)
+	case p.Await:
+		tx.awaitApproval(p.Request)
+	case p.Join != "":
+		tx.editRequest(p.Request, func(r *Request) { r.Status, r.Action = StatusRunning, p.Join })
+	case len(p.Actions) == 0:
+		tx.note(&p)
+	}
+	for i := range p.Actions {
+		tx.planItem(&p, i)
+	}
+}
+
+// note records a decision to do nothing: a hold, or what observe mode saw.
+func (tx Tx) note(p *Plan) {
+	c := tx.CopyOf(p.Cluster)
+	kind := "held"
+	if c.Guard != nil {
+		g := *c.Guard
+		g.Held = p.Rule
+		if p.Rule == SettleRule {
+			g.RetryAt = tx.State.Now + SettleTime(c.Settings)
+		}
+		c.Guard = &g
+		tx.Phase(c, "held", p.Why)
+		tx.editRun(c, func(r *Run) { r.State = RunHeld })
+	} else {
+		kind = "would-fence"
+		if c.Holder == "" {
+			kind = "no-successor"
+		}
+		c.Would = tx.Entry.Index
+	}
+	tx.Event(entry.Event{Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
+	tx.Put(c, true)
+}
+
+func (tx Tx) planItem(p *Plan, i int) {
+	item := &p.Actions[i]
+	switch item.Kind {
+	case ActionFenceOff, ActionFenceOn:
+		tx.planFence(p, item, fmt.Sprintf("%010d.%d", tx.Entry.Index, i))
+	case ActionRelease:
+		c := tx.CopyOf(p.Cluster)
+		tx.Phase(c, "unproven-release", p.Why)
+		tx.Put(c, true)
+		tx.release(p.Cluster, Release{Grade: host.GradeSelf, Reason: p.Why})
+	case ActionSwitchover:
+		tx.Refill(p.Cluster)
+		tx.planSwitchover(p, item)
+	case RequestConfirmOff:
+		tx.confirmOff(tx.State.Request(p.Request))
+		tx.Err = nil // a refusal is the answer to the request; the plan was taken
+	}
+}
+
+func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
+	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == Pending {
+		tx.followAction(old.ID, id) // before it is closed, or the requests would end with it
+		tx.closeAction(old, Finished{Action: old.ID, Outcome: Unknown, Grade: host.GradeUnknown, Reason: p.Why})
+	}
+	act := &Action{
+		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
+		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
+	}
+	if r := tx.State.Request(p.Request); r != nil && r.Timeout > 0 {
+		act.Limit = max(r.At+r.Timeout-tx.State.Now, time.Second)
+	}
+	tx.countOff(item)
+	tx.State.actions = tx.State.actions.Set(id, act)
+	tx.State.pendingActions = tx.State.pendingActions.Set(id, struct{}{})
+	tx.pruneActions()
+	if p.Request != 0 {
+		tx.editRequest(p.Request, func(r *Request) { r.Status, r.Action = StatusRunning, id })
+	}
+	if p.Cluster != "" {
+		c := tx.State.Cluster(p.Cluster)
+		if item.Condemn && c.Guard == nil {
+			tx.startPendingFence(c, "fast")
+		}
+		c = tx.CopyOf(p.Cluster) // as startGuard left it
+		if c.Guard != nil && c.Guard.Host == item.Host && item.Kind == ActionFenceOff {
+			g := *c.Guard
+			g.Action, g.Held = id, ""
+			c.Guard = &g
+		}
+		tx.Phase(c, "decided", p.Why)
+		tx.editRun(c, func(r *Run) { r.State = RunRunning })
+		tx.Put(c, true)
+	}
+	tx.Event(entry.Event{Kind: "planned-" + item.Kind, Level: entry.LevelWarn, Cluster: p.Cluster, Host: item.Host, Epoch: p.Epoch, Rule: p.Rule, Request: p.Request, Action: id, Text: p.Why})
+}
+
+// planSwitchover asks Patroni for a switchover by the key that it obeys.
+func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
+	c := tx.CopyOf(p.Cluster)
+	req := tx.State.Request(p.Request)
+	tx.StartRun(c, Run{Kind: RunSwitchover, From: c.Holder, To: item.To, By: req.By, Reason: req.Reason, Ticket: req.Ticket, Request: p.Request})
+	tx.Phase(c, "decided", p.Why)
+	tx.Event(entry.Event{Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
+	tx.Put(c, true)
+	tx.editRequest(p.Request, func(r *Request) { r.Status = StatusRunning })
+	value, err := json.Marshal(map[string]string{"leader": item.Member, "member": item.To})
+	if err != nil {
+		panic(fmt.Sprintf("witness: encode failover key: %v", err))
+	}
+	key := []byte(c.Spec.Prefix() + "failover")
+	next, _, evs, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: key, Value: value}))
+	if err != nil {
+		panic(fmt.Sprintf("witness: put %s: %v", key, err))
+	}
+	tx.commit(next, evs, Release{Grade: host.GradeClean})
+}
+
+// finished takes the result of an action into the state. A confirmed power-off
+// unlocks, in this same entry, everything that waited for it.
+func (tx Tx) finished(f Finished) {
+	act := tx.State.Action(f.Action)
+	if act == nil || act.Outcome != Pending {
+		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", f.Action)
+		return
+	}
+	if f.Outcome == Confirmed && act.Kind == ActionFenceOff {
+		switch why := tx.State.notProof(act.Host, f.Grade); {
+		case why != "":
+			f.Outcome, f.Reason = Unknown, why+": "+f.Reason
+		case tx.seenSince(act):
+			f.Outcome, f.Reason = Unknown, fmt.Sprintf("%s has reported with a new lease since this was planned, so the evidence may be older than its present life: %s", act.Host, f.Reason)
+		default:
+			if why := cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f)); why != "" {
+				f.Outcome, f.Grade, f.Reason = Unknown, host.GradeUnknown, why+": "+f.Reason
+			}
+		}
+	}
+	if act.Kind == ActionFenceOff {
+		tx.TriedPaths(act.Host, f.Executor, f.Paths)
+	}
+	tx.closeAction(act, f)
+}
+
+// seenSince says whether the member on the host of a power-off has taken a new
+// lease since the power-off was planned. The evidence may then be of the time
+// before: somebody pressed the button while the report was on its way. While
+// the power-off belongs to a guard only a renewed leader key would count, and
+// that is refused.
+func (tx Tx) seenSince(act *Action) bool {
+	c, member := tx.State.clusterOn(act.Host)
+	return c != nil && (c.Guard == nil || c.Guard.Action != act.ID) && c.kind.Standing(tx.State, c, member).Since > act.Index
+}
+
+// followAction lets the requests that wait for one action wait for another.
+func (tx Tx) followAction(from, to string) {
+	for id := range tx.State.openRequests.All() {
+		if tx.State.Request(id).Action == from {
+			tx.editRequest(id, func(r *Request) { r.Action = to })
+		}
+	}
+}
+
+func (tx Tx) closeAction(old *Action, f Finished) {
+	act := *old
+	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, f.Reason, f.Evidence
+	act.Ended, act.By = tx.State.Now, f.Executor
+	tx.State.actions = tx.State.actions.Set(act.ID, &act)
+	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
+	level := entry.LevelInfo
+	if act.Outcome != Confirmed {
+		level = entry.LevelAlert
+	}
+	tx.Event(entry.Event{
+		Kind: act.Kind + "-" + string(act.Outcome), Level: level, Cluster: act.Cluster, Host: act.Host, Epoch: act.Epoch,
+		Request: act.Request, Action: act.ID,
+		Text: fmt.Sprintf("%s of %s: %s; %s", act.Kind, act.Host, act.Outcome, act.Reason),
+	})
+	for id := range tx.State.openRequests.All() {
+		if r := tx.State.Request(id); r.Action == act.ID {
+			tx.actionOver(r, &act)
+		}
+	}
+	switch {
+	case act.Kind == ActionFenceOff && act.Outcome == Confirmed:
+		tx.TookTime(act.Host, act.Ended-act.Planned)
+		tx.provenOff(act.Host, Release{Grade: act.Grade, Reason: act.Reason, By: act.By})
+	case act.Kind == ActionFenceOff:
+		tx.uncountOff(&act)
+		tx.unproven(&act)
+		if c, member := tx.State.clusterOn(act.Host); c != nil {
+			c.kind.Unproven(tx, c, member)
+		}
+	case act.Outcome == Confirmed:
+		tx.PoweredOn(act.Host)
+	}
+}
+
+// unproven sends a guard into its next attempt, later each time.
+func (tx Tx) unproven(act *Action) {
+	c := tx.State.Cluster(act.Cluster)
+	if c == nil || c.Guard == nil || c.Guard.Action != act.ID {
+		return
+	}
+	c = tx.CopyOf(act.Cluster)
+	g := *c.Guard
+	g.Action, g.LastWhy = "", act.Reason
+	g.Attempts++
+	g.RetryAt = tx.State.Now + FenceBackoff(g.Attempts)
+	c.Guard = &g
+	tx.Phase(c, "unproven", fmt.Sprintf("attempt %d to power %s off proved nothing: %s", g.Attempts, act.Host, act.Reason))
+	tx.Put(c, true)
+}
+
+// pruneActions forgets a finished action when there are too many: the oldest of the host that has most.
+func (tx Tx) pruneActions() {
+	if tx.State.actions.Len() <= keepActions {
+		return
+	}
+	var oldest *Action // not the first: ids are ordered as text, and get longer with a restore
+	over := slices.DeleteFunc(words.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == Pending })
+	most := words.Crowding(over, func(act *Action) string { return act.Host })
+	for _, act := range over {
+		if (act.Host == most || tx.State.Level < entry.RoomLevel) && (oldest == nil || act.Index < oldest.Index) {
+			oldest = act
+		}
+	}
+	if oldest != nil {
+		tx.State.actions = tx.State.actions.Delete(oldest.ID)
+	}
+}

@@ -1,0 +1,196 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// unlockable are the grades that a policy may name. The others are not proofs:
+// clean and unguarded are ways for an epoch to end without one.
+var unlockable = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSelf, host.GradePerson}
+
+// Unlocking returns the grades of evidence that may end the epoch of a guarded
+// holder. By default a machine that was read off, or whose feeds were all read
+// off, and the word of a named person do; that its watchdog must have reset it
+// counts only where the policy says so, by unlock or by release-after.
+func (c *ClusterSpec) Unlocking() []host.Grade {
+	if len(c.Unlock) > 0 {
+		return c.Unlock
+	}
+	grades := []host.Grade{host.GradeObserved, host.GradeFeeds}
+	if c.OnUnproven == UnprovenReleaseAfter {
+		grades = append(grades, host.GradeSelf)
+	}
+	return append(grades, host.GradePerson)
+}
+
+// Unlocks says whether evidence of this grade may end the epoch of a guarded
+// holder of the cluster.
+func (c *ClusterSpec) Unlocks(g host.Grade) bool { return slices.Contains(c.Unlocking(), g) }
+
+// ruleUnlock: does the policy of the cluster take evidence of this grade?
+func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
+	ok := spec.Unlocks(g)
+	names := make([]string, 0, len(unlockable))
+	for _, u := range spec.Unlocking() {
+		names = append(names, string(u))
+	}
+	text := fmt.Sprintf("%s unlocks %s", g, spec.Name)
+	if !ok {
+		text = fmt.Sprintf("evidence of grade %q does not unlock %s, whose policy takes %s", g, spec.Name, strings.Join(names, ", "))
+	}
+	return ok, health.Finding{Rule: "unlock.grade", Verdict: health.YesOrNo(ok), Inputs: "unlock=" + strings.Join(names, ","), Text: text}
+}
+
+// pendingFenceOf returns the cluster whose dead holder a host has to be proven off
+// for, or nil.
+func (s *Registry) pendingFenceOf(host string) *Cluster {
+	ref, ok := s.Placed[host]
+	if !ok {
+		return nil
+	}
+	if c := s.Cluster(ref.Cluster); c.Guard != nil && c.Guard.Host == host {
+		return c
+	}
+	return nil
+}
+
+// holderOn returns the guarded cluster that a member on the host holds, with a
+// live lease or a dead one, or nil.
+func (s *Registry) holderOn(host string) *Cluster {
+	ref, ok := s.Placed[host]
+	if !ok {
+		return nil
+	}
+	if c := s.Cluster(ref.Cluster); c.Holder == ref.Member && c.Guarded() {
+		return c
+	}
+	return nil
+}
+
+// notProof says why the evidence of a finished power-off does not count, or "".
+// A grade that a device cannot give never counts; one that needs trust, because
+// nobody has read a power state, counts only where the policy says so.
+func (s *Registry) notProof(name string, g host.Grade) string {
+	switch c := s.holderOn(name); {
+	case !g.Proves() && g != host.GradeSelf:
+		return fmt.Sprintf("evidence of grade %q is no proof", g)
+	case c != nil:
+		if ok, f := ruleUnlock(c.Spec, g); !ok {
+			return f.Text
+		}
+	case g == host.GradeSelf:
+		ref, member := s.Placed[name]
+		if !member || !s.Cluster(ref.Cluster).Spec.Unlocks(g) {
+			return fmt.Sprintf("evidence of grade %q is an assumption by time, and no policy takes it for %s", g, name)
+		}
+	}
+	return ""
+}
+
+// provenRule is the rule by which nobody is taken for off while its old life may still
+// serve, on the word of a device that was never seen to follow it.
+const provenRule = "fence.proven"
+
+// Leading returns for how long the member on a host may still take itself for the holder
+// of its cluster, though no witness hears it. Patroni steps down when the time of its
+// lease is over; while the lease is alive nobody knows the end, and it is maxWait. So it is
+// for a node of a corosync cluster that may still count the vote of the quorum device.
+func (s *Registry) Leading(host string, now entry.Time) time.Duration {
+	c, member := s.clusterOn(host)
+	if c == nil || s.Level < entry.PowerLevel {
+		return 0
+	}
+	return c.kind.Leading(s, c, member, now)
+}
+
+// leaseOver returns the time from which the lease of a guarded holder is over for the
+// holder, too. One that expired had no renewal for its whole TTL; one that died in
+// another way may have been renewed just before.
+func leaseOver(s *Registry, c *Cluster) entry.Time {
+	at := c.Guard.Since
+	if lease, ok := s.KV.Lease(c.HolderLease); ok && c.Guard.Cause != causeExpired {
+		at += entry.Time(min(lease.TTL, int64(entry.Forever/time.Second))) * time.Second
+	}
+	return at
+}
+
+// early returns why a power-off proves nothing yet, or "": the device may have switched
+// another machine off, and the host may be cut off from all witnesses and still lead.
+func (s *Registry) early(host string, f *Finished) string {
+	spec := s.HostSpec(host)
+	if s.Leading(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.Provers(spec, f.Paths), func(level int) bool { return s.ProvenLevel(spec, level) || spec.Followed(f.Paths, level) }) {
+		return ""
+	}
+	return fmt.Sprintf("no device that said so was ever seen to follow %s, which may %s", host, s.leads(host))
+}
+
+// leads words what a host may do that no witness hears, and how long.
+func (s *Registry) leads(host string) string {
+	if c := s.Cluster(s.Placed[host].Cluster); c != nil && !c.Leased() {
+		return "still count the vote of " + c.Name
+	}
+	return "lead until its lease is over"
+}
+
+// RuleProven: are the devices that would power the host off surely its own?
+func (s *Registry) RuleProven(host string) (bool, health.Finding) {
+	ok := s.Level < entry.PowerLevel || s.Proven(host)
+	text := "what powers " + host + " off has followed it before, so it is surely its own"
+	if !ok {
+		text = fmt.Sprintf("what would power %[1]s off was never seen to go off together with it, and may be the device of another machine: its off proves nothing as long as %[1]s may %[2]s. `%[3]s` proves it, in a quiet hour",
+			host, s.leads(host), proveBy(host))
+	}
+	return ok, health.Finding{Rule: provenRule, Verdict: health.YesOrNo(ok), Text: text}
+}
+
+func proveBy(host string) string {
+	return "witnessctl fence reboot " + host + " --reason 'prove its fence device'"
+}
+
+// Unproven returns the hosts of a cluster whose fence devices are not proven although its
+// failover waits for that, what this costs, and the next step that ends it.
+func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []health.Remedy) {
+	c := s.Cluster(cluster)
+	if c == nil || s.Level < entry.PowerLevel {
+		return nil, "", nil
+	}
+	holds := func(m *MemberSpec) bool { return c.kind.Standing(s, c, m.Name).Holds }
+	if cost = c.kind.ProofCost(c); cost == "" {
+		return nil, "", nil
+	}
+	var next *MemberSpec // a replica first
+	for i := range c.Spec.Members {
+		m := &c.Spec.Members[i]
+		if ok, _ := s.RuleDevice(m.Host); !ok || s.Proven(m.Host) || len(s.Misled(m.Host)) > 0 || s.Host(m.Host).Fenced {
+			continue
+		}
+		hosts = append(hosts, m.Host)
+		if next == nil || holds(next) && !holds(m) {
+			next = m
+		}
+	}
+	if next == nil {
+		return nil, "", nil
+	}
+	r := health.Remedy{Text: "in a quiet hour, one host after another; this cuts its power for a moment:", Run: proveBy(next.Host)}
+	switch {
+	case !holds(next):
+	case !c.Leased():
+		r.Text = "in a quiet hour, when the resources of " + next.Host + " are elsewhere; this cuts its power for a moment:"
+		r.Run += " --override fence.holder"
+	default:
+		do = append(do, health.Remedy{Text: "in a quiet hour, move " + c.Name + " to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'prove a fence device'"})
+		r.Text = "and then, which cuts the power of " + next.Host + " for a moment:"
+	}
+	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
+		r.Text = "not before ten minutes after the other hosts, or it is refused as too many at once. This cuts the power of " + next.Host + " for a moment:"
+	}
+	return hosts, cost, append(do, r)
+}

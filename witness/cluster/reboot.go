@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// A reboot is a sequence in the log: off, proven, on. Each step is an action of
+// its own, so that whoever carries on knows what was proven: the machine is
+// never switched on before its off is an entry.
+
+// reboot judges a request for it: first for the power-off, and when that is
+// proven once more, for the power-on.
+func (q *RequestJudge) reboot() {
+	name := q.Request.Host
+	if q.Request.Off != "" { // whoever has the vote by now: a machine that is left off serves nobody
+		if q.join(ActionFenceOn) || !q.Gate(ruleUnfence(q.State, name)) {
+			return
+		}
+		q.Plan("reboot.on", fmt.Sprintf("%s is proven off by action %s; %s asked for a reboot: it is powered on", name, q.Request.Off, q.Request.By),
+			PlanItem{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
+		return
+	}
+	held := q.State.Host(name).Fenced
+	if !q.mayAsk() || q.joinReboot() || !q.Gate(!held, health.Finding{
+		Rule: "reboot.held-off", Verdict: health.YesOrNo(!held),
+		Text: words.Either(held, name+" is held off: a reboot would power on what somebody wants off; ask for `fence on`", name+" is not held off"),
+	}) || !q.mayOff(name) {
+		return
+	}
+	q.Plan("reboot.off", fmt.Sprintf("%s asks for a reboot of %s: %s; first it is powered off", q.Request.By, name, q.Request.Reason),
+		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
+}
+
+// joinReboot makes the request share a reboot that is under way. A power-off
+// that somebody wants to last is another thing, and is waited for.
+func (q *RequestJudge) joinReboot() bool {
+	for id := range q.State.pendingActions.All() {
+		if a := q.State.Action(id); a.Host == q.Request.Host && q.State.ofReboot(a) {
+			q.Plan("fence.dedupe", fmt.Sprintf("a reboot of %s is under way already as action %s", a.Host, id)).Join = id
+			return true
+		}
+	}
+	return false
+}
+
+// ofReboot says whether an action is a step of a reboot.
+func (s *Registry) ofReboot(a *Action) bool {
+	r := s.Request(a.Request)
+	return r != nil && r.Kind == RequestReboot
+}
+
+// actionOver tells a request that its action is over.
+func (tx Tx) actionOver(r *Request, act *Action) {
+	switch {
+	case r.Kind == RequestReboot && act.Kind == ActionFenceOff && act.Outcome == Confirmed:
+		tx.editRequest(r.ID, func(r *Request) { r.Status, r.Off, r.Action = StatusPending, act.ID, "" })
+	case r.Kind == RequestReboot && act.Kind == ActionFenceOn && act.Outcome != Confirmed:
+		// The fence has succeeded; that the machine is not back is told beside it.
+		text := fmt.Sprintf("%s was proven off, but it is not sure that it is on again: %s", act.Host, act.Reason)
+		tx.Event(entry.Event{Kind: "reboot-not-on", Level: entry.LevelAlert, Cluster: act.Cluster, Host: act.Host, Request: r.ID, Action: act.ID, Text: text})
+		tx.endRequest(r.ID, StatusDone, "", text)
+	case act.Outcome == Confirmed:
+		tx.endRequest(r.ID, StatusDone, "", act.Reason)
+	default:
+		tx.endRequest(r.ID, StatusFailed, "", act.Reason)
+	}
+}

@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"iter"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+)
+
+// Registry is what the witnesses know of all clusters, with the keys that these keep here and the orders about them.
+type Registry struct {
+	*host.Inventory
+	Config Config
+	Kinds  Kinds
+	People People
+
+	KV *kv.Store // the key space served over the etcd API
+
+	clusters  kv.Map[string, *Cluster]
+	retired   kv.Map[string, *Retired] // clusters that are declared no more
+	actions   kv.Map[string, *Action]  // pending and the latest finished ones
+	requests  kv.Map[uint64, *Request] // pending and the latest finished ones
+	grantedAt kv.Map[int64, uint64]    // lease → index of its grant
+	remaining kv.Map[int64, LeaseRest] // leases that nobody renewed for a while
+
+	// What follows is in no snapshot. It lets costs follow what changes, and not what exists.
+	dirty          kv.Map[string, struct{}] // clusters that Decide has to look at
+	pendingActions kv.Map[string, struct{}] // actions without an outcome
+	openRequests   kv.Map[uint64, struct{}] // requests that are not over
+	answered       kv.Map[string, uint64]   // cluster → the last entry that moved its DNS answers
+
+	// These are replaced with each configuration, and never changed.
+	bind  map[string]string // key prefix → cluster
+	above map[string]bool   // the prefixes that those lie below
+	qnetd map[string]string // what a cluster without keys calls itself → cluster
+}
+
+// Config is what clusters have to know of the configuration.
+type Config interface {
+	host.Config
+	Cluster(name string) *ClusterSpec
+	// ApprovalOf returns which orders need a second person, and how long they wait for one.
+	ApprovalOf(spec *ClusterSpec) (policy string, wait entry.Time)
+	// HasNames says whether DNS answers for anything.
+	HasNames() bool
+}
+
+// People is what the rules for orders have to know of those who give them. The room of access answers.
+type People interface {
+	HasPrincipals() bool
+	StillThere(principal string) *entry.Error
+	SpeaksForMember(principal string) bool
+	Person(name string) string
+	ShutOut(owner, cluster string) bool
+	NeedsRole(has, lacks string) bool
+}
+
+// How much history is kept. What falls out stays in the archives; the limits bound memory and snapshots.
+const (
+	keepActions  = 500
+	keepRequests = 500
+	keepRuns     = 50 // of each cluster
+)
+
+// Tx is an entry that changes clusters.
+type Tx struct {
+	host.Tx
+	State *Registry
+}
+
+// Commands are those that all kinds of cluster share.
+var Commands = []entry.Row[Tx]{
+	entry.On(0, Tx.txn),
+	entry.On(0, Tx.compact),
+	entry.On(0, Tx.leaseGrant),
+	entry.On(0, Tx.leaseRevoke),
+	entry.On(0, Tx.leaseExpire),
+	entry.On(0, Tx.checkpoint),
+	entry.On(0, Tx.request),
+	entry.On(0, Tx.approve),
+	entry.On(0, Tx.plan),
+	entry.On(0, Tx.finished),
+	entry.On(2, Tx.writesSeen),
+	entry.On(2, Tx.prepareCluster),
+}
+
+// ClusterStates returns all clusters as a map, to be compared with that of another state.
+func (s *Registry) ClusterStates() kv.Map[string, *Cluster] { return s.clusters }
+
+// Cluster returns the cluster called name, or nil.
+func (s *Registry) Cluster(name string) *Cluster { c, _ := s.clusters.Get(name); return c }
+
+// Clusters returns all clusters by name.
+func (s *Registry) Clusters() iter.Seq2[string, *Cluster] { return s.clusters.All() }
+
+// Action returns an action by its id, or nil.
+func (s *Registry) Action(id string) *Action { a, _ := s.actions.Get(id); return a }
+
+// Actions returns the pending and the recently finished actions by id.
+func (s *Registry) Actions() iter.Seq2[string, *Action] { return s.actions.All() }
+
+// PendingActions returns the actions that wait for an executor, oldest first.
+func (s *Registry) PendingActions() []*Action {
+	var out []*Action
+	for id := range s.pendingActions.All() {
+		out = append(out, s.Action(id))
+	}
+	return out
+}
+
+// Request returns a request by its id, or nil.
+func (s *Registry) Request(id uint64) *Request { r, _ := s.requests.Get(id); return r }
+
+// Requests returns the pending and the recently finished requests by id.
+func (s *Registry) Requests() iter.Seq2[uint64, *Request] { return s.requests.All() }
+
+// Bound returns the cluster that a key belongs to, and the rest of the key.
+func (s *Registry) Bound(key string) (cluster, rest string) {
+	for i := 1; i < len(key); i++ {
+		if key[i] != '/' {
+			continue
+		}
+		if c, ok := s.bind[key[:i+1]]; ok {
+			return c, key[i+1:]
+		}
+	}
+	return "", ""
+}
+
+// declaredBelow says whether a declared cluster has keys below prefix: one whose scope is
+// the name of another, or whose namespace ends there.
+func (s *Registry) declaredBelow(prefix string) bool {
+	return s.bind[prefix] != "" || s.above[prefix]
+}
+
+// QnetdCluster returns the cluster that is known to corosync by a name, or nil.
+func (s *Registry) QnetdCluster(name string) *Cluster {
+	own, ok := s.qnetd[name]
+	if !ok {
+		return nil
+	}
+	return s.Cluster(own)
+}
+
+// Put publishes a changed copy of a cluster. decision marks changes that a
+// pending decision must not ignore: they make plans for the old version stale.
+func (tx Tx) Put(c *Cluster, decision bool) {
+	old := tx.State.Cluster(c.Name)
+	if decision {
+		c.Version = tx.Entry.Index
+	}
+	assertStep(old, c)
+	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryAnswers.IsSet() || c.Spec.ReplicaAnswers.IsSet()) && old.Degraded() != c.Degraded() {
+		tx.AnswersMove(c.Name)
+	}
+	tx.State.clusters = tx.State.clusters.Set(c.Name, c)
+	tx.attend(c)
+}
+
+// attend keeps the list of clusters that Decide has to look at.
+func (tx Tx) attend(c *Cluster) {
+	need := c.Guard != nil || c.Overdue != nil || c.kind.Dirty(tx.State, c)
+	_, has := tx.State.dirty.Get(c.Name)
+	switch {
+	case need && !has:
+		tx.State.dirty = tx.State.dirty.Set(c.Name, struct{}{})
+	case !need && has:
+		tx.State.dirty = tx.State.dirty.Delete(c.Name)
+	}
+}
+
+// CopyOf returns a copy of a cluster that may be changed and put back.
+func (tx Tx) CopyOf(name string) *Cluster {
+	c := *tx.State.Cluster(name)
+	return &c
+}

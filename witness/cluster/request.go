@@ -1,0 +1,266 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Request is what a person or a program asked for.
+type Request struct {
+	ID       uint64     `json:"id,omitempty"`
+	Kind     string     `json:"kind"`
+	Host     string     `json:"host,omitempty"`
+	Cluster  string     `json:"cluster,omitempty"`
+	To       string     `json:"to,omitempty"`
+	By       string     `json:"by"` // for people; Principal and For decide
+	Reason   string     `json:"reason"`
+	Ticket   string     `json:"ticket,omitempty"`
+	Key      string     `json:"key,omitempty"` // idempotency key
+	Override []string   `json:"override,omitempty"`
+	Status   string     `json:"status,omitempty"`
+	Rule     string     `json:"rule,omitempty"`
+	Msg      string     `json:"msg,omitempty"`
+	Action   string     `json:"action,omitempty"`
+	At       entry.Time `json:"at,omitempty"`
+	Wall     int64      `json:"wall,omitempty"`
+	Ended    entry.Time `json:"ended,omitempty"`
+
+	Requester string     `json:"requester,omitempty"` // host or member on whose behalf a program asks
+	Timeout   entry.Time `json:"timeout,omitempty"`   // cluster time after which it is given up; 0 = never
+	Expires   entry.Time `json:"expires,omitempty"`   // of the wait for a second person
+	Approvals []Approval `json:"approvals,omitempty"`
+	Off       string     `json:"off,omitempty"` // of a reboot: the action that proved the host off
+
+	Principal string `json:"principal,omitempty"` // whose identity was checked
+	For       string `json:"for,omitempty"`       // the person for whom a program says that it asks
+
+	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
+}
+
+// The kinds of request, and their states.
+const (
+	RequestFenceOff   = "fence-off"
+	RequestFenceOn    = "fence-on"
+	RequestConfirmOff = "confirm-off"
+	RequestSwitchover = "switchover"
+	RequestReboot     = "reboot"
+
+	StatusPending  = "pending"
+	StatusApproval = "approval" // it waits for a second person
+	StatusRunning  = "running"
+	StatusDone     = "done"
+	StatusRefused  = "refused"
+	StatusFailed   = "failed"
+)
+
+// Overrides says whether the request names a rule to override.
+func (r *Request) Overrides(rule string) bool {
+	for _, o := range r.Override {
+		if o == rule {
+			return true
+		}
+	}
+	return false
+}
+
+// RequestCmd asks for something on behalf of a person or a program.
+type RequestCmd struct {
+	Request Request `json:"request"`
+}
+
+func (RequestCmd) CommandName() string { return "request" }
+
+func (c RequestCmd) Requester() (by, what string) {
+	return c.Request.By, c.Request.Kind + " of " + c.Request.Host + c.Request.Cluster
+}
+
+// request takes a wish into the state. It waits for the leader's plan. Up to feature
+// level 1 a confirmation by a person was carried out at once, however late it came.
+func (tx Tx) request(c RequestCmd) {
+	r := c.Request
+	if err := r.validate(tx.State); err != nil {
+		tx.Err = err
+		return
+	}
+	if tx.Err = tx.State.People.StillThere(r.Principal); tx.Err != nil {
+		return
+	}
+	if old := tx.State.sameKey(&r); old != nil {
+		tx.ID = old.ID // the same wish again
+		if old.Kind != r.Kind || old.Host != r.Host || old.Cluster != r.Cluster || old.To != r.To {
+			tx.Err = entry.Errorf(entry.CodeConflict, "the key %q belongs to request %d, %s of %s%s: another order needs another key", r.Key, old.ID, old.Kind, old.Host, old.Cluster)
+		}
+		return
+	}
+	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, "", "", ""
+	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
+	r.Ticket = ""
+	if tx.Who != nil {
+		r.Ticket = tx.Who.Ticket
+	}
+	tx.ID = r.ID
+	tx.State.requests = tx.State.requests.Set(r.ID, &r)
+	tx.State.openRequests = tx.State.openRequests.Set(r.ID, struct{}{})
+	tx.pruneRequests()
+	tx.Event(entry.Event{
+		Kind: "requested-" + r.Kind, Cluster: r.Cluster, Host: r.Host, Request: r.ID,
+		Text: fmt.Sprintf("%s asks for %s of %s: %s", r.By, r.Kind, r.Host+r.Cluster, r.Reason),
+	})
+	switch {
+	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
+		tx.awaitApproval(r.ID)
+	case r.Kind == RequestConfirmOff && tx.State.Level < entry.ConfirmLevel:
+		tx.confirmOff(&r)
+	}
+}
+
+// sameKey returns the request that has the idempotency key of r, or nil. Each cluster has keys of its own: those of the fence
+// agent can be foreseen, and a neighbour who used them first would have its orders refused.
+func (s *Registry) sameKey(r *Request) *Request {
+	if r.Key == "" {
+		return nil
+	}
+	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placed[r.Host].Cluster) }
+	for _, old := range s.requests.All() {
+		if old.Key == r.Key && (s.Level < entry.RoomLevel || cluster(old) == cluster(r)) {
+			return old
+		}
+	}
+	return nil
+}
+
+// maxTimeout is how long a request may say that it is of interest.
+const maxTimeout = 24 * time.Hour
+
+func (r *Request) validate(s *Registry) *entry.Error {
+	var faults []string
+	if strings.TrimSpace(r.By) == "" {
+		faults = append(faults, "say who asks (--by)")
+	}
+	if strings.TrimSpace(r.Reason) == "" {
+		faults = append(faults, "say why (--reason)")
+	}
+	for name, v := range map[string]string{"by": r.By, "reason": r.Reason, "key": r.Key} {
+		if len(v) > 500 {
+			faults = append(faults, name+" is longer than 500 characters")
+		}
+	}
+	if r.Timeout < 0 || r.Timeout > maxTimeout {
+		faults = append(faults, fmt.Sprintf("timeout is not within 0s and %s", maxTimeout))
+	}
+	if len(r.Requester) > 200 || len(r.Override) > 20 {
+		faults = append(faults, "requester has at most 200 characters, override at most 20 rules")
+	}
+	missing := false
+	switch r.Kind {
+	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot:
+		if s.HostSpec(r.Host) == nil {
+			missing = true
+			faults = append(faults, fmt.Sprintf("there is no host %q; `witnessctl fence status` lists them", r.Host))
+		}
+	case RequestSwitchover:
+		if s.Cluster(r.Cluster) == nil {
+			missing = true
+			faults = append(faults, fmt.Sprintf("there is no cluster %q; `witnessctl cluster list` shows them", r.Cluster))
+		}
+	default:
+		faults = append(faults, fmt.Sprintf("unknown kind of request %q", r.Kind))
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	slices.Sort(faults)
+	code := entry.CodeInvalid
+	if missing && len(faults) == 1 {
+		code = entry.CodeNotFound
+	}
+	return entry.Errorf(code, "%s", strings.Join(faults, "; "))
+}
+
+// confirmOff takes a named person's word that a host is off.
+func (tx Tx) confirmOff(r *Request) {
+	ref, ok := tx.State.Placed[r.Host]
+	if ok {
+		c := tx.State.Cluster(ref.Cluster)
+		if msg := c.kind.Standing(tx.State, c, ref.Member).Connected; msg != "" {
+			tx.endRequest(r.ID, StatusRefused, "confirm.live-session", msg)
+			tx.Err = entry.Refusedf("confirm.live-session", "%s", msg)
+			return
+		}
+		if c.Holder == ref.Member && c.Guarded() && c.Guard == nil {
+			tx.endRequest(r.ID, StatusRefused, "confirm.live-lease", fmt.Sprintf(
+				"%s runs %s, which holds %s with a live lease: it is on and talks to the witnesses; stop it first", r.Host, c.Holder, c.Name))
+			tx.Err = entry.Refusedf("confirm.live-lease", "%s", tx.State.Request(r.ID).Msg)
+			return
+		}
+		if takes, f := ruleUnlock(c.Spec, host.GradePerson); c.Holder == ref.Member && c.Guard != nil && !takes {
+			msg := f.Text + "; power the host off by its devices, or apply a policy that takes it"
+			tx.endRequest(r.ID, StatusRefused, f.Rule, msg)
+			tx.Err = entry.Refusedf(f.Rule, "%s", msg)
+			return
+		}
+		if g := c.Guard; g != nil && g.Host == r.Host && g.Action != "" {
+			tx.closeAction(tx.State.Action(g.Action), Finished{
+				Action: g.Action, Outcome: Unknown, Grade: host.GradeUnknown,
+				Reason: "superseded: " + r.By + " confirmed that the host is off",
+			})
+		}
+	}
+	how := Release{Grade: host.GradePerson, By: r.By, Reason: r.Reason}
+	tx.Event(entry.Event{Kind: "confirmed-off", Level: entry.LevelAlert, Host: r.Host, Text: fmt.Sprintf("%s confirms that %s is off: %s", r.By, r.Host, r.Reason)})
+	tx.provenOff(r.Host, how)
+	tx.endRequest(r.ID, StatusDone, "", "recorded: "+r.Host+" is off, confirmed by "+r.By)
+}
+
+// Open says whether a request is not over.
+func (r *Request) Open() bool {
+	return r.Status == StatusPending || r.Status == StatusApproval || r.Status == StatusRunning
+}
+
+func (tx Tx) editRequest(id uint64, edit func(*Request)) {
+	old := tx.State.Request(id)
+	if old == nil {
+		return
+	}
+	r := *old
+	edit(&r)
+	tx.State.requests = tx.State.requests.Set(id, &r)
+}
+
+// endRequest closes a request and says how it ended.
+func (tx Tx) endRequest(id uint64, status, rule, msg string) {
+	if _, ok := tx.State.openRequests.Get(id); !ok {
+		return
+	}
+	tx.editRequest(id, func(r *Request) { r.Status, r.Rule, r.Msg, r.Ended = status, rule, msg, tx.State.Now })
+	tx.State.openRequests = tx.State.openRequests.Delete(id)
+	r := tx.State.Request(id)
+	level := entry.LevelInfo
+	if status != StatusDone {
+		level = entry.LevelWarn
+	}
+	tx.Event(entry.Event{Kind: "request-" + status, Level: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id, Action: r.Action, Text: r.Kind + " " + status + ": " + msg})
+}
+
+// pruneRequests forgets a finished request when there are too many: the oldest of the principal who has most.
+func (tx Tx) pruneRequests() {
+	if tx.State.requests.Len() <= keepRequests {
+		return
+	}
+	over := slices.DeleteFunc(words.Values(tx.State.requests.All()), (*Request).Open)
+	most := words.Crowding(over, func(r *Request) string { return r.Principal })
+	for _, r := range over {
+		if r.Principal != most {
+			continue
+		}
+		tx.State.requests = tx.State.requests.Delete(r.ID)
+		return
+	}
+}

@@ -1,0 +1,191 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// Run is the story of one failover or switchover.
+type Run struct {
+	ID       uint64  `json:"id"` // index of its first entry
+	Kind     string  `json:"kind"`
+	From     string  `json:"from,omitempty"`
+	To       string  `json:"to,omitempty"`
+	Epoch    uint64  `json:"epoch"`               // before
+	NewEpoch uint64  `json:"new_epoch,omitempty"` // after
+	State    string  `json:"state"`
+	By       string  `json:"by,omitempty"`
+	Reason   string  `json:"reason,omitempty"`
+	Ticket   string  `json:"ticket,omitempty"`
+	Request  uint64  `json:"request,omitempty"`
+	Phases   []Phase `json:"phases"`
+	Blackout bool    `json:"blackout,omitempty"` // all witnesses were off in the middle of it: its durations are those of wall clocks
+}
+
+// The kinds and states of a run.
+const (
+	RunFailover   = "failover"
+	RunSwitchover = "switchover"
+	RunHandover   = "handover" // the holder gave up and somebody else took over
+
+	RunRunning   = "running"
+	RunCompleted = "completed"
+	RunHeld      = "held"
+	RunFailed    = "failed"
+)
+
+// Phase is one step of a run.
+type Phase struct {
+	Name   string     `json:"name"`
+	At     entry.Time `json:"at"`               // as State.Elapsed counts
+	Within entry.Time `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
+	Wall   int64      `json:"wall"`             // Unix milliseconds, for people
+	Index  uint64     `json:"index"`            // of the entry that recorded it
+	Text   string     `json:"text"`
+}
+
+// StartRun begins the story of a failover or switchover on a copied cluster.
+func (tx Tx) StartRun(c *Cluster, run Run) {
+	if cur := c.Current(); cur != nil {
+		if run.Kind == RunFailover && cur.Kind == RunSwitchover {
+			tx.EndRun(c, RunFailed, "") // the holder died in the middle of it
+		} else {
+			return
+		}
+	}
+	run.ID, run.Epoch, run.State = tx.Entry.Index, c.Epoch, RunRunning
+	run.From = tx.Quoted(run.From)
+	runs := append([]*Run(nil), c.Runs...)
+	if len(runs) >= keepRuns {
+		runs = runs[len(runs)-keepRuns+1:]
+	}
+	c.Runs = append(runs, &run)
+	tx.lastWrite(c, run.Epoch)
+}
+
+// Phase adds a step to the current run, if there is one.
+func (tx Tx) Phase(c *Cluster, name, text string) {
+	tx.editRun(c, func(r *Run) {
+		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: tx.Quoted(text)})
+		if len(r.Phases) > 100 { // a run that is held for days: keep its beginning and its end
+			r.Phases = append(append([]Phase(nil), r.Phases[:20]...), r.Phases[len(r.Phases)-60:]...)
+		}
+		r.Blackout = r.Blackout || tx.State.Blackout.Spans(r.Phases[0].At, tx.State.Elapsed())
+	})
+}
+
+// suspected puts the first sign of trouble at the beginning of a run, with the
+// time at which it was recorded.
+func (tx Tx) suspected(c *Cluster) {
+	if tx.State.Level >= entry.DurationLevel {
+		tx.firstSign(c)
+		return
+	}
+	var first *host.Signal
+	signals := tx.State.Host(c.HolderHost).Signals
+	for i := range signals {
+		if sig := &signals[i]; sig.Down && (first == nil || sig.Since < first.Since) {
+			first = sig
+		}
+	}
+	if c.Overdue != nil && (first == nil || c.Overdue.Since < first.Since) {
+		first = c.Overdue
+	}
+	if run := c.Current(); first == nil || run == nil || len(run.Phases) > 0 {
+		return
+	}
+	ago := (tx.State.Now - first.Since).Milliseconds()
+	tx.editRun(c, func(r *Run) {
+		r.Phases = append(r.Phases, Phase{
+			Name: "suspected", At: first.Since, Wall: tx.State.Wall - ago, Index: first.Index,
+			Text: fmt.Sprintf("first sign that %s is gone, seen by %s: %s (%s)", c.HolderHost, first.Witness, first.Kind, first.Detail),
+		})
+	})
+}
+
+// firstSign is suspected from feature level 2 on. A signal is a sign only if no
+// other witness contradicts it and it came while this holder held: a program that
+// spoke to one witness for a moment leaves a lost session behind, and a broken link
+// between one witness and a host an unreachable host, perhaps for days.
+func (tx Tx) firstSign(c *Cluster) {
+	run := c.Current()
+	if run == nil || slices.ContainsFunc(run.Phases, func(p Phase) bool { return p.Name != PhaseLastWrite }) {
+		return
+	}
+	var first *host.Signal
+	for _, sig := range []*host.Signal{tx.agreed(c, host.SignalSession), tx.agreed(c, host.SignalReach), c.Overdue} {
+		if sig != nil && sig.Since >= c.HolderSince && (first == nil || sig.Seen < first.Seen) {
+			first = sig
+		}
+	}
+	if first == nil {
+		return
+	}
+	tx.mark(c, len(c.Runs)-1, Phase{
+		Name: "suspected", Index: first.Index,
+		Text: fmt.Sprintf("first sign that %s is gone, seen by %s: %s (%s)", c.HolderHost, first.Witness, first.Kind, first.Detail),
+	}, first.Seen, first.Seen)
+}
+
+// agreed returns the signal with which the witnesses began to agree that the host of
+// the holder is gone: the last connection that it lost, or the second witness that
+// could not reach it. It returns nil if they do not agree.
+func (tx Tx) agreed(c *Cluster, kind string) *host.Signal {
+	var down []*host.Signal
+	up := 0
+	signals := tx.State.Host(c.HolderHost).Signals
+	for i := range signals {
+		switch sig := &signals[i]; {
+		case sig.Kind != kind:
+		case sig.Down:
+			down = append(down, sig)
+		default:
+			up++
+		}
+	}
+	slices.SortStableFunc(down, func(x, y *host.Signal) int { return cmp.Compare(x.Seen, y.Seen) })
+	switch {
+	case kind == host.SignalSession && up == 0 && len(down) > 0:
+		return down[len(down)-1]
+	case kind == host.SignalReach && len(down) > 1:
+		return down[1]
+	}
+	return nil
+}
+
+// EndRun closes the current run and the request that started it.
+func (tx Tx) EndRun(c *Cluster, state, to string) {
+	tx.editRun(c, func(r *Run) {
+		if to != "" && r.To != "" && to != r.To && r.Kind == RunSwitchover {
+			state = RunFailed
+		}
+		r.State, r.NewEpoch = state, c.Epoch
+		if to != "" {
+			r.To = tx.Quoted(to)
+		}
+		if r.Request == 0 {
+			return
+		}
+		if state == RunCompleted {
+			tx.endRequest(r.Request, StatusDone, "", fmt.Sprintf("%s holds %s with epoch %d", to, c.Name, c.Epoch))
+		} else {
+			tx.endRequest(r.Request, StatusFailed, "", fmt.Sprintf("the switchover ended without the wanted holder; `witnessctl cluster history %s` has the phases", c.Name))
+		}
+	})
+}
+
+func (tx Tx) editRun(c *Cluster, edit func(*Run)) {
+	cur := c.Current()
+	if cur == nil {
+		return
+	}
+	run := *cur
+	edit(&run)
+	runs := append([]*Run(nil), c.Runs...)
+	runs[len(runs)-1] = &run
+	c.Runs = runs
+}

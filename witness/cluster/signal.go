@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// ObserveRenewal notes that the leader misses, or got, the holder's renewal.
+func (tx Tx) ObserveRenewal(from string, item host.Observation) {
+	c := tx.State.Cluster(item.Cluster)
+	if c == nil || c.Holder == "" || item.Down == (c.Overdue != nil) {
+		return
+	}
+	c = tx.CopyOf(item.Cluster)
+	c.Overdue = nil
+	if item.Down {
+		c.Overdue = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, Seen: tx.Seen(item)}
+	} else {
+		c.Would = 0
+	}
+	tx.Event(entry.Event{Kind: "signal", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: host.SignalText(from, item)})
+	tx.Put(c, true)
+}
+
+// ObserveHost takes a sign of life of a host, and lets its cluster see it.
+func (tx Tx) ObserveMember(from string, item host.Observation) {
+	edge := tx.ObserveHost(from, item)
+	ref, ok := tx.State.Placed[item.Host]
+	if !ok {
+		return
+	}
+	c := tx.CopyOf(ref.Cluster)
+	if edge && item.Kind != host.SignalDeaf { // that is said of all hosts at once
+		if !item.Down && c.Holder == ref.Member {
+			c.Would = 0
+		}
+		tx.Event(entry.Event{Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch, Text: host.SignalText(from, item)})
+	}
+	tx.Put(c, edge)
+}
+
+// suspected says whether the state shows two kinds of signal against a holder:
+// at least two witnesses cannot reach it, and a session or a renewal is
+// missing. How many witnesses make a majority is for Decide to know.
+func suspected(s *Registry, c *Cluster) bool {
+	reach, session := 0, false
+	signals := s.Host(c.HolderHost).Signals
+	for i := range signals {
+		sig := &signals[i]
+		switch {
+		case sig.Kind == host.SignalReach && sig.Counts(s.Term, s.Now, c.HolderSince):
+			reach++
+		case sig.Kind == host.SignalSession && sig.Counts(s.Term, s.Now, 0):
+			session = true
+		}
+	}
+	return reach >= 2 && (session || c.Overdue != nil)
+}

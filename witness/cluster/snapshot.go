@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+type LeaseGrantedAt struct {
+	ID    int64  `json:"id"`
+	Index uint64 `json:"index"`
+}
+
+// Save returns what a snapshot keeps beside the key space.
+func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []LeaseGrantedAt, []LeaseRest) {
+	var births []LeaseGrantedAt
+	for id, index := range s.grantedAt.All() {
+		births = append(births, LeaseGrantedAt{id, index})
+	}
+	return words.Values(s.clusters.All()), words.Values(s.retired.All()), words.Values(s.actions.All()), words.Values(s.requests.All()), births, words.Values(s.remaining.All())
+}
+
+// Load takes back what Save returned. The hosts must be there.
+func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []LeaseRest) error {
+	for _, c := range clusters {
+		if c == nil || s.Config.Cluster(c.Name) == nil {
+			return fmt.Errorf("a cluster that is not declared")
+		}
+		c.Spec = s.Config.Cluster(c.Name)
+		c.kind = s.Kinds.Of(c.Spec)
+		var own json.RawMessage
+		if raw, ok := c.Own.(*json.RawMessage); ok {
+			own = *raw
+		}
+		if c.Own = nil; !c.kind.Load(c, own) {
+			return fmt.Errorf("cluster %s is not what its kind says", c.Name)
+		}
+		s.clusters = s.clusters.Set(c.Name, c)
+		Tx{State: s}.attend(c)
+	}
+	for _, a := range actions {
+		if a != nil && a.Outcome == Pending {
+			s.pendingActions = s.pendingActions.Set(a.ID, struct{}{})
+		}
+	}
+	for _, r := range requests {
+		if r != nil && r.Open() {
+			s.openRequests = s.openRequests.Set(r.ID, struct{}{})
+		}
+	}
+	for _, b := range births {
+		s.grantedAt = s.grantedAt.Set(b.ID, b.Index)
+	}
+	for _, r := range rests {
+		s.remaining = s.remaining.Set(r.ID, r)
+	}
+	return cmp.Or(
+		entry.Fill(&s.actions, "action", actions, func(a *Action) string { return a.ID }),
+		entry.Fill(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID }),
+		entry.Fill(&s.retired, "cluster of the past", retired, func(r *Retired) string { return r.Name }),
+	)
+}
+
+// Restore ends all that spoke of a moment: orders, leases, holders. Every epoch goes on from the index of this entry. from says
+// in words what the state was made of.
+func (tx Tx) Restore(from string) {
+	tx.forgetOrders()
+	tx.State.KV = tx.State.KV.Reborn(int64(tx.Entry.Index), tx.State.stale)
+	tx.State.grantedAt, tx.State.remaining = kv.Map[int64, uint64]{}, kv.Map[int64, LeaseRest]{}
+	for name, old := range tx.State.clusters.All() {
+		next := *old
+		tx.vacate(&next, from)
+		tx.State.clusters = tx.State.clusters.Set(name, &next) // no step of a cluster that assertStep knows
+		tx.attend(&next)
+	}
+	for name, old := range tx.State.retired.All() {
+		next := *old
+		next.Epoch = tx.Entry.Index
+		tx.State.retired = tx.State.retired.Set(name, &next)
+	}
+}
+
+// forgetOrders ends what was under way: it is not known whether it was done, and
+// nobody does it now.
+func (tx Tx) forgetOrders() {
+	const why = "the witnesses were restored: whether it was done is not known, and nobody goes on with it; ask again if it is still wanted"
+	for _, act := range tx.State.PendingActions() {
+		next := *act
+		next.Outcome, next.Grade, next.Reason, next.Ended = Unknown, host.GradeUnknown, why, tx.State.Now
+		tx.State.actions = tx.State.actions.Set(next.ID, &next)
+		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)
+	}
+	for id := range tx.State.openRequests.All() {
+		tx.endRequest(id, StatusFailed, "", why)
+	}
+}
+
+// stale names keys of Patroni that speak of a moment: an order to switch over, who
+// was in sync, who took part in failsafe mode. Whoever leads writes them anew; old
+// ones would keep the best replica from taking over, or move the primary.
+func (s *Registry) stale(key string) bool {
+	name, rest := s.Bound(key)
+	return name != "" && (rest == "failover" || rest == "sync" || rest == "failsafe" || rest == "leader" || strings.HasPrefix(rest, "members/"))
+}
+
+// vacate makes a cluster that nobody holds, under an epoch that nobody has seen.
+func (tx Tx) vacate(c *Cluster, from string) {
+	if run := c.Current(); run != nil {
+		tx.Phase(c, "restored", "the witnesses were restored from "+from)
+		tx.editRun(c, func(r *Run) { r.State = RunFailed })
+	}
+	c.Epoch, c.Version = tx.Entry.Index, tx.Entry.Index
+	c.Release = &Release{Epoch: c.Epoch, Member: c.Holder, Grade: host.GradeRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: "the witnesses were restored from " + from}
+	if c.Holder != "" {
+		c.Last = c.Holder
+	}
+	c.Holder, c.HolderHost, c.HolderLease, c.HolderSince = "", "", 0, 0
+	c.Guard, c.Overdue, c.Would, c.Switch, c.Members = nil, nil, 0, "", nil
+	c.kind.Restore(tx, c)
+}
+
+// Highest returns the highest revision or epoch.
+func (s *Registry) Highest() uint64 {
+	top := uint64(s.KV.Revision())
+	for _, c := range s.clusters.All() {
+		top = max(top, c.Epoch)
+	}
+	for _, c := range s.retired.All() {
+		top = max(top, c.Epoch)
+	}
+	return top
+}

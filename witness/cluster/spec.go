@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// The values of the policies of a cluster.
+const (
+	FencingRequired = "required" // no release without proof; the default
+	FencingNone     = "none"     // leases behave as in etcd
+
+	// Of corosync clusters:
+	FencingOff       = "off"        // the witnesses power nothing off
+	FencingOnRequest = "on-request" // when the side that has the vote asks; the default
+	FencingProactive = "proactive"  // whoever lost the vote is powered off
+
+	FastOff     = "off"     // wait for the lease; the default
+	FastObserve = "observe" // say what fast fencing would have done
+	FastOn      = "on"      // fence as soon as two kinds of signal agree
+
+	UnprovenHold         = "hold"          // keep the key until there is proof; the default
+	UnprovenReleaseAfter = "release-after" // trust the self-fencing watchdog after ReleaseAfter
+)
+
+// ClusterSpec declares a cluster and its policy.
+type ClusterSpec struct {
+	Name         string         `json:"name" yaml:"name"`
+	Kind         string         `json:"kind" yaml:"kind"`
+	Namespace    string         `json:"namespace,omitempty" yaml:"namespace,omitempty"` // Patroni's; default "service"
+	Scope        string         `json:"scope,omitempty" yaml:"scope,omitempty"`         // Patroni's; default Name
+	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`
+	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`
+	Fast         string         `json:"fast,omitempty" yaml:"fast,omitempty"`
+	OnUnproven   string         `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`
+	ReleaseAfter entry.Duration `json:"release_after,omitempty" yaml:"release_after,omitempty"`
+	NoHolder     string         `json:"no_holder,omitempty" yaml:"no_holder,omitempty"`         // DNS: nodata, servfail, last-good
+	MaxStale     entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`         // DNS: how old an answer may be
+	Tier         string         `json:"tier,omitempty" yaml:"tier,omitempty"`                   // how much it matters; see Tier
+	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`           // by a second person: none, overrides, two-person
+	ApprovalTime entry.Duration `json:"approval_time,omitempty" yaml:"approval_time,omitempty"` // how long an order waits for it; default 15m
+	FenceLimit   int            `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`     // power-offs of one host within FenceWindow
+	FenceWindow  entry.Duration `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`   // default 10m
+	Unlock       []host.Grade   `json:"unlock,omitempty" yaml:"unlock,omitempty"`               // grades of evidence that end an epoch; see Unlocking
+	Qnetd        string         `json:"qnetd,omitempty" yaml:"qnetd,omitempty"`                 // corosync's cluster_name; default Name
+	WaitForAll   string         `json:"wait_for_all,omitempty" yaml:"wait_for_all,omitempty"`   // corosync's; "no" = declared to be off; default "yes"
+	StrictLMS    string         `json:"strict_lms,omitempty" yaml:"strict_lms,omitempty"`       // "yes" = lms as stock corosync-qnetd has it
+	Members      []MemberSpec   `json:"members" yaml:"members"`
+
+	// What its names answer on a bad day; what is not said follows NoHolder and MaxStale.
+	PrimaryAnswers host.AnswerPolicy `json:"primary_answers,omitzero" yaml:"primary_answers,omitempty"`
+	ReplicaAnswers host.AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
+}
+
+// MemberSpec says on which host a member of a cluster runs.
+type MemberSpec struct {
+	Name string `json:"name" yaml:"name"`
+	Host string `json:"host" yaml:"host"`
+	Port uint16 `json:"port,omitempty" yaml:"port,omitempty"` // of the service; default 5432
+	Node uint32 `json:"node,omitempty" yaml:"node,omitempty"` // corosync's nodeid
+
+	// Data has further records for the names of the roles that the member has, as TargetSpec.Data.
+	Data map[string]string `json:"data,omitempty" yaml:"data,omitempty"`
+}
+
+// Prefix returns the key prefix that a Patroni cluster lives under, ending in
+// a slash: Patroni's "/<namespace>/<scope>/".
+func (c *ClusterSpec) Prefix() string {
+	ns, scope := c.Namespace, c.Scope
+	for len(ns) > 0 && ns[0] == '/' {
+		ns = ns[1:]
+	}
+	for len(ns) > 0 && ns[len(ns)-1] == '/' {
+		ns = ns[:len(ns)-1]
+	}
+	if ns == "" {
+		ns = "service"
+	}
+	if scope == "" {
+		scope = c.Name
+	}
+	return "/" + ns + "/" + scope + "/"
+}
+
+// QnetdName returns the cluster_name under which corosync knows the cluster.
+func (c *ClusterSpec) QnetdName() string {
+	if c.Qnetd != "" {
+		return c.Qnetd
+	}
+	return c.Name
+}
+
+// Member returns the declared member called name, or nil.
+func (c *ClusterSpec) Member(name string) *MemberSpec {
+	for i := range c.Members {
+		if c.Members[i].Name == name {
+			return &c.Members[i]
+		}
+	}
+	return nil
+}
+
+// HasData says whether a member has records of its own.
+func (c *ClusterSpec) HasData() bool {
+	return slices.ContainsFunc(c.Members, func(m MemberSpec) bool { return len(m.Data) > 0 })
+}
+
+func hostOf(spec *ClusterSpec, member string) string {
+	if m := spec.Member(member); m != nil {
+		return m.Host
+	}
+	return ""
+}

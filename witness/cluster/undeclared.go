@@ -1,0 +1,111 @@
+package cluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Undeclared is a Patroni cluster that keeps its keys here and stands in no
+// configuration. The witnesses are a plain etcd for it: no DNS names, nobody is
+// powered off, and nothing but Patroni keeps two primaries apart.
+type Undeclared struct {
+	Namespace, Scope string // Patroni's
+	Leader           string // the member that holds the leader key
+	API              string // URL of its REST API, if it says one
+}
+
+// maxUndeclared bounds how many are looked for: the keys may be anybody's.
+const maxUndeclared = 100
+
+// Undeclared returns the undeclared clusters that have a leader, in the order of
+// their keys, up to a hundred.
+func (s *Registry) Undeclared() []Undeclared {
+	var out []Undeclared
+	for from, hops := "/", 0; hops < 10*maxUndeclared && len(out) < maxUndeclared; hops++ {
+		res, err := s.KV.Range(kv.RangeRequest{Key: []byte(from), RangeEnd: []byte("0"), Limit: 1, KeysOnly: true}) // "0" follows "/"
+		if err != nil || len(res.KVs) == 0 {
+			break
+		}
+		key := string(res.KVs[0].Key)
+		parts := strings.SplitN(key, "/", 4)
+		if len(parts) < 4 {
+			from = key + "\x00"
+			continue
+		}
+		prefix := "/" + parts[1] + "/" + parts[2] + "/"
+		leader := s.KV.Get(prefix + "leader")
+		if leader != nil && len(leader.Value) > 0 && s.unbound(prefix) {
+			u := undeclared(parts, leader)
+			u.API = patroniAPI(s.KV.Get(prefix + "members/" + string(leader.Value)))
+			out = append(out, u)
+		}
+		from = kv.PrefixEnd(prefix)
+	}
+	return out
+}
+
+var plainHost = regexp.MustCompile(`^[A-Za-z0-9.:\[\]-]+$`)
+
+// patroniAPI reads the URL that a member tells of itself, without its path: "" unless it
+// is one that can stand in a command as it is.
+func patroniAPI(member *kv.KeyValue) string {
+	if member == nil {
+		return ""
+	}
+	var m struct {
+		URL string `json:"api_url"`
+	}
+	if json.Unmarshal(member.Value, &m) != nil {
+		return ""
+	}
+	u, err := url.Parse(m.URL)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(u.Host) > 255 || !plainHost.MatchString(u.Host) {
+		return ""
+	}
+	return u.Scheme + "://" + u.Host
+}
+
+// Do is what ends it.
+func (u Undeclared) Do() []health.Remedy {
+	return []health.Remedy{{Text: "declare it; any member of it says the rest:", Run: "witnessctl cluster adopt " + words.OrName(u.API, "http://HOST:8008")}}
+}
+
+// undeclared reads a leader key and the parts of its name. Nobody has checked how
+// long they are.
+func undeclared(parts []string, leader *kv.KeyValue) Undeclared {
+	return Undeclared{Namespace: words.Short(parts[1]), Scope: words.Short(parts[2]), Leader: words.Short(string(leader.Value))}
+}
+
+// unbound says whether no declared cluster has keys below prefix.
+func (s *Registry) unbound(prefix string) bool {
+	name, _ := s.Bound(prefix + "leader")
+	return name == ""
+}
+
+// keeps says whether the keys of the cluster are those below prefix.
+func (u Undeclared) keeps(prefix string) bool { return prefix == "/"+u.Namespace+"/"+u.Scope+"/" }
+
+// String says what is wrong, and what to do about it.
+func (u Undeclared) String() string {
+	return fmt.Sprintf("%s leads the Patroni cluster %s, which is not declared (keys /%s/%s/): nobody is powered off before somebody else takes over, and no name leads to it; `witnessctl cluster adopt` declares it",
+		u.Leader, u.Scope, u.Namespace, u.Scope)
+}
+
+// undeclaredLeads records that somebody took the leader key of a cluster that is
+// not declared. Renewals do not write it, so that is one event for each leader.
+func (tx Tx) undeclaredLeads(ev *kv.Event) {
+	parts := strings.Split(string(ev.KV.Key), "/")
+	if tx.State.Level < entry.ChainLevel || ev.Type != kv.Put || len(ev.KV.Value) == 0 || ev.KV.Lease == 0 ||
+		len(parts) != 4 || parts[0] != "" || parts[3] != "leader" || ev.Prev != nil && string(ev.Prev.Value) == string(ev.KV.Value) {
+		return
+	}
+	tx.Event(entry.Event{Kind: "undeclared", Level: entry.LevelWarn, Text: undeclared(parts, ev.KV).String()})
+}

@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Limits of a configuration.
+const (
+	maxClusters = 20000
+	maxMembers  = 32
+)
+
+func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
+	seen := v.Declared("cluster")
+	if len(list) > maxClusters {
+		v.Add("clusters", "%d clusters are more than the limit of %d", len(list), maxClusters)
+	}
+	for i := range list {
+		c := &list[i]
+		p := fmt.Sprintf("clusters[%d]", i)
+		v.Name(seen, p+".name", c.Name, "cluster")
+		v.Answers(p+".primary_answers", &c.PrimaryAnswers, "last-good")
+		replicas := c.ReplicaAnswers
+		if replicas.WhenEmpty == "last-good" {
+			v.Add(p+".replica_answers.when_empty", "replicas have no last-good: the log remembers who led last, not who was a healthy replica, and one that is not may have old data. Use fixed, with the addresses that may be asked even so")
+			replicas.WhenEmpty = ""
+		}
+		v.Answers(p+".replica_answers", &replicas)
+		kind := kinds.Of(c)
+		if kind.Name() != c.Kind {
+			v.Add(p+".kind", "cluster %q has kind %q; known kinds: %s", c.Name, c.Kind, strings.Join(kinds.Names(), ", "))
+		}
+		kind.Validate(v, p, c)
+	}
+}
+
+// ValidateOrders checks the policies of fence orders.
+func ValidateOrders(v *host.Validator, p string, c *ClusterSpec) {
+	v.OneOf(p+".approval", c.Approval, "", ApprovalNone, ApprovalOverrides, ApprovalTwoPerson)
+	for name, n := range map[string]int64{"fence_limit": int64(c.FenceLimit), "fence_window": int64(c.FenceWindow), "approval_time": int64(c.ApprovalTime)} {
+		if n < 0 {
+			v.Add(p+"."+name, "%s of cluster %q is negative", name, c.Name)
+		}
+	}
+}
+
+// ValidatePrefix refuses clusters whose keys cannot be told apart: the same prefix, or
+// one below the other, where a leader key would belong to two clusters.
+func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
+	seen := v.Taken("prefix")
+	own := c.Prefix()
+	if above, group, ok := strings.Cut(strings.Trim(c.Scope, "/"), "/"); ok && above != "" && group != "" && !strings.Contains(group, "/") {
+		ns := strings.Trim(c.Namespace, "/")
+		v.Add(p+".scope", "cluster %q: a scope is one part without slashes; for a group of Citus write `namespace: %s/%s` and `scope: %q`", c.Name, words.Either(ns != "", ns, "service"), above, group)
+		return
+	}
+	if strings.Contains(c.Scope, "/") || strings.Contains(own, "//") || strings.HasPrefix(own, "/./") || strings.Contains(own, "/../") {
+		v.Add(p+".scope", "cluster %q has the keys %s: a scope is one part without slashes, a namespace has no empty part", c.Name, own)
+		return
+	}
+	if other, dup := seen[own]; dup {
+		v.Add(p+".scope", "cluster %q has the same keys %s as cluster %q", c.Name, own, other)
+		return
+	}
+	// Every proper prefix of the key path that ends in a slash is looked up both
+	// ways, so that many clusters cost little.
+	for i := 1; i < len(own)-1; i++ {
+		if own[i] != '/' {
+			continue
+		}
+		if other, ok := seen[own[:i+1]]; ok {
+			v.Add(p+".scope", "the keys %s of cluster %q lie within those of cluster %q: give them different scopes", own, c.Name, other)
+			return
+		}
+	}
+	if below, ok := seen["<"+own]; ok {
+		v.Add(p+".scope", "the keys of cluster %q lie within %s of cluster %q: give them different scopes", below, own, c.Name)
+		return
+	}
+	seen[own] = c.Name
+	for i := 1; i < len(own)-1; i++ {
+		if own[i] == '/' {
+			seen["<"+own[:i+1]] = c.Name
+		}
+	}
+}
+
+// ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
+func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
+	placed := v.Taken("host")
+	if c.Zone != "" && !v.Declared("zone")[words.Fqdn(c.Zone)] {
+		v.Missing("zone", words.Fqdn(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, words.Fqdn(c.Zone))
+	}
+	if len(c.Members) == 0 {
+		v.Add(p+".members", "cluster %q has no members", c.Name)
+	}
+	if len(c.Members) > maxMembers {
+		v.Add(p+".members", "cluster %q has %d members; the limit is %d", c.Name, len(c.Members), maxMembers)
+	}
+	seen := map[string]bool{}
+	for j, m := range c.Members {
+		mp := fmt.Sprintf("%s.members[%d]", p, j)
+		v.Name(seen, mp+".name", m.Name, "member")
+		if !v.Declared("host")[m.Host] {
+			v.Missing("host", m.Host, mp+".host", "member %q runs on host %q, which is not declared", m.Name, m.Host)
+			continue
+		}
+		if other, taken := placed[m.Host]; taken {
+			v.Add(mp+".host", "host %q is already in cluster %q: powering it off for one cluster would hit the other", m.Host, other)
+		}
+		placed[m.Host] = c.Name
+		if h := v.Config.Host(m.Host); guarded && len(h.Fence) == 0 {
+			v.Add(mp+".host", "cluster %q has fencing: required, but host %q has no fence device", c.Name, m.Host)
+		}
+	}
+}
+
+// Meaningless reports settings that mean nothing for the kind of a cluster.
+func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]string) {
+	for _, key := range words.SortedKeys(set) {
+		if set[key] != "" {
+			v.Add(p+"."+key, "%s means nothing for a cluster of kind %s", key, c.Kind)
+		}
+	}
+}
+
+// ValidateUnlock checks the policy of a cluster.
+func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec) {
+	seen := map[host.Grade]bool{}
+	for i, g := range c.Unlock {
+		at := fmt.Sprintf("%s.unlock[%d]", p, i)
+		switch {
+		case !slices.Contains(unlockable, g):
+			v.Add(at, "%q is not one of %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSelf, host.GradePerson)
+		case seen[g]:
+			v.Add(at, "%q is listed twice", g)
+		}
+		seen[g] = true
+	}
+	if len(c.Unlock) == 0 {
+		return
+	}
+	if c.Fencing == FencingNone {
+		v.Add(p+".unlock", "cluster %q has fencing: none, so no evidence is asked for; remove unlock", c.Name)
+	}
+	if !seen[host.GradeObserved] && !seen[host.GradeFeeds] && !seen[host.GradeSelf] {
+		v.Add(p+".unlock", "cluster %q would fail over only by a person's word: name %s or %s too", c.Name, host.GradeObserved, host.GradeFeeds)
+	}
+	if c.OnUnproven == UnprovenReleaseAfter && !seen[host.GradeSelf] {
+		v.Add(p+".unlock", "cluster %q has on_unproven: release-after, which releases as %s: name it in unlock, or hold", c.Name, host.GradeSelf)
+	}
+}

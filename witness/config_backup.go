@@ -1,0 +1,108 @@
+package witness
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// BackupSpec declares who can open the backups of the witnesses, and when each of
+// them writes one to its own disk.
+type BackupSpec struct {
+	Recipients []string       `json:"recipients" yaml:"recipients"`                       // public keys of age
+	Every      entry.Duration `json:"every,omitempty" yaml:"every,omitempty"`             // default 24h
+	Keep       int            `json:"keep,omitempty" yaml:"keep,omitempty"`               // newest copies on each witness; default 7
+	MaxAge     entry.Duration `json:"max_age,omitempty" yaml:"max_age,omitempty"`         // of a copy; default: none is too old
+	AlarmAfter entry.Duration `json:"alarm_after,omitempty" yaml:"alarm_after,omitempty"` // without a success; default: three times every
+}
+
+// Defaults of a BackupSpec.
+const (
+	defaultBackupEvery = 24 * time.Hour
+	defaultBackupKeep  = 7
+	minBackupEvery     = time.Minute // an SD card takes a limited number of writes
+)
+
+func (b *BackupSpec) declared() bool {
+	return len(b.Recipients) > 0 || b.Every != 0 || b.Keep != 0 || b.MaxAge != 0 || b.AlarmAfter != 0
+}
+
+// Interval returns how often a backup is written.
+func (b *BackupSpec) Interval() time.Duration {
+	if b.Every > 0 {
+		return time.Duration(b.Every)
+	}
+	return defaultBackupEvery
+}
+
+// Copies returns how many backups each witness keeps.
+func (b *BackupSpec) Copies() int {
+	if b.Keep > 0 {
+		return b.Keep
+	}
+	return defaultBackupKeep
+}
+
+// Late returns how old the newest backup may get before that is an alarm.
+func (b *BackupSpec) Late() time.Duration {
+	if b.AlarmAfter > 0 {
+		return time.Duration(b.AlarmAfter)
+	}
+	return 3 * b.Interval()
+}
+
+func validateBackup(v *host.Validator, b *BackupSpec) {
+	if !b.declared() {
+		return
+	}
+	if len(b.Recipients) == 0 {
+		v.Add("backup.recipients", "nobody could open the backups: `witnessctl backup key new` makes a key")
+	}
+	for i, r := range b.Recipients {
+		if !ageRecipient(r) {
+			v.Add(fmt.Sprintf("backup.recipients[%d]", i), "%q is no public key of age, or has a typing error: it begins with age1 and has 62 characters", r)
+		}
+	}
+	if b.Every != 0 && time.Duration(b.Every) < minBackupEvery || b.Keep < 0 || b.Keep > 1000 || b.MaxAge < 0 || b.AlarmAfter < 0 {
+		v.Add("backup", "every is at least %s, keep at most 1000, and nothing is negative", minBackupEvery)
+	}
+}
+
+const bech32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
+
+// ageRecipient checks the form and the checksum of a public key of age, which is
+// written in Bech32 (BIP 173) with the prefix "age".
+func ageRecipient(text string) bool {
+	data, ok := strings.CutPrefix(text, "age1")
+	if !ok || len(text) != 62 {
+		return false
+	}
+	sum := uint32(1)
+	step := func(v uint32) {
+		top := sum >> 25
+		sum = sum&0x1ffffff<<5 ^ v
+		for i, g := range [5]uint32{0x3b6a57b2, 0x26508e6d, 0x1ea119fa, 0x3d4233dd, 0x2a1462b3} {
+			if top>>i&1 == 1 {
+				sum ^= g
+			}
+		}
+	}
+	for _, c := range "age" {
+		step(uint32(c) >> 5)
+	}
+	step(0)
+	for _, c := range "age" {
+		step(uint32(c) & 31)
+	}
+	for _, c := range data {
+		i := strings.IndexRune(bech32, c)
+		if i < 0 {
+			return false
+		}
+		step(uint32(i))
+	}
+	return sum == 1
+}

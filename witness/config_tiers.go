@@ -1,0 +1,115 @@
+package witness
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// Tier says how much a kind of cluster matters: what is promised of it, and who
+// has to agree to what is done to it.
+type Tier struct {
+	Name string         `json:"name" yaml:"name"`
+	RTO  entry.Duration `json:"rto,omitempty" yaml:"rto,omitempty"` // how long a failover may take
+	RPO  entry.Duration `json:"rpo,omitempty" yaml:"rpo,omitempty"` // how much time of writes may be lost
+
+	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`           // of its clusters, unless they say otherwise
+	ApprovalTime entry.Duration `json:"approval_time,omitempty" yaml:"approval_time,omitempty"` // as of a cluster
+
+	// Roles that may do it; empty = all that can. An admin always may.
+	Fence      []string `json:"fence,omitempty" yaml:"fence,omitempty"`
+	Switchover []string `json:"switchover,omitempty" yaml:"switchover,omitempty"`
+	Approve    []string `json:"approve,omitempty" yaml:"approve,omitempty"`
+}
+
+// Tier returns the declared tier called name, or nil.
+func (c *Config) Tier(name string) *Tier {
+	for i := range c.Tiers {
+		if c.Tiers[i].Name == name {
+			return &c.Tiers[i]
+		}
+	}
+	return nil
+}
+
+// ApprovalOf returns which orders for a cluster need a second person, and how
+// long they wait for one: as the cluster says, else as its tier does.
+func (c *Config) ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait entry.Time) {
+	policy, wait = spec.Approval, entry.Time(spec.ApprovalTime)
+	if t := c.Tier(spec.Tier); t != nil {
+		if policy == "" {
+			policy = t.Approval
+		}
+		if wait <= 0 {
+			wait = entry.Time(t.ApprovalTime)
+		}
+	}
+	if policy == "" {
+		policy = cluster.ApprovalNone
+	}
+	if wait <= 0 {
+		wait = cluster.ApprovalTime
+	}
+	return policy, min(wait, entry.Forever)
+}
+
+// TierLets says whether the tier of a cluster lets a role do something to it.
+func (s *State) TierLets(name, role string, p access.Permission) bool {
+	spec := s.Config.Cluster(name)
+	if spec == nil {
+		return true
+	}
+	t := s.Config.Tier(spec.Tier)
+	if t == nil || role == access.RoleAdmin {
+		return true
+	}
+	var only []string
+	switch p {
+	case access.MayFence, access.MayConfirm:
+		only = t.Fence
+	case access.MaySwitch:
+		only = t.Switchover
+	case access.MayApprove:
+		only = t.Approve
+	}
+	return len(only) == 0 || slices.Contains(only, role)
+}
+
+func validateTiers(v *host.Validator, cfg *Config) {
+	seen := map[string]bool{}
+	for i := range cfg.Tiers {
+		t := &cfg.Tiers[i]
+		p := fmt.Sprintf("tiers[%d]", i)
+		v.Name(seen, p+".name", t.Name, "tier")
+		v.OneOf(p+".approval", t.Approval, "", cluster.ApprovalNone, cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
+		for _, d := range [...]struct {
+			name string
+			n    entry.Duration
+		}{{"rto", t.RTO}, {"rpo", t.RPO}, {"approval_time", t.ApprovalTime}} {
+			if d.n < 0 {
+				v.Add(p+"."+d.name, "%s of tier %q is negative", d.name, t.Name)
+			}
+		}
+		for _, l := range [...]struct {
+			name  string
+			roles []string
+			p     access.Permission
+		}{{"fence", t.Fence, access.MayFence}, {"switchover", t.Switchover, access.MaySwitch}, {"approve", t.Approve, access.MayApprove}} {
+			for j, role := range l.roles {
+				if !(access.Grant{Role: role}).Allows(l.p) {
+					v.Add(fmt.Sprintf("%s.%s[%d]", p, l.name, j), "role %q cannot do that in any tier; those that can are %s", role, strings.Join(access.RolesWith(l.p), ", "))
+				}
+			}
+		}
+	}
+	for i := range cfg.Clusters {
+		if c := &cfg.Clusters[i]; c.Tier != "" && !seen[c.Tier] {
+			v.Missing("tier", c.Tier, fmt.Sprintf("clusters[%d].tier", i), "cluster %q is of tier %q, which is not declared", c.Name, c.Tier)
+		}
+	}
+}

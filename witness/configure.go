@@ -1,0 +1,146 @@
+package witness
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/secret"
+	"quorate/witness/words"
+)
+
+// Configure replaces the declared configuration. Base is the version that
+// the author saw; zero means "whatever is there". Confirmed has the names of
+// everything that loses something by it while it runs: see State.Losses.
+type Configure struct {
+	Config    Config   `json:"config"`
+	Base      uint64   `json:"base,omitempty"`
+	By        string   `json:"by,omitempty"`
+	Confirmed []string `json:"confirmed,omitempty"`
+
+	// Last ends an edit that stands for the long lists of Config: see State.ConfigEntries.
+	Last *ConfigPart `json:"last,omitempty"`
+}
+
+func (Configure) CommandName() string { return "configure" }
+
+func (c Configure) Requester() (by, what string) {
+	return c.By, fmt.Sprintf("a configuration with %s on %s", words.Count(len(c.Config.Clusters), "cluster"), words.Count(len(c.Config.Hosts), "host"))
+}
+
+var (
+	_ entry.Attributable = Configure{}
+	_ entry.Attributable = cluster.RequestCmd{}
+	_ entry.Attributable = cluster.Approve{}
+	_ entry.Attributable = secret.DataKey{}
+)
+
+// configure replaces the configuration as a whole, or changes nothing.
+func (tx *applier) configure(cmd Configure) {
+	if cmd.Last != nil {
+		tx.configureEdited(cmd)
+	} else {
+		tx.replaceConfig(cmd)
+	}
+}
+
+func (tx *applier) replaceConfig(cmd Configure) {
+	if cmd.Base != 0 && cmd.Base != tx.State.ConfigVersion {
+		tx.Err = tx.State.staleBase(cmd.Base)
+		return
+	}
+	cfg := cmd.Config.Indexed()
+	if faults := cfg.validate(nil, tx.State.Level); len(faults) > 0 {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "%s (and %d more faults)", faults[0], len(faults)-1)
+		return
+	}
+	if err := tx.clusters().MayReplace(cfg, cfg.Clusters); err != nil {
+		tx.Err = err
+		return
+	}
+	if names := host.Unconfirmed(tx.lossesOf(cfg), cmd.Confirmed); len(names) > 0 {
+		tx.Err = entry.Refusedf(RuleConfirm, "it takes something from %s while that runs, and nobody has confirmed it by that name", strings.Join(names, ", "))
+		return
+	}
+	before := tx.State.Config
+	tx.PruneBudgets()
+	tx.State.ConfigVersion, tx.State.DNSIndex = tx.Entry.Index, tx.Entry.Index
+	tx.State.declare(cfg)
+	for _, s := range subjects {
+		if s.configure != nil {
+			s.configure(tx, before)
+		}
+	}
+	tx.ID = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "configured", Text: fmt.Sprintf("configuration version %d: %s on %s, applied by %s%s",
+		tx.Entry.Index, tx.Count(len(cfg.Clusters), "cluster"), tx.Count(len(cfg.Hosts), "host"), words.OrUnknown(cmd.By), tx.Because(""))})
+}
+
+// RuleConfirm refuses a configuration that takes something from what runs without a word that
+// says so. The API asks for that word before anything gets into the log.
+const RuleConfirm = "config.confirm"
+
+func (tx *applier) lossesOf(cfg *Config) []host.Loss {
+	if tx.State.Level < 2 { // witnesses of version 0.1.0 take everything
+		return nil
+	}
+	return tx.State.Losses(cfg)
+}
+
+// Losses returns what services that run now would lose by a configuration, clusters first. It
+// looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.
+func (s *State) Losses(next *Config) []host.Loss {
+	var l host.Losses
+	next = next.Indexed()
+	s.Registry.Losses(&l, next, next.Clusters)
+	s.ZoneLosses(&l, s.Config.Zones, next.Zones)
+	s.Table.Losses(&l, next.Pools)
+	s.ExternalLosses(&l, next.Foreign)
+	return l.Found
+}
+
+// setConfig makes a new version of a copy of the configuration whose hosts and clusters are where they were.
+func (tx *applier) setConfig(cfg *Config) {
+	tx.State.Config, tx.State.ConfigVersion = cfg.Indexed(), tx.Entry.Index
+	tx.State.wire()
+}
+
+func (tx *applier) reseal(c secret.Reseal) {
+	if c.Base != tx.State.ConfigVersion {
+		tx.Err = entry.Errorf(entry.CodeConflict, "the configuration is at version %d by now", tx.State.ConfigVersion)
+		return
+	}
+	changed := make(map[string]bool, len(c.Settings))
+	for _, item := range c.Settings {
+		changed[item.Device] = true
+	}
+	cfg := tx.State.Config.WithSettings(func(place string, settings map[string]string) map[string]string {
+		if changed[place] {
+			return maps.Clone(settings)
+		}
+		return settings
+	})
+	at := maps.Collect(cfg.Settings())
+	for _, item := range c.Settings {
+		settings, ok := at[item.Device]
+		if !ok || entry.SealedVersion(item.Value) != tx.State.KeyVersion() || tx.State.KeyVersion() == 0 {
+			tx.Err = entry.Errorf(entry.CodeInvalid, "%s of device %s is not sealed with the newest data key", item.Setting, item.Device)
+			return
+		}
+		if _, has := settings[item.Setting]; !has {
+			tx.Err = entry.Errorf(entry.CodeInvalid, "device %s has no setting %s", item.Device, item.Setting)
+			return
+		}
+		settings[item.Setting] = item.Value
+	}
+	if len(c.Settings) == 0 {
+		return
+	}
+	tx.setConfig(&cfg)
+	tx.Rooms.Resealed()
+	tx.ID = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "resealed", Text: fmt.Sprintf("configuration version %d: %d secrets of devices are sealed with data key %d", tx.Entry.Index, len(c.Settings), tx.State.KeyVersion())})
+}

@@ -1,0 +1,53 @@
+package entry
+
+import (
+	"context"
+
+	"quorate/witness/words"
+)
+
+// Attribution says in whose name a command is, as it was given. The principal is
+// whose identity was checked; By is the person that they name. None of the two takes
+// the place of the other.
+type Attribution struct {
+	Principal string `json:"principal,omitempty" doc:"whose identity was checked"`
+	By        string `json:"by,omitempty" doc:"the person, as named"`
+	Reason    string `json:"reason,omitempty"`
+	Ticket    string `json:"ticket,omitempty" doc:"number of the change or incident elsewhere"`
+}
+
+// String names both, where they differ, and first whom others can rely on.
+func (w Attribution) String() string {
+	switch {
+	case w.By == "" || w.By == w.Principal:
+		return w.Principal
+	case w.Principal == "":
+		return w.By
+	}
+	return w.Principal + " (" + w.By + ")"
+}
+
+// Clipped bounds what nobody has checked.
+func (w Attribution) Clipped() Attribution {
+	return Attribution{words.Short(w.Principal), words.Short(w.By), words.Short(w.Reason), words.Short(w.Ticket)}
+}
+
+type attributionKey struct{}
+
+// WithAttribution lets all commands that are proposed with a context be in somebody's
+// name. What is found out later may be filled in.
+func WithAttribution(ctx context.Context, who *Attribution) context.Context {
+	return context.WithValue(ctx, attributionKey{}, who)
+}
+
+// AttributionOf returns in whose name a context is, or nil.
+func AttributionOf(ctx context.Context) *Attribution {
+	who, _ := ctx.Value(attributionKey{}).(*Attribution)
+	return who
+}
+
+// Attributable is a command in the name of a person or a program. Its events carry
+// that name, and its refusal is an event too, from feature level 2 on.
+type Attributable interface {
+	Requester() (by, what string)
+}

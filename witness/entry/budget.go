@@ -1,0 +1,113 @@
+package entry
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/words"
+)
+
+// Events and the answers of DNS are kept and computed for all together. What one owner causes of them has a budget, so
+// that a cluster that flaps neither pushes the history of others out nor keeps the name servers busy.
+
+// allowance is a token bucket: so many at once, and one more each time.
+type allowance struct {
+	what  string
+	burst Time
+	every Time
+}
+
+// Who holds a cluster counts apart, so that no noise hides or hinders a change of that.
+var (
+	holderEvents = allowance{"events about the holder", 200, time.Minute}
+	otherEvents  = allowance{"events", 300, time.Minute}
+	HolderMoves  = allowance{"changes of the leader key", 500, time.Second}
+	OtherMoves   = allowance{"changes of members and settings", 500, time.Second}
+)
+
+// Budget is what one owner has used of one allowance.
+type Budget struct {
+	Name    string `json:"name"`
+	Full    Time   `json:"full"`               // when all of it is there again
+	LeftOut int    `json:"left_out,omitempty"` // events since the last one that was recorded
+	Told    bool   `json:"told,omitempty"`     // an event says that it ran out, since it was last full
+}
+
+// maxQuoted bounds a text of the history in which an owner has a say, in bytes.
+const maxQuoted = 2000
+
+func (al allowance) of(owner string) string { return al.what + " of " + owner }
+
+// spend returns a budget after one more was taken, if there was one.
+func (s *Log) spend(al allowance, owner string) (b Budget, ok bool) {
+	b, _ = s.budgets.Get(al.of(owner))
+	if b.Name = al.of(owner); b.Full <= s.Now {
+		b.Full, b.Told = s.Now, false
+	}
+	if ok = b.Full-s.Now <= (al.burst-1)*al.every; ok {
+		b.Full += al.every
+	}
+	return b, ok
+}
+
+// Refill gives a cluster its budgets back when the witnesses have moved it: the successor is granted, and that is recorded.
+func (tx *Tx) Refill(cluster string) {
+	for _, al := range []allowance{holderEvents, otherEvents, HolderMoves, OtherMoves} {
+		if b, ok := tx.State.budgets.Get(al.of("cluster " + cluster)); ok {
+			b.Full = 0
+			tx.State.budgets = tx.State.budgets.Set(b.Name, b)
+		}
+	}
+}
+
+// PruneBudgets forgets those that are full, and with them owners that are no more.
+func (tx *Tx) PruneBudgets() {
+	for name, b := range tx.State.budgets.All() {
+		if b.Full <= tx.State.Now && b.LeftOut == 0 {
+			tx.State.budgets = tx.State.budgets.Delete(name)
+		}
+	}
+}
+
+// Event records something that happened, or counts it if its owner has caused too many; cluster, host and text are its own.
+func (tx *Tx) Event(ev Event) {
+	owner := tx.Rooms.CausedBy(ev)
+	if owner == "" || tx.State.Level < RoomLevel {
+		tx.record(ev)
+		return
+	}
+	al := otherEvents
+	if slices.Contains([]string{"granted", "released", "lease-dead", "reinstated", "held", "no-successor"}, ev.Kind) {
+		al = holderEvents
+	}
+	b, ok := tx.State.spend(al, owner)
+	if ok {
+		if ev.Text = tx.Quoted(ev.Text); b.LeftOut > 0 {
+			ev.Text += fmt.Sprintf(" (left out before this one: %d)", b.LeftOut)
+		}
+		b.LeftOut = 0
+		tx.record(ev)
+	} else if b.LeftOut++; !b.Told {
+		b.Told = true
+		tx.record(Event{Kind: "events-left-out", Level: LevelAlert, Cluster: ev.Cluster, Rule: "budget.events", Text: fmt.Sprintf(
+			"there are too many %s: one a minute is recorded, and the others are counted; those before this one show what repeats, and has to be ended", b.Name)})
+	}
+	tx.State.budgets = tx.State.budgets.Set(b.Name, b)
+}
+
+func (tx *Tx) Quoted(s string) string {
+	if len(s) <= maxQuoted || tx.State.Level < RoomLevel {
+		return s
+	}
+	return words.Text([]byte(s[:maxQuoted])) + "…"
+}
+
+// Pay takes one from a budget, if there is one, and returns the name of the budget.
+func (tx *Tx) Pay(al allowance, owner string) (name string, ok bool) {
+	b, ok := tx.State.spend(al, owner)
+	if ok {
+		tx.State.budgets = tx.State.budgets.Set(b.Name, b)
+	}
+	return b.Name, ok
+}

@@ -1,0 +1,75 @@
+package entry
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+)
+
+// Time is cluster time: how long the witness cluster has been led, summed over
+// all leaders. The leader stamps it on every entry: the clock of the state at
+// its election plus its own monotonic time since then. It stands still while
+// there is no leader and never follows a wall clock, so a stepped clock can
+// neither expire a lease nor fence a machine.
+type Time = time.Duration
+
+// Duration is a time span that is written as text, such as "60s".
+type Duration time.Duration
+
+// MarshalText writes the duration as time.Duration does.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+// UnmarshalText reads "60s", "2m" and the like.
+func (d *Duration) UnmarshalText(text []byte) error {
+	v, err := time.ParseDuration(string(text))
+	if err != nil {
+		return fmt.Errorf("%q is not a duration: write a number with a unit, such as 60s or 2m", text)
+	}
+	*d = Duration(v)
+	return nil
+}
+
+// Entry is one committed log entry as every witness applies it.
+type Entry struct {
+	Index uint64 // position in the Raft log
+	Term  uint64 // Raft term in which it was proposed
+	Stamp Stamp
+	Cmd   Command
+}
+
+// Stamp is what the leader adds to a command when it proposes it.
+type Stamp struct {
+	Time Time  `json:"t"` // cluster time
+	Wall int64 `json:"w"` // Unix milliseconds; for people, never compared
+}
+
+// Command is what an entry asks for. The set is closed: each has a [Row] in its room.
+type Command interface {
+	// CommandName returns the name under which it stands in the log, for ever.
+	CommandName() string
+}
+
+// Forever stands for "for ever" where times are added: it cannot overflow.
+const Forever = 10 * 365 * 24 * time.Hour
+
+// Row is all that is known of one kind of command. T is the transaction of its room.
+type Row[T any] struct {
+	Name   string // in the log
+	Level  int    // feature level that the state must have before it may be proposed; 0 = any
+	Decode func(raw []byte) (Command, error)
+	Apply  func(tx T, c Command) // c is what Decode returns
+}
+
+// On makes the row of the command that a function applies.
+func On[T any, C Command](level int, apply func(T, C)) Row[T] {
+	var zero C
+	return Row[T]{
+		Name: zero.CommandName(), Level: level,
+		Decode: func(raw []byte) (Command, error) {
+			var c C
+			err := json.Unmarshal(raw, &c)
+			return c, err
+		},
+		Apply: func(tx T, c Command) { apply(tx, c.(C)) },
+	}
+}

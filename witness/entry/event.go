@@ -1,0 +1,127 @@
+package entry
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+)
+
+// Event is one thing that happened, for logs, metrics, notifications and people.
+type Event struct {
+	Seq     uint64       `json:"seq"`
+	Index   uint64       `json:"index"`
+	At      Time         `json:"at"`
+	Wall    int64        `json:"wall"`
+	Kind    string       `json:"kind"`
+	Level   string       `json:"level"` // info, warn, alert
+	Cluster string       `json:"cluster,omitempty"`
+	Host    string       `json:"host,omitempty"`
+	Epoch   uint64       `json:"epoch,omitempty"`
+	Rule    string       `json:"rule,omitempty"`
+	Request uint64       `json:"request,omitempty"` // that it is about
+	Action  string       `json:"action,omitempty"`  // that it is about
+	By      string       `json:"by,omitempty"`      // in whose name; from feature level 2 on
+	Who     *Attribution `json:"who,omitempty"`     // who gave the command behind it, as they said
+	Text    string       `json:"text"`
+	Hash    string       `json:"hash,omitempty"` // see Link
+}
+
+// The levels of an event.
+const (
+	LevelInfo  = "info"
+	LevelWarn  = "warn"
+	LevelAlert = "alert"
+)
+
+// From feature level 2 on the events are a hash chain: nobody can change, take
+// out or add one without changing the hash of every later one. The hash of an
+// event is the SHA-256 of the hash before it, a line feed, and the event's JSON
+// without its hash; hashes are 64 hexadecimal digits. That needs none of our
+// programs to be checked.
+const ChainLevel = 2
+
+// KeepBehind is how many events are kept at most for a witness whose archive is
+// behind; see [Signer].
+const KeepBehind = 10000
+
+// ChainStart returns the hash that stands before the first event of a witness
+// cluster, so that chains of two clusters have nothing in common.
+func ChainStart(clusterID uint64) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "quorate %016x", clusterID))
+	return hex.EncodeToString(sum[:])
+}
+
+// Link returns the hash of an event, given as [Event.Record] has it, after the
+// one with the hash before.
+func Link(before string, record []byte) string {
+	h := sha256.New()
+	_, _ = io.WriteString(h, before) // a hash takes everything
+	_, _ = h.Write([]byte{'\n'})
+	_, _ = h.Write(record)
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// Record returns the event as its hash covers it.
+func (e Event) Record() []byte {
+	e.Hash = ""
+	raw, err := json.Marshal(e)
+	if err != nil {
+		panic(fmt.Sprintf("witness: encode event %d: %v", e.Seq, err)) // it holds numbers and texts
+	}
+	return raw
+}
+
+// Head returns the hash of the newest event; "" below feature level 2.
+func (s *Log) Head() string { return s.head }
+
+// Before returns the hash of the event before seq, the first kept one or a
+// later one; false if that is not known any more.
+func (s *Log) Before(seq uint64) (string, bool) {
+	if ev, ok := s.events.Get(seq - 1); ok {
+		return ev.Hash, ev.Hash != ""
+	}
+	if ev, ok := s.events.Get(seq); ok && ev.Hash != "" || seq == s.eventSeq+1 && s.events.Len() == 0 {
+		return s.base, s.base != ""
+	}
+	return "", false
+}
+
+// StartChain chains the events that are kept when the chain begins.
+func (tx *Tx) StartChain() {
+	tx.State.base = ChainStart(tx.State.ClusterID)
+	tx.State.head = tx.State.base
+	for seq, old := range tx.State.events.All() {
+		ev := *old
+		tx.link(&ev)
+		tx.State.events = tx.State.events.Set(seq, &ev)
+	}
+}
+
+func (tx *Tx) link(ev *Event) {
+	ev.Hash = Link(tx.State.head, ev.Record())
+	tx.State.head = ev.Hash
+}
+
+// Forget drops the oldest events. Those that an archive still needs stay longer,
+// up to a limit.
+func (tx *Tx) Forget() {
+	if tx.State.eventSeq <= keepEvents {
+		return
+	}
+	upTo := tx.State.eventSeq - keepEvents
+	if tx.State.Level >= ChainLevel {
+		if tx.State.eventSeq > KeepBehind {
+			upTo = min(upTo, max(tx.Rooms.Archived(), tx.State.eventSeq-KeepBehind))
+		} else {
+			upTo = min(upTo, tx.Rooms.Archived())
+		}
+	}
+	for seq, ev := range tx.State.events.All() {
+		if seq > upTo {
+			return
+		}
+		tx.State.events, tx.State.base = tx.State.events.Delete(seq), ev.Hash
+	}
+}

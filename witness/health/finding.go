@@ -1,0 +1,24 @@
+package health
+
+// Finding is one rule that was evaluated: what went in, what came out, and one
+// sentence for people.
+type Finding struct {
+	Rule    string `json:"rule"`
+	Inputs  string `json:"inputs,omitempty"`
+	Verdict string `json:"verdict"` // yes, no, wait
+	Text    string `json:"text"`
+}
+
+// The verdicts of a finding.
+const (
+	Yes  = "yes"
+	No   = "no"
+	Wait = "wait"
+)
+
+func YesOrNo(ok bool) string {
+	if ok {
+		return Yes
+	}
+	return No
+}

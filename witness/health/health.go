@@ -1,0 +1,128 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Health says how protected a cluster, or the witnesses, are now: one word, one
+// sentence why, and what ends it. [View.Health] and [View.Witnesses] are the only
+// places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
+type Health struct {
+	Word    Word     `json:"word" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now, in one word"`
+	Cause   string   `json:"cause" doc:"stable id of the reason; witnessctl explain says more"`
+	Cluster string   `json:"cluster,omitempty" doc:"that it is about; absent for the witnesses"`
+	Why     string   `json:"why" doc:"the reason in one sentence"`
+	Do      []Remedy `json:"do,omitempty" doc:"what ends it, step by step; absent where nobody has to do anything"`
+}
+
+// Word is how protected something is.
+type Word string
+
+// The words, the best first.
+const (
+	Protected   Word = "protected"   // it runs, and the next failure is survived without a person
+	Unfenced    Word = "unfenced"    // it runs and fails over by its lease alone, as declared
+	Unprotected Word = "unprotected" // it runs, and the next failure needs a person
+	Switchover  Word = "switchover"  // it moves to another member in good order
+	Suspect     Word = "suspect"     // there is a sign that it is lost, and nothing is decided yet
+	Failover    Word = "failover"    // it is lost, and the witnesses replace it
+	Down        Word = "down"        // it is lost, and needs a person
+)
+
+var ranked = []Word{Protected, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
+
+// Rank orders the words: 0 is protected, the highest is down.
+func (w Word) Rank() int { return slices.Index(ranked, w) }
+
+// OK says whether nobody needs to look: all is as declared.
+func (w Word) OK() bool { return w == Protected || w == Unfenced }
+
+// The causes of a word.
+const (
+	CauseReady       = "ready"
+	CauseUnfenced    = "unfenced"
+	CauseNoSpare     = "no-spare"
+	CausePaused      = "paused"
+	CauseNoCandidate = "no-candidate"
+	CauseNoDevice    = "no-device"
+	CauseNoPath      = "no-path"
+	CauseWrongDevice = "wrong-device"
+	CauseUnchecked   = "unchecked"
+	CauseFenceLimit  = "fence-limit"
+	CauseNoVote      = "no-vote"
+	CauseSwitchover  = "switchover"
+	CauseCutOff      = "cut-off"
+	CauseSilent      = "silent"
+	CauseUnwell      = "unwell"
+	CauseUnstable    = "unstable"
+	CauseFencing     = "fencing"
+	CauseElecting    = "electing"
+	CauseMoving      = "moving"
+	CauseNeverHeld   = "never-held"
+	CauseNoSuccessor = "no-successor"
+	CauseUnproven    = "unproven"
+	CauseHeld        = "held"
+	CauseNoQuorum    = "no-quorum"
+)
+
+// HealthCause describes a cause for people.
+type HealthCause struct {
+	ID   string
+	Word Word
+	What string // what it means
+	Do   string // what ends it, if somebody has to do something
+}
+
+// HealthCauses is the table of all causes, the best first; each has one word.
+var HealthCauses = []HealthCause{
+	{CauseReady, Protected, "the next failure is survived: whoever is lost is powered off, and another takes over", ""},
+	{CauseUnfenced, Unfenced, "`fencing: none` (corosync: `off`): nothing proves a lost holder off; its lease, or Pacemaker, decides alone", ""},
+	{CauseNoSpare, Unprotected, "one more lost witness stops all decisions", "bring the lost witness back, or `witnessctl member replace`"},
+	{CausePaused, Unprotected, "Patroni is in maintenance mode: it does not fail over", "`patronictl resume`"},
+	{CauseNoCandidate, Unprotected, "no member could take over", "start one, or power its host on: `witnessctl fence on HOST`"},
+	{CauseNoDevice, Unprotected, "the holder's host has no fence device: only a person could prove it off", "declare one"},
+	{CauseNoPath, Unprotected, "no living witness could power the holder's host off: its devices do not answer or refuse, or the last attempt failed", "`witnessctl fence test HOST` says what is wrong"},
+	{CauseWrongDevice, Unprotected, "a fence device says that the holder's host is off while it is alive: it switches something else, so nothing could prove the host off", "declare the right outlet, or the right BMC"},
+	{CauseUnchecked, Unprotected, "no witness has looked at the fence devices of the holder's host yet", "wait a moment, or `witnessctl fence test HOST`"},
+	{CauseFenceLimit, Unprotected, "too many power-offs lately, or too many hosts are off: the next one would be held", "`witnessctl fence on HOST`, or wait"},
+	{CauseNoVote, Unprotected, "a corosync cluster has no vote of the quorum device, or would lose its quorum with one more node", "start the missing node, and corosync-qdevice there"},
+	{CauseSwitchover, Switchover, "the cluster moves to another member in good order", ""},
+	{CauseCutOff, Suspect, "the witness that answers has no contact with a majority, and knows nothing newer", "ask another witness"},
+	{CauseSilent, Suspect, "the holder misses its renewal, or does not answer", ""},
+	{CauseUnwell, Suspect, "the holder says itself that its database does not run", "look at its log if it lasts"},
+	{CauseUnstable, Suspect, "the nodes of a corosync cluster do not agree yet who is with whom", ""},
+	{CauseFencing, Failover, "the holder's lease is dead, and its host is being powered off", ""},
+	{CauseElecting, Failover, "the old holder is released, and another member takes over", ""},
+	{CauseMoving, Failover, "the vote of a corosync cluster goes to another partition", ""},
+	{CauseNeverHeld, Down, "no member has asked for the cluster yet", "start Patroni with the witnesses as its `etcd3: hosts:`"},
+	{CauseNoSuccessor, Down, "nobody holds the cluster, and nobody takes over", "start a member, or power its host on: `witnessctl fence on HOST`"},
+	{CauseUnproven, Down, "the old holder's host could not be proven off, so nobody else is granted", "mend its device, or see that it is off and `witnessctl fence confirm-off HOST`"},
+	{CauseHeld, Down, "a rule holds the failover", "`witnessctl cluster explain CLUSTER` names the rule"},
+	{CauseNoQuorum, Down, "the witnesses have no majority: nothing is decided", "bring the lost witnesses back"},
+}
+
+func Of(cluster, cause, do, format string, args ...any) Health {
+	i := slices.IndexFunc(HealthCauses, func(c HealthCause) bool { return c.ID == cause })
+	return Health{Word: HealthCauses[i].Word, Cause: cause, Cluster: cluster, Do: remedy(do), Why: fmt.Sprintf(format, args...)}
+}
+
+// Headline is the worst of the witnesses and the clusters.
+func Headline(witnesses Health, clusters []Health) Health {
+	worst, more := witnesses, 0
+	for _, h := range clusters {
+		switch {
+		case h.Word.Rank() > worst.Word.Rank():
+			worst, more = h, 0
+		case h.Word == worst.Word:
+			more++
+		}
+	}
+	switch {
+	case worst.Word == Protected && len(clusters) > 0:
+		worst.Why += fmt.Sprintf("; all clusters (%d) are protected", len(clusters))
+	case more > 0 && worst.Word != Protected:
+		worst.Why += fmt.Sprintf(" (and %d more: `witnessctl cluster list`)", more)
+	}
+	return worst
+}

@@ -1,0 +1,44 @@
+package health
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+var updateHealth = flag.Bool("update-health", false, "rewrite the table in docs/health.md")
+
+// docs/health.md has every cause of every word, as the program has it.
+func TestHealthPageHasEveryCause(t *testing.T) {
+	const page = "../../docs/health.md"
+	raw, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var table strings.Builder
+	table.WriteString("| Word | Cause | What it means | What ends it |\n|---|---|---|---|\n")
+	for _, c := range HealthCauses {
+		do := c.Do
+		if do == "" {
+			do = "-"
+		}
+		fmt.Fprintf(&table, "| %s | `%s` | %s | %s |\n", c.Word, c.ID, c.What, do)
+	}
+	before, rest, ok := strings.Cut(string(raw), "| Word | Cause |")
+	_, after, end := strings.Cut(rest, "|\n\n")
+	if !ok || !end {
+		t.Fatal("the page has no table")
+	}
+	want := before + table.String() + "\n" + after
+	if want == string(raw) {
+		return
+	}
+	if !*updateHealth {
+		t.Fatal("docs/health.md differs from HealthCauses: go test ./witness/health -run TestHealthPage -update-health")
+	}
+	if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}

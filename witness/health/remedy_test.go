@@ -1,0 +1,23 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestNoShellOnAnAppliance(t *testing.T) {
+	for cause, want := range map[string]string{
+		ImpairedDiskFull: "fewer backups", ImpairedDisk: "replace the disk of w2", ImpairedUnreachable: "a firewall on the way",
+		ImpairedCertificate: "its screen", ImpairedRolledBack: "recover.yaml", ImpairedStopped: "power button", ImpairedRefused: "its screen",
+	} {
+		steps := (&Impairment{Witness: "w2", Cause: cause}).Do()
+		got := ForAppliances(steps, []string{"w2"})
+		if slices.ContainsFunc(got, func(r Remedy) bool { return r.On != "" }) || !strings.Contains(Told(got), want) {
+			t.Errorf("%s: %+v", cause, got)
+		}
+		if got := ForAppliances(steps, []string{"w1"}); !slices.Equal(got, steps) {
+			t.Errorf("%s, of one that has a shell: %+v", cause, got)
+		}
+	}
+}

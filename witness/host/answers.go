@@ -1,0 +1,82 @@
+package host
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"quorate/witness/entry"
+)
+
+// AnswerPolicy says what a name that follows the state answers on a bad day.
+type AnswerPolicy struct {
+	TTL         uint32         `json:"ttl,omitempty" yaml:"ttl,omitempty"`                   // seconds; default that of the zone
+	DegradedTTL uint32         `json:"degraded_ttl,omitempty" yaml:"degraded_ttl,omitempty"` // while something is wrong, or a change is prepared
+	WhenEmpty   string         `json:"when_empty,omitempty" yaml:"when_empty,omitempty"`     // no target is left: nodata, servfail, last-good, all, fixed
+	WhenStale   string         `json:"when_stale,omitempty" yaml:"when_stale,omitempty"`     // no quorum for MaxStale: servfail, silent, nodata, last-good, fixed
+	MaxStale    entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`
+	Fixed       []string       `json:"fixed,omitempty" yaml:"fixed,omitempty"` // addresses
+}
+
+func (p *AnswerPolicy) IsSet() bool {
+	return p.TTL != 0 || p.DegradedTTL != 0 || p.WhenEmpty != "" || p.WhenStale != "" || p.MaxStale != 0 || len(p.Fixed) > 0
+}
+
+// Answers checks a policy; more are further values of when_empty.
+func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
+	v.OneOf(at+".when_empty", p.WhenEmpty, append([]string{"", "nodata", "servfail", "fixed"}, more...)...)
+	v.OneOf(at+".when_stale", p.WhenStale, "", "silent", "servfail", "nodata", "last-good", "fixed")
+	if (p.WhenEmpty == "fixed" || p.WhenStale == "fixed") && len(p.Fixed) == 0 {
+		v.Add(at+".fixed", "the policy is fixed, and there are no addresses in fixed")
+	}
+	for i, a := range p.Fixed {
+		if _, err := netip.ParseAddr(a); err != nil {
+			v.Add(fmt.Sprintf("%s.fixed[%d]", at, i), "%q is not an IP address", a)
+		}
+	}
+	if p.MaxStale < 0 {
+		v.Add(at+".max_stale", "max_stale is negative")
+	}
+}
+
+// Loss is something that a configuration would take from what runs now. Whoever applies it
+// confirms that by Name, or nothing of it is applied; see Configure.Confirmed.
+type Loss struct {
+	Kind string `json:"kind" enum:"cluster,zone,pool,foreign" doc:"what Name is the name of"`
+	Name string `json:"name" doc:"the word that confirms it"`
+	What string `json:"what" enum:"vote,protection,names" doc:"what is lost"`
+	Now  string `json:"now" doc:"what runs there now"`
+	Text string `json:"text" doc:"what will happen to it"`
+}
+
+// The kinds of what is lost.
+const (
+	LossVote       = "vote"       // nobody, or a member less, can hold it
+	LossProtection = "protection" // losers are not powered off any more, or in fewer ways
+	LossNames      = "names"      // DNS names end
+)
+
+// Losses collects what a configuration would take away. Whoever adds to it says first of what.
+type Losses struct {
+	Kind, Name, Now string // see Loss
+	Found           []Loss
+}
+
+func (l *Losses) Add(what, format string, args ...any) {
+	l.Found = append(l.Found, Loss{Kind: l.Kind, Name: l.Name, What: what, Now: l.Now, Text: fmt.Sprintf(format, args...)})
+}
+
+// Unconfirmed returns the names, each once, of what loses something without a word that says so.
+func Unconfirmed(found []Loss, confirmed []string) []string {
+	var out []string
+	said := make(map[string]bool, len(confirmed))
+	for _, word := range confirmed {
+		said[strings.TrimSuffix(word, ".")] = true
+	}
+	for _, l := range found {
+		if !said[l.Name] {
+			said[l.Name], out = true, append(out, l.Name)
+		}
+	}
+	return out
+}

@@ -1,0 +1,127 @@
+package host
+
+import (
+	"slices"
+	"sort"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+)
+
+// Presence is what one witness knows of the others at the moment at which it looks. It is no part of the state, and differs
+// between witnesses: decisions may rest on it, Apply never does.
+type Presence struct {
+	Now      entry.Time          // cluster time, which runs on between entries
+	Voters   []string            // all voting witnesses
+	Alive    []string            // those that the leader has heard from lately, itself first
+	Guests   []string            // members without a vote
+	Impaired []health.Impairment // why those cannot be relied on of which that is known, alive or not
+	Lost     entry.Time          // for how long whoever looks has had no contact with a quorum; 0 = it has
+}
+
+// View is what rules about a host are judged from.
+type View struct {
+	State *Inventory
+	Presence
+}
+
+// Self is the name of the witness that looks.
+func (v Presence) Self() string {
+	if len(v.Alive) == 0 {
+		return "this witness"
+	}
+	return v.Alive[0]
+}
+
+// impairment returns why a witness cannot be relied on, if that is known.
+func (v Presence) impairment(name string) *health.Impairment {
+	for i := range v.Impaired {
+		if v.Impaired[i].Witness == name {
+			return &v.Impaired[i]
+		}
+	}
+	return nil
+}
+
+// Able returns the living witnesses that can be relied on. Whoever looks is always one
+// of them, and the first: it decides, or nobody does.
+func (v Presence) Able() []string {
+	out := make([]string, 0, len(v.Alive))
+	for i, name := range v.Alive {
+		if i == 0 || v.impairment(name) == nil {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// Ability says whether a witness can be relied on, and the cause if it cannot.
+func (v Presence) Ability(name string) (able bool, cause string) {
+	if i := v.impairment(name); i != nil {
+		return false, i.Cause
+	}
+	if !slices.Contains(v.Alive, name) {
+		return false, "silent"
+	}
+	return true, ""
+}
+
+// Lame returns the voters that cannot be relied on: those that are silent for a reason
+// that nobody knows, and the impairments of the others.
+func (v Presence) Lame() (silent []string, impaired []health.Impairment) {
+	for _, name := range v.Voters {
+		switch i := v.impairment(name); {
+		case i != nil:
+			impaired = append(impaired, *i)
+		case !slices.Contains(v.Alive, name):
+			silent = append(silent, name)
+		}
+	}
+	return silent, impaired
+}
+
+// Executors returns the witnesses that can be relied on, the best to power a host off first:
+// who can do it by the lowest level, then who has not looked, then who could
+// not when it last looked. A failed check is no reason not to try, only to let
+// others try before. Among equals the leader is first: it needs no hand-over.
+func Executors(v View, host string) []string {
+	out := v.Able()
+	rank := make(map[string]int, len(out))
+	for _, w := range out {
+		ready, level := v.State.Readiness(host, w)
+		switch ready {
+		case ReadyYes:
+			rank[w] = level
+		case ReadyUnknown:
+			rank[w] = 100
+		default:
+			rank[w] = 1000
+		}
+	}
+	sort.SliceStable(out, func(i, j int) bool { return rank[out[i]] < rank[out[j]] })
+	return out
+}
+
+// BestExecutor returns the best executor but the one that has failed.
+func BestExecutor(v View, host, failed string) string {
+	for _, w := range Executors(v, host) {
+		switch {
+		case w == v.Alive[0]:
+			return ""
+		case w != failed:
+			return w
+		}
+	}
+	return ""
+}
+
+// OnExecutor returns who powers a host on. It is always named, the leader too:
+// if another one were elected it would begin at once, while the first goes on,
+// and an on that comes late must not come after a later off.
+func OnExecutor(v View, host, failed string) string {
+	best := BestExecutor(v, host, failed)
+	if best == "" && len(v.Alive) > 0 {
+		return v.Alive[0]
+	}
+	return best
+}

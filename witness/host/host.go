@@ -1,0 +1,216 @@
+package host
+
+import (
+	"net/netip"
+	"slices"
+	"sort"
+
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+)
+
+// Site is a place that can fail as a whole.
+type Site struct {
+	Name         string `json:"name" yaml:"name"`
+	Region       string `json:"region,omitempty" yaml:"region,omitempty"`
+	Jurisdiction string `json:"jurisdiction,omitempty" yaml:"jurisdiction,omitempty"`
+	// Networks are those of the clients there. Pools with the choice "network" send them to targets near by.
+	Networks []string `json:"networks,omitempty" yaml:"networks,omitempty"`
+}
+
+// Device is something that can switch a host's power: a BMC, an outlet.
+type Device struct {
+	Name     string            `json:"name" yaml:"name"`
+	Driver   string            `json:"driver" yaml:"driver"`
+	Feed     string            `json:"feed,omitempty" yaml:"feed,omitempty"` // that the device itself is powered by; for warnings
+	Site     string            `json:"site,omitempty" yaml:"site,omitempty"` // through which it is reached; for warnings
+	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
+}
+
+// Host is a machine that members of clusters run on.
+type Host struct {
+	Name      string      `json:"name" yaml:"name"`
+	Site      string      `json:"site,omitempty" yaml:"site,omitempty"`
+	Addresses []string    `json:"addresses" yaml:"addresses"`
+	Fence     []FenceStep `json:"fence,omitempty" yaml:"fence,omitempty"`
+}
+
+// FenceStep puts a device into a fencing level. Levels are tried in ascending
+// order; all devices of a level must succeed for the level to succeed.
+type FenceStep struct {
+	Level  int    `json:"level" yaml:"level"`
+	Device string `json:"device" yaml:"device"`
+}
+
+// Levels returns the numbers of the fencing levels of a host, ascending.
+func (h *Host) Levels() []int {
+	var out []int
+	for _, f := range h.Fence {
+		if !slices.Contains(out, f.Level) {
+			out = append(out, f.Level)
+		}
+	}
+	sort.Ints(out)
+	return out
+}
+
+// HostState is what the witnesses know of one host.
+type HostState struct {
+	Name     string       `json:"name"`
+	Fenced   bool         `json:"fenced,omitempty"`    // proven or confirmed off, and not seen on since
+	FencedAt entry.Time   `json:"fenced_at,omitempty"` // cluster time of the proof
+	ProofIdx uint64       `json:"proof,omitempty"`     // entry of the proof
+	Grade    Grade        `json:"grade,omitempty"`
+	Signals  []Signal     `json:"signals,omitempty"` // by kind and witness
+	Offs     []entry.Time `json:"offs,omitempty"`    // when power-offs of it began, the latest ones
+
+	Paths []FencePath  `json:"paths,omitempty"` // by device and witness
+	Took  []entry.Time `json:"took,omitempty"`  // how long the latest proven power-offs took
+
+	Trust []DeviceTrust `json:"trust,omitempty"` // by device; from feature level 2 on
+}
+
+// Grade says how a holder is known to be gone.
+type Grade string
+
+// The grades. All but GradeUnknown may end an epoch; which of the others do is
+// policy.
+const (
+	GradeUnknown   Grade = "unknown"
+	GradeClean     Grade = "clean"               // the holder gave the key up itself
+	GradeObserved  Grade = "observed-off"        // its power state was read back as off
+	GradeFeeds     Grade = "feeds-off"           // all its power feeds were read back as off
+	GradeSelf      Grade = "self-fenced"         // by time: its watchdog must have reset it
+	GradePerson    Grade = "confirmed-by-person" // a named person said so
+	GradeUnguarded Grade = "unguarded"           // fencing: none, as in etcd
+	GradeRestored  Grade = "restored"            // the witnesses were restored: who held it is not known
+	GradeWithdrawn Grade = "withdrawn"           // a corosync vote: every loser has answered its NACK or is surely gone
+)
+
+// Proves says whether a fence result of this grade is a proof.
+func (g Grade) Proves() bool { return g == GradeObserved || g == GradeFeeds }
+
+// Inventory is what the witnesses know of all hosts. Everything that is powered off, or named in DNS, stands on it.
+type Inventory struct {
+	*entry.Log
+	Config Config
+
+	// Placed has the member of a cluster that runs on each host: at most one, or a power-off for one cluster would hit
+	// another. The room of the clusters replaces it with each configuration; it is never changed.
+	Placed map[string]Placement
+
+	hosts    kv.Map[string, *HostState] // only those of which anything is known
+	declared []Host
+	hostSpec map[string]*Host  // replaced, never changed
+	HostAddr map[string]string // address → host; replaced, never changed
+}
+
+// Config finds what is declared, or returns nil.
+type Config interface {
+	Host(name string) *Host
+	Device(name string) *Device
+}
+
+// Placement names a member of a cluster.
+type Placement struct{ Cluster, Member string }
+
+// Tx is an entry that changes hosts.
+type Tx struct {
+	*entry.Tx
+	State *Inventory
+}
+
+// Declare makes the look-up tables for the hosts of a configuration.
+func (s *Inventory) Declare(hosts []Host) {
+	s.declared, s.HostAddr, s.hostSpec = hosts, make(map[string]string, len(hosts)), make(map[string]*Host, len(hosts))
+	for i := range hosts {
+		h := &hosts[i]
+		s.hostSpec[h.Name] = h
+		for _, addr := range h.Addresses {
+			s.HostAddr[addr] = h.Name
+		}
+	}
+}
+
+// Load takes the hosts of a snapshot.
+func (s *Inventory) Load(hosts []*HostState) error {
+	return entry.Fill(&s.hosts, "host", hosts, func(h *HostState) string { return h.Name })
+}
+
+// HostStates returns the hosts of which anything is known, by name.
+func (s *Inventory) HostStates() kv.Map[string, *HostState] { return s.hosts }
+
+// SetHost publishes a changed copy of a host.
+func (tx Tx) SetHost(h *HostState) { tx.State.hosts = tx.State.hosts.Set(h.Name, h) }
+
+// Configure forgets what a new configuration makes void.
+func (tx Tx) Configure(before Config) {
+	for name := range tx.State.hosts.All() {
+		if tx.State.hostSpec[name] == nil {
+			tx.State.hosts = tx.State.hosts.Delete(name)
+		}
+	}
+	tx.dropPaths(before)
+	tx.dropTrust(before)
+}
+
+// Restore forgets what the witnesses of before have seen. "Fenced" stays until the host is seen on.
+func (tx Tx) Restore() {
+	for _, h := range tx.State.hosts.All() {
+		next := *h
+		next.Signals, next.Paths, next.Trust = nil, nil, nil
+		tx.SetHost(&next)
+	}
+}
+
+// Host returns what is known of the host called name; never nil.
+func (s *Inventory) Host(name string) *HostState {
+	if h, ok := s.hosts.Get(name); ok {
+		return h
+	}
+	return &HostState{Name: name}
+}
+
+// HostSpec returns the declared host called name, or nil.
+func (s *Inventory) HostSpec(name string) *Host { return s.hostSpec[name] }
+
+// HostByAddress returns the name of the declared host with this IP address.
+func (s *Inventory) HostByAddress(ip string) (string, bool) { h, ok := s.HostAddr[ip]; return h, ok }
+
+// MemberOn returns the cluster and the member that run on a host.
+func (s *Inventory) MemberOn(host string) (cluster, member string, ok bool) {
+	m, ok := s.Placed[host]
+	return m.Cluster, m.Member, ok
+}
+
+func (s *Inventory) HostAddresses(name string) []string {
+	if h := s.hostSpec[name]; h != nil {
+		return h.Addresses
+	}
+	return nil
+}
+
+// OffAddresses returns the addresses of all hosts that are proven off. DNS gives none of them.
+func (s *Inventory) OffAddresses() []netip.Addr {
+	var out []netip.Addr
+	for i := range s.declared {
+		if h := &s.declared[i]; s.Host(h.Name).Fenced {
+			for _, text := range h.Addresses {
+				if addr, err := netip.ParseAddr(text); err == nil {
+					out = append(out, addr.Unmap())
+				}
+			}
+		}
+	}
+	return out
+}
+
+func (tx Tx) PoweredOn(host string) {
+	h := *tx.State.Host(host)
+	if !h.Fenced {
+		return
+	}
+	h.Fenced = false
+	tx.SetHost(&h)
+	tx.State.DNSIndex = tx.Entry.Index
+}

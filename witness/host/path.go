@@ -1,0 +1,157 @@
+package host
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// FencePath is what one witness last reported of one device of a host: could it
+// power the host off by it now?
+type FencePath struct {
+	Device  string     `json:"device"`
+	Witness string     `json:"witness"`
+	Ready   bool       `json:"ready"`
+	Since   entry.Time `json:"since"`
+	Index   uint64     `json:"index"` // of the entry that recorded the edge
+	Detail  string     `json:"detail,omitempty"`
+	Tried   bool       `json:"tried,omitempty"` // a power-off failed at what no check tries; see Observation
+}
+
+// SignalFence is the kind of observation by which a witness reports whether it
+// could switch a host by one of its devices.
+const SignalFence = "fence"
+
+// PathPassive is the detail of a path that is never ready, and no fault: a
+// person, or a watchdog in the machine, has to do it.
+const PathPassive = "switches nothing by itself"
+
+const keepTook = 9 // proven power-offs that make the baseline of a host
+
+// ObservePath takes into the state what a witness found out about a device. It
+// decides nothing by itself: it says who is the best to try first, and warns
+// people before the device is needed.
+func (tx Tx) ObservePath(from string, item Observation) {
+	spec := tx.State.hostSpec[item.Host]
+	if !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == item.Device }) || from == "" {
+		return
+	}
+	old := tx.State.Host(item.Host)
+	before := tx.State.Fencers(item.Host)
+	h := *old
+	h.Paths = append([]FencePath(nil), old.Paths...)
+	i := sort.Search(len(h.Paths), func(i int) bool {
+		p := &h.Paths[i]
+		return p.Device > item.Device || p.Device == item.Device && p.Witness >= from
+	})
+	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: words.Clip(item.Detail), Tried: item.Tried && item.Down}
+	known := i < len(h.Paths) && h.Paths[i].Device == item.Device && h.Paths[i].Witness == from
+	edge := item.Down
+	switch {
+	case known && h.Paths[i].Tried && p.Ready && !item.Tried:
+		return // it answers as well as before it failed
+	case known && h.Paths[i].Ready == p.Ready && !p.Tried:
+		return
+	case known && h.Paths[i].Ready == p.Ready:
+		h.Paths[i] = p // why it failed the last time
+		edge = false
+	case known:
+		h.Paths[i] = p
+		edge = true
+	default:
+		h.Paths = slices.Insert(h.Paths, i, p)
+	}
+	tx.SetHost(&h)
+	tx.pathEvents(from, item, before, edge)
+}
+
+// TriedPaths takes what a power-off showed of the devices of its host.
+func (tx Tx) TriedPaths(host, executor string, paths []Observation) {
+	for _, item := range paths {
+		switch {
+		case item.Host != host || tx.State.hostSpec[host] == nil:
+		case item.Kind == SignalFence:
+			tx.ObservePath(executor, item)
+		case item.Kind == SignalPower:
+			tx.ObservePower(executor, item)
+		}
+	}
+}
+
+func (tx Tx) pathEvents(from string, item Observation, before []string, edge bool) {
+	after := tx.State.Fencers(item.Host)
+	cluster, _, _ := tx.State.MemberOn(item.Host)
+	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.path"}
+	switch {
+	case len(after) == 0 && tx.State.NobodyCan(item.Host) && (len(before) > 0 || edge):
+		ev.Kind, ev.Level = "unfenceable", entry.LevelAlert
+		ev.Text = fmt.Sprintf("%s is unfenceable: %s found no level that is ready as a whole; the last path lost is %s from %s (%s)",
+			item.Host, strings.Join(tx.State.PathWitnesses(item.Host), " and "), item.Device, from, item.Detail)
+	case item.Detail == PathPassive:
+		return
+	case edge && item.Down:
+		ev.Kind, ev.Level = "fence-path-lost", entry.LevelWarn
+		ev.Text = fmt.Sprintf("%s cannot power %s off by %s (%s); %s", from, item.Host, item.Device, item.Detail, stillCan(after))
+	case edge:
+		ev.Kind = "fence-path-back"
+		ev.Text = fmt.Sprintf("%s can power %s off by %s again; %s", from, item.Host, item.Device, stillCan(after))
+	default:
+		return
+	}
+	tx.Event(ev)
+}
+
+func stillCan(fencers []string) string {
+	if len(fencers) == 0 {
+		return "no other witness is known to be able to"
+	}
+	return strings.Join(fencers, " and ") + " can"
+}
+
+// Baseline returns how long a power-off of a host usually takes until it is
+// proven: the median of the latest ones; 0 when none is known.
+func (h *HostState) Baseline() entry.Time {
+	if len(h.Took) == 0 {
+		return 0
+	}
+	took := slices.Clone(h.Took)
+	slices.Sort(took)
+	return took[len(took)/2]
+}
+
+// TookTime adds a proven power-off to the baseline of its host.
+func (tx Tx) TookTime(host string, took entry.Time) {
+	h := *tx.State.Host(host)
+	before := slices.Clone(h.Took)
+	h.Took = append(before[max(0, len(before)-keepTook+1):], took)
+	tx.SetHost(&h)
+}
+
+// dropPaths forgets reports about devices that a host has no more, and about those
+// that have other settings now.
+func (tx Tx) dropPaths(before Config) {
+	same := func(name string) bool {
+		old, now := before.Device(name), tx.State.Config.Device(name)
+		return tx.State.Level < 2 || old == nil || now == nil || old.Driver == now.Driver && maps.Equal(old.Settings, now.Settings)
+	}
+	for name, h := range tx.State.hosts.All() {
+		spec := tx.State.hostSpec[name]
+		if spec == nil || len(h.Paths) == 0 {
+			continue
+		}
+		kept := slices.DeleteFunc(slices.Clone(h.Paths), func(p FencePath) bool {
+			return !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == p.Device }) || !same(p.Device)
+		})
+		if len(kept) == len(h.Paths) {
+			continue
+		}
+		next := *h
+		next.Paths = kept
+		tx.SetHost(&next)
+	}
+}

@@ -1,0 +1,145 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// path returns what a witness reported of a device of a host.
+func (h *HostState) path(device, witness string) (FencePath, bool) {
+	for i := range h.Paths {
+		if p := &h.Paths[i]; p.Device == device && p.Witness == witness {
+			return *p, true
+		}
+	}
+	return FencePath{}, false
+}
+
+// Readiness of a host from one witness.
+const (
+	ReadyNo      = "no"      // no level has all of its devices ready
+	ReadyUnknown = "unknown" // not every device has been looked at
+	ReadyYes     = "yes"
+)
+
+// Readiness says whether a witness could power a host off now, as far as it has
+// reported, and by which level, counted from 1.
+func (s *Inventory) Readiness(host, witness string) (ready string, level int) {
+	spec := s.hostSpec[host]
+	if spec == nil || len(spec.Fence) == 0 {
+		return ReadyNo, 0
+	}
+	h := s.Host(host)
+	ready = ReadyNo
+	for i, n := range spec.Levels() {
+		all, known := true, true
+		for _, f := range spec.Fence {
+			if f.Level != n {
+				continue
+			}
+			p, reported := h.path(f.Device, witness)
+			known = known && reported
+			all = all && (!reported || p.Ready) && h.trust(f.Device).Wrong == ""
+		}
+		switch {
+		case all && known:
+			return ReadyYes, i + 1
+		case all && ready == ReadyNo:
+			ready, level = ReadyUnknown, i+1
+		}
+	}
+	return ready, level
+}
+
+// Fencers returns the witnesses that could power a host off now, as they have
+// reported.
+func (s *Inventory) Fencers(host string) []string {
+	var out []string
+	for _, w := range s.PathWitnesses(host) {
+		if ready, _ := s.Readiness(host, w); ready == ReadyYes {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// NobodyCan says whether every witness that has looked found no level whose
+// devices are all ready.
+func (s *Inventory) NobodyCan(host string) bool {
+	seen := s.PathWitnesses(host)
+	for _, w := range seen {
+		if ready, _ := s.Readiness(host, w); ready != ReadyNo {
+			return false
+		}
+	}
+	return len(seen) > 0
+}
+
+// Unfenceable returns the hosts that, as far as the witnesses have looked, none
+// of them could power off now.
+func (s *Inventory) Unfenceable() []string {
+	var out []string
+	for name := range s.hosts.All() {
+		if s.NobodyCan(name) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+func (s *Inventory) PathWitnesses(host string) []string {
+	var out []string
+	for _, p := range s.Host(host).Paths {
+		if !slices.Contains(out, p.Witness) {
+			out = append(out, p.Witness)
+		}
+	}
+	sort.Strings(out)
+	return out
+}
+
+// RuleDevice: is there anything that can switch the host off?
+func (s *Inventory) RuleDevice(host string) (bool, health.Finding) {
+	spec := s.hostSpec[host]
+	ok := spec != nil && len(spec.Fence) > 0
+	text := host + " has fence devices"
+	if !ok {
+		text = host + " has no fence device: nobody can prove it off but a person"
+	}
+	return ok, health.Finding{Rule: "fence.device", Verdict: health.YesOrNo(ok), Text: text}
+}
+
+// AbleToFence returns the living witnesses that could power a host off now, as far as is
+// known.
+func (v View) AbleToFence(host string) []string {
+	return slices.DeleteFunc(v.State.Fencers(host), func(w string) bool { return !slices.Contains(v.Able(), w) })
+}
+
+// BrokenPaths says why no living witness can use a device of a host.
+func (v View) BrokenPaths(host string) string {
+	s := v.State
+	var out []string
+	for _, t := range s.Misled(host) {
+		out = append(out, fmt.Sprintf("%s is not its device (%s)", t.Device, t.Wrong))
+	}
+	for _, p := range s.Host(host).Paths {
+		if !p.Ready {
+			out = append(out, fmt.Sprintf("%s from %s (%s)", p.Device, p.Witness, p.Detail))
+		}
+	}
+	could := s.Fencers(host)
+	for _, w := range could {
+		if i := v.impairment(w); i != nil {
+			return w + " could, and " + i.Why
+		}
+	}
+	if len(could) > 0 {
+		return strings.Join(could, " and ") + " could, and does not answer"
+	}
+	return words.Some(out, 3)
+}

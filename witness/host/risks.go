@@ -1,0 +1,123 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Risks returns, by host, what a single failure would take away from its
+// fencing, as far as it can be seen from what is declared: feeds and sites of
+// devices, and what powers the witnesses. They are warnings: none of them keeps
+// a configuration from being applied. powers has the witnesses that each device powers.
+func Risks(declared []Device, hosts []Host, powers map[string][]string) map[string][]string {
+	out := map[string][]string{}
+	devices := make(map[string]*Device, len(declared))
+	for i := range declared {
+		devices[declared[i].Name] = &declared[i]
+	}
+	shared := users(hosts)
+	for i := range hosts {
+		h := &hosts[i]
+		texts := h.risks(devices, powers)
+		for _, f := range h.Fence {
+			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !passive[d.Driver] {
+				texts = append(texts, fmt.Sprintf("%s is a fence device of %s too: what it says about one machine would be taken for a proof about the other; give each host a device of its own", f.Device, other))
+			}
+		}
+		if len(texts) > 0 {
+			out[h.Name] = texts
+		}
+	}
+	return out
+}
+
+// passive are the drivers of devices that prove nothing, and may be shared.
+var passive = map[string]bool{"manual": true, "watchdog": true}
+
+// pair is the first two hosts of a device.
+type pair [2]string
+
+func (p pair) but(host string) string {
+	if p[0] != host {
+		return p[0]
+	}
+	return p[1]
+}
+
+// users returns the hosts of each fence device.
+func users(hosts []Host) map[string]pair {
+	out := map[string]pair{}
+	for i := range hosts {
+		h := &hosts[i]
+		for _, f := range h.Fence {
+			switch p := out[f.Device]; {
+			case p[0] == "":
+				out[f.Device] = pair{h.Name}
+			case p[0] != h.Name && p[1] == "":
+				out[f.Device] = pair{p[0], h.Name}
+			}
+		}
+	}
+	return out
+}
+
+func (h *Host) risks(devices map[string]*Device, powers map[string][]string) []string {
+	var out, feeds, sites []string
+	all := len(h.Fence) > 0
+	for _, f := range h.Fence {
+		d := devices[f.Device]
+		if d == nil {
+			return nil
+		}
+		for _, w := range powers[d.Name] {
+			out = append(out, fmt.Sprintf("device %s, which powers %s off, powers witness %s too: a fence would take a vote away; feed the witness from elsewhere", d.Name, h.Name, w))
+		}
+		all = all && d.Site != ""
+		if d.Feed != "" && !slices.Contains(feeds, d.Feed) {
+			feeds = append(feeds, d.Feed)
+		}
+		if d.Site != "" && !slices.Contains(sites, d.Site) {
+			sites = append(sites, d.Site)
+		}
+	}
+	fed := h.fedDevices(devices)
+	if len(fed) > 1 && len(feeds) == 1 {
+		out = append(out, fmt.Sprintf("%s hang on one feed, %s: when it fails, none of them can prove %s off; put one of them on another feed", strings.Join(fed, " and "), feeds[0], h.Name))
+	}
+	if all && len(sites) == 1 {
+		out = append(out, fmt.Sprintf("every fence device of %s is reached through site %s: when that is cut off, nobody can prove it off; add a way that does not go through it, or self-fencing", h.Name, sites[0]))
+	}
+	if len(h.Fence) == 1 {
+		out = append(out, fmt.Sprintf("%s is the only fence device of %s: when it does not answer, only a person can prove it off; add a second level", h.Fence[0].Device, h.Name))
+	}
+	return out
+}
+
+// fedDevices returns the devices of a host if the feed of each is declared.
+func (h *Host) fedDevices(devices map[string]*Device) []string {
+	var out []string
+	for _, f := range h.Fence {
+		if devices[f.Device].Feed == "" {
+			return nil
+		}
+		out = append(out, f.Device)
+	}
+	return out
+}
+
+// OpenDoors names the devices that somebody on the path could switch.
+func OpenDoors(devices []Device) []Fault {
+	var out []Fault
+	for i, d := range devices {
+		p := fmt.Sprintf("devices[%d].settings", i)
+		if d.Settings["community"] != "" {
+			out = append(out, Fault{Path: p + ".community", Msg: fmt.Sprintf("device %s is reached with an SNMP community, which travels in clear text: whoever is on the path can switch it, and fake what it says; use version 3", d.Name)})
+		}
+		if insecure, err := strconv.ParseBool(d.Settings["insecure"]); err == nil && insecure {
+			out = append(out, Fault{Path: p + ".insecure", Msg: fmt.Sprintf("device %s is trusted whatever certificate it shows: whoever is on the path can read its password, and fake what it says; pin its certificate", d.Name)})
+		}
+	}
+	return out
+}

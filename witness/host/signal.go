@@ -1,0 +1,221 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// Signal is what one witness last reported of one kind of sign of life.
+type Signal struct {
+	Kind    string     `json:"kind"`
+	Witness string     `json:"witness"`
+	Down    bool       `json:"down"`
+	Since   entry.Time `json:"since"` // of the edge
+	Index   uint64     `json:"index"` // of the entry that recorded the edge
+	At      entry.Time `json:"at"`    // last asserted
+	Term    uint64     `json:"term"`  // of the entry that last asserted it
+	Detail  string     `json:"detail,omitempty"`
+	Seen    entry.Time `json:"seen,omitempty"` // when its witness saw the edge, as State.Elapsed counts; from feature level 2 on
+}
+
+// The kinds of signal.
+const (
+	SignalReach   = "reach"   // a witness cannot connect to any service of the host
+	SignalSession = "session" // the host's own connections to this witness are gone
+	SignalRenewal = "renewal" // the leader misses the renewal of the holder's lease
+)
+
+// SignalCheck is the kind of observation by which a witness reports what it saw of a target.
+const SignalCheck = "check"
+
+// Observation is one edge, or the re-assertion of a "down".
+type Observation struct {
+	Host    string     `json:"host,omitempty"`
+	Cluster string     `json:"cluster,omitempty"`
+	Kind    string     `json:"kind"`
+	Down    bool       `json:"down"`
+	Device  string     `json:"device,omitempty"` // of SignalFence and SignalPower
+	Pool    string     `json:"pool,omitempty"`   // of SignalCheck, with Target
+	Target  string     `json:"target,omitempty"`
+	Detail  string     `json:"detail,omitempty"`
+	Seen    entry.Time `json:"seen,omitempty"` // when the edge was, as State.Elapsed counts; 0 = now
+	// Tried marks what a power-off found out, or a test that a person asked for. A
+	// device that fails at what no check tries stays unready until one of these ends well.
+	Tried bool `json:"tried,omitempty"`
+	// Follows marks, in a SignalPower, a device whose off came with the silence of the host.
+	Follows bool `json:"follows,omitempty"`
+}
+
+// Observe reports edges that a witness saw.
+type Observe struct {
+	Witness string        `json:"from"`
+	Items   []Observation `json:"items"`
+}
+
+func (Observe) CommandName() string { return "observe" }
+
+// signalFresh is for how long a "down" counts that is not asserted again, in cluster time.
+const signalFresh = 15 * time.Second
+
+// SignalRefresh is how often a witness re-asserts a signal that is down.
+const SignalRefresh = 5 * time.Second
+
+// ObserveHost takes a sign of life into the state, and says whether it is news and no repetition.
+func (tx Tx) ObserveHost(from string, item Observation) (edge bool) {
+	old := tx.State.Host(item.Host)
+	h := *old
+	h.Signals = append([]Signal(nil), old.Signals...)
+	i := sort.Search(len(h.Signals), func(i int) bool {
+		s := &h.Signals[i]
+		return s.Kind > item.Kind || s.Kind == item.Kind && s.Witness >= from
+	})
+	sig := Signal{Kind: item.Kind, Witness: from, Down: item.Down, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, Seen: tx.Seen(item)}
+	edge = true
+	if i < len(h.Signals) && h.Signals[i].Kind == item.Kind && h.Signals[i].Witness == from {
+		if h.Signals[i].Down == item.Down {
+			sig.Since, sig.Index, sig.Seen, edge = h.Signals[i].Since, h.Signals[i].Index, h.Signals[i].Seen, false
+		}
+		h.Signals[i] = sig
+	} else {
+		h.Signals = append(h.Signals, Signal{})
+		copy(h.Signals[i+1:], h.Signals[i:])
+		h.Signals[i] = sig
+		edge = item.Down
+	}
+	if Excuses(item.Kind) && !item.Down {
+		h.Signals = slices.Delete(h.Signals, i, i+1) // a signal that is up would pass for a sign of life
+	}
+	tx.SetHost(&h)
+	return edge
+}
+
+// Seen returns when an edge was seen, which may be some time before its entry.
+func (tx Tx) Seen(item Observation) entry.Time {
+	if now := tx.State.Elapsed(); tx.State.Level < entry.DurationLevel {
+		return 0
+	} else if item.Seen <= 0 || item.Seen > now {
+		return now
+	}
+	return item.Seen
+}
+
+func SignalText(from string, item Observation) string {
+	if item.Kind == SignalTurnedAway {
+		return from + words.Either(item.Down, " turns "+item.Host+" away ("+item.Detail+")", " has stopped turning "+item.Host+" away")
+	}
+	subject, verb := item.Host+item.Cluster, "up"
+	if item.Down {
+		verb = "down"
+	}
+	return fmt.Sprintf("%s: %s of %s is %s (%s)", from, item.Kind, subject, verb, item.Detail)
+}
+
+// Counts says whether a "down" is evidence now. It must be fresh; asserted
+// under the present leader, since cluster time stands still without one; and an
+// edge since the given time: what was never up since says nothing new.
+func (sig *Signal) Counts(term uint64, now, since entry.Time) bool {
+	return sig.Down && now-sig.At <= signalFresh && sig.Term == term && sig.Since >= since
+}
+
+// SilentTo lists the witnesses that cannot connect to the host.
+func (s *Inventory) SilentTo(now entry.Time, host string, since entry.Time) []string {
+	var down []string
+	signals := s.Host(host).Signals
+	for i := range signals {
+		if signals[i].Kind == SignalReach && signals[i].Counts(s.Term, now, since) {
+			down = append(down, signals[i].Witness)
+		}
+	}
+	return down
+}
+
+// RuleReach: do a majority of the witnesses fail to connect to the host, which
+// they could before? all says whether no living witness can.
+func RuleReach(v View, host string, since entry.Time) (ok, all bool, f health.Finding) {
+	down := v.State.SilentTo(v.Now, host, since)
+	voters := len(v.Voters)
+	ok, all = voters > 0 && len(down) >= voters/2+1, true
+	for _, w := range v.Alive {
+		all = all && (slices.Contains(down, w) || !slices.Contains(v.Voters, w))
+	}
+	return ok, ok && all, health.Finding{
+		Rule: "signal.reach", Verdict: health.YesOrNo(ok),
+		Inputs: fmt.Sprintf("unreachable_from=%d of=%d witnesses=%s", len(down), voters, strings.Join(down, ",")),
+		Text:   fmt.Sprintf("%d of %d witnesses cannot connect to %s; a majority is needed", len(down), voters, host),
+	}
+}
+
+// RuleSession: has the host lost its own connections to all living witnesses?
+// The last word of a witness that is gone does not count.
+func RuleSession(v View, host string) (bool, health.Finding) {
+	down, up := 0, 0
+	signals := v.State.Host(host).Signals
+	for i := range signals {
+		sig := &signals[i]
+		switch {
+		case sig.Kind != SignalSession:
+		case sig.Counts(v.State.Term, v.Now, 0):
+			down++
+		case !sig.Down && slices.Contains(v.Alive, sig.Witness):
+			up++
+		}
+	}
+	ok := down > 0 && up == 0
+	return ok, health.Finding{
+		Rule: "signal.session", Verdict: health.YesOrNo(ok),
+		Inputs: fmt.Sprintf("lost_by=%d kept_by=%d", down, up),
+		Text:   fmt.Sprintf("%s lost its connections to %s and keeps them to %d", host, words.Count(down, "witness"), up),
+	}
+}
+
+// JustBack says whether some witness could not connect to the host until a
+// moment ago, or still cannot.
+func (s *Inventory) JustBack(now entry.Time, host string) bool {
+	for _, sig := range s.Host(host).Signals {
+		if sig.Kind == SignalReach && (!sig.Down && now-sig.Since < signalFresh || sig.Down && now-sig.At <= signalFresh) {
+			return true
+		}
+	}
+	return false
+}
+
+// A silence that has another cause proves nothing. These two kinds of signal are what a witness says against itself. They
+// stand in the state only while they are down, and all that they do is to hold back a power-off that nobody asked for.
+const (
+	SignalTurnedAway = "turned-away" // the witness had no place, budget or time for this very host
+	SignalDeaf       = "deaf"        // it is short of descriptors or memory, and does not know who knocked
+)
+
+const HeardRule = "signal.heard"
+
+func Excuses(kind string) bool { return kind == SignalTurnedAway || kind == SignalDeaf }
+
+// RuleHeard: would the host have been heard? One witness that turned it away knows that it spoke. One that is deaf knows
+// nothing, and clients go on to the next: that counts only if it leaves no majority that listens. Unlike evidence, an
+// excuse outlasts a change of leader.
+func RuleHeard(v View, host string) (bool, health.Finding) {
+	var refused, deaf []string
+	listening := slices.DeleteFunc(slices.Clone(v.Alive), func(w string) bool { return !slices.Contains(v.Voters, w) })
+	for _, sig := range v.State.Host(host).Signals {
+		switch {
+		case v.Now-sig.At > signalFresh:
+		case sig.Kind == SignalTurnedAway:
+			refused = append(refused, fmt.Sprintf("%s turned it away (%s)", sig.Witness, sig.Detail))
+		case sig.Kind == SignalDeaf:
+			deaf = append(deaf, fmt.Sprintf("%s could not listen (%s)", sig.Witness, sig.Detail))
+			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
+		}
+	}
+	f := health.Finding{Rule: HeardRule, Inputs: fmt.Sprintf("turned_away_by=%d listening=%d of=%d", len(refused), len(listening), len(v.Voters))}
+	ok := len(refused) == 0 && (len(deaf) == 0 || len(listening) > len(v.Voters)/2)
+	f.Verdict = health.YesOrNo(ok)
+	f.Text = words.Either(ok, host+" would have been heard", fmt.Sprintf("the silence of %s proves nothing: %s", host, strings.Join(append(refused, deaf...), ", ")))
+	return ok, f
+}

@@ -1,0 +1,219 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// SignalPower is the kind of observation by which a witness reports what a fence
+// device says of a host beside the host's own signs of life. Down is "it said off
+// while the host was alive", Follows is "its off came with the host's silence", and
+// neither is "it said on while the host was alive".
+const SignalPower = "power"
+
+// DeviceTrust is what the witnesses together have seen of a fence device beside the
+// host that it shall switch. It is forgotten when the device or the host is declared
+// in another way.
+type DeviceTrust struct {
+	Device  string     `json:"device"`
+	Alive   bool       `json:"alive,omitempty"`   // it has read on while the host was alive
+	Follows bool       `json:"follows,omitempty"` // its reading has followed the host: it is surely the right one
+	Wrong   string     `json:"wrong,omitempty"`   // why its off proves nothing: it said so while the host was alive
+	Witness string     `json:"witness,omitempty"` // that saw the latest of these
+	Since   entry.Time `json:"since"`
+	Index   uint64     `json:"index"` // of the entry that recorded it
+}
+
+// trust returns what was seen of a device of a host; the zero value if nothing was.
+func (h *HostState) trust(device string) DeviceTrust {
+	for i := range h.Trust {
+		if h.Trust[i].Device == device {
+			return h.Trust[i]
+		}
+	}
+	return DeviceTrust{Device: device}
+}
+
+// Misled returns the devices of a host whose off proves nothing, as they said it
+// while the host was alive, in the order of their levels.
+func (s *Inventory) Misled(host string) []DeviceTrust {
+	spec, h := s.hostSpec[host], s.Host(host)
+	if spec == nil || len(h.Trust) == 0 {
+		return nil
+	}
+	var out []DeviceTrust
+	for _, f := range spec.Fence {
+		if t := h.trust(f.Device); t.Wrong != "" && !slices.Contains(out, t) {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// Trust returns what was seen of one fence device beside its host.
+func (s *Inventory) Trust(host, device string) DeviceTrust { return s.Host(host).trust(device) }
+
+// Misleads says whether a level of a host has a device whose off proves nothing.
+func (s *Inventory) Misleads(host string, level int) bool {
+	spec := s.hostSpec[host]
+	return spec != nil && slices.ContainsFunc(spec.Fence, func(f FenceStep) bool {
+		return f.Level == level && s.Host(host).trust(f.Device).Wrong != ""
+	})
+}
+
+// ObservePower takes into the state what a device said beside the host's own signs.
+func (tx Tx) ObservePower(from string, item Observation) {
+	spec := tx.State.hostSpec[item.Host]
+	if tx.State.Level < entry.PowerLevel || !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == item.Device }) {
+		return
+	}
+	old := tx.State.Host(item.Host)
+	was := old.trust(item.Device)
+	now := was
+	switch {
+	case item.Follows:
+		now.Alive, now.Follows, now.Wrong = true, true, ""
+	case item.Down:
+		now.Alive, now.Follows, now.Wrong = false, false, words.Clip(item.Detail)
+	default:
+		now.Alive, now.Wrong = true, ""
+	}
+	if now == was || was.Wrong != "" && now.Wrong != "" {
+		return
+	}
+	now.Witness, now.Since, now.Index = from, tx.State.Now, tx.Entry.Index
+	h := *old
+	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
+	h.Trust = append(h.Trust, now)
+	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
+	tx.SetHost(&h)
+	cluster, _, _ := tx.State.MemberOn(item.Host)
+	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.follows"}
+	switch {
+	case now.Wrong != "" && old.Fenced: // what waited for the proof is released already
+		ev.Kind, ev.Level = "fenced-host-alive", entry.LevelAlert
+		ev.Text = fmt.Sprintf("%s counts as off and is alive: two hosts may accept writes. Stop it by hand now, then mend %s: %s", item.Host, item.Device, now.Wrong)
+	case now.Wrong != "":
+		ev.Kind, ev.Level = "fence-device-wrong", entry.LevelAlert
+		ev.Text = fmt.Sprintf("%s is no proof for %s until it is mended: %s; %s", item.Device, item.Host, now.Wrong, words.Either(len(tx.State.Fencers(item.Host)) > 0, "it has another way", "it has no other way"))
+	case was.Wrong != "":
+		ev.Kind = "fence-device-mended"
+		ev.Text = fmt.Sprintf("%s says on while %s is alive, so its off counts again", item.Device, item.Host)
+	case now.Follows && !was.Follows:
+		ev.Kind = "fence-device-proven"
+		ev.Text = fmt.Sprintf("%s has followed %s: it said on while the host was alive, and off when it fell silent", item.Device, item.Host)
+	default:
+		return
+	}
+	tx.Event(ev)
+}
+
+// Provers returns the levels of a host that may have proven it off, by what their devices did.
+func (s *Inventory) Provers(spec *Host, paths []Observation) []int {
+	said := map[string]bool{} // whether a device did its part
+	for _, item := range paths {
+		if item.Host == spec.Name && item.Kind == SignalFence {
+			said[item.Device] = !item.Down
+		}
+	}
+	return slices.DeleteFunc(spec.Levels(), func(level int) bool {
+		could := len(paths) == 0
+		for _, step := range spec.Fence {
+			if step.Level != level {
+				continue
+			}
+			if did, told := said[step.Device]; told && !did {
+				return true
+			} else if told {
+				could = true
+			}
+		}
+		return !could
+	})
+}
+
+// Followed says whether a device of a level was seen to follow the host in this very
+// power-off: the host hangs on it then, and has nothing else.
+func (spec *Host) Followed(paths []Observation, level int) bool {
+	return slices.ContainsFunc(paths, func(o Observation) bool {
+		return o.Host == spec.Name && o.Kind == SignalPower && o.Follows && slices.Contains(spec.Fence, FenceStep{Level: level, Device: o.Device})
+	})
+}
+
+// WhyMisled returns why the devices that said off prove nothing, or "". If one of a level
+// has followed the host now, another one that said off before is a feed that was off.
+func (s *Inventory) WhyMisled(host string, paths []Observation) string {
+	spec := s.hostSpec[host]
+	if spec == nil || len(s.Misled(host)) == 0 {
+		return ""
+	}
+	why := ""
+	for _, level := range s.Provers(spec, paths) {
+		i := slices.IndexFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && s.Host(host).trust(step.Device).Wrong != "" })
+		if i < 0 || spec.Followed(paths, level) {
+			return "" // this level may be the one, and nothing speaks against it
+		}
+		device := spec.Fence[i].Device
+		why = fmt.Sprintf("%s proves nothing for %s, as it said off before while the host was alive (%s)", device, host, s.Host(host).trust(device).Wrong)
+	}
+	return why
+}
+
+// dropTrust forgets what was seen of devices that are declared in another way now.
+func (tx Tx) dropTrust(before Config) {
+	for name, h := range tx.State.hosts.All() {
+		spec := tx.State.hostSpec[name]
+		if spec == nil || len(h.Trust) == 0 {
+			continue
+		}
+		kept := slices.DeleteFunc(slices.Clone(h.Trust), func(t DeviceTrust) bool {
+			return !sameAim(before.Device(t.Device), tx.State.Config.Device(t.Device)) ||
+				!slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == t.Device })
+		})
+		if len(kept) == len(h.Trust) {
+			continue
+		}
+		next := *h
+		next.Trust = kept
+		tx.SetHost(&next)
+	}
+}
+
+// Proven says whether the level by which a host would be powered off now is proven: each
+// of its devices was seen to follow the host, so what they say, they say of no other machine.
+func (s *Inventory) Proven(host string) bool {
+	spec := s.hostSpec[host]
+	if spec == nil {
+		return false
+	}
+	for _, level := range spec.Levels() {
+		if !s.Misleads(host, level) {
+			return s.ProvenLevel(spec, level)
+		}
+	}
+	return false
+}
+
+func (s *Inventory) ProvenLevel(spec *Host, level int) bool {
+	return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && !s.Host(spec.Name).trust(step.Device).Follows })
+}
+
+// RightDevice is the way out of fence devices that said off of a host that was alive.
+func RightDevice(host string, wrong ...DeviceTrust) []health.Remedy {
+	var out []health.Remedy
+	for i := range wrong {
+		out = append(out, health.Remedy{
+			Text: fmt.Sprintf("find out what %s is plugged into, or which BMC is its own, declare that in the settings of device %s, and:", host, wrong[i].Device),
+			Run:  "witnessctl apply -f quorate.yaml",
+		})
+	}
+	if len(out) > 0 {
+		out = append(out, health.Remedy{Text: "if the device was only restarting, or that feed was off, look again:", Run: "witnessctl fence test " + host})
+	}
+	return out
+}

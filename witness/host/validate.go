@@ -1,0 +1,229 @@
+package host
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"quorate/witness/words"
+)
+
+// Fault is one thing that is wrong with a configuration. Path names the place,
+// as in "clusters[0].members[1].host"; a front end turns it into file and line.
+type Fault struct {
+	Path string `json:"path"`
+	Line int    `json:"line,omitempty"` // within a value of several lines, from 1
+	Msg  string `json:"msg"`
+
+	// Missing is what is named and not declared, such as "site north". A file that is applied beside
+	// others may leave it to them.
+	Missing string `json:"missing,omitempty"`
+}
+
+func (f Fault) String() string { return f.Path + ": " + f.Msg }
+
+const maxHosts = 50000
+
+// Validator collects the faults of one configuration. Each room checks its own part with it, in the order of the document,
+// so that what a part may name is known by then.
+type Validator struct {
+	Config  Config
+	Drivers map[string]bool // the fence drivers that there are; nil accepts any
+	Level   int             // feature level: all versions of one have to take the same configurations
+	Faults  []Fault
+	Located bool // some site says where its clients are
+
+	sets   map[string]map[string]bool
+	owners map[string]map[string]string
+}
+
+// Declared returns the set of what was declared so far of one sort, such as "host". Whoever checks that sort fills it.
+func (v *Validator) Declared(sort string) map[string]bool { return part(&v.sets, sort) }
+
+// Taken is the same for what only one may have, with who has it.
+func (v *Validator) Taken(sort string) map[string]string { return part(&v.owners, sort) }
+
+func part[V any](all *map[string]map[string]V, sort string) map[string]V {
+	if *all == nil {
+		*all = map[string]map[string]V{}
+	}
+	if (*all)[sort] == nil {
+		(*all)[sort] = map[string]V{}
+	}
+	return (*all)[sort]
+}
+
+func (v *Validator) Add(path, format string, args ...any) {
+	v.Faults = append(v.Faults, Fault{Path: path, Msg: fmt.Sprintf(format, args...)})
+}
+
+// Missing adds a fault about something that is named and not declared.
+func (v *Validator) Missing(kind, name, path, format string, args ...any) {
+	v.Add(path, format, args...)
+	if name != "" && name != "." {
+		v.Faults[len(v.Faults)-1].Missing = kind + " " + name
+	}
+}
+
+// Name checks a name and its uniqueness.
+func (v *Validator) Name(seen map[string]bool, path, name, what string) {
+	switch {
+	case name == "":
+		v.Add(path, "%s has no name", what)
+	case !words.GoodName(name):
+		v.Add(path, "%s name %q may only have letters, digits, '-', '_' and '.', at most 63", what, name)
+	case seen[name]:
+		v.Add(path, "%s %q is declared twice", what, name)
+	}
+	seen[name] = true
+}
+
+func (v *Validator) OneOf(path, got string, allowed ...string) {
+	for _, a := range allowed {
+		if got == a {
+			return
+		}
+	}
+	v.Add(path, "%q is not one of %s", got, strings.Join(allowed[1:], ", "))
+}
+
+func (v *Validator) Sites(list []Site) {
+	for i, s := range list {
+		v.Name(v.Declared("site"), fmt.Sprintf("sites[%d].name", i), s.Name, "site")
+		v.Located = v.Located || len(s.Networks) > 0
+		for k, n := range s.Networks {
+			if _, err := netip.ParsePrefix(n); err != nil {
+				v.Add(fmt.Sprintf("sites[%d].networks[%d]", i, k), "%q is not a network such as 10.1.0.0/16", n)
+			}
+		}
+	}
+}
+
+func (v *Validator) Devices(list []Device) {
+	for i, d := range list {
+		p := fmt.Sprintf("devices[%d]", i)
+		v.Name(v.Declared("device"), p+".name", d.Name, "device")
+		if d.Site != "" && !v.Declared("site")[d.Site] {
+			v.Missing("site", d.Site, p+".site", "device %q is reached through site %q, which is not declared", d.Name, d.Site)
+		}
+		if d.Driver == "" {
+			v.Add(p+".driver", "device %q has no driver", d.Name)
+		} else if v.Drivers != nil && !v.Drivers[d.Driver] {
+			v.Add(p+".driver", "there is no driver %q; this witness has %s", d.Driver, strings.Join(words.SortedKeys(v.Drivers), ", "))
+		}
+	}
+}
+
+func (v *Validator) Hosts(list []Host) {
+	addr := map[netip.Addr]string{}
+	if len(list) > maxHosts {
+		v.Add("hosts", "%d hosts are more than the limit of %d", len(list), maxHosts)
+	}
+	for i, h := range list {
+		p := fmt.Sprintf("hosts[%d]", i)
+		v.Name(v.Declared("host"), p+".name", h.Name, "host")
+		if h.Site != "" && !v.Declared("site")[h.Site] {
+			v.Missing("site", h.Site, p+".site", "host %q is at site %q, which is not declared", h.Name, h.Site)
+		}
+		if len(h.Addresses) == 0 {
+			v.Add(p, "host %q has no addresses: DNS and probes need at least one", h.Name)
+		}
+		for j, a := range h.Addresses {
+			ip, err := netip.ParseAddr(a)
+			if err != nil {
+				v.Add(fmt.Sprintf("%s.addresses[%d]", p, j), "%q is not an IP address", a)
+				continue
+			}
+			if other, dup := addr[ip]; dup {
+				v.Add(fmt.Sprintf("%s.addresses[%d]", p, j), "address %s already belongs to host %q", a, other)
+			}
+			addr[ip] = h.Name
+		}
+		for j, f := range h.Fence {
+			fp := fmt.Sprintf("%s.fence[%d]", p, j)
+			if f.Level < 1 || f.Level > 9 {
+				v.Add(fp+".level", "fence level %d is not in 1..9", f.Level)
+			}
+			if !v.Declared("device")[f.Device] {
+				v.Missing("device", f.Device, fp+".device", "host %q is fenced by device %q, which is not declared", h.Name, f.Device)
+			}
+		}
+	}
+}
+
+// Outlets refuses hosts that are powered off by the same outlet or BMC: one of them would be
+// powered off for the other, which runs on and counts as off.
+func (v *Validator) Outlets(list []Host) {
+	taken := map[string]string{}
+	for i := range list {
+		h := &list[i]
+		for j, f := range h.Fence {
+			d := v.Config.Device(f.Device)
+			if d == nil {
+				continue
+			}
+			for _, what := range d.Switches() {
+				if other, used := taken[what]; used && other != h.Name {
+					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j), "host %q is powered off by %s, and so is host %q: one of them has another; see what each is plugged into", h.Name, what, other)
+					break
+				}
+				taken[what] = h.Name
+			}
+		}
+	}
+}
+
+// Switches names each outlet or machine that a device switches, as its settings tell: the
+// same words mean the same one. It is empty where they do not tell.
+func (d *Device) Switches() []string {
+	set := func(names ...string) string {
+		for _, name := range names {
+			if v := d.Settings[name]; v != "" {
+				return v
+			}
+		}
+		return ""
+	}
+	at := set("url", "address", "option.ip", "option.ipaddr", "chip")
+	if u, err := url.Parse(at); err == nil && u.Host != "" {
+		at = u.Host
+	}
+	if at == "" {
+		return nil
+	}
+	// One address may lead to several devices. What is left out here makes two of them one, and hosts are refused that share nothing.
+	for _, name := range []string{"witness", "option.ipport", "option.target", "option.switch", "option.managed", "option.systems_uri"} {
+		if v := d.Settings[name]; v != "" {
+			at += " at " + v
+		}
+	}
+	outlets := set("outlets", "output", "plug", "line", "option.plug", "option.port")
+	if outlets == "" {
+		return []string{strings.Join(strings.Fields("machine "+set("system", "chassis", "uuid", "serial", "hostname")+" of "+at), " ")}
+	}
+	first := "1." // unit, which may be left out
+	if m := d.Settings["model"]; m == "eaton-epdu" || m == "hpe-epdu" {
+		first = "0."
+	}
+	var out []string
+	for outlet := range strings.SplitSeq(outlets, ",") {
+		outlet = strings.TrimPrefix(strings.TrimSpace(outlet), first)
+		out = append(out, "outlet "+outlet+" of "+at)
+	}
+	return out
+}
+
+// sameAim says whether a device still switches the same thing in the same way, whatever
+// else has changed: a new password makes it no other one.
+func sameAim(old, now *Device) bool {
+	if old == nil || now == nil || old.Driver != now.Driver || old.Settings["model"] != now.Settings["model"] {
+		return false
+	}
+	if same := maps.Equal(old.Settings, now.Settings); same || len(old.Switches()) == 0 {
+		return same
+	}
+	return slices.Equal(old.Switches(), now.Switches())
+}

@@ -1,0 +1,102 @@
+package member
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Attendance is what a leader writes down about the witnesses themselves: one that has
+// become silent, one that is back, or a time in which they had no majority. Only such
+// changes are proposed. Times are as State.Elapsed counts; no decision uses them.
+type Attendance struct {
+	Silent string     `json:"silent,omitempty"` // this witness does not answer, since Since
+	Back   string     `json:"back,omitempty"`   // this one answers again
+	Since  entry.Time `json:"since,omitempty"`  // 0: it has not been heard by this leader at all
+	Alive  int        `json:"alive,omitempty"`  // witnesses with a vote that answer
+	Voters int        `json:"voters,omitempty"`
+
+	Without *entry.Gap `json:"without,omitempty"`
+}
+
+func (Attendance) CommandName() string { return "attendance" }
+
+// SilentWitness is a witness that does not answer.
+type SilentWitness struct {
+	Name  string     `json:"name"`
+	Since entry.Time `json:"since"`
+}
+
+// SilentSince returns since when a witness is known not to answer; ok is false for one
+// that is not.
+func (s *Roster) SilentSince(name string) (since entry.Time, ok bool) {
+	for _, w := range s.Silent {
+		if w.Name == name {
+			return w.Since, true
+		}
+	}
+	return 0, false
+}
+
+// excuse forgets that a witness was silent.
+func (tx Tx) excuse(name string) {
+	tx.State.Silent = slices.DeleteFunc(slices.Clone(tx.State.Silent), func(w SilentWitness) bool { return w.Name == name })
+}
+
+func (tx Tx) attendance(c Attendance) {
+	if tx.State.Level < entry.DurationLevel {
+		return
+	}
+	if g := c.Without; g != nil && g.To > g.From && g.From >= tx.State.Majority && g.To <= tx.State.Elapsed()+time.Second {
+		tx.State.Majority = g.To
+		text := fmt.Sprintf("the witnesses had no majority for %s, from %s to %s: nothing was decided", words.Span(g.To-g.From), tx.clockAt(g.From), tx.clockAt(g.To))
+		if b := tx.State.Blackout; b != nil && b.Gap == *g {
+			text = fmt.Sprintf("all witnesses were off at once, until %s; by their wall clocks, which nobody could check, the last entry before is %s older", tx.clockAt(g.To), words.Span(g.To-g.From))
+		}
+		tx.Event(entry.Event{Kind: "no-majority", Level: entry.LevelAlert, Text: text})
+	}
+	if c.Silent != "" && tx.State.Removed(c.Silent) == 0 {
+		tx.silent(&c)
+	}
+	if since, ok := tx.State.SilentSince(c.Back); ok {
+		tx.excuse(c.Back)
+		tx.Event(entry.Event{Kind: "witness-back", Text: fmt.Sprintf("witness %s answers again, after %s; %s", c.Back, tx.age(since), c.present())})
+	}
+}
+
+func (tx Tx) silent(c *Attendance) {
+	if _, known := tx.State.SilentSince(c.Silent); known {
+		return
+	}
+	since := c.Since
+	if since <= 0 || since > tx.State.Elapsed() {
+		since = tx.State.Elapsed()
+	}
+	tx.State.Silent = append(slices.Clone(tx.State.Silent), SilentWitness{Name: c.Silent, Since: since})
+	tx.Event(entry.Event{Kind: "witness-silent", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s has not answered since %s; %s", c.Silent, tx.clockAt(since), c.present())})
+}
+
+// present counts the witnesses, and says what that means.
+func (c *Attendance) present() string {
+	text := fmt.Sprintf("%d of %d witnesses are alive", c.Alive, c.Voters)
+	if c.Voters > 0 && c.Alive == c.Voters/2+1 && c.Voters > 1 {
+		text += ": one more failure stops all decisions"
+	}
+	return text
+}
+
+// age words how long ago a time was, as State.Elapsed counts.
+func (tx Tx) age(t entry.Time) string {
+	if tx.State.Blackout.Spans(t, tx.State.Elapsed()) {
+		return "about " + words.Span(tx.State.Elapsed()-t)
+	}
+	return words.Span(tx.State.Elapsed() - t)
+}
+
+// clockAt is the wall clock, for people, at a time as State.Elapsed counts.
+func (tx Tx) clockAt(t entry.Time) string {
+	return time.UnixMilli(tx.State.Wall - (tx.State.Elapsed() - t).Milliseconds()).UTC().Format("15:04:05 UTC")
+}

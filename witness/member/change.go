@@ -1,0 +1,305 @@
+package member
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+)
+
+// MaxVoters is how many witnesses may vote: with more of them every decision waits
+// for more sites, and hardly more of them may fail.
+const MaxVoters = 5
+
+// Seat is one witness of the present membership.
+type Seat struct {
+	Name  string `json:"name"`
+	Voter bool   `json:"voter"`
+	Alive bool   `json:"alive"` // it has just answered
+	Peer  string `json:"peer,omitempty"`
+}
+
+// The changes of membership.
+const (
+	MemberAdd     = "add"     // take a new witness in, with a vote as soon as it has the log
+	MemberRemove  = "remove"  // take one out for good
+	MemberPromote = "promote" // give the vote to one that has none
+	MemberDemote  = "demote"  // take the vote and keep the copy of the log
+	MemberReplace = "replace" // add With, then remove Name
+	MemberUpdate  = "update"  // look for Name at another address; vote and log stay
+)
+
+// MemberChange asks for another membership.
+type MemberChange struct {
+	Op       string   `json:"op"`
+	Name     string   `json:"name"`
+	With     string   `json:"with,omitempty"` // replace: the new witness
+	Peer     string   `json:"peer,omitempty"` // host:port of the new witness
+	By       string   `json:"by,omitempty"`
+	Reason   string   `json:"reason,omitempty"`
+	Override []string `json:"override,omitempty"` // ids of rules
+}
+
+// Strength says what a membership can lose.
+type Strength struct {
+	Voters   int `json:"voters"`
+	Alive    int `json:"alive" doc:"voters that answer"`
+	Majority int `json:"majority" doc:"voters that a decision needs"`
+	Spare    int `json:"spare" doc:"voters that may still fail; below 0 nothing can be decided"`
+}
+
+// MemberVerdict is what a change of membership would lead to.
+type MemberVerdict struct {
+	Before      Strength `json:"before"`
+	After       Strength `json:"after"`
+	Steps       []string `json:"steps" doc:"what is done, in this order"`
+	Warnings    []string `json:"warnings,omitempty"`
+	Rule        string   `json:"rule,omitempty" doc:"that forbids it"`
+	Why         string   `json:"why,omitempty" doc:"what the rule says"`
+	Overridable bool     `json:"overridable,omitempty" doc:"the rule may be overridden by its name"`
+}
+
+// StrengthOf counts the votes of a membership.
+func StrengthOf(seats []Seat) Strength {
+	var s Strength
+	for _, m := range seats {
+		if m.Voter {
+			s.Voters++
+			if m.Alive {
+				s.Alive++
+			}
+		}
+	}
+	s.Majority = s.Voters/2 + 1
+	s.Spare = s.Alive - s.Majority
+	return s
+}
+
+// JudgeMember says what a change would do to the quorum, and which rule forbids
+// it. A rule whose breach would stop or split the cluster cannot be overridden.
+// An error means that the change makes no sense: it names nobody, or is done.
+func (s *Roster) JudgeMember(seats []Seat, leader string, c MemberChange) (MemberVerdict, error) {
+	v := MemberVerdict{Before: StrengthOf(seats), Steps: []string{}}
+	j := &memberJudge{state: s, seats: slices.Clone(seats), v: &v, change: c}
+	var err error
+	switch c.Op {
+	case MemberAdd:
+		if err = j.add(c.Name, c.Peer); err == nil {
+			err = j.promote(c.Name)
+		}
+	case MemberPromote:
+		err = j.promote(c.Name)
+	case MemberRemove, MemberDemote:
+		err = j.leave(c.Name, leader)
+	case MemberReplace:
+		err = j.replace(leader)
+	case MemberUpdate:
+		err = j.update(c.Name, c.Peer)
+	default:
+		err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
+	}
+	v.After = StrengthOf(j.seats)
+	if v.After.Voters%2 == 0 && v.After.Voters > 0 && v.After.Voters != v.Before.Voters {
+		v.Warnings = append(v.Warnings, fmt.Sprintf("%d voters survive no more failures than %d, and every decision waits for one more of them: add or remove one", v.After.Voters, v.After.Voters-1))
+	}
+	return v, err
+}
+
+// Err returns the refusal of a verdict as an error, or nil.
+func (v *MemberVerdict) Err() error {
+	if v.Rule == "" {
+		return nil
+	}
+	return entry.Refusedf(v.Rule, "%s", v.Why)
+}
+
+type memberJudge struct {
+	state  *Roster
+	seats  []Seat
+	v      *MemberVerdict
+	change MemberChange
+}
+
+func (j *memberJudge) seat(name string) *Seat {
+	for i := range j.seats {
+		if j.seats[i].Name == name {
+			return &j.seats[i]
+		}
+	}
+	return nil
+}
+
+// refuse notes the first rule that forbids the change, unless it is overridden.
+func (j *memberJudge) refuse(rule string, overridable bool, format string, args ...any) {
+	if overridable && slices.Contains(j.change.Override, rule) {
+		j.v.Warnings = append(j.v.Warnings, rule+" is overridden: "+fmt.Sprintf(format, args...))
+		return
+	}
+	if j.v.Rule == "" {
+		j.v.Rule, j.v.Why, j.v.Overridable = rule, fmt.Sprintf(format, args...), overridable
+	}
+}
+
+// step records one step and checks the membership after it: each of them has to
+// be decided by a majority of its own.
+func (j *memberJudge) step(before Strength, transient bool, format string, args ...any) {
+	j.v.Steps = append(j.v.Steps, fmt.Sprintf(format, args...))
+	now := StrengthOf(j.seats)
+	switch {
+	case now.Voters == 0:
+		j.refuse("member.quorum", false, "it is the last witness with a vote: nothing could be decided any more")
+	case now.Spare < 0:
+		j.refuse("member.quorum", false, "only %d of the %d voters after it would be alive, and a decision needs %d: bring the others back, or replace them, first", now.Alive, now.Voters, now.Majority)
+	case now.Voters > MaxVoters && now.Voters > before.Voters && !transient:
+		j.refuse("member.count", true, "there would be %d voters: more than %d make every decision slower and the cluster hardly safer", now.Voters, MaxVoters)
+	case now.Spare == 0 && before.Spare > 0 && !transient:
+		j.refuse("member.spare", true, "%d of %d voters may fail now, and after it none: add a witness first, or use `witnessctl member replace`", before.Spare, before.Voters)
+	}
+}
+
+func (j *memberJudge) add(name, peer string) error {
+	old := j.seat(name)
+	switch {
+	case name == "" || peer == "":
+		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
+	case old != nil && old.Voter:
+		return entry.Errorf(entry.CodeConflict, "witness %q is a voter already; to replace a lost disk, remove it and join under a new name", name)
+	}
+	for _, m := range j.seats {
+		if m.Peer == peer && m.Name != name {
+			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q: remove that one first", peer, m.Name)
+		}
+	}
+	if at := j.state.Removed(name); at != 0 {
+		j.refuse("member.name", false, "a witness called %q was removed at entry %d, and might come back with its old vote: give the new one a name that was never used", name, at)
+	}
+	if old == nil {
+		j.seats = append(j.seats, Seat{Name: name, Peer: peer})
+		j.v.Steps = append(j.v.Steps, fmt.Sprintf("%s at %s copies the log, without a vote", name, peer))
+	}
+	return nil
+}
+
+// update changes no vote, so no rule about votes can forbid it.
+func (j *memberJudge) update(name, peer string) error {
+	m := j.seat(name)
+	switch {
+	case m == nil:
+		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
+	case peer == "":
+		return entry.Errorf(entry.CodeInvalid, "where is %s now? host:port of its peer port", name)
+	}
+	for _, o := range j.seats {
+		if o.Peer == peer && o.Name != name {
+			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q", peer, o.Name)
+		}
+	}
+	j.v.Steps = append(j.v.Steps, fmt.Sprintf("the others look for %s at %s, where it has to answer, and no more at %s", name, peer, m.Peer))
+	m.Peer, m.Alive = peer, true
+	return nil
+}
+
+func (j *memberJudge) promote(name string) error {
+	m, before := j.seat(name), StrengthOf(j.seats)
+	switch {
+	case m == nil:
+		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
+	case m.Voter:
+		return entry.Errorf(entry.CodeConflict, "witness %q has a vote already", name)
+	}
+	if why := j.leansOn(name); why != "" && j.change.Op != MemberReplace {
+		if j.change.Op == MemberAdd && !slices.Contains(j.change.Override, ruleNewcomer) {
+			j.v.Warnings = append(j.v.Warnings, name+" gets no vote yet: "+why)
+			return nil
+		}
+		j.refuse(ruleNewcomer, true, "%s", why)
+	}
+	m.Voter, m.Alive = true, true // it is given the vote only after it has shown that it has the log
+	j.step(before, j.change.Op == MemberReplace, "%s is given a vote as soon as it has the log", name)
+	return nil
+}
+
+const ruleNewcomer = "member.newcomer"
+
+// leansOn says why the voters that run would be no majority without a further one, or "".
+// The second of all witnesses cannot be had in another way.
+func (j *memberJudge) leansOn(name string) string {
+	s := StrengthOf(j.seats)
+	down := slices.IndexFunc(j.seats, func(m Seat) bool { return m.Voter && !m.Alive })
+	if down < 0 || s.Alive > (s.Voters+1)/2 {
+		return ""
+	}
+	return fmt.Sprintf("while %s is down, nothing could be decided without %s if it had a vote: bring %[1]s back first, or `witnessctl member remove %[1]s`", j.seats[down].Name, name)
+}
+
+func (j *memberJudge) leave(name, leader string) error {
+	m, before := j.seat(name), StrengthOf(j.seats)
+	awaited := func(e Enrol) bool { return e.Name == name }
+	entrant := func(e Entrant) bool { return e.Name == name && name != "" }
+	switch {
+	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Awaited(), awaited):
+		j.v.Steps = append(j.v.Steps, name+", which has used an invitation, is not taken in; its name is never used")
+		return nil
+	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Entrants(nil, j.state.Wall), entrant):
+		j.v.Steps = append(j.v.Steps, name+", which could come in, is shut out; its name is never used")
+		return nil
+	case m == nil:
+		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
+	}
+	if j.change.Op == MemberDemote && !m.Voter {
+		return entry.Errorf(entry.CodeConflict, "witness %q has no vote", name)
+	}
+	if name == leader && before.Voters > 1 {
+		j.v.Steps = append(j.v.Steps, name+" hands the leadership over")
+	}
+	if j.change.Op == MemberDemote {
+		m.Voter = false
+		j.step(before, false, "%s loses its vote and keeps a copy of the log", name)
+		return nil
+	}
+	voter := m.Voter
+	j.seats = slices.DeleteFunc(j.seats, func(s Seat) bool { return s.Name == name })
+	if !voter {
+		j.v.Steps = append(j.v.Steps, name+", which has no vote, is removed; its name is never used again")
+		return nil
+	}
+	j.step(before, j.change.Op == MemberReplace, "%s is removed; its name is never used again", name)
+	return nil
+}
+
+// replace may be repeated: what is done already is no step any more. The new
+// witness comes first, unless it has the address of the old one. An old one that is down goes
+// before the new one votes, so that those that run never depend on the new one.
+func (j *memberJudge) replace(leader string) error {
+	c := j.change
+	if c.Name == c.With {
+		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used: the old one may come back with its old vote")
+	}
+	in, out := j.seat(c.With), j.seat(c.Name)
+	joined := in != nil && in.Voter
+	if out == nil && !joined && j.state.Removed(c.Name) == 0 {
+		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", c.Name)
+	}
+	if out != nil && (joined || c.Peer == out.Peer) {
+		if err := j.leave(c.Name, leader); err != nil {
+			return err
+		}
+		out = nil
+	}
+	if !joined {
+		if err := j.add(c.With, c.Peer); err != nil {
+			return err
+		}
+		if out != nil && !out.Alive {
+			return cmp.Or(j.leave(c.Name, leader), j.promote(c.With))
+		}
+		if err := j.promote(c.With); err != nil {
+			return err
+		}
+	}
+	if out == nil {
+		return nil
+	}
+	return j.leave(c.Name, leader)
+}

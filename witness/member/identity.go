@@ -1,0 +1,308 @@
+package member
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// The state holds who may become a witness and which certificates there are. The
+// key of the authority that signs them is sealed like the secrets of devices;
+// this package keeps texts, witness/member/pki has the cryptography.
+
+type (
+	// Authority is the certificate authority of the witnesses. Proposed again with
+	// the same certificate, it is only sealed anew; with another one it replaces
+	// the old one if Replace says so.
+	Authority struct {
+		Cert    string `json:"cert"`             // PEM
+		Key     string `json:"key"`              // PEM, sealed
+		Gossip  string `json:"gossip,omitempty"` // key of the hints between witnesses, sealed
+		Replace bool   `json:"replace,omitempty"`
+		By      string `json:"by,omitempty"`
+	}
+	// Invite lets one new witness in, once.
+	Invite struct {
+		Hash string     `json:"hash"`           // of its secret, in hexadecimal
+		Name string     `json:"name,omitempty"` // whom it is for; empty = anybody
+		TTL  entry.Time `json:"ttl"`            // of cluster time
+		By   string     `json:"by"`
+	}
+	// Enrol uses an invitation: the leader will take the witness in as soon as it
+	// answers at its peer address. It may be repeated with the same key.
+	Enrol struct {
+		Hash string `json:"hash"`
+		Name string `json:"name"`
+		Peer string `json:"peer"` // host:port
+		Key  string `json:"key"`  // fingerprint of its public key
+		From string `json:"from"` // address that it asked from
+	}
+	// Enrolled says that the leader has taken a witness in.
+	Enrolled struct {
+		Name string `json:"name"`
+	}
+	// Certificate is one that was signed, or that a witness uses. Each is known by
+	// its serial number; of a witness only the latest is kept.
+	Certificate struct {
+		Serial string `json:"serial"`
+		Kind   string `json:"kind"` // witness or principal
+		Name   string `json:"name"`
+		From   int64  `json:"from"` // Unix seconds
+		Until  int64  `json:"until"`
+		Issuer string `json:"issuer,omitempty"`
+		By     string `json:"by,omitempty"` // who asked for it
+		// Left is the last warning about its end: below so many days; 0 = none,
+		// -1 = it has ended, -2 = that was long ago, and it is forgotten.
+		Left int `json:"left,omitempty"`
+	}
+)
+
+func (Authority) CommandName() string         { return "authority" }
+func (Invite) CommandName() string            { return "invite" }
+func (Enrol) CommandName() string             { return "enrol" }
+func (Enrolled) CommandName() string          { return "enrolled" }
+func (Certificate) CommandName() string       { return "certificate" }
+func (c Invite) Requester() (by, what string) { return c.By, "an invitation for a witness" }
+
+func (c Enrol) Requester() (by, what string) {
+	return c.Name + " at " + c.From, "membership with an invitation"
+}
+
+func (c Certificate) Requester() (by, what string) { return c.By, "a certificate of " + c.Name }
+
+var (
+	_ entry.Attributable = Certificate{}
+	_ entry.Attributable = Invite{}
+	_ entry.Attributable = Enrol{}
+)
+
+// Invitation is an invitation and what became of it.
+type Invitation struct {
+	Invite
+	Made entry.Time `json:"made"`
+	Used *Enrol     `json:"used,omitempty"`
+	Done bool       `json:"done,omitempty"` // the witness is a member
+}
+
+// Forgotten is the warning after which a certificate is not kept any more.
+const Forgotten = -2
+
+const (
+	maxInvites      = 100
+	maxCertificates = 1000
+	maxInviteTTL    = 30 * 24 * time.Hour
+	// enrolTime is how long the leader looks out for a witness that has used its
+	// invitation.
+	enrolTime = 24 * time.Hour
+)
+
+// Authority returns the authority of the witnesses; nil = they have none.
+func (s *Roster) Authority() *Authority { return s.authority }
+
+// Invitation returns the invitation with this hash, or nil.
+func (s *Roster) Invitation(hash string) *Invitation { i, _ := s.invites.Get(hash); return i }
+
+// Awaited returns the witnesses that have used their invitation and are no
+// members yet.
+func (s *Roster) Awaited() []Enrol {
+	var out []Enrol
+	for _, i := range s.invites.All() {
+		if i.Used != nil && !i.Done && s.Now < i.Made+i.TTL+enrolTime && s.Removed(i.Used.Name) == 0 {
+			out = append(out, *i.Used)
+		}
+	}
+	return out
+}
+
+// Certificates returns the certificates that are known, by serial number.
+func (s *Roster) Certificates() []*Certificate { return words.Values(s.certificates.All()) }
+
+func (tx Tx) authority(c Authority) {
+	old := tx.State.authority
+	switch {
+	case c.Cert == "" || len(c.Cert)+len(c.Key)+len(c.Gossip) > 20*entry.MaxKeyText || entry.SealedVersion(c.Key) == 0 || c.Gossip != "" && entry.SealedVersion(c.Gossip) == 0:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "an authority has a certificate, and its key is sealed")
+		return
+	case old != nil && old.Cert != c.Cert && !c.Replace:
+		tx.Err = entry.Errorf(entry.CodeConflict, "the witnesses have an authority already")
+		return
+	case old == nil || old.Cert != c.Cert:
+		tx.Event(entry.Event{Kind: "authority", Level: entry.LevelWarn, Text: "the witnesses have a new certificate authority, by " + words.OrUnknown(c.By)})
+	}
+	c.Replace = false
+	tx.State.authority, tx.Extra = &c, []byte(c.Key)
+	tx.Rooms.Resealed()
+}
+
+func (tx Tx) invite(c Invite) {
+	for hash, i := range tx.State.invites.All() {
+		if tx.State.Now >= i.Made+i.TTL+enrolTime {
+			tx.State.invites = tx.State.invites.Delete(hash)
+		}
+	}
+	switch {
+	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || len(c.Name) > 63 || len(c.By) > words.MaxNamed:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "an invitation is good for up to %s", maxInviteTTL)
+	case tx.State.authority == nil:
+		tx.Err = entry.Errorf(entry.CodeRefused, "the witnesses have no authority of their own: give the new one a certificate of yours, start it with `join: true`, and call `witnessctl member add`")
+	case tx.State.Invitation(c.Hash) != nil:
+		tx.Err = entry.Errorf(entry.CodeConflict, "there is such an invitation")
+	case tx.State.invites.Len() >= maxInvites:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "%d invitations are kept already; they go a day after they end", maxInvites)
+	default:
+		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, Made: tx.State.Now})
+		whom := "any new witness"
+		if c.Name != "" {
+			whom = "witness " + c.Name
+		}
+		tx.Event(entry.Event{Kind: "invited", Level: entry.LevelWarn, Text: fmt.Sprintf("%s may join within %s: invited by %s", whom, c.TTL, words.OrUnknown(c.By))})
+	}
+}
+
+// Refuses says why an invitation is good for nothing now, or returns nil.
+func (s *Roster) Refuses(c Enrol) *entry.Error {
+	i := s.Invitation(c.Hash)
+	switch {
+	case i == nil:
+		return entry.Refusedf("join.unknown", "there is no such invitation, or it ended long ago: ask for a new one, `witnessctl member invite`")
+	case i.Used != nil && (i.Used.Key != c.Key || i.Used.Name != c.Name):
+		return entry.Refusedf("join.used", "this invitation was used by %s from %s: each lets one witness in. If that was not you, remove it with `witnessctl member remove`", i.Used.Name, i.Used.From)
+	case s.Now >= i.Made+i.TTL:
+		return entry.Refusedf("join.expired", "this invitation has ended: ask for a new one, `witnessctl member invite`")
+	case i.Name != "" && i.Name != c.Name:
+		return entry.Refusedf("join.name", "this invitation is for witness %s", i.Name)
+	case i.Used == nil && s.WasWitness(c.Name), s.Removed(c.Name) != 0:
+		return entry.Refusedf("join.name-taken", "there is, or was, a witness %s: its vote must not be cast twice, so a new witness needs a new name", c.Name)
+	case c.Name == "" || len(c.Name) > 63 || c.Peer == "" || len(c.Peer) > 255 || len(c.Key) > 64 || len(c.From) > 100 || strings.ContainsAny(c.Name, "/ "):
+		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
+	}
+	return nil
+}
+
+// WasWitness says whether a name has ever been that of a witness, as far as it is
+// known. W1 is w1: whoever checks a certificate makes no difference between them.
+func (s *Roster) WasWitness(name string) bool {
+	for known := range s.nodeKeys.All() {
+		if strings.EqualFold(known, name) {
+			return true
+		}
+	}
+	for removed := range s.removed.All() {
+		if strings.EqualFold(removed, name) {
+			return true
+		}
+	}
+	for _, i := range s.invites.All() {
+		if i.Used != nil && strings.EqualFold(i.Used.Name, name) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.Certificates(), func(c *Certificate) bool { return c.Kind == "witness" && strings.EqualFold(c.Name, name) })
+}
+
+func (tx Tx) enrol(c Enrol) {
+	if tx.Err = tx.State.Refuses(c); tx.Err != nil {
+		return
+	}
+	i := *tx.State.Invitation(c.Hash)
+	if i.Used != nil {
+		return // the answer was lost
+	}
+	i.Used = &c
+	tx.State.invites = tx.State.invites.Set(c.Hash, &i)
+	tx.Event(entry.Event{Kind: "enrolled", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s at %s has used the invitation of %s; it is taken in when it answers", c.Name, c.Peer, words.OrUnknown(i.By))})
+}
+
+func (tx Tx) enrolled(c Enrolled) {
+	for hash, i := range tx.State.invites.All() {
+		if i.Used != nil && i.Used.Name == c.Name && !i.Done {
+			done := *i
+			done.Done = true
+			tx.State.invites = tx.State.invites.Set(hash, &done)
+			tx.Event(entry.Event{Kind: "joined", Text: fmt.Sprintf("witness %s at %s is a member", c.Name, i.Used.Peer)})
+		}
+	}
+}
+
+func (tx Tx) certificate(c Certificate) {
+	if c.Serial == "" || len(c.Serial) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no certificate of a witness or a principal")
+		return
+	}
+	if c.Left == Forgotten {
+		tx.State.certificates = tx.State.certificates.Delete(c.Serial)
+		return
+	}
+	old, known := tx.State.certificates.Get(c.Serial)
+	if known && *old == c {
+		return
+	}
+	for _, other := range tx.State.Certificates() {
+		if other.Serial != c.Serial && (c.Kind == "witness" && other.Kind == c.Kind && other.Name == c.Name || !known && tx.State.certificates.Len() >= maxCertificates && other.Left < 0) {
+			tx.State.certificates = tx.State.certificates.Delete(other.Serial)
+		}
+	}
+	if !known && tx.State.certificates.Len() >= maxCertificates {
+		tx.Err = entry.Errorf(entry.CodeExhausted, "%d certificates are good already", maxCertificates)
+		return
+	}
+	tx.State.certificates = tx.State.certificates.Set(c.Serial, &c)
+	until := time.Unix(c.Until, 0).UTC().Format("2006-01-02 15:04")
+	switch {
+	case known && c.Left != 0 && c.Left != old.Left, !known && c.Left != 0:
+		tx.Event(entry.Event{Kind: "certificate-ends", Level: entry.LevelWarn, Text: c.Ends() + "; " + health.Told(c.Renewal())})
+	case !known && c.By != "":
+		tx.Event(entry.Event{Kind: "certificate", Text: fmt.Sprintf("certificate for %s %s until %s, by %s", c.Kind, c.Name, until, c.By)})
+	case !known:
+		tx.Event(entry.Event{Kind: "certificate", Text: fmt.Sprintf("%s %s uses a certificate that is good until %s", c.Kind, c.Name, until)})
+	}
+}
+
+// Ends words the warning about the end of a certificate.
+func (c *Certificate) Ends() string {
+	until := time.Unix(c.Until, 0).UTC().Format("2006-01-02 15:04")
+	if c.Left < 0 {
+		return fmt.Sprintf("the certificate of %s %s has ended on %s UTC", c.Kind, c.Name, until)
+	}
+	return fmt.Sprintf("the certificate of %s %s ends on %s UTC, within %d days", c.Kind, c.Name, until, c.Left)
+}
+
+// Renewal says how a certificate is renewed that its user did not renew.
+func (c *Certificate) Renewal() []health.Remedy {
+	if c.Kind == "principal" {
+		return []health.Remedy{{Text: "a new one for " + c.Name + ", where its files are:", Run: "witnessctl cert issue " + c.Name}}
+	}
+	if c.Kind == "qdevice" {
+		return []health.Remedy{{Text: "a new one for the nodes of " + c.Name + ", from the corosync.conf of one of them:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+	}
+	return []health.Remedy{{Text: "it renews one that the witnesses have signed by itself; one of your own authority: replace its files, and then", On: c.Name, Run: "witnessd doctor"}}
+}
+
+// Warning is the warning that is due about a certificate at a wall time, in Unix
+// seconds: 30, 14 or 7 days before its end, but not before the last third of its
+// life; -1 when it has ended, -2 a month later, 0 when none is due. A certificate that was replaced
+// is of no interest.
+func (s *Roster) Warning(c *Certificate, now int64) int {
+	left := c.Until - now
+	if left < -30*24*3600 {
+		return Forgotten
+	}
+	if slices.ContainsFunc(s.Certificates(), func(o *Certificate) bool { return o.Kind == c.Kind && o.Name == c.Name && o.Until > c.Until }) {
+		return 0
+	}
+	if left <= 0 {
+		return -1
+	}
+	due := 0
+	for _, days := range [...]int{30, 14, 7} {
+		if left < min(int64(days)*24*3600, (c.Until-c.From)/3) {
+			due = days
+		}
+	}
+	return due
+}

@@ -1,0 +1,126 @@
+package member
+
+import (
+	"cmp"
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Roster is what the state keeps about the witnesses themselves. Who votes is not in here: Raft keeps that.
+type Roster struct {
+	*entry.Log
+
+	Silent   []SilentWitness // replaced, never changed
+	Majority entry.Time      // end of the last Gap
+	Risky    *RiskyChange    // replaced, never changed
+
+	nodeKeys     kv.Map[string, string]       // witness → its public key
+	former       []FormerAddress              // that witnesses have left
+	removed      kv.Map[string, uint64]       // witnesses that were taken out → index of the entry
+	authority    *Authority                   // replaced, never changed
+	invites      kv.Map[string, *Invitation]  // by hash
+	certificates kv.Map[string, *Certificate] // by serial number
+}
+
+// Tx is an entry about the witnesses.
+type Tx struct {
+	*entry.Tx
+	State *Roster
+}
+
+// Commands are those about the witnesses.
+var Commands = []entry.Row[Tx]{
+	entry.On(0, Tx.nodeKey),
+	entry.On(2, Tx.member),
+	entry.On(2, Tx.attendance),
+	entry.On(2, Tx.authority),
+	entry.On(2, Tx.invite),
+	entry.On(2, Tx.enrol),
+	entry.On(2, Tx.enrolled),
+	entry.On(2, Tx.certificate),
+	entry.On(2, Tx.machineSettings),
+	entry.On(2, Tx.machineVersion),
+}
+
+// View is what the witnesses themselves are judged from.
+type View struct {
+	State *Roster
+	host.Presence
+}
+
+// Restore forgets the witnesses that are lost; if that is nil, all of them, and the one with this name and key begins anew.
+func (tx Tx) Restore(lost []string, node, public string) {
+	tx.State.Silent = nil
+	for _, name := range lost {
+		tx.retire(name)
+		tx.leaveAddress(name, tx.State.MovedTo(name), "")
+	}
+	if lost != nil {
+		return
+	}
+	tx.State.invites = kv.Map[string, *Invitation]{}
+	tx.State.nodeKeys = kv.Map[string, string]{}.Set(node, public)
+	tx.State.former = nil // the names may be those of other machines now
+	// Who was removed stays out: the same authority signed their certificates.
+	tx.State.removed = tx.State.removed.Delete(node)
+}
+
+// Save returns what a snapshot keeps beside the public fields.
+func (s *Roster) Save() (keys []NodeKey, _ []FormerAddress, removed []RemovedName, _ *Authority, _ []*Invitation, _ []*Certificate) {
+	for name, public := range s.nodeKeys.All() {
+		keys = append(keys, NodeKey{name, public})
+	}
+	for name, index := range s.removed.All() {
+		removed = append(removed, RemovedName{name, index})
+	}
+	return keys, s.former, removed, s.authority, words.Values(s.invites.All()), s.Certificates()
+}
+
+// Load takes back what Save returned.
+func (s *Roster) Load(keys []NodeKey, former []FormerAddress, removed []RemovedName, authority *Authority, invites []*Invitation, certificates []*Certificate) error {
+	s.former, s.authority = former, authority
+	for _, k := range keys {
+		s.nodeKeys = s.nodeKeys.Set(k.Node, k.Public)
+	}
+	for _, r := range removed {
+		s.removed = s.removed.Set(r.Name, r.Index)
+	}
+	return cmp.Or(
+		entry.Fill(&s.invites, "invitation", invites, func(i *Invitation) string { return i.Hash }),
+		entry.Fill(&s.certificates, "certificate", certificates, func(c *Certificate) string { return c.Serial }),
+	)
+}
+
+// NodeKey publishes the public key of a witness, to which data keys are sealed. A name keeps its key: a witness that lost its
+// disk comes back under another name.
+type NodeKey struct {
+	Node   string `json:"node"`
+	Public string `json:"public"`
+}
+
+func (NodeKey) CommandName() string { return "node-key" }
+
+const maxNodeKeys = 200
+
+// NodePublic returns the public key of a witness, or "".
+func (s *Roster) NodePublic(node string) string { k, _ := s.nodeKeys.Get(node); return k }
+
+func (tx Tx) nodeKey(c NodeKey) {
+	known := tx.State.NodePublic(c.Node)
+	switch {
+	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > entry.MaxKeyText || tx.State.nodeKeys.Len() >= maxNodeKeys:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no key of a witness")
+	case tx.State.Removed(c.Node) != 0:
+		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed", c.Node)
+	case known == c.Public:
+	case known != "":
+		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s has published another key: a witness whose disk was lost needs a name that was never used", c.Node)
+	default:
+		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.Public)
+		tx.Event(entry.Event{Kind: "node-key", Text: fmt.Sprintf("witness %s has published its public key", c.Node)})
+	}
+}

@@ -1,0 +1,177 @@
+package member
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// MemberCmd records a change of membership, who wanted it and why. Raft keeps the
+// membership itself; the state keeps what has to outlive it: the names that were
+// removed. A "remove" is recorded before it is done, so that a crash in between
+// leaves a name that cannot come back, and a removal that can be repeated.
+type MemberCmd struct {
+	Op     string `json:"op"` // one of MemberAdd, MemberRemove, MemberPromote, MemberDemote, MemberUpdate
+	Name   string `json:"name"`
+	Peer   string `json:"peer,omitempty"`
+	From   string `json:"from,omitempty"` // update, remove: the peer address that it had
+	By     string `json:"by,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	Rule   string `json:"rule,omitempty"` // that was overridden
+}
+
+func (MemberCmd) CommandName() string            { return "member" }
+func (c MemberCmd) Requester() (by, what string) { return c.By, c.Op + " of witness " + c.Name }
+
+var _ entry.Attributable = MemberCmd{}
+
+// MemberLead records that somebody let another witness lead.
+const MemberLead = "lead"
+
+// maxRemoved bounds the names that are remembered; the oldest falls out.
+const maxRemoved = 1000
+
+type RemovedName struct {
+	Name  string `json:"name"`
+	Index uint64 `json:"index"`
+}
+
+// Removed returns the entry with which the witness called name was removed; 0 =
+// none of that name was.
+func (s *Roster) Removed(name string) uint64 { i, _ := s.removed.Get(name); return i }
+
+func (tx Tx) member(c MemberCmd) {
+	if c.Name == "" || len(c.Name) > 63 {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness has a name of 1 to 63 bytes")
+		return
+	}
+	ev := entry.Event{Kind: "member-" + c.Op, Level: entry.LevelWarn, Rule: c.Rule}
+	switch c.Op {
+	case MemberAdd:
+		if at := tx.State.Removed(c.Name); at != 0 {
+			tx.Err = entry.Refusedf("member.name", "a witness called %q was removed at entry %d: give the new one a name that was never used", c.Name, at)
+			return
+		}
+		ev.Text = fmt.Sprintf("witness %s at %s is taken in, without a vote until it has the log", c.Name, c.Peer)
+	case MemberUpdate:
+		ev.Text = fmt.Sprintf("witness %s is at %s from here on", c.Name, c.Peer) + tx.leaveAddress(c.Name, c.From, c.Peer)
+	case MemberPromote:
+		ev.Text = fmt.Sprintf("witness %s has the log and is given a vote", c.Name)
+	case MemberDemote:
+		ev.Text = fmt.Sprintf("witness %s loses its vote", c.Name)
+	case MemberRemove:
+		tx.retire(c.Name)
+		tx.leaveAddress(c.Name, c.From, "")
+		tx.excuse(c.Name)
+		tx.State.nodeKeys = tx.State.nodeKeys.Delete(c.Name) // nothing is sealed to it any more
+		ev.Text = fmt.Sprintf("witness %s is removed for good", c.Name)
+	case MemberLead:
+		ev.Level, ev.Text = entry.LevelInfo, fmt.Sprintf("witness %s leads", c.Name)
+	default:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
+		return
+	}
+	ev.Text += ", by " + words.OrUnknown(c.By) + tx.Because(c.Reason)
+	tx.Event(ev)
+}
+
+// retire keeps the name of a removed witness from ever being used again.
+func (tx Tx) retire(name string) {
+	if tx.State.Removed(name) != 0 {
+		return
+	}
+	if tx.State.removed.Len() >= maxRemoved {
+		oldest, first := "", tx.Entry.Index
+		for n, at := range tx.State.removed.All() {
+			if at < first {
+				oldest, first = n, at
+			}
+		}
+		tx.State.removed = tx.State.removed.Delete(oldest)
+	}
+	tx.State.removed = tx.State.removed.Set(name, tx.Entry.Index)
+	tx.Rooms.WitnessRemoved(name)
+}
+
+// HostOf returns the host of an address with or without a port, in one spelling, to be compared.
+func HostOf(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		address = host
+	}
+	if ip, err := netip.ParseAddr(address); err == nil {
+		return ip.Unmap().String()
+	}
+	return strings.ToLower(strings.TrimSuffix(address, "."))
+}
+
+// FormerAddress is where a witness was before it moved, or was removed.
+type FormerAddress struct {
+	Witness string `json:"witness"`
+	Peer    string `json:"peer" doc:"host:port that it had"`
+	Now     string `json:"now,omitempty" doc:"host:port that it has; without it, it was removed"`
+	Left    int64  `json:"left" doc:"Unix milliseconds"`
+	Tried   bool   `json:"tried,omitempty" doc:"it went back within an hour"`
+}
+
+// maxFormer bounds the addresses that are remembered; the oldest falls out.
+const maxFormer = 32
+
+// Is says whether an address, with or without a port, is of that machine.
+func (f FormerAddress) Is(address string) bool { return HostOf(address) == HostOf(f.Peer) }
+
+// String names the address, and what became of its witness.
+func (f FormerAddress) String() string {
+	if f.Now == "" {
+		return fmt.Sprintf("%s, where witness %s was until it was removed", HostOf(f.Peer), f.Witness)
+	}
+	return fmt.Sprintf("%s, where witness %s was until it moved to %s", HostOf(f.Peer), f.Witness, HostOf(f.Now))
+}
+
+// FormerAddresses returns what witnesses have left, oldest first, but for the machines at these addresses.
+func (s *Roster) FormerAddresses(but []string) []FormerAddress {
+	return slices.DeleteFunc(slices.Clone(s.former), func(f FormerAddress) bool { return slices.ContainsFunc(but, f.Is) })
+}
+
+// MovedTo returns host:port that a witness has last moved to; "" if it has not, or was removed.
+func (s *Roster) MovedTo(name string) string {
+	for _, f := range s.former {
+		if f.Witness == name {
+			return f.Now
+		}
+	}
+	return ""
+}
+
+// leaveAddress notes that a witness leaves its address for another, or for none, and returns what
+// there is to tell of name servers.
+func (tx Tx) leaveAddress(name, from, to string) string {
+	if from == "" { // an entry of an earlier version, or of somebody who never came
+		return ""
+	}
+	if from = cmp.Or(tx.State.MovedTo(name), from); from == to {
+		return ""
+	}
+	left := FormerAddress{Witness: name, Peer: from, Now: to, Left: tx.State.Wall}
+	var list []FormerAddress
+	for _, f := range tx.State.former {
+		if f.Witness == name {
+			f.Now = to
+			left.Tried = left.Tried || f.Peer == to && !f.Tried && left.Left-f.Left < time.Hour.Milliseconds()
+		}
+		if f.Witness != name || f.Peer != to && f.Peer != from {
+			list = append(list, f)
+		}
+	}
+	tx.State.former = append(list[max(0, len(list)+1-maxFormer):], left)
+	if zones := tx.Rooms.WitnessMoved(from, to); zones > 0 {
+		return fmt.Sprintf(", also as a name server of %s (configuration version %d: change `ns` in your file, and the glue at the parent)", words.Count(zones, "zone"), tx.Entry.Index)
+	}
+	return ""
+}

@@ -1,0 +1,233 @@
+package pool
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// PoolOrder is the word of a person about a pool.
+type PoolOrder struct {
+	Pool   string     `json:"pool"`
+	Target string     `json:"target,omitempty"`
+	State  string     `json:"state"`
+	For    entry.Time `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
+	By     string     `json:"by"`
+	Reason string     `json:"reason"`
+	Anyway bool       `json:"anyway,omitempty"` // fewer than min_up may be left
+}
+
+func (PoolOrder) CommandName() string { return "pool-order" }
+
+func (c PoolOrder) Requester() (by, what string) {
+	return c.By, strings.TrimSpace(c.State+" "+c.Target) + " in pool " + c.Pool
+}
+
+var _ entry.Attributable = PoolOrder{}
+
+// maxForces bounds what people can say about one pool.
+const maxForces = 200
+
+// ObservePool notes what a witness saw of a target. Only a verdict changes an answer.
+func (tx Tx) ObservePool(from string, item host.Observation) {
+	old := tx.State.Pool(item.Pool)
+	if old == nil {
+		return
+	}
+	i := slices.IndexFunc(old.Targets, func(t TargetState) bool { return t.Name == item.Target })
+	if i < 0 {
+		return
+	}
+	p := *old
+	p.Targets = slices.Clone(old.Targets)
+	t := &p.Targets[i]
+	at, known := slices.BinarySearchFunc(t.Sights, from, func(s Sight, name string) int { return strings.Compare(s.Witness, name) })
+	if known && t.Sights[at].Down == item.Down {
+		return
+	}
+	t.Sights = slices.Clone(t.Sights)
+	if !known {
+		t.Sights = slices.Insert(t.Sights, at, Sight{})
+	}
+	t.Sights[at] = Sight{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: words.Short(item.Detail)}
+	p.Version = tx.Entry.Index
+	tx.Extra = fmt.Appendf(tx.Extra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
+	tx.State.pools = tx.State.pools.Set(p.Name, &p)
+	tx.answersAgain(p.Spec.Target(t.Name), t.Sights)
+}
+
+// answersAgain ends the "fenced" mark of a host that is in no cluster, so that nothing else on it reports,
+// when most who look at it have seen it come up since the proof: somebody has switched it on by hand.
+func (tx Tx) answersAgain(spec *TargetSpec, sights []Sight) {
+	old := tx.State.Host(spec.Host)
+	if _, member := tx.State.Placed[spec.Host]; !old.Fenced || member || len(spec.Addresses) > 0 { // those may be elsewhere by now
+		return
+	}
+	up := 0
+	for i := range sights {
+		if !sights[i].Down && sights[i].Since > old.FencedAt {
+			up++
+		}
+	}
+	if 2*up > len(sights) {
+		tx.PoweredOn(spec.Host)
+		tx.Event(entry.Event{Kind: "host-returned", Host: spec.Host, Text: spec.Host + " is on again: it answers the checks of a pool"})
+	}
+}
+
+// ForgetResults forgets what witnesses saw that are not there any more, but for the last sight of a
+// target: without any nobody would have looked at it yet, and what was decided would not hold.
+func (tx Tx) ForgetResults(of func(witness string) bool) {
+	gone := func(s Sight) bool { return of(s.Witness) }
+	for name, old := range tx.State.pools.All() {
+		p := *old
+		p.Targets = slices.Clone(old.Targets)
+		for i := range p.Targets {
+			if left := slices.DeleteFunc(slices.Clone(p.Targets[i].Sights), gone); len(left) > 0 {
+				p.Targets[i].Sights = left
+			} else {
+				p.Targets[i].Sights = p.Targets[i].Sights[:min(1, len(p.Targets[i].Sights))]
+			}
+		}
+		tx.State.pools = tx.State.pools.Set(name, &p)
+	}
+}
+
+// poolVerdict takes a decision over, unless the state has moved on.
+func (tx Tx) poolVerdict(c PoolVerdict) {
+	old := tx.State.Pool(c.Pool)
+	if old == nil || old.Version != c.Parent {
+		tx.Err = entry.Errorf(entry.CodeConflict, "the verdict on pool %s was made for another state", c.Pool)
+		return
+	}
+	for _, name := range c.Chosen {
+		if !tx.State.mayAnswer(old, name, c.Up) {
+			tx.Err = entry.Unsafe("target %s of pool %s is not healthy and cannot be answered", name, c.Pool)
+			return
+		}
+	}
+	p := *old
+	p.Targets = slices.Clone(old.Targets)
+	turned := false
+	for i := range p.Targets {
+		t := &p.Targets[i]
+		up := slices.Contains(c.Up, t.Name)
+		if up != t.Up {
+			t.Since, turned = tx.State.Now, true
+		}
+		t.Up, t.Judged = up, true
+	}
+	p.Forces = slices.DeleteFunc(slices.Clone(p.Forces), func(f entry.Force) bool {
+		if f.Over(tx.State.Now) {
+			tx.Event(entry.Event{Kind: "pool-order", Text: fmt.Sprintf("pool %s: the order of %s is over: %s", p.Name, f.By, strings.TrimSpace(f.State+" "+f.Target))})
+			return true
+		}
+		return false
+	})
+	moved := !slices.Equal(p.Chosen, c.Chosen)
+	if moved {
+		if len(p.Chosen) > 0 {
+			p.Last = p.Chosen
+		}
+		p.Chosen, p.Since = c.Chosen, tx.State.Now
+	}
+	if moved || p.Low != c.Low || p.Index == 0 {
+		tx.State.DNSIndex = tx.Entry.Index
+	}
+	p.Low, p.Why, p.Index, p.Version = c.Low, c.Why, tx.Entry.Index, tx.Entry.Index
+	tx.State.pools = tx.State.pools.Set(p.Name, &p)
+	if moved || turned {
+		level := entry.LevelInfo
+		if len(p.Chosen) == 0 || p.Spec.BelowMinUp == BelowAll && len(c.Up) < p.Spec.least() {
+			level = entry.LevelAlert
+		} else if len(c.Up) < len(p.Targets) {
+			level = entry.LevelWarn
+		}
+		tx.Event(entry.Event{Kind: "pool", Level: level, Text: "pool " + p.Name + ": " + p.Why})
+	}
+}
+
+// poolOrder writes down what somebody says. The leader's next verdict follows it.
+func (tx Tx) poolOrder(c PoolOrder) {
+	old := tx.State.Pool(c.Pool)
+	if old == nil {
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no pool %q", c.Pool)
+		return
+	}
+	if err := tx.checkForce(old, c); err != nil {
+		tx.Err = err
+		return
+	}
+	p := *old
+	p.Forces = slices.DeleteFunc(slices.Clone(old.Forces), func(f entry.Force) bool {
+		if c.State == entry.ForceRelease {
+			return f.State == entry.ForceHold
+		}
+		return f.Target == c.Target && (c.Target != "" || f.State == c.State) || c.State == entry.ForceClear && c.Target == "" || c.State == entry.ForcePrimary && f.State == entry.ForcePrimary
+	})
+	if c.State != entry.ForceClear && c.State != entry.ForceRelease {
+		f := entry.Force{Target: c.Target, State: c.State, By: words.Short(c.By), Reason: words.Short(c.Reason), Wall: tx.State.Wall}
+		if c.For > 0 {
+			f.Expires = tx.State.Now + min(c.For, entry.Forever)
+		}
+		p.Forces = append(p.Forces, f)
+	}
+	p.Version = tx.Entry.Index
+	tx.State.pools = tx.State.pools.Set(p.Name, &p)
+	tx.ID = tx.Entry.Index
+	span := "until it is taken back"
+	if c.For > 0 {
+		span = "for " + min(c.For, entry.Forever).String()
+	}
+	switch c.State {
+	case entry.ForceClear:
+		span = "nothing is forced any more"
+	case entry.ForceRelease:
+		span = "checks decide again"
+	}
+	tx.Event(entry.Event{Kind: "pool-order", Level: entry.LevelWarn, Text: fmt.Sprintf("pool %s: %s, %s, says %s: %s", p.Name, strings.TrimSpace(c.State+" "+c.Target), span, words.OrUnknown(words.Short(c.By)), words.Short(c.Reason))})
+}
+
+func (tx Tx) checkForce(p *Pool, c PoolOrder) *entry.Error {
+	t, hold := p.Spec.Target(c.Target), p.Forced(entry.ForceHold, tx.State.Now)
+	switch {
+	case !slices.Contains(forces, c.State):
+		return entry.Errorf(entry.CodeInvalid, "%q is none of %s", c.State, strings.Join(forces, ", "))
+	case c.For < 0:
+		return entry.Errorf(entry.CodeInvalid, "an order cannot hold for a negative time")
+	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
+		return entry.Errorf(entry.CodeInvalid, "say who asks, and why: it is recorded with the decision")
+	case c.State == entry.ForcePrepare && c.Target != "":
+		return entry.Errorf(entry.CodeInvalid, "a change is prepared for a pool, not for a target")
+	case (c.State == entry.ForceHold || c.State == entry.ForceRelease) && c.Target != "":
+		return entry.Errorf(entry.CodeInvalid, "a pool is held as a whole, not a target")
+	case c.State == entry.ForceRelease && hold == nil:
+		return entry.Errorf(entry.CodeConflict, "nobody holds pool %s", p.Name)
+	case hold != nil && c.State != entry.ForceHold && c.State != entry.ForceRelease:
+		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns force %s release`", hold.By, p.Name, hold.Reason, p.Name)
+	case c.State == entry.ForcePrepare, c.State == entry.ForceHold, c.State == entry.ForceRelease, c.State == entry.ForceClear && c.Target == "":
+		return nil
+	case t == nil:
+		return entry.Errorf(entry.CodeNotFound, "pool %s has no target %q", p.Name, c.Target)
+	case len(p.Forces) >= maxForces:
+		return entry.Errorf(entry.CodeExhausted, "pool %s has %d orders: take some back first", p.Name, len(p.Forces))
+	case c.State == entry.ForceUp && tx.State.TargetOff(t):
+		return entry.Refusedf("pool.fenced", "host %s is proven off: it is named again when it is on", t.Host)
+	case c.State != entry.ForceDown || c.Anyway:
+		return nil
+	}
+	left := 0
+	for i := range p.Targets {
+		if p.Targets[i].Up && p.Targets[i].Name != c.Target {
+			left++
+		}
+	}
+	if need := p.Spec.least(); left < need {
+		return entry.Refusedf("pool.min-up", "without %s pool %s has %d healthy targets, and %d must be left on; --anyway takes it out even so", c.Target, p.Name, left, need)
+	}
+	return nil
+}

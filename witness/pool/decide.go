@@ -1,0 +1,245 @@
+package pool
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+)
+
+// PoolVerdict is what the leader decided about a pool.
+type PoolVerdict struct {
+	Pool   string   `json:"pool"`
+	Parent uint64   `json:"parent"`           // Pool.Version that it was made for
+	Up     []string `json:"up,omitempty"`     // healthy targets
+	Chosen []string `json:"chosen,omitempty"` // those that are answered
+	Low    bool     `json:"low,omitempty"`    // with the TTL for bad days
+	Why    string   `json:"why"`
+}
+
+func (PoolVerdict) CommandName() string { return "pool-verdict" }
+
+// DecidePools returns the verdicts that the state lacks.
+func (v View) DecidePools() []PoolVerdict {
+	var out []PoolVerdict
+	for _, p := range v.State.Pools() {
+		if next := Decide(v, p); !settled(v, p, &next) {
+			out = append(out, next)
+		}
+	}
+	return out
+}
+
+// settled says whether the state has what a verdict says.
+func settled(v View, p *Pool, next *PoolVerdict) bool {
+	for i := range p.Targets {
+		if t := &p.Targets[i]; t.Up != slices.Contains(next.Up, t.Name) {
+			return false
+		}
+	}
+	over := func(f entry.Force) bool { return f.Over(v.Now) }
+	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.Low == next.Low && !slices.ContainsFunc(p.Forces, over)
+}
+
+func Decide(v View, p *Pool) PoolVerdict {
+	next := PoolVerdict{Pool: p.Name, Parent: p.Version}
+	var down []string
+	for i := range p.Targets {
+		t := &p.Targets[i]
+		if up, why := judgeTarget(v, p, t); up {
+			next.Up = append(next.Up, t.Name)
+		} else {
+			down = append(down, t.Name+" is down: "+why)
+		}
+	}
+	var why string
+	next.Chosen, why = choose(v, p, next.Up)
+	next.Low = len(down) > 0 || p.Forced(entry.ForcePrepare, v.Now) != nil
+	next.Why = strings.Join(append([]string{why}, down...), "; ")
+	return next
+}
+
+// judgeTarget says whether a target is healthy. The witnesses that the leader hears from
+// vote, once more than half of them have looked; without a majority things stay as they
+// are.
+func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
+	if v.State.TargetOff(p.Spec.Target(t.Name)) {
+		return false, "its host is proven off"
+	}
+	if f := p.force(t.Name, v.Now); f != nil && f.State != entry.ForcePrimary {
+		return f.State == entry.ForceUp, fmt.Sprintf("%s says so (%s)", f.By, f.Reason)
+	}
+	if p.Spec.Check.Kind == CheckNone {
+		return true, ""
+	}
+	votes, against, detail := 0, 0, ""
+	for _, s := range t.Sights {
+		if !slices.Contains(v.Alive, s.Witness) {
+			continue
+		}
+		votes++
+		if s.Down {
+			against++
+			detail = s.Detail
+		}
+	}
+	up = t.Up
+	switch {
+	case len(t.Sights) == 0:
+		return p.Spec.Unknown != "down", "nobody has looked yet"
+	case 2*votes <= len(v.Alive):
+		return up, "too few witnesses have looked"
+	case 2*against > votes:
+		up = false
+	case 2*against < votes:
+		up = true
+	}
+	if up && !t.Up && t.Judged && v.Now-t.Since < entry.Time(p.Spec.HoldDown) {
+		return false, fmt.Sprintf("it answers again, and is held down for %s after it fell", entry.Time(p.Spec.HoldDown))
+	}
+	return up, fmt.Sprintf("%d of %d witnesses say so (%s)", against, votes, detail)
+}
+
+// choose returns the healthy targets that are answered.
+func choose(v View, p *Pool, up []string) (chosen []string, why string) {
+	if kept, f := keep(v, p); len(kept) > 0 {
+		return kept, fmt.Sprintf("%s: as before, whatever the checks find: %s holds the pool (%s)", strings.Join(kept, ", "), f.By, f.Reason)
+	}
+	for i := len(p.Forces) - 1; i >= 0; i-- {
+		f := &p.Forces[i]
+		if f.State == entry.ForcePrimary && !f.Over(v.Now) && slices.Contains(up, f.Target) {
+			return []string{f.Target}, fmt.Sprintf("%s is answered: %s says so (%s)", f.Target, f.By, f.Reason)
+		}
+	}
+	if doubted := doubt(v, p, len(up)); len(doubted) > len(up) {
+		return doubted, fmt.Sprintf("%s: the checks leave %d of %d targets where min_up is %d, so they are doubted, and all that may be on are answered",
+			strings.Join(doubted, ", "), len(up), len(p.Targets), p.Spec.least())
+	}
+	if len(up) == 0 {
+		return nil, "no target is healthy: " + emptyText(p)
+	}
+	if p.Spec.Choice != "" && p.Spec.Choice != ChoiceOrdered {
+		return up, "all healthy targets are answered, " + choiceText[p.Spec.Choice]
+	}
+	level, why := chooseLevel(v, p, up)
+	for _, name := range up {
+		if p.Spec.Target(name).Level == level {
+			chosen = append(chosen, name)
+		}
+	}
+	return chosen, strings.Join(chosen, ", ") + why
+}
+
+// emptyText says what is answered while no target is.
+func emptyText(p *Pool) string {
+	last := p.Chosen
+	if len(last) == 0 {
+		last = p.Last
+	}
+	switch policy := p.Spec.Answers.WhenEmpty; {
+	case policy == "last-good" && len(last) > 0:
+		return "when_empty is last-good, so " + strings.Join(last, ", ") + " is answered as before"
+	case policy == "all":
+		return "when_empty is all, so all that are not proven off are answered"
+	case policy == "fixed":
+		return "when_empty is fixed, so " + strings.Join(p.Spec.Answers.Fixed, ", ") + " is answered"
+	case policy == "servfail":
+		return "when_empty is servfail, so the name has no answer at all"
+	}
+	return "no address is answered"
+}
+
+var choiceText = map[string]string{
+	ChoiceAll: "to everybody", ChoiceWeighted: "each client network gets one by weight", ChoiceNetwork: "by the network of the client",
+}
+
+// chooseLevel returns the level of an ordered pool that is answered: the best one, unless
+// the policy of going back to it says not yet.
+func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
+	best, present, healthy := 1<<30, 1<<30, false
+	for _, name := range up {
+		l := p.Spec.Target(name).Level
+		best = min(best, l)
+		if slices.Contains(p.Chosen, name) {
+			present, healthy = min(present, l), true
+		}
+	}
+	if !healthy || best >= present || p.Index == 0 {
+		return best, fmt.Sprintf(" of level %d: the best one with healthy targets", best)
+	}
+	switch p.Spec.Failback {
+	case FailbackManual:
+		return present, fmt.Sprintf(" of level %d: level %d is healthy again, and the way back is for people to order", present, best)
+	case FailbackDelayed:
+		after := entry.Time(p.Spec.FailbackAfter)
+		if after == 0 {
+			after = failbackDefault
+		}
+		steady := func(t TargetState) bool {
+			return t.Up && p.Spec.Target(t.Name).Level == best && v.Now-t.Since >= after
+		}
+		if !slices.ContainsFunc(p.Targets, steady) {
+			return present, fmt.Sprintf(" of level %d: level %d is healthy again, but not for %s yet", present, best, after)
+		}
+	}
+	return best, fmt.Sprintf(" of level %d: it is healthy again", best)
+}
+
+// Two rules stand above the checks of a pool: at least some targets are answered, and what is
+// held does not change. Neither answers a host that is proven off.
+
+// least is how many targets of a pool should be on.
+func (p *PoolSpec) least() int { return max(p.MinUp, 1) }
+
+// Forced returns the order of a state for the pool as a whole that is not over, or nil.
+func (p *Pool) Forced(state string, now entry.Time) *entry.Force {
+	for i := range p.Forces {
+		if f := &p.Forces[i]; f.State == state && !f.Over(now) {
+			return f
+		}
+	}
+	return nil
+}
+
+// mayBeOn says whether nothing but checks speaks against a target.
+func mayBeOn(s *Table, p *Pool, target string, now entry.Time) bool {
+	f := p.force(target, now)
+	return !s.TargetOff(p.Spec.Target(target)) && (f == nil || f.State != entry.ForceDown)
+}
+
+// keep returns what stays answered because somebody holds the pool.
+func keep(v View, p *Pool) ([]string, *entry.Force) {
+	f := p.Forced(entry.ForceHold, v.Now)
+	if f == nil {
+		return nil, nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.Chosen), func(name string) bool { return !mayBeOn(v.State, p, name, v.Now) }), f
+}
+
+// doubt returns the targets that are answered instead of the healthy ones if the checks leave too few: so
+// many do not fall at once, and the few would not bear the load of all.
+func doubt(v View, p *Pool, up int) (out []string) {
+	if p.Spec.BelowMinUp != BelowAll || up >= p.Spec.least() {
+		return nil
+	}
+	for i := range p.Targets {
+		t := &p.Targets[i]
+		waits := p.Spec.Unknown == "down" && len(t.Sights) == 0 // there is no check to doubt
+		if !waits && mayBeOn(v.State, p, t.Name, v.Now) {
+			out = append(out, t.Name)
+		}
+	}
+	return out
+}
+
+// mayAnswer says whether a verdict may answer a target that it calls healthy or not. A hold that has ended
+// since the verdict still counts: the next one follows at once.
+func (s *Table) mayAnswer(p *Pool, target string, up []string) bool {
+	t := p.Spec.Target(target)
+	if t == nil || s.TargetOff(t) {
+		return false
+	}
+	held := slices.ContainsFunc(p.Forces, func(f entry.Force) bool { return f.State == entry.ForceHold }) && slices.Contains(p.Chosen, target)
+	return slices.Contains(up, target) || held || p.Spec.BelowMinUp == BelowAll && len(up) < p.Spec.least()
+}

@@ -1,0 +1,203 @@
+package pool
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// PoolSpec declares a name whose answers follow the health of its targets, not the
+// holder of a cluster.
+type PoolSpec struct {
+	Name   string `json:"name" yaml:"name"`
+	Zone   string `json:"zone" yaml:"zone"`
+	Record string `json:"record,omitempty" yaml:"record,omitempty"` // its name in the zone; default Name
+	Choice string `json:"choice,omitempty" yaml:"choice,omitempty"` // which healthy targets are answered
+
+	Failback      string         `json:"failback,omitempty" yaml:"failback,omitempty"`             // to a better level that is healthy again
+	FailbackAfter entry.Duration `json:"failback_after,omitempty" yaml:"failback_after,omitempty"` // of delayed; default 5m
+	HoldDown      entry.Duration `json:"hold_down,omitempty" yaml:"hold_down,omitempty"`           // how long a target that fell stays down at least
+	Unknown       string         `json:"unknown,omitempty" yaml:"unknown,omitempty"`               // what a target is before anybody has looked: up (default), down
+	MinUp         int            `json:"min_up,omitempty" yaml:"min_up,omitempty"`                 // targets that people must leave on; default 1
+	BelowMinUp    string         `json:"below_min_up,omitempty" yaml:"below_min_up,omitempty"`     // what is answered when checks leave fewer: healthy (default), all
+
+	Check   CheckSpec         `json:"check,omitzero" yaml:"check,omitempty"`
+	Answers host.AnswerPolicy `json:"answers,omitzero" yaml:"answers,omitempty"`
+	Targets []TargetSpec      `json:"targets" yaml:"targets"`
+}
+
+// The values of PoolSpec.
+const (
+	ChoiceOrdered  = "ordered"  // the targets of the best level that has healthy ones; the default
+	ChoiceAll      = "all"      // all healthy targets
+	ChoiceWeighted = "weighted" // one for each client network, by weight
+	ChoiceNetwork  = "network"  // by the networks of the targets
+
+	FailbackAuto    = "auto" // at once; the default
+	FailbackDelayed = "delayed"
+	FailbackManual  = "manual" // never, unless somebody says so
+)
+
+// The values of PoolSpec.BelowMinUp.
+const (
+	BelowHealthy = "healthy" // the healthy targets, however few
+	BelowAll     = "all"     // the checks are doubted: all that are not proven off or forced down
+)
+
+// TargetSpec is one of the things that a pool can answer.
+type TargetSpec struct {
+	Name      string   `json:"name" yaml:"name"`
+	Addresses []string `json:"addresses,omitempty" yaml:"addresses,omitempty"`
+	Host      string   `json:"host,omitempty" yaml:"host,omitempty"` // a declared host: its addresses, and never while it is fenced
+	Level     int      `json:"level,omitempty" yaml:"level,omitempty"`
+	Weight    int      `json:"weight,omitempty" yaml:"weight,omitempty"` // default 1
+	Networks  []string `json:"networks,omitempty" yaml:"networks,omitempty"`
+	// Data has further records that stand for the target, by type: "MX": "10 mail". A name
+	// before the type lies below that of the pool: "_http._tcp SRV".
+	Data map[string]string `json:"data,omitempty" yaml:"data,omitempty"`
+}
+
+// CheckSpec is how every witness looks at the targets of a pool.
+type CheckSpec struct {
+	Kind     string         `json:"kind,omitempty" yaml:"kind,omitempty"` // tcp (default), http, https, none
+	Port     uint16         `json:"port,omitempty" yaml:"port,omitempty"` // default 80 for http, 443 for https
+	Path     string         `json:"path,omitempty" yaml:"path,omitempty"` // default /
+	Host     string         `json:"host,omitempty" yaml:"host,omitempty"` // that is asked for; default the name of the pool in its zone
+	Status   int            `json:"status,omitempty" yaml:"status,omitempty"`
+	Text     string         `json:"text,omitempty" yaml:"text,omitempty"`         // that the first 64 KiB of the answer must have
+	Interval entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"` // default 1s
+	Timeout  entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`   // default 1s
+	Fall     int            `json:"fall,omitempty" yaml:"fall,omitempty"`         // failures in a row until "down"; default 3
+	Rise     int            `json:"rise,omitempty" yaml:"rise,omitempty"`         // successes in a row until "up"; default 2
+}
+
+// The kinds of check.
+const (
+	CheckTCP   = "tcp"
+	CheckHTTP  = "http"
+	CheckHTTPS = "https"
+	CheckNone  = "none"
+)
+
+// Target returns the declared target called name, or nil.
+func (p *PoolSpec) Target(name string) *TargetSpec {
+	for i := range p.Targets {
+		if p.Targets[i].Name == name {
+			return &p.Targets[i]
+		}
+	}
+	return nil
+}
+
+// Limits of pools.
+const (
+	maxPools       = 5000
+	maxPoolTargets = 100
+)
+
+func Validate(v *host.Validator, list []PoolSpec) {
+	if len(list) > maxPools {
+		v.Add("pools", "%d pools are more than the limit of %d", len(list), maxPools)
+	}
+	seen := v.Declared("pool")
+	for i := range list {
+		p := &list[i]
+		at := fmt.Sprintf("pools[%d]", i)
+		v.Name(seen, at+".name", p.Name, "pool")
+		if !v.Declared("zone")[words.Fqdn(p.Zone)] {
+			v.Missing("zone", words.Fqdn(p.Zone), at+".zone", "pool %q is named in zone %s, which is not declared", p.Name, words.Fqdn(p.Zone))
+		}
+		v.OneOf(at+".choice", p.Choice, "", ChoiceOrdered, ChoiceAll, ChoiceWeighted, ChoiceNetwork)
+		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
+		v.OneOf(at+".unknown", p.Unknown, "", "up", "down")
+		v.OneOf(at+".below_min_up", p.BelowMinUp, "", BelowHealthy, BelowAll)
+		if p.MinUp < 0 || p.HoldDown < 0 || p.FailbackAfter < 0 {
+			v.Add(at, "pool %q has a negative min_up, hold_down or failback_after", p.Name)
+		}
+		if p.MinUp > len(p.Targets) {
+			v.Add(at+".min_up", "pool %q cannot keep %d targets on: it has %d", p.Name, p.MinUp, len(p.Targets))
+		}
+		validateCheck(v, at+".check", p)
+		v.Answers(at+".answers", &p.Answers, "last-good", "all")
+		validateTargets(v, at, p)
+	}
+}
+
+func validateCheck(v *host.Validator, at string, p *PoolSpec) {
+	c := &p.Check
+	v.OneOf(at+".kind", c.Kind, "", CheckTCP, CheckHTTP, CheckHTTPS, CheckNone)
+	web := c.Kind == CheckHTTP || c.Kind == CheckHTTPS
+	switch {
+	case (c.Kind == "" || c.Kind == CheckTCP) && c.Port == 0:
+		v.Add(at, "pool %q does not say which port of its targets is looked at: set check: {port: …}, or kind: none", p.Name)
+	case !web && (c.Path != "" || c.Host != "" || c.Status != 0 || c.Text != ""):
+		v.Add(at, "path, host, status and text of a check belong to kind: http or https")
+	}
+	if c.Path != "" && c.Path[0] != '/' {
+		v.Add(at+".path", "path %q does not begin with a slash", c.Path)
+	}
+	if c.Status != 0 && (c.Status < 100 || c.Status > 599) {
+		v.Add(at+".status", "%d is no HTTP status", c.Status)
+	}
+	if c.Interval != 0 && c.Interval < minInterval || c.Timeout < 0 || c.Fall < 0 || c.Rise < 0 {
+		v.Add(at, "a check needs an interval of %s or more, and no negative numbers", entry.Time(minInterval))
+	}
+}
+
+func validateTargets(v *host.Validator, at string, p *PoolSpec) {
+	if len(p.Targets) == 0 || len(p.Targets) > maxPoolTargets {
+		v.Add(at+".targets", "pool %q has %d targets; it needs 1 to %d", p.Name, len(p.Targets), maxPoolTargets)
+	}
+	seen := map[string]bool{}
+	for j := range p.Targets {
+		t := &p.Targets[j]
+		tp := fmt.Sprintf("%s.targets[%d]", at, j)
+		v.Name(seen, tp+".name", t.Name, "target")
+		if t.Host != "" && !v.Declared("host")[t.Host] {
+			v.Missing("host", t.Host, tp+".host", "target %q is host %q, which is not declared", t.Name, t.Host)
+		}
+		if t.Host == "" && len(t.Addresses) == 0 && (len(t.Data) == 0 || p.Check.Kind != CheckNone) {
+			v.Add(tp, "target %q has no addresses and no host: nothing can be looked at", t.Name)
+		}
+		for k, a := range t.Addresses {
+			if _, err := netip.ParseAddr(a); err != nil {
+				v.Add(fmt.Sprintf("%s.addresses[%d]", tp, k), "%q is not an IP address", a)
+			}
+		}
+		for k, n := range t.Networks {
+			if _, err := netip.ParsePrefix(n); err != nil {
+				v.Add(fmt.Sprintf("%s.networks[%d]", tp, k), "%q is not a network such as 10.1.0.0/16", n)
+			}
+		}
+		if t.Level < 0 || t.Weight < 0 {
+			v.Add(tp, "target %q has a negative level or weight", t.Name)
+		}
+	}
+	located := func(t TargetSpec) bool { return t.Host != "" || len(t.Addresses) > 0 }
+	if len(p.Answers.Fixed) > 0 && !slices.ContainsFunc(p.Targets, located) {
+		v.Add(at+".answers.fixed", "pool %q never answers addresses, as no target has one: use when_empty: last-good or all", p.Name)
+	}
+	named := func(t TargetSpec) bool { return len(t.Networks) > 0 }
+	placed := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }
+	near := p.Choice == ChoiceNetwork && v.Located && slices.ContainsFunc(p.Targets, placed)
+	if some := slices.ContainsFunc(p.Targets, named); (some || near) != (p.Choice == ChoiceNetwork) {
+		v.Add(at+".choice", "pool %q: choice: network and the networks of targets, or of the sites of their hosts, belong together", p.Name)
+	}
+}
+
+// owner returns the name that a pool answers for.
+func (p *PoolSpec) owner() string {
+	record := p.Record
+	if record == "" {
+		record = p.Name
+	}
+	if record == "@" {
+		return words.Fqdn(p.Zone)
+	}
+	return strings.ToLower(record) + "." + words.Fqdn(p.Zone)
+}

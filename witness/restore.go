@@ -1,0 +1,82 @@
+package witness
+
+import (
+	"fmt"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/secret"
+	"quorate/witness/words"
+	"quorate/witness/zone"
+)
+
+// Reborn turns the state of a witness cluster, as a backup or a single survivor
+// has it, into the first one of a new cluster. It is applied before that cluster
+// has a log, and never proposed. Its index is that of [State.Beginning], from which
+// all epochs and the revision of the keys go on: nobody has seen these, whatever was
+// decided since the state was written. What the state says of holders is old, so
+// nobody is one any more; docs/backup.md has the reason for each part.
+type Reborn struct {
+	ClusterID uint64 `json:"id"` // new: witnesses of the old cluster are refused
+	Level     int    `json:"level"`
+	From      string `json:"from"` // what it was made from, in words
+	By        string `json:"by,omitempty"`
+	// Lost names the witnesses that a survivor goes on without; their names are
+	// retired. Nil: everything is new, and so are the names.
+	Lost []string `json:"lost,omitempty"`
+	// Keys are the data keys, sealed to the first witness of the new cluster.
+	Keys   []secret.DataKey `json:"keys,omitempty"`
+	Node   string           `json:"node,omitempty"`
+	Public string           `json:"public,omitempty"` // key of Node
+}
+
+func (Reborn) CommandName() string { return "reborn" }
+
+func (tx *applier) restore(c Reborn) {
+	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID || tx.State.ClusterID == 0 {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a new life needs a state with a cluster, and another id for it")
+		return
+	}
+	entry.MustKnow(c.Level)
+	if tx.State.Highest() >= tx.Entry.Index {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a new life needs an index above all numbers of the one before")
+		return
+	}
+	old := tx.State.ClusterID
+	if tx.State.Level < entry.ChainLevel && c.Level >= entry.ChainLevel {
+		tx.State.Level = c.Level
+		tx.StartChain()
+	}
+	tx.State.ClusterID, tx.State.Level, tx.State.Life = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Life+1
+	tx.Event(entry.Event{Kind: "reborn", Level: entry.LevelAlert, Text: fmt.Sprintf(
+		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch goes on from %d, no cluster has a holder until one shows itself",
+		old, c.ClusterID, tx.State.Life+1, c.From, words.OrUnknown(c.By), tx.Entry.Index)})
+	for _, s := range subjects {
+		if s.restore != nil {
+			s.restore(tx, &c)
+		}
+	}
+}
+
+// firstDay is where the numbers of [Beginning] are counted from. It never changes.
+var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// Beginning returns the index of the entry with which a state begins a new life, see
+// [Reborn], when the wall clock says now: the revision of the keys and all epochs go
+// on from the same number. It depends on the clock alone, and not on the state: a
+// backup that is restored twice, or an older one after a newer one, has to begin
+// above what was decided meanwhile, and nothing but time is known to have risen.
+// The error says what is wrong with the clock; wall times are Unix milliseconds.
+func (s *State) Beginning(now time.Time, made int64) (uint64, error) {
+	show := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+	if last := time.UnixMilli(max(made, s.Wall)); now.Before(last.Add(-time.Minute)) { // clocks differ a little
+		return 0, fmt.Errorf("this clock says %s, but the state is of %s: every epoch and serial begins with the time of the restore, and must not begin lower than before; set the clock, or give the time with --clock", show(now), show(last))
+	}
+	index := uint64(max(0, now.Sub(firstDay)/(time.Second/zone.PerSecond)))
+	top := max(s.Index, s.Highest())
+	if index > top {
+		return index, nil
+	}
+	reached := firstDay.Add(time.Duration(top) * (time.Second / zone.PerSecond))
+	return 0, fmt.Errorf("this clock says %s, but the epochs and serials of the state have reached those of %s, as an earlier restore had a clock that was ahead: give a later time with --clock", show(now), show(reached.Add(time.Second)))
+}

@@ -1,0 +1,164 @@
+package secret
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Keyring has the data keys that are in use, each sealed to every witness.
+type Keyring struct {
+	Users Users
+
+	dataKeys []DataKey // oldest first; replaced, never changed
+}
+
+// Users says who can open a data key, and what needs one. Other rooms answer.
+type Users interface {
+	NodePublic(node string) string
+	SealedTexts() []string
+}
+
+// Tx is an entry that changes data keys.
+type Tx struct {
+	*entry.Tx
+	State *Keyring
+}
+
+// Commands are those about data keys. A [Reseal] changes the configuration, and is applied with that.
+var Commands = []entry.Row[Tx]{
+	entry.On(0, Tx.dataKey),
+	entry.On(0, Tx.sealKey),
+}
+
+// Load replaces all keys: by those of a snapshot, or of a restore.
+func (s *Keyring) Load(keys []DataKey) { s.dataKeys = keys }
+
+const maxDataKeys = 20
+
+type (
+
+	// DataKey is a new data key, sealed to each witness.
+	DataKey struct {
+		Version uint64      `json:"version"` // one above the last
+		Boxes   []SealedBox `json:"boxes"`
+		By      string      `json:"by,omitempty"`
+	}
+	// SealedBox is a data key sealed to one witness.
+	SealedBox struct {
+		Node string `json:"node"`
+		Box  string `json:"box"`
+	}
+	// SealKey seals a data key to one more witness.
+	SealKey struct {
+		Version uint64 `json:"version"`
+		Node    string `json:"node"`
+		Public  string `json:"public"` // that it was sealed to
+		Box     string `json:"box"`
+	}
+	// Reseal replaces secrets in the configuration by the same ones under
+	// another data key, or sealed instead of in clear. Nothing else changes.
+	Reseal struct {
+		Base     uint64         `json:"base"` // version of the configuration
+		Settings []ResealedItem `json:"settings"`
+	}
+	// ResealedItem is one secret of a device or a provider.
+	ResealedItem struct {
+		Device  string `json:"device"`
+		Setting string `json:"setting"`
+		Value   string `json:"value"`
+	}
+)
+
+func (c DataKey) Requester() (by, what string) { return c.By, fmt.Sprintf("data key %d", c.Version) }
+func (DataKey) CommandName() string            { return "data-key" }
+func (SealKey) CommandName() string            { return "seal-key" }
+func (Reseal) CommandName() string             { return "reseal" }
+
+// DataKeys returns the data keys that are in use, oldest first. The slice must
+// not be changed.
+func (s *Keyring) DataKeys() []DataKey { return s.dataKeys }
+
+// Box returns the data key of a version as it is sealed to a witness, or "".
+func (s *Keyring) Box(version uint64, node string) string {
+	for i := range s.dataKeys {
+		if s.dataKeys[i].Version != version {
+			continue
+		}
+		for _, b := range s.dataKeys[i].Boxes {
+			if b.Node == node {
+				return b.Box
+			}
+		}
+	}
+	return ""
+}
+
+// KeyVersion returns the version of the newest data key; 0 = there is none.
+func (s *Keyring) KeyVersion() uint64 {
+	if n := len(s.dataKeys); n > 0 {
+		return s.dataKeys[n-1].Version
+	}
+	return 0
+}
+
+func (tx Tx) dataKey(c DataKey) {
+	if c.Version != tx.State.KeyVersion()+1 {
+		tx.Err = entry.Errorf(entry.CodeConflict, "the newest data key has version %d: another witness was faster", tx.State.KeyVersion())
+		return
+	}
+	if len(tx.State.dataKeys) >= maxDataKeys {
+		tx.Err = entry.Errorf(entry.CodeExhausted, "%d data keys are kept already, since nothing was sealed anew with the newest: see `witnessctl secrets status`; the next change of the configuration, given with every secret, forgets those that are not needed", maxDataKeys)
+		return
+	}
+	seen := map[string]bool{}
+	for _, b := range c.Boxes {
+		if tx.State.Users.NodePublic(b.Node) == "" || b.Box == "" || len(b.Box) > entry.MaxKeyText || seen[b.Node] {
+			tx.Err = entry.Errorf(entry.CodeInvalid, "a data key is sealed once to each witness that has published its key")
+			return
+		}
+		seen[b.Node] = true
+	}
+	if len(c.Boxes) == 0 {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a data key that no witness can open would lose every secret")
+		return
+	}
+	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
+	tx.ID = c.Version
+	tx.Event(entry.Event{Kind: "data-key", Level: entry.LevelWarn, Text: fmt.Sprintf("data key %d for the secrets of devices, for %d witnesses, by %s", c.Version, len(c.Boxes), words.OrUnknown(c.By))})
+}
+
+func (tx Tx) sealKey(c SealKey) {
+	for i := range tx.State.dataKeys {
+		k := tx.State.dataKeys[i]
+		if k.Version != c.Version {
+			continue
+		}
+		if tx.State.Users.NodePublic(c.Node) != c.Public || c.Public == "" || c.Box == "" || len(c.Box) > entry.MaxKeyText {
+			break
+		}
+		if tx.State.Box(c.Version, c.Node) != "" {
+			return // somebody else was faster
+		}
+		k.Boxes = append(slices.Clone(k.Boxes), SealedBox{c.Node, c.Box})
+		tx.State.dataKeys = slices.Clone(tx.State.dataKeys)
+		tx.State.dataKeys[i] = k
+		tx.Event(entry.Event{Kind: "seal-key", Text: fmt.Sprintf("witness %s is given data key %d", c.Node, c.Version)})
+		return
+	}
+	tx.Err = entry.Errorf(entry.CodeConflict, "there is no data key %d, or witness %s has another public key", c.Version, c.Node)
+}
+
+// DropDataKeys forgets the old data keys that no secret is sealed with.
+func (tx Tx) DropDataKeys() {
+	if len(tx.State.dataKeys) < 2 {
+		return
+	}
+	used := map[uint64]bool{tx.State.KeyVersion(): true}
+	for _, text := range tx.State.Users.SealedTexts() {
+		used[entry.SealedVersion(text)] = true
+	}
+	tx.State.dataKeys = slices.DeleteFunc(slices.Clone(tx.State.dataKeys), func(k DataKey) bool { return !used[k.Version] })
+}

@@ -1,0 +1,117 @@
+package witness
+
+import (
+	"quorate/witness/access"
+	"quorate/witness/audit"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/member"
+	"quorate/witness/pool"
+	"quorate/witness/secret"
+	"quorate/witness/zone"
+)
+
+// AllKinds are the kinds of cluster. A new one is a folder beside these, and a row here.
+var AllKinds = cluster.Kinds{
+	patroni.Kind{},
+	corosync.Kind{},
+}
+
+// subject is one room, as far as something happens to all of them. Each part may be missing.
+type subject struct {
+	commands  []entry.Row[*applier]
+	configure func(a *applier, before *Config) // follows a new configuration
+	restore   func(a *applier, c *Reborn)      // follows a restore
+}
+
+// subjects are told in this order. It is that of their events, which are part of the state: it never changes.
+var subjects = []subject{
+	{commands: within(func(a *applier) *entry.Tx { return &a.Tx }, entry.Commands)},
+	{
+		configure: func(a *applier, before *Config) { a.hosts().Configure(before) },
+		restore:   func(a *applier, _ *Reborn) { a.hosts().Restore() },
+	},
+	{
+		commands:  within((*applier).secrets, secret.Commands),
+		configure: func(a *applier, _ *Config) { a.Resealed() },
+		restore: func(a *applier, c *Reborn) {
+			if c.Lost == nil {
+				a.State.Keyring.Load(c.Keys)
+			}
+		},
+	},
+	{
+		commands:  within((*applier).trail, audit.Commands),
+		configure: func(a *applier, _ *Config) { a.trail().Configure(a.State.Config.Collectors) },
+		restore:   func(a *applier, c *Reborn) { a.trail().Restore(c.Lost) },
+	},
+	{
+		commands: within((*applier).members, member.Commands),
+		restore:  func(a *applier, c *Reborn) { a.members().Restore(c.Lost, c.Node, c.Public) },
+	},
+	{commands: within((*applier).access, access.Commands)},
+	{
+		commands:  within((*applier).clusters, cluster.Commands),
+		configure: func(a *applier, _ *Config) { a.clusters().Configure(a.State.Config.Clusters) },
+		restore:   func(a *applier, c *Reborn) { a.clusters().Restore(c.From) },
+	},
+	{
+		commands:  within((*applier).pools, pool.Commands),
+		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
+		restore:   func(a *applier, c *Reborn) { a.pools().ForgetResults(func(string) bool { return c.Lost == nil }) },
+	},
+	{
+		commands:  within((*applier).zones, zone.Commands),
+		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.Foreign) },
+		restore:   func(a *applier, _ *Reborn) { a.zones().Restore() },
+	},
+}
+
+// commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
+var commands = func() map[string]entry.Row[*applier] {
+	rows := []entry.Row[*applier]{
+		entry.On(0, (*applier).configure),
+		entry.On(2, (*applier).configPart),
+		entry.On(0, (*applier).reseal),
+		entry.On(0, (*applier).observe),
+		entry.On(2, (*applier).restore),
+		entry.On(2, func(*applier, Attributed) { panic("witness: a command is in the name of two") }), // Apply unwraps it
+	}
+	for _, s := range subjects {
+		rows = append(rows, s.commands...)
+	}
+	for _, k := range AllKinds {
+		rows = append(rows, within((*applier).clusters, k.Commands())...)
+	}
+	byName := map[string]entry.Row[*applier]{}
+	for _, row := range rows {
+		if _, twice := byName[row.Name]; twice {
+			panic("witness: two commands are called " + row.Name)
+		}
+		byName[row.Name] = row
+	}
+	return byName
+}()
+
+// within lets the commands of a room be applied to the whole state.
+func within[T any](room func(*applier) T, rows []entry.Row[T]) (out []entry.Row[*applier]) {
+	for _, row := range rows {
+		apply := func(a *applier, c entry.Command) { row.Apply(room(a), c) }
+		out = append(out, entry.Row[*applier]{Name: row.Name, Level: row.Level, Decode: row.Decode, Apply: apply})
+	}
+	return out
+}
+
+func (tx *applier) hosts() host.Tx { return host.Tx{Tx: &tx.Tx, State: &tx.State.Inventory} }
+func (tx *applier) clusters() cluster.Tx {
+	return cluster.Tx{Tx: tx.hosts(), State: &tx.State.Registry}
+}
+func (tx *applier) pools() pool.Tx     { return pool.Tx{Tx: tx.hosts(), State: &tx.State.Table} }
+func (tx *applier) zones() zone.Tx     { return zone.Tx{Tx: tx.hosts(), State: &tx.State.Zones} }
+func (tx *applier) access() access.Tx  { return access.Tx{Tx: tx.hosts(), State: &tx.State.Directory} }
+func (tx *applier) members() member.Tx { return member.Tx{Tx: &tx.Tx, State: &tx.State.Roster} }
+func (tx *applier) secrets() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
+func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }

@@ -1,0 +1,113 @@
+package zone
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// WriteRecords replaces what a program has written into a zone by RFC 2136, beside the
+// declared records. Base is the DNSIndex at which the update's conditions were met.
+type WriteRecords struct {
+	Written
+	Others []Written `json:"others,omitempty"` // what is left to other keys of the zone whose records it takes away or over
+	Base   uint64    `json:"base"`
+	By     string    `json:"by"`
+	What   string    `json:"what"` // what changed, for the record
+}
+
+func (WriteRecords) CommandName() string            { return "write-records" }
+func (c WriteRecords) Requester() (by, what string) { return c.By, "new records in zone " + c.Zone }
+
+var _ entry.Attributable = WriteRecords{}
+
+// Written is what the programs with one TSIG key have written into one zone. A set of records counts for the key that added to it last.
+type Written struct {
+	Zone    string `json:"zone"` // as ZoneName has it
+	Key     string `json:"key,omitempty"`
+	Records string `json:"records"` // RFC 1035 text
+}
+
+// MaxWritten bounds the records of one key in one zone, in bytes of text: each of its
+// updates writes all of them into the log.
+const MaxWritten = 256 << 10
+
+// Warning says that three quarters of the room are used; "" before.
+func (w Written) Warning() string {
+	if len(w.Records) < MaxWritten*3/4 {
+		return ""
+	}
+	return fmt.Sprintf("key %s has used %d %% of its room for records in zone %s; when it is full, its updates are refused", words.OrUnknown(words.Short(w.Key)), 100*len(w.Records)/MaxWritten, w.Zone)
+}
+
+// WrittenByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
+func (s *Zones) WrittenByKey(zone string) []Written {
+	all, _ := s.written.Get(words.Fqdn(zone))
+	return all
+}
+
+// Written returns the records that all programs have written into a zone, as RFC 1035 text.
+func (s *Zones) Written(zone string) string {
+	var texts []string
+	for _, w := range s.WrittenByKey(zone) {
+		texts = append(texts, w.Records)
+	}
+	return strings.Join(texts, "$TTL 300\n") // each text begins with the default
+}
+
+// setWritten returns what the key had before.
+func (s *Zones) setWritten(w Written) (before Written) {
+	all := slices.Clone(s.WrittenByKey(w.Zone))
+	at, found := slices.BinarySearchFunc(all, w.Key, func(o Written, key string) int { return strings.Compare(o.Key, key) })
+	if found {
+		before = all[at]
+		all = slices.Delete(all, at, at+1)
+	}
+	if w.Records != "" {
+		all = slices.Insert(all, at, w)
+	}
+	if len(all) == 0 {
+		s.written = s.written.Delete(w.Zone)
+	} else {
+		s.written = s.written.Set(w.Zone, all)
+	}
+	return before
+}
+
+func (tx Tx) writeRecords(c WriteRecords) {
+	switch {
+	case !tx.State.Config.HasZone(c.Zone):
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not declared", c.Zone)
+		return
+	case c.Base != tx.State.DNSIndex:
+		tx.Err = entry.Errorf(entry.CodeConflict, "the answers have changed since the update was checked")
+		return
+	case len(c.Records) > MaxWritten:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "key %s has no room left in zone %s: each key may write %d bytes of records; delete some, declare those that stay, or share them among more keys", words.OrUnknown(words.Short(c.Key)), c.Zone, MaxWritten)
+		return
+	}
+	for _, w := range c.Others {
+		w.Zone = c.Zone
+		tx.State.setWritten(w)
+		tx.Extra = append(tx.Extra, w.Records...)
+	}
+	if before := tx.State.setWritten(c.Written); before.Warning() == "" && c.Warning() != "" {
+		tx.Event(entry.Event{Kind: "records-room", Level: entry.LevelWarn, Text: c.Warning()})
+	}
+	tx.State.DNSIndex = tx.Entry.Index
+	tx.ID = tx.Entry.Index
+	tx.Extra = append(tx.Extra, c.Records...)
+	tx.Event(entry.Event{Kind: "records", Text: fmt.Sprintf("zone %s: %s, by %s", c.Zone, words.Short(c.What), words.OrUnknown(words.Short(c.By)))})
+}
+
+// dropWritten forgets what was written into zones that are declared no more.
+func (tx Tx) dropWritten() {
+	for zone := range tx.State.written.All() {
+		if !tx.State.Config.HasZone(zone) {
+			tx.State.written = tx.State.written.Delete(zone)
+		}
+	}
+}

@@ -1,0 +1,251 @@
+package zone
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// ForeignSpec declares a name in the zone of another name server that follows a cluster or a
+// pool. The witnesses write it there.
+type ForeignSpec struct {
+	Name     string `json:"name" yaml:"name"`
+	Zone     string `json:"zone" yaml:"zone"`
+	Record   string `json:"record" yaml:"record"`     // its name in the zone
+	Provider string `json:"provider" yaml:"provider"` // declared one that serves the zone
+	Cluster  string `json:"cluster,omitempty" yaml:"cluster,omitempty"`
+	Pool     string `json:"pool,omitempty" yaml:"pool,omitempty"`
+	TTL      uint32 `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds; default 30, or the least that the provider takes
+}
+
+// Foreign is what shall stand at a foreign name, and whether it does.
+type Foreign struct {
+	Name   string       `json:"name"`
+	Spec   *ForeignSpec `json:"-"`
+	Ours   bool         `json:"ours,omitempty"`   // it was planned once, perhaps by witnesses that are lost
+	Index  uint64       `json:"index,omitempty"`  // of the entry that planned it; 0 = it has to be written anew
+	Values []string     `json:"values,omitempty"` // addresses
+	Done   bool         `json:"done,omitempty"`
+	Reason string       `json:"reason,omitempty"` // why not, as last reported
+}
+
+type (
+	// ForeignPlan is the intent to write a foreign name.
+	ForeignPlan struct {
+		Name   string   `json:"name"`
+		Parent uint64   `json:"parent"` // Foreign.Index that it was made for
+		Values []string `json:"values,omitempty"`
+	}
+	// ForeignDone says how that went.
+	ForeignDone struct {
+		Name   string `json:"name"`
+		Index  uint64 `json:"index"` // of the plan
+		OK     bool   `json:"ok"`
+		Reason string `json:"reason,omitempty"`
+		By     string `json:"by"` // the witness that did it
+	}
+)
+
+func (ForeignPlan) CommandName() string { return "foreign-plan" }
+func (ForeignDone) CommandName() string { return "foreign-done" }
+
+// maxForeign bounds the foreign names.
+const maxForeign = 1000
+
+// Foreign returns the foreign names by their declared names.
+func (s *Zones) Foreign() iter.Seq2[string, *Foreign] { return s.external.All() }
+
+func ValidateExternal(v *host.Validator, list []ForeignSpec) {
+	if len(list) > maxForeign {
+		v.Add("foreign", "%d foreign names are more than the limit of %d", len(list), maxForeign)
+	}
+	seen, written := map[string]bool{}, map[string]string{}
+	for i, f := range list {
+		p := fmt.Sprintf("foreign[%d]", i)
+		v.Name(seen, p+".name", f.Name, "foreign name")
+		if !dnsName(f.Zone) || f.Record != "@" && !dnsName(f.Record) {
+			v.Add(p, "foreign name %q needs a zone, and a record in it: a name relative to the zone, or @", f.Name)
+		}
+		whole := words.Fqdn(f.Record) + words.Fqdn(f.Zone)
+		if other := written[whole]; other != "" {
+			v.Add(p+".record", "foreign name %q is the same record as %q: they would overwrite each other", f.Name, other)
+		}
+		written[whole] = f.Name
+		if v.Declared("zone")[words.Fqdn(f.Zone)] {
+			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", words.Fqdn(f.Zone))
+		}
+		if !v.Declared("provider")[f.Provider] {
+			v.Missing("provider", f.Provider, p+".provider", "foreign name %q is written by provider %q, which is not declared", f.Name, f.Provider)
+		}
+		switch {
+		case (f.Cluster == "") == (f.Pool == ""):
+			v.Add(p, "foreign name %q follows either a cluster or a pool", f.Name)
+		case f.Cluster != "" && !v.Declared("cluster")[f.Cluster]:
+			v.Missing("cluster", f.Cluster, p+".cluster", "cluster %q is not declared", f.Cluster)
+		case f.Pool != "" && !v.Declared("pool")[f.Pool]:
+			v.Missing("pool", f.Pool, p+".pool", "pool %q is not declared", f.Pool)
+		}
+	}
+}
+
+// dnsName says whether a text is a plain name of labels.
+func dnsName(s string) bool {
+	for label := range strings.SplitSeq(strings.TrimSuffix(s, "."), ".") {
+		if !words.GoodName(label) {
+			return false
+		}
+	}
+	return len(s) <= 253
+}
+
+// rebindExternal gives every foreign name its new spec. One that is declared in another way, or
+// whose provider is elsewhere now, is written anew.
+func (tx Tx) rebindExternal(before Config, specs []ForeignSpec) {
+	old := tx.State.external
+	for name := range old.All() {
+		tx.State.external = tx.State.external.Delete(name)
+	}
+	for i := range specs {
+		spec := &specs[i]
+		f := Foreign{Name: spec.Name}
+		if known, ok := old.Get(spec.Name); ok {
+			f = *known
+			same := sameServer(before.Provider(spec.Provider), tx.State.Config.Provider(spec.Provider))
+			if *known.Spec != *spec || !same {
+				f.Index, f.Done = 0, false
+				f.Ours = f.Ours && same && known.Spec.Provider == spec.Provider && known.Spec.Zone == spec.Zone && known.Spec.Record == spec.Record
+			}
+		}
+		f.Spec = spec
+		tx.State.external = tx.State.external.Set(f.Name, &f)
+	}
+}
+
+// DueForeign returns what has to be written because the state has moved on. A name that was never
+// written stays as it is until there is an address for it.
+func (s *Zones) DueForeign() []ForeignPlan {
+	if s.external.Len() == 0 {
+		return nil
+	}
+	var out []ForeignPlan
+	off := s.OffAddresses()
+	for _, f := range s.Foreign() {
+		want := s.addressesFor(f.Spec, off)
+		if f.Index == 0 && (f.Ours || len(want) > 0) || f.Index != 0 && !slices.Equal(want, f.Values) {
+			out = append(out, ForeignPlan{Name: f.Name, Parent: f.Index, Values: want})
+		}
+	}
+	return out
+}
+
+func (tx Tx) planExternal(c ForeignPlan) {
+	old, ok := tx.State.external.Get(c.Name)
+	if !ok || old.Index != c.Parent {
+		tx.Err = entry.Errorf(entry.CodeConflict, "the plan for foreign name %s was made for another state", c.Name)
+		return
+	}
+	if !slices.Equal(c.Values, named(c.Values, tx.State.OffAddresses())) {
+		tx.Err = entry.Unsafe("%s would have the address of a host that is proven off, or one that is none", c.Name)
+		return
+	}
+	f := *old
+	f.Ours, f.Index, f.Values, f.Done, f.Reason = true, tx.Entry.Index, c.Values, false, ""
+	tx.State.external = tx.State.external.Set(f.Name, &f)
+	tx.ID = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "foreign-plan", Cluster: f.Spec.Cluster, Text: fmt.Sprintf("foreign name %s shall be %s", f.Name, orNobody(c.Values))})
+}
+
+func orNobody(values []string) string {
+	if len(values) == 0 {
+		return "without an address"
+	}
+	return strings.Join(values, ", ")
+}
+
+func (tx Tx) externalDone(c ForeignDone) {
+	old, ok := tx.State.external.Get(c.Name)
+	if !ok || old.Index != c.Index || old.Done {
+		tx.Err = entry.Errorf(entry.CodeConflict, "foreign name %s has another plan by now", c.Name)
+		return
+	}
+	f := *old
+	f.Done, f.Reason = c.OK, words.Short(c.Reason)
+	tx.State.external = tx.State.external.Set(f.Name, &f)
+	switch {
+	case c.OK:
+		tx.Event(entry.Event{Kind: "foreign-done", Cluster: f.Spec.Cluster, Text: fmt.Sprintf("foreign name %s is %s, written and read back by %s", f.Name, orNobody(f.Values), c.By)})
+	case f.Reason != old.Reason:
+		tx.Event(entry.Event{Kind: "foreign-failed", Level: entry.LevelAlert, Cluster: f.Spec.Cluster, Text: fmt.Sprintf("foreign name %s is not written by %s, which tries again: %s", f.Name, c.By, f.Reason)})
+	}
+}
+
+// named returns the addresses that may be named, each once and in one writing.
+func named(texts []string, off []netip.Addr) []string {
+	var out []string
+	for _, text := range texts {
+		if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(off, addr.Unmap()) {
+			out = append(out, addr.Unmap().String())
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// addressesFor returns the addresses that the witnesses' own DNS gives for what a foreign name
+// follows, and those of its policy when there are none.
+func (s *Zones) addressesFor(spec *ForeignSpec, off []netip.Addr) []string {
+	now, otherwise := s.Sources.PoolAddresses(spec.Pool)
+	if spec.Cluster != "" {
+		now, otherwise = s.Sources.HolderAddresses(spec.Cluster)
+	}
+	if out := named(now, off); len(out) > 0 {
+		return out
+	}
+	return named(otherwise, off)
+}
+
+// Provider is somebody else who serves zones, and what the witnesses need to write there. Its
+// secrets are sealed as those of devices are.
+type Provider struct {
+	Name     string            `json:"name" yaml:"name"`
+	Driver   string            `json:"driver" yaml:"driver"`
+	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
+}
+
+// Place is what the secrets of a provider are sealed for. No device has a name with a space.
+func (p *Provider) Place() string { return "provider " + p.Name }
+
+func ValidateProviders(v *host.Validator, list []Provider) {
+	seen := v.Declared("provider")
+	for i, p := range list {
+		path := fmt.Sprintf("providers[%d]", i)
+		v.Name(seen, path+".name", p.Name, "provider")
+		if p.Driver == "" {
+			v.Add(path+".driver", "provider %q has no driver", p.Name)
+		}
+	}
+}
+
+// openly returns the settings of a provider that are no secrets, and its driver: where it is.
+func (p *Provider) openly() map[string]string {
+	out := map[string]string{"": ""}
+	if p != nil {
+		out[""] = p.Driver
+		for k, v := range p.Settings {
+			if !entry.SecretSetting(k) {
+				out[k] = v
+			}
+		}
+	}
+	return out
+}
+
+// sameServer says whether a provider has not moved between two configurations.
+func sameServer(a, b *Provider) bool { return maps.Equal(a.openly(), b.openly()) }

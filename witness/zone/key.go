@@ -1,0 +1,245 @@
+package zone
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// ZoneKey signs a DNS zone (DNSSEC). Its private half is sealed like the secrets of devices;
+// every witness opens it and signs for itself.
+//
+// A key is replaced by the double-signature method of RFC 7583 section 3.3.2: the new key
+// signs beside the old one; when every resolver has forgotten the time before, the parent
+// zone is given the new DS record; when every resolver has forgotten the old one, the old key
+// goes. The leader asks the parent zone whether it has it; a person can say so as well.
+//
+// A zone may have a zone signing key as well. It signs all records but those about keys, and
+// the other key only those (a key signing key). The parent zone does not know it, so that it
+// is replaced without anybody, by pre-publication (RFC 7583 section 3.2.1): the new one is
+// shown, then it signs, then the old one goes when nothing that it has signed is left.
+type ZoneKey struct {
+	Zone    string     `json:"zone"` // lower case, with a final dot
+	ID      string     `json:"id"`   // key tag
+	ZSK     bool       `json:"zsk,omitempty"`
+	Private string     `json:"private"`
+	DS      string     `json:"ds"` // the record for the parent zone; of a zone signing key only what tells it from others
+	Stage   string     `json:"stage"`
+	Since   entry.Time `json:"since,omitempty"` // cluster time of the stage
+	Until   entry.Time `json:"until,omitempty"` // before which it cannot go on
+	Idle    entry.Time `json:"idle,omitempty"`  // cluster time at which its zone was declared no more; 0 = it is declared
+
+	// Unsigned is until when caches may have answers from before the first key of the zone. Whoever validates
+	// and is given one would take it for forged, so the parent zone can name no key sooner.
+	Unsigned entry.Time `json:"unsigned,omitempty"`
+}
+
+// The stages of a key.
+const (
+	KeyIncoming = "incoming" // it signs (a zone signing key not yet), and not all resolvers know of it
+	KeyReady    = "ready"    // CDS and CDNSKEY name it: its DS record belongs into the parent zone
+	KeyActive   = "active"   // the parent zone names it, or a zone signing key signs
+	KeyLeaving  = "leaving"  // until its DS record is forgotten, or what a zone signing key has signed
+	KeyEnding   = "ending"   // the zone leaves DNSSEC: the parent zone has to delete its DS records
+)
+
+// KeySettle is how long a new key signs before the parent zone may name it: the TTL of the
+// DNSKEY set is an hour, and secondaries need their time.
+const KeySettle = 2 * time.Hour
+
+// zoneKeep is how long resolvers may have records that a key has signed: common ones keep
+// nothing longer, whatever its TTL.
+const zoneKeep = 7 * 24 * time.Hour
+
+// maxDSTime bounds what is waited for a DS record to be forgotten.
+const maxDSTime = 30 * 24 * time.Hour
+
+type (
+	// AddZoneKey begins to sign a zone, or to replace its key. With the id of a key that
+	// is there it only seals that key anew.
+	AddZoneKey struct {
+		Key  ZoneKey    `json:"key"`
+		By   string     `json:"by,omitempty"`
+		Keep entry.Time `json:"keep,omitempty"` // how long caches keep an answer of the zone: see ZoneKey.Unsigned
+	}
+	// MoveZoneKey takes a key to its next stage. DSTime is how long resolvers may keep the
+	// old DS record.
+	MoveZoneKey struct {
+		Zone   string     `json:"zone"`
+		ID     string     `json:"id"`
+		Stage  string     `json:"stage"` // "" = it goes
+		DSTime entry.Time `json:"ds_time,omitempty"`
+		By     string     `json:"by,omitempty"`
+	}
+)
+
+func (AddZoneKey) CommandName() string            { return "add-zone-key" }
+func (MoveZoneKey) CommandName() string           { return "move-zone-key" }
+func (c AddZoneKey) Requester() (by, what string) { return c.By, "a key for zone " + c.Key.Zone }
+
+func (c MoveZoneKey) Requester() (by, what string) {
+	return c.By, "another stage of the key of zone " + c.Zone
+}
+
+var (
+	_ entry.Attributable = AddZoneKey{}
+	_ entry.Attributable = MoveZoneKey{}
+)
+
+// ZoneName returns the name of a zone as keys have it.
+func ZoneName(zone string) string { return words.Fqdn(zone) }
+
+// ZoneKeys returns the keys of all zones, in the order in which they came. The slice must not
+// be changed.
+func (s *Zones) ZoneKeys() []ZoneKey { return s.zoneKeys }
+
+func (s *Zones) zoneKey(zone, id string) int {
+	return slices.IndexFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == zone && k.ID == id })
+}
+
+func (s *Zones) keysOf(zone string, zsk bool) (n int) {
+	for _, k := range s.zoneKeys {
+		if k.Zone == zone && k.ZSK == zsk {
+			n++
+		}
+	}
+	return n
+}
+
+// unsigned returns ZoneKey.Unsigned of a zone.
+func (s *Zones) unsigned(zone string) (until entry.Time) {
+	for _, k := range s.zoneKeys {
+		if k.Zone == zone {
+			until = max(until, k.Unsigned)
+		}
+	}
+	return until
+}
+
+func (tx Tx) addZoneKey(c AddZoneKey) {
+	k := c.Key
+	at := tx.State.zoneKey(k.Zone, k.ID)
+	switch {
+	case at < 0 && !tx.State.Config.HasZone(k.Zone):
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not declared", k.Zone)
+	case k.ID == "" || k.DS == "" || !entry.Sealed(k.Private) || len(k.ID)+len(k.DS)+len(k.Private) > 4*entry.MaxKeyText:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a key has an id and a DS record, and is sealed")
+	case at >= 0 && tx.State.zoneKeys[at].DS != k.DS:
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s has another key %s: make a new one", k.Zone, k.ID)
+	case at < 0 && tx.State.LeavesDNSSEC(k.Zone):
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s leaves DNSSEC: `witnessctl dns key keep %s` takes that back", k.Zone, k.Zone)
+	case at < 0 && tx.State.keysOf(k.Zone, k.ZSK) > 1:
+		tx.Err = entry.Refusedf("dns.rolling", "the key of zone %s is being replaced already: see `witnessctl dns key list`", k.Zone)
+	case k.ZSK && tx.State.keysOf(k.Zone, false) == 0:
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is not signed: a zone signing key comes second, after `witnessctl dns key add %s`", k.Zone, k.Zone)
+	case at >= 0:
+		tx.State.zoneKeys = slices.Clone(tx.State.zoneKeys)
+		tx.State.zoneKeys[at].Private = k.Private
+		tx.Rooms.Resealed()
+		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
+	default:
+		if k.Unsigned = tx.State.unsigned(k.Zone); tx.State.keysOf(k.Zone, false) == 0 {
+			k.Unsigned = tx.State.Now + min(c.Keep, zoneKeep)
+		}
+		settle := max(KeySettle, k.Unsigned-tx.State.Now)
+		k.Stage, k.Since, k.Until, k.Idle = KeyIncoming, tx.State.Now, tx.State.Now+settle, 0
+		tx.State.zoneKeys, tx.State.DNSIndex = append(slices.Clone(tx.State.zoneKeys), k), tx.Entry.Index
+		tx.ID = tx.Entry.Index
+		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
+		text := "zone %s is signed with key %s too, by %s; in %s its DS record can go to the parent zone"
+		if k.ZSK {
+			text = "zone %s shows the zone signing key %s, by %s; in %s it signs"
+		}
+		tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: fmt.Sprintf(text, k.Zone, k.ID, words.OrUnknown(words.Short(c.By)), settle)})
+	}
+}
+
+func (tx Tx) moveZoneKey(c MoveZoneKey) {
+	at := tx.State.zoneKey(c.Zone, c.ID)
+	if at < 0 {
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no key %s", c.Zone, c.ID)
+		return
+	}
+	if tx.State.zoneKeys[at].Idle != 0 {
+		tx.forgetZoneKeys(c)
+		return
+	}
+	if c.Stage == KeyEnding || c.Stage == KeyLeaving || c.Stage == KeyIncoming || tx.State.LeavesDNSSEC(c.Zone) {
+		tx.endZoneKeys(c)
+		return
+	}
+	keys := slices.Clone(tx.State.zoneKeys)
+	k := &keys[at]
+	if tx.State.Now < k.Until {
+		tx.Err = entry.Refusedf("dns.key-time", "key %s of zone %s is %s for another %s: resolvers have to forget what was before", k.ID, k.Zone, k.Stage, k.Until-tx.State.Now)
+		return
+	}
+	text := ""
+	switch {
+	case c.Stage == KeyActive && k.Stage == KeyIncoming && k.ZSK:
+		text = fmt.Sprintf("key %s signs zone %s: resolvers know it", k.ID, k.Zone)
+		retire(keys, k, tx.State.Now, zoneKeep)
+	case c.Stage == KeyReady && k.Stage == KeyIncoming && !k.ZSK:
+		text = fmt.Sprintf("key %s of zone %s is known everywhere: give the parent zone its DS record, where the witnesses look for it: %s", k.ID, k.Zone, k.DS)
+	case c.Stage == KeyActive && k.Stage == KeyReady:
+		text = fmt.Sprintf("the parent of zone %s names key %s, says %s", k.Zone, k.ID, words.OrUnknown(words.Short(c.By)))
+		retire(keys, k, tx.State.Now, dsTime(c))
+	case c.Stage == "" && k.Stage == KeyLeaving && k.ZSK:
+		text = fmt.Sprintf("key %s of zone %s is gone: what it has signed is forgotten", k.ID, k.Zone)
+	case c.Stage == "" && k.Stage == KeyLeaving:
+		text = fmt.Sprintf("key %s of zone %s is gone: its DS record is forgotten", k.ID, k.Zone)
+	default:
+		tx.Err = entry.Errorf(entry.CodeConflict, "key %s of zone %s is %s, which does not lead to %q", k.ID, k.Zone, k.Stage, c.Stage)
+		return
+	}
+	k.Stage, k.Since, k.Until = c.Stage, tx.State.Now, 0
+	if c.Stage == "" {
+		keys = slices.Delete(keys, at, at+1)
+	}
+	tx.State.zoneKeys, tx.State.DNSIndex = keys, tx.Entry.Index
+	tx.ID = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: text})
+}
+
+// retire lets the keys that next replaces leave after a time. One that signed everything until
+// a zone signing key came stays as long as its last signatures may be anywhere.
+func retire(keys []ZoneKey, next *ZoneKey, now, after entry.Time) {
+	until := now + after
+	for _, k := range keys {
+		if !next.ZSK && k.ZSK && k.Zone == next.Zone && k.Stage == KeyActive {
+			until = max(until, k.Since+zoneKeep)
+		}
+	}
+	for i := range keys {
+		if k := &keys[i]; k.ID != next.ID && k.Zone == next.Zone && k.ZSK == next.ZSK {
+			k.Stage, k.Since, k.Until = KeyLeaving, now, until
+		}
+	}
+}
+
+// DueZoneKeys returns the steps that only time was missing for.
+func (s *Zones) DueZoneKeys(now entry.Time) []MoveZoneKey {
+	var out []MoveZoneKey
+	for _, k := range s.zoneKeys {
+		leaves := s.LeavesDNSSEC(k.Zone)
+		switch {
+		case k.Idle != 0:
+			if now-k.Idle >= IdleKeyTime && !slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone }) {
+				out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID})
+			}
+		case now < k.Until:
+		case leaves && (k.ZSK || k.Stage != KeyLeaving || slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone })):
+			// all keys of the zone go with the first one
+		case k.Stage == KeyIncoming && k.ZSK:
+			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyActive})
+		case k.Stage == KeyIncoming:
+			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyReady})
+		case k.Stage == KeyLeaving:
+			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID})
+		}
+	}
+	return out
+}

@@ -1,0 +1,95 @@
+package zone
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// A signed zone becomes an unsigned one (RFC 6781 section 4.4) in the order in which resolvers can follow. All
+// its key signing keys are ending: CDS and CDNSKEY ask the parent zone to delete the DS records (RFC 8078 section
+// 4). When none is left there, they are leaving for as long as one may be remembered; if one comes back, they are
+// ending again. Then all keys of the zone go at once. It is signed until then, so that the way back is open.
+
+// LeavesDNSSEC says whether a zone is about to be signed no more.
+func (s *Zones) LeavesDNSSEC(zone string) bool {
+	some := false
+	for _, k := range s.zoneKeys {
+		if k.Zone == zone && !k.ZSK {
+			if k.Stage != KeyEnding && k.Stage != KeyLeaving {
+				return false
+			}
+			some = true
+		}
+	}
+	return some
+}
+
+// endZoneKeys takes all key signing keys of a zone to the next stage of leaving DNSSEC, or back.
+func (tx Tx) endZoneKeys(c MoveZoneKey) {
+	leaves := tx.State.LeavesDNSSEC(c.Zone)
+	keys := slices.Clone(tx.State.zoneKeys)
+	last := -1
+	for i, k := range keys {
+		if k.Zone == c.Zone && !k.ZSK {
+			last = i
+		}
+	}
+	if last < 0 {
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no key that its parent zone names", c.Zone)
+		return
+	}
+	from, until := keys[last].Stage, keys[last].Until
+	by, text, settle := words.OrUnknown(words.Short(c.By)), "", max(KeySettle, tx.State.unsigned(c.Zone)-tx.State.Now)
+	switch {
+	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
+		text = fmt.Sprintf("the parent of zone %s has a DS record for it again, says %s: the zone stays signed until that is deleted and forgotten", c.Zone, by)
+	case c.Stage == KeyEnding && leaves:
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s leaves DNSSEC already: see `witnessctl dns key list`", c.Zone)
+	case c.Stage == KeyEnding:
+		text = fmt.Sprintf("zone %s leaves DNSSEC, says %s: its parent zone has to delete the DS records, where the witnesses look for them; until they are forgotten it stays signed", c.Zone, by)
+	case c.Stage == KeyIncoming && !leaves:
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s does not leave DNSSEC", c.Zone)
+	case c.Stage == KeyIncoming:
+		text = fmt.Sprintf("zone %s stays in DNSSEC, says %s; in %s the DS record of key %s can go to the parent zone", c.Zone, by, settle, keys[last].ID)
+	case c.Stage == KeyLeaving && !leaves:
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s does not leave DNSSEC: begin with `witnessctl dns key remove %s`", c.Zone, c.Zone)
+	case c.Stage == KeyLeaving && from == KeyEnding:
+		text = fmt.Sprintf("the parent of zone %s has no DS record for it any more, says %s; it stays signed for another %s, until that is known everywhere", c.Zone, by, dsTime(c))
+	case c.Stage == "" && from == KeyLeaving && tx.State.Now < until:
+		tx.Err = entry.Refusedf("dns.key-time", "zone %s stays signed for another %s: resolvers may remember its DS record", c.Zone, until-tx.State.Now)
+	case c.Stage == "" && from == KeyLeaving:
+		text = fmt.Sprintf("zone %s is signed no more: its DS records are forgotten", c.Zone)
+	default:
+		tx.Err = entry.Errorf(entry.CodeConflict, "the keys of zone %s are %s, which does not lead to %q", c.Zone, from, c.Stage)
+	}
+	if tx.Err != nil {
+		return
+	}
+	for i := range keys {
+		k := &keys[i]
+		if k.Zone != c.Zone || k.ZSK {
+			continue
+		}
+		k.Stage, k.Since, k.Until = c.Stage, tx.State.Now, 0
+		switch {
+		case c.Stage == KeyLeaving:
+			k.Until = tx.State.Now + dsTime(c)
+		case c.Stage == KeyIncoming && (i == last || k.Unsigned > tx.State.Now):
+			k.Until = tx.State.Now + settle
+		case c.Stage == KeyIncoming: // it signs until the other one has taken over
+			k.Stage = KeyActive
+		}
+	}
+	if c.Stage == "" {
+		keys = slices.DeleteFunc(keys, func(k ZoneKey) bool { return k.Zone == c.Zone })
+	}
+	tx.State.zoneKeys, tx.State.DNSIndex = keys, tx.Entry.Index
+	tx.ID = tx.Entry.Index
+	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: text})
+}
+
+// dsTime is how long a DS record may be remembered, as somebody says.
+func dsTime(c MoveZoneKey) entry.Time { return max(0, min(c.DSTime, maxDSTime)) }

@@ -1,0 +1,96 @@
+package zone
+
+import (
+	"slices"
+	"strings"
+
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// ZoneLosses adds the zones and records that would end with the next configuration.
+func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
+	for i := range now {
+		z := &now[i]
+		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return words.Fqdn(n.Name) == words.Fqdn(z.Name) })
+		n := recordLines(z.Records)
+		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "it has "+words.Count(n, "line")+" of static records"
+		written := s.Written(z.Name) != ""
+		if written {
+			l.Now += ", and records that programs wrote"
+		}
+		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == words.Fqdn(z.Name) })
+		if signed {
+			l.Now += ", and is signed"
+		}
+		switch {
+		case at < 0 && (n > 0 || written || signed):
+			l.Add(host.LossNames, "the witnesses answer for %s no more", words.Fqdn(z.Name))
+		case at >= 0 && n > 0 && recordLines(next[at].Records) == 0:
+			l.Add(host.LossNames, "all of its static records end: `witnessctl dns export %s` prints them", z.Name)
+		case at >= 0 && z.Records != next[at].Records:
+			kept, _ := recordSets(z.Name, next[at].Records)
+			_, gone := recordSets(z.Name, z.Records)
+			if gone = slices.DeleteFunc(gone, func(set string) bool { return kept[set] }); len(gone) > 0 {
+				l.Add(host.LossNames, "these records end: %s", words.Some(gone, 5))
+			}
+		}
+	}
+}
+
+// recordSets returns name and type of what static records answer, as "www A", each once and in
+// the order of the text. It need not understand them: the DNS server has checked each.
+func recordSets(zone, records string) (known map[string]bool, sets []string) {
+	known = map[string]bool{}
+	owner, depth, zone := "", 0, "."+strings.ToLower(words.Fqdn(zone))
+	for line := range strings.Lines(records) {
+		var text string
+		for i, part := range strings.Split(line, `"`) {
+			if i%2 == 0 { // what is quoted may hold anything
+				text += part
+			}
+		}
+		text, _, _ = strings.Cut(text, ";")
+		f, inside := strings.Fields(strings.ReplaceAll(text, "(", " ")), depth > 0
+		depth += strings.Count(text, "(") - strings.Count(text, ")")
+		if inside || len(f) == 0 || f[0][0] == '$' {
+			continue
+		}
+		if text[0] != ' ' && text[0] != '\t' {
+			owner, f = strings.TrimSuffix(strings.ToLower(f[0]), zone), f[1:]
+			if "."+owner == zone {
+				owner = "@"
+			}
+		}
+		for len(f) > 0 && (f[0][0] >= '0' && f[0][0] <= '9' || strings.EqualFold(f[0], "IN")) { // TTL and class
+			f = f[1:]
+		}
+		if len(f) > 0 {
+			if set := owner + " " + strings.ToUpper(f[0]); !known[set] {
+				known[set], sets = true, append(sets, set)
+			}
+		}
+	}
+	return known, sets
+}
+
+func recordLines(records string) int {
+	n := 0
+	for line := range strings.Lines(records) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != ';' {
+			n++
+		}
+	}
+	return n
+}
+
+// ExternalLosses adds the external records that nobody would look after any more.
+func (s *Zones) ExternalLosses(l *host.Losses, next []ForeignSpec) {
+	for name, f := range s.external.All() {
+		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ForeignSpec) bool { return n.Name == name }) {
+			continue
+		}
+		l.Kind, l.Name, l.Now = "foreign", name, "it is "+strings.Join(f.Values, ", ")
+		l.Add(host.LossNames, "it stays as it is for ever, whoever holds %s", f.Spec.Cluster+f.Spec.Pool)
+	}
+}

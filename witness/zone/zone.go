@@ -1,0 +1,161 @@
+package zone
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// ZoneSpec declares a DNS zone that the witnesses serve.
+type ZoneSpec struct {
+	Name        string       `json:"name" yaml:"name"`
+	Admin       string       `json:"admin,omitempty" yaml:"admin,omitempty"`
+	TTL         uint32       `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds, of managed names; default 5
+	NegativeTTL uint32       `json:"negative_ttl,omitempty" yaml:"negative_ttl,omitempty"`
+	NS          []NameServer `json:"ns" yaml:"ns"`
+
+	// Parent are the addresses, ip or ip:port, of all name servers of the parent zone, which are
+	// asked whether they name a new key. Without any they are looked up.
+	Parent []string `json:"parent,omitempty" yaml:"parent,omitempty"`
+
+	// Records are static records as RFC 1035 text. The DNS server reads and checks
+	// them; see dnsfailover.ParseRecords.
+	Records string `json:"records,omitempty" yaml:"records,omitempty"`
+}
+
+// NameServer is one NS record of a zone with its address.
+type NameServer struct {
+	Name    string `json:"name" yaml:"name"`
+	Address string `json:"address" yaml:"address"`
+}
+
+// Zones is what the witnesses keep for DNS beside what is declared: keys, records that programs wrote, external records.
+type Zones struct {
+	*host.Inventory
+	Config  Config
+	Sources Sources
+	Serials Serials
+
+	zoneKeys []ZoneKey                 // in the order in which they came; replaced, never changed
+	written  kv.Map[string, []Written] // by zone
+	external kv.Map[string, *Foreign]
+}
+
+// Config is what zones have to know of the configuration.
+type Config interface {
+	HasZone(name string) bool // in lower case, with a final dot
+	Provider(name string) *Provider
+}
+
+// Sources are what an external record can follow. Their rooms answer.
+type Sources interface {
+	PoolAddresses(name string) (now, otherwise []string)
+	HolderAddresses(name string) (now, otherwise []string)
+}
+
+// Tx is an entry that changes zones.
+type Tx struct {
+	host.Tx
+	State *Zones
+}
+
+// Commands are those about zones.
+var Commands = []entry.Row[Tx]{
+	entry.On(0, func(a Tx, _ RefreshDNS) { a.State.DNSIndex = a.Entry.Index }),
+	entry.On(2, Tx.writeRecords),
+	entry.On(2, Tx.planExternal),
+	entry.On(2, Tx.externalDone),
+	entry.On(2, Tx.addZoneKey),
+	entry.On(2, Tx.moveZoneKey),
+}
+
+// Configure follows a new configuration, which has these external records.
+func (tx Tx) Configure(before Config, specs []ForeignSpec) {
+	tx.rebindExternal(before, specs)
+	tx.restZoneKeys()
+	tx.dropWritten()
+}
+
+// Restore doubts all that is known of the world outside, which may have been told something newer since.
+func (tx Tx) Restore() {
+	for name, f := range tx.State.external.All() {
+		next := *f
+		next.Index, next.Done = 0, false
+		tx.State.external = tx.State.external.Set(name, &next)
+	}
+	tx.doubtZoneKeys()
+	tx.State.Serials.begin(tx.State.Serial(), tx.Entry.Index)
+	tx.State.DNSIndex = tx.Entry.Index
+}
+
+// Save returns what a snapshot keeps beside the serials.
+func (s *Zones) Save() ([]ZoneKey, []Written, []*Foreign) {
+	return s.zoneKeys, slices.Concat(words.Values(s.written.All())...), words.Values(s.external.All())
+}
+
+// Load takes back what Save returned, for the external records that are declared.
+func (s *Zones) Load(keys []ZoneKey, written []Written, external []*Foreign, specs []ForeignSpec) error {
+	s.zoneKeys = keys
+	for _, w := range written {
+		s.setWritten(w)
+	}
+	for _, f := range external {
+		at := slices.IndexFunc(specs, func(spec ForeignSpec) bool { return f != nil && spec.Name == f.Name })
+		if at < 0 {
+			return fmt.Errorf("a foreign name that is not declared")
+		}
+		f.Spec = &specs[at]
+		s.external = s.external.Set(f.Name, f)
+	}
+	return nil
+}
+
+// RefreshDNS changes no answer, but lets all witnesses sign their zones anew, with
+// a new serial, before the present signatures end.
+type RefreshDNS struct{}
+
+func (RefreshDNS) CommandName() string { return "refresh-dns" }
+
+func Validate(v *host.Validator, list []ZoneSpec) {
+	for i, z := range list {
+		p := fmt.Sprintf("zones[%d]", i)
+		name := words.Fqdn(z.Name)
+		if z.Name == "" || name == "." {
+			v.Add(p+".name", "zone has no name")
+			continue
+		}
+		for _, other := range words.SortedKeys(v.Declared("zone")) {
+			if other == name {
+				v.Add(p+".name", "zone %s is declared twice", name)
+			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {
+				v.Add(p+".name", "zone %s overlaps zone %s: names below both would have two owners", name, other)
+			}
+		}
+		v.Declared("zone")[name] = true
+		if len(z.NS) == 0 {
+			v.Add(p+".ns", "zone %s has no name servers: ns: [{name: …, address: …}] has the witnesses that serve it", name)
+		}
+		for j, ns := range z.NS {
+			if ns.Name == "" {
+				v.Add(fmt.Sprintf("%s.ns[%d].name", p, j), "name server has no name")
+			}
+			if ns.Address == "" {
+				v.Add(fmt.Sprintf("%s.ns[%d]", p, j), "name server %s has no address: give that of the witness", ns.Name)
+			} else if _, err := netip.ParseAddr(ns.Address); err != nil {
+				v.Add(fmt.Sprintf("%s.ns[%d].address", p, j), "%q is not an IP address", ns.Address)
+			}
+		}
+		for j, address := range z.Parent {
+			_, plain := netip.ParseAddr(address)
+			if _, err := netip.ParseAddrPort(address); err != nil && plain != nil {
+				v.Add(fmt.Sprintf("%s.parent[%d]", p, j), "%q is neither an IP address nor ip:port", address)
+			}
+		}
+	}
+}
