@@ -1,20 +1,10 @@
 package etcdapi_test
 
 import (
-	"bytes"
-	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"io"
-	"math/big"
-	"net"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -27,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 )
 
@@ -36,11 +27,7 @@ var testSecret = []byte("a secret that is long enough for a test")
 // reads, one without password, and an administrator.
 func guarded(t *testing.T) *etcdapi.Access {
 	hash := func(password string) []byte {
-		h, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return h
+		return must.Get(bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost))(t)
 	}
 	rule := func(prefix string, write bool) []etcdapi.Rule {
 		return []etcdapi.Rule{{Prefix: prefix, Read: true, Write: write}}
@@ -58,25 +45,6 @@ func withAccess(a *etcdapi.Access) option { return func(s *etcdapi.Server) { s.A
 
 func as(name, password string) func(*clientv3.Config) {
 	return func(c *clientv3.Config) { c.Username, c.Password = name, password }
-}
-
-// call is a JSON request with a token as Patroni sends it.
-func (s *server) call(token, path, body string) (int, string) {
-	s.Helper()
-	req, err := http.NewRequest(http.MethodPost, "http://"+s.addr+path, strings.NewReader(body))
-	if err != nil {
-		s.Fatal(err)
-	}
-	if token != "" {
-		req.Header.Set("authorization", token)
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		s.Fatal(err)
-	}
-	defer res.Body.Close()
-	raw, _ := io.ReadAll(res.Body)
-	return res.StatusCode, string(raw)
 }
 
 func (s *server) token(name, password string) string {
@@ -160,45 +128,24 @@ func TestRightsOfTransactions(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := viewer.Get(ctx, "/service/", clientv3.WithPrefix()); err != nil {
-		t.Error(err)
-	}
-	if _, err := viewer.Delete(ctx, mine); !errors.Is(err, rpctypes.ErrPermissionDenied) {
-		t.Error(err)
-	}
-	if _, err := c.Put(ctx, mine, "", clientv3.WithPrevKV()); err != nil {
-		t.Error(err)
-	}
+	must.Get(viewer.Get(ctx, "/service/", clientv3.WithPrefix()))(t)
+	refused(viewer.Delete(ctx, mine))(t, rpctypes.ErrPermissionDenied)
+	must.Get(c.Put(ctx, mine, "", clientv3.WithPrevKV()))(t)
 }
 
 // To end, to prolong or to burden somebody else's lease is to meddle with a failover.
 func TestForeignLeasesAreOutOfReach(t *testing.T) {
 	s, ctx := start(t, withAccess(guarded(t))), ctxOf(t)
 	mine, other, viewer := s.client(as("patroni", "secret")), s.client(as("other", "secret2")), s.client(as("viewer", "look"))
-	l, err := mine.Grant(ctx, 600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := mine.Put(ctx, "/service/demo/leader", "pg1", clientv3.WithLease(l.ID)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := mine.KeepAliveOnce(ctx, l.ID); err != nil {
-		t.Fatal(err)
-	}
-	for name, do := range map[string]func() error{
-		"keepalive": func() error { _, err := other.KeepAliveOnce(ctx, l.ID); return err },
-		"by viewer": func() error { _, err := viewer.KeepAliveOnce(ctx, l.ID); return err },
-		"revoke":    func() error { _, err := other.Revoke(ctx, l.ID); return err },
-		"keys":      func() error { _, err := other.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys()); return err },
-		"put":       func() error { _, err := other.Put(ctx, "/service/other/x", "", clientv3.WithLease(l.ID)); return err },
-	} {
-		if err := do(); !errors.Is(err, rpctypes.ErrPermissionDenied) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if _, err := mine.Revoke(ctx, l.ID); err != nil {
-		t.Error(err)
-	}
+	l := must.Get(mine.Grant(ctx, 600))(t)
+	must.Get(mine.Put(ctx, "/service/demo/leader", "pg1", clientv3.WithLease(l.ID)))(t)
+	must.Get(mine.KeepAliveOnce(ctx, l.ID))(t)
+	refused(other.KeepAliveOnce(ctx, l.ID))(t, rpctypes.ErrPermissionDenied)
+	refused(viewer.KeepAliveOnce(ctx, l.ID))(t, rpctypes.ErrPermissionDenied)
+	refused(other.Revoke(ctx, l.ID))(t, rpctypes.ErrPermissionDenied)
+	refused(other.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys()))(t, rpctypes.ErrPermissionDenied)
+	refused(other.Put(ctx, "/service/other/x", "", clientv3.WithLease(l.ID)))(t, rpctypes.ErrPermissionDenied)
+	must.Get(mine.Revoke(ctx, l.ID))(t)
 }
 
 func TestWatchNeedsTheRightToRead(t *testing.T) {
@@ -209,9 +156,7 @@ func TestWatchNeedsTheRightToRead(t *testing.T) {
 	if r := next(t, c.Watch(ctx, "/service/", clientv3.WithPrefix())); !r.Canceled || !strings.Contains(r.Err().Error(), "permission denied") {
 		t.Fatalf("%+v %v", r, r.Err())
 	}
-	if _, err := c.Put(ctx, "/service/demo/a", ""); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "/service/demo/a", ""))(t)
 	if r := next(t, ok); len(r.Events) != 1 {
 		t.Fatalf("the refused watch has disturbed the other: %+v", r)
 	}
@@ -241,133 +186,62 @@ func TestTokensAcrossNodesAndTime(t *testing.T) {
 	s1, s2, s3, s4 := start(t, withAccess(first)), start(t, withAccess(old)), start(t, withAccess(rotated)), start(t, withAccess(foreign))
 	key := `{"key":"` + b64("/service/demo/leader") + `"}`
 	token := s2.token("patroni", "secret")
-	for name, want := range map[*server]int{s1: 200, s2: 200, s3: 200, s4: 401} {
-		if code, text := name.call(token, "/v3/kv/range", key); code != want {
-			t.Errorf("%d %s, want %d", code, text, want)
+	changed := guarded(t) // another salt: as if the password had been changed
+	removed := &etcdapi.Access{Secrets: changed.Secrets, Users: maps.Clone(changed.Users)}
+	delete(removed.Users, "patroni")
+	s5, s6, short := start(t, withAccess(changed)), start(t, withAccess(removed)), s1.token("patroni", "secret")
+	eventually(t, "the token has expired", func() bool { code, _ := s1.call(short, "/v3/kv/range", key); return code == 401 })
+	read, renew := [2]string{"/v3/kv/range", key}, [2]string{"/v3/lease/keepalive", `{"ID":"1"}`}
+	for name, c := range map[string]struct {
+		at    *server
+		token string
+		call  [2]string
+		want  int
+	}{
+		"at another node":               {s1, token, read, 200},
+		"at its own":                    {s2, token, read, 200},
+		"of the secret before":          {s3, token, read, 200},
+		"of another cluster":            {s4, token, read, 401},
+		"of a secret that is not there": {s2, s3.token("patroni", "secret"), read, 401},
+		"expired, for a renewal":        {s1, short, renew, 200},
+		"of the old password":           {s5, token, read, 401},
+		"the same, for a renewal":       {s5, token, renew, 200},
+		"of a user who was removed":     {s6, token, renew, 401},
+	} {
+		if code, text := c.at.call(c.token, c.call[0], c.call[1]); code != c.want {
+			t.Errorf("a token %s: %d %s, want %d", name, code, text, c.want)
 		}
 	}
-	if code, _ := s2.call(s3.token("patroni", "secret"), "/v3/kv/range", key); code != 401 {
-		t.Errorf("a token of a secret that this node does not have: %d", code)
-	}
-	short := s1.token("patroni", "secret")
-	eventually(t, "the token has expired", func() bool { code, _ := s1.call(short, "/v3/kv/range", key); return code == 401 })
-	if code, text := s1.call(short, "/v3/lease/keepalive", `{"ID":"1"}`); code != 200 {
-		t.Errorf("renewal with an expired token: %d %s", code, text)
-	}
-	changed := guarded(t) // another salt: as if the password had been changed
-	s5 := start(t, withAccess(changed))
-	if code, _ := s5.call(token, "/v3/kv/range", key); code != 401 {
-		t.Errorf("a token of the old password: %d", code)
-	}
-	if code, _ := s5.call(token, "/v3/lease/keepalive", `{"ID":"1"}`); code != 200 {
-		t.Errorf("renewal with a token of the old password: %d", code)
-	}
-	delete(changed.Users, "patroni")
-	s6 := start(t, withAccess(changed))
-	if code, _ := s6.call(token, "/v3/lease/keepalive", `{"ID":"1"}`); code != 401 {
-		t.Errorf("renewal by a user who was removed: %d", code)
-	}
-}
-
-// pki is a certificate authority with a server certificate for loopback.
-type pki struct {
-	*testing.T
-	ca     *x509.Certificate
-	key    *ecdsa.PrivateKey
-	pool   *x509.CertPool
-	serial int64
-}
-
-func newPKI(t *testing.T) *pki {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &pki{T: t, key: key, pool: x509.NewCertPool(), serial: 1}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), Subject: pkix.Name{CommonName: "test CA"},
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if p.ca, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
-	}
-	p.pool.AddCert(p.ca)
-	return p
-}
-
-func (p *pki) issue(name string) tls.Certificate {
-	p.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		p.Fatal(err)
-	}
-	p.serial++
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber: big.NewInt(p.serial), NotAfter: time.Now().Add(time.Hour), Subject: pkix.Name{CommonName: name},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, p.ca, &key.PublicKey, p.key)
-	if err != nil {
-		p.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
 // The common name of a certificate is the user, for gRPC and for JSON clients, and
 // nothing that a client writes into its request can pretend to be one.
 func TestCertificatesAreUsers(t *testing.T) {
-	p := newPKI(t)
-	s, ctx := start(t, withAccess(guarded(t)), withTLS(&tls.Config{
-		Certificates: []tls.Certificate{p.issue("witness")}, ClientCAs: p.pool, ClientAuth: tls.VerifyClientCertIfGiven,
-	})), ctxOf(t)
+	p := newAuthority(t)
+	s, ctx := start(t, withAccess(guarded(t)), withTLS(p.server(tls.VerifyClientCertIfGiven))), ctxOf(t)
 	conf := func(certs ...tls.Certificate) *tls.Config { return &tls.Config{RootCAs: p.pool, Certificates: certs} }
 	client := func(c *tls.Config) *clientv3.Client {
 		return s.client(func(cfg *clientv3.Config) { cfg.TLS, cfg.Endpoints = c, []string{"https://" + s.addr} })
 	}
 	pg1 := client(conf(p.issue("pg1")))
-	if _, err := pg1.Put(ctx, "/service/demo/x", ""); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := pg1.Put(ctx, "/service/other/x", ""); !errors.Is(err, rpctypes.ErrPermissionDenied) {
-		t.Fatal(err)
-	}
+	must.Get(pg1.Put(ctx, "/service/demo/x", ""))(t)
+	refused(pg1.Put(ctx, "/service/other/x", ""))(t, rpctypes.ErrPermissionDenied)
 	ch := pg1.Watch(ctx, "/service/demo/", clientv3.WithPrefix(), clientv3.WithRev(2))
 	if r := next(t, ch); len(r.Events) != 1 {
 		t.Fatalf("%+v", r)
 	}
-	l, err := pg1.Grant(ctx, 600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := pg1.KeepAliveOnce(ctx, l.ID); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := client(conf(p.issue("stranger"))).Get(ctx, "/service/demo/x"); !errors.Is(err, rpctypes.ErrPermissionDenied) {
-		t.Fatal(err)
-	}
+	l := must.Get(pg1.Grant(ctx, 600))(t)
+	must.Get(pg1.KeepAliveOnce(ctx, l.ID))(t)
+	refused(client(conf(p.issue("stranger"))).Get(ctx, "/service/demo/x"))(t, rpctypes.ErrPermissionDenied)
 	root := string(p.issue("root").Certificate[0])
 	lie := metadata.AppendToOutgoingContext(ctx, "quorate-certificate-bin", root)
-	if _, err := client(conf()).Get(lie, "/service/demo/x"); !errors.Is(err, rpctypes.ErrUserEmpty) {
-		t.Fatal(err)
-	}
+	refused(client(conf()).Get(lie, "/service/demo/x"))(t, rpctypes.ErrUserEmpty)
 
 	post := func(c *tls.Config, header string) int {
 		t.Helper()
 		tr := &http.Transport{TLSClientConfig: c}
 		defer tr.CloseIdleConnections()
-		req, _ := http.NewRequest(http.MethodPost, "https://"+s.addr+"/v3/kv/range", bytes.NewBufferString(`{"key":"`+b64("/service/demo/x")+`"}`))
-		if header != "" {
-			req.Header.Set(header, base64.StdEncoding.EncodeToString([]byte(root)))
-		}
-		res, err := (&http.Client{Transport: tr}).Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = res.Body.Close()
+		res, _ := s.fetch(tr, "POST", "https://"+s.addr+"/v3/kv/range", `{"key":"`+b64("/service/demo/x")+`"}`, header, b64(root))
 		return res.StatusCode
 	}
 	if code := post(conf(p.issue("pg1")), ""); code != 200 {
@@ -386,8 +260,7 @@ func TestCertificatesAreUsers(t *testing.T) {
 // A wrong password costs time in one place only, and gives nothing away.
 func TestManyWrongPasswords(t *testing.T) {
 	s := start(t, withAccess(guarded(t)), timeout(20*time.Second))
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+	ctx := ctxOf(t)
 	auth := pb.NewAuthClient(s.dial())
 	errs := make(chan error, 40)
 	for i := range cap(errs) {

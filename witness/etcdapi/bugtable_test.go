@@ -3,7 +3,6 @@ package etcdapi_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
@@ -26,6 +26,7 @@ import (
 // we had it. Rows that need several nodes or pauses are tests of other packages; for
 // those it is checked that the test is there.
 func TestBugTable(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]func(*testing.T){
 		"kine731-progress-overtakes-events":   progressOvertakesEvents,
 		"kine268-progress-of-quiet-watch":     progressOfQuietWatch,
@@ -66,10 +67,7 @@ func TestBugTable(t *testing.T) {
 // tested says that a row is the business of another package's test.
 func tested(folder, prefix string) func(*testing.T) {
 	return func(t *testing.T) {
-		files, err := filepath.Glob(filepath.Join(folder, "*_test.go"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		files := must.Get(filepath.Glob(filepath.Join(folder, "*_test.go")))(t)
 		for _, name := range files {
 			if raw, err := os.ReadFile(name); err == nil && strings.Contains(string(raw), "\nfunc "+prefix) {
 				return
@@ -80,12 +78,9 @@ func tested(folder, prefix string) func(*testing.T) {
 }
 
 func oldRevisionReadAsNew(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	for i := range 5 {
-		if _, err := c.Put(ctx, "a", fmt.Sprint(i)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, "a", fmt.Sprint(i)))(t)
 	}
 	if r, err := c.Get(ctx, "a", clientv3.WithRev(3)); err != nil || string(r.Kvs[0].Value) != "1" || r.Kvs[0].ModRevision != 3 {
 		t.Fatalf("%v %v", r, err)
@@ -93,37 +88,25 @@ func oldRevisionReadAsNew(t *testing.T) {
 	if r, err := c.Get(ctx, "a", clientv3.WithRev(1)); err != nil || len(r.Kvs) != 0 || r.Count != 0 {
 		t.Fatalf("before the key was there: %v %v", r, err)
 	}
-	if _, err := c.Compact(ctx, 4); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Get(ctx, "a", clientv3.WithRev(3)); !errors.Is(err, rpctypes.ErrCompacted) {
-		t.Fatal(err)
-	}
+	must.Get(c.Compact(ctx, 4))(t)
+	refused(c.Get(ctx, "a", clientv3.WithRev(3)))(t, rpctypes.ErrCompacted)
 }
 
 func futureRevisionAnswered(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	for _, opts := range [][]clientv3.OpOption{nil, {clientv3.WithSerializable()}, {clientv3.WithPrefix(), clientv3.WithCountOnly()}} {
-		if _, err := c.Get(ctx, "a", append(opts, clientv3.WithRev(2))...); !errors.Is(err, rpctypes.ErrFutureRev) {
-			t.Fatal(err)
-		}
+		refused(c.Get(ctx, "a", append(opts, clientv3.WithRev(2))...))(t, rpctypes.ErrFutureRev)
 	}
-	if _, err := c.Txn(ctx).Then(clientv3.OpPut("a", ""), clientv3.OpGet("a", clientv3.WithRev(2))).Commit(); !errors.Is(err, rpctypes.ErrFutureRev) {
-		t.Fatalf("its own revision is in the future of a transaction: %v", err)
-	}
+	refused(c.Txn(ctx).Then(clientv3.OpPut("a", ""), clientv3.OpGet("a", clientv3.WithRev(2))).Commit())(t, rpctypes.ErrFutureRev)
 	if s.b.Store().Revision() != 1 {
 		t.Fatal("a refused transaction has written")
 	}
 }
 
 func headerOfAskedRevision(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	for range 4 {
-		if _, err := c.Put(ctx, "a", ""); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, "a", ""))(t)
 	}
 	for rev := int64(2); rev <= 5; rev++ {
 		r, err := c.Get(ctx, "a", clientv3.WithRev(rev))
@@ -138,8 +121,7 @@ func headerOfAskedRevision(t *testing.T) {
 }
 
 func createdKeyMissing(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	for i := range 50 {
 		key := fmt.Sprint("k", i)
 		txn, err := c.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(clientv3.OpPut(key, "v")).Else(clientv3.OpGet(key)).Commit()
@@ -157,19 +139,14 @@ func createdKeyMissing(t *testing.T) {
 }
 
 func deletedKeysReappear(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	for _, op := range []clientv3.Op{
 		clientv3.OpPut("a", "1"), clientv3.OpPut("b", "1"), clientv3.OpDelete("a"), clientv3.OpPut("a", "2"), clientv3.OpDelete("a"), clientv3.OpPut("c", ""),
 	} {
-		if _, err := c.Do(ctx, op); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Do(ctx, op))(t)
 	}
 	for rev := int64(3); rev <= 7; rev++ {
-		if _, err := c.Compact(ctx, rev); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Compact(ctx, rev))(t)
 		for at := rev; at <= 7; at++ {
 			r, err := c.Get(ctx, "a", clientv3.WithRev(at))
 			if err != nil || (len(r.Kvs) == 1) != (at == 2 || at == 3 || at == 5) {
@@ -190,17 +167,10 @@ func restartAfterCompaction(t *testing.T) {
 	}
 	_, _ = s.b.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: []byte("x")}))
 	_, _ = s.b.Txn(ctx, kv.DeleteTxn(kv.DeleteRequest{Key: []byte("x")}))
-	if err := s.b.Compact(ctx, 13); err != nil {
-		t.Fatal(err)
-	}
-	raw, err := json.Marshal(s.b.Store())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, s.b.Compact(ctx, 13))
+	raw := must.Get(json.Marshal(s.b.Store()))(t)
 	var again kv.Store
-	if err := json.Unmarshal(raw, &again); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, json.Unmarshal(raw, &again))
 	if again.Revision() != 13 || again.Len() != 10 || again.Digest() != s.b.Store().Digest() {
 		t.Fatalf("revision %d with %d keys", again.Revision(), again.Len())
 	}
@@ -223,8 +193,7 @@ func leaseCallsUnsupported(t *testing.T) {
 
 // Transactions of no pattern that anybody has foreseen.
 func anyTransaction(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	r, err := c.Txn(ctx).If(
 		clientv3.Compare(clientv3.Value("none"), "!=", "x"), // false: an absent key has no value
 	).Else(
@@ -238,28 +207,21 @@ func anyTransaction(t *testing.T) {
 }
 
 func leaseIDIsTTL(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	a, errA := c.Grant(ctx, 60)
 	b, errB := c.Grant(ctx, 60)
 	if errA != nil || errB != nil || a.ID == b.ID || a.ID == 60 || b.ID == 60 {
 		t.Fatalf("%v %v", a, b)
 	}
-	if _, err := c.Put(ctx, "a", "", clientv3.WithLease(a.ID)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "a", "", clientv3.WithLease(a.ID)))(t)
 	if _, err := c.Revoke(ctx, b.ID); err != nil || s.b.Store().Len() != 1 {
 		t.Fatal("the end of one lease has taken the key of another: ", err)
 	}
 }
 
 func fullHeaders(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
-	put, err := c.Put(ctx, "a", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, c, ctx := open(t)
+	put := must.Get(c.Put(ctx, "a", ""))(t)
 	get, _ := c.Get(ctx, "a")
 	del, _ := c.Delete(ctx, "a")
 	txn, _ := c.Txn(ctx).Then(clientv3.OpPut("a", "")).Commit()
@@ -276,12 +238,9 @@ func fullHeaders(t *testing.T) {
 }
 
 func readOptions(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	for _, k := range []string{"b", "a", "c", "a"} {
-		if _, err := c.Put(ctx, k, "v"); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, k, "v"))(t)
 	}
 	for want, opts := range map[string][]clientv3.OpOption{
 		"cba": {clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend)},
@@ -293,10 +252,7 @@ func readOptions(t *testing.T) {
 		"ab":  {clientv3.WithMaxCreateRev(3)},
 		"a":   {clientv3.WithLimit(1)},
 	} {
-		r, err := c.Get(ctx, "", append(opts, clientv3.WithFromKey())...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := must.Get(c.Get(ctx, "", append(opts, clientv3.WithFromKey())...))(t)
 		got := ""
 		for _, k := range r.Kvs {
 			got += string(k.Key)
@@ -309,25 +265,16 @@ func readOptions(t *testing.T) {
 
 // Deletions between and at compactions, of one and of many keys.
 func deletionInTheMiddleOfCompaction(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	for i := range 6 {
-		if _, err := c.Put(ctx, fmt.Sprint("k", i), ""); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, fmt.Sprint("k", i), ""))(t)
 	}
 	for _, k := range []string{"k0", "k1", "k2"} { // 8, 9, 10
-		if _, err := c.Delete(ctx, k); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Delete(ctx, k))(t)
 	}
-	if _, err := c.Delete(ctx, "k", clientv3.WithPrefix()); err != nil { // 11
-		t.Fatal(err)
-	}
+	must.Get(c.Delete(ctx, "k", clientv3.WithPrefix()))(t) // 11
 	for rev := int64(8); rev <= 11; rev++ {
-		if _, err := c.Compact(ctx, rev); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Compact(ctx, rev))(t)
 		wctx, cancel := context.WithCancel(ctx)
 		ch, got := c.Watch(wctx, "k", clientv3.WithPrefix(), clientv3.WithRev(rev)), 0
 		for want := int(11-rev) + 3; got < want; {
@@ -343,20 +290,11 @@ func deletionInTheMiddleOfCompaction(t *testing.T) {
 }
 
 func keepaliveWithoutLeader(t *testing.T) {
-	s, ctx := start(t, timeout(100*time.Millisecond)), ctxOf(t)
-	c := s.client()
-	l, err := c.Grant(ctx, 600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s, c, ctx := open(t, timeout(100*time.Millisecond))
+	l := must.Get(c.Grant(ctx, 600))(t)
 	s.b.leaderless.Store(true)
-	stream, err := pb.NewLeaseClient(s.dial()).LeaseKeepAlive(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(l.ID)}); err != nil {
-		t.Fatal(err)
-	}
+	stream := must.Get(pb.NewLeaseClient(s.dial()).LeaseKeepAlive(ctx))(t)
+	must.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(l.ID)}))
 	if r, err := stream.Recv(); status.Code(err) != codes.Unavailable {
 		t.Fatalf("%v %v", r, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
@@ -77,18 +78,14 @@ func progressOfQuietWatch(t *testing.T) {
 // While a watch catches up, progress must not claim the present.
 func progressWhileBehind(t *testing.T) {
 	s := start(t)
-	for range 3000 {
-		_, _ = s.b.Txn(t.Context(), kv.PutTxn(kv.PutRequest{Key: []byte("a")}))
-	}
+	s.fill(3000)
 	w := s.rawWatch(ctxOf(t))
 	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2})
 	w.progress()
 	seen := int64(1)
 	for {
 		r := w.recv()
-		for range r.Events {
-			seen++
-		}
+		seen += int64(len(r.Events))
 		if !r.Created && len(r.Events) == 0 {
 			if r.Header.Revision != 3001 || seen != 3001 {
 				t.Fatalf("progress says %d after the events up to %d", r.Header.Revision, seen)
@@ -101,12 +98,8 @@ func progressWhileBehind(t *testing.T) {
 // A watch gets every event, or learns at once that some are gone.
 func eventsDropped(t *testing.T) {
 	s, ctx := start(t), ctxOf(t)
-	for range 50 {
-		_, _ = s.b.Txn(ctx, kv.PutTxn(kv.PutRequest{Key: []byte("a")}))
-	}
-	if err := s.b.Compact(ctx, 40); err != nil {
-		t.Fatal(err)
-	}
+	s.fill(50)
+	must.NoError(t, s.b.Compact(ctx, 40))
 	w := s.rawWatch(ctx)
 	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 39})
 	w.recv()
@@ -142,9 +135,7 @@ func lostWatchIsSilent(t *testing.T) {
 
 func cancelIsSilent(t *testing.T) {
 	s, ctx := start(t), ctxOf(t)
-	for range 5 {
-		s.post("/v3/kv/put", `{"key":"YQ=="}`)
-	}
+	s.fill(5)
 	s.post("/v3/kv/compaction", `{"revision":"5"}`)
 	ch := s.client().Watch(ctx, "a", clientv3.WithRev(2))
 	if r := next(t, ch); r.Err() == nil || !r.Canceled || r.CompactRevision != 5 {

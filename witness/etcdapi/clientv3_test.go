@@ -17,16 +17,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 )
 
 func TestKeyspaceOverGRPC(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	for i := range 5 {
-		if _, err := c.Put(ctx, fmt.Sprint("k", i), "v"); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, fmt.Sprint("k", i), "v"))(t)
 	}
 	put, err := c.Put(ctx, "k0", "w", clientv3.WithPrevKV())
 	if err != nil || string(put.PrevKv.Value) != "v" || put.Header.Revision != 7 || put.Header.MemberId != 7 {
@@ -56,79 +54,53 @@ func TestKeyspaceOverGRPC(t *testing.T) {
 	if err != nil || del.Deleted != 5 || len(del.PrevKvs) != 5 {
 		t.Fatalf("%v %v", del, err)
 	}
-	if _, err := c.Put(ctx, "a", "", clientv3.WithLease(99)); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		t.Fatal(err)
-	}
-	if _, err := c.Put(ctx, "a", strings.Repeat("x", 1600<<10)); !errors.Is(err, rpctypes.ErrRequestTooLarge) {
-		t.Fatal(err)
-	}
-	if _, err := c.Get(ctx, "a", clientv3.WithRev(99)); !errors.Is(err, rpctypes.ErrFutureRev) {
-		t.Fatal(err)
-	}
+	refused(c.Put(ctx, "a", "", clientv3.WithLease(99)))(t, rpctypes.ErrLeaseNotFound)
+	refused(c.Put(ctx, "a", strings.Repeat("x", 1600<<10)))(t, rpctypes.ErrRequestTooLarge)
+	refused(c.Get(ctx, "a", clientv3.WithRev(99)))(t, rpctypes.ErrFutureRev)
 }
 
 func TestLeasesOverGRPC(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	t.Parallel()
+	s, c, ctx := open(t)
 	l, err := c.Grant(ctx, 600)
 	if err != nil || l.ID == 0 || l.TTL != 600 {
 		t.Fatalf("%v %v", l, err)
 	}
-	if _, err := c.Put(ctx, "a", "", clientv3.WithLease(l.ID)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "a", "", clientv3.WithLease(l.ID)))(t)
 	ttl, err := c.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
 	if err != nil || ttl.GrantedTTL != 600 || ttl.TTL < 500 || string(ttl.Keys[0]) != "a" {
 		t.Fatalf("%v %v", ttl, err)
 	}
-	alive, err := c.KeepAlive(ctx, l.ID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	alive := must.Get(c.KeepAlive(ctx, l.ID))(t)
 	if ka := <-alive; ka == nil || ka.TTL != 600 {
 		t.Fatalf("%v", ka)
 	}
 	if all, err := c.Leases(ctx); err != nil || len(all.Leases) != 1 {
 		t.Fatalf("%v %v", all, err)
 	}
-	if _, err := c.Revoke(ctx, l.ID); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.KeepAliveOnce(ctx, l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		t.Fatal(err)
-	}
+	must.Get(c.Revoke(ctx, l.ID))(t)
+	refused(c.KeepAliveOnce(ctx, l.ID))(t, rpctypes.ErrLeaseNotFound)
 	if s.b.Store().Len() != 0 {
 		t.Fatal("the key outlived its lease")
 	}
 	// A dead lease looks like one that is gone, and does not disturb the stream.
 	dead, _ := c.Grant(ctx, 600)
 	s.b.kill(t, int64(dead.ID))
-	if _, err := c.KeepAliveOnce(ctx, dead.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		t.Fatal(err)
-	}
+	refused(c.KeepAliveOnce(ctx, dead.ID))(t, rpctypes.ErrLeaseNotFound)
 	short, _ := c.Grant(ctx, 1)
-	if _, err := c.Put(ctx, "b", "", clientv3.WithLease(short.ID)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "b", "", clientv3.WithLease(short.ID)))(t)
 	eventually(t, "the lease of one second has ended", func() bool { return s.b.Store().Len() == 0 })
 }
 
 // A client with many leases does not wait for the renewal of one before the next.
 func TestRenewalsSideBySide(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	const leases = 50
 	s.b.together.Store(leases)
 	var answers []<-chan *clientv3.LeaseKeepAliveResponse
 	for range leases {
-		l, err := c.Grant(ctx, 600)
-		if err != nil {
-			t.Fatal(err)
-		}
-		alive, err := c.KeepAlive(ctx, l.ID)
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := must.Get(c.Grant(ctx, 600))(t)
+		alive := must.Get(c.KeepAlive(ctx, l.ID))(t)
 		answers = append(answers, alive)
 	}
 	for i, alive := range answers {
@@ -154,8 +126,7 @@ func next(t *testing.T, ch clientv3.WatchChan) clientv3.WatchResponse {
 }
 
 func TestWatchesOnOneStream(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	all := c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
 	if r := next(t, all); !r.Created || r.Header.Revision != 1 {
 		t.Fatalf("%+v", r)
@@ -166,13 +137,9 @@ func TestWatchesOnOneStream(t *testing.T) {
 	future := c.Watch(ctx, "k1", clientv3.WithRev(4), clientv3.WithCreatedNotify())
 	next(t, future)
 	for _, v := range []string{"1", "2"} { // revisions 2 and 3
-		if _, err := c.Put(ctx, "k1", v); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, "k1", v))(t)
 	}
-	if _, err := c.Delete(ctx, "k1"); err != nil { // 4
-		t.Fatal(err)
-	}
+	must.Get(c.Delete(ctx, "k1"))(t) // 4
 	var events []*clientv3.Event
 	for len(events) < 3 { // a busy server sends several at once
 		events = append(events, next(t, all).Events...)
@@ -191,27 +158,20 @@ func TestWatchesOnOneStream(t *testing.T) {
 	cancel()
 	for range deletes { // ends with the cancellation, the others go on
 	}
-	if _, err := c.Put(ctx, "k1", "3"); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "k1", "3"))(t)
 	if r := next(t, future); r.Events[0].Kv.ModRevision != 5 {
 		t.Fatalf("%+v", r)
 	}
-	if _, err := c.Compact(ctx, 5); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Compact(ctx, 5))(t)
 	if r := next(t, c.Watch(ctx, "k1", clientv3.WithRev(2))); r.CompactRevision != 5 || !errors.Is(r.Err(), rpctypes.ErrCompacted) {
 		t.Fatalf("%+v", r)
 	}
 }
 
 func TestLongCatchUpComesInOrder(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	const n = 2500
-	for range n {
-		s.post("/v3/kv/put", `{"key":"YQ=="}`)
-	}
+	s.fill(n)
 	ch := c.Watch(ctx, "a", clientv3.WithRev(2), clientv3.WithFragment())
 	for want := int64(2); want < n+2; {
 		for _, ev := range next(t, ch).Events {
@@ -224,22 +184,14 @@ func TestLongCatchUpComesInOrder(t *testing.T) {
 }
 
 func TestLargeRevisionsAreFragmentedOnlyIfAsked(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	value := strings.Repeat("x", 1<<20)
-	l, err := c.Grant(ctx, 600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(c.Grant(ctx, 600))(t)
 	for i := range 4 {
-		if _, err := c.Put(ctx, fmt.Sprint("k", i), value, clientv3.WithLease(l.ID)); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Put(ctx, fmt.Sprint("k", i), value, clientv3.WithLease(l.ID)))(t)
 	}
 	// Deleted in one revision; with the previous values that is 4 MiB.
-	if _, err := c.Revoke(ctx, l.ID); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Revoke(ctx, l.ID))(t)
 	// The client joins fragments; what its messages may hold shows that there were any.
 	small := s.client(func(cfg *clientv3.Config) { cfg.MaxCallRecvMsgSize = 2 << 20 })
 	r := next(t, small.Watch(ctx, "k", clientv3.WithFragment(), clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(6)))
@@ -258,15 +210,12 @@ func TestLargeRevisionsAreFragmentedOnlyIfAsked(t *testing.T) {
 }
 
 func TestProgressNotifications(t *testing.T) {
-	s, ctx := start(t, func(s *etcdapi.Server) { s.ProgressInterval = 50 * time.Millisecond }), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t, every(50*time.Millisecond))
 	quiet := c.Watch(ctx, "quiet", clientv3.WithProgressNotify())
 	if r := next(t, quiet); !r.IsProgressNotify() || r.Header.Revision != 1 {
 		t.Fatalf("%+v", r)
 	}
-	if _, err := c.Put(ctx, "other", ""); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "other", ""))(t)
 	for r := next(t, quiet); r.Header.Revision != 2; r = next(t, quiet) {
 		if !r.IsProgressNotify() {
 			t.Fatalf("%+v", r)
@@ -275,46 +224,29 @@ func TestProgressNotifications(t *testing.T) {
 }
 
 func TestConcurrencyRecipes(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
-	first, err := concurrency.NewSession(c, concurrency.WithTTL(60))
-	if err != nil {
-		t.Fatal(err)
-	}
-	second, err := concurrency.NewSession(c, concurrency.WithTTL(60))
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, c, ctx := open(t)
+	first := must.Get(concurrency.NewSession(c, concurrency.WithTTL(60)))(t)
+	second := must.Get(concurrency.NewSession(c, concurrency.WithTTL(60)))(t)
 	m1, m2 := concurrency.NewMutex(first, "/lock"), concurrency.NewMutex(second, "/lock")
-	if err := m1.Lock(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, m1.Lock(ctx))
 	if err := m2.TryLock(ctx); !errors.Is(err, concurrency.ErrLocked) {
 		t.Fatal(err)
 	}
 	got := make(chan error, 1)
 	go func() { got <- m2.Lock(ctx) }()
-	if err := first.Close(); err != nil { // revokes the lease
-		t.Fatal(err)
-	}
-	if err := <-got; err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, first.Close()) // revokes the lease
+	must.NoError(t, <-got)
 	e := concurrency.NewElection(second, "/election")
-	if err := e.Campaign(ctx, "me"); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, e.Campaign(ctx, "me"))
 	if r, err := e.Leader(ctx); err != nil || string(r.Kvs[0].Value) != "me" {
 		t.Fatalf("%v %v", r, err)
 	}
-	if err := e.Resign(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, e.Resign(ctx))
 }
 
 func TestLeaderlessOverGRPC(t *testing.T) {
-	s, ctx := start(t, timeout(300*time.Millisecond)), ctxOf(t)
-	c := s.client()
+	t.Parallel()
+	s, c, ctx := open(t, timeout(300*time.Millisecond))
 	plain := c.Watch(ctx, "a", clientv3.WithCreatedNotify())
 	next(t, plain)
 	needy := c.Watch(clientv3.WithRequireLeader(ctx), "a", clientv3.WithCreatedNotify())
@@ -326,28 +258,21 @@ func TestLeaderlessOverGRPC(t *testing.T) {
 	if _, err := c.Get(ctx, "a", clientv3.WithSerializable()); err != nil {
 		t.Fatalf("serializable read: %v", err)
 	}
-	if _, err := c.Get(clientv3.WithRequireLeader(ctx), "a", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrNoLeader) {
-		t.Fatalf("serializable read that requires a leader: %v", err)
-	}
-	if _, err := c.Put(ctx, "a", ""); !errors.Is(err, rpctypes.ErrNoLeader) {
-		t.Fatalf("put: %v", err)
-	}
+	refused(c.Get(clientv3.WithRequireLeader(ctx), "a", clientv3.WithSerializable()))(t, rpctypes.ErrNoLeader)
+	refused(c.Put(ctx, "a", ""))(t, rpctypes.ErrNoLeader)
 	st, err := c.Status(ctx, s.addr)
 	if err != nil || st.Leader != 0 || len(st.Errors) != 1 {
 		t.Fatalf("%v %v", st, err)
 	}
 	s.b.leaderless.Store(false)
-	if _, err := c.Put(ctx, "a", ""); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "a", ""))(t)
 	if r := next(t, plain); len(r.Events) != 1 {
 		t.Fatalf("the watch that does not require a leader has ended: %+v", r)
 	}
 }
 
 func TestMaintenanceAndCluster(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	if err := c.Sync(ctx); err != nil || c.Endpoints()[0] != "http://"+s.addr {
 		t.Fatalf("%v %v", c.Endpoints(), err)
 	}
@@ -362,23 +287,17 @@ func TestMaintenanceAndCluster(t *testing.T) {
 	if err != nil || h1.HashRevision != 1 {
 		t.Fatalf("%v %v", h1, err)
 	}
-	if _, err := c.Put(ctx, "a", ""); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "a", ""))(t)
 	if h2, err := c.HashKV(ctx, s.addr, 0); err != nil || h2.Hash == h1.Hash {
 		t.Fatalf("%v %v", h2, err)
 	}
-	if _, err := c.Defragment(ctx, s.addr); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Defragment(ctx, s.addr))(t)
 	if _, err := c.MemberAdd(ctx, []string{"http://127.0.0.1:1"}); err == nil {
 		t.Fatal("a member was added over the etcd API")
 	}
 	// A password that nobody asked for does not keep a client out.
 	p := s.client(func(cfg *clientv3.Config) { cfg.Username, cfg.Password = "patroni", "secret" })
-	if _, err := p.Get(ctx, "a"); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(p.Get(ctx, "a"))(t)
 }
 
 // A put that is wrong in two ways gets etcd's answer: outside of a transaction that is
@@ -387,17 +306,10 @@ func TestUnknownLeaseComesFirst(t *testing.T) {
 	s, ctx := start(t), ctxOf(t)
 	put := clientv3.OpPut("absent", "", clientv3.WithLease(99), clientv3.WithIgnoreValue())
 	c := s.client()
-	if _, err := c.Do(ctx, put); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		t.Error(err)
-	}
-	if _, err := c.Txn(ctx).Then(put).Commit(); !errors.Is(err, rpctypes.ErrKeyNotFound) {
-		t.Error(err)
-	}
+	refused(c.Do(ctx, put))(t, rpctypes.ErrLeaseNotFound)
+	refused(c.Txn(ctx).Then(put).Commit())(t, rpctypes.ErrKeyNotFound)
 	// A new leader may count some time on top; a client is never told of it.
-	l, err := c.Grant(ctx, 60)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(c.Grant(ctx, 60))(t)
 	s.b.extra.Store(5)
 	if r, err := c.TimeToLive(ctx, l.ID); err != nil || r.TTL != 60 {
 		t.Errorf("%v %v", r, err)

@@ -1,15 +1,10 @@
 package etcdapi_test
 
 import (
+	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
 	"net/netip"
@@ -19,105 +14,56 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 )
 
-func (s *server) jsonOver(url string, tr *http.Transport) (body string, major int) {
+// wantJSON reads over a transport, which has to come to this version of HTTP.
+func (s *server) wantJSON(scheme string, tr *http.Transport, major int) {
 	s.Helper()
 	defer tr.CloseIdleConnections()
-	res, err := (&http.Client{Transport: tr}).Post(url+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"YQ==","count_only":true}`))
-	if err != nil {
-		s.Fatal(err)
+	res, body := s.fetch(tr, "POST", scheme+"://"+s.addr+"/v3/kv/range", `{"key":"YQ==","count_only":true}`, "Content-Type", "application/json")
+	if res.ProtoMajor != major || !strings.Contains(body, `"raft_term"`) {
+		s.Fatal(res.Proto, body)
 	}
-	defer res.Body.Close()
-	b, err := io.ReadAll(res.Body)
-	if err != nil {
-		s.Fatal(err)
-	}
-	return string(b), res.ProtoMajor
+}
+
+// onlyHTTP2 speaks nothing else, in plain text or in TLS.
+func onlyHTTP2(conf *tls.Config) *http.Transport {
+	tr := &http.Transport{TLSClientConfig: conf, Protocols: new(http.Protocols)}
+	tr.Protocols.SetHTTP2(conf != nil)
+	tr.Protocols.SetUnencryptedHTTP2(conf == nil)
+	return tr
 }
 
 // JSON comes over HTTP/2 too: curl negotiates it over TLS.
-func TestJSONOverHTTP2(t *testing.T) {
-	s := start(t)
-	tr := &http.Transport{Protocols: new(http.Protocols)}
-	tr.Protocols.SetUnencryptedHTTP2(true)
-	if body, major := s.jsonOver("http://"+s.addr, tr); major != 2 || !strings.Contains(body, `"raft_term"`) {
-		t.Fatal(major, body)
-	}
-}
+func TestJSONOverHTTP2(t *testing.T) { start(t).wantJSON("http", onlyHTTP2(nil), 2) }
 
 func TestTLS(t *testing.T) {
-	cert, pool := selfSigned(t)
-	s, ctx := start(t, withTLS(&tls.Config{Certificates: []tls.Certificate{cert}})), ctxOf(t)
-	conf := &tls.Config{RootCAs: pool}
-	if body, major := s.jsonOver("https://"+s.addr, &http.Transport{TLSClientConfig: conf.Clone(), ForceAttemptHTTP2: true}); major != 2 || !strings.Contains(body, `"raft_term"`) {
-		t.Fatal(major, body)
-	}
-	// Patroni's urllib3 speaks HTTP/1.1.
-	if body, major := s.jsonOver("https://"+s.addr, &http.Transport{TLSClientConfig: conf.Clone()}); major != 1 || !strings.Contains(body, `"raft_term"`) {
-		t.Fatal(major, body)
-	}
+	s, ca := secure(t)
+	conf, ctx := &tls.Config{RootCAs: ca.pool}, ctxOf(t)
+	s.wantJSON("https", &http.Transport{TLSClientConfig: conf.Clone(), ForceAttemptHTTP2: true}, 2)
+	s.wantJSON("https", onlyHTTP2(conf.Clone()), 2)
+	s.wantJSON("https", &http.Transport{TLSClientConfig: conf.Clone()}, 1) // Patroni's urllib3
 	c := s.client(func(cfg *clientv3.Config) { cfg.TLS, cfg.Endpoints = conf, []string{"https://" + s.addr} })
 	ch := c.Watch(ctx, "a", clientv3.WithCreatedNotify())
 	next(t, ch)
-	if _, err := c.Put(ctx, "a", "1"); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "a", "1"))(t)
 	if r := next(t, ch); len(r.Events) != 1 {
 		t.Fatalf("%+v", r)
 	}
 }
 
-func selfSigned(t *testing.T) (tls.Certificate, *x509.CertPool) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "witness"}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(leaf)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pool
-}
-
 // vip-manager pings its connection often; grpc-go's default would end it with
 // "too_many_pings" after the third.
 func TestFrequentPingsAreWelcome(t *testing.T) {
-	s := start(t)
-	conn, err := net.Dial("tcp", s.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	if _, err := io.WriteString(conn, http2.ClientPreface); err != nil {
-		t.Fatal(err)
-	}
-	f := http2.NewFramer(conn, conn)
-	if err := f.WriteSettings(); err != nil {
-		t.Fatal(err)
-	}
+	f := begin(t, start(t).connect(), nil, "", "")
 	for i := range byte(50) {
-		if err := f.WritePing(false, [8]byte{i}); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, f.WritePing(false, [8]byte{i}))
 		for acked := false; !acked; {
-			frame, err := f.ReadFrame()
-			if err != nil {
-				t.Fatal(err)
-			}
+			frame := must.Get(f.ReadFrame())(t)
 			switch frame := frame.(type) {
 			case *http2.GoAwayFrame:
 				t.Fatalf("ping %d: %v", i, frame.ErrCode)
@@ -148,10 +94,7 @@ func TestSessions(t *testing.T) {
 		}
 	}
 	waitFor(0, 0)
-	conn, err := net.Dial("tcp", s.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := s.connect()
 	waitFor(1, 0)
 	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	waitFor(2, 1)
@@ -171,9 +114,7 @@ func TestStopWithOpenStreams(t *testing.T) {
 	json := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	json.next()
 	raw := s.rawWatch(ctxOf(t))
-	if err := s.stop(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, s.stop())
 	json.wantBroken()
 	if _, err := raw.s.Recv(); err == nil {
 		t.Fatal("the stream goes on")
@@ -183,5 +124,132 @@ func TestStopWithOpenStreams(t *testing.T) {
 	}
 	if _, err := net.Dial("tcp", s.addr); err == nil {
 		t.Fatal("the port is still open")
+	}
+}
+
+// begin sends the first bytes of an HTTP/2 client; without a content type it sends no
+// request.
+func begin(t *testing.T, conn net.Conn, settings []http2.Setting, path, contentType string) *http2.Framer {
+	t.Helper()
+	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
+	must.Get(io.WriteString(conn, http2.ClientPreface))(t)
+	f := http2.NewFramer(conn, conn)
+	must.NoError(t, f.WriteSettings(settings...))
+	if contentType != "" {
+		var b bytes.Buffer
+		e := hpack.NewEncoder(&b)
+		for _, h := range [][2]string{
+			{":method", "POST"},
+			{":scheme", "http"},
+			{":authority", "x"},
+			{":path", path},
+			{"content-type", contentType},
+			{"te", "trailers"},
+		} {
+			_ = e.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]}) // into a buffer
+		}
+		must.NoError(t, f.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: b.Bytes(), EndHeaders: true}))
+	}
+	return f
+}
+
+// gRPC clients get the gRPC library's own server, in plain text and in TLS, whether
+// they wait for the server's settings or not; all others get the HTTP server.
+func TestWhoGetsWhichServer(t *testing.T) {
+	ca := newAuthority(t)
+	noPush := []http2.Setting{{ID: http2.SettingEnablePush}}
+	for name, conf := range map[string]*tls.Config{"plain": nil, "TLS": ca.server(tls.NoClientCert)} {
+		s := start(t, withTLS(conf))
+		for _, c := range []struct {
+			name        string
+			settings    []http2.Setting
+			contentType string
+			grpc        bool
+		}{
+			{"grpc-go", nil, "", true},
+			{"gRPC at once", noPush, "application/grpc", true},
+			{"JSON", noPush, "application/json", false},
+			{"JSON with few settings", nil, "application/json", false},
+			{"silent", noPush, "", false},
+		} {
+			t.Run(name+"/"+c.name, func(t *testing.T) {
+				conn := s.connect()
+				if conf != nil {
+					conn = tls.Client(conn, &tls.Config{RootCAs: ca.pool, ServerName: "127.0.0.1", NextProtos: []string{"h2"}})
+				}
+				frame := must.Get(begin(t, conn, c.settings, "/etcdserverpb.Maintenance/Status", c.contentType).ReadFrame())(t)
+				// The bound of headers tells the servers apart.
+				limit, _ := frame.(*http2.SettingsFrame).Value(http2.SettingMaxHeaderListSize)
+				if (limit == 64<<10) != c.grpc {
+					t.Errorf("headers are bounded by %d", limit)
+				}
+			})
+		}
+	}
+}
+
+// Whoever connects and says nothing, or not enough, is not kept for ever.
+func TestSilentConnectionsAreClosed(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t)
+	for name, conf := range map[string]*tls.Config{"plain": nil, "TLS": ca.server(tls.NoClientCert)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := start(t, withTLS(conf))
+			var conns []net.Conn
+			for _, words := range []string{"", "P", http2.ClientPreface[:20], http2.ClientPreface + "\x00\x00", "GET / HTTP/1.1\r\n"} {
+				conn := s.connect()
+				must.Get(io.WriteString(conn, words))(t)
+				conns = append(conns, conn)
+			}
+			for _, conn := range conns {
+				wantClosed(t, conn)
+			}
+			eventually(t, "they are not counted", func() bool { return len(s.srv.Sessions()) == 0 })
+		})
+	}
+}
+
+// A stop does not wait for connections that have not said what they want.
+func TestStopWithSilentConnections(t *testing.T) {
+	s := start(t)
+	conn := s.connect()
+	eventually(t, "it is counted", func() bool { return len(s.srv.Sessions()) == 1 })
+	must.NoError(t, s.stop())
+	wantClosed(t, conn)
+}
+
+func TestClearTextOnATLSPortIsExplained(t *testing.T) {
+	s, _ := secure(t)
+	conn := s.connect()
+	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+	if b, err := io.ReadAll(conn); err != nil || !strings.Contains(string(b), "HTTP request to an HTTPS server") {
+		t.Fatalf("%q %v", b, err)
+	}
+}
+
+// A client that asks and does not take the answer is dropped as well.
+func TestLargeAnswersMustBeTaken(t *testing.T) {
+	s := start(t, limits(etcdapi.Limits{Patience: 300 * time.Millisecond}))
+	c := s.client()
+	must.Get(c.Put(ctxOf(t), "a", strings.Repeat("x", 1<<20)))(t)
+	conn := s.connect()
+	f := begin(t, conn, nil, "/etcdserverpb.KV/Range", "application/grpc")
+	must.NoError(t, f.WriteData(1, true, []byte("\x00\x00\x00\x00\x03\x0a\x01a"))) // RangeRequest{Key: "a"}
+	wantClosed(t, conn)                                                            // Go's client library takes everything: this one gives no window
+	s.post("/v3/kv/range", `{"key":"YQ=="}`)
+}
+
+// A gRPC client that has got the HTTP server is answered message by message.
+func TestStreamAtTheHTTPServer(t *testing.T) {
+	s := start(t)
+	tr := onlyHTTP2(nil)
+	defer tr.CloseIdleConnections()
+	var answers string
+	for _, call := range [][2]string{{"/version", "text/plain"}, {"/etcdserverpb.Lease/LeaseKeepAlive", "application/grpc"}} {
+		_, answers = s.fetch(tr, "POST", "http://"+s.addr+call[0], string(make([]byte, 100*5)), "Content-Type", call[1])
+	}
+	if len(answers) < 5 || len(answers) != 100*(5+int(answers[4])) {
+		t.Errorf("%d bytes for 100 renewals", len(answers))
 	}
 }

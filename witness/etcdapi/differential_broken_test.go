@@ -10,7 +10,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -58,7 +57,7 @@ var brokenRules = map[string]func(req, res any){
 
 // bend connects to ours through a rule that is broken.
 func bend(t *testing.T, addr string, broken func(req, res any)) *grpc.ClientConn {
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	return dial(t, addr,
 		grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, res any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			req = proto.Clone(req.(proto.Message)) // etcd gets the same one
 			broken(req, nil)
@@ -72,11 +71,6 @@ func bend(t *testing.T, addr string, broken func(req, res any)) *grpc.ClientConn
 			s, err := next(ctx, d, cc, method, opts...)
 			return &bentStream{s, broken}, err
 		}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return conn
 }
 
 type bentStream struct {

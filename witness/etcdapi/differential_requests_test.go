@@ -149,3 +149,11 @@ func (p *pair) compare() *pb.Compare {
 	}
 	return c
 }
+
+func (p *pair) grant() *pb.LeaseGrantRequest {
+	ttl := int64(100_000 + p.r.IntN(1000))
+	if p.r.IntN(20) == 0 {
+		ttl = 9_000_000_000 + int64(p.r.IntN(2))
+	}
+	return &pb.LeaseGrantRequest{ID: 1 + p.r.Int64N(maxLease), TTL: ttl} // etcd would choose for 0
+}

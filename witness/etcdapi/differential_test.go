@@ -17,15 +17,15 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/ports"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+
+	"quorate/test/must"
+	"quorate/test/ports"
 )
 
 var seed = flag.Uint64("seed", 0, "seed of TestDifferential; 0 picks one and prints it")
@@ -44,18 +44,8 @@ const (
 // a key on that meets a put in one transaction, deletions at the compacted revision
 // (etcd#18089), unknown sort orders (refused since 3.5 only), and progress on request (etcd 3.4 sends it too early).
 func TestDifferential(t *testing.T) {
-	ops := differentialOps
-	if v := os.Getenv("QUORATE_OPS"); v != "" {
-		n, err := strconv.Atoi(v)
-		if err != nil {
-			t.Fatalf("QUORATE_OPS: %v", err)
-		}
-		ops = n
-	}
-	n := *seed
-	if n == 0 {
-		n = rand.Uint64()
-	}
+	ops := must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_OPS"), strconv.Itoa(differentialOps))))(t)
+	n := cmp.Or(*seed, rand.Uint64())
 	t.Logf("to repeat: -seed %d", n)
 	var pairs []*pair
 	for shard := range differentialShards {
@@ -106,10 +96,7 @@ type peer struct {
 
 func newPeer(t *testing.T, conn *grpc.ClientConn) *peer {
 	p := &peer{kv: pb.NewKVClient(conn), lease: pb.NewLeaseClient(conn), watch: pb.NewWatchClient(conn)}
-	var err error
-	if p.renew, err = p.lease.LeaseKeepAlive(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	p.renew = must.Get(p.lease.LeaseKeepAlive(t.Context()))(t)
 	return p
 }
 
@@ -142,25 +129,26 @@ func (p *pair) run(requests int) error {
 func (p *pair) one() error {
 	switch n := p.r.IntN(1000); {
 	case n < 330:
-		return p.compareTxn(p.txn(2))
+		return both(p, p.txn(2), p.etcd.kv.Txn, p.ours.kv.Txn)
 	case n < 560:
-		return p.compareRange(p.rangeRequest())
+		return both(p, p.rangeRequest(), p.etcd.kv.Range, p.ours.kv.Range)
 	case n < 660:
-		return p.comparePut(p.put())
+		return both(p, p.put(), p.etcd.kv.Put, p.ours.kv.Put)
 	case n < 720:
-		return p.compareDelete(p.delete())
+		return both(p, p.delete(), p.etcd.kv.DeleteRange, p.ours.kv.DeleteRange)
 	case n < 780:
-		return p.compareGrant()
+		return both(p, p.grant(), p.etcd.lease.LeaseGrant, p.ours.lease.LeaseGrant)
 	case n < 820:
-		return p.compareRevoke()
+		return both(p, &pb.LeaseRevokeRequest{ID: p.leaseID()}, p.etcd.lease.LeaseRevoke, p.ours.lease.LeaseRevoke)
 	case n < 860:
-		return p.compareTimeToLive()
+		r := &pb.LeaseTimeToLiveRequest{ID: p.leaseID(), Keys: p.r.IntN(2) == 0}
+		return both(p, r, p.etcd.lease.LeaseTimeToLive, p.ours.lease.LeaseTimeToLive)
 	case n < 880:
-		return p.compareLeases()
+		return both(p, &pb.LeaseLeasesRequest{}, p.etcd.lease.LeaseLeases, p.ours.lease.LeaseLeases)
 	case n < 960:
-		return p.compareRenewal()
+		return both(p, &pb.LeaseKeepAliveRequest{ID: p.leaseID()}, p.etcd.keepAlive, p.ours.keepAlive)
 	case n < 990:
-		return p.compareTxn(&pb.TxnRequest{Success: []*pb.RequestOp{p.write()}})
+		return both(p, &pb.TxnRequest{Success: []*pb.RequestOp{p.write()}}, p.etcd.kv.Txn, p.ours.kv.Txn)
 	}
 	if err := p.compareEvents(); err != nil { // what is about to be forgotten
 		return err
@@ -171,31 +159,26 @@ func (p *pair) one() error {
 	return p.goOn()
 }
 
-// both sends a request to the two servers at once, and compares errors by code and
-// text. It returns nil replies if both refused.
-func both[Req, Res proto.Message](p *pair, req Req, call func(*peer, context.Context, Req, ...grpc.CallOption) (Res, error)) (etcd, ours Res, err error) {
+// both sends a request to the two servers at once, and compares the replies, or the errors by
+// code and text.
+func both[Req proto.Message, Res headed](p *pair, req Req, askEtcd, askOurs func(context.Context, Req, ...grpc.CallOption) (Res, error)) error {
 	p.step++
-	type reply struct {
-		res Res
-		err error
-	}
-	first := make(chan reply, 1)
-	go func() {
-		res, err := call(p.etcd, p.Context(), req)
-		first <- reply{res, err}
-	}()
-	ours, oursErr := call(p.ours, p.Context(), req)
-	theirs := <-first
-	a, b := status.Convert(theirs.err), status.Convert(oursErr)
+	var etcd Res
+	var asking errgroup.Group
+	asking.Go(func() (err error) {
+		etcd, err = askEtcd(p.Context(), req)
+		return err
+	})
+	ours, err := askOurs(p.Context(), req)
+	a, b := status.Convert(asking.Wait()), status.Convert(err)
 	if a.Code() != b.Code() || a.Message() != b.Message() {
-		return etcd, ours, fmt.Errorf("etcd says %q %s, we say %q %s to\n%s", a.Message(), a.Code(), b.Message(), b.Code(), show(req))
+		return fmt.Errorf("etcd says %q %s, we say %q %s to\n%s", a.Message(), a.Code(), b.Message(), b.Code(), show(req))
 	}
-	if oursErr != nil {
-		var none Res
+	if err != nil {
 		p.refused++
-		return none, none, nil
+		return nil
 	}
-	return theirs.res, ours, nil
+	return p.same(req, etcd, ours)
 }
 
 // headed is a reply with a header.
@@ -212,6 +195,15 @@ func (p *pair) same(req proto.Message, etcd, ours headed) error {
 			return fmt.Errorf("no header in\n%s", show(m))
 		}
 		h.ClusterId, h.MemberId, h.RaftTerm = 0, 0, 0
+		if res, is := m.(*pb.LeaseTimeToLiveResponse); is {
+			slices.SortFunc(res.Keys, bytes.Compare) // etcd has no order
+			if res.TTL > 0 && res.TTL <= res.GrantedTTL {
+				res.TTL = res.GrantedTTL // some of it has passed
+			}
+		}
+	}
+	if res, is := etcd.(*pb.LeaseLeasesResponse); is {
+		slices.SortFunc(res.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) }) // by expiry
 	}
 	if !proto.Equal(etcd, ours) {
 		return fmt.Errorf("to\n%s\netcd says\n%s\nwe say\n%s", show(req), show(etcd), show(ours))
@@ -220,125 +212,20 @@ func (p *pair) same(req proto.Message, etcd, ours headed) error {
 	return nil
 }
 
-func (p *pair) compareTxn(r *pb.TxnRequest) error {
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.TxnRequest, o ...grpc.CallOption) (*pb.TxnResponse, error) {
-		return s.kv.Txn(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
+func (s *peer) keepAlive(_ context.Context, r *pb.LeaseKeepAliveRequest, _ ...grpc.CallOption) (*pb.LeaseKeepAliveResponse, error) {
+	if err := s.renew.Send(r); err != nil {
+		return nil, err
 	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareRange(r *pb.RangeRequest) error {
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.RangeRequest, o ...grpc.CallOption) (*pb.RangeResponse, error) {
-		return s.kv.Range(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) comparePut(r *pb.PutRequest) error {
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.PutRequest, o ...grpc.CallOption) (*pb.PutResponse, error) {
-		return s.kv.Put(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareDelete(r *pb.DeleteRangeRequest) error {
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.DeleteRangeRequest, o ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-		return s.kv.DeleteRange(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareGrant() error {
-	ttl := int64(100_000 + p.r.IntN(1000))
-	if p.r.IntN(20) == 0 {
-		ttl = 9_000_000_000 + int64(p.r.IntN(2))
-	}
-	r := &pb.LeaseGrantRequest{ID: 1 + p.r.Int64N(maxLease), TTL: ttl} // etcd would choose for 0
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.LeaseGrantRequest, o ...grpc.CallOption) (*pb.LeaseGrantResponse, error) {
-		return s.lease.LeaseGrant(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareRevoke() error {
-	r := &pb.LeaseRevokeRequest{ID: p.leaseID()}
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.LeaseRevokeRequest, o ...grpc.CallOption) (*pb.LeaseRevokeResponse, error) {
-		return s.lease.LeaseRevoke(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareTimeToLive() error {
-	r := &pb.LeaseTimeToLiveRequest{ID: p.leaseID(), Keys: p.r.IntN(2) == 0}
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.LeaseTimeToLiveRequest, o ...grpc.CallOption) (*pb.LeaseTimeToLiveResponse, error) {
-		return s.lease.LeaseTimeToLive(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	for _, res := range [...]*pb.LeaseTimeToLiveResponse{etcd, ours} {
-		slices.SortFunc(res.Keys, bytes.Compare) // etcd has no order
-		if res.TTL > 0 && res.TTL <= res.GrantedTTL {
-			res.TTL = res.GrantedTTL // some of it has passed
-		}
-	}
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareLeases() error {
-	r := &pb.LeaseLeasesRequest{}
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.LeaseLeasesRequest, o ...grpc.CallOption) (*pb.LeaseLeasesResponse, error) {
-		return s.lease.LeaseLeases(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	slices.SortFunc(etcd.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) }) // by expiry
-	return p.same(r, etcd, ours)
-}
-
-func (p *pair) compareRenewal() error {
-	r := &pb.LeaseKeepAliveRequest{ID: p.leaseID()}
-	etcd, ours, err := both(p, r, func(s *peer, _ context.Context, r *pb.LeaseKeepAliveRequest, _ ...grpc.CallOption) (*pb.LeaseKeepAliveResponse, error) {
-		if err := s.renew.Send(r); err != nil {
-			return nil, err
-		}
-		return s.renew.Recv()
-	})
-	if err != nil || ours == nil {
-		return err
-	}
-	return p.same(r, etcd, ours)
+	return s.renew.Recv()
 }
 
 func (p *pair) compareCompact() error {
-	r := &pb.CompactionRequest{Revision: 1 + max(0, p.rev-20) + p.r.Int64N(24)}
-	etcd, ours, err := both(p, r, func(s *peer, ctx context.Context, r *pb.CompactionRequest, o ...grpc.CallOption) (*pb.CompactionResponse, error) {
-		return s.kv.Compact(ctx, r, o...)
-	})
-	if err != nil || ours == nil {
-		return err
+	r, refused := &pb.CompactionRequest{Revision: 1 + max(0, p.rev-20) + p.r.Int64N(24)}, p.refused
+	err := both(p, r, p.etcd.kv.Compact, p.ours.kv.Compact)
+	if p.refused == refused {
+		p.compacted = r.Revision
 	}
-	p.compacted = r.Revision
-	return p.same(r, etcd, ours)
+	return err
 }
 
 // startEtcd runs a real etcd on loopback until the test ends.
@@ -350,31 +237,18 @@ func startEtcd(t *testing.T) *grpc.ClientConn {
 	}
 	client, peer := ports.Addr(t), ports.Addr(t)
 	dir := t.TempDir()
-	out, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(os.Create(filepath.Join(dir, "log")))(t)
 	cmd := exec.Command(bin, "--name", "e1", "--data-dir", filepath.Join(dir, "data"), "--unsafe-no-fsync",
 		"--listen-client-urls", "http://"+client, "--advertise-client-urls", "http://"+client,
 		"--listen-peer-urls", "http://"+peer, "--initial-advertise-peer-urls", "http://"+peer,
 		"--initial-cluster", "e1=http://"+peer, "--log-level", "error")
 	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		_ = out.Close()
-	})
-	conn, err := grpc.NewClient(client, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
+	t.Cleanup(func() { _ = out.Close() })
+	spawn(t, cmd)
+	conn := dial(t, client)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err = pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("x")}, grpc.WaitForReady(true)); err != nil {
+	if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("x")}, grpc.WaitForReady(true)); err != nil {
 		log, _ := os.ReadFile(out.Name())
 		t.Fatalf("etcd does not answer: %v\n%s", err, log)
 	}

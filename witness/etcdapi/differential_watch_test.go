@@ -31,10 +31,10 @@ type seen struct {
 // compareEvents writes the marker, which every watch can see, and compares what the
 // watches of both servers have delivered up to it.
 func (p *pair) compareEvents() error {
-	if err := p.comparePut(&pb.PutRequest{Key: marker}); err != nil {
+	if err := both(p, &pb.PutRequest{Key: marker}, p.etcd.kv.Put, p.ours.kv.Put); err != nil {
 		return err
 	}
-	if err := p.compareDelete(&pb.DeleteRangeRequest{Key: marker}); err != nil {
+	if err := both(p, &pb.DeleteRangeRequest{Key: marker}, p.etcd.kv.DeleteRange, p.ours.kv.DeleteRange); err != nil {
 		return err
 	}
 	if p.etcd.follow != nil {

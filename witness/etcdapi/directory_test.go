@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 )
 
@@ -77,7 +78,7 @@ func keysOf(cluster string) etcdapi.User {
 
 func TestDirectory(t *testing.T) {
 	b := &book{tokens: map[string]string{}, users: map[string]etcdapi.User{}}
-	s := start(t, func(s *etcdapi.Server) { s.Directory = b })
+	s := start(t, directory(b))
 	leader, foreign := `{"key":"`+b64("/service/demo/leader")+`"}`, `{"key":"`+b64("/service/other/leader")+`"}`
 	check := func(name, token, path, body string, status int) {
 		t.Helper()
@@ -116,18 +117,13 @@ func TestDirectory(t *testing.T) {
 
 // What is taken away ends the streams that rest on it.
 func TestDirectoryEndsStreams(t *testing.T) {
+	t.Parallel()
 	b := &book{tokens: map[string]string{"t1": "patroni", "t2": "root"}, users: map[string]etcdapi.User{"patroni": keysOf("demo"), "root": {Admin: true}}}
-	s := start(t, func(s *etcdapi.Server) { s.Directory = b })
+	s := start(t, directory(b))
 	c, root := s.client(as("patroni", "t1")), s.client(as("root", "t2"))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	lease, err := c.Grant(ctx, 60)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Put(ctx, "/service/demo/a", "1", clientv3.WithLease(lease.ID)); err != nil {
-		t.Fatal(err)
-	}
+	ctx := ctxOf(t)
+	lease := must.Get(c.Grant(ctx, 60))(t)
+	must.Get(c.Put(ctx, "/service/demo/a", "1", clientv3.WithLease(lease.ID)))(t)
 	if _, err := c.Put(ctx, "/service/other/a", "1"); err == nil {
 		t.Error("a foreign key was written")
 	}
@@ -135,31 +131,25 @@ func TestDirectoryEndsStreams(t *testing.T) {
 	if r := <-watch; len(r.Events) == 0 {
 		t.Fatalf("%+v", r)
 	}
-	if _, err := c.KeepAliveOnce(ctx, lease.ID); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.KeepAliveOnce(ctx, lease.ID))(t)
 	b.edit(func() { delete(b.tokens, "t1") })
 	if _, err := c.KeepAliveOnce(ctx, lease.ID); err == nil {
 		t.Error("a lease is renewed with a revoked token")
 	}
-	if _, err := root.Put(ctx, "/service/demo/a", "secret"); err != nil {
-		t.Fatal(err)
-	}
-	short, stop := context.WithTimeout(ctx, 2*time.Second)
-	defer stop()
+	must.Get(root.Put(ctx, "/service/demo/a", "secret"))(t)
 	select {
 	case r := <-watch:
 		for _, ev := range r.Events {
 			t.Errorf("a watch tells %s after its token was revoked", ev.Kv.Value)
 		}
-	case <-short.Done():
+	case <-time.After(2 * time.Second):
 	}
 }
 
 // A witness that starts knows of nobody until it has a leader and the log. What has waited for that is not let through.
 func TestCallFromBeforeTheLogWasRead(t *testing.T) {
 	b := &waking{}
-	s := start(t, func(s *etcdapi.Server) { s.Directory = b })
+	s := start(t, directory(b))
 	if _, err := s.client().Put(ctxOf(t), "/service/demo/leader", "nobody"); err == nil {
 		t.Error("a stranger has written")
 	}

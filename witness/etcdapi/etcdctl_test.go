@@ -4,10 +4,7 @@ package etcdapi_test
 
 import (
 	"bufio"
-	"crypto/ecdsa"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,7 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
+	"quorate/witness/member/pki"
 )
 
 // etcdctl is Debian's client with the arguments that every call has.
@@ -62,6 +61,14 @@ func (c *etcdctl) refused(args ...string) string {
 	return string(out)
 }
 
+// says wants a text in what was printed.
+func says(t *testing.T, out, text string) {
+	t.Helper()
+	if !strings.Contains(out, text) {
+		t.Fatalf("no %q in %s", text, out)
+	}
+}
+
 // TestEtcdctl drives the API with Debian's etcdctl.
 func TestEtcdctl(t *testing.T) {
 	s := start(t)
@@ -77,47 +84,27 @@ func TestEtcdctl(t *testing.T) {
 	want("foo\nbar", ctl("", "get", "foo"))
 	want("SUCCESS\n\nOK\n\nfoo\nbaz", ctl("val(\"foo\") = \"bar\"\n\nput foo baz\nget foo\n\nget foo\n\n", "txn"))
 	want("foo\nbar", ctl("", "get", "foo", "--rev", "2"))
-	if out := ctl("", "lease", "grant", "100"); !strings.Contains(out, "granted with TTL(100s)") {
-		t.Fatal(out)
-	} else {
-		id := strings.Fields(out)[1]
-		ctl("", "put", "--lease", id, "leased", "x")
-		if out := ctl("", "lease", "timetolive", id, "--keys"); !strings.Contains(out, "attached keys([leased])") {
-			t.Fatal(out)
-		}
-		if out := ctl("", "lease", "keep-alive", "--once", id); !strings.Contains(out, "keepalived with TTL(100)") {
-			t.Fatal(out)
-		}
-		if out := ctl("", "lease", "list"); !strings.Contains(out, id) {
-			t.Fatal(out)
-		}
-		ctl("", "lease", "revoke", id)
-		want("", ctl("", "get", "leased"))
-	}
+	granted := ctl("", "lease", "grant", "100")
+	says(t, granted, "granted with TTL(100s)")
+	id := strings.Fields(granted)[1]
+	ctl("", "put", "--lease", id, "leased", "x")
+	says(t, ctl("", "lease", "timetolive", id, "--keys"), "attached keys([leased])")
+	says(t, ctl("", "lease", "keep-alive", "--once", id), "keepalived with TTL(100)")
+	says(t, ctl("", "lease", "list"), id)
+	ctl("", "lease", "revoke", id)
+	want("", ctl("", "get", "leased"))
 	want("locked", ctl("", "lock", "name", "echo", "locked"))
 	want("1", ctl("", "del", "foo"))
 	want("compacted revision 3", ctl("", "compaction", "3"))
-	if out := ctl("", "member", "list"); !strings.Contains(out, "started, w1,") {
-		t.Fatal(out)
-	}
-	if out := ctl("", "endpoint", "status"); !strings.Contains(out, "3.6.0") {
-		t.Fatal(out)
-	}
-	if out := ctl("", "endpoint", "health"); !strings.Contains(out, "is healthy") {
-		t.Fatal(out)
-	}
-	if out := ctl("", "endpoint", "hashkv"); !strings.Contains(out, s.addr) {
-		t.Fatal(out)
-	}
+	says(t, ctl("", "member", "list"), "started, w1,")
+	says(t, ctl("", "endpoint", "status"), "3.6.0")
+	says(t, ctl("", "endpoint", "health"), "is healthy")
+	says(t, ctl("", "endpoint", "hashkv"), s.addr)
 	want("", ctl("", "alarm", "list"))
 
 	want("", ctl("", "alarm", "disarm"))
-	if out := ctl("", "defrag"); !strings.Contains(out, "Finished defragmenting") {
-		t.Fatal(out)
-	}
-	if out := ctl("", "move-leader", "7"); !strings.Contains(out, "Leadership transferred") {
-		t.Fatal(out)
-	}
+	says(t, ctl("", "defrag"), "Finished defragmenting")
+	says(t, ctl("", "move-leader", "7"), "Leadership transferred")
 	lines := c.stream("watch", "foo", "--rev", "4")
 	want("DELETE", lines())
 	want("foo", lines())
@@ -139,17 +126,8 @@ func TestEtcdctl(t *testing.T) {
 func (c *etcdctl) stream(args ...string) func() string {
 	c.Helper()
 	cmd := c.command(args...)
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		c.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		c.Fatal(err)
-	}
-	c.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
+	out := must.Get(cmd.StdoutPipe())(c)
+	spawn(c.T, cmd)
 	lines := bufio.NewScanner(out)
 	return func() string {
 		c.Helper()
@@ -163,10 +141,7 @@ func (c *etcdctl) stream(args ...string) func() string {
 // TestEtcdctlDatascale: the check reads how much memory the server has, at the address for clients.
 func TestEtcdctlDatascale(t *testing.T) {
 	s := start(t)
-	out := newEtcdctl(t, "--endpoints", s.addr).run("", "check", "datascale", "--load", "s")
-	if !strings.Contains(out, "PASS: Approximate system memory used") {
-		t.Errorf("no memory in:\n%s", out)
-	}
+	says(t, newEtcdctl(t, "--endpoints", s.addr).run("", "check", "datascale", "--load", "s"), "PASS: Approximate system memory used")
 }
 
 func TestEtcdctlWithPassword(t *testing.T) {
@@ -178,24 +153,14 @@ func TestEtcdctlWithPassword(t *testing.T) {
 	if out := ctl.run("", "get", "--prefix", "/service/demo/"); out != "/service/demo/x\n1" {
 		t.Fatal(out)
 	}
-	if out := ctl.refused("get", "/service/other/x"); !strings.Contains(out, "permission denied") {
-		t.Fatal(out)
-	}
-	if out := ctl.refused("watch", "/service/other/x"); !strings.Contains(out, "permission denied") {
-		t.Fatal(out)
-	}
-	if out := ctl.refused("compaction", "1"); !strings.Contains(out, "permission denied") {
-		t.Fatal(out)
-	}
+	says(t, ctl.refused("get", "/service/other/x"), "permission denied")
+	says(t, ctl.refused("watch", "/service/other/x"), "permission denied")
+	says(t, ctl.refused("compaction", "1"), "permission denied")
 	if line := ctl.stream("watch", "/service/demo/x", "--rev", "2"); line() != "PUT" {
 		t.Fatal("no event")
 	}
-	if out := newEtcdctl(t, "--endpoints", s.addr).refused("get", "/service/demo/x"); !strings.Contains(out, "user name is empty") {
-		t.Fatal(out)
-	}
-	if out := newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:wrong").refused("get", "x"); !strings.Contains(out, "authentication failed, invalid user ID or password") {
-		t.Fatal(out)
-	}
+	says(t, newEtcdctl(t, "--endpoints", s.addr).refused("get", "/service/demo/x"), "user name is empty")
+	says(t, newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:wrong").refused("get", "x"), "authentication failed, invalid user ID or password")
 	root := newEtcdctl(t, "--endpoints", s.addr, "--user", "root:toor")
 	for _, args := range [][]string{{"compaction", "2"}, {"defrag"}, {"endpoint", "health"}, {"endpoint", "hashkv"}, {"move-leader", "7"}, {"lock", "l", "true"}} {
 		root.run("", args...)
@@ -205,38 +170,20 @@ func TestEtcdctlWithPassword(t *testing.T) {
 }
 
 func TestEtcdctlWithCertificate(t *testing.T) {
-	p, dir := newPKI(t), t.TempDir()
-	s := start(t, withAccess(guarded(t)), withTLS(&tls.Config{
-		Certificates: []tls.Certificate{p.issue("witness")}, ClientCAs: p.pool, ClientAuth: tls.RequireAndVerifyClientCert,
-	}))
-	write := func(name, kind string, der []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
+	p, dir := newAuthority(t), t.TempDir()
+	s := start(t, withAccess(guarded(t)), withTLS(p.server(tls.RequireAndVerifyClientCert)))
+	write := func(name string, data []byte) string { return must.Write(t, filepath.Join(dir, name), data) }
 	as := func(name string) *etcdctl {
 		cert := p.issue(name)
-		key, err := x509.MarshalECPrivateKey(cert.PrivateKey.(*ecdsa.PrivateKey))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return newEtcdctl(t, "--endpoints", "https://"+s.addr, "--cacert", write("ca.pem", "CERTIFICATE", p.ca.Raw),
-			"--cert", write(name+".pem", "CERTIFICATE", cert.Certificate[0]), "--key", write(name+".key", "EC PRIVATE KEY", key))
+		return newEtcdctl(t, "--endpoints", "https://"+s.addr, "--cacert", write("ca.pem", p.PEM()),
+			"--cert", write(name+".pem", pki.EncodeCert(cert.Certificate[0])), "--key", write(name+".key", must.Get(pki.EncodeKey(cert.PrivateKey))(t)))
 	}
 	if out := as("pg1").run("", "put", "/service/demo/x", "1"); out != "OK" {
 		t.Fatal(out)
 	}
-	if out := as("pg1").refused("put", "/service/other/x", "1"); !strings.Contains(out, "permission denied") {
-		t.Fatal(out)
-	}
-	if out := as("stranger").refused("get", "/service/demo/x"); !strings.Contains(out, "permission denied") {
-		t.Fatal(out)
-	}
-	if out := as("stranger").run("", "member", "list"); !strings.Contains(out, "w1") {
-		t.Fatal(out)
-	}
+	says(t, as("pg1").refused("put", "/service/other/x", "1"), "permission denied")
+	says(t, as("stranger").refused("get", "/service/demo/x"), "permission denied")
+	says(t, as("stranger").run("", "member", "list"), "w1")
 }
 
 // The alarm as an operator meets it.
@@ -247,9 +194,7 @@ func TestEtcdctlAndTheQuota(t *testing.T) {
 	for i := range 3 {
 		ctl.run("", "put", fmt.Sprint("k", i), value)
 	}
-	if out := ctl.refused("put", "a", "b"); !strings.Contains(out, "database space exceeded") {
-		t.Fatal(out)
-	}
+	says(t, ctl.refused("put", "a", "b"), "database space exceeded")
 	if out := ctl.run("", "alarm", "list"); out != "memberID:7 alarm:NOSPACE" {
 		t.Fatal(out)
 	}
@@ -260,4 +205,37 @@ func TestEtcdctlAndTheQuota(t *testing.T) {
 		t.Fatal(out)
 	}
 	ctl.run("", "put", "a", "b")
+}
+
+// curl reaches the gateway with every version of HTTP that it speaks.
+func TestCurl(t *testing.T) {
+	plain := start(t)
+	secure, authority := secure(t)
+	ca := must.Write(t, filepath.Join(t.TempDir(), "ca.pem"), authority.PEM())
+	for _, c := range []struct{ url, args, want string }{
+		{"http://" + plain.addr, "--http1.1", "1.1"},
+		{"http://" + plain.addr, "--http2-prior-knowledge", "2"},
+		{"http://" + plain.addr, "--http2", "1.1"}, // asks for an upgrade, which servers no longer have to know
+		{"https://" + secure.addr, "--http1.1", "1.1"},
+		{"https://" + secure.addr, "--http2", "2"},
+		{"https://" + secure.addr, "--http2-prior-knowledge", "2"},
+	} {
+		args := append(strings.Fields(c.args), "-sS", "--fail-with-body", "--max-time", "30", "--cacert", ca,
+			"-w", "\n%{http_version}", "-d", `{"key":"YQ==","count_only":true}`, c.url+"/v3/kv/range")
+		out, err := exec.CommandContext(t.Context(), "curl", args...).CombinedOutput()
+		body, version, _ := strings.Cut(string(out), "\n")
+		if err != nil || version != c.want || !strings.Contains(body, `"raft_term"`) {
+			t.Errorf("curl %s %s: %v %s", c.args, c.url, err, out)
+		}
+	}
+}
+
+// spawn starts a process that lives until the test ends.
+func spawn(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	must.NoError(t, cmd.Start())
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
 }

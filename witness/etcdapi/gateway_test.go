@@ -2,7 +2,9 @@ package etcdapi_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
@@ -27,14 +31,7 @@ func header(rev int) string {
 func TestVersionOnAGetWithABody(t *testing.T) {
 	s := start(t)
 	for range 2 { // twice on one connection: the body must have been read
-		req, _ := http.NewRequest(http.MethodGet, "http://"+s.addr+"/version", strings.NewReader("{}"))
-		res, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b, _ := io.ReadAll(res.Body)
-		_ = res.Body.Close()
-		if string(b) != `{"etcdserver":"3.6.0","etcdcluster":"3.6.0","storage":"3.6.0"}` {
+		if _, b := s.fetch(nil, "GET", "http://"+s.addr+"/version", "{}"); b != `{"etcdserver":"3.6.0","etcdcluster":"3.6.0","storage":"3.6.0"}` {
 			t.Fatalf("%s", b)
 		}
 	}
@@ -116,6 +113,7 @@ func TestGuardedRemove(t *testing.T) {
 }
 
 func TestErrors(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	s.post("/v3/kv/put", `{"key":"YQ==","value":"YQ=="}`)
 	s.post("/v3/kv/put", `{"key":"YQ==","value":"Yg=="}`)
@@ -156,15 +154,11 @@ func TestErrors(t *testing.T) {
 }
 
 func TestHealth(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	get := func(path string) string {
-		res, err := http.Get("http://" + s.addr + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		b, _ := io.ReadAll(res.Body)
-		return fmt.Sprintf("%d %s", res.StatusCode, bytes.TrimSpace(b))
+		res, b := s.fetch(nil, "GET", "http://"+s.addr+path, "")
+		return fmt.Sprintf("%d %s", res.StatusCode, strings.TrimSpace(b))
 	}
 	healthy, sick := `200 {"health":"true","reason":""}`, `503 {"health":"false","reason":"RAFT NO LEADER"}`
 	if a, b, c := get("/health"), get("/livez"), get("/readyz"); a != healthy || b != "200 ok" || c != "200 ok" {
@@ -179,6 +173,7 @@ func TestHealth(t *testing.T) {
 // A node without a leader breaks the connection of JSON clients, whatever they ask:
 // Patroni goes to another node for that and for nothing else.
 func TestLeaderlessNodeAborts(t *testing.T) {
+	t.Parallel()
 	s := start(t, timeout(300*time.Millisecond))
 	watch := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	watch.next()
@@ -221,4 +216,47 @@ func TestStuckWriteAborts(t *testing.T) {
 	if n := s.b.txns.Load(); n != 1 {
 		t.Fatalf("tried %d times", n)
 	}
+}
+
+// FuzzJSON sends any body to every path of the JSON gateway of a running server,
+// which must answer in JSON or close the connection, and must go on.
+func FuzzJSON(f *testing.F) {
+	url := "http://" + start(f).addr
+
+	paths := []string{
+		"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/kv/compaction", "/v3/lease/grant", "/v3/lease/revoke",
+		"/v3/lease/keepalive", "/v3/lease/timetolive", "/v3/lease/leases", "/v3/watch", "/v3/cluster/member/list", "/v3/maintenance/status",
+		"/v3/auth/authenticate", "/version", "/health",
+	}
+	key := b64("/service/demo/leader")
+	f.Add(uint8(0), `{"key":"`+key+`","range_end":"AA==","limit":"1","sort_order":"DESCEND"}`)
+	f.Add(uint8(1), `{"key":"`+key+`","value":"eA==","lease":"1","prev_kv":true}`)
+	f.Add(uint8(3), `{"compare":[{"target":"CREATE","create_revision":0,"key":"`+key+`"}],"success":[{"request_put":{"key":"`+key+`","value":"eA=="}}],"failure":[{"request_range":{"key":"`+key+`"}}]}`)
+	f.Add(uint8(3), `{"success":[{"request_txn":{"success":[{"request_delete_range":{"key":"AA==","range_end":"AA=="}}]}}]}`)
+	f.Add(uint8(5), `{"TTL":30,"ID":"11"}`)
+	f.Add(uint8(7), `{"ID":"11"}{"ID":"12"}`)
+	f.Add(uint8(10), `{"create_request":{"key":"`+key+`","range_end":"AA==","start_revision":"1"}}`)
+	client := &http.Client{Timeout: 10 * time.Second}
+	f.Fuzz(func(t *testing.T, path uint8, body string) {
+		to := paths[int(path)%len(paths)]
+		ask, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		if to == "/v3/watch" {
+			cancel()
+			ask, cancel = context.WithTimeout(t.Context(), 20*time.Millisecond) // it never ends by itself
+		}
+		defer cancel()
+		req := must.Get(http.NewRequestWithContext(ask, http.MethodPost, url+to, strings.NewReader(body)))(t)
+		if res, err := client.Do(req); err == nil {
+			raw, err := io.ReadAll(res.Body)
+			_ = res.Body.Close()
+			if err == nil && to != "/v3/watch" && !json.Valid(bytes.TrimSpace(raw)) && !strings.Contains(to, "keepalive") && res.StatusCode < 400 {
+				t.Errorf("%s %q: no JSON: %q", to, body, raw)
+			}
+		}
+		res, err := client.Get(url + "/version")
+		if err != nil {
+			t.Fatalf("after %s %q the server is gone: %v", to, body, err)
+		}
+		_ = res.Body.Close()
+	})
 }

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // jsonWatch is a watch as Patroni reads it: a chunked body of JSON objects.
 type jsonWatch struct {
-	*testing.T
+	testing.TB
 	body io.ReadCloser
 	dec  *json.Decoder
 }
@@ -22,15 +24,12 @@ func (s *server) watch(body string) *jsonWatch {
 	s.Helper()
 	// Closed by the test's end at the latest, so that a bug cannot hang it.
 	client := &http.Client{Transport: &http.Transport{}, Timeout: 30 * time.Second}
-	res, err := client.Post("http://"+s.addr+"/v3/watch", "application/json", strings.NewReader(body))
-	if err != nil {
-		s.Fatal(err)
-	}
+	res := must.Get(client.Post("http://"+s.addr+"/v3/watch", "application/json", strings.NewReader(body)))(s)
 	s.Cleanup(func() { _ = res.Body.Close() })
 	if res.StatusCode != 200 || !slices.Equal(res.TransferEncoding, []string{"chunked"}) {
 		s.Fatalf("watch: %d, transfer encoding %v (Patroni needs chunked)", res.StatusCode, res.TransferEncoding)
 	}
-	return &jsonWatch{s.T, res.Body, json.NewDecoder(res.Body)}
+	return &jsonWatch{s.TB, res.Body, json.NewDecoder(res.Body)}
 }
 
 func (w *jsonWatch) next() object {
@@ -96,9 +95,7 @@ func TestJSONWatch(t *testing.T) {
 // Patroni 3.0.2 ignores a cancelled watch and would keep a stale cache for ever.
 func TestJSONWatchEndsWhenCancelled(t *testing.T) {
 	s := start(t)
-	for range 4 {
-		s.post("/v3/kv/put", `{"key":"YQ==","value":"MQ=="}`)
-	}
+	s.fill(4)
 	s.post("/v3/kv/compaction", `{"revision":"4"}`)
 	w := s.watch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
 	if o := w.next(); o["created"] != true {

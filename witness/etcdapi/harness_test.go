@@ -1,106 +1,35 @@
 package etcdapi_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
-	"fmt"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"reflect"
-	"sync/atomic"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 	"quorate/witness/kv"
+	"quorate/witness/member/pki"
 )
-
-// backend is the in-memory one with faults to switch on.
-type backend struct {
-	*etcdapi.Memory
-	leaderless atomic.Bool
-	guarded    atomic.Pointer[string] // key that nobody may put
-	refusal    error                  // of the guarded key, nil = ErrGuarded
-	stuck      atomic.Bool            // writes hang until the caller gives up
-	txns       atomic.Int64
-	returning  atomic.Bool   // nobody is powering the holder off
-	moved      atomic.Uint64 // member that was made the leader
-	extra      atomic.Int64  // seconds that leases have on top
-	together   atomic.Int64  // renewals that wait for each other
-	renewing   atomic.Int64
-}
-
-func (b *backend) KeepAlive(ctx context.Context, id int64) (int64, error) {
-	for b.renewing.Add(1); b.renewing.Load() < b.together.Load(); {
-		select {
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		case <-time.After(time.Millisecond):
-		}
-	}
-	return b.Memory.KeepAlive(ctx, id)
-}
-
-func (b *backend) TimeToLive(ctx context.Context, id int64) (int64, error) {
-	left, err := b.Memory.TimeToLive(ctx, id)
-	return left + b.extra.Load(), err
-}
-
-func (b *backend) Fencing(int64) bool { return !b.returning.Load() }
-
-func (b *backend) MoveLeader(_ context.Context, id uint64) error {
-	b.moved.Store(id)
-	return nil
-}
-
-func (b *backend) Status() etcdapi.Status {
-	st := b.Memory.Status()
-	if b.leaderless.Load() {
-		st.LeaderID, st.HasLeader = 0, false
-	}
-	return st
-}
-
-func (b *backend) Barrier(context.Context) error {
-	if b.leaderless.Load() {
-		return etcdapi.ErrNoLeader
-	}
-	return nil
-}
-
-func (b *backend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
-	b.txns.Add(1)
-	if b.stuck.Load() {
-		<-ctx.Done()
-		return kv.TxnResult{}, ctx.Err()
-	}
-	if g := b.guarded.Load(); g != nil && len(t.Success) == 1 && (t.Success[0].Put != nil && string(t.Success[0].Put.Key) == *g || t.Success[0].Delete != nil) {
-		if b.refusal != nil {
-			return kv.TxnResult{}, b.refusal
-		}
-		return kv.TxnResult{}, fmt.Errorf("%w: pg1 is being fenced", etcdapi.ErrGuarded)
-	}
-	return b.Memory.Txn(ctx, t)
-}
-
-// kill marks a lease dead behind the API's back.
-func (b *backend) kill(t *testing.T, id int64) {
-	t.Helper()
-	if err := b.Memory.Kill(id); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // server is a running Server.
 type server struct {
-	*testing.T
+	testing.TB
 	srv  *etcdapi.Server
 	b    *backend
 	addr string
@@ -109,34 +38,25 @@ type server struct {
 
 type option func(*etcdapi.Server)
 
-func start(t *testing.T, opts ...option) *server {
+func start(t testing.TB, opts ...option) *server {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	addr := l.Addr().String()
-	b := &backend{Memory: etcdapi.NewMemory(etcdapi.Member{ID: 7, Name: "w1", ClientURLs: []string{"http://" + addr}})}
-	s := &server{T: t, b: b, addr: addr, srv: &etcdapi.Server{
+	b := newBackend("http://" + addr)
+	s := &server{TB: t, b: b, addr: addr, srv: &etcdapi.Server{
 		Listener: l, Backend: b, Log: slog.New(slog.DiscardHandler),
 	}}
 	for _, o := range opts {
 		o(s.srv)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	done, expired := make(chan error, 1), make(chan error, 1)
+	done := make(chan error, 1)
 	go func() { done <- s.srv.Run(ctx) }()
-	go func() { expired <- b.Memory.Run(ctx) }()
-	var result error
-	var once atomic.Bool
-	s.stop = func() error {
-		if once.CompareAndSwap(false, true) {
-			cancel()
-			result = <-done
-			<-expired
-		}
-		return result
-	}
+	go b.expire(ctx)
+	s.stop = sync.OnceValue(func() error {
+		cancel()
+		return <-done
+	})
 	t.Cleanup(func() {
 		if err := s.stop(); err != nil {
 			t.Errorf("server: %v", err)
@@ -145,16 +65,57 @@ func start(t *testing.T, opts ...option) *server {
 	return s
 }
 
+// open starts a server and gives it a client of etcd's library.
+func open(t *testing.T, opts ...option) (*server, *clientv3.Client, context.Context) {
+	s := start(t, opts...)
+	return s, s.client(), ctxOf(t)
+}
+
+// fill writes the key "a" so many times, behind the API's back.
+func (s *server) fill(times int) {
+	for range times {
+		must.Get(s.b.Txn(s.Context(), kv.PutTxn(kv.PutRequest{Key: []byte("a")})))(s)
+	}
+}
+
+// refused wants a call to end with an error of etcd's, in the manner of must.Get.
+func refused[T any](_ T, err error) func(*testing.T, error) {
+	return func(t *testing.T, want error) {
+		t.Helper()
+		if !errors.Is(err, want) {
+			t.Fatalf("%v, want %v", err, want)
+		}
+	}
+}
+
+// fetch returns an answer, and its body.
+func (s *server) fetch(over http.RoundTripper, method, url, body string, header ...string) (*http.Response, string) {
+	s.Helper()
+	req := must.Get(http.NewRequest(method, url, strings.NewReader(body)))(s)
+	for pair := range slices.Chunk(header, 2) {
+		if !slices.Contains(pair, "") {
+			req.Header.Set(pair[0], pair[1])
+		}
+	}
+	res := must.Get((&http.Client{Transport: over, Timeout: time.Minute}).Do(req))(s)
+	defer res.Body.Close()
+	return res, string(must.Get(io.ReadAll(res.Body))(s))
+}
+
+// call is a JSON request with a token as Patroni sends it.
+func (s *server) call(token, path, body string) (int, string) {
+	s.Helper()
+	res, text := s.fetch(nil, "POST", "http://"+s.addr+path, body, "authorization", token)
+	return res.StatusCode, text
+}
+
 func (s *server) client(change ...func(*clientv3.Config)) *clientv3.Client {
 	s.Helper()
 	cfg := clientv3.Config{Endpoints: []string{s.addr}, DialTimeout: 10 * time.Second, Logger: zap.NewNop()}
 	for _, c := range change {
 		c(&cfg)
 	}
-	c, err := clientv3.New(cfg)
-	if err != nil {
-		s.Fatal(err)
-	}
+	c := must.Get(clientv3.New(cfg))(s)
 	s.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -164,17 +125,9 @@ type object = map[string]any
 
 func (s *server) post(path, body string) (int, object) {
 	s.Helper()
-	res, err := http.Post("http://"+s.addr+path, "application/json", bytes.NewBufferString(body))
-	if err != nil {
-		s.Fatalf("POST %s: %v", path, err)
-	}
-	defer res.Body.Close()
-	b, err := io.ReadAll(res.Body)
-	if err != nil {
-		s.Fatalf("POST %s: %v", path, err)
-	}
+	res, b := s.fetch(nil, "POST", "http://"+s.addr+path, body, "Content-Type", "application/json")
 	var o object
-	if err := json.Unmarshal(b, &o); err != nil {
+	if err := json.Unmarshal([]byte(b), &o); err != nil {
 		s.Fatalf("POST %s: %v in %s", path, err, b)
 	}
 	return res.StatusCode, o
@@ -185,9 +138,7 @@ func (s *server) want(path, body string, code int, golden string) {
 	s.Helper()
 	gotCode, got := s.post(path, body)
 	var want object
-	if err := json.Unmarshal([]byte(golden), &want); err != nil {
-		s.Fatalf("golden reply: %v", err)
-	}
+	must.NoError(s, json.Unmarshal([]byte(golden), &want))
 	if gotCode != code || !reflect.DeepEqual(got, want) {
 		b, _ := json.Marshal(got)
 		s.Fatalf("POST %s %s\n got %d %s\nwant %d %s", path, body, gotCode, b, code, golden)
@@ -216,3 +167,35 @@ func timeout(d time.Duration) option { return func(s *etcdapi.Server) { s.Timeou
 func withTLS(cfg *tls.Config) option { return func(s *etcdapi.Server) { s.TLS = cfg } }
 
 func every(d time.Duration) option { return func(s *etcdapi.Server) { s.ProgressInterval = d } }
+
+func directory(d etcdapi.Directory) option { return func(s *etcdapi.Server) { s.Directory = d } }
+
+// authority signs for servers on loopback, and for clients.
+type authority struct {
+	pki.Issuer
+	t    *testing.T
+	pool *x509.CertPool
+}
+
+func newAuthority(t *testing.T) *authority {
+	a := &authority{must.Get(pki.NewIssuer(pkix.Name{CommonName: "test CA"}, nil, time.Hour, time.Now()))(t), t, x509.NewCertPool()}
+	a.pool.AddCert(a.Cert)
+	return a
+}
+
+func (a *authority) issue(name string) tls.Certificate {
+	key := must.Get(pki.NewKey())(a.t)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	cert := must.Get(a.Issue(template, key.Public(), time.Hour, time.Now()))(a.t)
+	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
+}
+
+func (a *authority) server(clients tls.ClientAuthType) *tls.Config {
+	return &tls.Config{Certificates: []tls.Certificate{a.issue("witness")}, ClientCAs: a.pool, ClientAuth: clients}
+}
+
+// secure starts a server with TLS, and returns whom its clients believe.
+func secure(t *testing.T) (*server, *authority) {
+	a := newAuthority(t)
+	return start(t, withTLS(a.server(tls.NoClientCert))), a
+}

@@ -16,12 +16,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 	"quorate/witness/lobby"
 )
 
 // What a client leaves unfinished or unread counts against its own memory, stops at the ceiling, and is given back.
 func TestMemoryOfAnOwner(t *testing.T) {
+	t.Parallel()
 	const key, size = "/service/wild/k", 1 << 20
 	post := func(s *server, ctx context.Context, path, body string, missing int) {
 		conn := s.connect()
@@ -51,20 +53,16 @@ func TestMemoryOfAnOwner(t *testing.T) {
 			context.AfterFunc(ctx, func() { _ = never.Close() })
 			req, _ := http.NewRequestWithContext(ctx, "POST", "http://"+s.addr+pb.KV_Put_FullMethodName, io.MultiReader(bytes.NewReader(append([]byte{0, 0, 0x11, 0, 0}, make([]byte, size)...)), rest))
 			req.Header = http.Header{"Content-Type": {"application/grpc"}, "Token": {"wild"}}
-			h2 := &http.Transport{Protocols: new(http.Protocols)}
-			h2.Protocols.SetUnencryptedHTTP2(true)
-			go func() { _, _ = h2.RoundTrip(req) }()
+			go func() { _, _ = onlyHTTP2(nil).RoundTrip(req) }()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := keysOf("wild")
 			u.Shares = 200 // the rate of calls does not stop it first
 			b := &book{tokens: map[string]string{"wild": "wild", "calm": "calm"}, users: map[string]etcdapi.User{"wild": u, "calm": u}}
-			s := start(t, limits(etcdapi.Limits{BodyTime: time.Minute}), func(s *etcdapi.Server) { s.Directory = b })
+			s := start(t, limits(etcdapi.Limits{BodyTime: time.Minute}), directory(b))
 			calm := s.client(as("calm", "calm"))
-			if _, err := calm.Put(ctxOf(t), key, strings.Repeat("x", size)); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(calm.Put(ctxOf(t), key, strings.Repeat("x", size)))(t)
 			memory := func() lobby.Use {
 				all := s.srv.Uses()
 				u := all[slices.IndexFunc(all, func(u lobby.Use) bool { return u.What == "memory" })]

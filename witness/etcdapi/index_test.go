@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
@@ -23,7 +24,7 @@ func TestOnlyWhomItConcernsIsWoken(t *testing.T) {
 	add("/service/6", "/service/8")
 	add("/a", noEnd)
 	store, _, _, err := kv.New().Txn(kv.PutTxn(kv.PutRequest{Key: []byte("/service/7/leader")}))
-	must(t, err)
+	must.NoError(t, err)
 	x.advance(store)
 	woken := 0
 	for w, k := range all {

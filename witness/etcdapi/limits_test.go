@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +16,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
+	"quorate/witness/kv"
+	"quorate/witness/lobby"
 )
 
 func limits(l etcdapi.Limits) option { return func(s *etcdapi.Server) { s.Limits = l } }
@@ -32,10 +36,7 @@ func wantClosed(t *testing.T, conn net.Conn) {
 
 func (s *server) connect() net.Conn {
 	s.Helper()
-	conn, err := net.Dial("tcp", s.addr)
-	if err != nil {
-		s.Fatal(err)
-	}
+	conn := must.Get(net.Dial("tcp", s.addr))(s)
 	s.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
@@ -99,6 +100,7 @@ func TestWatchesAreBounded(t *testing.T) {
 // A body that trickles in must not hold a request for ever; a watch reads its
 // connection on after its body and must not be hit by the same limit.
 func TestTricklingBodies(t *testing.T) {
+	t.Parallel()
 	s := start(t, limits(etcdapi.Limits{BodyTime: 300 * time.Millisecond}))
 	watch := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	watch.next()
@@ -113,10 +115,7 @@ func TestTricklingBodies(t *testing.T) {
 	}
 	// A keepalive stream is quiet between its requests, and a unary call is not.
 	ctx := ctxOf(t)
-	stream, err := s.dial().NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put")
-	if err != nil {
-		t.Fatal(err)
-	}
+	stream := must.Get(s.dial().NewStream(ctx, &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put"))(t)
 	if err := stream.RecvMsg(&pb.PutResponse{}); err == nil || ctx.Err() != nil {
 		t.Fatalf("a call without its request: %v", err)
 	}
@@ -128,6 +127,7 @@ func TestTricklingBodies(t *testing.T) {
 
 // The time that a body takes to arrive is not taken from that of its answer.
 func TestSlowBodyIsAnswered(t *testing.T) {
+	t.Parallel()
 	const short = 500 * time.Millisecond
 	s := start(t, timeout(short), limits(etcdapi.Limits{BodyTime: time.Minute}))
 	conn, body := s.connect(), `{"key":"YQ=="}`
@@ -143,6 +143,7 @@ func TestSlowBodyIsAnswered(t *testing.T) {
 // A client that leaves data untaken is dropped: nothing is queued for it, and what it
 // pins does not stay.
 func TestWatchersThatDoNotReadAreDropped(t *testing.T) {
+	t.Parallel()
 	s := start(t, limits(etcdapi.Limits{Patience: 300 * time.Millisecond}))
 	conn := s.connect().(*net.TCPConn)
 	_ = conn.SetReadBuffer(4 << 10)
@@ -175,8 +176,7 @@ func TestWatchersThatDoNotReadAreDropped(t *testing.T) {
 
 // When the quota is used up only what makes the key space smaller is served.
 func TestQuota(t *testing.T) {
-	s, ctx := start(t, limits(etcdapi.Limits{QuotaBytes: 1 << 20})), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t, limits(etcdapi.Limits{QuotaBytes: 1 << 20}))
 	var err error
 	for n := 0; err == nil && n < 100; n++ {
 		_, err = c.Put(ctx, fmt.Sprint("k", n), strings.Repeat("x", 64<<10))
@@ -187,12 +187,8 @@ func TestQuota(t *testing.T) {
 	s.want("/v3/kv/put", `{"key":"YQ=="}`, 429,
 		`{"code":8,"message":"etcdserver: mvcc: database space exceeded","error":"etcdserver: mvcc: database space exceeded"}`)
 	nested := clientv3.OpTxn(nil, nil, []clientv3.Op{clientv3.OpPut("a", "")})
-	if _, err := c.Txn(ctx).Then(nested).Commit(); !errors.Is(err, rpctypes.ErrNoSpace) {
-		t.Fatal(err)
-	}
-	if _, err := c.Grant(ctx, 60); !errors.Is(err, rpctypes.ErrNoSpace) {
-		t.Fatal(err)
-	}
+	refused(c.Txn(ctx).Then(nested).Commit())(t, rpctypes.ErrNoSpace)
+	refused(c.Grant(ctx, 60))(t, rpctypes.ErrNoSpace)
 	alarms, err := c.AlarmList(ctx)
 	if err != nil || len(alarms.Alarms) != 1 || alarms.Alarms[0].Alarm != pb.AlarmType_NOSPACE || alarms.Alarms[0].MemberID != 7 {
 		t.Fatalf("%v %v", alarms, err)
@@ -203,25 +199,14 @@ func TestQuota(t *testing.T) {
 	if _, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: 7, Alarm: pb.AlarmType_NOSPACE}); err == nil {
 		t.Fatal("the alarm was disarmed while the quota is used up")
 	}
-	if _, err := c.Get(ctx, "k0"); err != nil {
-		t.Fatal(err)
-	}
-	del, err := c.Delete(ctx, "k", clientv3.WithPrefix())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Compact(ctx, del.Header.Revision); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Get(ctx, "k0"))(t)
+	del := must.Get(c.Delete(ctx, "k", clientv3.WithPrefix()))(t)
+	must.Get(c.Compact(ctx, del.Header.Revision))(t)
 	if alarms, err := c.AlarmList(ctx); err != nil || len(alarms.Alarms) != 0 {
 		t.Fatalf("%v %v", alarms, err)
 	}
-	if _, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Put(ctx, "a", ""); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.AlarmDisarm(ctx, &clientv3.AlarmMember{}))(t)
+	must.Get(c.Put(ctx, "a", ""))(t)
 }
 
 // Patroni sends head and body in two segments and waits with the second for the
@@ -229,9 +214,7 @@ func TestQuota(t *testing.T) {
 func TestSmallSegmentsAreAcknowledgedAtOnce(t *testing.T) {
 	s := start(t)
 	conn := s.connect().(*net.TCPConn)
-	if err := conn.SetNoDelay(false); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, conn.SetNoDelay(false))
 	body := `{"key":"YQ=="}`
 	buf := make([]byte, 4<<10)
 	fast := 0
@@ -254,12 +237,45 @@ func TestSmallSegmentsAreAcknowledgedAtOnce(t *testing.T) {
 }
 
 func TestMoveLeader(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	s, c, ctx := open(t)
 	if _, err := c.MoveLeader(ctx, 7); err != nil || s.b.moved.Load() != 7 {
 		t.Fatal(err, s.b.moved.Load())
 	}
-	if _, err := c.MoveLeader(ctx, 8); !errors.Is(err, rpctypes.ErrBadLeaderTransferee) {
-		t.Fatal(err)
+	refused(c.MoveLeader(ctx, 8))(t, rpctypes.ErrBadLeaderTransferee)
+}
+
+// sluggish never gets round to a put with a value.
+type sluggish struct {
+	etcdapi.Backend
+	stuck chan struct{}
+}
+
+func (b sluggish) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
+	if len(t.Success[0].Put.Value) > 0 {
+		b.stuck <- struct{}{}
+		<-ctx.Done()
+	}
+	return b.Backend.Txn(ctx, t)
+}
+
+func TestOverloadRefusesReportsOnly(t *testing.T) {
+	stuck := make(chan struct{})
+	s := start(t, timeout(time.Minute), func(s *etcdapi.Server) { s.Backend = sluggish{s.Backend, stuck} })
+	put := func(key string, want int) {
+		if code, text := s.call("", "/v3/kv/put", `{"key":"`+b64("/service/pg/"+key)+`"}`); code != want {
+			t.Errorf("%s: %d %s", key, code, text)
+		}
+	}
+	put("status", 200)
+	body := `{"key":"` + b64("/service/pg/status") + `","value":"YQ=="}`
+	for range 32 {
+		fmt.Fprintf(s.connect(), "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+		<-stuck
+	}
+	put("status", 429)
+	put("leader", 200)
+	put("members/new", 200)
+	if !slices.ContainsFunc(s.srv.Uses(), func(u lobby.Use) bool { return u.What == "load" && u.Ratio() == 1 }) {
+		t.Error("it does not say so")
 	}
 }

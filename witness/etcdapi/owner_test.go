@@ -5,12 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 	"quorate/witness/kv"
 )
@@ -22,7 +27,7 @@ func TestLeaseStaysItsOwners(t *testing.T) {
 		b := &book{anonymous: &demo, tokens: map[string]string{"old": "old", "new": "new", "reader": "reader"}, users: map[string]etcdapi.User{
 			"old": demo, "new": two, "reader": {Rules: []etcdapi.Rule{{Read: true}}},
 		}}
-		s := start(t, func(s *etcdapi.Server) { s.Directory = b })
+		s := start(t, directory(b))
 		try := func(who, call string, lease int, key string, want int) {
 			t.Helper()
 			if code, text := s.call(who, "/v3/"+call, fmt.Sprintf(`{"ID":%d,"lease":%[1]d,"TTL":600,"key":%q}`, lease, b64("/service/"+key))); code != want {
@@ -87,14 +92,140 @@ func TestLeaseThatThisWitnessHasNotHeardOf(t *testing.T) {
 func TestLocalReadsBeforeTheLogWasRead(t *testing.T) {
 	s := start(t, func(s *etcdapi.Server) { s.Replayed = func(context.Context) error { return etcdapi.ErrNoLeader } })
 	conn, key := s.client().ActiveConnection(), []byte("k")
-	watch, err := pb.NewWatchClient(conn).Watch(ctxOf(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	watch := must.Get(pb.NewWatchClient(conn).Watch(ctxOf(t)))(t)
 	_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key}}})
 	_, watched := watch.Recv()
 	_, read := pb.NewKVClient(conn).Range(ctxOf(t), &pb.RangeRequest{Key: key, Serializable: true})
 	if !errors.Is(watched, rpctypes.ErrGRPCNoLeader) || !errors.Is(read, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("a watch: %v; a read: %v", watched, read)
 	}
+}
+
+func TestOwnerAtItsLimit(t *testing.T) {
+	s, ctx := start(t, limits(etcdapi.Limits{Watches: 10}), twoOwners), ctxOf(t)
+	clients := map[string]*clientv3.Client{"wild": s.client(as("wild", "wild")), "calm": s.client(as("calm", "calm"))}
+	for _, c := range []struct {
+		refusal string
+		do      func(name string) error
+	}{
+		{rpctypes.ErrNoSpace.Error(), func(name string) error { _, err := clients[name].Grant(ctx, 600); return err }},
+		{"too many watches", func(name string) error {
+			r := <-clients[name].Watch(ctx, "/service/"+name+"/k", clientv3.WithCreatedNotify())
+			return r.Err()
+		}},
+		{rpctypes.ErrTooManyRequests.Error(), func(name string) error {
+			_, err := clients[name].Put(ctx, "/service/"+name+"/large", strings.Repeat("x", 1<<20))
+			return err
+		}},
+	} {
+		var err error
+		for i := 0; i < 300 && err == nil; i++ {
+			err = c.do("wild")
+		}
+		if other := c.do("calm"); err == nil || !strings.Contains(err.Error(), c.refusal) || other != nil {
+			t.Errorf("%v, want %s; its neighbour: %v", err, c.refusal, other)
+		}
+	}
+	if list, err := clients["calm"].Leases(ctx); err != nil || len(list.Leases) != 1 {
+		t.Errorf("the leases that the neighbour sees: %v, %v", list, err)
+	}
+	if _, text := s.call("wild", "/v3/kv/put", `{"key":"`+b64("/service/wild/leader")+`","value":"`+strings.Repeat("A", 1<<20)+`"}`); !strings.Contains(text, `"code":9`) {
+		t.Errorf("Patroni would go on as leader after %s", text)
+	}
+	long := `{"key":"` + b64("/service/calm/k") + `","value":"` + strings.Repeat("A", 8000)
+	if code, text := s.call("wrong", "/v3/kv/put", long); code != 401 {
+		t.Errorf("the long body of a stranger was looked at: %d %s", code, text)
+	}
+	if code, text := s.call("calm", "/v3/kv/put", long+`"}`); code != 200 {
+		t.Errorf("a long body: %d %s", code, text)
+	}
+	for range 3 { // deep into debt
+		_, _ = clients["calm"].Get(ctx, "/service/calm/large")
+	}
+	if _, err := clients["calm"].Put(ctx, "/service/calm/leader", "pg2"); err != nil {
+		t.Errorf("the leader key of an owner that reads too much: %v", err)
+	}
+}
+
+func twoOwners(s *etcdapi.Server) {
+	b := &book{tokens: map[string]string{}, users: map[string]etcdapi.User{}}
+	for _, name := range []string{"wild", "calm"} {
+		u := keysOf(name)
+		u.Shares = 1
+		b.tokens[name], b.users[name] = name, u
+	}
+	s.Directory = b
+}
+
+// FuzzOwner is an owner who knows the keys and leases of its neighbour, and puts them into any call beside its own.
+func FuzzOwner(f *testing.F) {
+	for seed := range byte(4) {
+		data := make([]byte, 400)
+		_, _ = rand.NewChaCha8([32]byte{seed}).Read(data)
+		f.Add(data)
+	}
+	keys := []string{"/service/wild/k", "/service/calm/leader", "/service/calm/new", "/service/", "/service/wild0", "\x00", ""}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		s := start(t, twoOwners)
+		s.call("calm", "/v3/lease/grant", `{"ID":1,"TTL":600}`)
+		s.call("calm", "/v3/lease/grant", `{"ID":2,"TTL":600}`) // it has no key yet
+		s.call("calm", "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q,"lease":1}`, b64(keys[1]), b64("private")))
+		owned := func() (out string) {
+			for lease := range s.b.Store().Leases() {
+				if lease.Owner == "calm" {
+					out += fmt.Sprint(lease.ID, lease.Keys())
+				}
+			}
+			return out + fmt.Sprint(s.b.Store().Get(keys[1]), s.b.Store().Get(keys[2]))
+		}
+		before := owned()
+		for data = data[:min(len(data), 400)]; len(data) >= 4; data = data[4:] {
+			key, end, id := b64(keys[int(data[1])%len(keys)]), b64(keys[int(data[2])%len(keys)]), data[3]%4
+			put, span, lease := fmt.Sprintf(`{"key":%q,"lease":%d}`, key, id), fmt.Sprintf(`{"key":%q,"range_end":%q}`, key, end), fmt.Sprintf(`{"ID":%d,"TTL":600}`, id)
+			c := [][2]string{
+				{"kv/put", put},
+				{"kv/range", span},
+				{"kv/deleterange", span},
+				{"lease/grant", lease},
+				{"lease/revoke", lease},
+				{"lease/keepalive", lease},
+				{"kv/txn", `{"success":[{"request_txn":{"success":[{"request_put":` + put + `}]}}]}`},
+				{"kv/txn", `{"success":[{"request_delete_range":` + span + `}]}`},
+			}[data[0]%8]
+			_, said := s.call("wild", "/v3/"+c[0], c[1])
+			if owned() != before || strings.Contains(said, b64("private")) || (id == 1 || id == 2) && strings.Contains(said, `"TTL"`) {
+				t.Fatalf("%s: %s\nthe neighbour had %s\nand has %s", c, said, before, owned())
+			}
+		}
+	})
+}
+
+func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
+	told, ctx := make(chan string, 100), ctxOf(t)
+	s := start(t, twoOwners, func(s *etcdapi.Server) {
+		s.Lobby.Strangers = 4
+		s.Lobby.TurnedAway = func(remote, principal, why string) {
+			told <- strings.Split(remote, ":")[0] + " " + principal + ": " + why
+		}
+	})
+	expect := func(want string, do func()) {
+		for i := 0; i < 50 && len(told) == 0; i++ {
+			do()
+		}
+		select {
+		case got := <-told:
+			if got != want {
+				t.Errorf("%s, want %s", got, want)
+			}
+		case <-ctx.Done():
+			t.Errorf("not told: %s", want)
+		}
+	}
+	wild := s.client(as("wild", "wild"))
+	expect("127.0.0.1 wild: too many requests", func() { _, _ = wild.Put(ctx, "/service/wild/k", strings.Repeat("x", 1<<20)) })
+	expect("127.0.0.1 127.0.0.1: no place for its connection", func() {
+		if c, err := net.Dial("tcp", s.addr); err == nil {
+			t.Cleanup(func() { _ = c.Close() })
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
@@ -36,21 +37,9 @@ func startPatroni(t *testing.T, name, hosts string, retryTimeout int, login ...s
 	}
 	cmd := exec.Command("/usr/bin/python3", append([]string{"testdata/patroni_dcs.py", name, hosts, fmt.Sprint(retryTimeout)}, login...)...)
 	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
+	in := must.Get(cmd.StdinPipe())(t)
+	out := must.Get(cmd.StdoutPipe())(t)
+	spawn(t, cmd)
 	p := &patroni{t, in, bufio.NewScanner(out)}
 	p.read()
 	return p
@@ -69,9 +58,7 @@ func (p *patroni) read() (o outcome) {
 
 func (p *patroni) do(command string) outcome {
 	p.Helper()
-	if _, err := io.WriteString(p.in, command+"\n"); err != nil {
-		p.Fatal(err)
-	}
+	must.Get(io.WriteString(p.in, command+"\n"))(p)
 	o := p.read()
 	p.Logf("%s: %+v", command, o)
 	return o
@@ -90,6 +77,15 @@ func (p *patroni) wantLeader(name string) {
 	eventually(p.T, "Patroni sees "+name, func() bool { return p.do("leader").Result == name })
 }
 
+// leading starts the Patroni of pg1, and lets it take the leader key.
+func leading(t *testing.T, s *server, retryTimeout int, login ...string) *patroni {
+	t.Helper()
+	p := startPatroni(t, "pg1", s.addr, retryTimeout, login...)
+	p.want("acquire", true)
+	p.wantLeader("pg1")
+	return p
+}
+
 const leaderKey = "/service/demo/leader"
 
 func leaderLease(s *server) int64 {
@@ -101,9 +97,7 @@ func leaderLease(s *server) int64 {
 
 func TestPatroniTakesAndRenewsLeadership(t *testing.T) {
 	s := start(t)
-	p := startPatroni(t, "pg1", s.addr, 10)
-	p.want("acquire", true)
-	p.wantLeader("pg1")
+	p := leading(t, s, 10)
 	rev := s.b.Store().Get(leaderKey).ModRevision
 	p.want("update", true)
 	p.want("touch", true)
@@ -118,9 +112,7 @@ func TestPatroniTakesAndRenewsLeadership(t *testing.T) {
 // must take that for a lost leadership, at once and without touching the key.
 func TestPatroniGivesUpOnADeadLease(t *testing.T) {
 	s := start(t)
-	p := startPatroni(t, "pg1", s.addr, 10)
-	p.want("acquire", true)
-	p.wantLeader("pg1")
+	p := leading(t, s, 10)
 	before := s.b.Store().Get(leaderKey)
 	s.b.kill(t, before.Lease)
 	// The member key comes first in Patroni's loop. It must not lose its lease over that.
@@ -140,9 +132,7 @@ func TestPatroniGivesUpOnADeadLease(t *testing.T) {
 // new lease and puts its own leader key.
 func TestPatroniComesBackToAHeldCluster(t *testing.T) {
 	s := start(t)
-	p := startPatroni(t, "pg1", s.addr, 10)
-	p.want("acquire", true)
-	p.wantLeader("pg1")
+	p := leading(t, s, 10)
 	before := s.b.Store().Get(leaderKey)
 	s.b.kill(t, before.Lease)
 	p.want("update", false) // a power-off is under way
@@ -163,9 +153,7 @@ func TestPatroniAndTheRefusedPut(t *testing.T) {
 		lost    bool
 	}{{nil, true}, {kv.ErrLeaseNotFound, false}} {
 		s := start(t)
-		p := startPatroni(t, "pg1", s.addr, 3)
-		p.want("acquire", true)
-		p.wantLeader("pg1")
+		leading(t, s, 3)
 		lease := leaderLease(s)
 
 		again := startPatroni(t, "pg1", s.addr, 3)
@@ -210,9 +198,7 @@ func TestPatroniWithPassword(t *testing.T) {
 	access := guarded(t)
 	access.TokenTTL = time.Nanosecond // every token is stale within a second
 	s := start(t, withAccess(access))
-	p := startPatroni(t, "pg1", s.addr, 10, "patroni", "secret")
-	p.want("acquire", true)
-	p.wantLeader("pg1")
+	p := leading(t, s, 10, "patroni", "secret")
 	token := p.do("token").Result
 	rev := s.b.Store().Get(leaderKey).ModRevision
 	for range 3 {

@@ -8,62 +8,48 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"quorate/test/must"
 )
 
 // rawWatch is a watch stream without a client library that hides its messages.
 type rawWatch struct {
-	*testing.T
+	testing.TB
 	s pb.Watch_WatchClient
 }
 
-func (s *server) dial() *grpc.ClientConn {
-	s.Helper()
-	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		s.Fatal(err)
-	}
-	s.Cleanup(func() { _ = conn.Close() })
+func (s *server) dial() *grpc.ClientConn { return dial(s, s.addr) }
+
+func dial(t testing.TB, addr string, opts ...grpc.DialOption) *grpc.ClientConn {
+	t.Helper()
+	conn := must.Get(grpc.NewClient(addr, append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))...))(t)
+	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
 func (s *server) rawWatch(ctx context.Context, opts ...grpc.CallOption) *rawWatch {
 	s.Helper()
-	stream, err := pb.NewWatchClient(s.dial()).Watch(ctx, opts...)
-	if err != nil {
-		s.Fatal(err)
-	}
-	return &rawWatch{s.T, stream}
-}
-
-func (w *rawWatch) send(r *pb.WatchRequest) {
-	w.Helper()
-	if err := w.s.Send(r); err != nil {
-		w.Fatal(err)
-	}
+	return &rawWatch{s.TB, must.Get(pb.NewWatchClient(s.dial()).Watch(ctx, opts...))(s)}
 }
 
 func (w *rawWatch) create(r *pb.WatchCreateRequest) {
 	w.Helper()
-	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}})
+	must.NoError(w, w.s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}))
 }
 
 func (w *rawWatch) cancel(id int64) {
 	w.Helper()
-	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}})
+	must.NoError(w, w.s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}}))
 }
 
 func (w *rawWatch) progress() {
 	w.Helper()
-	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
+	must.NoError(w, w.s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}))
 }
 
 func (w *rawWatch) recv() *pb.WatchResponse {
 	w.Helper()
-	r, err := w.s.Recv()
-	if err != nil {
-		w.Fatal(err)
-	}
-	return r
+	return must.Get(w.s.Recv())(w)
 }
 
 func TestWatchIDs(t *testing.T) {
@@ -126,9 +112,7 @@ func TestWatchGoesOnAfterHalfClose(t *testing.T) {
 	w := s.rawWatch(ctxOf(t))
 	w.create(&pb.WatchCreateRequest{Key: []byte("a")})
 	w.recv()
-	if err := w.s.CloseSend(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, w.s.CloseSend())
 	for range 3 {
 		s.post("/v3/kv/put", `{"key":"YQ=="}`)
 		if r := w.recv(); len(r.Events) != 1 {
@@ -140,9 +124,7 @@ func TestWatchGoesOnAfterHalfClose(t *testing.T) {
 // Events of the compacted revision itself are still delivered.
 func TestWatchFromTheCompactedRevision(t *testing.T) {
 	s := start(t)
-	for range 3 {
-		s.post("/v3/kv/put", `{"key":"YQ=="}`)
-	}
+	s.fill(3)
 	s.post("/v3/kv/deleterange", `{"key":"YQ=="}`)
 	s.post("/v3/kv/compaction", `{"revision":5}`)
 	w := s.rawWatch(ctxOf(t))
@@ -156,21 +138,16 @@ func TestWatchFromTheCompactedRevision(t *testing.T) {
 // Prev_kv is the version of the revision before, also when one transaction puts a key
 // and deletes it (found by TestDifferential).
 func TestPrevIsOfTheRevisionBefore(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
-	c := s.client()
+	_, c, ctx := open(t)
 	ch := c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
 	next(t, ch)
-	if _, err := c.Put(ctx, "b", "old"); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Put(ctx, "b", "old"))(t)
 	next(t, ch)
 	for _, key := range []string{"a", "b"} {
 		// Etcd does not see a collision of two nested transactions if the put comes first.
 		one := clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut(key, "new")}, nil)
 		two := clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpDelete(key)}, nil)
-		if _, err := c.Txn(ctx).Then(one, two).Commit(); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Txn(ctx).Then(one, two).Commit())(t)
 		evs := next(t, ch).Events
 		if len(evs) != 2 || evs[1].Type != clientv3.EventTypeDelete {
 			t.Fatalf("%v", evs)

@@ -5,29 +5,19 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"quorate/test/must"
 )
 
 // Accepted connections must notice a peer that has lost power within seconds.
 func TestAcceptedConnectionsAreProbed(t *testing.T) {
-	inner, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	inner := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer inner.Close()
-	client, err := net.Dial("tcp", inner.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := must.Get(net.Dial("tcp", inner.Addr().String()))(t)
 	defer client.Close()
-	conn, err := (&countingListener{Listener: inner, sessions: &sessions{}, lobby: &new(Server).Lobby}).Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get((&countingListener{Listener: inner, sessions: &sessions{}, lobby: &new(Server).Lobby}).Accept())(t)
 	defer conn.Close()
-	raw, err := conn.Conn.(*net.TCPConn).SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(conn.Conn.(*net.TCPConn).SyscallConn())(t)
 	for _, o := range []struct {
 		name             string
 		level, opt, want int

@@ -2,13 +2,20 @@ package etcdapi
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
+	"net/http/httptest"
+	"slices"
+	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"quorate/test/must"
 )
 
 // peers are a client and a server of HTTP/2 on both ends of a pipe; the server's end is
@@ -20,27 +27,16 @@ func peers(t *testing.T) (client, server *http2.Framer, w *windows) {
 		go func() { _, _ = io.Copy(io.Discard, end) }()
 	}
 	t.Cleanup(func() { _, _ = a.Close(), w.Close() })
-	if _, err := io.WriteString(a, http2.ClientPreface); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(io.WriteString(a, http2.ClientPreface))(t)
 	client, server = http2.NewFramer(a, nil), http2.NewFramer(w, nil)
-	must(t, client.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1000}))
-	must(t, server.WriteSettings())
+	must.NoError(t, client.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1000}))
+	must.NoError(t, server.WriteSettings())
 	return client, server, w
-}
-
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	for _, err := range errs {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 func request(t *testing.T, client *http2.Framer, id uint32) {
 	t.Helper()
-	must(t, client.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte{0x82}, EndHeaders: true, EndStream: true}))
+	must.NoError(t, client.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte{0x82}, EndHeaders: true, EndStream: true}))
 	synctest.Wait() // the pipe took it; nobody answers before it was looked at, too
 }
 
@@ -53,55 +49,47 @@ func TestClosedWindows(t *testing.T) {
 		dies bool
 	}{
 		{"nothing is closed", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, server.WriteData(1, false, data[:999]))
+			must.NoError(t, server.WriteData(1, false, data[:999]))
 		}, false},
 		{"a stream", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, server.WriteData(1, false, data))
+			must.NoError(t, server.WriteData(1, false, data))
 		}, true},
 		{"a stream that is opened again in time", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, server.WriteData(1, false, data))
+			must.NoError(t, server.WriteData(1, false, data))
 			time.Sleep(59 * time.Second)
-			must(t, client.WriteWindowUpdate(1, 1))
+			must.NoError(t, client.WriteWindowUpdate(1, 1))
 		}, false},
 		{"a stream, by new settings", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, server.WriteData(1, false, data[:500]), client.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 500}))
+			must.NoError(t, errors.Join(server.WriteData(1, false, data[:500]), client.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 500})))
 		}, true},
 		{"a stream that has ended", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, server.WriteData(1, true, data))
+			must.NoError(t, server.WriteData(1, true, data))
 		}, false},
 		{"a stream that has ended behind its data", func(client, server *http2.Framer) {
-			request(t, client, 1)
 			end.StreamID = 1
-			must(t, server.WriteData(1, false, data), server.WriteHeaders(end))
+			must.NoError(t, errors.Join(server.WriteData(1, false, data), server.WriteHeaders(end)))
 		}, false},
 		{"a stream that the client has given up", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, server.WriteData(1, false, data), client.WriteRSTStream(1, http2.ErrCodeCancel))
+			must.NoError(t, errors.Join(server.WriteData(1, false, data), client.WriteRSTStream(1, http2.ErrCodeCancel)))
 		}, false},
 		{"the connection, with a stream", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, client.WriteWindowUpdate(1, 1<<20), server.WriteData(1, false, make([]byte, initialWindow)))
+			must.NoError(t, errors.Join(client.WriteWindowUpdate(1, 1<<20), server.WriteData(1, false, make([]byte, initialWindow))))
 		}, true},
 		{"the connection, with a stream later", func(client, server *http2.Framer) {
-			request(t, client, 1)
-			must(t, client.WriteWindowUpdate(1, 1<<20), server.WriteData(1, true, make([]byte, initialWindow)))
+			must.NoError(t, errors.Join(client.WriteWindowUpdate(1, 1<<20), server.WriteData(1, true, make([]byte, initialWindow))))
 			time.Sleep(10 * time.Minute)
 			request(t, client, 3)
 		}, true},
 		{"more streams than were permitted", func(client, server *http2.Framer) {
-			for i := range uint32(2*streamsPerConn + 1) {
-				request(t, client, 2*i+1)
+			for i := range uint32(2 * streamsPerConn) {
+				request(t, client, 2*i+3)
 			}
 		}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client, server, _ := peers(t)
+				request(t, client, 1)
 				c.say(client, server)
 				time.Sleep(3 * time.Minute)
 				if err := server.WritePing(false, [8]byte{}); (err != nil) != c.dies {
@@ -117,7 +105,7 @@ func TestNothingIsWatchedAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server, w := peers(t)
 		request(t, client, 1)
-		must(t, w.Close())
+		must.NoError(t, w.Close())
 		_ = server.WriteData(1, true, make([]byte, initialWindow)) // fails
 		time.Sleep(10 * time.Minute)
 		w.mu.Lock()
@@ -130,7 +118,7 @@ func TestNothingIsWatchedAfterClose(t *testing.T) {
 
 func TestFramesInPieces(t *testing.T) {
 	stream := opened([]http2.Setting{{ID: http2.SettingInitialWindowSize, Val: 7}}, func(f *http2.Framer) {
-		must(t, f.WriteWindowUpdate(3, 9), f.WriteData(3, true, make([]byte, 300)), f.WritePing(true, [8]byte{}), f.WriteSettingsAck())
+		must.NoError(t, errors.Join(f.WriteWindowUpdate(3, 9), f.WriteData(3, true, make([]byte, 300)), f.WritePing(true, [8]byte{}), f.WriteSettingsAck()))
 	})
 	cut := func(size int) (seen []string) {
 		f := frames{skip: len(http2.ClientPreface)}
@@ -146,14 +134,29 @@ func TestFramesInPieces(t *testing.T) {
 		t.Fatalf("%q", whole)
 	}
 	for size := 1; size < len(stream); size++ {
-		got := cut(size)
-		if len(got) != len(whole) {
-			t.Fatalf("in pieces of %d: %q", size, got)
-		}
-		for i := range got {
-			if got[i] != whole[i] {
-				t.Fatalf("in pieces of %d: %q, want %q", size, got[i], whole[i])
-			}
+		if got := cut(size); !slices.Equal(got, whole) {
+			t.Fatalf("in pieces of %d: %q, want %q", size, got, whole)
 		}
 	}
+}
+
+func TestMessagesAreReadWholeAndOnDemand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const message = "\x00\x00\x00\x00\x02ab"
+		body := readOnDemand(httptest.NewRequest("POST", "/", iotest.OneByteReader(strings.NewReader(strings.Repeat(message, 9))))).Body.(*onDemand)
+		defer body.Close()
+		read := make(chan string, 99)
+		go func() {
+			buf := make([]byte, maxFrame)
+			for n, err := body.Read(buf); err == nil; n, err = body.Read(buf) {
+				read <- string(buf[:n])
+			}
+		}()
+		for range 3 {
+			if synctest.Wait(); len(read) != 1 || <-read != message {
+				t.Fatal("not one whole message")
+			}
+			body.asked <- struct{}{}
+		}
+	})
 }

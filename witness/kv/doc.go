@@ -16,4 +16,6 @@
 //
 // Byte slices that are handed in become part of the Store, and those handed out
 // belong to it: neither side may modify them afterwards.
+//
+// Start with [Store] and [Store.Txn]; map.go is the persistent tree under all of it.
 package kv

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
@@ -34,8 +35,8 @@ func history(t *testing.T, s *kv.Store, from int64, lo, hi string) string {
 	return strings.TrimSpace(b.String())
 }
 
-func sample(t *testing.T) *world {
-	w := newWorld(t)
+func sample(t *testing.T) *fixture {
+	w := newFixture(t)
 	w.put("a", "1", 0) // 2
 	w.put("b", "2", 0) // 3
 	w.put("a", "3", 0) // 4
@@ -75,11 +76,7 @@ func TestCompaction(t *testing.T) {
 		}
 	}
 	old := w.s
-	next, err := w.s.Compact(5)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.s = next
+	w.s = must.Get(w.s.Compact(5))(t)
 	if w.s.CompactRevision() != 5 || w.s.Size() >= size || w.s.Digest() == old.Digest() {
 		t.Fatalf("compacted to %d, size %d of %d", w.s.CompactRevision(), w.s.Size(), size)
 	}
@@ -131,16 +128,13 @@ func TestReadsAtARevision(t *testing.T) {
 }
 
 func TestRangeOptions(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	for _, p := range []string{"a=3", "b=1", "c=2", "b=1", "d=0"} {
 		w.put(p[:1], p[2:], 0)
 	}
 	keys := func(r kv.RangeRequest) string {
 		r.Key, r.RangeEnd = []byte{0}, []byte{0}
-		res, err := w.s.Range(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		res := must.Get(w.s.Range(r))(t)
 		var b strings.Builder
 		for _, k := range res.KVs {
 			b.Write(k.Key)

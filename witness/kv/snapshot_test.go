@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
@@ -43,23 +44,26 @@ func randomStore(r *rand.Rand, steps int) *kv.Store {
 	return s
 }
 
+// roundTrip returns what a snapshot of s is read as, which has to write the same snapshot.
+func roundTrip(t *testing.T, s *kv.Store) *kv.Store {
+	t.Helper()
+	first, back := must.Get(json.Marshal(s))(t), kv.New()
+	if err := json.Unmarshal(first, back); err != nil {
+		t.Fatalf("%v\n%s", err, first)
+	}
+	if second, _ := json.Marshal(back); !bytes.Equal(first, second) {
+		t.Fatalf("\n%s\n%s", first, second)
+	}
+	return back
+}
+
 // A restored store must be the same value: not only look the same now, but answer
 // every later change with the same bytes.
 func TestSnapshotRoundTrip(t *testing.T) {
 	for n := range uint64(60) {
 		r := rand.New(rand.NewPCG(n, 1))
 		s := randomStore(r, 400)
-		first, err := json.Marshal(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		back := kv.New()
-		if err := json.Unmarshal(first, back); err != nil {
-			t.Fatalf("seed %d: %v", n, err)
-		}
-		if second, _ := json.Marshal(back); !bytes.Equal(first, second) {
-			t.Fatalf("seed %d:\n%s\n%s", n, first, second)
-		}
+		back := roundTrip(t, s)
 		if back.Size() != s.Size() || back.Digest() != s.Digest() || back.Len() != s.Len() {
 			t.Fatalf("seed %d: size %d and %d", n, s.Size(), back.Size())
 		}
@@ -83,7 +87,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 }
 
 func TestSizeIsWhatIsThere(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	empty := w.s.Size()
 	w.grant(7)
 	for i := range 100 {
@@ -107,10 +111,10 @@ func TestDigestTellsHistoriesApart(t *testing.T) {
 		}
 		seen[s.Digest()] = name
 	}
-	w := newWorld(t)
+	w := newFixture(t)
 	note("empty", w.s)
 	for _, v := range []string{"", "1", "12345678", "123456789"} {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.put("a", v, 0)
 		note("put "+v, w.s)
 		w.del("a", "")
@@ -127,7 +131,7 @@ func TestDigestTellsHistoriesApart(t *testing.T) {
 }
 
 func TestDamagedSnapshots(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.grant(7)
 	w.put("a", "1", 7)
 	w.put("b", "2", 0)
@@ -161,19 +165,14 @@ func TestDamagedSnapshots(t *testing.T) {
 			t.Errorf("%s: a refused snapshot changed the store", name)
 		}
 	}
-	if err := json.Unmarshal(good, kv.New()); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, json.Unmarshal(good, kv.New()))
 }
 
 // Whatever UnmarshalJSON takes must be a store that works and that writes the same
 // snapshot again after reading its own.
 func FuzzUnmarshalJSON(f *testing.F) {
 	for n := range uint64(4) {
-		b, err := json.Marshal(randomStore(rand.New(rand.NewPCG(n, 2)), 30))
-		if err != nil {
-			f.Fatal(err)
-		}
+		b := must.Get(json.Marshal(randomStore(rand.New(rand.NewPCG(n, 2)), 30)))(f)
 		f.Add(b)
 	}
 	f.Add([]byte(`null`))
@@ -182,17 +181,7 @@ func FuzzUnmarshalJSON(f *testing.F) {
 		if s.UnmarshalJSON(data) != nil {
 			return
 		}
-		first, err := json.Marshal(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		back := kv.New()
-		if err := json.Unmarshal(first, back); err != nil {
-			t.Fatalf("%v\n%s", err, first)
-		}
-		if second, _ := json.Marshal(back); !bytes.Equal(first, second) {
-			t.Fatalf("\n%s\n%s", first, second)
-		}
+		roundTrip(t, s)
 		for l := range s.Leases() {
 			s, _, _ = s.Revoke(l.ID)
 		}

@@ -8,56 +8,51 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/kv"
 )
 
-// world is a store under test with short ways to change it.
-type world struct {
+// fixture is a store under test with short ways to change it.
+type fixture struct {
 	*testing.T
 	s *kv.Store
 }
 
-func newWorld(t *testing.T) *world { return &world{t, kv.New()} }
+func newFixture(t *testing.T) *fixture { return &fixture{t, kv.New()} }
 
-func (w *world) txn(t kv.TxnRequest) (kv.TxnResult, []kv.Event) {
+func (w *fixture) txn(t kv.TxnRequest) (kv.TxnResult, []kv.Event) {
 	w.Helper()
 	next, res, evs, err := w.s.Txn(t)
-	if err != nil {
-		w.Fatalf("transaction: %v", err)
-	}
+	must.NoError(w, err)
 	w.s = next
 	return res, evs
 }
 
-func (w *world) put(key, value string, lease int64) *kv.PutResult {
+func (w *fixture) put(key, value string, lease int64) *kv.PutResult {
 	w.Helper()
 	res, _ := w.txn(kv.PutTxn(kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease, PrevKV: true}))
 	return res.Responses[0].Put
 }
 
-func (w *world) del(key, end string) *kv.DeleteResult {
+func (w *fixture) del(key, end string) *kv.DeleteResult {
 	w.Helper()
 	res, _ := w.txn(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(key), RangeEnd: []byte(end), PrevKV: true}))
 	return res.Responses[0].Delete
 }
 
-func (w *world) grant(id int64) {
+func (w *fixture) grant(id int64) {
 	w.Helper()
-	next, err := w.s.Grant(id, 30, "")
-	if err != nil {
-		w.Fatalf("grant: %v", err)
-	}
-	w.s = next
+	w.s = must.Get(w.s.Grant(id, 30, ""))(w)
 }
 
-func (w *world) wantRev(rev int64) {
+func (w *fixture) wantRev(rev int64) {
 	w.Helper()
 	if w.s.Revision() != rev {
 		w.Fatalf("revision %d, want %d", w.s.Revision(), rev)
 	}
 }
 
-func (w *world) wantTxnErr(want error, t kv.TxnRequest) {
+func (w *fixture) wantTxnErr(want error, t kv.TxnRequest) {
 	w.Helper()
 	next, _, evs, err := w.s.Txn(t)
 	if !errors.Is(err, want) || next != w.s || evs != nil {
@@ -74,19 +69,16 @@ func dump(kvs []*kv.KeyValue) string {
 	return strings.TrimSpace(b.String())
 }
 
-func (w *world) read(r kv.RangeRequest) string {
+func (w *fixture) read(r kv.RangeRequest) string {
 	w.Helper()
-	res, err := w.s.Range(r)
-	if err != nil {
-		w.Fatalf("range: %v", err)
-	}
+	res := must.Get(w.s.Range(r))(w)
 	if res.Revision != w.s.Revision() {
 		w.Fatalf("range shows revision %d, the store has %d", res.Revision, w.s.Revision())
 	}
 	return dump(res.KVs)
 }
 
-func (w *world) want(want string, r kv.RangeRequest) {
+func (w *fixture) want(want string, r kv.RangeRequest) {
 	w.Helper()
 	if got := w.read(r); got != want {
 		w.Fatalf("range %+v\n got %s\nwant %s", r, got, want)
@@ -96,7 +88,7 @@ func (w *world) want(want string, r kv.RangeRequest) {
 var all = kv.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
 
 func TestRevisions(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.wantRev(1)
 	w.put("a", "1", 0)
 	w.wantRev(2)
@@ -120,7 +112,7 @@ func TestRevisions(t *testing.T) {
 }
 
 func TestComparesAndBranchesAreChosenBeforeTheFirstWrite(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	nested := kv.TxnRequest{
 		Compare: []kv.Compare{{Key: []byte("a"), Target: kv.CompareCreate, Number: 0}},
 		Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("absent"), Value: []byte("y")}}},
@@ -136,7 +128,7 @@ func TestComparesAndBranchesAreChosenBeforeTheFirstWrite(t *testing.T) {
 }
 
 func TestCompareTable(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.grant(7)
 	w.put("a", "m", 0)
 	w.put("a", "n", 7)
@@ -170,7 +162,7 @@ func TestCompareTable(t *testing.T) {
 }
 
 func TestLeases(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.grant(7)
 	w.grant(8)
 	w.wantRev(1) // leases do not touch the revision
@@ -207,7 +199,7 @@ func TestLeases(t *testing.T) {
 }
 
 func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.grant(7)
 	w.put("leader", "pg1", 7)
 	before, _ := w.s.Lease(7)
@@ -239,7 +231,7 @@ func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 }
 
 func TestIgnoreValueAndLease(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.grant(7)
 	w.wantTxnErr(kv.ErrKeyNotFound, kv.PutTxn(kv.PutRequest{Key: []byte("a"), IgnoreValue: true}))
 	w.put("a", "1", 7)
@@ -309,15 +301,28 @@ func TestTheRequestIsItsLogEntry(t *testing.T) {
 		Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("a"), Value: []byte{0xfe}, Lease: -1, PrevKV: true}}},
 		Failure: []kv.Op{{Txn: &kv.TxnRequest{Success: []kv.Op{{Range: &all}}}}, {Delete: &kv.DeleteRequest{Key: []byte("b")}}},
 	}
-	first, err := json.Marshal(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	first := must.Get(json.Marshal(req))(t)
 	var back kv.TxnRequest
-	if err := json.Unmarshal(first, &back); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, json.Unmarshal(first, &back))
 	if second, _ := json.Marshal(back); !bytes.Equal(first, second) {
 		t.Fatalf("%s became %s", first, second)
+	}
+}
+
+// BenchmarkPut overwrites keys in a store of 1000 keys with a history of 10,000
+// revisions, the usual size of a witness.
+func BenchmarkPut(b *testing.B) {
+	s := kv.New()
+	keys := make([][]byte, 1000)
+	for i := range keys {
+		keys[i] = fmt.Appendf(nil, "/service/cluster%03d/members/pg%d", i/4, i%4)
+	}
+	value := make([]byte, 200)
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		s, _, _, _ = s.Txn(kv.PutTxn(kv.PutRequest{Key: keys[i%len(keys)], Value: value}))
+		if rev := s.Revision(); rev%1000 == 0 && rev > 11_000 {
+			s, _ = s.Compact(rev - 10_000)
+		}
 	}
 }

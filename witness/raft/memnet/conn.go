@@ -33,7 +33,7 @@ func (c *Conn) Close() error {
 		delete(c.net.conns, c)
 		c.net.mu.Unlock()
 		c.out.closeWrite()
-		c.in.closeRead()
+		c.in.closeRead() // wakes a Read of this end
 	})
 	return nil
 }
@@ -57,6 +57,9 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 
 // stream is one direction of a connection.
+//
+// Readers wait on channels and timers only. In a synctest bubble time goes on when all
+// goroutines wait like that; a socket would hold it still.
 type stream struct {
 	mu       sync.Mutex
 	change   chan struct{} // closed and replaced whenever anything below changes
@@ -64,8 +67,8 @@ type stream struct {
 	delay    func() time.Duration // nil = none
 	arrival  time.Time            // of the last chunk: they stay in order
 	held     bool                 // the link is cut
-	wclosed  bool
-	rclosed  bool
+	wclosed  bool                 // the writer has closed: EOF behind buf
+	rclosed  bool                 // the reader has closed
 	deadline time.Time
 }
 
@@ -110,6 +113,7 @@ func (s *stream) write(b []byte) (n int, err error) {
 		switch {
 		case s.wclosed:
 			err = net.ErrClosed
+		// The reset that answers a write to a closed end does not cross a cut link either.
 		case s.rclosed && !s.held:
 			err = io.ErrClosedPipe
 		default:
@@ -124,6 +128,7 @@ func (s *stream) read(b []byte) (int, error) {
 	for {
 		s.mu.Lock()
 		n, wait, err := s.take(b)
+		// Under the same lock as take, so that no change falls between the two.
 		change := s.change
 		s.mu.Unlock()
 		if n > 0 || err != nil {
@@ -161,6 +166,7 @@ func (s *stream) take(b []byte) (n int, wait time.Duration, err error) {
 		}
 		return n, 0, nil
 	case s.wclosed:
+		// The end travels like data, and behind it.
 		if wait = s.arrival.Sub(now); wait <= 0 {
 			return 0, 0, io.EOF
 		}

@@ -4,7 +4,8 @@
 //
 // It behaves as TCP does where it matters: what is written across a cut link is
 // held and arrives when the link is healed, a dial across it hangs until its
-// context ends, and a closed host refuses at once.
+// context ends, and a closed host refuses at once. It loses, repeats and reorders nothing,
+// and knows no bandwidth. Start with [Net]; conn.go is one connection.
 package memnet
 
 import (
@@ -20,9 +21,9 @@ import (
 // Net is a set of hosts that reach each other. Create it with [New].
 type Net struct {
 	mu        sync.Mutex
-	listeners map[string]*Listener
-	conns     map[*Conn]struct{}
-	cut       map[[2]string]bool
+	listeners map[string]*Listener // by host: each has one port
+	conns     map[*Conn]struct{}   // open ends, so that a fault reaches those that exist
+	cut       map[[2]string]bool   // by link; always both directions
 	isolated  map[string]bool
 	change    chan struct{} // closed and replaced when a link changes
 	delay     func(from, to string) time.Duration
@@ -55,6 +56,7 @@ func (n *Net) Listen(host string) (*Listener, error) {
 	if n.listeners[host] != nil {
 		return nil, fmt.Errorf("listen %s: %w", host, syscall.EADDRINUSE)
 	}
+	// The queue is the backlog of TCP: a dial succeeds before anybody accepts.
 	l := &Listener{net: n, host: host, queue: make(chan *Conn, 64), done: make(chan struct{})}
 	n.listeners[host] = l
 	return l, nil
@@ -68,6 +70,8 @@ func (n *Net) Dialer(host string) func(ctx context.Context, addr string) (net.Co
 func (n *Net) dial(ctx context.Context, from, to string) (net.Conn, error) {
 	for {
 		n.mu.Lock()
+		// Across a cut link a closed port cannot be told from an open one: a refusal is a
+		// packet, too.
 		l, cut, change := n.listeners[to], n.parted(from, to), n.change
 		n.mu.Unlock()
 		if !cut && l == nil {
@@ -103,6 +107,7 @@ func (n *Net) pair(from, to string) (a, b *Conn) {
 	n.conns[a], n.conns[b] = struct{}{}, struct{}{}
 	ab.slow(n.delayOf(from, to))
 	ba.slow(n.delayOf(to, from))
+	// The link may have been cut since dial has looked.
 	held := n.parted(from, to)
 	ab.hold(held)
 	ba.hold(held)
@@ -152,6 +157,7 @@ func (n *Net) Heal() {
 	})
 }
 
+// alter changes the links, and lets connections and waiting dials feel it at once.
 func (n *Net) alter(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -170,6 +176,7 @@ func (n *Net) parted(a, b string) bool {
 	return a != b && (n.cut[link(a, b)] || n.isolated[a] || n.isolated[b])
 }
 
+// link names the same link for both directions.
 func link(a, b string) [2]string {
 	if a > b {
 		a, b = b, a

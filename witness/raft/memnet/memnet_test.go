@@ -9,31 +9,22 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"quorate/test/must"
 )
 
 func TestCutHoldsAndHealDelivers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
-		ln, err := n.Listen("b")
-		if err != nil {
-			t.Fatal(err)
-		}
+		ln := must.Get(n.Listen("b"))(t)
 		if _, err := n.Listen("b"); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("second listener: %v", err)
 		}
 		dial := n.Dialer("a")
-		c, err := dial(t.Context(), "b")
-		if err != nil {
-			t.Fatal(err)
-		}
-		s, err := ln.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := must.Get(dial(t.Context(), "b"))(t)
+		s := must.Get(ln.Accept())(t)
 		n.Isolate("b")
-		if _, err := c.Write([]byte("held")); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(c.Write([]byte("held")))(t)
 		buf := make([]byte, 8)
 		_ = s.SetReadDeadline(time.Now().Add(time.Hour))
 		if _, err := s.Read(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -63,18 +54,9 @@ func TestCutHoldsAndHealDelivers(t *testing.T) {
 func TestDelayKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
-		ln, err := n.Listen("b")
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := n.Dialer("a")(t.Context(), "b")
-		if err != nil {
-			t.Fatal(err)
-		}
-		s, err := ln.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		ln := must.Get(n.Listen("b"))(t)
+		c := must.Get(n.Dialer("a")(t.Context(), "b"))(t)
+		s := must.Get(ln.Accept())(t)
 		delay := 100 * time.Millisecond
 		n.Delay(func(from, to string) time.Duration { return delay })
 		start := time.Now()

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
+
+	"quorate/test/must"
 )
 
 // copyLog copies a data directory, also one that is open: what a process that
@@ -19,9 +22,7 @@ import (
 func copyLog(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
-	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.CopyFS(to, os.DirFS(dir)))
 	return to
 }
 
@@ -36,13 +37,7 @@ func segments(t *testing.T, dir string) []string {
 
 func edit(t *testing.T, path string, f func([]byte) []byte) {
 	t.Helper()
-	raw, err := os.ReadFile(path)
-	if err == nil {
-		err = os.WriteFile(path, f(raw), 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, path, f(must.Read(t, path)))
 }
 
 // end returns where the zeros at the end of a segment begin.
@@ -57,10 +52,9 @@ func end(raw []byte) int {
 // Whatever byte is damaged, in whichever file: the log is refused, or every
 // entry is still there. That is not true of raft-wal alone.
 func TestNoDamageGoesUnnoticed(t *testing.T) {
-	dir := t.TempDir()
+	t.Parallel()
 	c := entries(1, 2000)
-	s := mustOpen(t, dir)
-	add(t, s, 1, 600, c, 50) // one full segment, and one begun
+	s, dir := filled(t, 600, c, 50) // one full segment, and one begun
 	mustClose(t, s)
 	files := segments(t, dir)
 	if len(files) != 2 {
@@ -74,10 +68,7 @@ func TestNoDamageGoesUnnoticed(t *testing.T) {
 	}
 	refused, kept := 0, 0
 	for _, file := range files {
-		raw, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Read(t, file)
 		for at := 0; at < end(raw); at += max(end(raw)/12, 1) + 13 {
 			for kind, f := range kinds {
 				bad := copyLog(t, dir)
@@ -105,39 +96,25 @@ func TestNoDamageGoesUnnoticed(t *testing.T) {
 // After a crash the floor is old. What is missing in the middle is noticed
 // all the same, from what the records behind it say.
 func TestHoleBehindACrash(t *testing.T) {
-	dir := t.TempDir()
 	c := entries(1, 1000)
-	s := mustOpen(t, dir)
+	s, dir := filled(t, 300, c, 10)
 	defer s.Close()
-	add(t, s, 1, 300, c, 10)
 	for _, at := range []int{3000, 100_000, 250_000} {
 		bad := copyLog(t, dir) // not closed: the floor is 0
 		edit(t, segments(t, bad)[0], func(b []byte) []byte { clear(b[at : at+4096]); return b })
-		if s, err := Open(bad, hclog.NewNullLogger()); err == nil {
-			_, last := bounds(t, s)
-			mustClose(t, s)
-			t.Errorf("a hole at %d was taken for the end: the log ends with %d", at, last)
-		}
+		refusal(t, bad, fmt.Sprint("a hole at ", at))
 	}
 }
 
 // A write that was torn by a crash was never acknowledged: it is forgotten.
 func TestTornWriteIsForgotten(t *testing.T) {
-	dir := t.TempDir()
 	c := entries(1, 1000)
-	s := mustOpen(t, dir)
+	s, dir := filled(t, 300, c, 10)
 	defer s.Close()
-	add(t, s, 1, 300, c, 10)
 	torn := copyLog(t, dir)
 	add(t, s, 301, 310, c, 10)
-	raw, err := os.ReadFile(segments(t, dir)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	before, err := os.ReadFile(segments(t, torn)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Read(t, segments(t, dir)[0])
+	before := must.Read(t, segments(t, torn)[0])
 	from, to := end(before)/512*512, end(raw)
 	for _, tear := range []func(b []byte){
 		func(b []byte) { copy(b[from:], raw[from:from+4096]) },                         // its beginning got there
@@ -158,10 +135,8 @@ func TestTornWriteIsForgotten(t *testing.T) {
 // A supervisor starts a witness again that has refused its log. The log is as
 // damaged as before.
 func TestRefusedTwice(t *testing.T) {
-	dir := t.TempDir()
 	c := entries(1, 2000)
-	s := mustOpen(t, dir)
-	add(t, s, 1, 100, c, 10)
+	s, dir := filled(t, 100, c, 10)
 	mustClose(t, s)
 	for name, damage := range map[string]func([]byte) []byte{
 		"the end is zeros":    func(b []byte) []byte { clear(b[100_000:]); return b },
@@ -171,20 +146,14 @@ func TestRefusedTwice(t *testing.T) {
 			bad := copyLog(t, dir)
 			edit(t, segments(t, bad)[0], damage)
 			for try := range 3 {
-				if s, err := Open(bad, hclog.NewNullLogger()); err == nil {
-					_, last := bounds(t, s)
-					mustClose(t, s)
-					t.Fatalf("start %d: opened, and ends with entry %d of 100", try+1, last)
-				}
+				refusal(t, bad, fmt.Sprint("start ", try+1))
 			}
 		})
 	}
 }
 
 func TestMissingFiles(t *testing.T) {
-	dir := t.TempDir()
-	s := mustOpen(t, dir)
-	add(t, s, 1, 90, entries(1, 100<<10), 10)
+	s, dir := filled(t, 90, entries(1, 100<<10), 10)
 	if err := s.DeleteRange(1, 30); err != nil { // the first segment is gone, and may not begin anew
 		t.Fatal(err)
 	}
@@ -192,14 +161,9 @@ func TestMissingFiles(t *testing.T) {
 	files := segments(t, dir)
 	for _, name := range []string{stableFile, metadb.FileName, filepath.Base(files[0]), filepath.Base(files[len(files)-1])} {
 		bad := copyLog(t, dir)
-		if err := os.Remove(filepath.Join(bad, folder, name)); err != nil {
-			t.Fatal(err)
-		}
-		if s, err := Open(bad, hclog.NewNullLogger()); err == nil {
-			mustClose(t, s)
-			t.Errorf("a log without %s was opened", name)
-		} else if !strings.Contains(err.Error(), "is damaged and cannot be used") {
-			t.Errorf("without %s: %v", name, err)
+		must.NoError(t, os.Remove(filepath.Join(bad, folder, name)))
+		if why := refusal(t, bad, "without "+name); !strings.Contains(why, "is damaged and cannot be used") {
+			t.Errorf("without %s: %s", name, why)
 		}
 		if left := len(segments(t, bad)); left < len(files)-1 {
 			t.Errorf("without %s: %d of %d segments were deleted", name, len(files)-left, len(files))
@@ -215,36 +179,23 @@ func (failingMeta) CommitState(types.PersistentState) error { return errors.New(
 
 func sealed(t *testing.T, l *raft.Log, synced uint64) *raft.Log {
 	t.Helper()
-	l, err := seal(l, synced)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
+	return must.Get(seal(l, synced))(t)
 }
 
 // crashAtRotation makes a log with entries 1..last whose last segment is full.
 func crashAtRotation(t *testing.T, c content) (dir string, last uint64) {
 	t.Helper()
-	dir = t.TempDir()
-	s := mustOpen(t, dir)
-	add(t, s, 1, 30, c, 10)
+	s, dir := filled(t, 30, c, 10)
 	mustClose(t, s)
-	w, err := wal.Open(filepath.Join(dir, folder), wal.WithMetaStore(&failingMeta{}), wal.WithLogger(hclog.NewNullLogger()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := must.Get(wal.Open(filepath.Join(dir, folder), wal.WithMetaStore(&failingMeta{}), wal.WithLogger(hclog.NewNullLogger())))(t)
 	for last = 30; ; last += 2 {
 		err := w.StoreLogs([]*raft.Log{sealed(t, c(last+1), last), sealed(t, c(last+2), last)})
 		if errors.Is(err, wal.ErrSealed) {
 			break
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, w.Close())
 	return dir, last
 }
 
@@ -252,16 +203,11 @@ func crashAtRotation(t *testing.T, c content) (dir string, last uint64) {
 func TestCrashBeforeTheNextSegment(t *testing.T) {
 	c := entries(1, 20<<10)
 	dir, last := crashAtRotation(t, c)
-	w, err := wal.Open(filepath.Join(copyLog(t, dir), folder), wal.WithLogger(hclog.NewNullLogger()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	w := must.Get(wal.Open(filepath.Join(copyLog(t, dir), folder), wal.WithLogger(hclog.NewNullLogger())))(t)
 	if err := w.StoreLog(sealed(t, c(last+1), last)); !errors.Is(err, wal.ErrSealed) {
 		t.Errorf("raft-wal writes to a full segment (%v): checkTail may not be needed any more", err)
 	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, w.Close())
 	s := mustOpen(t, dir)
 	holds(t, s, 1, last, c)
 	add(t, s, last+1, last+100, c, 7)
@@ -273,10 +219,7 @@ func TestCrashBeforeTheNextSegment(t *testing.T) {
 func TestTornLastWriteOfASegment(t *testing.T) {
 	c := entries(1, 20<<10)
 	dir, last := crashAtRotation(t, c)
-	raw, err := os.ReadFile(segments(t, dir)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Read(t, segments(t, dir)[0])
 	commit := (end(raw)+7)/8*8 - 8 // the frame that closes the write: type 3, checksum
 	for name, tear := range map[string]func([]byte){
 		"no commit":    func(b []byte) { clear(b[commit : commit+8]) },
@@ -300,12 +243,8 @@ func TestTornOnlyWriteOfASegment(t *testing.T) {
 	c := entries(1, 5<<20)
 	mustClose(t, mustOpen(t, dir))
 	w, err := wal.Open(filepath.Join(dir, folder), wal.WithMetaStore(&failingMeta{}), wal.WithLogger(hclog.NewNullLogger()))
-	if err == nil {
-		err = errors.Join(w.StoreLog(sealed(t, c(1), 0)), w.Close())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
+	must.NoError(t, errors.Join(w.StoreLog(sealed(t, c(1), 0)), w.Close()))
 	edit(t, segments(t, dir)[0], func(b []byte) []byte { clear(b[1<<20 : 2<<20]); return b })
 	s := mustOpen(t, dir)
 	holds(t, s, 0, 0, c)

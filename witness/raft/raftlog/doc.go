@@ -17,4 +17,7 @@
 // A directory of an earlier version, with log and vote in one raft-boltdb
 // ("raft.db"), is taken over when it is opened: the new directory is built and
 // synced beside it, renamed into place, and only then raft.db is removed.
+//
+// It knows nothing of what entries mean, nor of snapshots. Start with store.go; open.go
+// and tail.go are what happens before the first write.
 package raftlog

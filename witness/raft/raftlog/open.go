@@ -52,6 +52,8 @@ func Open(dataDir string, log hclog.Logger) (*Store, error) {
 	return s, nil
 }
 
+// open needs the lock of the directory. Every step may be cut off by a crash and be
+// repeated.
 func open(dataDir string, log hclog.Logger) (*Store, error) {
 	path, old := filepath.Join(dataDir, folder), filepath.Join(dataDir, legacyFile)
 	_, err := os.Stat(path)
@@ -71,6 +73,8 @@ func open(dataDir string, log hclog.Logger) (*Store, error) {
 	if err != nil {
 		return nil, damaged(path, err)
 	}
+	// Only now, when its copy has been read whole. A crash before this leaves both, and
+	// then the new directory counts.
 	if err := os.Remove(old); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.Join(fmt.Errorf("cannot remove the log of an earlier version, which was taken over: %w", err), s.Close())
 	}
@@ -81,6 +85,7 @@ func open(dataDir string, log hclog.Logger) (*Store, error) {
 func build(dataDir string, log hclog.Logger) error {
 	path, tmp := filepath.Join(dataDir, folder), filepath.Join(dataDir, building)
 	old := filepath.Join(dataDir, legacyFile)
+	// What an interrupted attempt has left was never used.
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
@@ -99,6 +104,8 @@ func build(dataDir string, log hclog.Logger) error {
 	if err = errors.Join(err, s.Close()); err != nil {
 		return errors.Join(err, os.RemoveAll(tmp))
 	}
+	// The names of the files before the rename, and the rename before any vote is given:
+	// or a power cut could leave a directory that counts and lacks something.
 	if err := syncDir(tmp); err != nil {
 		return unwritable(dataDir, err)
 	}
@@ -134,11 +141,13 @@ func (s *Store) copyFrom(old *raftboltdb.BoltStore) error {
 		return err
 	}
 	var batch []*raft.Log
+	// An empty log has 0 as first and last.
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log
 		if err := old.GetLog(i, &l); err != nil {
 			return err
 		}
+		// Each batch costs a sync.
 		if batch = append(batch, &l); len(batch) == 256 || i == last {
 			if err := s.StoreLogs(batch); err != nil {
 				return err
@@ -146,6 +155,7 @@ func (s *Store) copyFrom(old *raftboltdb.BoltStore) error {
 			batch = nil
 		}
 	}
+	// As bytes: both stores are raft-boltdb, and write numbers alike.
 	for _, key := range stableKeys {
 		v, err := old.Get([]byte(key))
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -165,6 +175,7 @@ func (s *Store) copyFrom(old *raftboltdb.BoltStore) error {
 func openLegacy(path string) (*raftboltdb.BoltStore, error) {
 	b, err := readLegacy(path)
 	switch {
+	// Earlier versions do not lock the directory; bbolt's lock on the file tells of them.
 	case errors.Is(err, berrors.ErrTimeout):
 		return nil, inUse(path)
 	case err != nil:
@@ -217,6 +228,8 @@ func inUse(path string) error {
 	return fmt.Errorf("the log %s is in use by another process: stop that witness first", path)
 }
 
+// damaged tells the operator to wipe the witness, which cannot be undone: so not for a
+// disk that is merely full, where all is still there.
 func damaged(path string, err error) error {
 	if full(err) {
 		return unwritable(filepath.Dir(path), err)
@@ -231,6 +244,7 @@ func unwritable(dir string, err error) error {
 	return fmt.Errorf("data directory %s has no room for the log; free space, at least %d MiB, then start again: %w", dir, 2*segmentSize>>20, err)
 }
 
+// full is whatever takes no writes and has lost nothing by it.
 func full(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS)
 }

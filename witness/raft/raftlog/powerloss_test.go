@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,6 +20,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"quorate/test/must"
 )
 
 // The power goes: what was written but not synced is lost. The log is on an
@@ -30,7 +33,7 @@ const (
 	childEnv   = "QUORATE_RAFTLOG_TEST_CHILD"
 	powerCuts  = 12 // per kind of log
 	imageSize  = "96M"
-	maxTorment = 700 * time.Millisecond // a writer runs at most that long
+	maxWriting = 700 * time.Millisecond // a writer runs at most that long
 )
 
 func command(t *testing.T, name string, args ...string) string {
@@ -48,14 +51,10 @@ func mounted(t *testing.T, image string) (dir string, unmount func()) {
 	dir = t.TempDir()
 	loop := command(t, "losetup", "--find", "--show", image)
 	command(t, "mount", "-t", "ext4", loop, dir)
-	done := false
-	unmount = func() {
-		if !done {
-			done = true
-			command(t, "umount", dir)
-			command(t, "losetup", "--detach", loop)
-		}
-	}
+	unmount = sync.OnceFunc(func() {
+		command(t, "umount", dir)
+		command(t, "losetup", "--detach", loop)
+	})
 	t.Cleanup(unmount)
 	return dir, unmount
 }
@@ -108,13 +107,8 @@ func startWriter(t *testing.T, kind, dir string, seed uint64) *writer {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestChildWriter$")
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %d %s", childEnv, kind, seed, dir))
-	pipe, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	pipe := must.Get(cmd.StdoutPipe())(t)
+	must.NoError(t, cmd.Start())
 	w := &writer{cmd, make(chan string, 1<<20)}
 	go func() {
 		defer close(w.lines)
@@ -131,9 +125,7 @@ func startWriter(t *testing.T, kind, dir string, seed uint64) *writer {
 // kill ends the writer and adds what it has said to a.
 func (w *writer) kill(t *testing.T, a *acknowledged) {
 	t.Helper()
-	if err := w.cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, w.cmd.Process.Kill())
 	for line := range w.lines {
 		if !a.hear(line) {
 			break
@@ -153,9 +145,7 @@ func TestChildWriter(t *testing.T) {
 		t.Skip("runs as a child of another test")
 	}
 	logs, stable, _, err := openKind(kind, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	fmt.Println("open")
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	first, last := bounds(t, logs)
@@ -187,21 +177,19 @@ func TestChildWriter(t *testing.T) {
 			var ls []*raft.Log
 			for range 1 + rnd.IntN(20) {
 				last++
-				ls = append(ls, tormented(last, generation))
+				ls = append(ls, written(last, generation))
 			}
 			err = logs.StoreLogs(ls)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 		if _, err := fmt.Printf("done %d %d %d %d %d %d\n", first, last, term, vote, from, generation); err != nil {
 			return
 		}
 	}
 }
 
-// tormented says what entry i is.
-func tormented(i, generation uint64) *raft.Log {
+// written says what entry i is.
+func written(i, generation uint64) *raft.Log {
 	size := 200 + int(i*7919%3000)
 	if i%97 == 0 {
 		size = 100 << 10
@@ -258,7 +246,7 @@ func lost(t *testing.T, kind, dir string, a *acknowledged) error {
 		if err := logs.GetLog(i, &l); err != nil {
 			return fmt.Errorf("entry %d of %d..%d: %w", i, first, last, err)
 		}
-		if want := tormented(i, a.generation[i]); l.Index != i || l.Term != want.Term || string(l.Data) != string(want.Data) {
+		if want := written(i, a.generation[i]); l.Index != i || l.Term != want.Term || string(l.Data) != string(want.Data) {
 			return fmt.Errorf("entry %d is not what was written", i)
 		}
 	}
@@ -285,12 +273,10 @@ func cutPower(t *testing.T, kind string, seed uint64) (*acknowledged, error) {
 	dir, unmount := mounted(t, image)
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	w := startWriter(t, kind, dir, seed)
-	time.Sleep(time.Duration(rnd.Int64N(int64(maxTorment)))) // the moment is what varies
+	time.Sleep(time.Duration(rnd.Int64N(int64(maxWriting)))) // the moment is what varies
 	// Stopped, not killed: a process that ends would sync nothing either, but
 	// the page cache is copied beside a writer that stands still.
-	if err := w.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, w.cmd.Process.Signal(syscall.SIGSTOP))
 	after := filepath.Join(t.TempDir(), "after")
 	command(t, "cp", "--sparse=always", image, after)
 	a := &acknowledged{generation: map[uint64]uint64{}}
@@ -338,7 +324,7 @@ func TestKilledWriter(t *testing.T) {
 	a := &acknowledged{generation: map[uint64]uint64{}}
 	for round := range uint64(20) {
 		w := startWriter(t, "wal", dir, round)
-		time.Sleep(time.Duration(rand.New(rand.NewPCG(round, 3)).Int64N(int64(maxTorment) / 4)))
+		time.Sleep(time.Duration(rand.New(rand.NewPCG(round, 3)).Int64N(int64(maxWriting) / 4)))
 		w.kill(t, a)
 		if err := lost(t, "wal", dir, a); err != nil {
 			t.Fatalf("round %d, acknowledged %s: %v", round, a, err)
@@ -357,27 +343,15 @@ func TestPowerLossAfterAKill(t *testing.T) {
 	before := copyLog(t, dir)
 	add(t, s, 101, 150, c, 10)
 	mustClose(t, s)
-	written, err := os.ReadFile(segments(t, dir)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	whole := must.Read(t, segments(t, dir)[0])
 	// The same log, synced up to 100, with the rest written but not synced.
 	path := segments(t, dir)[0]
-	if err := os.RemoveAll(filepath.Join(dir, folder)); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(dir, os.DirFS(before)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.RemoveAll(filepath.Join(dir, folder)))
+	must.NoError(t, os.CopyFS(dir, os.DirFS(before)))
 	command(t, "sync", "-f", dir)
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err == nil {
-		_, err = f.WriteAt(written[:end(written)], 0)
-		err = errors.Join(err, f.Close())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	f := must.Get(os.OpenFile(path, os.O_RDWR, 0))(t)
+	must.Get(f.WriteAt(whole[:end(whole)], 0))(t)
+	must.NoError(t, f.Close())
 	s = mustOpen(t, dir)
 	holds(t, s, 1, 150, c)
 	after := filepath.Join(t.TempDir(), "after")
@@ -388,4 +362,56 @@ func TestPowerLossAfterAKill(t *testing.T) {
 	s = mustOpen(t, dir)
 	holds(t, s, 1, 150, c)
 	mustClose(t, s)
+}
+
+// smallDisk returns a directory on a file system of its own, with a file that
+// can be removed to make room.
+func smallDisk(t *testing.T, size string, ballast int) (dir, file string) {
+	t.Helper()
+	dir = t.TempDir()
+	must.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
+	t.Cleanup(func() {
+		if err := syscall.Unmount(dir, 0); err != nil {
+			t.Errorf("unmount: %v", err)
+		}
+	})
+	file = filepath.Join(dir, "ballast")
+	must.NoError(t, os.WriteFile(file, make([]byte, ballast), 0o600))
+	return dir, file
+}
+
+// A full disk shows when the next segment begins. raft-wal then refuses
+// everything for ever, so the witness must be told to start again; nothing that
+// was acknowledged is lost, and with room the log goes on.
+func TestFullDiskLosesNothing(t *testing.T) {
+	dir, ballast := smallDisk(t, "18m", 6<<20)
+	c := entries(1, 100<<10)
+	s := mustOpen(t, dir)
+	last := uint64(0)
+	var err error
+	for ; err == nil && last < 200; last++ {
+		err = s.StoreLog(c(last + 1))
+	}
+	last-- // the one that failed
+	if !errors.Is(err, ErrStuck) {
+		t.Fatalf("after %d entries: %v", last, err)
+	}
+	if err := s.StoreLogs([]*raft.Log{c(last + 1)}); !errors.Is(err, ErrStuck) {
+		t.Errorf("once more: %v", err)
+	}
+	holds(t, s, 1, last, c)
+	if err := s.Close(); err != nil {
+		t.Logf("closing: %v", err) // there may be no room for the floor
+	}
+	if s, err := Open(dir, hclog.NewNullLogger()); err == nil {
+		holds(t, s, 1, last, c) // the empty next segment may exist, only not with its full size
+		mustClose(t, s)
+	} else if !strings.Contains(err.Error(), "has no room for the log; free space") {
+		t.Errorf("opening with a full disk: %v", err)
+	}
+	must.NoError(t, os.Remove(ballast))
+	s = mustOpen(t, dir)
+	holds(t, s, 1, last, c)
+	add(t, s, last+1, last+20, c, 1)
+	mustClose(t, reopened(t, s, dir, 1, last+20, c))
 }

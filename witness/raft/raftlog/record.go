@@ -58,6 +58,7 @@ func unseal(sealed, l *raft.Log) error {
 	if err := binaryV1.Decode(rec[headerSize:], l); err != nil {
 		return err
 	}
+	// An intact record at the wrong place, as after a write that the disk has misdirected.
 	if l.Index != sealed.Index {
 		return errRecord
 	}
@@ -97,6 +98,8 @@ func promised(r io.ReaderAt, from, size int64) (uint64, error) {
 			continue
 		}
 		from += int64(i)
+		// The frames of raft-wal cannot be followed beyond a damage, so records are found
+		// by their magic. One in the data of an entry would need a right checksum, too.
 		synced, length, err := recordAt(r, from, size)
 		if err != nil {
 			return 0, err
@@ -117,6 +120,7 @@ func recordAt(r io.ReaderAt, at, size int64) (synced uint64, length int64, err e
 		return 0, 0, err
 	}
 	length = int64(binary.LittleEndian.Uint32(head[8:]))
+	// Before anything is allocated: the length is not checked yet.
 	if length < headerSize || at+length > size {
 		return 0, 0, nil
 	}

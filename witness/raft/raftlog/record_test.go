@@ -5,15 +5,14 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/test/must"
 )
 
 // Records are found wherever they lie, also across the pieces that are read,
 // and only if they are intact.
 func TestPromised(t *testing.T) {
-	l, err := seal(&raft.Log{Index: 9, Data: bytes.Repeat([]byte("x"), 500)}, 7)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(seal(&raft.Log{Index: 9, Data: bytes.Repeat([]byte("x"), 500)}, 7))(t)
 	const size = 200 << 10
 	for _, at := range []int{0, 1, 64<<10 - 600, 64<<10 - 3, 64<<10 - 2, 64<<10 - 1, 64 << 10, 100_000, size - len(l.Data)} {
 		file := make([]byte, size)
@@ -36,10 +35,7 @@ func TestPromised(t *testing.T) {
 // FuzzRecord: whatever is on the disk, reading it does not panic, and what is
 // accepted is what was written.
 func FuzzRecord(f *testing.F) {
-	l, err := seal(&raft.Log{Index: 3, Term: 2, Data: []byte("data"), Extensions: []byte("more")}, 2)
-	if err != nil {
-		f.Fatal(err)
-	}
+	l := must.Get(seal(&raft.Log{Index: 3, Term: 2, Data: []byte("data"), Extensions: []byte("more")}, 2))(f)
 	f.Add(l.Data)
 	f.Add([]byte(magic))
 	f.Fuzz(func(t *testing.T, raw []byte) {

@@ -47,7 +47,7 @@ var ErrStuck = errors.New("the log could not begin its next segment: free space 
 type Store struct {
 	wal    *wal.WAL
 	stable *raftboltdb.BoltStore
-	lock   *os.File
+	lock   *os.File // of the data directory; nil while the log is being built
 
 	writing sync.Mutex // Raft compacts the log beside its writes
 	synced  uint64     // every entry up to here is on the disk
@@ -118,6 +118,8 @@ func faultsToErrors(err *error) func() {
 	}
 }
 
+// openBolt waits for the lock of the file no longer than lockTime; bbolt would wait for
+// ever.
 func openBolt(path string) (*raftboltdb.BoltStore, error) {
 	return raftboltdb.New(raftboltdb.Options{
 		Path:        path,
@@ -142,10 +144,13 @@ func (s *Store) check() error {
 		return fmt.Errorf("it ends with entry %d, but entries up to %d were written", last, floor)
 	}
 	s.floor = floor
+	// Whatever was read has been synced by syncAll, and may be promised from now on.
 	s.synced = last
 	return s.setFloor(last)
 }
 
+// setFloor costs the syncs of bbolt, which is why appends do not raise the floor: between
+// two openings the records themselves vouch for each other.
 func (s *Store) setFloor(index uint64) error {
 	if index == s.floor {
 		return nil
@@ -224,6 +229,8 @@ func (s *Store) StoreLogs(ls []*raft.Log) error {
 	sealed := make([]*raft.Log, len(ls))
 	for i, l := range ls {
 		var err error
+		// All of one write name the same index, that of the write before: a crash may tear
+		// this one anywhere, and no part of it may then prove another part missing.
 		if sealed[i], err = seal(l, s.synced); err != nil {
 			return err
 		}
@@ -239,6 +246,9 @@ func (s *Store) StoreLogs(ls []*raft.Log) error {
 }
 
 // DeleteRange implements raft.LogStore.
+//
+// Raft removes a beginning after a snapshot, an end that a new leader contradicts, or all
+// when it is sent a snapshot. Never a middle.
 func (s *Store) DeleteRange(first, last uint64) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -255,6 +265,8 @@ func (s *Store) DeleteRange(first, last uint64) error {
 		if first > head {
 			keep = min(first-1, end)
 		}
+		// First the floor: a crash between the two leaves one that is too low, which is
+		// harmless. The other order would refuse a sound log.
 		if err := s.setFloor(min(s.floor, keep)); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"quorate/test/must"
 )
 
 // Small segments make the tests write fewer bytes, and begin new ones more often.
@@ -19,20 +22,34 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func mustOpen(t *testing.T, dir string) *Store {
+func mustOpen(t testing.TB, dir string) *Store {
+	t.Helper()
+	return must.Get(Open(dir, hclog.NewNullLogger()))(t)
+}
+
+// filled opens a new log with the entries 1..last.
+func filled(t *testing.T, last uint64, c content, batch int) (s *Store, dir string) {
+	dir = t.TempDir()
+	s = mustOpen(t, dir)
+	add(t, s, 1, last, c, batch)
+	return s, dir
+}
+
+// refusal opens a log that must not be opened, and returns why it is not.
+func refusal(t *testing.T, dir, what string) string {
 	t.Helper()
 	s, err := Open(dir, hclog.NewNullLogger())
-	if err != nil {
-		t.Fatal(err)
+	if err == nil {
+		first, last := bounds(t, s)
+		mustClose(t, s)
+		t.Fatalf("%s: it is opened, with the entries %d..%d", what, first, last)
 	}
-	return s
+	return err.Error()
 }
 
 func mustClose(t *testing.T, s *Store) {
 	t.Helper()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, s.Close())
 }
 
 // content says what entry i is.
@@ -53,22 +70,13 @@ func add(t *testing.T, s raft.LogStore, first, last uint64, c content, batch int
 		for ; i <= last && len(ls) < batch; i++ {
 			ls = append(ls, c(i))
 		}
-		if err := s.StoreLogs(ls); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, s.StoreLogs(ls))
 	}
 }
 
 func bounds(t *testing.T, s raft.LogStore) (first, last uint64) {
 	t.Helper()
-	first, err := s.FirstIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if last, err = s.LastIndex(); err != nil {
-		t.Fatal(err)
-	}
-	return first, last
+	return must.Get(s.FirstIndex())(t), must.Get(s.LastIndex())(t)
 }
 
 // holds checks that the log is exactly first..last.
@@ -111,9 +119,7 @@ func TestAppendAndReopen(t *testing.T) {
 	c := entries(3, 300)
 	s := reopened(t, mustOpen(t, dir), dir, 0, 0, c)
 	add(t, s, 1, 500, c, 7)
-	if err := s.Stable().SetUint64([]byte("CurrentTerm"), 3); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, s.Stable().SetUint64([]byte("CurrentTerm"), 3))
 	s = reopened(t, s, dir, 1, 500, c)
 	if term, err := s.Stable().GetUint64([]byte("CurrentTerm")); err != nil || term != 3 {
 		t.Errorf("term %d, %v", term, err)
@@ -123,6 +129,7 @@ func TestAppendAndReopen(t *testing.T) {
 }
 
 func TestManySegmentsAndLargeEntries(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := func(i uint64) *raft.Log {
 		if i == 20 {
@@ -140,14 +147,13 @@ func TestManySegmentsAndLargeEntries(t *testing.T) {
 // A follower removes the end of its log when a new leader disagrees. raft-wal
 // v0.4.0 could not read such a log after a restart (its issue 31).
 func TestConflictingSuffix(t *testing.T) {
+	t.Parallel()
 	for _, from := range []uint64{1, 2, 57, 100} { // all, and within each of several segments
 		dir := t.TempDir()
 		before, after := entries(1, 100<<10), entries(2, 90<<10)
 		s := mustOpen(t, dir)
 		add(t, s, 1, 100, before, 5)
-		if err := s.DeleteRange(from, 100); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, s.DeleteRange(from, 100))
 		if from == 1 {
 			s = reopened(t, s, dir, 0, 0, before)
 		} else {
@@ -166,13 +172,9 @@ func TestConflictingSuffix(t *testing.T) {
 
 // Deleted entries are gone at once, also those in the segment being written.
 func TestCompactionWithinASegment(t *testing.T) {
-	dir := t.TempDir()
 	c := entries(1, 100)
-	s := mustOpen(t, dir)
-	add(t, s, 1, 100, c, 10)
-	if err := s.DeleteRange(1, 60); err != nil {
-		t.Fatal(err)
-	}
+	s, dir := filled(t, 100, c, 10)
+	must.NoError(t, s.DeleteRange(1, 60))
 	s = reopened(t, s, dir, 61, 100, c)
 	add(t, s, 101, 120, c, 10)
 	mustClose(t, reopened(t, s, dir, 61, 120, c))
@@ -180,14 +182,13 @@ func TestCompactionWithinASegment(t *testing.T) {
 
 // A snapshot lets Raft delete the beginning of the log: the space comes back.
 func TestCompactionFreesSpace(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := entries(1, 100<<10)
 	s := mustOpen(t, dir)
 	for last := uint64(100); last <= 1000; last += 100 {
 		add(t, s, last-99, last, c, 10)
-		if err := s.DeleteRange(1, last-50); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, s.DeleteRange(1, last-50))
 		holds(t, s, last-49, last, c)
 		// 50 entries of 100 KiB, the segment they begin in, the one being
 		// written, and the one being begun.
@@ -201,10 +202,7 @@ func TestCompactionFreesSpace(t *testing.T) {
 func diskUse(t *testing.T, dir string) int64 {
 	t.Helper()
 	var sum int64
-	files, err := filepath.Glob(filepath.Join(dir, folder, "*"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	files := must.Get(filepath.Glob(filepath.Join(dir, folder, "*")))(t)
 	for _, f := range files {
 		if info, err := os.Stat(f); err == nil { // a segment may go at this moment
 			sum += info.Size()
@@ -225,20 +223,55 @@ func TestSnapshotInstall(t *testing.T) {
 	add(t, s, 1, 100, c, 10)
 	mustClose(t, s)
 	s = mustOpen(t, dir) // the floor is 100 now
-	if err := s.DeleteRange(1, 100); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, s.DeleteRange(1, 100))
 	s = reopened(t, s, dir, 0, 0, c)
 	add(t, s, 5001, 5100, c, 10)
 	mustClose(t, reopened(t, s, dir, 5001, 5100, c))
 }
 
 func TestOneProcessAtATime(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, dir)
-	if _, err := Open(dir, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "in use by another process") {
-		t.Errorf("second open: %v", err)
+	if why := refusal(t, dir, "a second time"); !strings.Contains(why, "in use by another process") {
+		t.Error(why)
 	}
 	mustClose(t, s)
 	mustClose(t, mustOpen(t, dir))
+}
+
+// BenchmarkAppend compares the log with the one of earlier versions.
+// QUORATE_BENCH_DIR names a directory on the disk to measure.
+func BenchmarkAppend(b *testing.B) {
+	small := segmentSize
+	segmentSize = 16 << 20
+	b.Cleanup(func() { segmentSize = small })
+	for _, batch := range []int{1, 8, 64} {
+		for _, kind := range []string{"wal", "bolt"} {
+			b.Run(fmt.Sprintf("%s/%d", kind, batch), func(b *testing.B) {
+				dir := must.Get(os.MkdirTemp(os.Getenv("QUORATE_BENCH_DIR"), "bench"))(b)
+				defer os.RemoveAll(dir)
+				var s raft.LogStore
+				if kind == "wal" {
+					w := mustOpen(b, dir)
+					defer w.Close()
+					s = w
+				} else {
+					w := must.Get(openBolt(filepath.Join(dir, legacyFile)))(b)
+					defer w.Close()
+					s = w
+				}
+				c := entries(1, 600)
+				last := uint64(0)
+				for b.Loop() {
+					ls := make([]*raft.Log, batch)
+					for i := range ls {
+						last++
+						ls[i] = c(last)
+					}
+					must.NoError(b, s.StoreLogs(ls))
+				}
+			})
+		}
+	}
 }

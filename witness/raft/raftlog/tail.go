@@ -43,6 +43,7 @@ func checkTail(dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
+	// An empty segment says 0; the log then ends with the segment before.
 	last := max(w.LastIndex(), tail.BaseIndex-1)
 	if p, err := promisedBy(path); err != nil {
 		return err
@@ -63,6 +64,8 @@ func checkTail(dir string) (err error) {
 	if tail.IndexStart, err = writeIndex(path, *tail, writer); err != nil {
 		return err
 	}
+	// What raft-wal would have done next. The index is synced by now, and the list changes
+	// in one transaction.
 	tail.MaxIndex, tail.SealTime = last, time.Now()
 	state.Segments = append(state.Segments, types.SegmentInfo{
 		ID: state.NextSegmentID, BaseIndex: last + 1, MinIndex: last + 1,
@@ -72,6 +75,7 @@ func checkTail(dir string) (err error) {
 	return meta.CommitState(state)
 }
 
+// promisedBy looks at the whole file, also behind what raft-wal takes for its end.
 func promisedBy(path string) (uint64, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"quorate/test/must"
 )
 
 // legacy makes a data directory as earlier versions did: entries 1..1000, with
@@ -15,10 +17,7 @@ import (
 func legacy(t *testing.T, c content) string {
 	t.Helper()
 	dir := t.TempDir()
-	b, err := openBolt(filepath.Join(dir, legacyFile))
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := must.Get(openBolt(filepath.Join(dir, legacyFile)))(t)
 	add(t, b, 1, 1000, c, 100)
 	if err := errors.Join(b.DeleteRange(1, 40), b.SetUint64([]byte("CurrentTerm"), 9),
 		b.SetUint64([]byte("LastVoteTerm"), 8), b.Set([]byte("LastVoteCand"), []byte("witness-b")), b.Close()); err != nil {
@@ -64,13 +63,8 @@ func TestTakeOverIsCrashSafe(t *testing.T) {
 	c := entries(1, 2000)
 	t.Run("half built", func(t *testing.T) {
 		dir := legacy(t, c)
-		if err := os.Mkdir(filepath.Join(dir, building), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		s, err := openDir(filepath.Join(dir, building), hclog.NewNullLogger())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.Mkdir(filepath.Join(dir, building), 0o700))
+		s := must.Get(openDir(filepath.Join(dir, building), hclog.NewNullLogger()))(t)
 		add(t, s, 41, 300, entries(7, 50), 9)
 		// Not closed, as by kill -9: what it locked goes with this process only,
 		// so the new attempt must not wait for it.
@@ -79,14 +73,9 @@ func TestTakeOverIsCrashSafe(t *testing.T) {
 	})
 	t.Run("renamed, the old file not yet removed", func(t *testing.T) {
 		dir := legacy(t, c)
-		old, err := os.ReadFile(filepath.Join(dir, legacyFile))
-		if err != nil {
-			t.Fatal(err)
-		}
+		old := must.Read(t, filepath.Join(dir, legacyFile))
 		mustClose(t, mustOpen(t, dir))
-		if err := os.WriteFile(filepath.Join(dir, legacyFile), old, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.WriteFile(filepath.Join(dir, legacyFile), old, 0o600))
 		takenOver(t, dir, c)
 	})
 }
@@ -96,17 +85,9 @@ func TestDamagedLogOfAnEarlierVersion(t *testing.T) {
 	dir := legacy(t, entries(1, 2000))
 	path := filepath.Join(dir, legacyFile)
 	edit(t, path, func(b []byte) []byte { clear(b[16384 : len(b)/2]); return b })
-	before, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := Open(dir, hclog.NewNullLogger())
-	if err == nil {
-		mustClose(t, s)
-		t.Fatal("it was opened")
-	}
-	if !strings.Contains(err.Error(), path+" is damaged and cannot be used") {
-		t.Errorf("error: %v", err)
+	before := must.Read(t, path)
+	if why := refusal(t, dir, "damaged"); !strings.Contains(why, path+" is damaged and cannot be used") {
+		t.Error(why)
 	}
 	if after, err := os.ReadFile(path); err != nil || string(after) != string(before) {
 		t.Errorf("the damaged file was changed: %v", err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"quorate/dnsfailover"
+	"quorate/test/must"
 )
 
 func processorTime() float64 {
@@ -29,10 +30,7 @@ func liveHeap() float64 {
 
 // BenchmarkGrowth is the way from an entry to the answer of a running server that keeps a history for secondaries.
 func BenchmarkGrowth(b *testing.B) {
-	key, err := dnsfailover.NewSigningKey("db.test", true)
-	if err != nil {
-		b.Fatal(err)
-	}
+	key := must.Get(dnsfailover.NewSigningKey("db.test", true))(b)
 	for _, n := range []int{1000, 10_000} {
 		f := newFleet(b, n)
 		for _, keys := range [][]dnsfailover.SigningKey{nil, {key}} {
@@ -48,9 +46,7 @@ func growth(b *testing.B, f fleet, n int, builder *Builder) {
 	server, err := dnsfailover.NewServer(dnsfailover.Config{
 		Addrs: []string{"127.0.0.1:0"}, Source: source, Transfer: dnsfailover.Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	must.NoError(b, err)
 	ctx, cancel := context.WithCancel(b.Context())
 	done := make(chan error)
 	defer func() { cancel(); <-done }()

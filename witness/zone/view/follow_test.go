@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"quorate/dnsfailover"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/kv"
 	"quorate/witness/sim"
@@ -94,11 +95,7 @@ func (f *fleet) fence(cluster, member int) {
 }
 
 func (f *fleet) view(t testing.TB, b *Builder) *dnsfailover.View {
-	v, err := b.View(f.s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return v
+	return must.Get(b.View(f.s))(t)
 }
 
 // A witness that has followed the log, skipping states, has the zone of one that has just started.

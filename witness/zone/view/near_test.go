@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -30,16 +31,7 @@ func TestClientsOfASite(t *testing.T) {
 	if got := witness.Needs(witness.Configure{Config: witness.Config{Sites: cfg.Sites}}); got != 2 {
 		t.Errorf("level %d", got)
 	}
-	s := witness.New()
-	apply := func(c witness.Command) {
-		t.Helper()
-		var res witness.Result
-		if s, res, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: c}); res.Err != nil {
-			t.Fatal(res.Err)
-		}
-	}
-	apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
-	apply(witness.Configure{Config: cfg})
+	f := newFixture(t, cfg)
 	for _, step := range []struct {
 		down string // from here on
 		want map[string]string
@@ -50,20 +42,14 @@ func TestClientsOfASite(t *testing.T) {
 		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
 	} {
 		if step.down != "" {
-			apply(witness.PoolOrder{Pool: "web", Target: step.down, State: witness.ForceDown, By: "anna", Reason: "test"})
+			f.apply(witness.PoolOrder{Pool: "web", Target: step.down, State: witness.ForceDown, By: "anna", Reason: "test"})
 		}
-		for _, verdict := range witness.DecidePools(witness.View{State: s}) {
-			apply(verdict)
+		for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
+			f.apply(verdict)
 		}
-		v, err := new(Builder).View(s)
-		if err != nil {
-			t.Fatal(err)
-		}
+		v := f.view()
 		for client, want := range step.want {
-			trace, err := v.Trace("web.db.test", "A", 0, netip.MustParseAddr(client))
-			if err != nil {
-				t.Fatal(err)
-			}
+			trace := must.Get(v.Trace("web.db.test", "A", 0, netip.MustParseAddr(client)))(t)
 			got := ""
 			for _, answer := range trace.Answer {
 				got += answer[strings.LastIndex(answer, ".")+1:]

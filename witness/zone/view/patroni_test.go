@@ -5,19 +5,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"quorate/witness"
 	"quorate/witness/kv"
 )
 
-// land is a Patroni cluster whose keys a test writes.
-type land struct {
-	t *testing.T
-	s *witness.State
-}
+// demo is a Patroni cluster whose keys a test writes.
+type demo struct{ *fixture }
 
-func newLand(t *testing.T, fencing string) *land {
-	l := &land{t, witness.New()}
+func newDemo(t *testing.T, fencing string) *demo {
 	cfg := config("")
 	cfg.Devices = []witness.Device{{Name: "bmc", Driver: "simulated"}}
 	cfg.Hosts = nil
@@ -28,8 +25,7 @@ func newLand(t *testing.T, fencing string) *land {
 		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{fmt.Sprintf("10.0.1.%d", i)}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}})
 		c.Members = append(c.Members, witness.MemberSpec{Name: fmt.Sprintf("pg%d", i), Host: host})
 	}
-	l.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
-	l.apply(witness.Configure{Config: cfg, By: "anna"})
+	l := &demo{newFixture(t, cfg)}
 	for id := range int64(3) {
 		l.apply(witness.LeaseGrant{ID: id + 1, TTL: 30})
 	}
@@ -40,27 +36,18 @@ func newLand(t *testing.T, fencing string) *land {
 	return l
 }
 
-func (l *land) apply(cmd witness.Command) {
-	l.t.Helper()
-	next, res, _ := l.s.Apply(witness.Entry{Index: l.s.Index + 1, Term: 1, Cmd: cmd})
-	if res.Err != nil {
-		l.t.Fatal(res.Err)
-	}
-	l.s = next
-}
-
-func (l *land) put(key, value string, lease int64) {
+func (l *demo) put(key, value string, lease int64) {
 	l.t.Helper()
 	l.apply(witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})})
 }
 
-func (l *land) member(n int64, role, tags string) {
+func (l *demo) member(n int64, role, tags string) {
 	l.t.Helper()
 	l.put(fmt.Sprintf("members/pg%d", n), fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n)
 }
 
 // names returns who is named as primary, and as replicas.
-func (l *land) names() string {
+func (l *demo) names() string {
 	l.t.Helper()
 	v := clusterView(l.s, l.s.Cluster("demo"))
 	primary, replicas := "-", []string(nil)
@@ -77,7 +64,7 @@ func (l *land) names() string {
 // TestNamesAnswerAsPatroni: names lead where Patroni's own health checks would let a load
 // balancer, and each change of that gets a new serial.
 func TestNamesAnswerAsPatroni(t *testing.T) {
-	l := newLand(t, witness.FencingRequired)
+	l := newDemo(t, witness.FencingRequired)
 	step := func(what, want string, do func()) {
 		t.Helper()
 		before, index := l.names(), l.s.DNSIndex
@@ -101,7 +88,7 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 // nobody else can get its key.
 func TestPauseKeepsTheName(t *testing.T) {
 	for _, fencing := range []string{witness.FencingRequired, witness.FencingNone} {
-		l := newLand(t, fencing)
+		l := newDemo(t, fencing)
 		l.put("config", `{"pause":true}`, 0)
 		l.apply(witness.LeaseRevoke{ID: 1})
 		if got := l.names(); got != "pg1; pg2 pg3" {
@@ -113,4 +100,36 @@ func TestPauseKeepsTheName(t *testing.T) {
 			t.Errorf("fencing %s: after the pause: %s", fencing, got)
 		}
 	}
+}
+
+// A prepared change lowers the TTL of the roles until its time is over, and the serial says so.
+func TestPreparedChangeLowersTheTTL(t *testing.T) {
+	cfg := config("")
+	cfg.Zones[0].TTL = 60
+	f := newFixture(t, cfg)
+	expect := func(ttl uint32) {
+		t.Helper()
+		wantAll(t, zoneText(t, &f.builder, f.s, "db.test"), fmt.Sprintf("\nprimary.demo.db.test.\t%d\tIN\t", ttl))
+		if f.s.DNSIndex != f.s.Index {
+			t.Fatalf("not a new serial (%d, entry %d)", f.s.DNSIndex, f.s.Index)
+		}
+	}
+	order := witness.PrepareCluster{Cluster: "demo", State: witness.ForcePrepare, For: time.Minute, By: "anna", Reason: "x"}
+	expect(60)
+	f.apply(order)
+	expect(5)
+	if _, over := f.s.Cluster(order.Cluster).PreparedOver(f.now + time.Minute - 1); over {
+		t.Fatal("it ends too early")
+	}
+	f.now += time.Minute
+	if end, over := f.s.Cluster(order.Cluster).PreparedOver(f.now); over {
+		f.apply(end)
+	}
+	expect(60)
+	order.For = 0
+	f.apply(order)
+	expect(5)
+	order.State = witness.ForceClear
+	f.apply(order)
+	expect(60)
 }

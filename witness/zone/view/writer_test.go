@@ -12,15 +12,32 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
+
+func configured(t *testing.T, records string) *memlog.Node {
+	l := memlog.New()
+	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	l.Must(t, witness.Configure{Config: config(records)})
+	return l
+}
+
+// writeRecords writes into db.test, as a program with the key "k" does.
+func writeRecords(t *testing.T, l *memlog.Node, texts ...string) error {
+	var records []dns.RR
+	for _, text := range texts {
+		records = append(records, must.Get(dns.NewRR(text))(t))
+	}
+	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: "k", Records: records})
+	return err
+}
 
 // A new configuration may leave no room for a record that a program has written. Only that one goes: all
 // others are answered, and programs can write on.
 func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 	for _, declared := range []string{"h CNAME www", "h NS ns.other.test.", "@ A 10.0.0.9\nh DNAME other.test.", "a.b.h CNAME www", "pool h", "cluster h"} {
 		l := memlog.New()
-		w := &Writer{Node: l}
 		configure := func(records string) {
 			t.Helper()
 			cfg := config(records)
@@ -35,40 +52,15 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 			}
 			l.Must(t, witness.Configure{Config: cfg})
 		}
-		write := func(texts ...string) error {
-			var rrs []dns.RR
-			for _, text := range texts {
-				rr, err := dns.NewRR(text)
-				if err != nil {
-					t.Fatal(err)
-				}
-				rrs = append(rrs, rr)
-			}
-			_, err := w.Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: "k", Records: rrs})
-			return err
-		}
 		l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
 		configure("")
-		if err := write("h.db.test. 60 TXT old", "x.h.db.test. 60 TXT old", "a.b.h.db.test. 60 TXT old", "g.db.test. 60 A 10.0.0.7"); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, writeRecords(t, l, "h.db.test. 60 TXT old", "x.h.db.test. 60 TXT old", "a.b.h.db.test. 60 TXT old", "g.db.test. 60 A 10.0.0.7"))
 		configure(declared)
-		if err := write("k.db.test. 60 A 10.0.0.8"); err != nil {
+		if err := writeRecords(t, l, "k.db.test. 60 A 10.0.0.8"); err != nil {
 			t.Errorf("%q: a program cannot write any more: %v", declared, err)
 		}
-		v, err := new(Builder).View(l.State())
-		if err != nil {
-			t.Errorf("%q: %v", declared, err)
-		}
-		var text strings.Builder
-		if err := v.WriteZone(&text, "db.test"); err != nil {
-			t.Fatal(err)
-		}
-		for _, want := range []string{"g.db.test.\t60\tIN\tA\t10.0.0.7", "k.db.test.\t60\tIN\tA\t10.0.0.8"} {
-			if !strings.Contains(text.String(), want) {
-				t.Errorf("%q: no %s in\n%s", declared, want, &text)
-			}
-		}
+		t.Logf("beside %q", declared)
+		wantAll(t, zoneText(t, new(Builder), l.State(), "db.test"), "g.db.test.\t60\tIN\tA\t10.0.0.7", "k.db.test.\t60\tIN\tA\t10.0.0.8")
 	}
 }
 
@@ -83,38 +75,15 @@ func TestNobodyWritesIntoTheCatalog(t *testing.T) {
 
 // Who looks for a record in the configuration that a program has written shall be told.
 func TestTraceTellsWhoWroteARecord(t *testing.T) {
-	l := memlog.New()
-	w := &Writer{Node: l}
-	for _, c := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: config("mail A 10.0.0.1\nftp A 10.0.0.2")}} {
-		l.Must(t, c)
-	}
-	var records []dns.RR
-	for _, text := range []string{"mail.db.test. 60 A 10.0.0.9", "_acme-challenge.db.test. 60 A 10.0.0.8"} {
-		rr, err := dns.NewRR(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		records = append(records, rr)
-	}
-	for _, text := range []string{"mail.db.test. 60 A 10.0.0.1", "ftp.db.test. 60 A 10.0.0.2"} { // declared ones stay
-		rr, _ := dns.NewRR(text)
-		records = append(records, rr)
-	}
-	if _, err := w.Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: "k", Records: records}); err != nil {
-		t.Fatal(err)
-	}
-	v, err := new(Builder).View(l.State())
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := configured(t, "mail A 10.0.0.1\nftp A 10.0.0.2")
+	must.NoError(t, writeRecords(t, l, "mail.db.test. 60 A 10.0.0.9", "_acme-challenge.db.test. 60 A 10.0.0.8",
+		"mail.db.test. 60 A 10.0.0.1", "ftp.db.test. 60 A 10.0.0.2")) // declared ones stay
+	v := must.Get(new(Builder).View(l.State()))(t)
 	for name, want := range map[string]string{
 		"mail.db.test": "a static record of the configuration, and what a program has added", "ftp.db.test": "a static record of the configuration",
 		"_acme-challenge.db.test": "written by a program",
 	} {
-		tr, err := v.Trace(name, "A", 0, netip.Addr{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		tr := must.Get(v.Trace(name, "A", 0, netip.Addr{}))(t)
 		if got := How(l.State(), &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
 			t.Errorf("%s: %q, not %q", name, got, want)
 		}
@@ -123,10 +92,7 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 
 // A program with thousands of hosts fills its own room, is warned of before, and takes none from another one.
 func TestEachKeyHasItsOwnRoom(t *testing.T) {
-	l := memlog.New()
-	for _, c := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: config("")}} {
-		l.Must(t, c)
-	}
+	l := configured(t, "")
 	write := func(key, name string, class uint16) error {
 		rr := &dns.TXT{Hdr: dns.RR_Header{Name: name + ".db.test.", Rrtype: dns.TypeTXT, Class: class, Ttl: 60}, Txt: slices.Repeat([]string{strings.Repeat("x", 250)}, 40)}
 		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: key, Records: []dns.RR{rr}})

@@ -9,18 +9,6 @@ import (
 	"quorate/witness"
 )
 
-func config(records string) witness.Config {
-	return witness.Config{
-		Hosts: []witness.Host{{Name: "db1", Addresses: []string{"10.0.1.1"}}},
-		Zones: []witness.ZoneSpec{{Name: "db.test", Records: records, NS: []witness.NameServer{
-			{Name: "ns1", Address: "10.0.0.1"}, {Name: "NS1", Address: "10.0.0.2"}, {Name: "ns1", Address: "2001:db8::1"},
-		}}},
-		Clusters: []witness.ClusterSpec{{
-			Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test.", Members: []witness.MemberSpec{{Name: "pg1", Host: "db1"}},
-		}},
-	}
-}
-
 func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
 		records string
@@ -57,11 +45,7 @@ func TestCheckOfTheZoneItself(t *testing.T) {
 	for _, f := range Check(&cfg) {
 		fmt.Fprintln(&all, f.Path, f.Msg)
 	}
-	for _, want := range []string{"zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: name server left out", "has the address 0.0.0.0"} {
-		if !strings.Contains(all.String(), want) {
-			t.Errorf("no fault %q in\n%s", want, &all)
-		}
-	}
+	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: name server left out", "has the address 0.0.0.0")
 	if n := strings.Count(all.String(), "\n"); n != 4 {
 		t.Errorf("%d faults:\n%s", n, &all)
 	}
@@ -75,21 +59,8 @@ func TestViewHasTheStaticRecords(t *testing.T) {
 	}
 	b := new(Builder)
 	for range 2 {
-		v, err := b.View(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var text strings.Builder
-		if err := v.WriteZone(&text, "db.test"); err != nil {
-			t.Fatal(err)
-		}
-		for _, want := range []string{
-			"db.db.test.\t300\tIN\tCNAME\tprimary.demo.db.test.", `TYPE65400\# 1 00`, "ns1.db.test.\t3600\tIN\tA\t10.0.0.1", "ns1.db.test.\t3600\tIN\tA\t10.0.0.2", "AAAA\t2001:db8::1",
-		} {
-			if !strings.Contains(strings.ReplaceAll(text.String(), "65400\t", "65400"), want) {
-				t.Errorf("no %q in\n%s", want, &text)
-			}
-		}
+		wantAll(t, strings.ReplaceAll(zoneText(t, b, s, "db.test"), "65400\t", "65400"),
+			"db.db.test.\t300\tIN\tCNAME\tprimary.demo.db.test.", `TYPE65400\# 1 00`, "ns1.db.test.\t3600\tIN\tA\t10.0.0.1", "ns1.db.test.\t3600\tIN\tA\t10.0.0.2", "AAAA\t2001:db8::1")
 	}
 	if len(b.texts) != 1 {
 		t.Errorf("%d zones are kept", len(b.texts))
@@ -100,19 +71,8 @@ func TestViewHasTheStaticRecords(t *testing.T) {
 func TestCatalogFollowsTheConfiguration(t *testing.T) {
 	s, _, _ := witness.New().Apply(witness.Entry{Index: 7, Term: 1, Cmd: witness.Configure{Config: config("")}})
 	s, _, _ = s.Apply(witness.Entry{Index: 8, Term: 1, Cmd: witness.RefreshDNS{}})
-	v, err := (&Builder{Catalog: "catalog.test"}).View(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var text strings.Builder
-	if err := v.WriteZone(&text, "catalog.test"); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{" 7 1200 ", "NS\tinvalid.", "version.catalog.test.\t3600\tIN\tTXT\t\"2\"", ".zones.catalog.test.\t3600\tIN\tPTR\tdb.test."} {
-		if !strings.Contains(text.String(), want) {
-			t.Errorf("no %q in\n%s", want, &text)
-		}
-	}
+	wantAll(t, zoneText(t, &Builder{Catalog: "catalog.test"}, s, "catalog.test"),
+		" 7 1200 ", "NS\tinvalid.", "version.catalog.test.\t3600\tIN\tTXT\t\"2\"", ".zones.catalog.test.\t3600\tIN\tPTR\tdb.test.")
 }
 
 func TestStaticRecordsNeedTheNextLevel(t *testing.T) {
@@ -131,12 +91,7 @@ func TestDataOfMembers(t *testing.T) {
 	if faults := Check(&cfg); len(faults) > 0 || witness.Needs(witness.Configure{Config: cfg}) != 2 {
 		t.Errorf("%v, level %d", faults, witness.Needs(witness.Configure{Config: cfg}))
 	}
-	s, _, _ := witness.New().Apply(witness.Entry{Index: 7, Term: 1, Cmd: witness.Configure{Config: cfg}})
-	v, err := new(Builder).View(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	trace, err := v.Trace("_http._tcp.primary.demo.db.test", "SRV", 0, netip.Addr{})
+	trace, err := newFixture(t, cfg).view().Trace("_http._tcp.primary.demo.db.test", "SRV", 0, netip.Addr{})
 	if err != nil || trace.Rcode != "NOERROR" || trace.Steps[0].Cluster != "demo" {
 		t.Errorf("there is no holder, and the name does not exist: %+v, %v", trace, err)
 	}
@@ -153,20 +108,9 @@ func TestDataOfTargetThatIsOff(t *testing.T) {
 	cfg.Pools = []witness.PoolSpec{{Name: "web", Zone: "db.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{
 		{Name: "x", Addresses: []string{"10.0.1.1"}, Data: map[string]string{"MX": "10 x"}}, {Name: "y", Addresses: []string{"10.0.1.2"}, Data: map[string]string{"MX": "10 y"}},
 	}}}
-	s := witness.New()
-	for _, c := range []witness.Command{
-		witness.Bootstrap{ClusterID: 1, Level: witness.Level},
-		witness.Configure{Config: cfg},
-		witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: "db1", By: "anna", Reason: "test"}},
-	} {
-		var res witness.Result
-		if s, res, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: c}); res.Err != nil {
-			t.Fatal(res.Err)
-		}
-	}
-	s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: witness.PlanCmd{Plan: *witness.Decide(witness.View{State: s})}})
-	v, _ := new(Builder).View(s)
-	if trace, err := v.Trace("web.db.test", "MX", 0, netip.Addr{}); err != nil || len(trace.Answer) != 1 || !strings.Contains(trace.Answer[0], "10 y") {
+	f := newFixture(t, cfg)
+	f.confirmOff("db1")
+	if trace, err := f.view().Trace("web.db.test", "MX", 0, netip.Addr{}); err != nil || len(trace.Answer) != 1 || !strings.Contains(trace.Answer[0], "10 y") {
 		t.Errorf("%+v, %v", trace, err)
 	}
 }
@@ -219,6 +163,59 @@ func TestNamesOfPoolsApart(t *testing.T) {
 		}
 		if strings.Join(got, "\n") != tt.want {
 			t.Errorf("%q, want %q", got, tt.want)
+		}
+	}
+}
+
+// A host that is proven off is named nowhere, also if no cluster with names and no pool has it.
+func TestFencedHostOutsideOfTheZones(t *testing.T) {
+	cfg := config("app A 10.0.9.1\napp A 10.0.9.2")
+	cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "app1", Addresses: []string{"10.0.9.1"}})
+	cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{
+		Name: "inner", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "app1", Host: "app1"}},
+	})
+	f := newFixture(t, cfg)
+	f.confirmOff("app1")
+	if text := zoneText(t, &f.builder, f.s, "db.test"); !f.s.Host("app1").Fenced || strings.Contains(text, "10.0.9.1") || !strings.Contains(text, "10.0.9.2") {
+		t.Errorf("app1 is off: %t, and the zone is\n%s", f.s.Host("app1").Fenced, text)
+	}
+}
+
+// A record that leads to a name which our zones would have, and have not, is most often misspelt.
+func TestWarnings(t *testing.T) {
+	for records, want := range map[string]string{
+		"":                         "",
+		"app CNAME primary.demo":   "",
+		"app CNAME replica.demo":   "",
+		"app CNAME pg1.demo":       "",
+		"app CNAME www":            "", // a pool
+		"app CNAME ns1":            "",
+		"app CNAME @":              "",
+		"app CNAME primary.pg":     "1 app.db.test. CNAME leads to primary.pg.db.test.",
+		"\n\napp CNAME pg2.demo":   "3 app.db.test. CNAME leads to pg2.demo.db.test.",
+		"app CNAME x.example.org.": "", // nobody here knows
+		"@ MX 10 mail\n  MX 20 mail2\nmail A 192.0.2.1": "1 db.test. MX leads to mail2.db.test.",
+		"@ MX 0 .\n_x._tcp SRV 0 0 0 .":                 "",
+		"_x._tcp SRV 0 0 80 host":                       "1 _x._tcp.db.test. SRV leads to host.db.test.",
+		"app CNAME x.any\n*.any A 192.0.2.1":            "",
+		"app CNAME x.sub\nsub NS ns.example.org.":       "",
+		"app CNAME x.old\nold DNAME example.org.":       "",
+		"app CNAME b\na.b A 192.0.2.1":                  "", // it exists, without records
+	} {
+		cfg := config(records)
+		cfg.Pools = []witness.PoolSpec{{Name: "www", Zone: "db.test", Check: witness.CheckSpec{Port: 80}, Targets: []witness.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.7"}}}}}
+		if faults := Check(&cfg); len(faults) > 0 || len(cfg.Validate(nil)) > 0 {
+			t.Fatalf("%q: %v %v", records, faults, cfg.Validate(nil))
+		}
+		var got []string
+		for _, f := range Warnings(&cfg) {
+			if f.Path != "zones[0].records" {
+				t.Errorf("%q: %+v", records, f)
+			}
+			got = append(got, fmt.Sprint(f.Line, " ", f.Msg))
+		}
+		if text := strings.Join(got, "\n"); !strings.HasPrefix(text, want) || (want == "") != (text == "") || len(got) > 1 {
+			t.Errorf("%q: %q, want %q", records, text, want)
 		}
 	}
 }

@@ -225,11 +225,7 @@ func TestServerErrorIsNotPassedOn(t *testing.T) {
 // a vote for two intervals before its first echo request, begins with a new one.
 func TestSlowInit(t *testing.T) {
 	r := newRig(t, 1)
-	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
-	id := r.dialled()[0]
-	r.local(clientInit())
-	r.step(Ready{id})
-	init := inits(t, r.toUp(id))
+	id, init := r.ask()
 	r.pass(3 * time.Second)
 	r.up(id, reply(init.Seq, true))
 	if len(r.toLocal()) != 0 {
@@ -250,11 +246,8 @@ func TestSlowInit(t *testing.T) {
 
 func TestRefusedSession(t *testing.T) {
 	r := newRig(t, 1)
-	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
-	id := r.dialled()[0]
-	r.local(clientInit())
-	r.step(Ready{id})
-	refusal := reply(inits(t, r.toUp(id)).Seq, true)
+	id, init := r.ask()
+	refusal := reply(init.Seq, true)
 	refusal.Code = wire.TieBreakerDiffersFromOtherNodes
 	r.up(id, refusal)
 	got := r.toLocal()

@@ -107,14 +107,11 @@ func clientInit() wire.Init {
 }
 
 func reply(seq uint32, hold bool) wire.InitReply {
-	options := wire.Options()
+	m := wire.NewInitReply(seq, wire.NoError)
 	if hold {
-		options = append(options, wire.OptHold)
+		m.Options = append(m.Options, wire.OptHold)
 	}
-	return wire.InitReply{
-		Seq: seq, Messages: wire.Types(), Options: options, MaxRequest: wire.MaxMessage, MaxReply: wire.MaxMessage,
-		Algorithms: []wire.Algorithm{wire.AlgorithmFFSplit},
-	}
+	return m
 }
 
 // inits returns the INIT among messages.
@@ -129,16 +126,26 @@ func inits(t *testing.T, messages []wire.Message) wire.Init {
 	return wire.Init{}
 }
 
-// start brings a session up, with the first witness, and everything that the
-// client says at its beginning; it returns the connection.
-func (r *rig) start(hold bool) int {
+// ask brings it so far that the first witness was asked for a session.
+func (r *rig) ask() (id int, init wire.Init) {
 	r.t.Helper()
 	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
 	id, ok := r.dialled()[0]
 	if !ok {
 		r.t.Fatalf("no witness is dialled: %+v", r.out)
 	}
+	r.local(clientInit())
 	r.step(Ready{id})
+	return id, inits(r.t, r.toUp(id))
+}
+
+// start brings a session up, with the first witness, and everything that the
+// client says at its beginning; it returns the connection.
+func (r *rig) start(hold bool) int {
+	r.t.Helper()
+	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
+	id := r.dialled()[0]
+	r.step(Ready{id}) // before INIT, unlike in ask
 	r.local(clientInit())
 	init := inits(r.t, r.toUp(id))
 	r.up(id, reply(init.Seq, hold))

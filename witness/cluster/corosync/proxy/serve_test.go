@@ -78,11 +78,7 @@ func (s *scripted) serve(nc net.Conn) {
 	var ring wire.RingID
 	var voteSeq uint32
 	for {
-		f, err := r.Next()
-		if err != nil {
-			return
-		}
-		m, err := wire.Decode(f)
+		m, err := r.Message()
 		if err != nil {
 			return
 		}

@@ -2,6 +2,7 @@ package qnetd
 
 import (
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,6 +43,7 @@ func TestLongListsStayOutOfTheLog(t *testing.T) {
 // A client whose INIT was refused has no session: it must not keep a place that
 // others need, however lively it is.
 func TestRefusedInitKeepsNoPlace(t *testing.T) {
+	t.Parallel()
 	s, _ := serve(t, nil)
 	join(t, s, 1)
 	p := dial(t, s)
@@ -63,14 +65,10 @@ func TestResetProvesNothing(t *testing.T) {
 	s, n := serve(t, nil)
 	p := join(t, s, 1)
 	p.say(config(3), members(4, wire.RingID{NodeID: 1, Seq: 9}, 1))
-	if v := hearUntil[wire.VoteInfo](p); v.Vote != wire.ACK {
-		t.Fatalf("a lone node is told %v", v.Vote)
-	}
+	p.voted()
 	_ = p.conn.(*net.TCPConn).SetLinger(0)
 	_ = p.conn.Close()
-	until(t, "its session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
-	g := witness.QuorumOf(n.State().Cluster("lab")).Node(1).Gone
-	if g == nil || g.Void() < 2*8*time.Second {
+	if g := n.ended(t).Gone; g == nil || g.Void() < 2*8*time.Second {
 		t.Errorf("its vote is taken for void too early: %+v", g)
 	}
 }
@@ -84,4 +82,21 @@ func TestTooManyMessages(t *testing.T) {
 		t.Errorf("beyond the budget of its connection it gets %v", m)
 	}
 	hearUntil[wire.EchoReply](calm.say(wire.NewEchoRequest(1)))
+}
+
+type refusals struct{ atomic.Int32 }
+
+func (r *refusals) TurnedAway(_, _, _ string) { r.Add(1) }
+func (*refusals) Failed(error) bool           { return false }
+
+// Neither messages nor new sessions of a host beyond its budget get into the log, and the witness owns up to both.
+func TestHostBeyondItsBudget(t *testing.T) {
+	var told refusals
+	s, _ := serve(t, func(s *Server) { s.Hearing, s.entries.Rate, s.entries.Burst = &told, 0.001, 1 })
+	first := join(t, s, 1)
+	second := dial(t, s).say(preinit())
+	second.hear()
+	if a, b := first.say(config(3)).hear(), second.say(initOf(2)).hear(); a != nil || b != nil || told.Load() != 2 {
+		t.Errorf("answers %v and %v, %d turned away", a, b, told.Load())
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/wire"
 )
@@ -20,7 +21,26 @@ type soleNode struct {
 	late atomic.Int64 // nanoseconds between a new state and the answer to who proposed it
 }
 
-func newSoleNode() *soleNode { return &soleNode{Node: memlog.New()} }
+// newSoleNode knows the cluster "lab" of nodes 1 and 2, which corosync calls "labcluster".
+func newSoleNode(t *testing.T) *soleNode {
+	n := &soleNode{Node: memlog.New()}
+	must.Get(n.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
+		Hosts: []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
+		Clusters: []witness.ClusterSpec{{Name: "lab", Kind: witness.KindCorosync, Qnetd: "labcluster", Members: []witness.MemberSpec{
+			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
+		}}},
+	}}))(t)
+	return n
+}
+
+func (n *soleNode) quorum() *witness.Quorum { return witness.QuorumOf(n.State().Cluster("lab")) }
+
+// ended waits until the session of node 1 is over, and returns the node.
+func (n *soleNode) ended(t *testing.T) *witness.QuorumNode {
+	t.Helper()
+	until(t, "its session is over", func() bool { return n.quorum().Node(1).Session == nil })
+	return n.quorum().Node(1)
+}
 
 func (n *soleNode) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
 	defer time.Sleep(time.Duration(n.late.Load()))
@@ -37,25 +57,15 @@ func (n *soleNode) lead(on bool) {
 	_, _ = n.Apply(witness.Touch{})
 }
 
-// serve runs a server on loopback for the cluster "labcluster" of nodes 1 and 2.
+// serve runs a server on loopback.
 func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
 	t.Helper()
-	n := newSoleNode()
-	if _, err := n.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
-		Hosts: []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []witness.ClusterSpec{{Name: "lab", Kind: witness.KindCorosync, Qnetd: "labcluster", Members: []witness.MemberSpec{
-			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
-		}}},
-	}}); err != nil {
-		t.Fatal(err)
-	}
+	n := newSoleNode(t)
 	s := &Server{Listen: "127.0.0.1:0", Node: n, Log: slog.New(slog.DiscardHandler), TLS: TLS{Mode: TLSOff}, Contact: 2 * time.Second}
 	if edit != nil {
 		edit(s)
 	}
-	if err := s.Open(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, s.Open())
 	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.Alive(ctx, "w1", req) })
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -66,14 +76,16 @@ func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
 			t.Error(err)
 		}
 	})
-	until(t, "the port is open", func() bool {
-		c, err := net.Dial("tcp", s.Addr())
-		if err == nil {
-			_ = c.Close()
-		}
-		return err == nil
-	})
+	until(t, "the port is open", func() bool { return knock(s) == nil })
 	return s, n
+}
+
+func knock(s *Server) error {
+	c, err := net.Dial("tcp", s.Addr())
+	if err == nil {
+		_ = c.Close()
+	}
+	return err
 }
 
 // until waits for something; a minute is enough on the busiest machine.
@@ -96,10 +108,7 @@ type peer struct {
 
 func dial(t *testing.T, s *Server) *peer {
 	t.Helper()
-	c, err := net.Dial("tcp", s.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := must.Get(net.Dial("tcp", s.Addr()))(t)
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	return &peer{t: t, conn: c, r: wire.NewReader(c, wire.MaxMessage)}
@@ -107,19 +116,14 @@ func dial(t *testing.T, s *Server) *peer {
 
 func (p *peer) raw(b ...byte) *peer {
 	p.t.Helper()
-	if _, err := p.conn.Write(b); err != nil {
-		p.t.Fatal(err)
-	}
+	must.Get(p.conn.Write(b))(p.t)
 	return p
 }
 
 func (p *peer) say(ms ...wire.Message) *peer {
 	p.t.Helper()
 	for _, m := range ms {
-		raw, err := wire.Append(nil, m)
-		if err != nil {
-			p.t.Fatal(err)
-		}
+		raw := must.Get(wire.Append(nil, m))(p.t)
 		p.raw(raw...)
 	}
 	return p
@@ -136,11 +140,25 @@ func (p *peer) hear() wire.Message {
 		}
 		return nil
 	}
-	m, err := wire.Decode(f)
-	if err != nil {
-		p.t.Fatal(err)
+	return must.Get(wire.Decode(f))(p.t)
+}
+
+// cutOff waits for the end of the connection. A SERVER_ERROR would make the client exit for good.
+func (p *peer) cutOff() {
+	p.t.Helper()
+	for m := p.hear(); m != nil; m = p.hear() {
+		if e, ok := m.(wire.ServerError); ok {
+			p.t.Errorf("the server says %v", e.Code)
+		}
 	}
-	return m
+}
+
+// voted waits for the vote of a node that is alone.
+func (p *peer) voted() {
+	p.t.Helper()
+	if m := hearUntil[wire.VoteInfo](p); m.Vote != wire.ACK {
+		p.t.Fatalf("a lone node is told %v", m.Vote)
+	}
 }
 
 // hearUntil drops messages until one of a type comes.

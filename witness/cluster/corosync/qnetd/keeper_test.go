@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/vote"
 )
@@ -27,23 +28,16 @@ type vigil struct {
 const vigilHB = 8 * time.Second
 
 func newVigil(t *testing.T) *vigil {
-	n := newSoleNode()
+	n := newSoleNode(t)
 	v := &vigil{T: t, n: n}
-	v.propose(witness.Configure{By: "test", Config: witness.Config{
-		Hosts: []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []witness.ClusterSpec{{Name: "lab", Kind: witness.KindCorosync, Members: []witness.MemberSpec{
-			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
-		}}},
-	}})
 	for node := uint32(1); node <= 2; node++ {
-		base := witness.QnetdOp{Cluster: "lab", Node: node, Conn: 1}
 		var ops []witness.QnetdOp
 		for i, op := range []witness.QnetdOp{
 			{Kind: witness.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: uint32(vigilHB / time.Millisecond), TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}},
 			{Kind: witness.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
 			{Kind: witness.QnetdMembership, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}},
 		} {
-			op.Cluster, op.Node, op.Conn, op.Op = base.Cluster, base.Node, base.Conn, uint64(i)
+			op.Cluster, op.Node, op.Conn, op.Op = "lab", node, 1, uint64(i)
 			ops = append(ops, op)
 		}
 		v.propose(witness.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops})
@@ -60,13 +54,11 @@ func owner(node uint32) string { return []string{"", "w1", "w2"}[node] }
 
 func (v *vigil) propose(c witness.Command) {
 	v.Helper()
-	if _, err := v.n.Propose(v.Context(), c); err != nil {
-		v.Fatal(err)
-	}
+	must.Get(v.n.Propose(v.Context(), c))(v)
 }
 
 func (v *vigil) node(id uint32) *witness.QuorumNode {
-	return witness.QuorumOf(v.n.State().Cluster("lab")).Node(id)
+	return v.n.quorum().Node(id)
 }
 
 // report has the owner of a node report every second for a while.
@@ -164,18 +156,18 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
 		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{Kind: witness.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: witness.GoneClosed}}})
 		time.Sleep(29 * time.Second)
-		if why := witness.QuorumOf(v.n.State().Cluster("lab")).NotVoting; why != "" {
+		if why := v.n.quorum().NotVoting; why != "" {
 			t.Errorf("alert after 29 s: %s", why)
 		}
 		time.Sleep(5 * time.Second)
-		if why := witness.QuorumOf(v.n.State().Cluster("lab")).NotVoting; why != "n1 not connected" {
+		if why := v.n.quorum().NotVoting; why != "n1 not connected" {
 			t.Errorf("the alert says %q", why)
 		}
 		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{
 			Kind: witness.QnetdInit, Cluster: "lab", Node: 1, Conn: 2, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
 		}}})
 		time.Sleep(3 * time.Second)
-		if why := witness.QuorumOf(v.n.State().Cluster("lab")).NotVoting; why != "" {
+		if why := v.n.quorum().NotVoting; why != "" {
 			t.Errorf("the alert stays: %s", why)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/wire"
 )
@@ -77,11 +78,7 @@ func TestCutOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := dial(t, s).say(say...)
-			for m := p.hear(); m != nil; m = p.hear() {
-				if e, ok := m.(wire.ServerError); ok {
-					t.Errorf("the server says %v", e.Code)
-				}
-			}
+			p.cutOff()
 		})
 	}
 	// Its owner looks at the status, not into the log of one witness. The others had a session.
@@ -137,17 +134,12 @@ func TestOneByteAtATime(t *testing.T) {
 	s, _ := serve(t, nil)
 	p := dial(t, s)
 	for _, m := range []wire.Message{preinit(), initOf(1), config(3), members(4, wire.RingID{NodeID: 1, Seq: 9}, 1)} {
-		raw, err := wire.Append(nil, m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Get(wire.Append(nil, m))(t)
 		for _, b := range raw {
 			p.raw(b)
 		}
 	}
-	if m := hearUntil[wire.VoteInfo](p); m.Vote != wire.ACK {
-		t.Errorf("a lone node is told %v", m.Vote)
-	}
+	p.voted()
 }
 
 // TestVoteFollowsAnswers: a witness knows the new state before the answer to the
@@ -164,9 +156,7 @@ func TestVoteFollowsAnswers(t *testing.T) {
 			t.Fatalf("before the answer to message %d comes %+v", want, m)
 		}
 	}
-	if m := hearUntil[wire.VoteInfo](p); m.Vote != wire.ACK {
-		t.Errorf("a lone node is told %v", m.Vote)
-	}
+	p.voted()
 }
 
 // TestEchoIsByteForByte also in an order and with options that no client sends.
@@ -183,32 +173,17 @@ func TestEchoIsByteForByte(t *testing.T) {
 // TestNoContact: a witness that loses its leader ends its sessions and refuses
 // connections; when it has one again, it serves.
 func TestNoContact(t *testing.T) {
+	t.Parallel()
 	s, n := serve(t, nil)
 	p := join(t, s, 1)
 	n.lead(false)
-	for m := p.hear(); m != nil; m = p.hear() {
-		if e, ok := m.(wire.ServerError); ok {
-			t.Errorf("the server says %v", e.Code)
-		}
-	}
-	until(t, "connections are refused", func() bool {
-		c, err := net.Dial("tcp", s.Addr())
-		if err == nil {
-			_ = c.Close()
-		}
-		return errors.Is(err, syscall.ECONNREFUSED)
-	})
+	p.cutOff()
+	until(t, "connections are refused", func() bool { return errors.Is(knock(s), syscall.ECONNREFUSED) })
 	n.lead(true)
-	until(t, "connections are taken", func() bool {
-		c, err := net.Dial("tcp", s.Addr())
-		if err == nil {
-			_ = c.Close()
-		}
-		return err == nil
-	})
+	until(t, "connections are taken", func() bool { return knock(s) == nil })
 	join(t, s, 1)
 	until(t, "the state has the new session", func() bool {
-		q := witness.QuorumOf(n.State().Cluster("lab")).Node(1)
+		q := n.quorum().Node(1)
 		return q != nil && q.Session != nil && s.has(q.Session.Conn)
 	})
 }
@@ -229,6 +204,7 @@ func TestIdleConnections(t *testing.T) {
 
 // TestClientThatDoesNotRead is cut off, and others are served on.
 func TestClientThatDoesNotRead(t *testing.T) {
+	t.Parallel()
 	s, n := serve(t, nil)
 	deaf := join(t, s, 1)
 	body := append([]byte{0x70, 1, 0x70, 0}, bytes.Repeat([]byte("x"), 0x7000)...)
@@ -239,13 +215,14 @@ func TestClientThatDoesNotRead(t *testing.T) {
 			break
 		}
 	}
-	until(t, "its session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
+	n.ended(t)
 	join(t, s, 2)
 }
 
 // TestDeadPeer: a silent client is dead after 2.25 heartbeats, not before the two
 // after which it gives up itself.
 func TestDeadPeer(t *testing.T) {
+	t.Parallel()
 	for _, hb := range []uint32{1000, 8000, 120000} {
 		own := 2 * time.Duration(hb) * time.Millisecond
 		if got := witness.PeerLimit(hb); got <= own {
@@ -263,16 +240,12 @@ func TestDeadPeer(t *testing.T) {
 	hearUntil[wire.VoteInfo](p)
 	for p.hear() != nil {
 	}
-	until(t, "its session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
-	if text := lastEvents(n); !strings.Contains(text, "silent for longer than its client waits") {
-		t.Errorf("the log does not say why:\n%s", text)
-	}
-}
-
-func lastEvents(n *soleNode) string {
-	var b strings.Builder
+	n.ended(t)
+	var told string
 	for _, ev := range n.State().Events(0) {
-		b.WriteString(ev.Text + "\n")
+		told += ev.Text + "\n"
 	}
-	return b.String()
+	if !strings.Contains(told, "silent for longer than its client waits") {
+		t.Errorf("the log does not say why:\n%s", told)
+	}
 }

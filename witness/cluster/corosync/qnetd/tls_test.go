@@ -4,61 +4,45 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"net"
 	"path/filepath"
 	"testing"
 	"time"
 
-	"quorate/witness"
+	"quorate/test/must"
 	"quorate/witness/cluster/corosync/authority"
 	"quorate/witness/cluster/corosync/client"
 	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/member/pki"
 )
 
-// pki is an authority with what it made for a server and for two clusters.
-type pki struct {
+// certificates is an authority with what it made for a server and for two clusters.
+type certificates struct {
 	server   *tls.Config
 	roots    *x509.CertPool
 	clusters map[string]tls.Certificate
 }
 
-func newPKI(t *testing.T) *pki {
+func newCertificates(t *testing.T) *certificates {
 	t.Helper()
 	dir, now := t.TempDir(), time.Now()
-	ca, err := authority.Create(dir, now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := ca.Server(now); err != nil {
-		t.Fatal(err)
-	}
-	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, authority.ServerCertFile), filepath.Join(dir, authority.ServerKeyFile))
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &pki{roots: x509.NewCertPool(), clusters: map[string]tls.Certificate{}}
+	ca := must.Get(authority.Create(dir, now))(t)
+	must.Get(ca.Server(now))(t)
+	pair := must.Get(tls.LoadX509KeyPair(filepath.Join(dir, authority.ServerCertFile), filepath.Join(dir, authority.ServerKeyFile)))(t)
+	p := &certificates{roots: x509.NewCertPool(), clusters: map[string]tls.Certificate{}}
 	p.roots.AppendCertsFromPEM(ca.PEM())
 	p.server = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: p.roots}
 	for _, name := range []string{"labcluster", "other"} {
 		key, request, err := authority.NewKey(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cert, err := ca.Sign(request, false, now)
-		if err != nil {
-			t.Fatal(err)
-		}
-		pair, err := tls.X509KeyPair(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}), key)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
+		cert := must.Get(ca.Sign(request, false, now))(t)
+		pair := must.Get(tls.X509KeyPair(pki.EncodeCert(cert.Raw), key))(t)
 		p.clusters[name] = pair
 	}
 	return p
 }
 
-func (p *pki) client(cluster string) *tls.Config {
+func (p *certificates) client(cluster string) *tls.Config {
 	pair, ok := p.clusters[cluster]
 	c := client.TLSConfig(p.roots, pair, func(string) {})
 	if !ok {
@@ -68,12 +52,9 @@ func (p *pki) client(cluster string) *tls.Config {
 }
 
 // enter tries to become a session with a certificate of some cluster; "" has none.
-func enter(t *testing.T, s *Server, p *pki, cert string) (*client.Conn, error) {
+func enter(t *testing.T, s *Server, p *certificates, cert string) (*client.Conn, error) {
 	t.Helper()
-	nc, err := net.Dial("tcp", s.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
+	nc := dial(t, s).conn
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var config *tls.Config
@@ -90,7 +71,7 @@ func enter(t *testing.T, s *Server, p *pki, cert string) (*client.Conn, error) {
 }
 
 func TestTLS(t *testing.T) {
-	p := newPKI(t)
+	p := newCertificates(t)
 	for _, mode := range []string{TLSRequired, TLSOn} {
 		t.Run(mode, func(t *testing.T) {
 			s, n := serve(t, func(s *Server) { s.TLS = TLS{Mode: mode, CertRequired: true, Config: p.server} })
@@ -100,18 +81,15 @@ func TestTLS(t *testing.T) {
 			if _, err := enter(t, s, p, "none"); err == nil {
 				t.Error("a client without a certificate is let in over TLS")
 			}
-			c, err := enter(t, s, p, "labcluster")
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := must.Get(enter(t, s, p, "labcluster"))(t)
 			if !c.TLS() {
 				t.Error("the session is not encrypted")
 			}
-			if q := witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session; !q.TLS || !q.Verified {
+			if q := n.quorum().Node(1).Session; !q.TLS || !q.Verified {
 				t.Errorf("the state says tls %t, verified %t", q.TLS, q.Verified)
 			}
 			_ = c.Close()
-			until(t, "the session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
+			n.ended(t)
 			if mode == TLSOn { // that is what "on" means
 				if _, err := enter(t, s, p, "plain"); err != nil {
 					t.Error(err)
@@ -138,15 +116,11 @@ func TestTLS(t *testing.T) {
 // in good order. The end of the TCP connection may be the kernel's doing, for a
 // qdevice that was killed and whose vote still counts.
 func TestBrokenTLSIsNotAGoodbye(t *testing.T) {
-	p := newPKI(t)
+	p := newCertificates(t)
 	s, n := serve(t, func(s *Server) { s.TLS = TLS{Mode: TLSRequired, CertRequired: true, Config: p.server} })
 	for _, polite := range []bool{false, true} {
-		nc, err := net.Dial("tcp", s.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
-		p1 := &peer{t: t, conn: nc, r: wire.NewReader(nc, wire.MaxMessage)}
-		p1.say(preinit())
+		p1 := dial(t, s).say(preinit())
+		nc := p1.conn
 		hearUntil[wire.PreinitReply](p1)
 		p1.say(wire.StartTLS{Seq: 2})
 		tc := tls.Client(nc, p.client("labcluster"))
@@ -161,8 +135,7 @@ func TestBrokenTLSIsNotAGoodbye(t *testing.T) {
 		} else {
 			_ = nc.(*net.TCPConn).CloseWrite()
 		}
-		until(t, "the session is over", func() bool { return witness.QuorumOf(n.State().Cluster("lab")).Node(1).Session == nil })
-		if node := witness.QuorumOf(n.State().Cluster("lab")).Node(1); node.May == polite {
+		if node := n.ended(t); node.May == polite {
 			t.Errorf("polite=%t: the ACK may be counted: %t", polite, node.May)
 		}
 		_ = nc.Close()

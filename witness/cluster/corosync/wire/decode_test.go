@@ -1,9 +1,11 @@
 package wire
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -127,7 +129,7 @@ func TestEncodeRefuses(t *testing.T) {
 		VoteInfo{Vote: 6},
 		HeuristicsChange{},
 		InitReply{Messages: make([]Type, 32768)},
-		NodeList{Nodes: make1(MaxClientMessage / 12)},
+		NodeList{Nodes: slices.Repeat([]NodeInfo{{NodeID: 1}}, MaxClientMessage/12)},
 	} {
 		if out, err := Append([]byte("x"), m); err == nil || string(out) != "x" {
 			t.Errorf("%v encodes to %d bytes, %v", m.Type(), len(out), err)
@@ -135,10 +137,42 @@ func TestEncodeRefuses(t *testing.T) {
 	}
 }
 
-func make1(n int) []NodeInfo {
-	out := make([]NodeInfo, n)
-	for i := range out {
-		out[i].NodeID = 1
+// FuzzDecode: no input panics, and what decodes encodes to something that
+// decodes to the same, in no more memory than a small multiple of the input.
+func FuzzDecode(f *testing.F) {
+	for _, raw := range golden(f) {
+		f.Add(raw)
+		f.Add(raw[:len(raw)-1])
+		f.Add(append(raw[:len(raw):len(raw)], 0))
 	}
-	return out
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		r := NewReader(bytes.NewReader(raw), MaxMessage)
+		for {
+			fr, err := r.Next()
+			if _, answer := CodeOf(err); answer {
+				continue
+			}
+			if err != nil {
+				return
+			}
+			m, err := Decode(fr)
+			if err != nil {
+				if _, answer := CodeOf(err); !answer {
+					t.Fatalf("no code for %v", err)
+				}
+				continue
+			}
+			again, err := Append(nil, m)
+			if err != nil {
+				t.Fatalf("%+v does not encode: %v", m, err)
+			}
+			back := must.Get(NewReader(bytes.NewReader(again), MaxClientMessage).Next())(t)
+			if same, err := Decode(back); err != nil || !reflect.DeepEqual(same, m) {
+				t.Fatalf("%+v comes back as %+v, %v", m, same, err)
+			}
+			if nodes, is := m.(NodeList); is && len(nodes.Nodes) > len(fr.Body)/12 {
+				t.Fatalf("%d nodes out of %d bytes", len(nodes.Nodes), len(fr.Body))
+			}
+		}
+	})
 }

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -15,30 +17,25 @@ import (
 
 // TestSplitAnywhere reads all vectors, one byte at a time and cut at every byte.
 func TestSplitAnywhere(t *testing.T) {
-	var stream []byte
-	for _, raw := range golden(t) {
-		stream = append(stream, raw...)
-	}
+	vectors := slices.Collect(maps.Values(golden(t)))
+	stream := slices.Concat(vectors...)
 	for cut := 0; cut <= len(stream); cut++ {
 		in := io.MultiReader(bytes.NewReader(stream[:cut]), bytes.NewReader(stream[cut:]))
-		count(t, in, len(golden(t)))
+		count(t, in, len(vectors))
 	}
-	count(t, iotest.OneByteReader(bytes.NewReader(stream)), len(golden(t)))
+	count(t, iotest.OneByteReader(bytes.NewReader(stream)), len(vectors))
 }
 
 func count(t *testing.T, in io.Reader, want int) {
 	t.Helper()
 	r := NewReader(in, MaxMessage)
 	for n := 0; ; n++ {
-		f, err := r.Next()
+		_, err := r.Message()
 		if err == io.EOF && n == want {
 			return
 		}
 		if err != nil {
 			t.Fatalf("frame %d of %d: %v", n, want, err)
-		}
-		if _, err := Decode(f); err != nil {
-			t.Fatalf("frame %d: %v", n, err)
 		}
 	}
 }
@@ -77,10 +74,7 @@ func TestLimit(t *testing.T) {
 	}
 
 	echo, _ := Append(nil, NewEchoRequest(1))
-	var stream []byte
-	stream = append(stream, frame(TypeNodeList, MaxMessage-HeaderSize+1)...)
-	stream = append(stream, frame(4711, 10)...)
-	stream = append(stream, echo...)
+	stream := slices.Concat(frame(TypeNodeList, MaxMessage-HeaderSize+1), frame(4711, 10), echo)
 	r = NewReader(bytes.NewReader(stream), MaxMessage)
 	var long *TooLongError
 	if _, err := r.Next(); !errors.As(err, &long) || long.Length != MaxMessage+1 {

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"bytes"
-	"encoding/hex"
 	"os"
 	"reflect"
 	"strings"
@@ -22,11 +21,7 @@ func golden(t testing.TB) map[string][]byte {
 			continue
 		}
 		name, digits, _ := strings.Cut(line, "\t")
-		raw, err := hex.DecodeString(digits)
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		out[name] = raw
+		out[name] = body(t, digits)
 	}
 	return out
 }
@@ -71,12 +66,7 @@ func TestGolden(t *testing.T) {
 	}
 	for name, want := range meaning {
 		raw := vectors[name]
-		frame, err := NewReader(bytes.NewReader(raw), MaxMessage).Next()
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-			continue
-		}
-		got, err := Decode(frame)
+		got, err := NewReader(bytes.NewReader(raw), MaxMessage).Message()
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s decodes to\n%+v, %v, want\n%+v", name, got, err, want)
 		}
@@ -138,17 +128,8 @@ func TestEveryMessage(t *testing.T) {
 	}
 	for _, m := range all {
 		seen[m.Type()] = true
-		raw, err := Append([]byte("before"), m)
-		if err != nil {
-			t.Errorf("%+v: %v", m, err)
-			continue
-		}
-		frame, err := NewReader(bytes.NewReader(raw[len("before"):]), MaxMessage).Next()
-		if err != nil {
-			t.Errorf("%+v: %v", m, err)
-			continue
-		}
-		if got, err := Decode(frame); err != nil || !reflect.DeepEqual(got, m) {
+		raw := must.Get(Append([]byte("before"), m))(t)
+		if got, err := NewReader(bytes.NewReader(raw[len("before"):]), MaxMessage).Message(); err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("%+v comes back as %+v, %v", m, got, err)
 		}
 	}

@@ -1,0 +1,77 @@
+package view
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/dnsfailover"
+	"quorate/test/must"
+	"quorate/witness"
+)
+
+// fixture is a state that a test applies entries to, and a builder that follows it.
+type fixture struct {
+	t       testing.TB
+	s       *witness.State
+	now     witness.Time // of the next entry
+	builder Builder
+}
+
+func newFixture(t testing.TB, cfg witness.Config) *fixture {
+	f := &fixture{t: t, s: witness.New(), now: time.Second}
+	f.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	f.apply(witness.Configure{Config: cfg, By: "anna"})
+	return f
+}
+
+// try applies a command that may be refused.
+func (f *fixture) try(cmd witness.Command) (res witness.Result) {
+	f.s, res, _ = f.s.Apply(witness.Entry{Index: f.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: f.now}, Cmd: cmd})
+	return res
+}
+
+func (f *fixture) apply(cmd witness.Command) {
+	f.t.Helper()
+	if res := f.try(cmd); res.Err != nil {
+		f.t.Fatalf("%s: %v", witness.Kind(cmd), res.Err)
+	}
+}
+
+// confirmOff has a person say that a host is off.
+func (f *fixture) confirmOff(host string) {
+	f.t.Helper()
+	f.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
+	f.apply(witness.PlanCmd{Plan: *witness.Decide(witness.View{State: f.s})})
+}
+
+func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.s))(f.t) }
+
+// zoneText is a zone as in a zone file.
+func zoneText(t testing.TB, b *Builder, s *witness.State, zone string) string {
+	t.Helper()
+	var text strings.Builder
+	must.NoError(t, must.Get(b.View(s))(t).WriteZone(&text, zone))
+	return text.String()
+}
+
+func wantAll(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, want := range parts {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+}
+
+func config(records string) witness.Config {
+	return witness.Config{
+		Hosts: []witness.Host{{Name: "db1", Addresses: []string{"10.0.1.1"}}},
+		Zones: []witness.ZoneSpec{{Name: "db.test", Records: records, NS: []witness.NameServer{
+			{Name: "ns1", Address: "10.0.0.1"}, {Name: "NS1", Address: "10.0.0.2"}, {Name: "ns1", Address: "2001:db8::1"},
+		}}},
+		Clusters: []witness.ClusterSpec{{
+			Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test.", Members: []witness.MemberSpec{{Name: "pg1", Host: "db1"}},
+		}},
+	}
+}
