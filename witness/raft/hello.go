@@ -50,6 +50,7 @@ func (n *Node) exchangeHellos(ctx context.Context) {
 		for _, s := range n.servers() {
 			name := string(s.ID)
 			if name != n.opts.Name {
+				// Side by side, so that a silent member does not make the others look old.
 				n.background.start(func() {
 					if _, err := n.hello(ctx, name); ctx.Err() == nil {
 						n.peers.missed(name, err) // silence shows as age
@@ -106,6 +107,7 @@ func (n *Node) hearHello(name string, h helloMessage) {
 		n.elapsed.hear(h.Elapsed, time.Now(), true)
 	}
 	if h.Index > 0 {
+		// Remembered in order to tell it later, should it come back with less.
 		n.peers.noteIndex(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
 	}
 	if n.foundAt(name) != "" { // clients are sent there when the leader has agreed
@@ -140,6 +142,7 @@ func (n *Node) forgetRemoved() {
 // knows: that does not change any more.
 func (n *Node) rememberCluster(ctx context.Context) {
 	for {
+		// The channel before the state, or a change between the two would be missed.
 		changed := n.Changed()
 		now := n.State().ClusterID
 		if n.opts.DataDir == "" || now != 0 && now == n.clusterID.Load() {

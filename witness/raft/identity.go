@@ -37,6 +37,9 @@ type identity struct {
 
 // MemberIDOf returns the numeric identity of the witness called name, as the
 // etcd API shows it: FNV-64a of the name, never zero.
+//
+// It is derived and not stored, so all agree on it without an entry. Zero is "no leader"
+// in the etcd API.
 func MemberIDOf(name string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name)) // cannot fail
@@ -49,6 +52,7 @@ func MemberIDOf(name string) uint64 {
 // claimDataDir makes dir ours, or says why it is not. It also proves that the disk
 // takes writes: a witness that cannot write must not vote.
 func claimDataDir(o *Options) (identity, error) {
+	// Stores in memory: each start is a new disk, and the peers treat it so.
 	if o.DataDir == "" {
 		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}, nil
 	}
@@ -86,6 +90,8 @@ func claimDataDir(o *Options) (identity, error) {
 	return id, nil
 }
 
+// createIdentity gives a directory its disk number, before there is a log. A log that is
+// there already has a past that a new number would deny.
 func createIdentity(path string, o *Options) (identity, error) {
 	if there, err := raftlog.Exists(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("cannot look for the log in %s: %w", o.DataDir, err)
@@ -121,6 +127,7 @@ func writeJSON(path string, v any) error {
 		return err
 	}
 	_, err = f.Write(append(raw, '\n'))
+	// Synced before the rename, or a power cut may leave the new name on an empty file.
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}

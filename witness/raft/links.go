@@ -130,6 +130,9 @@ func (l *links) ask(ctx context.Context, name, method string, req []byte) ([]byt
 }
 
 // handler returns what answers an internal call, or nil.
+//
+// It is looked up for each call, as other packages register theirs while connections are
+// open.
 func (n *Node) handler(method string) Handler {
 	h, _ := n.handlers.Load(method)
 	f, _ := h.(Handler)
@@ -137,6 +140,8 @@ func (n *Node) handler(method string) Handler {
 }
 
 // hosted are the internal calls that other packages answer.
+//
+// It is a closed list so that no package adds a call without a line in docs/calls.md.
 var hosted = []string{"drift.report", "probe.life", "qnetd.alive"}
 
 // Calls lists the internal calls. Every witness may make all of them, and nobody else any: see docs/calls.md.
@@ -156,6 +161,7 @@ func (n *Node) Handle(method string, fn Handler) {
 // again. It returns what the handler there returned, or a no-quorum error if
 // that witness cannot be reached.
 func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byte, error) {
+	// No connection to itself: this works without a majority, and before Raft runs.
 	if node == n.opts.Name {
 		h := n.handler(method)
 		if h == nil {
@@ -175,6 +181,8 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 	return resp, nil
 }
 
+// serveCalls also notes the host that the witness calls from: the first hint that it has
+// moved.
 func (n *Node) serveCalls(conn net.Conn, from string) {
 	if remote := conn.RemoteAddr(); remote != nil {
 		n.peers.amend(from, func(p *peerInfo) { p.from = cmp.Or(hostOf(remote), p.from) })

@@ -47,6 +47,7 @@ func (s *logLimiter) again(what string, now time.Time) (before int, yes bool) {
 	} else if last != nil {
 		before = last.times
 	}
+	// Forgetting all is good enough: the price is one line too many of each.
 	if len(s.lines) >= maxSaid {
 		clear(s.lines)
 	}
@@ -70,6 +71,8 @@ func (l hcLogger) Log(level hclog.Level, msg string, args ...any) {
 	}
 	about := msg
 	for i, a := range args {
+		// slog does not know hclog's lazy formats, and its JSON handler does not call
+		// String.
 		switch a := a.(type) {
 		case hclog.Format:
 			args[i] = fmt.Sprintf(a[0].(string), a[1:]...)
@@ -96,6 +99,8 @@ func (l hcLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args..
 func (l hcLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 func (hcLogger) IsWarn() bool                    { return true }
 func (hcLogger) IsError() bool                   { return true }
+
+// With shares the limiter, or each derived logger would have a budget of its own.
 func (l hcLogger) With(args ...any) hclog.Logger {
 	return hcLogger{Logger: l.Logger, log: l.log.With(args...), limiter: l.limiter}
 }

@@ -209,6 +209,7 @@ func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error
 	if err := n.transfer(ctx, r, ""); err != nil {
 		return err
 	}
+	// Until this node knows that it does not lead, the caller would come back to it.
 	select {
 	case <-l.ctx.Done():
 	case <-ctx.Done():
@@ -264,6 +265,7 @@ func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.M
 // addAndPromote adds a witness without a vote, waits until it has the log, and gives it
 // a vote. That is judged anew, into v: another witness may have failed meanwhile.
 func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, v *witness.MemberVerdict) error {
+	// A promotion names no address.
 	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
 		c.Peer = at
 	}
@@ -288,6 +290,7 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c w
 		if err := n.record(ctx, l, witness.MemberAdd, c); err != nil {
 			return err
 		}
+		// This changes no majority, so a wrong address or a dead newcomer does no harm.
 		if err := n.await(ctx, r.AddNonvoter(id, addr, 0, 0)); err != nil {
 			return memberError(err)
 		}
@@ -312,6 +315,8 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c w
 	}
 }
 
+// promote is the step that changes the majority. It counts from when the entry is
+// appended, not from its commit (thesis 4.1).
 func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
 	if n.votes(c.Name) {
 		return nil // its invitation was quicker
@@ -337,4 +342,7 @@ func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, 
 }
 
 // isRemoved says whether a witness was removed, and is no member any more.
+//
+// Both are asked, because the name is retired one entry before Raft lets it go, and its
+// vote may be needed for that very entry.
 func (n *Node) isRemoved(name string) bool { return n.State().Removed(name) != 0 && !n.isMember(name) }

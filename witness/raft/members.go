@@ -113,6 +113,8 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	return err
 }
 
+// transfer brings the successor's log up to date and has it stand at once (thesis 3.10);
+// without a name Raft takes the voter that is furthest. Proposals are refused meanwhile.
 func (n *Node) transfer(ctx context.Context, r *raft.Raft, name string) error {
 	if name == n.opts.Name {
 		return nil

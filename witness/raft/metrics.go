@@ -36,7 +36,7 @@ func newMetrics(n *Node) *metrics {
 		node: n,
 		apply: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: ns, Subsystem: sub, Name: "apply_seconds", Help: "Time to apply one batch of committed entries.",
-			Buckets: prometheus.ExponentialBuckets(50e-6, 4, 8),
+			Buckets: prometheus.ExponentialBuckets(50e-6, 4, 8), // 50 µs to 0.8 s
 		}),
 		forwards: vec("forwards_total", "Requests sent on to the leader.", "call"),
 		rounds:   vec("verify_rounds_total", "Quorum rounds by which a leader proved its leadership.", "outcome"),
@@ -88,6 +88,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	for range s.KV.Leases() {
 		leases++
 	}
+	// As seconds, "never" would be 292 years, and spoil every graph.
 	contact := -1.0
 	if c := m.node.Contact(); c != never {
 		contact = c.Seconds()

@@ -63,6 +63,8 @@ func (n *Node) followMove(ctx context.Context, l *leadership, name, known string
 // of another one: behind a router it cannot tell at which address it is reached.
 func (n *Node) newAddress(name string) string {
 	if name != n.opts.Name {
+		// Where a witness was found that has since fallen silent is no place to move it
+		// to.
 		if time.Since(n.peers.get(name).heard) > impairedAfter {
 			return ""
 		}
@@ -70,6 +72,7 @@ func (n *Node) newAddress(name string) string {
 	}
 	at, servers := routable(n.transport.addr), n.servers()
 	for _, s := range servers {
+		// An only voter has nobody to ask, and no vote of another to lose by an error.
 		if len(votersOf(n.rt())) == 1 || n.peers.get(string(s.ID)).found == at {
 			return at
 		}
@@ -82,6 +85,7 @@ func (n *Node) newAddress(name string) string {
 // at both is moved only by order.
 func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, ordered bool) error {
 	from, _ := n.addressOf(c.Name)
+	// A leader that probes for itself knows its process by the run.
 	run := ""
 	if c.Name == n.opts.Name {
 		run = n.ownHandshake().Run
@@ -111,6 +115,8 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 		case !n.isMember(c.Name):
 			return &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", c.Name)}
 		}
+		// The record first: followMove mends a record without its change, but nothing
+		// would tell of a change without its record.
 		if err := n.record(ctx, l, witness.MemberUpdate, c); err != nil {
 			return err
 		}

@@ -139,6 +139,7 @@ func (n *Node) seekLeader(ctx context.Context, again repeat, method string, req 
 func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 	local func(context.Context, *leadership) error, remote func([]byte) error,
 ) error {
+	// A leader that has not taken office yet is waited for: there is nobody else to ask.
 	if n.lead.Load() != nil {
 		l, err := n.readyLead(ctx)
 		if err != nil {
@@ -177,6 +178,9 @@ func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 
 // readyLead returns the present leadership once it has taken office; the error
 // is errNotTaken.
+//
+// A new leader has all committed entries, but does not know which they are until one of
+// its own term is committed (thesis 6.4).
 func (n *Node) readyLead(ctx context.Context) (*leadership, error) {
 	l := n.lead.Load()
 	if l == nil {
@@ -237,6 +241,8 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 	}
 	done := func() {}
 	if g, ok := cmd.(witness.LeaseGrant); ok {
+		// Raised before the log, so that all witnesses store the same TTL whatever their
+		// timing.
 		g.TTL = max(g.TTL, n.leaseFloor())
 		cmd = g
 		if err := l.beginGrant(ctx, g.ID); err != nil {
@@ -289,6 +295,7 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd witne
 	}
 	wait := requestTime
 	if d, ok := ctx.Deadline(); ok {
+		// To Raft, 0 means no limit.
 		wait = max(time.Until(d), time.Millisecond)
 	}
 	return r.Apply(raw, wait), nil

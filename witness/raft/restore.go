@@ -52,6 +52,7 @@ func Restore(o Options, s *witness.State) error {
 	if err != nil {
 		return err
 	}
+	// The first election must give a term above the snapshot's: terms in a log never fall.
 	err = st.stable.SetUint64(stableTerm, s.Term)
 	if err == nil {
 		err = st.writeFirstSnapshot(&o, s)
@@ -64,6 +65,8 @@ func Restore(o Options, s *witness.State) error {
 
 // writeFirstSnapshot writes a snapshot after which this witness stands alone.
 func (st *stores) writeFirstSnapshot(o *Options, s *witness.State) error {
+	// The record is about the log that ends here, and would make the new one look like a
+	// rollback.
 	if err := resetBootRecord(o.DataDir); err != nil {
 		return err
 	}
@@ -145,6 +148,8 @@ func interrupted(marker string, lost []string) (*recovery, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s, which an interrupted recovery left: %w", marker, err)
 	}
+	// The membership is gone by now, so the marker is all that the names can be checked
+	// against.
 	if !slices.Equal(r.Lost, lost) {
 		return nil, fmt.Errorf("a recovery was interrupted that named %s as lost: name the same", strings.Join(r.Lost, ","))
 	}
@@ -168,9 +173,12 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 			return nil, fmt.Errorf("cannot begin: %w", err)
 		}
 	}
+	// The last moment to give up: RecoverCluster takes no context.
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+	// It applies the whole log to m, committed or not, and replaces it by a snapshot. A
+	// second run finds only that snapshot, and so changes nothing.
 	if err := raft.RecoverCluster(cfg, m, st.log, st.stable, st.snaps, trans, o.alone()); err != nil {
 		return nil, fmt.Errorf("cannot make a cluster of this witness alone: %w", err)
 	}
@@ -195,6 +203,9 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 }
 
 // allNamed wants every other witness among the lost ones, and nobody else.
+//
+// Those without a vote count, too: one may have been promoted by an entry that this
+// witness lacks.
 func allNamed(had raft.Configuration, self string, lost []string) error {
 	var others, forgotten []string
 	for _, s := range had.Servers {

@@ -16,7 +16,7 @@ import (
 
 const (
 	methodRecall = "node.recall"
-	askAgain     = 500 * time.Millisecond
+	askAgain     = 500 * time.Millisecond // between two rounds of questions; there is no last one
 )
 
 // errRolledBack ends Run when a witness learns that it went back while it runs, as after a
@@ -134,6 +134,8 @@ func (n *Node) meetPeer(kind byte, g *handshake) error {
 	if n.checkGeneration() != nil {
 		return errRollbackPending
 	}
+	// It may not have learnt of its removal, and would go on standing for election (thesis
+	// 4.2.3).
 	if at := n.State().Removed(g.From); n.isRemoved(g.From) {
 		return fmt.Errorf("witness %q was removed from this cluster at entry %d: give it an empty data directory and a new name, and add it", g.From, at)
 	}
@@ -161,6 +163,7 @@ func (n *Node) compare(from string, s *lastSeen) {
 	last := end.Index
 	n.guard.mu.Lock()
 	why := s.contradicts(n.guard.record, last)
+	// That is about the life before the rollback, which has been dealt with.
 	if n.guard.settled && s.Run != n.guard.record.run {
 		why = ""
 	}
@@ -187,6 +190,8 @@ func (n *Node) checkRollback(ctx context.Context) error {
 	n.guard.mu.Lock()
 	n.guard.servers = servers
 	n.guard.mu.Unlock()
+	// The first round is made at every start. Its handshakes are what finds a rollback,
+	// see meetPeer; its answers matter only if one was found.
 	q := n.inquire(ctx)
 	for n.rollbackPending() {
 		if err := n.checkGeneration(); err != nil {
@@ -221,6 +226,7 @@ func (st *stores) servers(o *Options) ([]raft.Server, error) {
 		return nil, err
 	}
 	cfg, trans := o.offline()
+	// The membership is in the snapshot's metadata; the state need not be decoded for it.
 	cfg.NoSnapshotRestoreOnStart = true
 	had, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
 	return had.Servers, err
@@ -235,6 +241,7 @@ func (n *Node) inquire(ctx context.Context) inquiry {
 	ask := func(voters map[string]string) {
 		var mu sync.Mutex
 		var asking sync.WaitGroup
+		// A copy, since the goroutines write to q.answers while this loop runs.
 		known := maps.Clone(q.answers)
 		for name, addr := range voters {
 			if _, ok := known[name]; ok || name == n.opts.Name {
@@ -276,6 +283,9 @@ func (n *Node) askReport(ctx context.Context, name, addr string) (peerReport, er
 }
 
 // reportFor is what this witness answers to another one.
+//
+// It is asked before Raft runs as well: witnesses that were put back together wait for
+// each other's answer.
 func (n *Node) reportFor(from string) peerReport {
 	a := peerReport{Last: n.stores.end(), Back: n.rollbackPending(), Voters: map[string]string{}}
 	if r := n.rt(); r != nil {
@@ -293,6 +303,8 @@ func (n *Node) reportFor(from string) peerReport {
 	return a
 }
 
+// answerRecall rather fails than names too early an end of the log: the asker would set
+// its floor by it.
 func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, error) {
 	a := n.reportFor(from)
 	var err error

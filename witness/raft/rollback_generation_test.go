@@ -55,10 +55,10 @@ func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
 // No time passes between the restore and what the witness is asked to do.
 func TestGenerationChangesUnderARunningWitness(t *testing.T) {
 	each(t, map[string]func(*Node) error{
-		"vote":     func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
-		"entry":    func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
+		"vote":      func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
+		"entry":     func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
 		"handshake": func(n *Node) error { return n.meetPeer(kindRPC, &handshake{From: "c", Disk: n.peers.get("c").Disk}) },
-		"idle":     nil,
+		"idle":      nil,
 	}, func(t *testing.T, do func(*Node) error) {
 		l, ids := virtual(t)
 		b := l.live["b"]

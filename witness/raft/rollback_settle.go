@@ -17,15 +17,21 @@ func (n *Node) resolveRollback(q *inquiry) error {
 	defer n.guard.mu.Unlock()
 	m := n.guard.record
 	r := m.Rollback
+	// A term that it has forgotten was heard from one of the others, so their highest
+	// bounds it.
 	for _, a := range q.answers {
 		term, r.Had = max(term, a.Term), max(r.Had, a.Seen.Index)
 		// Beyond all that was seen, or the next start would look like a rollback again.
 		m.Starts = max(m.Starts, a.Seen.Starts+1)
 	}
+	// It was seen with entries that nobody has now. They cannot be got back, only
+	// reported.
 	if best.Last.Index < r.Had {
 		r.Lost = best.Last.Index + 1
 	}
 	r.Blind = q.blind()
+	// The floor stands in for the forgotten log in the election restriction (thesis
+	// 3.6.1): no vote for a candidate that lacks what this witness may have acknowledged.
 	floor := best.Last
 	if missing, _, _ := q.count(); len(missing) > 0 && m.Floor.compare(floor) > 0 {
 		floor = m.Floor // who had it may be silent now; if all have answered, nobody could reach it
@@ -56,6 +62,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 		n.guard.mu.Lock()
 		m := n.guard.record
 		r := m.Rollback
+		// Oldest first: it may have gone back again before the last time was told.
 		if len(m.Untold) > 0 {
 			r = m.Untold[0]
 		}
@@ -66,6 +73,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 		text := r.text(n.opts.Name)
 		note := witness.AuditNote{Node: n.opts.Name, Kind: witness.NoteRollback, Text: text[:min(len(text), maxNote)]}
 		n.guard.mu.Unlock()
+		// During a rolling upgrade the note waits until every witness can read it.
 		if n.State().Level >= witness.Needs(note) {
 			if _, err := n.Propose(ctx, note); err == nil {
 				n.guard.mu.Lock()

@@ -89,6 +89,7 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 func serveCalls(conn net.Conn, from string, handler func(method string) Handler) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
+	// Deferred calls run in reverse: the handlers are cancelled, then waited for.
 	defer wg.Wait()
 	defer cancel()
 	out := make(chan struct{}, 1) // serialises answers
@@ -127,6 +128,8 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 	}
 }
 
+// answerCall turns whatever goes wrong into an answer, so that one bad call does not cost
+// the others their connection.
 func answerCall(ctx context.Context, from, method string, req []byte, h Handler) (byte, []byte) {
 	if h == nil {
 		return statusError, encodeError(&witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q: run the same version on all witnesses", method)})
@@ -199,6 +202,8 @@ func (c *callConn) read() {
 		ch := c.pending[id]
 		delete(c.pending, id)
 		c.mu.Unlock()
+		// nil: the caller has given up. Ids are never used twice, so a late answer fits no
+		// other call.
 		if ch != nil {
 			ch <- callResult{status, rest}
 		}
@@ -208,6 +213,7 @@ func (c *callConn) read() {
 // call sends one request and waits for its answer. The error is errNotTaken,
 // wrapped, if the request certainly had no effect.
 func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte, error) {
+	// Registered before it is sent: the answer may be quicker than this goroutine.
 	ch := make(chan callResult, 1)
 	c.mu.Lock()
 	c.next++

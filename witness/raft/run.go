@@ -41,6 +41,8 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	endEvents()
 	<-eventsDone
+	// These are evidence against a later rollback. Without them less is noticed, but
+	// nothing is wrong.
 	if kerr := errors.Join(n.peers.flush(), n.guard.saveConfirmed(n.stores.log.confirmed.Load())); kerr != nil {
 		n.opts.Log.Warn("cannot write down how far the others were", "err", kerr)
 	}
@@ -85,6 +87,8 @@ func (n *Node) run(parent context.Context) error {
 	}
 	gossip, err := n.startGossip(ctx)
 	if err == nil {
+		// The node spends its life here. After a fault of the disk there is no hand-over:
+		// it would go through Raft's main loop, which may hang in a write.
 		err = n.watchDisk(ctx)
 		if err == nil {
 			n.handOver(r)
@@ -110,6 +114,8 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	// commitNotifier.
 	cfg.CommitTimeout = min(cfg.CommitTimeout, n.opts.HeartbeatTimeout/6)
 	cfg.SnapshotThreshold = n.opts.SnapshotThreshold
+	// Kept behind a snapshot, so that a follower that was briefly away gets entries and
+	// not the whole state (thesis 5.1).
 	cfg.TrailingLogs = n.opts.TrailingLogs
 	// Run alone decides when Raft ends. A removed witness stays up, and can say why it is
 	// refused.
@@ -132,10 +138,14 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	// configuration.
 	case old:
 	case n.opts.Bootstrap:
+		// Every founder writes the same entry 1 by itself; no election is needed to agree
+		// on it.
 		c := raft.Configuration{Servers: initialServers(n.opts.Peers)}
 		if err := raft.BootstrapCluster(cfg, n.cache, n.stores.stable, n.stores.snaps, trans, c); err != nil {
 			return fail(fmt.Errorf("cannot write the first entry of the log: %w", err))
 		}
+	// An empty directory is not taken for a new cluster unasked: it may be a disk that was
+	// not mounted.
 	case !n.opts.Join:
 		return fail(fmt.Errorf("data directory %s is empty: start the first witnesses of a cluster with bootstrap and a new or replaced one with join", n.opts.DataDir))
 	}

@@ -58,6 +58,7 @@ func openStores(o *Options) (*stores, error) {
 	s.gate = &voteGate{own: s.end}
 	s.stable = watchedStable{StableStore: s.stable, log: s.log, gate: s.gate}
 	if s.snaps == nil {
+		// Two are kept: Raft falls back on the older if the newer does not restore.
 		snaps, err := raft.NewFileSnapshotStoreWithLogger(o.DataDir, 2, newHCLogger(o.Log))
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("cannot use the snapshot directory in %s: %w", o.DataDir, err), s.close())
@@ -142,6 +143,7 @@ func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Lo
 
 // StoreLogs implements raft.LogStore.
 func (l *watchedLog) StoreLogs(es []*raft.Log) error {
+	// Storing is acknowledging: a machine that was put back while it ran must not do so.
 	if err := l.checkGeneration(); err != nil {
 		return err
 	}
@@ -159,6 +161,8 @@ func (l *watchedLog) StoreLogs(es []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (l *watchedLog) DeleteRange(first, last uint64) error {
+	// Raft never removes a committed entry (thesis 3.6). A leader that asks for it has
+	// forgotten what it once had; see rollback_lost.go.
 	if end := l.loses(first, last); end > 0 && l.lost != nil {
 		return l.lost(first, end)
 	}
@@ -174,6 +178,10 @@ type watchedStable struct {
 }
 
 // Set implements raft.StableStore.
+//
+// Raft writes a vote in two steps, its term and then the candidate, and grants it only if
+// both succeed. The gate holds the first back, so that a refusal of the second leaves no
+// half of a vote.
 func (s watchedStable) Set(k, v []byte) error {
 	defer s.log.timer.begin()()
 	if bytes.Equal(k, stableVoteFor) {

@@ -20,6 +20,7 @@ func (t *tasks) start(f func()) bool {
 	if t.closed {
 		return false
 	}
+	// Under the lock, so that wait either sees this task or has refused it.
 	t.wg.Go(f)
 	return true
 }

@@ -96,6 +96,9 @@ func newTransport(ln net.Listener, o *Options) *transport {
 }
 
 // track takes a connection under control, or closes it if there is none to be.
+//
+// The check and the entry are under one lock, so no connection slips in behind isolate or
+// close.
 func (p *transport) track(c net.Conn) (*trackedConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -136,6 +139,7 @@ func (p *transport) cut(gone func(name string) bool) {
 		}
 	}
 	p.mu.Unlock()
+	// Outside the lock, which Close takes.
 	for _, c := range conns {
 		_ = c.Close() // both ends notice by themselves
 	}
@@ -212,6 +216,7 @@ func (p *transport) receive(raw net.Conn, guest *lobby.Guest) {
 		p.refused("peer", raw.RemoteAddr(), err)
 		return
 	}
+	// From now on a flood of strangers does not crowd out this address.
 	p.lobby.Recognise(raw.RemoteAddr().String(), g.From)
 	guest.Leave()
 	if kind == kindRPC {
@@ -238,6 +243,8 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 	prove := func(string) error { return nil }
 	if p.tls != nil {
 		cfg := p.tls().Clone()
+		// Whatever the configuration says: the certificate is all that makes a peer a
+		// witness.
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
 		tc := tls.Server(c, cfg)
 		if err := tc.Handshake(); err != nil {
@@ -255,6 +262,8 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		return nil, 0, g, err
 	}
 	self := p.self()
+	// Each side tells the other how far it has seen it get: that is how a rollback is
+	// found.
 	self.Seen = p.seen(g.From)
 	if err = prove(g.From); err == nil && g.Probe {
 		return nil, 0, g, errors.Join(errProbed, writeHandshake(conn, kind, self))
@@ -279,6 +288,7 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		return nil, 0, g, errors.Join(err, werr)
 	}
 	c.identified(g.From)
+	// Idle connections stay; Raft and the calls set deadlines of their own.
 	return conn, kind, g, c.SetDeadline(time.Time{})
 }
 
@@ -301,6 +311,8 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	// A deadline in the past is how a blocked read is interrupted.
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })
 	conn, err := p.initiate(c, kind, name)
+	// The deadline may be set at any moment now, so even a handshake that succeeded is of
+	// no use.
 	if !stop() {
 		err = errors.Join(err, ctx.Err())
 	}
@@ -315,6 +327,7 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 func (p *transport) exchange(conn net.Conn, kind byte, self handshake) (net.Conn, handshake, error) {
 	if p.tls != nil {
 		cfg := p.tls().Clone()
+		// Certificates are made out to names, not addresses, and so outlive a move.
 		if self.To != "" {
 			cfg.ServerName = self.To
 		}
@@ -348,6 +361,7 @@ func (p *transport) initiate(c *trackedConn, kind byte, name string) (net.Conn, 
 	if err := self.accepts(g); err != nil {
 		return nil, refusedError(err.Error())
 	}
+	// Two witnesses that have swapped addresses must not be counted as each other.
 	if name != "" && g.From != name {
 		return nil, fmt.Errorf("this address belongs to witness %q: correct the peer addresses", g.From)
 	}

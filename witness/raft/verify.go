@@ -167,6 +167,7 @@ func (n *Node) round() error {
 	late := time.NewTimer(n.opts.ElectionTimeout / lateAnswer)
 	defer late.Stop()
 	for need > 0 {
+		// Even if all that are left agree, it is no majority.
 		if need > waiting+len(voters) {
 			return errNotLeading
 		}
@@ -262,6 +263,8 @@ func (n *Node) answerTerm(context.Context, string, []byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, r.CurrentTerm()), nil
 }
 
+// votersOf goes by the latest membership in the log, which is the one that elections go
+// by.
 func votersOf(r *raft.Raft) []string {
 	var out []string
 	for _, s := range r.GetConfiguration().Configuration().Servers {

@@ -22,6 +22,7 @@ func (n *Node) Behind() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
 func (n *Node) View() witness.View {
 	v := witness.View{State: n.State(), Presence: witness.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
 	if leader, _ := n.Leader(); leader == "" || n.Behind() {
+		// At least 1 ns, as 0 means that nothing is lost.
 		v.Lost = max(n.Contact(), 1)
 	}
 	for _, m := range n.Members() {

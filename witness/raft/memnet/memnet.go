@@ -90,6 +90,8 @@ func (n *Net) dial(ctx context.Context, from, to string) (net.Conn, error) {
 				return nil, ctx.Err()
 			}
 		}
+		// Where TCP would send its SYN again, this waits for the next change of a
+		// link: no timer runs that a test would have to wait out.
 		select {
 		case <-change:
 		case <-ctx.Done():
@@ -136,6 +138,8 @@ func (n *Net) delayOf(from, to string) func() time.Duration {
 }
 
 // Isolate cuts host off from every other host, present and future.
+//
+// Nobody is told: connections stay open and fall silent, as with a pulled cable.
 func (n *Net) Isolate(host string) { n.alter(func() { n.isolated[host] = true }) }
 
 // Rejoin heals every link of host.
@@ -172,6 +176,8 @@ func (n *Net) alter(change func()) {
 }
 
 // parted is called with the lock held.
+//
+// A host always reaches itself, as over loopback.
 func (n *Net) parted(a, b string) bool {
 	return a != b && (n.cut[link(a, b)] || n.isolated[a] || n.isolated[b])
 }

@@ -69,6 +69,7 @@ func openDir(dir string, log hclog.Logger) (s *Store, err error) {
 		return nil, err
 	}
 	s = &Store{}
+	// Term and vote are kept beside raft-wal, in a file that is ours to lock and to check.
 	if s.stable, err = openBolt(filepath.Join(dir, stableFile)); err != nil {
 		return nil, err
 	}
@@ -140,6 +141,8 @@ func (s *Store) check() error {
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return err
 	}
+	// A log that was cut at the end of an entry looks sound in itself; only the floor
+	// tells.
 	if last < floor {
 		return fmt.Errorf("it ends with entry %d, but entries up to %d were written", last, floor)
 	}
@@ -172,6 +175,8 @@ func scan(store raft.LogStore) error {
 	if err != nil {
 		return err
 	}
+	// An empty log says 0 for both. Damage is found now, before this witness votes, and
+	// not when it leads and a follower needs the entry.
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log
 		if err := store.GetLog(i, &l); err != nil {
@@ -239,6 +244,8 @@ func (s *Store) StoreLogs(ls []*raft.Log) error {
 	if errors.Is(err, wal.ErrSealed) {
 		return ErrStuck
 	}
+	// raft-wal has synced when it returns. After an error the next write names the old
+	// index again.
 	if err == nil {
 		s.synced = ls[len(ls)-1].Index
 	}
@@ -280,6 +287,8 @@ func (s *Store) Close() error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	var err error
+	// After an orderly end no write is torn, so the next opening may insist on the last
+	// entry.
 	if last, e := s.wal.LastIndex(); e == nil && last > s.floor {
 		err = s.setFloor(last)
 	}

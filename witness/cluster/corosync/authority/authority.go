@@ -63,6 +63,7 @@ func Create(dir string, now time.Time) (*Authority, error) {
 	if err := pki.WriteNew(filepath.Join(dir, CertFile), root.PEM(), 0o644); err != nil {
 		return nil, err
 	}
+	// Read back, so that a file system that cannot keep the key private is noticed now.
 	return Open(dir)
 }
 
@@ -89,6 +90,7 @@ func Open(dir string) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Files of two authorities, mixed up, would sign certificates that no node accepts.
 	root, err := pki.IssuerOf(cert, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", certPath, keyPath, err)

@@ -51,6 +51,7 @@ func checkName(cluster string) error {
 	// as a witness to all others.
 	case cluster == Name || cluster == wire.ServerName:
 		return fmt.Errorf("%q is not a cluster's name: it is the name of the witnesses' own certificates", cluster)
+	// ub-common-name of RFC 5280, appendix A.1.
 	case len(cluster) > 64:
 		return fmt.Errorf("the cluster name %q is longer than 64 bytes, which a certificate cannot hold", cluster)
 	case strings.ContainsAny(cluster, "/\x00") || cluster[0] == '.':
@@ -64,6 +65,7 @@ func checkName(cluster string) error {
 // again is set.
 func (a *Authority) Sign(request *x509.CertificateRequest, again bool, now time.Time) (*x509.Certificate, error) {
 	cluster := request.Subject.CommonName
+	// Again: not every request comes from ParseRequest, and the name becomes a path.
 	if err := checkName(cluster); err != nil {
 		return nil, err
 	}
@@ -86,6 +88,7 @@ func (a *Authority) Sign(request *x509.CertificateRequest, again bool, now time.
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return nil, err
 	}
+	// The copy is all that remembers which key has the name.
 	return cert, pki.Replace(path, pki.EncodeCert(cert.Raw), 0o644)
 }
 
@@ -112,6 +115,8 @@ func NewKey(cluster string) (keyPEM []byte, request *x509.CertificateRequest, er
 
 // Server makes a new key and certificate for the witnesses, which all present
 // the same name, and writes both into the directory.
+//
+// Clients know the authority and the name, not the key: nothing changes on the nodes.
 func (a *Authority) Server(now time.Time) (*x509.Certificate, error) {
 	key, err := pki.NewKey()
 	if err != nil {
@@ -134,6 +139,8 @@ func (a *Authority) Server(now time.Time) (*x509.Certificate, error) {
 func (a *Authority) issue(name string, usage []x509.ExtKeyUsage, key crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	// Key encipherment is for the RSA keys that the stock tools make.
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageKeyEncipherment, ExtKeyUsage: usage}
+	// There is no revocation list: a certificate counts until it ends, or the authority is
+	// replaced.
 	cert, err := a.Issue(template, key, leafLife, now)
 	if errors.Is(err, pki.ErrEnded) {
 		err = fmt.Errorf("%w. Make a new one in another directory and import it on all nodes", err)
@@ -163,6 +170,8 @@ func (a *Authority) List() ([]Issued, error) {
 	}
 	for _, name := range names {
 		cert, err := ReadCert(filepath.Join(a.dir, name))
+		// The witnesses' certificate is made by a step of its own, which may be still to
+		// come.
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -94,6 +94,7 @@ func (c *Conn) startTLS(ctx context.Context, config *tls.Config) error {
 	if err := secure.HandshakeContext(ctx); err != nil {
 		return fmt.Errorf("TLS with the server: %w", err)
 	}
+	// The old reader holds no bytes: a Reader never reads ahead.
 	c.net, c.reader = secure, wire.NewReader(secure, wire.MaxMessage)
 	return nil
 }
@@ -115,6 +116,7 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 		err = fmt.Errorf("the server answers INIT %d with sequence number %d", m.Seq, reply.Seq)
 	case reply.Code != wire.NoError:
 		err = &RefusedError{Code: reply.Code, During: wire.TypeInit}
+	// corosync-qdevice gives up here as well, so a server that passes this passes with it.
 	case reply.MaxRequest < wire.MaxMessage || reply.MaxReply > wire.MaxClientMessage:
 		err = fmt.Errorf("the server's message sizes do not fit: requests up to %d, replies up to %d bytes", reply.MaxRequest, reply.MaxReply)
 	case !slices.Contains(reply.Algorithms, m.Algorithm):
@@ -124,6 +126,8 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 }
 
 // receive takes one message, which must be a T.
+//
+// In the handshake the server speaks only when asked, so the next message is the answer.
 func receive[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	var none T
 	m, err := c.Receive()
@@ -184,6 +188,9 @@ func (c *Conn) TLS() bool { _, is := c.net.(*tls.Conn); return is }
 func (c *Conn) RemoteAddr() net.Addr { return c.net.RemoteAddr() }
 
 // Close closes the connection; a [Conn.Receive] under way returns.
+//
+// Under TLS a witness takes this for a client that was killed, and reckons with its vote
+// a while longer.
 func (c *Conn) Close() error {
 	if secure, is := c.net.(*tls.Conn); is {
 		// No close_notify: it would wait for a peer that may be gone.

@@ -56,6 +56,9 @@ func Heartbeat(local, lease time.Duration) time.Duration {
 const handshake = 30 * time.Second
 
 // silence is how long qdevice may say nothing. Witnesses grant a client as much.
+//
+// That is 2.25 heartbeats. A qdevice that hangs casts no votes, and the proxy must not
+// keep its session alive.
 func (c *Core) silence() time.Duration {
 	if c.local.init == nil {
 		return handshake
@@ -151,6 +154,7 @@ func (c *Core) Step(now time.Duration, e Event) []Action {
 	if c.done {
 		return nil
 	}
+	// A caller's clock that steps back must not make a lease longer.
 	c.now, c.out = max(now, c.now), nil
 	// What has expired has expired, whatever comes in now: after a pause of the
 	// process the answer of a witness may lie here, and be as old as the pause.
@@ -209,6 +213,7 @@ func (c *Core) work() {
 		c.beat(l)
 	}
 	switch {
+	// A suspected witness that answers after all keeps the session, and the race is off.
 	case l != nil && !c.suspect(l):
 		c.stopRace()
 	case c.racing(l):
@@ -282,6 +287,8 @@ func (c *Core) echoInterval() time.Duration { return c.config.Lease / 12 }
 
 // patience is how long a witness may take to answer an echo request before others
 // are tried; it answers that by itself.
+//
+// With the default lease that is 1.3 s, and 6 s or more are left to find another.
 func (c *Core) patience() time.Duration { return c.config.Lease / 6 }
 
 // initPatience is the same for INIT, which needs a leader: whoever else is asked

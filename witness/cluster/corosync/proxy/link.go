@@ -45,6 +45,9 @@ func (l *link) nextSeq() uint32 { l.seq++; return l.seq }
 func (c *Core) sendUp(l *link, m wire.Message) { c.do(SendUp{ID: l.id, Message: m}) }
 
 // beat asks the witness for a confirmation now and then.
+//
+// It does not wait for the last answer: the age of the oldest request is what makes a
+// witness suspect.
 func (c *Core) beat(l *link) {
 	if c.now-l.beaten < c.echoInterval() {
 		return
@@ -79,6 +82,8 @@ func (c *Core) race(suspected *link) {
 	}
 	for w := range c.peers {
 		if c.now >= c.peers[w].again && c.wanted(w, suspected) {
+			// Every attempt has an id of its own, so that late events of the last one fit
+			// nothing.
 			c.peers[w].again = c.now + redial
 			l := &link{id: c.next, witness: w, seq: 2} // the handshake has used up 1 and 2
 			c.next++
@@ -97,6 +102,7 @@ func (c *Core) race(suspected *link) {
 	if suspected != nil {
 		suspected.state = draining
 	}
+	// Node, algorithm and tie breaker are qdevice's; only the timing is the proxy's.
 	init := *c.local.init
 	init.Seq, init.Hold = l.nextSeq(), true
 	init.HeartbeatMS = uint32(Heartbeat(c.local.heartbeat, c.config.Lease).Milliseconds())
@@ -131,6 +137,8 @@ func (c *Core) lost(l *link, why string) {
 	if l.state == live {
 		c.local.welcome = nil
 	}
+	// Such a witness takes a closed connection for a vote given up, and may pass it on at
+	// once.
 	if l.state == live && c.established && !c.promised {
 		c.end(fmt.Sprintf("witness %d is lost (%s), and it has not promised to reckon with a vote that is held", l.witness, why))
 		return
@@ -186,7 +194,9 @@ func (c *Core) initReply(l *link, m wire.InitReply) {
 	l.state, l.beaten = live, c.now-c.echoInterval()
 	l.replies = map[uint32]*waiting{}
 	c.peers[l.witness].why = ""
+	// The answer to INIT confirms like an echo: as of when it was asked for.
 	c.confirmed = max(c.confirmed, l.asked)
+	// Asked of each witness anew: during an upgrade they differ.
 	c.promised = slices.Contains(m.Options, wire.OptHold)
 	if !c.promised {
 		c.warn("witness %d does not know held votes: the loss of a witness will end qdevice's connection, as it does without this proxy", l.witness)
@@ -218,6 +228,8 @@ func (c *Core) fromLive(l *link, m wire.Message) {
 		at := l.echoes[0].at
 		c.confirmed = max(c.confirmed, at)
 		l.echoes = l.echoes[1:]
+		// Only now does qdevice get its INIT_REPLY, see prompt. Before that it asks for no
+		// vote.
 		if c.local.welcome != nil && c.now-at <= prompt {
 			c.established = true
 			c.sendLocal(*c.local.welcome)
@@ -225,6 +237,8 @@ func (c *Core) fromLive(l *link, m wire.Message) {
 		}
 	case wire.VoteInfo:
 		c.vote(l, m.Vote, m.Ring, &m.Seq)
+	// Replies get the number under which qdevice has asked; vote and ring are the
+	// witness's.
 	case wire.NodeListReply:
 		c.reply(l, m.Seq, wire.TypeNodeList, m.Vote, m.Ring, func(w waiting) wire.Message {
 			return wire.NodeListReply{Seq: w.seq, List: w.list, Ring: m.Ring, Vote: m.Vote}

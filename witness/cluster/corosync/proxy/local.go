@@ -81,6 +81,7 @@ func (c *Core) fromLocal(m wire.Message) {
 		c.localInit(m)
 		return
 	}
+	// qdevice says nothing between INIT and its reply.
 	if !c.established {
 		c.end("the client sent " + m.Type().String() + " before it had a session")
 		return
@@ -91,6 +92,8 @@ func (c *Core) fromLocal(m wire.Message) {
 			c.end("the client sends echo requests without waiting for answers")
 			return
 		}
+		// Answered here and not sent on: the proxy asks the witness at its own, quicker
+		// pace.
 		c.local.echoes = append(c.local.echoes, echo{reply: m.Reply(), due: c.now + echoDelay(c.local.heartbeat)})
 	case wire.VoteInfoReply:
 		c.voteAnswered(m)
@@ -103,6 +106,7 @@ func (c *Core) preinit(m wire.Preinit) {
 	switch {
 	case c.local.init != nil:
 		c.end("the client sent PREINIT within a session")
+	// The witnesses would see the certificate's cluster, and count this node into it.
 	case m.Cluster != c.config.Cluster:
 		c.end("the client is of cluster \"" + m.Cluster + "\", but the certificate of this proxy is for \"" + c.config.Cluster + "\"")
 	default:
@@ -143,6 +147,7 @@ func (c *Core) request(m wire.Message) {
 	switch m := m.(type) {
 	case wire.SetOption:
 		w.seq = m.Seq
+		// The witnesses have been told a bound that was computed from the old one.
 		if m.HeartbeatMS != nil {
 			c.end("the client changes its heartbeat interval, which no known version does")
 			return
@@ -193,6 +198,7 @@ func (c *Core) vote(l *link, v wire.Vote, ring wire.RingID, answer *uint32) {
 // cast it, and lets the other side have the vote.
 func (c *Core) voteAnswered(m wire.VoteInfoReply) {
 	i := slices.IndexFunc(c.local.votes, func(v vote) bool { return v.local == m.Seq })
+	// The vote came out of a reply, and nobody waits for an answer to it.
 	if i < 0 {
 		return
 	}
@@ -203,6 +209,8 @@ func (c *Core) voteAnswered(m wire.VoteInfoReply) {
 }
 
 // answered takes a request of qdevice off the list; false = it is not there.
+//
+// A request that two witnesses were asked is so answered only once.
 func (c *Core) answered(w waiting) bool {
 	i := slices.Index(c.local.waiting, w)
 	if i >= 0 {

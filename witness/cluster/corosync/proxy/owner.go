@@ -25,6 +25,7 @@ func OwnerIsRoot(nc net.Conn) error {
 	if err != nil {
 		return err
 	}
+	// self, for the network namespace of this process.
 	table := "/proc/self/net/tcp"
 	if remote.Addr().Is6() && !remote.Addr().Is4In6() {
 		table = "/proc/self/net/tcp6"
@@ -53,6 +54,7 @@ func owner(table io.Reader, local, remote netip.AddrPort) (int, error) {
 	lines.Scan() // the heading
 	for lines.Scan() {
 		fields := strings.Fields(lines.Text())
+		// sl, local_address, rem_address, st, the queues, the timer, retrnsmt, uid.
 		if len(fields) < 8 {
 			continue
 		}

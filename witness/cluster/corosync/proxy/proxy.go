@@ -47,6 +47,7 @@ func (p *Proxy) Open() error {
 	if p.Lease < MinLease || p.Lease > MaxLease {
 		faults = append(faults, fmt.Errorf("a lease of %v is not between %v and %v", p.Lease, MinLease, MaxLease))
 	}
+	// A name is refused, also localhost: what it resolves to is not ours to know.
 	host, _, err := net.SplitHostPort(p.Listen)
 	if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
 		faults = append(faults, fmt.Errorf("%q is not a loopback address and port: the proxy votes for whoever reaches it, and is for this machine alone", p.Listen))
@@ -91,6 +92,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 			}
 			continue
 		}
+		// Before the old session is touched, or any user of the machine could end it by
+		// connecting.
 		if err := p.Trusted(nc); err != nil {
 			p.Log.Warn("a connection is refused", "remote", nc.RemoteAddr(), "err", err)
 			_ = nc.Close()

@@ -31,6 +31,9 @@ func (c *Core) forward(l *link, m wire.Message, w *waiting) {
 // replay tells a new witness what qdevice has said, in the order in which it
 // would after its own INIT. The newest unanswered request of each kind gets the
 // answer to the replay of it; older ones are answered with no change.
+//
+// The order matters: keep_active_partition has to be known before the membership leads to
+// a decision, and a membership is judged against the configuration.
 func (c *Core) replay(l *link) {
 	if c.local.keepActive != nil {
 		c.forward(l, wire.SetOption{KeepActive: c.local.keepActive}, c.newest(wire.TypeSetOption))
@@ -72,6 +75,8 @@ func (c *Core) newest(kind wire.Type, lists ...wire.ListType) *waiting {
 
 // answerOld answers requests that newer ones have overtaken: no change, for the
 // membership that qdevice knows.
+//
+// NO_CHANGE leaves the vote as it is, so it is the one answer that the proxy may make up.
 func (c *Core) answerOld(l *link) {
 	asked := map[waiting]bool{}
 	for _, w := range l.replies {

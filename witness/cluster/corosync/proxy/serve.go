@@ -119,6 +119,7 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 func (s *serving) do(a Action) {
 	switch a := a.(type) {
 	case SendLocal:
+		// The core is within its step, and cannot be told now.
 		if !queue(s.out, a.Message) {
 			s.late = append(s.late, LocalClosed{"corosync-qdevice does not read what it is sent"})
 		}
@@ -172,6 +173,8 @@ func (s *serving) writeUp(id int, u *up) {
 }
 
 // writeLocal sends what is queued for qdevice until the queue is closed.
+//
+// It outlives the session's context, so that a last NACK or refusal still reaches qdevice.
 func (s *serving) writeLocal() {
 	for m := range s.out {
 		raw, err := wire.Append(nil, m)

@@ -19,6 +19,8 @@ func (c *session) admit(err error) *ending {
 	if long := (*wire.TooLongError)(nil); errors.As(err, &long) && long.Type == 'P'<<8|'O' {
 		return c.deny("cross-site request")
 	}
+	// Holding the reader back slows a hasty client through TCP; only one that goes on is
+	// cut off.
 	if !c.s.pace.Wait(c.addr, messageWait) {
 		return c.deny("too many requests")
 	}

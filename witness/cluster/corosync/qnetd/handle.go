@@ -48,6 +48,7 @@ func (c *session) handle(f wire.Frame) *ending {
 	if !c.init {
 		return c.serverError(wire.InitRequired, seqOf(m))
 	}
+	// The queue to the log is shared: one client must not fill it for all.
 	if c.waiting.Load() > inMax {
 		return dropped("more than %d messages wait for an answer", inMax)
 	}
@@ -70,6 +71,7 @@ func (c *session) handle(f wire.Frame) *ending {
 		return c.onSetOption(m)
 	case wire.NodeList:
 		return c.onNodeList(m)
+	// Answered from the log like all else, since this witness's state may be behind.
 	case wire.AskForVote:
 		c.submit(witness.QnetdOp{Kind: witness.QnetdAsk}, func(r witness.QnetdReply) {
 			if !c.refused(r, m.Seq) {
@@ -133,6 +135,7 @@ func (c *session) undecoded(f wire.Frame, err error) *ending {
 }
 
 func (c *session) onPreinit(m wire.Preinit) *ending {
+	// The name is what the certificate was checked against, so it cannot change any more.
 	if c.init {
 		return dropped("PREINIT in a session")
 	}
@@ -149,11 +152,14 @@ func (c *session) onPreinit(m wire.Preinit) *ending {
 
 func (c *session) onStartTLS(m wire.StartTLS) *ending {
 	switch {
+	// Without the name there is nothing to hold the client's certificate against.
 	case !c.preinit:
 		return c.serverError(wire.PreinitRequired, &m.Seq)
 	case c.s.TLS.Mode == TLSOff || c.s.TLS.Config == nil || c.tls != nil || c.init:
 		return c.serverError(wire.UnexpectedMessage, &m.Seq)
 	}
+	// STARTTLS has no reply, and after a failed handshake there is no stream to send an
+	// error on.
 	if err := c.startTLS(); err != nil {
 		return dropped("TLS: %v", err)
 	}
@@ -197,10 +203,13 @@ func (c *session) onInit(m wire.Init) *ending {
 	switch {
 	case !c.preinit:
 		return refuse(wire.PreinitRequired)
+	// Every wait before a vote is passed on is a multiple of it: the client chooses how
+	// long others wait.
 	case m.HeartbeatMS < heartbeatMin || m.HeartbeatMS > heartbeatMax:
 		return refuse(wire.InvalidHeartbeatInterval)
 	case !alg.Offered():
 		return refuse(wire.UnsupportedAlgorithm)
+	// corosync has no node 0.
 	case m.NodeID == 0:
 		return refuse(wire.DoesntContainRequiredOption)
 	}
@@ -228,6 +237,8 @@ func (c *session) onInit(m wire.Init) *ending {
 		Hold: m.Hold,
 	}
 	c.submit(op, func(r witness.QnetdReply) {
+		// By listing HOLD the witness promises to reckon with a vote that outlives the
+		// connection, which it can only after the log has it.
 		c.initReply(m.Seq, wire.ErrorCode(r.Code), m.Hold)
 		if r.Code != 0 { // it is no session; the client leaves by itself
 			c.hb.Store(0)
@@ -284,9 +295,12 @@ func (c *session) onNodeList(m wire.NodeList) *ending {
 			op.Leaving = append(op.Leaving, n.NodeID)
 		}
 	}
+	// config_version is optional in corosync.conf.
 	if m.ConfigVersion != nil {
 		op.Version = *m.ConfigVersion
 	}
+	// One message of the protocol, three meanings: who is configured, whom the node sees,
+	// and whether votequorum calls that quorate.
 	switch m.List {
 	case wire.ListInitialConfig, wire.ListChangedConfig:
 		op.Kind, op.Initial = witness.QnetdConfig, m.List == wire.ListInitialConfig
@@ -307,6 +321,9 @@ func (c *session) onNodeList(m wire.NodeList) *ending {
 }
 
 // refused answers a message that the algorithm does not take.
+//
+// That is a list without the sender, or 2nodelms with other than two nodes: a fault of
+// corosync.conf, which connecting again would not mend.
 func (c *session) refused(r witness.QnetdReply, seq uint32) bool {
 	if r.Code == 0 {
 		return false

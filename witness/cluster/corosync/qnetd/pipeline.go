@@ -79,10 +79,12 @@ func (p *pipeline) commit(ctx context.Context, batch []*pending) {
 	}
 	p.s.metrics.batch.Observe(float64(len(batch)))
 	for {
+		// The same entry each time. Newer messages wait, or they could overtake it.
 		pctx, cancel := context.WithTimeout(ctx, proposeMax)
 		start := time.Now()
 		res, err := p.s.Node.Propose(pctx, cmd)
 		cancel()
+		// Answers come by position, one for each message.
 		if err == nil && len(res.Qnetd) == len(batch) {
 			p.s.metrics.commit.Observe(time.Since(start).Seconds())
 			for i, m := range batch {

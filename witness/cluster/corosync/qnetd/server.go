@@ -88,6 +88,7 @@ func (s *Server) Open() error {
 	}
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // it never fails
+	// Never 0, and it fits an int64.
 	s.boot = binary.LittleEndian.Uint64(b[:])>>1 | 1
 	s.sessions.all = map[uint64]*session{}
 	s.pipe = newPipeline(s)
@@ -108,6 +109,7 @@ func (s *Server) Addr() string { return s.addr }
 func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	s.started = time.Now()
+	// All of these run on every witness; the keeper acts only while this one leads.
 	g.Go(func() error { return s.report(ctx) })
 	g.Go(func() error { return s.gate(ctx) })
 	g.Go(func() error { return s.pipe.run(ctx) })
@@ -119,6 +121,8 @@ func (s *Server) Run(ctx context.Context) error {
 	// First, or a connection that was just accepted would slip in behind dropAll.
 	s.sessions.over = true
 	s.sessions.Unlock()
+	// The pipeline has ended, so these ends do not reach the log: the sessions are taken
+	// over when their nodes connect elsewhere, or ended by the leader in time.
 	s.dropAll("this witness stops")
 	s.work.Wait()
 	return err
@@ -169,6 +173,8 @@ func (s *Server) gate(ctx context.Context) error {
 	}
 }
 
+// accept runs until gate closes the listener; each new listener gets a goroutine of its
+// own.
 func (s *Server) accept(l net.Listener) {
 	for {
 		conn, err := l.Accept()
@@ -226,6 +232,8 @@ func (s *Server) forget(ses *session) {
 }
 
 // list returns all sessions.
+//
+// It is a copy, so that nobody holds the server's lock while taking that of a session.
 func (s *Server) list() []*session {
 	s.sessions.Lock()
 	defer s.sessions.Unlock()

@@ -89,6 +89,7 @@ type ending struct{ cause, why string }
 func newSession(s *Server, conn net.Conn, number uint64) *session {
 	ses := &session{s: s, conn: number, raw: conn, addr: conn.RemoteAddr().String(), out: make(chan outgoing, outMax), heardAt: time.Now()}
 	if ap, err := netip.ParseAddrPort(ses.addr); err == nil {
+		// As hosts are declared: a listener on both families shows IPv4 as ::ffff:a.b.c.d.
 		ses.remote = ap.Addr().Unmap().WithZone("")
 	}
 	return ses
@@ -133,6 +134,7 @@ func (c *session) serve() {
 
 // read returns how the connection ended.
 func (c *session) read() (cause, why string) {
+	// One deadline for all that comes before INIT, so trickling bytes keep no place.
 	_ = c.raw.SetReadDeadline(time.Now().Add(strangerMax))
 	r := wire.NewReader(c.raw, wire.MaxMessage)
 	for {
@@ -145,6 +147,8 @@ func (c *session) read() (cause, why string) {
 		if err != nil {
 			if code, ok := wire.CodeOf(err); ok { // too long, or of an unknown type
 				c.send(wire.ServerError{Code: code})
+				// The header gave its length, so the stream is still in step:
+				// corosync-qnetd goes on, too.
 				if r.Skip() == nil {
 					c.alive()
 					continue
@@ -181,6 +185,7 @@ func endOf(err error) (cause, why string) {
 		return witness.GoneClosed, ""
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return witness.GoneExpired, "silent for too long"
+	// Closed within a message, as no client in good order does.
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return witness.GoneBroken, err.Error()
 	}
@@ -250,6 +255,9 @@ func (c *session) send(m wire.Message) {
 }
 
 // startTLS makes the connection a TLS server on the same socket.
+//
+// It runs on the reader, so nothing else reads meanwhile; the writer changes over under
+// mu.
 func (c *session) startTLS() error {
 	c.under = &finConn{Conn: c.raw}
 	conn := tls.Server(c.under, c.s.TLS.Config)
@@ -281,9 +289,11 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 	c.waiting.Add(1)
 	err := c.s.pipe.put(op, func(r witness.QnetdReply, index uint64, err error) {
 		c.waiting.Add(-1)
+		// Before done, which sets known: look reads the two in the other order.
 		if op.Kind == witness.QnetdInit {
 			c.born.Store(index)
 		}
+		// Also if it failed: reconcile then finds the session in the log and not here.
 		if op.Kind == witness.QnetdDown {
 			c.s.forget(c)
 			return

@@ -66,6 +66,8 @@ func (c *session) look(state *witness.State) {
 		c.timing = true
 		time.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
 	}
+	// A vote is sent once on a connection. TCP does the repeating, and a new connection is
+	// a new session.
 	if own.VoteSeq == c.sent || own.Vote == vote.None {
 		return
 	}
@@ -119,6 +121,7 @@ func (s *Server) reconcile(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
+		// The state may be old, and a proposal would only time out.
 		if !s.contact.fresh() {
 			continue
 		}
@@ -139,6 +142,8 @@ func (s *Server) reconcile(ctx context.Context) error {
 				})
 			}
 		}
+		// In the name of the boot that had them, since the state ends a session only for
+		// its owner. What does not fit goes with the next tick.
 		for boot, ops := range former {
 			pctx, cancel := context.WithTimeout(ctx, proposeMax)
 			_, err := s.Node.Propose(pctx, witness.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: ops[:min(len(ops), batchMax)]})

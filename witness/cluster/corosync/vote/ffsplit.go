@@ -39,6 +39,8 @@ func (b *Ballot) ffsplit(r *Result) {
 		r.step("vote.selected", true, "the partition of nodes %s is selected", list(r.Selected))
 	}
 	for i := range b.Clients {
+		// These are wishes. The state machine holds the ACKs back until every NACK is
+		// answered.
 		r.Votes[i] = NACK
 		if slices.Contains(r.Selected, b.Clients[i].ID) {
 			r.Votes[i] = ACK
@@ -78,6 +80,8 @@ func (b *Ballot) unstable() string {
 func (b *Ballot) same(i, j int) bool { return slices.Equal(b.Clients[i].Members, b.Clients[j].Members) }
 
 // score counts the connected nodes of a client's partition and their heuristics.
+//
+// Members that are not connected add nothing: the device cannot tell whether they live.
 func (b *Ballot) score(i int) (score, active int) {
 	if i < 0 {
 		return 0, 0

@@ -19,6 +19,8 @@ func (b *Ballot) lms(r *Result) {
 			r.Stable = false
 			r.Votes[i] = WaitForReply
 			r.step("vote.stable", false, "node %d shares its membership with a node that is in another ring: one of them will see the change", c.ID)
+		// A partition is known by its ring here, where ffsplit goes by lists of nodes. Its
+		// size does not matter: one node and the device are a quorum.
 		case parts > 0 && c.Ring == winner:
 			r.Votes[i] = ACK
 		// A node that boots alone must not take the vote from one that runs the services.
@@ -65,6 +67,8 @@ func (b *Ballot) collect(r *Result) {
 
 // waits says whether a client in ring shares a membership with one that is in
 // another ring.
+//
+// One naming the other is enough: of two nodes that part, one notices first.
 func (b *Ballot) waits(i int, ring Ring) bool {
 	for j := range b.Clients {
 		c, other := &b.Clients[i], &b.Clients[j]
@@ -180,6 +184,9 @@ func (b *Ballot) winner(r *Result) (Ring, int) {
 // its faults included: all other values are those stored before, a tie breaker
 // that names a node looks at the asking client, and the answer is for that
 // client alone. fleeting is a NACK that is not to be remembered as its last.
+//
+// It is for clusters with strict_lms, whose owners want no decision to differ from the
+// stock server's.
 func StrictLMS(b *Ballot, i int, ring Ring) (v Vote, fleeting bool) {
 	if b.waits(i, ring) {
 		return WaitForReply, false
@@ -239,6 +246,8 @@ func (b *Ballot) twoNodes(r *Result) {
 		case k >= 0 && b.newcomer(i, c.Ring):
 			r.Votes[i], r.Fleeting[i] = NACK, true
 			r.step("vote.newcomer", false, "node %d is new, and the other one has the vote", c.ID)
+		// Heuristics only choose between two that are apart; a pair or a lone node gets
+		// the vote though they fail.
 		case len(c.Members) == 2:
 			r.Votes[i] = ACK
 			r.step("vote.majority", true, "node %d sees both nodes", c.ID)

@@ -11,11 +11,11 @@ type Vote uint8
 // The votes. None is never on the wire.
 const (
 	None         Vote = 0
-	ACK          Vote = 1
-	NACK         Vote = 2
-	AskLater     Vote = 3
-	WaitForReply Vote = 4
-	NoChange     Vote = 5
+	ACK          Vote = 1 // cast the device's votes
+	NACK         Vote = 2 // do not cast them
+	AskLater     Vote = 3 // no decision; the client asks again
+	WaitForReply Vote = 4 // no decision; a VOTE_INFO will bring it
+	NoChange     Vote = 5 // the last one holds
 )
 
 // String returns the name that corosync-qnetd-tool prints.
@@ -124,6 +124,9 @@ func (t TieBreaker) among(ids []uint32) uint32 {
 }
 
 // Ring identifies a membership of corosync.
+//
+// Node is the representative that formed it. Two partitions may reach the same Seq, so
+// it takes both to name a ring.
 type Ring struct {
 	Node uint32 `json:"node"`
 	Seq  uint64 `json:"seq"`
