@@ -1,0 +1,55 @@
+package witness_test
+
+import (
+	"compress/gzip"
+	"encoding/json"
+	"os"
+	"testing"
+
+	"quorate/witness"
+)
+
+// TestWhatTheFirstReleaseWrote replays the logs of all scenarios of version 0.1.0 as that version wrote them: from the
+// beginning, and from its snapshot in the middle. Witnesses of both versions run together, so both must come to the hash that
+// it came to. The file is never made anew.
+func TestWhatTheFirstReleaseWrote(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	file, err := os.Open("testdata/release-0.1.0.jsonl.gz")
+	check(err)
+	defer file.Close()
+	plain, err := gzip.NewReader(file)
+	check(err)
+	logs := 0
+	for lines := json.NewDecoder(plain); lines.More(); logs++ {
+		var then struct {
+			Log []struct {
+				Index, Term uint64
+				Command     json.RawMessage
+			}
+			After    int // entries that are in the snapshot
+			Snapshot json.RawMessage
+			Hash     string
+		}
+		check(lines.Decode(&then))
+		middle, err := witness.Unmarshal(then.Snapshot)
+		check(err)
+		for from, s := range map[int]*witness.State{0: witness.New(), then.After: middle} {
+			for _, e := range then.Log[from:] {
+				cmd, stamp, err := witness.DecodeCommand(e.Command)
+				check(err)
+				s, _, _ = s.Apply(witness.Entry{Index: e.Index, Term: e.Term, Stamp: stamp, Cmd: cmd})
+			}
+			if s.Hash() != then.Hash {
+				t.Errorf("log %d, from entry %d: the state is another one than that of 0.1.0", logs, from)
+			}
+		}
+	}
+	if logs != 66 {
+		t.Errorf("%d logs were replayed", logs)
+	}
+}
