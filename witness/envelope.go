@@ -112,7 +112,7 @@ func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
 // has both.
 type Attributed struct {
 	Who entry.Attribution
-	Cmd entry.Command // a petition
+	Cmd entry.Command // an entry.Attributable
 }
 
 func (Attributed) CommandName() string { return "attributed" }

@@ -1,6 +1,8 @@
 package witness
 
 import (
+	"time"
+
 	"quorate/witness/access"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
@@ -25,6 +27,12 @@ type subject struct {
 	commands  []entry.Row[*applier]
 	configure func(a *applier, before *Config) // follows a new configuration
 	restore   func(a *applier, c *Reborn)      // follows a restore
+
+	// due returns what the leader has to propose. It is asked once in each span of every, in cluster time, or at each look if
+	// that is 0; with news, also after an event or a change of a DNS answer.
+	due   func(v View) []entry.Command
+	every entry.Time
+	news  bool
 }
 
 // subjects are told in this order. It is that of their events, which are part of the state: it never changes.
@@ -62,12 +70,17 @@ var subjects = []subject{
 		commands:  within((*applier).pools, pool.Commands),
 		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
 		restore:   func(a *applier, c *Reborn) { a.pools().ForgetResults(func(string) bool { return c.Lost == nil }) },
+		due:       func(v View) []entry.Command { return asCommands(DecidePools(v)) },
 	},
 	{
 		commands:  within((*applier).zones, zone.Commands),
 		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.Foreign) },
 		restore:   func(a *applier, _ *Reborn) { a.zones().Restore() },
+		due:       func(v View) []entry.Command { return asCommands(v.State.DueForeign()) },
+		every:     time.Second,
+		news:      true,
 	},
+	{due: func(v View) []entry.Command { return asCommands(v.State.DueZoneKeys(v.Now)) }, every: time.Minute},
 }
 
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.

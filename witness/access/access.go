@@ -185,6 +185,7 @@ func ParseGrant(text string) (Grant, error) {
 	return g, nil
 }
 
+// RolesWith returns the roles that people can be given for a permission, admin first.
 func RolesWith(p Permission) []string {
 	out := []string{RoleAdmin}
 	for _, role := range words.SortedKeys(roles) {

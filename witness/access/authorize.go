@@ -110,7 +110,7 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 
 // onBehalf looks at the second half of a fence order: it needs a role and a
 // vote. The vote is that of the requester, which the state machine judges
-// (authority.go); here it is made sure that nobody borrows a foreign one. A
+// (package cluster); here it is made sure that nobody borrows a foreign one. A
 // Person may order in their own name, a program may not: a stolen secret of the
 // side that lost could power off the side that won.
 func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {

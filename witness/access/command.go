@@ -117,7 +117,7 @@ func (ReviewAccess) CommandName() string  { return "review-access" }
 func (CloseCluster) CommandName() string  { return "close-cluster" }
 func (AccessReport) CommandName() string  { return "access-report" }
 
-// All but the report are petitions: their events name who asked, and a refusal
+// All but the report are attributable: their events name who asked, and a refusal
 // is an event too.
 var (
 	_ entry.Attributable = SetPrincipal{}

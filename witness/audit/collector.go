@@ -27,6 +27,7 @@ const (
 	maxCA         = 64 << 10
 )
 
+// Validate checks the declared collectors.
 func Validate(v *host.Validator, list []Collector) {
 	if len(list) > maxCollectors {
 		v.Add("collectors", "%d are declared, the limit is %d", len(list), maxCollectors)

@@ -35,13 +35,13 @@ type Action struct {
 	Kind     string          `json:"kind"`
 	Host     string          `json:"host,omitempty"`
 	Cluster  string          `json:"cluster,omitempty"`
-	Epoch    uint64          `json:"epoch,omitempty"`
+	Epoch    uint64          `json:"epoch,omitempty"`    // of the cluster when it was planned
 	Executor string          `json:"executor,omitempty"` // a witness; "" = whoever leads
-	Request  uint64          `json:"request,omitempty"`
+	Request  uint64          `json:"request,omitempty"`  // the first that asked for it; 0 = the witnesses decided it themselves
 	Outcome  Outcome         `json:"outcome"`
 	Grade    host.Grade      `json:"grade,omitempty"`
 	Reason   string          `json:"reason,omitempty"`
-	Evidence json.RawMessage `json:"evidence,omitempty"`
+	Evidence json.RawMessage `json:"evidence,omitempty"` // what the devices said; kept for people, and read by no rule
 	Planned  entry.Time      `json:"planned"`
 	Ended    entry.Time      `json:"ended,omitempty"`
 	By       string          `json:"by,omitempty"`    // the witness that did it
@@ -53,13 +53,15 @@ type Action struct {
 }
 
 // Plan is a decision: what shall happen, why, and on which state it rests.
+//
+// Decision and intent are one entry, so whoever leads next needs no hand-over. A plan without actions records that a rule holds.
 type Plan struct {
 	ID      uint64           `json:"id,omitempty"` // index of its entry
-	Cluster string           `json:"cluster"`
-	Parent  uint64           `json:"parent"` // Cluster.Version that it was made for
+	Cluster string           `json:"cluster"`      // "" for a host that is in none
+	Parent  uint64           `json:"parent"`       // Cluster.Version that it was made for
 	Epoch   uint64           `json:"epoch"`
-	Rule    string           `json:"rule"` // the rule that led to it
-	Why     string           `json:"why"`
+	Rule    string           `json:"rule"`            // the rule that led to it
+	Why     string           `json:"why"`             // becomes the text of its event
 	Rules   []health.Finding `json:"rules,omitempty"` // all rules that were evaluated
 	Actions []PlanItem       `json:"actions,omitempty"`
 	Request uint64           `json:"request,omitempty"`
@@ -88,6 +90,7 @@ type PlanCmd struct {
 func (PlanCmd) CommandName() string { return "plan" }
 
 // Finished reports how an action ended.
+// Outcome and Grade are the executor's claim: Apply may still find that they prove nothing.
 type Finished struct {
 	Action   string          `json:"action"`
 	Executor string          `json:"executor"`

@@ -17,6 +17,7 @@ const (
 	ApprovalTwoPerson = "two-person" // for every power-off and every confirmation
 )
 
+// ApprovalTime is how long an order waits for a second person.
 const ApprovalTime = 15 * time.Minute // by default; older approvals would be of another situation
 
 // Approve is the word of a second person on a request that waits for it.
@@ -112,6 +113,7 @@ func (tx Tx) approve(c Approve) {
 	tx.ID = c.Request
 }
 
+// agree makes the request pending again, not planned: things may have changed while it waited.
 func (tx Tx) agree(id uint64, c Approve) {
 	tx.editRequest(id, func(r *Request) {
 		r.Status, r.Leaderless = StatusPending, tx.State.Leaderless // and its rules are looked at again

@@ -32,6 +32,8 @@ func ruleVote(s *Registry, r *Request) (bool, health.Finding) {
 	return ok, health.Finding{Rule: "fence.vote", Verdict: health.YesOrNo(ok), Inputs: "requester=" + r.Requester, Text: text}
 }
 
+// judgeVote says whether the requester of an order is on the side that holds the vote of the target's cluster. Two halves
+// of a split cluster each ask for the other to go off, and only one of them may be obeyed.
 func judgeVote(s *Registry, r *Request) (bool, string) {
 	host, known := s.RequesterHost(r.Requester, r.Host)
 	switch {
@@ -74,6 +76,7 @@ func (s *Registry) Obsolete(a *Action) string {
 		}
 		return ""
 	}
+	// Several requests may share one action. It goes on as long as one of them could still ask for it.
 	why := ""
 	for id := range s.openRequests.All() {
 		if r := s.Request(id); r.Action == a.ID {

@@ -14,6 +14,7 @@ func (s *Registry) Check(p *Plan) *entry.Error {
 		if c = s.Cluster(p.Cluster); c == nil {
 			return entry.Errorf(entry.CodeConflict, "plan for cluster %s, which is not declared", p.Cluster)
 		}
+		// Compare and swap: whatever a rule has read of the cluster raises its version when it changes.
 		if p.Parent != c.Version || p.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict, "plan for %s is stale: made for version %d and epoch %d, now %d and %d", c.Name, p.Parent, p.Epoch, c.Version, c.Epoch)
 		}
@@ -59,6 +60,8 @@ func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
 	return nil
 }
 
+// checkRequest refuses an answer to a request that has one, and a plan that skips the second person or the vote. Both were
+// judged by the leader, but on a state that may be some entries older.
 func checkRequest(s *Registry, p *Plan) *entry.Error {
 	if _, ok := s.openRequests.Get(p.Request); !ok {
 		return entry.Errorf(entry.CodeConflict, "request %d is over", p.Request)
@@ -81,6 +84,7 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	return nil
 }
 
+// checkItem refuses one action whose cause the state does not show. Only a power-off and a release happen unasked.
 func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	switch item.Kind {
 	case ActionFenceOff:
@@ -92,12 +96,14 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 		if item.Condemn {
 			return entry.Unsafe("a power-on ends nobody's lease")
 		}
+		// An on that overtakes the off would make the proof one about a machine that is running again.
 		if c != nil && c.Guard != nil && c.Guard.Host == item.Host {
 			return entry.Unsafe("%s must be proven off before it is powered on", item.Host)
 		}
 		return checkAction(s, item)
 	case ActionRelease:
 		switch {
+		// The one way to end an epoch without a proof: all that it rests on is checked again.
 		case c == nil || c.Guard == nil || c.Guard.Action != "":
 			return entry.Unsafe("there is no held guard to release")
 		case c.Spec.OnUnproven != UnprovenReleaseAfter:
@@ -147,6 +153,7 @@ func asked(s *Registry, p *Plan, item *PlanItem) bool {
 }
 
 // checkAction refuses a second action on a host while one is pending.
+// Devices do not order what they are told: an on and an off at the same time could end either way.
 func checkAction(s *Registry, item *PlanItem) *entry.Error {
 	if s.HostSpec(item.Host) == nil {
 		return entry.Errorf(entry.CodeConflict, "host %s is not declared", item.Host)

@@ -9,6 +9,9 @@ import (
 )
 
 // Cluster is what the witnesses know of one managed cluster. It is immutable.
+//
+// It is in one of three states. Vacant: Holder is "". Held: Holder is set, and Guard is nil. Fence pending: both are set, the
+// holder has lost its lease and may still write. Whoever asks who serves has to look at both: see [Registry.Leads].
 type Cluster struct {
 	Spec    *ClusterSpec `json:"-"` // from the configuration; never nil
 	kind    Kind         // by its Spec; never nil
@@ -19,15 +22,15 @@ type Cluster struct {
 	Holder      string     `json:"holder,omitempty"`       // member that holds the leader key; "" = vacant
 	HolderHost  string     `json:"holder_host,omitempty"`  // the host it runs on
 	HolderLease int64      `json:"holder_lease,omitempty"` // lease of the leader key
-	HolderSince entry.Time `json:"holder_since,omitempty"`
+	HolderSince entry.Time `json:"holder_since,omitempty"` // of the grant; a host that was unreachable before it is no news
 
 	Last    string   `json:"last,omitempty"`    // the holder before, while vacant
 	Guard   *Guard   `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept
 	Release *Release `json:"release,omitempty"` // how the last epoch ended
 
 	Members  []Member       `json:"members,omitempty"` // by name, as Patroni's own keys say
-	Settings PatroniSetting `json:"settings"`
-	Optime   int64          `json:"optime,omitempty"` // the leader's WAL position in bytes
+	Settings PatroniSetting `json:"settings"`          // zero until a member has written them; each reader has Patroni's default then
+	Optime   int64          `json:"optime,omitempty"`  // the leader's WAL position in bytes
 	// The position before that one, and when it changed; from feature level 2 on.
 	OptimeBefore int64        `json:"optime_before,omitempty"`
 	OptimeAt     entry.Time   `json:"optime_at,omitempty"`
@@ -45,16 +48,16 @@ type Cluster struct {
 // Member is what a Patroni member says of itself in its key.
 type Member struct {
 	Name     string `json:"name"`
-	Host     string `json:"host,omitempty"`
-	Role     string `json:"role"`
-	State    string `json:"state"`
+	Host     string `json:"host,omitempty"` // "" if it is not declared: nobody could power it off, so it is never granted
+	Role     string `json:"role"`           // as the member says it, which may be stale: the leader key decides who leads
+	State    string `json:"state"`          // of its database; "unreadable" if the key is no JSON
 	APIURL   string `json:"api_url,omitempty"`
 	ConnURL  string `json:"conn_url,omitempty"`
 	Position int64  `json:"position,omitempty"` // WAL bytes
 	Timeline int64  `json:"timeline,omitempty"`
 	Version  string `json:"version,omitempty"`
 	NoFail   bool   `json:"nofailover,omitempty"`
-	Lease    int64  `json:"lease,omitempty"`
+	Lease    int64  `json:"lease,omitempty"` // of its member key; a new one shows a new life of its process
 }
 
 // Healthy says whether a member can serve reads or take over.
@@ -72,8 +75,8 @@ type PatroniSetting struct {
 	TTL      int64 `json:"ttl,omitempty"`
 	LoopWait int64 `json:"loop_wait,omitempty"`
 	MaxLag   int64 `json:"maximum_lag_on_failover,omitempty"`
-	Pause    bool  `json:"pause,omitempty"`
-	Failsafe bool  `json:"failsafe_mode,omitempty"`
+	Pause    bool  `json:"pause,omitempty"`         // maintenance mode: no failover, and no watchdog
+	Failsafe bool  `json:"failsafe_mode,omitempty"` // a primary goes on without the witnesses while it reaches all members
 }
 
 // RenewalLimit is how long a holder may go without renewing before that is a
@@ -96,7 +99,7 @@ func SettleTime(p PatroniSetting) entry.Time { return RenewalLimit(p) }
 // Guard is the time between the death of a holder's lease and its release: the
 // leader key stays, renewals are refused, nobody else can be granted.
 type Guard struct {
-	Since    entry.Time `json:"since"`
+	Since    entry.Time `json:"since"` // when the lease died here, which may be before its holder knows
 	Index    uint64     `json:"index"`
 	Cause    string     `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator
 	Host     string     `json:"host"`               // what must be proven off
@@ -107,13 +110,14 @@ type Guard struct {
 	LastWhy  string     `json:"last_why,omitempty"` // why the last fence proved nothing
 }
 
+// causeExpired is the one cause after which the lease is over for its holder too: see leaseOver.
 const causeExpired = "lease-expired"
 
 // Release says how an epoch ended.
 type Release struct {
 	Epoch  uint64     `json:"epoch"`
 	Member string     `json:"member"`
-	Grade  host.Grade `json:"grade"`
+	Grade  host.Grade `json:"grade"` // why it was safe to end
 	Index  uint64     `json:"index"`
 	At     entry.Time `json:"at"`
 	By     string     `json:"by,omitempty"`

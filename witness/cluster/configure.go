@@ -12,6 +12,7 @@ import (
 )
 
 // Declare makes the look-up tables for the clusters of a configuration.
+// They are plain maps, made anew each time: configurations are rare, and each key that is written is looked up.
 func (s *Registry) Declare(specs []ClusterSpec) {
 	s.Placed, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
 	s.above, s.qnetd = map[string]bool{}, map[string]string{}
@@ -36,6 +37,7 @@ func (s *Registry) Declare(specs []ClusterSpec) {
 
 // MayReplace refuses to take away what a holder or a running failover stands
 // on.
+// It runs before anything is changed, so that a configuration is taken whole or not at all.
 func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 	for name, c := range tx.State.clusters.All() {
 		spec := cfg.Cluster(name)
@@ -105,6 +107,7 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 		}
 		c := *old
 		c.Spec = spec
+		// A member may have been declared, or moved, since it wrote its key.
 		c.Members = append([]Member(nil), old.Members...)
 		for j := range c.Members {
 			c.Members[j].Host = ""
@@ -122,6 +125,7 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 func (tx Tx) adopt(spec *ClusterSpec) {
 	c := &Cluster{Name: spec.Name, Spec: spec, kind: tx.State.Kinds.Of(spec)}
 	if old := tx.State.Retired(spec.Name); old != nil {
+		// Somebody may still hold a token of the earlier life, and must not find it valid again.
 		c.Epoch, c.Runs = old.Epoch, old.Runs
 		c.Release = &Release{Epoch: old.Epoch, Grade: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: "the cluster was not managed in between"}
 		tx.State.retired = tx.State.retired.Delete(spec.Name)

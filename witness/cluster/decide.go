@@ -23,6 +23,7 @@ func (v View) Hosts() host.View {
 }
 
 // at returns the state as it will be when a plan is applied that is proposed now.
+// Check reads the clock of the state, which stands at the last entry: by that a wait would never be over.
 func (s *Registry) at(now entry.Time) *Registry {
 	log, hosts, soon := *s.Log, *s.Inventory, *s
 	log.Now, hosts.Log, soon.Inventory = max(log.Now, now), &log, &hosts
@@ -62,6 +63,7 @@ func FenceBackoff(n int) entry.Time {
 func (v View) DecideSome(most int) (plans []*Plan) {
 	soon := v.State.at(v.Now)
 	possible := func(p *Plan) bool { return p != nil && soon.Check(p) == nil }
+	// Orders first: somebody waits for them, and a plan for the same cluster would make theirs stale.
 	for id := range v.State.openRequests.All() {
 		if r := v.State.Request(id); r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
 			if ver := v.JudgeRequest(r); possible(ver.Plan) {
@@ -79,6 +81,7 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 			}
 		}
 	}
+	// Last and alone, since that is rare and can wait for a round.
 	for id := range v.State.pendingActions.All() {
 		if len(plans) > 0 {
 			break
@@ -114,10 +117,12 @@ type Judge struct {
 	Verdict Verdict
 }
 
+// Find notes that a rule was evaluated. inputs are name=value pairs, text is one sentence.
 func (j *Judge) Find(rule, verdict, inputs, text string) {
 	j.Verdict.Findings = append(j.Verdict.Findings, health.Finding{Rule: rule, Verdict: verdict, Inputs: inputs, Text: text})
 }
 
+// Settle says which rule decides, and the outcome in one sentence. The last call counts.
 func (j *Judge) Settle(rule, format string, args ...any) {
 	j.Verdict.Decisive, j.Verdict.Sentence = rule, fmt.Sprintf(format, args...)
 }
@@ -134,6 +139,7 @@ func (j *Judge) Gate(ok bool, f health.Finding) bool {
 // Veto is a gate that is mentioned only when it says no.
 func (j *Judge) Veto(ok bool, f health.Finding) bool { return ok || j.Gate(ok, f) }
 
+// Propose makes the plan, with all findings so far; without items it only records why nothing is done.
 func (j *Judge) Propose(rule, why string, items ...PlanItem) {
 	j.Verdict.Plan = &Plan{
 		Cluster: j.Cluster.Name, Parent: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Why: why,

@@ -9,6 +9,7 @@ import (
 )
 
 // Health says how protected a cluster is now, from all that is known.
+// A witness without a quorum never calls anything protected: it says what it knew last, and how old that is.
 func (v View) Health(cluster string) health.Health {
 	c := v.State.Cluster(cluster)
 	if c == nil {
@@ -54,16 +55,19 @@ func (v View) WayOut(cluster string) Way {
 	return w.Way
 }
 
+// Guide collects the [Way] of one cluster.
 type Guide struct {
 	State   *Registry
 	Cluster *Cluster
 	Way
 }
 
+// Add appends a step: what to know, on which host, and the command. Each may be "".
 func (w *Guide) Add(text, on, run string) {
 	w.Do = append(w.Do, health.Remedy{Text: text, On: on, Run: run})
 }
 
+// Miss notes a member that could not take over; why completes a sentence about it.
 func (w *Guide) Miss(spec *MemberSpec, why string) {
 	w.Missing = append(w.Missing, spec.Name+" on "+spec.Host+" "+why)
 }

@@ -8,6 +8,8 @@ import (
 	"quorate/witness/kv"
 )
 
+// leaseExpire ends leases whose time the leader has watched. One that was granted anew under the same id is another one,
+// and stays.
 func (tx Tx) leaseExpire(c LeaseExpire) {
 	if c.Term != tx.Entry.Term {
 		return // a leader of an earlier term watched this deadline: void
@@ -57,6 +59,8 @@ func (tx Tx) leads(id int64) bool {
 }
 
 // startPendingFence kills the holder's lease and keeps its keys.
+// From here on renewals fail, so a holder that lives steps down; the key that stays keeps the others from racing. cause is
+// kept, since it says whether the holder may believe in its lease for a whole TTL more.
 func (tx Tx) startPendingFence(old *Cluster, cause string) {
 	next, err := tx.State.KV.Kill(old.HolderLease)
 	if err != nil {
@@ -76,6 +80,7 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 
 // provenOff marks a host as fenced and releases the cluster whose holder ran
 // on it.
+// The mark stays until the host shows that it is on. So long DNS leaves it out, and no member on it is granted.
 func (tx Tx) provenOff(host string, how Release) {
 	h := *tx.State.Host(host)
 	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Grade
@@ -88,11 +93,13 @@ func (tx Tx) provenOff(host string, how Release) {
 
 // release ends the epoch of a guarded holder: its leader key, its member key
 // and the leases of both go in this very entry.
+// If the member key stayed, replicas would ask the dead primary before they race, and wait for its time-out.
 func (tx Tx) release(name string, how Release) {
 	c := tx.State.Cluster(name)
 	tx.Refill(name)
 	prefix := c.Spec.Prefix()
 	leases := []int64{c.HolderLease}
+	// Not a lease that leads another cluster: its end would release that one without a proof.
 	if m := tx.State.KV.Get(prefix + "members/" + c.Holder); m != nil && m.Lease != 0 && m.Lease != c.HolderLease && !tx.leads(m.Lease) {
 		leases = append(leases, m.Lease)
 	}
@@ -127,6 +134,7 @@ func (tx Tx) leaderGone(name string, how Release) {
 	tx.Put(c, true)
 }
 
+// endEpoch makes a copied cluster vacant, and records why that was safe: assertStep lets no grant follow without it.
 func (tx Tx) endEpoch(c *Cluster, how Release) {
 	how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
 	c.Release = &how
@@ -170,6 +178,7 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	}
 	c.Guard, c.Overdue, c.Would, c.Settle, c.Unheld = nil, nil, 0, 0, false
 	text := fmt.Sprintf("%s holds %s with epoch %d", member, c.Name, c.Epoch)
+	// Nobody has begun a record, so the holder gave up by itself.
 	if run := c.Current(); run == nil && c.Last != "" && c.Last != member {
 		tx.StartRun(c, Run{Kind: RunHandover, From: c.Last, Reason: string(c.Release.Grade)})
 		c.Runs[len(c.Runs)-1].Epoch = c.Epoch - 1
@@ -221,6 +230,7 @@ func (tx Tx) youngerThanProof(host string, lease int64) bool {
 
 // FencingHolder says whether a lease is that of a guarded holder whose host is
 // being powered off now.
+// Its renewals are answered in a way of their own then: there is no way back to the key.
 func (s *Registry) FencingHolder(lease int64) bool {
 	l, ok := s.KV.Lease(lease)
 	if !ok {

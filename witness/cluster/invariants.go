@@ -37,6 +37,7 @@ func stepFault(old, next *Cluster) string {
 	case next.Holder == "" && next.Guard != nil:
 		return fmt.Sprintf("%s is guarded without a holder", next.Name)
 	}
+	// What follows is safety rule 2. With fencing: none a cluster has declared that it does without.
 	if !next.Guarded() {
 		return ""
 	}

@@ -61,6 +61,8 @@ func (q *RequestJudge) expired() bool {
 	return true
 }
 
+// RequestJudge collects the findings for one request. Unlike a [Judge] it refuses at the first no, unless the request
+// overrides that rule by name.
 type RequestJudge struct {
 	View    View
 	State   *Registry
@@ -88,6 +90,7 @@ func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
 	return ok
 }
 
+// Plan settles the request. The caller may turn the plan into a refusal, a wait or a join.
 func (q *RequestJudge) Plan(rule, why string, items ...PlanItem) *Plan {
 	if len(items) > 0 && len(q.overrode) > 0 {
 		why += " (overrides " + strings.Join(q.overrode, ", ") + ")"
@@ -119,6 +122,8 @@ func (q *RequestJudge) join(kind string) bool {
 	return false
 }
 
+// fenceOff joins a power-off that is under way before any limit is looked at: a fence agent that asks again is not refused
+// for what it has asked itself.
 func (q *RequestJudge) fenceOff() {
 	name := q.Request.Host
 	if !q.mayAsk() || q.join(ActionFenceOff) || !q.mayOff(name) {
@@ -129,6 +134,7 @@ func (q *RequestJudge) fenceOff() {
 }
 
 // mayAsk refuses the side that does not hold the vote.
+// No override helps here, since it would be given by the side that the rule is about.
 func (q *RequestJudge) mayAsk() bool {
 	if q.Request.Requester == "" {
 		return true
@@ -160,6 +166,7 @@ func (q *RequestJudge) mayOff(host string) bool {
 
 // approved lets a request that passed every rule wait for a second person, if
 // the policy asks for one.
+// It comes last, so that nobody is woken for an order that a rule refuses anyway.
 func (q *RequestJudge) approved() bool {
 	if !q.State.wantsApproval(q.Request) {
 		return true
@@ -170,6 +177,7 @@ func (q *RequestJudge) approved() bool {
 	return false
 }
 
+// fenceOn has no limits and needs no second person, but waits while somebody needs the proof that the host is off.
 func (q *RequestJudge) fenceOn() {
 	name := q.Request.Host
 	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Gate(q.State.RuleDevice(name)) || !q.Gate(ruleUnfence(q.State, name)) {

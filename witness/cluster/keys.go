@@ -17,6 +17,8 @@ type Txn struct {
 func (Txn) CommandName() string { return "txn" }
 
 // txn applies a change of the key space, unless the guard forbids it.
+// It is tried first, on the immutable key space, and judged by what it would change: a range or a nested transaction
+// reaches the leader key without naming it.
 func (tx Tx) txn(c Txn) {
 	next, res, evs, err := tx.State.KV.Txn(c.Req)
 	if err == nil && !tx.State.fits(next, evs) {
@@ -44,6 +46,7 @@ func (tx Tx) txn(c Txn) {
 
 // commit makes next the key space and lets the clusters see what changed. how
 // says under which grade a leader key that is now gone was given up.
+// Every change of the key space goes through here, or holder and keys would differ.
 func (tx Tx) commit(next *kv.Store, evs []kv.Event, how Release) {
 	tx.State.KV = next
 	for i := range evs {
@@ -99,6 +102,7 @@ func (tx Tx) guard(ch *change) *entry.Error {
 	return nil
 }
 
+// guardKey judges one change of a leader key. It does not trust clients to compare: Patroni 3.0.2 puts the key without.
 func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	if ev.Type == kv.Delete {
 		switch {
@@ -112,6 +116,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		return nil
 	}
 	value := words.Text(ev.KV.Value)
+	// The end of the lease is what starts a failover, so the key needs one, and one of its own.
 	lease, ok := ch.next.Lease(ev.KV.Lease)
 	if !ok || lease.Dead {
 		return entry.Refusedf("guard.no-lease", "a leader key of %s without a living lease would never expire", c.Name)
@@ -125,6 +130,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	switch {
 	case value != c.Holder:
 		return entry.Refusedf("guard.leader-taken", "%s holds %s with epoch %d and is not released; %s cannot take the leader key", c.Holder, c.Name, c.Epoch, value)
+		// The order may have reached the device: a holder that came back now would be switched off while it writes.
 	case c.Guard != nil && c.Guard.Action != "":
 		return entry.Refusedf("guard.fencing", "%s is being powered off as holder of %s; its leader key cannot be renewed", c.Holder, c.Name)
 	}
@@ -144,6 +150,7 @@ func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 }
 
 // compares says whether a transaction depends on the present content of a key.
+// A version does not count: it begins at 1 again with each holder.
 func compares(req *kv.TxnRequest, key []byte) bool {
 	for i := range req.Compare {
 		c := &req.Compare[i]

@@ -61,6 +61,8 @@ type Kind interface {
 	// Status and Standing say how things are with a cluster, and with one member.
 	Status(c *Cluster) Status
 	Standing(s *Registry, c *Cluster, member string) Standing
+	// Link words the connection of a member, if its kind knows of connections.
+	Link(c *Cluster, member string) Link
 	// Votes says whether a host is on the side that holds the vote. Only that side may ask for a power-off: then there is no
 	// fence race, and whoever lost cannot shoot whoever won.
 	Votes(s *Registry, c *Cluster, host string) (holds bool, why string)
@@ -108,11 +110,17 @@ type Status struct {
 
 // Standing is how things are with one member.
 type Standing struct {
-	Holds     bool // it is the holder, or a part of it; its lease may be dead
-	InTouch   bool
-	Since     uint64 // entry with which its present life began to report: a proof from before is of another life; 0 = none
-	Connected string // why it is surely on, whatever a person confirms; "" if it may be off
-	Attempts  int    // power-offs that proved nothing, if it has no pending fence to count them
+	Holds    bool // it is the holder, or a part of it; its lease may be dead
+	InTouch  bool
+	Since    uint64 // entry with which its present life began to report: a proof from before is of another life; 0 = none
+	Attempts int    // power-offs that proved nothing, if it has no pending fence to count them
+}
+
+// Link is the connection of a member to the witnesses, for people.
+type Link struct {
+	State string
+	Unfit string // why it could not take over without one
+	Alive string // why its host is surely on, whatever a person confirms; "" without a connection
 }
 
 // Kinds are all kinds that there are.

@@ -45,6 +45,7 @@ func (LeaseRevoke) CommandName() string     { return "lease-revoke" }
 func (LeaseExpire) CommandName() string     { return "lease-expire" }
 func (LeaseCheckpoint) CommandName() string { return "lease-checkpoint" }
 
+// leaseGrant notes the index too: a lease that is younger than a proof shows that its host is on again.
 func (tx Tx) leaseGrant(c LeaseGrant) {
 	next, err := tx.State.KV.Grant(c.ID, c.TTL, c.Owner)
 	if err != nil {
@@ -55,6 +56,7 @@ func (tx Tx) leaseGrant(c LeaseGrant) {
 	tx.State.grantedAt = tx.State.grantedAt.Set(c.ID, tx.Entry.Index)
 }
 
+// leaseRevoke is no clean release: a client can ask for it while its database writes on.
 func (tx Tx) leaseRevoke(c LeaseRevoke) {
 	lease, ok := tx.State.KV.Lease(c.ID)
 	if !ok || lease.Dead {

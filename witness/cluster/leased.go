@@ -62,6 +62,7 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 		return entry.Unsafe("%s", f.Text)
 	}
 	switch {
+	// The lease is dead, or this is fast fencing, which the policy must allow and the state must bear out.
 	case c.HolderHost != item.Host:
 		return entry.Unsafe("%s does not hold %s", item.Host, c.Name)
 	case c.Guard != nil:
@@ -130,6 +131,9 @@ func (Leased) Standing(s *Registry, c *Cluster, member string) Standing {
 	}
 	return out
 }
+
+// Link is empty: a lease outlasts connections.
+func (Leased) Link(*Cluster, string) Link { return Link{} }
 
 // Votes: the vote is the leader key, so it is with the host of the holder
 // as long as the holder's lease is alive.

@@ -116,6 +116,7 @@ func offPending(s *Registry, c *Cluster, host string) int {
 
 // RuleBlast: would this fence leave a majority of the cluster powered off?
 // pending counts those that are being powered off now too.
+// If so many look dead, the fault is more likely with the witnesses than with all of them. One is always allowed.
 func RuleBlast(s *Registry, c *Cluster, host string, pending bool) (bool, health.Finding) {
 	fenced := 0
 	if pending {

@@ -55,6 +55,7 @@ func levels(h *host.Host) int {
 	return len(h.Levels())
 }
 
+// removed says what the members meet when their cluster is declared no more.
 func (l clusterLosses) removed(c *Cluster) {
 	switch {
 	case !c.Leased():
@@ -92,6 +93,7 @@ func (l clusterLosses) names(spec *ClusterSpec) {
 	}
 }
 
+// changed looks only for less: fewer members in touch, fewer ways to power them off, fewer names.
 func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 	for i := range c.Spec.Members {
 		old := &c.Spec.Members[i]

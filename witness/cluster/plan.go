@@ -61,6 +61,7 @@ func (tx Tx) note(p *Plan) {
 	tx.Put(c, true)
 }
 
+// planItem begins one action. Only power needs an executor; the others are done by this very entry.
 func (tx Tx) planItem(p *Plan, i int) {
 	item := &p.Actions[i]
 	switch item.Kind {
@@ -80,6 +81,8 @@ func (tx Tx) planItem(p *Plan, i int) {
 	}
 }
 
+// planFence makes a pending action. The executor learns of it as every witness does, by applying this entry, so nothing is
+// switched that the log does not have.
 func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == Pending {
 		tx.followAction(old.ID, id) // before it is closed, or the requests would end with it
@@ -101,6 +104,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	}
 	if p.Cluster != "" {
 		c := tx.State.Cluster(p.Cluster)
+		// Fast fencing: the lease dies in the same entry, or the holder could renew between the decision and the power-off.
 		if item.Condemn && c.Guard == nil {
 			tx.startPendingFence(c, "fast")
 		}
@@ -118,6 +122,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 }
 
 // planSwitchover asks Patroni for a switchover by the key that it obeys.
+// The witnesses move nothing themselves: the holder gives the key up when its database has stopped.
 func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	c := tx.CopyOf(p.Cluster)
 	req := tx.State.Request(p.Request)
@@ -146,6 +151,8 @@ func (tx Tx) finished(f Finished) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", f.Action)
 		return
 	}
+	// Safety rule 2 rests on this switch. The executor is not believed: it may be of another version, and what it saw may be
+	// older than the state. Whatever is in doubt becomes Unknown, which unlocks nothing and is tried again.
 	if f.Outcome == Confirmed && act.Kind == ActionFenceOff {
 		switch why := tx.State.notProof(act.Host, f.Grade); {
 		case why != "":
@@ -159,6 +166,7 @@ func (tx Tx) finished(f Finished) {
 		}
 	}
 	if act.Kind == ActionFenceOff {
+		// Only now: what this attempt says of a device must not count for the attempt itself.
 		tx.TriedPaths(act.Host, f.Executor, f.Paths)
 	}
 	tx.closeAction(act, f)
@@ -183,6 +191,7 @@ func (tx Tx) followAction(from, to string) {
 	}
 }
 
+// closeAction records the outcome, answers every request that waited for it, and lets it take effect.
 func (tx Tx) closeAction(old *Action, f Finished) {
 	act := *old
 	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, f.Reason, f.Evidence
@@ -235,6 +244,7 @@ func (tx Tx) unproven(act *Action) {
 }
 
 // pruneActions forgets a finished action when there are too many: the oldest of the host that has most.
+// So one host that flaps cannot push out the evidence about all others.
 func (tx Tx) pruneActions() {
 	if tx.State.actions.Len() <= keepActions {
 		return

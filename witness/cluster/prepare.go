@@ -26,6 +26,8 @@ func (c PrepareCluster) Requester() (by, what string) {
 
 var _ entry.Attributable = PrepareCluster{}
 
+// prepareCluster takes the word of a person, or the leader's that its time is over. That may come late or twice, so the
+// time is looked at again.
 func (tx Tx) prepareCluster(c PrepareCluster) {
 	old := tx.State.Cluster(c.Cluster)
 	if c.Over {

@@ -156,6 +156,7 @@ func proveBy(host string) string {
 
 // Unproven returns the hosts of a cluster whose fence devices are not proven although its
 // failover waits for that, what this costs, and the next step that ends it.
+// A replica is named first, as its power can be cut without a switchover.
 func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []health.Remedy) {
 	c := s.Cluster(cluster)
 	if c == nil || s.Level < entry.PowerLevel {

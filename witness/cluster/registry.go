@@ -116,6 +116,7 @@ func (s *Registry) Request(id uint64) *Request { r, _ := s.requests.Get(id); ret
 func (s *Registry) Requests() iter.Seq2[uint64, *Request] { return s.requests.All() }
 
 // Bound returns the cluster that a key belongs to, and the rest of the key.
+// Both are "" for a key of no declared cluster. Prefixes never lie below each other, so the first that fits is the only one.
 func (s *Registry) Bound(key string) (cluster, rest string) {
 	for i := 1; i < len(key); i++ {
 		if key[i] != '/' {
@@ -145,6 +146,8 @@ func (s *Registry) QnetdCluster(name string) *Cluster {
 
 // Put publishes a changed copy of a cluster. decision marks changes that a
 // pending decision must not ignore: they make plans for the old version stale.
+// It panics at a step that breaks a safety rule. Positions and reports are no decision: they come every few seconds, and no
+// plan would ever be taken.
 func (tx Tx) Put(c *Cluster, decision bool) {
 	old := tx.State.Cluster(c.Name)
 	if decision {
@@ -171,6 +174,7 @@ func (tx Tx) attend(c *Cluster) {
 }
 
 // CopyOf returns a copy of a cluster that may be changed and put back.
+// It is shallow: a slice or a pointer in it has to be replaced, never written through.
 func (tx Tx) CopyOf(name string) *Cluster {
 	c := *tx.State.Cluster(name)
 	return &c

@@ -18,16 +18,16 @@ type Request struct {
 	Kind     string     `json:"kind"`
 	Host     string     `json:"host,omitempty"`
 	Cluster  string     `json:"cluster,omitempty"`
-	To       string     `json:"to,omitempty"`
-	By       string     `json:"by"` // for people; Principal and For decide
+	To       string     `json:"to,omitempty"` // of a switchover; "" = the best member
+	By       string     `json:"by"`           // for people; Principal and For decide
 	Reason   string     `json:"reason"`
 	Ticket   string     `json:"ticket,omitempty"`
-	Key      string     `json:"key,omitempty"` // idempotency key
-	Override []string   `json:"override,omitempty"`
-	Status   string     `json:"status,omitempty"`
+	Key      string     `json:"key,omitempty"`      // idempotency key
+	Override []string   `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
+	Status   string     `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
 	Rule     string     `json:"rule,omitempty"`
 	Msg      string     `json:"msg,omitempty"`
-	Action   string     `json:"action,omitempty"`
+	Action   string     `json:"action,omitempty"` // that it waits for; several requests may share one
 	At       entry.Time `json:"at,omitempty"`
 	Wall     int64      `json:"wall,omitempty"`
 	Ended    entry.Time `json:"ended,omitempty"`
@@ -99,6 +99,7 @@ func (tx Tx) request(c RequestCmd) {
 		}
 		return
 	}
+	// Whatever the author wrote into the fields that are ours, such as approvals, is dropped.
 	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, "", "", ""
 	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
 	r.Ticket = ""
@@ -139,6 +140,7 @@ func (s *Registry) sameKey(r *Request) *Request {
 // maxTimeout is how long a request may say that it is of interest.
 const maxTimeout = 24 * time.Hour
 
+// validate returns all faults at once, sorted: one of the loops runs over a map.
 func (r *Request) validate(s *Registry) *entry.Error {
 	var faults []string
 	if strings.TrimSpace(r.By) == "" {
@@ -185,11 +187,12 @@ func (r *Request) validate(s *Registry) *entry.Error {
 }
 
 // confirmOff takes a named person's word that a host is off.
+// It is refused while the state shows the contrary: a person may have looked at the wrong machine.
 func (tx Tx) confirmOff(r *Request) {
 	ref, ok := tx.State.Placed[r.Host]
 	if ok {
 		c := tx.State.Cluster(ref.Cluster)
-		if msg := c.kind.Standing(tx.State, c, ref.Member).Connected; msg != "" {
+		if msg := c.kind.Link(c, ref.Member).Alive; msg != "" {
 			tx.endRequest(r.ID, StatusRefused, "confirm.live-session", msg)
 			tx.Err = entry.Refusedf("confirm.live-session", "%s", msg)
 			return
@@ -224,6 +227,7 @@ func (r *Request) Open() bool {
 	return r.Status == StatusPending || r.Status == StatusApproval || r.Status == StatusRunning
 }
 
+// editRequest changes a copy; a request that is forgotten already is no fault.
 func (tx Tx) editRequest(id uint64, edit func(*Request)) {
 	old := tx.State.Request(id)
 	if old == nil {

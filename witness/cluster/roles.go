@@ -91,6 +91,7 @@ func (s *Registry) HolderAddresses(name string) (now, otherwise []string) {
 }
 
 // sameAnswers says whether two versions of a cluster give the same DNS answers.
+// It may say no when they are the same, which costs a new view; never yes when they differ.
 func sameAnswers(x, y *Cluster) bool {
 	if x.Holder != y.Holder || x.Last != y.Last || (x.Guard == nil) != (y.Guard == nil) || x.Epoch != y.Epoch ||
 		len(x.Members) != len(y.Members) || x.Moving() != y.Moving() {

@@ -19,6 +19,7 @@ const (
 	maxHistory = 40 << 20
 )
 
+// patroniKeys are those that each have the whole room, beside the keys of declared members.
 var patroniKeys = []string{"leader", "config", "status", "sync", "history", "failsafe", "failover", "initialize", "optime/leader"}
 
 // needsKey says whether a key below the prefix of a cluster is one by which it is decided.
@@ -49,6 +50,7 @@ func (s *Registry) RoomUsed(c *Cluster) (key string, used float64) {
 	return key, float64(most) / ClusterRoom
 }
 
+// roomUsed returns the largest key that a cluster is decided by, its size, and that of all other keys together.
 func roomUsed(store *kv.Store, c *ClusterSpec) (largest string, most, others int64) {
 	prefix := c.Prefix()
 	for key, value := range store.Below(prefix) {

@@ -49,6 +49,7 @@ type Phase struct {
 }
 
 // StartRun begins the story of a failover or switchover on a copied cluster.
+// While one is under way no second begins: it is all one outage for clients.
 func (tx Tx) StartRun(c *Cluster, run Run) {
 	if cur := c.Current(); cur != nil {
 		if run.Kind == RunFailover && cur.Kind == RunSwitchover {
@@ -178,6 +179,7 @@ func (tx Tx) EndRun(c *Cluster, state, to string) {
 	})
 }
 
+// editRun changes a copy of the current run, if there is one. c is a copy.
 func (tx Tx) editRun(c *Cluster, edit func(*Run)) {
 	cur := c.Current()
 	if cur == nil {

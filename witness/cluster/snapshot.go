@@ -12,6 +12,7 @@ import (
 	"quorate/witness/words"
 )
 
+// LeaseGrantedAt is the entry that granted a lease, as a snapshot has it.
 type LeaseGrantedAt struct {
 	ID    int64  `json:"id"`
 	Index uint64 `json:"index"`
@@ -44,6 +45,7 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 		s.clusters = s.clusters.Set(c.Name, c)
 		Tx{State: s}.attend(c)
 	}
+	// The lists of what is open are not stored: they follow from the rest.
 	for _, a := range actions {
 		if a != nil && a.Outcome == Pending {
 			s.pendingActions = s.pendingActions.Set(a.ID, struct{}{})

@@ -107,6 +107,7 @@ func (c *ClusterSpec) HasData() bool {
 	return slices.ContainsFunc(c.Members, func(m MemberSpec) bool { return len(m.Data) > 0 })
 }
 
+// hostOf returns "" for a member that is not declared.
 func hostOf(spec *ClusterSpec, member string) string {
 	if m := spec.Member(member); m != nil {
 		return m.Host

@@ -52,6 +52,7 @@ func (s *Registry) Undeclared() []Undeclared {
 	return out
 }
 
+// plainHost is what can stand in a shell command without quotes. Whoever may write keys chooses the URL.
 var plainHost = regexp.MustCompile(`^[A-Za-z0-9.:\[\]-]+$`)
 
 // patroniAPI reads the URL that a member tells of itself, without its path: "" unless it

@@ -15,6 +15,7 @@ const (
 	maxMembers  = 32
 )
 
+// Validate checks what all clusters have, and lets the kind of each check the rest.
 func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 	seen := v.Declared("cluster")
 	if len(list) > maxClusters {

@@ -96,6 +96,7 @@ func (tx *Tx) Event(ev Event) {
 	tx.State.budgets = tx.State.budgets.Set(b.Name, b)
 }
 
+// Quoted bounds a text in which an owner has a say.
 func (tx *Tx) Quoted(s string) string {
 	if len(s) <= maxQuoted || tx.State.Level < RoomLevel {
 		return s

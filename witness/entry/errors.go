@@ -62,6 +62,7 @@ func ErrorCode(err error) Code {
 // ErrNoQuorum says that this witness has no leader to ask.
 var ErrNoQuorum = &Error{Code: CodeNoQuorum, Msg: "no leader: fewer than a majority of the witnesses can talk to each other; see `witnessctl status` on each of them"}
 
+// KvError returns an error of the key space as it travels in a result; nil for nil.
 func KvError(err error) *Error {
 	if err == nil {
 		return nil
@@ -69,14 +70,17 @@ func KvError(err error) *Error {
 	return &Error{Code: CodeKV, Msg: err.Error()}
 }
 
+// Errorf makes an error that no rule stands behind.
 func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
+// Refusedf makes the refusal by a rule, whose id people may look up or override.
 func Refusedf(rule, format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: rule, Msg: fmt.Sprintf(format, args...)}
 }
 
+// Unsafe makes the refusal of a plan that would break a safety rule.
 func Unsafe(format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: "plan.unsafe", Msg: fmt.Sprintf(format, args...)}
 }

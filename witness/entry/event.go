@@ -43,7 +43,7 @@ const (
 const ChainLevel = 2
 
 // KeepBehind is how many events are kept at most for a witness whose archive is
-// behind; see [Signer].
+// behind; see audit.Signer.
 const KeepBehind = 10000
 
 // ChainStart returns the hash that stands before the first event of a witness

@@ -65,7 +65,7 @@ func (tx *Tx) raiseLevel(c LevelCmd) {
 	tx.State.Level = c.Level
 	if before < ChainLevel && c.Level >= ChainLevel {
 		tx.StartChain()
-		tx.State.DNSIndex = tx.Entry.Index // it changes what names answer: see zones
+		tx.State.DNSIndex = tx.Entry.Index // it changes what names answer: see package view
 	}
 	tx.Event(Event{Kind: "level", Text: fmt.Sprintf("all witnesses know feature level %d, which is in use from here on; none of them can go back to a version before it", c.Level)})
 }

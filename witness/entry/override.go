@@ -22,4 +22,5 @@ const (
 	ForceClear   = "clear"   // take back what was forced
 )
 
+// Over says whether its time has passed. It stays in the state until the leader takes it out.
 func (f *Force) Over(now Time) bool { return f.Expires != 0 && now >= f.Expires }

@@ -16,6 +16,7 @@ const (
 	Wait = "wait"
 )
 
+// YesOrNo returns the verdict of a rule that does not wait.
 func YesOrNo(ok bool) string {
 	if ok {
 		return Yes

@@ -102,6 +102,8 @@ var HealthCauses = []HealthCause{
 	{CauseNoQuorum, Down, "the witnesses have no majority: nothing is decided", "bring the lost witnesses back"},
 }
 
+// Of makes the health of a cluster, or with "" that of the witnesses, from a cause of [HealthCauses]. do is a command of
+// witnessctl, a deed, or "".
 func Of(cluster, cause, do, format string, args ...any) Health {
 	i := slices.IndexFunc(HealthCauses, func(c HealthCause) bool { return c.ID == cause })
 	return Health{Word: HealthCauses[i].Word, Cause: cause, Cluster: cluster, Do: remedy(do), Why: fmt.Sprintf(format, args...)}

@@ -18,6 +18,7 @@ type AnswerPolicy struct {
 	Fixed       []string       `json:"fixed,omitempty" yaml:"fixed,omitempty"` // addresses
 }
 
+// IsSet says whether anything is declared.
 func (p *AnswerPolicy) IsSet() bool {
 	return p.TTL != 0 || p.DegradedTTL != 0 || p.WhenEmpty != "" || p.WhenStale != "" || p.MaxStale != 0 || len(p.Fixed) > 0
 }
@@ -62,6 +63,7 @@ type Losses struct {
 	Found           []Loss
 }
 
+// Add notes a loss; what is one of LossVote, LossProtection, LossNames.
 func (l *Losses) Add(what, format string, args ...any) {
 	l.Found = append(l.Found, Loss{Kind: l.Kind, Name: l.Name, What: what, Now: l.Now, Text: fmt.Sprintf(format, args...)})
 }

@@ -183,6 +183,7 @@ func (s *Inventory) MemberOn(host string) (cluster, member string, ok bool) {
 	return m.Cluster, m.Member, ok
 }
 
+// HostAddresses returns the declared addresses of a host; they must not be changed.
 func (s *Inventory) HostAddresses(name string) []string {
 	if h := s.hostSpec[name]; h != nil {
 		return h.Addresses
@@ -205,6 +206,7 @@ func (s *Inventory) OffAddresses() []netip.Addr {
 	return out
 }
 
+// PoweredOn ends the mark "fenced": the host may be named and granted again.
 func (tx Tx) PoweredOn(host string) {
 	h := *tx.State.Host(host)
 	if !h.Fenced {

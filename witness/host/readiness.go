@@ -92,6 +92,7 @@ func (s *Inventory) Unfenceable() []string {
 	return out
 }
 
+// PathWitnesses returns, sorted, the witnesses that have looked at a device of a host.
 func (s *Inventory) PathWitnesses(host string) []string {
 	var out []string
 	for _, p := range s.Host(host).Paths {

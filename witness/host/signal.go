@@ -106,6 +106,7 @@ func (tx Tx) Seen(item Observation) entry.Time {
 	return item.Seen
 }
 
+// SignalText words an edge for its event.
 func SignalText(from string, item Observation) string {
 	if item.Kind == SignalTurnedAway {
 		return from + words.Either(item.Down, " turns "+item.Host+" away ("+item.Detail+")", " has stopped turning "+item.Host+" away")
@@ -193,8 +194,10 @@ const (
 	SignalDeaf       = "deaf"        // it is short of descriptors or memory, and does not know who knocked
 )
 
+// HeardRule is the id of [RuleHeard].
 const HeardRule = "signal.heard"
 
+// Excuses says whether a kind of signal is one of these two.
 func Excuses(kind string) bool { return kind == SignalTurnedAway || kind == SignalDeaf }
 
 // RuleHeard: would the host have been heard? One witness that turned it away knows that it spoke. One that is deaf knows

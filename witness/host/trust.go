@@ -199,6 +199,7 @@ func (s *Inventory) Proven(host string) bool {
 	return false
 }
 
+// ProvenLevel says whether each device of a level was seen to follow the host.
 func (s *Inventory) ProvenLevel(spec *Host, level int) bool {
 	return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && !s.Host(spec.Name).trust(step.Device).Follows })
 }

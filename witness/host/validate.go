@@ -56,6 +56,7 @@ func part[V any](all *map[string]map[string]V, sort string) map[string]V {
 	return (*all)[sort]
 }
 
+// Add notes a fault at a path such as "hosts[2].site".
 func (v *Validator) Add(path, format string, args ...any) {
 	v.Faults = append(v.Faults, Fault{Path: path, Msg: fmt.Sprintf(format, args...)})
 }
@@ -81,6 +82,7 @@ func (v *Validator) Name(seen map[string]bool, path, name, what string) {
 	seen[name] = true
 }
 
+// OneOf checks a choice. The first that is allowed is "", for the default, and is not offered.
 func (v *Validator) OneOf(path, got string, allowed ...string) {
 	for _, a := range allowed {
 		if got == a {
@@ -90,6 +92,7 @@ func (v *Validator) OneOf(path, got string, allowed ...string) {
 	v.Add(path, "%q is not one of %s", got, strings.Join(allowed[1:], ", "))
 }
 
+// Sites checks the sites. It comes first, then Devices, then Hosts.
 func (v *Validator) Sites(list []Site) {
 	for i, s := range list {
 		v.Name(v.Declared("site"), fmt.Sprintf("sites[%d].name", i), s.Name, "site")
@@ -102,6 +105,7 @@ func (v *Validator) Sites(list []Site) {
 	}
 }
 
+// Devices checks the fence devices, but not their settings: those are for their drivers.
 func (v *Validator) Devices(list []Device) {
 	for i, d := range list {
 		p := fmt.Sprintf("devices[%d]", i)
@@ -117,6 +121,7 @@ func (v *Validator) Devices(list []Device) {
 	}
 }
 
+// Hosts checks the hosts. No two share an address, since a host is known by the address that it connects from.
 func (v *Validator) Hosts(list []Host) {
 	addr := map[netip.Addr]string{}
 	if len(list) > maxHosts {

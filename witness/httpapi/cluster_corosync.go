@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"quorate/witness"
 	"quorate/witness/cluster/corosync"
@@ -85,8 +84,8 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (Qnet
 		out.Info = a.opts.Qnetd()
 	}
 	v, sees, only := a.view(s), a.sees(ctx, s), in.Cluster
-	for name, c := range s.Clusters() {
-		if witness.QuorumOf(c) == nil || !sees(name, "") {
+	for name, c := range corosync.Clusters(&s.Registry) {
+		if !sees(name, "") {
 			continue
 		}
 		n := len(witness.QuorumOf(c).Connected())
@@ -133,34 +132,4 @@ func mapped(addr string) string {
 		return addr
 	}
 	return "::ffff:" + addr
-}
-
-// quorumMembers returns the members of a corosync cluster: those of the partition
-// that has the vote are its primaries.
-func quorumMembers(s *witness.State, c *witness.Cluster) []MemberView {
-	out := make([]MemberView, 0, len(c.Spec.Members))
-	for _, spec := range c.Spec.Members {
-		n := witness.QuorumOf(c).Node(spec.Node)
-		mv := MemberView{Name: spec.Name, Host: spec.Host, Role: RoleReplica, Fenced: s.Host(spec.Host).Fenced}
-		held := slices.Contains(witness.QuorumOf(c).Partition, spec.Node) && !c.Moving()
-		switch {
-		case n == nil || n.Session == nil:
-			mv.State, mv.Unfit = "not connected", "its qdevice is not connected"
-			if !held {
-				mv.Role = RoleAbsent
-			}
-		default:
-			mv.State = "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String()
-		}
-		if held {
-			mv.Role = RolePrimary
-		}
-		if mv.Fenced {
-			mv.Unfit = "its host is fenced"
-		}
-		mv.Ready = mv.Unfit == ""
-		out = append(out, mv)
-	}
-	slices.SortFunc(out, func(a, b MemberView) int { return strings.Compare(a.Name, b.Name) })
-	return out
 }

@@ -101,7 +101,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 // cluster what Patroni's REST API answers, as far as the witnesses do not know better.
 func hasRole(s *witness.State, c *witness.Cluster, in *RoleInput, h *witness.Health) func(m *MemberView) bool {
 	near := func(m *MemberView) bool { return in.Lag == 0 || m.Lag != nil && *m.Lag <= in.Lag }
-	if witness.QuorumOf(c) != nil {
+	if !c.Leased() {
 		lost := h.Word == witness.Failover || h.Word == witness.Down
 		return func(m *MemberView) bool {
 			return m.Role == in.Role && !m.Fenced && (in.Role == RolePrimary && !lost || in.Role == RoleReplica && m.Ready && near(m))

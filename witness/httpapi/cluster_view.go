@@ -115,8 +115,8 @@ func viewCluster(v witness.View, c *witness.Cluster) ClusterView {
 // members returns all members by name: those that are declared and those that
 // report.
 func members(s *witness.State, c *witness.Cluster) []MemberView {
-	if witness.QuorumOf(c) != nil {
-		return quorumMembers(s, c)
+	if !c.Leased() {
+		return votingMembers(s, c)
 	}
 	out := make([]MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
@@ -166,4 +166,25 @@ func unfit(s *witness.State, c *witness.Cluster, m *witness.Member) string {
 		return "state " + m.State
 	}
 	return ""
+}
+
+// votingMembers is members for a cluster that several of them hold together.
+func votingMembers(s *witness.State, c *witness.Cluster) []MemberView {
+	out := make([]MemberView, 0, len(c.Spec.Members))
+	for _, spec := range c.Spec.Members {
+		link := c.Kind().Link(c, spec.Name)
+		mv := MemberView{Name: spec.Name, Host: spec.Host, Role: RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, Unfit: link.Unfit}
+		if s.Serves(c, spec.Name) {
+			mv.Role = RolePrimary
+		} else if link.Alive == "" {
+			mv.Role = RoleAbsent
+		}
+		if mv.Fenced {
+			mv.Unfit = "its host is fenced"
+		}
+		mv.Ready = mv.Unfit == ""
+		out = append(out, mv)
+	}
+	slices.SortFunc(out, func(a, b MemberView) int { return strings.Compare(a.Name, b.Name) })
+	return out
 }

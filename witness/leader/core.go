@@ -95,7 +95,7 @@ func (c *Core) signals(v witness.View) []witness.Command {
 		if end, over := cl.PreparedOver(v.Now); over {
 			commands = append(commands, end)
 		}
-		if cl.Holder == "" || cl.Guard != nil || witness.QuorumOf(cl) != nil {
+		if cl.Holder == "" || cl.Guard != nil || !cl.Leased() {
 			continue
 		}
 		since, ok := c.SinceRenewal(cl.HolderLease)

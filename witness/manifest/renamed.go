@@ -18,8 +18,8 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 		if declared.Cluster(c.Name) != nil {
 			continue
 		}
-		if c.Kind != witness.KindCorosync {
-			keys[c.Prefix()] = c.Name
+		if prefix := witness.AllKinds.Prefix(c); prefix != "" {
+			keys[prefix] = c.Name
 		}
 		for _, m := range c.Members {
 			hosts[m.Host] = c.Name
@@ -32,10 +32,7 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 		if beside.Cluster(c.Name) != nil {
 			continue
 		}
-		old := ""
-		if c.Kind != witness.KindCorosync {
-			old = keys[c.Prefix()]
-		}
+		old := keys[witness.AllKinds.Prefix(c)]
 		for _, m := range c.Members {
 			if old == "" {
 				old = hosts[m.Host]

@@ -30,6 +30,7 @@ var dependence = map[string]string{
 	"ntp":      "certificates and DNSSEC signatures fail with a wrong clock, decisions do not; give them more than one source",
 }
 
+// Needs returns the feature level of what is declared.
 func (w *WitnessSpec) Needs() int {
 	if w.Uplink != "" || w.Hypervisor != "" || w.Feed != "" || len(w.DependsOn) > 0 {
 		return 2
@@ -172,6 +173,7 @@ func PlacementWarnings(all []WitnessSpec) []host.Fault {
 	return out
 }
 
+// Validate checks the declared witnesses. Sites and devices come before.
 func Validate(v *host.Validator, list []WitnessSpec) {
 	seen := map[string]bool{}
 	for i, w := range list {

@@ -38,6 +38,7 @@ const MemberLead = "lead"
 // maxRemoved bounds the names that are remembered; the oldest falls out.
 const maxRemoved = 1000
 
+// RemovedName is a witness that was removed, as a snapshot has it.
 type RemovedName struct {
 	Name  string `json:"name"`
 	Index uint64 `json:"index"`

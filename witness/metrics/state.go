@@ -53,6 +53,10 @@ func putState(put sink, v witness.View) {
 		able, cause := v.Ability(name)
 		put("witness_able", flag(able), name, cause)
 	}
+	for name, c := range corosync.Clusters(&s.Registry) {
+		put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
+		put("qnetd_moving", flag(c.Moving()), name)
+	}
 	for name, c := range s.Clusters() {
 		health("cluster_health", v.Health(name), name)
 		_, used := s.RoomUsed(c)
@@ -60,10 +64,6 @@ func putState(put sink, v witness.View) {
 		put("cluster_epoch", float64(c.Epoch), name)
 		put("cluster_held", flag(c.Guard != nil), name)
 		put("cluster_vacant", flag(c.Holder == ""), name)
-		if witness.QuorumOf(c) != nil {
-			put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
-			put("qnetd_moving", flag(c.Moving()), name)
-		}
 		if c.Holder != "" {
 			put("cluster_holder", 1, name, c.Holder)
 		}

@@ -42,6 +42,7 @@ func settled(v View, p *Pool, next *PoolVerdict) bool {
 	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.Low == next.Low && !slices.ContainsFunc(p.Forces, over)
 }
 
+// Decide returns what the verdict on a pool should be now, whether the state has it or not.
 func Decide(v View, p *Pool) PoolVerdict {
 	next := PoolVerdict{Pool: p.Name, Parent: p.Version}
 	var down []string

@@ -100,6 +100,7 @@ const (
 	maxPoolTargets = 100
 )
 
+// Validate checks the declared pools. Zones and hosts come before.
 func Validate(v *host.Validator, list []PoolSpec) {
 	if len(list) > maxPools {
 		v.Add("pools", "%d pools are more than the limit of %d", len(list), maxPools)

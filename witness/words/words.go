@@ -35,6 +35,7 @@ func Is(n int) string {
 	return "are"
 }
 
+// Either returns a if first, else b.
 func Either(first bool, a, b string) string {
 	if first {
 		return a
@@ -61,6 +62,7 @@ func Some(names []string, n int) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:n], ", "), len(names)-n)
 }
 
+// Because returns a reason as the end of a sentence; "" for none.
 func Because(reason string) string {
 	if strings.TrimSpace(reason) == "" {
 		return ""
@@ -68,6 +70,7 @@ func Because(reason string) string {
 	return ": " + reason
 }
 
+// OrUnknown names whoever has not said who they are.
 func OrUnknown(by string) string {
 	if by == "" {
 		return "an unnamed person"
@@ -75,6 +78,7 @@ func OrUnknown(by string) string {
 	return by
 }
 
+// OrName returns the first unless it is "".
 func OrName(host, name string) string {
 	if host == "" {
 		return name
@@ -82,10 +86,11 @@ func OrName(host, name string) string {
 	return host
 }
 
-// MaxNamed bounds the names and texts of a refused petition, which nobody has
+// MaxNamed bounds the names and texts of a refused command, which nobody has
 // checked.
 const MaxNamed = 200
 
+// Short bounds a text that nobody has checked to MaxNamed bytes, and makes it valid UTF-8.
 func Short(s string) string {
 	if len(s) > MaxNamed {
 		return Text([]byte(s[:MaxNamed])) + "…"
@@ -106,6 +111,7 @@ func Clip(detail string) string {
 	return detail
 }
 
+// GoodName says whether a name has 1 to 63 letters, digits, '-', '_' and '.'.
 func GoodName(s string) bool {
 	if len(s) == 0 || len(s) > 63 {
 		return false
@@ -119,6 +125,7 @@ func GoodName(s string) bool {
 	return true
 }
 
+// Fqdn returns a DNS name as it is compared: in lower case, with a final dot.
 func Fqdn(name string) string {
 	name = strings.ToLower(name)
 	if !strings.HasSuffix(name, ".") {
@@ -127,6 +134,7 @@ func Fqdn(name string) string {
 	return name
 }
 
+// Values collects the values of a sequence.
 func Values[K cmp.Ordered, V any](seq iter.Seq2[K, V]) []V {
 	var out []V
 	for _, v := range seq {
@@ -135,6 +143,7 @@ func Values[K cmp.Ordered, V any](seq iter.Seq2[K, V]) []V {
 	return out
 }
 
+// SortedKeys returns the keys of a map in an order that is the same on every witness.
 func SortedKeys[V any](m map[string]V) []string {
 	keys := make([]string, 0, len(m))
 	for k := range m {

@@ -62,6 +62,7 @@ const maxForeign = 1000
 // Foreign returns the foreign names by their declared names.
 func (s *Zones) Foreign() iter.Seq2[string, *Foreign] { return s.external.All() }
 
+// ValidateExternal checks the external records. Providers, clusters and pools come before.
 func ValidateExternal(v *host.Validator, list []ForeignSpec) {
 	if len(list) > maxForeign {
 		v.Add("foreign", "%d foreign names are more than the limit of %d", len(list), maxForeign)
@@ -222,6 +223,7 @@ type Provider struct {
 // Place is what the secrets of a provider are sealed for. No device has a name with a space.
 func (p *Provider) Place() string { return "provider " + p.Name }
 
+// ValidateProviders checks the providers, but not their settings: those are for their drivers.
 func ValidateProviders(v *host.Validator, list []Provider) {
 	seen := v.Declared("provider")
 	for i, p := range list {

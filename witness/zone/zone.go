@@ -122,6 +122,7 @@ type RefreshDNS struct{}
 
 func (RefreshDNS) CommandName() string { return "refresh-dns" }
 
+// Validate checks the declared zones, but not their records: those are for the DNS server.
 func Validate(v *host.Validator, list []ZoneSpec) {
 	for i, z := range list {
 		p := fmt.Sprintf("zones[%d]", i)

@@ -38,6 +38,7 @@ func rerun(tx cluster.Tx, c *cluster.Cluster) {
 }
 
 // runVote lets the connected nodes vote anew. It abandons what was under way.
+// Abandoning is safe, since no ACK goes out but through advance, which looks at all who may count one.
 func runVote(tx cluster.Tx, c *cluster.Cluster) {
 	q := Of(c)
 	ballot := q.Ballot()
@@ -53,6 +54,7 @@ func runVote(tx cluster.Tx, c *cluster.Cluster) {
 func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
 	q := Of(c)
 	q.Run, q.Phase = tx.Entry.Index, PhaseNACK
+	// ffsplit decides only when all agree who is with whom. Until then each keeps the vote that it has.
 	if q.Algorithm == vote.FFSplit && !r.Stable {
 		q.Phase = PhaseWaiting
 	}
@@ -112,6 +114,7 @@ func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.B
 }
 
 // tell gives a client a vote for the membership that it has now.
+// Nothing is sent here: the witness that has the session sees the new number in the state.
 func tell(tx cluster.Tx, n *QuorumNode, v vote.Vote) {
 	s := n.Session
 	s.VoteSeq++
@@ -119,6 +122,7 @@ func tell(tx cluster.Tx, n *QuorumNode, v vote.Vote) {
 }
 
 // decided notes that another partition shall have the vote.
+// It only begins the record for people. The holder changes in moveVote.
 func decided(tx cluster.Tx, c *cluster.Cluster) {
 	q := Of(c)
 	if c.Holder == "" || slices.Equal(q.Selected, q.Partition) {
@@ -137,6 +141,7 @@ func decided(tx cluster.Tx, c *cluster.Cluster) {
 }
 
 // advance sends the ACKs of a run once nobody else may count one.
+// It is the only place where an ACK is given, and is called whenever an obstacle may have gone: an answer, a time, a proof.
 func advance(tx cluster.Tx, c *cluster.Cluster) {
 	q := Of(c)
 	switch q.Phase {
@@ -156,6 +161,7 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	for _, n := range q.Connected() {
 		if n.Session.Want == vote.ACK {
 			tell(tx, n, vote.ACK)
+			// Marked in the entry that tells it: whether the message ever arrives, nobody will know.
 			n.May, n.Gone, n.Last = true, nil, vote.ACK
 		}
 	}
@@ -163,6 +169,7 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 }
 
 // moveVote makes a partition the holder; nil = nobody has the vote.
+// The epoch rises with each other partition, also when it only grows or shrinks.
 func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	q := Of(c)
 	if slices.Equal(to, q.Partition) {

@@ -3,6 +3,7 @@ package corosync
 import (
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -25,7 +26,18 @@ func Of(c *cluster.Cluster) *Quorum {
 	return q
 }
 
-// Name returns [KindCorosync].
+// Clusters returns the clusters of this kind by name.
+func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
+	return func(yield func(string, *cluster.Cluster) bool) {
+		for name, c := range s.Clusters() {
+			if Of(c) != nil && !yield(name, c) {
+				return
+			}
+		}
+	}
+}
+
+// Name returns [Name].
 func (Kind) Name() string { return Name }
 
 // Commands are what clients said, and what the leader concludes from their silence.
@@ -105,9 +117,20 @@ func (Kind) Standing(_ *cluster.Registry, c *cluster.Cluster, member string) clu
 	}
 	if out.Attempts = n.Attempts; n.Session != nil {
 		out.InTouch, out.Since = true, n.Session.Index
-		out.Connected = fmt.Sprintf("the qdevice of %s is connected to %s: it is on and talks to the witnesses; stop it first, or wait until its session has expired", member, n.Session.Owner)
 	}
 	return out
+}
+
+// Link names the witness that has the session of a node, and what it was last told.
+func (Kind) Link(c *cluster.Cluster, member string) cluster.Link {
+	n := Of(c).Node(c.Spec.Member(member).Node)
+	if n == nil || n.Session == nil {
+		return cluster.Link{State: "not connected", Unfit: "its qdevice is not connected"}
+	}
+	return cluster.Link{
+		State: "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String(),
+		Alive: fmt.Sprintf("the qdevice of %s is connected to %s: it is on and talks to the witnesses; stop it first, or wait until its session has expired", member, n.Session.Owner),
+	}
 }
 
 // Leading is for ever while the node may count an ACK: it may keep that without the witnesses.

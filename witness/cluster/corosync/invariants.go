@@ -43,6 +43,7 @@ func (Kind) StepFault(old, next *cluster.Cluster) string {
 		if n.Session == nil || n.Session.Vote != vote.ACK {
 			continue
 		}
+		// Only a new ACK is judged: an old one stands beside others while the nodes form a new ring.
 		before := Of(old).Node(n.ID)
 		if before != nil && before.Session != nil && before.Session.Index == n.Session.Index && before.Session.VoteSeq == n.Session.VoteSeq {
 			continue // an ACK of before

@@ -105,6 +105,7 @@ func lostNames(c *cluster.Cluster) string {
 	return nodeNames(c.Spec, ids)
 }
 
+// connections is the first finding of every verdict, since a node that is away explains most.
 func connections(j *cluster.Judge) {
 	var on, off []string
 	for _, m := range j.Cluster.Spec.Members {
@@ -151,6 +152,7 @@ func withdrawing(j *cluster.Judge) {
 }
 
 // judgeLosers powers off those that lost, where policy says so.
+// One plan at a time: the next loser is judged when this one counts into the blast radius.
 func judgeLosers(j *cluster.Judge) {
 	c := j.Cluster
 	policy := fencingPolicy(c.Spec)
@@ -203,9 +205,11 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 			return
 		}
 	}
+	// One that is connected has lost by the vote, not by a silence, so it does not matter who could have heard it.
 	if n.Session == nil && !j.Veto(host.RuleHeard(j.View.Hosts(), hostName)) {
 		return
 	}
+	// The proof will end its ACK and hand the vote over, so it has to be about this very machine.
 	if n.May {
 		ok, f := s.RuleProven(hostName)
 		if s.Level >= entry.PowerLevel {
@@ -215,6 +219,7 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 			return
 		}
 	}
+	// Further attempts are the same power-off.
 	if n.Attempts == 0 {
 		ok, f := cluster.RuleRate(s, j.View.Now, hostName, false)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)

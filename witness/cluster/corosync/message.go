@@ -116,6 +116,7 @@ const (
 	swapWindow = time.Minute // within this time
 )
 
+// applyMessages answers each message in its order. The answers go into the digest, as they are in no event.
 func applyMessages(tx cluster.Tx, cmd QnetdCmd) {
 	var replies []QnetdReply
 	for i := range cmd.Ops {
@@ -127,8 +128,10 @@ func applyMessages(tx cluster.Tx, cmd QnetdCmd) {
 	tx.Reply = replies
 }
 
+// gone has the witness close the connection. The client then connects anew, and says everything again.
 var gone = QnetdReply{Gone: true}
 
+// qnetdOp applies one message to a copy of its cluster.
 func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	c := tx.State.Cluster(op.Cluster)
 	if c == nil || Of(c) == nil {
@@ -140,6 +143,7 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 		return qnetdInit(tx, cmd, op, c)
 	}
 	n := Of(c).Node(op.Node)
+	// The node may have moved to another witness while this was on its way: only its newest connection speaks for it.
 	if n == nil || n.Session == nil || n.Session.Owner != cmd.Owner || n.Session.Boot != cmd.Boot || n.Session.Conn != op.Conn {
 		return gone
 	}
@@ -159,6 +163,7 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 		s.Said = reply.Vote
 	}
 	reply.Ring = s.Ring
+	// A report of quorum follows every vote, and must not make the plan for its losers stale.
 	tx.Put(c, op.Kind != QnetdQuorum)
 	return reply
 }
@@ -216,6 +221,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		}
 	case QnetdAsk:
 		if alg == vote.FFSplit {
+			// A message that the algorithm does not support, as the stock server answers.
 			return QnetdReply{Code: 14}
 		}
 		if n.Last == vote.None {
@@ -234,11 +240,13 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 	return QnetdReply{}
 }
 
+// qnetdMembership takes the list that a client sends whenever corosync has formed a new ring.
 func qnetdMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode) QnetdReply {
 	s, q := n.Session, Of(c)
 	if code := q.Algorithm.CheckMembers(n.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
 		return QnetdReply{Code: max(code, vote.CodeInvalidMembershipList)}
 	}
+	// The stock lms decides before it stores the message.
 	before := q.Ballot()
 	s.Members, s.Ring = op.Nodes, op.Ring
 	s.AtMembership, s.Heuristics = op.Heuristics, op.Heuristics

@@ -12,12 +12,15 @@ import (
 
 // Quorum is what the witnesses know of a corosync cluster: its sessions, and
 // where the vote of the quorum device is. It is immutable.
+//
+// Selected is whom the algorithm wants, Partition who has been told so. They differ while the losers are being told, and
+// only Partition is ever named in DNS.
 type Quorum struct {
-	Algorithm  vote.Algorithm  `json:"algorithm"`
+	Algorithm  vote.Algorithm  `json:"algorithm"` // as the clients ask for it; it is not declared here
 	TieBreaker vote.TieBreaker `json:"tie_breaker"`
-	Nodes      []QuorumNode    `json:"nodes,omitempty"`    // by id: those that were ever connected
-	Selected   []uint32        `json:"selected,omitempty"` // what the last run that could decide selected
-	Phase      string          `json:"phase,omitempty"`
+	Nodes      []QuorumNode    `json:"nodes,omitempty"`      // by id: those that were ever connected
+	Selected   []uint32        `json:"selected,omitempty"`   // what the last run that could decide selected
+	Phase      string          `json:"phase,omitempty"`      // of the present run
 	Run        uint64          `json:"run,omitempty"`        // index of the entry that began the present run
 	Partition  []uint32        `json:"partition,omitempty"`  // nodes of the holder; nil while nobody has the vote
 	Orders     uint64          `json:"orders,omitempty"`     // sessions so far
@@ -103,12 +106,12 @@ type QuorumSession struct {
 	// since. It may be the older of the two, whose start was late to get here.
 	Stale bool `json:"stale,omitempty"`
 
-	Config        []uint32        `json:"config,omitempty"`
+	Config        []uint32        `json:"config,omitempty"` // node ids in its corosync.conf
 	ConfigVersion uint64          `json:"config_version,omitempty"`
-	Members       []uint32        `json:"members,omitempty"`
-	Ring          vote.Ring       `json:"ring"`
-	KeepActive    bool            `json:"keep_active,omitempty"`
-	Heuristics    vote.Heuristics `json:"heuristics,omitempty"` // what counts: the newest of the next two
+	Members       []uint32        `json:"members,omitempty"`     // node ids that it sees, itself included
+	Ring          vote.Ring       `json:"ring"`                  // names that membership; a client ignores a vote for another ring
+	KeepActive    bool            `json:"keep_active,omitempty"` // keep_active_partition_tie_breaker of corosync-qdevice(8)
+	Heuristics    vote.Heuristics `json:"heuristics,omitempty"`  // what counts: the newest of the next two
 	AtMembership  vote.Heuristics `json:"at_membership,omitempty"`
 	Regular       vote.Heuristics `json:"regular,omitempty"`
 
@@ -191,6 +194,7 @@ func (q *Quorum) Node(id uint32) *QuorumNode {
 }
 
 // clone returns a copy that may be changed.
+// Sessions are copied too; their slices, and Gone, are shared and have to be replaced.
 func (q *Quorum) clone() *Quorum {
 	out := *q
 	out.Nodes = slices.Clone(q.Nodes)
@@ -213,6 +217,7 @@ func (q *Quorum) grow(id uint32) *QuorumNode {
 }
 
 // Connected returns the connected nodes in the order of their sessions.
+// The stock server walks its clients in that order, and some ties go by it.
 func (q *Quorum) Connected() []*QuorumNode {
 	var out []*QuorumNode
 	for i := range q.Nodes {
@@ -240,6 +245,7 @@ func (q *Quorum) Ballot() *vote.Ballot {
 
 // Withdrawing lists the nodes outside the wanted partition that must answer a
 // NACK, or be surely gone, before anybody gets an ACK.
+// A NACK that was sent is not enough: until it is answered, corosync there may count the vote.
 func (q *Quorum) Withdrawing() []*QuorumNode {
 	var out []*QuorumNode
 	for i := range q.Nodes {

@@ -12,6 +12,7 @@ import (
 )
 
 // qnetdInit takes a new session, in place of one that the same node had.
+// The stock server refuses a second session of a node. Here it is the rule: a client whose witness is lost turns to another.
 func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) QnetdReply {
 	q := Of(c)
 	old := q.Node(op.Node)
@@ -21,6 +22,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	if !op.Algorithm.Offered() {
 		return QnetdReply{Code: vote.CodeUnsupportedAlgorithm}
 	}
+	// All nodes have to ask for the same algorithm and tie breaker, or their votes could not be compared.
 	for _, n := range q.Connected() {
 		switch {
 		case n.ID == op.Node:
@@ -39,6 +41,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		return QnetdReply{Gone: true, Why: fmt.Sprintf("%s has %d nodes already", c.Name, len(q.Nodes))}
 	}
 	n := q.grow(op.Node)
+	// Its ACK of before may still count, so the end of this session alone must not clear it: see Stale.
 	second := n.Session != nil || n.May
 	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) {
 		return QnetdReply{Gone: true, Why: "the node has had a newer connection to this witness"}
@@ -107,6 +110,7 @@ func addressOf(addr string) string {
 }
 
 // endSession ends a node's session and lets the others vote anew.
+// The node loses its ACK only if the way in which the session ended proves that its client has dropped it.
 func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) {
 	s, q := n.Session, Of(c)
 	if s == nil {
@@ -147,6 +151,7 @@ func (s *QuorumSession) downCause(seen string) string {
 	return GoneDropped
 }
 
+// goneText words a cause for events.
 func goneText(cause string) string {
 	switch cause {
 	case GoneClosed:
@@ -176,6 +181,7 @@ func nodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
 }
 
 // voidACK takes the ACK from a node that is not connected.
+// The caller has the reason why that is safe: time, a proof, or the word of the other nodes.
 func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 	if !n.May {
 		return
@@ -201,6 +207,7 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 		switch {
 		case n == nil:
 			continue
+			// By index: a session that was made since the leader looked is another one.
 		case n.Session != nil && n.Session.Index == ref.Index:
 			endSession(tx, c, n, GoneExpired)
 		case n.Session == nil && n.Gone != nil && n.Gone.Index == ref.Index && !n.Gone.Sticky:
@@ -214,6 +221,7 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 }
 
 // qnetdAlert marks clusters whose device gives no full vote, or does again.
+// It is for people only. The leader waits before it says so, and a restart is no alert.
 func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 	for _, item := range cmd.Items {
 		c := tx.State.Cluster(item.Cluster)

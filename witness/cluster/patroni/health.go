@@ -59,6 +59,7 @@ func tries(v cluster.View, c *cluster.Cluster) bool {
 }
 
 // guardHealth is for a holder whose lease is dead.
+// The rule that decides says whether it goes on by itself (failover) or needs a person (down).
 func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	g, ver := c.Guard, v.Judge(c.Name)
 	why := ver.Sentence
@@ -124,6 +125,7 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 }
 
 // nextFailure asks what would happen if a healthy holder were lost now.
+// It asks the gates of an automatic power-off beforehand, so that a hold is known while there is time to mend it.
 func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
 	s, name := v.State, c.HolderHost
 	device, noDevice := s.RuleDevice(name)

@@ -46,6 +46,7 @@ func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
 	return c.Spec.Fast != cluster.FastOn && c.Spec.Fast != cluster.FastObserve || len(v.State.SilentTo(v.Now, c.HolderHost, c.HolderSince)) == 0
 }
 
+// judgeVacant powers nobody off. It only notices a race that nobody wins, and records that once.
 func judgeVacant(j *cluster.Judge) {
 	c := j.Cluster
 	if c.Last == "" || c.Release == nil {
@@ -131,6 +132,7 @@ func judgeLiving(j *cluster.Judge) {
 }
 
 // gates are the rules that every automatic power-off must pass.
+// They ask whether it would help, and whether it is too much. A further attempt at the same power-off is no new one for the rate.
 func gates(j *cluster.Judge, host string) bool {
 	return j.Gate(rulePaused(j.Cluster)) &&
 		j.Gate(j.View.State.RuleDevice(host)) &&
@@ -150,6 +152,8 @@ func judgePendingFence(j *cluster.Judge) {
 		j.Settle("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
 		return
 	}
+	// The order matters from here on: the first rule that says no is the one that people are told, and a hold by a gate that
+	// ends gives the holder a turn before anything else.
 	if watchdogTime(j) {
 		return
 	}
@@ -195,6 +199,7 @@ func settling(j *cluster.Judge) bool {
 
 // leading waits for the end of a lease that died before its time, if no device is
 // surely that of the host.
+// An off by a device that was never proven may be that of another machine. Then only the lease protects, as with etcd.
 func leading(j *cluster.Judge) bool {
 	host := j.Cluster.Guard.Host
 	left := j.View.State.Leading(host, j.View.Now)
@@ -214,6 +219,7 @@ func unprovenSentence(j *cluster.Judge) string {
 }
 
 // watchdogTime releases without proof where policy trusts a watchdog.
+// It returns whether it has settled the verdict.
 func watchdogTime(j *cluster.Judge) bool {
 	c, g := j.Cluster, j.Cluster.Guard
 	if c.Spec.OnUnproven != cluster.UnprovenReleaseAfter {
@@ -246,6 +252,7 @@ func hold(j *cluster.Judge) {
 }
 
 // recordHold makes the hold itself an entry, once per reason.
+// The leader looks ten times a second; the log gets the rule when it changes.
 func recordHold(j *cluster.Judge, rule string) {
 	if j.Cluster.Guard.Held == rule {
 		return

@@ -41,6 +41,7 @@ func (Kind) KeyChanged(a cluster.Tx, name, rest string, ev *kv.Event) {
 		if json.Unmarshal(ev.KV.Value, &status) == nil && status.Optime > 0 {
 			setOptime(a, name, status.Optime)
 		}
+		// Older versions of Patroni write the position here, and newer ones while they see such a member.
 	case rest == "optime/leader" && ev.Type == kv.Put:
 		if v, err := strconv.ParseInt(string(ev.KV.Value), 10, 64); err == nil {
 			setOptime(a, name, v)
@@ -67,6 +68,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 	return strings.HasPrefix(rest, "members/") && !rules.SameAnswers(before, after)
 }
 
+// setOptime keeps the position before, too: see written.
 func setOptime(tx cluster.Tx, name string, pos int64) {
 	c := tx.CopyOf(name)
 	if tx.State.Level >= entry.PatroniLevel && pos != c.Optime {
@@ -133,6 +135,7 @@ func (b *looseBool) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
+// looseText returns a JSON string without its quotes, and any other value as it is written.
 func looseText(raw []byte) string {
 	var s string
 	if json.Unmarshal(raw, &s) != nil {
@@ -141,6 +144,7 @@ func looseText(raw []byte) string {
 	return s
 }
 
+// parseMember never fails: a key that cannot be read is a member that cannot take over.
 func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 	var doc struct {
 		Role     string         `json:"role"`

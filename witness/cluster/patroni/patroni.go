@@ -15,7 +15,7 @@ const Name = "patroni"
 // Kind is PostgreSQL under Patroni.
 type Kind struct{ cluster.Leased }
 
-// Name returns [KindPatroni].
+// Name returns [Name].
 func (Kind) Name() string { return Name }
 
 // Validate checks the policies of fencing, and that the keys are those of no other cluster.

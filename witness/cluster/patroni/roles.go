@@ -16,6 +16,7 @@ type race struct {
 	p rules.Cluster
 }
 
+// raceOf reads the keys of a cluster anew. That costs, so callers keep the result for all members.
 func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
 	r := &race{s: s, c: c}
 	r.p.Set("config", nil) // Patroni's defaults, while there is no such key
@@ -46,6 +47,7 @@ func (r *race) unfit(m *cluster.Member) string { return r.judge(m, r.p.Unfit) }
 // unfitNow says why the holder could not hand over to a member in good order, or "".
 func (r *race) unfitNow(m *cluster.Member) string { return r.judge(m, r.p.UnfitNow) }
 
+// judge puts what only the witnesses know before a rule of Patroni.
 func (r *race) judge(m *cluster.Member, rule func(*rules.Member) string) string {
 	p := r.p.Member(m.Name)
 	switch {

@@ -32,7 +32,7 @@ func services(s *witness.State, spec *witness.Host) (out []service, named bool) 
 	switch c := s.Cluster(name); {
 	case c == nil:
 		ports["22"] = toSSH
-	case witness.QuorumOf(c) != nil:
+	case !c.Leased():
 		ports["22"], ports["2224"] = toSSH, toHTTP // pcsd; corosync itself speaks UDP
 	default:
 		if m := c.MemberNamed(member); m != nil {

@@ -58,7 +58,7 @@ func checkMembers(cfg *witness.Config) []witness.Fault {
 	var faults []witness.Fault
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
-		view := dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone, NoService: c.Kind == witness.KindCorosync}
+		view := dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone, NoService: witness.AllKinds.Prefix(c) == ""}
 		for _, m := range c.Members {
 			if len(m.Data) > 0 {
 				view.Members = append(view.Members, dnsfailover.Target{Name: m.Name, Data: m.Data})

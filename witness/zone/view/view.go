@@ -114,7 +114,7 @@ func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zo
 
 func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
-		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: witness.QuorumOf(c) != nil,
+		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: !c.Leased(),
 		First:         s.Level < 2, // witnesses of version 0.1.0 may answer beside this one: equal serials are equal answers
 		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
 		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
@@ -126,8 +126,8 @@ func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 	for _, m := range c.Spec.Members {
 		t := target(s, c, m)
 		view.Members = append(view.Members, t)
-		if q := witness.QuorumOf(c); q != nil { // the nodes of the partition that has the vote
-			if slices.Contains(q.Partition, m.Node) && !c.Moving() {
+		if !c.Leased() { // several hold it together
+			if s.Serves(c, m.Name) {
 				view.Primaries = append(view.Primaries, t)
 			}
 			continue
