@@ -1,0 +1,82 @@
+// Package example is the least that a kind of cluster takes, as a pattern for the next one. No witness offers it: its test adds
+// the row to witness.AllKinds. Members take a lease and put their name into the key "leader"; a holder whose lease ends is
+// powered off before anybody else gets the key.
+package example
+
+import (
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+)
+
+// Kind is a program that may run only once. cluster.Leased has all that follows from the lease.
+type Kind struct{ cluster.Leased }
+
+// Name is what `kind:` says.
+func (Kind) Name() string { return "example" }
+
+// Validate wants keys of its own, and a fence device for each member.
+func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) {
+	v.OneOf(path+".fencing", spec.Fencing, "", cluster.FencingRequired)
+	cluster.ValidatePrefix(v, path, spec)
+	cluster.ValidateMembers(v, path, spec, true)
+}
+
+// KeyChanged has no key to follow but the leader key.
+func (Kind) KeyChanged(cluster.Tx, string, string, *kv.Event) {}
+
+// Restore notes that the holder of before is not known, and may still run.
+func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Forever }
+
+// MayGrant wants all others off after a restore.
+func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	for _, other := range c.Spec.Members {
+		if c.Settle != 0 && other.Name != member && !s.Host(other.Host).Fenced {
+			return entry.Refusedf("grant.restored", "%s may still run: `witnessctl fence off %s`", other.Name, other.Host)
+		}
+	}
+	return nil
+}
+
+// Dirty is never so: nothing but the end of the lease is a reason to act.
+func (Kind) Dirty(*cluster.Registry, *cluster.Cluster) bool { return false }
+
+// Resting is so unless a power-off is due.
+func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
+	return c.Guard == nil || c.Guard.Action != "" || v.Now < c.Guard.RetryAt
+}
+
+// Judge powers a holder off whose lease is dead, again and again until that is proven.
+func (k Kind) Judge(j *cluster.Judge) {
+	c := j.Cluster
+	j.Settle("lease.alive", "%s", k.Health(j.View, c).Why)
+	if !k.Resting(j.View, c) && j.Gate(cluster.RuleBlast(j.View.State, c, c.HolderHost, true)) {
+		executor := cluster.ExecutorFor(j.View, c.HolderHost, c.Guard.Attempts)
+		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: c.HolderHost, Executor: executor})
+	}
+}
+
+// Switchover refuses: a holder gives its key up by itself.
+func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
+	q.Plan("switchover.kind", "stop the holder of "+c.Name+", and another member takes over").Refuse = true
+}
+
+// Health goes by the lease alone.
+func (Kind) Health(_ cluster.View, c *cluster.Cluster) health.Health {
+	switch {
+	case c.Holder == "":
+		return health.Of(c.Name, health.CauseNoSuccessor, "start a member", "nobody holds %s", c.Name)
+	case c.Guard != nil:
+		return health.Of(c.Name, health.CauseFencing, "", "the lease of %s is dead: %s is powered off", c.Holder, c.HolderHost)
+	}
+	return health.Of(c.Name, health.CauseReady, "", "%s holds %s", c.Holder, c.Name)
+}
+
+// WayOut has members powered on that are off.
+func (Kind) WayOut(_ cluster.View, w *cluster.Guide) {
+	for i := range w.Cluster.Spec.Members {
+		w.Off(&w.Cluster.Spec.Members[i])
+	}
+}

@@ -1,0 +1,85 @@
+package example_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/example"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+	"quorate/witness/leader"
+	"quorate/witness/zone"
+	"quorate/witness/zone/view"
+)
+
+// The one row.
+func init() { witness.AllKinds = append(witness.AllKinds, example.Kind{}) }
+
+// bmc proves a host off when it is told to.
+type bmc chan struct{}
+
+func (b bmc) Execute(context.Context, *witness.State, *cluster.Action) cluster.Finished {
+	<-b
+	return cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeObserved}
+}
+
+type backend struct{ witness.Node }
+
+type described struct{ backend }
+
+func (described) Node() httpapi.NodeInfo {
+	return httpapi.NodeInfo{Name: "w1", Leader: "w1", Quorum: true}
+}
+
+// TestAnotherKind takes a kind that nothing else knows through a failover, with the real loop, API and DNS view.
+func TestAnotherKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, off := memlog.New(), make(bmc)
+		fence := []host.FenceStep{{Level: 1, Device: "bmc"}}
+		n.Must(t, witness.Configure{Config: witness.Config{
+			Devices:  []host.Device{{Name: "bmc", Driver: "fake"}},
+			Hosts:    []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: fence}, {Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: fence}},
+			Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}},
+			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: "example", Zone: "a.test", Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}}}},
+		}}, cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, memlog.Put("leader", "a", 1))
+		memlog.Go(t, (&leader.Loop{Node: n, Executor: off, Log: slog.New(slog.DiscardHandler)}).Run)
+		api, names := httpapi.New(httpapi.Options{Backend: described{backend{n}}}), new(view.Builder)
+		shows := func(primary string, want ...string) {
+			t.Helper()
+			synctest.Wait()
+			got := httptest.NewRecorder()
+			api.ServeHTTP(got, httptest.NewRequest("GET", "/v1/clusters/demo", nil))
+			v, err := names.View(n.State())
+			if err != nil || v.WriteZone(got, "a.test") != nil {
+				t.Fatal("no zone: ", err)
+			}
+			text := strings.Join(strings.Fields(got.Body.String()), " ")
+			if primary != "" {
+				want = append(want, "primary.demo.a.test. 5 IN A "+primary)
+			}
+			for _, w := range want {
+				if !strings.Contains(text, w) {
+					t.Errorf("no %s in %s", w, text)
+				}
+			}
+		}
+		shows("10.0.0.1", `"kind":"example"`, `"word":"protected"`, `"epoch":1`)
+
+		n.Expire(t, 1)
+		shows("", `"word":"failover"`, "h1 is powered off")
+		if _, err := n.Apply(memlog.Put("leader", "b", 2)); err == nil {
+			t.Error("b is granted before a is proven off")
+		}
+		close(off)
+		shows("", "nobody holds demo", `"grade":"observed-off"`)
+		n.Must(t, memlog.Put("leader", "b", 2))
+		shows("10.0.0.2", "b holds demo", `"epoch":2`)
+	})
+}
