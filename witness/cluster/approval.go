@@ -25,7 +25,7 @@ type Approve struct {
 	Request uint64 `json:"request"`
 	By      string `json:"by"`
 	Reason  string `json:"reason"`
-	Deny    bool   `json:"deny,omitempty"`
+	Deny    bool   `json:"deny,omitempty"` // anybody who may approve may deny, the author too
 
 	Principal string `json:"principal,omitempty"` // whose identity was checked
 	For       string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
@@ -83,6 +83,7 @@ func (tx Tx) awaitApproval(id uint64) {
 }
 
 // approve takes the word of a second person.
+// It only makes the request pending again; the leader's plan carries it out.
 func (tx Tx) approve(c Approve) {
 	if err := c.validate(); err != nil {
 		tx.Err = err

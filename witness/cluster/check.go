@@ -66,6 +66,7 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	if _, ok := s.openRequests.Get(p.Request); !ok {
 		return entry.Errorf(entry.CodeConflict, "request %d is over", p.Request)
 	}
+	// An action that only changes hands was judged when it was planned, and its request is running already.
 	replaces := len(p.Actions) > 0 && p.Actions[0].Replaces != ""
 	r := s.Request(p.Request)
 	expired := r.Status == StatusApproval && p.Refuse && s.Now >= r.Expires
@@ -112,7 +113,7 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 			return entry.Unsafe("the policy of %s does not take %s", c.Name, host.GradeSelf)
 		case c.Settings.Pause || c.Settings.Failsafe:
 			return entry.Unsafe("the watchdog of %s proves nothing: in maintenance mode Patroni does not arm it, in failsafe_mode a holder without witnesses feeds it", c.Name)
-		case c.Guard.Attempts == 0:
+		case c.Guard.Attempts == 0: // a proof is better than a time, so it is asked for first
 			return entry.Unsafe("no power-off of %s was tried yet", c.Guard.Host)
 		case s.Now < SelfFenced(s, c):
 			return entry.Unsafe("the watchdog's time of %s is not over", c.Name)
@@ -140,6 +141,7 @@ func SelfFenced(s *Registry, c *Cluster) entry.Time {
 }
 
 // asked says whether the request of a plan, which is open, asks for the item.
+// A reboot asks for two things, one after the other: off until that is proven, then on.
 func asked(s *Registry, p *Plan, item *PlanItem) bool {
 	r := s.Request(p.Request)
 	reboots := r.Kind == RequestReboot && (item.Kind == ActionFenceOff && r.Off == "" || item.Kind == ActionFenceOn && r.Off != "")

@@ -153,6 +153,7 @@ const maxRetired = 1000
 func (s *Registry) Retired(name string) *Retired { r, _ := s.retired.Get(name); return r }
 
 // endCluster takes a cluster out of the state. A change that was under way has failed.
+// Its keys stay, and behave as in etcd from here on.
 func (tx Tx) endCluster(old *Cluster) {
 	r := &Retired{Name: old.Name, Epoch: old.Epoch}
 	if tx.State.Level >= 2 {

@@ -33,11 +33,11 @@ func (s *Registry) at(now entry.Time) *Registry {
 // Verdict is the leader's judgement of one cluster or request: the plan that
 // follows, if any, and every rule that led to it or kept it away.
 type Verdict struct {
-	Subject  string           `json:"subject"`
-	Sentence string           `json:"sentence"` // the outcome in one sentence
-	Decisive string           `json:"decisive"` // the rule that settled it
-	Findings []health.Finding `json:"findings"`
-	Plan     *Plan            `json:"plan,omitempty"`
+	Subject  string           `json:"subject"`        // the name of the cluster, or "request 12"
+	Sentence string           `json:"sentence"`       // the outcome in one sentence
+	Decisive string           `json:"decisive"`       // the rule that settled it
+	Findings []health.Finding `json:"findings"`       // in the order in which they were evaluated
+	Plan     *Plan            `json:"plan,omitempty"` // nil if there is nothing to do
 }
 
 // How long decisions wait. All are cluster time.
@@ -50,6 +50,7 @@ const (
 )
 
 // FenceBackoff is the pause after the nth fence that proved nothing.
+// It doubles from 2 s to 30 s: a BMC that is asked without pause may lock the account.
 func FenceBackoff(n int) entry.Time {
 	d := minBackoff
 	for i := 1; i < n && d < maxBackoff; i++ {
@@ -94,6 +95,7 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 }
 
 // Busy says whether Decide can come to a plan by the passing of time alone.
+// If not, the leader looks less often.
 func (s *Registry) Busy() bool {
 	return s.dirty.Len() > 0 || s.pendingActions.Len() > 0 || s.openRequests.Len() > 0
 }
@@ -149,6 +151,7 @@ func (j *Judge) Propose(rule, why string, items ...PlanItem) {
 
 // ExecutorFor returns the executor of the nth attempt on a host, from 0: the best of
 // those that have tried least often. "" is the leader, whoever that is.
+// So attempts go round: the device may be well, and one witness's way to it broken.
 func ExecutorFor(v View, name string, n int) string {
 	list := host.Executors(v.Hosts(), name)
 	if len(list) == 0 {
@@ -178,6 +181,7 @@ func (s *Registry) triedBy(host string, n int) map[string]int {
 }
 
 // reassign gives an action to somebody else when its executor is silent.
+// The old executor is not stopped, and may still act. That is harmless for an off, since off is idempotent.
 func reassign(v View, a *Action) *Plan {
 	late := v.Now-a.Planned > actionTimeout
 	// A witness that gets nothing of the log never learns of its action.

@@ -11,7 +11,7 @@ import (
 // leaseExpire ends leases whose time the leader has watched. One that was granted anew under the same id is another one,
 // and stays.
 func (tx Tx) leaseExpire(c LeaseExpire) {
-	if c.Term != tx.Entry.Term {
+	if c.Term != tx.Entry.Term { // safety rule 4
 		return // a leader of an earlier term watched this deadline: void
 	}
 	for i, id := range c.IDs {
@@ -26,7 +26,7 @@ func (tx Tx) leaseExpire(c LeaseExpire) {
 // endLease ends a lease. If it carries the leader key of a guarded cluster it
 // is dead from now on, but its keys stay: the holder must be proven off first.
 func (tx Tx) endLease(lease *kv.Lease, cause string) {
-	if c := tx.guardedBy(lease); c != nil {
+	if c := tx.guardedBy(lease); c != nil { // however it ended, the holder may not know
 		tx.startPendingFence(c, cause)
 		return
 	}
@@ -111,6 +111,7 @@ func (tx Tx) release(name string, how Release) {
 		tx.forgetLease(id)
 		tx.commit(next, evs, how)
 	}
+	// Keys that hang on no lease, or on one that had to stay.
 	for _, rest := range []string{"leader", "members/" + c.Holder} {
 		key := []byte(prefix + rest)
 		if tx.State.KV.Get(string(key)) == nil {
@@ -125,6 +126,7 @@ func (tx Tx) release(name string, how Release) {
 }
 
 // leaderGone follows a deleted leader key.
+// how says why that was safe; only the caller knows whether a client, an expiry or a proof deleted it.
 func (tx Tx) leaderGone(name string, how Release) {
 	c := tx.CopyOf(name)
 	if c.Holder == "" {
@@ -149,6 +151,7 @@ func (tx Tx) endEpoch(c *Cluster, how Release) {
 }
 
 // leaderPut follows a written leader key.
+// The guard has judged it before, so whoever stands in it is allowed to.
 func (tx Tx) leaderPut(name, member string, lease int64) {
 	c := tx.CopyOf(name)
 	switch c.Holder {
@@ -158,7 +161,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 		if c.Guard != nil {
 			tx.reinstate(c)
 		}
-		c.HolderLease = lease
+		c.HolderLease = lease // Patroni takes a new lease when it restarts, or its TTL changes
 		c.Overdue = nil
 		tx.Put(c, true)
 	default: // only without guard: see guardKey
@@ -170,7 +173,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 
 // grant begins a new epoch.
 func (tx Tx) grant(c *Cluster, member string, lease int64) {
-	c.Epoch++
+	c.Epoch++ // the fencing token: whoever shows an older one can be refused
 	c.Holder, c.HolderLease, c.HolderSince = member, lease, tx.State.Now
 	c.HolderHost = ""
 	if spec := c.Spec.Member(member); spec != nil {
@@ -186,7 +189,7 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	}
 	tx.Phase(c, "granted", text+"; DNS names it from this entry on")
 	tx.EndRun(c, RunCompleted, member)
-	c.Last = ""
+	c.Last = "" // DNS has no use for the holder before any more
 	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
 	tx.Put(c, true)
 }

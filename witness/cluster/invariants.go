@@ -17,6 +17,7 @@ func assertStep(old, next *Cluster) {
 }
 
 // stepFault returns what is wrong with the step from old to next, or "".
+// It sees every Put, and an entry may have several: a release and a grant are two steps.
 func stepFault(old, next *Cluster) string {
 	if old == nil {
 		return ""

@@ -11,7 +11,7 @@ import (
 
 // Txn changes the key space through the etcd API.
 type Txn struct {
-	Req kv.TxnRequest `json:"req"`
+	Req kv.TxnRequest `json:"req"` // a put or a delete is a transaction without comparisons
 }
 
 func (Txn) CommandName() string { return "txn" }
@@ -34,7 +34,7 @@ func (tx Tx) txn(c Txn) {
 	}
 	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // only afterwards is it known whether it has to be paid for
 	tx.commit(next, evs, Release{Grade: host.GradeClean})
-	if tx.State.DNSIndex != log.DNSIndex {
+	if tx.State.DNSIndex != log.DNSIndex { // most writes change no answer, and are free
 		if tx.Err = tx.payAnswers(evs); tx.Err != nil {
 			*tx.State.Log, *tx.State.Inventory, *tx.State, tx.Events = log, hosts, before, nil
 			return
@@ -108,7 +108,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		switch {
 		case c.Holder == "":
 			return nil
-		case c.Guard != nil:
+		case c.Guard != nil: // whoever deletes it cannot know that the holder has stopped
 			return entry.Refusedf("guard.fencing", "the leader key of %s stays until %s is proven off", c.Name, c.Holder)
 		case !ch.done || !compares(ch.req, ev.KV.Key):
 			return entry.Refusedf("guard.unconditional-delete", "the leader key of %s is held by %s; only a delete that compares the key's value or revision first, as Patroni's own does, gives it up", c.Name, c.Holder)
@@ -130,7 +130,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	switch {
 	case value != c.Holder:
 		return entry.Refusedf("guard.leader-taken", "%s holds %s with epoch %d and is not released; %s cannot take the leader key", c.Holder, c.Name, c.Epoch, value)
-		// The order may have reached the device: a holder that came back now would be switched off while it writes.
+	// The order may have reached the device: a holder that came back now would be switched off while it writes.
 	case c.Guard != nil && c.Guard.Action != "":
 		return entry.Refusedf("guard.fencing", "%s is being powered off as holder of %s; its leader key cannot be renewed", c.Holder, c.Name)
 	}
@@ -138,6 +138,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 }
 
 // MayGrant says whether a member may take the vacant leader key.
+// The rules of the grant are few, on purpose: who is best is for the members to find out.
 func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
@@ -199,7 +200,7 @@ func (tx Tx) payAnswers(evs []kv.Event) *entry.Error {
 
 // Compact drops key history below Rev.
 type Compact struct {
-	Rev int64 `json:"rev"`
+	Rev int64 `json:"rev"` // the oldest revision that can still be read
 }
 
 func (Compact) CommandName() string { return "compact" }

@@ -9,8 +9,9 @@ import (
 )
 
 // LeaseGrant creates a lease. TTL is in seconds.
+// Renewals are no entries: only the leader knows deadlines, and the log has the beginning and the end.
 type LeaseGrant struct {
-	ID    int64  `json:"id"`
+	ID    int64  `json:"id"` // chosen before it is proposed: Apply has no randomness
 	TTL   int64  `json:"ttl"`
 	Owner string `json:"owner,omitempty"` // see kv.Lease
 }

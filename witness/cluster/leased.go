@@ -24,28 +24,28 @@ func (Leased) Guarded(spec *ClusterSpec) bool { return spec.Fencing != FencingNo
 func (k Leased) Fences(spec *ClusterSpec) bool { return k.Guarded(spec) }
 
 // Adopt takes the keys over that members wrote before the cluster was declared.
-func (Leased) Adopt(a Tx, c *Cluster) {
-	a.Put(c, true)
+func (Leased) Adopt(tx Tx, c *Cluster) {
+	tx.Put(c, true)
 	spec := c.Spec
 	prefix := spec.Prefix()
-	res, err := a.State.KV.Range(kv.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))})
+	res, err := tx.State.KV.Range(kv.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))})
 	if err != nil {
 		panic(fmt.Sprintf("witness: range %s: %v", prefix, err))
 	}
-	if leader := a.State.KV.Get(prefix + "leader"); leader != nil {
-		a.SeenOn(hostOf(spec, words.Text(leader.Value)), leader.Lease)
+	if leader := tx.State.KV.Get(prefix + "leader"); leader != nil {
+		tx.SeenOn(hostOf(spec, words.Text(leader.Value)), leader.Lease)
 	}
 	for _, kvp := range res.KVs {
-		a.keyChanged(spec.Name, string(kvp.Key[len(prefix):]), &kv.Event{Type: kv.Put, KV: kvp}, Release{})
+		tx.keyChanged(spec.Name, string(kvp.Key[len(prefix):]), &kv.Event{Type: kv.Put, KV: kvp}, Release{})
 	}
 }
 
 // Redeclare follows the holder to the host that is declared now.
-func (Leased) Redeclare(a Tx, c *Cluster) {
+func (Leased) Redeclare(tx Tx, c *Cluster) {
 	if m := c.Spec.Member(c.Holder); m != nil {
 		c.HolderHost = m.Host
 	}
-	a.SeenOn(c.HolderHost, c.HolderLease)
+	tx.SeenOn(c.HolderHost, c.HolderLease)
 }
 
 // MayDrop refuses nothing: the keys stay, as in etcd.
@@ -89,18 +89,18 @@ func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
 }
 
 // ProvenOff ends the epoch, if the member was the holder.
-func (Leased) ProvenOff(a Tx, c *Cluster, member string, how Release) {
+func (Leased) ProvenOff(tx Tx, c *Cluster, member string, how Release) {
 	if c.Holder != member {
 		return
 	}
 	if c.Guard == nil && c.Guarded() { // an operator overrode the live lease
-		a.startPendingFence(c, "operator")
+		tx.startPendingFence(c, "operator")
 	}
-	c = a.CopyOf(c.Name)
-	a.Phase(c, "proven-off", fmt.Sprintf("%s is off: %s; %s", hostOf(c.Spec, member), how.Grade, how.Reason))
-	a.Put(c, true)
+	c = tx.CopyOf(c.Name)
+	tx.Phase(c, "proven-off", fmt.Sprintf("%s is off: %s; %s", hostOf(c.Spec, member), how.Grade, how.Reason))
+	tx.Put(c, true)
 	if c.Guarded() {
-		a.release(c.Name, how)
+		tx.release(c.Name, how)
 	}
 }
 

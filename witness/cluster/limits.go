@@ -21,6 +21,7 @@ const (
 
 // RuleRate: has the host been powered off too often lately? It ends death
 // matches: a machine that boots, asks, and is shot again.
+// The limit for orders is lower than that for the witnesses themselves: a program that asks in a loop must not use up a failover.
 func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, health.Finding) {
 	limit, window := automaticLimit, rateWindow
 	if asked {

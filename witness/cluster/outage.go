@@ -109,6 +109,7 @@ func (tx Tx) writesSeen(w WritesSeen) {
 }
 
 // interruption makes a run of an outage after which the holder is the same.
+// So a crash that Patroni mends by a restart is in the history too, though the witnesses decided nothing.
 func (tx Tx) interruption(c *Cluster, quiet []WritesSeen, end entry.Time) {
 	after, _ := lastOf(quiet)
 	if end-after < shortOutage {

@@ -16,8 +16,8 @@ import (
 // plan takes a decision into the state, unless Check refuses it.
 func (tx Tx) plan(c PlanCmd) {
 	p := c.Plan
-	p.ID = tx.Entry.Index
-	if err := tx.State.Check(&p); err != nil {
+	p.ID = tx.Entry.Index                      // the index is the only id on which all witnesses agree
+	if err := tx.State.Check(&p); err != nil { // a refusal changes nothing: the leader decides again, on the newer state
 		tx.Err = err
 		return
 	}
@@ -38,6 +38,7 @@ func (tx Tx) plan(c PlanCmd) {
 }
 
 // note records a decision to do nothing: a hold, or what observe mode saw.
+// That is written once for each reason, and the state remembers that it was.
 func (tx Tx) note(p *Plan) {
 	c := tx.CopyOf(p.Cluster)
 	kind := "held"
@@ -92,6 +93,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
 		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
 	}
+	// What is left of the time of the order; a second at least, or it would fail without having been tried.
 	if r := tx.State.Request(p.Request); r != nil && r.Timeout > 0 {
 		act.Limit = max(r.At+r.Timeout-tx.State.Now, time.Second)
 	}
@@ -109,6 +111,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 			tx.startPendingFence(c, "fast")
 		}
 		c = tx.CopyOf(p.Cluster) // as startGuard left it
+		// Also when a person asked: from here on the holder cannot take its key back.
 		if c.Guard != nil && c.Guard.Host == item.Host && item.Kind == ActionFenceOff {
 			g := *c.Guard
 			g.Action, g.Held = id, ""
@@ -147,7 +150,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 // unlocks, in this same entry, everything that waited for it.
 func (tx Tx) finished(f Finished) {
 	act := tx.State.Action(f.Action)
-	if act == nil || act.Outcome != Pending {
+	if act == nil || act.Outcome != Pending { // so an outcome may be proposed until it is surely there
 		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", f.Action)
 		return
 	}
@@ -155,9 +158,9 @@ func (tx Tx) finished(f Finished) {
 	// older than the state. Whatever is in doubt becomes Unknown, which unlocks nothing and is tried again.
 	if f.Outcome == Confirmed && act.Kind == ActionFenceOff {
 		switch why := tx.State.notProof(act.Host, f.Grade); {
-		case why != "":
+		case why != "": // the policy does not take this grade
 			f.Outcome, f.Reason = Unknown, why+": "+f.Reason
-		case tx.seenSince(act):
+		case tx.seenSince(act): // it is on again
 			f.Outcome, f.Reason = Unknown, fmt.Sprintf("%s has reported with a new lease since this was planned, so the evidence may be older than its present life: %s", act.Host, f.Reason)
 		default:
 			if why := cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f)); why != "" {
@@ -228,6 +231,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 }
 
 // unproven sends a guard into its next attempt, later each time.
+// It never gives up: the device may come back, and until then the cluster is held.
 func (tx Tx) unproven(act *Action) {
 	c := tx.State.Cluster(act.Cluster)
 	if c == nil || c.Guard == nil || c.Guard.Action != act.ID {

@@ -63,6 +63,7 @@ func (s *Registry) pendingFenceOf(host string) *Cluster {
 
 // holderOn returns the guarded cluster that a member on the host holds, with a
 // live lease or a dead one, or nil.
+// Its policy says which evidence counts for that host.
 func (s *Registry) holderOn(host string) *Cluster {
 	ref, ok := s.Placed[host]
 	if !ok {
@@ -123,6 +124,7 @@ func leaseOver(s *Registry, c *Cluster) entry.Time {
 
 // early returns why a power-off proves nothing yet, or "": the device may have switched
 // another machine off, and the host may be cut off from all witnesses and still lead.
+// A proven device counts at once. Any other counts once the holder must have stepped down by itself.
 func (s *Registry) early(host string, f *Finished) string {
 	spec := s.HostSpec(host)
 	if s.Leading(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.Provers(spec, f.Paths), func(level int) bool { return s.ProvenLevel(spec, level) || spec.Followed(f.Paths, level) }) {

@@ -55,6 +55,7 @@ func (s *Registry) ofReboot(a *Action) bool {
 }
 
 // actionOver tells a request that its action is over.
+// A reboot goes on after its off. It has succeeded even if the on fails: what a cluster waits for is the off.
 func (tx Tx) actionOver(r *Request, act *Action) {
 	switch {
 	case r.Kind == RequestReboot && act.Kind == ActionFenceOff && act.Outcome == Confirmed:

@@ -14,18 +14,18 @@ import (
 
 // Request is what a person or a program asked for.
 type Request struct {
-	ID       uint64     `json:"id,omitempty"`
+	ID       uint64     `json:"id,omitempty"` // index of its entry
 	Kind     string     `json:"kind"`
-	Host     string     `json:"host,omitempty"`
+	Host     string     `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
 	Cluster  string     `json:"cluster,omitempty"`
 	To       string     `json:"to,omitempty"` // of a switchover; "" = the best member
 	By       string     `json:"by"`           // for people; Principal and For decide
 	Reason   string     `json:"reason"`
-	Ticket   string     `json:"ticket,omitempty"`
+	Ticket   string     `json:"ticket,omitempty"`   // of the change or incident elsewhere
 	Key      string     `json:"key,omitempty"`      // idempotency key
 	Override []string   `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
 	Status   string     `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
-	Rule     string     `json:"rule,omitempty"`
+	Rule     string     `json:"rule,omitempty"`     // that refused it
 	Msg      string     `json:"msg,omitempty"`
 	Action   string     `json:"action,omitempty"` // that it waits for; several requests may share one
 	At       entry.Time `json:"at,omitempty"`
@@ -35,8 +35,8 @@ type Request struct {
 	Requester string     `json:"requester,omitempty"` // host or member on whose behalf a program asks
 	Timeout   entry.Time `json:"timeout,omitempty"`   // cluster time after which it is given up; 0 = never
 	Expires   entry.Time `json:"expires,omitempty"`   // of the wait for a second person
-	Approvals []Approval `json:"approvals,omitempty"`
-	Off       string     `json:"off,omitempty"` // of a reboot: the action that proved the host off
+	Approvals []Approval `json:"approvals,omitempty"` // one is enough
+	Off       string     `json:"off,omitempty"`       // of a reboot: the action that proved the host off
 
 	Principal string `json:"principal,omitempty"` // whose identity was checked
 	For       string `json:"for,omitempty"`       // the person for whom a program says that it asks
@@ -239,6 +239,7 @@ func (tx Tx) editRequest(id uint64, edit func(*Request)) {
 }
 
 // endRequest closes a request and says how it ended.
+// Only the first end counts: several things in one entry may come to it.
 func (tx Tx) endRequest(id uint64, status, rule, msg string) {
 	if _, ok := tx.State.openRequests.Get(id); !ok {
 		return

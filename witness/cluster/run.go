@@ -10,19 +10,20 @@ import (
 )
 
 // Run is the story of one failover or switchover.
+// It is for people and reports. The only rule that reads it keeps a switchover from beginning during another change.
 type Run struct {
 	ID       uint64  `json:"id"` // index of its first entry
 	Kind     string  `json:"kind"`
-	From     string  `json:"from,omitempty"`
-	To       string  `json:"to,omitempty"`
+	From     string  `json:"from,omitempty"`      // the holder before
+	To       string  `json:"to,omitempty"`        // the one that was wished for, and at the end the one that came
 	Epoch    uint64  `json:"epoch"`               // before
 	NewEpoch uint64  `json:"new_epoch,omitempty"` // after
 	State    string  `json:"state"`
 	By       string  `json:"by,omitempty"`
 	Reason   string  `json:"reason,omitempty"`
 	Ticket   string  `json:"ticket,omitempty"`
-	Request  uint64  `json:"request,omitempty"`
-	Phases   []Phase `json:"phases"`
+	Request  uint64  `json:"request,omitempty"`  // of a switchover, which ends with the run
+	Phases   []Phase `json:"phases"`             // in the order of time, not of the log: some are reported later
 	Blackout bool    `json:"blackout,omitempty"` // all witnesses were off in the middle of it: its durations are those of wall clocks
 }
 

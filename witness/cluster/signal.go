@@ -6,6 +6,7 @@ import (
 )
 
 // ObserveRenewal notes that the leader misses, or got, the holder's renewal.
+// Only the leader says so, as only it hears renewals. That is one kind of signal, and never enough by itself.
 func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	c := tx.State.Cluster(item.Cluster)
 	if c == nil || c.Holder == "" || item.Down == (c.Overdue != nil) {
@@ -23,6 +24,7 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 }
 
 // ObserveHost takes a sign of life of a host, and lets its cluster see it.
+// An edge makes plans stale, since they rest on it; its repetition every few seconds does not.
 func (tx Tx) ObserveMember(from string, item host.Observation) {
 	edge := tx.ObserveHost(from, item)
 	ref, ok := tx.State.Placed[item.Host]

@@ -26,16 +26,17 @@ const (
 )
 
 // ClusterSpec declares a cluster and its policy.
+// It has the settings of all kinds, in the order in which they are stored; each kind refuses those of the others.
 type ClusterSpec struct {
 	Name         string         `json:"name" yaml:"name"`
-	Kind         string         `json:"kind" yaml:"kind"`
-	Namespace    string         `json:"namespace,omitempty" yaml:"namespace,omitempty"` // Patroni's; default "service"
-	Scope        string         `json:"scope,omitempty" yaml:"scope,omitempty"`         // Patroni's; default Name
-	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`
-	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`
-	Fast         string         `json:"fast,omitempty" yaml:"fast,omitempty"`
-	OnUnproven   string         `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`
-	ReleaseAfter entry.Duration `json:"release_after,omitempty" yaml:"release_after,omitempty"`
+	Kind         string         `json:"kind" yaml:"kind"`                                       // see Kind; it cannot be changed later
+	Namespace    string         `json:"namespace,omitempty" yaml:"namespace,omitempty"`         // Patroni's; default "service"
+	Scope        string         `json:"scope,omitempty" yaml:"scope,omitempty"`                 // Patroni's; default Name
+	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`                   // in which DNS names its roles; "" = none
+	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`             // its values, and its default, depend on the kind
+	Fast         string         `json:"fast,omitempty" yaml:"fast,omitempty"`                   // whether a power-off waits for the end of the lease
+	OnUnproven   string         `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`     // what follows when no device proves the host off
+	ReleaseAfter entry.Duration `json:"release_after,omitempty" yaml:"release_after,omitempty"` // within which the watchdogs surely reset a host, from the end of the lease
 	NoHolder     string         `json:"no_holder,omitempty" yaml:"no_holder,omitempty"`         // DNS: nodata, servfail, last-good
 	MaxStale     entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`         // DNS: how old an answer may be
 	Tier         string         `json:"tier,omitempty" yaml:"tier,omitempty"`                   // how much it matters; see Tier

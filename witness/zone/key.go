@@ -232,7 +232,7 @@ func (s *Zones) DueZoneKeys(now entry.Time) []MoveZoneKey {
 			}
 		case now < k.Until:
 		case leaves && (k.ZSK || k.Stage != KeyLeaving || slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone })):
-			// all keys of the zone go with the first one
+		// all keys of the zone go with the first one
 		case k.Stage == KeyIncoming && k.ZSK:
 			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyActive})
 		case k.Stage == KeyIncoming:

@@ -21,6 +21,7 @@ func cast(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) QnetdReply {
 }
 
 // strict says whether a cluster is decided as stock lms does.
+// That is for those who want its very answers; NACK before ACK holds for them too.
 func strict(c *cluster.Cluster) bool {
 	return Of(c).Algorithm == vote.LMS && c.Spec.StrictLMS == "yes"
 }
@@ -42,7 +43,7 @@ func rerun(tx cluster.Tx, c *cluster.Cluster) {
 func runVote(tx cluster.Tx, c *cluster.Cluster) {
 	q := Of(c)
 	ballot := q.Ballot()
-	if len(ballot.Clients) == 0 {
+	if len(ballot.Clients) == 0 { // nobody to tell, but the holder may be gone for good by now
 		q.Phase, q.Run = PhaseIdle, tx.Entry.Index
 		advance(tx, c)
 		return
@@ -62,7 +63,7 @@ func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
 		n.Session.Want = r.Votes[i]
 		if r.Votes[i] == vote.NACK {
 			tell(tx, n, vote.NACK)
-			if !r.Fleeting[i] {
+			if !r.Fleeting[i] { // a NACK that only says "not yet" must not count as having lost
 				n.Last = vote.NACK
 			}
 		}
@@ -70,11 +71,12 @@ func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
 	if q.Phase == PhaseWaiting {
 		return
 	}
+	// Everybody is told to wait, so what was selected before stays.
 	if !slices.ContainsFunc(r.Votes, func(v vote.Vote) bool { return v == vote.ACK || v == vote.NACK }) {
 		q.Phase = PhaseWaiting
 		return
 	}
-	q.Selected = r.Selected
+	q.Selected = r.Selected // the next run reads it: a tie may go to who has the vote
 	decided(tx, c)
 	advance(tx, c)
 }
@@ -97,6 +99,7 @@ func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.B
 	}
 	q.Run, q.Phase = tx.Entry.Index, PhaseNACK
 	q.Selected = nil
+	// Stock lms has no notion of a partition: it is made here of all who are to have an ACK, and of whom they see.
 	for _, m := range q.Connected() {
 		if v == vote.ACK && m.Session.Want == vote.ACK && m.Session.Ring != n.Session.Ring {
 			m.Session.Want, m.Last = vote.NACK, vote.NACK // the stock server lets both have it
@@ -146,15 +149,16 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	q := Of(c)
 	switch q.Phase {
 	case PhaseIdle:
+		// The holder outlives its sessions for as long as one of its nodes may count an ACK.
 		if c.Holder != "" && !slices.ContainsFunc(q.Nodes, func(n QuorumNode) bool { return n.May }) {
 			moveVote(tx, c, nil)
 		}
 		return
-	case PhaseNACK:
+	case PhaseNACK: // the one phase from which an ACK follows
 	default:
 		return
 	}
-	if len(q.Withdrawing()) > 0 {
+	if len(q.Withdrawing()) > 0 { // safety rule 3
 		return
 	}
 	q.Phase = PhaseACK
@@ -172,7 +176,7 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 // The epoch rises with each other partition, also when it only grows or shrinks.
 func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	q := Of(c)
-	if slices.Equal(to, q.Partition) {
+	if slices.Equal(to, q.Partition) { // the vote was in doubt and stays: no new epoch
 		if run := c.Current(); run != nil {
 			tx.Phase(c, "kept", c.Holder+" keeps the vote of "+c.Name)
 			tx.EndRun(c, cluster.RunCompleted, c.Holder)
@@ -194,7 +198,7 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 		tx.Event(entry.Event{Kind: "released", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: text})
 		return
 	}
-	c.Epoch++
+	c.Epoch++ // tokens of the partition before are void from here on
 	c.Holder, c.HolderSince, c.Last = nodeNames(c.Spec, to), tx.State.Now, ""
 	text := fmt.Sprintf("%s has the vote of %s with epoch %d", c.Holder, c.Name, c.Epoch)
 	if lost := markLosers(tx, c, from, to); lost != "" {
@@ -213,7 +217,7 @@ func markLosers(tx cluster.Tx, c *cluster.Cluster, from, to []uint32) string {
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		switch {
-		case slices.Contains(to, n.ID):
+		case slices.Contains(to, n.ID): // it has the vote again, so no reason is left to power it off
 			n.Lost, n.Attempts, n.RetryAt = 0, 0, 0
 		case slices.Contains(from, n.ID) && !n.Left:
 			n.Lost, n.Attempts, n.RetryAt = c.Epoch, 0, 0

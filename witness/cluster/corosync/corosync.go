@@ -26,6 +26,13 @@ func Of(c *cluster.Cluster) *Quorum {
 	return q
 }
 
+// copyOf returns a copy of a cluster whose sessions and vote may be changed, and that is then put.
+func copyOf(tx cluster.Tx, name string) *cluster.Cluster {
+	c := tx.CopyOf(name)
+	c.Own = Of(c).clone()
+	return c
+}
+
 // Clusters returns the clusters of this kind by name.
 func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 	return func(yield func(string, *cluster.Cluster) bool) {
@@ -52,9 +59,9 @@ func (Kind) Guarded(*cluster.ClusterSpec) bool { return false }
 func (Kind) Fences(spec *cluster.ClusterSpec) bool { return spec.Fencing != cluster.FencingOff }
 
 // Adopt begins without sessions: nodes of a cluster that is not declared are turned away.
-func (Kind) Adopt(a cluster.Tx, c *cluster.Cluster) {
+func (Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.Own = &Quorum{}
-	a.Put(c, true)
+	tx.Put(c, true)
 }
 
 // Redeclare may let time end an ACK that only a proof could before.
@@ -72,7 +79,9 @@ func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
 }
 
 // Restore takes every node for one that may count an ACK.
-func (Kind) Restore(a cluster.Tx, c *cluster.Cluster) { c.Own = Of(c).restored(c.Spec, a.Entry.Index) }
+func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
+	c.Own = Of(c).restored(c.Spec, tx.Entry.Index)
+}
 
 // Load reads the Quorum.
 func (Kind) Load(c *cluster.Cluster, own []byte) bool {
@@ -185,6 +194,7 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 }
 
 // fencing returns the fencing policy of a corosync cluster.
+// By default Pacemaker asks: it knows whether a loser had anything running.
 func fencingPolicy(c *cluster.ClusterSpec) string {
 	if c.Fencing == "" {
 		return cluster.FencingOnRequest
@@ -193,6 +203,7 @@ func fencingPolicy(c *cluster.ClusterSpec) string {
 }
 
 // NodeName returns the declared name of a node, or one made of its id.
+// A node that is not declared may vote all the same; it only cannot be powered off.
 func NodeName(c *cluster.ClusterSpec, id uint32) string {
 	for i := range c.Members {
 		if c.Members[i].Node == id {

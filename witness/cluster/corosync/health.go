@@ -25,7 +25,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	why := NotVoting(v.State, c)
 	fit, unfit := q.fit()
 	switch {
-	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members):
+	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
 		return health.Of(c.Name, health.CauseNoSuccessor, "", "no witness can connect to any node of %s, and none has its vote", c.Name)
 	case c.Moving():
 		return movingHealth(v, c)
@@ -62,6 +62,7 @@ func sparesNode(c *cluster.Cluster) bool {
 }
 
 // movingHealth is for a vote that is being withdrawn from its holder.
+// That is a failover while time or a power-off will end it, and down when only a person can.
 func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	for _, n := range Of(c).Withdrawing() {
 		if !Of(c).stuck(n) {

@@ -55,7 +55,7 @@ func (q *Quorum) fit() (fit int, unfit []uint32) {
 func (Kind) Judge(j *cluster.Judge) {
 	c, q := j.Cluster, Of(j.Cluster)
 	connections(j)
-	res := vote.Run(q.Ballot())
+	res := vote.Run(q.Ballot()) // once more, for its reasons: the state keeps the result only
 	if q.Phase != PhaseIdle {
 		for _, st := range res.Steps {
 			j.Find(st.Rule, health.YesOrNo(st.Yes), "", st.Text)
@@ -95,6 +95,7 @@ func heldText(c *cluster.Cluster) string {
 	return "; " + c.Holder + " had it last, with epoch " + fmt.Sprint(c.Epoch)
 }
 
+// lostNames names the nodes that have lost the vote, and were not proven off since.
 func lostNames(c *cluster.Cluster) string {
 	var ids []uint32
 	for i := range Of(c).Nodes {
@@ -135,11 +136,11 @@ func withdrawing(j *cluster.Judge) {
 		switch {
 		case n.Session != nil && n.Session.Want == vote.NACK:
 			why = fmt.Sprintf("%s has been told NACK %d and has not answered", name, n.Session.VoteSeq)
-		case n.Session != nil:
+		case n.Session != nil: // neither winner nor loser yet
 			why = fmt.Sprintf("%s may still count its ACK, and does not agree with the others on the membership yet", name)
 		case n.Gone.Sticky && slices.Contains(q.Selected, n.ID):
 			why = fmt.Sprintf("%s is on that side and keeps its ACK without the witnesses; a new ACK waits until it is connected again, or proven off", name)
-		case n.Gone.Sticky:
+		case n.Gone.Sticky: // the one wait that no time ends
 			rule = "vote.gate"
 			why = fmt.Sprintf("%s was given the ACK and keeps it without the witnesses (%s with wait_for_all): only a proof that it is off makes it safe to hand the vote over; power it off (`witnessctl fence off %s`), or declare `wait_for_all: no` if that is how corosync is configured",
 				name, q.Algorithm, words.OrName(NodeHost(c.Spec, n.ID), name))
@@ -165,6 +166,7 @@ func judgeLosers(j *cluster.Judge) {
 		return
 	}
 	j.Find("fence.policy", health.Yes, "fencing=proactive", "whoever lost the vote of "+c.Name+" to others is powered off")
+	// The loser may be the only one that can run the service, and get its quorum back.
 	if fit, unfit := Of(c).fit(); fit == 0 && len(unfit) > 0 && len(nodesToFence(c)) > 0 {
 		j.Find("candidate.exists", health.No, "", "the heuristics of "+nodeNames(c.Spec, unfit)+" fail: nobody could take over, so nobody is powered off unasked")
 		return
@@ -243,6 +245,7 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 
 // ruleQuorumBlast: would this leave more than half of the nodes powered off,
 // those that are being powered off now included?
+// Unlike cluster.RuleBlast it has always counted those, and its words are in old logs.
 func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces string) (bool, health.Finding) {
 	off := 0
 	for _, m := range c.Spec.Members {

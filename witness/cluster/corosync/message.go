@@ -43,24 +43,24 @@ type QnetdOp struct {
 	Conn    uint64 `json:"conn"` // number of the connection at its witness
 	Op      uint64 `json:"op"`   // number of this message in its session, from 1
 
-	Algorithm  vote.Algorithm  `json:"alg,omitempty"`
+	Algorithm  vote.Algorithm  `json:"alg,omitempty"` // of init, like the fields down to Hold
 	TieBreaker vote.TieBreaker `json:"tie"`
-	Heartbeat  uint32          `json:"hb,omitempty"` // ms
-	Addr       string          `json:"addr,omitempty"`
+	Heartbeat  uint32          `json:"hb,omitempty"`   // ms
+	Addr       string          `json:"addr,omitempty"` // of the client, ip:port
 	TLS        bool            `json:"tls,omitempty"`
-	Verified   bool            `json:"verified,omitempty"`
-	Hold       bool            `json:"hold,omitempty"` // a proxy: its vote does not end with its connection
+	Verified   bool            `json:"verified,omitempty"` // its certificate names the cluster
+	Hold       bool            `json:"hold,omitempty"`     // a proxy: its vote does not end with its connection
 
-	Ring       vote.Ring       `json:"ring"`
-	Nodes      []uint32        `json:"nodes,omitempty"`
+	Ring       vote.Ring       `json:"ring"`              // of the membership; init has one too
+	Nodes      []uint32        `json:"nodes,omitempty"`   // as configured, or in the membership: by Kind
 	Leaving    []uint32        `json:"leaving,omitempty"` // nodes that leave in good order
-	Initial    bool            `json:"initial,omitempty"`
-	Version    uint64          `json:"version,omitempty"`
-	Heuristics vote.Heuristics `json:"heur,omitempty"`
+	Initial    bool            `json:"initial,omitempty"` // the first list of configured nodes in a session
+	Version    uint64          `json:"version,omitempty"` // config_version of corosync.conf
+	Heuristics vote.Heuristics `json:"heur,omitempty"`    // result of the node's own checks; none if it has none
 	KeepActive bool            `json:"kap,omitempty"`
 	Quorate    bool            `json:"quorate,omitempty"`
-	Seq        uint32          `json:"seq,omitempty"`
-	Cause      string          `json:"cause,omitempty"`
+	Seq        uint32          `json:"seq,omitempty"`   // of the vote that is answered
+	Cause      string          `json:"cause,omitempty"` // of down: how the session ended, as its witness saw it
 }
 
 // The kinds of QnetdOp.
@@ -80,7 +80,7 @@ const (
 // QnetdReply is what a client is answered.
 type QnetdReply struct {
 	Code uint16    `json:"code,omitempty"` // reply error code of the protocol; nothing was stored then
-	Vote vote.Vote `json:"vote,omitempty"`
+	Vote vote.Vote `json:"vote,omitempty"` // never ACK or NACK: those follow from the state, as messages of their own
 	Ring vote.Ring `json:"ring"`
 	Gone bool      `json:"gone,omitempty"` // there is no such session: close the connection
 	Why  string    `json:"why,omitempty"`
@@ -137,8 +137,7 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	if c == nil || Of(c) == nil {
 		return QnetdReply{Gone: true, Why: "there is no corosync cluster " + op.Cluster}
 	}
-	c = tx.CopyOf(op.Cluster)
-	c.Own = Of(c).clone()
+	c = copyOf(tx, op.Cluster)
 	if op.Kind == QnetdInit {
 		return qnetdInit(tx, cmd, op, c)
 	}
@@ -156,7 +155,7 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	if op.Op <= s.Ops {
 		return QnetdReply{Vote: vote.NoChange, Ring: s.Ring} // the same message again
 	}
-	s.Ops, s.Stale = op.Op, false
+	s.Ops, s.Stale = op.Op, false // it speaks on this session, so this is the one that lives
 	told := s.VoteSeq
 	reply := qnetdMessage(tx, op, c, n)
 	if reply.Code == 0 && reply.Vote != vote.None && s.VoteSeq == told { // a vote of its own follows the answer
@@ -183,7 +182,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		}
 		s.Config, s.ConfigVersion = op.Nodes, op.Version
 		switch {
-		case alg != vote.FFSplit:
+		case alg != vote.FFSplit: // only ffsplit counts the configured nodes
 			return QnetdReply{Vote: vote.NoChange}
 		case op.Initial || len(s.Members) == 0:
 			return QnetdReply{Vote: vote.AskLater}
@@ -193,7 +192,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		return qnetdMembership(tx, op, c, n)
 	case QnetdQuorum:
 		n.Quorate = op.Quorate
-		for _, id := range op.Leaving {
+		for _, id := range op.Leaving { // the word of those who saw it go ends its ACK without a wait
 			nodeLeft(tx, c, id)
 		}
 		if strict(c) && len(s.Members) > 0 {
@@ -229,7 +228,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		}
 		return QnetdReply{Vote: vote.NoChange}
 	case QnetdAnswered:
-		if op.Seq == s.VoteSeq && s.Vote == vote.NACK && !s.Answered {
+		if op.Seq == s.VoteSeq && s.Vote == vote.NACK && !s.Answered { // the answer to an earlier vote says nothing of this one
 			s.Answered = true
 			if s.VoteRing == s.Ring { // it heeds a vote for another ring as no vote
 				n.May, n.Gone = false, nil

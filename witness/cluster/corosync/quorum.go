@@ -16,8 +16,8 @@ import (
 // Selected is whom the algorithm wants, Partition who has been told so. They differ while the losers are being told, and
 // only Partition is ever named in DNS.
 type Quorum struct {
-	Algorithm  vote.Algorithm  `json:"algorithm"` // as the clients ask for it; it is not declared here
-	TieBreaker vote.TieBreaker `json:"tie_breaker"`
+	Algorithm  vote.Algorithm  `json:"algorithm"`            // as the clients ask for it; it is not declared here
+	TieBreaker vote.TieBreaker `json:"tie_breaker"`          // the same for all nodes
 	Nodes      []QuorumNode    `json:"nodes,omitempty"`      // by id: those that were ever connected
 	Selected   []uint32        `json:"selected,omitempty"`   // what the last run that could decide selected
 	Phase      string          `json:"phase,omitempty"`      // of the present run
@@ -37,7 +37,7 @@ const (
 
 // QuorumNode is one node of a corosync cluster.
 type QuorumNode struct {
-	ID      uint32         `json:"id"`
+	ID      uint32         `json:"id"`                // corosync's nodeid; it need not be declared
 	Session *QuorumSession `json:"session,omitempty"` // nil = not connected
 	Last    vote.Vote      `json:"last,omitempty"`    // the last ACK or NACK that counts
 	// May says that the node may still count an ACK: it was sent one and has not
@@ -50,8 +50,8 @@ type QuorumNode struct {
 	// or has been proven off since.
 	Lost     uint64       `json:"lost,omitempty"`
 	Attempts int          `json:"attempts,omitempty"` // power-offs that proved nothing
-	RetryAt  entry.Time   `json:"retry_at,omitempty"`
-	Swaps    []entry.Time `json:"swaps,omitempty"` // when sessions of another address took over, lately
+	RetryAt  entry.Time   `json:"retry_at,omitempty"` // no further attempt before
+	Swaps    []entry.Time `json:"swaps,omitempty"`    // when sessions of another address took over, lately
 	// Past is the newest connection that the node had at each life of a witness. The
 	// start of an older one that gets here late, or twice, is void.
 	Past []QuorumPast `json:"past,omitempty"`
@@ -68,6 +68,7 @@ type QuorumPast struct {
 const maxPast = 8
 
 // meet notes a connection, or says that it is not newer than one of before.
+// Connections are numbered by each life of a witness, so numbers of different ones cannot be compared.
 func (n *QuorumNode) meet(owner string, boot, conn uint64) bool {
 	for i, p := range n.Past {
 		if p.Owner != owner || p.Boot != boot {
@@ -127,7 +128,7 @@ type QuorumSession struct {
 // ACK. Its witnesses cannot know when the client noticed; the leader waits.
 type QuorumGone struct {
 	Index     uint64 `json:"index"` // of the entry that ended the session
-	Cause     string `json:"cause"`
+	Cause     string `json:"cause"` // one of the constants below
 	Heartbeat uint32 `json:"heartbeat"`
 	// Sticky: no time makes the ACK void, since the client keeps it when it loses
 	// the witnesses. Only a proof that the node is off does.
@@ -147,6 +148,7 @@ const (
 
 // Void returns how long after a session ended like that an ACK of it may still
 // count, so that the leader waits longer.
+// 0 means that it is over with the session. HB is the heartbeat, T corosync's quorum.device.timeout.
 func (g *QuorumGone) Void() time.Duration {
 	hb := time.Duration(g.Heartbeat) * time.Millisecond
 	switch g.Cause {
@@ -208,6 +210,7 @@ func (q *Quorum) clone() *Quorum {
 }
 
 // grow returns the node with an id, added if need be.
+// Pointers to other nodes are void afterwards.
 func (q *Quorum) grow(id uint32) *QuorumNode {
 	i, ok := slices.BinarySearchFunc(q.Nodes, id, func(n QuorumNode, id uint32) int { return int(int64(n.ID) - int64(id)) })
 	if !ok {
@@ -232,6 +235,7 @@ func (q *Quorum) Connected() []*QuorumNode {
 }
 
 // Ballot returns what the algorithm decides on.
+// Nodes that are not connected have no say, though they may still count an ACK: advance waits for those.
 func (q *Quorum) Ballot() *vote.Ballot {
 	b := &vote.Ballot{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, Selected: q.Selected}
 	for _, n := range q.Connected() {
@@ -288,6 +292,7 @@ const defaultHeartbeat = 10_000
 // restored returns the vote as if the connections of all nodes had just been
 // dropped: each may count an ACK of before, until it answers, or its client has
 // surely given up, or it is proven off.
+// Its declared members count, and not the nodes of the old state: others may have been given an ACK since.
 func (q *Quorum) restored(spec *cluster.ClusterSpec, index uint64) *Quorum {
 	next := &Quorum{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, Orders: q.Orders}
 	slowest := uint32(defaultHeartbeat)

@@ -43,9 +43,10 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	n := q.grow(op.Node)
 	// Its ACK of before may still count, so the end of this session alone must not clear it: see Stale.
 	second := n.Session != nil || n.May
-	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) {
+	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) { // a proposal whose fate was unknown may arrive after a later one
 		return QnetdReply{Gone: true, Why: "the node has had a newer connection to this witness"}
 	}
+	// What meet has noted is kept, though the session is refused.
 	if n.Session != nil && !supersede(tx, c, n, op) {
 		tx.Put(c, false)
 		return QnetdReply{Code: qnetdDuplicateNode, Why: fmt.Sprintf("node %d of %s is connected from %s", n.ID, c.Name, n.Session.Addr)}
@@ -54,12 +55,13 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		n.Last = vote.None // a newcomer; a holder whose witness was lost is none
 	}
 	q.Orders++
-	q.Algorithm, q.TieBreaker = op.Algorithm, op.TieBreaker
-	n.Left, n.Gone = false, nil // what it may still count is the new session's to answer for
+	q.Algorithm, q.TieBreaker = op.Algorithm, op.TieBreaker // differs only if no other node is connected
+	n.Left, n.Gone = false, nil                             // what it may still count is the new session's to answer for
 	n.Session = &QuorumSession{
 		Owner: cmd.Owner, Boot: cmd.Boot, Conn: op.Conn, Index: tx.Entry.Index, Order: q.Orders, Since: tx.State.Now, Wall: tx.State.Wall,
 		Addr: op.Addr, TLS: op.TLS, Verified: op.Verified, Heartbeat: op.Heartbeat, Ring: op.Ring, Hold: op.Hold, Stale: second,
 	}
+	// The proof has ended its old session, so only a machine that is on again can begin one.
 	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
 		tx.PoweredOn(host)
 		tx.Event(entry.Event{Kind: "host-returned", Host: host, Cluster: c.Name, Text: host + " is on again: its qdevice reports"})
@@ -79,7 +81,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 // one node id would take turns for ever: that is noticed.
 func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bool {
 	moved := addressOf(op.Addr) != addressOf(n.Session.Addr)
-	if moved && !op.Verified {
+	if moved && !op.Verified { // in clear, an address is all that tells a node from a stranger
 		return false
 	}
 	if moved {
@@ -101,6 +103,7 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 }
 
 // addressOf returns the address of a client without its port.
+// The port differs with each connection, and a dual-stack socket shows IPv4 in two ways.
 func addressOf(addr string) string {
 	ap, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -118,11 +121,11 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) 
 	}
 	sticky := ackWithoutExpiry(c.Spec, q.Algorithm) && cause != gonePower
 	n.Session = nil
-	n.Left = cause == GoneClosed
+	n.Left = cause == GoneClosed // who leaves has lost nothing, and is not powered off for it
 	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, Sticky: sticky}
 	switch {
-	case !n.May:
-	case sticky || g.Void() > 0:
+	case !n.May: // it had no ACK, so there is nothing to wait for
+	case sticky || g.Void() > 0: // it may not know yet, or may keep the ACK anyway: the leader watches the time
 		n.Gone = g
 	default:
 		n.May, n.Gone = false, nil
@@ -143,9 +146,9 @@ func (s *QuorumSession) downCause(seen string) string {
 	switch {
 	case s.Stale: // nothing: the other session may be the one that lives
 		return goneStale
-	case s.Hold && seen != GoneExpired:
+	case s.Hold && seen != GoneExpired: // a proxy goes on telling its qdevice ACK while it looks for another witness
 		return goneHeld
-	case seen == GoneClosed || seen == GoneBroken || seen == GoneExpired:
+	case seen == GoneClosed || seen == GoneBroken || seen == GoneExpired: // any other word gets the careful default
 		return seen
 	}
 	return GoneDropped
@@ -192,7 +195,7 @@ func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 
 // qnetdExpire ends what the leader saw expire.
 func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
-	if cmd.Term != tx.Entry.Term {
+	if cmd.Term != tx.Entry.Term { // another leader may have heard of them in between
 		tx.Err = entry.Errorf(entry.CodeConflict, "sessions were watched in term %d, this is term %d", cmd.Term, tx.Entry.Term)
 		return
 	}
@@ -201,13 +204,12 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 		if c == nil || Of(c) == nil {
 			continue
 		}
-		c = tx.CopyOf(ref.Cluster)
-		c.Own = Of(c).clone()
+		c = copyOf(tx, ref.Cluster)
 		n := Of(c).Node(ref.Node)
 		switch {
 		case n == nil:
 			continue
-			// By index: a session that was made since the leader looked is another one.
+		// By index: a session that was made since the leader looked is another one.
 		case n.Session != nil && n.Session.Index == ref.Index:
 			endSession(tx, c, n, GoneExpired)
 		case n.Session == nil && n.Gone != nil && n.Gone.Index == ref.Index && !n.Gone.Sticky:
@@ -229,8 +231,7 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 		if c == nil || Of(c) == nil || Of(c).NotVoting == why {
 			continue
 		}
-		c = tx.CopyOf(item.Cluster)
-		c.Own = Of(c).clone()
+		c = copyOf(tx, item.Cluster)
 		Of(c).NotVoting = why
 		if why == "" {
 			tx.Event(entry.Event{Kind: "qnetd-voting", Cluster: c.Name, Epoch: c.Epoch, Text: c.Name + " has its quorum device again: all its nodes are connected"})
@@ -245,32 +246,30 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 }
 
 // ProvenOff ends the session of the node and its ACK, which others may have waited for.
-func (Kind) ProvenOff(a cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
-	c = a.CopyOf(c.Name)
-	c.Own = Of(c).clone()
+func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
+	c = copyOf(tx, c.Name)
 	spec := c.Spec.Member(member)
 	n := Of(c).Node(spec.Node)
 	if n == nil {
 		return
 	}
-	a.Phase(c, "proven-off", spec.Host+" is proven off")
+	tx.Phase(c, "proven-off", spec.Host+" is proven off")
 	if n.Session != nil {
-		endSession(a, c, n, gonePower)
+		endSession(tx, c, n, gonePower)
 	}
-	voidACK(a, c, n)
+	voidACK(tx, c, n)
 	n.Lost, n.Attempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
-	a.Put(c, true)
+	tx.Put(c, true)
 }
 
 // Unproven sends a loser into its next attempt, later each time.
-func (Kind) Unproven(a cluster.Tx, c *cluster.Cluster, member string) {
-	c = a.CopyOf(c.Name)
-	c.Own = Of(c).clone()
+func (Kind) Unproven(tx cluster.Tx, c *cluster.Cluster, member string) {
+	c = copyOf(tx, c.Name)
 	n := Of(c).Node(c.Spec.Member(member).Node)
 	if n == nil {
 		return
 	}
 	n.Attempts++
-	n.RetryAt = a.State.Now + cluster.FenceBackoff(n.Attempts)
-	a.Put(c, true)
+	n.RetryAt = tx.State.Now + cluster.FenceBackoff(n.Attempts)
+	tx.Put(c, true)
 }

@@ -30,6 +30,7 @@ func ruleRenewal(c *cluster.Cluster) (bool, health.Finding) {
 }
 
 // ruleCandidate: is there a member that can take over?
+// If not, a primary that only the witnesses have lost is better than none.
 func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
 	var good, bad []string
 	race := raceOf(s, c)
@@ -89,6 +90,7 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster, leaseDead bool) (bool, heal
 const grantableRule = "candidate.grantable"
 
 // ruleGrantable: would the witnesses themselves give the leader key to one of those whom Patroni lets take over?
+// Patroni's rules know nothing of ours: a successor that is refused the key would leave the cluster without any primary.
 func ruleGrantable(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 	var bad []string
 	race := raceOf(v.State, c)

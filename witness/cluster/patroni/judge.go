@@ -69,7 +69,7 @@ func judgeVacant(j *cluster.Judge) {
 	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), words.Span(j.View.Now-c.Release.At)), "nobody has taken the leader key in the time that a race takes")
 	j.Settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, words.Either(len(fit) > 0,
 		strings.Join(fit, " and ")+" could, and the log of Patroni there says why not", unfit))
-	if c.Would == 0 {
+	if c.Would == 0 { // recorded once, not at each look
 		why := j.Verdict.Sentence
 		if do := health.Told(j.View.WayOut(c.Name).Do); do != "" {
 			why += "; " + do
@@ -82,6 +82,7 @@ func judgeVacant(j *cluster.Judge) {
 func judgeLiving(j *cluster.Judge) {
 	c, name := j.Cluster, j.Cluster.HolderHost
 	j.Find("lease.alive", health.Yes, fmt.Sprintf("holder=%s epoch=%d", c.Holder, c.Epoch), c.Holder+" holds "+c.Name+" and its lease is alive")
+	// All three are evaluated before any decides, so that explain shows each.
 	reach, all, f := host.RuleReach(j.View.Hosts(), name, c.HolderSince)
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
 	session, f := host.RuleSession(j.View.Hosts(), name)
@@ -103,6 +104,7 @@ func judgeLiving(j *cluster.Judge) {
 		j.Settle("fast.policy", "%s looks gone, but fast fencing is off for %s: its lease decides", name, c.Name)
 		return
 	}
+	// Observe mode passes the same gates, or it would promise more than "on" does.
 	if !gates(j, name) || !j.Gate(ruleInTouch(j.View, c, false)) || !j.Veto(host.RuleHeard(j.View.Hosts(), name)) {
 		return
 	}
@@ -147,7 +149,7 @@ func judgePendingFence(j *cluster.Judge) {
 	c, g := j.Cluster, j.Cluster.Guard
 	j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d cause=%s", c.Holder, c.Epoch, g.Cause),
 		fmt.Sprintf("the lease of %s is dead; renewals are refused, and the leader key stays until %s is proven off", c.Holder, g.Host))
-	if g.Action != "" {
+	if g.Action != "" { // its outcome is the next thing to happen
 		j.Find("fence.pending", health.Wait, "action="+g.Action, "a power-off of "+g.Host+" is under way")
 		j.Settle("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
 		return
@@ -171,6 +173,7 @@ func judgePendingFence(j *cluster.Judge) {
 	if leading(j) {
 		return
 	}
+	// The wait is recorded as a hold: people may know sooner than a device that the host is off.
 	if g.Attempts > 0 && j.View.Now < g.RetryAt {
 		j.Find("fence.backoff", health.Wait, fmt.Sprintf("attempts=%d retry_in=%s", g.Attempts, (g.RetryAt-j.View.Now).Round(100*time.Millisecond)), "the last power-off proved nothing: "+g.LastWhy)
 		j.Settle("fence.unproven", "%s", unprovenSentence(j))
@@ -245,6 +248,7 @@ func watchdogTime(j *cluster.Judge) bool {
 }
 
 // hold keeps the guard because a gate said no.
+// The holder may take its key back meanwhile, with the same epoch.
 func hold(j *cluster.Judge) {
 	rule, why := j.Verdict.Decisive, j.Verdict.Sentence
 	j.Settle(rule, "%s; %s keeps the leader key of %s, and nobody else is granted", why, j.Cluster.Holder, j.Cluster.Name)

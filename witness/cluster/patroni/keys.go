@@ -16,38 +16,39 @@ import (
 
 // KeyChanged follows Patroni's own keys: the members, their
 // positions and the settings are read from what Patroni writes anyway.
-func (Kind) KeyChanged(a cluster.Tx, name, rest string, ev *kv.Event) {
-	if a.State.Level >= entry.PatroniLevel && movesAnswers(rest, ev) {
-		a.AnswersMove(name)
+func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
+	if tx.State.Level >= entry.PatroniLevel && movesAnswers(rest, ev) {
+		tx.AnswersMove(name)
 	}
 	switch rest = words.Text([]byte(rest)); {
 	case strings.HasPrefix(rest, "members/"):
-		memberChanged(a, name, rest[len("members/"):], ev)
+		memberChanged(tx, name, rest[len("members/"):], ev)
+	// Empty while a new database is being made; afterwards it has the system identifier.
 	case rest == "initialize" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
-		bootstraps(a, name, true)
+		bootstraps(tx, name, true)
 	case rest == "initialize" && ev.Type == kv.Delete:
-		bootstraps(a, name, false)
+		bootstraps(tx, name, false)
 	case rest == "config":
-		c := a.CopyOf(name)
+		c := tx.CopyOf(name)
 		c.Settings = cluster.PatroniSetting{}
 		if ev.Type == kv.Put {
 			c.Settings = parseSettings(ev.KV.Value)
 		}
-		a.Put(c, true)
+		tx.Put(c, true)
 	case rest == "status" && ev.Type == kv.Put:
 		var status struct {
 			Optime int64 `json:"optime"`
 		}
 		if json.Unmarshal(ev.KV.Value, &status) == nil && status.Optime > 0 {
-			setOptime(a, name, status.Optime)
+			setOptime(tx, name, status.Optime)
 		}
-		// Older versions of Patroni write the position here, and newer ones while they see such a member.
+	// Older versions of Patroni write the position here, and newer ones while they see such a member.
 	case rest == "optime/leader" && ev.Type == kv.Put:
 		if v, err := strconv.ParseInt(string(ev.KV.Value), 10, 64); err == nil {
-			setOptime(a, name, v)
+			setOptime(tx, name, v)
 		}
 	case rest == "failover":
-		failoverKey(a, name, ev)
+		failoverKey(tx, name, ev)
 	}
 }
 
@@ -79,6 +80,7 @@ func setOptime(tx cluster.Tx, name string, pos int64) {
 }
 
 // memberChanged follows a member key.
+// Each member writes its key once a loop, so this is no decision: see cluster.Tx.Put.
 func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 	c := tx.CopyOf(name)
 	members := make([]cluster.Member, 0, len(c.Members)+1)
@@ -168,6 +170,7 @@ func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 }
 
 // failoverKey follows the key by which a switchover is asked of Patroni.
+// That may be patronictl's doing as well as a plan's.
 func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	c := tx.CopyOf(name)
 	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {

@@ -38,15 +38,15 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 }
 
 // Adopt notes that nobody has led the cluster here yet: see mayArrive.
-func (k Kind) Adopt(a cluster.Tx, c *cluster.Cluster) {
-	c.Unheld = a.State.Level >= entry.ChainLevel
-	k.Leased.Adopt(a, c)
+func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
+	c.Unheld = tx.State.Level >= entry.ChainLevel
+	k.Leased.Adopt(tx, c)
 }
 
 // Restore gives a primary that the state does not know the time to step down: see maySettle.
-func (Kind) Restore(a cluster.Tx, c *cluster.Cluster) {
+func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
 	if c.Guarded() {
-		c.Settle = a.State.Now + selfDemotion(c.Settings)
+		c.Settle = tx.State.Now + selfDemotion(c.Settings)
 	}
 }
 

@@ -31,6 +31,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 
 // ruleHandover: is there a member to whom the holder can hand over in good order, or can
 // the wanted one take it?
+// That asks more than a failover does: nothing forces it, so nothing may be lost by it.
 func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, health.Finding) {
 	if to == "" {
 		best := bestCandidate(s, c)
