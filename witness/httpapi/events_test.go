@@ -2,33 +2,40 @@ package httpapi_test
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
 
-// follow opens an event stream over a real connection.
+// open asks for a stream over a real connection, which ends with the test at the latest.
+func open(t *testing.T, url string, header ...string) *http.Response {
+	t.Helper()
+	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))(t)
+	for pair := range slices.Chunk(header, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	return must.Get(http.DefaultClient.Do(req))(t)
+}
+
+// listen serves the API on a port.
+func (d *demo) listen() (url string) {
+	srv := httptest.NewServer(d.api)
+	d.t.Cleanup(srv.Close)
+	return srv.URL
+}
+
+// follow opens an event stream.
 func follow(t *testing.T, url string, header ...string) (next func() *witness.Event, stop func()) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := 0; i+1 < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	res := open(t, url, header...)
 	if ct := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || ct != "text/event-stream" {
 		t.Fatalf("%s: %d %s", url, res.StatusCode, ct)
 	}
@@ -38,25 +45,22 @@ func follow(t *testing.T, url string, header ...string) (next func() *witness.Ev
 		for lines.Scan() {
 			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
 				var ev witness.Event
-				if err := json.Unmarshal([]byte(data), &ev); err != nil {
-					t.Fatal(err)
-				}
+				must.NoError(t, json.Unmarshal([]byte(data), &ev))
 				return &ev
 			}
 		}
 		t.Fatalf("the stream ended: %v", lines.Err())
 		return nil
 	}
-	return next, func() { cancel(); _ = res.Body.Close() }
+	return next, func() { _ = res.Body.Close() }
 }
 
 func TestEventStream(t *testing.T) {
 	d := newDemo(t)
-	srv := httptest.NewServer(d.api)
-	defer srv.Close()
+	url := d.listen()
 	last := d.mem.State().LastEvent()
 
-	next, stop := follow(t, srv.URL+"/v1/events?follow=1&since=0")
+	next, stop := follow(t, url+"/v1/events?follow=1&since=0")
 	for seq := uint64(1); seq <= last; seq++ {
 		if ev := next(); ev.Seq != seq {
 			t.Errorf("event %d in place %d", ev.Seq, seq)
@@ -68,7 +72,7 @@ func TestEventStream(t *testing.T) {
 	}
 	stop()
 
-	next, stop = follow(t, srv.URL+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
+	next, stop = follow(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
 	defer stop()
 	if ev := next(); ev.Seq != last+1 {
 		t.Errorf("after the last id: %+v", ev)
@@ -77,11 +81,10 @@ func TestEventStream(t *testing.T) {
 
 func TestEventStreamsAreBounded(t *testing.T) {
 	d := newDemo(t)
-	srv := httptest.NewServer(d.api)
-	defer srv.Close()
+	url := d.listen()
 	var stops []func()
 	for range 256 {
-		_, stop := follow(t, srv.URL+"/v1/events/stream")
+		_, stop := follow(t, url+"/v1/events/stream")
 		stops = append(stops, stop)
 	}
 	got := want[httpapi.Error](d, http.StatusTooManyRequests, "GET", "/v1/events/stream", "")
@@ -101,23 +104,10 @@ func TestEventStreamsAreBounded(t *testing.T) {
 // A reader who opens one stream after the other does not keep others from waiting.
 func TestStreamsOfOnePrincipal(t *testing.T) {
 	d, _ := guarded(t)
-	srv := httptest.NewServer(d.api)
-	defer srv.Close()
+	url := d.listen()
 	refused := 0
 	for range 256 {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		r, err := http.NewRequestWithContext(ctx, "GET", srv.URL+"/v1/events/stream", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header.Set("Who", "viewer")
-		res, err := srv.Client().Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		if res.StatusCode == http.StatusTooManyRequests {
+		if open(t, url+"/v1/events/stream", "Who", "viewer").StatusCode == http.StatusTooManyRequests {
 			refused++
 		}
 	}
@@ -132,11 +122,7 @@ func TestEventList(t *testing.T) {
 	for i := range 2100 { // more than are kept
 		d.apply(witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "db3", Kind: witness.SignalReach, Down: i%2 == 0, Detail: "x"}}})
 	}
-	type list struct {
-		Last   uint64
-		Gap    bool
-		Events []witness.Event
-	}
+
 	last := d.mem.State().LastEvent()
 	for _, tc := range []struct {
 		query string
@@ -151,7 +137,7 @@ func TestEventList(t *testing.T) {
 		{"?since=5&limit=10", 10, last - 1999, true},
 		{"?since=-99999999", 1000, last - 1999, false},
 	} {
-		got := call[list](d, "/v1/events"+tc.query)
+		got := call[httpapi.EventsBody](d, "/v1/events"+tc.query)
 		if got.Last != last || got.Gap != tc.gap || len(got.Events) != tc.n || tc.n > 0 && got.Events[0].Seq != tc.first {
 			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.Last, got.Gap, len(got.Events))
 		}

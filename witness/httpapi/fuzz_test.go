@@ -10,11 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memapi"
 	"quorate/witness/httpapi"
 )
-
-// stage lets one API, which takes long to build, speak for a fresh witness each time.
-type stage struct{ *httpapi.Memory }
 
 // FuzzRequests sends any two requests to the whole API. None may panic, none may
 // end as an internal error, and whatever claims to be JSON is.
@@ -39,12 +37,10 @@ func FuzzRequests(f *testing.F) {
 	} {
 		f.Add(r[0], r[1], r[2], "GET", "/v1/status", "")
 	}
-	play := &stage{newMemory()}
+	play := &stage{memapi.Trio(7001)}
 	api := httpapi.New(httpapi.Options{Backend: play, Zone: func(string) (string, error) { return "", nil }})
 	f.Fuzz(func(t *testing.T, method, path, body, method2, path2, body2 string) {
-		d := &demo{t: t, mem: newMemory()}
-		d.fill()
-		play.Memory = d.mem
+		play.Backend = newDemo(t).mem
 		send(t, api, method, path, body)
 		send(t, api, method2, path2, body2)
 	})

@@ -14,11 +14,7 @@ func TestGolden(t *testing.T) {
 	d := newDemo(t)
 	get := func(name, path string) {
 		t.Helper()
-		res, raw := d.call("GET", path, "")
-		if res.StatusCode != http.StatusOK {
-			t.Fatalf("GET %s: %d %s", path, res.StatusCode, raw)
-		}
-		golden(t, name+".json", indent(t, raw))
+		golden(t, name+".json", indent(t, d.expect(http.StatusOK, "GET", path, "")))
 	}
 	get("status", "/v1/status")
 	get("cluster", "/v1/clusters/demo?consistent=1")
@@ -31,7 +27,7 @@ func TestGolden(t *testing.T) {
 	get("explain-guarded", "/v1/clusters/demo/explain")
 	d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice")
 	get("cluster-vacant", "/v1/clusters/demo")
-	d.apply(put("/service/demo/leader", "pg2", 2))
+	d.mem.Put(t, "leader", "pg2", 2)
 	get("history", "/v1/clusters/demo/history")
 	get("events", "/v1/events?since=-3")
 	get("status-after", "/v1/status")
@@ -40,14 +36,10 @@ func TestGolden(t *testing.T) {
 func TestOpenAPI(t *testing.T) {
 	d := newDemo(t)
 	_, raw := d.call("GET", "/openapi.json", "")
-	for _, want := range []string{
+	has(t, raw,
 		`"/v1/clusters/{cluster}/role/{role}/{member}"`, `"/v1/events/stream"`, `"/v1/config/validate"`, `"put-config"`, `"dry_run"`,
 		`"FenceOrder"`, `"no-quorum"`,
-	} {
-		if !strings.Contains(raw, want) {
-			t.Errorf("the OpenAPI document does not mention %s", want)
-		}
-	}
+	)
 	for _, foreign := range []string{"ErrorModel", "problem+json", "unpkg", "cdn"} {
 		if strings.Contains(raw, foreign) {
 			t.Errorf("the OpenAPI document mentions %s", foreign)
@@ -105,9 +97,7 @@ func TestRole(t *testing.T) {
 		t.Helper()
 		for _, path := range paths {
 			for _, method := range []string{"GET", "HEAD", "OPTIONS"} {
-				if res, raw := d.call(method, "/v1/clusters/demo/role/"+path, ""); res.StatusCode != status {
-					t.Errorf("%s %s: %d, want %d: %s", method, path, res.StatusCode, status, raw)
-				}
+				d.expect(status, method, "/v1/clusters/demo/role/"+path, "")
 			}
 		}
 	}
@@ -126,29 +116,21 @@ func TestRole(t *testing.T) {
 	check(no, "primary", "primary/pg1") // its lease is dead
 	d.settle(witness.Confirmed, witness.GradeObserved, "off")
 	check(no, "primary", "replica/pg1") // fenced
-	d.apply(put("/service/demo/leader", "pg2", 2))
+	d.mem.Put(t, "leader", "pg2", 2)
 	check(yes, "primary/pg2", "replica/pg3")
 	check(no, "primary/pg1", "replica/pg2")
-	if res, _ := d.call("GET", "/v1/clusters/nope/role/primary", ""); res.StatusCode != http.StatusNotFound {
-		t.Errorf("a cluster that is not there: %d", res.StatusCode)
-	}
+	d.expect(http.StatusNotFound, "GET", "/v1/clusters/nope/role/primary", "")
 }
 
 func TestHealth(t *testing.T) {
 	d := newDemo(t)
-	check := func(path string, status int, text string) {
-		t.Helper()
-		res, raw := d.call("GET", path, "")
-		if res.StatusCode != status || !strings.Contains(raw, text) {
-			t.Errorf("GET %s: %d %q, want %d with %q", path, res.StatusCode, raw, status, text)
-		}
-	}
-	check("/healthz", http.StatusOK, "ok")
-	check("/readyz", http.StatusOK, "ready: leader")
-	check("/metrics", http.StatusOK, "quorate_state_index")
+
+	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
+	has(t, d.expect(http.StatusOK, "GET", "/readyz", ""), "ready: leader")
+	has(t, d.expect(http.StatusOK, "GET", "/metrics", ""), "quorate_state_index")
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Quorum, n.Contact = false, 12*time.Second })
-	check("/healthz", http.StatusOK, "ok")
-	check("/readyz", http.StatusServiceUnavailable, "no contact to a quorum for 12s")
+	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
+	has(t, d.expect(http.StatusServiceUnavailable, "GET", "/readyz", ""), "no contact to a quorum for 12s")
 }
 
 func TestZones(t *testing.T) {
@@ -158,7 +140,5 @@ func TestZones(t *testing.T) {
 			t.Errorf("zone %s: %d %q", zone, res.StatusCode, raw)
 		}
 	}
-	if res, _ := d.call("GET", "/v1/dns/other.org", ""); res.StatusCode != http.StatusNotFound {
-		t.Errorf("a zone that is not there: %d", res.StatusCode)
-	}
+	d.expect(http.StatusNotFound, "GET", "/v1/dns/other.org", "")
 }

@@ -2,7 +2,6 @@ package httpapi_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memapi"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
 )
 
 const orderOff = `{"op":"off","host":%q,"by":"anna@ops","reason":"smoke","key":%q,"wait":%q}`
@@ -21,24 +20,15 @@ const orderOff = `{"op":"off","host":%q,"by":"anna@ops","reason":"smoke","key":%
 func TestFenceAndWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		type answer struct {
-			status int
-			body   string
-		}
-		done := make(chan answer)
+		done := make(chan httpapi.RequestBody)
 		go func() {
-			res, raw := d.call("POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
-			done <- answer{res.StatusCode, raw}
+			done <- want[httpapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		}()
 		synctest.Wait()
 		d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice")
-		got := <-done
-		var body httpapi.RequestBody
-		if err := json.Unmarshal([]byte(got.body), &body); err != nil {
-			t.Fatal(err)
-		}
-		if got.status != http.StatusOK || body.Request.Status != witness.StatusDone || body.Action == nil || body.Action.Outcome != witness.Confirmed {
-			t.Errorf("%d %s", got.status, got.body)
+		body := <-done
+		if body.Request.Status != witness.StatusDone || body.Action == nil || body.Action.Outcome != witness.Confirmed {
+			t.Errorf("%+v", body)
 		}
 
 		// The same key is the same order, and it is over.
@@ -76,6 +66,8 @@ func TestWaitEnds(t *testing.T) {
 // Each way to fail has its code, its status, its rule and the command that
 // explains it.
 func TestErrors(t *testing.T) {
+	play := &stage{}
+	api := httpapi.New(httpapi.Options{Backend: play})
 	for name, tc := range map[string]struct {
 		prepare      func(d *demo)
 		method, path string
@@ -103,7 +95,7 @@ func TestErrors(t *testing.T) {
 		},
 		"switchover failed": {
 			prepare: func(d *demo) {
-				d.executor = func() { d.apply(deleteKey("/service/demo/failover")) }
+				d.executor = func() { d.mem.Delete(d.t, "failover") }
 			},
 			method: "POST", path: "/v1/clusters/demo/switchover", body: `{"to":"pg2","by":"anna","reason":"x","wait":"30s"}`,
 			status: 409, code: witness.CodeConflict, explain: "witnessctl cluster history demo --run last",
@@ -137,6 +129,7 @@ func TestErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d := newDemo(t)
+				d.api, play.Backend = api, d.mem
 				if tc.prepare != nil {
 					tc.prepare(d)
 				}
@@ -183,8 +176,8 @@ func TestReadOnlyTellsTheAge(t *testing.T) {
 // An error that is none of the domain's is not shown to the client.
 func TestInternalErrorsStayInside(t *testing.T) {
 	d := newDemo(t)
-	api := httpapi.New(httpapi.Options{Backend: d.mem, Zone: func(string) (string, error) { return "", errors.New("secret detail") }})
-	d.api = api
+	d.serve(httpapi.Options{Zone: func(string) (string, error) { return "", errors.New("secret detail") }})
+
 	got := want[httpapi.Error](d, 500, "GET", "/v1/dns/db.example.org", "")
 	if got.Code != witness.CodeInternal || strings.Contains(got.Message, "secret") {
 		t.Errorf("got %+v", got)
@@ -202,79 +195,16 @@ func TestStatusTableIsComplete(t *testing.T) {
 	}
 }
 
-func TestConfig(t *testing.T) {
-	d := newDemo(t)
-	type configBody struct {
-		Version uint64
-		Config  json.RawMessage
-	}
-	old := call[configBody](d, "/v1/config")
-	next := strings.Replace(string(old.Config), `"port":0`, `"port":5433`, 1)
-	next = strings.Replace(next, `"kind":"patroni"`, `"kind":"patroni","fast":"observe"`, 1)
-
-	dry := want[httpapi.Applied](d, 200, "PUT", "/v1/config?dry_run=1&by=anna", next)
-	if dry.Applied || dry.Version != old.Version || len(dry.Changes) != 1 || dry.Changes[0].String() != "~ cluster demo: fast: (default) → observe" {
-		t.Errorf("dry run: %+v", dry)
-	}
-	if d.mem.State().ConfigVersion != old.Version {
-		t.Error("the dry run changed something")
-	}
-	done := want[httpapi.Applied](d, 200, "PUT", fmt.Sprintf("/v1/config?by=anna&base=%d", old.Version), next)
-	if !done.Applied || done.Version <= old.Version || d.mem.State().Config.Cluster("demo").Fast != "observe" {
-		t.Errorf("applied: %+v", done)
-	}
-	if got := d.mem.State().Config.Device("bmc1").Settings["password"]; got != "hunter2" {
-		t.Errorf("the masked secret became %q", got)
-	}
-	// The same again changes nothing and makes no entry.
-	before := d.mem.State().Index
-	if again := want[httpapi.Applied](d, 200, "PUT", "/v1/config", next); again.Applied || d.mem.State().Index != before {
-		t.Errorf("again: %+v", again)
-	}
-	// A secret does not follow its device to another address.
-	moved := strings.Replace(next, "https://10.0.9.2", "https://evil.example", 1)
-	if got := want[httpapi.Error](d, 400, "PUT", "/v1/config", moved); len(got.Faults) != 1 || got.Faults[0].Path != "devices[1].settings.password" {
-		t.Errorf("got %+v", got)
-	}
-}
-
-func TestConfigFaults(t *testing.T) {
-	d := newDemo(t)
-	const bad = "sites: [{nom: a}]\ndevices:\n  - {name: x, driver: telepathy}\n"
-	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
-	lines := got.Faults.Error()
-	for _, part := range []string{`my.yaml:1: unknown key "nom"`, `my.yaml:1: site has no name`, `my.yaml:3: there is no driver "telepathy"; this witness has redfish`} {
-		if !strings.Contains(lines, part) || !strings.Contains(got.Message, part) {
-			t.Errorf("%q is missing in %s", part, lines)
-		}
-	}
-	checked := want[httpapi.Checked](d, 200, "POST", "/v1/config/validate", bad)
-	if checked.Valid || len(checked.Faults) != len(got.Faults) {
-		t.Errorf("validate: %+v", checked)
-	}
-	raw, err := manifest.Render(d.mem.State().Config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	good := want[httpapi.Checked](d, 200, "POST", "/v1/config/validate", string(raw))
-	if !good.Valid || len(good.Changes) != 0 {
-		t.Errorf("validate: %+v", good)
-	}
-}
-
 func TestForeignPagesCannotWrite(t *testing.T) {
 	d := newDemo(t)
-	res, _ := d.call("POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""), "Sec-Fetch-Site", "cross-site", "Origin", "https://evil.example")
-	if res.StatusCode != http.StatusForbidden {
-		t.Errorf("status %d", res.StatusCode)
-	}
+	d.expect(http.StatusForbidden, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""), "Sec-Fetch-Site", "cross-site", "Origin", "https://evil.example")
 	for range d.mem.State().Requests() {
 		t.Error("a request was taken")
 	}
 }
 
 // A proposal whose fate is unknown says so.
-type lostBackend struct{ *httpapi.Memory }
+type lostBackend struct{ *memapi.Backend }
 
 func (lostBackend) Propose(context.Context, witness.Command) (witness.Result, error) {
 	return witness.Result{}, context.DeadlineExceeded
@@ -282,35 +212,9 @@ func (lostBackend) Propose(context.Context, witness.Command) (witness.Result, er
 
 func TestUnknownFate(t *testing.T) {
 	d := newDemo(t)
-	d.api = httpapi.New(httpapi.Options{Backend: lostBackend{d.mem}})
+	d.serve(httpapi.Options{Backend: lostBackend{d.mem}})
 	got := want[httpapi.Error](d, 503, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
 	if got.Code != witness.CodeNoQuorum || !strings.Contains(got.Message, "may or may not be done") {
 		t.Errorf("got %+v", got)
-	}
-}
-
-// TestDeviceSettingsAreChecked: the drivers' faults of all devices come at once, with their lines, and nothing is applied.
-func TestDeviceSettingsAreChecked(t *testing.T) {
-	d := newDemo(t)
-	before := d.mem.State().ConfigVersion
-	const bad = `devices:
-- {name: x, driver: redfish, settings: {colour: blue, weight: heavy}}
-- {name: y, driver: redfish}
-- {name: z, driver: redfish, settings: {weight: light}}
-`
-	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
-	lines := got.Faults.Error()
-	for _, part := range []string{
-		`my.yaml:2: device "x": colour: no such setting`, `my.yaml:2: device "x": weight: no such setting`, `my.yaml:4: device "z": weight: no such setting`,
-	} {
-		if !strings.Contains(lines, part) {
-			t.Errorf("%q is missing in %s", part, lines)
-		}
-	}
-	if len(got.Faults) != 3 || d.mem.State().ConfigVersion != before {
-		t.Errorf("%d faults, configuration %d, was %d", len(got.Faults), d.mem.State().ConfigVersion, before)
-	}
-	if checked := want[httpapi.Checked](d, 200, "POST", "/v1/config/validate", bad); checked.Valid || len(checked.Faults) != 3 {
-		t.Errorf("%+v", checked)
 	}
 }

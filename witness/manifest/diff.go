@@ -1,8 +1,10 @@
 package manifest
 
 import (
+	"cmp"
 	"encoding"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -36,14 +38,7 @@ func (c Change) String() string {
 	case Removed:
 		return strings.TrimSuffix(fmt.Sprintf("- %s: %s", c.What, c.Old), ": ")
 	}
-	return fmt.Sprintf("~ %s: %s → %s", c.What, orNone(c.Old), orNone(c.New))
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "(default)"
-	}
-	return s
+	return fmt.Sprintf("~ %s: %s → %s", c.What, cmp.Or(c.Old, "(default)"), cmp.Or(c.New, "(default)"))
 }
 
 // Diff returns what changes from one configuration to another, in the order of
@@ -94,12 +89,7 @@ func named(t reflect.Type) bool {
 }
 
 func (d *differ) lists(key, within, word string, a, b reflect.Value) {
-	title := func(name string) string {
-		if within != "" {
-			return within + ", " + word + " " + name
-		}
-		return word + " " + name
-	}
+	title := func(name string) string { return strings.TrimPrefix(within+", "+word+" "+name, ", ") }
 	before, after := byName(a), byName(b)
 	for i := range a.Len() {
 		name := a.Index(i).FieldByName("Name").String()
@@ -174,13 +164,7 @@ func nameOf(v reflect.Value) string {
 }
 
 func (d *differ) settings(key, what string, a, b map[string]string) {
-	keys := make([]string, 0, len(a)+len(b))
-	for k := range a {
-		keys = append(keys, k)
-	}
-	for k := range b {
-		keys = append(keys, k)
-	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.Sort(keys)
 	for _, k := range slices.Compact(keys) {
 		before, had := a[k]

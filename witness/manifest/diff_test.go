@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/manifest"
 )
@@ -96,10 +97,7 @@ func TestKeepSecretsOfProviders(t *testing.T) {
 func TestMaskedSecretsStay(t *testing.T) {
 	current := demo(t)
 	masked := current.Redacted()
-	raw, err := manifest.Render(&masked)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(manifest.Render(&masked))(t)
 	got, faults := manifest.Read(manifest.Source{Name: "f", Raw: raw}).Check(current, manifest.Checks{})
 	if len(faults) > 0 || !reflect.DeepEqual(got, current) {
 		t.Errorf("got %+v, %v", got, faults)

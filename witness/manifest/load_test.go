@@ -3,35 +3,26 @@ package manifest_test
 import (
 	"encoding/json"
 	"flag"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/manifest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")
 
-func read(t *testing.T, name string) []byte {
-	t.Helper()
-	raw, err := os.ReadFile(filepath.Join("testdata", name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return raw
-}
+func read(t testing.TB, name string) []byte { return must.Read(t, filepath.Join("testdata", name)) }
 
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, path, got)
 	}
 	if want := string(read(t, name)); got != want {
 		t.Errorf("%s differs.\ngot:\n%s\nwant:\n%s", path, got, want)
@@ -107,10 +98,7 @@ func TestLoadBoundsAliases(t *testing.T) {
 func TestLoadReadsJSON(t *testing.T) {
 	cfg := demo(t)
 	for _, indent := range []string{"", "\t"} {
-		raw, err := json.MarshalIndent(cfg, "", indent)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Get(json.MarshalIndent(cfg, "", indent))(t)
 		got, faults := manifest.Load("demo.json", raw, nil)
 		if len(faults) > 0 || !reflect.DeepEqual(got, cfg) {
 			t.Errorf("JSON with indent %q gave %+v, %v", indent, got, faults)
@@ -120,10 +108,7 @@ func TestLoadReadsJSON(t *testing.T) {
 
 func TestRenderRoundTrip(t *testing.T) {
 	cfg := demo(t)
-	raw, err := manifest.Render(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(manifest.Render(cfg))(t)
 	golden(t, "demo.golden.yaml", string(raw))
 	again, faults := manifest.Load("again", raw, nil)
 	if len(faults) > 0 || !reflect.DeepEqual(again, cfg) {
@@ -133,11 +118,7 @@ func TestRenderRoundTrip(t *testing.T) {
 
 func FuzzLoad(f *testing.F) {
 	for _, name := range []string{"demo.yaml", "faulty.yaml"} {
-		raw, err := os.ReadFile(filepath.Join("testdata", name))
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(raw)
+		f.Add(read(f, name))
 	}
 	f.Add([]byte("a: &a [*a]\nsites: *a\n"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -163,5 +144,36 @@ func TestLongListsAreRenderedAsOneDocument(t *testing.T) {
 	raw, err := manifest.Render(cfg)
 	if got := manifest.Read(source("all.yaml", string(raw))).Config; err != nil || !reflect.DeepEqual(got, cfg) {
 		t.Errorf("%v:\n%s", err, raw)
+	}
+}
+
+// TestUnquotedNo: YAML 1.1 took no for false; here it is the text that it is.
+func TestUnquotedNo(t *testing.T) {
+	cfg, faults := manifest.Load("x.yaml", []byte(`hosts: [{name: h1, addresses: [10.0.0.1]}]
+clusters:
+- name: c
+  kind: corosync
+  wait_for_all: no
+  strict_lms: yes
+  members: [{name: n1, host: h1, node: 1}]
+`), nil)
+	if len(faults) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" || cfg.Clusters[0].Members[0].Node != 1 {
+		t.Errorf("%+v, %v", cfg, faults)
+	}
+}
+
+func TestBackupIsPartOfTheFile(t *testing.T) {
+	const text = `backup:
+  recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj]
+  every: 12h
+  keep: 3
+`
+	cfg, faults := manifest.Load("x.yaml", []byte(text), nil)
+	if len(faults) > 0 || cfg.Backup.Keep != 3 || len(cfg.Backup.Recipients) != 1 {
+		t.Fatalf("%+v, %v", cfg, faults)
+	}
+	changes := manifest.Diff(&witness.Config{}, cfg)
+	if len(changes) != 3 || changes[1].String() != "~ backup: every: (default) → 12h0m0s" {
+		t.Errorf("changes %v", changes)
 	}
 }

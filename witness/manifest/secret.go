@@ -2,6 +2,8 @@ package manifest
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"quorate/witness"
 )
@@ -82,18 +84,10 @@ func (s secretive) keep(old secretive) (map[string]string, []witness.Fault) {
 
 // sameOpenly says whether two of them agree in all but their secrets.
 func sameOpenly(a, b secretive) bool {
-	if a.driver != b.driver {
-		return false
-	}
-	for k, v := range b.settings {
-		if !Secret(k) && a.settings[k] != v {
+	for _, k := range slices.AppendSeq(slices.Collect(maps.Keys(a.settings)), maps.Keys(b.settings)) {
+		if !Secret(k) && a.settings[k] != b.settings[k] {
 			return false
 		}
 	}
-	for k, v := range a.settings {
-		if !Secret(k) && b.settings[k] != v {
-			return false
-		}
-	}
-	return true
+	return a.driver == b.driver
 }

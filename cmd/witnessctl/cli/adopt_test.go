@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/adopt"
 	"quorate/witness/httpapi"
@@ -77,8 +78,7 @@ quorum {
 // was there stays, and the node without one is named.
 func TestAdoptCorosync(t *testing.T) {
 	w := newWalker(t)
-	t.Setenv("QUORATE_SERVER", w.urls["UP"])
-	w.event([]string{"level", "2"})
+	w.event("level 2")
 	w.found()
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
 		for i := range n.Members {
@@ -86,9 +86,7 @@ func TestAdoptCorosync(t *testing.T) {
 		}
 	})
 	t.Chdir(t.TempDir())
-	if err := os.WriteFile("corosync.conf", []byte(corosyncConf), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, "corosync.conf", corosyncConf)
 	before := w.mem.State().Index
 	dry := w.command("cluster adopt --corosync corosync.conf --dry-run")
 	for _, want := range []string{"kind: corosync", "#     device {", "#         host: witness"} {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"quorate/image/appliance"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -55,10 +56,7 @@ var timeOf = regexp.MustCompile(`1 \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z `)
 
 func sender(t *testing.T, to string) *consoleLog {
 	t.Helper()
-	c, err := appliance.ParseCollector(to)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := must.Get(appliance.ParseCollector(to))(t)
 	return &consoleLog{to: c, host: "box", uptime: func() time.Duration { return time.Hour }, log: slog.New(slog.DiscardHandler)}
 }
 
@@ -79,9 +77,7 @@ func read(t *testing.T, conn net.Conn) {
 			t.Fatalf("before %q: %v", want, err)
 		}
 		msg := make([]byte, n)
-		if _, err := io.ReadFull(in, msg); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(io.ReadFull(in, msg))(t)
 		if got := timeOf.ReplaceAllString(string(msg), "1 TIME "); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
@@ -93,15 +89,9 @@ func TestConsoleLog(t *testing.T) {
 	at := ports.Addr(t)
 	done := make(chan error, 1)
 	go func() { done <- sender(t, "tcp "+at).run(t.Context(), said()) }()
-	l, err := net.Listen("tcp", at)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", at))(t)
 	defer l.Close()
-	conn, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get(l.Accept())(t)
 	defer conn.Close()
 	read(t, conn)
 	if err := <-done; err != nil {
@@ -121,14 +111,9 @@ func TestConsoleLogEnds(t *testing.T) {
 }
 
 func TestConsoleLogUDP(t *testing.T) {
-	c, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer c.Close()
-	if err := sender(t, "udp "+c.LocalAddr().String()).run(t.Context(), said()); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, sender(t, "udp "+c.LocalAddr().String()).run(t.Context(), said()))
 	buf := make([]byte, 2048)
 	for _, want := range heard {
 		n, _, err := c.ReadFrom(buf)
@@ -144,27 +129,19 @@ func TestConsoleLogTLS(t *testing.T) {
 	web.StartTLS()
 	cert := web.TLS.Certificates[0]
 	web.Close()
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{cert}}))(t)
 	defer l.Close()
 	sum := fmt.Sprintf("%x", sha256.Sum256(cert.Certificate[0]))
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { _ = sender(t, "tls "+l.Addr().String()+" "+strings.Repeat("00", 32)).run(ctx, said()) }()
-	conn, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get(l.Accept())(t)
 	if n, err := conn.Read(make([]byte, 1)); err == nil {
 		t.Errorf("a stranger hears %d bytes", n)
 	}
 	cancel()
 	conn.Close()
 	go func() { _ = sender(t, "tls "+l.Addr().String()+" "+sum).run(t.Context(), said()) }()
-	if conn, err = l.Accept(); err != nil {
-		t.Fatal(err)
-	}
+	conn = must.Get(l.Accept())(t)
 	defer conn.Close()
 	read(t, conn)
 }

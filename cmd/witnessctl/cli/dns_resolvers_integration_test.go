@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -33,10 +33,7 @@ func TestResolversOfAllKinds(t *testing.T) {
 		t.Fatal(err)
 	}
 	source.Set(view)
-	server, err := dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source})
-	if err != nil {
-		t.Fatal(err)
-	}
+	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- server.Run(ctx) }()
@@ -85,13 +82,9 @@ stub-zone:
 	name: "ttl.test"
 	stub-addr: 127.0.0.1@%d
 `, port, dir, settings, upstream.Port())
-	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, conf, text)
 	cmd := exec.Command("unbound", "-d", "-c", conf)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(50 * time.Millisecond) {
 		if reply, err := dns.Exchange(new(dns.Msg).SetQuestion("www.ttl.test.", dns.TypeA), addr); err == nil && len(reply.Answer) == 1 {

@@ -1,45 +1,32 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"quorate/test/lab/memapi"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/kv"
-	"quorate/witness/manifest"
 	"quorate/witness/zone/view"
 )
-
-func TestMain(m *testing.M) {
-	time.Local = time.UTC // transcripts show times
-	home, err := os.MkdirTemp("", "home")
-	if err != nil {
-		panic(err)
-	}
-	for _, name := range []string{"HOME", "XDG_CONFIG_HOME"} { // whoever runs the tests has a configuration of their own
-		_ = os.Setenv(name, home)
-	}
-	code := m.Run()
-	_ = os.RemoveAll(home)
-	os.Exit(code)
-}
 
 // trio is the real state machine behind the real API at two addresses, with a
 // leader that decides, a BMC and a Patroni that do what the test wants.
 type trio struct {
 	t    *testing.T
-	mem  *httpapi.Memory
+	mem  *memapi.Backend
 	urls map[string]string // placeholder → URL
 
 	mu      sync.Mutex
@@ -52,14 +39,8 @@ type trio struct {
 
 func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	t.Helper()
-	tr := &trio{t: t, patroni: true, mem: httpapi.NewMemory(httpapi.NodeInfo{
-		Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, Quorum: true,
-		Members: []httpapi.NodeMember{
-			{Name: "w1", Peer: "10.1.0.1:7400", API: "http://10.1.0.1:8080", Alive: true, Voter: true},
-			{Name: "w2", Peer: "10.1.0.2:7400", Alive: true, Voter: true},
-			{Name: "w3", Peer: "10.1.0.3:7400", Alive: true, Voter: true},
-		},
-	})}
+	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
+	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
 		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{},
 		FenceTest: func(_ context.Context, host string) (httpapi.FenceTest, error) {
@@ -111,21 +92,23 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	alone := httptest.NewServer(httpapi.New(opts))
 	t.Cleanup(func() { up.Close(); old.Close(); alone.Close() })
 	tr.urls = map[string]string{"UP": up.URL, "OLD": old.URL, "ALONE": alone.URL, "DOWN": "http://" + ports.Addr(t)}
-	tr.fill()
+	tr.mem.Declare(t, "testdata/demo.yaml")
+	tr.mem.StartDemo(t, 5000000, 40000)
+	t.Setenv("QUORATE_SERVER", up.URL)
 	return tr
 }
 
 // cutOff is the same witness without its quorum.
-type cutOff struct{ *httpapi.Memory }
+type cutOff struct{ *memapi.Backend }
 
 func (c cutOff) Node() httpapi.NodeInfo {
-	n := c.Memory.Node()
+	n := c.Backend.Node()
 	n.Name, n.Role, n.Leader, n.Quorum, n.Contact = "w3", "candidate", "", false, 42*time.Second
 	return n
 }
 
 func (c cutOff) View() witness.View {
-	v := c.Memory.View()
+	v := c.Backend.View()
 	v.Alive = []string{"w3"}
 	return v
 }
@@ -147,62 +130,16 @@ func (m members) ChangeMember(ctx context.Context, c witness.MemberChange) (witn
 	return v, err
 }
 
-func (members) TransferLeadership(_ context.Context, name string) error { return notW9(name) }
-func notW9(name string) error {
+func (members) TransferLeadership(_ context.Context, name string) error {
 	if name == "w9" {
 		return &witness.Error{Code: witness.CodeNotFound, Msg: `no witness is called "w9"`}
 	}
 	return nil
 }
 
-func (tr *trio) fill() {
-	tr.t.Helper()
-	raw, err := os.ReadFile("testdata/demo.yaml")
-	if err != nil {
-		tr.t.Fatal(err)
-	}
-	cfg, faults := manifest.Load("demo.yaml", raw, nil)
-	if cfg == nil {
-		tr.t.Fatal(faults)
-	}
-	tr.apply(witness.Bootstrap{ClusterID: 0xabcdef})
-	tr.apply(witness.Configure{Config: *cfg, By: "anna"})
-	tr.put("config", `{"ttl":20,"loop_wait":5,"maximum_lag_on_failover":1048576}`, 0)
-	for i, m := range []string{"pg1", "pg2", "pg3"} {
-		lease := int64(i + 1)
-		tr.apply(witness.LeaseGrant{ID: lease, TTL: 20})
-		role, state := "replica", "streaming"
-		if i == 0 {
-			role, state = "master", "running"
-			tr.grant(m, lease)
-			tr.put("status", `{"optime":5000000}`, 0)
-		}
-		tr.put("members/"+m, fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state, 5000000-40000*i), lease)
-	}
-	tr.mem.Advance(90 * time.Second)
-	tr.apply(httpapi.AllReady(cfg, "w1"))
-}
-
 func (tr *trio) apply(cmd witness.Command) {
 	tr.t.Helper()
-	if _, err := tr.mem.Propose(context.Background(), cmd); err != nil {
-		tr.t.Errorf("apply %T: %v", cmd, err)
-	}
-}
-
-func (tr *trio) put(key, value string, lease int64) {
-	tr.t.Helper()
-	tr.apply(witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})})
-}
-
-// grant lets a member take the leader key, as Patroni does.
-func (tr *trio) grant(member string, lease int64) {
-	tr.t.Helper()
-	key := []byte("/service/demo/leader")
-	tr.apply(witness.Txn{Req: kv.TxnRequest{
-		Compare: []kv.Compare{{Key: key, Target: kv.CompareCreate, Result: kv.Equal}},
-		Success: []kv.Op{{Put: &kv.PutRequest{Key: key, Value: []byte(member), Lease: lease}}},
-	}})
+	tr.mem.Do(tr.t, cmd)
 }
 
 // lease returns that of a member, which it renews.
@@ -220,7 +157,7 @@ func (tr *trio) work() {
 	if tr.asleep {
 		return
 	}
-	err := tr.mem.Settle(context.Background(), func(act *witness.Action) witness.Finished {
+	tr.mem.Settle(tr.t, func(act *witness.Action) witness.Finished {
 		tr.mem.Advance(1500 * time.Millisecond)
 		f := witness.Finished{Action: act.ID, Executor: "w1", Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "the BMC says so, twice"}
 		if act.Kind == witness.ActionFenceOn {
@@ -231,9 +168,6 @@ func (tr *trio) work() {
 		}
 		return f
 	})
-	if err != nil {
-		tr.t.Error(err)
-	}
 	kvp := tr.mem.State().KV.Get("/service/demo/failover")
 	if kvp == nil {
 		return
@@ -250,29 +184,9 @@ func (tr *trio) work() {
 			Compare: []kv.Compare{{Key: leader, Target: kv.CompareValue, Result: kv.Equal, Value: []byte(order.Leader)}},
 			Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: leader}}},
 		}})
-		tr.grant(order.Member, tr.lease(order.Member))
+		tr.mem.Grant(tr.t, order.Member, tr.lease(order.Member))
 	}
-	tr.apply(witness.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/failover")})})
-}
-
-// while runs f with everybody at work beside it.
-func (tr *trio) while(f func()) {
-	stop, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			changed := tr.mem.Changed()
-			tr.work()
-			select {
-			case <-changed:
-			case <-stop:
-				return
-			}
-		}
-	}()
-	f()
-	close(stop)
-	<-done
+	tr.mem.Delete(tr.t, "failover")
 }
 
 // trace answers as the DNS server of a witness would.
@@ -293,4 +207,12 @@ func (tr *trio) trace(name, typ string, client netip.Addr) (*httpapi.Trace, erro
 		out.Steps = append(out.Steps, step)
 	}
 	return out, nil
+}
+
+// run runs a command line and returns what it printed.
+func run(t *testing.T, args ...string) (code int, out, errs string) {
+	t.Helper()
+	var stdout, stderr bytes.Buffer
+	code = Run(t.Context(), args, strings.NewReader(""), &stdout, &stderr)
+	return code, stdout.String(), stderr.String()
 }

@@ -4,11 +4,15 @@ import (
 	"bytes"
 	"flag"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"quorate/image"
+	"quorate/test/must"
 )
 
 func walk(c *cobra.Command, f func(*cobra.Command)) {
@@ -73,14 +77,9 @@ func TestDocumentation(t *testing.T) {
 	t.Setenv("USER", "")
 	got := document()
 	if *updateDocs {
-		if err := os.WriteFile(cliDoc, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, cliDoc, got)
 	}
-	want, err := os.ReadFile(cliDoc)
-	if err != nil {
-		t.Fatal(err)
-	}
+	want := must.Read(t, cliDoc)
 	if got != string(want) {
 		t.Errorf("%s is not what the commands say; regenerate it: go test ./cmd/witnessctl/cli -run TestDocumentation -update-docs", cliDoc)
 	}
@@ -131,4 +130,27 @@ func flagList(flags *pflag.FlagSet) string {
 		b.WriteString("\n")
 	})
 	return b.String()
+}
+
+var manDir = flag.String("man", "", "write the manual pages to this folder")
+
+// TestManPages makes the manual pages; `make release` keeps them.
+func TestManPages(t *testing.T) {
+	t.Setenv("QUORATE_SERVER", "")
+	t.Setenv("USER", "")
+	dir := *manDir
+	if dir == "" {
+		dir = t.TempDir()
+	}
+	root := newRoot(&app{})
+	walk(root, func(c *cobra.Command) {
+		if f := c.Flags().Lookup("by"); f != nil {
+			f.DefValue = "you@this-machine"
+		}
+	})
+	must.NoError(t, image.ManPages(root, "1", dir))
+	page, err := os.ReadFile(filepath.Join(dir, "witnessctl.1"))
+	if err != nil || len(page) < 500 {
+		t.Fatalf("%d bytes, %v", len(page), err)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"maps"
 	"net/http/httptest"
 	"strings"
 	"sync"
@@ -52,11 +53,11 @@ func (w *watcher) until(t *testing.T, piece string) {
 }
 
 // background runs a command until stop, which returns its exit code.
-func background(t *testing.T, stdin io.Reader, out io.Writer, args ...string) (stop func() int) {
+func background(t *testing.T, out io.Writer, args ...string) (stop func() int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan int, 1)
-	go func() { done <- Run(ctx, args, stdin, out, out) }()
+	go func() { done <- Run(ctx, args, strings.NewReader(""), out, out) }()
 	return func() int {
 		cancel()
 		select {
@@ -72,11 +73,11 @@ func background(t *testing.T, stdin io.Reader, out io.Writer, args ...string) (s
 func TestWatchPrintsEachChangeOnce(t *testing.T) {
 	tr := newTrio(t)
 	out := newWatcher()
-	stop := background(t, strings.NewReader(""), out, "watch", "--interval", "100ms", "--server", tr.urls["UP"])
+	stop := background(t, out, "watch", "--interval", "100ms", "--server", tr.urls["UP"])
 	out.until(t, "3 of 3 witnesses are alive")
-	tr.event([]string{"w2", "dies"})
+	tr.event("w2 dies")
 	out.until(t, "2 of 3 witnesses are alive")
-	tr.event([]string{"pg1", "dies"})
+	tr.event("pg1 dies")
 	out.until(t, "lease-dead")
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
@@ -89,16 +90,13 @@ func TestWatchPrintsEachChangeOnce(t *testing.T) {
 // The stream goes on at the next witness where the first one left it.
 func TestEventsFollowSurvivesAWitness(t *testing.T) {
 	tr := newTrio(t)
-	api := httpapi.New(httpapi.Options{Backend: tr.mem})
-	first := httptest.NewServer(api)
-	second := httptest.NewServer(api)
-	defer second.Close()
+	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
 	out := newWatcher()
-	stop := background(t, strings.NewReader(""), out, "events", "--follow", "--since", "0", "-o", "json", "--server", first.URL+","+second.URL)
+	stop := background(t, out, "events", "--follow", "--since", "0", "-o", "json", "--server", first.URL+","+tr.urls["UP"])
 	out.until(t, `"kind":"granted"`)
 	first.CloseClientConnections()
 	first.Close()
-	tr.event([]string{"pg1", "dies"})
+	tr.event("pg1 dies")
 	out.until(t, `"kind":"lease-dead"`)
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
@@ -110,25 +108,21 @@ func TestEventsFollowSurvivesAWitness(t *testing.T) {
 
 func TestEventsFollowGivesUp(t *testing.T) {
 	tr := newTrio(t)
-	var out bytes.Buffer
-	if code := Run(t.Context(), []string{"events", "--follow", "--server", tr.urls["DOWN"]}, strings.NewReader(""), io.Discard, &out); code != ExitError {
-		t.Errorf("exit code %d: %s", code, out.String())
+	if code, _, errs := run(t, "events", "--follow", "--server", tr.urls["DOWN"]); code != ExitError {
+		t.Errorf("exit code %d: %s", code, errs)
 	}
 }
 
 // A request outlives the witness that took it.
 func TestOrderSurvivesAWitness(t *testing.T) {
 	tr := newTrio(t)
-	api := httpapi.New(httpapi.Options{Backend: tr.mem})
-	first := httptest.NewServer(api)
-	second := httptest.NewServer(api)
-	defer second.Close()
+	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
 	out := newWatcher()
 	changed := tr.mem.Changed()
 	ended := make(chan int, 1)
 	go func() {
 		ended <- Run(context.Background(), []string{
-			"fence", "off", "db3", "--yes", "--by", "anna", "--reason", "smoke", "--server", first.URL + "," + second.URL,
+			"fence", "off", "db3", "--yes", "--by", "anna", "--reason", "smoke", "--server", first.URL + "," + tr.urls["UP"],
 		}, strings.NewReader(""), out, out)
 	}()
 	<-changed                  // the request is in the log
@@ -144,11 +138,7 @@ func TestOrderSurvivesAWitness(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the command does not end")
 	}
-	n := 0
-	for range tr.mem.State().Requests() {
-		n++
-	}
-	if n != 1 {
+	if n := len(maps.Collect(tr.mem.State().Requests())); n != 1 {
 		t.Errorf("%d requests were made", n)
 	}
 }

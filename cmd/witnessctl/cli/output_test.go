@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/escape/escapetest"
 )
@@ -20,12 +23,8 @@ func TestNobodyCommandsTheTerminal(t *testing.T) {
 	const reason = "tests\x1b[2K\rrequest 7 of anna: nothing of note\u009b2K\u202eoff"
 	var out bytes.Buffer
 	a := &app{out: &out, err: shown(&out), format: formatTable}
-	if err := a.print(nil, func(w io.Writer) { fmt.Fprintf(w, "db1\toff: %s\n", reason) }); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.printEvent(&witness.Event{Text: reason}); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, a.print(nil, func(w io.Writer) { fmt.Fprintf(w, "db1\toff: %s\n", reason) }))
+	must.NoError(t, a.printEvent(&witness.Event{Text: reason}))
 	a.exit(errors.New(reason))
 	if strings.ContainsAny(out.String(), "\x1b\r\u009b\u202e") || strings.Count(out.String(), "tests") != 3 || !strings.HasPrefix(out.String(), "db1\toff") {
 		t.Errorf("%q", out.String())
@@ -35,9 +34,8 @@ func TestNobodyCommandsTheTerminal(t *testing.T) {
 // A database host writes the names and states of its members. It gets no line of its own in what people decide by.
 func TestNobodyForgesALine(t *testing.T) {
 	tr := newTrio(t)
-	t.Setenv("QUORATE_SERVER", tr.urls["UP"])
-	tr.put("members/x\nFORGED", `{"role":"replica\nFORGED","state":"running\\\nFORGED"}`, 2)
-	tr.put("members/pg3", `{"role":"replica","state":"odd\nFORGED"}`, 3)
+	tr.mem.Put(tr.t, "members/x\nFORGED", `{"role":"replica\nFORGED","state":"running\\\nFORGED"}`, 2)
+	tr.mem.Put(tr.t, "members/pg3", `{"role":"replica","state":"odd\nFORGED"}`, 3)
 	seen := 0
 	for _, command := range []string{"status", "events", "cluster list", "cluster show demo", "cluster explain demo", "switchover demo --to pg3 --by anna --reason r --dry-run"} {
 		out := tr.command(command)
@@ -54,10 +52,9 @@ func TestNobodyForgesALine(t *testing.T) {
 func TestHostileTextKeepsTheShape(t *testing.T) {
 	shape := func(text string) (out []string) {
 		tr, said := newTrio(t), escapetest.Marked("", text)
-		t.Setenv("QUORATE_SERVER", tr.urls["UP"])
 		member, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
-		tr.put("members/"+said, string(member), 2)
-		tr.put("members/pg3", string(member), 3)
+		tr.mem.Put(tr.t, "members/"+said, string(member), 2)
+		tr.mem.Put(tr.t, "members/pg3", string(member), 3)
 		tr.apply(witness.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, Until: 1 << 33})
 		tr.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
 		tr.work()
@@ -84,3 +81,65 @@ func TestHostileTextKeepsTheShape(t *testing.T) {
 		}
 	}
 }
+
+// On a terminal nothing is wider than it, but commands, which must be copied whole;
+// and nothing is lost by folding.
+func TestPagesFit(t *testing.T) {
+	tr := newTrio(t)
+	tr.event("bmc silent")
+	tr.event("pg1 dies")
+	tr.work()
+	for _, line := range []string{"status", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --run last", "fence status", "fence history", "events --since 1", "doctor --config /nonexistent"} {
+		t.Run(line, func(t *testing.T) {
+			keys, tty := pty(t)
+
+			plain := tr.command("--server $UP " + line)
+			words := map[bool]string{}
+			for _, cols := range []int{0, 80} {
+				p := &page{cols: cols}
+				p.WriteString(plain)
+				words[cols == 0] = strings.Join(strings.Fields(strings.Join(p.lines(), " ")), " ")
+			}
+			if words[true] != words[false] {
+				t.Errorf("folding loses words:\n%s\n%s", words[true], words[false])
+			}
+			if isTerminal(tty) {
+				out := newWatcher()
+				go func() { _, _ = io.Copy(out, keys) }()
+				Run(t.Context(), append(strings.Fields(line), "--server", tr.urls["UP"]), tty, tty, out)
+				_, _ = tty.WriteString("THE END\n")
+				out.until(t, "THE END")
+				for l := range strings.Lines(ansi.ReplaceAllString(out.String(), "")) {
+					if l = strings.TrimRight(l, "\r\n"); utf8.RuneCountInString(l) > 80 && !prompted.MatchString(l) {
+						t.Errorf("%d columns: %s", utf8.RuneCountInString(l), l)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestColours(t *testing.T) {
+	for _, c := range []struct {
+		term, no string
+		want     bool
+	}{{"xterm", "", true}, {"xterm", "1", false}, {"dumb", "", false}, {"", "", false}} {
+		t.Setenv("TERM", c.term)
+		t.Setenv("NO_COLOR", c.no)
+		if coloured() != c.want {
+			t.Errorf("TERM=%q NO_COLOR=%q: colours %t", c.term, c.no, !c.want)
+		}
+	}
+	for line, want := range map[string]string{
+		"down: demo: nobody":            red + "down" + plainT + ": demo: nobody",
+		"| demo | pg1 | protected |":    "| demo | pg1 | " + green + "protected" + plainT + " |",
+		"      $ witnessctl fence on x": "      $ " + bold + "witnessctl fence on x" + plainT,
+		"the network is down":           "the network is down",
+	} {
+		if got := paint(line); got != want {
+			t.Errorf("%q is painted %q", line, got)
+		}
+	}
+}
+
+var ansi = regexp.MustCompile(`\x1b\[[0-9;?]*[a-zA-Z]`)

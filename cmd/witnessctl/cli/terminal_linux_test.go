@@ -8,27 +8,18 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"quorate/test/must"
 )
 
 // pty opens a pseudo terminal: what is written to keys arrives at tty, and what
 // is written to tty can be read from keys.
 func pty(t *testing.T) (keys, tty *os.File) {
 	t.Helper()
-	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	n, err := unix.IoctlGetInt(int(keys.Fd()), unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tty, err = os.OpenFile("/dev/pts/"+strconv.Itoa(n), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	keys = must.Get(os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0))(t)
+	must.NoError(t, unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0))
+	n := must.Get(unix.IoctlGetInt(int(keys.Fd()), unix.TIOCGPTN))(t)
+	tty = must.Get(os.OpenFile("/dev/pts/"+strconv.Itoa(n), os.O_RDWR|unix.O_NOCTTY, 0))(t)
 	t.Cleanup(func() { _ = tty.Close(); _ = keys.Close() })
 	return keys, tty
 }
@@ -38,25 +29,17 @@ func TestWatchOnAScreenEndsAtQ(t *testing.T) {
 	keys, tty := pty(t)
 	screen := newWatcher()
 	go func() { _, _ = io.Copy(screen, keys) }()
-	before, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
-	if err != nil {
-		t.Fatal(err)
-	}
+	before := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	done := make(chan int, 1)
 	go func() { done <- Run(t.Context(), []string{"watch", "--server", tr.urls["UP"]}, tty, tty, tty) }()
 	screen.until(t, enterScreen)
 	screen.until(t, "witnesses are alive")
-	if _, err := io.WriteString(keys, "q"); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(io.WriteString(keys, "q"))(t)
 	if code := <-done; code != 0 {
 		t.Errorf("exit code %d", code)
 	}
 	screen.until(t, leaveScreen)
-	after, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
-	if err != nil {
-		t.Fatal(err)
-	}
+	after := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	if *before != *after {
 		t.Errorf("the terminal was %+v and is %+v", before, after)
 	}
@@ -69,13 +52,12 @@ func TestFenceOffAsksForTheName(t *testing.T) {
 			keys, tty := pty(t)
 			out := newWatcher()
 			got := make(chan int, 1)
-			go tr.while(func() {
+			t.Cleanup(tr.mem.Beside(tr.work))
+			go func() {
 				got <- Run(t.Context(), []string{"fence", "off", "db3", "--by", "anna", "--reason", "smoke", "--server", tr.urls["UP"]}, tty, out, out)
-			})
+			}()
 			out.until(t, "it runs pg3 of cluster demo.\nType the name of the host to go on: ")
-			if _, err := io.WriteString(keys, typed); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(io.WriteString(keys, typed))(t)
 			if c := <-got; c != code {
 				t.Errorf("exit code %d, want %d: %s", c, code, out.String())
 			}

@@ -5,13 +5,13 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
@@ -34,15 +34,10 @@ func TestTranscripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			raw, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			raw := must.Read(t, file)
 			got := replay(t, string(raw))
 			if *update {
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
+				must.Write(t, file, got)
 				return
 			}
 			if got != string(raw) {
@@ -71,7 +66,6 @@ func (tr *trio) hide(text string) string {
 
 func replay(t *testing.T, script string) string {
 	tr := newTrio(t)
-	t.Setenv("QUORATE_SERVER", tr.urls["UP"])
 	var out strings.Builder
 	for line := range strings.Lines(script) {
 		line = strings.TrimRight(line, "\n")
@@ -80,7 +74,7 @@ func replay(t *testing.T, script string) string {
 			fmt.Fprintln(&out, line)
 		case strings.HasPrefix(line, "@ "):
 			fmt.Fprintln(&out, line)
-			tr.event(strings.Fields(line)[1:])
+			tr.event(line[2:])
 			tr.work()
 		case strings.HasPrefix(line, "$ witnessctl"):
 			if out.Len() > 0 && !strings.HasSuffix(out.String(), "\n\n") {
@@ -105,12 +99,11 @@ func (tr *trio) command(line string) string {
 		}
 	}
 	var stdout, stderr, out bytes.Buffer
-	code := 0
-	tr.while(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		code = Run(ctx, args, strings.NewReader(strings.ReplaceAll(input, `\n`, "\n")), &stdout, &stderr)
-	})
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	stop := tr.mem.Beside(tr.work)
+	code := Run(ctx, args, strings.NewReader(strings.ReplaceAll(input, `\n`, "\n")), &stdout, &stderr)
+	stop()
 	out.Write(stdout.Bytes())
 	for line := range strings.Lines(stderr.String()) {
 		out.WriteString("! " + line)
@@ -140,11 +133,11 @@ func words(line string) []string {
 }
 
 // event makes something happen.
-func (tr *trio) event(what []string) {
+func (tr *trio) event(what string) {
 	tr.t.Helper()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	switch strings.Join(what, " ") {
+	switch what {
 	case "bmc silent":
 		tr.silent = true
 	case "bmc answers":
@@ -156,16 +149,13 @@ func (tr *trio) event(what []string) {
 	case "pg1 dies":
 		tr.apply(witness.LeaseExpire{IDs: []int64{1}, Term: 3})
 	case "pg2 takes over":
-		tr.grant("pg2", 2)
+		tr.mem.Grant(tr.t, "pg2", 2)
 	case "a minute passes":
 		tr.mem.Advance(time.Minute)
 	case "w2 and w3 die":
 		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive, n.Members[2].Alive = false, false })
 	case "policy two-person":
-		cfg := *tr.mem.State().Config
-		cfg.Clusters = append([]witness.ClusterSpec(nil), cfg.Clusters...)
-		cfg.Clusters[0].Approval = witness.ApprovalTwoPerson
-		tr.apply(witness.Configure{Config: cfg, By: "anna"})
+		tr.mem.Configure(tr.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = witness.ApprovalTwoPerson })
 	case "w1 loses bmc1":
 		tr.apply(witness.Observe{Witness: "w2", Items: []witness.Observation{{Host: "db1", Kind: witness.SignalFence, Device: "bmc1"}}})
 		tr.apply(witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "db1", Kind: witness.SignalFence, Device: "bmc1", Down: true, Detail: "401: the password was changed"}}})
@@ -181,8 +171,8 @@ func (tr *trio) event(what []string) {
 	case "north falls", "north rises", "both fall":
 		for _, w := range []string{"w1", "w2", "w3"} {
 			tr.apply(witness.Observe{Witness: w, Items: []witness.Observation{
-				{Kind: witness.SignalCheck, Pool: "web", Target: "north", Down: what[1] != "rises", Detail: "connection refused"},
-				{Kind: witness.SignalCheck, Pool: "web", Target: "south", Down: what[0] == "both", Detail: "answers"},
+				{Kind: witness.SignalCheck, Pool: "web", Target: "north", Down: what != "north rises", Detail: "connection refused"},
+				{Kind: witness.SignalCheck, Pool: "web", Target: "south", Down: what == "both fall", Detail: "answers"},
 			}})
 		}
 	case "w2 dies":

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/manifest"
 )
 
@@ -49,14 +50,8 @@ func lookup(name string) ([]string, error) {
 }
 
 func TestCorosync(t *testing.T) {
-	c, err := ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, lookup)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := manifest.Render(&c.Config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, lookup))(t)
+	text := must.Get(manifest.Render(&c.Config))(t)
 	const want = `hosts:
   - name: n1
     addresses:

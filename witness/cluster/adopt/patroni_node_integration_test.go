@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // TestPatroniScriptFollowsNoLink: root writes into a folder that belongs to the user of
@@ -20,9 +22,7 @@ func TestPatroniScriptFollowsNoLink(t *testing.T) {
 	if err := os.WriteFile(victim, []byte("mine"), 0o600); err != nil || !found {
 		t.Fatal(err, found)
 	}
-	if err := os.Symlink(victim, link); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Symlink(victim, link))
 	code := "import os, shutil, sys\nowner, group = os.getuid(), None\ndef write(" + body + "\nwrite(sys.argv[1], 'new', 0o600)\n"
 	if out, err := exec.CommandContext(t.Context(), "python3", "-c", code, filepath.Join(dir, "ca.pem")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/manifest"
 )
 
@@ -15,10 +16,7 @@ func TestPatroniFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := manifest.Render(&got.Config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := must.Get(manifest.Render(&got.Config))(t)
 	const want = `hosts:
   - name: pg1
     addresses:

@@ -3,12 +3,12 @@ package report_test
 import (
 	"errors"
 	"flag"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/report"
 )
@@ -53,19 +53,12 @@ func TestTimeline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b strings.Builder
-			if err := report.Timeline(&b, tc.run, tc.opts); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, report.Timeline(&b, tc.run, tc.opts))
 			path := filepath.Join("testdata", name+".txt")
 			if *update {
-				if err := os.WriteFile(path, []byte(b.String()), 0o644); err != nil {
-					t.Fatal(err)
-				}
+				must.Write(t, path, []byte(b.String()))
 			}
-			want, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			want := must.Read(t, path)
 			if b.String() != string(want) {
 				t.Errorf("got:\n%s\nwant:\n%s", b.String(), want)
 			}

@@ -3,12 +3,15 @@ package cli
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -45,10 +48,7 @@ func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
 }
 
 func TestARequestSaysWhoAsks(t *testing.T) {
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate", http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
+	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate", http.NoBody))(t)
 	(&app{who: &witness.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req)
 	if req.Header.Get("Quorate-Ticket") != "CHG-7" {
 		t.Error(req.Header)
@@ -68,7 +68,7 @@ func TestExitCodeOfEveryWord(t *testing.T) {
 	tr := newTrio(t)
 	for _, happens := range []string{"", "w2 dies", "w2 and w3 die"} {
 		if happens != "" {
-			tr.event(strings.Fields(happens))
+			tr.event(happens)
 		}
 		out := tr.command("status --exit-code --server $UP")
 		word, _, _ := strings.Cut(out, ":")
@@ -80,5 +80,27 @@ func TestExitCodeOfEveryWord(t *testing.T) {
 			t.Errorf("want %q at the end of\n%s", want, out)
 		}
 		t.Log(word, want)
+	}
+}
+
+// TestCommandsOfAnAppliance: what the first process calls has to be in the image, which
+// has a few commands only.
+func TestCommandsOfAnAppliance(t *testing.T) {
+	files := must.Get(filepath.Glob("../../../image/pid1/*.go"))(t)
+	called := []string{"init"} // by the set-up page
+	for _, file := range files {
+		raw := must.Read(t, file)
+		for _, m := range regexp.MustCompile(`"/bin/witnessctl", "([a-z-]+)"`).FindAllSubmatch(raw, -1) {
+			called = append(called, string(m[1]))
+		}
+	}
+	var there []string
+	for _, c := range machineCommands(new(app)) {
+		there = append(there, strings.Fields(c.use)[0])
+	}
+	slices.Sort(called)
+	slices.Sort(there)
+	if !slices.Equal(called, there) {
+		t.Errorf("called: %v, in the image: %v", called, there)
 	}
 }

@@ -2,18 +2,19 @@ package httpapi_test
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
 
@@ -37,41 +38,29 @@ func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net:
 
 // serve starts a server on d and returns a way to dial it; the server ends
 // with the test.
-func serve(t *testing.T, d *demo) (dial func() net.Conn, stop func()) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
+func serve(t *testing.T, d *demo) (dial func() net.Conn) {
 	l := &pipeListener{conns: make(chan net.Conn)}
-	srv := httpapi.NewServer(ctx, d.api, slog.New(slog.DiscardHandler))
+	srv := httpapi.NewServer(t.Context(), d.api, slog.New(slog.DiscardHandler))
 	done := make(chan error)
 	go func() { done <- srv.Serve(l) }()
+	t.Cleanup(func() { _ = srv.Close(); <-done })
 	return func() net.Conn {
-			here, there := net.Pipe()
-			l.conns <- there
-			return here
-		}, func() {
-			cancel()
-			_ = srv.Close()
-			<-done
-		}
+		here, there := net.Pipe()
+		l.conns <- there
+		return here
+	}
 }
 
 // A request with a body may wait much longer than its body may take.
 func TestWaitOutlivesTheReadDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDemo(t)
-		dial, stop := serve(t, d)
-		defer stop()
+		dial := serve(t, newDemo(t))
 		conn := dial()
 		defer conn.Close()
 		began := time.Now()
 		body := fmt.Sprintf(orderOff, "db3", "", "4m")
-		if _, err := fmt.Fprintf(conn, "POST /v1/fences HTTP/1.1\r\nHost: w1\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body); err != nil {
-			t.Fatal(err)
-		}
-		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Get(fmt.Fprintf(conn, "POST /v1/fences HTTP/1.1\r\nHost: w1\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body))(t)
+		res := must.Get(http.ReadResponse(bufio.NewReader(conn), nil))(t)
 		raw, _ := io.ReadAll(res.Body)
 		if waited := time.Since(began); res.StatusCode != http.StatusAccepted || waited != 4*time.Minute {
 			t.Errorf("after %s: %d %s", waited, res.StatusCode, raw)
@@ -82,18 +71,14 @@ func TestWaitOutlivesTheReadDeadline(t *testing.T) {
 // A client that sends its body drop by drop, or takes no answer, is let go.
 func TestSlowClientsAreLetGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDemo(t)
-		dial, stop := serve(t, d)
-		defer stop()
+		dial := serve(t, newDemo(t))
 		for name, send := range map[string]string{
 			"slow header": "GET /v1/status HTTP/1.1\r\nHo",
 			"slow body":   "POST /v1/fences HTTP/1.1\r\nHost: w1\r\nContent-Length: 100\r\n\r\n{",
 			"reads never": "GET /v1/clusters HTTP/1.1\r\nHost: w1\r\n\r\n",
 		} {
 			conn := dial()
-			if _, err := io.WriteString(conn, send); err != nil {
-				t.Fatal(err)
-			}
+			must.Get(io.WriteString(conn, send))(t)
 			if name != "reads never" {
 				go func() { _, _ = io.Copy(io.Discard, conn) }() // a pipe has no buffer for a last word
 			}
@@ -105,4 +90,42 @@ func TestSlowClientsAreLetGo(t *testing.T) {
 			_ = conn.Close()
 		}
 	})
+}
+
+// endless is a body without an end that counts what is read of it.
+type endless struct{ read int }
+
+func (e *endless) Read(p []byte) (int, error) {
+	e.read += len(p)
+	return len(p), nil
+}
+
+// Some operations need nobody to be known: a few strangers with long bodies must
+// not take the memory of a witness.
+func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
+	d, _ := guarded(t)
+	for _, tc := range []struct{ method, path, who string }{
+		{"POST", "/v1/join", ""},
+		{"POST", "/v1/access/break-glass/use", ""},
+		{"GET", "/healthz", ""},
+		{"GET", "/v1/clusters/demo/role/primary", ""},
+		{"POST", "/v1/config/validate", ""},
+		{"POST", "/v1/requests/1/approve", "viewer"},
+	} {
+		body := &endless{}
+		r := httptest.NewRequest(tc.method, tc.path, body)
+		r.Header.Set("Who", tc.who)
+		d.api.ServeHTTP(httptest.NewRecorder(), r)
+		if body.read > 256<<10 {
+			t.Errorf("%s %s of %q: %d bytes were read", tc.method, tc.path, tc.who, body.read)
+		}
+	}
+}
+
+// A whole piece of an update is not too large for the framework's own limit.
+func TestPieceOfAnUpdate(t *testing.T) {
+	d := newDemo(t)
+	for size, want := range map[int]int{httpapi.UpdatePiece: http.StatusNotFound, httpapi.UpdatePiece + 2: http.StatusRequestEntityTooLarge} {
+		d.expect(want, "PUT", "/v1/update", strings.Repeat("x", size))
+	}
 }

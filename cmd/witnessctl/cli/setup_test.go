@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -8,29 +9,56 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
+
+func TestInit(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "home"))
+	t.Setenv("QUORATE_CONFIG", "")
+	t.Setenv("QUORATE_SERVER", "")
+	etc := filepath.Join(dir, "etc")
+	args := []string{"init", "--name", "w1", "--address", "10.0.1.11", "--site", "north", "--dir", etc, "--ca-key-out", filepath.Join(dir, "ca.pem")}
+	if code, out, errs := run(t, args...); code != 0 || !strings.Contains(out, "witnessctl member invite") {
+		t.Fatalf("%d\n%s%s", code, out, errs)
+	}
+	id := must.Get(pki.OpenIdentity(pki.NodeFiles(filepath.Join(etc, identityFolder))))(t)
+	if err := id.Now().CheckWitness("quorate", "w1", time.Now()); err != nil {
+		t.Error(err)
+	}
+	for _, name := range []string{"etc/identity/ca.key", "etc/identity/node.key", "etc/identity/gossip.key", "home/quorate/admin.key", "ca.pem"} {
+		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode().Perm() != 0o600 {
+			t.Errorf("%s: %v %v", name, info, err)
+		}
+	}
+	// The client knows now whom to ask, and who it is.
+	a := &app{servers: []string{defaultServer}}
+	if err := a.identify(false); err != nil || len(a.tls.Certificates) != 1 || a.tls.RootCAs == nil || a.servers[0] != "https://10.0.1.11:8080" {
+		t.Errorf("%v: %+v", err, a.servers)
+	}
+	// A second time changes nothing.
+	before, _ := os.ReadFile(filepath.Join(etc, daemonFile))
+	if code, _, errs := run(t, args...); code == 0 || !strings.Contains(errs, "witnessd.yaml is there already") || !strings.Contains(errs, "client.yaml is there already") {
+		t.Errorf("again: %d %s", code, errs)
+	}
+	if after, _ := os.ReadFile(filepath.Join(etc, daemonFile)); !bytes.Equal(before, after) {
+		t.Error("the configuration was written again")
+	}
+}
 
 // TestJoinEndsWithTheConfiguration: a machine with a configuration is a witness. If it is
 // there before the certificate, a power cut between the two leaves one that never starts.
 func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	now := time.Now()
-	ca, err := pki.NewAuthority("quorate", time.Hour, now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := pki.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), time.Hour, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(pki.NewAuthority("quorate", time.Hour, now))(t)
+	key := must.Get(pki.NewKey())(t)
+	cert := must.Get(ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), time.Hour, now))(t)
 	first := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var order httpapi.JoinOrder
 		if err := json.NewDecoder(r.Body).Decode(&order); err != nil {
@@ -51,15 +79,10 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	first.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw, ca.Cert.Raw}, PrivateKey: key}}}
 	first.StartTLS()
 	defer first.Close()
-	token, err := pki.NewToken(ca.Cert, []string{first.URL})
-	if err != nil {
-		t.Fatal(err)
-	}
+	token := must.Get(pki.NewToken(ca.Cert, []string{first.URL}))(t)
 	etc := t.TempDir()
 	hole := filepath.Join(etc, identityFolder, pki.NodeCertFile) // where no file can get
-	if err := os.MkdirAll(filepath.Join(hole, "x"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.MkdirAll(filepath.Join(hole, "x"), 0o700))
 	args := []string{"join", token.String(), "--name", "w2", "--address", "10.0.2.11", "--dir", etc, "--data", t.TempDir()}
 	if code, _, errs := run(t, args...); code == 0 {
 		t.Fatal("it joined without a certificate", errs)
@@ -67,9 +90,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(etc, daemonFile)); err == nil {
 		t.Error("there is a configuration, but no certificate")
 	}
-	if err := os.RemoveAll(hole); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.RemoveAll(hole))
 	home := t.TempDir()
 	t.Setenv("XDG_CONFIG_HOME", home)
 	if code, _, errs := run(t, args...); code != 0 {
@@ -85,9 +106,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 		t.Errorf("%v: %v", err, cert.Subject)
 	}
 	// A machine whose disk was lost is set up anew, though that client has no files now.
-	if err := os.RemoveAll(etc); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.RemoveAll(etc))
 	if code, _, errs := run(t, args...); code != 0 {
 		t.Errorf("after the loss of its disk: %d %s", code, errs)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/lab/memapi"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
@@ -36,19 +37,16 @@ func (m *membership) TransferLeadership(_ context.Context, name string) error {
 func TestMembers(t *testing.T) {
 	d := newDemo(t)
 	m := &membership{}
-	type body struct {
-		Leader  string
-		Members []httpapi.NodeMember
-	}
+
 	want[httpapi.Error](d, http.StatusNotFound, "DELETE", "/v1/members/w3", "")
-	d.api = httpapi.New(httpapi.Options{Backend: d.mem, Membership: m})
-	if got := call[body](d, "/v1/members"); got.Leader != "w1" || len(got.Members) != 3 {
+	d.serve(httpapi.Options{Membership: m})
+	if got := call[httpapi.MembersBody](d, "/v1/members"); got.Leader != "w1" || len(got.Members) != 3 {
 		t.Errorf("members: %+v", got)
 	}
-	want[body](d, http.StatusOK, "POST", "/v1/members", `{"name":"w4","peer":"10.1.0.4:7001"}`)
-	want[body](d, http.StatusOK, "DELETE", "/v1/members/w3", "")
-	want[body](d, http.StatusOK, "POST", "/v1/members/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
-	want[body](d, http.StatusOK, "POST", "/v1/members/w3/vote", `{"vote":false,"override":["member.spare"]}`)
+	want[httpapi.MembersBody](d, http.StatusOK, "POST", "/v1/members", `{"name":"w4","peer":"10.1.0.4:7001"}`)
+	want[httpapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", "")
+	want[httpapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
+	want[httpapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/vote", `{"vote":false,"override":["member.spare"]}`)
 	if got := want[httpapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "member.spare" {
 		t.Errorf("a dry run answers %+v", got.Verdict)
 	}
@@ -65,17 +63,17 @@ func TestMembers(t *testing.T) {
 
 // late hears of a removed witness only when it asks a quorum, as a follower does.
 type late struct {
-	*httpapi.Memory
+	*memapi.Backend
 	heard bool
 }
 
 func (l *late) Barrier(ctx context.Context) error {
 	l.heard = true
-	return l.Memory.Barrier(ctx)
+	return l.Backend.Barrier(ctx)
 }
 
 func (l *late) Node() httpapi.NodeInfo {
-	n := l.Memory.Node()
+	n := l.Backend.Node()
 	if l.heard {
 		n.Members = n.Members[:2]
 	}
@@ -84,7 +82,7 @@ func (l *late) Node() httpapi.NodeInfo {
 
 func TestChangeIsSeenInItsAnswer(t *testing.T) {
 	d := newDemo(t)
-	d.api = httpapi.New(httpapi.Options{Backend: &late{Memory: d.mem}, Membership: &membership{}})
+	d.serve(httpapi.Options{Backend: &late{Backend: d.mem}, Membership: &membership{}})
 	if got := want[httpapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", ""); len(got.Members) != 2 {
 		t.Errorf("after w3 was removed: %+v", got.Members)
 	}

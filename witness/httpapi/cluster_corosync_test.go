@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"encoding/json"
 	"net/http"
 	"testing"
 
@@ -28,19 +27,8 @@ func TestQuorumDevice(t *testing.T) {
 		op.Cluster, op.Node, op.Conn, op.Op = "files", 1, 1, uint64(i)
 		d.apply(witness.QnetdCmd{Owner: "w2", Boot: 1, Ops: []witness.QnetdOp{op}})
 	}
-	get := func(path string, want int, into any) {
-		t.Helper()
-		res, raw := d.call("GET", path, "")
-		if res.StatusCode != want {
-			t.Fatalf("GET %s: %d, want %d: %s", path, res.StatusCode, want, raw)
-		}
-		if err := json.Unmarshal([]byte(raw), into); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, name := range []string{"files", "labcluster"} {
-		var b httpapi.QnetdBody
-		get("/v1/qnetd?cluster="+name, http.StatusOK, &b)
+		b := call[httpapi.QnetdBody](d, "/v1/qnetd?cluster="+name)
 		if len(b.Clusters) != 1 || b.Clients != 1 || b.Active != 1 {
 			t.Fatalf("asked for %s: %+v", name, b)
 		}
@@ -50,19 +38,13 @@ func TestQuorumDevice(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 	}
-	var none httpapi.QnetdBody
-	get("/v1/qnetd?cluster=nosuch", http.StatusOK, &none)
-	if len(none.Clusters) != 0 {
+	if none := call[httpapi.QnetdBody](d, "/v1/qnetd?cluster=nosuch"); len(none.Clusters) != 0 {
 		t.Errorf("asked for no such cluster: %+v", none.Clusters)
 	}
-	var c struct {
-		Cluster httpapi.ClusterView `json:"cluster"`
-	}
-	get("/v1/clusters/files", http.StatusOK, &c)
-	if v := c.Cluster; v.State != httpapi.StateOK || v.Protection != httpapi.ProtectionNoCandidate || v.Members[0].Role != httpapi.RolePrimary || v.Members[1].Role != httpapi.RoleAbsent {
+	if v := call[httpapi.ClusterBody](d, "/v1/clusters/files").Cluster; v.State != httpapi.StateOK || v.Protection != httpapi.ProtectionNoCandidate || v.Members[0].Role != httpapi.RolePrimary || v.Members[1].Role != httpapi.RoleAbsent {
 		t.Errorf("%+v", v)
 	}
-	var role httpapi.RoleAnswer
-	get("/v1/clusters/files/role/primary/n1", http.StatusOK, &role)
-	get("/v1/clusters/files/role/primary/n2", http.StatusServiceUnavailable, &role)
+
+	want[httpapi.RoleAnswer](d, http.StatusOK, "GET", "/v1/clusters/files/role/primary/n1", "")
+	want[httpapi.RoleAnswer](d, http.StatusServiceUnavailable, "GET", "/v1/clusters/files/role/primary/n2", "")
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,17 +54,13 @@ func TestRequesterWithoutTheVote(t *testing.T) {
 		d := newDemo(t)
 		ask := func(who string, status int) {
 			t.Helper()
-			done := make(chan bool)
-			go func() {
-				defer close(done)
-				res, raw := d.call("POST", "/v1/fences", fmt.Sprintf(`{"op":"off","host":"db3","by":"stonith","reason":"lost","requester":%q,"wait":"5s"}`, who))
-				if res.StatusCode != status {
-					t.Errorf("%s: %d %s, want %d", who, res.StatusCode, raw, status)
-				}
-			}()
+			var asking sync.WaitGroup
+			asking.Go(func() {
+				d.expect(status, "POST", "/v1/fences", fmt.Sprintf(`{"op":"off","host":"db3","by":"stonith","reason":"lost","requester":%q,"wait":"5s"}`, who))
+			})
 			synctest.Wait()
 			d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice")
-			<-done
+			asking.Wait()
 		}
 		ask("pg2", http.StatusUnprocessableEntity)
 		ask("db2", http.StatusUnprocessableEntity)
@@ -75,9 +72,7 @@ func TestRequesterWithoutTheVote(t *testing.T) {
 func TestApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		cfg := d.config()
-		cfg.Clusters[0].Approval = witness.ApprovalTwoPerson
-		d.apply(witness.Configure{Config: cfg, By: "anna"})
+		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = witness.ApprovalTwoPerson })
 		settle := func() { d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice") }
 
 		first := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))

@@ -46,7 +46,7 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		{2, 2, `"address":"10.0.0.9"`, "false", "do not know it by 10.0.0.9"},
 	} {
 		d, door := guarded(t)
-		d.api = httpapi.New(httpapi.Options{Backend: d.mem, Access: door, Appliance: &box{}})
+		d.serve(httpapi.Options{Access: door, Appliance: &box{}})
 		post := func(heard int, path, body string) (bool, string) {
 			d.mem.Describe(func(n *httpapi.NodeInfo) {
 				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", Quorum: heard > 0, Members: []httpapi.NodeMember{

@@ -1,0 +1,219 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memapi"
+	"quorate/witness"
+	"quorate/witness/httpapi"
+)
+
+// doorman knows whoever the header Who names, and remembers who was refused.
+type doorman struct{ refused []string }
+
+func (d *doorman) Identify(r *http.Request) (witness.Who, error) {
+	name := r.Header.Get("Who")
+	if name == "" {
+		return witness.Who{}, &witness.Error{Code: witness.CodeUnknown, Rule: "access.unknown", Msg: "who are you?"}
+	}
+	kind := witness.Person
+	if strings.HasPrefix(name, "bot") {
+		kind = witness.Program
+	}
+	return witness.Who{Name: name, Kind: kind, Open: name == "early"}, nil
+}
+
+func (d *doorman) Admit(witness.Who, string, string) error { return nil }
+
+func (d *doorman) Refused(who witness.Who, _ string, why witness.Permit) {
+	d.refused = append(d.refused, who.Name+" "+why.Rule)
+}
+
+func (d *doorman) BreakGlass(context.Context, string, string, string, string) (string, time.Time, bool, error) {
+	return "qt_a_b", time.Now(), false, nil
+}
+
+// guarded is the demo with access control and one principal for each role.
+func guarded(t *testing.T) (*demo, *doorman) {
+	t.Helper()
+	d, door := newDemo(t), &doorman{}
+	d.serve(httpapi.Options{Access: door, Zone: func(string) (string, error) { return "", nil }})
+	d.apply(witness.LevelCmd{Level: witness.Level})
+	add := func(name, kind string, roles ...witness.Grant) {
+		d.apply(witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: kind, Roles: roles}, By: "test"})
+	}
+	add("admin", witness.Person, witness.Grant{Role: "admin"})
+	for _, role := range []string{"viewer", "operator", "approver", "fencer"} {
+		add(role, witness.Person, witness.Grant{Role: role})
+	}
+	add("half", witness.Person, witness.Grant{Role: "viewer", Cluster: "nothing"})
+	add("bot", witness.Program, witness.Grant{Role: "fencer", Cluster: "demo"})
+	d.apply(witness.CloseCluster{Cluster: "demo", By: "test"})
+	return d, door
+}
+
+// Whoever asks is whose identity was checked, whatever the order says.
+func TestNobodySignsAsSomebodyElse(t *testing.T) {
+	d, _ := guarded(t)
+	order := func(who, body string) witness.Request {
+		t.Helper()
+		return *want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
+	}
+	if r := order("fencer", `{"op":"off","host":"db3","by":"admin","reason":"x"}`); r.By != "fencer (admin)" || r.Principal != "fencer" {
+		t.Errorf("%+v", r)
+	}
+	if r := order("bot", `{"op":"off","host":"db2","requester":"db1","by":"anna","reason":"x"}`); r.By != "bot for anna" || r.Principal != "bot" || r.For != "anna" {
+		t.Errorf("%+v", r)
+	}
+	if r := order("fencer", `{"op":"off","host":"db3","reason":"x\nrequest 9 of admin, fence-off of db3, waits"}`); strings.Contains(r.Reason, "\n") {
+		t.Errorf("a reason makes lines of its own: %q", r.Reason)
+	}
+}
+
+// A body that nobody may send is not even read.
+func TestStrangersBodyIsNotRead(t *testing.T) {
+	d, _ := guarded(t)
+	res, _ := d.call("PUT", "/v1/config", strings.Repeat("x", 1<<20))
+	if res.StatusCode != http.StatusUnauthorized || res.Header.Get("WWW-Authenticate") == "" {
+		t.Errorf("%d %v", res.StatusCode, res.Header)
+	}
+}
+
+// Lists leave out what their reader may not see.
+func TestListsAreCut(t *testing.T) {
+	d, _ := guarded(t)
+	d.apply(witness.Certificate{Serial: "1", Kind: "principal", Name: "fencer", Until: 1, Left: -1})
+	for _, path := range []string{"/v1/status", "/v1/clusters", "/v1/fences", "/v1/fences/history", "/v1/events", "/v1/qnetd"} {
+		_, raw := d.call("GET", path, "", "Who", "half")
+		for _, secret := range []string{"demo", "db1", "pg1", "fencer"} {
+			if strings.Contains(raw, secret) {
+				t.Errorf("%s tells a viewer of another cluster about %s: %s", path, secret, raw)
+			}
+		}
+	}
+}
+
+// The checks of load balancers can be closed.
+func TestClosedRoles(t *testing.T) {
+	d, door := guarded(t)
+	d.serve(httpapi.Options{Access: door, ClosedRoles: true})
+	for who, want := range map[string]int{"": 401, "half": 403, "viewer": 200} {
+		for _, method := range []string{"GET", "OPTIONS"} {
+			d.expect(want, method, "/v1/clusters/demo/role/primary", "", "Who", who)
+		}
+	}
+	for _, path := range []string{"/healthz", "/readyz"} {
+		d.expect(http.StatusOK, "GET", path, "")
+	}
+}
+
+// The first principal comes with a token, and everybody else is out from then on.
+func TestFirstPrincipal(t *testing.T) {
+	d := newDemo(t)
+	d.apply(witness.LevelCmd{Level: witness.Level})
+	got := want[httpapi.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}]}`)
+	p, _ := d.mem.State().PrincipalOfToken(got.Info.ID)
+	id, hash, ok := witness.ParseSecret(witness.TokenPrefix, got.Token)
+	if p == nil || p.Name != "anna" || !ok || id != got.Info.ID || hash != p.Token(id).Hash {
+		t.Errorf("%+v", got)
+	}
+	second := want[httpapi.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/bob", `{"kind":"person","roles":[]}`)
+	if second.Token != "" {
+		t.Errorf("%+v", second)
+	}
+	raw := fmt.Sprintf("%+v", want[httpapi.AccessBody](d, http.StatusOK, "GET", "/v1/access", ""))
+	if strings.Contains(raw, hash) {
+		t.Error("a hash is shown")
+	}
+}
+
+// slow is a witness that applies nothing new until it asks a quorum.
+type slow struct {
+	*memapi.Backend
+	old *witness.State
+}
+
+func (s *slow) State() *witness.State {
+	if s.old != nil {
+		return s.old
+	}
+	return s.Backend.State()
+}
+
+func (s *slow) Barrier(context.Context) error {
+	s.old = nil
+	return nil
+}
+
+// An admin who was dropped finds no witness that still lets them make another one.
+func TestDroppedAdminAtASlowWitness(t *testing.T) {
+	d, door := guarded(t)
+	d.apply(witness.SetPrincipal{Principal: witness.Principal{Name: "eve", Kind: witness.Person, Roles: []witness.Grant{{Role: "admin"}}}, By: "test"})
+	before := d.mem.State()
+	d.apply(witness.DropPrincipal{Name: "eve", By: "test"})
+	for _, tc := range []struct{ method, path, body string }{
+		{"PUT", "/v1/access/principals/mallory", `{"kind":"person","roles":[{"role":"admin"}]}`},
+		{"PUT", "/v1/config", "sites: []"},
+		{"DELETE", "/v1/members/w3", ""},
+	} {
+		d.serve(httpapi.Options{Backend: &slow{d.mem, before}, Access: door})
+		d.expect(http.StatusForbidden, tc.method, tc.path, tc.body, "Who", "eve")
+	}
+}
+
+// A request may begin while a witness has not read its log yet, and knows of nobody.
+func TestRequestFromBeforeTheLogWasRead(t *testing.T) {
+	d, _ := guarded(t)
+	d.expect(http.StatusServiceUnavailable, "GET", "/v1/config", "", "Who", "early")
+}
+
+func TestUndecidedCallIsRefused(t *testing.T) {
+	d, _ := guarded(t)
+	d.api.Undecided("GET /v1/new")
+	d.expect(http.StatusForbidden, "GET", "/v1/new", "", "Who", "admin")
+}
+
+// This witness has applied its log up to somewhere before the first principal.
+func TestHalfwayBeforeTheLogWasRead(t *testing.T) {
+	d, door := guarded(t)
+	for _, c := range []struct {
+		method, path, body string
+		replayed           error
+	}{
+		{"GET", "/v1/config", "", witness.ErrNoQuorum},
+		{"POST", "/v1/fences", `{"op":"off","host":"db3","by":"x","reason":"x"}`, nil},
+		{"PUT", "/v1/access/principals/eve", `{"kind":"person","roles":[{"role":"admin"}]}`, nil},
+	} {
+		index := d.mem.State().Index
+		d.serve(httpapi.Options{Backend: &slow{d.mem, newDemo(t).mem.State()}, Access: door, Replayed: func(context.Context) error { return c.replayed }})
+		if res, raw := d.call(c.method, c.path, c.body, "Who", "early"); res.StatusCode != http.StatusServiceUnavailable || d.mem.State().Index != index {
+			t.Errorf("%s: %d %s", c.path, res.StatusCode, raw)
+		}
+	}
+}
+
+func TestOrdersWaitInPlacesOfTheirOwn(t *testing.T) {
+	d, _ := guarded(t)
+	url := d.listen()
+	for i := range 256 {
+		open(t, url+"/v1/events/stream", "Who", []string{"viewer", "half", "approver", "fencer"}[i%4])
+	}
+	if res, raw := d.call("POST", "/v1/fences", `{"op":"off","host":"db3","reason":"x","wait":"1ms"}`, "Who", "fencer"); res.StatusCode >= 400 {
+		t.Errorf("%d %s", res.StatusCode, raw)
+	}
+}
+
+func TestRoleCheckTellsStrangersNoReason(t *testing.T) {
+	d, _ := guarded(t)
+	why := d.mem.View().Health("demo").Why
+	for who, told := range map[string]bool{"": false, "half": false, "viewer": true} {
+		if _, raw := d.call("GET", "/v1/clusters/demo/role/primary", "", "Who", who); strings.Contains(raw, why) != told {
+			t.Errorf("%q: %s", who, raw)
+		}
+	}
+}

@@ -1,0 +1,247 @@
+package httpapi_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memapi"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/httpapi"
+)
+
+// ledger stands below the API wherever somebody can change something, and notes in
+// whose name that happens.
+type ledger struct {
+	*memapi.Backend
+	mu   sync.Mutex
+	seen []witness.Attribution
+}
+
+func (l *ledger) note(ctx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.seen = append(l.seen, *cmp.Or(witness.AttributionOf(ctx), &witness.Attribution{}))
+}
+
+func (l *ledger) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
+	l.note(ctx)
+	return l.Backend.Propose(ctx, c)
+}
+
+func (l *ledger) JudgeMember(context.Context, witness.MemberChange) (witness.MemberVerdict, error) {
+	return witness.MemberVerdict{}, nil
+}
+
+func (l *ledger) ChangeMember(ctx context.Context, _ witness.MemberChange) (witness.MemberVerdict, error) {
+	l.note(ctx)
+	return witness.MemberVerdict{}, nil
+}
+func (l *ledger) TransferLeadership(context.Context, string) error { return nil }
+
+func (l *ledger) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
+	return cfg, nil
+}
+
+func (l *ledger) Rotate(ctx context.Context, _ string) (uint64, error) {
+	l.note(ctx)
+	return 1, nil
+}
+
+func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ string) (string, error) {
+	l.note(ctx)
+	return "token", nil
+}
+
+func (l *ledger) Join(context.Context, httpapi.JoinOrder, string) (httpapi.JoinAnswer, error) {
+	return httpapi.JoinAnswer{}, nil
+}
+
+func (l *ledger) Issue(ctx context.Context, _, _, _ string, _ time.Duration, _ string) (string, string, error) {
+	l.note(ctx)
+	return "", "", nil
+}
+func (l *ledger) Take(int64, []byte) error { return nil }
+
+func (l *ledger) Install(ctx context.Context, _ string) (string, error) {
+	l.note(ctx)
+	return "1.0.0", nil
+}
+
+var (
+	everybody = []string{"admin", "approver", "fencer", "half", "operator", "viewer"}
+	readers   = []string{"admin", "approver", "fencer", "operator", "viewer"}
+	admins    = []string{"admin"}
+)
+
+// calls has one for every operation, and the principals of guarded that pass.
+var calls = map[string]struct {
+	path, body string
+	pass       []string // nobody's name is needed if it is nil
+}{
+	"status":            {"/v1/status", "", everybody},
+	"list-members":      {"/v1/members", "", everybody},
+	"drift":             {"/v1/drift", "", readers},
+	"hardware":          {"/v1/hardware", "", readers},
+	"put-update":        {"/v1/update", "x", admins},
+	"get-appliance":     {"/v1/appliance", "", readers},
+	"set-appliance":     {"/v1/appliance", `{"settings":{}}`, admins},
+	"confirm-appliance": {"/v1/appliance/confirm", `{"id":"x"}`, admins},
+	"install-update":    {"/v1/update", "", admins},
+	"add-member":        {"/v1/members", `{"name":"w4","peer":"x:1"}`, admins},
+	"remove-member":     {"/v1/members/w4", "", admins},
+	"backup-status":     {"/v1/backup", "", readers},
+	"make-backup":       {"/v1/backup", "", admins},
+	"replace-member":    {"/v1/members/w4/replace", `{"name":"w5","peer":"x:1"}`, admins},
+	"set-vote":          {"/v1/members/w4/vote", `{"vote":true}`, admins},
+	"update-member":     {"/v1/members/w4/address", `{"peer":"10.0.0.4:7400"}`, admins},
+	"check-members":     {"/v1/members/check", "", readers},
+	"move-leader":       {"/v1/leader", `{"to":"w2"}`, admins},
+	"list-clusters":     {"/v1/clusters", "", everybody},
+	"get-cluster":       {"/v1/clusters/demo", "", readers},
+	"explain-cluster":   {"/v1/clusters/demo/explain", "", readers},
+	"cluster-history":   {"/v1/clusters/demo/history", "", readers},
+	"switchover":        {"/v1/clusters/demo/switchover", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"prepare-cluster":   {"/v1/clusters/demo/prepare", `{"state":"prepare","reason":"r"}`, []string{"admin", "operator"}},
+	"cluster-role":      {"/v1/clusters/demo/role/primary", "", nil},
+	"member-role":       {"/v1/clusters/demo/role/primary/pg1", "", nil},
+	"list-fences":       {"/v1/fences", "", everybody},
+	"get-fence":         {"/v1/fences/99999", "", readers},
+	"follow-fence":      {"/v1/fences/99999/events", "", readers},
+	"fence-history":     {"/v1/fences/history", "", everybody},
+	"fence-test":        {"/v1/hosts/db1/fence-test", "", []string{"admin", "fencer", "operator"}},
+	"fence":             {"/v1/fences", `{"op":"off","host":"db3","reason":"r"}`, []string{"admin", "fencer"}},
+	"confirm-off":       {"/v1/hosts/db2/confirm-off", `{"reason":"r"}`, []string{"admin", "fencer"}},
+	"get-request":       {"/v1/requests/99999", "", readers},
+	"approve":           {"/v1/requests/99999/approve", `{"reason":"r"}`, []string{"admin", "approver"}},
+	"deny":              {"/v1/requests/99999/deny", `{"reason":"r"}`, []string{"admin", "approver"}},
+	"get-config":        {"/v1/config", "", readers},
+	"put-config":        {"/v1/config?confirm=demo", "sites: [{name: new}]", admins},
+	"patch-config":      {"/v1/config", "sites: [{name: new}]", admins},
+	"delete-config":     {"/v1/config?name=cluster/demo&confirm=demo", "", admins},
+	"validate-config":   {"/v1/config/validate", "sites: []", readers},
+	"get-secrets":       {"/v1/secrets", "", readers},
+	"rotate-secrets":    {"/v1/secrets/rotate", `{"reason":"r"}`, admins},
+	"list-events":       {"/v1/events", "", everybody},
+	"follow-events":     {"/v1/events/stream", "", everybody},
+	"audit":             {"/v1/audit", "", everybody},
+	"audit-keys":        {"/v1/audit/keys", "", everybody},
+	"audit-export":      {"/v1/audit/export", "", readers},
+	"epoch-token":       {"/v1/clusters/demo/token?member=pg1&nonce=0123456789abcdef", "", admins},
+	"list-zones":        {"/v1/dns", "", everybody},
+	"show-zone":         {"/v1/dns/example.org", "", readers},
+	"list-zone-keys":    {"/v1/zone-keys", "", everybody},
+	"order-zone-key":    {"/v1/zone-keys/db.example.org", `{}`, admins},
+	"propagation":       {"/v1/propagation", "", readers},
+	"list-foreign":      {"/v1/foreign", "", everybody},
+	"list-pools":        {"/v1/pools", "", readers},
+	"order-pool":        {"/v1/pools/web", `{"state":"clear","reason":"r"}`, []string{"admin", "operator"}},
+	"trace-name":        {"/v1/trace?name=a.test", "", readers},
+	"qnetd":             {"/v1/qnetd", "", everybody},
+	"list-access":       {"/v1/access", "", readers},
+	"invite":            {"/v1/invites", `{}`, admins},
+	"join":              {"/v1/join", `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`, nil},
+	"issue-certificate": {"/v1/certificates", `{"name":"admin","request":""}`, admins},
+	"list-certificates": {"/v1/certificates", "", readers},
+	"whoami":            {"/v1/access/me", "", everybody},
+	"set-principal":     {"/v1/access/principals/eve", `{"kind":"person","roles":[{"role":"viewer"}]}`, admins},
+	"drop-principal":    {"/v1/access/principals/half", "", admins},
+	"new-token":         {"/v1/access/principals/viewer/tokens", `{}`, admins},
+	"revoke-token":      {"/v1/access/tokens/none", "", admins},
+	"new-glass":         {"/v1/access/break-glass", `{"count":1}`, admins},
+	"break-glass":       {"/v1/access/break-glass/use", `{"code":"x","by":"anna","reason":"r"}`, nil},
+	"review-access":     {"/v1/access/review", `{"principals":["viewer"],"reason":"r"}`, admins},
+	"close-cluster":     {"/v1/access/close/none", `{"reason":"r"}`, admins},
+}
+
+// For every operation of the OpenAPI document: which roles pass. One that is not in calls fails.
+func TestEveryOperation(t *testing.T) {
+	d, _ := guarded(t)
+	described := d.described()
+	var cancel func()
+	d.ctx, cancel = context.WithCancel(t.Context())
+	cancel() // streams end at once, and nothing is changed
+	for route, id := range described {
+		tc, known := calls[id]
+		if !known {
+			t.Errorf("%s (%s): say in the table calls how it is called, and who passes", route, id)
+			continue
+		}
+		for _, name := range append([]string{""}, everybody...) {
+			res, body := d.call(route[0], tc.path, tc.body, "Who", name)
+			passed := res.StatusCode != http.StatusForbidden && res.StatusCode != http.StatusUnauthorized
+			if want := tc.pass == nil || slices.Contains(tc.pass, name); passed != want {
+				t.Errorf("%s as %q: %d %s", id, name, res.StatusCode, body)
+			}
+			if name == "" && tc.pass != nil && res.StatusCode != http.StatusUnauthorized {
+				t.Errorf("%s without a name: %d", id, res.StatusCode)
+			}
+		}
+	}
+}
+
+// Every operation but a GET keeps who asked, whom they named, why, and the ticket, unless it says here why not.
+func TestEveryChangeSaysWho(t *testing.T) {
+	reads := map[string]string{
+		"validate-config":   "it only looks",
+		"fence-test":        "it only looks",
+		"epoch-token":       "it signs what is so",
+		"make-backup":       "it is a copy for whoever asks",
+		"confirm-appliance": "set-appliance is what counts",
+		"put-update":        "install-update is what counts",
+		"join":              "the invitation says who let it in",
+		"break-glass":       "who and why are required, and there is no principal yet",
+	}
+	d, door := guarded(t)
+	l := &ledger{Backend: d.mem}
+	d.serve(httpapi.Options{
+		Backend: l, Access: door, Membership: l, Secrets: l, Identity: l, Updates: l, Appliance: &box{},
+		NewZoneKey: func(zone string, _ bool) (witness.AddZoneKey, error) {
+			return witness.AddZoneKey{Key: witness.ZoneKey{Zone: zone, ID: "1"}}, nil
+		},
+	})
+	want := witness.Attribution{Principal: "admin", By: "Jörg Ann Lee", Reason: "kernel } update", Ticket: "CHG-4711"}
+	for route, id := range d.described() {
+		tc, known := calls[id]
+		if !known || route[0] == "GET" || reads[id] != "" { // TestEveryOperation tells of what is not known
+			continue
+		}
+		fresh, _ := guarded(t)
+		l.Backend, l.seen = fresh.mem, nil
+		last := l.State().LastEvent()
+		res, raw := d.call(route[0], tc.path, tc.body, "Who", "admin",
+			httpapi.HeaderBy, want.By, httpapi.HeaderReason, want.Reason, httpapi.HeaderTicket, want.Ticket)
+		if len(l.seen) == 0 || l.seen[0] != want {
+			t.Errorf("%s is in the name of %+v: %d %s", id, l.seen, res.StatusCode, raw)
+		}
+		for _, ev := range l.State().Events(last + 1) {
+			if ev.Who == nil || *ev.Who != want {
+				t.Errorf("%s: the event %q is in the name of %+v", id, ev.Text, ev.Who)
+			}
+		}
+	}
+}
+
+// docs/http-api.md names every path and every code with its status.
+func TestDocumentation(t *testing.T) {
+	raw := must.Read(t, "../../docs/http-api.md")
+	text := strings.ReplaceAll(string(raw), "`…/role/{role}/{member}`", "`GET /v1/clusters/{cluster}/role/{role}/{member}`")
+	for route := range newDemo(t).described() {
+		if entry := route[0] + " " + route[1]; !strings.Contains(text, "`"+entry+"`") && !strings.Contains(text, "`"+entry+"?") {
+			t.Errorf("docs/http-api.md does not tell of %s", entry)
+		}
+	}
+	for _, code := range []witness.Code{
+		witness.CodeInvalid, witness.CodeNotFound, witness.CodeConflict, witness.CodeRefused, witness.CodeGuarded, witness.CodeNoQuorum,
+		witness.CodeUnproven, witness.CodeExhausted, witness.CodeInternal,
+	} {
+		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.Status(code)))
+	}
+}
