@@ -12,6 +12,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/fencing/simulated"
+	"quorate/test/lab/memapi"
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
@@ -37,7 +38,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 	}()
 	fencer := &fence.Fencer{Drivers: drivers.Fence("w1", nil), AllowLocal: true, Timing: fencing.Timing{Contact: 30e9, Call: 30e9}}
 	api := httpapi.New(httpapi.Options{
-		Backend: httpapi.NewMemory(httpapi.NodeInfo{Name: "w1", Quorum: true}), Checks: drivers.Checks(fencer.CheckSettings), DeclaredDevices: declaredDevices("w1", fencer),
+		Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Quorum: true}), Checks: drivers.Checks(fencer.CheckSettings), DeclaredDevices: declaredDevices("w1", fencer),
 	})
 	validate := func(lines ...string) httpapi.Checked {
 		t.Helper()

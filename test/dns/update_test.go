@@ -14,14 +14,14 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab/memlog"
 	"quorate/witness"
-	"quorate/witness/httpapi"
 	"quorate/witness/zone/view"
 )
 
 // logSource answers from a state machine in memory.
 type logSource struct {
-	*httpapi.Memory
+	*memlog.Node
 	view.Builder
 	t    *testing.T
 	mu   sync.Mutex
@@ -46,7 +46,7 @@ func (l *logSource) View() *dnsfailover.View {
 // TestUpdates lets nsupdate and knsupdate write records, over UDP and TCP, with conditions and
 // from many sides at once.
 func TestUpdates(t *testing.T) {
-	source := &logSource{t: t, Memory: httpapi.NewMemory(httpapi.NodeInfo{Name: "w1", Quorum: true, Term: 1})}
+	source := &logSource{t: t, Node: memlog.New()}
 	for _, cmd := range []witness.Command{
 		witness.Bootstrap{ClusterID: 1, Level: witness.Level},
 		witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"quorate/test/lab/memapi"
 	"quorate/witness/httpapi"
 )
 
@@ -37,7 +38,7 @@ func (r *callsRig) httpDoor() door {
 	fill := strings.NewReplacer("{cluster}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
 		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch")
 	d := door{}
-	for pattern, id := range httpapi.New(httpapi.Options{Backend: httpapi.NewMemory(httpapi.NodeInfo{})}).Calls() {
+	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {
 		method, path, _ := strings.Cut(fill.Replace(pattern), " ")
 		body := httpInputs[id]
 		if strings.HasPrefix(body, "?") {

@@ -16,18 +16,18 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/escape/escapetest"
 	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
 )
 
 // fixture is the real state machine behind the real API, with BMCs that do what the
 // test wants.
 type fixture struct {
 	t      *testing.T
-	mem    *httpapi.Memory
+	mem    *memapi.Backend
 	server *httptest.Server
 	silent atomic.Int64 // so many more times the BMCs do not answer
 	asleep atomic.Bool  // no leader works
@@ -36,44 +36,20 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := &fixture{t: t, mem: httpapi.NewMemory(httpapi.NodeInfo{
+	w := &fixture{t: t, mem: memapi.New(httpapi.NodeInfo{
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, Quorum: true,
 		Members: []httpapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
 	})}
-	raw := must.Read(t, "testdata/lab.yaml")
-	cfg, faults := manifest.Load("lab.yaml", raw, nil)
-	if cfg == nil {
-		t.Fatal(faults)
-	}
-	w.apply(witness.Bootstrap{ClusterID: 1})
-	w.apply(witness.Configure{Config: *cfg, By: "anna"})
+	w.mem.Declare(t, "testdata/lab.yaml")
 	w.server = httptest.NewServer(httpapi.New(httpapi.Options{Backend: w.mem}))
-	stop, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			changed := w.mem.Changed()
-			w.work()
-			select {
-			case <-changed:
-			case <-stop:
-				return
-			}
-		}
-	}()
-	t.Cleanup(func() {
-		close(stop)
-		<-done
-		w.server.Close()
-	})
+	t.Cleanup(w.server.Close)
+	t.Cleanup(w.mem.Beside(w.work))
 	return w
 }
 
 func (w *fixture) apply(cmd witness.Command) {
 	w.t.Helper()
-	if _, err := w.mem.Propose(context.Background(), cmd); err != nil {
-		w.t.Errorf("apply %T: %v", cmd, err)
-	}
+	w.mem.Do(w.t, cmd)
 }
 
 // work does what the leader and the BMCs do.
@@ -81,7 +57,7 @@ func (w *fixture) work() {
 	if w.asleep.Load() {
 		return
 	}
-	err := w.mem.Settle(context.Background(), func(act *witness.Action) witness.Finished {
+	w.mem.Settle(w.t, func(act *witness.Action) witness.Finished {
 		f := witness.Finished{Action: act.ID, Executor: "w1", Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "the BMC says so, twice"}
 		switch {
 		case w.silent.Add(-1) >= 0:
@@ -93,9 +69,6 @@ func (w *fixture) work() {
 		}
 		return f
 	})
-	if err != nil {
-		w.t.Error(err)
-	}
 }
 
 // agent calls the agent as Pacemaker does and returns its exit code, its output

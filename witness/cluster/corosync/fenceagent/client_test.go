@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
@@ -29,12 +30,12 @@ import (
 
 // cutOff is a witness without its quorum, until it has one.
 type cutOff struct {
-	*httpapi.Memory
+	*memapi.Backend
 	elected atomic.Bool
 }
 
 func (c *cutOff) Node() httpapi.NodeInfo {
-	n := c.Memory.Node()
+	n := c.Backend.Node()
 	n.Quorum = c.elected.Load()
 	return n
 }
@@ -43,7 +44,7 @@ func (c *cutOff) Barrier(ctx context.Context) error {
 	if !c.elected.Load() {
 		return witness.ErrNoQuorum
 	}
-	return c.Memory.Barrier(ctx)
+	return c.Backend.Barrier(ctx)
 }
 
 // silent accepts connections and never answers.
@@ -82,7 +83,7 @@ func TestNobodyLetsTheAgentIn(t *testing.T) {
 
 func TestEveryWitnessIsTried(t *testing.T) {
 	w := newFixture(t)
-	alone := httptest.NewServer(httpapi.New(httpapi.Options{Backend: &cutOff{Memory: w.mem}}))
+	alone := httptest.NewServer(httpapi.New(httpapi.Options{Backend: &cutOff{Backend: w.mem}}))
 	t.Cleanup(alone.Close)
 	wrong := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(wrong.Close)
@@ -106,7 +107,7 @@ func TestNobodyAnswers(t *testing.T) {
 // Witnesses that elect a leader answer soon: the agent waits for it.
 func TestWaitsForALeader(t *testing.T) {
 	w := newFixture(t)
-	alone := &cutOff{Memory: w.mem}
+	alone := &cutOff{Backend: w.mem}
 	asked := make(chan struct{}, 1)
 	api := httpapi.New(httpapi.Options{Backend: alone})
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
