@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // board makes the folders of a machine from testdata: "path = content" is a file,
@@ -19,9 +21,7 @@ func board(t *testing.T, name string) Root {
 		return root
 	}
 	raw, err := os.ReadFile(filepath.Join("testdata", name+".txt"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	for line := range strings.Lines(string(raw)) {
 		path, content, file := strings.Cut(strings.TrimSuffix(line, "\n"), " = ")
 		if strings.HasPrefix(line, "#") {
@@ -34,9 +34,7 @@ func board(t *testing.T, name string) Root {
 		} else if err == nil {
 			err = os.Symlink(target, root.path(link))
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 	}
 	return root
 }
@@ -122,12 +120,8 @@ func TestThrottled(t *testing.T) {
 	} {
 		r := Root(t.TempDir())
 		dir := r.path("sys/devices/platform/soc/soc:firmware")
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, "get_throttled"), []byte(bits+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.MkdirAll(dir, 0o755))
+		must.NoError(t, os.WriteFile(filepath.Join(dir, "get_throttled"), []byte(bits+"\n"), 0o644))
 		if got := r.Power(); got != want {
 			t.Errorf("%s: %+v", bits, got)
 		}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func TestGeneration(t *testing.T) {
@@ -18,9 +20,7 @@ func TestGeneration(t *testing.T) {
 	page := append(make([]byte, 40), "\x67\x45\x23\x01\xab\x89\xef\xcd\x01\x23\x45\x67\x89\xab\xcd\xef"...)
 	for size, want := range map[int]string{56: "01234567-89ab-cdef-0123-456789abcdef", 55: ""} {
 		file := root.path(GenerationFile)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, page[:size], 0o600)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, page[:size], 0o600)))
 		if id, err := root.Generation(); id != want || (err != nil) != (want == "") {
 			t.Errorf("%d bytes: %q, %v", size, id, err)
 		}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"quorate/test/must"
 )
 
 // These tests are the first process of a virtual machine, which TestKernel in
@@ -65,10 +67,7 @@ func TestWatchdog(t *testing.T) {
 		want time.Duration
 		got  int
 	}{{1e6 * time.Second, 2046}, {0, 1}, {3 * time.Second, 3}} {
-		dog, err := r.Arm(c.want)
-		if err != nil {
-			t.Fatal(err)
-		}
+		dog := must.Get(r.Arm(c.want))(t)
 		if dog.Timeout != c.got || dog.Identity != all[0].Identity {
 			t.Errorf("wanted %s: %+v", c.want, dog.Watchdog)
 		}
@@ -81,9 +80,7 @@ func TestWatchdog(t *testing.T) {
 		if c.got == 3 { // stay alive for longer than that
 			for range 12 {
 				time.Sleep(500 * time.Millisecond)
-				if err := dog.Feed(); err != nil {
-					t.Fatal(err)
-				}
+				must.NoError(t, dog.Feed())
 			}
 		}
 		if err := dog.Close(); err != nil {
@@ -103,9 +100,7 @@ func TestLines(t *testing.T) {
 		t.Fatalf("before anything: driven %t, %v", driven, err)
 	}
 	for _, want := range []bool{true, false, true} {
-		if err := lines.Drive(chip, 5, want); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, lines.Drive(chip, 5, want))
 		if high, driven, err := lines.Read(chip, 5); err != nil || high != want || !driven {
 			t.Errorf("after %t: %t, driven %t, %v", want, high, driven, err)
 		}

@@ -13,19 +13,16 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"quorate/test/must"
 )
 
 func TestLED(t *testing.T) {
 	r := board(t, "pi4")
-	lamp, err := r.LED(AnyLED)
-	if err != nil {
-		t.Fatal(err)
-	}
+	lamp := must.Get(r.LED(AnyLED))(t)
 	shown := map[string]State{}
 	for state := range blinks {
-		if err := lamp.Show(state); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, lamp.Show(state))
 		dir := "sys/class/leds/ACT"
 		pattern := strings.Join([]string{r.text(dir, "trigger"), r.text(dir, "delay_on"), r.text(dir, "delay_off")}, " ")
 		if strings.HasPrefix(pattern, "none") {
@@ -50,16 +47,9 @@ func TestLED(t *testing.T) {
 
 func TestButton(t *testing.T) {
 	r := board(t, "cm5")
-	if err := os.MkdirAll(r.path("dev/input"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Mkfifo(r.path("dev/input/event0"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	f, err := os.OpenFile(r.path("dev/input/event0"), os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.MkdirAll(r.path("dev/input"), 0o755))
+	must.NoError(t, unix.Mkfifo(r.path("dev/input/event0"), 0o600))
+	f := must.Get(os.OpenFile(r.path("dev/input/event0"), os.O_RDWR, 0))(t)
 	defer f.Close()
 	code := uint16(0)
 	send := func(kind uint16, value uint32) {
@@ -68,9 +58,7 @@ func TestButton(t *testing.T) {
 		binary.NativeEndian.PutUint16(event[eventSize-8:], kind)
 		binary.NativeEndian.PutUint16(event[eventSize-6:], code)
 		binary.NativeEndian.PutUint32(event[eventSize-4:], value)
-		if _, err := f.Write(event); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(f.Write(event))(t)
 	}
 	const long = 50 * time.Millisecond
 	send(1, 0) // let go before we listened
@@ -120,18 +108,12 @@ func TestButton(t *testing.T) {
 func TestNamedButton(t *testing.T) {
 	r := Root(t.TempDir())
 	device := r.path("sys/class/input/event3/device/device")
-	if err := os.MkdirAll(device, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(r.path("sys/class/input/event3/device/name"), []byte("button@11\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.MkdirAll(device, 0o755))
+	must.NoError(t, os.WriteFile(r.path("sys/class/input/event3/device/name"), []byte("button@11\n"), 0o644))
 	if got := r.Buttons(); len(got) > 0 {
 		t.Errorf("any key is a button: %s", got)
 	}
-	if err := os.Symlink("../../../bus/platform/drivers/gpio-keys", device+"/driver"); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Symlink("../../../bus/platform/drivers/gpio-keys", device+"/driver"))
 	if got := r.Buttons(); !slices.Equal(got, []string{"event3"}) {
 		t.Errorf("got %v", got)
 	}

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // TestKernel runs kernel_test.go on a real kernel with a real watchdog, GPIO chip and
@@ -43,9 +45,7 @@ func TestKernel(t *testing.T) {
 	}
 	archive.add(t, "TRAILER!!!", "")
 	initrd := filepath.Join(dir, "initrd")
-	if err := os.WriteFile(initrd, archive.Bytes(), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(initrd, archive.Bytes(), 0o600))
 	images, _ := filepath.Glob(filepath.Join(kernel, "boot/vmlinuz-*"))
 	if len(images) != 1 {
 		t.Fatalf("kernels: %v", images)
@@ -57,14 +57,9 @@ func TestKernel(t *testing.T) {
 	c := exec.CommandContext(ctx, "qemu-system-aarch64", "-M", "virt", "-cpu", "cortex-a57", "-m", "256", "-display", "none", "-nic", "none",
 		"-serial", "stdio", "-monitor", "unix:"+monitor+",server=on,wait=off", "-device", "i6300esb", "-action", "watchdog=reset",
 		"-kernel", images[0], "-initrd", initrd, "-append", "console=ttyAMA0 panic=-1 quiet -- -test.v")
-	out, err := c.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(c.StdoutPipe())(t)
 	c.Stderr = os.Stderr
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, c.Start())
 	var log []string
 	var presses sync.WaitGroup
 	stop, let := context.WithCancel(ctx)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 func TestForecast(t *testing.T) {
@@ -100,10 +102,7 @@ func TestTroubles(t *testing.T) {
 
 // The real machine under the test: whatever it is, nothing fails.
 func TestThisMachine(t *testing.T) {
-	dir, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
+	dir := must.Get(os.Getwd())(t)
 	m := NewMonitor("/", dir)
 	m.Look(time.Now())
 	r := m.Look(time.Now().Add(settled))
@@ -121,12 +120,8 @@ func TestRunning(t *testing.T) {
 			"proc/sys/kernel/random/boot_id": id, "sys/class/watchdog/watchdog0/bootstatus": watchdog,
 		} {
 			full := r.path(path)
-			if err := os.MkdirAll(full[:strings.LastIndex(full, "/")], 0o755); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(full, []byte(text+"\n"), 0o644); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, os.MkdirAll(full[:strings.LastIndex(full, "/")], 0o755))
+			must.NoError(t, os.WriteFile(full, []byte(text+"\n"), 0o644))
 		}
 	}
 	for _, step := range []struct {
@@ -147,9 +142,7 @@ func TestRunning(t *testing.T) {
 			t.Fatalf("%+v: %q, %v", step, got, err)
 		}
 		if step.orderly {
-			if err := end(); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, end())
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func TestSecureBoot(t *testing.T) {
@@ -12,13 +14,9 @@ func TestSecureBoot(t *testing.T) {
 	if got := r.SecureBoot(); got != "" || r.MayStart() != nil {
 		t.Errorf("without UEFI: %q", got)
 	}
-	if err := os.MkdirAll(filepath.Join(dir, efiVariables), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.MkdirAll(filepath.Join(dir, efiVariables), 0o700))
 	set := func(name string, value ...byte) {
-		if err := os.WriteFile(filepath.Join(dir, efiVariables, name), append([]byte{6, 0, 0, 0}, value...), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.WriteFile(filepath.Join(dir, efiVariables, name), append([]byte{6, 0, 0, 0}, value...), 0o600))
 	}
 	for _, c := range []struct {
 		on, setup byte

@@ -2,9 +2,7 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,34 +15,15 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"quorate/hw"
-	"quorate/test/ports"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
-// answerOf returns status and body of the answer to a request; one without a body is a GET.
-func answerOf(t *testing.T, url, token, body string) string {
+// answerOf returns status and body of the answer to a request as one text.
+func answerOf(t *testing.T, method, url, token, body string) string {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+url, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if body != "" {
-		req.Method = http.MethodPost
-		req.Header.Set("Content-Type", "application/json")
-	}
-	if token != "" {
-		req.Header.Set("Authorization", "Bearer "+token)
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	raw, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return res.Status + " " + string(raw)
+	status, raw := ask(t, method, url, token, body)
+	return fmt.Sprintf("%d %s", status, raw)
 }
 
 func person(name, role string) witness.SetPrincipal {
@@ -53,6 +32,7 @@ func person(name, role string) witness.SetPrincipal {
 
 // TestBehindAtEveryDoor: whom a witness without the others does not know, they may know.
 func TestBehindAtEveryDoor(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	secret := func(prefix, id string) string { return witness.Secret(prefix, id, strings.Repeat("s", 40)) }
 	known, other := secret(witness.TokenPrefix, "bob"), secret(witness.TokenPrefix, "eve")
@@ -62,18 +42,15 @@ func TestBehindAtEveryDoor(t *testing.T) {
 		c.eventually("principals", func() error { _, err := c.nodes[0].node.Propose(c.ctx, cmd); return err })
 	}
 	api := c.nodes[0].HTTP
-	conn, err := grpc.NewClient(c.etcd[0], grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get(grpc.NewClient(c.nodes[0].Etcd, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
 	defer conn.Close()
 	read := func(token string) string {
 		return fmt.Sprint(pb.NewKVClient(conn).Range(metadata.AppendToOutgoingContext(c.ctx, "token", token), &pb.RangeRequest{Key: []byte("x"), Serializable: true}))
 	}
 	doors := map[string]func() string{ // by what a witness in touch says
-		"the token is wrong": func() string { return answerOf(t, api+"/v1/status", other, "") },
+		"the token is wrong": func() string { return answerOf(t, "GET", api+"/v1/status", other, "") },
 		"no break-glass code": func() string {
-			return answerOf(t, api+"/v1/access/break-glass/use", "", `{"by":"eve","reason":"fire","code":"`+secret(witness.GlassPrefix, "one")+`"}`)
+			return answerOf(t, "POST", api+"/v1/access/break-glass/use", "", `{"by":"eve","reason":"fire","code":"`+secret(witness.GlassPrefix, "one")+`"}`)
 		},
 		"authentication failed": func() string {
 			return fmt.Sprint(pb.NewAuthClient(conn).Authenticate(c.ctx, &pb.AuthenticateRequest{Name: "eve", Password: other}))
@@ -81,46 +58,36 @@ func TestBehindAtEveryDoor(t *testing.T) {
 		"invalid auth token": func() string { return read(other) },
 		"permission denied":  func() string { return read(known) },
 	}
-	for final, ask := range doors {
-		waitFor(t, final, func() bool { return strings.Contains(ask(), final) })
+	for final, knock := range doors {
+		waitFor(t, final, func() bool { return strings.Contains(knock(), final) })
 	}
 	c.stop[1]()
 	c.stop[2]()
 	waitFor(t, "it is alone", c.nodes[0].node.Behind)
-	for final, ask := range doors {
-		if got := ask(); !regexp.MustCompile(`^503 .*has not caught up|Unavailable.*no leader`).MatchString(got) {
+	for final, knock := range doors {
+		if got := knock(); !regexp.MustCompile(`^503 .*has not caught up|Unavailable.*no leader`).MatchString(got) {
 			t.Errorf("in the place of %q: %s", final, got)
 		}
 	}
-	if got := answerOf(t, api+"/v1/status", known, ""); !strings.HasPrefix(got, "200") {
+	if got := answerOf(t, "GET", api+"/v1/status", known, ""); !strings.HasPrefix(got, "200") {
 		t.Errorf("somebody who is known: %s", got)
 	}
 }
 
 // TestOldEventsAreNoNews: a restart applies the log again.
 func TestOldEventsAreNoNews(t *testing.T) {
-	peer := ports.Addr(t)
-	cfg := &Config{
-		Clear: []string{portPeer, portHTTP}, Node: "w1", Data: t.TempDir(), Peers: map[string]string{"w1": peer},
-		Peer: PeerConfig{Listen: peer}, HTTP: ListenConfig{Listen: "127.0.0.1:0"},
-	}
-	cfg.setDefaults()
+	t.Parallel()
+	cfg := inClear(t, "w1", nil)
 	life := func(text string) string {
-		f, err := os.Create(filepath.Join(t.TempDir(), "log"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		f := must.Get(os.Create(filepath.Join(t.TempDir(), "log")))(t)
 		defer f.Close()
-		s, stop := serveLogged(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
+		s, stop := serve(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
 		waitFor(t, text, func() bool {
 			_, err := s.node.Propose(t.Context(), witness.AuditNote{Node: "w1", Kind: witness.NoteDisk, Text: text})
 			return err == nil
 		})
 		stop()
-		raw, err := os.ReadFile(f.Name())
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Read(t, f.Name())
 		return string(raw)
 	}
 	life("of last week")
@@ -140,7 +107,7 @@ func TestAdviceForAnAppliance(t *testing.T) {
 	c.stop[2]()
 	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().Witnesses().Word.OK() })
 	for _, path := range []string{"/v1/drift", "/v1/status"} {
-		if got := answerOf(t, c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"on":"w3"`) || !strings.Contains(got, "power button") {
+		if got := answerOf(t, "GET", c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"on":"w3"`) || !strings.Contains(got, "power button") {
 			t.Errorf("%s: %s", path, got)
 		}
 	}

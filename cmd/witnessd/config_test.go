@@ -1,10 +1,11 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 func load(t *testing.T, text string) (*Config, error) {
@@ -14,11 +15,7 @@ func load(t *testing.T, text string) (*Config, error) {
 
 func loadIn(t *testing.T, dir, text string) (*Config, error) {
 	t.Helper()
-	path := filepath.Join(dir, "witnessd.yaml")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return LoadConfig(path)
+	return LoadConfig(must.Write(t, filepath.Join(dir, "witnessd.yaml"), text))
 }
 
 func TestConfigDefaults(t *testing.T) {
@@ -31,9 +28,7 @@ peer: {listen: 0.0.0.0:7400}
 etcd: {listen: 10.0.0.1:2379}
 http: {listen: 10.0.0.1:8080}
 `)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	if cfg.Peer.Advertise != "10.0.0.1:7400" || cfg.Etcd.Advertise != "http://10.0.0.1:2379" || cfg.Cluster != "quorate" ||
 		!filepath.IsAbs(cfg.Data) || cfg.Timing.Election != cfg.Timing.Heartbeat {
 		t.Errorf("defaults: %+v", cfg)
@@ -42,14 +37,7 @@ http: {listen: 10.0.0.1:8080}
 
 func TestConfigFaultsAllAtOnce(t *testing.T) {
 	_, err := load(t, "peer: {listen: here}\netcd: {advertise: nowhere}\n")
-	if err == nil {
-		t.Fatal("a configuration full of faults is taken")
-	}
-	for _, want := range []string{"node:", "data:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:"} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("nothing about %s in:\n%v", want, err)
-		}
-	}
+	wantFaults(t, err, "node:", "data:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:")
 }
 
 func TestConfigUnknownKeys(t *testing.T) {
@@ -60,10 +48,7 @@ func TestConfigUnknownKeys(t *testing.T) {
 }
 
 func TestInstallPageExample(t *testing.T) {
-	raw, err := os.ReadFile("../../docs/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Read(t, "../../docs/install.md")
 	_, rest, _ := strings.Cut(string(raw), "```yaml\n")
 	example, _, ok := strings.Cut(rest, "```")
 	if !ok {
@@ -77,19 +62,11 @@ func TestInstallPageExample(t *testing.T) {
 }
 
 func TestDNSTransferConfig(t *testing.T) {
-	dir := t.TempDir()
 	load := func(dns string) (*Config, error) {
-		path := filepath.Join(dir, "node.yaml")
-		text := "clear: [peer, http]\nnode: w1\ndata: d\npeers: {w1: 127.0.0.1:1}\npeer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n" + dns
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return LoadConfig(path)
+		return load(t, "clear: [peer, http]\nnode: w1\ndata: d\npeers: {w1: 127.0.0.1:1}\npeer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n"+dns)
 	}
 	cfg, err := load("  rate_limit: 0\n  transfer:\n    keys: [{name: xfr.test, secret: c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0}]\n    allow: [10.0.0.0/8]\n    notify: [{address: \"10.0.0.1:53\", key: xfr.test}]\n")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	if got := cfg.DNS.Transfer.transfer(); len(got.Keys) != 1 || len(got.Allow) != 1 || len(got.Notify) != 1 || cfg.DNS.rateLimit() != 0 {
 		t.Errorf("%+v, rate limit %d", got, cfg.DNS.rateLimit())
 	}
@@ -120,15 +97,31 @@ dns:
   update:
     keys: [{name: acme.test, secret: short}]
 `)
-	if err == nil {
-		t.Fatal("a configuration full of faults is taken")
-	}
-	for _, want := range []string{
+	wantFaults(t, err,
 		"line 2: there is no setting nod here", "node: give this witness a name", `"127.0.0.2" of w2 is not host:port`, `line 7: "15" has to be a time with its unit`, `line 10: "many" has to be a number`,
 		`line 12: "10.0.9.0/33" is no network`, `line 13: "nowhere" is no address`, "dns.update: TSIG key acme.test.",
-	} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("nothing about %s in:\n%v", want, err)
-		}
+	)
+}
+
+// TestPackagedExample loads the example that the packages bring.
+func TestPackagedExample(t *testing.T) {
+	if _, err := LoadConfig("../../image/package/witnessd.yaml"); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestTrustPublic reads every certificate of the list.
+func TestTrustPublic(t *testing.T) {
+	trustPublic()
+	trustPublic() // a second time would panic without the Once
+}
+
+// TestRestoreNeedsNoCertificates: a machine that lost everything has none; its authority comes with the backup.
+func TestRestoreNeedsNoCertificates(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "witnessd.yaml")
+	text := "node: w1\ndata: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
+	must.Write(t, path, text)
+	if _, err := readConfig(path, &Config{restoring: true}); err != nil {
+		t.Error(err)
 	}
 }

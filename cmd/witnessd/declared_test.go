@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/simulated"
 	"quorate/test/lab/memapi"
+	"quorate/test/must"
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
@@ -21,21 +21,12 @@ import (
 // TestDeclaredDevicesAreAsked: a device that cannot be right is a fault before it is declared, with what was found and what
 // would fit; one that does not answer is a warning. Nothing is written to any.
 func TestDeclaredDevicesAreAsked(t *testing.T) {
+	t.Parallel()
 	bmc, err := simulated.New(simulated.Config{
 		Systems: []simulated.System{{ID: "A", SerialNumber: "SN-A"}, {ID: "B", SerialNumber: "SN-B", HostName: "db2.example.org"}}, PDUs: []simulated.PDU{{SerialNumber: "PDU-7"}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	served := make(chan error, 1)
-	go func() { served <- bmc.Run(ctx) }()
-	defer func() {
-		stop()
-		if err := <-served; err != nil {
-			t.Error(err)
-		}
-	}()
+	must.NoError(t, err)
+	must.Run(t, bmc.Run)
 	fencer := &fence.Fencer{Drivers: drivers.Fence("w1", nil), AllowLocal: true, Timing: fencing.Timing{Contact: 30e9, Call: 30e9}}
 	api := httpapi.New(httpapi.Options{
 		Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Quorum: true}), Checks: drivers.Checks(fencer.CheckSettings), DeclaredDevices: declaredDevices("w1", fencer),

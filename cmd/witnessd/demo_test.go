@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,14 +19,20 @@ import (
 	"quorate/cmd/witnessd/demo"
 )
 
+// demoHosts is held by the demo that runs: its hosts have fixed addresses and ports.
+var demoHosts sync.Mutex
+
 // TestDemo plays the whole demo: three real witnesses, Redfish BMCs, a killed
 // primary. It fails unless the loser was proven off before the grant.
 func TestDemo(t *testing.T) {
+	t.Parallel()
+	demoHosts.Lock()
+	defer demoHosts.Unlock()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	var out, logs bytes.Buffer
 	err := demo.Run(ctx, demo.Options{Out: &out, Start: func(ctx context.Context, n demo.Node) error {
-		log := slog.New(slog.DiscardHandler)
+		log := quietly
 		if n.Name == "w1" {
 			log = slog.New(slog.NewTextHandler(&logs, nil))
 		}
@@ -42,13 +49,16 @@ func TestDemo(t *testing.T) {
 // TestTroublesOfTheDemo breaks things in the demo that stays, by the commands that it
 // prints, and then does only what status says until all is well.
 func TestTroublesOfTheDemo(t *testing.T) {
+	t.Parallel()
+	demoHosts.Lock()
+	defer demoHosts.Unlock()
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	r, w := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
 		err := demo.Run(ctx, demo.Options{Out: w, Stay: true, Start: func(ctx context.Context, n demo.Node) error {
-			return Run(ctx, Options{Config: demoConfig(n), Log: slog.New(slog.DiscardHandler)})
+			return Run(ctx, Options{Config: demoConfig(n), Log: quietly})
 		}})
 		_ = w.CloseWithError(io.EOF)
 		ended <- err
@@ -86,17 +96,8 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	}
 	do := func(what string) {
 		t.Helper()
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, orders[what], http.NoBody)
-		if err != nil {
-			t.Fatalf("%s: %v in %v", what, err, orders)
-		}
-		res, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = res.Body.Close()
-		if res.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %s", orders[what], res.Status)
+		if status, raw := ask(t, "POST", strings.TrimPrefix(orders[what], "http://"), "", ""); status != http.StatusOK {
+			t.Fatalf("%s: %d %s", orders[what], status, raw)
 		}
 	}
 	until("protected: ")

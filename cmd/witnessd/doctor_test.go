@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness/doctor"
 )
@@ -40,17 +41,12 @@ func askDoctor(t *testing.T, config string) string {
 func TestDoctor(t *testing.T) {
 	dir := t.TempDir()
 	config, data := filepath.Join(dir, "witnessd.yaml"), filepath.Join(dir, "data")
-	peer, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	peer := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer peer.Close()
 	write := func(http, other string) {
 		t.Helper()
 		text := "node: w1\ndata: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nclear: [peer, http]\n"
-		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, config, text)
 	}
 	want := func(when, ids string) {
 		t.Helper()
@@ -65,23 +61,14 @@ func TestDoctor(t *testing.T) {
 	want("a port that is taken, a peer that is away", "ports peers")
 
 	write("127.0.0.1:0", peer.Addr().String())
-	cfg, err := LoadConfig(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := must.Get(LoadConfig(config))(t)
 	if err := cfg.forDoctor(t.Context()).OpenLog(); err != nil { // it makes the data directory as the witness does
 		t.Fatal(err)
 	}
 	want("after a run", "")
-	if err := os.Chmod(data, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Chmod(data, 0o755))
 	want("others may read the keys", "data-owner")
-	if err := os.Chmod(data, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(data, "raft", "stable.db"), []byte("no database"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.Chmod(data, 0o700))
+	must.Write(t, filepath.Join(data, "raft", "stable.db"), "no database")
 	want("a damaged log", "log")
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -17,63 +16,31 @@ import (
 	"time"
 
 	"quorate/fencing/simulated"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
 
-// call asks a witness and returns the status and the body of its answer.
-func (c *trio) call(node int, method, path, body string) (int, []byte) {
-	c.Helper()
-	req, err := http.NewRequestWithContext(c.ctx, method, "http://"+c.nodes[node].HTTP+path, strings.NewReader(body))
-	if err != nil {
-		c.Fatal(err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	if method == http.MethodPut {
-		req.Header.Set("Content-Type", "application/yaml")
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		c.Fatal(err)
-	}
-	defer res.Body.Close()
-	raw, err := io.ReadAll(res.Body)
-	if err != nil {
-		c.Fatal(err)
-	}
-	return res.StatusCode, raw
+// withBMC serves a BMC, and returns it with the configuration in which it fences db1.
+func withBMC(t *testing.T, cfg simulated.Config) (*simulated.BMC, string) {
+	bmc := must.Get(simulated.New(cfg))(t)
+	must.Run(t, bmc.Run)
+	return bmc, fmt.Sprintf(`
+devices:
+- {name: bmc1, driver: redfish, settings: {url: %q, username: %s, password: %s, cert_sha256: %q}}
+hosts:
+- {name: db1, addresses: [127.0.0.9], fence: [{level: 1, device: bmc1}]}
+`, bmc.URL(), cfg.User, cfg.Password, bmc.Fingerprint())
 }
 
 // Three real witnesses and a BMC that speaks Redfish: every one of them can use
 // the device, whose password none of them has written down; a reboot comes to
 // its end on any of them.
 func TestFencingByThreeWitnesses(t *testing.T) {
+	t.Parallel()
 	const password = "correct-horse-battery"
 	c := startTrio(t)
-	bmc, err := simulated.New(simulated.Config{User: "op", Password: password, Systems: []simulated.System{{HostName: "db1"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	bctx, stop := context.WithCancel(context.Background())
-	served := make(chan error, 1)
-	go func() { served <- bmc.Run(bctx) }()
-	t.Cleanup(func() {
-		stop()
-		if err := <-served; err != nil {
-			t.Error(err)
-		}
-	})
-	config := fmt.Sprintf(`
-devices:
-- {name: bmc1, driver: redfish, settings: {url: %q, username: op, password: %s, cert_sha256: %q}}
-hosts:
-- {name: db1, addresses: [127.0.0.9], fence: [{level: 1, device: bmc1}]}
-`, bmc.URL(), password, bmc.Fingerprint())
-	c.eventually("the configuration is applied", func() error {
-		if status, raw := c.call(1, "PUT", "/v1/config?by=anna", config); status != http.StatusOK {
-			return fmt.Errorf("%d %s", status, raw)
-		}
-		return nil
-	})
+	_, config := withBMC(t, simulated.Config{User: "op", Password: password, Systems: []simulated.System{{HostName: "db1"}}})
+	c.apply(1, config)
 	for i := range c.nodes {
 		c.eventually(name(i)+" can use the BMC", func() error {
 			var body struct{ Test httpapi.FenceTest }
@@ -97,19 +64,15 @@ hosts:
 		t.Errorf("rotate: %d %s", status, raw)
 	}
 	c.eventually("the secret is sealed anew", func() error {
-		var body httpapi.SecretsBody
-		_, raw := c.call(1, "GET", "/v1/secrets", "")
-		if err := json.Unmarshal(raw, &body); err != nil || body.Version != 2 || body.Sealed != 1 || body.Old != 0 || body.Clear != 0 {
-			return fmt.Errorf("%s (%w)", raw, err)
-		}
-		return nil
+		body := get[httpapi.SecretsBody](t, c.nodes[1], "/v1/secrets")
+		return unless(body.Version == 2 && body.Sealed == 1 && body.Old == 0 && body.Clear == 0, body)
 	})
 	if status, raw := c.call(0, "POST", "/v1/fences", `{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`); status != http.StatusOK {
 		t.Errorf("off after the rotation: %d %s", status, raw)
 	}
 	for i := range c.nodes {
 		c.stop[i]()
-		if found := filesWith(t, c.data[i], password); len(found) > 0 {
+		if found := filesWith(t, c.nodes[i].cfg.Data, password); len(found) > 0 {
 			t.Errorf("%s has the password in %v", name(i), found)
 		}
 	}
@@ -142,46 +105,13 @@ func filesWith(t *testing.T, dir, text string) []string {
 func TestRebootGoesOnElsewhere(t *testing.T) {
 	t.Parallel() // it waits
 	c := startTrio(t)
-	bmc, err := simulated.New(simulated.Config{Password: "secret-of-bmc", Systems: []simulated.System{{HostName: "db1"}}, Delay: 3 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	bctx, stop := context.WithCancel(context.Background())
-	served := make(chan error, 1)
-	go func() { served <- bmc.Run(bctx) }()
-	t.Cleanup(func() {
-		stop()
-		if err := <-served; err != nil {
-			t.Error(err)
-		}
-	})
-	config := fmt.Sprintf(`
-devices:
-- {name: bmc1, driver: redfish, settings: {url: %q, username: admin, password: secret-of-bmc, cert_sha256: %q}}
-hosts:
-- {name: db1, addresses: [127.0.0.9], fence: [{level: 1, device: bmc1}]}
-`, bmc.URL(), bmc.Fingerprint())
-	c.eventually("the configuration is applied", func() error {
-		if status, raw := c.call(0, "PUT", "/v1/config?by=anna", config); status != http.StatusOK {
-			return fmt.Errorf("%d %s", status, raw)
-		}
-		return nil
-	})
+	bmc, config := withBMC(t, simulated.Config{User: "admin", Password: "secret-of-bmc", Systems: []simulated.System{{HostName: "db1"}}, Delay: 3 * time.Second})
+	c.apply(0, config)
 	leader := c.leader()
 	other := (leader + 1) % 3
 	order := `{"op":"reboot","host":"db1","by":"anna","reason":"test","key":"once"}`
-	c.eventually("the reboot is taken", func() error {
-		if status, raw := c.call(other, "POST", "/v1/fences", order); status != http.StatusAccepted {
-			return fmt.Errorf("%d %s", status, raw)
-		}
-		return nil
-	})
-	c.eventually("the machine is told to go off", func() error {
-		if len(bmc.Commands()) == 0 {
-			return errors.New("no command yet")
-		}
-		return nil
-	})
+	c.until(http.StatusAccepted, other, "POST", "/v1/fences", order)
+	waitFor(t, "the machine is told to go off", func() bool { return len(bmc.Commands()) > 0 })
 	c.stop[leader]() // the machine needs 3 s more: the proof is for somebody else to find
 	c.eventually("the reboot is over", func() error {
 		var body httpapi.RequestBody
@@ -209,51 +139,26 @@ hosts:
 // alive, since it keeps a connection to one of them: that stands in the status long before
 // it counts, and no power-off by that BMC is called proven.
 func TestWrongDeviceIsNoProof(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
-	bmc, err := simulated.New(simulated.Config{User: "op", Password: "pw", Systems: []simulated.System{{HostName: "spare", Power: "Off"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	bctx, stop := context.WithCancel(context.Background())
-	served := make(chan error, 1)
-	go func() { served <- bmc.Run(bctx) }()
-	t.Cleanup(func() {
-		if err := <-served; err != nil {
-			t.Error(err)
-		}
-	})
+	_, config := withBMC(t, simulated.Config{User: "op", Password: "pw", Systems: []simulated.System{{HostName: "spare", Power: "Off"}}})
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
-	asks := make(chan error, 1) // db1 runs, and asks w2 for something now and then
-	go func() {
+	must.Run(t, func(ctx context.Context) error { // db1 runs, and asks w2 for something now and then
 		client := http.Client{Transport: &http.Transport{DialContext: from.DialContext}}
 		defer client.CloseIdleConnections()
-		for bctx.Err() == nil {
+		for ctx.Err() == nil {
 			if res, err := client.Get("http://" + c.nodes[1].HTTP + "/v1/status"); err == nil {
 				_, _ = io.Copy(io.Discard, res.Body)
 				_ = res.Body.Close()
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
-		asks <- nil
-	}()
-	t.Cleanup(func() { stop(); <-asks })
-	config := fmt.Sprintf(`
-devices:
-- {name: bmc1, driver: redfish, settings: {url: %q, username: op, password: pw, cert_sha256: %q}}
-hosts:
-- {name: db1, addresses: [127.0.0.9], fence: [{level: 1, device: bmc1}]}
-`, bmc.URL(), bmc.Fingerprint())
-	c.eventually("the configuration is applied", func() error {
-		if status, raw := c.call(1, "PUT", "/v1/config?by=anna", config); status != http.StatusOK {
-			return fmt.Errorf("%d %s", status, raw)
-		}
 		return nil
 	})
+	c.apply(1, config)
 	c.eventually("the wrong device stands in the status", func() error {
-		if _, raw := c.call(2, "GET", "/v1/status", ""); !bytes.Contains(raw, []byte("bmc1 says off of db1, which is alive: db1 still answers w2")) {
-			return fmt.Errorf("%s", raw)
-		}
-		return nil
+		_, raw := c.call(2, "GET", "/v1/status", "")
+		return unless(bytes.Contains(raw, []byte("bmc1 says off of db1, which is alive: db1 still answers w2")), string(raw))
 	})
 	if status, raw := c.call(0, "POST", "/v1/fences", `{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`); status == http.StatusOK || !bytes.Contains(raw, []byte("db1 still answers w2")) {
 		t.Errorf("off by the BMC of another machine: %d %s", status, raw)

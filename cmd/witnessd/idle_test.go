@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // TestIdleWritesNothing: three witnesses that nobody asks for anything write no byte
@@ -19,13 +21,9 @@ func TestIdleWritesNothing(t *testing.T) {
 	written := func() (n int64) {
 		t.Helper()
 		raw, err := os.ReadFile("/proc/self/io")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 		_, after, _ := strings.Cut(string(raw), "\nwrite_bytes: ")
-		if _, err := fmt.Sscan(after, &n); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(fmt.Sscan(after, &n))(t)
 		return n
 	}
 	if written() == 0 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"quorate/image"
+	"quorate/test/must"
 )
 
 var manDir = goflag.String("man", "", "write the manual pages to this folder")
@@ -19,9 +20,7 @@ func TestManPages(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
-	if err := image.ManPages(command(), "8", dir); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, image.ManPages(command(), "8", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witnessd.8"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)

@@ -104,7 +104,7 @@ func (p *parts) openTrust() (err error) {
 		Node: node, Behind: node.Behind, Waits: func() string { return node.View().Witnesses().Why },
 		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
 	})
-	p.rejected.Record = p.gate.Stranger
+	p.rejected.Record = p.gate.Rejected
 	return nil
 }
 

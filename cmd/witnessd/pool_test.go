@@ -9,18 +9,16 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/ports"
-
 	"github.com/miekg/dns"
+
+	"quorate/test/must"
+	"quorate/test/ports"
 )
 
 // web is a small web server on its own loopback address.
 func web(t *testing.T, ip string, port int) (listener net.Listener) {
 	t.Helper()
-	l, err := net.Listen("tcp", fmt.Sprintf("%s:%d", ip, port))
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", fmt.Sprintf("%s:%d", ip, port)))(t)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "well") }), ReadHeaderTimeout: time.Second}
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(l) }()
@@ -71,6 +69,7 @@ func (c *trio) answered(name string, want ...string) time.Duration {
 // Three real witnesses look at two web servers: when one dies, all of them name the other;
 // a person's word counts at once.
 func TestPoolOfThreeWitnesses(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	first := web(t, "127.0.0.21", ports.Port(t))
 	port := first.Addr().(*net.TCPAddr).Port
@@ -86,12 +85,7 @@ pools:
   - {name: a, addresses: [127.0.0.21], level: 1}
   - {name: b, addresses: [127.0.0.22], level: 2}
 `, port)
-	c.eventually("the configuration is applied", func() error {
-		if code, body := c.call(0, http.MethodPut, "/v1/config?by=test", config); code != http.StatusOK {
-			return fmt.Errorf("%d %s", code, body)
-		}
-		return nil
-	})
+	c.apply(0, config)
 	c.answered("www.web.test.", "127.0.0.21")
 	force := func(order string) {
 		t.Helper()
@@ -115,19 +109,10 @@ pools:
 // A key that was made on one witness signs on all of them, with the same signatures, and
 // nobody sees its private half.
 func TestZoneKeyOfThreeWitnesses(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
-	c.eventually("the configuration is applied", func() error {
-		if code, body := c.call(0, http.MethodPut, "/v1/config?by=test", "zones: [{name: web.test, ns: [{name: ns, address: 127.0.0.1}]}]"); code != http.StatusOK {
-			return fmt.Errorf("%d %s", code, body)
-		}
-		return nil
-	})
-	c.eventually("a key is made", func() error { // the witnesses need their data key first
-		if code, body := c.call(1, http.MethodPost, "/v1/zone-keys/web.test", `{"by":"anna"}`); code != http.StatusOK {
-			return fmt.Errorf("%d %s", code, body)
-		}
-		return nil
-	})
+	c.apply(0, "zones: [{name: web.test, ns: [{name: ns, address: 127.0.0.1}]}]")
+	c.until(http.StatusOK, 1, "POST", "/v1/zone-keys/web.test", `{"by":"anna"}`) // the witnesses need their data key first
 	ask := func(node int, typ uint16) []dns.RR {
 		m := new(dns.Msg).SetQuestion("web.test.", typ)
 		m.SetEdns0(1232, true)

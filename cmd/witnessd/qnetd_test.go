@@ -3,54 +3,19 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
-	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/client"
 	"quorate/witness/cluster/corosync/wire"
 )
 
-// ballot is three real witnesses in this process that serve the quorum device of
-// one two-node cluster in plain text.
-type ballot struct {
-	*testing.T
-	nodes [3]*parts
-	stop  [3]func()
-}
-
-func startBallot(t *testing.T) *ballot {
-	b := &ballot{T: t}
-	peers := map[string]string{}
-	for i := range 3 {
-		peers[name(i)] = ports.Addr(t)
-	}
-	for i := range 3 {
-		cfg := Config{
-			Clear: []string{portPeer, portHTTP, portEtcd},
-			Node:  name(i), Data: filepath.Join(t.TempDir(), name(i)), Peers: peers, Peer: PeerConfig{Listen: peers[name(i)]},
-			HTTP: ListenConfig{Listen: "127.0.0.1:0"}, Qnetd: QnetdConfig{Listen: "127.0.0.1:0", TLS: "off"},
-		}
-		cfg.setDefaults()
-		ctx, cancel := context.WithCancel(context.Background())
-		ready, done := make(chan *parts, 1), make(chan error, 1)
-		go func() {
-			done <- Run(ctx, Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *parts) { ready <- s }})
-		}()
-		b.stop[i] = sync.OnceFunc(func() {
-			cancel()
-			if err := <-done; err != nil {
-				t.Errorf("%s: %v", name(i), err)
-			}
-		})
-		t.Cleanup(b.stop[i])
-		b.nodes[i] = <-ready
-	}
+// startQuorumDevice starts a trio that serves one two-node cluster in plain text.
+func startQuorumDevice(t *testing.T) *trio {
+	b := startTrio(t)
 	b.eventually("the cluster is declared", func() error {
 		_, err := b.nodes[0].node.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
 			Hosts: []witness.Host{{Name: "h1", Addresses: []string{"127.0.0.1"}}, {Name: "h2", Addresses: []string{"127.0.0.2"}}},
@@ -63,20 +28,9 @@ func startBallot(t *testing.T) *ballot {
 	return b
 }
 
-func (b *ballot) eventually(what string, f func() error) {
-	b.Helper()
-	var err error
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-		if err = f(); err == nil {
-			return
-		}
-	}
-	b.Fatalf("%s: not within %s: %v", what, patience, err)
-}
-
 // voter is one qdevice client that notes what it is told.
 type voter struct {
-	b    *ballot
+	b    *trio
 	id   uint32
 	conn *client.Conn
 	mu   sync.Mutex
@@ -89,7 +43,7 @@ type voter struct {
 const heartbeat = 1000 // ms
 
 // connect makes a session of a node on one of the witnesses.
-func (b *ballot) connect(id uint32, at int, ring wire.RingID, members ...uint32) *voter {
+func (b *trio) connect(id uint32, at int, ring wire.RingID, members ...uint32) *voter {
 	b.Helper()
 	v := &voter{b: b, id: id, ring: ring}
 	b.eventually(fmt.Sprintf("node %d connects to %s", id, name(at)), func() error {
@@ -195,7 +149,8 @@ func (v *voter) over() error {
 }
 
 func TestQnetdSplit(t *testing.T) {
-	b := startBallot(t)
+	t.Parallel()
+	b := startQuorumDevice(t)
 	both := wire.RingID{NodeID: 1, Seq: 9}
 	one, two := b.connect(1, 0, both, 1, 2), b.connect(2, 1, both, 1, 2)
 	b.eventually("both nodes have the vote", one.wants(wire.ACK))
@@ -230,28 +185,15 @@ func TestQnetdSplit(t *testing.T) {
 }
 
 func TestQnetdLeaderChange(t *testing.T) {
-	b := startBallot(t)
+	t.Parallel()
+	b := startQuorumDevice(t)
 	both := wire.RingID{NodeID: 1, Seq: 9}
-	leader := 0
-	b.eventually("somebody leads", func() error {
-		for i, n := range b.nodes {
-			if n.node.IsLeader() {
-				leader = i
-				return nil
-			}
-		}
-		return fmt.Errorf("nobody leads")
-	})
+	leader := b.leader()
 	one, two := b.connect(1, (leader+1)%3, both, 1, 2), b.connect(2, (leader+2)%3, both, 1, 2)
 	b.eventually("both nodes have the vote", one.wants(wire.ACK))
 	b.eventually("both nodes have the vote", two.wants(wire.ACK))
 	b.stop[leader]()
-	b.eventually("another one leads", func() error {
-		if b.nodes[(leader+1)%3].node.IsLeader() || b.nodes[(leader+2)%3].node.IsLeader() {
-			return nil
-		}
-		return fmt.Errorf("nobody leads")
-	})
+	waitFor(t, "another one leads", func() bool { return b.nodes[(leader+1)%3].node.IsLeader() || b.nodes[(leader+2)%3].node.IsLeader() })
 	two.membership(wire.RingID{NodeID: 2, Seq: 13}, 2)
 	one.membership(wire.RingID{NodeID: 1, Seq: 13}, 1)
 	b.eventually("the winner has the vote", one.wants(wire.ACK))

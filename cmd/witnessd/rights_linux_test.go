@@ -48,7 +48,7 @@ func TestRightsAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	s, stop := serveLogged(t, cfg, escape.Logger(log, 0, false))
+	s, stop := serve(t, cfg, escape.Logger(log, 0, false))
 	defer stop()
 	said, _ := os.ReadFile("log")
 	want(string(said), `ERROR.*witnessd.yaml holds a secret.*chmod`, `ERROR.*node.key holds a secret`)

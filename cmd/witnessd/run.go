@@ -18,6 +18,7 @@ import (
 	"quorate/witness/leader"
 	"quorate/witness/member/machine"
 	"quorate/witness/metrics"
+	"quorate/witness/pool/check"
 )
 
 // Options is what Run needs.
@@ -68,7 +69,7 @@ func (p *parts) workers() []worker {
 		// Looking at hosts.
 		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: timing}).Run,
 		(&probe.Writes{Node: node, Log: log, Timing: timing, Dial: dialHosts}).Run,
-		(&probe.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
+		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Zones.
 

@@ -10,6 +10,7 @@ import (
 
 	"quorate/cmd/witnessctl/cli"
 	"quorate/image/appliance"
+	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/backup"
@@ -24,23 +25,19 @@ func initialised(t *testing.T) *Config {
 	if cli.Run(t.Context(), args, strings.NewReader(""), &said, &said) != cli.ExitOK {
 		t.Fatal(&said)
 	}
-	cfg, err := LoadConfig(filepath.Join(dir, "witnessd.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := must.Get(LoadConfig(filepath.Join(dir, "witnessd.yaml")))(t)
 	return cfg
 }
 
 // TestRestoreKeepsTheAuthority: with another one, every certificate of people and databases would be void.
 func TestRestoreKeepsTheAuthority(t *testing.T) {
+	t.Parallel()
 	old, peer, from := initialised(t), ports.Addr(t), t.TempDir()
 	old.Peers["w1"], old.Peer, old.HTTP.Listen = peer, PeerConfig{Listen: peer}, "127.0.0.1:0"
 	old.Etcd.Listen, old.DNS.Listen, old.Qnetd.Listen = "", "", ""
 	private, public, err := backup.NewKey("test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, stop := serve(t, old)
+	must.NoError(t, err)
+	s, stop := serve(t, old, quietly)
 	waitFor(t, "an authority, and a key for backups", func() bool {
 		_, err := s.node.Propose(t.Context(), witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}})
 		return err == nil && s.node.State().Authority() != nil
@@ -48,16 +45,12 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	raw, err := s.backups.Make()
 	stop()
 	file, key := filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile)
-	if err := errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)))
 
 	for _, keyless := range []bool{false, true} {
 		other := initialised(t)
 		if keyless { // as after its first start
-			if err := os.Remove(filepath.Join(filepath.Dir(other.file), "identity", "ca.key")); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, os.Remove(filepath.Join(filepath.Dir(other.file), "identity", "ca.key")))
 		}
 		if _, err := run(t, "", "restore", "--config", other.file, "--backup", file, "--key", key); err == nil || !strings.Contains(err.Error(), "another authority") {
 			t.Errorf("into the folder of another cluster: %v", err)
@@ -75,10 +68,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	if err != nil || strings.Contains(out, "--") {
 		t.Fatal(out, err)
 	}
-	cfg, err := LoadConfig(filepath.Join(dir, "witnessd.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := must.Get(LoadConfig(filepath.Join(dir, "witnessd.yaml")))(t)
 	if cfg.Cluster != "lab" || cfg.Peer.Gossip == "" || !cfg.identity.Now().Authorities[0].Equal(old.identity.Now().Authorities[0]) {
 		t.Errorf("an appliance gets %+v", cfg)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/cmd/witnessctl/cli"
+	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/audit/archive"
@@ -59,10 +60,7 @@ func (d *doors) send(method, target string, body any) []byte {
 	if strings.HasPrefix(target, d.Etcd) {
 		req.URL.Scheme = "https"
 	}
-	res, err := (&http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: d.certs}}).RoundTrip(req)
-	if err != nil {
-		d.Fatal(err)
-	}
+	res := must.Get((&http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: d.certs}}).RoundTrip(req))(d)
 	defer res.Body.Close()
 	raw, _ = io.ReadAll(res.Body)
 	return raw
@@ -120,10 +118,7 @@ func (d *doors) people(i int, say func(input string) string) {
 	pem, _ := d.ca.KeyPEM()
 	key, _ := pki.ParseKey(pem)
 	subject := pkix.Name{CommonName: strings.ToValidUTF8(say("login"), "?")}
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: subject, NotAfter: d.ca.Cert.NotAfter}, d.ca.Cert, key.Public(), key)
-	if err != nil {
-		d.Fatal(err)
-	}
+	der := must.Get(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: subject, NotAfter: d.ca.Cert.NotAfter}, d.ca.Cert, key.Public(), key))(d)
 	stranger := *d
 	stranger.certs = []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}
 	stranger.send("POST", d.Etcd+"/v3/kv/range", object{"key": []byte(say("key"))})
@@ -141,15 +136,10 @@ func TestHostileText(t *testing.T) {
 	cfg, err := loadIn(t, dir, fmt.Sprintf(`{node: w1, data: data, peers: {w1: %[1]q}, peer: {listen: %[1]q}, clear: [peer, http], fencing: {allow_local: true},
 http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {listen: %q, update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: %q}]}}}`,
 		ports.Addr(t), ports.Addr(t), ports.Addr(t), ports.Addr(t), ports.Addr(t), textSecret))
-	if err != nil {
-		t.Fatal(err)
-	}
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
+	log := must.Get(os.Create(filepath.Join(t.TempDir(), "log")))(t)
 	defer log.Close()
-	services, stop := serveLogged(t, cfg, slog.New(slog.NewMultiHandler(escape.Logger(log, slog.LevelDebug, false).Handler(), escape.Logger(log, slog.LevelDebug, true).Handler())))
+	services, stop := serve(t, cfg, slog.New(slog.NewMultiHandler(escape.Logger(log, slog.LevelDebug, false).Handler(), escape.Logger(log, slog.LevelDebug, true).Handler())))
 	defer stop()
 	d := &doors{T: t, parts: services, ca: ca}
 	waitFor(t, "the configuration is applied", func() bool {

@@ -14,19 +14,15 @@ import (
 	"time"
 
 	"quorate/hw"
+	"quorate/test/must"
 )
 
 // TestTellsItsState: where another process has the lamp, the witness tells it what to
 // show, and does not touch it.
 func TestTellsItsState(t *testing.T) {
 	root, trigger := t.TempDir(), "sys/class/leds/ACT/trigger"
-	if err := os.CopyFS(root, fstest.MapFS{trigger: {Data: []byte("none [mmc0] timer")}}); err != nil {
-		t.Fatal(err)
-	}
-	signs, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.CopyFS(root, fstest.MapFS{trigger: {Data: []byte("none [mmc0] timer")}}))
+	signs := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"}))(t)
 	defer signs.Close()
 	t.Setenv("NOTIFY_SOCKET", signs.LocalAddr().String())
 	if OnAppliance() {

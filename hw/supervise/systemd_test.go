@@ -9,30 +9,24 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // TestSystemdIsTold: ready at the start, signs of life while the witness is
 // healthy and no other, and the end.
 func TestSystemdIsTold(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
-	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
 	defer socket.Close()
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", "20000")
 	t.Setenv("WATCHDOG_PID", "")
 	next := func() string {
 		t.Helper()
-		if err := socket.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, socket.SetReadDeadline(time.Now().Add(time.Minute)))
 		buf := make([]byte, 1000)
-		n, err := socket.Read(buf)
-		if err != nil {
-			t.Fatal(err)
-		}
+		n := must.Get(socket.Read(buf))(t)
 		return string(buf[:n])
 	}
 
@@ -45,9 +39,7 @@ func TestSystemdIsTold(t *testing.T) {
 		}
 		return nil
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- Systemd(ctx, healthy, slog.New(slog.DiscardHandler)) }()
+	stop := must.Run(t, func(ctx context.Context) error { return Systemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
 	for _, want := range []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"} {
 		if got := next(); got != want {
 			t.Fatalf("%q, want %q", got, want)
@@ -65,10 +57,7 @@ func TestSystemdIsTold(t *testing.T) {
 			t.Fatalf("a broken witness says %q", got)
 		}
 	}
-	cancel()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
+	stop()
 	for got := next(); got != "STOPPING=1"; got = next() {
 		if got != "STATUS=the disk is gone" {
 			t.Fatalf("at the end: %q", got)

@@ -5,11 +5,11 @@ import (
 	"crypto/ed25519"
 	"encoding/base64"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/backup"
 )
@@ -35,9 +35,7 @@ func state(t *testing.T, key ed25519.PrivateKey) *witness.State {
 func newKey(t *testing.T) (private, public string) {
 	t.Helper()
 	private, public, err := backup.NewKey("test")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	cfg := witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}
 	if f := cfg.Validate(nil); len(f) > 0 {
 		t.Errorf("a new key cannot be declared: %v", f)
@@ -99,9 +97,7 @@ func TestBackup(t *testing.T) {
 	// Whoever knows the public key can make up a backup, but not sign it.
 	file.Reset()
 	forger := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, 32))
-	if _, err := backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, signer(forger)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, signer(forger)))(t)
 	if b, err = backup.Read(&file); err != nil {
 		t.Fatal(err)
 	}
@@ -121,18 +117,11 @@ func testMadeUp(t *testing.T, real, forger ed25519.PrivateKey, mine, public stri
 	keys := filepath.Join(t.TempDir(), "keys.json")
 	own := real.Public().(ed25519.PublicKey)
 	text := fmt.Sprintf(`{"keys":[{"witness":"w1","id":%q,"public":%q}]}`, witness.KeyID(own), base64.StdEncoding.EncodeToString(own))
-	if err := os.WriteFile(keys, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must.Write(t, keys, text)
 	for _, by := range []ed25519.PrivateKey{real, forger} {
 		var file bytes.Buffer
-		if _, err := backup.Write(&file, &backup.Content{State: state(t, by)}, backup.Manifest{Witness: "w1"}, []string{public}, signer(by)); err != nil {
-			t.Fatal(err)
-		}
-		b, err := backup.Read(&file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.Get(backup.Write(&file, &backup.Content{State: state(t, by)}, backup.Manifest{Witness: "w1"}, []string{public}, signer(by)))(t)
+		b := must.Get(backup.Read(&file))(t)
 		if _, err := b.Open(strings.NewReader(mine)); err != nil {
 			t.Error(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/member/pki"
 )
 
 const (
@@ -153,27 +154,11 @@ func (s *Schedule) write(state *witness.State, files []stored, now time.Time) er
 		return err
 	}
 	path := filepath.Join(s.Dir, s.Name+"-"+now.UTC().Format(stampForm)+suffix)
-	if err := Save(path, raw); err != nil {
+	if err := pki.WritePrivate(path, raw); err != nil {
 		return err
 	}
 	s.saved = m
 	return os.Chtimes(path, now, now) // that of its state, not of the disk
-}
-
-// Save writes a file so that it is there as a whole or not at all.
-func Save(path string, raw []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(raw)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
 }
 
 // prune removes what is too much or too old, but never the newest copy.

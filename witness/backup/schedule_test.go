@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -10,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -29,9 +29,7 @@ func TestSchedule(t *testing.T) {
 			made++
 			return []byte("x"), nil
 		}}
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error)
-		go func() { done <- s.Run(ctx) }()
+		stop := must.Run(t, s.Run)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
 		wait(2 * time.Hour)
 		if st := s.Status(); made != 0 || st != (Status{}) {
@@ -64,10 +62,7 @@ func TestSchedule(t *testing.T) {
 		if st := s.Status(); st.Late || st.Fault != "" {
 			t.Errorf("still an alarm: %+v", st)
 		}
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
+		stop()
 	})
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 3 {

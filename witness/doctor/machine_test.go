@@ -13,6 +13,7 @@ import (
 
 	"quorate/hw"
 	"quorate/hw/supervise"
+	"quorate/test/must"
 )
 
 func TestDoctorOnGeneration(t *testing.T) {
@@ -29,9 +30,7 @@ func TestDoctorOnGeneration(t *testing.T) {
 		"there":      {fstest.MapFS{"proc/cpuinfo": cpu, id: {Data: make([]byte, 4096)}}, false, "[]"},
 	} {
 		dir := t.TempDir()
-		if err := os.CopyFS(dir, c.files); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, os.CopyFS(dir, c.files))
 		got := Generation(supervise.Config{Root: hw.Root(dir), IgnoreGeneration: c.ignore})
 		if (len(got) == 0) != (c.want == "[]") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: %v, want %s", name, got, c.want)
@@ -47,10 +46,7 @@ func TestUnitGivesTheGeneration(t *testing.T) {
 }
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/doctor.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := must.Read(t, "../../docs/doctor.md")
 	if want := Documentation(MachineChecks); !strings.Contains(string(page), want) {
 		t.Errorf("docs/doctor.md lacks this table:\n%s", want)
 	}

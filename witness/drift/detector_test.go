@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // A reader who asks all the time does not make the witnesses run programs all the time.
 func TestReportsAreMadeOnceASecond(t *testing.T) {
 	dir := t.TempDir()
 	ran := filepath.Join(dir, "ran")
-	if err := os.WriteFile(filepath.Join(dir, "nft"), []byte("#!/bin/sh\necho x >>"+ran+"\necho rules\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, os.WriteFile(filepath.Join(dir, "nft"), []byte("#!/bin/sh\necho x >>"+ran+"\necho rules\n"), 0o700))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	d := &Detector{Self: func() Self { return Self{} }}
 	begin := time.Now()

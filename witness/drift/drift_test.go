@@ -2,13 +2,13 @@ package drift
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/hw"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -22,10 +22,7 @@ func commands(steps []witness.Remedy) string {
 
 func TestCompare(t *testing.T) {
 	now := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
-	page, err := os.ReadFile("../../docs/doctor.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := must.Read(t, "../../docs/doctor.md")
 	trio := func(change func(h []Heard)) []Heard {
 		out := make([]Heard, 3)
 		for i := range out {

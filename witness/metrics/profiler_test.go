@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 func TestProfiler(t *testing.T) {
@@ -33,10 +35,7 @@ func TestProfiler(t *testing.T) {
 	}
 	client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}}
 	for path, want := range map[string]int{"profile?seconds=1": 200, "heap": 200, "goroutine?debug=1": 200, "profile?seconds=0": 400, "other": 404} {
-		res, err := client.Get("http://witness/debug/pprof/" + path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		res := must.Get(client.Get("http://witness/debug/pprof/" + path))(t)
 		body, _ := io.ReadAll(res.Body)
 		if _ = res.Body.Close(); res.StatusCode != want || len(body) == 0 {
 			t.Errorf("%s: %d with %d bytes", path, res.StatusCode, len(body))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -29,10 +30,7 @@ func TestMetricsOfFenceDevices(t *testing.T) {
 	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(State(func() witness.View { return witness.View{State: s} }))
-	families, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	families := must.Get(reg.Gather())(t)
 	got := map[string]float64{}
 	for _, f := range families {
 		if what, ok := strings.CutPrefix(f.GetName(), "quorate_fence_device_"); ok {

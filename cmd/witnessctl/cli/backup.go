@@ -97,7 +97,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 		if out == "" {
 			out = b.Cluster + "-" + time.UnixMilli(b.Wall).UTC().Format("20060102T150405Z") + ".backup"
 		}
-		if err := backup.Save(out, raw); err != nil {
+		if err := pki.WritePrivate(out, raw); err != nil {
 			return fmt.Errorf("the backup is not written: %w", err)
 		}
 		return a.printBackup(b, out)
@@ -228,7 +228,7 @@ func extractFiles(dir string, files map[string][]byte) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			return err
 		}
-		if err := backup.Save(path, raw); err != nil {
+		if err := pki.WritePrivate(path, raw); err != nil {
 			return err
 		}
 	}

@@ -51,14 +51,14 @@ type Options struct {
 // Gate knows who asks. Its methods may be called from anywhere; Run has to run
 // for its events to get into the log.
 type Gate struct {
-	opts  Options
-	guard *guard
-	tally *tally
-	pace  lobby.Pace
+	opts     Options
+	throttle *throttle
+	tally    *tally
+	pace     lobby.Pace
 
-	mu       sync.Mutex
-	isolated map[string]isolated // sessions of codes that were used without a quorum, by hash
-	owed     []witness.UseGlass  // that the log does not know of yet
+	mu         sync.Mutex
+	isolated   map[string]isolated // sessions of codes that were used without a quorum, by hash
+	unrecorded []witness.UseGlass  // that the log does not know of yet
 }
 
 // New returns a gate.
@@ -72,7 +72,7 @@ func New(opts Options) *Gate {
 	if opts.Every == 0 {
 		opts.Every = 5 * time.Second
 	}
-	return &Gate{opts: opts, guard: newGuard(), tally: newTally(), pace: lobby.Pace{Rate: opts.Rate, Burst: opts.Burst}, isolated: map[string]isolated{}}
+	return &Gate{opts: opts, throttle: newThrottle(), tally: newTally(), pace: lobby.Pace{Rate: opts.Rate, Burst: opts.Burst}, isolated: map[string]isolated{}}
 }
 
 // Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
@@ -125,19 +125,19 @@ func (g *Gate) Bearer(ctx context.Context, text, from string) (witness.Who, erro
 	}
 	sum := sha256.Sum256([]byte(text))
 	shown := "oidc " + hex.EncodeToString(sum[:])
-	if wait := g.guard.pause(from, shown); wait > 0 {
+	if wait := g.throttle.pause(from, shown); wait > 0 {
 		return witness.Who{}, g.paused(from, "", wait)
 	}
 	behind := g.opts.Behind()
 	who, err := g.opts.OIDC.who(ctx, text, g.opts.Node.State())
 	if err != nil {
-		g.guard.strike(from)
+		g.throttle.strike(from)
 		if behind {
 			return witness.Who{}, g.cannotTell(from, "token of the identity provider", err.Error())
 		}
 		return witness.Who{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
 	}
-	g.guard.good(from, shown)
+	g.throttle.good(from, shown)
 	g.seen(who, "oidc", from)
 	return who, nil
 }
@@ -159,10 +159,10 @@ func (g *Gate) token(text, from string) (witness.Who, error) {
 		if behind {
 			return witness.Who{}, g.cannotTell(from, "token", "")
 		}
-		if wait := g.guard.pause(from, ""); wait > 0 {
+		if wait := g.throttle.pause(from, ""); wait > 0 {
 			return witness.Who{}, g.paused(from, id, wait)
 		}
-		g.guard.strike(from)
+		g.throttle.strike(from)
 		return witness.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
 	}
 	if t.Expired(time.Now().UnixMilli()) {
@@ -217,9 +217,9 @@ func (g *Gate) named(cert *x509.Certificate) (kind, name string, ours bool) {
 	return "", cert.Subject.CommonName, false
 }
 
-// Stranger notes a connection that was not let in at a port, for one of a few
+// Rejected notes a connection that was not let in at a port, for one of a few
 // reasons.
-func (g *Gate) Stranger(port, reason, from string) {
+func (g *Gate) Rejected(port, reason, from string) {
 	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason}, host(from))
 }
 

@@ -1,7 +1,6 @@
 package gate_test
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/access/gate"
 )
@@ -141,12 +141,8 @@ func TestGuessing(t *testing.T) {
 		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
 		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
 		r.node.Must(r.t, witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
-		if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error)
-		go func() { done <- r.gate.Run(ctx) }()
+		must.Get(r.gate.Identify(from("10.0.0.1", anna, nil)))(t)
+		stop := must.Run(t, r.gate.Run)
 		quorum := func(has bool) { r.node.CutOff(!has) }
 		paused := 0
 		for i := range 10000 {
@@ -178,13 +174,10 @@ func TestGuessing(t *testing.T) {
 				t.Errorf("whoever has the right token is locked out at %s, by those who guess it: %v", address, err)
 			}
 		}
-		if _, _, _, err := r.gate.BreakGlass(ctx, glass, "anna", "locked out", "10.0.0.9:1"); err != nil {
+		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "anna", "locked out", "10.0.0.9:1"); err != nil {
 			t.Errorf("the glass does not break: %v", err)
 		}
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
+		stop()
 		events, total := 0, 0
 		for _, ev := range r.node.State().Events(0) {
 			if ev.Kind == "login-failed" {
@@ -258,9 +251,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 			t.Errorf("the code opens twice: %v", err)
 		}
 		r.node.CutOff(false)
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error)
-		go func() { done <- r.gate.Run(ctx) }()
+		must.Run(t, r.gate.Run)
 		time.Sleep(10 * time.Second)
 		if !may(witness.MayConfigure) || len(r.node.State().GlassCodes()) != 0 {
 			t.Error("with a quorum the code is used up, and the session may do everything")
@@ -269,8 +260,6 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		if may(witness.MayRead) {
 			t.Error("the session does not end")
 		}
-		cancel()
-		<-done
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/access/gate"
 )
@@ -90,9 +91,7 @@ func withProvider(t *testing.T) (*issuer, *rig) {
 	p, err := gate.NewProvider(gate.ProviderConfig{
 		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]witness.Grant{"dba": {{Role: "operator"}}},
 	}, is.srv.Client())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	r := newRig(t, gate.Options{OIDC: p})
 	r.node.Must(r.t, witness.SetPrincipal{Principal: witness.Principal{
 		Name: "root", Kind: witness.Person, Roles: []witness.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
@@ -106,10 +105,7 @@ func TestIdentityProvider(t *testing.T) {
 	set := func(claim string, value any) func(map[string]any) {
 		return func(c map[string]any) { c[claim] = value }
 	}
-	public, err := json.Marshal(is.key.Public())
-	if err != nil {
-		t.Fatal(err)
-	}
+	public := must.Get(json.Marshal(is.key.Public()))(t)
 	claims, _, _ := strings.Cut(strings.SplitN(is.token(nil), ".", 2)[1], ".")
 	for name, tc := range map[string]struct{ token, want string }{
 		"by group":             {is.token(nil), "oidc:anna@example.org"},
@@ -136,9 +132,7 @@ func TestIdentityProvider(t *testing.T) {
 // shows a token that it signed.
 func TestIdentityProviderIsDown(t *testing.T) {
 	is, r := withProvider(t)
-	if _, err := r.gate.Identify(from("10.0.0.1", is.token(nil), nil)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(r.gate.Identify(from("10.0.0.1", is.token(nil), nil)))(t)
 	is.down.Store(true)
 	for range 20 {
 		if _, err := r.gate.Identify(from("10.0.0.1", is.token(nil), nil)); err != nil {
@@ -155,9 +149,7 @@ func TestIdentityProviderIsDown(t *testing.T) {
 func TestWrongTokensBesideAGoodOne(t *testing.T) {
 	is, r := withProvider(t)
 	good := is.token(nil)
-	if _, err := r.gate.Identify(from("10.0.0.1", good, nil)); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(r.gate.Identify(from("10.0.0.1", good, nil)))(t)
 	old := is.token(func(c map[string]any) { c["exp"] = time.Now().Add(-time.Hour).Unix() })
 	for range 50 {
 		_, _ = r.gate.Identify(from("10.0.0.1", old, nil))

@@ -35,7 +35,7 @@ func (g *Gate) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-tick.C:
-			g.payGlass(ctx)
+			g.recordBreakGlass(ctx)
 			r.flush(ctx)
 		case <-ctx.Done():
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

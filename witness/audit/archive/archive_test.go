@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -81,10 +82,7 @@ func endFor(name string) Signature {
 
 func open(t testing.TB, dir string) *Archive {
 	t.Helper()
-	a, err := Open(Options{Dir: dir, Witness: "w1", MaxBytes: minBytes, Sign: signFor("w1"), Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := must.Get(Open(Options{Dir: dir, Witness: "w1", MaxBytes: minBytes, Sign: signFor("w1"), Log: slog.New(slog.DiscardHandler)}))(t)
 	t.Cleanup(func() { _ = a.Close() })
 	return a
 }
@@ -99,18 +97,13 @@ func take(t testing.TB, a *Archive, s *witness.State) {
 func export(t testing.TB, a *Archive, s *witness.State, want Range) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if err := a.Export(&b, want, Keys(s), endFor("w1")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, a.Export(&b, want, Keys(s), endFor("w1")))
 	return b.Bytes()
 }
 
 func verify(t testing.TB, raw []byte, keys []Key) *Report {
 	t.Helper()
-	r, err := Verify(bytes.NewReader(raw), keys)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := must.Get(Verify(bytes.NewReader(raw), keys))(t)
 	return r
 }
 
@@ -161,10 +154,7 @@ func TestTampering(t *testing.T) {
 	forged := func(lines [][]byte, seq int) [][]byte {
 		var c chain
 		for i, raw := range lines {
-			l, err := parseLine(bytes.TrimSpace(raw))
-			if err != nil {
-				t.Fatal(err)
-			}
+			l := must.Get(parseLine(bytes.TrimSpace(raw)))(t)
 			if l.Event == nil {
 				if l.Start != nil {
 					c.head = l.Start.Before
@@ -220,9 +210,7 @@ func TestTampering(t *testing.T) {
 	}
 	// Whoever makes new keys as well is found by keys that were kept elsewhere.
 	var b bytes.Buffer
-	if err := a.Export(&b, Range{}, Keys(h.s), endFor("mallory")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, a.Export(&b, Range{}, Keys(h.s), endFor("mallory")))
 	if r := verify(t, b.Bytes(), Keys(h.s)); r.Complete() || r.Sealed || r.Proven != 33 {
 		t.Errorf("signed by a stranger: %+v", r)
 	}
@@ -242,17 +230,10 @@ func TestTornLine(t *testing.T) {
 			a := open(t, dir)
 			h.write(30)
 			take(t, a, h.s)
-			if err := a.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, a.Close())
 			path := a.path(1)
-			raw, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(path, cut(raw), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			raw := must.Read(t, path)
+			must.NoError(t, os.WriteFile(path, cut(raw), 0o600))
 			b := open(t, dir)
 			h.write(5)
 			take(t, b, h.s)
@@ -272,20 +253,12 @@ func TestPrune(t *testing.T) {
 	for range 60 {
 		h.write(100)
 		take(t, a, h.s)
-		if _, err := a.Prune(time.Now()); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(a.Prune(time.Now()))(t)
 	}
 	var total int64
-	files, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	files := must.Get(filepath.Glob(filepath.Join(dir, "*.jsonl")))(t)
 	for _, f := range files {
-		info, err := os.Stat(f)
-		if err != nil {
-			t.Fatal(err)
-		}
+		info := must.Get(os.Stat(f))(t)
 		total += info.Size()
 	}
 	if a.First() == 1 || total > minBytes+minBytes/segments*2 {
@@ -334,10 +307,7 @@ func TestFullDisk(t *testing.T) {
 	a := open(t, t.TempDir())
 	h.write(10)
 	take(t, a, h.s)
-	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	full := must.Get(os.OpenFile("/dev/full", os.O_WRONLY, 0))(t)
 	disk := a.out
 	a.out = full
 	h.write(10)
@@ -370,10 +340,7 @@ func TestAnotherHistory(t *testing.T) {
 	if _, err := a.Take(h.s); !errors.Is(err, errElse) {
 		t.Fatal(err)
 	}
-	to, err := a.SetAside(time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	to := must.Get(a.SetAside(time.Now()))(t)
 	take(t, a, h.s)
 	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != 1 {
 		t.Errorf("%+v, bad %+v", r, r.Bad)
@@ -396,10 +363,7 @@ func FuzzVerify(f *testing.F) {
 		f.Add(l)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		r, err := Verify(bytes.NewReader(raw), keys)
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := must.Get(Verify(bytes.NewReader(raw), keys))(t)
 		// The last line has the time at which it was signed.
 		if r.Complete() && !bytes.HasPrefix(raw, good[:bytes.LastIndex(good, []byte(`{"end"`))]) {
 			t.Errorf("another file is proven: %q", raw)
@@ -414,10 +378,7 @@ func FuzzReplay(f *testing.F) {
 	h.write(3)
 	h.sign("w2")
 	take(f, a, h.s)
-	good, err := os.ReadFile(a.path(1))
-	if err != nil {
-		f.Fatal(err)
-	}
+	good := must.Read(f, a.path(1))
 	f.Add(good)
 	f.Add(good[:len(good)-7])
 	f.Fuzz(func(t *testing.T, raw []byte) {

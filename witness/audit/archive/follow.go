@@ -42,21 +42,17 @@ func (f *Follower) Run(ctx context.Context) error {
 		} else {
 			wait = time.Minute
 		}
-		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			f.step(context.WithoutCancel(ctx)) // the last events of this process
 			return nil
 		case <-changed:
-			timer.Reset(together)
 			select {
 			case <-ctx.Done():
-			case <-timer.C:
+			case <-time.After(together):
 			}
-		case <-timer.C:
+		case <-time.After(wait):
 		}
-		timer.Stop()
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/member/pki"
 )
 
 // keyFile holds the seed of the private key of a witness, in base64.
@@ -56,18 +57,7 @@ func loadPair(dir string) (*pair, error) {
 func makePair(dir string) (*pair, error) {
 	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(seed) // never fails
-	path := filepath.Join(dir, keyFile)
-	// Complete before it has its name: half a key would be none.
-	temp := path + ".new"
-	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err == nil {
-		_, err = f.WriteString(base64.StdEncoding.EncodeToString(seed) + "\n")
-		err = errors.Join(err, f.Sync(), f.Close())
-	}
-	if err == nil {
-		err = os.Rename(temp, path)
-	}
-	if err != nil {
+	if err := pki.WritePrivate(filepath.Join(dir, keyFile), []byte(base64.StdEncoding.EncodeToString(seed)+"\n")); err != nil {
 		return nil, fmt.Errorf("write the key to sign with: %w", err)
 	}
 	return newPair(seed), nil

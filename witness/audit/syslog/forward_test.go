@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/audit/archive"
@@ -49,18 +50,12 @@ type collector struct {
 
 func newCollector(t *testing.T) *collector {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	tmpl := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "collector"}, NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"collector"},
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	der := must.Get(x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key))(t)
 	c := &collector{t: t, cert: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, addr: ports.Addr(t)}
 	c.pem = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 	t.Cleanup(func() { c.down() })
@@ -137,10 +132,7 @@ func setup(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
 	l.Must(t, witness.Bootstrap{ClusterID: 7, Level: 2})
 	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
-	a, err := archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*witness.Checkpoint) error { return nil }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := must.Get(archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*witness.Checkpoint) error { return nil }}))(t)
 	t.Cleanup(func() { _ = a.Close() })
 	return l, a
 }
@@ -220,9 +212,7 @@ func TestForwarding(t *testing.T) {
 	stop()
 	for range 30 { // more than the state keeps
 		write(t, l, 100)
-		if _, err := a.Take(l.State()); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(a.Take(l.State()))(t)
 	}
 	c.up()
 	start(t, l, a)

@@ -50,7 +50,7 @@ type Options struct {
 
 // Trail keeps, signs and exports the history for one witness.
 type Trail struct {
-	Signer *signer.Notary
+	Signer *signer.Signer
 
 	opts    Options
 	archive *archive.Archive

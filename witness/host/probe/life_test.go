@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/kv"
 )
@@ -34,10 +35,7 @@ func lives(t *testing.T, port string) (w1, w2 *Life) {
 
 func listenAt(t *testing.T, addr string) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", addr))(t)
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }
@@ -64,24 +62,16 @@ func TestOpenConnectionsAreLife(t *testing.T) {
 	w1, w2 := lives(t, "1")
 	l := w2.Sockets.Listen(listenAt(t, "127.0.0.1:0"))
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 7)}}
-	client, err := from.DialContext(t.Context(), "tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	client := must.Get(from.DialContext(t.Context(), "tcp", l.Addr().String()))(t)
 	defer client.Close()
-	server, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	server := must.Get(l.Accept())(t)
 	defer server.Close()
 	time.Sleep(50 * time.Millisecond) // what was heard is older than the question
 	if sign := w1.Since(t.Context(), "h1", time.Now(), lookTime); sign != "" {
 		t.Fatalf("a silent connection is a sign of life: %s", sign)
 	}
 	asked := time.Now()
-	if _, err := client.Write([]byte("renew")); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(client.Write([]byte("renew")))(t)
 	if sign := w1.Since(t.Context(), "h1", asked, 10*time.Second); !strings.Contains(sign, "answers w2: its connection from 127.0.0.7") {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/kv"
 )
@@ -82,7 +83,6 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &log{memlog.New()}
 		w := &world{open: map[string]bool{api: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
-		ctx, cancel := context.WithCancel(t.Context())
 		l.Must(t,
 			witness.Configure{Config: witness.Config{
 				Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}},
@@ -93,16 +93,11 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 				Value: []byte(`{"role":"master","state":"running","api_url":"http://` + api + `/patroni","conn_url":"postgres://` + sql + `/postgres"}`),
 			})},
 		)
-		done := make(chan error, 1)
 		w.hearing.State = l.State
 		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
-		go func() { done <- r.Run(ctx) }()
+		must.Run(t, r.Run)
 		time.Sleep(2 * time.Second)
 		check(l, w)
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
 	})
 }
 

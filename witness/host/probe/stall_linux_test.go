@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // A process that stood still for longer than a probe may take has most of that time left.
@@ -24,9 +26,7 @@ func TestStallIsNoTimeout(t *testing.T) {
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestStallIsNoTimeout$")
 	child.Env = append(os.Environ(), "STALL=1")
-	if err := child.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, child.Start())
 	_, _ = syscall.Wait4(child.Process.Pid, nil, syscall.WUNTRACED, nil)
 	time.Sleep(2 * limit)
 	_ = child.Process.Signal(syscall.SIGCONT)

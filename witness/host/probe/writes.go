@@ -287,3 +287,6 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-timer.C:
 	}
 }
+
+// maxAnswer is how much of what a member says of itself is read.
+const maxAnswer = 64 << 10

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -69,7 +68,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	for {
 		changed := k.Node.Changed()
 		wait := k.pause()
-		for _, step := range []func(context.Context) error{k.found, k.renew, k.report, k.warn, k.follow} {
+		for _, step := range []func(context.Context) error{k.importAuthority, k.renew, k.report, k.warn, k.follow} {
 			if err := step(ctx); err != nil && ctx.Err() == nil {
 				wait, changed = time.Second, nil
 				if c := witness.ErrorCode(err); c != witness.CodeConflict && c != witness.CodeNoQuorum && !isLevel(err) {
@@ -79,17 +78,14 @@ func (k *Keeper) Run(ctx context.Context) error {
 				break
 			}
 		}
-		t := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
-			t.Stop()
 			return nil
 		case <-changed:
-			t.Stop()
 			if !sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
 				return nil
 			}
-		case <-t.C:
+		case <-time.After(wait):
 		}
 	}
 }
@@ -103,12 +99,10 @@ func (k *Keeper) pause() time.Duration {
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	}
 }
@@ -131,9 +125,9 @@ func (k *Keeper) file(name string) string {
 	return filepath.Join(filepath.Dir(k.Identity.Files().Cert), name)
 }
 
-// found takes the authority whose key lies beside the certificate into the state,
+// importAuthority takes the authority whose key lies beside the certificate into the state,
 // and then removes that file: a key on a disk gets into every backup.
-func (k *Keeper) found(ctx context.Context) error {
+func (k *Keeper) importAuthority(ctx context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
@@ -347,8 +341,4 @@ func (k *Keeper) add(ctx context.Context, w witness.Enrol) error {
 		}
 	}
 	return k.propose(ctx, witness.Enrolled{Name: w.Name})
-}
-
-func pemText(c *x509.Certificate) string {
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/member/pki"
 )
@@ -59,9 +60,7 @@ func (n *single) AddMember(_ context.Context, name, _ string) error {
 
 func check(t *testing.T, err error) {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 }
 
 func newKey(t *testing.T) crypto.Signer {
@@ -101,7 +100,7 @@ func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 // data key seals it anew.
 func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	if a := n.State().Authority(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
 		t.Fatalf("%+v", a)
 	}
@@ -109,13 +108,13 @@ func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	if _, err := os.Stat(path); err != nil {
 		t.Error("the file went before the key was known to be readable")
 	}
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the key is still on the disk: %v", err)
 	}
 	_, err := n.Propose(t.Context(), witness.DataKey{Version: 2, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}})
 	check(t, err)
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	if v := witness.SealedVersion(n.State().Authority().Key); v != 2 || len(n.State().DataKeys()) != 1 {
 		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.State().DataKeys()))
 	}
@@ -127,7 +126,7 @@ func TestRenewal(t *testing.T) {
 		want bool
 	}{{30 * time.Minute, false}, {41 * time.Minute, true}} {
 		k, n := founded(t, time.Hour, tc.ago)
-		check(t, k.found(t.Context()))
+		check(t, k.importAuthority(t.Context()))
 		old := k.Identity.Now().Leaf
 		check(t, k.renew(t.Context()))
 		check(t, k.report(t.Context()))
@@ -146,7 +145,7 @@ func TestJoin(t *testing.T) {
 	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); witness.ErrorCode(err) != witness.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
 	check(t, err)
 	token, err := pki.ParseToken(text)
@@ -193,7 +192,7 @@ func TestJoin(t *testing.T) {
 // Whoever is invited becomes a witness of their own, and cannot pass for another.
 func TestJoinAsAnother(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
 	check(t, err)
 	token, err := pki.ParseToken(text)
@@ -219,8 +218,8 @@ func TestJoinAsAnother(t *testing.T) {
 // one does when the old key has leaked.
 func TestAnotherAuthority(t *testing.T) {
 	k, n := founded(t, pki.WitnessLife, 0)
-	check(t, k.found(t.Context()))
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	before := n.State().Authority().Cert
 	next, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now())
 	check(t, err)
@@ -228,8 +227,8 @@ func TestAnotherAuthority(t *testing.T) {
 	raw, err := next.KeyPEM()
 	check(t, err)
 	check(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
-	check(t, k.found(t.Context()))
-	check(t, k.found(t.Context()))
+	check(t, k.importAuthority(t.Context()))
+	check(t, k.importAuthority(t.Context()))
 	if got := n.State().Authority().Cert; got != string(next.PEM()) {
 		t.Error("the old authority is in use")
 	}

@@ -52,9 +52,7 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
-	defer cancel()
-	if _, err := k.Node.Propose(ctx, witness.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by}); err != nil {
+	if err := k.propose(ctx, witness.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by}); err != nil {
 		return "", err
 	}
 	return token.String(), nil
@@ -104,7 +102,7 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 	if _, err := k.Node.Propose(ctx, record(cert, before.Invitation(cmd.Hash).By)); err != nil {
 		return nil, err
 	}
-	return &Joined{Cluster: ca.Cluster, Cert: pemText(cert), Authority: string(ca.PEM()), Gossip: gossip}, nil
+	return &Joined{Cluster: ca.Cluster, Cert: string(pki.EncodeCert(cert.Raw)), Authority: string(ca.PEM()), Gossip: gossip}, nil
 }
 
 // free refuses the address of another member, also of one that is down: it may come back.
@@ -145,14 +143,12 @@ func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life tim
 	if err != nil {
 		return "", "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
-	defer cancel()
 	noted := record(signed, by)
 	noted.Kind, noted.Name = kind, name
-	if _, err := k.Node.Propose(ctx, noted); err != nil {
+	if err := k.propose(ctx, noted); err != nil {
 		return "", "", err
 	}
-	return pemText(signed), string(ca.PEM()), nil
+	return string(pki.EncodeCert(signed.Raw)), string(ca.PEM()), nil
 }
 
 // Qnetd returns a new certificate with which this witness is a quorum device, by the

@@ -10,6 +10,7 @@ import (
 
 	"quorate/image/update"
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -23,19 +24,11 @@ func TestVersionNews(t *testing.T) {
 	v := &News{l, t.TempDir(), slog.New(slog.DiscardHandler)}
 	steps := []string{update.Installed, update.Kept, update.Returned, update.Lost, update.Refused, update.Found}
 	for i, step := range steps {
-		raw, err := yaml.Marshal(update.Note{Step: step, Version: "2", Before: "1", By: "anna"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Get(yaml.Marshal(update.Note{Step: step, Version: "2", Before: "1", By: "anna"}))(t)
+		must.Write(t, filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw)
 	}
 	left := func() int {
-		files, err := os.ReadDir(v.Dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		files := must.Get(os.ReadDir(v.Dir))(t)
 		return len(files)
 	}
 	if v.tell(t.Context()) || left() != len(steps) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -26,9 +27,7 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 	}
 	take := func(offset int64, text string) {
 		t.Helper()
-		if err := u.Take(offset, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, u.Take(offset, []byte(text)))
 	}
 	conflict(7) // nothing has begun
 	take(0, "an old ")
@@ -47,18 +46,12 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 // says nothing, the one before may come back.
 func TestTrialEnds(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "update")
-	l, err := net.Listen("unix", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("unix", socket))(t)
 	defer l.Close()
 	node, ended := make(chan struct{}), make(chan error, 1)
 	go func() { ended <- Settle(t.Context(), func() { close(node) }, socket, time.Millisecond) }()
 	for _, answer := range []string{"", "refused\n", "done\n"} {
-		c, err := l.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := must.Get(l.Accept())(t)
 		select {
 		case <-node:
 			t.Fatal("the trial is over too soon")

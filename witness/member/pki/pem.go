@@ -98,13 +98,22 @@ func WriteNew(path string, data []byte, mode fs.FileMode) error {
 // Replace writes a file whole or not at all. Whoever owned the old one owns the
 // new one, as far as the process may say so.
 func Replace(path string, data []byte, mode fs.FileMode) error {
+	return replace(path, data, mode, keepOwner)
+}
+
+// WritePrivate writes a file whole or not at all, for the user of this process alone.
+func WritePrivate(path string, data []byte) error {
+	return replace(path, data, 0o600, func(*os.File, string) {})
+}
+
+func replace(path string, data []byte, mode fs.FileMode, own func(*os.File, string)) error {
 	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(data)
 	if err == nil {
-		keepOwner(f, path)
+		own(f, path)
 	}
 	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
 	if err == nil {

@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -159,7 +158,7 @@ func TestRenewalInPlace(t *testing.T) {
 	if got := a.Now().Leaf; !got.Equal(fresh) || Life(got) != Life(old) || got.DNSNames[0] != "a" || len(got.IPAddresses) != 1 {
 		t.Errorf("renewed: %v until %s", got.DNSNames, got.NotAfter)
 	}
-	must.NoError(t, os.WriteFile(a.Files().Key, []byte("half a k"), 0o600))
+	must.Write(t, a.Files().Key, "half a k")
 	if !a.Now().Leaf.Equal(fresh) || a.Fault() == nil {
 		t.Error("half a key is in use, or nobody is told")
 	}

@@ -27,7 +27,7 @@ type Keeper struct {
 // looked is what decides whether there is a secret to seal anew.
 type looked struct {
 	config, key uint64 // versions
-	boxes       int    // data keys that this witness can open
+	wrapped     int    // data keys that this witness can open
 }
 
 const (
@@ -68,19 +68,16 @@ func (k *Keeper) Run(ctx context.Context) error {
 			case <-time.After(idlePause):
 			}
 		}
-		wait := time.NewTimer(lookAgain)
+		wait := lookAgain
 		if err != nil { // perhaps the leader changes: the state tells nothing of that
-			changed = nil
-			wait.Reset(time.Second)
+			changed, wait = nil, time.Second
 		}
 		select {
 		case <-ctx.Done():
-			wait.Stop()
 			return nil
 		case <-changed:
-		case <-wait.C:
+		case <-time.After(wait):
 		}
-		wait.Stop()
 	}
 }
 
@@ -130,9 +127,7 @@ func (k *Keeper) next(s *witness.State) (witness.Command, error) {
 // published their keys. Others are given it when they do.
 func (k *Keeper) newKey(s *witness.State, by string) (witness.Command, error) {
 	var data key
-	if _, err := rand.Read(data[:]); err != nil {
-		return nil, err
-	}
+	_, _ = rand.Read(data[:]) // never fails
 	out := witness.DataKey{Version: s.KeyVersion() + 1, By: by}
 	for _, name := range k.node.View().Voters {
 		public := s.NodePublic(name)
@@ -161,7 +156,7 @@ func (k *Keeper) resealed(s *witness.State) (witness.Command, error) {
 	now := looked{config: s.ConfigVersion, key: version}
 	for _, sealed := range s.DataKeys() {
 		if s.Box(sealed.Version, k.node.Name()) != "" {
-			now.boxes++
+			now.wrapped++
 		}
 	}
 	if now == k.seen { // or every entry of the log would cost a look at every device

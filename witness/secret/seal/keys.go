@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/nacl/secretbox"
 
 	"quorate/witness"
+	"quorate/witness/member/pki"
 )
 
 // keyFile holds the private key of a witness, in base64.
@@ -64,17 +65,7 @@ func makePair(path string) (*pair, error) {
 	}
 	p := &pair{*private, *public}
 	text := base64.StdEncoding.EncodeToString(p.private[:]) + "\n"
-	// Complete before it has its name: half a key would lock the witness out.
-	temp := path + ".new"
-	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("write the witness's own key: %w", err)
-	}
-	_, err = f.WriteString(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return nil, fmt.Errorf("write the witness's own key: %w", err)
-	}
-	if err := os.Rename(temp, path); err != nil {
+	if err := pki.WritePrivate(path, []byte(text)); err != nil { // whole or not at all: half a key would lock the witness out
 		return nil, fmt.Errorf("write the witness's own key: %w", err)
 	}
 	return p, nil
@@ -86,9 +77,7 @@ func wrap(data *key, public string) (string, error) {
 	if err != nil || len(raw) != keySize {
 		return "", fmt.Errorf("%.60q is no public key of a witness", public)
 	}
-	var to key
-	copy(to[:], raw)
-	sealed, err := box.SealAnonymous(nil, data[:], &to, rand.Reader)
+	sealed, err := box.SealAnonymous(nil, data[:], (*key)(raw), rand.Reader)
 	if err != nil {
 		return "", err
 	}
@@ -105,9 +94,7 @@ func (p *pair) unwrap(text string) (*key, error) {
 	if !ok || len(opened) != keySize {
 		return nil, errors.New("the data key was sealed to another key than this witness has: was its secret.key replaced?")
 	}
-	var out key
-	copy(out[:], opened)
-	return &out, nil
+	return (*key)(opened), nil
 }
 
 // content is what a sealed secret holds. It names its place, so that it cannot
@@ -124,9 +111,7 @@ func sealValue(data *key, version uint64, c content) (string, error) {
 		return "", err
 	}
 	var nonce [nonceSize]byte
-	if _, err := rand.Read(nonce[:]); err != nil {
-		return "", err
-	}
+	_, _ = rand.Read(nonce[:]) // never fails
 	sealed := secretbox.Seal(nonce[:], plain, &nonce, data)
 	return fmt.Sprintf("%s%d:%s", witness.SealedPrefix, version, base64.StdEncoding.EncodeToString(sealed)), nil
 }
@@ -137,9 +122,7 @@ func openValue(data *key, device, setting, text string) (string, error) {
 	if err != nil || len(raw) < nonceSize {
 		return "", fmt.Errorf("%s is not readable: apply it again", setting)
 	}
-	var nonce [nonceSize]byte
-	copy(nonce[:], raw)
-	plain, ok := secretbox.Open(nil, raw[nonceSize:], &nonce, data)
+	plain, ok := secretbox.Open(nil, raw[nonceSize:], (*[nonceSize]byte)(raw), data)
 	if !ok {
 		return "", fmt.Errorf("%s cannot be opened with its data key: apply it again", setting)
 	}

@@ -2,7 +2,6 @@ package seal
 
 import (
 	"bytes"
-	"context"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -25,15 +25,9 @@ func newCluster(voters ...string) *cluster { return &cluster{memlog.New(voters..
 // stored is everything that would be on a disk: the log and a snapshot.
 func (c *cluster) stored(t *testing.T) string {
 	t.Helper()
-	all, err := c.State().Marshal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	all := must.Get(c.State().Marshal())(t)
 	for _, e := range c.Entries() {
-		raw, err := witness.EncodeCommand(e.Cmd, e.Stamp)
-		if err != nil {
-			t.Fatal(err)
-		}
+		raw := must.Get(witness.EncodeCommand(e.Cmd, e.Stamp))(t)
 		all = append(all, raw...)
 	}
 	return string(all)
@@ -41,10 +35,7 @@ func (c *cluster) stored(t *testing.T) string {
 
 func (c *cluster) keeper(t *testing.T, name, dir string) *Keeper {
 	t.Helper()
-	k, err := Open(dir, c.Witness(name), slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
+	k := must.Get(Open(dir, c.Witness(name), slog.New(slog.DiscardHandler)))(t)
 	return k
 }
 
@@ -52,15 +43,7 @@ func (c *cluster) keeper(t *testing.T, name, dir string) *Keeper {
 func (c *cluster) start(t *testing.T, name string) *Keeper {
 	t.Helper()
 	k := c.keeper(t, name, t.TempDir())
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- k.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
+	must.Run(t, k.Run)
 	return k
 }
 
@@ -84,10 +67,7 @@ func reads(k *Keeper, device, setting, want string) bool {
 
 func (c *cluster) put(t *testing.T, k *Keeper) {
 	t.Helper()
-	cfg, err := k.Seal(t.Context(), config())
-	if err != nil {
-		t.Fatal(err)
-	}
+	cfg := must.Get(k.Seal(t.Context(), config()))(t)
 	c.Must(t, witness.Configure{Config: *cfg})
 }
 
@@ -186,9 +166,7 @@ func TestOlderKeyIsGivenToo(t *testing.T) {
 		c.put(t, w1)
 		time.Sleep(time.Minute)
 		c.Lead("w2") // w1 makes a new key, and is deposed before it has sealed anything with it
-		if _, err := w1.Rotate(t.Context(), "anna"); err != nil {
-			t.Fatal(err)
-		}
+		must.Get(w1.Rotate(t.Context(), "anna"))(t)
 		c.SetVoters("w1", "w2")
 		w2 := c.start(t, "w2")
 		time.Sleep(time.Minute)
@@ -208,9 +186,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 		var told bytes.Buffer
 		k := c.keeper(t, "w1", t.TempDir())
 		k.log = slog.New(slog.NewTextHandler(&told, nil))
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan error, 1)
-		go func() { done <- k.Run(ctx) }()
+		stop := must.Run(t, k.Run)
 		time.Sleep(time.Minute)
 		cfg := config()
 		cfg.Devices[0].Settings["password"] = witness.SealedPrefix + "9:bm9uZQ=="
@@ -219,10 +195,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 			time.Sleep(time.Second)
 			c.Must(t, witness.Touch{})
 		}
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
+		stop()
 		// Once for the configuration as it was applied, once for that in which the other secret is sealed.
 		if n := strings.Count(told.String(), "cannot be opened"); n < 1 || n > 4 || !reads(k, "pdu", "community", secret+"-too") {
 			t.Errorf("told %d times:\n%s", n, told.String())
@@ -256,10 +229,7 @@ func TestOldClearSecretsAreSealed(t *testing.T) {
 
 func TestKeyFile(t *testing.T) {
 	dir := t.TempDir()
-	first, err := loadPair(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	first := must.Get(loadPair(dir))(t)
 	info, err := os.Stat(filepath.Join(dir, keyFile))
 	if err != nil || info.Mode() != fs.FileMode(0o600) {
 		t.Errorf("mode %v, %v: want only the owner to read it", info.Mode(), err)
@@ -269,9 +239,7 @@ func TestKeyFile(t *testing.T) {
 		t.Errorf("the second start has another key: %v", err)
 	}
 	for name, text := range map[string]string{"empty": "", "short": "AAAA", "no base64": "?"} {
-		if err := os.WriteFile(filepath.Join(dir, keyFile), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, filepath.Join(dir, keyFile), text)
 		if _, err := loadPair(dir); err == nil {
 			t.Errorf("%s: a broken key file was taken", name)
 		}

@@ -1,6 +1,7 @@
-package probe
+package check
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -43,18 +44,9 @@ func withDefaults(c witness.CheckSpec, host string) witness.CheckSpec {
 	if c.Rise <= 0 {
 		c.Rise = 2
 	}
-	if c.Kind == "" {
-		c.Kind = witness.CheckTCP
-	}
-	if c.Port == 0 {
-		c.Port = map[string]uint16{witness.CheckHTTP: 80, witness.CheckHTTPS: 443}[c.Kind]
-	}
-	if c.Host == "" {
-		c.Host = host
-	}
-	if c.Path == "" {
-		c.Path = "/"
-	}
+	c.Kind = cmp.Or(c.Kind, witness.CheckTCP)
+	c.Port = cmp.Or(c.Port, map[string]uint16{witness.CheckHTTP: 80, witness.CheckHTTPS: 443}[c.Kind])
+	c.Host, c.Path = cmp.Or(c.Host, host), cmp.Or(c.Path, "/")
 	return c
 }
 

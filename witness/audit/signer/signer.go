@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"quorate/witness"
 )
 
-// Options is what a notary is made with. Only Dir and Node are required.
+// Options is what a signer is made with. Only Dir and Node are required.
 type Options struct {
 	Dir  string // data directory of the witness
 	Node witness.Node
@@ -30,8 +31,8 @@ const (
 	goneFor      = 2 * time.Minute // after it a witness that is no member signs no more
 )
 
-// Notary signs for one witness.
-type Notary struct {
+// Signer signs for one witness.
+type Signer struct {
 	opts Options
 
 	mu       sync.Mutex
@@ -43,7 +44,7 @@ type Notary struct {
 }
 
 // Open reads or makes the key of the witness.
-func Open(o Options) (*Notary, error) {
+func Open(o Options) (*Signer, error) {
 	p, err := loadPair(o.Dir)
 	if err != nil {
 		return nil, err
@@ -54,10 +55,10 @@ func Open(o Options) (*Notary, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Notary{opts: o, pair: p, compared: map[string]uint64{}, wrong: map[string]string{}, gone: map[string]time.Time{}}, nil
+	return &Signer{opts: o, pair: p, compared: map[string]uint64{}, wrong: map[string]string{}, gone: map[string]time.Time{}}, nil
 }
 
-func (n *Notary) key() *pair {
+func (n *Signer) key() *pair {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.pair
@@ -65,13 +66,13 @@ func (n *Notary) key() *pair {
 
 // Sign signs a text, which may name the key, and returns the id of the key with
 // the signature in base64.
-func (n *Notary) Sign(text func(key string) []byte) (key, sig string) {
+func (n *Signer) Sign(text func(key string) []byte) (key, sig string) {
 	p := n.key()
 	return p.id, p.sign(text(p.id))
 }
 
 // Checkpoint signs a checkpoint in the name of this witness.
-func (n *Notary) Checkpoint(c *witness.Checkpoint) error {
+func (n *Signer) Checkpoint(c *witness.Checkpoint) error {
 	c.Node = n.opts.Node.Name()
 	c.Key, c.Sig = n.Sign(func(string) []byte { return c.Text() })
 	return nil
@@ -79,7 +80,7 @@ func (n *Notary) Checkpoint(c *witness.Checkpoint) error {
 
 // Run publishes the key, signs what was archived, and compares what others have
 // signed, until ctx ends.
-func (n *Notary) Run(ctx context.Context) error {
+func (n *Signer) Run(ctx context.Context) error {
 	var unsaid witness.Command // a contradiction that is not in the log yet
 	for {
 		changed := n.opts.Node.Changed()
@@ -99,31 +100,28 @@ func (n *Notary) Run(ctx context.Context) error {
 				unsaid = nil
 			}
 		}
-		wait := time.NewTimer(lookEvery)
+		wait := lookEvery
 		if err != nil { // perhaps the leader changes: the state tells nothing of that
 			if ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
 				n.opts.Log.Warn("signing the events needs attention", "err", err)
 			}
-			changed = nil
-			wait.Reset(time.Second)
+			changed, wait = nil, time.Second
 		}
 		select {
 		case <-ctx.Done():
-			wait.Stop()
 			return nil
 		case <-changed:
 			select { // the state changes often, and there is seldom something to sign
 			case <-ctx.Done():
 			case <-time.After(200 * time.Millisecond):
 			}
-		case <-wait.C:
+		case <-time.After(wait):
 		}
-		wait.Stop()
 	}
 }
 
 // next returns what is to be done now, or nil.
-func (n *Notary) next(s *witness.State, now time.Time) (witness.Command, error) {
+func (n *Signer) next(s *witness.State, now time.Time) (witness.Command, error) {
 	if witness.Needs(witness.SignKey{}) > s.Level {
 		return nil, nil
 	}
@@ -151,7 +149,7 @@ func (n *Notary) next(s *witness.State, now time.Time) (witness.Command, error) 
 
 // due returns a checkpoint when enough was archived since the last one, or
 // anything at all for a day. Without new events there is none.
-func (n *Notary) due(s *witness.State, own *witness.Signer, now time.Time) *witness.Checkpoint {
+func (n *Signer) due(s *witness.State, own *witness.Signer, now time.Time) *witness.Checkpoint {
 	seq, head, index := n.opts.Archived()
 	if seq == 0 || seq > s.LastEvent() {
 		return nil // the state is still read from the log
@@ -165,7 +163,7 @@ func (n *Notary) due(s *witness.State, own *witness.Signer, now time.Time) *witn
 }
 
 // retire returns the end of the key of a witness that was taken out.
-func (n *Notary) retire(s *witness.State, now time.Time) witness.Command {
+func (n *Signer) retire(s *witness.State, now time.Time) witness.Command {
 	v := n.opts.Node.View()
 	members := slices.Concat(v.Voters, v.Guests)
 	if !slices.Contains(members, n.opts.Node.Name()) {
@@ -190,7 +188,7 @@ func (n *Notary) retire(s *witness.State, now time.Time) witness.Command {
 
 // compare looks at what others have signed since the last look. The chain in the
 // state is this witness's own: it made every hash itself.
-func (n *Notary) compare(s *witness.State) witness.Command {
+func (n *Signer) compare(s *witness.State) witness.Command {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, g := range s.Signers() {
@@ -220,13 +218,8 @@ func (n *Notary) compare(s *witness.State) witness.Command {
 }
 
 // Wrong returns what the newest checkpoints of others contradict, for people.
-func (n *Notary) Wrong() []string {
+func (n *Signer) Wrong() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var out []string
-	for _, text := range n.wrong {
-		out = append(out, text)
-	}
-	slices.Sort(out)
-	return out
+	return slices.Sorted(maps.Values(n.wrong))
 }

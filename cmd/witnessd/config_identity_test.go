@@ -6,27 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
 // identify writes the identity of a witness beside its configuration.
 func identify(t *testing.T, dir, cluster, name string) *pki.Authority {
 	t.Helper()
-	ca, err := pki.NewAuthority(cluster, pki.AuthorityLife, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := pki.NewKey()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), pki.WitnessLife, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := pki.WriteIdentity(pki.NodeFiles(filepath.Join(dir, identityFolder)), ca.Cert, cert, key); err != nil {
-		t.Fatal(err)
-	}
+	ca := must.Get(pki.NewAuthority(cluster, pki.AuthorityLife, time.Now()))(t)
+	key := must.Get(pki.NewKey())(t)
+	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), pki.WitnessLife, time.Now()))(t)
+	must.NoError(t, pki.WriteIdentity(pki.NodeFiles(filepath.Join(dir, identityFolder)), ca.Cert, cert, key))
 	return ca
 }
 
@@ -35,11 +25,7 @@ const securedText = "node: w1\ndata: state\npeers: {w1: 10.0.0.1:7400}\npeer: {l
 // Nothing is in clear unless the configuration says so.
 func TestNothingInClearByDefault(t *testing.T) {
 	_, err := load(t, securedText)
-	for _, want := range []string{"peer.listen:", "http.listen:", "etcd.listen:", "witnessctl init", "clear: [peer]"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("nothing about %s in: %v", want, err)
-		}
-	}
+	wantFaults(t, err, "peer.listen:", "http.listen:", "etcd.listen:", "witnessctl init", "clear: [peer]")
 	if _, err := load(t, securedText+"clear: [peer, http, dns]\n"); err == nil || !strings.Contains(err.Error(), `"dns"`) || strings.Contains(err.Error(), "peer.listen") {
 		t.Errorf("%v", err)
 	}

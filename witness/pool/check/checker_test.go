@@ -1,7 +1,8 @@
-package probe
+package check
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -10,11 +11,13 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -25,8 +28,30 @@ func pooled(check witness.CheckSpec, addresses ...string) witness.Config {
 	}
 }
 
+// world is a log, and a network in which some addresses take connections.
+type world struct {
+	*memlog.Node
+	open sync.Map
+}
+
+func newWorld(open string) *world {
+	l := &world{Node: memlog.New()}
+	l.open.Store(open, true)
+	return l
+}
+
+func (l *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
+	if open, _ := l.open.Load(addr); open != true {
+		return nil, errors.New("connection refused")
+	}
+	conn, _ := net.Pipe()
+	return conn, nil
+}
+
+func (l *world) count() int { return len(memlog.Commands[witness.Observe](l.Node)) }
+
 // sight returns what the state knows of the only target from w1: "up", "down" or "".
-func (l *log) sight() string {
+func (l *world) sight() string {
 	sights := l.State().Pool("web").Targets[0].Sights
 	switch {
 	case len(sights) == 0:
@@ -39,12 +64,9 @@ func (l *log) sight() string {
 
 func TestCheckerReportsEdges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{memlog.New()}
-		w := &world{open: map[string]bool{"10.0.0.1:80": true}}
-		ctx, cancel := context.WithCancel(t.Context())
-		c := &Checker{Node: l, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
-		done := make(chan error, 1)
-		go func() { done <- c.Run(ctx) }()
+		l := newWorld("10.0.0.1:80")
+		c := &Checker{Node: l, Dial: l.dial, Log: slog.New(slog.DiscardHandler)}
+		must.Run(t, c.Run)
 		l.Must(t, witness.Configure{Config: pooled(witness.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")})
 		expect := func(after time.Duration, want string, entries int) {
 			t.Helper()
@@ -55,13 +77,13 @@ func TestCheckerReportsEdges(t *testing.T) {
 		}
 		expect(5*time.Second, "up", 1)
 		expect(time.Hour, "up", 1)
-		w.set(func() { w.open["10.0.0.1:80"] = false })
+		l.open.Store("10.0.0.1:80", false)
 		expect(1500*time.Millisecond, "up", 1) // fewer than three failures
 		expect(3*time.Second, "down", 2)
-		w.set(func() { w.open["10.0.0.2:80"] = true }) // one address is enough
+		l.open.Store("10.0.0.2:80", true) // one address is enough
 		expect(4*time.Second, "up", 3)
 		l.CutOff(true)
-		w.set(func() { w.open["10.0.0.2:80"] = false })
+		l.open.Store("10.0.0.2:80", false)
 		expect(10*time.Second, "up", 3)
 		l.CutOff(false)
 		expect(2*time.Second, "down", 4)
@@ -69,10 +91,6 @@ func TestCheckerReportsEdges(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if l.count() != 4 || len(c.watches) != 0 {
 			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.count(), len(c.watches))
-		}
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
 		}
 	})
 }
@@ -110,9 +128,7 @@ func TestWebChecks(t *testing.T) {
 	} {
 		for kind, server := range map[string]*httptest.Server{witness.CheckHTTP: plain, witness.CheckHTTPS: secure} {
 			u, err := url.Parse(server.URL)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, err)
 			port, _ := strconv.Atoi(u.Port())
 			timeout := 20 * time.Second
 			if tt.path == "/slow" {
@@ -131,27 +147,20 @@ func TestWebChecks(t *testing.T) {
 // What another witness sees is looked at at once, not at the end of a long interval.
 func TestCheckerFollowsADoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{memlog.New()}
-		w := &world{open: map[string]bool{"10.0.0.1:80": true}}
-		ctx, cancel := context.WithCancel(t.Context())
-		c := &Checker{Node: l, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
+		l := newWorld("10.0.0.1:80")
+		c := &Checker{Node: l, Dial: l.dial, Log: slog.New(slog.DiscardHandler)}
 		check := witness.CheckSpec{Port: 80, Interval: witness.Duration(time.Hour), Rise: 1, Fall: 1}
 		l.Must(t, witness.Configure{Config: pooled(check, "10.0.0.1")})
-		done := make(chan error, 1)
-		go func() { done <- c.Run(ctx) }()
+		must.Run(t, c.Run)
 		time.Sleep(2 * time.Hour)
 		if l.sight() != "up" {
 			t.Fatal("nothing is seen yet")
 		}
-		w.set(func() { w.open = nil })
+		l.open.Clear()
 		l.Must(t, witness.Observe{Witness: "w2", Items: []witness.Observation{{Kind: witness.SignalCheck, Pool: "web", Target: "a", Down: true}}})
 		time.Sleep(3 * time.Second)
 		if l.sight() != "down" {
 			t.Error("the other witness is not followed")
-		}
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
 		}
 	})
 }

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// glassTime is how long a session lasts that a break-glass code opens.
-	glassTime = 30 * time.Minute
-	// glassWait is how long a quorum is waited for before the code opens this
+	// breakGlassSession is how long a session lasts that a break-glass code opens.
+	breakGlassSession = 30 * time.Minute
+	// breakGlassWait is how long a quorum is waited for before the code opens this
 	// witness alone, for reading.
-	glassWait = 5 * time.Second
+	breakGlassWait = 5 * time.Second
 	// isolatedName is who reads here without a quorum. No principal can be called so.
 	isolatedName = witness.BreakGlassName + ":isolated"
 )
@@ -44,13 +44,13 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 		return "", time.Time{}, false, g.unknown("access.break-glass", from, "", "that is no break-glass code, or it was used: each opens once")
 	}
 	token = witness.Secret(witness.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
-	expires = time.Now().Add(glassTime)
+	expires = time.Now().Add(breakGlassSession)
 	use := witness.UseGlass{ID: id, By: by, Reason: reason, Witness: g.opts.Node.Name(), Address: from}
 	use.Token = witness.Token{By: by, Text: reason, Expires: expires.UnixMilli()}
 	use.Token.ID, use.Token.Hash, _ = witness.ParseSecret(witness.TokenPrefix, token)
-	ctx, cancel := context.WithTimeout(ctx, glassWait)
+	ctx, cancel := context.WithTimeout(ctx, breakGlassWait)
 	defer cancel()
-	switch err = g.apply(ctx, use); {
+	switch _, err = g.opts.Node.Propose(ctx, use); {
 	case err == nil:
 		return token, expires, false, nil
 	case !undecided(err):
@@ -60,17 +60,8 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.isolated[use.Token.Hash] = isolated{id, expires}
-	g.owed = append(g.owed, use)
+	g.unrecorded = append(g.unrecorded, use)
 	return token, expires, true, nil
-}
-
-// apply proposes a command and returns what became of it.
-func (g *Gate) apply(ctx context.Context, cmd witness.Command) error {
-	res, err := g.opts.Node.Propose(ctx, cmd)
-	if err == nil && res.Err != nil {
-		err = res.Err
-	}
-	return err
 }
 
 // undecided says whether a command may or may not get into the log.
@@ -102,14 +93,14 @@ func (g *Gate) isolatedSession(hash string) (witness.Who, bool) {
 	return witness.Who{Name: isolatedName, Kind: witness.Person, Until: s.until.UnixMilli(), Roles: []witness.Grant{{Role: witness.RoleViewer}}}, true
 }
 
-// payGlass tells the log of codes that were used without a quorum.
-func (g *Gate) payGlass(ctx context.Context) {
+// recordBreakGlass tells the log of codes that were used without a quorum.
+func (g *Gate) recordBreakGlass(ctx context.Context) {
 	g.mu.Lock()
-	owed := slices.Clone(g.owed)
+	owed := slices.Clone(g.unrecorded)
 	g.mu.Unlock()
 	for _, use := range owed {
 		actx, cancel := context.WithTimeout(ctx, proposeTime)
-		err := g.apply(actx, use)
+		_, err := g.opts.Node.Propose(actx, use)
 		cancel()
 		if err != nil && undecided(err) {
 			return
@@ -118,7 +109,7 @@ func (g *Gate) payGlass(ctx context.Context) {
 			g.opts.Log.Warn("a break-glass code that was used without a quorum is not good any more", "err", err)
 		}
 		g.mu.Lock()
-		g.owed = slices.DeleteFunc(g.owed, func(u witness.UseGlass) bool { return u.ID == use.ID })
+		g.unrecorded = slices.DeleteFunc(g.unrecorded, func(u witness.UseGlass) bool { return u.ID == use.ID })
 		if err != nil {
 			delete(g.isolated, use.Token.Hash)
 		}

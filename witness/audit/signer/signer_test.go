@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -31,8 +32,8 @@ func (c *cluster) notes(n int) {
 	}
 }
 
-// start runs a notary whose archive has everything at once.
-func (c *cluster) start(name, dir string) (*Notary, func()) {
+// start runs a signer whose archive has everything at once.
+func (c *cluster) start(name, dir string) (*Signer, func()) {
 	c.t.Helper()
 	at := c.Witness(name)
 	n, err := Open(Options{Dir: dir, Node: at, Archived: func() (uint64, string, uint64) {
@@ -105,22 +106,15 @@ func TestRotation(t *testing.T) {
 		_, stop2 := c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
-		old, err := os.ReadFile(filepath.Join(dir, keyFile))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Remove(filepath.Join(dir, keyFile)); err != nil {
-			t.Fatal(err)
-		}
+		old := must.Read(t, filepath.Join(dir, keyFile))
+		must.NoError(t, os.Remove(filepath.Join(dir, keyFile)))
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
 		if g := c.State().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].Until == 0 || g.InUse() == nil {
 			t.Fatalf("%+v", g)
 		}
-		if err := os.WriteFile(filepath.Join(dir, keyFile), old, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must.Write(t, filepath.Join(dir, keyFile), old)
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
@@ -142,21 +136,12 @@ func TestContradiction(t *testing.T) {
 		w1, stop1 := c.start("w1", t.TempDir())
 		defer stop1()
 		at := c.Witness("w2")
-		liar, err := Open(Options{Dir: t.TempDir(), Node: at})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := at.Propose(t.Context(), witness.SignKey{Node: "w2", Public: liar.pair.public()}); err != nil {
-			t.Fatal(err)
-		}
+		liar := must.Get(Open(Options{Dir: t.TempDir(), Node: at}))(t)
+		must.Get(at.Propose(t.Context(), witness.SignKey{Node: "w2", Public: liar.pair.public()}))(t)
 		time.Sleep(time.Minute)
 		lie := witness.Checkpoint{Cluster: "0000000000000007", Seq: 2, Head: strings.Repeat("0", 64)}
-		if err := liar.Checkpoint(&lie); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := at.Propose(t.Context(), lie); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, liar.Checkpoint(&lie))
+		must.Get(at.Propose(t.Context(), lie))(t)
 		time.Sleep(time.Minute)
 		alarms := 0
 		for _, ev := range c.State().Events(0) {

@@ -32,11 +32,11 @@ func Adopt(dir, node string, s *witness.State, keys map[uint64][]byte) (public s
 		if err != nil {
 			return "", nil, err
 		}
-		box, err := wrap(data, p.text())
+		wrapped, err := wrap(data, p.text())
 		if err != nil {
 			return "", nil, err
 		}
-		sealed = append(sealed, witness.DataKey{Version: old.Version, By: old.By, Boxes: []witness.SealedBox{{Node: node, Box: box}}})
+		sealed = append(sealed, witness.DataKey{Version: old.Version, By: old.By, Boxes: []witness.SealedBox{{Node: node, Box: wrapped}}})
 	}
 	return p.text(), sealed, nil
 }

@@ -1,4 +1,8 @@
-package probe
+// Package check runs the health checks of DNS pools from one witness: TCP, HTTP and HTTPS.
+//
+// It only says what it sees. Whether a target is served is for the majority of the witnesses, in the door of
+// this room, and nothing here ever leads to fencing: that is package probe. Start at [Checker].
+package check
 
 import (
 	"context"
@@ -13,6 +17,17 @@ import (
 
 	"quorate/witness"
 )
+
+const (
+	batchMax  = 500 // observations in one entry
+	reportMax = 3 * time.Second
+)
+
+// finding is what this witness thinks of a target; nothing is known before it has risen or fallen once.
+type finding struct {
+	known, down bool
+	detail      string
+}
 
 // Checker looks at the targets of all pools from this witness and reports edges: what the
 // replicated state already knows of this witness is not said again. The fields are set
@@ -117,10 +132,7 @@ func (c *Checker) doubt(s *witness.State) {
 		}
 		for _, t := range p.Targets {
 			if t.Name == w.target && slices.ContainsFunc(t.Sights, func(o witness.Sight) bool { return o.Down }) {
-				select {
-				case w.soon <- struct{}{}:
-				default:
-				}
+				nudge(w.soon)
 			}
 		}
 	}
@@ -152,13 +164,17 @@ func (w *targetWatch) run(ctx context.Context, dial dialer, wake chan<- struct{}
 		}
 		if ok >= w.spec.Rise || failed >= w.spec.Fall {
 			if w.set(next) {
-				select {
-				case wake <- struct{}{}:
-				default:
-				}
+				nudge(wake)
 			}
 		}
 		pause = max(0, every*9/10+rand.N(every/5+1)-time.Since(began))
+	}
+}
+
+func nudge(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default: // it was told already
 	}
 }
 

@@ -3,112 +3,16 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"quorate/test/ports"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
+
+	"quorate/test/must"
 )
-
-// patience bounds every wait of these tests; a busy machine elects slowly.
-const patience = 60 * time.Second
-
-// trio is three real witnesses in this process, on loopback.
-type trio struct {
-	*testing.T
-	ctx   context.Context
-	etcd  [3]string
-	data  [3]string
-	conns [3]*clientv3.Client
-	nodes [3]*parts
-	stop  [3]func()
-}
-
-func startTrio(t *testing.T) *trio {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	t.Cleanup(cancel)
-	c := &trio{T: t, ctx: ctx}
-	peers := map[string]string{}
-	for i := range 3 {
-		peers[fmt.Sprint("w", i+1)] = ports.Addr(t)
-		c.etcd[i] = ports.Addr(t)
-	}
-	for i := range 3 {
-		name := fmt.Sprint("w", i+1)
-		cfg := Config{
-			Clear:   []string{portPeer, portHTTP, portEtcd},
-			Fencing: FencingConfig{AllowLocal: true},
-			Node:    name, Data: filepath.Join(t.TempDir(), name), Peers: peers, Peer: PeerConfig{Listen: peers[name]},
-			Etcd: EtcdConfig{ListenConfig: ListenConfig{Listen: c.etcd[i]}}, HTTP: ListenConfig{Listen: "127.0.0.1:0"},
-			DNS: DNSConfig{ListenConfig: ListenConfig{Listen: ports.Addr(t)}, RateLimit: new(uint32)},
-		}
-		c.data[i] = cfg.Data
-		cfg.setDefaults()
-		nctx, stop := context.WithCancel(context.Background())
-		ready, done := make(chan *parts, 1), make(chan error, 1)
-		go func() {
-			done <- Run(nctx, Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Ready: func(s *parts) { ready <- s }})
-		}()
-		c.stop[i] = sync.OnceFunc(func() {
-			stop()
-			if err := <-done; err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
-		})
-		t.Cleanup(c.stop[i])
-		select {
-		case c.nodes[i] = <-ready:
-		case err := <-done:
-			done <- err
-			t.Fatalf("%s has not started: %v", name, err)
-		}
-	}
-	for i, addr := range c.etcd {
-		conn, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		c.conns[i] = conn
-		c.eventually(name(i)+" serves", func() error { _, err := conn.Get(ctx, "x"); return err })
-	}
-	return c
-}
-
-func name(i int) string { return fmt.Sprint("w", i+1) }
-
-func (c *trio) eventually(what string, do func() error) {
-	c.Helper()
-	var err error
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if err = do(); err == nil {
-			return
-		}
-	}
-	c.Fatalf("not within %s: %s: %v", patience, what, err)
-}
-
-// leader is the index of the node that leads.
-func (c *trio) leader() int {
-	c.Helper()
-	at := -1
-	c.eventually("a leader", func() error {
-		for i, n := range c.nodes {
-			if n.node.IsLeader() {
-				at = i
-				return nil
-			}
-		}
-		return fmt.Errorf("nobody leads")
-	})
-	return at
-}
 
 // move gives leadership to the next node, by the etcd API of any node.
 func (c *trio) move() {
@@ -125,6 +29,7 @@ func (c *trio) move() {
 // Nodes at one revision agree on every key, whoever leads, also at a revision that is
 // past by now and after a compaction.
 func TestMoveLeaderAndHashOfAllNodes(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	var rev int64
 	for i := range 30 {
@@ -144,7 +49,7 @@ func TestMoveLeaderAndHashOfAllNodes(t *testing.T) {
 		var first *clientv3.HashKVResponse
 		for i, conn := range c.conns {
 			var h *clientv3.HashKVResponse
-			c.eventually(name(i)+" has the revision", func() (err error) { h, err = conn.HashKV(c.ctx, c.etcd[i], rev); return err })
+			c.eventually(name(i)+" has the revision", func() (err error) { h, err = conn.HashKV(c.ctx, c.nodes[i].Etcd, rev); return err })
 			if first == nil {
 				first = h
 			}
@@ -169,8 +74,7 @@ func TestTimeToLiveDuringLeaderChanges(t *testing.T) {
 	c.eventually("a lease", func() (err error) { l, err = c.conns[0].Grant(c.ctx, ttl); return err })
 	ctx, cancel := context.WithCancel(c.ctx)
 	var wg sync.WaitGroup
-	var mu sync.Mutex
-	answers := 0
+	var answers atomic.Int64
 	for i, conn := range c.conns {
 		wg.Go(func() {
 			for ctx.Err() == nil {
@@ -178,9 +82,7 @@ func TestTimeToLiveDuringLeaderChanges(t *testing.T) {
 				if err != nil {
 					continue
 				}
-				mu.Lock()
-				answers++
-				mu.Unlock()
+				answers.Add(1)
 				if r.TTL <= ttl-200 || r.TTL > ttl || r.GrantedTTL != ttl {
 					t.Errorf("%s says that %d s are left of %d", name(i), r.TTL, r.GrantedTTL)
 					return
@@ -189,18 +91,9 @@ func TestTimeToLiveDuringLeaderChanges(t *testing.T) {
 		})
 	}
 	for range 4 {
-		mu.Lock()
-		before := answers
-		mu.Unlock()
+		before := answers.Load()
 		c.move()
-		c.eventually("answers", func() error {
-			mu.Lock()
-			defer mu.Unlock()
-			if answers < before+20 {
-				return fmt.Errorf("%d", answers-before)
-			}
-			return nil
-		})
+		waitFor(t, "answers", func() bool { return answers.Load() >= before+20 })
 	}
 	cancel()
 	wg.Wait()
@@ -254,18 +147,10 @@ func TestTermOfAWitnessAlone(t *testing.T) {
 			c.stop[i]()
 		}
 	}
-	c.eventually("the witness knows that it is alone", func() error {
-		if c.nodes[last].node.etcd().Status().HasLeader {
-			return fmt.Errorf("it still has a leader")
-		}
-		return nil
-	})
+	waitFor(t, "the witness knows that it is alone", func() bool { return !c.nodes[last].node.etcd().Status().HasLeader })
 	// Many election timeouts, in each of which it would stand if it did not ask first.
 	for end := time.Now().Add(8 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		r, err := c.conns[last].Get(c.ctx, "x", clientv3.WithSerializable())
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := must.Get(c.conns[last].Get(c.ctx, "x", clientv3.WithSerializable()))(t)
 		// A handing over of leadership by those that stopped counts; candidacies do not.
 		if r.Header.RaftTerm > before+2 {
 			t.Fatalf("term %d, it was %d with the others", r.Header.RaftTerm, before)

@@ -16,8 +16,8 @@ const (
 	maxWatched  = 20000            // addresses, and tokens with them, that are remembered
 )
 
-// guard remembers who guesses, and slows them down.
-type guard struct {
+// throttle remembers who guesses, and slows them down.
+type throttle struct {
 	mu      sync.Mutex
 	strikes map[string]strike    // by address
 	trusted map[string]time.Time // address and token → last time that it was good
@@ -29,13 +29,13 @@ type strike struct {
 	until time.Time
 }
 
-func newGuard() *guard {
-	return &guard{strikes: map[string]strike{}, trusted: map[string]time.Time{}}
+func newThrottle() *throttle {
+	return &throttle{strikes: map[string]strike{}, trusted: map[string]time.Time{}}
 }
 
 // pause returns how long a token from this address is not looked at; "" is one that
 // is wrong.
-func (g *guard) pause(from, token string) time.Duration {
+func (g *throttle) pause(from, token string) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
@@ -46,7 +46,7 @@ func (g *guard) pause(from, token string) time.Duration {
 }
 
 // strike notes a wrong token.
-func (g *guard) strike(from string) {
+func (g *throttle) strike(from string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now, key := time.Now(), lobby.Network(from)
@@ -65,7 +65,7 @@ func (g *guard) strike(from string) {
 }
 
 // good notes a right token: from this address it is always looked at for a while.
-func (g *guard) good(from, token string) {
+func (g *throttle) good(from, token string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
