@@ -1,5 +1,8 @@
 // Package doctor runs tables of small checks and says in plain words what is
-// wrong, worst first.
+// wrong, worst first. It mends nothing, and no witness decides by it.
+//
+// There are two tables: [MachineChecks] for `witnessd doctor`, which need no running witness, and [WitnessChecks]
+// for `witnessctl doctor`, which shows both. Every finding is a [Problem], and [Result.Write] words it. Start at [Look].
 package doctor
 
 import (
@@ -33,30 +36,17 @@ type Check[S any] struct {
 	Look func(context.Context, S) []Problem
 }
 
-// Run makes all checks of a table on s.
-func Run[S any](ctx context.Context, table []Check[S], s S) []Problem {
-	var out []Problem
+// Look makes the checks of a table on s, and adds what they find to a result: the grave problems first, else in order.
+func Look[S any](ctx context.Context, r *Result, table []Check[S], s S) {
+	r.Checks += len(table)
 	for _, c := range table {
 		for _, p := range c.Look(ctx, s) {
 			p.ID, p.Do = cmp.Or(p.ID, c.ID), cmp.Or(p.Do, witness.Told(p.Steps))
-			out = append(out, p)
+			r.Problems = append(r.Problems, p)
 		}
 	}
-	Sort(out)
-	return out
-}
-
-// Sort puts the grave problems first and keeps the order otherwise.
-func Sort(all []Problem) {
-	slices.SortStableFunc(all, func(a, b Problem) int {
-		switch {
-		case a.Grave == b.Grave:
-			return 0
-		case a.Grave:
-			return -1
-		}
-		return 1
-	})
+	rank := map[bool]int{true: 0, false: 1}
+	slices.SortStableFunc(r.Problems, func(a, b Problem) int { return rank[a.Grave] - rank[b.Grave] })
 }
 
 // Result is what a doctor has to say, as JSON.
@@ -112,15 +102,6 @@ func (r *Result) WriteJSON(w io.Writer) error {
 	enc.SetIndent("", "  ")
 	r.Problems = append([]Problem{}, r.Problems...)
 	return enc.Encode(r)
-}
-
-// Documentation is the table of checks as docs/doctor.md has it.
-func Documentation[S any](table []Check[S]) string {
-	out := "| Check | Looks at |\n|---|---|\n"
-	for _, c := range table {
-		out += fmt.Sprintf("| `%s` | %s |\n", c.ID, c.What)
-	}
-	return out
 }
 
 func one(grave bool, do, format string, args ...any) []Problem {

@@ -45,7 +45,9 @@ type Port struct{ Setting, Network, Addr string }
 // Examine makes the checks that there is something for.
 func (p *Machine) Examine(ctx context.Context) *Result {
 	table := slices.DeleteFunc(slices.Clone(MachineChecks), func(c Check[*Machine]) bool { return p.Fault != nil && c.ID != "config" && c.ID != "clock" })
-	return &Result{Checks: len(MachineChecks), Problems: Run(ctx, table, p)}
+	r := &Result{Checks: len(MachineChecks) - len(table)}
+	Look(ctx, r, table, p)
+	return r
 }
 
 // MachineChecks need no running witness. They run with the rights of the daemon.
@@ -188,8 +190,7 @@ func checkDNS(ctx context.Context, p *Machine) []Problem {
 	return one(true, "look for a firewall on this machine and at the log of witnessd", "the DNS port %s does not answer: %v", p.DNS, err)
 }
 
-func checkPeers(ctx context.Context, p *Machine) []Problem {
-	var out []Problem
+func checkPeers(ctx context.Context, p *Machine) (out []Problem) {
 	away, others := 0, 0
 	for _, name := range slices.Sorted(maps.Keys(p.Peers)) {
 		addr := p.Peers[name]
@@ -216,8 +217,7 @@ func checkPeers(ctx context.Context, p *Machine) []Problem {
 	return out
 }
 
-func checkCertificates(_ context.Context, p *Machine) []Problem {
-	var out []Problem
+func checkCertificates(_ context.Context, p *Machine) (out []Problem) {
 	self := drift.Heard{Self: drift.Self{Node: cmp.Or(p.Node, "this witness"), Certificates: p.Certificates}}
 	for _, f := range drift.Compare([]drift.Heard{self}, time.Now()) {
 		out = append(out, Problem{Grave: f.Grave, Text: f.Text, Steps: f.Do})
@@ -262,8 +262,7 @@ func Generation(c supervise.Config) []Problem {
 
 // ExposedSecrets names the files with a secret that others can read. That stops no witness:
 // its vote would be lost, and the secret no safer.
-func ExposedSecrets(files []string) []Problem {
-	var out []Problem
+func ExposedSecrets(files []string) (out []Problem) {
 	for _, file := range files {
 		info, err := os.Stat(file)
 		if err != nil {

@@ -47,8 +47,10 @@ func TestUnitGivesTheGeneration(t *testing.T) {
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {
 	page := must.Read(t, "../../docs/doctor.md")
-	if want := Documentation(MachineChecks); !strings.Contains(string(page), want) {
-		t.Errorf("docs/doctor.md lacks this table:\n%s", want)
+	for _, want := range []string{documentation(MachineChecks), documentation(WitnessChecks)} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("docs/doctor.md lacks this table:\n%s", want)
+		}
 	}
 }
 
@@ -64,4 +66,13 @@ func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
 	if !ok || strangers.Len() > 0 {
 		t.Errorf("it answers: %v; the witness logs %q", ok, &strangers)
 	}
+}
+
+// documentation is the table of checks as docs/doctor.md has it.
+func documentation[S any](table []Check[S]) string {
+	out := "| Check | Looks at |\n|---|---|\n"
+	for _, c := range table {
+		out += fmt.Sprintf("| `%s` | %s |\n", c.ID, c.What)
+	}
+	return out
 }

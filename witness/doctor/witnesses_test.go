@@ -1,4 +1,4 @@
-package cli
+package doctor
 
 import (
 	"os"
@@ -7,20 +7,9 @@ import (
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 )
-
-func TestDoctorsChecksAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/doctor.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := doctor.Documentation(clusterChecks); !strings.Contains(string(page), want) {
-		t.Errorf("docs/doctor.md lacks this table:\n%s", want)
-	}
-}
 
 // What the transcripts cannot show, since their witnesses are one.
 func TestClusterChecks(t *testing.T) {
@@ -46,25 +35,27 @@ func TestClusterChecks(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		c    clinic
+		c    Witnesses
 		want string
 	}{
-		{"all is well", clinic{best: member("a", "b", "c"), drift: at("x", "y", "z")}, ""},
-		{"a witness has just left", clinic{best: left(time.Hour, false)}, "former"},
-		{"an address was only tried", clinic{best: left(time.Hour, true)}, ""},
-		{"it has left long ago", clinic{best: left(2*remindFor, false)}, ""},
-		{"and is still asked", clinic{best: left(2*remindFor, false), errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
-		{"a fourth", clinic{best: member("a", "b", "c", "d")}, "voters"},
-		{"two", clinic{best: member("a", "b")}, "voters"},
-		{"two at one site", clinic{best: member("a", "b", "c"), drift: at("x", "y", "x")}, "sites"},
-		{"sites are not told", clinic{best: member("a", "b", "c"), drift: at("", "", "")}, ""},
-		{"a stranger", clinic{best: member("a", "b", "c"), status: map[string]*httpapi.StatusBody{"u": {Meta: httpapi.Meta{Node: "d"}}}}, "member"},
-		{"two states", clinic{best: member("a", "b", "c"), status: map[string]*httpapi.StatusBody{
+		{"all is well", Witnesses{Best: member("a", "b", "c"), Drift: at("x", "y", "z")}, ""},
+		{"a witness has just left", Witnesses{Best: left(time.Hour, false)}, "former"},
+		{"an address was only tried", Witnesses{Best: left(time.Hour, true)}, ""},
+		{"it has left long ago", Witnesses{Best: left(2*remindFor, false)}, ""},
+		{"and is still asked", Witnesses{Best: left(2*remindFor, false), Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
+		{"a fourth", Witnesses{Best: member("a", "b", "c", "d")}, "voters"},
+		{"two", Witnesses{Best: member("a", "b")}, "voters"},
+		{"two at one site", Witnesses{Best: member("a", "b", "c"), Drift: at("x", "y", "x")}, "sites"},
+		{"sites are not told", Witnesses{Best: member("a", "b", "c"), Drift: at("", "", "")}, ""},
+		{"a stranger", Witnesses{Best: member("a", "b", "c"), Status: map[string]*httpapi.StatusBody{"u": {Meta: httpapi.Meta{Node: "d"}}}}, "member"},
+		{"two states", Witnesses{Best: member("a", "b", "c"), Status: map[string]*httpapi.StatusBody{
 			"u": {Meta: httpapi.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: httpapi.Meta{Node: "b", Index: 7}, Digest: "2"},
 		}}, "state"},
 	} {
 		var got []string
-		for _, p := range doctor.Run(t.Context(), clusterChecks, &c.c) {
+		var r Result
+		Look(t.Context(), &r, WitnessChecks, &c.c)
+		for _, p := range r.Problems {
 			got = append(got, p.ID)
 			if p.Text == "" || p.Do == "" {
 				t.Errorf("%s: %+v", c.name, p)
