@@ -15,6 +15,9 @@ import (
 )
 
 // agent carries out one action.
+//
+// The fencer starts a new process for each, and may start the next on another node. So the
+// agent keeps nothing: what ties attempts together is the key of the order.
 type agent struct {
 	options
 	client *client
@@ -27,6 +30,7 @@ type agent struct {
 
 // do carries the action out and returns the exit code.
 func (a *agent) do(ctx context.Context) (int, error) {
+	// Every action begins here, so none succeeds without witnesses that have a quorum.
 	view, err := a.look(ctx)
 	if err != nil {
 		return exitFail, err
@@ -43,6 +47,8 @@ func (a *agent) do(ctx context.Context) (int, error) {
 		return exitFail, err
 	}
 	if a.action == "status" {
+		// A fence agent has only on and off. Off lets Pacemaker start the node's services
+		// elsewhere, so all that is not proven is on.
 		if host.Fenced {
 			return exitOff, nil
 		}
@@ -63,6 +69,8 @@ func (a *agent) look(ctx context.Context) (*view, error) {
 	if err := a.client.get(ctx, "/v1/fences", nil, 0, &v); err != nil {
 		return nil, err
 	}
+	// Two clusters may call their nodes alike: with this, neither can name one of the
+	// other.
 	if a.cluster != "" {
 		v.Hosts = slices.DeleteFunc(v.Hosts, func(h httpapi.HostView) bool { return h.Cluster != a.cluster })
 		if len(v.Hosts) == 0 {
@@ -92,6 +100,7 @@ func (a *agent) find(v *view, name string) (*httpapi.HostView, error) {
 	var members []*httpapi.HostView
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
+		// Names of hosts are unique and those of members are not, so a host wins.
 		if h.Name == name {
 			return h, nil
 		}
@@ -116,6 +125,8 @@ func (a *agent) within() string {
 	return " in cluster " + a.cluster
 }
 
+// list is what the fencer reads to learn which nodes this device can fence, unless it has
+// a pcmk_host_list.
 func (a *agent) list(v *view) {
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
@@ -151,11 +162,14 @@ func (a *agent) monitor(ctx context.Context, v *view) error {
 	var faults []error
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
+		// A host that is no member of any cluster is none of Pacemaker's business.
 		if len(h.Devices) == 0 && (a.cluster != "" || h.Member != "") {
 			faults = append(faults, fmt.Errorf("the witnesses have no device to fence %s with: declare one (`witnessctl apply`)", h.Name))
 		}
 	}
 	if a.cluster != "" {
+		// Every order needs the epoch for its key: a principal that may not read it could
+		// fence nobody.
 		if _, err := a.epoch(ctx, a.cluster); err != nil {
 			faults = append(faults, err)
 		}

@@ -38,6 +38,8 @@ const (
 )
 
 // client asks the witnesses. Only an answer with a quorum behind it counts.
+//
+// It takes no lock: the agent asks one question at a time.
 type client struct {
 	urls  []string // the one that answered last first
 	http  *http.Client
@@ -51,6 +53,7 @@ func newClient(o options) (*client, error) {
 		if err != nil {
 			return nil, fmt.Errorf("ca_file: %w", err)
 		}
+		// In place of the machine's authorities, not beside them.
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("ca_file: %s holds no certificate in PEM", o.caFile)
@@ -71,6 +74,8 @@ func newClient(o options) (*client, error) {
 		}
 		token = strings.TrimSpace(string(raw))
 	}
+	// No proxy from the environment, and a new connection each time: one that was open
+	// when the network broke would cost an attempt.
 	return &client{urls: o.urls, token: token, http: &http.Client{Transport: &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: connectTime}).DialContext,
 		TLSHandshakeTimeout: connectTime,
@@ -88,6 +93,7 @@ func (c *client) get(ctx context.Context, path string, query url.Values, wait ti
 	if query == nil {
 		query = url.Values{}
 	}
+	// A witness that is cut off may still show a node as off that has been started since.
 	query.Set("consistent", "1")
 	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
 		return c.race(ctx, path+"?"+query.Encode(), wait)
@@ -103,6 +109,7 @@ func (c *client) post(ctx context.Context, path string, order, out any) error {
 	}
 	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
 		var failed []error
+		// No race here: the read before has put a witness that answers in front.
 		for i, u := range c.urls {
 			raw, err := c.attempt(ctx, http.MethodPost, u, path, body, 0)
 			if err == nil || final(err) {
@@ -124,6 +131,7 @@ func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, e
 			last = err
 		}
 		if err == nil {
+			// Names and messages end up in Pacemaker's log and on terminals.
 			if err := json.Unmarshal(escape.Strings(raw), out); err != nil {
 				return fmt.Errorf("the answer is no witness's, is the url right? %w", err)
 			}
@@ -154,6 +162,7 @@ func (c *client) race(ctx context.Context, path string, wait time.Duration) ([]b
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	urls := c.urls // prefer replaces it
+	// Room for all, so that the losers of the race can end.
 	answers := make(chan answer, len(urls))
 	next, open := 0, 0
 	start := func() {
@@ -180,6 +189,7 @@ func (c *client) race(ctx context.Context, path string, wait time.Duration) ([]b
 				return a.raw, a.err
 			}
 			failed = append(failed, fmt.Errorf("%s: %w", urls[a.i], a.err))
+			// After a failure the next one is asked at once, without the stagger.
 			if open--; next < len(urls) {
 				start()
 			} else if open == 0 {
@@ -190,6 +200,8 @@ func (c *client) race(ctx context.Context, path string, wait time.Duration) ([]b
 }
 
 // prefer moves a witness to the front.
+//
+// It makes a new slice, as goroutines of a race may still read the old one.
 func (c *client) prefer(i int) {
 	urls := append([]string{c.urls[i]}, c.urls[:i]...)
 	c.urls = append(urls, c.urls[i+1:]...)
@@ -198,9 +210,11 @@ func (c *client) prefer(i int) {
 // final says whether an error is an answer that another witness would give too.
 func final(err error) bool {
 	var api *httpapi.Error
+	// Nothing was heard from a witness, or something else answered.
 	if !errors.As(err, &api) {
 		return false
 	}
+	// These speak of the one witness, its contact or its load, and not of the request.
 	return !api.ReadOnly && api.Code != witness.CodeNoQuorum && api.Code != witness.CodeExhausted && api.Code != witness.CodeInternal && !rejected(err)
 }
 
@@ -245,6 +259,8 @@ func (c *client) attempt(ctx context.Context, method, base, path string, body []
 	}
 	if res.StatusCode/100 != 2 {
 		var api httpapi.Error
+		// A load balancer's 404 must not pass for the witnesses' refusal, which would be
+		// final.
 		if json.Unmarshal(escape.Strings(raw), &api) != nil || api.Code == "" {
 			return nil, fmt.Errorf("status %d, which is no witness's answer", res.StatusCode)
 		}

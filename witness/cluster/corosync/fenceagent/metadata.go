@@ -15,14 +15,16 @@ type parameter struct {
 	long       string
 	value      string // what it takes, for the help; "" for a switch
 	kind       string // string, second, boolean
-	preset     string
+	preset     string // only shown; see defaults and defaultTimeout
 	required   bool
 	deprecated bool
-	obsoletes  string
+	obsoletes  string // name of the deprecated one that it replaces
 	text       string
 	set        func(*options, string)
 }
 
+// The names are those of the other fence agents, where they have one. port is the former
+// name of plug, and the fencer still sends it.
 var parameters = []parameter{
 	{
 		name: "action", short: "o", long: "action", value: "action", kind: "string", preset: "reboot", required: true,
@@ -80,11 +82,14 @@ var parameters = []parameter{
 	},
 }
 
+// isTrue takes whatever is no plain no for yes.
 func isTrue(v string) bool { return v != "0" && v != "no" && v != "false" && v != "off" }
 
 // action is what the agent can do.
 type action struct{ name, attributes, text string }
 
+// The fencer reads from this list what it may ask for. automatic="0" says that a node
+// needs no unfencing before it joins.
 var allActions = []action{
 	{"on", ` automatic="0"`, "power the node on"},
 	{"off", "", "power the node off and prove it"},
@@ -115,6 +120,9 @@ leader within its own time limit, and repeating a request does not fence twice. 
 
 // metadata describes the agent as fence-agents' metadata.rng wants it. It must
 // work for any user, without configuration, network or a writable disk.
+//
+// Pacemaker calls it when a device is registered, and pcs to check the options of a new
+// one.
 func metadata() string {
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }

@@ -39,12 +39,15 @@ type options struct {
 	byHand    bool // called with arguments: somebody waits for the answer, and will not ask 40 times
 }
 
+// defaults has the action that the fence agent API prescribes when none is named.
 func defaults() options { return options{action: "reboot"} }
 
 // parseInput reads one key=value per line, as Pacemaker writes them. Unknown keys
 // and lines without "=" are ignored; of a repeated key the last counts.
 func (o *options) parseInput(in io.Reader) error {
 	values := map[string]string{}
+	// Keys that are not ours must pass: the fencer hands on its own pcmk_… and CRM_meta_…
+	// as well.
 	lines := bufio.NewScanner(io.LimitReader(in, maxInput))
 	lines.Buffer(nil, maxInput)
 	for lines.Scan() {
@@ -60,6 +63,7 @@ func (o *options) parseInput(in io.Reader) error {
 		return fmt.Errorf("cannot read the options from standard input: %w", err)
 	}
 	for _, p := range parameters {
+		// An empty value is an option that was cleared, and leaves the default.
 		if value, given := values[p.name]; given && value != "" {
 			p.set(o, value)
 		}
@@ -75,6 +79,8 @@ func (o *options) parseInput(in io.Reader) error {
 }
 
 // parseArgs reads a command line: -n n2, -nn2, --plug n2 and --plug=n2.
+//
+// That is getopt, which the metadata promises and package flag does not speak.
 func (o *options) parseArgs(argv []string) error {
 	for len(argv) > 0 {
 		arg := argv[0]
@@ -142,6 +148,8 @@ func (o *options) validate() error {
 		if path == "" {
 			continue
 		}
+		// Opened, not only looked for: the fencer may run as another user than who made
+		// the file.
 		if f, err := os.Open(path); err != nil {
 			add("%s: %w", name, err)
 		} else {
@@ -153,12 +161,14 @@ func (o *options) validate() error {
 			add("timeout: %q is not a number of seconds above 0", o.timeout)
 		}
 	}
+	// The files come out of a map; the same fault shall read the same in each log line.
 	slices.SortFunc(faults, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 	return errors.Join(faults...)
 }
 
 // budget is how long the agent may take in all.
 func (o *options) budget() time.Duration {
+	// A bad value is for validate to report, and that takes time, too; see Run.
 	d, err := seconds(o.timeout)
 	if err != nil || d <= 0 {
 		d = defaultTimeout

@@ -40,6 +40,7 @@ func (a *agent) carryOut(ctx context.Context, v *view, h *httpapi.HostView) erro
 	if a.action == "on" {
 		return a.order(ctx, v, h, "on", key)
 	}
+	// A reboot is two orders and never a reset: only off can be proven.
 	if err := a.order(ctx, v, h, "off", key); err != nil {
 		return err
 	}
@@ -56,6 +57,7 @@ func (a *agent) carryOut(ctx context.Context, v *view, h *httpapi.HostView) erro
 // are one order: the epoch of the cluster, which counts the moves of the vote, or
 // of the leader's key.
 func (a *agent) incident(ctx context.Context, h *httpapi.HostView) (string, error) {
+	// Without an epoch, only the number of the attempt tells incidents apart.
 	if h.Cluster == "" {
 		return "-/0/" + a.action, nil
 	}
@@ -66,6 +68,10 @@ func (a *agent) incident(ctx context.Context, h *httpapi.HostView) (string, erro
 // order gives one order and waits for its end. An order of the same incident
 // that is under way is followed; one that is over stands for this one only if it
 // was carried out and still holds.
+//
+// The key ends in a number that every agent counts up from 0. The witnesses answer a key
+// that they know with its order, so a second agent walks over the same orders as the
+// first, and arrives at the one that is under way.
 func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, incident string) error {
 	from := a.requester(v)
 	for n := a.tried[op]; ; n++ {
@@ -80,6 +86,8 @@ func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, inc
 		}
 		r := body.Request
 		fresh := r.ID > v.Index // its id is the index of its entry
+		// An order from before our first look: its success may be about an earlier life of
+		// the node.
 		if !fresh && !r.Open() {
 			if a.denied(r) {
 				return &endedError{request: r, explain: body.Explain}
@@ -110,6 +118,7 @@ func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, inc
 // requester is the host that this machine is to the witnesses, or "": they refuse the
 // side that lost the vote.
 func (a *agent) requester(v *view) string {
+	// The host name may carry its domain, where the declaration does not.
 	short, _, _ := strings.Cut(a.node, ".")
 	for _, name := range []string{a.node, short} {
 		if h, err := a.find(v, name); err == nil {
@@ -124,9 +133,12 @@ func (a *agent) holds(r *witness.Request, h *httpapi.HostView, op string) bool {
 	if r.Status != witness.StatusDone {
 		return false
 	}
+	// However long ago: a node that is still proven off needs no second power-off.
 	if a.action == "off" {
 		return h.Fenced
 	}
+	// After a reboot the node is on again, so only the time can tell a repetition. Without
+	// this the second attempt would hit the node while it starts.
 	return a.age(r) < repeatTime || op == "off" && h.Fenced
 }
 
@@ -134,6 +146,9 @@ func (a *agent) holds(r *witness.Request, h *httpapi.HostView, op string) bool {
 func (a *agent) denied(r *witness.Request) bool { return r.Rule == ruleDenied && a.age(r) < orderTime }
 
 // age is how long ago an order was given, by two clocks.
+//
+// The node's and the leader's may differ either way. If by much, the order looks old and a
+// new one is given, which errs towards fencing.
 func (a *agent) age(r *witness.Request) time.Duration {
 	return a.now().Sub(time.UnixMilli(r.Wall)).Abs()
 }
@@ -147,6 +162,8 @@ func (a *agent) fenceOrder(h *httpapi.HostView, from, op string) httpapi.FenceOr
 	}
 }
 
+// send returns a refusal or a failure as a request that is over, and as an error only what
+// leaves the order's fate open.
 func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key string) (httpapi.RequestBody, error) {
 	var body httpapi.RequestBody
 	order := a.fenceOrder(h, from, op)
@@ -169,6 +186,9 @@ func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key str
 }
 
 // follow waits for the end of an order.
+//
+// The order is in the log, so any witness can be asked, and the loss of one changes
+// nothing.
 func (a *agent) follow(ctx context.Context, body *httpapi.RequestBody) error {
 	id := body.Request.ID
 	for body.Request.Open() {

@@ -62,10 +62,13 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 		switch {
 		case err != nil && !errors.As(err, &ended) && before != nil: // the time was over in the middle of an attempt
 			return fmt.Errorf("%w; the attempt before: %w", err, before)
+		// ended is nil after a success, too.
 		case a.byHand || ended == nil || !ended.passing():
 			return err
 		}
 		before = err
+		// One pause at least. After a refusal, dry runs until the rules would agree: each
+		// real order is an entry and an event.
 		for wait := true; wait; wait = ended.request.Status == witness.StatusRefused && !a.wouldAccept(ctx, v, h) {
 			select {
 			case <-ctx.Done():
@@ -73,6 +76,8 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 			case <-time.After(pause):
 			}
 		}
+		// The next attempt judges by the present: the node may be off by now, or the vote
+		// have moved.
 		now, lost := a.look(ctx)
 		if lost != nil { // the time is over
 			return err
@@ -94,5 +99,6 @@ func (a *agent) wouldAccept(ctx context.Context, v *view, h *httpapi.HostView) b
 	order.DryRun = true
 	var body httpapi.RequestBody
 	err := a.client.post(ctx, "/v1/fences", order, &body)
+	// In doubt yes: the real order is judged anyway.
 	return err != nil || body.Preview == nil || body.Preview.Plan == nil || !body.Preview.Plan.Refuse
 }

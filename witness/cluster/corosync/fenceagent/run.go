@@ -31,6 +31,8 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 	}
 	o := defaults()
 	var err error
+	// The fencer never passes arguments: those would show secrets in the list of
+	// processes.
 	if len(argv) > 0 {
 		o.byHand = true
 		err = o.parseArgs(argv)
@@ -40,6 +42,7 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 	if err != nil {
 		return fail(err)
 	}
+	// Before validate: these are asked for without any options.
 	switch {
 	case o.help, o.action == "manpage":
 		fmt.Fprint(out, help())
@@ -51,6 +54,7 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 		fmt.Fprint(out, metadata())
 		return exitOK
 	}
+	// Counted from here, so that a failure that took long by itself is not delayed again.
 	slow := time.After(min(settledTime, o.budget()))
 	late := func(err error) int {
 		if o.powers() && !o.byHand {
@@ -64,6 +68,7 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 	if err := o.validate(); err != nil {
 		return late(err)
 	}
+	// Without the network: a device may be configured while the witnesses are away.
 	if o.action == "validate-all" {
 		return exitOK
 	}
@@ -72,6 +77,8 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 		return late(err)
 	}
 	a := agent{options: o, client: c, out: out, errs: errs, now: time.Now, node: "a nameless machine", tried: map[string]int{}}
+	// The fencer does not say on which node it runs, and the witnesses ask on whose side
+	// that is.
 	if node, err := os.Hostname(); err == nil {
 		a.node = node
 	}

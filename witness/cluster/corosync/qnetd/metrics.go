@@ -28,10 +28,10 @@ func newMetrics(s *Server) metrics {
 		received: counter("messages_received_total", "Messages of clients."),
 		sent:     counter("messages_sent_total", "Messages to clients."),
 		batch: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "quorate_qnetd_batch_messages", Help: "Messages of clients in one log entry.", Buckets: prometheus.ExponentialBuckets(1, 2, 9),
+			Name: "quorate_qnetd_batch_messages", Help: "Messages of clients in one log entry.", Buckets: prometheus.ExponentialBuckets(1, 2, 9), // 1 to batchMax
 		}),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "quorate_qnetd_commit_seconds", Help: "Time from proposing messages to the answer.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 13),
+			Name: "quorate_qnetd_commit_seconds", Help: "Time from proposing messages to the answer.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 13), // 1 ms to proposeMax
 		}),
 		clients:   gauge("clients", "Clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
 		strangers: gauge("strangers", "Connections without a session.", func() float64 { n, _, _ := s.lobby.Count(); return float64(n) }),

@@ -78,6 +78,7 @@ type Server struct {
 // and then only while the witness has a leader: a client that is refused turns to
 // the next witness, one that waits does not.
 func (s *Server) Open() error {
+	// Only a trial, so that a wrong address stops the start and is not just logged later.
 	l, err := net.Listen("tcp", s.Listen)
 	if err != nil {
 		return fmt.Errorf("qnetd cannot listen on %s: is the address on this machine, and is another program there? %w", s.Listen, err)
@@ -254,6 +255,8 @@ func (s *Server) dropAll(why string) {
 }
 
 // Clients returns how many clients have a session here.
+//
+// Connections before or without INIT are not counted; see the gauge of strangers.
 func (s *Server) Clients() int {
 	n := 0
 	for _, ses := range s.list() {

@@ -21,13 +21,13 @@ import (
 // Bounds of one connection.
 const (
 	strangerMax  = 30 * time.Second // a connection without a session lives no longer
-	handshakeMax = 10 * time.Second
-	refusedMax   = 2 * time.Second // to read why INIT was refused
-	writeMax     = 5 * time.Second
-	outMax       = 32 // messages to a client that does not read; as in corosync-qnetd
-	inMax        = 32 // messages of a client that wait for the log
-	heartbeatMin = 1000
-	heartbeatMax = 120000 // ms
+	handshakeMax = 10 * time.Second // of TLS
+	refusedMax   = 2 * time.Second  // to read why INIT was refused
+	writeMax     = 5 * time.Second  // for one message
+	outMax       = 32               // messages to a client that does not read; as in corosync-qnetd
+	inMax        = 32               // messages of a client that wait for the log
+	heartbeatMin = 1000             // ms; both bounds are those of corosync-qnetd
+	heartbeatMax = 120000           // ms
 )
 
 // session is one connection of a client.
@@ -121,6 +121,7 @@ func (c *session) serve() {
 		return
 	}
 	c.s.forget(c)
+	// Only a client that has named a cluster counts as refused: a port scan is none.
 	if c.turnedAway {
 		c.deny("unknown cluster or certificate")
 	}

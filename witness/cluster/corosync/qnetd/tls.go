@@ -25,6 +25,8 @@ type TLS struct {
 	Config       *tls.Config
 }
 
+// supported is what PREINIT_REPLY says, in plain text. It is the client that decides by it
+// whether to start TLS; mayInit holds it to that.
 func (t *TLS) supported() wire.TLS {
 	switch t.Mode {
 	case TLSRequired:
@@ -58,6 +60,8 @@ func (c *finConn) Read(p []byte) (int, error) {
 // claim the id of another.
 func certificate(conn *tls.Conn, cluster string) error {
 	state := conn.ConnectionState()
+	// The verified chains, not the certificates: anybody can present one with the right
+	// name.
 	if len(state.VerifiedChains) == 0 {
 		return errors.New("the client shows no certificate")
 	}

@@ -27,6 +27,8 @@ func Simulate(ctx context.Context) (self string, stranded []string, err error) {
 		return "", nil, err
 	}
 	defer os.RemoveAll(dir)
+	// After the first failure it runs nothing, so err is looked at only where an output is
+	// needed.
 	pacemaker := func(input []byte, argv ...string) (out []byte) {
 		if err != nil {
 			return nil
@@ -39,6 +41,7 @@ func Simulate(ctx context.Context) (self string, stranded []string, err error) {
 		}
 		return out
 	}
+	// The simulation works on this copy, never on the live cluster.
 	cib := pacemaker(nil, "cibadmin", "--query")
 	var cluster struct {
 		Nodes []struct {
@@ -51,6 +54,8 @@ func Simulate(ctx context.Context) (self string, stranded []string, err error) {
 	}
 	var nodes []string
 	for _, n := range cluster.Nodes {
+		// Remote and guest nodes are no members of corosync: they are reached through
+		// resources, which the scheduler moves like others.
 		if n.Name != "" && !n.Remote {
 			nodes = append(nodes, n.Name)
 		}
@@ -64,10 +69,12 @@ func Simulate(ctx context.Context) (self string, stranded []string, err error) {
 	lost := slices.DeleteFunc(nodes, func(name string) bool { return name == self })
 	// Pacemaker 3.0 leaves the outcome out of its XML once a node fails (findings/crm-simulate-xml-loses-result.sh): it is saved and read again.
 	outcome := filepath.Join(dir, "cib.xml")
+	// --quorum=true, since the question is what this node would do if it got the vote.
 	simulate := []string{"crm_simulate", "--xml-pipe", "--simulate", "--quorum=true", "--output-as=xml", "--save-output=" + outcome}
 	for _, name := range lost {
 		simulate = append(simulate, "--node-fail="+name)
 	}
+	// The first cluster_status of an output is that of its input.
 	before := pacemaker(cib, simulate...)
 	after := pacemaker(nil, "crm_simulate", "--xml-file="+outcome, "--output-as=xml")
 	if err == nil {
@@ -99,6 +106,7 @@ func (e *element) running(lost []string) (ids []string) {
 			continue
 		}
 		id, _, _ := strings.Cut(e.ID, ":") // the instance of a clone
+		// Master is the name of the role before Pacemaker 2.1.
 		if ids = append(ids, id); e.Role == "Promoted" || e.Role == "Master" {
 			ids = append(ids, id+Promoted)
 		}
@@ -112,10 +120,13 @@ func (e *element) running(lost []string) (ids []string) {
 }
 
 // strandedBy compares the states in two outputs of crm_simulate(8).
+//
+// By name and not by count: a clone is not stranded as long as one instance is left.
 func strandedBy(before, after []byte, lost []string) ([]string, error) {
 	var now, then struct {
 		Status *element `xml:"cluster_status"`
 	}
+	// An output without a state must not read as "nothing runs, so nothing is lost".
 	if err := errors.Join(xml.Unmarshal(before, &now), xml.Unmarshal(after, &then)); err != nil || now.Status == nil || then.Status == nil {
 		return nil, errors.Join(errors.New("crm_simulate tells no state of the cluster: it takes Pacemaker 2.1 or later"), err)
 	}
