@@ -66,10 +66,10 @@ func newAccount(name string, u User) *account {
 	a := &account{name: name, admin: u.Admin, hash: u.PasswordHash, shares: u.Shares}
 	for _, r := range u.Rules {
 		s := span{lo: r.Prefix, hi: kv.PrefixEnd(r.Prefix)}
-		if r.Read || u.Admin {
+		if r.Read {
 			a.read = append(a.read, s)
 		}
-		if r.Write || u.Admin {
+		if r.Write {
 			a.write = append(a.write, s)
 		}
 	}

@@ -48,6 +48,9 @@ func (a *api) header(rev int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: id.ClusterID, MemberId: id.MemberID, Revision: rev, RaftTerm: a.backend.Status().Term}
 }
 
+// headerNow is the header of a reply that has no revision of its own.
+func (a *api) headerNow() *pb.ResponseHeader { return a.header(a.backend.Store().Revision()) }
+
 // turnAway owns up to a call that failed for a reason of this node, so that the silence of its client is not held against it.
 func (a *api) turnAway(ctx context.Context, acc *account, why string) {
 	if a.lobby.TurnedAway != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
@@ -74,20 +77,22 @@ func (a *api) wait(ctx context.Context) error {
 	return err
 }
 
+// led runs what needs a leader, within the time of one request. Its error is not yet a status.
+func (a *api) led(ctx context.Context, do func(context.Context) error) error {
+	ctx, cancel := a.limit(ctx)
+	defer cancel()
+	if err := a.wait(ctx); err != nil {
+		return err
+	}
+	return do(ctx)
+}
+
 // before makes the local state fit for a read.
 func (a *api) before(ctx context.Context, serializable bool) error {
 	if serializable {
 		return nil
 	}
-	ctx, cancel := a.limit(ctx)
-	defer cancel()
-	if err := a.wait(ctx); err != nil {
-		return toStatus(err)
-	}
-	if err := a.backend.Barrier(ctx); err != nil {
-		return toStatus(err)
-	}
-	return nil
+	return toStatus(a.led(ctx, a.backend.Barrier))
 }
 
 // full says that the quota is used up: only what makes the key space smaller is

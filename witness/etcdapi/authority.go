@@ -135,16 +135,15 @@ func (a *authentication) Authenticate(ctx context.Context, r *pb.AuthenticateReq
 		return nil, err
 	}
 	a.lobby.RecogniseShares(connOf(ctx), acc.name, acc.shares)
-	if acc.token != "" {
-		return &pb.AuthenticateResponse{Header: a.header(a.backend.Store().Revision()), Token: acc.token}, nil
+	token := acc.token
+	if token == "" {
+		token = a.authority.issue(acc, time.Now().Add(a.authority.ttl))
 	}
-	return &pb.AuthenticateResponse{
-		Header: a.header(a.backend.Store().Revision()), Token: a.authority.issue(acc, time.Now().Add(a.authority.ttl)),
-	}, nil
+	return &pb.AuthenticateResponse{Header: a.headerNow(), Token: token}, nil
 }
 
 func (a *authentication) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	return &pb.AuthStatusResponse{Header: a.header(a.backend.Store().Revision()), Enabled: a.authority.on()}, nil
+	return &pb.AuthStatusResponse{Header: a.headerNow(), Enabled: a.authority.on()}, nil
 }
 
 // known is a stream of a client whose account has been looked up.

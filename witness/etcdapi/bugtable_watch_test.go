@@ -55,7 +55,7 @@ func progressOfQuietWatch(t *testing.T) {
 	s := start(t, every(20*time.Millisecond))
 	w := s.rawWatch(ctxOf(t))
 	w.create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2, ProgressNotify: true}) // the writes may overtake its creation
-	w.create(&pb.WatchCreateRequest{Key: []byte("b")}) // has not asked for it
+	w.create(&pb.WatchCreateRequest{Key: []byte("b")})                                         // has not asked for it
 	seen := map[int64]int64{}
 	for rev := int64(2); rev < 40; rev++ {
 		s.post("/v3/kv/put", `{"key":"YQ=="}`)

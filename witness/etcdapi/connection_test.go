@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -79,19 +80,10 @@ func TestSessions(t *testing.T) {
 	host := netip.MustParseAddr("127.0.0.1")
 	waitFor := func(conns, watches int) {
 		t.Helper()
-		deadline := time.After(30 * time.Second)
-		for {
-			changed := s.srv.SessionsChanged()
+		eventually(t, fmt.Sprint(conns, " connections and ", watches, " watches"), func() bool {
 			list := s.srv.Sessions()
-			if conns == 0 && len(list) == 0 || len(list) == 1 && list[0] == (etcdapi.SessionInfo{Remote: host, Conns: conns, Watches: watches}) {
-				return
-			}
-			select {
-			case <-changed:
-			case <-deadline:
-				t.Fatalf("sessions %+v, want %d connections and %d watches", list, conns, watches)
-			}
-		}
+			return conns == 0 && len(list) == 0 || len(list) == 1 && list[0] == (etcdapi.SessionInfo{Remote: host, Conns: conns, Watches: watches})
+		})
 	}
 	waitFor(0, 0)
 	conn := s.connect()

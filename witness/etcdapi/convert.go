@@ -70,14 +70,11 @@ func opsFrom(ops []*pb.RequestOp, depth int) ([]kv.Op, error) {
 	for i, op := range ops {
 		switch {
 		case op.GetRequestRange() != nil:
-			r := rangeFrom(op.GetRequestRange())
-			out[i].Range = &r
+			out[i].Range = new(rangeFrom(op.GetRequestRange()))
 		case op.GetRequestPut() != nil:
-			r := putFrom(op.GetRequestPut())
-			out[i].Put = &r
+			out[i].Put = new(putFrom(op.GetRequestPut()))
 		case op.GetRequestDeleteRange() != nil:
-			r := deleteFrom(op.GetRequestDeleteRange())
-			out[i].Delete = &r
+			out[i].Delete = new(deleteFrom(op.GetRequestDeleteRange()))
 		case op.GetRequestTxn() != nil:
 			r, err := txnFrom(op.GetRequestTxn(), depth+1)
 			if err != nil {

@@ -93,37 +93,27 @@ func (k *keyspace) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 }
 
 func (k *keyspace) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	ctx, cancel := k.limit(ctx)
-	defer cancel()
-	if err := k.wait(ctx); err != nil {
+	if err := k.led(ctx, func(ctx context.Context) error { return k.backend.Compact(ctx, r.Revision) }); err != nil {
 		return nil, toStatus(err)
 	}
-	if err := k.backend.Compact(ctx, r.Revision); err != nil {
-		return nil, toStatus(err)
-	}
-	return &pb.CompactionResponse{Header: k.header(k.backend.Store().Revision())}, nil
+	return &pb.CompactionResponse{Header: k.headerNow()}, nil
 }
 
-func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
+func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (res kv.TxnResult, err error) {
 	if err := t.Validate(kv.DefaultLimits); err != nil {
-		return kv.TxnResult{}, toStatus(err)
+		return res, toStatus(err)
 	}
 	if k.full() && k.usesQuota(&t) {
-		return kv.TxnResult{}, rpctypes.ErrGRPCNoSpace
+		return res, rpctypes.ErrGRPCNoSpace
 	}
-	ctx, cancel := k.limit(ctx)
-	defer cancel()
-	if err := k.wait(ctx); err != nil {
-		return kv.TxnResult{}, toStatus(err)
+	err = k.led(ctx, func(ctx context.Context) (err error) {
+		res, err = k.backend.Txn(ctx, t)
+		return err
+	})
+	if errors.Is(err, kv.ErrLeaseNotFound) && fromGateway(ctx) && usesDeadLease(k.backend.Store(), &t) {
+		return res, errDeadLease
 	}
-	res, err := k.backend.Txn(ctx, t)
-	switch {
-	case errors.Is(err, kv.ErrLeaseNotFound) && fromGateway(ctx) && usesDeadLease(k.backend.Store(), &t):
-		return kv.TxnResult{}, errDeadLease
-	case err != nil:
-		return kv.TxnResult{}, toStatus(err)
-	}
-	return res, nil
+	return res, toStatus(err)
 }
 
 // errDeadLease refuses a put with a lease that is dead while its keys wait for a

@@ -41,19 +41,14 @@ func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.L
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &pb.LeaseGrantResponse{Header: l.header(l.backend.Store().Revision()), ID: id, TTL: ttl}, nil
+	return &pb.LeaseGrantResponse{Header: l.headerNow(), ID: id, TTL: ttl}, nil
 }
 
 func (l *leases) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	ctx, cancel := l.limit(ctx)
-	defer cancel()
-	if err := l.wait(ctx); err != nil {
+	if err := l.led(ctx, func(ctx context.Context) error { return l.backend.Revoke(ctx, r.ID) }); err != nil {
 		return nil, toStatus(err)
 	}
-	if err := l.backend.Revoke(ctx, r.ID); err != nil {
-		return nil, toStatus(err)
-	}
-	return &pb.LeaseRevokeResponse{Header: l.header(l.backend.Store().Revision())}, nil
+	return &pb.LeaseRevokeResponse{Header: l.headerNow()}, nil
 }
 
 // renewalsAtOnce is how many renewals of a stream wait for the leader's proof side by side. One after
@@ -134,7 +129,7 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 		return nil, err
 	}
 	// The header first: its revision must not be newer than the confirmation.
-	res := &pb.LeaseKeepAliveResponse{Header: l.header(l.backend.Store().Revision()), ID: asked}
+	res := &pb.LeaseKeepAliveResponse{Header: l.headerNow(), ID: asked}
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		if ctx.Err() != nil {

@@ -89,12 +89,12 @@ func (m *maintenance) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (
 	if err := m.backend.MoveLeader(ctx, r.TargetID); err != nil {
 		return nil, toStatus(err)
 	}
-	return &pb.MoveLeaderResponse{Header: m.header(m.backend.Store().Revision())}, nil
+	return &pb.MoveLeaderResponse{Header: m.headerNow()}, nil
 }
 
 // Defragment has nothing to do: the state is in memory.
 func (m *maintenance) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	return &pb.DefragmentResponse{Header: m.header(m.backend.Store().Revision())}, nil
+	return &pb.DefragmentResponse{Header: m.headerNow()}, nil
 }
 
 // HashKV is a checksum over all keys as they were at a revision. It is equal on all

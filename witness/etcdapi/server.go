@@ -31,7 +31,7 @@ const (
 )
 
 // Server serves the API on one listener. Fill in the exported fields, then call Run
-// once. Sessions and SessionsChanged may be called at any time.
+// once. Sessions and SessionEdges may be called at any time.
 type Server struct {
 	Listener net.Listener // Run closes it
 	Backend  Backend
@@ -71,10 +71,6 @@ type Server struct {
 
 // Sessions lists the client hosts with open connections, sorted by address.
 func (s *Server) Sessions() []SessionInfo { return s.sessions.list() }
-
-// SessionsChanged returns a channel that is closed when Sessions would answer
-// something else. Fetch it before calling Sessions.
-func (s *Server) SessionsChanged() <-chan struct{} { return s.sessions.wake() }
 
 // Run serves until ctx ends, and returns when everything that it started has ended:
 // nil after a shutdown by ctx, the reason otherwise.

@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -21,21 +22,15 @@ type SessionInfo struct {
 
 // sessions counts connections by remote host. The zero value is ready.
 type sessions struct {
-	mu      sync.Mutex
-	hosts   map[netip.Addr]SessionInfo
-	changed chan struct{}
-	edges   map[string]bool // see Server.SessionEdges; nil until somebody asks
+	mu    sync.Mutex
+	hosts map[netip.Addr]SessionInfo
+	edges map[string]bool // see Server.SessionEdges; nil until somebody asks
 }
 
 func (s *sessions) list() []SessionInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]SessionInfo, 0, len(s.hosts))
-	for _, info := range s.hosts {
-		out = append(out, info)
-	}
-	slices.SortFunc(out, func(a, b SessionInfo) int { return a.Remote.Compare(b.Remote) })
-	return out
+	return slices.SortedFunc(maps.Values(s.hosts), func(a, b SessionInfo) int { return a.Remote.Compare(b.Remote) })
 }
 
 // SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
@@ -50,15 +45,6 @@ func (s *Server) SessionEdges() map[string]bool {
 		}
 	}
 	return edges
-}
-
-func (s *sessions) wake() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.changed == nil {
-		s.changed = make(chan struct{})
-	}
-	return s.changed
 }
 
 func (s *sessions) add(remote netip.Addr, conns, watches int) {
@@ -78,10 +64,6 @@ func (s *sessions) add(remote netip.Addr, conns, watches int) {
 		delete(s.hosts, remote)
 	} else {
 		s.hosts[remote] = info
-	}
-	if s.changed != nil {
-		close(s.changed)
-		s.changed = nil
 	}
 }
 

@@ -189,7 +189,7 @@ func (ws *watchStream) cancel(id int64) error {
 		return nil
 	}
 	ws.drop(i)
-	return ws.send(&pb.WatchResponse{Header: ws.header(ws.backend.Store().Revision()), WatchId: id, Canceled: true})
+	return ws.send(&pb.WatchResponse{Header: ws.headerNow(), WatchId: id, Canceled: true})
 }
 
 // pump sends to every watch what the state has for it, and returns that state.

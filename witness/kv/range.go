@@ -3,6 +3,7 @@ package kv
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -97,7 +98,7 @@ func (s *Store) collect(r RangeRequest) []*KeyValue {
 // then sorts only the first keys. Clients see that, so we do the same.
 func (r *RangeRequest) stop() int {
 	bounded := r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
-	if r.Limit > 0 && r.Limit < int64(maxInt) && (r.inKeyOrder() || r.SortOrder == SortNone && !bounded) {
+	if r.Limit > 0 && r.Limit < math.MaxInt && (r.inKeyOrder() || r.SortOrder == SortNone && !bounded) {
 		return int(r.Limit) + 1
 	}
 	return -1

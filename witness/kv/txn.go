@@ -21,10 +21,7 @@ func (s *Store) Txn(t TxnRequest) (*Store, TxnResult, []Event, error) {
 	// first write, and all of their operations are checked before it as well:
 	// the writes first, as in etcd.
 	plan := s.choose(&t)
-	if err := s.checkPuts(plan); err != nil {
-		return s, TxnResult{}, nil, err
-	}
-	if err := s.checkReads(plan); err != nil {
+	if err := cmp.Or(plan.each(s.checkPut), plan.each(s.checkRead)); err != nil {
 		return s, TxnResult{}, nil, err
 	}
 	next := *s
@@ -62,15 +59,13 @@ func (s *Store) choose(t *TxnRequest) *branch {
 	return b
 }
 
-func (s *Store) checkPuts(b *branch) error {
+// each checks the operations that will run, in their order, up to the first error.
+func (b *branch) each(check func(*Op) error) error {
 	nested := b.nested
 	for i := range b.ops {
-		var err error
-		switch op := &b.ops[i]; {
-		case op.Put != nil:
-			err = s.checkPut(op.Put)
-		case op.Txn != nil:
-			err, nested = s.checkPuts(nested[0]), nested[1:]
+		err := check(&b.ops[i])
+		if b.ops[i].Txn != nil {
+			err, nested = nested[0].each(check), nested[1:]
 		}
 		if err != nil {
 			return err
@@ -79,24 +74,18 @@ func (s *Store) checkPuts(b *branch) error {
 	return nil
 }
 
-func (s *Store) checkReads(b *branch) error {
-	nested := b.nested
-	for i := range b.ops {
-		var err error
-		switch op := &b.ops[i]; {
-		case op.Range != nil:
-			err = s.checkRevision(op.Range.Revision)
-		case op.Txn != nil:
-			err, nested = s.checkReads(nested[0]), nested[1:]
-		}
-		if err != nil {
-			return err
-		}
+func (s *Store) checkRead(op *Op) error {
+	if op.Range == nil {
+		return nil
 	}
-	return nil
+	return s.checkRevision(op.Range.Revision)
 }
 
-func (s *Store) checkPut(p *PutRequest) error {
+func (s *Store) checkPut(op *Op) error {
+	p := op.Put
+	if p == nil {
+		return nil
+	}
 	if (p.IgnoreValue || p.IgnoreLease) && s.Get(string(p.Key)) == nil {
 		return ErrKeyNotFound
 	}

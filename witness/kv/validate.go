@@ -1,5 +1,7 @@
 package kv
 
+import "math"
+
 // Limits bound a transaction. A zero field is no limit.
 type Limits struct {
 	// MaxOps bounds compares, success and failure operations, each list on its
@@ -21,7 +23,7 @@ const maxNesting = 128
 // ErrDuplicateKey if one branch could change a key twice.
 func (t TxnRequest) Validate(l Limits) error {
 	if l.MaxOps == 0 {
-		l.MaxOps = maxInt
+		l.MaxOps = math.MaxInt
 	}
 	if err := t.check(l.MaxOps, maxNesting); err != nil {
 		return err
@@ -34,8 +36,6 @@ func (t TxnRequest) Validate(l Limits) error {
 	}
 	return nil
 }
-
-const maxInt = int(^uint(0) >> 1)
 
 func (t *TxnRequest) check(ops, depth int) error {
 	n := max(len(t.Compare), len(t.Success), len(t.Failure))

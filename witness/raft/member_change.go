@@ -57,12 +57,6 @@ func (n *Node) AddMember(ctx context.Context, name, addr string) error {
 	return err
 }
 
-// RemoveMember takes a witness out of the cluster.
-func (n *Node) RemoveMember(ctx context.Context, name string) error {
-	_, err := n.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberRemove, Name: name})
-	return err
-}
-
 // JudgeMember returns what a change would lead to, from the leader, which asks
 // every witness whether it is there. Nothing is changed.
 func (n *Node) JudgeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {

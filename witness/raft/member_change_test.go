@@ -279,3 +279,9 @@ func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
 		until(t, "it votes", func() bool { return lead.AddMember(t.Context(), "d", "d") == nil && lead.votes("d") })
 	})
 }
+
+// RemoveMember takes a witness out of the cluster.
+func (n *Node) RemoveMember(ctx context.Context, name string) error {
+	_, err := n.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberRemove, Name: name})
+	return err
+}

@@ -63,6 +63,9 @@ func (n *Net) Listen(host string) (*Listener, error) {
 }
 
 // Dialer returns the function by which host opens connections.
+//
+// The caller's name is bound here because faults are between two named hosts, and a dial
+// says only where to.
 func (n *Net) Dialer(host string) func(ctx context.Context, addr string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) { return n.dial(ctx, host, addr) }
 }

@@ -23,6 +23,8 @@ const (
 )
 
 // Exists says whether a data directory has a log, of this version or an earlier one.
+//
+// A log that was only being built does not count: no vote or entry was ever given from it.
 func Exists(dataDir string) (bool, error) {
 	for _, name := range []string{folder, legacyFile} {
 		_, err := os.Stat(filepath.Join(dataDir, name))
@@ -96,6 +98,8 @@ func build(dataDir string, log hclog.Logger) error {
 	if err != nil {
 		return unwritable(dataDir, err)
 	}
+	// The old file is only read, so until the rename an earlier version can still start
+	// from it.
 	if _, err = os.Stat(old); err == nil {
 		err = s.takeOver(old)
 	} else if errors.Is(err, fs.ErrNotExist) {
@@ -202,6 +206,7 @@ func lockDir(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	// flock has no timeout, so it is tried without waiting, again and again.
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err == nil {

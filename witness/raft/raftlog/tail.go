@@ -31,6 +31,7 @@ func checkTail(dir string) (err error) {
 		return nil
 	}
 	tail := &state.Segments[len(state.Segments)-1]
+	// The list knows that it is full, and raft-wal begins the next one by itself.
 	if !tail.SealTime.IsZero() {
 		return nil
 	}
@@ -45,6 +46,9 @@ func checkTail(dir string) (err error) {
 	defer func() { err = errors.Join(err, w.Close()) }()
 	// An empty segment says 0; the log then ends with the segment before.
 	last := max(w.LastIndex(), tail.BaseIndex-1)
+	// To raft-wal, damage in the last segment is a torn write, and it would drop all
+	// behind it. A record further on that names a synced index proves that more was
+	// acknowledged.
 	if p, err := promisedBy(path); err != nil {
 		return err
 	} else if p > last {
@@ -101,6 +105,7 @@ func writeIndex(path string, info types.SegmentInfo, w *segment.Writer) (uint64,
 	if err != nil {
 		return 0, err
 	}
+	// The form that raft-wal reads: four bytes for each entry, from the segment's first.
 	var index []byte
 	for i := info.BaseIndex; i <= w.LastIndex(); i++ {
 		offset := uint32(0) // of a deleted entry, which nobody asks for

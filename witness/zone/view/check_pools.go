@@ -46,19 +46,22 @@ func checkPools(cfg *witness.Config) []witness.Fault {
 
 // poolFaults returns the faults in the records of the pools of one zone, which is given with its static records.
 func poolFaults(cfg *witness.Config, z *witness.ZoneSpec, zone dnsfailover.ZoneSpec) []witness.Fault {
-	var pools []dnsfailover.PoolView
-	var paths []string
-	for i := range cfg.Pools {
-		if p := &cfg.Pools[i]; absolute(p.Zone) == absolute(z.Name) {
-			pools = append(pools, poolSpec(cfg, p, func(string) bool { return false }))
-			paths = append(paths, fmt.Sprintf("pools[%d]", i))
-		}
-	}
+	pools, at := poolsIn(cfg, z)
 	var faults []witness.Fault
 	for i, found := range dnsfailover.CheckPools(zone, pools) {
 		for _, err := range found {
-			faults = append(faults, witness.Fault{Path: paths[i], Msg: err.Error()})
+			faults = append(faults, witness.Fault{Path: fmt.Sprintf("pools[%d]", at[i]), Msg: err.Error()})
 		}
 	}
 	return faults
+}
+
+// poolsIn returns the pools of a zone as they are declared, and the place of each in the configuration.
+func poolsIn(cfg *witness.Config, z *witness.ZoneSpec) (pools []dnsfailover.PoolView, at []int) {
+	for i := range cfg.Pools {
+		if p := &cfg.Pools[i]; absolute(p.Zone) == absolute(z.Name) {
+			pools, at = append(pools, poolSpec(cfg, p, func(string) bool { return false })), append(at, i)
+		}
+	}
+	return pools, at
 }

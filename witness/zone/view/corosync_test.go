@@ -29,7 +29,7 @@ func TestNamesFollowTheVote(t *testing.T) {
 	names := func(when string, want ...string) {
 		t.Helper()
 		var got []string
-		for _, line := range strings.Split(zoneOf(t, st.State()), "\n") {
+		for _, line := range strings.Split(zoneText(t, new(Builder), st.State(), "db.test."), "\n") {
 			if f := strings.Fields(line); len(f) == 5 && f[0] == "primary.demo.db.test." && f[3] == "A" {
 				got = append(got, f[4])
 			}
@@ -51,7 +51,7 @@ func TestNamesFollowTheVote(t *testing.T) {
 	names("the loser has been told")
 	say(2, witness.QnetdOp{Kind: witness.QnetdAnswered, Op: 4, Seq: witness.QuorumOf(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
 	names("decided", "10.0.1.1")
-	if zone := zoneOf(t, st.State()); !strings.Contains(zone, `"epoch=2 holder=pg1"`) {
+	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 holder=pg1"`) {
 		t.Errorf("the zone does not tell the holder:\n%s", zone)
 	}
 }

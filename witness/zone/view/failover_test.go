@@ -22,19 +22,6 @@ func testConfig() witness.Config {
 	return cfg
 }
 
-func zoneOf(t *testing.T, s *witness.State) string {
-	t.Helper()
-	v, err := new(Builder).View(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var b strings.Builder
-	if err := v.WriteZone(&b, "db.test."); err != nil {
-		t.Fatal(err)
-	}
-	return b.String()
-}
-
 // TestNamesFollowTheState goes through a failover and looks at the names at
 // each step: the holder is named, a guarded or fenced one never is.
 func TestNamesFollowTheState(t *testing.T) {
@@ -45,7 +32,7 @@ func TestNamesFollowTheState(t *testing.T) {
 		memlog.Put("members/pg1", `{"role":"master","state":"running"}`, 1), memlog.Put("members/pg2", replica, 2), memlog.Put("leader", "pg1", 1))
 	has := func(when string, wants ...string) {
 		t.Helper()
-		zone := zoneOf(t, st.State())
+		zone := zoneText(t, new(Builder), st.State(), "db.test.")
 		for _, want := range wants {
 			line, absent := strings.CutPrefix(want, "no ")
 			if strings.Contains(zone, line) == absent {

@@ -149,11 +149,7 @@ func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 func target(s *witness.State, c *witness.Cluster, m witness.MemberSpec) dnsfailover.Target {
 	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.Data}
 	if h := s.HostSpec(m.Host); h != nil {
-		for _, a := range h.Addresses {
-			if addr, err := netip.ParseAddr(a); err == nil {
-				t.Addrs = append(t.Addrs, addr)
-			}
-		}
+		t.Addrs = addrs(h.Addresses)
 	}
 	if reported := c.MemberNamed(m.Name); reported != nil && t.Port == 0 {
 		if u, err := url.Parse(reported.ConnURL); err == nil {

@@ -116,12 +116,7 @@ func unclaimed(cfg *witness.Config, z *witness.ZoneSpec, written []dnsfailover.R
 			clusters = append(clusters, dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone})
 		}
 	}
-	var pools []dnsfailover.PoolView
-	for i := range cfg.Pools {
-		if p := &cfg.Pools[i]; absolute(p.Zone) == absolute(z.Name) {
-			pools = append(pools, poolSpec(cfg, p, func(string) bool { return false }))
-		}
-	}
+	pools, _ := poolsIn(cfg, z)
 	view, _ := dnsfailover.Build(1, []dnsfailover.ZoneSpec{zone}, clusters, pools...) // it leaves out the others, and says so
 	left := map[setName]bool{}
 	for _, rs := range view.Zones[0].Records {
