@@ -3,33 +3,68 @@ package witness_test
 import (
 	"bytes"
 	"encoding/json"
-	"os"
-	"path/filepath"
+	"reflect"
+	"runtime/debug"
+	"slices"
 	"testing"
+	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
-// scenarioLogs returns the log of each scenario; they seed the fuzzers.
-func scenarioLogs(t testing.TB) [][]witness.Entry {
-	t.Helper()
-	files, err := filepath.Glob("testdata/*.txt")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no scenarios: %v", err)
+// twins are two witnesses on one log. The second may come back from a snapshot, and nobody may see that it has.
+type twins struct {
+	t        *testing.T
+	s, other *witness.State
+}
+
+func (w *twins) restart() { w.other = memlog.Reloaded(w.t, w.other) }
+
+// apply gives an entry to both, and lets the leader decide after it.
+func (w *twins) apply(e entry.Entry) {
+	w.s, w.other = applied(w.t, w.s, e), applied(w.t, w.other, e)
+	if w.s.Digest() != w.other.Digest() {
+		w.t.Fatalf("entry %d: a witness that was restored before it has another digest\n%s", e.Index, memlog.Encoded(w.t, e.Cmd, e.Stamp))
 	}
-	var logs [][]witness.Entry
-	for _, file := range files {
-		script, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		w := newWorld(t)
-		w.run(string(script))
-		if len(w.log) > 0 {
-			logs = append(logs, w.log)
-		}
+	judgeAll(w.s)
+}
+
+func (w *twins) end() {
+	if w.s.Hash() != w.other.Hash() {
+		w.t.Fatal("a witness that was restored ends in another state")
 	}
-	return logs
+}
+
+// applied names the entry that panics or breaks an invariant.
+func applied(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
+	defer func() {
+		if p := recover(); p != nil {
+			t.Fatalf("entry %d would stop every witness: %v\n%.9000s\n%s", e.Index, p, memlog.Encoded(t, e.Cmd, e.Stamp), debug.Stack())
+		}
+	}()
+	next, _, _ := s.Apply(e)
+	for _, v := range witness.Violations(s, next) {
+		t.Fatalf("entry %d: invariant broken: %s\n%.9000s", e.Index, v, memlog.Encoded(t, e.Cmd, e.Stamp))
+	}
+	return next
+}
+
+// judgeAll asks for every decision and explanation; none may panic.
+func judgeAll(s *witness.State) {
+	v := witness.View{State: s, Presence: host.Presence{Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}}}
+	if p := witness.Decide(v); p != nil {
+		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cluster.PlanCmd{Plan: *p}})
+	}
+	for name := range s.Clusters() {
+		witness.Judge(v, name)
+	}
+	for _, r := range s.Requests() {
+		witness.JudgeRequest(v, r)
+	}
 }
 
 // FuzzApply decodes a stream of commands and applies what can be decoded, with
@@ -38,10 +73,14 @@ func scenarioLogs(t testing.TB) [][]witness.Entry {
 // with a witness that is restored from a snapshot on the way.
 func FuzzApply(f *testing.F) {
 	for _, log := range scenarioLogs(f) {
-		f.Add(encoded(f, log), uint8(len(log)/2))
+		var stream []byte
+		for _, e := range log {
+			stream = append(append(stream, memlog.Encoded(f, e.Cmd, e.Stamp)...), '\n')
+		}
+		f.Add(stream, uint8(len(log)/2))
 	}
 	f.Fuzz(func(t *testing.T, stream []byte, cut uint8) {
-		s, other := witness.New(), witness.New()
+		w := twins{t, witness.New(), witness.New()}
 		dec := json.NewDecoder(bytes.NewReader(stream))
 		for i := uint64(1); i < 120; i++ {
 			var raw json.RawMessage
@@ -52,102 +91,77 @@ func FuzzApply(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			e := witness.Entry{Index: i, Term: 1 + i/40, Stamp: stamp, Cmd: cmd}
-			next, _, _ := s.Apply(e)
-			for _, v := range witness.Violations(s, next) {
-				t.Fatalf("entry %d, %s: invariant broken: %s", i, raw, v)
-			}
 			if uint64(cut) == i {
-				other = restored(t, other)
+				w.restart()
 			}
-			other, _, _ = other.Apply(e)
-			s = next
-			judgeAll(s)
+			w.apply(entry.Entry{Index: i, Term: 1 + i/40, Stamp: stamp, Cmd: cmd})
 		}
-		if s.Digest() != other.Digest() || s.Hash() != other.Hash() {
-			t.Fatalf("a witness that was restored before entry %d differs", cut)
-		}
+		w.end()
 	})
-}
-
-// judgeAll asks for every decision and explanation; none may panic.
-func judgeAll(s *witness.State) {
-	v := witness.View{State: s, Presence: witness.Presence{Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}}}
-	if p := witness.Decide(v); p != nil {
-		_, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: s.Term, Cmd: witness.PlanCmd{Plan: *p}})
-	}
-	for name := range s.Clusters() {
-		witness.Judge(v, name)
-	}
-	for _, r := range s.Requests() {
-		witness.JudgeRequest(v, r)
-	}
-}
-
-func encoded(t testing.TB, log []witness.Entry) []byte {
-	t.Helper()
-	var out []byte
-	for _, e := range log {
-		raw, err := witness.EncodeCommand(e.Cmd, e.Stamp)
-		if err != nil {
-			t.Fatal(err)
-		}
-		out = append(append(out, raw...), '\n')
-	}
-	return out
 }
 
 // FuzzUnmarshal: a state that is accepted must be usable and must come back
 // unchanged from a second round.
 func FuzzUnmarshal(f *testing.F) {
 	for _, log := range scenarioLogs(f) {
-		s := witness.New()
-		for _, e := range log {
-			s, _, _ = s.Apply(e)
-		}
-		raw, err := s.Marshal()
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(raw)
+		f.Add(memlog.Snapshot(f, replay(witness.New(), log)))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		s, err := witness.Unmarshal(raw)
-		if err != nil {
-			return
-		}
-		again, err := s.Marshal()
-		if err != nil {
-			t.Fatalf("a state that was read cannot be written: %v", err)
-		}
-		back, err := witness.Unmarshal(again)
-		if err != nil {
-			t.Fatalf("a state that was written cannot be read: %v", err)
-		}
-		if back.Hash() != s.Hash() {
-			t.Fatal("the hash changes by writing and reading")
+		if s, err := witness.Unmarshal(raw); err == nil {
+			memlog.Reloaded(t, s)
 		}
 	})
 }
 
-// FuzzDecodeCommand: any bytes give a command or an error.
+func TestUnmarshalErrors(t *testing.T) {
+	for _, raw := range []string{
+		"", "{", "null", `{"format":2}`, `{"format":1}`, `{"format":1,"config":{},"clusters":[null]}`, `{"format":1,"config":{},"clusters":[{"name":"x"}]}`,
+		`{"format":1,"config":{},"hosts":[null]}`, `{"format":1,"config":{},"actions":[null]}`, `{"format":1,"config":{},"requests":[null]}`, `{"format":1,"config":{},"events":[null]}`,
+	} {
+		if _, err := witness.Unmarshal([]byte(raw)); err == nil {
+			t.Errorf("%q is accepted as a state", raw)
+		}
+	}
+}
+
+// FuzzDecodeCommand: any bytes give an error, or a command that can be encoded.
 func FuzzDecodeCommand(f *testing.F) {
-	for _, log := range scenarioLogs(f) {
-		for _, e := range log {
-			raw, err := witness.EncodeCommand(e.Cmd, e.Stamp)
-			if err != nil {
-				f.Fatal(err)
-			}
+	seen := map[string]bool{} // the scenarios begin alike
+	for _, e := range slices.Concat(scenarioLogs(f)...) {
+		if raw := memlog.Encoded(f, e.Cmd, e.Stamp); !seen[string(raw)] {
+			seen[string(raw)] = true
 			f.Add(raw)
 		}
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		cmd, stamp, err := witness.DecodeCommand(raw)
-		if err != nil {
-			return
-		}
-		if _, err := witness.EncodeCommand(cmd, stamp); err != nil {
-			t.Fatalf("a command that was decoded cannot be encoded: %v", err)
+		if cmd, stamp, err := witness.DecodeCommand(raw); err == nil {
+			memlog.Encoded(t, cmd, stamp)
 		}
 	})
+}
+
+func TestDecodeCommandErrors(t *testing.T) {
+	for _, raw := range []string{"", "{", "null", `{"k":"nosuch","c":{}}`, `{"k":"txn","c":7}`, `{"k":"finished","c":{"action":7}}`} {
+		if _, _, err := witness.DecodeCommand([]byte(raw)); err == nil {
+			t.Errorf("%q is accepted as a log entry", raw)
+		}
+	}
+}
+
+func TestEncodeDecodeRoundTrip(t *testing.T) {
+	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7}, entry.Touch{}, cluster.Compact{Rev: 3}} // which no scenario has
+	for _, e := range slices.Concat(scenarioLogs(t)...) {
+		cmds = append(cmds, e.Cmd)
+	}
+	seen, stamp := map[string]bool{}, entry.Stamp{Time: 3 * time.Second, Wall: 1_800_000_000_123}
+	for _, cmd := range cmds {
+		seen[cmd.CommandName()] = true
+		back, gotStamp, err := witness.DecodeCommand(memlog.Encoded(t, cmd, stamp))
+		if err != nil || !reflect.DeepEqual(back, cmd) || gotStamp != stamp {
+			t.Errorf("%#v came back as %#v: %v", cmd, back, err)
+		}
+	}
+	if len(seen) != 23 {
+		t.Errorf("the samples have %d kinds of command, there are 23", len(seen))
+	}
 }

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"quorate/witness"
-	"quorate/witness/kv"
 )
 
 // Go runs a part of a witness until stop is called, or the test ends.
@@ -56,7 +55,7 @@ func (s *shared) Patroni(t testing.TB, fast string) {
 
 // Put writes a key of the cluster "demo", as Patroni does.
 func Put(key, value string, lease int64) witness.Command {
-	return witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})}
+	return Write("/service/demo/"+key, value, lease)
 }
 
 // Demo returns the cluster of [Node.Patroni] as it is now.

@@ -2,7 +2,8 @@
 // whatever is proposed is committed at once. It is no model of Raft: no witness ever lags, and a test
 // says who leads. For elections and lost messages there are witness/sim and the trio of test/lab.
 //
-// Start at [New]. It imports no shell, so that the tests of every shell can use it.
+// Start at [New], or at [Log] for a test of the state machine itself.
+// It imports no shell, so that the tests of every shell can use it.
 package memlog
 
 import (
@@ -116,16 +117,19 @@ func (n *Node) Handle(h Handler) { n.change(func() { n.handler = h }) }
 
 // Apply commits a command, whoever leads or is cut off.
 func (s *shared) Apply(cmd witness.Command) (res witness.Result, err error) {
-	s.change(func() {
-		now := s.at(time.Now())
-		e := witness.Entry{Index: s.state.Index + 1, Term: s.term, Stamp: witness.Stamp{Time: now, Wall: s.began.Add(now).UnixMilli()}, Cmd: cmd}
-		s.state, res, _ = s.state.Apply(e)
-		s.entries = append(s.entries, e)
-	})
+	s.change(func() { res, _ = s.commit(s.state.Index+1, cmd) })
 	if res.Err != nil {
 		return res, res.Err
 	}
 	return res, nil
+}
+
+func (s *shared) commit(index uint64, cmd witness.Command) (res witness.Result, events []witness.Event) {
+	now := s.at(time.Now())
+	e := witness.Entry{Index: index, Term: s.term, Stamp: witness.Stamp{Time: now, Wall: s.began.Add(now).UnixMilli()}, Cmd: cmd}
+	s.state, res, events = s.state.Apply(e)
+	s.entries = append(s.entries, e)
+	return res, events
 }
 
 // Must applies commands, and ends the test at one that is refused.

@@ -1,0 +1,81 @@
+package memlog
+
+import (
+	"slices"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+)
+
+// TwoSites returns a log with the admin root and two clusters: crm on n1 to n3 in the north, of the tier tin, and pay
+// on s1 in the south, of the tier gold. The host lone is in none.
+func TwoSites(t testing.TB) *Log {
+	at := func(name, site, ip string) host.Host {
+		return host.Host{Name: name, Site: site, Addresses: []string{ip}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}}
+	}
+	on := func(name, tier string, hosts ...string) cluster.ClusterSpec {
+		c := cluster.ClusterSpec{Name: name, Kind: patroni.Name, Tier: tier}
+		for _, h := range hosts {
+			c.Members = append(c.Members, cluster.MemberSpec{Name: "pg-" + h, Host: h})
+		}
+		return c
+	}
+	l := Start(t)
+	l.Must(l.Principal("root", access.Person, "admin"), witness.Configure{Config: witness.Config{
+		Sites:   []host.Site{{Name: "north"}, {Name: "south"}},
+		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
+		Hosts:   []host.Host{at("n1", "north", "10.0.0.1"), at("n2", "north", "10.0.0.2"), at("n3", "north", "10.0.0.5"), at("s1", "south", "10.0.0.3"), at("lone", "south", "10.0.0.4")},
+		Tiers: []witness.Tier{
+			{Name: "gold", Approval: cluster.ApprovalTwoPerson, Switchover: []string{"operator"}, Fence: []string{"admin"}},
+			{Name: "tin"},
+		},
+		Clusters: []cluster.ClusterSpec{on("crm", "tin", "n1", "n2", "n3"), on("pay", "gold", "s1")},
+	}})
+	return l
+}
+
+// Config returns a copy of the configuration whose hosts and clusters may be changed.
+func (l *Log) Config() witness.Config {
+	cfg := *l.State().Config
+	cfg.Hosts, cfg.Clusters = slices.Clone(cfg.Hosts), slices.Clone(cfg.Clusters)
+	return cfg
+}
+
+// Principal returns the command that declares one, or changes its present version, with roles such as "fencer cluster=crm".
+func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal {
+	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind}, By: "root"}
+	if old := l.State().Principal(name); old != nil {
+		cmd.Base = old.Version
+	}
+	for _, text := range roles {
+		g, err := access.ParseGrant(text)
+		if err != nil {
+			l.T.Fatal(err)
+		}
+		cmd.Principal.Roles = append(cmd.Principal.Roles, g)
+	}
+	return cmd
+}
+
+// Restore returns the command with which this witness goes on alone from a backup of the present state.
+func (l *Log) Restore(node string) witness.Reborn {
+	return witness.Reborn{ClusterID: l.State().ClusterID + 1, Level: entry.Level, From: "a backup", Node: node, Public: "key"}
+}
+
+// Write puts a key.
+func Write(key, value string, lease int64) cluster.Txn {
+	return cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease})}
+}
+
+// Create is how a Patroni member takes the leader key: only if it is absent.
+func Create(key, value string, lease int64) cluster.Txn {
+	txn := Write(key, value, lease)
+	txn.Req.Compare = []kv.Compare{{Key: []byte(key), Target: kv.CompareCreate}}
+	return txn
+}

@@ -1,0 +1,209 @@
+package scenario
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/host"
+)
+
+// inCorosync declares corosync clusters: `corosync lab=n1,n2 fencing=proactive`.
+// Node ids are the places of the members, hosts are called h-<member>.
+func inCorosync(sc *Scenario, in input) {
+	var cfg witness.Config
+	settings := map[string]bool{"fencing": true, "wait_for_all": true, "strict_lms": true, "devices": true}
+	n := 0
+	for _, a := range in.args {
+		name, list, _ := strings.Cut(a, "=")
+		if settings[name] {
+			continue
+		}
+		spec := cluster.ClusterSpec{
+			Name: name, Kind: corosync.Name, Fencing: in.get("fencing", ""), WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", ""),
+		}
+		for i, m := range strings.Split(list, ",") {
+			n++
+			h := host.Host{Name: "h-" + m, Addresses: []string{fmt.Sprintf("10.0.0.%d", n)}}
+			if in.get("devices", "yes") == "yes" {
+				cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + m, Driver: "redfish"})
+				h.Fence = []host.FenceStep{{Level: 1, Device: "bmc-" + m}}
+			}
+			cfg.Hosts = append(cfg.Hosts, h)
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: m, Host: h.Name, Node: uint32(i + 1)})
+		}
+		cfg.Clusters = append(cfg.Clusters, spec)
+	}
+	sc.apply(witness.Configure{Config: cfg, By: "anna"})
+}
+
+// qdevice is what a scenario keeps of one connection.
+type qdevice struct {
+	conn, op uint64
+	owner    string
+}
+
+// op puts one message of a node into the log and says what it is answered.
+func (sc *Scenario) op(name string, node uint32, op corosync.QnetdOp) {
+	key := fmt.Sprintf("%s/%d", name, node)
+	q := sc.devices[key]
+	op.Cluster, op.Node, op.Conn = name, node, q.conn
+	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
+		q.op++
+		op.Op = q.op
+	}
+	sc.devices[key] = q
+	res := sc.apply(corosync.QnetdCmd{Owner: q.owner, Boot: 1, Ops: []corosync.QnetdOp{op}})
+	r := res.Qnetd[0]
+	text := "reply"
+	if r.Code != 0 {
+		text += fmt.Sprintf(" error %d", r.Code)
+	} else if r.Vote != vote.None {
+		text += " " + strings.ToUpper(r.Vote.String())
+	}
+	if r.Gone {
+		text += " gone"
+	}
+	sc.say("%s", strings.TrimSpace(text+" "+r.Why))
+}
+
+func ids(text string) []uint32 {
+	var out []uint32
+	for _, f := range strings.Split(text, ",") {
+		if n, err := strconv.ParseUint(f, 10, 32); err == nil {
+			out = append(out, uint32(n))
+		}
+	}
+	return out
+}
+
+func ringOf(text string) vote.Ring {
+	node, seq, _ := strings.Cut(text, ".")
+	n, _ := strconv.ParseUint(node, 10, 32)
+	s, _ := strconv.ParseUint(seq, 16, 64)
+	return vote.Ring{Node: uint32(n), Seq: s}
+}
+
+func heuristics(text string) vote.Heuristics {
+	return map[string]vote.Heuristics{"pass": vote.Pass, "fail": vote.Fail}[text]
+}
+
+// inQdevice is one thing that a qdevice says: `qdevice lab 1 VERB ...`.
+//
+//	init [algorithm=lms] [owner=w2] [tie=2|7] [addr=..] [verified=yes] [hold=yes]
+//	config 1,2        members 1.9 1,2 [heuristics=pass]     quorate yes [leaving=2]
+//	heuristics fail   keep-active yes                       answer [SEQ]
+//	down closed
+func inQdevice(sc *Scenario, in input) {
+	name, node, verb := in.at(0), uint32(sc.number(in.at(1))), in.at(2)
+	op := corosync.QnetdOp{Heuristics: heuristics(in.get("heuristics", ""))}
+	switch verb {
+	case "init":
+		sc.conns++
+		sc.devices[fmt.Sprintf("%s/%d", name, node)] = qdevice{conn: sc.conns, owner: in.get("owner", "w1")}
+		alg := map[string]vote.Algorithm{"ffsplit": vote.FFSplit, "lms": vote.LMS, "2nodelms": vote.TwoNodeLMS, "test": vote.Test}[in.get("algorithm", "ffsplit")]
+		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = corosync.QnetdInit, alg, 8000, vote.TieBreaker{Mode: vote.TieLowest}
+		if tie := in.get("tie", ""); tie != "" {
+			op.TieBreaker = vote.TieBreaker{Mode: vote.TieNode, Node: uint32(sc.number(tie))}
+		}
+		op.Ring = ringOf(in.get("ring", fmt.Sprintf("%d.1", node)))
+		op.Addr = in.get("addr", fmt.Sprintf("10.0.0.%d", node)) + ":4000"
+		op.Verified, op.Hold = in.get("verified", "") == "yes", in.get("hold", "") == "yes"
+	case "config":
+		op.Kind, op.Nodes, op.Initial = corosync.QnetdConfig, ids(in.at(3)), in.get("initial", "") == "yes"
+	case "members":
+		op.Kind, op.Ring, op.Nodes = corosync.QnetdMembership, ringOf(in.at(3)), ids(in.at(4))
+	case "quorate":
+		op.Kind, op.Quorate, op.Leaving = corosync.QnetdQuorum, in.at(3) == "yes", ids(in.get("leaving", ""))
+	case "heuristics":
+		op.Kind, op.Heuristics = corosync.QnetdHeuristics, heuristics(in.at(3))
+	case "keep-active":
+		op.Kind, op.KeepActive = corosync.QnetdOption, in.at(3) == "yes"
+	case "answer":
+		op.Kind = corosync.QnetdAnswered
+		if n := corosync.Of(sc.State().Cluster(name)).Node(node); n.Session != nil {
+			op.Seq = n.Session.VoteSeq
+		}
+		if seq := in.at(3); seq != "" {
+			op.Seq = uint32(sc.number(seq))
+		}
+	case "again": // its INIT, once more
+		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = corosync.QnetdInit, corosync.Of(sc.State().Cluster(name)).Algorithm, 8000, corosync.Of(sc.State().Cluster(name)).TieBreaker
+		op.Ring, op.Addr = ringOf(fmt.Sprintf("%d.1", node)), fmt.Sprintf("10.0.0.%d:4000", node)
+	case "timer":
+		op.Kind = corosync.QnetdTimer
+	case "down":
+		op.Kind, op.Cause = corosync.QnetdDown, in.at(3)
+	default:
+		sc.T.Fatalf("a qdevice cannot %q", verb)
+	}
+	sc.op(name, node, op)
+}
+
+// inQexpire is what the leader says of a session, or of an ended one, whose time
+// is over: `qexpire lab 1 [term=2]`.
+func inQexpire(sc *Scenario, in input) {
+	ref := corosync.QnetdRef{Cluster: in.at(0), Node: uint32(sc.number(in.at(1)))}
+	if n := corosync.Of(sc.State().Cluster(ref.Cluster)).Node(ref.Node); n != nil && n.Session != nil {
+		ref.Index = n.Session.Index
+	} else if n != nil && n.Gone != nil {
+		ref.Index = n.Gone.Index
+	}
+	sc.apply(corosync.QnetdExpire{Items: []corosync.QnetdRef{ref}, Term: uint64(in.num(sc, "term", int64(sc.Term())))})
+}
+
+// inVotes shows where the vote of a cluster is.
+func inVotes(sc *Scenario, in input) {
+	c := sc.State().Cluster(in.at(0))
+	q := corosync.Of(c)
+	sc.say("%s, epoch %d, %s has the vote, phase %q", c.Name, c.Epoch, cmp.Or(c.Holder, "nobody"), q.Phase)
+	for i := range q.Nodes {
+		n := &q.Nodes[i]
+		text := corosync.NodeName(c.Spec, n.ID)
+		if s := n.Session; s != nil {
+			text += fmt.Sprintf(" at %s in %s: told %s %d", s.Owner, s.Ring, s.Vote, s.VoteSeq)
+			if s.Vote == vote.NACK && s.Answered {
+				text += " (answered)"
+			}
+		} else {
+			text += " not connected"
+		}
+		if n.May {
+			text += ", may count an ACK"
+		}
+		if g := n.Gone; g != nil {
+			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", g.Cause, g.Sticky, g.Void())
+		}
+		if n.Lost > 0 {
+			text += fmt.Sprintf(", lost with epoch %d", n.Lost)
+		}
+		sc.say("  %s", text)
+	}
+}
+
+// inQalert is what the leader says of clusters without a full vote.
+func inQalert(sc *Scenario, in input) {
+	sc.apply(corosync.QnetdAlert{Items: []corosync.QnetdVoting{{Cluster: in.at(0), Why: strings.Join(in.args[1:], " ")}}})
+}
+
+// inQconnect connects nodes with all they say at first: `qconnect lab 1,2 1.9`.
+func inQconnect(sc *Scenario, in input) {
+	nodes := ids(in.at(1))
+	all := fmt.Sprint(len(sc.State().Cluster(in.at(0)).Spec.Members))
+	config := "1"
+	for i := 2; strconv.Itoa(i) <= all && i < 10; i++ {
+		config += "," + strconv.Itoa(i)
+	}
+	options := slices.DeleteFunc(slices.Clone(in.args), func(a string) bool { return !strings.Contains(a, "=") })
+	for _, n := range nodes {
+		for _, line := range [][]string{{"init"}, {"config", config, "initial=yes"}, {"members", in.at(2), in.at(1)}} {
+			inQdevice(sc, input{args: append(append([]string{in.at(0), fmt.Sprint(n)}, line...), options...)})
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package scenario
+
+import (
+	"fmt"
+	"strings"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness/cluster"
+	"quorate/witness/kv"
+)
+
+func (sc *Scenario) txn(req kv.TxnRequest) { sc.apply(cluster.Txn{Req: req}) }
+
+func inExpire(sc *Scenario, in input) {
+	var ids []int64
+	for _, id := range strings.Split(in.at(0), ",") {
+		ids = append(ids, sc.number(id))
+	}
+	cmd := cluster.LeaseExpire{IDs: ids, Term: uint64(in.num(sc, "term", int64(sc.Term())))}
+	if epoch := in.num(sc, "epoch", 0); epoch != 0 {
+		cmd.Epochs = []uint64{uint64(epoch)}
+	}
+	sc.apply(cmd)
+}
+
+// inCreate is how a Patroni member takes the leader key.
+func inCreate(sc *Scenario, in input) {
+	sc.apply(memlog.Create(in.at(0), in.at(1), in.num(sc, "lease", 0)))
+}
+
+func inPut(sc *Scenario, in input) {
+	p := kv.PutRequest{Key: []byte(in.at(0)), Value: []byte(in.at(1)), IgnoreLease: in.get("lease", "") == "keep"}
+	if !p.IgnoreLease {
+		p.Lease = in.num(sc, "lease", 0)
+	}
+	sc.txn(kv.PutTxn(p))
+}
+
+// inGiveUp is how Patroni gives the leader key up: compare, then delete.
+func inGiveUp(sc *Scenario, in input) {
+	key := []byte(in.at(0))
+	compare := kv.Compare{Key: key, Target: kv.CompareValue, Value: []byte(in.at(1))}
+	if cur := sc.State().KV.Get(in.at(0)); in.at(1) == "" && cur != nil {
+		compare = kv.Compare{Key: key, Target: kv.CompareMod, Number: cur.ModRevision}
+	}
+	del := []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}
+	req := kv.TxnRequest{Compare: []kv.Compare{compare}, Success: del}
+	if in.get("else", "") == "yes" {
+		req.Success, req.Failure = nil, del
+	}
+	sc.txn(req)
+}
+
+func inMember(sc *Scenario, in input) {
+	value := fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%s,"timeline":1}`, in.get("role", "replica"), in.get("state", "running"), in.get("pos", "1000"))
+	sc.apply(memlog.Write("/service/"+in.at(0)+"/members/"+in.at(1), value, in.num(sc, "lease", 0)))
+}
+
+func inSettings(sc *Scenario, in input) {
+	value := fmt.Sprintf(`{"ttl":30,"loop_wait":10,"maximum_lag_on_failover":%s,"pause":%s,"failsafe_mode":%s}`, in.get("maxlag", "1048576"), in.get("pause", "false"), in.get("failsafe", "false"))
+	sc.apply(memlog.Write("/service/"+in.at(0)+"/config", value, 0))
+}
+
+func inOptime(sc *Scenario, in input) {
+	sc.apply(memlog.Write("/service/"+in.at(0)+"/status", `{"optime":`+in.at(1)+`}`, 0))
+}
+
+// inWrites is what a witness saw when it asked Patroni whether a member takes writes:
+// `writes w1 pg1 ended after=10s before=10.5s`.
+func inWrites(sc *Scenario, in input) {
+	name, _, _ := sc.State().MemberOn(strings.Replace(in.at(1), "pg", "h", 1))
+	epoch := in.num(sc, "epoch", int64(sc.State().Cluster(name).Epoch))
+	sc.apply(cluster.WritesSeen{
+		Witness: in.at(0), Cluster: name, Epoch: uint64(epoch), Member: in.at(1), Began: in.at(2) == "began",
+		After: sc.duration(in.get("after", "0s")), Before: sc.duration(in.get("before", "0s")),
+	})
+}

@@ -1,0 +1,158 @@
+package access_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+func TestLastAdmin(t *testing.T) {
+	l := memlog.TwoSites(t)
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", l.Principal("root", access.Person, "viewer"))
+	disabled := l.Principal("root", access.Person, "admin")
+	disabled.Principal.Disabled = true
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", disabled)
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.DropPrincipal{Name: "root", By: "root"})
+	l.Must(l.Principal("half", access.Person, "admin cluster=crm"))
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.DropPrincipal{Name: "root", By: "root"})
+	l.Must(l.Principal("anna", access.Person, "admin"))
+	l.Must(access.DropPrincipal{Name: "root", By: "anna"})
+
+	first := memlog.Start(t)
+	first.RefusedAs(entry.CodeRefused, "access.last-admin", first.Principal("anna", access.Person, "viewer"))
+}
+
+func TestPrincipalFaults(t *testing.T) {
+	l := memlog.TwoSites(t)
+	bob := l.Principal("bob", access.Person, "viewer")
+	bob.Principal.Certificates, bob.Principal.Logins = []string{"robert"}, []string{"bob@example.org"}
+	l.Must(bob)
+	for name, edit := range map[string]func(*access.Principal){
+		"name":                func(p *access.Principal) { p.Name = "a b" },
+		"reserved":            func(p *access.Principal) { p.Name = "break-glass" },
+		"anonymous":           func(p *access.Principal) { p.Name = "anonymous" },
+		"kind":                func(p *access.Principal) { p.Kind = "witness" },
+		"role":                func(p *access.Principal) { p.Roles = []access.Grant{{Role: "root"}} },
+		"role of a witness":   func(p *access.Principal) { p.Roles = []access.Grant{{Role: "witness"}} },
+		"no cluster":          func(p *access.Principal) { p.Roles = []access.Grant{{Role: "cluster:"}} },
+		"owner of a person":   func(p *access.Principal) { p.Owner = "bob" },
+		"unknown owner":       func(p *access.Principal) { p.Kind, p.Owner = access.Program, "eve" },
+		"other's certificate": func(p *access.Principal) { p.Certificates = []string{"robert"} },
+		"other's name":        func(p *access.Principal) { p.Certificates = []string{"bob"} },
+		"other's alias":       func(p *access.Principal) { p.Name = "robert" },
+		"other's login":       func(p *access.Principal) { p.Logins = []string{"bob@example.org"} },
+		"as of a viewer":      func(p *access.Principal) { p.Roles = []access.Grant{{Role: "viewer", As: "n1"}} },
+	} {
+		cmd := l.Principal("eva", access.Person, "viewer")
+		edit(&cmd.Principal)
+		if err := l.Refused(cmd); err.Code != entry.CodeInvalid {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	l.RefusedAs(entry.CodeConflict, "", bob) // without having seen him
+}
+
+// A cluster that runs when the first principal is declared goes on as before.
+func TestOpenClusters(t *testing.T) {
+	l := memlog.TwoSites(t)
+	old := memlog.Start(t)
+	old.Must(witness.Configure{Config: *l.State().Config})
+	if who, ok := old.State().Anonymous(); !ok || !who.Open {
+		t.Errorf("before anybody is declared: %+v %v", who, ok)
+	}
+	old.Must(old.Principal("root", access.Person, "admin"))
+	who, ok := old.State().Anonymous()
+	if !ok || who.Open {
+		t.Fatalf("%+v %v", who, ok)
+	}
+	check := func(may access.Permission, target access.Target, want bool) {
+		t.Helper()
+		if got := old.State().Authorize(who, may, target); got.OK != want {
+			t.Errorf("%s of %s: %+v", may, target, got)
+		}
+	}
+	check(access.MayUseKeys, access.Target{Cluster: "crm"}, true)
+	check(access.MayFence, access.Target{Host: "n1", Requester: "n2"}, true)
+	check(access.MayFence, access.Target{Host: "n1"}, false)
+	check(access.MaySwitch, access.Target{Cluster: "crm"}, false)
+	check(access.MayConfigure, access.Target{}, false)
+	old.Must(access.CloseCluster{Cluster: "crm", By: "root"})
+	who, _ = old.State().Anonymous()
+	check(access.MayUseKeys, access.Target{Cluster: "crm"}, false)
+	old.Must(access.CloseCluster{Cluster: "pay", By: "root"})
+	if _, ok := old.State().Anonymous(); ok {
+		t.Error("everything is closed, and somebody may be anonymous")
+	}
+	if _, ok := l.State().Anonymous(); ok {
+		t.Error("clusters that came after the first principal are open")
+	}
+}
+
+// TestUndeclaredStaysOpen: the first principal must not take a database down
+// that runs without being declared.
+func TestUndeclaredStaysOpen(t *testing.T) {
+	l := memlog.Start(t)
+	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
+	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
+	l.Must(l.Principal("root", access.Person, "admin"))
+	who, ok := l.State().Anonymous()
+	if got, _ := l.State().KeysOf(who); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
+		t.Errorf("programs without a principal may use %v, %v", got, ok)
+	}
+}
+
+// Ten thousand wrong logins are one entry and one event that says so, and a
+// report that is proposed twice counts once.
+func TestAccessReport(t *testing.T) {
+	l := memlog.TwoSites(t)
+	r := access.AccessReport{Witness: "w1", Boot: 7, Number: 1, Hour: 500, Logins: []access.AccessLogin{{Principal: "root", How: "certificate", Address: "10.0.0.9"}}, Refused: []access.AccessRefusal{
+		{Kind: access.RefusedLogin, Count: 10000, Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}}, Text: "the token is wrong"},
+	}}
+	l.Must(r)
+	if len(l.Last) != 2 || !strings.Contains(l.Last[1].Text, "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").Used != 500 {
+		t.Errorf("events %+v", l.Last)
+	}
+	l.Must(r)
+	if len(l.Last) != 0 {
+		t.Errorf("counted twice: %+v", l.Last)
+	}
+	r.Number = 2
+	l.Must(r)
+	if len(l.Last) != 2 {
+		t.Errorf("the next report: %+v", l.Last)
+	}
+}
+
+// Everything about access survives a snapshot.
+func TestAccessSnapshot(t *testing.T) {
+	l := memlog.TwoSites(t)
+	l.Must(access.AddToken{Principal: "root", Token: access.Token{ID: "t1", Hash: strings.Repeat("b", 64), By: "root"}})
+	l.Must(access.SetGlass{Codes: []access.GlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
+	l.Must(access.AccessReport{Witness: "w1", Boot: 7, Number: 1})
+	back := memlog.Reloaded(t, l.State())
+	if p, tok := back.PrincipalOfToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.GlassCodes()) != 1 {
+		t.Errorf("%+v %+v", p, tok)
+	}
+}
+
+func TestBreakGlass(t *testing.T) {
+	l := memlog.TwoSites(t)
+	l.Must(access.SetGlass{Codes: []access.GlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
+	use := access.UseGlass{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), Expires: 99, By: "anna"}}
+	l.Must(use)
+	if len(l.Last) != 1 || l.Last[0].Level != entry.LevelAlert {
+		t.Errorf("%+v", l.Last)
+	}
+	who := access.Who{Name: access.BreakGlassName, Kind: access.Person, Token: "s1"}
+	if got := l.State().Authorize(who, access.MayConfigure, access.Target{}); !got.OK {
+		t.Errorf("%+v", got)
+	}
+	l.RefusedAs(entry.CodeRefused, "access.break-glass", use)
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.DropPrincipal{Name: "root", By: "x"}) // a session is no admin
+}

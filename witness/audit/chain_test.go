@@ -1,0 +1,243 @@
+package audit_test
+
+import (
+	"crypto/ed25519"
+	"encoding/base64"
+	"fmt"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// atLevel is a log at a feature level with a declared cluster.
+func atLevel(t *testing.T, level int) *scenario.Scenario {
+	sc := scenario.New(t)
+	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: level})
+	sc.Run("config pg=pg1@h1,pg2@h2")
+	return sc
+}
+
+// checkChain walks the kept events as somebody without our code would.
+func checkChain(t *testing.T, s *witness.State) {
+	t.Helper()
+	var first uint64
+	for seq := range s.Events(0) {
+		first = seq
+		break
+	}
+	before, ok := s.Before(first)
+	if !ok {
+		t.Fatalf("the hash before event %d is not known", first)
+	}
+	for seq, ev := range s.Events(0) {
+		if got := entry.Link(before, ev.Record()); got != ev.Hash {
+			t.Fatalf("event %d has hash %s, its content %s", seq, ev.Hash, got)
+		}
+		before = ev.Hash
+	}
+	if before != s.Head() {
+		t.Fatalf("the chain ends with %s, the state says %s", before, s.Head())
+	}
+}
+
+func TestEventsAreChained(t *testing.T) {
+	sc := atLevel(t, 2)
+	if before, _ := sc.State().Before(1); before != entry.ChainStart(0xabc) {
+		t.Errorf("the chain starts at %s", before)
+	}
+	checkChain(t, sc.State())
+	last := sc.State().LastEvent()
+	sc.Do(entry.Touch{})
+	if sc.State().LastEvent() != last {
+		t.Error("an entry without an event changes the chain")
+	}
+	back := memlog.Reloaded(t, sc.State())
+	if back.Head() != sc.State().Head() {
+		t.Errorf("restored with head %s", back.Head())
+	}
+	checkChain(t, back)
+}
+
+// What an older version applies, this one applies in the same way.
+func TestNoChainBeforeItsLevel(t *testing.T) {
+	sc := atLevel(t, 1)
+	sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "nowhere", By: "anna", Reason: "x"}})
+	if raw := string(memlog.Snapshot(t, sc.State())); sc.State().Head() != "" || strings.Contains(raw, `"hash"`) || strings.Contains(raw, `"by":"anna"`) || strings.Contains(raw, `"refused"`) {
+		t.Errorf("level 1 has a chain: %s", raw)
+	}
+	kept := sc.State().LastEvent()
+	sc.Do(entry.LevelCmd{Level: 2})
+	checkChain(t, sc.State()) // what was still kept is part of it
+	if before, ok := sc.State().Before(1); !ok || before != entry.ChainStart(0xabc) || sc.State().LastEvent() != kept+1 {
+		t.Errorf("before event 1: %q", before)
+	}
+}
+
+// A refusal that left no trace is an event from level 2 on, one for each entry.
+func TestRefusalsAreEvents(t *testing.T) {
+	sc := atLevel(t, 2)
+	long := strings.Repeat("x", 600)
+	for _, cmd := range []entry.Command{
+		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "nowhere", By: "anna", Reason: "x"}},
+		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: long, Reason: "x"}},
+		witness.Configure{By: "anna", Config: witness.Config{Hosts: []host.Host{{Name: "h 1"}}}},
+		cluster.Approve{Request: 99, By: "anna", Reason: "x"},
+		cluster.Approve{Request: 99, By: "anna", Reason: "x", Deny: true},
+	} {
+		last := sc.State().LastEvent()
+		sc.Refused(cmd)
+		for _, ev := range sc.State().Events(last + 1) {
+			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text, "refused: ") || len(ev.Text) > 1000 {
+				t.Errorf("%+v", ev)
+			}
+		}
+		if sc.State().LastEvent() != last+1 {
+			t.Errorf("%s: %d events", witness.Kind(cmd), sc.State().LastEvent()-last)
+		}
+	}
+	last := sc.State().LastEvent()
+	if res := sc.Do(witness.Configure{Base: 99, By: "anna"}); res.Err == nil || sc.State().LastEvent() != last {
+		t.Errorf("somebody else was faster: %+v, %d events; it is asked again", res.Err, sc.State().LastEvent()-last)
+	}
+	checkChain(t, sc.State())
+}
+
+// signer is the key of a witness.
+type signer struct {
+	node string
+	key  ed25519.PrivateKey
+}
+
+func newSigner(t *testing.T, node string) signer {
+	t.Helper()
+	_, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return signer{node, key}
+}
+
+func (g signer) public() ed25519.PublicKey { return g.key.Public().(ed25519.PublicKey) }
+
+func (g signer) announce() audit.SignKey {
+	return audit.SignKey{Node: g.node, Public: base64.StdEncoding.EncodeToString(g.public())}
+}
+
+func (g signer) sign(s *witness.State) audit.Checkpoint {
+	c := audit.Checkpoint{Node: g.node, Key: audit.KeyID(g.public()), Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: s.LastEvent(), Head: s.Head(), Index: s.Index}
+	c.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(g.key, c.Text()))
+	return c
+}
+
+func TestCheckpoints(t *testing.T) {
+	sc := atLevel(t, 2)
+	w1, other := newSigner(t, "w1"), newSigner(t, "w1")
+	sc.Refused(w1.sign(sc.State())) // nobody knows its key
+	sc.Must(w1.announce())
+	good := w1.sign(sc.State())
+	changed, ofW2, elsewhere := good, good, good
+	changed.Seq, ofW2.Node, elsewhere.Cluster = good.Seq-1, "w2", "0000000000000abd"
+	for _, bad := range []audit.Checkpoint{other.sign(sc.State()), changed, ofW2, elsewhere} {
+		sc.Refused(bad)
+	}
+	events := sc.State().LastEvent()
+	sc.Must(good)
+	sc.Refused(good)
+	if sc.State().LastEvent() != events {
+		t.Error("a checkpoint is an event, so there would be always one more to sign")
+	}
+	sc.Must(other.announce())
+	if g := sc.State().Signer("w1"); len(g.Keys) != 2 || g.Keys[0].Until == 0 || g.InUse().ID != audit.KeyID(other.public()) {
+		t.Errorf("%+v", g)
+	}
+	sc.Refused(w1.announce()) // a retired key does not come back
+	sc.Must(audit.SignKey{Node: "w1", Retire: true, Reason: "it was taken out"})
+	if g := sc.State().Signer("w1"); g.InUse() != nil || len(g.Keys) != 2 {
+		t.Errorf("%+v", g)
+	}
+}
+
+// Events wait for the slowest archive, and not for ever.
+func TestEventsWaitForArchives(t *testing.T) {
+	sc := atLevel(t, 2)
+	note := audit.AuditNote{Node: "w1", Kind: audit.NoteResumed, Text: "x"}
+	w1, w2 := newSigner(t, "w1"), newSigner(t, "w2")
+	sc.Must(w1.announce())
+	sc.Must(w2.announce())
+	kept := func() uint64 {
+		for seq := range sc.State().Events(0) {
+			return sc.State().LastEvent() - seq + 1
+		}
+		return 0
+	}
+	alarms := 0
+	write := func(n int) {
+		for range n {
+			sc.Must(note)
+			for _, ev := range sc.Last {
+				if ev.Kind == audit.NoteGap {
+					alarms++
+				}
+			}
+		}
+	}
+	write(4000)
+	sc.Must(w1.sign(sc.State()))
+	if n := kept(); n < 4000 || alarms != 0 {
+		t.Errorf("%d events are kept, and w2 has archived none; %d alarms", n, alarms)
+	}
+	write(8000)
+	if n := kept(); n != 10000 || alarms != 2 {
+		t.Errorf("%d events are kept, %d alarms", n, alarms)
+	}
+	checkChain(t, sc.State())
+	sc.Must(w1.sign(sc.State()))
+	sc.Must(w2.sign(sc.State()))
+	if n := kept(); n != 2000 {
+		t.Errorf("%d events are kept when all are archived", n)
+	}
+	checkChain(t, sc.State())
+	write(3000)
+	sc.Must(audit.SignKey{Node: "w2", Retire: true})
+	sc.Must(w1.sign(sc.State()))
+	if n := kept(); n != 2000 {
+		t.Errorf("%d events are kept for a witness that is gone", n)
+	}
+}
+
+// An entry without an event costs the chain nothing.
+func BenchmarkEvent(b *testing.B) {
+	for _, level := range []int{1, 2} {
+		b.Run(fmt.Sprintf("level%d", level), func(b *testing.B) {
+			s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: level}})
+			for b.Loop() {
+				s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: audit.AuditNote{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}})
+			}
+		})
+	}
+}
+
+// The reason of a refusal is in an event, and so in the state: it must not depend on
+// anything but the entry. A configuration with several faults names any of them.
+func TestRefusalsAreTheSameEverywhere(t *testing.T) {
+	bad := cluster.ClusterSpec{Name: "pg", Kind: patroni.Name, FenceLimit: -1, FenceWindow: -1, ApprovalTime: -1}
+	seen := map[string]bool{}
+	for range 50 {
+		l := memlog.Start(t)
+		if l.Refused(witness.Configure{Config: witness.Config{Clusters: []cluster.ClusterSpec{bad}}, By: "anna"}); len(l.Last) != 1 {
+			t.Fatalf("%+v", l.Last)
+		}
+		seen[l.State().Head()] = true
+	}
+	if len(seen) != 1 {
+		t.Errorf("one entry made %d different histories", len(seen))
+	}
+}

@@ -1,0 +1,119 @@
+package cluster_test
+
+import (
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// The same person must not agree to what they asked, however they come.
+func TestSecondPersonIsAnother(t *testing.T) {
+	for name, tc := range map[string]struct {
+		asks, agrees       string
+		asksFor, agreesFor string
+		ok                 bool
+	}{
+		"oneself":                  {asks: "anna", agrees: "anna"},
+		"by a program of theirs":   {asks: "bot", agrees: "anna"},
+		"a program asks for them":  {asks: "chat", asksFor: "anna@laptop", agrees: "anna"},
+		"by the identity provider": {asks: "anna", agrees: "oidc:Anna@example.org"},
+		"by breaking the glass":    {asks: "anna", agrees: "break-glass", agreesFor: "anna"},
+		"somebody else's glass":    {asks: "anna", agrees: "break-glass", agreesFor: "bob", ok: true},
+		"somebody else":            {asks: "anna", agrees: "bob", ok: true},
+		"bob for anna's program":   {asks: "bot", agrees: "bob", ok: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := memlog.TwoSites(t)
+			l.Must(l.Principal("anna", access.Person, "admin"))
+			l.Must(l.Principal("bob", access.Person, "approver"))
+			bot := l.Principal("bot", access.Program, "admin")
+			bot.Principal.Owner = "anna"
+			l.Must(bot)
+			l.Must(l.Principal("chat", access.Program, "admin"))
+			hash := strings.Repeat("c", 64)
+			l.Must(access.SetGlass{Codes: []access.GlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
+			l.Must(access.UseGlass{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
+			l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, For: tc.asksFor}})
+			id := l.State().Index
+			plan := witness.Decide(l.View())
+			if plan == nil || !plan.Await {
+				t.Fatalf("the tier wants a second person, the plan is %+v", plan)
+			}
+			l.Must(cluster.PlanCmd{Plan: *plan})
+			err := l.Do(cluster.Approve{Request: id, By: "somebody", Principal: tc.agrees, For: tc.agreesFor, Reason: "looks right"}).Err
+			if (err == nil) != tc.ok || err != nil && err.Rule != "approval.two-person" {
+				t.Errorf("agreed: %v, want %v", err, tc.ok)
+			}
+		})
+	}
+}
+
+// Naming the holder as requester takes the second person away from a program
+// alone: a person could always do that.
+func TestRequesterIsNoWayAroundApproval(t *testing.T) {
+	l := memlog.TwoSites(t)
+	cfg := l.Config()
+	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
+	l.Must(witness.Configure{Config: cfg})
+	l.Must(l.Principal("anna", access.Person, "fencer"))
+	l.Must(l.Principal("pacemaker", access.Program, "fencer cluster=crm"))
+	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
+	l.Must(memlog.Write("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.Create("/service/crm/leader", "pg-n1", 1))
+	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
+		ver, err := witness.Preview(l.View(), cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
+		if err != nil || ver.Plan == nil || ver.Plan.Refuse || ver.Plan.Await != waits {
+			t.Errorf("%s: %v, %+v", name, err, ver.Plan)
+		}
+	}
+}
+
+// A mistyped approval of a corosync cluster meant none. Versions of before took
+// it, so a log of theirs must be applied as they did.
+func TestApprovalOfCorosyncClusters(t *testing.T) {
+	cfg := witness.Config{
+		Hosts:    []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
+		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", Node: 1}}}},
+	}
+	if faults := cfg.Validate(nil); len(faults) != 1 || faults[0].Path != "clusters[0].approval" {
+		t.Errorf("%v", faults)
+	}
+	old := memlog.Empty(t)
+	old.Must(entry.Bootstrap{ClusterID: 1, Level: 1}, witness.Configure{Config: cfg})
+	now := memlog.Empty(t)
+	now.Must(entry.Bootstrap{ClusterID: 1, Level: 2})
+	now.Refused(witness.Configure{Config: cfg})
+}
+
+// An order does not outlive the access of whoever gave it: nobody is left who could
+// be the first of two.
+func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
+	for name, out := range map[string]func(l *memlog.Log){
+		"dropped":       func(l *memlog.Log) { l.Must(access.DropPrincipal{Name: "eve", By: "root"}) },
+		"without roles": func(l *memlog.Log) { l.Must(l.Principal("eve", access.Person)) },
+		"disabled": func(l *memlog.Log) {
+			eve := l.Principal("eve", access.Person, "admin")
+			eve.Principal.Disabled = true
+			l.Must(eve)
+		},
+	} {
+		l := memlog.TwoSites(t)
+		l.Must(l.Principal("eve", access.Person, "admin"))
+		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "s1", By: "eve", Reason: "y", Principal: "eve"}})
+		id := l.State().Index
+		if r := l.State().Request(id); r.Status != cluster.StatusApproval {
+			t.Fatalf("%+v", r)
+		}
+		out(l)
+		err := l.Do(cluster.Approve{Request: id, By: "root", Principal: "root", Reason: "looks right"}).Err
+		if err == nil || l.State().Request(id).Open() || l.State().Host("s1").Fenced {
+			t.Errorf("%s: %v, %+v", name, err, l.State().Request(id))
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package cluster_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// leases returns a log in term 3 with the leases 1 and 2.
+func leases(t *testing.T) *memlog.Log {
+	l := memlog.Empty(t)
+	l.SetTerm(3)
+	l.Must(cluster.LeaseGrant{ID: 1, TTL: 20}, cluster.LeaseGrant{ID: 2, TTL: 20})
+	return l
+}
+
+// mark records how many milliseconds a lease has left.
+func mark(l *memlog.Log, id, rest int64) {
+	lease, _ := l.State().KV.Lease(id)
+	l.Must(cluster.LeaseCheckpoint{Term: 3, Rests: []cluster.LeaseRest{{ID: id, Epoch: lease.Epoch, Rest: rest}}})
+}
+
+func TestLeaseCheckpoint(t *testing.T) {
+	l := leases(t)
+	left := func(id int64, want time.Duration) {
+		t.Helper()
+		if got, ok := l.State().LeaseRest(id); got != want || ok != (want != 0) {
+			t.Errorf("lease %d has %s left (%v), want %s", id, got, ok, want)
+		}
+	}
+	left(1, 0)
+	mark(l, 1, 7500)
+	left(1, 7500*time.Millisecond)
+	left(2, 0)
+
+	l.Restart()
+	left(1, 7500*time.Millisecond)
+
+	lease, _ := l.State().KV.Lease(1)
+	for name, c := range map[string]cluster.LeaseCheckpoint{
+		"another term":        {Term: 2, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch, Rest: 1}}},
+		"another incarnation": {Term: 3, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch + 1, Rest: 1}}},
+		"a negative rest":     {Term: 3, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch, Rest: -1}}},
+		"a rest beyond a TTL": {Term: 3, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch, Rest: 20000}}},
+		"no such lease":       {Term: 3, Rests: []cluster.LeaseRest{{ID: 9, Epoch: 1, Rest: 1}}},
+	} {
+		l.Do(c)
+		if got, _ := l.State().LeaseRest(1); got != 7500*time.Millisecond {
+			t.Fatalf("%s: %s left", name, got)
+		}
+	}
+	// A renewal takes the mark back, whatever the term.
+	l.Do(cluster.LeaseCheckpoint{Term: 1, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch}}})
+	left(1, 0)
+
+	// The mark of an incarnation does not outlive it.
+	mark(l, 2, 100)
+	l.Do(cluster.LeaseRevoke{ID: 2})
+	l.Do(cluster.LeaseGrant{ID: 2, TTL: 20})
+	left(2, 0)
+	lease, _ = l.State().KV.Lease(2)
+	mark(l, 2, 100)
+	l.Do(cluster.LeaseExpire{IDs: []int64{2}, Epochs: []uint64{lease.Epoch}, Term: 3})
+	l.Do(cluster.LeaseGrant{ID: 2, TTL: 20})
+	left(2, 0)
+}
+
+// Two witnesses that disagree about a mark have to notice.
+func TestCheckpointIsPartOfTheDigest(t *testing.T) {
+	a, b := leases(t), leases(t)
+	mark(a, 1, 5000)
+	mark(b, 1, 5001)
+	if a.State().Digest() == b.State().Digest() {
+		t.Error("different marks, the same digest")
+	}
+}
+
+// TestReinstatedLeaseEnds: the lease that a holder lost and no longer needs
+// must come to an end like any other, with the keys that still hang on it.
+func TestReinstatedLeaseEnds(t *testing.T) {
+	sc := scenario.Play(t, `config pg=pg1@h1,pg2@h2
+lease 1
+create /service/pg/leader pg1 lease=1
+member pg pg1 lease=1
+expire 1
+lease 11
+put /service/pg/leader pg1 lease=11`)
+	lease, ok := sc.State().KV.Lease(1)
+	if !ok || lease.Dead {
+		t.Fatalf("lease 1 = %+v, %v; want it alive, so that its deadline is watched again", lease, ok)
+	}
+	sc.Run("expire 1")
+	if _, ok := sc.State().KV.Lease(1); ok {
+		t.Error("lease 1 is still there after its second expiry")
+	}
+	if sc.State().KV.Get("/service/pg/members/pg1") != nil {
+		t.Error("the member key outlives its lease")
+	}
+	if c := sc.State().Cluster("pg"); c.Holder != "pg1" || c.Guard != nil {
+		t.Errorf("holder %q, guard %v; the new lease carries the leader key", c.Holder, c.Guard)
+	}
+}
+
+func TestHolds(t *testing.T) {
+	sc := scenario.New(t)
+	check := func(name, rule string) {
+		t.Helper()
+		on, err := sc.State().Holds("pg", name)
+		var e *entry.Error
+		if errors.As(err, &e); err == nil && rule != "" || err != nil && e.Rule != rule || err == nil && on != "h"+name[2:] {
+			t.Errorf("%s on %q: %v, want rule %q", name, on, err, rule)
+		}
+	}
+	sc.Run("config pg=pg1@h1,pg2@h2\nlease 1\nlease 2")
+	check("pg1", "token.holder")
+	sc.Run("create /service/pg/leader pg1 lease=1")
+	check("pg1", "")
+	check("pg2", "token.holder")
+	sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "x", Override: []string{"fence.holder"}}})
+	sc.Run("decide")
+	if len(sc.State().PendingActions()) != 1 {
+		t.Fatal("nothing is planned")
+	}
+	check("pg1", "token.fencing")
+	sc.Run("expire 1")
+	check("pg1", "token.holder") // its lease is dead
+	if _, err := sc.State().Holds("pg", "pg9"); entry.ErrorCode(err) != entry.CodeNotFound {
+		t.Error(err)
+	}
+	if _, err := sc.State().Holds("none", "pg1"); entry.ErrorCode(err) != entry.CodeNotFound {
+		t.Error(err)
+	}
+}

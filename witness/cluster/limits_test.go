@@ -1,0 +1,175 @@
+package cluster_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/zone"
+)
+
+// neighbours are pg, led by pg1, and b. The lease of pg2 is that of the program patroni.
+func neighbours(t *testing.T, level int) *scenario.Scenario {
+	sc := scenario.Play(t, fmt.Sprintf("level %d\nconfig pg=pg1@h1,pg2@h2 b=b1@h3 zone=db.test\nlease 1", level))
+	sc.Do(sc.Principal("anna", access.Person, "admin"))
+	sc.Do(sc.Principal("patroni", access.Program, "cluster:pg"))
+	sc.Do(access.CloseCluster{Cluster: "pg", By: "anna"})
+	sc.Do(cluster.LeaseGrant{ID: 2, TTL: 30, Owner: "patroni"})
+	sc.Run("member pg pg1 role=master lease=1\nmember pg pg2 lease=2\ncreate /service/pg/leader pg1 lease=1")
+	return sc
+}
+
+func TestSuccessorCanBeGranted(t *testing.T) {
+	var fill []entry.Command
+	for i := range 65 {
+		fill = append(fill, memlog.Write(fmt.Sprint(i), strings.Repeat("x", 1<<20), 0))
+	}
+	for name, c := range map[string]struct {
+		level int
+		cmds  []entry.Command
+		roles []string // "program role"
+		after time.Duration
+		held  bool
+	}{
+		"a full store before rooms":       {1, fill, nil, 0, true},
+		"a full store":                    {2, fill, nil, 0, false},
+		"its lease leads elsewhere":       {2, []entry.Command{memlog.Write("/service/b/leader", "b1", 2)}, nil, 0, true},
+		"its role was taken":              {2, nil, []string{"patroni viewer"}, 0, true},
+		"its lease lives on all the same": {2, nil, []string{"patroni viewer"}, time.Minute, false},
+		"another has its role":            {2, nil, []string{"patroni viewer", "new cluster:pg"}, 0, false},
+	} {
+		sc := neighbours(t, c.level)
+		sc.Must(c.cmds...)
+		for _, text := range c.roles {
+			name, role, _ := strings.Cut(text, " ")
+			sc.Must(sc.Principal(name, access.Program, role))
+		}
+		sc.Must(cluster.LeaseRevoke{ID: 1})
+		if ver := witness.Judge(witness.View{State: sc.State(), Presence: host.Presence{Now: c.after}}, "pg"); (ver.Decisive == "candidate.grantable") != c.held {
+			t.Errorf("%s: [%s] %s", name, ver.Decisive, ver.Sentence)
+		}
+	}
+}
+
+// Whatever one owner repeats, the history of before stays, and the next failover takes place and is recorded.
+func TestFloodLeavesTheHistory(t *testing.T) {
+	for name, flood := range map[string]func(s *witness.State, i int) entry.Command{
+		"refused keys": func(*witness.State, int) entry.Command { return memlog.Write("/service/pg/leader", "pg2", 2) },
+		"a holder that flaps": func(s *witness.State, i int) entry.Command {
+			return []entry.Command{cluster.LeaseRevoke{ID: s.Cluster("pg").HolderLease}, cluster.LeaseGrant{ID: int64(i + 11), TTL: 30}, memlog.Write("/service/pg/leader", "pg1", int64(i+10))}[i%3]
+		},
+		"signals": func(_ *witness.State, i int) entry.Command {
+			return host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalSession, Host: "h1", Down: i%2 == 0}}}
+		},
+		"no cluster": func(_ *witness.State, i int) entry.Command {
+			return memlog.Write("/service/x/leader", fmt.Sprint(i), 2)
+		},
+		"a DNS key": func(s *witness.State, _ int) entry.Command {
+			return zone.WriteRecords{Written: zone.Written{Zone: "db.test.", Key: "k"}, Base: s.DNSIndex}
+		},
+		"orders": func(s *witness.State, i int) entry.Command {
+			if i%2 == 1 {
+				return cluster.PlanCmd{Plan: cluster.Plan{Request: s.Index, Refuse: true}}
+			}
+			return cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "x", Reason: "x", Principal: "patroni"}}
+		},
+	} {
+		sc := neighbours(t, 2)
+		asked := sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "b", By: "anna", Reason: "x"}}).ID
+		sc.Run("decide")
+		for i := range 2400 {
+			sc.Do(flood(sc.State(), i))
+		}
+		sc.Restart()
+		sc.Run(fmt.Sprintf("expire %d\nrequest confirm-off h1\ndecide\ncreate /service/pg/leader pg2 lease=2", sc.State().Cluster("pg").HolderLease))
+		all := ""
+		for _, ev := range sc.State().Events(0) {
+			all += ev.Text + "\n"
+		}
+		if sc.State().LastEvent() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "there are too many") != 1 || !strings.Contains(all, "pg2 holds pg") {
+			t.Errorf("%s: %d events, request %v, and last\n%s", name, sc.State().LastEvent(), sc.State().Request(asked), all[len(all)-600:])
+		}
+	}
+}
+
+// A cluster that runs wild fills its own room, and not even the keys by which it is decided itself.
+func TestRoomOfACluster(t *testing.T) {
+	sc := scenario.Play(t, "level 2\nconfig pg=pg1@h1,pg2@h2")
+	put := func(key string, size int) *entry.Error {
+		return sc.Do(memlog.Write("/service/pg/"+key, string(make([]byte, size)), 0)).Err
+	}
+	var full *entry.Error
+	for i, size := 0, 200<<10; full == nil && i < 2000; i, size = i+1, 0 {
+		full = put(fmt.Sprint(i), size)
+	}
+	if key, used := sc.State().RoomUsed(sc.State().Cluster("pg")); full == nil || !errors.Is(full, kv.ErrNoSpace) || key != "" || used < 0.99 || used > 1 {
+		t.Fatalf("%v with %q at %f", full, key, used)
+	}
+	if put("members/pg2", 1000) != nil || put("members/nobody", 1000) == nil || put("history", cluster.ClusterRoom) == nil {
+		t.Error("a declared member has room of its own, nobody else has, and none is without a bound")
+	}
+	sc.Do(cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "patroni"})
+	if err := put("initialize", 0); err != nil || sc.Do(memlog.Create("/service/pg/leader", "pg1", 1)).Err != nil {
+		t.Error("no leader key in a full room")
+	}
+	for range 420 {
+		if err := put("0", 200<<10); err != nil || sc.State().KV.Size() > 41<<20 {
+			t.Fatalf("overwriting: %v, with %d bytes", err, sc.State().KV.Size())
+		}
+	}
+	if sc.Do(cluster.Compact{Rev: sc.State().Overgrown()}); sc.State().Overgrown() != 0 || sc.State().KV.HistorySize() < cluster.ClusterHistory/2 || sc.State().KV.HistorySize() > cluster.ClusterHistory*2/3 {
+		t.Errorf("a history of %d bytes is left", sc.State().KV.HistorySize())
+	}
+	var restored kv.Store // what Apply counts has to be the same after a snapshot
+	small := sc.State().KV.Trim(1 << 20)
+	raw, err := json.Marshal(small)
+	if err = errors.Join(err, json.Unmarshal(raw, &restored)); err != nil || restored.HistorySize() != small.HistorySize() || restored.LeasesOf("patroni") != 1 {
+		t.Errorf("%v: history of %d bytes, was %d; %d leases", err, restored.HistorySize(), small.HistorySize(), restored.LeasesOf("patroni"))
+	}
+}
+
+// TestKeysApart: the keys of one cluster must not lie within another's, or one
+// leader key would belong to both and be guarded by neither.
+func TestKeysApart(t *testing.T) {
+	fenced := func(n, ip string) host.Host {
+		return host.Host{Name: n, Addresses: []string{ip}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}}
+	}
+	outer := cluster.ClusterSpec{Name: "a", Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}}}
+	for namespace, want := range map[string]bool{"/service/a/": false, "/service/a/x": false, "/service/b": true, "/other": true, "/x//y": false} {
+		inner := cluster.ClusterSpec{Name: "b", Kind: patroni.Name, Namespace: namespace, Scope: "b", Members: []cluster.MemberSpec{{Name: "pg2", Host: "h2"}}}
+		for _, clusters := range [][]cluster.ClusterSpec{{outer, inner}, {inner, outer}} {
+			cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "redfish"}}, Hosts: []host.Host{fenced("h1", "10.0.0.1"), fenced("h2", "10.0.0.2")}, Clusters: clusters}
+			faults := cfg.Validate(nil)
+			if ok := len(faults) == 0; ok != want || !ok && !strings.Contains(faults[0].Path, "scope") {
+				t.Errorf("namespace %s beside /service/a/: faults %v, want accepted=%v", namespace, faults, want)
+			}
+		}
+	}
+	slash := outer
+	slash.Scope = "a/b"
+	if faults := (&witness.Config{Clusters: []cluster.ClusterSpec{slash}}).Validate(nil); !strings.Contains(faults[0].Msg, "without slashes") {
+		t.Errorf("a scope with a slash: %v", faults)
+	}
+	// A group of Citus is a cluster of its own, and Patroni shows it as "shop/0".
+	citus := outer
+	citus.Scope = "shop/0"
+	if faults := (&witness.Config{Clusters: []cluster.ClusterSpec{citus}}).Validate(nil); !strings.Contains(faults[0].Msg, "`namespace: service/shop` and `scope: \"0\"`") {
+		t.Errorf("a group of Citus: %v", faults)
+	}
+	citus.Namespace, citus.Scope = "service/shop", "0"
+	if citus.Prefix() != "/service/shop/0/" {
+		t.Errorf("a group of Citus has the keys %s", citus.Prefix())
+	}
+}

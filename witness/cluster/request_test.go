@@ -1,0 +1,115 @@
+package cluster_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+func TestKeyOfAnOrderIsItsClusters(t *testing.T) {
+	for begin, apart := range map[string]bool{"": false, "level 2\n": true} {
+		sc := scenario.Play(t, begin+"config a=a1@h1,a2@h2 b=b1@h3,b2@h4")
+		order := func(name string) witness.Result {
+			return sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", Key: "k"}})
+		}
+		first, neighbour := order("h1"), order("h3")
+		if (neighbour.Err == nil) != apart || order("h3").ID != neighbour.ID || order("h1").ID != first.ID || order("h2").Err == nil {
+			t.Errorf("%q: %v, and its neighbour: %v", begin, first.Err, neighbour.Err)
+		}
+	}
+}
+
+// settle lets the leader decide, and every action succeed, until nothing is left.
+func settle(l *memlog.Log) {
+	l.T.Helper()
+	for {
+		plan := witness.Decide(l.View())
+		if plan != nil {
+			l.Must(cluster.PlanCmd{Plan: *plan})
+		}
+		pending := l.State().PendingActions()
+		for _, a := range pending {
+			f := cluster.Finished{Action: a.ID, Executor: "w1", Outcome: cluster.Confirmed, Reason: "read back"}
+			if a.Kind == cluster.ActionFenceOff {
+				f.Grade = host.GradeObserved
+			}
+			l.Must(f)
+		}
+		if plan == nil && len(pending) == 0 {
+			return
+		}
+	}
+}
+
+// Whoever goes from host to host, and waits for each to be back, never has two of
+// them off, and would still take the whole cluster through a crash.
+func TestWalkThroughACluster(t *testing.T) {
+	l := memlog.TwoSites(t)
+	l.Must(l.Principal("anna", access.Person, "admin"))
+	order := func(name string, override ...string) *cluster.Request {
+		t.Helper()
+		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestReboot, Host: name, By: "anna", Principal: "anna", Reason: "update", Override: override}})
+		id := l.State().Index
+		settle(l)
+		return l.State().Request(id)
+	}
+	for _, name := range []string{"n1", "n2", "n1"} {
+		if r := order(name); r.Status != cluster.StatusDone {
+			t.Fatalf("%s: %+v", name, r)
+		}
+	}
+	if r := order("n3"); r.Status != cluster.StatusRefused || r.Rule != "fence.blast-radius" {
+		t.Errorf("the third of three hosts: %+v", r)
+	}
+	if r := order("n3", "fence.blast-radius"); r.Status != cluster.StatusDone {
+		t.Errorf("with the override: %+v", r)
+	}
+}
+
+func TestPrepareCluster(t *testing.T) {
+	sc := scenario.Play(t, "level 2\nconfig pg=pg1@h1 bare=x@h2 fencing=none zone=a.test")
+	cfg := sc.Config()
+	cfg.Clusters[1].Zone = ""
+	sc.Must(witness.Configure{Config: cfg, Confirmed: []string{"bare"}})
+	good := cluster.PrepareCluster{Cluster: "pg", State: entry.ForcePrepare, For: time.Minute, By: "anna", Reason: "new disk"}
+	for _, tt := range []struct {
+		edit func(*cluster.PrepareCluster)
+		want string
+	}{
+		{func(c *cluster.PrepareCluster) { c.Cluster = "no" }, `no cluster "no"`},
+		{func(c *cluster.PrepareCluster) { c.Cluster = "bare" }, "no names in a zone"},
+		{func(c *cluster.PrepareCluster) { c.State = entry.ForceUp }, "neither prepare nor clear"},
+		{func(c *cluster.PrepareCluster) { c.For = -1 }, "negative time"},
+		{func(c *cluster.PrepareCluster) { c.Reason = " " }, "say who asks, and why"},
+		{func(c *cluster.PrepareCluster) { c.By = "" }, "say who asks, and why"},
+	} {
+		c := good
+		tt.edit(&c)
+		sc.Refused(c, tt.want)
+	}
+	version := sc.State().Cluster("pg").Version
+	sc.Must(good)
+	if c := sc.State().Cluster("pg"); c.Prepared == nil || c.Prepared.By != "anna" || c.Version != version {
+		t.Fatalf("%+v: it is recorded, and no decision is made anew for it", c)
+	}
+
+	// What the leader says too early, or twice, changes nothing and is no event.
+	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.ForceClear, Over: true}, sc.State().LastEvent()
+	sc.Must(over)
+	if sc.State().Cluster("pg").Prepared == nil || sc.State().LastEvent() != last {
+		t.Fatal("it ended before its time")
+	}
+	sc.Advance(time.Minute)
+	sc.Must(over)
+	sc.Must(over)
+	if sc.State().Cluster("pg").Prepared != nil || sc.State().LastEvent() != last+1 {
+		t.Fatal("it has not ended once")
+	}
+}

@@ -1,0 +1,214 @@
+package member_test
+
+import (
+	"crypto/ed25519"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
+	"quorate/witness/member"
+	"quorate/witness/zone"
+)
+
+// seats reads "a b! c- d?": ! = the voter is dead, - = no vote, ? = neither.
+func seats(text string) []member.Seat {
+	var out []member.Seat
+	for _, f := range strings.Fields(text) {
+		name := strings.TrimRight(f, "!-?")
+		out = append(out, member.Seat{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
+	}
+	return out
+}
+
+func TestJudgeMember(t *testing.T) {
+	l := memlog.Empty(t)
+	l.Must(member.MemberCmd{Op: "remove", Name: "old"})
+	for _, c := range []struct {
+		name, seats string
+		change      member.MemberChange
+		rule        string
+		code        entry.Code
+		spare       int // after it
+		steps       int
+	}{
+		{"a dead one of three goes", "a b c!", member.MemberChange{Op: "remove", Name: "c"}, "", "", 0, 1},
+		{"a living one of three stays", "a b c", member.MemberChange{Op: "remove", Name: "c"}, "member.spare", "", 0, 1},
+		{"unless somebody says so", "a b c", member.MemberChange{Op: "remove", Name: "c", Override: []string{"member.spare"}}, "", "", 0, 1},
+		{"the last living majority", "a b c!", member.MemberChange{Op: "remove", Name: "b"}, "member.quorum", "", -1, 1},
+		{"nobody overrides that", "a b c!", member.MemberChange{Op: "remove", Name: "b", Override: []string{"member.quorum"}}, "member.quorum", "", -1, 1},
+		{"the last voter", "a", member.MemberChange{Op: "remove", Name: "a"}, "member.quorum", "", -1, 1},
+		{"the last voter among copies", "a b-", member.MemberChange{Op: "demote", Name: "a"}, "member.quorum", "", -1, 1},
+		{"one of two", "a b", member.MemberChange{Op: "remove", Name: "b"}, "", "", 0, 1},
+		{"the leader hands over first", "a b", member.MemberChange{Op: "remove", Name: "a"}, "", "", 0, 2},
+		{"one of five", "a b c d e", member.MemberChange{Op: "remove", Name: "e"}, "", "", 1, 1},
+		{"a copy", "a b c d?", member.MemberChange{Op: "remove", Name: "d"}, "", "", 1, 1},
+		{"a fourth", "a b c", member.MemberChange{Op: "add", Name: "d", Peer: "d"}, "", "", 1, 2},
+		{"a sixth", "a b c d e", member.MemberChange{Op: "add", Name: "f", Peer: "f"}, "member.count", "", 2, 2},
+		{"a copy is promoted", "a b c d-", member.MemberChange{Op: "promote", Name: "d"}, "", "", 1, 1},
+		{"not if all would depend on it", "a b c! d-", member.MemberChange{Op: "promote", Name: "d"}, "member.newcomer", "", 0, 1},
+		{"unless that is wanted", "a b c! d-", member.MemberChange{Op: "promote", Name: "d", Override: []string{"member.newcomer"}}, "", "", 0, 1},
+		{"a fourth only copies while one is down", "a b c!", member.MemberChange{Op: "add", Name: "d", Peer: "d"}, "", "", 0, 1},
+		{"a second", "a", member.MemberChange{Op: "add", Name: "b", Peer: "b"}, "", "", 0, 2},
+		{"the name of a removed one", "a b", member.MemberChange{Op: "add", Name: "old", Peer: "d"}, "member.name", "", 1, 2},
+		{"a voter again", "a b", member.MemberChange{Op: "add", Name: "b", Peer: "b"}, "", entry.CodeConflict, 0, 0},
+		{"an address in use", "a b", member.MemberChange{Op: "add", Name: "c", Peer: "b"}, "", entry.CodeConflict, 0, 0},
+		{"nobody", "a b", member.MemberChange{Op: "remove", Name: "x"}, "", entry.CodeNotFound, 0, 0},
+		{"replace a dead one", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "", "", 1, 3},
+		{"replace half done", "a b c! d", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "", "", 1, 1},
+		{"replace done", "a b d", member.MemberChange{Op: "replace", Name: "old", With: "d", Peer: "d"}, "", "", 1, 0},
+		{"replace at the same address", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "c"}, "", "", 1, 3},
+		{"replace under the old name", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "c", Peer: "d"}, "", entry.CodeInvalid, 0, 0},
+		{"replace two of five", "a b c d! e!", member.MemberChange{Op: "replace", Name: "e", With: "f", Peer: "f"}, "", "", 1, 3},
+		{"replace without a majority", "a b! c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "member.quorum", "", 0, 3},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			v, err := l.State().JudgeMember(seats(c.seats), "a", c.change)
+			if entry.ErrorCode(err) != c.code && (err != nil || c.code != "") {
+				t.Fatalf("error %v, want %q", err, c.code)
+			}
+			if err != nil {
+				return
+			}
+			if v.Rule != c.rule || v.After.Spare != c.spare || len(v.Steps) != c.steps {
+				t.Errorf("%+v; want rule %q, spare %d, %d steps", v, c.rule, c.spare, c.steps)
+			}
+			if (v.Err() != nil) != (c.rule != "") {
+				t.Errorf("the error is %v", v.Err())
+			}
+		})
+	}
+}
+
+// TestRemovedNames: a name stays removed, also for a witness that was restored.
+func TestRemovedNames(t *testing.T) {
+	l := memlog.Empty(t)
+	l.DoAt(7, member.MemberCmd{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
+	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text, "by anna: its disk died") {
+		t.Errorf("events %+v", l.Last)
+	}
+	l.Restart()
+	l.RefusedAs(entry.CodeRefused, "member.name", member.MemberCmd{Op: "add", Name: "c", Peer: "x:1"})
+	l.Do(member.NodeKey{Node: "c", Public: "key"}) // it still runs
+	if s := l.State(); s.Removed("c") != 7 || s.NodePublic("c") != "" {
+		t.Errorf("it was removed at %d, and has the key %q", s.Removed("c"), s.NodePublic("c"))
+	}
+	l.Must(member.MemberCmd{Op: "add", Name: "d", Peer: "x:1"})
+}
+
+// A witness that was removed, perhaps since somebody had stolen it, has a
+// certificate by the authority that comes back with a backup.
+func TestRemovedStaysOutAfterARestore(t *testing.T) {
+	l := restarting(t)
+	for _, name := range []string{"w3", "w4"} {
+		l.Must(member.MemberCmd{Op: member.MemberRemove, Name: name, By: "ann"})
+	}
+	l.Must(l.Restore("w4"))
+	if l.State().Removed("w3") == 0 || l.State().Removed("w4") != 0 {
+		t.Errorf("w3 was removed at %d, and w4, the first witness now, at %d", l.State().Removed("w3"), l.State().Removed("w4"))
+	}
+}
+
+// Whoever replaces the witnesses with each update of their systems has had hundreds of
+// them after some years. The newest is taken as the first was.
+func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
+	l := memlog.Start(t)
+	for i := range 500 {
+		name := fmt.Sprintf("w%d", i+1)
+		l.Must(member.NodeKey{Node: name, Public: "key of " + name})
+		public := make([]byte, ed25519.PublicKeySize)
+		binary.BigEndian.PutUint32(public, uint32(i))
+		l.Must(audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(public)})
+		l.Must(audit.SignKey{Node: name, Retire: true, Reason: "replaced"})
+		l.Must(member.MemberCmd{Op: member.MemberRemove, Name: name})
+	}
+}
+
+func TestNameServersFollowTheirWitness(t *testing.T) {
+	l := restarting(t)
+	l.Must(witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "db.example.", NS: []zone.NameServer{
+		{Name: "ns1", Address: "10.0.1.11"}, {Name: "ns2", Address: "fd00:0::2"},
+	}}}}})
+	for _, c := range []struct{ op, from, to, ns, former string }{
+		{"update", "[fd00::2]:7400", "10.0.2.12:7400", "10.0.2.12", "fd00::2 false,"},
+		{"update", "[fd00::2]:7400", "10.0.2.12:7400", "10.0.2.12", "fd00::2 false,"}, // by the next leader
+		{"update", "10.0.2.12:7400", "[fd00::2]:7400", "fd00::2", "10.0.2.12 true,"},
+		{"update", "[fd00::2]:7400", "10.0.2.12:7400", "10.0.2.12", "fd00::2 false,"},
+		{"remove", "10.0.2.12:7400", "", "10.0.2.12", "fd00::2 false,10.0.2.12 false,"},
+	} {
+		before, hash := l.State(), l.State().Hash()
+		l.Must(member.MemberCmd{Op: c.op, Name: "w2", From: c.from, Peer: c.to})
+		ns, former := l.State().Config.Zones[0].NS, ""
+		for _, f := range l.State().FormerAddresses(nil) {
+			former += fmt.Sprintf("%s %t,", member.HostOf(f.Peer), f.Tried)
+		}
+		if ns[0].Address != "10.0.1.11" || ns[1].Address != c.ns || former != c.former || l.State().MovedTo("w2") != c.to {
+			t.Errorf("%+v: %v, former %s", c, ns, former)
+		}
+		if changed := ns[1] != before.Config.Zones[0].NS[1]; changed != (l.State().ConfigVersion != before.ConfigVersion) || before.Hash() != hash {
+			t.Errorf("%+v: version %d after %d, or the old state was written to", c, l.State().ConfigVersion, before.ConfigVersion)
+		}
+	}
+	if got := l.State().FormerAddresses([]string{"10.0.2.12:7400"}); len(got) != 1 {
+		t.Errorf("with another witness in its place: %v", got)
+	}
+}
+
+// TestOneRiskAtATime: two witnesses that try a wrong network in the same second leave no majority.
+func TestOneRiskAtATime(t *testing.T) {
+	l := restarting(t)
+	for _, c := range []struct {
+		at, risk           time.Duration
+		node, step, change string
+		ok                 bool
+	}{
+		{1, 60, "w2", "tried", "a", true},
+		{2, 60, "w3", "tried", "b", false},
+		{3, 0, "w3", "tried", "ntp", true},
+		{4, 0, "w3", "kept", "ntp", true},
+		{5, 0, "w2", "kept", "late news", true},
+		{6, 60, "w3", "tried", "b", false},
+		{7, 0, "w2", "returned", "a", true},
+		{8, 60, "w3", "tried", "b", true},
+		{69, 60, "w1", "tried", "c", true}, // w3 was never heard of again
+	} {
+		res := l.At(c.at * time.Second).Do(member.MachineSettings{Node: c.node, Step: c.step, Change: c.change, Risk: c.risk * time.Second})
+		if (res.Err == nil) != c.ok {
+			t.Errorf("%+v: %v", c, res.Err)
+		}
+	}
+}
+
+// TestMachineVersion words each step that a version of an appliance may take.
+func TestMachineVersion(t *testing.T) {
+	l := memlog.Start(t)
+	c := member.MachineVersion{Node: "w1", Version: "0.3.0", Before: "0.2.0", By: "anna", Key: "00ff", Reason: "its signature is wrong"}
+	for step, want := range map[string]string{
+		member.VersionInstalled: "info version 0.3.0 is installed on witness w1, which starts it now; it is signed with key 00ff, and 0.2.0 ran before",
+		member.VersionKept:      "info witness w1 is well with version 0.3.0",
+		member.VersionReturned:  "warn witness w1 has gone back to version 0.2.0 by itself",
+		member.VersionLost:      "warn version 0.3.0 did not get onto the disk of witness w1",
+		member.VersionRefused:   "warn witness w1 refuses a version that it was offered: its signature is wrong",
+		member.VersionFound:     "warn witness w1 runs version 0.3.0, and ran 0.2.0 before: nobody",
+	} {
+		c.Step = step
+		if l.Must(c); len(l.Last) != 1 {
+			t.Fatalf("%s: %d events", step, len(l.Last))
+		}
+		ev := l.Last[0]
+		if got := ev.Level + " " + ev.Text; !strings.HasPrefix(got, want) || ev.Kind != "version" || ev.By != "anna" {
+			t.Errorf("%s: %s by %q\nwant %s", step, got, ev.By, want)
+		}
+	}
+	l.Refused(member.MachineVersion{Node: "w1", Step: "flashed"})
+	l.Refused(member.MachineVersion{Step: member.VersionKept})
+	if witness.Needs(c) != 2 {
+		t.Error("the previous release would not know it")
+	}
+}

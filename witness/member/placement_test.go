@@ -1,0 +1,98 @@
+package member_test
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/member"
+)
+
+func TestPlacement(t *testing.T) {
+	spec := func(name, site, uplink string, needs ...string) member.WitnessSpec {
+		return member.WitnessSpec{Name: name, Site: site, Uplink: uplink, DependsOn: needs}
+	}
+	ms := time.Millisecond
+	for _, c := range []struct {
+		name     string
+		all      []member.WitnessSpec
+		trips    member.Trips
+		want     []string // kinds; ! = no majority is left
+		impaired string
+	}{
+		{"three sites", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")}, nil, nil, ""},
+		{"two of three at one site", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")}, nil, []string{"site!"}, ""},
+		{"two of five at one site", []member.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}, ""},
+		{"one line for two sites", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}, ""},
+		{"the same name server", []member.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}, ""},
+		{"far", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"measured on one side only", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"near enough", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"a": {"b": 20 * ms}}, nil, ""},
+		{"the same room", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"a": {"b": ms / 10}}, []string{"near"}, ""},
+		{"two of five at one site, and a third is impaired", []member.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site!"}, "c"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var got []string
+			for _, r := range member.Placement(c.all, c.trips, 300*ms, strings.Fields(c.impaired)...) {
+				kind := r.Kind
+				if r.Fatal {
+					kind += "!"
+				}
+				got = append(got, kind)
+				if !strings.Contains(r.Text, r.Witnesses[0]) {
+					t.Errorf("%q names nobody", r.Text)
+				}
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("risks %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestPlacementOfAConfiguration(t *testing.T) {
+	cfg := witness.Config{Sites: []host.Site{{Name: "x"}}, Witnesses: []member.WitnessSpec{{Name: "a", Site: "x"}, {Name: "b", Site: "x", DependsOn: []string{"coffee"}}}}
+	if w := cfg.Warnings(); len(w) != 1 || w[0].Path != "witnesses[1]" {
+		t.Errorf("warnings %+v", w)
+	}
+	if f := cfg.Validate(nil); len(f) != 1 || f[0].Path != "witnesses[1].depends_on[0]" {
+		t.Errorf("faults %+v", f)
+	}
+	if witness.Needs(witness.Configure{Config: cfg}) != 2 {
+		t.Error("version 0.1.0 would drop what it does not know")
+	}
+}
+
+// Each cause has a row in the documentation, and a way out that names the witness.
+func TestImpairments(t *testing.T) {
+	page, err := os.ReadFile("../../docs/health.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, cause := range []string{
+		health.ImpairedDiskFull, health.ImpairedDisk, health.ImpairedAddress, health.ImpairedMove, health.ImpairedUnreachable,
+		health.ImpairedCertificate, health.ImpairedRefused, health.ImpairedStopped, health.ImpairedBehind, health.ImpairedRolledBack,
+	} {
+		if !strings.Contains(string(page), "| `"+cause+"` |") {
+			t.Errorf("docs/health.md does not have %s", cause)
+		}
+		i := health.Impairment{Witness: "w7", Cause: cause}
+		if do := health.Told(i.Do()); !strings.Contains(do, "w7") || !strings.Contains(do, "`") {
+			t.Errorf("%s: no command for w7 in %q", cause, do)
+		}
+	}
+}
+
+func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
+	h := witness.View{State: witness.New(), Presence: host.Presence{Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
+		{Witness: "w1", Cause: health.ImpairedRolledBack, Why: "waits for w2"},
+	}}}.Witnesses()
+	if !strings.Contains(h.Why, "w1 waits for w2") || !strings.Contains(health.Told(h.Do), "ignore_generation") {
+		t.Errorf("%+v", h)
+	}
+}

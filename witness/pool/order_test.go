@@ -1,0 +1,90 @@
+package pool_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
+)
+
+func TestPoolOrdersAreRefused(t *testing.T) {
+	p := scenario.NewPool(t, func(s *pool.PoolSpec) { s.MinUp = 2 })
+	p.Step("all c down")
+	for _, tt := range []struct {
+		order pool.PoolOrder
+		want  string
+	}{
+		{pool.PoolOrder{Pool: "x", Target: "a", State: "down", By: "anna", Reason: "x"}, "no pool"},
+		{pool.PoolOrder{Pool: "web", Target: "x", State: "down", By: "anna", Reason: "x"}, "no target"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "away", By: "anna", Reason: "x"}, "none of"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna"}, "say who asks, and why"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "prepare", By: "anna", Reason: "x"}, "not for a target"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna", Reason: "x"}, "2 must be left on"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", For: -1, By: "anna", Reason: "x"}, "negative"},
+	} {
+		p.Refused(tt.order, tt.want)
+	}
+	p.RefusedAs(entry.CodeConflict, "", pool.PoolVerdict{Pool: "web", Parent: 1})                                                // a stale verdict
+	p.RefusedAs(entry.CodeRefused, "plan.unsafe", pool.PoolVerdict{Pool: "web", Parent: p.Web().Version, Chosen: []string{"a"}}) // it is not healthy
+}
+
+// What is held is changed by nobody else.
+func TestHeldPool(t *testing.T) {
+	p := scenario.NewPool(t, nil)
+	order := func(state, target string) pool.PoolOrder {
+		return pool.PoolOrder{Pool: "web", State: state, Target: target, By: "anna", Reason: "the network is rebuilt"}
+	}
+	p.Must(order(entry.ForceDown, "c"))
+	p.Must(order(entry.ForcePrepare, ""))
+	p.Must(order(entry.ForceHold, ""))
+	for _, o := range []pool.PoolOrder{order(entry.ForceDown, "a"), order(entry.ForceClear, ""), order(entry.ForceClear, "c"), order(entry.ForcePrepare, ""), order(entry.ForcePrimary, "b")} {
+		p.RefusedAs(entry.CodeRefused, "pool.held", o, "anna")
+	}
+	p.RefusedAs(entry.CodeInvalid, "", order(entry.ForceHold, "a")) // a target cannot be held
+	p.Must(order(entry.ForceRelease, ""))
+	if forces := p.Web().Forces; len(forces) != 2 || forces[0].Target != "c" || forces[1].State != entry.ForcePrepare {
+		t.Errorf("the end of a hold takes more with it: %+v", forces)
+	}
+	p.RefusedAs(entry.CodeConflict, "", order(entry.ForceRelease, "")) // nobody holds it
+}
+
+func TestPoolFaults(t *testing.T) {
+	cfg := scenario.PoolConfig(func(p *pool.PoolSpec) {
+		p.BelowMinUp = "some"
+		p.Zone, p.Choice, p.Failback, p.MinUp, p.Check = "b.test", "best", "never", -1, pool.CheckSpec{Kind: "tcp", Path: "x", Interval: 1}
+		p.Answers = host.AnswerPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
+		p.Targets = append(p.Targets, pool.TargetSpec{Name: "a", Host: "h9"}, pool.TargetSpec{Name: "d"}, pool.TargetSpec{Name: "e", Addresses: []string{"x"}, Networks: []string{"10.0.0.0"}})
+	})
+	all := fmt.Sprintln(cfg.Validate(nil))
+	for _, want := range []string{
+		"pools[0].zone", "pools[0].choice: \"best\"", "pools[0].failback", "negative min_up", "pools[0].below_min_up", "which port", "does not begin with a slash", "interval of 100ms",
+		"answers.when_stale", "answers.fixed", `"a" is declared twice`, `"h9", which is not declared`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "belong together",
+	} {
+		if !strings.Contains(all, want) {
+			t.Errorf("no fault %q in\n%s", want, all)
+		}
+	}
+	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) {
+		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.AnswerPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
+		p.Targets = []pool.TargetSpec{{Name: "a", Data: map[string]string{"CNAME": "a.cdn.test."}}}
+	})
+	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].Msg, "never answers addresses") {
+		t.Errorf("fixed addresses beside a CNAME: %v", faults)
+	}
+	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 })
+	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].String(), "cannot keep 4 targets on: it has 3") {
+		t.Errorf("min_up that nothing can reach: %v", faults)
+	}
+	cfg = scenario.PoolConfig(nil)
+	if faults := cfg.Validate(nil); len(faults) > 0 {
+		t.Error(faults)
+	}
+	if witness.Needs(witness.Configure{Config: cfg}) != 2 || witness.Needs(host.Observe{Items: []host.Observation{{Kind: host.SignalCheck}}}) != 2 {
+		t.Error("an older version would be asked for a pool")
+	}
+}

@@ -1,0 +1,195 @@
+package pool_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/member"
+	"quorate/witness/pool"
+)
+
+// few doubts the checks when they leave fewer than n targets.
+func few(n int, choice string) func(*pool.PoolSpec) {
+	return func(p *pool.PoolSpec) { p.MinUp, p.BelowMinUp, p.Choice = n, pool.BelowAll, choice }
+}
+
+func TestPoolAnswers(t *testing.T) {
+	for _, tt := range []struct {
+		name  string
+		edit  func(*pool.PoolSpec)
+		steps string // "what → answered"
+	}{
+		{"a majority decides", nil, "w1 a down → a b | w2 a down → b | w1 a up → b | w2 a up → a b"},
+		{"a tie changes nothing", nil, "w3 dies → a b | w1 a down → a b | w2 a up → a b | w2 a down → b | w2 a up → b | w1 a up → a b"},
+		{"who is dead does not vote", nil, "w1 a down → a b | w2 a up → a b | w3 a up → a b | w2 dies → a b | w3 dies → b"},
+		{"levels", nil, "all a down → b | all b down → c | all c down →  | all b up → b | all a up → a b"},
+		{"failback by hand", func(p *pool.PoolSpec) { p.Failback = pool.FailbackManual }, "all a down → b | all b down → c | all a up → c | wait 24h → c | force a primary 1m → a | wait 2m → a"},
+		{"failback later", func(p *pool.PoolSpec) {
+			p.Failback, p.FailbackAfter = pool.FailbackDelayed, entry.Duration(time.Minute)
+		}, "all a down → b | all b down → c | wait 1h → c | all a up → c | wait 59s → c | all a down → c | all a up → c | wait 59s → c | wait 1s → a"},
+		{"a failing level leaves no choice", func(p *pool.PoolSpec) { p.Failback = pool.FailbackManual }, "all a down → b | all b down → c | all a up → c | all c down → a"},
+		{"hold-down", func(p *pool.PoolSpec) { p.HoldDown = entry.Duration(time.Minute) }, "all a down → b | all a up → b | wait 59s → b | wait 1s → a b"},
+		{"all", func(p *pool.PoolSpec) { p.Choice = pool.ChoiceAll }, "w1 c up → a b c | all a down → b c"},
+		{"forced", nil, "force a down 10m → b | wait 9m → b | wait 1m → a b | all b down → a | force b up → a b | force b clear → a"},
+		{"primary", nil, "force c primary → c | all c down → a b | all c up → c | force - clear → a b"},
+		{"proven off counts more than people", nil, "force a up → a b | h1 off → b | h1 on → a b"},
+		{"too few to be true", few(2, pool.ChoiceAll), "all a down → b c | all b down → a b c | all c down → a b c | h1 off → b c | force b down → c | all b up → c | force b clear → b c | h1 on → a b c | all c up → b c"},
+		{"too few of all levels", few(2, ""), "all a down → b | all b down → a b c | all a up → a"},
+		{"too few, and a person knows better", few(3, pool.ChoiceAll), "force b primary → b | all b down → a b c | force b clear → a b c | all b up → a b c"},
+		{"too few, and nobody else is there", few(3, ""), "force a down → b | h1 off → b"},
+		{"too few, as nobody has looked yet", func(p *pool.PoolSpec) { p.BelowMinUp, p.Unknown = pool.BelowAll, "down" }, "wait 1s →  | all c down → c | all a up → a"},
+		{"held", nil, "force - hold 10m → a b | all a down → a b | all b down → a b | wait 9m → a b | wait 1m → c"},
+		{"held but for the proof that a host is off", nil, "all c up → a b | force - hold → a b | h1 off → b | all b down → b | force - release → c"},
+		{"held until nothing is left of it", nil, "force b down → a | force - hold → a | all a down → a | h1 off → c | all c down → c | h1 on → c"},
+		{"no check", func(p *pool.PoolSpec) { p.Check = pool.CheckSpec{Kind: pool.CheckNone} }, "wait 1s → a b | force a down → b"},
+		{"down until somebody has looked", func(p *pool.PoolSpec) { p.Unknown = "down" }, "wait 1s →  | w1 b up →  | w2 b up → b"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			p := scenario.NewPool(t, tt.edit)
+			for step := range strings.SplitSeq(tt.steps, " | ") {
+				what, want, _ := strings.Cut(step, " → ")
+				p.Step(what)
+				if got := strings.Join(p.Web().Chosen, " "); got != strings.TrimSpace(want) {
+					t.Fatalf("after %q: %q is answered, want %q; %s", what, got, want, p.Web().Why)
+				}
+			}
+			if p.Restart(); p.Web().Spec == nil {
+				t.Error("the pool has no declaration after a snapshot")
+			}
+		})
+	}
+}
+
+// What a witness saw goes with it, or the state would grow with each that is replaced; what was decided stays.
+func TestSightsGoWithTheirWitness(t *testing.T) {
+	p := scenario.NewPool(t, nil)
+	p.Step("all c down")
+	sights := func(want int) {
+		t.Helper()
+		c := p.Web().Targets[2]
+		if len(c.Sights) != want || c.Up {
+			t.Errorf("%d sights, want %d; up: %t", len(c.Sights), want, c.Up)
+		}
+	}
+	p.Must(member.MemberCmd{Op: member.MemberRemove, Name: "w3", By: "anna"})
+	p.Settle()
+	sights(2)
+	p.Must(p.Restore("w9"))
+	p.Alive = []string{"w9"}
+	p.Settle()
+	sights(1)
+}
+
+// The TTL is low while something is wrong and ahead of a change, and the serial moves only
+// when an answer does.
+func TestPoolTTLAndSerial(t *testing.T) {
+	p := scenario.NewPool(t, nil)
+	p.Settle()
+	at := p.State().DNSIndex
+	p.Step("w1 a down")
+	if p.State().DNSIndex != at || p.Web().Low {
+		t.Error("one witness changed an answer")
+	}
+	p.Step("w2 a down")
+	if p.State().DNSIndex == at || !p.Web().Low {
+		t.Error("a target fell, and the answer is the same")
+	}
+	p.Step("all a up")
+	p.Step("force - prepare 10m")
+	if !p.Web().Low {
+		t.Error("a change is coming, and the TTL is high")
+	}
+	p.Step("wait 10m")
+	if web := p.Web(); web.Low || len(web.Forces) > 0 {
+		t.Errorf("the change is over: %+v", web)
+	}
+}
+
+// A host that is in no cluster shows by the checks of its pool that somebody has switched it on again. What a
+// witness saw before the proof says nothing.
+func TestPoolHostThatIsOnAgain(t *testing.T) {
+	p := scenario.NewPool(t, nil)
+	p.Step("all a up")
+	p.Advance(time.Minute)
+	p.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "repair"}})
+	p.Must(cluster.PlanCmd{Plan: *witness.Decide(witness.View{State: p.State()})})
+	p.Settle()
+	expect := func(want string) {
+		t.Helper()
+		if got := strings.Join(p.Web().Chosen, " "); got != want {
+			t.Errorf("%q is answered, want %q: %s", got, want, p.Web().Why)
+		}
+	}
+	expect("b")
+	p.Advance(time.Minute)
+	p.Step("all a down")
+	p.Advance(time.Minute)
+	p.Step("w1 a up")
+	expect("b")
+	p.Step("w2 a up")
+	expect("a b")
+	if p.State().Host("h1").Fenced {
+		t.Error("h1 is still off")
+	}
+}
+
+// Whatever happens: two witnesses with the same log have the same state, nothing that is
+// down or fenced is answered, and the leader comes to rest.
+func TestPoolsAtRandom(t *testing.T) {
+	for seed := range uint64(40) {
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		p := scenario.NewPool(t, func(s *pool.PoolSpec) {
+			s.Choice = []string{"", pool.ChoiceAll}[rnd.IntN(2)]
+			s.Failback = []string{"", pool.FailbackDelayed, pool.FailbackManual}[rnd.IntN(3)]
+			s.HoldDown = entry.Duration(rnd.IntN(3)) * entry.Duration(time.Minute)
+			s.MinUp, s.BelowMinUp = rnd.IntN(4), []string{"", pool.BelowAll}[rnd.IntN(2)]
+		})
+		for range 200 {
+			target, updown := string(rune('a'+rnd.IntN(3))), []string{"up", "down"}[rnd.IntN(2)]
+			switch rnd.IntN(9) {
+			case 0:
+				p.Step(fmt.Sprintf("force %s %s %dm", target, []string{"up", "down", "primary", "clear"}[rnd.IntN(4)], rnd.IntN(5)))
+			case 1:
+				p.Step(fmt.Sprintf("wait %ds", rnd.IntN(200)))
+			case 2:
+				p.Alive = []string{"w1", "w2", "w3"}[rnd.IntN(3):]
+			case 3:
+				p.Step("h1 " + []string{"on", "off"}[rnd.IntN(2)])
+			case 4:
+				if p.Web().Forced(entry.ForceHold, p.Now()) != nil {
+					p.Step("force - release")
+				} else {
+					p.Step(fmt.Sprintf("force - hold %dm", rnd.IntN(5)))
+				}
+			default:
+				p.Step(fmt.Sprintf("w%d %s %s", 1+rnd.IntN(3), target, updown))
+			}
+			p.Settle()
+			po := p.Web()
+			up := 0
+			for _, target := range po.Targets {
+				if target.Up {
+					up++
+				}
+			}
+			loose := po.Forced(entry.ForceHold, p.Now()) != nil || po.Spec.BelowMinUp == pool.BelowAll && up < max(po.Spec.MinUp, 1)
+			for _, name := range po.Chosen {
+				i := slices.IndexFunc(po.Targets, func(t pool.TargetState) bool { return t.Name == name })
+				if !po.Targets[i].Up && !loose || p.State().TargetOff(po.Spec.Target(name)) {
+					t.Fatalf("seed %d: %s is answered and is not healthy: %s", seed, name, po.Why)
+				}
+			}
+			if healthy := slices.ContainsFunc(po.Targets, func(t pool.TargetState) bool { return t.Up }); healthy != (len(po.Chosen) > 0) && (healthy || !loose) {
+				t.Fatalf("seed %d: healthy targets %v, answered %v", seed, po.Targets, po.Chosen)
+			}
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package witness_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/entry"
+)
+
+// Whichever backup is restored, and however often: a later life begins above everything that the lives before have
+// reached, and a secondary name server takes its serial for a rise (RFC 1982).
+func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
+	sc := scenario.New(t)
+	sc.Do(entry.Bootstrap{ClusterID: 1, Level: 2})
+	now := time.UnixMilli(sc.State().Wall)
+	sc.Run("config pg=pg1@h1,pg2@h2 fencing=none\nput /service/pg/initialize 7001")
+	failovers := func(n int) {
+		for range n {
+			sc.Run(fmt.Sprintf("lease %d\nmember pg pg1 role=master lease=%[1]d\ncreate /service/pg/leader pg1 lease=%[1]d\nrevoke %[1]d", sc.State().Index))
+		}
+	}
+	type reached struct {
+		index, epoch uint64
+		revision     int64
+		zone, list   uint32
+	}
+	top := func() reached {
+		return reached{sc.State().Index, sc.State().Cluster("pg").Epoch, sc.State().KV.Revision(), sc.State().Serial(), sc.State().CatalogSerial()}
+	}
+	rises := func(a, b uint32) bool { return int32(b-a) > 0 }
+	failovers(3)
+	older := sc.State()
+	failovers(3)
+	newer := sc.State()
+	failovers(50) // nobody knows of these any more
+	last := top()
+	restore := func(name string, from *witness.State) {
+		t.Helper()
+		now = now.Add(2 * time.Minute)
+		index, err := from.Beginning(now, from.Wall)
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		sc.SetState(from)
+		sc.Freeze(now)
+		if res := sc.DoAt(index, witness.Reborn{ClusterID: index, Level: 2, From: "a backup", Node: "n1", Public: "key"}); res.Err != nil {
+			t.Fatal(name, res.Err)
+		}
+		first := top()
+		if first.index <= last.index || first.epoch <= last.epoch || first.revision <= last.revision || !rises(last.zone, first.zone) || !rises(last.list, first.list) {
+			t.Errorf("%s begins with %+v; before it was %+v", name, first, last)
+		}
+		failovers(20)
+		if last = top(); last.epoch <= first.epoch || !rises(first.zone, last.zone) {
+			t.Errorf("%s goes on from %+v to %+v", name, first, last)
+		}
+	}
+	restore("the newer backup", newer)
+	second := sc.State()
+	restore("the newer backup again", newer)
+	restore("the older one", older)
+	restore("one of the first life after a restore", second)
+	restore("the older one again", older)
+
+	for clock, s := range map[time.Time]*witness.State{
+		now.Add(-2 * time.Hour): sc.State(), // before the state was written
+		{}:                      older,      // a machine without a clock
+	} {
+		if index, err := s.Beginning(clock, 0); err == nil {
+			t.Errorf("at %s a life begins with %d", clock, index)
+		}
+	}
+	ahead, _ := older.Beginning(now.AddDate(5, 0, 0), 0)
+	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Reborn{ClusterID: 9, Level: 2, Node: "n1", Public: "key"}})
+	if _, err := next.Beginning(now, 0); err == nil {
+		t.Error("a life begins below one that had a clock ahead of time")
+	}
+}
+
+// Answers may change more often than once a second for a while, as when all clients register again.
+func TestSerialOutrunsTheClock(t *testing.T) {
+	sc := scenario.New(t)
+	sc.Do(entry.Bootstrap{ClusterID: 1, Level: 2})
+	now := time.UnixMilli(sc.State().Wall)
+	sc.Run("config pg=pg1@h1,pg2@h2 fencing=none")
+	for range 2 {
+		for i := range 300 {
+			sc.Run(fmt.Sprint("put /service/pg/config ", i))
+		}
+		before := sc.State().Serial()
+		now = now.Add(2 * time.Minute)
+		index, _ := sc.State().Beginning(now, 0)
+		sc.DoAt(index, sc.Restore("n1"))
+		if int32(sc.State().Serial()-before) <= 0 {
+			t.Errorf("serial %d after %d", sc.State().Serial(), before)
+		}
+	}
+}

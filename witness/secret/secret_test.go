@@ -1,0 +1,52 @@
+package secret_test
+
+import (
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/member"
+	"quorate/witness/secret"
+	"quorate/witness/zone"
+)
+
+// TestRedacted: secrets of devices are masked, those of fence agents too, and nothing else is.
+func TestRedacted(t *testing.T) {
+	t.Parallel()
+	settings := map[string]string{
+		"password": "s", "auth_password": "s", "community": "s", "option.passwd": "s", "option.Secret_Key": "s", "option.snmp_priv_passwd": "s",
+		"url": "u", "option.ip": "u", "option.username": "u", "username": "u",
+	}
+	c := witness.Config{Devices: []host.Device{{Name: "d", Settings: settings}}}
+	for key, value := range c.Redacted().Devices[0].Settings {
+		if masked := settings[key] == "s"; masked != (value == "********") {
+			t.Errorf("%s is shown as %q", key, value)
+		}
+	}
+	c.Providers = []zone.Provider{{Name: "d", Settings: settings}}
+	if got := c.Redacted().Providers[0].Settings; got["password"] != "********" || got["url"] != "u" {
+		t.Errorf("a provider is shown with %v", got)
+	}
+	if settings["password"] != "s" {
+		t.Error("the original was changed")
+	}
+}
+
+// TestDataKeysAreBounded: a key that is made again and again while nothing is sealed anew does not fill the state.
+func TestDataKeysAreBounded(t *testing.T) {
+	l := memlog.Empty(t)
+	l.Must(member.NodeKey{Node: "w1", Public: "p"})
+	for range 100 {
+		if err := l.Do(secret.DataKey{Version: l.State().KeyVersion() + 1, Boxes: []secret.SealedBox{{Node: "w1", Box: "b"}}}).Err; err != nil && err.Code != entry.CodeExhausted {
+			t.Fatal(err)
+		}
+	}
+	if n := len(l.State().DataKeys()); n > 20 {
+		t.Errorf("%d data keys are kept", n)
+	}
+	if l.Must(witness.Configure{}); len(l.State().DataKeys()) != 1 {
+		t.Errorf("%d data keys after a configuration that needs none of the old ones", len(l.State().DataKeys()))
+	}
+}

@@ -1,0 +1,151 @@
+package zone_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/scenario"
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
+	"quorate/witness/zone"
+)
+
+// external returns a log with the name corp, which follows the pool at another provider, and its configuration.
+func external(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.Config) {
+	p, cfg := scenario.NewPool(t, edit), scenario.PoolConfig(edit)
+	cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: map[string]string{"url": "a", "token": "1"}}}
+	cfg.Foreign = []zone.ForeignSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}}
+	p.Must(witness.Configure{Config: cfg})
+	return p, cfg
+}
+
+// planned applies the plan for that name that is due, and returns its addresses; nil = none is due.
+func planned(p *scenario.Pool) []string {
+	p.T.Helper()
+	plans := p.State().DueForeign()
+	if len(plans) == 0 {
+		return nil
+	}
+	p.Must(plans[0])
+	return append([]string{}, plans[0].Values...)
+}
+
+// A foreign name follows a pool: the intent is written down before, the outcome after, and a host
+// that is off is never named.
+func TestForeignNameFollows(t *testing.T) {
+	p, cfg := external(t, nil)
+	p.Settle()
+	plan := func(want string) zone.ForeignPlan {
+		t.Helper()
+		due := p.State().DueForeign()
+		if want == "" && len(due) == 0 {
+			return zone.ForeignPlan{}
+		}
+		if len(due) != 1 || strings.Join(due[0].Values, " ") != want {
+			t.Fatalf("due: %+v, want %q", due, want)
+		}
+		return due[0]
+	}
+	first := plan("192.0.2.1 192.0.2.2")
+	p.Must(first)
+	index := p.State().Index
+	p.RefusedAs(entry.CodeConflict, "", first)
+	p.Must(zone.ForeignDone{Name: "corp", Index: index, Reason: "refused", By: "w1"})
+	done := zone.ForeignDone{Name: "corp", Index: index, OK: true, By: "w1"}
+	p.Must(done)
+	p.RefusedAs(entry.CodeConflict, "", done)
+	plan("")
+	p.Step("h1 off")
+	p.RefusedAs(entry.CodeRefused, "plan.unsafe", zone.ForeignPlan{Name: "corp", Parent: index, Values: []string{"192.0.2.1"}})
+	p.Must(plan("192.0.2.2"))
+	p.Must(zone.ForeignDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} { // another secret, another server
+		cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: maps.Clone(cfg.Providers[0].Settings)}}
+		cfg.Providers[0].Settings[c.key] = c.value
+		p.Must(witness.Configure{Config: cfg})
+		plan(c.due)
+	}
+	p.Restart()
+	cfg.Foreign = []zone.ForeignSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
+	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
+	faults := fmt.Sprint(cfg.Validate(nil))
+	for _, want := range []string{"needs a zone, and a record", "witnesses' own", `provider "none", which is not declared`, `"other" is declared twice`, "has no driver", "either a cluster or a pool", `cluster "none" is not declared`} {
+		if !strings.Contains(faults, want) {
+			t.Errorf("no fault %q in %v", want, faults)
+		}
+	}
+}
+
+// After a restore every foreign name is written anew: the lost witnesses may have changed it since
+// the backup, to something that the state does not know.
+func TestForeignNameAfterRestore(t *testing.T) {
+	p, cfg := external(t, nil)
+	p.Settle()
+	p.Must(p.State().DueForeign()[0])
+	p.Must(zone.ForeignDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	if due := p.State().DueForeign(); len(due) != 0 {
+		t.Fatalf("due: %+v", due)
+	}
+	p.Must(p.Restore("w9"))
+	if due := p.State().DueForeign(); len(due) != 1 {
+		t.Errorf("after the restore nothing is due: %+v", due)
+	}
+	p.Must(p.State().DueForeign()[0])
+	p.Step("force a down")
+	p.Step("force b down")
+	p.Step("force c down")
+	p.Must(p.State().DueForeign()[0]) // without an address
+	p.Must(p.Restore("w8"))
+	if due := p.State().DueForeign(); len(due) != 1 || len(due[0].Values) != 0 {
+		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
+	}
+	cfg.Foreign = append(cfg.Foreign, zone.ForeignSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
+	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].Msg, `the same record as "corp"`) {
+		t.Errorf("one record for two names: %v", faults)
+	}
+}
+
+// A target may be declared by the address of a host, however that is written. When the host is off the plan
+// leaves it out: one that is refused would be made again and again.
+func TestForeignNameOfAnAddressThatIsOff(t *testing.T) {
+	p, _ := external(t, func(s *pool.PoolSpec) {
+		s.Targets = []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1", "::ffff:192.0.2.1", "2001:DB8::1", "2001:db8::1"}}, {Name: "b", Addresses: []string{"192.0.2.2"}}}
+	})
+	if got := planned(p); !slices.Equal(got, []string{"192.0.2.1", "192.0.2.2", "2001:db8::1"}) {
+		t.Errorf("%q: an address that is written in two ways is one", got)
+	}
+	p.Step("h1 off")
+	if got := planned(p); !slices.Equal(got, []string{"192.0.2.2", "2001:db8::1"}) {
+		t.Errorf("%q with h1 off", got)
+	}
+}
+
+// A foreign name follows the policy of its pool as well, and is taken over with the first address.
+func TestForeignNameOnBadDays(t *testing.T) {
+	for policy, want := range map[string][]string{
+		"": {}, "nodata": {}, "servfail": {}, "last-good": {"192.0.2.3"}, "all": {"192.0.2.1", "192.0.2.2", "192.0.2.3"}, "fixed": {"203.0.113.9"},
+	} {
+		p, _ := external(t, func(s *pool.PoolSpec) {
+			s.Unknown, s.Answers = "down", host.AnswerPolicy{WhenEmpty: policy}
+			if policy == "fixed" {
+				s.Answers.Fixed = []string{"203.0.113.9"}
+			}
+		})
+		if got := planned(p); len(want) == 0 && got != nil {
+			t.Errorf("%q: nobody has looked yet, and the name becomes %q", policy, got)
+		}
+		p.Step("all c up")
+		if got := planned(p); !slices.Equal(got, []string{"192.0.2.3"}) {
+			t.Errorf("%q: c is up: %q", policy, got)
+		}
+		p.Step("all c down")
+		if got := planned(p); (got == nil) != (policy == "last-good") || got != nil && !slices.Equal(got, want) {
+			t.Errorf("%q: all are down: %q, want %q", policy, got, want)
+		}
+	}
+}

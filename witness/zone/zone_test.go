@@ -1,0 +1,62 @@
+package zone_test
+
+import (
+	"strings"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/host"
+	"quorate/witness/zone"
+)
+
+// TestRecordsThatEnd: whoever takes a record away by a file has to say so, as for a whole zone;
+// another value, another way to write it and a new record need no word.
+func TestRecordsThatEnd(t *testing.T) {
+	const before = "@ MX 10 mail\nmail 300 IN A 192.0.2.1\n     AAAA 2001:db8::1\nwww A 192.0.2.2 ; old\nwww A 192.0.2.3\nmany TXT \"a (b ; c\"\nlast ( TXT\n  \"x\" )\n"
+	for _, c := range []struct{ after, gone string }{
+		{before, ""},
+		{strings.Replace(before, "www A 192.0.2.2 ; old\n", "", 1), ""},
+		{strings.Replace(before, "192.0.2.1", "192.0.2.9", 1), ""},
+		{strings.Replace(before, "www A", "WWW.Example.Org. 60 A", 1), ""},
+		{before + "new A 192.0.2.4\n", ""},
+		{strings.Replace(before, "     AAAA 2001:db8::1\n", "", 1), "mail AAAA"},
+		{strings.Replace(before, "@ MX 10 mail\n", "", 1), "@ MX"},
+		{"www CNAME other\n", "@ MX, mail A, mail AAAA, www A, many TXT and 1 more"},
+	} {
+		s := witness.New()
+		s.Config = &witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: before}}}
+		got := ""
+		for _, l := range s.Losses(&witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}}}) {
+			got += l.Name + ": " + l.Text
+		}
+		if want := "example.org: these records end: " + c.gone; got != want && (c.gone != "" || got != "") {
+			t.Errorf("%q\nafter %q", got, c.after)
+		}
+	}
+}
+
+// TestAnswersAndParents: what cannot be answered, or asked, is a fault that says why.
+func TestAnswersAndParents(t *testing.T) {
+	cfg := witness.Config{
+		Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.1"}}, Parent: []string{"10.0.0.2", "[2001:db8::1]:53", "ns.test"}}},
+		Clusters: []cluster.ClusterSpec{{Name: "a", Kind: patroni.Name, ReplicaAnswers: host.AnswerPolicy{WhenEmpty: "last-good", WhenStale: "never"}}},
+	}
+	got := map[string]string{}
+	for _, f := range cfg.Validate(nil) {
+		got[f.Path] = f.Msg
+	}
+	for path, want := range map[string]string{
+		"zones[0].parent[2]":                     `"ns.test" is neither`,
+		"clusters[0].replica_answers.when_empty": "Use fixed, with the addresses",
+		"clusters[0].replica_answers.when_stale": `"never" is not one of`,
+	} {
+		if !strings.Contains(got[path], want) {
+			t.Errorf("%s: %q, want %q", path, got[path], want)
+		}
+	}
+	if got["zones[0].parent[0]"]+got["zones[0].parent[1]"] != "" {
+		t.Errorf("good addresses are refused: %v", got)
+	}
+}
