@@ -25,9 +25,9 @@ type Config struct {
 	Tiers    []Tier                `json:"tiers,omitempty" yaml:"tiers,omitempty"`
 	Zones    []zone.ZoneSpec       `json:"zones,omitempty" yaml:"zones,omitempty"`
 	Pools    []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
-	Foreign  []zone.ForeignSpec    `json:"foreign,omitempty" yaml:"foreign,omitempty"`
+	Foreign  []zone.ForeignSpec    `json:"foreign,omitempty" yaml:"external_records,omitempty"`
 
-	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of foreign names
+	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of external records
 
 	Witnesses []member.WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
 	Backup    BackupSpec           `json:"backup,omitzero" yaml:"backup,omitempty"`

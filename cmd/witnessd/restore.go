@@ -53,7 +53,7 @@ func clockOf(given string) (time.Time, error) {
 
 // sayBegin says from where everything goes on, and that this was taken from a clock.
 func sayBegin(w io.Writer, who string, s *witness.State) {
-	fmt.Fprintf(w, "%s as cluster %016x, life %d\n", who, s.ClusterID, s.Life+1)
+	fmt.Fprintf(w, "%s as cluster %016x, incarnation %d\n", who, s.ClusterID, s.Life+1)
 	fmt.Fprintf(w, "epochs, revisions and serials go on from those of %s, the time now: if that is wrong, begin again with --clock, or a later restore begins below this one\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }

@@ -22,7 +22,7 @@ var httpInputs = map[string]string{
 	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
 	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
 	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0",
-	"invite": `{}`, "new-token": `{}`, "new-glass": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
+	"invite": `{}`, "new-token": `{}`, "new-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
 	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,

@@ -38,7 +38,7 @@ zones: [{name: a.test, ns: [{name: ns.b.test., address: 127.88.99.9}], records: 
 pools: [{name: payweb, zone: a.test, check: {kind: tcp, port: 9}, targets: [{name: a, host: pay1}]}]
 collectors: [{name: paylogs, address: "127.88.99.9:6514"}]
 providers: [{name: paydns, driver: powerdns, settings: {url: "https://127.88.99.9", token: none}}]
-foreign: [{name: payname, zone: b.test, record: db, provider: paydns, cluster: pay}]
+external_records: [{name: payname, zone: b.test, record: db, provider: paydns, cluster: pay}]
 `
 
 // door has, for each row of its table, what tries that call as the one whom a column names.

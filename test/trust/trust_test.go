@@ -25,7 +25,7 @@ const life = "45s"
 func TestTrust(t *testing.T) {
 	r := newRig(t)
 	keyFile := filepath.Join(r.lab.DataDir(), "ca-copy.pem")
-	r.setUp(" --node-life " + life + " --ca-key-out " + keyFile)
+	r.setUp(" --node-ttl " + life + " --ca-key-out " + keyFile)
 	first := map[string]string{}
 	for _, name := range []string{"w1", "w2", "w3"} {
 		first[name] = r.identity(name).Now().Leaf.SerialNumber.String()

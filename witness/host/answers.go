@@ -43,7 +43,7 @@ func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
 // Loss is something that a configuration would take from what runs now. Whoever applies it
 // confirms that by Name, or nothing of it is applied; see Configure.Confirmed.
 type Loss struct {
-	Kind string `json:"kind" enum:"cluster,zone,pool,foreign" doc:"what Name is the name of"`
+	Kind string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"what Name is the name of"`
 	Name string `json:"name" doc:"the word that confirms it"`
 	What string `json:"what" enum:"vote,protection,names" doc:"what is lost"`
 	Now  string `json:"now" doc:"what runs there now"`

@@ -91,14 +91,14 @@ type ReviewOrder struct {
 	ReasonOrder
 }
 
-// GlassOrder asks for new break-glass codes.
-type GlassOrder struct {
+// BreakGlassCodesOrder asks for new break-glass codes.
+type BreakGlassCodesOrder struct {
 	Count int    `json:"count" minimum:"0" maximum:"50" doc:"all earlier codes are void"`
 	By    string `json:"by,omitempty" maxLength:"200"`
 }
 
-// GlassBody has new break-glass codes. They are shown once and kept nowhere.
-type GlassBody struct {
+// BreakGlassCodesBody has new break-glass codes. They are shown once and kept nowhere.
+type BreakGlassCodesBody struct {
 	Meta
 	Codes []string `json:"codes"`
 }
@@ -209,7 +209,7 @@ func (a *API) newToken(ctx context.Context, in *namedInput[TokenOrder]) (TokenBo
 	return TokenBody{Principal: in.Name, Token: text, Info: viewToken(&t)}, err
 }
 
-func (a *API) newBreakGlassCodes(ctx context.Context, in *body[GlassOrder]) (GlassBody, error) {
+func (a *API) newBreakGlassCodes(ctx context.Context, in *body[BreakGlassCodesOrder]) (BreakGlassCodesBody, error) {
 	cmd := witness.SetGlass{By: sign(ctx, in.Body.By, "").by}
 	codes := make([]string, in.Body.Count)
 	for i := range codes {
@@ -218,7 +218,7 @@ func (a *API) newBreakGlassCodes(ctx context.Context, in *body[GlassOrder]) (Gla
 		cmd.Codes = append(cmd.Codes, g)
 	}
 	_, err := a.propose(ctx, cmd)
-	return GlassBody{Codes: codes}, err
+	return BreakGlassCodesBody{Codes: codes}, err
 }
 
 func (a *API) breakGlass(ctx context.Context, in *body[BreakGlassOrder]) (BreakGlassSession, error) {

@@ -29,24 +29,25 @@ const (
 
 // ClusterView is a cluster as the API shows it.
 type ClusterView struct {
-	Name       string              `json:"name"`
-	Kind       string              `json:"kind"`
-	Health     witness.Health      `json:"health" doc:"how protected it is now: the word that everything shows"`
-	State      string              `json:"state" enum:"ok,guarded,held,vacant" doc:"for clients of version 0.1; health says more"`
-	Text       string              `json:"text" doc:"as health.why"`
-	Epoch      uint64              `json:"epoch" doc:"rises with every grant; the fencing token"`
-	Holder     string              `json:"holder,omitempty" doc:"member that holds the leader key"`
-	HolderHost string              `json:"holder_host,omitempty"`
-	HeldFor    float64             `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
-	Last       string              `json:"last,omitempty" doc:"the holder before, while vacant"`
-	Protection string              `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" doc:"for clients of version 0.1; health says more"`
-	Zone       string              `json:"zone,omitempty"`
-	Members    []MemberView        `json:"members"`
-	Guard      *witness.Guard      `json:"guard,omitempty" doc:"the holder's lease is dead, its key is kept"`
-	Release    *witness.Release    `json:"release,omitempty" doc:"how the last epoch ended"`
-	Run        *witness.Run        `json:"run,omitempty" doc:"the failover or switchover under way"`
-	Prepared   *Preparation        `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
-	Policy     witness.ClusterSpec `json:"policy" doc:"as declared; empty fields have their defaults"`
+	Name         string              `json:"name"`
+	Kind         string              `json:"kind"`
+	Health       witness.Health      `json:"health" doc:"how protected it is now: the word that everything shows"`
+	State        string              `json:"state" enum:"ok,guarded,held,vacant" doc:"for clients of version 0.1; health says more"`
+	Text         string              `json:"text" doc:"as health.why"`
+	Epoch        uint64              `json:"epoch" doc:"rises with every grant; the fencing token"`
+	Holder       string              `json:"holder,omitempty" doc:"member that holds the leader key"`
+	HolderHost   string              `json:"holder_host,omitempty"`
+	HeldFor      float64             `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
+	Last         string              `json:"last,omitempty" doc:"the holder before, while vacant"`
+	Protection   string              `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" doc:"for clients of version 0.1; health says more"`
+	Zone         string              `json:"zone,omitempty"`
+	Members      []MemberView        `json:"members"`
+	PendingFence *witness.Guard      `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
+	Guard        *witness.Guard      `json:"guard,omitempty" doc:"as pending_fence, for clients of version 0.1"`
+	Release      *witness.Release    `json:"release,omitempty" doc:"how the last epoch ended"`
+	Run          *witness.Run        `json:"run,omitempty" doc:"the failover or switchover under way"`
+	Prepared     *Preparation        `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
+	Policy       witness.ClusterSpec `json:"policy" doc:"as declared; empty fields have their defaults"`
 }
 
 // The roles of a member.
@@ -103,7 +104,7 @@ func viewCluster(v witness.View, c *witness.Cluster) ClusterView {
 	out := ClusterView{
 		Name: c.Name, Kind: c.Spec.Kind, Health: h, State: clusterState(c, h), Text: h.Why, Epoch: c.Epoch,
 		Holder: c.Holder, HolderHost: c.HolderHost, Last: c.Last, Zone: c.Spec.Zone, Members: members(s, c),
-		Guard: c.Guard, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
+		PendingFence: c.Guard, Guard: c.Guard, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
 	}
 	if c.Holder != "" {
 		out.HeldFor = seconds(s.Now - c.HolderSince)

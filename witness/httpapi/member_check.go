@@ -13,7 +13,8 @@ import (
 // MemberCheck says how well the witnesses are placed.
 type MemberCheck struct {
 	Meta
-	Strength witness.Strength              `json:"strength"`
+	Quorum   witness.Strength              `json:"quorum"`
+	Strength witness.Strength              `json:"strength" doc:"as quorum; the next release drops it"`
 	Trips    map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
 	Risks    []witness.PlacementRisk       `json:"risks"`
 }
@@ -30,7 +31,8 @@ func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (M
 		}
 		out.Trips[m.Name] = row
 	}
-	out.Strength = witness.StrengthOf(seats)
+	out.Quorum = witness.StrengthOf(seats)
+	out.Strength = out.Quorum
 	return out, nil
 }
 

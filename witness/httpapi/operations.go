@@ -9,6 +9,7 @@ import (
 type operation struct {
 	id, summary string // as the OpenAPI document has them
 	route       string // method and path
+	formerly    string // a route that answers too until the next release, and is described nowhere
 	// may is what a caller needs: for what the input is about if that is [targeted], else for everything there is.
 	may  witness.Permission
 	part bool // may is needed for anything only: the answer leaves out what its reader may not see
@@ -106,9 +107,9 @@ func (a *API) operations() map[string][]operation {
 			{id: "propagation", route: "GET /v1/propagation", may: witness.MayRead, serve: answers(a.propagation), absent: lacks(o.Propagation == nil, witness.CodeNotFound, noDNS), summary: "Which resolvers fetched a new DNS answer from this witness after a change, and when"},
 			{id: "list-zone-keys", route: "GET /v1/zone-keys", may: witness.MayRead, part: true, serve: reads(a.zoneKeys), summary: "The keys that sign DNS zones, and how far a roll-over is"},
 			{id: "order-zone-key", route: "POST /v1/zone-keys/{zone}", may: witness.MayConfigure, serve: answers(a.orderZoneKey), summary: "Sign a zone, replace its key, say that the parent zone names the new one, or end it"},
-			{id: "list-foreign", route: "GET /v1/foreign", may: witness.MayRead, part: true, serve: reads(a.listExternal), summary: "Names that the witnesses write into zones of other name servers"},
+			{id: "list-external-records", route: "GET /v1/external-records", formerly: "GET /v1/foreign", may: witness.MayRead, part: true, serve: reads(a.listExternal), summary: "Names that the witnesses write into zones of other name servers"},
 			{id: "list-pools", route: "GET /v1/pools", may: witness.MayRead, serve: reads(a.listPools), summary: "Pools of DNS targets: who is healthy, what is answered, and why"},
-			{id: "order-pool", route: "POST /v1/pools/{pool}", may: witness.MaySwitch, serve: answers(a.orderPool), summary: "Force a target up or down, choose it, prepare a change, or hold what is answered"},
+			{id: "order-pool", route: "POST /v1/pools/{pool}", may: witness.MaySwitch, serve: answers(a.orderPool), summary: "Override the health of a target, choose it, prepare a change, or hold what is answered"},
 			{id: "prepare-cluster", route: "POST /v1/clusters/{cluster}/prepare", may: witness.MaySwitch, serve: answers(a.prepareCluster), summary: "Lower the TTL of a cluster's names ahead of a planned change"},
 		},
 		"certificates": {
@@ -126,9 +127,9 @@ func (a *API) operations() map[string][]operation {
 			{id: "drop-principal", route: "DELETE /v1/access/principals/{name}", may: witness.MayGiveAccess, serve: answers(a.dropPrincipal), summary: "Forget a principal with its tokens"},
 			{id: "new-token", route: "POST /v1/access/principals/{name}/tokens", may: witness.MayGiveAccess, serve: answers(a.newToken), summary: "Make a token; its secret is shown once"},
 			{id: "revoke-token", route: "DELETE /v1/access/tokens/{name}", may: witness.MayGiveAccess, serve: answers(a.revokeToken), summary: "Revoke a token"},
-			{id: "new-glass", route: "POST /v1/access/break-glass", may: witness.MayGiveAccess, serve: answers(a.newBreakGlassCodes), summary: "Make break-glass codes, each for one use; they are shown once"},
+			{id: "new-break-glass-codes", route: "POST /v1/access/break-glass", may: witness.MayGiveAccess, serve: answers(a.newBreakGlassCodes), summary: "Make break-glass codes, each for one use; they are shown once"},
 			// The code is what opens it.
-			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Access == nil, witness.CodeInvalid, "this witness asks nobody who they are: there is no glass to break"), summary: "Trade a break-glass code for a short session that may do everything"},
+			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Access == nil, witness.CodeInvalid, "this witness asks nobody who they are: it needs no break-glass code"), summary: "Trade a break-glass code for a short session that may do everything"},
 			{id: "review-access", route: "POST /v1/access/review", may: witness.MayGiveAccess, serve: answers(a.reviewAccess), summary: "Certify what principals may do"},
 			{id: "close-cluster", route: "POST /v1/access/close/{name}", may: witness.MayGiveAccess, serve: answers(a.closeCluster), summary: "Let the programs of a cluster in only with a principal"},
 		},

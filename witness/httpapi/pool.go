@@ -42,7 +42,7 @@ type PoolsBody struct {
 	Now   witness.Time `json:"now" doc:"cluster time in nanoseconds, that since and expires refer to"`
 	Pools []PoolBody   `json:"pools"`
 	// Silent witnesses have no say: what they saw last is old.
-	Silent []string `json:"silent,omitempty" doc:"witnesses that are not heard from, and whose sights do not count"`
+	Silent []string `json:"silent,omitempty" doc:"witnesses that are not heard from, and whose probe results do not count"`
 }
 
 // PoolOrderBody is what somebody says about a pool.

@@ -150,7 +150,7 @@ func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
 		case u.What == "load":
 			at.Text = "overloaded: it refuses some of what members report at each turn, so their positions may be old; renewals and failovers go first"
 			at.Do = []witness.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
-		case u.What == "strangers":
+		case u.What == "unauthenticated":
 			at.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
 			at.Do = []witness.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
 		case u.What == "keys":

@@ -47,8 +47,8 @@ func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 	return &file{"text/plain; charset=utf-8", []byte(text)}, nil
 }
 
-// ForeignName is a name in a zone of another name server.
-type ForeignName struct {
+// ExternalRecord is a name in a zone of another name server.
+type ExternalRecord struct {
 	witness.ForeignSpec
 	Values []string `json:"values" doc:"addresses that it shall have"`
 	Done   bool     `json:"done" doc:"they were written, and read back"`
@@ -56,17 +56,17 @@ type ForeignName struct {
 	Reason string   `json:"reason,omitempty" doc:"why not, as last tried"`
 }
 
-// ForeignBody are all foreign names.
-type ForeignBody struct {
+// ExternalRecordsBody has all external records.
+type ExternalRecordsBody struct {
 	Meta
-	Names []ForeignName `json:"names"`
+	Names []ExternalRecord `json:"names"`
 }
 
-func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) (ForeignBody, error) {
-	out, sees := ForeignBody{Names: []ForeignName{}}, a.sees(ctx, s)
+func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) (ExternalRecordsBody, error) {
+	out, sees := ExternalRecordsBody{Names: []ExternalRecord{}}, a.sees(ctx, s)
 	for _, f := range s.Foreign() {
 		if sees(f.Spec.Cluster, "") {
-			out.Names = append(out.Names, ForeignName{*f.Spec, list(f.Values), f.Done, f.Index, f.Reason})
+			out.Names = append(out.Names, ExternalRecord{*f.Spec, list(f.Values), f.Done, f.Index, f.Reason})
 		}
 	}
 	return out, nil

@@ -84,7 +84,7 @@ func back(pool string, f *witness.Force) string {
 	if f.State == witness.ForceHold {
 		order = witness.ForceRelease
 	}
-	return "witnessctl dns force " + strings.Join(strings.Fields(pool+" "+f.Target+" "+order), " ") + " --reason 'back to normal'"
+	return "witnessctl dns override " + strings.Join(strings.Fields(pool+" "+f.Target+" "+order), " ") + " --reason 'back to normal'"
 }
 
 // under returns the full name of a record in a zone.

@@ -25,7 +25,7 @@ func (u *Use) Consider(owner string, used, limit int) {
 func (l *Lobby) Uses() []Use {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	strangers, known, memory := Use{What: "strangers"}, Use{What: "connections"}, Use{What: "memory"}
+	strangers, known, memory := Use{What: "unauthenticated"}, Use{What: "connections"}, Use{What: "memory"}
 	strangers.Consider("", l.strangers.taken, l.few())
 	known.Consider("", l.kept.taken, cmp.Or(l.Known, defaultKnown))
 	memory.Consider("", l.held.shared, sharedBytes)

@@ -15,6 +15,10 @@ import (
 // maxValues bounds what a small file can grow to by aliases.
 const maxValues = 500_000
 
+// formerKeys are other names of lists, which are read and never written. The JSON of a configuration is
+// that of the log, so it has them for good.
+var formerKeys = map[string]string{"foreign": "external_records"}
+
 // written counts the nodes of a document without following its aliases.
 func written(n *yaml.Node) int {
 	count := 1
@@ -188,6 +192,9 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 		key, val := n.Content[i], n.Content[i+1]
 		if val.Kind == yaml.AliasNode {
 			val = val.Alias
+		}
+		if now := formerKeys[key.Value]; now != "" && path == "" {
+			key = &yaml.Node{Kind: yaml.ScalarNode, Line: key.Line, Value: now}
 		}
 		at := key.Value
 		if path != "" {

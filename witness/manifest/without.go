@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -29,6 +30,7 @@ func Without(current *witness.Config, names []string, checks Checks) (*witness.C
 	var faults Faults
 	for _, whole := range names {
 		kind, name, _ := strings.Cut(whole, "/")
+		kind = cmp.Or(Singular(formerKeys[kind]), kind)
 		at := slices.Index(Kinds(), kind)
 		if at < 0 || name == "" {
 			faults = append(faults, Fault{File: whole, Msg: "write KIND/NAME, with one of these kinds: " + strings.Join(Kinds(), ", ")})

@@ -208,7 +208,7 @@ func (tx Tx) checkForce(p *Pool, c PoolOrder) *entry.Error {
 	case c.State == entry.ForceRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "nobody holds pool %s", p.Name)
 	case hold != nil && c.State != entry.ForceHold && c.State != entry.ForceRelease:
-		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns force %s release`", hold.By, p.Name, hold.Reason, p.Name)
+		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns override %s release`", hold.By, p.Name, hold.Reason, p.Name)
 	case c.State == entry.ForcePrepare, c.State == entry.ForceHold, c.State == entry.ForceRelease, c.State == entry.ForceClear && c.Target == "":
 		return nil
 	case t == nil:

@@ -25,7 +25,7 @@ type ForeignSpec struct {
 	TTL      uint32 `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds; default 30, or the least that the provider takes
 }
 
-// Foreign is what shall stand at a foreign name, and whether it does.
+// Foreign is what shall stand at an external record, and whether it does.
 type Foreign struct {
 	Name   string       `json:"name"`
 	Spec   *ForeignSpec `json:"-"`
@@ -37,7 +37,7 @@ type Foreign struct {
 }
 
 type (
-	// ForeignPlan is the intent to write a foreign name.
+	// ForeignPlan is the intent to write an external record.
 	ForeignPlan struct {
 		Name   string   `json:"name"`
 		Parent uint64   `json:"parent"` // Foreign.Index that it was made for
@@ -56,38 +56,38 @@ type (
 func (ForeignPlan) CommandName() string { return "foreign-plan" }
 func (ForeignDone) CommandName() string { return "foreign-done" }
 
-// maxForeign bounds the foreign names.
+// maxForeign bounds the external records.
 const maxForeign = 1000
 
-// Foreign returns the foreign names by their declared names.
+// Foreign returns the external records by their declared names.
 func (s *Zones) Foreign() iter.Seq2[string, *Foreign] { return s.external.All() }
 
 // ValidateExternal checks the external records. Providers, clusters and pools come before.
 func ValidateExternal(v *host.Validator, list []ForeignSpec) {
 	if len(list) > maxForeign {
-		v.Add("foreign", "%d foreign names are more than the limit of %d", len(list), maxForeign)
+		v.Add("external_records", "%d external records are more than the limit of %d", len(list), maxForeign)
 	}
 	seen, written := map[string]bool{}, map[string]string{}
 	for i, f := range list {
-		p := fmt.Sprintf("foreign[%d]", i)
-		v.Name(seen, p+".name", f.Name, "foreign name")
+		p := fmt.Sprintf("external_records[%d]", i)
+		v.Name(seen, p+".name", f.Name, "external record")
 		if !dnsName(f.Zone) || f.Record != "@" && !dnsName(f.Record) {
-			v.Add(p, "foreign name %q needs a zone, and a record in it: a name relative to the zone, or @", f.Name)
+			v.Add(p, "external record %q needs a zone, and a record in it: a name relative to the zone, or @", f.Name)
 		}
 		whole := words.Fqdn(f.Record) + words.Fqdn(f.Zone)
 		if other := written[whole]; other != "" {
-			v.Add(p+".record", "foreign name %q is the same record as %q: they would overwrite each other", f.Name, other)
+			v.Add(p+".record", "external record %q is the same record as %q: they would overwrite each other", f.Name, other)
 		}
 		written[whole] = f.Name
 		if v.Declared("zone")[words.Fqdn(f.Zone)] {
 			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", words.Fqdn(f.Zone))
 		}
 		if !v.Declared("provider")[f.Provider] {
-			v.Missing("provider", f.Provider, p+".provider", "foreign name %q is written by provider %q, which is not declared", f.Name, f.Provider)
+			v.Missing("provider", f.Provider, p+".provider", "external record %q is written by provider %q, which is not declared", f.Name, f.Provider)
 		}
 		switch {
 		case (f.Cluster == "") == (f.Pool == ""):
-			v.Add(p, "foreign name %q follows either a cluster or a pool", f.Name)
+			v.Add(p, "external record %q follows either a cluster or a pool", f.Name)
 		case f.Cluster != "" && !v.Declared("cluster")[f.Cluster]:
 			v.Missing("cluster", f.Cluster, p+".cluster", "cluster %q is not declared", f.Cluster)
 		case f.Pool != "" && !v.Declared("pool")[f.Pool]:
@@ -106,7 +106,7 @@ func dnsName(s string) bool {
 	return len(s) <= 253
 }
 
-// rebindExternal gives every foreign name its new spec. One that is declared in another way, or
+// rebindExternal gives every external record its new spec. One that is declared in another way, or
 // whose provider is elsewhere now, is written anew.
 func (tx Tx) rebindExternal(before Config, specs []ForeignSpec) {
 	old := tx.State.external
@@ -149,7 +149,7 @@ func (s *Zones) DueForeign() []ForeignPlan {
 func (tx Tx) planExternal(c ForeignPlan) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Parent {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the plan for foreign name %s was made for another state", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the plan for external record %s was made for another state", c.Name)
 		return
 	}
 	if !slices.Equal(c.Values, named(c.Values, tx.State.OffAddresses())) {
@@ -173,7 +173,7 @@ func orNobody(values []string) string {
 func (tx Tx) externalDone(c ForeignDone) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Index || old.Done {
-		tx.Err = entry.Errorf(entry.CodeConflict, "foreign name %s has another plan by now", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict, "external record %s has another plan by now", c.Name)
 		return
 	}
 	f := *old
@@ -199,7 +199,7 @@ func named(texts []string, off []netip.Addr) []string {
 	return slices.Compact(out)
 }
 
-// addressesFor returns the addresses that the witnesses' own DNS gives for what a foreign name
+// addressesFor returns the addresses that the witnesses' own DNS gives for what an external record
 // follows, and those of its policy when there are none.
 func (s *Zones) addressesFor(spec *ForeignSpec, off []netip.Addr) []string {
 	now, otherwise := s.Sources.PoolAddresses(spec.Pool)

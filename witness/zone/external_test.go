@@ -35,7 +35,7 @@ func planned(p *scenario.Pool) []string {
 	return append([]string{}, plans[0].Values...)
 }
 
-// A foreign name follows a pool: the intent is written down before, the outcome after, and a host
+// An external record follows a pool: the intent is written down before, the outcome after, and a host
 // that is off is never named.
 func TestForeignNameFollows(t *testing.T) {
 	p, cfg := external(t, nil)
@@ -81,7 +81,7 @@ func TestForeignNameFollows(t *testing.T) {
 	}
 }
 
-// After a restore every foreign name is written anew: the lost witnesses may have changed it since
+// After a restore every external record is written anew: the lost witnesses may have changed it since
 // the backup, to something that the state does not know.
 func TestForeignNameAfterRestore(t *testing.T) {
 	p, cfg := external(t, nil)
@@ -125,7 +125,7 @@ func TestForeignNameOfAnAddressThatIsOff(t *testing.T) {
 	}
 }
 
-// A foreign name follows the policy of its pool as well, and is taken over with the first address.
+// An external record follows the policy of its pool as well, and is taken over with the first address.
 func TestForeignNameOnBadDays(t *testing.T) {
 	for policy, want := range map[string][]string{
 		"": {}, "nodata": {}, "servfail": {}, "last-good": {"192.0.2.3"}, "all": {"192.0.2.1", "192.0.2.2", "192.0.2.3"}, "fixed": {"203.0.113.9"},

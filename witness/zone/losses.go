@@ -90,7 +90,7 @@ func (s *Zones) ExternalLosses(l *host.Losses, next []ForeignSpec) {
 		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ForeignSpec) bool { return n.Name == name }) {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "foreign", name, "it is "+strings.Join(f.Values, ", ")
+		l.Kind, l.Name, l.Now = "external_record", name, "it is "+strings.Join(f.Values, ", ")
 		l.Add(host.LossNames, "it stays as it is for ever, whoever holds %s", f.Spec.Cluster+f.Spec.Pool)
 	}
 }

@@ -108,7 +108,7 @@ func (s *Zones) Load(keys []ZoneKey, written []Written, external []*Foreign, spe
 	for _, f := range external {
 		at := slices.IndexFunc(specs, func(spec ForeignSpec) bool { return f != nil && spec.Name == f.Name })
 		if at < 0 {
-			return fmt.Errorf("a foreign name that is not declared")
+			return fmt.Errorf("an external record that is not declared")
 		}
 		f.Spec = &specs[at]
 		s.external = s.external.Set(f.Name, f)

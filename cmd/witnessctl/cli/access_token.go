@@ -115,7 +115,7 @@ alert. On a witness without a quorum the token is for reading, there alone.`,
 func (a *app) newCodes(c *cobra.Command) action {
 	n := c.Flags().Int("count", 5, "how many, up to 50")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, post("/v1/access/break-glass", httpapi.GlassOrder{Count: *n, By: a.by}), func(w io.Writer, body *httpapi.GlassBody) {
+		return do(ctx, a, post("/v1/access/break-glass", httpapi.BreakGlassCodesOrder{Count: *n, By: a.by}), func(w io.Writer, body *httpapi.BreakGlassCodesBody) {
 			fmt.Fprintln(w, strings.Join(body.Codes, "\n"))
 		})
 	}

@@ -142,7 +142,7 @@ func readBackup(path string) (*backup.Backup, error) {
 func (a *app) printBackup(b *backup.Backup, file string) error {
 	return a.print(b.Manifest, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s of %s, by %s (%s)\n", file, size(int64(b.Size)), when(b.Wall), b.Witness, b.Version)
-		fmt.Fprintf(w, "cluster %s %s, life %d, index %d, feature level %d\n", b.Cluster, b.ClusterID, b.Life+1, b.Index, b.Level)
+		fmt.Fprintf(w, "cluster %s %s, incarnation %d, index %d, feature level %d\n", b.Cluster, b.ClusterID, b.Life+1, b.Index, b.Level)
 		fmt.Fprintf(w, "state %s\n", b.StateHash)
 		signed := "NOT SIGNED: the witness had published no key yet"
 		if b.Signature != nil {

@@ -20,7 +20,7 @@ var looking = []string{
 	"access", "access list", "access whoami", "appliance", "appliance show", "audit", "audit export", "audit keys", "audit status", "audit verify", "backup", "backup create",
 	"backup key", "backup key new", "backup show", "backup status", "backup verify", "break-glass", "cert", "cert list", "cluster",
 	"cluster explain", "cluster history", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
-	"dns foreign", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
+	"dns external", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
 	"doctor", "epoch", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
 	"init", "join", "member", "member check", "member list", "qdevice", "qdevice ca", "qdevice issue", "qdevice list", "qdevice server",
 	"qdevice sign", "qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
@@ -102,5 +102,21 @@ func TestCommandsOfAnAppliance(t *testing.T) {
 	slices.Sort(there)
 	if !slices.Equal(called, there) {
 		t.Errorf("called: %v, in the image: %v", called, there)
+	}
+}
+
+func TestFormerNames(t *testing.T) {
+	newTrio(t).event("level 2")
+	for former, now := range map[string]string{"dns foreign": "dns external", "dns force web clear --reason r": "dns override web clear --reason r"} {
+		_, out, errs := run(t, words(former)...)
+		if _, out2, errs2 := run(t, words(now)...); out != out2 || errs != errs2 || strings.Contains(errs, "verb") {
+			t.Errorf("%s: %s%s\n%s: %s%s", former, out, errs, now, out2, errs2)
+		}
+	}
+	c, _, _ := newRoot(&app{}).Find([]string{"init"})
+	for _, of := range []string{"ca", "node", "client"} {
+		if err := c.ParseFlags([]string{"--" + of + "-life", "3d"}); err != nil || c.Flag(of+"-ttl").Value.String() != "3d" {
+			t.Errorf("--%s-life: %v", of, err)
+		}
 	}
 }

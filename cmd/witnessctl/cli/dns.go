@@ -47,8 +47,8 @@ witnesses make themselves, such as the names of clusters, is in "dns show".`,
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{
-				use: "force POOL [TARGET] up|down|primary|prepare|hold|release|clear", args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Say what a target of a pool is, whatever the checks find",
-				long: `force counts more than any check, until its time is over or it is taken back with clear.
+				use: "override POOL [TARGET] up|down|primary|prepare|hold|release|clear", aliases: []string{"force"}, args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Say what a target of a pool is, whatever the checks find",
+				long: `An override counts more than any check, until its time is over or it is taken back with clear.
 primary answers one target alone, as long as it is healthy. prepare, for a whole pool,
 lowers the TTL ahead of a change: give it the old TTL as time, then make the change.
 hold, for a whole pool, keeps the answers as they are: neither checks nor other orders
@@ -57,7 +57,7 @@ A target cannot be forced down if fewer than min_up healthy ones would be left, 
 --anyway says so; one whose host is proven off is never answered.
 
 ` + exitHelp,
-				example: "  witnessctl dns force web a down --for 30m --reason 'new disk'\n  witnessctl dns force web a down --reason 'new disk' --dry-run\n  witnessctl dns force web b primary --reason 'move to the south'\n  witnessctl dns force web prepare --for 10m --reason 'moving tonight'\n  witnessctl dns force web hold --for 2h --reason 'the network is rebuilt'\n  witnessctl dns force web clear --reason 'back to normal'",
+				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n  witnessctl dns override web a down --reason 'new disk' --dry-run\n  witnessctl dns override web b primary --reason 'move to the south'\n  witnessctl dns override web prepare --for 10m --reason 'moving tonight'\n  witnessctl dns override web hold --for 2h --reason 'the network is rebuilt'\n  witnessctl dns override web clear --reason 'back to normal'",
 			},
 			{
 				use: "trace NAME [TYPE]", args: cobra.RangeArgs(1, 2), flags: a.trace, short: "Why a name is answered as it is, and from which log entry",
@@ -81,7 +81,7 @@ ask at all: one marked late had none, or keeps answers longer. "dns test" tells 
 Late ones are counted by network, too.`,
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
-			{use: "foreign", run: show(a, "/v1/foreign", writeExternal), short: "Names that the witnesses write into zones of other name servers"},
+			{use: "external", aliases: []string{"foreign"}, run: show(a, "/v1/external-records", writeExternal), short: "External records: names that the witnesses write into zones of other name servers"},
 			a.dnsKeyCommand(),
 		},
 	}
@@ -108,7 +108,7 @@ func writeZones(w io.Writer, body *httpapi.ZonesBody) {
 	t.write(w)
 }
 
-func writeExternal(w io.Writer, body *httpapi.ForeignBody) {
+func writeExternal(w io.Writer, body *httpapi.ExternalRecordsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Name", "Record", "Provider", "Follows", "Addresses", "Written", "Why not"}}
 	for _, f := range body.Names {

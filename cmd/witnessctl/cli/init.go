@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"quorate/witness/member/pki"
 )
@@ -64,6 +65,9 @@ for the day on which all witnesses are lost.`,
 func (a *app) initialize(c *cobra.Command) action {
 	o := &initOptions{authorityLife: lifetime(pki.AuthorityLife), nodeLife: lifetime(pki.WitnessLife), clientLife: lifetime(pki.ClientLife)}
 	f := c.Flags()
+	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName { // --ca-life and the like, until the next release
+		return pflag.NormalizedName(strings.Replace(name, "-life", "-ttl", 1))
+	})
 	o.flags(a, c)
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
 
@@ -71,9 +75,9 @@ func (a *app) initialize(c *cobra.Command) action {
 	f.StringVar(&o.client, "client", "", "folder of your own certificate (default ~/.config/quorate; DIR/client with --witness)")
 	f.StringVar(&o.keyOut, "ca-key-out", "", "file for a copy of the authority's key; keep it offline")
 	f.StringVar(&o.keyIn, "ca-key", "", "file that --ca-key-out made: use that authority again, after all witnesses were lost")
-	f.Var(&o.authorityLife, "ca-life", "how long the authority is good for")
-	f.Var(&o.nodeLife, "node-life", "how long a witness's certificate is good for; it is renewed by itself")
-	f.Var(&o.clientLife, "client-life", "how long your own certificate is good for")
+	f.Var(&o.authorityLife, "ca-ttl", "how long the authority is good for")
+	f.Var(&o.nodeLife, "node-ttl", "how long a witness's certificate is good for; it is renewed by itself")
+	f.Var(&o.clientLife, "client-ttl", "how long your own certificate is good for")
 
 	return func(ctx context.Context, _ []string) error {
 		made, err := o.found(time.Now())

@@ -28,7 +28,7 @@ func (a *app) checkMembers(ctx context.Context, _ []string) error {
 
 func writeMemberCheck(w io.Writer, body *httpapi.MemberCheck) {
 	readOnlyNote(w, &body.Meta)
-	s := body.Strength
+	s := body.Quorum
 	fmt.Fprintf(w, "%d of %d voters are alive, a decision needs %d: %d may fail\n", s.Alive, s.Voters, s.Majority, max(s.Spare, 0))
 	names := slices.Sorted(maps.Keys(body.Trips))
 	t := &table{head: append([]string{"Round trip from"}, names...)}

@@ -52,8 +52,8 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		{"an expired certificate", []string{"level 2", "anna's certificate ends"}, "witnessctl cert issue anna"},
 		{"a corosync cluster without a vote", []string{"level 2", "a corosync cluster without its nodes"}, "n1$ systemctl restart corosync-qdevice"},
 		{"a corosync cluster without one node", []string{"level 2", "a corosync cluster without its nodes", "n1 connects"}, "n2$ systemctl restart corosync-qdevice"},
-		{"a forced name", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns force web north down --reason test"}, "witnessctl dns force web north clear"},
-		{"a held pool", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns force web hold --reason test"}, "witnessctl dns force web release"},
+		{"a forced name", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns override web north down --reason test"}, "witnessctl dns override web north clear"},
+		{"a held pool", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns override web hold --reason test"}, "witnessctl dns override web release"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWalker(t)

@@ -12,7 +12,8 @@ import (
 type metrics struct {
 	accepted, received, sent prometheus.Counter
 	batch, commit            prometheus.Histogram
-	clients, strangers       prometheus.GaugeFunc
+	clients, unauthenticated prometheus.GaugeFunc
+	strangers                prometheus.GaugeFunc // unauthenticated, as release 0.1.0 named it
 	contact                  prometheus.GaugeFunc
 }
 
@@ -23,6 +24,7 @@ func newMetrics(s *Server) metrics {
 	gauge := func(name, help string, f func() float64) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_qnetd_" + name, Help: help}, f)
 	}
+	waiting := func() float64 { n, _, _ := s.lobby.Count(); return float64(n) }
 	return metrics{
 		accepted: counter("connections_total", "Connections that were accepted."),
 		received: counter("messages_received_total", "Messages of clients."),
@@ -33,8 +35,9 @@ func newMetrics(s *Server) metrics {
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "quorate_qnetd_commit_seconds", Help: "Time from proposing messages to the answer.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 13), // 1 ms to proposeMax
 		}),
-		clients:   gauge("clients", "Clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
-		strangers: gauge("strangers", "Connections without a session.", func() float64 { n, _, _ := s.lobby.Count(); return float64(n) }),
+		clients:         gauge("clients", "Clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
+		unauthenticated: gauge("unauthenticated_connections", "Connections without a session.", waiting),
+		strangers:       gauge("strangers", "Former name of quorate_qnetd_unauthenticated_connections; the next release drops it.", waiting),
 		contact: gauge("contact_age_seconds", "Age of the last confirmed contact with the leader; -1 = never.", func() float64 {
 			age, ok := s.contact.age()
 			if !ok {
@@ -60,7 +63,7 @@ func (s *Server) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *metrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.strangers, m.contact}
+	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.unauthenticated, m.strangers, m.contact}
 }
 
 // Uses says how many places are taken.

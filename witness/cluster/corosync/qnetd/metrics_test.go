@@ -1,0 +1,20 @@
+package qnetd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+func TestFormerNameOfAMetric(t *testing.T) {
+	var names string
+	for _, c := range new(newMetrics(&Server{})).all() {
+		names += c.(prometheus.Metric).Desc().String()
+	}
+	for _, name := range []string{"quorate_qnetd_unauthenticated_connections", "quorate_qnetd_strangers"} {
+		if !strings.Contains(names, `fqName: "`+name+`"`) {
+			t.Errorf("no %s in %s", name, names)
+		}
+	}
+}
