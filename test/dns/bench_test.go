@@ -3,11 +3,8 @@
 package dns
 
 import (
-	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -15,26 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/ports"
-
 	"github.com/miekg/dns"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/ports"
 )
-
-// The benchmark runs only when QUORATE_BENCH_RUNS says how many rounds.
-const runsVariable = "QUORATE_BENCH_RUNS"
-
-// figure is one line of out/bench.jsonl: medians over the rounds, and the median of
-// the ratios within each round.
-type figure struct {
-	Name  string    `json:"name"`
-	Unit  string    `json:"unit"`
-	Ours  float64   `json:"ours"`
-	Peer  float64   `json:"peer"`
-	Ratio float64   `json:"ratio"`
-	Each  []float64 `json:"ratio_each"`
-	Note  string    `json:"note"`
-	At    time.Time `json:"at"`
-}
 
 // sample is what one server did in one cell.
 type sample struct {
@@ -54,10 +37,7 @@ type cell struct {
 // one core, with the same zone and the same questions. Nothing is asserted but that
 // the answers come.
 func TestBenchDNS(t *testing.T) {
-	rounds, err := strconv.Atoi(os.Getenv(runsVariable))
-	if err != nil || rounds < 1 {
-		t.Skipf("set %s to the number of rounds", runsVariable)
-	}
+	rounds := lab.Runs(t)
 	servers := []*server{startOurs(t, 0), startNSD(t), startKnot(t), startGdnsd(t), changing(t)}
 	for _, c := range []cell{
 		{name: "burst", outstanding: 64},
@@ -99,16 +79,11 @@ func signing(t *testing.T) []*server {
 
 // All that are measured with signatures give them, in every answer.
 func TestSignedAnswersAreMeasured(t *testing.T) {
-	packets, err := Packets(false, false, true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	packets := must.Get(Packets(false, false, true))(t)
 	for _, s := range signing(t) {
 		for _, packet := range packets {
 			m := new(dns.Msg)
-			if err := m.Unpack(packet); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, m.Unpack(packet))
 			reply, _, err := (&dns.Client{Timeout: bound}).Exchange(m, s.addr.String())
 			if err != nil {
 				t.Fatal(s.name, err)
@@ -136,26 +111,14 @@ func measure(t *testing.T, s *server, c cell, length time.Duration) sample {
 	if c.outstanding == 0 {
 		answered, out.qps = dnsperf(t, s, length)
 	} else {
-		packets, err := Packets(c.edns, c.cookie, c.signed)
-		if err != nil {
-			t.Fatal(err)
-		}
+		packets := must.Get(Packets(c.edns, c.cookie, c.signed))(t)
 		client := Burst{Addr: s.addr, Packets: packets, Outstanding: c.outstanding, CPU: 1}
-		type outcome struct {
-			res Result
-			err error
+		res, err := client.Run(length)
+		if err != nil {
+			t.Fatalf("%s: %v", s.name, err)
 		}
-		done := make(chan outcome)
-		go func() {
-			res, err := client.Run(length)
-			done <- outcome{res, err}
-		}()
-		o := <-done
-		if o.err != nil {
-			t.Fatalf("%s: %v", s.name, o.err)
-		}
-		answered, out.qps = o.res.Answered, float64(o.res.Answered)/o.res.Took.Seconds()
-		out.p50, out.p99 = micros(o.res.P50), micros(o.res.P99)
+		answered, out.qps = res.Answered, float64(res.Answered)/res.Took.Seconds()
+		out.p50, out.p99 = micros(res.P50), micros(res.P99)
 	}
 	if answered == 0 {
 		t.Fatalf("%s answered nothing", s.name)
@@ -178,7 +141,7 @@ func dnsperf(t *testing.T, s *server, length time.Duration) (answered int, qps f
 	for _, q := range Mix() {
 		fmt.Fprintf(&b, "%s %s\n", q.Name, dns.TypeToString[q.Type])
 	}
-	data := write(t, t.TempDir(), "queries", b.String())
+	data := lab.Write(t, t.TempDir(), "queries", b.String())
 	out, err := exec.Command("taskset", "-c", "1", "dnsperf", "-s", s.addr.Addr().String(), "-p", strconv.Itoa(int(s.addr.Port())),
 		"-d", data, "-l", strconv.Itoa(int(length/time.Second)), "-c", "4", "-T", "1", "-q", "100").CombinedOutput()
 	if err != nil {
@@ -189,10 +152,7 @@ func dnsperf(t *testing.T, s *server, length time.Duration) (answered int, qps f
 		if found == nil {
 			t.Fatalf("dnsperf said nothing of %s:\n%s", re, out)
 		}
-		v, err := strconv.ParseFloat(string(found[1]), 64)
-		if err != nil {
-			t.Fatal(err)
-		}
+		v := must.Get(strconv.ParseFloat(string(found[1]), 64))(t)
 		return v
 	}
 	return int(match(completed)), match(perSecond)
@@ -207,31 +167,7 @@ func publish(t *testing.T, name, peer, unit string, got map[string][]sample, of 
 		a, b := of(got["quorate"][i]), of(got[peer][i])
 		ours, theirs, ratios = append(ours, a), append(theirs, b), append(ratios, a/b)
 	}
-	f := figure{
-		Name: "dns-" + name + "-" + peer, Unit: unit, Ours: median(ours), Peer: median(theirs), Ratio: median(ratios), Each: ratios,
-		Note: "one core, loopback, " + strconv.Itoa(len(ours)) + " rounds; ours with counters, rate limit and cookies on", At: time.Now().UTC(),
-	}
-	fmt.Printf("%s ours=%.2f peer=%.2f ratio=%.3f\n", f.Name, f.Ours, f.Peer, f.Ratio)
-	line, err := json.Marshal(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join("..", "..", "out", "bench.jsonl")
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	if _, err := file.Write(append(line, '\n')); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func median(v []float64) float64 {
-	v = slices.Clone(v)
-	slices.Sort(v)
-	return v[len(v)/2]
+	r := lab.Medians("dns-"+name+"-"+peer, unit, "one core, loopback; ours with counters, rate limit and cookies on; the median of each round's ratio", ours, theirs)
+	r.Ratio = lab.Percentile(ratios, 50)
+	r.Publish(t)
 }

@@ -43,9 +43,14 @@ type mmsghdr struct {
 // Run sends for the given time. A query without an answer is given up after 200 ms
 // in which nothing came.
 func (b *Burst) Run(length time.Duration) (Result, error) {
-	runtime.LockOSThread() // the thread is thrown away, with its affinity
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread() // a thread that ends takes the servers with it that it has started
 	if b.CPU >= 0 {
-		var set unix.CPUSet
+		var before, set unix.CPUSet
+		if err := unix.SchedGetaffinity(0, &before); err != nil {
+			return Result{}, err
+		}
+		defer func() { _ = unix.SchedSetaffinity(0, &before) }() // as it was
 		set.Set(b.CPU)
 		if err := unix.SchedSetaffinity(0, &set); err != nil {
 			return Result{}, err

@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -40,10 +41,7 @@ func TestAnswersAreThoseOfOthers(t *testing.T) {
 		z := randomZone(t, rnd, fmt.Sprintf("z%d.test.", i), i%2 == 1)
 		specs, names = append(specs, z), append(names, z.Name)
 	}
-	view, err := dnsfailover.Build(1, specs, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := must.Get(dnsfailover.Build(1, specs, nil))(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
 	knotPort, nsdPort := ports.Port(t), ports.Port(t)
@@ -84,10 +82,7 @@ func randomZone(t *testing.T, rnd *rand.Rand, apex string, signed bool) dnsfailo
 	t.Helper()
 	spec := dnsfailover.ZoneSpec{Name: apex, NS: nameServer}
 	if signed {
-		key, err := dnsfailover.NewSigningKey(apex, true)
-		if err != nil {
-			t.Fatal(err)
-		}
+		key := must.Get(dnsfailover.NewSigningKey(apex, true))(t)
 		spec.Keys, spec.SignedAt = []dnsfailover.SigningKey{key}, time.Now()
 	}
 	var lines []string
@@ -172,10 +167,7 @@ type client struct {
 
 func dial(t *testing.T, addr netip.AddrPort) *client {
 	t.Helper()
-	conn, err := dns.DialTimeout("tcp", addr.String(), bound)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := must.Get(dns.DialTimeout("tcp", addr.String(), bound))(t)
 	t.Cleanup(func() { _ = conn.Close() })
 	return &client{addr.String(), conn}
 }

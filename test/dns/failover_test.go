@@ -3,15 +3,13 @@
 package dns
 
 import (
-	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,9 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/ports"
-
 	"github.com/miekg/dns"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/ports"
 )
 
 // The two web servers that all name servers watch.
@@ -42,14 +42,12 @@ type contestant struct {
 // an unbound of its own with default settings. Then people force a change: ours on all three
 // witnesses, gdnsd's by its admin_state.
 func TestBenchFailover(t *testing.T) {
-	rounds, err := strconv.Atoi(os.Getenv(runsVariable))
-	if err != nil || rounds < 1 {
-		t.Skipf("set %s to the number of rounds", runsVariable)
-	}
+	rounds := lab.Runs(t)
 	port := ports.Port(t)
 	webServer(t, second, port)
 	stop := webServer(t, first, port)
-	witnesses, api := startWitnesses(t, port)
+	trio := startWitnesses(t, port)
+	witnesses := trio.Addrs(5353)
 	state, gdnsd := failoverGdnsd(t, port)
 	all := []contestant{{name: "quorate", direct: witnesses[0]}, {name: "gdnsd", direct: gdnsd}, {name: "powerdns", direct: failoverPowerDNS(t, port)}}
 	for i := range all {
@@ -86,27 +84,22 @@ func TestBenchFailover(t *testing.T) {
 			{`{"target":"b","state":"primary","by":"bench","reason":"bench"}`, second}, {`{"state":"clear","by":"bench","reason":"bench"}`, first},
 		} {
 			began := time.Now()
-			post(t, api+"/v1/pools/www", turn.order)
+			must.NoError(t, lab.API{Client: http.DefaultClient}.OK(t.Context(), "POST", trio.Nodes[0].URL()+"/v1/pools/www", turn.order, nil))
 			for _, w := range witnesses {
 				await(t, "a witness", w, turn.want)
 			}
 			times["quorate forced, all witnesses"] = append(times["quorate forced, all witnesses"], time.Since(began))
 		}
 		for text, want := range map[string]string{first + "/web => DOWN\n": second} {
-			write(t, filepath.Dir(state), filepath.Base(state), text)
+			lab.Write(t, state, "admin_state", text)
 			times["gdnsd forced"] = append(times["gdnsd forced"], await(t, "gdnsd", gdnsd, want))
-			write(t, filepath.Dir(state), filepath.Base(state), "")
+			lab.Write(t, state, "admin_state", "")
 			times["gdnsd forced"] = append(times["gdnsd forced"], await(t, "gdnsd", gdnsd, first))
 		}
 	}
 	load, _ := os.ReadFile("/proc/loadavg")
 	t.Logf("load %s", load)
-	names := make([]string, 0, len(times))
-	for name := range times {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(times)) {
 		d := times[name]
 		slices.Sort(d)
 		t.Logf("%-32s n=%-3d min %-10s median %-10s max %s", name, len(d), d[0].Round(time.Millisecond), d[len(d)/2].Round(time.Millisecond), d[len(d)-1].Round(time.Millisecond))
@@ -116,10 +109,7 @@ func TestBenchFailover(t *testing.T) {
 // webServer runs a web server until stop.
 func webServer(t *testing.T, ip string, port int) (stop func()) {
 	t.Helper()
-	l, err := net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.Listen("tcp", net.JoinHostPort(ip, strconv.Itoa(port))))(t)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "well") }), ReadHeaderTimeout: time.Second}
 	done := make(chan struct{})
 	go func() {
@@ -167,161 +157,44 @@ func stayWarm(all []contestant, span time.Duration) {
 }
 
 // run starts a program that ends with the test.
-func run(t *testing.T, name string, command ...string) {
-	t.Helper()
-	cmd := exec.Command(command[0], command[1:]...)
-	out, err := os.Create(filepath.Join(t.TempDir(), name+".log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Signal(os.Interrupt)
-		ended := time.AfterFunc(10*time.Second, func() { _ = cmd.Process.Kill() })
-		_ = cmd.Wait()
-		ended.Stop()
-		if t.Failed() {
-			text, _ := os.ReadFile(out.Name())
-			t.Logf("%s:\n%.3000s", name, text)
-		}
-		_ = out.Close()
-	})
-}
+func run(t *testing.T, command ...string) { lab.Local(t).Spawn(t, lab.Command{Argv: command}) }
 
-func post(t *testing.T, url, body string) {
-	t.Helper()
-	res, err := http.Post(url, "application/json", strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	if raw, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %d %s", url, res.StatusCode, raw)
-	}
-}
-
-// startWitnesses builds and runs three witnesses that check as often as PowerDNS does.
-func startWitnesses(t *testing.T, port int) (servers []string, api string) {
-	dir := t.TempDir()
-	build := exec.Command("go", "build", "-o", dir, "./cmd/witnessd")
-	build.Dir = "../.."
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	peers := fmt.Sprintf("{w1: 127.0.0.1:%d, w2: 127.0.0.1:%d, w3: 127.0.0.1:%d}", ports.Port(t), ports.Port(t), ports.Port(t))
-	for i, peer := range strings.Split(strings.Trim(peers, "{}"), ", ") {
-		name, listen, _ := strings.Cut(peer, ": ")
-		web, answers := ports.Port(t), ports.Port(t)
-		conf := write(t, dir, name+".yaml", fmt.Sprintf(`
-node: %s
-data: %s/%s
-clear: [peer, http, etcd]
-peers: %s
-peer: {listen: "%s"}
-http: {listen: "127.0.0.1:%d"}
-dns: {listen: "127.0.0.1:%d", rate_limit: 0}
-`, name, dir, name, peers, listen, web, answers))
-		run(t, name, filepath.Join(dir, "witnessd"), "--config", conf)
-		servers = append(servers, fmt.Sprintf("127.0.0.1:%d", answers))
-		if i == 0 {
-			api = fmt.Sprintf("http://127.0.0.1:%d", web)
-		}
-	}
-	config := fmt.Sprintf(`
+// startWitnesses runs three witnesses that check as often as PowerDNS does.
+func startWitnesses(t *testing.T, port int) *lab.Trio {
+	trio := lab.Loopback(t).Witnesses(t, lab.Setup{Config: `dns: {listen: "$IP:5353", rate_limit: 0}`})
+	trio.Apply(t, fmt.Sprintf(`
 zones: [{name: %s, ns: [{name: ns1, address: 127.0.0.1}]}]
 pools:
 - name: www
   zone: %s
   check: {kind: http, port: %d, interval: 1s, fall: 1, rise: 1}
   targets: [{name: a, addresses: [%s], level: 1}, {name: b, addresses: [%s], level: 2}]
-`, Apex, Apex, port, first, second)
-	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		req, err := http.NewRequest(http.MethodPut, api+"/v1/config?by=bench", bytes.NewReader([]byte(config)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		req.Header.Set("Content-Type", "application/yaml")
-		res, err := http.DefaultClient.Do(req)
-		if err == nil {
-			raw, _ := io.ReadAll(res.Body)
-			_ = res.Body.Close()
-			if res.StatusCode == http.StatusOK {
-				return servers, api
-			}
-			err = fmt.Errorf("%d %s", res.StatusCode, raw)
-		}
-		if time.Since(began) > bound {
-			t.Fatalf("the witnesses take no configuration: %v", err)
-		}
-	}
+`, Apex, Apex, port, first, second))
+	return trio
 }
 
 // failoverGdnsd checks every 2 s, the shortest interval that it takes, with all thresholds at 1.
-func failoverGdnsd(t *testing.T, port int) (adminState, addr string) {
-	dir, listen := t.TempDir(), ports.Port(t)
-	write(t, dir, "etc/zones/bench.test", ZoneText()+"www 5 DYNA simplefo!web\n")
-	write(t, dir, "etc/config", fmt.Sprintf(`options => {
-	listen => 127.0.0.1:%d, run_dir => %s/run, state_dir => %s/state, udp_threads => 1, tcp_threads => 1,
-}
+func failoverGdnsd(t *testing.T, port int) (state, addr string) {
+	listen := ports.Port(t)
+	p := lab.Gdnsd(t, listen, fmt.Sprintf(`
 service_types => { web => { plugin => tcp_connect, port => %d, interval => 2, timeout => 1, up_thresh => 1, ok_thresh => 1, down_thresh => 1 } }
 plugins => { simplefo => { web => { service_types => web, primary => %s, secondary => %s } } }
-`, listen, dir, dir, port, first, second))
-	for _, sub := range []string{"run", "state"} {
-		if err := os.MkdirAll(filepath.Join(dir, sub), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	run(t, "gdnsd", "gdnsd", "-c", dir+"/etc", "start")
-	return dir + "/state/admin_state", fmt.Sprintf("127.0.0.1:%d", listen)
+`, port, first, second), lab.Files{"zones/bench.test": ZoneText() + "www 5 DYNA simplefo!web\n"})
+	return p.Dir + "/state", fmt.Sprintf("127.0.0.1:%d", listen)
 }
 
 // failoverPowerDNS checks every second by its Lua records.
 func failoverPowerDNS(t *testing.T, port int) string {
-	dir, listen := t.TempDir(), ports.Port(t)
+	listen := ports.Port(t)
 	lua := fmt.Sprintf("www 5 IN LUA A \"ifurlup('http://%s:%d/', {{'%s'}, {'%s'}})\"\n", strings.TrimSuffix(watch, "."), port, first, second)
-	zone := write(t, dir, "zone", ZoneText()+lua)
-	write(t, dir, "named.conf", fmt.Sprintf("zone \"bench.test\" { type master; file %q; };\n", zone))
-	write(t, dir, "pdns.conf", fmt.Sprintf(`
-launch=bind
-bind-config=%s/named.conf
-enable-lua-records=yes
-lua-health-checks-interval=1
-local-address=127.0.0.1
-local-port=%d
-socket-dir=%s
-daemon=no
-guardian=no
-webserver=no
-`, dir, listen, dir))
-	run(t, "powerdns", "pdns_server", "--config-dir="+dir)
+	lab.PowerDNS(t, listen, "launch=bind\nbind-config=DIR/named.conf\nenable-lua-records=yes\nlua-health-checks-interval=1\nwebserver=no\n",
+		lab.Files{"zone": ZoneText() + lua, "named.conf": `zone "bench.test" { type master; file "DIR/zone"; };`})
 	return fmt.Sprintf("127.0.0.1:%d", listen)
 }
 
 // plainUnbound is a resolver with default settings in front of one server.
 func plainUnbound(t *testing.T, upstream string) string {
-	dir, port := t.TempDir(), ports.Port(t)
-	conf := write(t, dir, "unbound.conf", fmt.Sprintf(`
-server:
-	interface: 127.0.0.1
-	port: %d
-	username: ""
-	chroot: ""
-	directory: %q
-	pidfile: "pid"
-	use-syslog: no
-	do-daemonize: no
-	do-not-query-localhost: no
-	local-zone: "test." nodefault
-	module-config: "iterator"
-remote-control:
-	control-enable: no
-stub-zone:
-	name: %q
-	stub-addr: %s
-`, port, dir, Apex, strings.Replace(upstream, ":", "@", 1)))
-	run(t, "unbound", "unbound", "-d", "-c", conf)
+	port := ports.Port(t)
+	lab.Unbound(t, port, Apex, upstream, "module-config: iterator", nil)
 	return fmt.Sprintf("127.0.0.1:%d", port)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // Programs with a library that follows the name. For each connection to their port 7 they tell which server they get to.
@@ -84,17 +85,12 @@ func connect(ip string) string {
 
 // startPostgres runs a real database at one address.
 func startPostgres(t *testing.T, ip string) {
-	bin, err := lab.PostgreSQL()
-	if err != nil {
-		t.Fatal(err)
-	}
+	bin := lab.PostgreSQL(t)
 	dir, err := os.MkdirTemp("", "followers") // that of the test is closed to other users
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	sh(t, "chown postgres "+dir)
-	run(t, "postgres", "setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "sh", "-ec", `cd $1; $0/initdb -N -A trust -D data
+	run(t, "setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "sh", "-ec", `cd $1; $0/initdb -N -A trust -D data
 echo host all all 0.0.0.0/0 trust >data/pg_hba.conf
 exec $0/postgres -D data -c listen_addresses=$2 -c unix_socket_directories= -c fsync=off`, bin, dir, ip)
 	if !until(followLimit, func() bool { return connect(ip) == ip }) {

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"quorate/test/lab"
 )
 
 // follower is a program that follows the name.
@@ -139,8 +141,8 @@ stream { resolver %s; server { listen %s:5432; set $db %s; proxy_pass $db:5432; 
 	}
 	for how, more := range map[string]string{"": "", ", failover SERVFAIL": "{\nfailover SERVFAIL\n}"} {
 		ip := next()
-		conf := write(l.t, l.t.TempDir(), "Corefile", fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n", ip, servers("IP", " "), more)) // as in Kubernetes
-		run(l.t, "coredns", os.Getenv(coreDNSVariable), "-conf", conf)
+		conf := lab.Write(l.t, l.t.TempDir(), "Corefile", fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n", ip, servers("IP", " "), more)) // as in Kubernetes
+		run(l.t, os.Getenv(coreDNSVariable), "-conf", conf)
 		out = append(out, follower{"CoreDNS " + coreDNSVersion + how, func() string { return lookUp(ip + ":53") }})
 	}
 	return out
@@ -151,8 +153,8 @@ const coreDNSVersion = "1.15.0"
 // buildCoreDNS builds it with the three plugins that count here: Debian has no package of it.
 func buildCoreDNS(t *testing.T) string {
 	dir := t.TempDir()
-	write(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
-	write(t, dir, "main.go", strings.ReplaceAll(`package main
+	lab.Write(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
+	lab.Write(t, dir, "main.go", strings.ReplaceAll(`package main
 import ("@/coremain"; _ "@/plugin/bind"; _ "@/plugin/cache"; _ "@/plugin/forward")
 func main() { coremain.Run() }`, "@", "github.com/coredns/coredns"))
 	sh(t, "go build -C "+dir+" -mod=mod -o coredns .")
@@ -169,8 +171,8 @@ func (l *followLab) inRoot(name, folder, resolver string, files map[string]strin
 	n := 0
 	for file, text := range files {
 		n++
-		from := write(l.t, dir, strconv.Itoa(n), text)
-		_ = os.Chmod(from, 0o644)
+		from := lab.Write(l.t, dir, strconv.Itoa(n), text)
+
 		if strings.HasPrefix(file, "/tmp/") {
 			script += "cp " + from + " " + folder + file + "\n"
 		} else {
@@ -178,5 +180,5 @@ func (l *followLab) inRoot(name, folder, resolver string, files map[string]strin
 		}
 	}
 	script += "exec chroot " + folder + ` "$@"`
-	run(l.t, strings.ReplaceAll(name, " ", "-"), append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...)...)
+	lab.Local(l.t).Spawn(l.t, lab.Command{Name: name, Dir: "/", Argv: append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...)})
 }

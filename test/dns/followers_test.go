@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"quorate/dnsfailover"
+	"quorate/test/must"
 )
 
 const (
@@ -39,10 +40,7 @@ func TestFollowers(t *testing.T) {
 		if chosen == "" {
 			t.Skipf("set %s to answers, last-good for one: it takes the programs of two Debians", chosenVariable)
 		}
-		self, err := os.Executable()
-		if err != nil {
-			t.Fatal(err)
-		}
+		self := must.Get(os.Executable())(t)
 		roots := make([]string, 0, 2)
 		for _, suite := range []string{"bookworm", "trixie"} {
 			roots = append(roots, suite+"="+followerRoot(t, suite))
@@ -145,10 +143,7 @@ type followLab struct {
 
 func (l *followLab) witness(ip string) *dnsfailover.StaticSource {
 	source := new(dnsfailover.StaticSource)
-	server, err := dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{ip + ":53"}, Source: source, RateLimit: 200})
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{ip + ":53"}, Source: source, RateLimit: 200}))(l.t)
 	go func() { _ = server.Run(l.t.Context()) }()
 	<-server.Ready()
 	return source
@@ -172,10 +167,7 @@ func (l *followLab) show(c dnsfailover.ClusterView) {
 		c.Members[0].Fenced = true
 	}
 	zone := dnsfailover.ZoneSpec{Name: Apex, NS: []dnsfailover.NameServer{{Name: "ns1", Addrs: []netip.Addr{netip.MustParseAddr(witnessAddrs[0])}}}}
-	view, err := dnsfailover.Build(l.index, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{c})
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	view := must.Get(dnsfailover.Build(l.index, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{c}))(l.t)
 	for _, w := range l.witnesses {
 		w.Set(view)
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 const child = "child." + Apex
@@ -28,9 +30,7 @@ func TestLeavingDNSSEC(t *testing.T) {
 		if keys[i], err = dnsfailover.NewSigningKey(zone, true); err == nil {
 			ds[i], err = keys[i].DS(zone)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 	}
 	record := func(name string, typ uint16, value string) dnsfailover.RRset {
 		return dnsfailover.RRset{Name: name, Type: typ, TTL: 5, Values: []string{value}}
@@ -41,9 +41,7 @@ func TestLeavingDNSSEC(t *testing.T) {
 			Name: zone, Keys: keys, SignedAt: time.Now(), Records: append(records, record("h1", dns.TypeA, "192.0.2.11")),
 			NS: []dnsfailover.NameServer{{Name: "ns." + zone, Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
 		}}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 		source := new(dnsfailover.StaticSource)
 		source.Set(view)
 		return runServer(t, dnsfailover.Config{Source: source})
@@ -56,7 +54,7 @@ func TestLeavingDNSSEC(t *testing.T) {
 	signed, unsigned := serve(child, []dnsfailover.SigningKey{ending}), serve(child, nil)
 
 	parts := strings.Fields(ds[1]) // name ttl class DS tag algorithm digest-type digest
-	anchor := write(t, t.TempDir(), "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", child, parts[4], parts[5], parts[6], parts[7]))
+	anchor := lab.Write(t, t.TempDir(), "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", child, parts[4], parts[5], parts[6], parts[7]))
 	for typ, want := range map[string]string{"CDS": "0 0 0 00", "CDNSKEY": "0 3 0 AA=="} { // RFC 8078 section 4, with its errata
 		out, err := exec.Command("delv", "@127.0.0.1", "-p", fmt.Sprint(signed.Port()), "-a", anchor, "+root="+child, child, typ).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "fully validated") || !strings.Contains(string(out), typ+"\t"+want) {

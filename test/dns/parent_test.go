@@ -10,6 +10,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/dnsfailover/parent"
+	"quorate/test/must"
 )
 
 // TestParents asks a parent zone that NSD and Knot serve whether it names a key.
@@ -18,14 +19,8 @@ func TestParents(t *testing.T) {
 	var ds []string
 	var keys []dnsfailover.SigningKey
 	for range 2 {
-		key, err := dnsfailover.NewSigningKey(child, true)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := key.DS(child)
-		if err != nil {
-			t.Fatal(err)
-		}
+		key := must.Get(dnsfailover.NewSigningKey(child, true))(t)
+		text := must.Get(key.DS(child))(t)
 		ds, keys = append(ds, text), append(keys, key)
 	}
 	both, one := startNSD(t, child+" 300 IN NS ns.elsewhere.example.", ds[0], ds[1]), startKnot(t, child+" 300 IN NS ns.elsewhere.example.", ds[0])

@@ -3,13 +3,10 @@
 package dns
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +15,8 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -54,13 +53,13 @@ func TestSecondaries(t *testing.T) {
 		source.Set(changedView(t, index, rnd))
 		if index%50 == 0 {
 			for _, s := range secondaries {
-				waitSerial(t, s, uint32(index))
+				waitZone(t, s, Apex, uint32(index))
 			}
 		}
 	}
 	ours := zoneFrom(t, master, true)
 	for _, s := range secondaries {
-		waitSerial(t, s, changes)
+		waitZone(t, s, Apex, changes)
 		if got := zoneFrom(t, s.addr, false); !slices.Equal(got, ours) {
 			t.Errorf("%s serves\n%s\nwe serve\n%s", s.name, strings.Join(got, "\n"), strings.Join(ours, "\n"))
 		}
@@ -89,10 +88,7 @@ func changedView(t *testing.T, index uint64, rnd *rand.Rand) *dnsfailover.View {
 			})
 		}
 	}
-	view, err := dnsfailover.Build(index, []dnsfailover.ZoneSpec{zone}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := must.Get(dnsfailover.Build(index, []dnsfailover.ZoneSpec{zone}, nil))(t)
 	return view
 }
 
@@ -100,97 +96,69 @@ func changedView(t *testing.T, index uint64, rnd *rand.Rand) *dnsfailover.View {
 func runServer(t *testing.T, cfg dnsfailover.Config) netip.AddrPort {
 	t.Helper()
 	cfg.Addrs = []string{"127.0.0.1:0"}
-	s, err := dnsfailover.NewServer(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
+	s := must.Get(dnsfailover.NewServer(cfg))(t)
+	must.Run(t, s.Run)
 	<-s.Ready()
 	return s.Addrs()[0]
 }
 
-// knotSecondary runs Knot as a secondary of the given zones, or of Apex.
-func knotSecondary(t *testing.T, port int, master netip.AddrPort, zones ...string) *server {
-	dir := t.TempDir()
-	var list strings.Builder
-	for _, zone := range orApex(zones) {
-		fmt.Fprintf(&list, "  - domain: %s\n    storage: %s\n    master: quorate\n    acl: [notify, look]\n", zone, dir)
-	}
-	conf := write(t, dir, "knot.conf", fmt.Sprintf(`
-server:
-    listen: 127.0.0.1@%d
-    rundir: %s
-    udp-workers: 1
-    tcp-workers: 1
-    background-workers: 1
-    pidfile: %s/pid
-database:
-    storage: %s/db
-log:
-  - target: stderr
-    any: info
-key:
-  - id: %s
+// knotFollows is the part of Knot's configuration by which it follows us.
+func knotFollows(master netip.AddrPort) string {
+	return fmt.Sprintf(`key:
+  - id: %[1]s
     algorithm: hmac-sha256
-    secret: %s
+    secret: %[2]s
 remote:
   - id: quorate
-    address: 127.0.0.1@%d
-    key: %s
+    address: 127.0.0.1@%[3]d
+    key: %[1]s
 acl:
   - id: notify
     address: 127.0.0.1
-    key: %s
+    key: %[1]s
     action: notify
   - id: look
     address: 127.0.0.1
     action: transfer
-zone:
-%s`, port, dir, dir, dir, keyName, keySecret, master.Port(), keyName, keyName, &list))
-	return start(t, "knot", port, nil, "knotd", "-c", conf, "-s", dir+"/control")
+`, keyName, keySecret, master.Port())
+}
+
+// knotSecondary runs Knot as a secondary of the given zones, or of Apex.
+func knotSecondary(t *testing.T, port int, master netip.AddrPort, zones ...string) *server {
+	conf := knotFollows(master) + "zone:\n"
+	for _, zone := range orApex(zones) {
+		conf += fmt.Sprintf("  - domain: %s\n    storage: DIR\n    master: quorate\n    acl: [notify, look]\n", zone)
+	}
+	return answering(t, "knot", port, lab.Knot(t, port, conf, nil))
 }
 
 // nsdSecondary runs NSD as a secondary of the given zones, or of Apex.
 func nsdSecondary(t *testing.T, port int, master netip.AddrPort, zones ...string) *server {
-	dir := t.TempDir()
-	var list strings.Builder
-	for _, zone := range orApex(zones) {
-		fmt.Fprintf(&list, "zone:\n\tname: %q\n\trequest-xfr: 127.0.0.1@%d %s\n\tallow-notify: 127.0.0.1 %s\n\tprovide-xfr: 127.0.0.1 NOKEY\n",
-			strings.TrimSuffix(zone, "."), master.Port(), keyName, keyName)
-	}
-	conf := write(t, dir, "nsd.conf", fmt.Sprintf(`
-server:
-	ip-address: 127.0.0.1
-	port: %d
-	server-count: 1
-	username: ""
-	chroot: ""
-	database: ""
-	zonesdir: %q
-	zonelistfile: %q
-	xfrdfile: %q
-	xfrdir: %q
-	pidfile: %q
-	verbosity: 1
+	conf := fmt.Sprintf(`	verbosity: 1
 	minimal-responses: yes
 	xfrd-reload-timeout: 0
-	rrl-ratelimit: 0
-remote-control:
-	control-enable: no
 key:
 	name: %q
 	algorithm: hmac-sha256
 	secret: %q
-%s`, port, dir, dir+"/list", dir+"/xfrd", dir, dir+"/pid", keyName, keySecret, &list))
-	return start(t, "nsd", port, nil, "nsd", "-d", "-c", conf)
+`, keyName, keySecret)
+	for _, zone := range orApex(zones) {
+		conf += fmt.Sprintf("zone:\n\tname: %q\n\trequest-xfr: 127.0.0.1@%d %s\n\tallow-notify: 127.0.0.1 %[3]s\n\tprovide-xfr: 127.0.0.1 NOKEY\n",
+			strings.TrimSuffix(zone, "."), master.Port(), keyName)
+	}
+	return answering(t, "nsd", port, lab.NSD(t, port, conf, nil))
+}
+
+// bindSecondary runs BIND as a secondary of Apex.
+func bindSecondary(t *testing.T, port int, master netip.AddrPort) *server {
+	return answering(t, "bind", port, lab.BIND(t, port, fmt.Sprintf(`key %[1]q { algorithm hmac-sha256; secret %[2]q; };
+zone %[3]q {
+	type secondary;
+	file "zone";
+	primaries { 127.0.0.1 port %[4]d key %[1]q; };
+	allow-notify { key %[1]q; };
+};
+`, keyName, keySecret, Apex, master.Port())))
 }
 
 func orApex(zones []string) []string {
@@ -200,28 +168,12 @@ func orApex(zones []string) []string {
 	return zones
 }
 
-// waitSerial waits until a server has the zone Apex with at least this serial.
-func waitSerial(t *testing.T, s *server, serial uint32) {
-	t.Helper()
-	waitZone(t, s, Apex, serial)
-}
-
+// waitZone waits until a server has a zone with at least this serial.
 func waitZone(t *testing.T, s *server, zone string, serial uint32) {
 	t.Helper()
-	client := &dns.Client{Timeout: time.Second}
-	var last any
-	for began := time.Now(); time.Since(began) < bound; time.Sleep(20 * time.Millisecond) {
-		reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(zone, dns.TypeSOA), s.addr.String())
-		last = err
-		if err == nil && len(reply.Answer) == 1 {
-			got := reply.Answer[0].(*dns.SOA).Serial
-			if got >= serial {
-				return
-			}
-			last = got
-		}
-	}
-	t.Fatalf("%s has serial %v of %s, not %d, after %s", s.name, last, zone, serial, bound)
+	s.wait(t, bound, zone, dns.TypeSOA, func(reply *dns.Msg) bool {
+		return len(reply.Answer) == 1 && reply.Answer[0].(*dns.SOA).Serial >= serial
+	})
 }
 
 // zoneFrom takes a zone from a server, in the order of its text.
@@ -233,10 +185,7 @@ func zoneFrom(t *testing.T, addr netip.AddrPort, signed bool) []string {
 		tr.TsigSecret = map[string]string{keyName + ".": keySecret}
 		m.SetTsig(keyName+".", dns.HmacSHA256, 300, time.Now().Unix())
 	}
-	ch, err := tr.In(m, addr.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	ch := must.Get(tr.In(m, addr.String()))(t)
 	var out []string
 	for envelope := range ch {
 		if envelope.Error != nil {
@@ -255,14 +204,11 @@ func compareZones(t *testing.T, s *server, ours []string) {
 	t.Helper()
 	dir := t.TempDir()
 	theirs := zoneFrom(t, s.addr, false)
-	a := write(t, dir, "ours", strings.Join(slices.Compact(slices.Clone(ours)), "\n")+"\n")
-	b := write(t, dir, s.name, strings.Join(slices.Compact(theirs), "\n")+"\n")
+	a := lab.Write(t, dir, "ours", strings.Join(slices.Compact(slices.Clone(ours)), "\n")+"\n")
+	b := lab.Write(t, dir, s.name, strings.Join(slices.Compact(theirs), "\n")+"\n")
 	out, err := exec.Command("ldns-compare-zones", "-a", "-e", a, b).CombinedOutput()
 	if err != nil {
 		t.Errorf("ldns-compare-zones of %s: %v\n%s", s.name, err, out)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "ours")); err != nil {
-		t.Fatal(err)
 	}
 }
 

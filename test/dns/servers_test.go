@@ -3,12 +3,11 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -18,6 +17,8 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -39,7 +40,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve runs our server until standard input ends: everything is on as shipped,
+// serve runs our server until it is killed: everything is on as shipped,
 // with a rate limit that counts but is never reached.
 func serve(addr string) error {
 	source := new(dnsfailover.StaticSource)
@@ -61,28 +62,18 @@ func serve(addr string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin)
-		cancel()
-	}()
+
 	if rate, _ := strconv.Atoi(os.Getenv(changesVariable)); rate > 0 {
 		go func() {
-			tick := time.NewTicker(time.Second / time.Duration(rate))
-			defer tick.Stop()
-			for index := uint64(2); ; index++ {
-				select {
-				case <-ctx.Done():
-					return
-				case <-tick.C:
-				}
+			for index, tick := uint64(2), time.Tick(time.Second/time.Duration(rate)); ; index++ {
+				<-tick
 				if view, err := ourView(index, keys...); err == nil {
 					source.Set(view)
 				}
 			}
 		}()
 	}
-	return server.Run(ctx)
+	return server.Run(context.Background())
 }
 
 // ourView is the zone that the others read from a file; h0 carries the index in
@@ -117,140 +108,48 @@ type server struct {
 	pid  int
 }
 
-// start runs a command pinned to CPU 0 and waits until it answers.
-func start(t *testing.T, name string, port int, env []string, command ...string) *server {
+// answering waits until a server that was started answers for our zone.
+func answering(t *testing.T, name string, port int, p *lab.Process) *server {
 	t.Helper()
-	cmd := exec.Command("taskset", append([]string{"-c", "0"}, command...)...)
-	cmd.Env = append(os.Environ(), env...)
-	logFile, err := os.Create(filepath.Join(t.TempDir(), name+".log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Stdout, cmd.Stderr = logFile, logFile
-	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = stdin.Close()
-		_ = cmd.Process.Signal(os.Interrupt)
-		ended := make(chan struct{})
-		go func() {
-			_ = cmd.Wait()
-			close(ended)
-		}()
-		select {
-		case <-ended:
-		case <-time.After(5 * time.Second):
-			_ = cmd.Process.Kill()
-			<-ended
-		}
-		_ = logFile.Close()
+	s := &server{name: name, addr: loopback(port), pid: p.PID}
+	s.wait(t, time.Minute, "h1."+Apex, dns.TypeA, func(reply *dns.Msg) bool { return len(reply.Answer) == 1 })
+	return s
+}
+
+// wait waits for an answer that is as wanted.
+func (s *server) wait(t *testing.T, bound time.Duration, name string, typ uint16, want func(*dns.Msg) bool) {
+	t.Helper()
+	lab.Wait(t, bound, s.name+" to answer for "+name, func(context.Context) error {
+		reply, _, err := (&dns.Client{Timeout: time.Second}).Exchange(new(dns.Msg).SetQuestion(name, typ), s.addr.String())
+		return cmp.Or(err, lab.Unless(err == nil && want(reply), reply))
 	})
-	s := &server{name: name, addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port)), pid: cmd.Process.Pid}
-	client := &dns.Client{Timeout: time.Second}
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		reply, _, err := client.Exchange(new(dns.Msg).SetQuestion("h1."+Apex, dns.TypeA), s.addr.String())
-		if err == nil && len(reply.Answer) == 1 {
-			return s
-		}
-		if time.Since(began) > time.Minute {
-			text, _ := os.ReadFile(logFile.Name())
-			t.Fatalf("%s does not answer: %v\n%s", name, err, text)
-		}
-	}
 }
 
 func startOurs(t *testing.T, changes int, env ...string) *server {
 	port := ports.Port(t)
-	exe, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return start(t, "quorate", port, append(env,
-		fmt.Sprintf("%s=127.0.0.1:%d", serverVariable, port), fmt.Sprintf("%s=%d", changesVariable, changes),
-	), exe)
+	exe := must.Get(os.Executable())(t)
+	env = append(env, fmt.Sprintf("%s=127.0.0.1:%d", serverVariable, port), fmt.Sprintf("%s=%d", changesVariable, changes))
+	return answering(t, "quorate", port, lab.Local(t).Spawn(t, lab.Command{Env: env, Argv: []string{"taskset", "-c", "0", exe}}))
 }
 
-// write puts a file with the given text into dir.
-func write(t *testing.T, dir, name, text string) string {
-	t.Helper()
-	path := filepath.Join(dir, name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	return path
+// zoneFile is our zone with more lines.
+func zoneFile(more []string) lab.Files {
+	return lab.Files{"zone": ZoneText() + strings.Join(more, "\n") + "\n"}
 }
 
 func startNSD(t *testing.T, more ...string) *server {
-	dir, port := t.TempDir(), ports.Port(t)
-	write(t, dir, "zone", ZoneText()+strings.Join(more, "\n")+"\n")
-	conf := write(t, dir, "nsd.conf", fmt.Sprintf(`
-server:
-	ip-address: 127.0.0.1
-	port: %d
-	server-count: 1
-	username: ""
-	chroot: ""
-	database: ""
-	zonesdir: %q
-	zonelistfile: %q
-	xfrdfile: %q
-	xfrdir: %q
-	pidfile: %q
-	rrl-ratelimit: 0
-remote-control:
-	control-enable: no
-zone:
-	name: %q
-	zonefile: "zone"
-`, port, dir, dir+"/list", dir+"/xfrd", dir, dir+"/pid", strings.TrimSuffix(Apex, ".")))
-	return start(t, "nsd", port, nil, "nsd", "-d", "-c", conf)
+	port := ports.Port(t)
+	return answering(t, "nsd", port, lab.NSD(t, port, "zone:\n\tname: bench.test\n\tzonefile: zone", zoneFile(more)))
 }
 
 func startKnot(t *testing.T, more ...string) *server {
-	dir, port := t.TempDir(), ports.Port(t)
-	write(t, dir, "zone", ZoneText()+strings.Join(more, "\n")+"\n")
-	conf := write(t, dir, "knot.conf", fmt.Sprintf(`
-server:
-    listen: 127.0.0.1@%d
-    rundir: %s
-    udp-workers: 1
-    tcp-workers: 1
-    background-workers: 1
-    pidfile: %s/pid
-database:
-    storage: %s/db
-log:
-  - target: stderr
-    any: warning
-zone:
-  - domain: %s
-    storage: %s
-    file: zone
-`, port, dir, dir, dir, Apex, dir))
-	return start(t, "knot", port, nil, "knotd", "-c", conf, "-s", dir+"/control")
+	port := ports.Port(t)
+	return answering(t, "knot", port, lab.Knot(t, port, "zone:\n  - domain: bench.test\n    storage: DIR\n    file: zone\n", zoneFile(more)))
 }
 
 func startGdnsd(t *testing.T) *server {
-	dir, port := t.TempDir(), ports.Port(t)
-	write(t, dir, "etc/zones/bench.test", ZoneText())
-	write(t, dir, "etc/config", fmt.Sprintf(`options => {
-	listen => 127.0.0.1:%d, run_dir => %s/run, state_dir => %s/state, udp_threads => 1, tcp_threads => 1,
-}
-`, port, dir, dir))
-	for _, sub := range []string{"run", "state"} {
-		if err := os.MkdirAll(filepath.Join(dir, sub), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return start(t, "gdnsd", port, nil, "gdnsd", "-c", dir+"/etc", "start")
+	port := ports.Port(t)
+	return answering(t, "gdnsd", port, lab.Gdnsd(t, port, "", lab.Files{"zones/bench.test": ZoneText()}))
 }
 
 // busy returns the processor time that a server, its threads and its children have
@@ -265,10 +164,7 @@ func (s *server) busy(t *testing.T) time.Duration {
 			if err != nil {
 				continue // the thread has ended
 			}
-			ns, err := strconv.ParseInt(strings.Fields(string(raw))[0], 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
+			ns := must.Get(strconv.ParseInt(strings.Fields(string(raw))[0], 10, 64))(t)
 			sum += time.Duration(ns)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/zone/view"
 )
@@ -61,10 +62,7 @@ func TestUpdates(t *testing.T) {
 	addr := runServer(t, dnsfailover.Config{Source: source, Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}, Write: writer.Write}})
 	lookup := func(name string, typ uint16) string {
 		t.Helper()
-		reply, err := dns.Exchange(new(dns.Msg).SetQuestion(name+"."+Apex, typ), addr.String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		reply := must.Get(dns.Exchange(new(dns.Msg).SetQuestion(name+"."+Apex, typ), addr.String()))(t)
 		var out []string
 		for _, rr := range reply.Answer {
 			out = append(out, strings.SplitN(rr.String(), "\t", 5)[4])

@@ -13,6 +13,8 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -42,23 +44,15 @@ func signedView(t *testing.T, keys []dnsfailover.SigningKey) *dnsfailover.View {
 	view, err := dnsfailover.Build(9, []dnsfailover.ZoneSpec{zone}, []dnsfailover.ClusterView{{
 		Name: "pg", Zone: Apex, Epoch: 3, Primary: &pg1, Members: []dnsfailover.Target{pg1, pg2},
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	return view
 }
 
 // TestValidators lets delv and unbound judge each kind of answer, and ldns-verify-zone
 // the zone as a whole, for one key and for two.
 func TestValidators(t *testing.T) {
-	csk, err := dnsfailover.NewSigningKey(Apex, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	zsk, err := dnsfailover.NewSigningKey(Apex, false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	csk := must.Get(dnsfailover.NewSigningKey(Apex, true))(t)
+	zsk := must.Get(dnsfailover.NewSigningKey(Apex, false))(t)
 	for name, keys := range map[string][]dnsfailover.SigningKey{"one key": {csk}, "two keys": {csk, zsk}} {
 		t.Run(name, func(t *testing.T) { validators(t, csk, keys) })
 	}
@@ -71,13 +65,10 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 		Source:   source,
 		Transfer: dnsfailover.Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
 	})
-	ds, err := csk.DS(Apex)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ds := must.Get(csk.DS(Apex))(t)
 	dir := t.TempDir()
 	parts := strings.Fields(ds) // name ttl class DS tag algorithm digest-type digest
-	anchor := write(t, dir, "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", Apex, parts[4], parts[5], parts[6], parts[7]))
+	anchor := lab.Write(t, dir, "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", Apex, parts[4], parts[5], parts[6], parts[7]))
 	resolver := startUnbound(t, addr, ds)
 	for _, tt := range []struct {
 		name  string
@@ -141,7 +132,7 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 		}
 	}
 	zone := strings.Join(zoneFrom(t, addr, false), "\n") + "\n"
-	file := write(t, dir, "zone", zone)
+	file := lab.Write(t, dir, "zone", zone)
 	if out, err := exec.Command("ldns-verify-zone", file).CombinedOutput(); err != nil {
 		t.Errorf("ldns-verify-zone: %v\n%s\n%s", err, out, zone)
 	}
@@ -151,28 +142,6 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 // its configuration.
 func startUnbound(t *testing.T, upstream netip.AddrPort, ds string, more ...string) netip.AddrPort {
 	t.Helper()
-	dir, port := t.TempDir(), ports.Port(t)
-	write(t, dir, "ds", ds+"\n")
-	conf := write(t, dir, "unbound.conf", fmt.Sprintf(`
-server:
-	interface: 127.0.0.1
-	port: %d
-	username: ""
-	chroot: ""
-	directory: %q
-	pidfile: "pid"
-	use-syslog: no
-	do-daemonize: no
-	do-not-query-localhost: no
-	local-zone: "test." nodefault
-	module-config: "validator iterator"
-	trust-anchor-file: "ds"
-	val-log-level: 2
-remote-control:
-	control-enable: no
-stub-zone:
-	name: %q
-	stub-addr: 127.0.0.1@%d
-%s`, port, dir, Apex, upstream.Port(), strings.Join(more, "")))
-	return start(t, "unbound", port, nil, "unbound", "-d", "-c", conf).addr
+	port, conf := ports.Port(t), "\tmodule-config: \"validator iterator\"\n\ttrust-anchor-file: ds\n\tval-log-level: 2\n"+strings.Join(more, "")
+	return answering(t, "unbound", port, lab.Unbound(t, port, Apex, upstream.String(), conf, lab.Files{"ds": ds + "\n"})).addr
 }

@@ -22,37 +22,27 @@ const (
 // write that a survivor takes: its process killed, and its host gone silently.
 func benchFailover(t *testing.T, l *lab.Lab, sides [2]*cluster, deaths int) {
 	t.Helper()
-	tuned := etcdServers(t, l, "f", 50, "--heartbeat-interval", "20", "--election-timeout", "200")
-	var killed, vanished, killedTuned, vanishedTuned times
+	all, notes := sides[:], []string{1: "etcd default", 2: "etcd tuned 20/200 ms"}
+	if lab.Against() == "" {
+		all = append(all, &cluster{l.Etcd(t, "f", 50, "--heartbeat-interval", "20", "--election-timeout", "200"), t})
+	} else {
+		notes[1] = "and so has the peer"
+	}
+	var killed, vanished [3][]time.Duration
 	for round := range deaths {
 		phase := rand.N(300 * time.Millisecond)
-		for _, s := range []struct {
-			c    *cluster
-			into []*times
-			gone []*times
-			side int
-		}{
-			{sides[0], []*times{&killed, &killedTuned}, []*times{&vanished, &vanishedTuned}, 0},
-			{sides[1], []*times{&killed}, []*times{&vanished}, 1},
-			{tuned, []*times{&killedTuned}, []*times{&vanishedTuned}, 1},
-		} {
-			d := s.c.outage(phase, false)
-			for _, m := range s.into {
-				m[s.side] = append(m[s.side], d)
-			}
-			if round%3 != 0 {
-				continue
-			}
-			d = s.c.outage(phase, true)
-			for _, m := range s.gone {
-				m[s.side] = append(m[s.side], d)
+		for i, c := range all {
+			killed[i] = append(killed[i], c.outage(phase, false))
+			if round%3 == 0 {
+				vanished[i] = append(vanished[i], c.outage(phase, true))
 			}
 		}
 	}
-	killed.publish(t, "etcd-leader-killed", "to the first write; ours heartbeat 300 ms, etcd default", 50, 100)
-	killedTuned.publish(t, "etcd-leader-killed-tuned", "to the first write; ours heartbeat 300 ms, etcd tuned 20/200 ms", 50, 100)
-	vanished.publish(t, "etcd-leader-vanished", "to the first write; ours heartbeat 300 ms, etcd default", 50, 100)
-	vanishedTuned.publish(t, "etcd-leader-vanished-tuned", "to the first write; ours heartbeat 300 ms, etcd tuned 20/200 ms", 50, 100)
+	for i := 1; i < len(all); i++ {
+		suffix, note := []string{2: "-tuned"}[i], "to the first write; ours heartbeat 300 ms, "+notes[i]
+		(&lab.Times{killed[0], killed[i]}).Publish(t, "etcd-leader-killed"+suffix, note, 50, 100)
+		(&lab.Times{vanished[0], vanished[i]}).Publish(t, "etcd-leader-vanished"+suffix, note, 50, 100)
+	}
 }
 
 // outage kills the leader and returns the time to the first write that was
@@ -65,8 +55,8 @@ func (c *cluster) outage(phase time.Duration, vanish bool) time.Duration {
 	var mu sync.Mutex
 	var dead, first time.Time
 	var work sync.WaitGroup
-	for _, n := range c.followers(leader) {
-		cli := c.dial(c.client, n.endpoint())
+	for _, n := range c.Others(leader) {
+		cli := c.dial(n)
 		defer cli.Close()
 		work.Go(func() {
 			tick := time.NewTicker(askEvery)
@@ -92,32 +82,26 @@ func (c *cluster) outage(phase time.Duration, vanish bool) time.Duration {
 	}
 	c.sleep(500*time.Millisecond + phase)
 	if vanish {
-		c.isolate(leader)
+		c.Lab.Isolate(c.t, leader.Host)
 	}
-	c.kill(leader)
+	leader.Kill()
 	mu.Lock()
 	dead = time.Now()
 	mu.Unlock()
-	err := lab.Until(ctx, healthy, "a write", func(context.Context) error {
+	lab.WaitFor(c.t, lab.Bound, "a write", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		if first.IsZero() {
-			return errors.New("none yet")
-		}
-		return nil
+		return !first.IsZero()
 	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
 	cancel()
 	work.Wait()
 	if vanish {
-		c.heal(leader)
+		c.Lab.Heal(c.t, leader.Host)
 	}
-	c.start(leader)
+	c.Start(c.t, leader)
 	c.waitWhole()
 	took := first.Sub(dead)
-	c.t.Logf("%s died (host gone: %t) at %s: first write after %s", leader.name, vanish, dead.UTC().Format("15:04:05.000"), took.Round(time.Millisecond))
+	c.t.Logf("%s died (host gone: %t) at %s: first write after %s", leader.Name, vanish, dead.UTC().Format("15:04:05.000"), took.Round(time.Millisecond))
 	return took
 }
 
@@ -125,9 +109,9 @@ func (c *cluster) outage(phase time.Duration, vanish bool) time.Duration {
 // finds three of them.
 func (c *cluster) waitWhole() {
 	c.t.Helper()
-	err := lab.Until(c.t.Context(), healthy, "three nodes of one state", func(ctx context.Context) error {
+	lab.Wait(c.t, lab.Bound, "three nodes of one state", func(ctx context.Context) error {
 		var applied, leaders [3]uint64
-		for i, n := range c.nodes {
+		for i, n := range c.Nodes {
 			st, err := c.status(ctx, n)
 			if err != nil {
 				return err
@@ -139,8 +123,5 @@ func (c *cluster) waitWhole() {
 		}
 		return nil
 	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
 	c.sleep(time.Second)
 }

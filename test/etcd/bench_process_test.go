@@ -5,14 +5,16 @@ package etcd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 const (
@@ -24,10 +26,9 @@ const (
 )
 
 // written is how much the nodes have had written to the disk, in bytes.
-func (c *cluster) written() int64 {
-	var sum int64
-	for _, n := range c.nodes {
-		sum += lab.ProcField(c.t, n.proc.PID, "io", "write_bytes")
+func (c *cluster) written() (sum float64) {
+	for _, n := range c.Nodes {
+		sum += n.Proc(c.t, "io", "write_bytes")
 	}
 	return sum
 }
@@ -35,14 +36,14 @@ func (c *cluster) written() int64 {
 // benchIdle looks at both sides with no client for half a minute, at once.
 func benchIdle(t *testing.T, sides [2]*cluster) {
 	t.Helper()
-	var before [2]int64
+	var before [2]float64
 	for i, c := range sides {
 		before[i] = c.written()
 	}
 	sides[0].sleep(idleTime)
 	r := lab.Result{Name: "etcd-idle-log-writes", Unit: "B/s", Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime)}
-	r.Ours = float64(sides[0].written()-before[0]) / idleTime.Seconds() / 3
-	r.Peer = float64(sides[1].written()-before[1]) / idleTime.Seconds() / 3
+	r.Ours = (sides[0].written() - before[0]) / idleTime.Seconds() / 3
+	r.Peer = (sides[1].written() - before[1]) / idleTime.Seconds() / 3
 	r.Publish(t)
 	benchMemory(t, sides, "idle")
 }
@@ -55,8 +56,8 @@ func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 	for _, m := range [][2]string{{"rss", "VmRSS"}, {"anonymous", "RssAnon"}} {
 		var mean [2]float64
 		for i, c := range sides {
-			for _, n := range c.nodes {
-				mean[i] += float64(lab.ProcField(t, n.proc.PID, "status", m[1])) / 1024 / 3
+			for _, n := range c.Nodes {
+				mean[i] += n.Memory(t, m[1]) / 3
 			}
 		}
 		lab.Result{Name: "etcd-" + m[0] + "-" + when, Unit: "MiB", Ours: mean[0], Peer: mean[1], Note: m[1] + ", mean of the three processes"}.Publish(t)
@@ -67,7 +68,7 @@ func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 // looks whether that writes anything to the log.
 func benchLeases(t *testing.T, sides [2]*cluster, runs int) {
 	t.Helper()
-	var m times
+	var m lab.Times
 	var leases [2][]clientv3.LeaseID
 	for i, c := range sides {
 		leases[i] = grantMany(c, leaseCount)
@@ -78,13 +79,13 @@ func benchLeases(t *testing.T, sides [2]*cluster, runs int) {
 			index, written := raftIndex(c), c.written()
 			m[i] = append(m[i], renewMany(c, leases[i], round, cell)...)
 			entries[i] += float64(raftIndex(c) - index)
-			bytes[i] += float64(c.written()-written) / 3 / float64(runs)
+			bytes[i] += (c.written() - written) / 3 / float64(runs)
 		})
 	}
 	note := fmt.Sprintf("%d leases, %d streams over all nodes, 1000 renewals/s asked for, %d rounds of %s", leaseCount, keepStreams, runs, cell)
 	rate := func(i int) float64 { return float64(len(m[i])) / (float64(runs) * cell.Seconds()) }
 	lab.Result{Name: "etcd-keepalive-rate", Unit: "/s", Ours: rate(0), Peer: rate(1), Note: note}.Publish(t)
-	m.publish(t, "etcd-keepalive", note, 50, 99)
+	m.Publish(t, "etcd-keepalive", note, 50, 99)
 	lab.Result{Name: "etcd-keepalive-log-entries", Unit: "", Ours: entries[0], Peer: entries[1], Note: note}.Publish(t)
 	lab.Result{Name: "etcd-keepalive-written", Unit: "B", Ours: bytes[0], Peer: bytes[1], Note: note + "; bytes written to disk per node and round"}.Publish(t)
 }
@@ -113,24 +114,8 @@ func grantMany(c *cluster, count int) []clientv3.LeaseID {
 
 func raftIndex(c *cluster) uint64 {
 	c.t.Helper()
-	st, err := c.status(c.t.Context(), c.waitLeaderQuietly())
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	st := must.Get(c.status(c.t.Context(), lab.Await(c.t, lab.Bound, "a leader", c.leader)))(c.t)
 	return st.RaftIndex
-}
-
-// waitLeaderQuietly finds the leader without writing anything.
-func (c *cluster) waitLeaderQuietly() *server {
-	c.t.Helper()
-	for range 100 {
-		if n, err := c.leader(c.t.Context()); err == nil {
-			return n
-		}
-		c.sleep(100 * time.Millisecond)
-	}
-	c.t.Fatal(errNoLeader)
-	return nil
 }
 
 // renewMany renews leases on streams as clientv3 does, and returns how long each
@@ -142,12 +127,10 @@ func renewMany(c *cluster, ids []clientv3.LeaseID, round int, d time.Duration) [
 	took := make([][]time.Duration, keepStreams)
 	var work sync.WaitGroup
 	for i := range keepStreams {
-		cli := c.dial(c.client, c.nodes[i%3].endpoint())
+		cli := c.dial(c.Nodes[i%3])
 		defer cli.Close()
 		stream, err := pb.NewLeaseClient(cli.ActiveConnection()).LeaseKeepAlive(ctx)
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		must.NoError(c.t, err)
 		work.Go(func() {
 			tick := time.NewTicker(keepPause)
 			defer tick.Stop()
@@ -169,9 +152,5 @@ func renewMany(c *cluster, ids []clientv3.LeaseID, round int, d time.Duration) [
 		})
 	}
 	work.Wait()
-	var all []time.Duration
-	for _, one := range took {
-		all = append(all, one...)
-	}
-	return all
+	return slices.Concat(took...)
 }

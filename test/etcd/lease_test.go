@@ -12,6 +12,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 const (
@@ -85,19 +88,16 @@ type keepers struct {
 func keep(c *cluster, count int) *keepers {
 	c.t.Helper()
 	var clients []*clientv3.Client
-	for _, n := range c.nodes {
-		clients = append(clients, c.dial(c.client, n.endpoint()))
+	for _, n := range c.Nodes {
+		clients = append(clients, c.dial(n))
 	}
-	all := c.dial(c.client, c.endpoints()...)
+	all := c.dial(c.Nodes...)
 	ks := &keepers{c: c}
 	ctx, cancel := context.WithCancel(c.t.Context())
 	watched := all.Watch(ctx, "/lease/", clientv3.WithPrefix())
 	for i := range count {
 		begin := time.Now()
-		grant, err := all.Grant(ctx, leaseTTL)
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		grant := must.Get(all.Grant(ctx, leaseTTL))(c.t)
 		k := &keeper{id: grant.ID, key: fmt.Sprintf("/lease/%d", i), stop: make(chan struct{}), renewed: begin, answered: begin}
 		if _, err := all.Put(ctx, k.key, "", clientv3.WithLease(k.id)); err != nil {
 			c.t.Fatal(err)
@@ -194,7 +194,9 @@ func (ks *keepers) halt(count int) []*keeper {
 // two leaders have nothing in common. A clock cannot be stepped on one machine
 // without stepping everybody's.
 func TestLeases(t *testing.T) {
-	c := witnesses(t, newLab(t), nil, []string{"unshare", "-T", "--monotonic=100000"}, []string{"unshare", "-T", "--monotonic=5000000"})
+	t.Parallel()
+	under := map[string][]string{"w2": {"unshare", "-T", "--monotonic=100000"}, "w3": {"unshare", "-T", "--monotonic=5000000"}}
+	c := witnesses(t, lab.Open(t), lab.Setup{Prepare: func(n *lab.Node) { n.Under = under[n.Name] }})
 	ks := keep(c, 90)
 	for range max(1, soakRounds()) {
 		ks.faults()
@@ -218,17 +220,11 @@ func (ks *keepers) faults() {
 		ks.unharmed(fmt.Sprintf("leader paused for %s", d))
 	}
 	for range 4 {
-		n := c.waitLeader()
-		c.kill(n)
-		c.sleep(leaseTTL * time.Second / 2)
-		c.start(n)
+		c.killLeader(leaseTTL * time.Second / 2)
 	}
 	ks.unharmed("leader changed every half TTL")
 	for range 2 {
-		n := c.waitLeader()
-		c.isolate(n)
-		c.sleep(leaseTTL * time.Second)
-		c.heal(n)
+		c.cutOff(c.waitLeader(), leaseTTL*time.Second)
 		c.sleep(time.Second)
 		ks.unharmed("leader cut off for a TTL")
 	}
@@ -238,17 +234,14 @@ func (ks *keepers) faults() {
 // if the leader changes every half TTL. They must end once that stops; what the
 // changes cost is logged.
 func TestLeaseEndsDespiteLeaderChanges(t *testing.T) {
-	c := witnesses(t, newLab(t))
+	t.Parallel()
+	c := witnesses(t, lab.Open(t), lab.Setup{})
 	ks := keep(c, 12)
 	c.sleep(leaseTTL * time.Second)
 	stopped := ks.halt(10)
-	changing := 0
-	for range 4 {
-		n := c.waitLeader()
-		c.kill(n)
-		c.sleep(leaseTTL * time.Second / 2)
-		c.start(n)
-		changing++
+	const changing = 4
+	for range changing {
+		c.killLeader(leaseTTL * time.Second / 2)
 	}
 	c.waitLeader()
 	took := ks.outlived(stopped, time.Duration(changing)*leaseTTL*time.Second+leaseBound+slack)

@@ -16,6 +16,9 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
 )
 
 const keys = 5
@@ -25,10 +28,7 @@ const soakVariable = "QUORATE_SOAK_ROUNDS"
 
 // soakRounds is 0 in CI.
 func soakRounds() int {
-	n, err := strconv.Atoi(os.Getenv(soakVariable))
-	if err != nil {
-		return 0
-	}
+	n, _ := strconv.Atoi(os.Getenv(soakVariable))
 	return n
 }
 
@@ -162,12 +162,12 @@ func (c *cluster) load(h *history, seed uint64, stale bool) (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var work sync.WaitGroup
 	for i := range 10 {
-		from, endpoints := c.client, c.endpoints()
+		from, endpoints := c.Client, c.Addrs(lab.EtcdPort)
 		if i < 9 {
-			n := c.nodes[i%3]
-			from, endpoints = n.host, []string{n.endpoint()}
+			n := c.Nodes[i%3]
+			from, endpoints = n.Host, []string{n.Addr(lab.EtcdPort)}
 		}
-		w := &worker{id: i, cli: c.dial(from, endpoints...), h: h, random: rand.New(rand.NewPCG(seed, uint64(i))), stale: stale}
+		w := &worker{id: i, cli: etcdclient.New(c.t, from, endpoints...), h: h, random: rand.New(rand.NewPCG(seed, uint64(i))), stale: stale}
 		work.Go(func() { w.run(ctx) })
 	}
 	return func() {
@@ -179,46 +179,35 @@ func (c *cluster) load(h *history, seed uint64, stale bool) (stop func()) {
 // faults is one round of everything that may happen to a witness.
 func (c *cluster) faults(random *rand.Rand, long bool) []func() {
 	leader := c.waitLeader
-	anyNode := func() *server { return c.nodes[random.IntN(3)] }
-	revive := func(n *server, d time.Duration) {
-		c.kill(n)
-		c.sleep(d)
-		c.start(n)
-	}
-	cut := func(n *server, d time.Duration) {
-		c.isolate(n)
-		c.sleep(d)
-		c.heal(n)
-	}
+	anyNode := func() *lab.Node { return c.Nodes[random.IntN(3)] }
 	all := []func(){
-		func() { revive(leader(), time.Second) },
-		func() { revive(anyNode(), 2*time.Second) },
+		func() { c.killLeader(time.Second) },
+		func() {
+			n := anyNode()
+			n.Kill()
+			c.sleep(2 * time.Second)
+			c.Start(c.t, n)
+		},
 		func() { c.pause(leader(), 300*time.Millisecond) },
 		func() { c.pause(leader(), time.Second) },
 		func() { c.pause(leader(), 5*time.Second) },
 		func() { c.pause(anyNode(), time.Second) },
-		func() { cut(leader(), 4*time.Second) },
-		func() { cut(anyNode(), 3*time.Second) },
+		func() { c.cutOff(leader(), 4*time.Second) },
+		func() { c.cutOff(anyNode(), 3*time.Second) },
 		func() { // one side of the triangle: leader and one follower lose each other
 			l := leader()
-			f := c.followers(l)[random.IntN(2)]
-			if err := c.lab.Cut(c.t.Context(), l.host, f.host); err != nil {
-				c.t.Error(err)
-			}
+			f := c.Others(l)[random.IntN(2)]
+			c.Lab.Cut(c.t, l.Host, f.Host)
 			c.sleep(3 * time.Second)
-			c.heal(f)
+			c.Lab.Heal(c.t, f.Host)
 		},
 		func() { // power loss of the site
-			for _, n := range c.nodes {
-				c.kill(n)
-			}
-			for _, n := range c.nodes {
-				c.start(n)
-			}
+			c.Kill()
+			c.Start(c.t, c.Nodes...)
 		},
 	}
 	if long {
-		all = append(all, func() { c.pause(leader(), 40*time.Second) }, func() { cut(leader(), 20*time.Second) })
+		all = append(all, func() { c.pause(leader(), 40*time.Second) }, func() { c.cutOff(leader(), 20*time.Second) })
 	}
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all
@@ -229,7 +218,8 @@ func (c *cluster) faults(random *rand.Rand, long bool) []func() {
 // QUORATE_SOAK_ROUNDS makes it that many rounds, with a 40 s pause and long
 // partitions in each.
 func TestLinearizable(t *testing.T) {
-	c := witnesses(t, newLab(t))
+	t.Parallel()
+	c := witnesses(t, lab.Open(t), lab.Setup{})
 	rounds := max(2, soakRounds())
 	for round := range rounds {
 		seed := uint64(time.Now().UnixNano())
@@ -266,14 +256,14 @@ func (c *cluster) clear() {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	c.waitLeader()
-	if _, err := c.dial(c.client, c.endpoints()...).Delete(ctx, "/linear/", clientv3.WithPrefix()); err != nil {
+	if _, err := c.dial(c.Nodes...).Delete(ctx, "/linear/", clientv3.WithPrefix()); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
 func (h *history) save(t *testing.T) {
 	t.Helper()
-	path := filepath.Join(root(t), "out", "lab", fmt.Sprintf("history-%d.json", h.start.UnixNano()))
+	path := filepath.Join(lab.Top(t), "out", "lab", fmt.Sprintf("history-%d.json", h.start.UnixNano()))
 	raw, err := json.Marshal(h.ops)
 	if err == nil {
 		err = os.WriteFile(path, raw, 0o644)
@@ -285,14 +275,12 @@ func (h *history) save(t *testing.T) {
 // serializable reads, which a node that is cut off answers from its old state.
 // Both checks have to find them.
 func TestStaleReadsAreFound(t *testing.T) {
-	c := witnesses(t, newLab(t))
+	t.Parallel()
+	c := witnesses(t, lab.Open(t), lab.Setup{})
 	h := &history{start: time.Now()}
 	stop := c.load(h, 1, true)
 	c.sleep(time.Second)
-	n := c.followers(c.waitLeader())[0]
-	c.isolate(n)
-	c.sleep(3 * time.Second)
-	c.heal(n)
+	c.cutOff(c.Others(c.waitLeader())[0], 3*time.Second)
 	stop()
 	if r := linearizable(h.ops); r != porcupine.Illegal {
 		h.save(t)

@@ -4,7 +4,6 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -35,7 +34,7 @@ const counter = "/count"
 // Debian's etcdctl lock, while the leader is killed again and again: never two
 // holders, and everybody gets on.
 func TestLocksWhileLeadersDie(t *testing.T) {
-	c := witnesses(t, newLab(t))
+	c := witnesses(t, lab.Open(t), lab.Setup{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	users := map[string]func(context.Context, *user) error{"mutex": mutex, "election": election, "stm": stm}
@@ -48,7 +47,7 @@ func TestLocksWhileLeadersDie(t *testing.T) {
 			work.Go(func() {
 				for ctx.Err() == nil {
 					// Each user prefers another node, and has the others to turn to.
-					order := slices.Concat(c.endpoints()[i:], c.endpoints()[:i])
+					order := slices.Concat(c.Nodes[i:], c.Nodes[:i])
 					l.session(ctx, order, func(u *user) error { return use(ctx, u) })
 				}
 			})
@@ -62,10 +61,7 @@ func TestLocksWhileLeadersDie(t *testing.T) {
 	before := map[string]int64{}
 	for i := range max(kills, kills*soakRounds()) {
 		c.sleep(killEvery / 2)
-		n := c.waitLeader()
-		c.kill(n)
-		c.sleep(killEvery / 2)
-		c.start(n)
+		c.killLeader(killEvery / 2)
 		for name, l := range all {
 			now := l.done.Load()
 			if now == before[name] {
@@ -77,14 +73,7 @@ func TestLocksWhileLeadersDie(t *testing.T) {
 	c.waitLeader()
 	for name, l := range all {
 		then := l.done.Load()
-		if err := lab.Until(t.Context(), healthy, name, func(context.Context) error {
-			if l.done.Load() == then {
-				return errors.New("no progress after the last kill")
-			}
-			return nil
-		}); err != nil {
-			t.Error(err)
-		}
+		lab.WaitFor(t, lab.Bound, "progress of "+name+" after the last kill", func() bool { return l.done.Load() != then })
 	}
 	cancel()
 	work.Wait()
@@ -103,7 +92,7 @@ func (c *cluster) checkCounter(all map[string]*locks) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	cli := c.dial(c.client, c.endpoints()...)
+	cli := c.dial(c.Nodes...)
 	for _, name := range []string{"mutex", "stm"} {
 		resp, err := cli.Get(ctx, counter+"/"+name)
 		if err != nil {
@@ -145,8 +134,8 @@ type user struct {
 }
 
 // session makes a session and uses it until it ends or use returns.
-func (l *locks) session(ctx context.Context, endpoints []string, use func(*user) error) {
-	cli := l.c.dial(l.c.client, endpoints...)
+func (l *locks) session(ctx context.Context, order []*lab.Node, use func(*user) error) {
+	cli := l.c.dial(order...)
 	defer cli.Close()
 	s, err := concurrency.NewSession(cli, concurrency.WithTTL(lockTTL), concurrency.WithContext(ctx))
 	if err != nil {
@@ -270,12 +259,12 @@ func unlock(ctx context.Context, release func(context.Context) error) error {
 // etcdctl takes the lock with Debian's etcdctl and makes a directory, which
 // fails if there is one: the lock's own proof that nobody else is inside.
 func (l *locks) etcdctl(ctx context.Context) {
-	dir := filepath.Join(l.c.lab.DataDir(), "locked")
+	dir := filepath.Join(l.c.Lab.DataDir(), "locked")
 	for ctx.Err() == nil {
-		out, err := l.c.client.Exec(ctx, lab.Command{
+		out, err := l.c.Client.Exec(ctx, lab.Command{
 			Env: []string{"ETCDCTL_API=3"},
 			Argv: []string{
-				"/usr/bin/etcdctl", "--endpoints", strings.Join(l.c.endpoints(), ","), "lock", "--ttl", strconv.Itoa(lockTTL), "--", "shell",
+				"/usr/bin/etcdctl", "--endpoints", strings.Join(l.c.Addrs(lab.EtcdPort), ","), "lock", "--ttl", strconv.Itoa(lockTTL), "--", "shell",
 				"sh", "-c", "mkdir " + dir + " || { echo BROKEN; exit; }; sleep 0.1; rmdir " + dir + "; echo HELD",
 			},
 		})

@@ -7,10 +7,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 
 	"quorate/fencing/simulated/snmppdu"
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/ports"
 )
 
@@ -33,27 +32,13 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// root is the folder of the module.
-func root(t testing.TB) string {
-	t.Helper()
-	dir, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "go.mod")); err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
-
 // pdu is a running snmpd with outlets.
 type pdu struct {
+	*lab.Process
 	t       testing.TB
 	folder  string
 	port    int
 	profile snmppdu.Profile
-	cmd     *exec.Cmd
-	done    chan struct{}
 }
 
 const (
@@ -66,26 +51,14 @@ const (
 func startPDU(t testing.TB, profile string, delay time.Duration) *pdu {
 	t.Helper()
 	folder, err := os.MkdirTemp("", "pdu") // a test's own folder has its name, and snmpd minds commas
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
 	p := &pdu{t: t, folder: folder, profile: snmppdu.Profiles()[profile]}
 	p.configure(snmppdu.Settings{Delay: delay})
-	handler := lab.Build(t, "test/cmd/labpdu")
-	for try := 1; ; try++ {
-		p.port = ports.Port(t)
-		p.writeConfig(handler, profile)
-		p.start()
-		if p.answers() {
-			return p
-		}
-		if try == 5 { // another process may have taken the port meanwhile
-			log, _ := os.ReadFile(filepath.Join(p.folder, "snmpd.log"))
-			t.Fatalf("snmpd does not answer\n%s", log)
-		}
-		p.kill()
-	}
+	p.port = ports.Port(t)
+	p.writeConfig(lab.Build(t, "test/cmd/labpdu"), profile)
+	p.start()
+	return p
 }
 
 func (p *pdu) writeConfig(handler, profile string) {
@@ -104,9 +77,7 @@ func (p *pdu) writeConfig(handler, profile string) {
 			fmt.Sprintf("createUser %s %s %q %s %q", u.name, u.auth, authPassword, u.priv, privPassword),
 			fmt.Sprintf("%s %s priv", map[bool]string{true: "rwuser", false: "rouser"}[u.write], u.name))
 	}
-	if err := os.WriteFile(filepath.Join(p.folder, "snmpd.conf"), []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
-		p.t.Fatal(err)
-	}
+	lab.Write(p.t, p.folder, "snmpd.conf", strings.Join(lines, "\n")+"\n")
 }
 
 // objectID is what it says it is. One that is garbled on the real device is the maker's number here: snmpd tells no other.
@@ -132,64 +103,21 @@ var users = []struct {
 	{"reeder256", "SHA-256", "AES-256-C", true},
 }
 
-// start runs snmpd as an ordinary program: no configuration but ours, no second listening port.
+// start runs snmpd as an ordinary program, with no configuration but ours and no second listening port, and waits until the
+// handler serves its table.
 func (p *pdu) start() {
 	p.t.Helper()
-	p.cmd = exec.Command("/usr/sbin/snmpd", "-f", "-C", "-c", filepath.Join(p.folder, "snmpd.conf"), "-I", "-smux",
-		"-Lf", filepath.Join(p.folder, "snmpd.log"))
-	p.cmd.Env = append(os.Environ(), "SNMP_PERSISTENT_DIR="+filepath.Join(p.folder, "persistent"), "MIBS=")
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	done, cmd := make(chan struct{}), p.cmd
-	p.done = done
-	go func() {
-		defer close(done)
-		_ = cmd.Wait()
-	}()
-	p.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-done
+	p.Process = lab.Local(p.t).Spawn(p.t, lab.Command{
+		Env:  []string{"SNMP_PERSISTENT_DIR=" + filepath.Join(p.folder, "persistent"), "MIBS="},
+		Argv: []string{"snmpd", "-f", "-C", "-c", filepath.Join(p.folder, "snmpd.conf"), "-I", "-smux", "-Le"},
 	})
-}
-
-func (p *pdu) kill() {
-	_ = p.cmd.Process.Kill()
-	<-p.done
-}
-
-// freeze stops the PDU in the middle of whatever it does; thaw lets it go on.
-func (p *pdu) freeze() { p.signal(syscall.SIGSTOP) }
-func (p *pdu) thaw()   { p.signal(syscall.SIGCONT) }
-
-func (p *pdu) signal(s os.Signal) {
-	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
-// answers waits until the handler serves its table.
-func (p *pdu) answers() bool {
-	objects := p.profile.Root()
-	for end := time.Now().Add(bound); time.Now().Before(end); {
-		select {
-		case <-p.done:
-			return false
-		default:
-		}
+	lab.WaitFor(p.t, bound, "an answer of snmpd", func() bool {
 		g := &gosnmp.GoSNMP{Target: "127.0.0.1", Port: uint16(p.port), Community: readCommunity, Version: gosnmp.Version2c, Timeout: time.Second}
-		if g.Connect() != nil {
-			continue
-		}
-		r, err := g.GetNext([]string{objects})
-		_ = g.Close()
-		if err == nil && len(r.Variables) == 1 && strings.HasPrefix(r.Variables[0].Name, objects) {
-			return true
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	return false
+		must.NoError(p.t, g.Connect())
+		defer g.Close()
+		r, err := g.GetNext([]string{p.profile.Root()})
+		return err == nil && len(r.Variables) == 1 && strings.HasPrefix(r.Variables[0].Name, p.profile.Root())
+	})
 }
 
 func (p *pdu) address() string { return fmt.Sprintf("127.0.0.1:%d", p.port) }
@@ -197,29 +125,15 @@ func (p *pdu) address() string { return fmt.Sprintf("127.0.0.1:%d", p.port) }
 // configure changes the PDU's behaviour from the next request on.
 func (p *pdu) configure(s snmppdu.Settings) {
 	p.t.Helper()
-	data, err := json.Marshal(s)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	path := filepath.Join(p.folder, "settings.json")
-	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
-		p.t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		p.t.Fatal(err)
-	}
+	data := must.Get(json.Marshal(s))(p.t)
+	must.NoError(p.t, os.Rename(lab.Write(p.t, p.folder, "settings.new", string(data)), filepath.Join(p.folder, "settings.json")))
 }
 
 func (p *pdu) state() snmppdu.State {
 	p.t.Helper()
-	data, err := os.ReadFile(filepath.Join(p.folder, "state.json"))
-	if err != nil {
-		p.t.Fatal(err)
-	}
+
 	var s snmppdu.State
-	if err := json.Unmarshal(data, &s); err != nil {
-		p.t.Fatal(err)
-	}
+	must.NoError(p.t, json.Unmarshal([]byte(lab.Read(p.t, p.folder, "state.json")), &s))
 	return s
 }
 

@@ -3,7 +3,9 @@
 package fencing
 
 import (
+	"maps"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -78,9 +80,7 @@ func TestFaults(t *testing.T) {
 				p := startPDU(t, c.profile, 0)
 				p.configure(c.settings)
 				more := map[string]string{}
-				for k, v := range c.more {
-					more[k] = v
-				}
+				maps.Copy(more, c.more)
 				if version != "3" {
 					more["version"] = version
 				}
@@ -129,8 +129,7 @@ func TestLostAnswer(t *testing.T) {
 // TestFrozenPDU: one that says nothing is given up, and the level below it is tried.
 func TestFrozenPDU(t *testing.T) {
 	frozen, next := startPDU(t, "apc-rpdu", 0), startPDU(t, "eaton-epdu", 0)
-	frozen.freeze()
-	defer frozen.thaw()
+	frozen.Signal(syscall.SIGSTOP)
 	timing := patient(bound)
 	timing.Contact = 2 * time.Second
 	h := fencing.Host{Name: "db1", Levels: []fencing.Level{
@@ -149,11 +148,9 @@ func TestRestartedPDU(t *testing.T) {
 	if _, err := d.Read(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	p.kill()
+	p.Kill()
 	p.start()
-	if !p.answers() {
-		t.Fatal("snmpd does not come back")
-	}
+
 	r := fencing.Off(t.Context(), host(d), patient(bound))
 	if r.Outcome != fencing.Confirmed || p.on("3") {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)

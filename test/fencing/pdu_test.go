@@ -17,6 +17,7 @@ import (
 	"quorate/fencing"
 	driver "quorate/fencing/pdu"
 	"quorate/fencing/simulated/snmppdu"
+	"quorate/test/must"
 )
 
 // device opens our driver on a PDU, by SNMPv3 unless more says otherwise.
@@ -30,10 +31,7 @@ func device(t testing.TB, p *pdu, model, outlets string, more map[string]string)
 		settings = map[string]string{"address": p.address(), "model": model, "outlets": outlets, "community": writeCommunity}
 	}
 	maps.Copy(settings, more)
-	d, err := driver.Open(settings)
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := must.Get(driver.Open(settings))(t)
 	return d
 }
 

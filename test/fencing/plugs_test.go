@@ -9,6 +9,7 @@ import (
 
 	"quorate/fencing"
 	fenceagent "quorate/fencing/agent"
+	"quorate/test/must"
 )
 
 // TestAgentDriverAndTheLie: fence_apc_snmp switches one of two outlets and reports success for both. Run by our driver it
@@ -22,9 +23,7 @@ func TestAgentDriverAndTheLie(t *testing.T) {
 		Agent: "fence_apc_snmp", Plugs: []string{"3", "5"}, StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 3 * time.Minute,
 		Options: map[string]string{"ip": "127.0.0.1", "ipport": fmt.Sprint(p.port), "community": writeCommunity, "snmp_version": "2c"},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	r := fencing.Off(t.Context(), host(d), fencing.Timing{Operation: 5 * time.Minute})
 	if r.Outcome != fencing.Confirmed || r.Evidence.Grade != fencing.GradeFeedsOff || p.on("3") || p.on("5") {
 		t.Fatalf("%s, outlets 3 and 5 on: %t %t: %s", r.Outcome, p.on("3"), p.on("5"), r.Reason)

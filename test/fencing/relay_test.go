@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // relay passes UDP packets on to a PDU, counts the Set requests of versions 1 and 2c, and can lose what answers them.
@@ -23,14 +25,8 @@ type relay struct {
 
 func startRelay(t *testing.T, p *pdu) *relay {
 	t.Helper()
-	front, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	back, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: p.port})
-	if err != nil {
-		t.Fatal(err)
-	}
+	front := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
+	back := must.Get(net.DialUDP("udp", nil, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: p.port}))(t)
 	r := &relay{front: front, back: back, losing: map[string]bool{}}
 	r.done.Go(r.forth)
 	r.done.Go(r.answers)

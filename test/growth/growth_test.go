@@ -20,6 +20,7 @@ import (
 
 	"quorate/test/crowd"
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // Patroni's defaults.
@@ -56,7 +57,7 @@ func TestGrowth(t *testing.T) {
 		}
 		measure("resting", n, resting)
 	}
-	must(t, os.WriteFile("../../out/growth.svg", picture(curves), 0o644))
+	must.NoError(t, os.WriteFile("../../out/growth.svg", picture(curves), 0o644))
 }
 
 // times are how long renewals and turns took, in milliseconds.
@@ -78,8 +79,6 @@ func (m *times) take() (renewals, turns []float64) {
 	return renewals, turns
 }
 
-func percentile(v []float64, p int) float64 { return slices.Sorted(slices.Values(v))[len(v)*p/100] }
-
 // working starts clusters within 10 s, or 200 a second, and lets them take their turns. Of 1,000 or more, three holders in ten then fall silent.
 func working(c *trio, n int) figures {
 	ctx, cancel := context.WithCancel(c.t.Context())
@@ -88,8 +87,8 @@ func working(c *trio, n int) figures {
 	defer all.Wait()
 	defer cancel()
 	defer fail()
-	must(c.t, crowd.Serve(ctx, "", 8008))
-	must(c.t, crowd.Serve(site, "", 8009))
+	must.NoError(c.t, crowd.Serve(ctx, "", 8008))
+	must.NoError(c.t, crowd.Serve(site, "", 8009))
 	var took times
 	start := max(loopWait, time.Duration(n)*5*time.Millisecond)
 	var members []*crowd.Member
@@ -129,13 +128,13 @@ func working(c *trio, n int) figures {
 	processor, seconds := c.spent(func() { time.Sleep(2 * loopWait) })
 	renewals, turns := took.take()
 	f := figures{
-		"settled s": settled, "turn-p50 ms": percentile(turns, 50), "turn-p99 ms": percentile(turns, 99), "renewal-p99 ms": percentile(renewals, 99),
-		"processor cores": processor / seconds, "memory-connected MiB": c.memory(),
+		"settled s": settled, "turn-p50 ms": lab.Percentile(turns, 50), "turn-p99 ms": lab.Percentile(turns, 99), "renewal-p99 ms": lab.Percentile(renewals, 99),
+		"processor cores": processor / seconds, "memory-connected MiB": c.Memory(c.t, "VmRSS"),
 	}
 	if n >= 1000 {
 		f["site-decided s"] = c.silence(members, fail)
 		renewals, _ = took.take()
-		f["site-renewal-p99 ms"] = percentile(renewals, 99)
+		f["site-renewal-p99 ms"] = lab.Percentile(renewals, 99)
 	}
 	for _, m := range members {
 		f["leases-lost "] += float64(m.LeasesLost.Load())
@@ -159,7 +158,7 @@ func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
 	read := 0
 	_, took := c.spent(func() {
 		c.until("all decisions", func() bool {
-			log, _ := os.ReadFile(c.logs + "/w0.log")
+			log, _ := os.ReadFile(c.Nodes[0].Log)
 			for _, m := range decision.FindAllSubmatch(log[read:], -1) {
 				delete(open, string(m[1]))
 			}
@@ -174,9 +173,8 @@ func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
 // resting gives clusters their keys and leases but no turns, and lets a hundred of them change their holder.
 func resting(c *trio, n int) figures {
 	ctx := c.t.Context()
-	must(c.t, crowd.Serve(ctx, "", 8008))
-	cli, err := clientv3.New(clientv3.Config{Endpoints: c.servers[:1]})
-	must(c.t, err)
+	must.NoError(c.t, crowd.Serve(ctx, "", 8008))
+	cli := must.Get(clientv3.New(clientv3.Config{Endpoints: c.servers[:1]}))(c.t)
 	defer cli.Close()
 	leases := make([][2]clientv3.LeaseID, n)
 	key := func(i int, rest string) string { return "/service/" + name(i) + "/" + rest }
@@ -209,17 +207,17 @@ func resting(c *trio, n int) figures {
 			return do(clientv3.OpPut(key(i, "config"), `{"ttl":3600,"loop_wait":1200}`), member(i, 0, "primary"), member(i, 1, "replica"), lead(i, 0))
 		})
 	}
-	must(c.t, fill.Wait())
+	must.NoError(c.t, fill.Wait())
 	time.Sleep(3 * time.Second)
 	const changes = 100
 	var follows []float64
 	processor, _ := c.spent(func() {
 		for i := range changes {
-			must(c.t, do(member(i, 0, "replica"), clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Value(key(i, "leader")), "=", "a")}, []clientv3.Op{clientv3.OpDelete(key(i, "leader"))}, nil)))
+			must.NoError(c.t, do(member(i, 0, "replica"), clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Value(key(i, "leader")), "=", "a")}, []clientv3.Op{clientv3.OpDelete(key(i, "leader"))}, nil)))
 			began := time.Now()
-			must(c.t, do(lead(i, 1), member(i, 1, "primary")))
+			must.NoError(c.t, do(lead(i, 1), member(i, 1, "primary")))
 			for c.ours && time.Since(began) < loopWait {
-				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+name(i)+"."+zone, dns.TypeA), ip(1+i%2)+":5353"); err == nil && strings.Contains(fmt.Sprint(r.Answer), address(i, 1)) {
+				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+name(i)+"."+zone, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), address(i, 1)) {
 					break
 				}
 				time.Sleep(2 * time.Millisecond)
@@ -227,9 +225,9 @@ func resting(c *trio, n int) figures {
 			follows = append(follows, 1000*time.Since(began).Seconds())
 		}
 	})
-	f := figures{"change-processor ms": 1000 * processor / 3 / changes, "memory MiB": c.memory()}
+	f := figures{"change-processor ms": 1000 * processor / 3 / changes, "memory MiB": c.Memory(c.t, "VmRSS")}
 	if c.ours {
-		f["dns-p50 ms"], f["dns-p99 ms"] = percentile(follows, 50), percentile(follows, 99)
+		f["dns-p50 ms"], f["dns-p99 ms"] = lab.Percentile(follows, 50), lab.Percentile(follows, 99)
 	}
 	return f
 }

@@ -126,7 +126,7 @@ func (r *rack) process(number int) process {
 		_, err := host.Start(lab.Command{Argv: []string{filepath.Join(bin, *arch, "v9.1.0", "witnessd"), "--config", dir + "/etc/witnessd.yaml"}})
 		must.NoError(t, err)
 	}
-	p.off = func() { must.NoError(t, host.KillAll(context.Background())) }
+	p.off = func() { host.KillAll(t) }
 	t.Cleanup(p.off) // before its folder goes
 	p.on()
 	return p

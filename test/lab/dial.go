@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -30,6 +32,21 @@ func (h *Host) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return h.DialContext(ctx, "tcp", address)
 }
 
+// Reach opens a connection and closes it again.
+func (h *Host) Reach(ctx context.Context, address string) error {
+	conn, err := h.DialTCP(ctx, address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// WaitPort waits until the host reaches a port.
+func (h *Host) WaitPort(t testing.TB, bound time.Duration, address string) {
+	t.Helper()
+	Wait(t, bound, "somebody to listen at "+address, func(ctx context.Context) error { return h.Reach(ctx, address) })
+}
+
 // Listen opens a TCP port inside the host's network for this process.
 func (h *Host) Listen(ctx context.Context, address string) (net.Listener, error) {
 	var l net.Listener
@@ -44,6 +61,9 @@ func (h *Host) Listen(ctx context.Context, address string) (net.Listener, error)
 func (h *Host) inside(address string, f func() error) error {
 	if ip, _, err := net.SplitHostPort(address); err != nil || net.ParseIP(ip) == nil {
 		return errors.Join(errors.New("not a literal IP address and port: "+address), err)
+	}
+	if h.namespace == "" {
+		return f()
 	}
 	done := make(chan error, 1)
 	var run func()

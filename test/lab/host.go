@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,14 +10,17 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // Host is one machine of a lab.
 type Host struct {
 	lab       *Lab
 	name, ip  string
-	namespace string
+	namespace string // empty on loopback
 
 	mu        sync.Mutex
 	processes []*Process
@@ -44,6 +48,9 @@ type Command struct {
 	Env []string
 	// Argv is the program and its arguments.
 	Argv []string
+	// Stdin is what Exec types, and Combined makes it return standard error too.
+	Stdin    string
+	Combined bool
 }
 
 // Process is a running (or finished) process of a host.
@@ -52,6 +59,8 @@ type Process struct {
 	PID int
 	// Log is the path of its output.
 	Log string
+	// Dir is where it works.
+	Dir string
 
 	done chan struct{}
 	err  error
@@ -63,21 +72,45 @@ func (p *Process) Done() <-chan struct{} { return p.done }
 // Err is why the process ended; only to be read after Done.
 func (p *Process) Err() error { return p.err }
 
-// Kill sends signal 9 to the process and its group.
-func (p *Process) Kill() {
+// Ended says whether it is done.
+func (p *Process) Ended() bool {
 	select {
-	case <-p.done: // the id may belong to somebody else by now
+	case <-p.done:
+		return true
 	default:
-		_ = syscall.Kill(-p.PID, syscall.SIGKILL) // gone already is fine
+		return false
 	}
 }
 
-// Terminate asks the process to end, as its supervisor would.
-func (p *Process) Terminate() {
+// Output is what it has written so far, and those before it under its name.
+func (p *Process) Output() string {
+	raw, _ := os.ReadFile(p.Log) // Start has made it
+	return string(raw)
+}
+
+// Signal goes to the process alone, and to nobody once it has ended: the id may be somebody else's by then.
+func (p *Process) Signal(s syscall.Signal) {
+	if !p.Ended() {
+		_ = syscall.Kill(p.PID, s) // gone already is fine
+	}
+}
+
+// Kill sends signal 9 to the process and its group, and waits for its end.
+func (p *Process) Kill() {
+	if !p.Ended() {
+		_ = syscall.Kill(-p.PID, syscall.SIGKILL) // gone already is fine
+	}
+	<-p.done
+}
+
+// Stop asks the process to end, as its supervisor would, and waits for that.
+func (p *Process) Stop(t testing.TB) {
+	t.Helper()
+	p.Signal(syscall.SIGTERM)
 	select {
 	case <-p.done:
-	default:
-		_ = syscall.Kill(p.PID, syscall.SIGTERM) // gone already is fine
+	case <-time.After(time.Minute):
+		t.Fatalf("the process of %s does not end", p.Log)
 	}
 }
 
@@ -100,7 +133,7 @@ func (h *Host) Start(c Command) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s in %s: %w", name, h.name, err)
 	}
-	p := &Process{PID: cmd.Process.Pid, Log: path, done: make(chan struct{})}
+	p := &Process{PID: cmd.Process.Pid, Log: path, Dir: cmd.Dir, done: make(chan struct{})}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
@@ -113,12 +146,19 @@ func (h *Host) Start(c Command) (*Process, error) {
 	return p, nil
 }
 
+// Spawn is Start for a test.
+func (h *Host) Spawn(t testing.TB, c Command) *Process {
+	t.Helper()
+	p := must.Get(h.Start(c))(t)
+	return p
+}
+
 // awaitInside waits until a process is in the host's namespace: before that a power loss would miss it.
 func (h *Host) awaitInside(p *Process) {
 	want, err := inode(filepath.Join("/run/netns", h.namespace))
 	for range 60_000 { // milliseconds
 		got, gerr := inode(fmt.Sprintf("/proc/%d/ns/net", p.PID))
-		if err != nil || gerr == nil && got == want {
+		if h.namespace == "" || err != nil || gerr == nil && got == want {
 			return
 		}
 		select {
@@ -135,11 +175,43 @@ func (h *Host) Exec(ctx context.Context, c Command) (string, error) {
 	cmd := h.command(ctx, c)
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if c.Combined {
+		cmd.Stderr = &stdout
+	}
+	if c.Stdin != "" {
+		cmd.Stdin = strings.NewReader(c.Stdin)
+	}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	if err := cmd.Run(); err != nil {
 		return stdout.String(), &ExecError{Argv: c.Argv, Stdout: stdout.String(), Stderr: stderr.String(), Err: err}
 	}
 	return stdout.String(), nil
+}
+
+// Try is Exec of a program as root.
+func (h *Host) Try(ctx context.Context, argv ...string) (string, error) {
+	return h.Exec(ctx, Command{Argv: argv})
+}
+
+// Run is Try for what has to succeed.
+func (h *Host) Run(t testing.TB, argv ...string) string {
+	t.Helper()
+	out, err := h.Try(t.Context(), argv...)
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", h.name, err, out)
+	}
+	return out
+}
+
+// ExitCode is that of a command that Exec has run, and -1 if it did not come to one.
+func ExitCode(err error) int {
+	if err == nil {
+		return 0
+	}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return exit.ExitCode()
+	}
+	return -1
 }
 
 // ExecError is a command that ran and failed.
@@ -178,14 +250,20 @@ func (h *Host) command(ctx context.Context, c Command) *exec.Cmd {
 		"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=" + home, "LANG=C.UTF-8",
 	}, c.Env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if h.namespace == "" { // the next run could not find what a killed test has left
+		cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	}
 	return cmd
 }
 
 // KillAll is a power loss: it kills every process in the host's namespace, and
 // nothing else, until none is left.
-func (h *Host) KillAll(ctx context.Context) error {
+func (h *Host) KillAll(t testing.TB) {
+	t.Helper()
 	h.lab.log.Info("kill all", "host", h.name)
-	return KillNamespace(ctx, h.namespace)
+	ctx, cancel := context.WithTimeout(context.Background(), Bound) // also when the test is over
+	defer cancel()
+	must.NoError(t, KillNamespace(ctx, h.namespace))
 }
 
 // Pids returns the ids of the processes that run in the host.

@@ -34,7 +34,8 @@ type Options struct {
 
 // Lab is a set of hosts on one isolated bridge.
 type Lab struct {
-	id      string
+	id      string // empty on loopback
+	subnet  string // an address without its last number
 	logDir  string
 	dataDir string
 	log     *slog.Logger
@@ -64,7 +65,7 @@ func New(ctx context.Context, o Options) (*Lab, error) {
 		return nil, err
 	}
 	l := &Lab{
-		id: id, logDir: o.LogDir, dataDir: dataDirOf(id), log: o.Logger, release: release,
+		id: id, subnet: "10.77.0.", logDir: o.LogDir, dataDir: dataDirOf(id), log: o.Logger, release: release,
 		hosts: map[string]*Host{}, cuts: map[link]bool{},
 	}
 	if err := l.build(ctx); err != nil {

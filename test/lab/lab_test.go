@@ -14,37 +14,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 const (
 	short = 300 * time.Millisecond // within which a cut packet must not arrive
 	long  = 30 * time.Second       // within which everything else must have happened
 )
-
-func newLab(t *testing.T) *Lab {
-	t.Helper()
-	l, err := New(t.Context(), Options{LogDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), long)
-		defer cancel()
-		if err := l.Cleanup(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	return l
-}
-
-func host(t *testing.T, l *Lab, name, ip string) *Host {
-	t.Helper()
-	h, err := l.Host(t.Context(), name, ip)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return h
-}
 
 // listen starts a TCP server in the host that greets everybody.
 func listen(t *testing.T, h *Host) *Process {
@@ -57,9 +34,7 @@ while True:
     c.sendall(b"hello")
     c.close()
 `}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	return p
 }
 
@@ -79,71 +54,48 @@ func greets(ctx context.Context, from, to *Host, bound time.Duration) bool {
 
 func mustGreet(t *testing.T, from, to *Host) {
 	t.Helper()
-	err := Until(t.Context(), long, from.Name()+" to reach "+to.Name(), func(ctx context.Context) error {
-		if !greets(ctx, from, to, time.Second) {
-			return os.ErrDeadlineExceeded
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	WaitFor(t, long, from.Name()+" to reach "+to.Name(), func() bool { return greets(t.Context(), from, to, time.Second) })
 }
 
 func TestHostsReachEachOtherUntilCut(t *testing.T) {
-	l := newLab(t)
-	a, b, c := host(t, l, "a", "10.77.0.1"), host(t, l, "b", "10.77.0.2"), host(t, l, "c", "10.77.0.3")
+	l := Open(t)
+	a, b, c := l.Add(t, "a", 1), l.Add(t, "b", 2), l.Add(t, "c", 3)
 	for _, h := range []*Host{a, b, c} {
 		listen(t, h)
 	}
 	mustGreet(t, a, b)
 	mustGreet(t, c, b)
 
-	if err := l.Cut(t.Context(), b, a); err != nil {
-		t.Fatal(err)
-	}
+	l.Cut(t, b, a)
 	if greets(t.Context(), a, b, short) || greets(t.Context(), b, a, short) {
 		t.Error("a and b reach each other across the cut")
 	}
 	mustGreet(t, c, b)
 
-	if err := l.Isolate(t.Context(), b); err != nil {
-		t.Fatal(err)
-	}
+	l.Isolate(t, b)
 	if greets(t.Context(), c, b, short) || greets(t.Context(), b, c, short) {
 		t.Error("c and b reach each other though b is isolated")
 	}
 	mustGreet(t, b, b) // it still runs
 
-	if err := l.Heal(t.Context(), b); err != nil {
-		t.Fatal(err)
-	}
+	l.Heal(t, b)
 	mustGreet(t, a, b)
 	mustGreet(t, b, c)
 }
 
 func TestKillAllKillsOnlyThisHost(t *testing.T) {
-	l := newLab(t)
-	a, b := host(t, l, "a", "10.77.0.1"), host(t, l, "b", "10.77.0.2")
+	l := Open(t)
+	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
 	dead, alive := listen(t, a), listen(t, b)
 	mustGreet(t, b, a)
 	// A grandchild in a session of its own must die too.
-	daemon, err := a.Start(Command{Name: "daemon", Argv: []string{"sh", "-c", "setsid setsid sleep 1000 & exec sleep 1000"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := Until(t.Context(), long, "both sleeps", func(context.Context) error {
-		if pids, err := a.Pids(); err != nil || len(pids) < 3 {
-			return os.ErrNotExist
-		}
-		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	daemon := must.Get(a.Start(Command{Name: "daemon", Argv: []string{"sh", "-c", "setsid setsid sleep 1000 & exec sleep 1000"}}))(t)
+	WaitFor(t, long, "both sleeps", func() bool {
+		pids, _ := a.Pids()
+		return len(pids) >= 3
+	})
 
-	if err := a.KillAll(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	a.KillAll(t)
 	for _, p := range []*Process{dead, daemon} {
 		select {
 		case <-p.Done():
@@ -154,24 +106,17 @@ func TestKillAllKillsOnlyThisHost(t *testing.T) {
 	if pids, err := a.Pids(); err != nil || len(pids) != 0 {
 		t.Errorf("processes left: %v, %v", pids, err)
 	}
-	select {
-	case <-alive.Done():
+	if alive.Ended() {
 		t.Error("KillAll of a killed a process of b")
-	default:
 	}
 }
 
 // A power loss right after a start ends what was started.
 func TestKillAllRightAfterStart(t *testing.T) {
-	h := host(t, newLab(t), "a", "10.77.3.1")
+	h := Open(t).Add(t, "a", 1)
 	for range 30 {
-		p, err := h.Start(Command{Argv: []string{"/bin/sleep", "300"}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := h.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		p := h.Spawn(t, Command{Argv: []string{"/bin/sleep", "300"}})
+		h.KillAll(t)
 		select {
 		case <-p.done:
 		case <-time.After(long):
@@ -181,8 +126,8 @@ func TestKillAllRightAfterStart(t *testing.T) {
 }
 
 func TestExecTellsWhatFailed(t *testing.T) {
-	l := newLab(t)
-	a := host(t, l, "a", "10.77.0.1")
+	l := Open(t)
+	a := l.Add(t, "a", 1)
 	out, err := a.Exec(t.Context(), Command{User: "daemon", Argv: []string{"id", "-un"}})
 	if err != nil || strings.TrimSpace(out) != "daemon" {
 		t.Errorf("id as daemon: %q, %v", out, err)
@@ -199,14 +144,9 @@ func TestCrashedLab(t *testing.T) {
 	if dir == "" {
 		t.Skip("only runs as the child of TestLeftoversAreRemoved")
 	}
-	l, err := New(t.Context(), Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	listen(t, host(t, l, "a", "10.77.0.1"))
-	if err := os.WriteFile(filepath.Join(dir, "id"), []byte(l.id), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(New(t.Context(), Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}))(t)
+	listen(t, l.Add(t, "a", 1))
+	must.NoError(t, os.WriteFile(filepath.Join(dir, "id"), []byte(l.id), 0o644))
 	os.Exit(9) // no cleanup
 }
 
@@ -219,14 +159,11 @@ func TestLeftoversAreRemoved(t *testing.T) {
 	if err != nil {
 		t.Fatalf("the child made no lab: %s", out)
 	}
-	living := newLab(t) // finds and removes the dead one
-	host(t, living, "a", "10.77.0.1")
-	newLab(t) // must not touch the living one
+	living := Open(t) // finds and removes the dead one
+	living.Add(t, "a", 1)
+	Open(t, "third") // must not touch the living one
 
-	entries, err := os.ReadDir("/run/netns")
-	if err != nil {
-		t.Fatal(err)
-	}
+	entries := must.Get(os.ReadDir("/run/netns"))(t)
 	has := func(id string) bool {
 		return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
 			return strings.HasPrefix(e.Name(), namespacePrefix+id+"-")
@@ -244,20 +181,14 @@ func TestLeftoversAreRemoved(t *testing.T) {
 }
 
 func TestBootedHostsHaveTheirOwnView(t *testing.T) {
-	l := newLab(t)
-	a, b := host(t, l, "a", "10.77.0.1"), host(t, l, "b", "10.77.0.2")
+	l := Open(t)
+	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
 	for _, h := range []*Host{a, b} {
-		if err := h.Boot(t.Context(), "mount -t tmpfs tmpfs /run; echo "+h.Name()+" >/run/who"); err != nil {
-			t.Fatal(err)
-		}
+		h.Boot(t, "mount -t tmpfs tmpfs /run; echo "+h.Name()+" >/run/who")
 	}
 	sh := func(h *Host, script string) string {
 		t.Helper()
-		out, err := h.Exec(t.Context(), Command{Argv: []string{"sh", "-c", script}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.Join(strings.Fields(out), " ")
+		return strings.Join(strings.Fields(h.Run(t, "sh", "-c", script)), " ")
 	}
 	for _, h := range []*Host{a, b} {
 		if got, want := sh(h, "hostname; cat /run/who"), h.Name()+" "+h.Name(); got != want {
@@ -273,25 +204,16 @@ func TestBootedHostsHaveTheirOwnView(t *testing.T) {
 	listen(t, a)
 	mustGreet(t, b, a)
 
-	if err := a.KillAll(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	err := Until(t.Context(), long, "a to refuse commands", func(ctx context.Context) error {
-		if _, err := a.Exec(ctx, Command{Argv: []string{"true"}}); err == nil {
-			return os.ErrExist
-		}
-		return nil
+	a.KillAll(t)
+	WaitFor(t, long, "a to refuse commands", func() bool {
+		_, err := a.Try(t.Context(), "true")
+		return err != nil
 	})
-	if err != nil {
-		t.Error(err)
-	}
-	if err := a.Boot(t.Context(), ""); err != nil {
-		t.Fatal(err)
-	}
+	a.Boot(t, "")
 	if got := sh(a, "hostname"); got != "a" {
 		t.Errorf("after the second boot the host is named %q", got)
 	}
-	if err := b.Boot(t.Context(), "false"); err == nil {
+	if err := b.boot(t, "false"); err == nil {
 		t.Error("a machine whose set-up fails was booted")
 	}
 }

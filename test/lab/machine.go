@@ -1,14 +1,15 @@
 package lab
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // bootBound is how long a machine's set-up may take.
@@ -21,47 +22,33 @@ const bootBound = 60 * time.Second
 //
 // After a power loss (KillAll) everything of it is gone but the files below the
 // mounts; the host must be booted again before anything can run in it.
-func (h *Host) Boot(ctx context.Context, setup string) error {
+func (h *Host) Boot(t testing.TB, setup string) {
+	t.Helper()
+	must.NoError(t, h.boot(t, setup))
+}
+
+func (h *Host) boot(t testing.TB, setup string) error {
+	t.Helper()
 	h.mu.Lock()
 	h.machine = nil
 	h.mu.Unlock()
 	ready := filepath.Join(h.lab.dataDir, h.name+".ready")
-	if err := os.Remove(ready); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
+	must.NoError(t, os.RemoveAll(ready))
 	// bash as process 1 reaps orphans; a signal to the group must not end it.
 	script := "set -e\nmount --make-rprivate /\nhostname " + h.name + "\n" + setup +
 		"\n: >" + ready + "\nset +e\ntrap '' TERM INT HUP\nwhile :; do sleep 3600 & wait; done\n"
-	holder, err := h.Start(Command{Name: "machine", Argv: []string{
+	holder := h.Spawn(t, Command{Name: "machine", Argv: []string{
 		"unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--mount-proc", "--propagation", "private",
 		"bash", "-c", script,
 	}})
-	if err != nil {
-		return err
-	}
-	err = Until(ctx, bootBound, "the machine "+h.name, func(context.Context) error {
-		select {
-		case <-holder.Done():
-			return nil // and there is nothing to wait for
-		default:
-			_, err := os.Stat(ready)
-			return err
-		}
+	WaitFor(t, bootBound, "the machine "+h.name, func() bool {
+		_, err := os.Stat(ready)
+		return err == nil || holder.Ended()
 	})
-	if err != nil {
-		return err
-	}
-	if _, err := os.Stat(ready); err != nil {
+	if holder.Ended() {
 		return fmt.Errorf("the set-up of the machine %s failed, see %s", h.name, holder.Log)
 	}
-	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", holder.PID, holder.PID))
-	if err != nil {
-		return err
-	}
-	first, err := strconv.Atoi(strings.TrimSpace(string(children)))
-	if err != nil {
-		return fmt.Errorf("process 1 of %s: %w", h.name, err)
-	}
+	first := must.Get(strconv.Atoi(strings.TrimSpace(Read(t, fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", holder.PID)))))(t)
 	h.mu.Lock()
 	h.machine = &machine{first: first, holder: holder}
 	h.mu.Unlock()
@@ -80,13 +67,14 @@ func (h *Host) enter() []string {
 	h.mu.Lock()
 	m := h.machine
 	h.mu.Unlock()
+	if h.namespace == "" {
+		return nil
+	}
 	if m == nil {
 		return []string{"ip", "netns", "exec", h.namespace}
 	}
-	select {
-	case <-m.holder.Done(): // its process id may be somebody else's by now
+	if m.holder.Ended() { // its process id may be somebody else's by now
 		return []string{"sh", "-c", "echo the machine is off: boot it first >&2; exit 125", h.name}
-	default:
 	}
 	argv := []string{"nsenter", "--target", strconv.Itoa(m.first), "--mount", "--net", "--ipc", "--uts", "--pid"}
 	if m.root {

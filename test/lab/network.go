@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
+
+	"quorate/test/must"
 )
 
 // link is an unordered pair of bridge ports between which nothing passes. An
@@ -13,16 +16,18 @@ type link struct{ a, b string }
 
 // Isolate cuts the host off from every other host of the lab. Its processes run
 // on, its addresses stay, and connections hang as they do behind a dead switch.
-func (l *Lab) Isolate(ctx context.Context, h *Host) error {
+func (l *Lab) Isolate(t testing.TB, h *Host) {
+	t.Helper()
 	l.log.Info("isolate", "host", h.name)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cuts[link{a: h.name}] = true
-	return l.applyCuts(ctx)
+	must.NoError(t, l.applyCuts(t.Context()))
 }
 
 // Heal undoes Isolate and every Cut of this host.
-func (l *Lab) Heal(ctx context.Context, h *Host) error {
+func (l *Lab) Heal(t testing.TB, h *Host) {
+	t.Helper()
 	l.log.Info("heal", "host", h.name)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -31,16 +36,18 @@ func (l *Lab) Heal(ctx context.Context, h *Host) error {
 			delete(l.cuts, c)
 		}
 	}
-	return l.applyCuts(ctx)
+	must.NoError(t, l.applyCuts(t.Context()))
 }
 
 // Cut lets nothing pass between two hosts; both still reach all the others.
-func (l *Lab) Cut(ctx context.Context, a, b *Host) error {
-	return l.Split(ctx, []*Host{a}, []*Host{b})
+func (l *Lab) Cut(t testing.TB, a, b *Host) {
+	t.Helper()
+	l.Split(t, []*Host{a}, []*Host{b})
 }
 
 // Split lets nothing pass between two sets of hosts, all of it at one moment.
-func (l *Lab) Split(ctx context.Context, a, b []*Host) error {
+func (l *Lab) Split(t testing.TB, a, b []*Host) {
+	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, x := range a {
@@ -49,7 +56,7 @@ func (l *Lab) Split(ctx context.Context, a, b []*Host) error {
 			l.cuts[link{a: min(x.name, y.name), b: max(x.name, y.name)}] = true
 		}
 	}
-	return l.applyCuts(ctx)
+	must.NoError(t, l.applyCuts(t.Context()))
 }
 
 // applyCuts replaces the switch's whole rule set in one transaction. The rules

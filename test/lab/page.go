@@ -1,23 +1,19 @@
 package lab
 
 import (
-	"fmt"
-	"os"
 	"strings"
+	"testing"
 )
 
 // PageCommands returns the commands that a page of docs has in its first block of
 // shell below a heading, without comments: what a reader would type.
-func PageCommands(page, heading string) ([]string, error) {
-	raw, err := os.ReadFile(page)
-	if err != nil {
-		return nil, err
-	}
-	_, rest, found := strings.Cut("\n"+string(raw), "\n"+heading+"\n")
+func PageCommands(t testing.TB, page, heading string) []string {
+	t.Helper()
+	_, rest, found := strings.Cut("\n"+Read(t, Top(t), "docs", page), "\n"+heading+"\n")
 	_, rest, open := strings.Cut(rest, "```sh\n")
 	text, _, closed := strings.Cut(rest, "```")
 	if !found || !open || !closed {
-		return nil, fmt.Errorf("%s has no commands below %q", page, heading)
+		t.Fatalf("%s has no commands below %q", page, heading)
 	}
 	var out []string
 	for line := range strings.Lines(text) {
@@ -26,5 +22,5 @@ func PageCommands(page, heading string) ([]string, error) {
 			out = append(out, line)
 		}
 	}
-	return out, nil
+	return out
 }

@@ -65,7 +65,7 @@ func removeStale(ctx context.Context, log *slog.Logger) error {
 			log.Info("remove the leftovers of a lab that did not end well", "id", filepath.Base(path))
 			err = removeRun(ctx, filepath.Base(path))
 			if err == nil {
-				err = os.Remove(path)
+				err = os.RemoveAll(path) // its owner, or another lab, may have been quicker
 			}
 		} else if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = nil // its owner lives

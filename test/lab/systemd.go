@@ -9,34 +9,31 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
+
+	"quorate/test/must"
 )
 
 // BootSystemd boots the host as a machine of its own with a real systemd, by
 // systemd-nspawn: it has the programs of this machine, read-only, and its own /etc,
 // /var, /root and /run. Its files are in the folder Root, and outlive a power loss
 // (KillAll). binds are more mounts as --bind-ro has them, SOURCE:TARGET.
-func (h *Host) BootSystemd(ctx context.Context, binds ...string) error {
+func (h *Host) BootSystemd(t testing.TB, binds ...string) {
+	t.Helper()
 	h.mu.Lock()
 	h.machine = nil
 	h.mu.Unlock()
-	if err := h.layOut(); err != nil {
-		return err
-	}
+	must.NoError(t, h.layOut())
 	// `ip netns exec` hides the control groups, which systemd needs: back to the mounts
 	// of this process. --keep-unit and --register=no: there may be no systemd around it.
 	argv := []string{"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory", h.Root(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr"}
 	for _, b := range binds {
 		argv = append(argv, "--bind-ro="+b)
 	}
-	holder, err := h.Start(Command{Name: "machine", Argv: append(argv, "--boot")})
-	if err != nil {
-		return err
-	}
-	return Until(ctx, bootBound, "systemd of "+h.name, func(ctx context.Context) error {
-		select {
-		case <-holder.Done():
+	holder := h.Spawn(t, Command{Name: "machine", Argv: append(argv, "--boot")})
+	Wait(t, bootBound, "systemd of "+h.name, func(ctx context.Context) error {
+		if holder.Ended() {
 			return fmt.Errorf("the machine is off, see %s", holder.Log)
-		default:
 		}
 		first, err := firstOf(holder.PID)
 		if err != nil {

@@ -3,34 +3,28 @@
 package moving
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"quorate/test/ports"
-
 	"github.com/miekg/dns"
+
+	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // declaring is three witnesses on loopback with a cluster that is held all the time, and people who
 // declare something else beside it.
 type declaring struct {
-	t             *testing.T
-	dir           string
-	apis          []string
-	etcd, dnsAddr string
+	*lab.Trio
+	t *testing.T
 }
 
 const firstCluster = `sites: [{name: north}]
@@ -45,96 +39,13 @@ clusters:
 - {name: demo, kind: patroni, zone: db.test, members: [{name: pg1, host: db1}, {name: pg2, host: db2}]}
 `
 
-func newDeclaring(t *testing.T) *declaring {
-	t.Helper()
-	d := &declaring{t: t, dir: t.TempDir()}
-	for _, name := range []string{"witnessd", "witnessctl"} {
-		cmd := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(d.dir, name), "./cmd/"+name)
-		cmd.Dir = "../.."
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", name, err, out)
-		}
-	}
-	var peers []string
-	for i := range 3 {
-		peers = append(peers, fmt.Sprintf("w%d: %q", i+1, ports.Addr(t)))
-	}
-	for i := range 3 {
-		api, etcd, names := ports.Addr(t), ports.Addr(t), ports.Addr(t)
-		d.apis = append(d.apis, "http://"+api)
-		d.etcd, d.dnsAddr = "http://"+etcd, names
-		config := filepath.Join(d.dir, fmt.Sprintf("w%d.yaml", i+1))
-		text := fmt.Sprintf("clear: [peer, http, etcd]\nnode: w%d\ndata: %s/w%d\npeers: {%s}\npeer: {listen: %s}\nhttp: {listen: %q}\netcd: {listen: %q}\ndns: {listen: %q}\n",
-			i+1, d.dir, i+1, strings.Join(peers, ", "), strings.SplitN(peers[i], ": ", 2)[1], api, etcd, names)
-		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		cmd := exec.Command(filepath.Join(d.dir, "witnessd"), "--config", config)
-		log, err := os.Create(config + ".log")
-		if err != nil {
-			t.Fatal(err)
-		}
-		cmd.Stdout, cmd.Stderr = log, log
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-			_ = cmd.Wait()
-			_ = log.Close()
-			if raw, err := os.ReadFile(config + ".log"); t.Failed() && err == nil {
-				t.Logf("%s", raw[max(0, len(raw)-3000):])
-			}
-		})
-	}
-	return d
-}
-
-// ctl runs one command; stdin is what is typed or piped.
-func (d *declaring) ctl(stdin string, args ...string) (int, string) {
-	cmd := exec.CommandContext(d.t.Context(), filepath.Join(d.dir, "witnessctl"), append(args, "--server", strings.Join(d.apis, ","))...)
-	cmd.Stdin, cmd.Env = strings.NewReader(stdin), append(os.Environ(), "XDG_CONFIG_HOME="+d.dir)
-	out, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		d.t.Errorf("witnessctl %v: %v", args, err)
-	}
-	return cmd.ProcessState.ExitCode(), string(out)
-}
-
-// until repeats something that a busy machine may take long for.
-func (d *declaring) until(what string, f func() error) {
-	d.t.Helper()
-	var err error
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		if err = f(); err == nil {
-			return
-		}
-	}
-	d.t.Fatalf("%s: %v", what, err)
-}
-
 // post asks the JSON gateway of the etcd API, as Patroni does.
 func (d *declaring) post(path string, in, out any) error {
 	raw, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, d.etcd+path, bytes.NewReader(raw))
-	if err != nil {
-		return err
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: status %d", path, res.StatusCode)
-	}
-	return json.NewDecoder(res.Body).Decode(out)
+	return d.Client.API(10*time.Second, nil).OK(d.t.Context(), "POST", "http://"+d.Nodes[2].Addr(lab.EtcdPort)+path, string(raw), out)
 }
 
 func b64(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
@@ -144,7 +55,7 @@ func b64(text string) string { return base64.StdEncoding.EncodeToString([]byte(t
 func (d *declaring) hold() (end func() error) {
 	d.t.Helper()
 	var lease struct{ ID string }
-	d.until("a lease", func() error { return d.post("/v3/lease/grant", map[string]any{"TTL": 60}, &lease) })
+	lab.Wait(d.t, lab.Bound, "a lease", func(context.Context) error { return d.post("/v3/lease/grant", map[string]any{"TTL": 60}, &lease) })
 	for _, pair := range [][2]string{ // in Patroni's order: who it is comes before what it wants
 		{"members/pg1", `{"role":"master","state":"running"}`}, {"leader", "pg1"}, {"members/pg2", `{"role":"replica","state":"streaming"}`},
 	} {
@@ -181,7 +92,7 @@ func (d *declaring) hold() (end func() error) {
 
 // runs says what is wrong with the first cluster, if anything: its vote, its name, its epoch.
 func (d *declaring) runs() error {
-	_, out := d.ctl("", "cluster", "show", "demo", "-o", "json")
+	out, _ := d.Type(d.t, "", "cluster", "show", "demo", "-o", "json")
 	var body struct {
 		Cluster struct {
 			Holder string
@@ -193,7 +104,7 @@ func (d *declaring) runs() error {
 	}
 	question := new(dns.Msg)
 	question.SetQuestion("primary.demo.db.test.", dns.TypeA)
-	answer, _, err := (&dns.Client{Net: "tcp", Timeout: 10 * time.Second}).Exchange(question, d.dnsAddr)
+	answer, _, err := (&dns.Client{Net: "tcp", Timeout: 10 * time.Second}).Exchange(question, d.Nodes[2].Addr(5353))
 	if err != nil || len(answer.Answer) != 1 || !strings.HasSuffix(answer.Answer[0].String(), "127.0.0.1") {
 		return fmt.Errorf("its name is gone: %v, %v", answer, err)
 	}
@@ -203,30 +114,15 @@ func (d *declaring) runs() error {
 // TestSecondFile applies a second file in ten variations. None of them takes anything from the cluster
 // that runs, until somebody says its name.
 func TestSecondFile(t *testing.T) {
-	d := newDeclaring(t)
-	d.until("the first file", func() error {
-		if code, out := d.ctl(firstCluster, "apply", "-f", "-"); code != 0 {
-			return errors.New(out)
-		}
-		return nil
-	})
-	d.until("the feature level", func() error { // before it, only the API asks for a name
-		if _, out := d.ctl("", "status", "-o", "json"); !strings.Contains(out, `"level": 2`) {
-			return errors.New(out)
-		}
-		return nil
-	})
+	d := &declaring{lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`}), t}
+	d.Apply(t, firstCluster)
+	d.WaitSays(t, lab.Bound, `"level": 2`, "status", "-o", "json") // before it, only the API asks for a name
 	end := d.hold()
-	d.until("the holder", d.runs)
+	lab.Wait(t, lab.Bound, "the holder", func(context.Context) error { return d.runs() })
 
-	folder := filepath.Join(d.dir, "more")
-	if err := os.Mkdir(folder, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	folder := t.TempDir()
 	const orders = "hosts: [{name: o1, site: north, addresses: [127.0.0.3]}]\nclusters: [{name: orders, kind: patroni, fencing: none, members: [{name: o1, host: o1}]}]\n"
-	if err := os.WriteFile(filepath.Join(folder, "orders.yaml"), []byte(orders), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	lab.Write(t, folder, "orders.yaml", orders)
 	demo := func(settings string) string {
 		return "clusters: [{name: demo, kind: patroni, " + settings + "}]"
 	}
@@ -247,9 +143,7 @@ func TestSecondFile(t *testing.T) {
 		{"only the second cluster", orders, []string{"apply", "--prune", "-f", "-"}, 1, `host "o1" is at site "north"`},
 		{"nothing but a site", "sites: [{name: north}]", []string{"apply", "--prune", "-f", "-"}, 2, "config.confirm"},
 	} {
-		if code, out := d.ctl(v.stdin, v.args...); code != v.code || !strings.Contains(out, v.says) {
-			t.Errorf("%s: exit code %d, want %d with %q:\n%s", v.name, code, v.code, v.says, out)
-		}
+		d.Expect(t, v.code, v.says, v.stdin, v.args...)
 		if err := d.runs(); err != nil {
 			t.Fatalf("%s: %v", v.name, err)
 		}
@@ -258,14 +152,10 @@ func TestSecondFile(t *testing.T) {
 	t.Run("two people at once", func(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range 8 {
-			all.Go(func() {
-				if code, out := d.ctl(fmt.Sprintf("sites: [{name: s%d}]", i), "apply", "-f", "-"); code != 0 {
-					t.Errorf("%d: %s", i, out)
-				}
-			})
+			all.Go(func() { d.Expect(t, 0, "", fmt.Sprintf("sites: [{name: s%d}]", i), "apply", "-f", "-") })
 		}
 		all.Wait()
-		_, out := d.ctl("", "config")
+		out, _ := d.Type(d.t, "", "config")
 		for i := range 8 {
 			if !strings.Contains(out, fmt.Sprintf("- name: s%d\n", i)) {
 				t.Errorf("what person %d has declared is lost:\n%s", i, out)
@@ -273,14 +163,8 @@ func TestSecondFile(t *testing.T) {
 		}
 	})
 	t.Run("the API", func(t *testing.T) {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, d.apis[1]+"/v1/config?by=old-client", strings.NewReader("sites: [{name: north}]\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		res, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
+		req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPut, d.Nodes[1].URL()+"/v1/config?by=old-client", strings.NewReader("sites: [{name: north}]\n")))(t)
+		res := must.Get(http.DefaultClient.Do(req))(t)
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusUnprocessableEntity {
 			t.Errorf("status %d", res.StatusCode)
@@ -291,18 +175,10 @@ func TestSecondFile(t *testing.T) {
 	}
 
 	// Its name is typed: it goes, its history stays, and so do its epochs when it is back.
-	if code, out := d.ctl("demo\n", "cluster", "remove", "demo"); code != 0 || !strings.Contains(out, "pg1 holds it with epoch 1") {
-		t.Errorf("%d %s", code, out)
-	}
-	if code, out := d.ctl("", "cluster", "history", "demo"); code != 0 || !strings.Contains(out, "declared no more") {
-		t.Errorf("%d %s", code, out)
-	}
-	if code, out := d.ctl(firstCluster, "apply", "-f", "-"); code != 0 {
-		t.Errorf("%d %s", code, out)
-	}
-	if _, out := d.ctl("", "cluster", "show", "demo", "-o", "json"); !strings.Contains(out, `"epoch": 2`) {
-		t.Errorf("its epochs do not go on: %s", out)
-	}
+	d.Expect(t, 0, "pg1 holds it with epoch 1", "demo\n", "cluster", "remove", "demo")
+	d.Expect(t, 0, "declared no more", "", "cluster", "history", "demo")
+	d.Expect(t, 0, "", firstCluster, "apply", "-f", "-")
+	d.Expect(t, 0, `"epoch": 2`, "", "cluster", "show", "demo", "-o", "json")
 	if err := end(); err != nil {
 		t.Error(err)
 	}

@@ -3,8 +3,6 @@
 package moving
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +10,7 @@ import (
 	"testing"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // corosyncConf is a cluster of two nodes as pcs and crmsh set it up.
@@ -54,19 +53,16 @@ system {
 // reach lets root of w1 reach other machines by ssh, as an administrator does.
 func (s *setup) reach(machines ...string) {
 	s.t.Helper()
-	s.exec(s.hosts["w1"], `mkdir -p -m 700 /root/.ssh && ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 &&
+	s.exec("w1", `mkdir -p -m 700 /root/.ssh && ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519 &&
 printf 'StrictHostKeyChecking accept-new\n' >/root/.ssh/config`)
-	key := s.exec(s.hosts["w1"], "cat /root/.ssh/id_ed25519.pub")
+	key := s.exec("w1", "cat /root/.ssh/id_ed25519.pub")
 	for _, name := range machines {
 		h := s.hosts[name]
-		s.exec(s.hosts["w1"], fmt.Sprintf("echo %s %s >>/etc/hosts", h.IP(), name))
-		s.exec(h, "mkdir -p /etc/ssh /run/sshd && mkdir -p -m 700 /root/.ssh && useradd --system sshd && usermod -p '*' root && ssh-keygen -q -A")
-		for file, text := range map[string]string{"root/.ssh/authorized_keys": key, "etc/ssh/sshd_config": "UsePAM no\nSubsystem sftp internal-sftp\n"} {
-			if err := os.WriteFile(filepath.Join(h.Root(), file), []byte(text), 0o600); err != nil {
-				s.t.Fatal(err)
-			}
-		}
-		s.exec(h, "systemd-run --unit sshd-here /usr/sbin/sshd -D")
+		s.exec("w1", fmt.Sprintf("echo %s %s >>/etc/hosts", h.IP(), name))
+		s.exec(name, "mkdir -p /etc/ssh /run/sshd && mkdir -p -m 700 /root/.ssh && useradd --system sshd && usermod -p '*' root && ssh-keygen -q -A")
+		lab.Write(s.t, h.Root(), "root/.ssh/authorized_keys", key)
+		lab.Write(s.t, h.Root(), "etc/ssh/sshd_config", "UsePAM no\nSubsystem sftp internal-sftp\n")
+		s.exec(name, "systemd-run --unit sshd-here /usr/sbin/sshd -D")
 	}
 }
 
@@ -76,11 +72,9 @@ func (s *setup) nodes() {
 	s.reach("n1", "n2")
 	for _, name := range []string{"n1", "n2"} {
 		h := s.hosts[name]
-		s.exec(h, "mkdir -p /etc/corosync /var/lib/corosync /var/log/corosync")
-		if err := os.WriteFile(filepath.Join(h.Root(), "etc/corosync/corosync.conf"), []byte(corosyncConf), 0o600); err != nil {
-			s.t.Fatal(err)
-		}
-		s.exec(h, "systemctl enable --now corosync")
+		s.exec(name, "mkdir -p /etc/corosync /var/lib/corosync /var/log/corosync")
+		must.NoError(s.t, os.WriteFile(filepath.Join(h.Root(), "etc/corosync/corosync.conf"), []byte(corosyncConf), 0o600))
+		s.exec(name, "systemctl enable --now corosync")
 	}
 	s.quorum(2, "", "n1", "n2")
 }
@@ -89,18 +83,8 @@ func (s *setup) nodes() {
 // of the quorum device.
 func (s *setup) quorum(votes int, device string, nodes ...string) {
 	s.t.Helper()
-	err := lab.Until(s.t.Context(), setupBound, fmt.Sprintf("%d votes at %v", votes, nodes), func(ctx context.Context) error {
-		for _, name := range nodes {
-			out, err := s.hosts[name].Exec(ctx, lab.Command{Dir: "/", Argv: []string{"corosync-quorumtool", "-s", "-i"}})
-			text := strings.Join(strings.Fields(out), " ")
-			if !strings.Contains(text, "Quorate: Yes") || !strings.Contains(text, fmt.Sprintf("Total votes: %d ", votes)) || !strings.Contains(text, device) {
-				return errors.Join(fmt.Errorf("%s:\n%s", name, out), err)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		s.t.Fatal(err)
+	for _, name := range nodes {
+		s.shows(name, "corosync-quorumtool -s -i", "Quorate: Yes", fmt.Sprintf(`Total votes: %d\b`, votes), device)
 	}
 }
 
@@ -111,14 +95,10 @@ func TestCorosyncInSixCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "n1": "10.0.1.21", "n2": "10.0.2.21"})
 	s.nodes()
 	s.witnesses()
-	lines, err := lab.PageCommands("../../docs/pacemaker.md", "## There")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, line := range lines {
+	for i, line := range lab.PageCommands(t, "pacemaker.md", "## There") {
 		s.types("w1", line)
 		if i == 1 { // one node is done, the other is not: there must be no vote to win yet
-			if out := s.exec(s.hosts["n1"], "systemctl is-active corosync-qdevice || true"); strings.TrimSpace(out) == "active" {
+			if out := s.exec("n1", "systemctl is-active corosync-qdevice || true"); strings.TrimSpace(out) == "active" {
 				t.Error("the device runs beside a node with two_node: 1")
 			}
 		}
@@ -127,28 +107,16 @@ func TestCorosyncInSixCommands(t *testing.T) {
 		t.Errorf("it took %d commands:\n%s", len(s.typed), strings.Join(s.typed, "\n"))
 	}
 	s.quorum(3, "A,V,NMW", "n1", "n2")
-	t.Logf("%d commands; %s", len(s.typed), s.exec(s.hosts["w1"], "witnessctl qnetd status"))
+	t.Logf("%d commands; %s", len(s.typed), s.exec("w1", "witnessctl qnetd status"))
 
 	// The vote decides: one side goes on, the other stops.
-	if err := s.lab.Cut(t.Context(), s.hosts["n1"], s.hosts["n2"]); err != nil {
-		t.Fatal(err)
-	}
-	var out string
+	s.lab.Cut(t, s.hosts["n1"], s.hosts["n2"])
+
 	for _, name := range []string{"n1", "n2"} { // while corosync waits for the device, it shows the old members and their quorum beside the new votes
-		err := lab.Until(t.Context(), setupBound, name+" to be alone", func(ctx context.Context) error {
-			out, _ = s.hosts[name].Exec(ctx, lab.Command{Dir: "/", Argv: []string{"corosync-quorumtool", "-s"}})
-			if !strings.Contains(strings.Join(strings.Fields(out), " "), "Nodes: 1 ") {
-				return errors.New(out)
-			}
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		s.shows(name, "corosync-quorumtool -s", `Nodes: 1\b`)
 	}
 	s.quorum(2, "A,V,NMW", "n1")
-	out, _ = s.hosts["n2"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"corosync-quorumtool", "-s"}})
-	if !strings.Contains(strings.Join(strings.Fields(out), " "), "Quorate: No") {
-		t.Errorf("both sides have a quorum:\n%s", out)
+	if err := s.matches("n2", "corosync-quorumtool -s", "Quorate: No"); err != nil {
+		t.Errorf("both sides have a quorum: %v", err)
 	}
 }

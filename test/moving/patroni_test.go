@@ -3,13 +3,7 @@
 package moving
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -58,58 +52,14 @@ postgresql:
 // databases prepares the hosts of a Patroni cluster that has never run, and their BMCs.
 func (s *setup) databases() {
 	s.t.Helper()
-	bmc := filepath.Join(s.programs, "labbmc")
-	build := exec.CommandContext(s.t.Context(), "go", "build", "-o", bmc, "../cmd/labbmc")
-	if out, err := build.CombinedOutput(); err != nil {
-		s.t.Fatalf("build labbmc: %v\n%s", err, out)
-	}
-	programs, err := lab.PostgreSQL()
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	s.reach("db1", "db2")
 	for i, name := range []string{"db1", "db2"} {
 		h := s.hosts[name]
-		s.exec(h, "mkdir -p /etc/patroni && useradd --system --home-dir /var/lib/postgresql --create-home postgres && chown postgres /etc/patroni")
-		text := strings.NewReplacer("IP", h.IP(), "BIN", programs, "NAME", fmt.Sprintf("pg%d", i+1)).Replace(patroniConf)
-		if err := os.WriteFile(filepath.Join(h.Root(), "etc/patroni/config.yml"), []byte(text), 0o644); err != nil {
-			s.t.Fatal(err)
-		}
-		b, err := s.lab.Host(s.t.Context(), "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		s.exec(b, "ip route add 10.0.0.0/16 dev eth0")
-		p, err := b.Start(lab.Command{Argv: []string{bmc, "-namespace", h.Namespace(), "-listen", b.IP() + ":443", "-user", "fence", "-password", "secret-" + name}})
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		s.until("the BMC of "+name, func(context.Context) error {
-			if raw, err := os.ReadFile(p.Log); err != nil || !strings.Contains(string(raw), "ready") {
-				return errors.Join(errors.New("it does not serve yet"), err)
-			}
-			return nil
-		})
+		s.exec(name, "mkdir -p /etc/patroni && useradd --system --home-dir /var/lib/postgresql --create-home postgres && chown postgres /etc/patroni")
+		text := strings.NewReplacer("IP", h.IP(), "BIN", lab.PostgreSQL(s.t), "NAME", fmt.Sprintf("pg%d", i+1)).Replace(patroniConf)
+		lab.Write(s.t, h.Root(), "etc/patroni/config.yml", text)
+		s.lab.AddRouted(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1)).ServeBMC(s.t, h, "-user", "fence", "-password", "secret-"+name)
 	}
-}
-
-func (s *setup) until(what string, check func(context.Context) error) {
-	s.t.Helper()
-	if err := lab.Until(s.t.Context(), setupBound, what, check); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-// shows waits until `witnessctl cluster list` on w2 says this of the cluster demo.
-func (s *setup) shows(pattern string) {
-	s.t.Helper()
-	s.until("the cluster is "+pattern, func(ctx context.Context) error {
-		out, err := s.hosts["w2"].Exec(ctx, lab.Command{Dir: "/", Argv: []string{"/usr/local/bin/witnessctl", "cluster", "list"}})
-		if !regexp.MustCompile(pattern).MatchString(out) {
-			return errors.Join(errors.New(out), err)
-		}
-		return nil
-	})
 }
 
 // TestPatroniInEightCommands begins with nothing but machines on which Patroni is
@@ -119,15 +69,11 @@ func TestPatroniInEightCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "db1": "10.0.1.21", "db2": "10.0.2.21"})
 	s.databases()
 	s.witnesses()
-	lines, err := lab.PageCommands("../../docs/patroni.md", "## There in five commands")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range lines {
+	for _, line := range lab.PageCommands(t, "patroni.md", "## There in five commands") {
 		if strings.Contains(line, " adopt ") {
-			_, err := s.hosts["w1"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"sh", "-c", "cd /root && printf 'secret-db1\nwrong\n' | " + line}, Env: []string{"PATH=/usr/local/bin:/usr/bin"}})
-			if err == nil || !strings.Contains(err.Error(), "the BMC of pg2 cannot power it off") || strings.Contains(err.Error(), "BMC of pg1 cannot") {
-				t.Errorf("a wrong password of one BMC: %v", err)
+			said := s.refuses("w1", "cd /root && printf 'secret-db1\nwrong\n' | "+line, "the BMC of pg2 cannot power it off")
+			if strings.Contains(said, "BMC of pg1 cannot") {
+				t.Errorf("a wrong password of one BMC: %s", said)
 			}
 			s.answers = "secret-db1\nsecret-db2\n"
 		}
@@ -136,29 +82,24 @@ func TestPatroniInEightCommands(t *testing.T) {
 	if len(s.typed) > 8 {
 		t.Errorf("it took %d commands:\n%s", len(s.typed), strings.Join(s.typed, "\n"))
 	}
-	s.shows(`demo *\| pg1 *\| 1 *\| protected `)
-	if text := s.exec(s.hosts["db1"], "cat /etc/patroni/config.yml"); strings.Contains(text, "etcd:") || !strings.Contains(text, "unix_socket_directories") {
+	s.shows("w2", "witnessctl cluster list", `demo *\| pg1 *\| 1 *\| protected `)
+	if text := s.exec("db1", "cat /etc/patroni/config.yml"); strings.Contains(text, "etcd:") || !strings.Contains(text, "unix_socket_directories") {
 		t.Errorf("Patroni's configuration is\n%s", text)
 	}
 
 	// A Patroni that runs is pointed at them only in pause, and PostgreSQL runs on.
 	again := "ssh root@10.0.1.21 python3 - < demo.py"
-	_, err = s.hosts["w1"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"sh", "-c", "cd /root && " + again}})
-	if err == nil || !strings.Contains(err.Error(), "pause the cluster first") {
-		t.Errorf("without a pause: %v", err)
-	}
-	s.exec(s.hosts["db1"], "patronictl -c /etc/patroni/config.yml pause --wait")
-	if out := s.exec(s.hosts["w1"], "cd /root && "+again); !strings.Contains(out, "PostgreSQL ran on") {
+	s.refuses("w1", "cd /root && "+again, "pause the cluster first")
+	s.exec("db1", "patronictl -c /etc/patroni/config.yml pause --wait")
+	if out := s.exec("w1", "cd /root && "+again); !strings.Contains(out, "PostgreSQL ran on") {
 		t.Errorf("in pause: %s", out)
 	}
-	s.exec(s.hosts["db1"], "patronictl -c /etc/patroni/config.yml resume --wait")
+	s.exec("db1", "patronictl -c /etc/patroni/config.yml resume --wait")
 
-	s.shows(`demo *\| pg1 *\| 1 *\| protected `)
-	if err := s.lab.Isolate(t.Context(), s.hosts["db1"]); err != nil {
-		t.Fatal(err)
-	}
-	s.shows(`demo *\| pg2 *\| 2 `)
-	if _, err := s.hosts["db1"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"true"}}); err == nil {
+	s.shows("w2", "witnessctl cluster list", `demo *\| pg1 *\| 1 *\| protected `)
+	s.lab.Isolate(t, s.hosts["db1"])
+	s.shows("w2", "witnessctl cluster list", `demo *\| pg2 *\| 2 `)
+	if _, err := s.try("db1", "true"); err == nil {
 		t.Error("pg2 leads, and the host of pg1 has its power")
 	}
 }

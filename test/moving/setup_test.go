@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -34,48 +32,57 @@ const setupBound = 90 * time.Second
 
 func newSetup(t *testing.T, machines map[string]string) *setup {
 	t.Helper()
-	top, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &setup{t: t, hosts: map[string]*lab.Host{}, programs: t.TempDir()}
-	for _, name := range []string{"witnessd", "witnessctl"} {
-		cmd := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(s.programs, name), "./cmd/"+name)
-		cmd.Dir, cmd.Env = top, append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", name, err, out)
-		}
-	}
-	s.lab, err = lab.New(t.Context(), lab.Options{LogDir: filepath.Join(top, "out", "lab", t.Name()), Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.lab.Cleanup(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	s := &setup{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, programs: t.TempDir()}
+	lab.Local(t).Run(t, "cp", lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl"), s.programs)
 	for name, ip := range machines {
-		if s.hosts[name], err = s.lab.Host(t.Context(), name, ip); err != nil {
-			t.Fatal(err)
-		}
-		s.exec(s.hosts[name], "ip route add 10.0.0.0/16 dev eth0")
-		if err := s.boot(name); err != nil {
-			t.Fatal(err)
-		}
+		s.hosts[name] = s.lab.AddRouted(t, name, ip)
+		s.boot(name)
 	}
 	return s
 }
 
-func (s *setup) boot(machine string) error {
-	return s.hosts[machine].BootSystemd(s.t.Context(), s.programs+":/usr/local/bin")
+func (s *setup) boot(machine string) { s.hosts[machine].BootSystemd(s.t, s.programs+":/usr/local/bin") }
+
+// try runs a line of shell on a machine.
+func (s *setup) try(machine, line string) (string, error) {
+	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
+	defer cancel()
+	return s.hosts[machine].Exec(ctx, lab.Command{Dir: "/", Argv: []string{"sh", "-c", line}, Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"}})
 }
 
-func (s *setup) exec(h *lab.Host, line string) string {
+// refuses fails the test unless a line fails with these words, and returns all of its words.
+func (s *setup) refuses(machine, line, says string) string {
 	s.t.Helper()
-	out, err := h.Exec(s.t.Context(), lab.Command{Dir: "/", Argv: []string{"sh", "-c", line}, Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"}})
+	_, err := s.try(machine, line)
+	if err == nil || !strings.Contains(err.Error(), says) {
+		s.t.Errorf("%s: %s: %v, want a refusal with %q", machine, line, err, says)
+	}
+	return fmt.Sprint(err)
+}
+
+// shows waits until what a line prints, however it ends, matches all patterns; a run of blanks counts as one.
+func (s *setup) shows(machine, line string, patterns ...string) {
+	s.t.Helper()
+	lab.Wait(s.t, setupBound, machine+": "+line, func(context.Context) error { return s.matches(machine, line, patterns...) })
+}
+
+func (s *setup) matches(machine, line string, patterns ...string) error {
+	out, err := s.try(machine, line)
+	for _, pattern := range patterns {
+		if !regexp.MustCompile(pattern).MatchString(blanks.ReplaceAllString(out, " ")) {
+			return errors.Join(fmt.Errorf("no %q in\n%s", pattern, out), err)
+		}
+	}
+	return nil
+}
+
+var blanks = regexp.MustCompile(`[ \t]+`)
+
+func (s *setup) exec(machine, line string) string {
+	s.t.Helper()
+	out, err := s.try(machine, line)
 	if err != nil {
-		s.t.Fatalf("%s: %s: %v\n%s", h.Name(), line, err, out)
+		s.t.Fatalf("%s: %s: %v\n%s", machine, line, err, out)
 	}
 	return out
 }
@@ -93,7 +100,7 @@ func (s *setup) types(machine, line string) string {
 	if s.answers != "" {
 		run, s.answers = fmt.Sprintf("printf '%s' | %s", s.answers, line), ""
 	}
-	out := s.exec(s.hosts[machine], "cd /root && "+run)
+	out := s.exec(machine, "cd /root && "+run)
 	s.typed = append(s.typed, machine+"# "+line)
 	s.t.Logf("%s# %s\n%s", machine, line, out)
 	for _, m := range joinLine.FindAllStringSubmatch(out, -1) {
@@ -105,11 +112,7 @@ func (s *setup) types(machine, line string) string {
 // witnesses sets three witnesses up by the commands of docs/install.md.
 func (s *setup) witnesses() {
 	s.t.Helper()
-	lines, err := lab.PageCommands("../../docs/install.md", "# Three witnesses in three commands")
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	for i, line := range lines {
+	for i, line := range lab.PageCommands(s.t, "install.md", "# Three witnesses in three commands") {
 		s.types(fmt.Sprintf("w%d", i+1), line)
 	}
 }
@@ -122,46 +125,26 @@ func TestThreeCommands(t *testing.T) {
 	if len(s.typed) != 3 {
 		t.Errorf("it took %d commands:\n%s", len(s.typed), strings.Join(s.typed, "\n"))
 	}
-	all := func(machine string) error {
-		out, err := s.hosts[machine].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"/usr/local/bin/witnessctl", "status"}})
-		for _, name := range []string{"w1", "w2", "w3"} {
-			if !regexp.MustCompile(`\| ` + name + ` .*\| yes .*\| yes `).MatchString(out) {
-				return errors.Join(fmt.Errorf("%s does not take part:\n%s", name, out), err)
-			}
-		}
-		return nil
-	}
+	all := []string{`\| w1 .*\| yes .*\| yes `, `\| w2 .*\| yes .*\| yes `, `\| w3 .*\| yes .*\| yes `}
 	for name := range s.hosts { // witnessctl works on each of them, at once
-		if err := all(name); err != nil {
+		if err := s.matches(name, "witnessctl status", all...); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 
 	// Whoever may use w2 is no admin by that.
-	_, err := s.hosts["w2"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"/usr/local/bin/witnessctl", "member", "invite"}})
-	if err == nil || !strings.Contains(err.Error(), "may only read") {
-		t.Errorf("w2 invites: %v", err)
-	}
+	s.refuses("w2", "witnessctl member invite", "may only read")
 
 	// A machine that loses its power comes back as a witness, without a person.
-	if err := s.hosts["w3"].KillAll(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.boot("w3"); err != nil {
-		t.Fatal(err)
-	}
-	if err := lab.Until(t.Context(), setupBound, "w3 after its power loss", func(context.Context) error { return all("w3") }); err != nil {
-		t.Fatal(err)
-	}
+	s.hosts["w3"].KillAll(t)
+	s.boot("w3")
+	s.shows("w3", "witnessctl status", all...)
 }
 
 // TestInitRefusesAnAddressOfOthers: what cannot work changes nothing.
 func TestInitRefusesAnAddressOfOthers(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11"})
-	_, err := s.hosts["w1"].Exec(t.Context(), lab.Command{Dir: "/", Argv: []string{"/usr/local/bin/witnessctl", "init", "--name", "w1", "--address", "10.0.1.99"}})
-	if err == nil || !strings.Contains(err.Error(), "it has 10.0.1.11") {
-		t.Errorf("an address of somebody else: %v", err)
-	}
+	s.refuses("w1", "witnessctl init --name w1 --address 10.0.1.99", "it has 10.0.1.11")
 	for _, name := range []string{"etc/quorate", "etc/systemd/system/witnessd.service", "root/.config/quorate"} {
 		if _, err := os.Stat(filepath.Join(s.hosts["w1"].Root(), name)); err == nil {
 			t.Errorf("%s was written", name)

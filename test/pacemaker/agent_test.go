@@ -3,53 +3,26 @@
 package pacemaker
 
 import (
-	"context"
-	"errors"
-	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"quorate/test/lab"
-	"quorate/test/patroni"
 )
-
-// bmcs makes a BMC for each node.
-func bmcs(t *testing.T, c *Cluster) map[string]*patroni.BMC {
-	t.Helper()
-	made := map[string]*patroni.BMC{}
-	labbmc := lab.Build(t, "test/cmd/labbmc")
-	for _, n := range c.Nodes {
-		bmc, err := patroni.NewBMC(t.Context(), c.lab, n.ID, n.Host, labbmc)
-		if err != nil {
-			t.Fatal(err)
-		}
-		made[n.Name] = bmc
-	}
-	return made
-}
-
-// mustRun runs a script on a node.
-func mustRun(t *testing.T, n *Node, script string) string {
-	t.Helper()
-	out, err := n.sh(t.Context(), script)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
-}
 
 // TestFenceAgent runs the agent on nodes with real BMCs: metadata as the user
 // that has no rights and by fence-agents' schema, and the power of a node.
 func TestFenceAgent(t *testing.T) {
+	t.Parallel()
 	c, w := device(t, variant{Settings: Settings{Nodes: 2}, fences: true})
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	url := "url=http://10.77.0.99:8080," + w.URLs() // the first one is nobody
 	agent := func(input string) (string, error) {
 		return n1.sh(t.Context(), "printf '"+input+"\\n"+url+"\\n' | fence_witness")
 	}
-	mustRun(t, n1, "fence_witness -o metadata >/tmp/metadata && xmllint --noout --relaxng /usr/share/cluster/relaxng/metadata.rng /tmp/metadata")
-	mustRun(t, n1, "env -i unshare --net setpriv --reuid hacluster --regid haclient --clear-groups sh -c 'echo action=metadata | /usr/sbin/fence_witness' >/dev/null")
+	n1.run(t, "fence_witness -o metadata >/tmp/metadata && xmllint --noout --relaxng /usr/share/cluster/relaxng/metadata.rng /tmp/metadata")
+	n1.run(t, "env -i unshare --net setpriv --reuid hacluster --regid haclient --clear-groups sh -c 'echo action=metadata | /usr/sbin/fence_witness' >/dev/null")
 	if out, err := agent("action=list"); err != nil || out != "n1,\nn2,\n" {
 		t.Errorf("list: %q, %v", out, err)
 	}
@@ -64,8 +37,8 @@ func TestFenceAgent(t *testing.T) {
 	if pids, err := n2.Host.Pids(); err != nil || len(pids) != 0 {
 		t.Errorf("n2 still runs: %v, %v", pids, err)
 	}
-	var failed *lab.ExecError
-	if _, err := agent("action=status\\nplug=n2"); !errors.As(err, &failed) || !strings.Contains(failed.Err.Error(), "exit status 2") {
+
+	if _, err := agent("action=status\\nplug=n2"); lab.ExitCode(err) != 2 {
 		t.Errorf("status of what is off: %v", err)
 	}
 	if out, err := agent("action=on\\nplug=n2"); err != nil {
@@ -75,37 +48,22 @@ func TestFenceAgent(t *testing.T) {
 		t.Errorf("status of what is on: %v", err)
 	}
 	// The leader dies while it does the work: the next one carries on.
-	leader, err := w.WaitLeader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	leader := w.WaitLeader(t)
 	ended := make(chan error, 1)
 	start = time.Now()
 	go func() {
 		_, err := agent("action=reboot\\nplug=n2")
 		ended <- err
 	}()
-	err = lab.Until(t.Context(), bound, "the request to be taken", func(ctx context.Context) error {
-		for _, x := range w.Nodes {
-			raw, err := os.ReadFile(x.process.Log)
-			if err != nil {
-				return err
-			}
-			if strings.Contains(string(raw), "Pacemaker asks for reboot of n2") {
-				return nil
-			}
-		}
-		return errors.New("not yet")
+	lab.WaitFor(t, bound, "the request to be taken", func() bool {
+		return slices.ContainsFunc(w.Nodes, func(x *lab.Node) bool { return strings.Contains(x.Output(), "Pacemaker asks for reboot of n2") })
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.Kill(leader)
+	leader.Kill()
 	if err := <-ended; err != nil {
 		t.Errorf("reboot while the leader dies: %v", err)
 	}
 	t.Logf("reboot, and the leader died: %s", ms(time.Since(start)))
-	if _, err := c.bmcs["n2"].OffSince(start); err != nil {
+	if _, err := n2.BMC.OffSince(start); err != nil {
 		t.Error(err)
 	}
 }
@@ -120,7 +78,7 @@ func stonithAdmin(t *testing.T, n *Node, urls string) {
 		"stonith_admin --list " + n.Name:                                       "witness",
 		"! stonith_admin --validate -a fence_witness --option url=nonsense://": "",
 	} {
-		if out := mustRun(t, n, command); !strings.Contains(out, want) {
+		if out := n.run(t, command); !strings.Contains(out, want) {
 			t.Errorf("%s says %q", command, out)
 		}
 	}

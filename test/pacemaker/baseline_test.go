@@ -5,24 +5,18 @@ package pacemaker
 import (
 	"testing"
 	"time"
+
+	"quorate/test/lab"
 )
 
 // stock is a cluster over one stock corosync-qnetd, all votes present.
-func stock(t *testing.T, s Settings) (*Cluster, *Qnetd) {
+func stock(t *testing.T, s Settings) (*Cluster, *lab.Host) {
 	t.Helper()
-	l := newLab(t)
-	q, err := NewQnetd(t.Context(), l, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Addresses = []string{q.Host.IP()}
-	c, err := NewCluster(t.Context(), l, s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	l := lab.Open(t)
+	q := StartQnetd(t, l)
+	s.Addresses = []string{q.IP()}
+	c := NewCluster(t, l, s)
+	c.Start(t, c.Nodes...)
 	return c, q
 }
 
@@ -31,26 +25,16 @@ func stock(t *testing.T, s Settings) (*Cluster, *Qnetd) {
 // are quorate for a while. A laboratory that does not show that shows nothing.
 func TestStockQnetd(t *testing.T) {
 	c, q := stock(t, Settings{Nodes: 2, Timeout: short})
-	n1 := c.Nodes[0]
-	cut := time.Now()
-	if err := c.Cut(t.Context(), n1); err != nil {
-		t.Fatal(err)
-	}
-	first := c.waitSplit(t, cut, c.side(1), c.side(2))
+	_, winner, loser := c.cutRing(t)
 	settled, unnoticed := c.worst(t)
 	if settled > 0 {
 		t.Errorf("two quorate sides for %s", ms(settled))
 	}
-	t.Logf("ring cut: %s, quorate beside a loser that had not noticed for %s", first, ms(unnoticed))
+	t.Logf("quorate beside a loser that had not noticed for %s", ms(unnoticed))
 
-	winner, loser := first.winners[0], first.losers[0]
-	if err := winner.WaitEcho(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	cut = time.Now()
-	if err := c.lab.Cut(t.Context(), winner.Host, q.Host); err != nil {
-		t.Fatal(err)
-	}
+	winner.WaitEcho(t)
+	cut := time.Now()
+	c.lab.Cut(t, winner.Host, q)
 	second := c.waitSplit(t, cut, []*Node{loser})
 	settled, _ = c.worst(t)
 	if settled == 0 {
@@ -58,10 +42,5 @@ func TestStockQnetd(t *testing.T) {
 	}
 	t.Logf("the winner lost the device: %s, two quorate sides for %s", second, ms(settled))
 
-	if err := c.Heal(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.WaitWhole(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	c.Heal(t)
 }

@@ -1,22 +1,22 @@
 package pacemaker
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"quorate/test/lab"
-	"quorate/test/patroni"
 )
 
-// bound is generous: everything that must happen has happened within it, on a
-// loaded machine too.
-const bound = 120 * time.Second
+// bound is for everything that must happen.
+const bound = lab.Bound
 
 // Cluster is some hosts with corosync and corosync-qdevice.
 type Cluster struct {
@@ -24,8 +24,6 @@ type Cluster struct {
 	Settings Settings
 
 	lab *lab.Lab
-	//lint:ignore U1000 the integration tests use it
-	bmcs map[string]*patroni.BMC // by the names of the nodes; nil without any
 }
 
 // Node is one of its hosts.
@@ -33,43 +31,40 @@ type Node struct {
 	Name string
 	ID   int
 	Host *lab.Host
+	BMC  *lab.BMC // may be nil
 
 	dir     string // its /etc/corosync and state, kept through a power loss
 	logs    string // its /var/log, which outlives the laboratory
 	qdevice *lab.Process
-	agents  string // folder of fence agents laid over /usr/sbin, or ""
-	probes  int
+	agents  string         // folder of fence agents laid over /usr/sbin, or ""
+	probes  []*lab.Process // of its quorum, one for each start of corosync
 }
 
 // NewCluster makes the hosts n1, n2, … and boots them. Nothing is started yet.
-func NewCluster(ctx context.Context, l *lab.Lab, s Settings) (*Cluster, error) {
-	if s.Algorithm == "" {
-		s.Algorithm = ffsplit
-	}
-	if s.TLS == "" {
-		s.TLS = "off"
-	}
+func NewCluster(t testing.TB, l *lab.Lab, s Settings) *Cluster {
+	t.Helper()
+	s.Algorithm, s.TLS = cmp.Or(s.Algorithm, ffsplit), cmp.Or(s.TLS, "off")
 	c := &Cluster{Settings: s, lab: l}
 	for i := 1; i <= s.Nodes; i++ {
-		name := fmt.Sprintf("n%d", i)
-		host, err := l.Host(ctx, name, fmt.Sprintf("10.77.0.%d", 20+i))
-		if err != nil {
-			return nil, err
-		}
+		name := fmt.Sprint("n", i)
 		c.Nodes = append(c.Nodes, &Node{
-			Name: name, ID: i, Host: host, agents: s.Agents,
+			Name: name, ID: i, Host: l.Add(t, name, 20+i), agents: s.Agents,
 			dir: filepath.Join(l.DataDir(), name), logs: filepath.Join(l.LogDir(), name),
 		})
 	}
+	c.write(t, s)
 	for i, n := range c.Nodes {
-		if err := n.prepare(s.corosync(c.Nodes), c.hosts(i)); err != nil {
-			return nil, err
-		}
-		if err := n.Boot(ctx); err != nil {
-			return nil, err
-		}
+		lab.Write(t, n.dir, "hosts", c.hosts(i))
+		n.Boot(t)
 	}
-	return c, nil
+	return c
+}
+
+// write replaces corosync.conf on every node.
+func (c *Cluster) write(t testing.TB, s Settings) {
+	for _, n := range c.Nodes {
+		lab.Write(t, n.dir, "etc-corosync/corosync.conf", s.corosync(c.Nodes))
+	}
 }
 
 // hosts is /etc/hosts of a node. Every node begins with another address of the
@@ -86,31 +81,16 @@ func (c *Cluster) hosts(node int) string {
 	return b.String()
 }
 
-// prepare lays out the node's directories, as its Debian packages do.
-func (n *Node) prepare(corosync, hosts string) error {
-	for _, d := range []string{
-		n.dir + "/etc-corosync/qdevice/net", n.dir + "/etc-corosync/qnetd", n.dir + "/var-lib-corosync",
-		n.dir + "/var-lib-pacemaker/cib", n.dir + "/var-lib-pacemaker/cores", n.dir + "/var-lib-pacemaker/pengine",
-		n.dir + "/var-lib-pacemaker/blackbox", n.logs + "/corosync", n.logs + "/pacemaker",
-	} {
-		if err := os.MkdirAll(d, 0o755); err != nil {
-			return err
-		}
-	}
-	return errors.Join(
-		os.WriteFile(n.dir+"/etc-corosync/corosync.conf", []byte(corosync), 0o644),
-		os.WriteFile(n.dir+"/hosts", []byte(hosts), 0o644),
-	)
-}
-
 // Boot switches the node's machine on: its own /run, /dev/shm, /etc/corosync and
-// state. No daemon is started.
-func (n *Node) Boot(ctx context.Context) error {
+// state, laid out as its Debian packages do. No daemon is started.
+func (n *Node) Boot(t testing.TB) {
+	t.Helper()
 	agents := ""
 	if n.agents != "" {
 		agents = "mount -t overlay overlay -o lowerdir=" + n.agents + ":/usr/sbin /usr/sbin\n"
 	}
-	return n.Host.Boot(ctx, fmt.Sprintf(`cd %s
+	n.Host.Boot(t, fmt.Sprintf(`cd %s
+mkdir -p etc-corosync/{qdevice/net,qnetd} var-lib-corosync var-lib-pacemaker/{cib,cores,pengine,blackbox} %[2]s/{corosync,pacemaker}
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 chown -R hacluster:haclient var-lib-pacemaker %[2]s/pacemaker
 chmod 750 var-lib-pacemaker
@@ -128,39 +108,21 @@ chmod 750 /run/crm
 : >%[4]s`, n.dir, n.logs, agents, healthFile))
 }
 
-// Start starts corosync, the quorum probe and corosync-qdevice.
-func (n *Node) Start(ctx context.Context) error {
-	if err := n.StartCorosync(ctx); err != nil {
-		return err
-	}
-	return n.StartDevice()
-}
-
 // StartCorosync starts corosync and the quorum probe, and waits until corosync
 // answers.
-func (n *Node) StartCorosync(ctx context.Context) error {
-	if _, err := n.Host.Start(lab.Command{Name: "corosync", Argv: []string{"corosync", "-f"}}); err != nil {
-		return err
-	}
-	n.probes++
-	_, err := n.Host.Start(lab.Command{
-		Name: fmt.Sprintf("quorum-%d", n.probes),
+func (n *Node) StartCorosync(t testing.TB) {
+	t.Helper()
+	n.Host.Spawn(t, lab.Command{Name: "corosync", Argv: []string{"corosync", "-f"}})
+	n.probes = append(n.probes, n.Host.Spawn(t, lab.Command{
+		Name: fmt.Sprint("quorum-", len(n.probes)+1),
 		Argv: []string{"/usr/bin/python3", "-u", "-c", quorumProbe, fmt.Sprint(sampleEvery.Milliseconds())},
-	})
-	if err != nil {
-		return err
-	}
-	return lab.Until(ctx, bound, "corosync of "+n.Name, func(ctx context.Context) error {
-		_, err := n.quorumtool(ctx)
-		return err
-	})
+	}))
+	lab.Await(t, bound, "corosync of "+n.Name, n.Quorum)
 }
 
 // StartDevice starts corosync-qdevice.
-func (n *Node) StartDevice() error {
-	var err error
-	n.qdevice, err = n.Host.Start(lab.Command{Name: "qdevice", Argv: []string{"corosync-qdevice", "-f", "-d"}})
-	return err
+func (n *Node) StartDevice(t testing.TB) {
+	n.qdevice = n.Host.Spawn(t, lab.Command{Name: "qdevice", Argv: []string{"corosync-qdevice", "-f", "-d"}})
 }
 
 //go:embed quorumprobe.py
@@ -177,83 +139,66 @@ type Quorum struct {
 
 // Quorum asks a node how it is.
 func (n *Node) Quorum(ctx context.Context) (Quorum, error) {
-	out, err := n.quorumtool(ctx)
-	if err != nil {
+	out, err := n.Host.Try(ctx, "corosync-quorumtool", "-s", "-i")
+	if err != nil && !strings.Contains(out, "Quorate:") { // its exit code also says that the node is not quorate
 		return Quorum{}, err
 	}
 	return parseQuorum(out, n.ID)
 }
 
-func (n *Node) quorumtool(ctx context.Context) (string, error) {
-	out, err := n.Host.Exec(ctx, lab.Command{Argv: []string{"corosync-quorumtool", "-s", "-i"}})
-	var failed *lab.ExecError
-	if errors.As(err, &failed) && strings.Contains(out, "Quorate:") {
-		return out, nil // its exit code says that the node is not quorate
+// Start starts corosync, the quorum probe and corosync-qdevice on some nodes, and waits until the cluster is whole. Devices
+// start when all nodes know each other: corosync 3.1.7 aborts at the device of a node of which it has not yet heard.
+func (c *Cluster) Start(t testing.TB, nodes ...*Node) {
+	t.Helper()
+	for _, n := range nodes {
+		n.StartCorosync(t)
 	}
-	return out, err
-}
-
-// Start boots what is off and starts every node.
-func (c *Cluster) Start(ctx context.Context) error {
-	for _, n := range c.Nodes {
-		if err := n.Start(ctx); err != nil {
-			return err
-		}
+	c.waitAll(t, "one membership", func(q Quorum) bool { return len(q.Members) == len(c.Nodes) })
+	for _, n := range nodes {
+		n.StartDevice(t)
 	}
-	return c.WaitWhole(ctx)
+	c.WaitWhole(t)
 }
 
 // WaitWhole waits until all nodes are in one membership, with every vote.
-func (c *Cluster) WaitWhole(ctx context.Context) error {
-	return lab.Until(ctx, bound, "all votes", func(ctx context.Context) error {
+func (c *Cluster) WaitWhole(t testing.TB) {
+	t.Helper()
+	c.waitAll(t, "all votes", func(q Quorum) bool {
+		return q.Quorate && len(q.Members) == len(c.Nodes) && q.Total == q.Expected && q.Device == "A,V,NMW"
+	})
+}
+
+// waitAll waits until every node is as wanted.
+func (c *Cluster) waitAll(t testing.TB, what string, want func(Quorum) bool) {
+	t.Helper()
+	lab.Wait(t, bound, what, func(ctx context.Context) error {
 		for _, n := range c.Nodes {
-			q, err := n.Quorum(ctx)
-			if err != nil {
-				return err
-			}
-			if !q.Quorate || len(q.Members) != len(c.Nodes) || q.Total != q.Expected || q.Device != "A,V,NMW" {
-				return fmt.Errorf("%s: %+v", n.Name, q)
+			if q, err := n.Quorum(ctx); err != nil || !want(q) {
+				return errors.Join(fmt.Errorf("%s: %+v", n.Name, q), err)
 			}
 		}
 		return nil
 	})
 }
 
-// Cut splits the cluster's own network into two sides; the quorum device stays
-// in reach of all.
-func (c *Cluster) Cut(ctx context.Context, side ...*Node) error {
-	return c.lab.Split(ctx, hosts(side), hosts(c.Others(side...)))
+// Cut splits the cluster's own network into two sides, and returns when it began; the quorum device stays in reach of all.
+func (c *Cluster) Cut(t testing.TB, side ...*Node) time.Time {
+	t.Helper()
+	began, host := time.Now(), func(n *Node) *lab.Host { return n.Host }
+	c.lab.Split(t, lab.Map(side, host), lab.Map(c.Others(side...), host))
+	return began
 }
 
-func hosts(nodes []*Node) []*lab.Host {
-	out := make([]*lab.Host, len(nodes))
-	for i, n := range nodes {
-		out[i] = n.Host
-	}
-	return out
-}
-
-// Heal undoes every cut of every node.
-func (c *Cluster) Heal(ctx context.Context) error {
+// Heal undoes every cut of every node, and waits until the cluster is whole.
+func (c *Cluster) Heal(t testing.TB) {
+	t.Helper()
 	for _, n := range c.Nodes {
-		if err := c.lab.Heal(ctx, n.Host); err != nil {
-			return err
-		}
+		c.lab.Heal(t, n.Host)
 	}
-	return nil
+	c.WaitWhole(t)
 }
 
 // Others are the nodes that are not on this side.
 func (c *Cluster) Others(side ...*Node) []*Node {
-	var others []*Node
-	for _, n := range c.Nodes {
-		found := false
-		for _, s := range side {
-			found = found || s == n
-		}
-		if !found {
-			others = append(others, n)
-		}
-	}
-	return others
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return slices.Contains(side, n) })
 }

@@ -2,12 +2,14 @@ package pacemaker
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 const (
@@ -131,63 +133,39 @@ func spans(node int, text string) ([]Span, error) {
 func unix(seconds float64) time.Time { return time.UnixMicro(int64(seconds * 1e6)) }
 
 // Spans returns what the probe of a node has seen so far.
-func (c *Cluster) Spans(n *Node) ([]Span, error) {
-	var out []Span
-	for i := 1; i <= n.probes; i++ {
-		text, err := os.ReadFile(filepath.Join(c.lab.LogDir(), fmt.Sprintf("%s-quorum-%d.log", n.Name, i)))
-		if err != nil {
-			return nil, err
-		}
-		seen, err := spans(n.ID, string(text))
-		if err != nil {
-			return nil, err
-		}
+func (n *Node) Spans(t testing.TB) (out []Span) {
+	t.Helper()
+	for _, p := range n.probes {
+		seen := must.Get(spans(n.ID, lab.Read(t, p.Log)))(t)
 		out = append(out, seen...)
 	}
-	return out, nil
+	return out
 }
 
 // Overlaps returns when two nodes were quorate apart from each other, from the
 // beginning of the case.
-func (c *Cluster) Overlaps() ([]Overlap, error) {
-	var all []Span
-	for _, n := range c.Nodes {
-		seen, err := c.Spans(n)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, seen...)
-	}
-	return overlaps(all), nil
+func (c *Cluster) Overlaps(t testing.TB) []Overlap {
+	return overlaps(slices.Concat(lab.Map(c.Nodes, func(n *Node) []Span { return n.Spans(t) })...))
 }
 
 // FirstSeen returns since when, after the given moment, the node has been seen
 // in a state; the zero time if it was not.
-func (c *Cluster) FirstSeen(n *Node, since time.Time, want func(Span) bool) (time.Time, error) {
-	seen, err := c.Spans(n)
-	if err != nil {
-		return time.Time{}, err
-	}
-	for _, s := range seen {
+func (n *Node) FirstSeen(t testing.TB, since time.Time, want func(Span) bool) time.Time {
+	for _, s := range n.Spans(t) {
 		if want(s) && s.To.After(since) {
-			return later(s.From, since), nil
+			return later(s.From, since)
 		}
 	}
-	return time.Time{}, nil
+	return time.Time{}
 }
 
 // Unquorate returns how long in all the node was seen without quorum after the
 // given moment, gaps between differing samples included.
-func (c *Cluster) Unquorate(n *Node, since time.Time) (time.Duration, error) {
-	seen, err := c.Spans(n)
-	if err != nil {
-		return 0, err
-	}
-	var sum time.Duration
-	for _, s := range seen {
+func (n *Node) Unquorate(t testing.TB, since time.Time) (sum time.Duration) {
+	for _, s := range n.Spans(t) {
 		if from := later(s.From, since); !s.Quorate && s.To.After(from) {
 			sum += s.To.Sub(from)
 		}
 	}
-	return sum, nil
+	return sum
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // TestOverlaps: the probe must see two quorate sides, and nothing else.
@@ -49,9 +51,7 @@ func TestSpans(t *testing.T) {
 10.060 10.061 0 1
 12.000 12.001 0 1
 12.020 12.0`)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	want := []Span{
 		{Node: 1, From: unix(10.001), To: unix(10.020), Until: unix(10.041), Quorate: true, Members: []int{1, 2}},
 		{Node: 1, From: unix(10.041), To: unix(10.060), Until: unix(12.001), Members: []int{1}},
@@ -91,9 +91,7 @@ Membership information
          1          1    A,V,NMW 10.77.0.21 (local)
          0          1            Qdevice
 `, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	if !q.Quorate || q.Expected != 3 || q.Total != 2 || q.Needed != 2 || !slices.Equal(q.Members, []int{1}) || q.Device != "A,V,NMW" {
 		t.Errorf("%+v", q)
 	}

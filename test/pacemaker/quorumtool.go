@@ -2,12 +2,13 @@ package pacemaker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"testing"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // parseQuorum reads the output of corosync-quorumtool -s -i on the given node.
@@ -55,7 +56,7 @@ func parseQuorum(text string, node int) (Quorum, error) {
 // deviceStatus asks a node's corosync-qdevice how it is; the keys are as
 // corosync-qdevice-tool prints them.
 func (n *Node) deviceStatus(ctx context.Context) (map[string]string, error) {
-	out, err := n.Host.Exec(ctx, lab.Command{Argv: []string{"corosync-qdevice-tool", "-s", "-v"}})
+	out, err := n.Host.Try(ctx, "corosync-qdevice-tool", "-s", "-v")
 	if err != nil {
 		return nil, err
 	}
@@ -70,10 +71,11 @@ func (n *Node) deviceStatus(ctx context.Context) (map[string]string, error) {
 
 // WaitEcho waits until the quorum device has just answered the node's heartbeat.
 // A device that is lost from then on is missed by the node as late as can be.
-func (n *Node) WaitEcho(ctx context.Context) error {
+func (n *Node) WaitEcho(t testing.TB) {
+	t.Helper()
 	const key = "Echo reply received"
 	before := ""
-	return lab.Until(ctx, bound, "an echo to "+n.Name, func(ctx context.Context) error {
+	must.NoError(t, lab.Until(t.Context(), bound, "an echo to "+n.Name, func(ctx context.Context) error {
 		status, err := n.deviceStatus(ctx)
 		if err != nil {
 			return err
@@ -84,9 +86,6 @@ func (n *Node) WaitEcho(ctx context.Context) error {
 		if before == "" {
 			before = status[key]
 		}
-		if status[key] == before {
-			return errors.New("none since " + before)
-		}
-		return nil
-	})
+		return lab.Unless(status[key] != before, "none since "+before)
+	}))
 }

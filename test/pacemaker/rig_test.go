@@ -4,11 +4,7 @@ package pacemaker
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -16,83 +12,30 @@ import (
 	"quorate/test/lab"
 )
 
-// newLab makes a lab whose logs are in out/lab/<name of the test>.
-func newLab(t *testing.T) *lab.Lab {
-	t.Helper()
-	dir := filepath.Join(root(t), "out", "lab", strings.ReplaceAll(t.Name(), "/", "-"))
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	acts, err := os.Create(filepath.Join(dir, "lab.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := lab.New(t.Context(), lab.Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(acts, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), bound)
-		defer cancel()
-		if err := l.Cleanup(ctx); err != nil {
-			t.Error(err)
-		}
-		_ = acts.Close()
-		if t.Failed() {
-			t.Logf("the logs of this case are in %s", dir)
-		}
-	})
-	return l
-}
-
-// root is the folder of the module.
-func root(t *testing.T) string {
-	t.Helper()
-	dir, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
-
 // side is the nodes with the given numbers, 1 for the first.
 func (c *Cluster) side(ids ...int) []*Node {
-	var nodes []*Node
-	for _, id := range ids {
-		nodes = append(nodes, c.Nodes[id-1])
-	}
-	return nodes
+	return lab.Map(ids, func(id int) *Node { return c.Nodes[id-1] })
 }
+
+// States that cases wait for.
+func quorate(s Span) bool   { return s.Quorate }
+func inquorate(s Span) bool { return !s.Quorate }
+func alone(s Span) bool     { return s.Quorate && len(s.Members) == 1 }
 
 // waitSeen waits until a node is seen in a state after the given moment, and
 // returns how long after it that was.
-func (c *Cluster) waitSeen(t *testing.T, what string, n *Node, since time.Time, want func(Span) bool) time.Duration {
+func (n *Node) waitSeen(t *testing.T, what string, since time.Time, want func(Span) bool) time.Duration {
 	t.Helper()
-	var at time.Time
-	err := lab.Until(t.Context(), bound, n.Name+" "+what, func(context.Context) error {
-		var err error
-		at, err = c.FirstSeen(n, since, want)
-		if err == nil && at.IsZero() {
-			err = fmt.Errorf("last seen: %s", c.last(n))
-		}
-		return err
+	return lab.Await(t, bound, n.Name+" "+what, func(context.Context) (time.Duration, error) {
+		at := n.FirstSeen(t, since, want)
+		return at.Sub(since), lab.Unless(!at.IsZero(), n.last(t))
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return at.Sub(since)
 }
 
-func (c *Cluster) last(n *Node) string {
-	seen, err := c.Spans(n)
-	if err != nil || len(seen) == 0 {
-		return fmt.Sprint("nothing ", err)
-	}
-	s := seen[len(seen)-1]
-	return fmt.Sprintf("quorate %t in %v until %s", s.Quorate, s.Members, s.To.Format("15:04:05.000"))
+// last is the state in which a node was last seen; it ends at the zero time if it never was.
+func (n *Node) last(t *testing.T) Span {
+	seen := append([]Span{{}}, n.Spans(t)...)
+	return seen[len(seen)-1]
 }
 
 // split is how a cut of the ring ended.
@@ -107,11 +50,7 @@ func (s split) String() string {
 }
 
 func names(nodes []*Node) string {
-	var out []string
-	for _, n := range nodes {
-		out = append(out, n.Name)
-	}
-	return strings.Join(out, ",")
+	return strings.Join(lab.Map(nodes, func(n *Node) string { return n.Name }), ",")
 }
 
 // waitSplit waits until, since the given moment, every node of one of the sides
@@ -120,69 +59,42 @@ func names(nodes []*Node) string {
 // it goes to the side that is there first.
 func (c *Cluster) waitSplit(t *testing.T, since time.Time, sides ...[]*Node) split {
 	t.Helper()
-	var s split
-	err := lab.Until(t.Context(), bound, "one side to win", func(context.Context) error {
-		var seen []string
-		for _, n := range c.Nodes {
-			seen = append(seen, n.Name+" "+c.last(n))
+	return lab.Await(t, bound, "one side to win", func(context.Context) (split, error) {
+		last := lab.Map(c.Nodes, func(n *Node) Span { return n.last(t) })
+		// all says whether all of the nodes are in a state now, and when the last of them came to it.
+		all := func(nodes []*Node, want func(Span) bool) (took time.Duration, are bool) {
+			for _, n := range nodes {
+				if s := last[n.ID-1]; !want(s) || !s.To.After(since) {
+					return 0, false
+				}
+				took = max(took, n.FirstSeen(t, since, want).Sub(since))
+			}
+			return took, true
 		}
 		for _, side := range sides {
-			wins := func(s Span) bool { return s.Quorate && len(s.Members) == len(side) }
-			loses := func(s Span) bool { return !s.Quorate }
-			if !c.now(side, since, wins) || !c.now(c.Others(side...), since, loses) {
-				continue
+			won, wins := all(side, func(s Span) bool { return s.Quorate && len(s.Members) == len(side) })
+			if lost, loses := all(c.Others(side...), inquorate); wins && loses {
+				return split{side, c.Others(side...), won, lost}, nil
 			}
-			var err1, err2 error
-			s.winners, s.losers = side, c.Others(side...)
-			s.won, err1 = c.all(s.winners, since, wins)
-			s.lost, err2 = c.all(s.losers, since, loses)
-			return errors.Join(err1, err2)
 		}
-		return errors.New(strings.Join(seen, "; "))
+		return split{}, fmt.Errorf("last seen: %+v", last)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
 }
 
-// now says whether all of the nodes were last seen in a state, after the moment.
-func (c *Cluster) now(nodes []*Node, since time.Time, want func(Span) bool) bool {
-	for _, n := range nodes {
-		seen, err := c.Spans(n)
-		if err != nil || len(seen) == 0 {
-			return false
-		}
-		if s := seen[len(seen)-1]; !want(s) || !s.To.After(since) {
-			return false
-		}
-	}
-	return true
-}
-
-// all returns how long after the given moment the last of the nodes was seen in
-// a state, 0 while one was not.
-func (c *Cluster) all(nodes []*Node, since time.Time, want func(Span) bool) (time.Duration, error) {
-	var last time.Duration
-	for _, n := range nodes {
-		at, err := c.FirstSeen(n, since, want)
-		if err != nil || at.IsZero() {
-			return 0, err
-		}
-		last = max(last, at.Sub(since))
-	}
-	return last, nil
+// cutRing parts the two nodes of a cluster, and waits until one of them has won.
+func (c *Cluster) cutRing(t *testing.T) (cut time.Time, winner, loser *Node) {
+	t.Helper()
+	cut = c.Cut(t, c.Nodes[0])
+	s := c.waitSplit(t, cut, c.side(1), c.side(2))
+	t.Logf("ring cut: %s", s)
+	return cut, s.winners[0], s.losers[0]
 }
 
 // worst returns the longest overlap of two quorate sides that had both settled,
 // and the longest with one that had not yet noticed.
 func (c *Cluster) worst(t *testing.T) (settled, unnoticed time.Duration) {
 	t.Helper()
-	all, err := c.Overlaps()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, o := range all {
+	for _, o := range c.Overlaps(t) {
 		if o.Settled {
 			settled = max(settled, o.Length())
 		} else {

@@ -3,9 +3,9 @@
 package patroni
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os/exec"
@@ -18,6 +18,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
+	"quorate/test/must"
 	"quorate/witness/cluster/patroni/rules"
 )
 
@@ -42,35 +44,24 @@ type cast struct {
 
 func newCast(t *testing.T, over *stack) *cast {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "patroni", "--version").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	out := must.Get(exec.CommandContext(t.Context(), "patroni", "--version").Output())(t)
 	c := &cast{stack: over, version: rules.ParseVersion(strings.TrimSpace(strings.TrimPrefix(string(out), "patroni ")))}
-	if c.store, err = storeClient(c.client, c.endpoints...); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.store.Close() })
-	if err := json.Unmarshal(c.key(t, "config"), &c.config); err != nil {
-		t.Fatal(err)
-	}
+	c.store = etcdclient.New(t, c.client, c.endpoints...)
+	must.NoError(t, json.Unmarshal(c.key(t, "config"), &c.config))
 	return c
 }
 
 // quickCast is one over a real etcd, whose members look every second.
 func quickCast(t *testing.T) *cast {
 	t.Helper()
-	c := newCast(t, etcdStack(t, t.Name()))
+	c := newCast(t, etcdStack(t))
 	c.config["loop_wait"], c.config["retry_timeout"] = 1, 3
 	return c
 }
 
 func (c *cast) key(t *testing.T, name string) []byte {
 	t.Helper()
-	answer, err := c.store.Get(t.Context(), "/"+namespace+"/"+scope+"/"+name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	answer := must.Get(c.store.Get(t.Context(), "/"+namespace+"/"+scope+"/"+name))(t)
 	for _, kv := range answer.Kvs {
 		return kv.Value
 	}
@@ -79,10 +70,7 @@ func (c *cast) key(t *testing.T, name string) []byte {
 
 func (c *cast) put(t *testing.T, name string, value any) {
 	t.Helper()
-	raw, err := json.Marshal(value)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(json.Marshal(value))(t)
 	if _, err := c.store.Put(t.Context(), "/"+namespace+"/"+scope+"/"+name, string(raw)); err != nil {
 		t.Fatal(err)
 	}
@@ -105,16 +93,13 @@ func (c *cast) keys(ctx context.Context) (*rules.Cluster, error) {
 // until waits for what the keys must say.
 func (c *cast) until(t *testing.T, what string, check func(*rules.Cluster) error) {
 	t.Helper()
-	err := lab.Until(t.Context(), settleBound, what, func(ctx context.Context) error {
+	lab.Wait(t, settleBound, what, func(ctx context.Context) error {
 		now, err := c.keys(ctx)
 		if err != nil {
 			return err
 		}
 		return check(now)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // reset makes a healthy cluster without settings and tags of what the last row has left.
@@ -122,26 +107,17 @@ func (c *cast) reset(t *testing.T) {
 	t.Helper()
 	c.put(t, "config", c.config)
 	for _, m := range c.cluster.Members {
-		if err := errors.Join(c.lab.Heal(t.Context(), m.Host), m.Tag(c.cluster.settings, "{}")); err != nil {
-			t.Fatal(err)
-		}
+		c.lab.Heal(t, m.Host)
+		c.cluster.Tag(t, m, "{}")
 	}
 	if m := c.forked; m != nil && !slices.Contains(c.away, m) {
-		if err := m.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		m.Host.KillAll(t)
 		c.away = append(c.away, m)
 	}
 	c.forked = nil
-	for _, m := range c.away {
-		if err := c.cluster.Start(m); err != nil {
-			t.Fatal(err)
-		}
-	}
+	c.cluster.Start(t, c.away...)
 	c.away = nil
-	if err := c.cluster.WaitHealthy(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	c.cluster.WaitHealthy(t)
 	c.assign(t)
 }
 
@@ -188,19 +164,13 @@ func (c *cast) stage(t *testing.T, settings string, members map[string]string, s
 				tags[role][name] = parsed(text)
 			}
 		}
-		text, err := json.Marshal(tags[role])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := c.roles[role].Tag(c.cluster.settings, string(text)); err != nil {
-			t.Fatal(err)
-		}
+		text := must.Get(json.Marshal(tags[role]))(t)
+		c.cluster.Tag(t, c.roles[role], string(text))
 	}
 	c.put(t, "config", config)
 	for role, words := range members {
 		if m := c.roles[role]; strings.Contains(words, "stopped") && !strings.Contains(syncs, role) {
-			m.patroni.Terminate()
-			<-m.patroni.Done()
+			m.patroni.Stop(t)
 			c.away = append(c.away, m)
 		}
 	}
@@ -233,15 +203,9 @@ func (c *cast) syncs(now *rules.Cluster) string {
 	if now.Sync.Leader == "" {
 		return "-"
 	}
-	var names []string
-	for _, name := range now.Sync.Standbys {
-		names = append(names, c.role(name))
-	}
+	names := lab.Map(now.Sync.Standbys, c.role)
 	slices.Sort(names)
-	text := strings.Join(names, ",")
-	if text == "" {
-		text = "none"
-	}
+	text := cmp.Or(strings.Join(names, ","), "none")
 	if now.Sync.Quorum > 0 {
 		text += fmt.Sprintf("/%d", now.Sync.Quorum)
 	}
@@ -259,9 +223,7 @@ func parsed(text string) (v any) {
 func (c *cast) write(t *testing.T, m *Member, megabytes int) {
 	t.Helper()
 	sql := fmt.Sprintf("SET synchronous_commit = local; SELECT pg_logical_emit_message(true, 'lab', repeat('x', 1000000)) FROM generate_series(1, %d)", megabytes)
-	if err := c.cluster.query(t.Context(), m, sql); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, c.cluster.query(t.Context(), m, sql))
 }
 
 // late keeps from some members what the leader writes.
@@ -279,9 +241,7 @@ func (c *cast) late(t *testing.T, members map[string]string) {
 	if len(behind) == 0 {
 		return
 	}
-	if err := c.lab.Split(t.Context(), others, behind); err != nil {
-		t.Fatal(err)
-	}
+	c.lab.Split(t, others, behind)
 	c.write(t, c.roles["pg1"], plentyWAL)
 	c.until(t, "members far behind", func(now *rules.Cluster) error {
 		for _, m := range c.cluster.Members {
@@ -305,24 +265,14 @@ func (c *cast) fork(t *testing.T, role string, ahead bool) {
 	c.put(t, "config", config)
 	for _, m := range c.cluster.Members {
 		if m != old {
-			if err := c.lab.Cut(t.Context(), m.Host, old.Host); err != nil {
-				t.Fatal(err)
-			}
+			c.lab.Cut(t, m.Host, old.Host)
 		}
 	}
 	c.write(t, old, 1)
 	c.lose(t)
-	var leader *Member
-	err := lab.Until(t.Context(), settleBound, "the next leader", func(ctx context.Context) (err error) {
-		leader, err = c.cluster.Leader(ctx)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(c.lab.Heal(t.Context(), old.Host), c.cluster.Start(old)); err != nil {
-		t.Fatal(err)
-	}
+	leader := lab.Await(t, settleBound, "the next leader", c.cluster.Leader)
+	c.lab.Heal(t, old.Host)
+	c.cluster.Start(t, old)
 	c.away, c.forked = nil, old
 	third := c.cluster.Members[slices.IndexFunc(c.cluster.Members, func(m *Member) bool { return m != old && m != leader })]
 	c.roles = map[string]*Member{"pg1": leader, role: old}
@@ -359,10 +309,7 @@ func (c *cast) withLeader(words []string) (with []*Member) {
 // mayFollow is what our own rules say of the keys as they are.
 func (c *cast) mayFollow(t *testing.T, words ...string) string {
 	t.Helper()
-	now, err := c.keys(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	now := must.Get(c.keys(t.Context()))(t)
 	now.Lost = true
 	for _, m := range c.withLeader(words) {
 		now.Member(m.Name).State = "stopped"
@@ -379,10 +326,7 @@ func (c *cast) mayFollow(t *testing.T, words ...string) string {
 			t.Logf("%s: %s", role, why)
 		}
 	}
-	if len(may) == 0 {
-		return "-"
-	}
-	return strings.Join(may, " ")
+	return cmp.Or(strings.Join(may, " "), "-")
 }
 
 // lose takes the leader's power, and ends its lease at once instead of after its TTL.
@@ -393,9 +337,7 @@ func (c *cast) lose(t *testing.T, with ...*Member) {
 		t.Fatalf("no leader key: %v", err)
 	}
 	for _, m := range append(with, c.roles["pg1"]) {
-		if err := m.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		m.Host.KillAll(t)
 		c.away = append(c.away, m)
 	}
 	if _, err := c.store.Revoke(t.Context(), clientv3.LeaseID(key.Kvs[0].Lease)); err != nil {
@@ -409,12 +351,8 @@ func (c *cast) powerLoss(t *testing.T, words ...string) string {
 	if now := c.key(t, "failsafe"); strings.Contains(strings.Join(words, " "), "unlisted") {
 		// A newcomer has no place in the list until the leader's next loop.
 		list := map[string]string{}
-		if err := json.Unmarshal(now, &list); err != nil {
-			t.Fatal(err)
-		}
-		if err := syscall.Kill(c.roles["pg1"].patroni.PID, syscall.SIGSTOP); err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, json.Unmarshal(now, &list))
+		c.roles["pg1"].patroni.Signal(syscall.SIGSTOP)
 		for i, words := range words {
 			if strings.Contains(words, "unlisted") {
 				delete(list, c.roles[fmt.Sprintf("pg%d", i+2)].Name)
@@ -435,7 +373,7 @@ func (c *cast) powerLoss(t *testing.T, words ...string) string {
 				var own struct {
 					Seen int64 `json:"dcs_last_seen"`
 				}
-				if _, err := c.cluster.get(t.Context(), m, "/patroni", &own); err == nil && own.Seen > lost.Unix() {
+				if _, _, err := c.cluster.Get(t.Context(), m, "/patroni", &own); err == nil && own.Seen > lost.Unix() {
 					loops[m] = append(loops[m], own.Seen)
 				}
 				done = done && len(slices.Compact(loops[m])) >= raceLoops
@@ -444,10 +382,6 @@ func (c *cast) powerLoss(t *testing.T, words ...string) string {
 		if done {
 			return "-"
 		}
-		select {
-		case <-t.Context().Done():
-			t.Fatal(t.Context().Err())
-		case <-time.After(interval):
-		}
+		lab.Sleep(t, 5*interval) // they look once a second
 	}
 }

@@ -6,17 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"os/user"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/probe"
 )
 
@@ -28,9 +28,6 @@ const (
 	restPort     = "8008"
 	postgresPort = "5432"
 	postgresUser = "postgres"
-
-	// healthyBound is generous: three PostgreSQL start on a loaded machine.
-	healthyBound = 120 * time.Second
 )
 
 // Settings are the parts of Patroni's configuration that the cases vary.
@@ -45,9 +42,7 @@ type Settings struct {
 type Cluster struct {
 	Members []*Member
 
-	lab      *lab.Lab
 	client   *lab.Host
-	rest     *http.Client
 	settings Settings
 }
 
@@ -73,118 +68,64 @@ func (m *Member) dsn() string {
 
 // NewCluster makes the hosts db1, db2, db3 and their configuration; client is
 // the host from which the cluster is looked at. Nothing is started.
-func NewCluster(ctx context.Context, l *lab.Lab, client *lab.Host, s Settings) (*Cluster, error) {
-	c := &Cluster{lab: l, client: client, settings: s, rest: &http.Client{
-		Transport: &http.Transport{DialContext: client.DialContext, DisableKeepAlives: true},
-		Timeout:   3 * time.Second,
-	}}
-	programs, err := lab.PostgreSQL()
-	if err != nil {
-		return nil, err
-	}
+func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster {
+	t.Helper()
+	c := &Cluster{client: client, settings: s}
 	for i := 1; i <= 3; i++ {
-		host, err := l.Host(ctx, fmt.Sprintf("db%d", i), fmt.Sprintf("10.77.0.%d", 20+i))
-		if err != nil {
-			return nil, err
-		}
-		m := &Member{Name: fmt.Sprintf("pg%d", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: programs, tags: plainTags}
-		m.config = filepath.Join(m.dir, "patroni.yml")
-		if err := m.prepare(s); err != nil {
-			return nil, err
-		}
+		host := l.Add(t, fmt.Sprint("db", i), 20+i)
+		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgreSQL(t), tags: plainTags}
+		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
+		m.configure(t, s)
 		c.Members = append(c.Members, m)
 	}
-	return c, nil
+	return c
 }
 
-func (m *Member) prepare(s Settings) error {
-	account, err := user.Lookup(postgresUser)
-	if err != nil {
-		return fmt.Errorf("%w: run test/install.sh first", err)
-	}
-	uid, uidErr := strconv.Atoi(account.Uid)
-	gid, gidErr := strconv.Atoi(account.Gid)
-	if err := errors.Join(uidErr, gidErr); err != nil {
-		return err
-	}
-	for _, dir := range []string{m.dir, m.SocketDir()} {
-		if err := os.Mkdir(dir, 0o755); err != nil {
-			return err
-		}
-		if err := os.Chown(dir, uid, gid); err != nil {
-			return err
-		}
-	}
-	return os.WriteFile(m.config, []byte(m.yaml(s)), 0o644)
+func (m *Member) configure(t testing.TB, s Settings) {
+	m.config = lab.Write(t, m.dir, "patroni.yml", m.yaml(s))
 }
 
 // Tag gives a running member other tags (YAML), as its operator does: patroni.yml, then SIGHUP.
-func (m *Member) Tag(s Settings, tags string) error {
-	if m.tags == tags {
-		return nil
-	}
-	m.tags = tags
-	if err := os.WriteFile(m.config, []byte(m.yaml(s)), 0o644); err != nil {
-		return err
-	}
-	select {
-	case <-m.patroni.Done(): // its next start reads them
-		return nil
-	default:
-		return syscall.Kill(m.patroni.PID, syscall.SIGHUP)
+func (c *Cluster) Tag(t testing.TB, m *Member, tags string) {
+	if m.tags != tags {
+		m.tags = tags
+		m.configure(t, c.settings)
+		m.patroni.Signal(syscall.SIGHUP) // or its next start reads them
 	}
 }
 
-// Start starts Patroni on a member; Patroni starts PostgreSQL.
-func (c *Cluster) Start(m *Member) error {
-	p, err := m.Host.Start(lab.Command{
-		Name: "patroni", User: postgresUser, Dir: m.dir,
-		Env:  []string{"PATRONI_LOG_LEVEL=INFO"},
-		Argv: []string{"/usr/bin/python3", "/usr/bin/patroni", m.config},
-	})
-	m.patroni = p
-	return err
+// Start starts Patroni on members; Patroni starts PostgreSQL.
+func (c *Cluster) Start(t testing.TB, members ...*Member) {
+	t.Helper()
+	for _, m := range members {
+		m.patroni = m.Host.Spawn(t, lab.Command{
+			Name: "patroni", User: postgresUser, Dir: m.dir,
+			Env:  []string{"PATRONI_LOG_LEVEL=INFO"},
+			Argv: []string{"/usr/bin/python3", "/usr/bin/patroni", m.config},
+		})
+	}
 }
 
 // Point gives a member's Patroni another store and starts it anew, as its
 // supervisor does.
-func (c *Cluster) Point(ctx context.Context, m *Member, endpoints []string) error {
+func (c *Cluster) Point(t testing.TB, m *Member, endpoints []string) {
+	t.Helper()
 	s := c.settings
 	s.Endpoints = endpoints
-	if err := os.WriteFile(m.config, []byte(m.yaml(s)), 0o644); err != nil {
-		return err
-	}
-	m.patroni.Terminate()
-	select {
-	case <-m.patroni.Done():
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	return c.Start(m)
+	m.configure(t, s)
+	m.patroni.Stop(t)
+	c.Start(t, m)
 }
 
 // Bootstrap starts the first member, waits until it leads, starts the others and
 // waits until the cluster is healthy and has the probes' tables.
-func (c *Cluster) Bootstrap(ctx context.Context) error {
-	if err := c.Start(c.Members[0]); err != nil {
-		return err
-	}
-	err := lab.Until(ctx, healthyBound, "the first leader", func(ctx context.Context) error {
-		_, err := c.Leader(ctx)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	for _, m := range c.Members[1:] {
-		if err := c.Start(m); err != nil {
-			return err
-		}
-	}
-	if err := c.WaitHealthy(ctx); err != nil {
-		return err
-	}
-	return c.query(ctx, c.Members[0], probe.Schema)
+func (c *Cluster) Bootstrap(t testing.TB) {
+	t.Helper()
+	c.Start(t, c.Members[0])
+	lab.Await(t, lab.Bound, "the first leader", c.Leader)
+	c.Start(t, c.Members[1:]...)
+	c.WaitHealthy(t)
+	must.NoError(t, c.query(t.Context(), c.Members[0], probe.Schema))
 }
 
 // query runs statements on a member as its superuser.
@@ -212,10 +153,8 @@ func (c *Cluster) Leader(ctx context.Context) (*Member, error) {
 	var leaders []*Member
 	var errs []error
 	for _, m := range c.Members {
-		status, err := c.get(ctx, m, "/leader", nil)
-		if err != nil {
-			errs = append(errs, err)
-		}
+		status, _, err := c.Get(ctx, m, "/leader", nil)
+		errs = append(errs, err)
 		if status == http.StatusOK {
 			leaders = append(leaders, m)
 		}
@@ -230,8 +169,9 @@ func (c *Cluster) Leader(ctx context.Context) (*Member, error) {
 // replicas on the same timeline and stream its log. Patroni alone reports a
 // replica as running without lag before its stream has begun; a switchover to
 // such a replica loses rows (seen with 3.0.2).
-func (c *Cluster) WaitHealthy(ctx context.Context) error {
-	return lab.Until(ctx, healthyBound, "a healthy Patroni cluster", func(ctx context.Context) error {
+func (c *Cluster) WaitHealthy(t testing.TB) {
+	t.Helper()
+	lab.Wait(t, lab.Bound, "a healthy Patroni cluster", func(ctx context.Context) error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -239,7 +179,7 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 		var answer struct {
 			Members []view `json:"members"`
 		}
-		if _, err := c.get(ctx, leader, "/cluster", &answer); err != nil {
+		if _, _, err := c.Get(ctx, leader, "/cluster", &answer); err != nil {
 			return err
 		}
 		if err := checkHealthy(answer.Members, len(c.Members)); err != nil {
@@ -295,69 +235,52 @@ func checkHealthy(members []view, want int) error {
 }
 
 // Member returns the member of this name.
-func (c *Cluster) Member(name string) (*Member, error) {
-	for _, m := range c.Members {
-		if m.Name == name {
-			return m, nil
-		}
+func (c *Cluster) Member(t testing.TB, name string) *Member {
+	t.Helper()
+	i := slices.IndexFunc(c.Members, func(m *Member) bool { return m.Name == name })
+	if i < 0 {
+		t.Fatalf("no member %q", name)
 	}
-	return nil, fmt.Errorf("no member %q", name)
+	return c.Members[i]
 }
 
 // Replica returns a member that is not the given one.
 func (c *Cluster) Replica(not *Member) *Member {
-	for _, m := range c.Members {
-		if m != not {
-			return m
-		}
-	}
-	return nil
+	return c.Members[slices.IndexFunc(c.Members, func(m *Member) bool { return m != not })]
 }
 
 // Targets are the members for the probe of two writers.
 func (c *Cluster) Targets() []probe.Target {
-	var targets []probe.Target
-	for _, m := range c.Members {
-		targets = append(targets, probe.Target{Name: m.Name, SocketDir: m.SocketDir(), Port: postgresPort})
-	}
-	return targets
+	return lab.Map(c.Members, func(m *Member) probe.Target {
+		return probe.Target{Name: m.Name, SocketDir: m.SocketDir(), Port: postgresPort}
+	})
 }
 
 // IPs are the members' addresses.
 func (c *Cluster) IPs() []string {
-	var ips []string
-	for _, m := range c.Members {
-		ips = append(ips, m.Host.IP())
-	}
-	return ips
+	return lab.Map(c.Members, func(m *Member) string { return m.Host.IP() })
 }
 
 // Patronictl runs Debian's patronictl in the client's host.
-func (c *Cluster) Patronictl(ctx context.Context, argv ...string) (string, error) {
-	return c.client.Exec(ctx, lab.Command{
-		User: postgresUser, Env: []string{"LC_ALL=C.UTF-8"},
-		Argv: append([]string{"/usr/bin/python3", "/usr/bin/patronictl", "-c", c.Members[0].config}, argv...),
-	})
+func (c *Cluster) Patronictl(t testing.TB, argv ...string) {
+	t.Helper()
+	c.Members[0].patronictl(t, c.client, argv...)
 }
 
-// get reads one path of a member's REST interface into into, unless that is nil.
-func (c *Cluster) get(ctx context.Context, m *Member, path string, into any) (int, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.Host.IP()+":"+restPort+path, nil)
-	if err != nil {
-		return 0, err
-	}
-	response, err := c.rest.Do(request)
-	if err != nil {
-		return 0, err
-	}
-	defer response.Body.Close()
-	if into == nil {
-		return response.StatusCode, nil
-	}
-	if err := json.NewDecoder(response.Body).Decode(into); err != nil {
-		return response.StatusCode, fmt.Errorf("%s%s: %w", m.Name, path, err)
-	}
-	return response.StatusCode, nil
+// patronictl runs it somewhere with the member's configuration.
+func (m *Member) patronictl(t testing.TB, on *lab.Host, argv ...string) {
+	t.Helper()
+	out, err := on.Exec(t.Context(), lab.Command{
+		User: postgresUser, Env: []string{"LC_ALL=C.UTF-8"},
+		Argv: append([]string{"/usr/bin/python3", "/usr/bin/patronictl", "-c", m.config}, argv...),
+	})
+	t.Logf("patronictl %s\n%s", strings.Join(argv, " "), out)
+	must.NoError(t, err)
+}
+
+// Get reads one path of a member's REST interface into into, unless that is nil.
+func (c *Cluster) Get(ctx context.Context, m *Member, path string, into any) (status int, text string, err error) {
+	return c.client.API(3*time.Second, nil).Call(ctx, "GET", "http://"+m.Host.IP()+":"+restPort+path, "", into)
 }
 
 // list renders addresses for YAML's flow style.

@@ -79,13 +79,9 @@ watchdog:
 
 // yaml is the member's configuration file.
 func (m *Member) yaml(s Settings) string {
-	failsafe := "false"
-	if s.Failsafe {
-		failsafe = "true"
-	}
 	return strings.NewReplacer(
 		"SCOPE", scope, "NAMESPACE", namespace, "NAME", m.Name,
-		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", failsafe,
+		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", strconv.FormatBool(s.Failsafe),
 		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(loopSeconds), "RETRY", strconv.Itoa(retrySeconds),
 	).Replace(configTemplate)
 }

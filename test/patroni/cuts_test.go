@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 var (
@@ -21,12 +22,10 @@ var (
 // TestCutsFromTheWitnesses takes the witnesses from a healthy primary for 20 to 40 s, again and again, while somebody
 // may follow it or nobody. Its host may be powered off only if another member takes writes then.
 func TestCutsFromTheWitnesses(t *testing.T) {
-	c := newCast(t, witnessStack(t, t.Name(), variant{fast: "on"}))
+	t.Parallel()
+	c := newCast(t, witnessStack(t, variant{fast: "on"}))
 	draw := rand.New(rand.NewPCG(*seed, 0))
-	var witnesses []*lab.Host
-	for _, n := range c.witnesses.Nodes {
-		witnesses = append(witnesses, n.Host)
-	}
+
 	offs := 0
 	for i := range *cuts {
 		long := 20*time.Second + time.Duration(draw.Int64N(int64(20*time.Second)))
@@ -45,16 +44,9 @@ func TestCutsFromTheWitnesses(t *testing.T) {
 			c.stage(t, fmt.Sprintf("failsafe_mode=%t", failsafe), tags, "-")
 			old := c.roles["pg1"]
 			start := time.Now()
-			if err := c.lab.Split(t.Context(), []*lab.Host{old.Host}, witnesses); err != nil {
-				t.Fatal(err)
-			}
-			select {
-			case <-t.Context().Done():
-			case <-time.After(long):
-			}
-			if err := c.lab.Heal(t.Context(), old.Host); err != nil {
-				t.Fatal(err)
-			}
+			c.lab.Split(t, []*lab.Host{old.Host}, c.witnesses.Hosts())
+			lab.Sleep(t, long)
+			c.lab.Heal(t, old.Host)
 			var writer *Member
 			err := lab.Until(t.Context(), bound, "a writer", func(ctx context.Context) (err error) {
 				if writer, err = c.cluster.Leader(ctx); err != nil {
@@ -64,24 +56,20 @@ func TestCutsFromTheWitnesses(t *testing.T) {
 			})
 			_, kept := c.bmcs[old.Name].OffSince(start)
 			t.Logf("%s powered off: %t; then %v", old.Name, kept == nil, err)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, err)
 			t.Logf("%s takes writes", writer.Name)
 			if nobody && kept == nil {
 				t.Errorf("%s was powered off, and nobody may follow", old.Name)
 			}
 			c.put(t, "config", c.config)
 			for _, m := range c.cluster.Members {
-				if err := m.Tag(c.cluster.settings, "{}"); err != nil {
-					t.Fatal(err)
-				}
+				c.cluster.Tag(t, m, "{}")
 			}
 			if kept == nil {
 				offs++
 				c.revive(t, old)
-			} else if err := c.cluster.WaitHealthy(t.Context()); err != nil {
-				t.Fatal(err)
+			} else {
+				c.cluster.WaitHealthy(t)
 			}
 			c.waitProtected(t)
 		})

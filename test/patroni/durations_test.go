@@ -3,11 +3,10 @@
 package patroni
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/test/probe"
 	"quorate/witness"
 )
@@ -40,87 +40,64 @@ var failures = []failure{
 	{name: "power loss", bring: powerOff},
 	{name: "power loss, waiting for the lease", fast: "off", bring: powerOff},
 	{name: "silent loss", bring: func(t *testing.T, s *stack, old *Member) {
-		must(t, s.lab.Isolate(t.Context(), old.Host))
+		s.lab.Isolate(t, old.Host)
 		powerOff(t, s, old)
 	}},
 	{name: "cut off and running", bring: cutOff},
 	{name: "cut off and running, waiting for the lease", fast: "off", bring: cutOff},
 	{name: "cut off from the witnesses and clients, not from its replicas", bring: func(t *testing.T, s *stack, old *Member) {
-		var rest []*lab.Host
-		for _, n := range s.witnesses.Nodes {
-			rest = append(rest, n.Host)
-		}
-		must(t, s.lab.Split(t.Context(), []*lab.Host{old.Host}, append(rest, s.client)))
+		s.lab.Split(t, []*lab.Host{old.Host}, append(s.witnesses.Hosts(), s.client))
 	}},
 	{name: "frozen host", bring: func(t *testing.T, _ *stack, old *Member) { signalAll(t, old, syscall.SIGSTOP) }},
 	{name: "slow BMC", bring: func(t *testing.T, s *stack, old *Member) {
-		must(t, s.bmcs[old.Name].post(t.Context(), "/control/fault", map[string]any{"faults": []string{}, "delay": "4s"}))
+		s.bmcs[old.Name].SetDelay(t, 4*time.Second)
 		powerOff(t, s, old)
 	}},
 	{name: "unreachable BMC, confirmed by a person", bring: func(t *testing.T, s *stack, old *Member) {
-		must(t, s.lab.Isolate(t.Context(), s.bmcs[old.Name].Host))
+		s.lab.Isolate(t, s.bmcs[old.Name].Host)
 		powerOff(t, s, old)
-		s.waitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
-		_, err := s.witnesses.Ctl(t.Context(), "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
-		must(t, err)
+		s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
+		s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 	}},
 	{name: "PostgreSQL killed", sample: true, kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
 		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/durations.md).
-		turns := func() int {
-			log, err := os.ReadFile(s.lab.LogDir() + "/" + old.Host.Name() + "-patroni.log")
-			must(t, err)
-			return strings.Count(string(log), "the leader with the lock")
-		}
-		for before, end := turns(), time.Now().Add(bound); turns() == before && time.Now().Before(end); {
-			time.Sleep(20 * time.Millisecond)
-		}
-		must(t, syscall.Kill(postmaster(t, old), syscall.SIGKILL))
+		old.waitTurn(t)
+		must.NoError(t, syscall.Kill(postmaster(t, old), syscall.SIGKILL))
 	}},
 	{name: "PostgreSQL restarted by patronictl", kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
-		_, err := s.cluster.Patronictl(t.Context(), "restart", scope, old.Name, "--force")
-		must(t, err)
+		s.cluster.Patronictl(t, "restart", scope, old.Name, "--force")
 	}},
 	{name: "Patroni killed, PostgreSQL runs on", bring: func(t *testing.T, _ *stack, old *Member) {
 		for _, pid := range patroniOf(t, old) {
-			must(t, syscall.Kill(pid, syscall.SIGKILL))
+			must.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		}
 	}},
 	{name: "Patroni stopped in order", kind: witness.RunHandover, bring: func(t *testing.T, _ *stack, old *Member) {
 		for _, pid := range patroniOf(t, old) {
-			must(t, syscall.Kill(pid, syscall.SIGTERM))
+			must.NoError(t, syscall.Kill(pid, syscall.SIGTERM))
 		}
 	}},
 	{name: "switchover", sample: true, kind: witness.RunSwitchover, bring: moveAway},
-	{name: "switchover by patronictl", kind: witness.RunHandover, bring: func(t *testing.T, s *stack, old *Member) {
-		_, err := s.cluster.Patronictl(t.Context(), "switchover", scope, "--leader", old.Name, "--candidate", s.cluster.Replica(old).Name, "--force")
-		must(t, err)
-	}},
-	{name: "power loss right after a switchover", bring: func(t *testing.T, s *stack, old *Member) { powerOff(t, s, old) }},
+	{name: "switchover by patronictl", kind: witness.RunHandover, bring: moveByPatronictl},
+	{name: "power loss right after a switchover", bring: powerOff},
 	{name: "power loss, and the leader of the witnesses dies", sample: true, bring: func(t *testing.T, s *stack, old *Member) {
-		leader, err := s.witnesses.WaitLeader(t.Context())
-		must(t, err)
+		leader := s.witnesses.WaitLeader(t)
 		powerOff(t, s, old)
-		must(t, leader.Host.KillAll(t.Context()))
+		leader.Host.KillAll(t)
 	}},
 	{name: "power loss, and another witness dies", bring: func(t *testing.T, s *stack, old *Member) {
-		leader, err := s.witnesses.WaitLeader(t.Context())
-		must(t, err)
-		i := slices.IndexFunc(s.witnesses.Nodes, func(n *Witness) bool { return n != leader })
+		follower := s.witnesses.Others(s.witnesses.WaitLeader(t))[0]
 		powerOff(t, s, old)
-		must(t, s.witnesses.Nodes[i].Host.KillAll(t.Context()))
+		follower.Host.KillAll(t)
 	}},
 	{name: "power loss, and all witnesses are started again", bring: func(t *testing.T, s *stack, old *Member) {
 		powerOff(t, s, old)
-		watchFor(t, time.Second)
-		for _, n := range s.witnesses.Nodes {
-			must(t, n.Host.KillAll(t.Context()))
-		}
-		for _, n := range s.witnesses.Nodes {
-			must(t, s.witnesses.Start(n))
-		}
+		lab.Sleep(t, time.Second)
+		s.witnesses.Kill()
+		s.witnesses.Start(t, s.witnesses.Nodes...)
 	}},
-	{name: "power loss a minute after `patronictl list` on its host", bring: func(t *testing.T, s *stack, old *Member) { powerOff(t, s, old) }},
-	{name: "power loss of a host that one witness could not reach", bring: func(t *testing.T, s *stack, old *Member) { powerOff(t, s, old) }},
+	{name: "power loss a minute after `patronictl list` on its host", bring: powerOff},
+	{name: "power loss of a host that one witness could not reach", bring: powerOff},
 }
 
 // prepared is what comes before a failure, while clients write.
@@ -128,78 +105,74 @@ var prepared = map[string]func(t *testing.T, s *stack) (undo func()){
 	"power loss right after a switchover": func(t *testing.T, s *stack) func() {
 		old := s.leader(t)
 		moveAway(t, s, old)
-		s.waitView(t, "another holder", func(v ClusterView) bool { return v.Holder != "" && v.Holder != old.Name })
-		must(t, s.cluster.WaitHealthy(t.Context()))
+		s.witnesses.WaitView(t, "another holder", func(v ClusterView) bool { return v.Holder != "" && v.Holder != old.Name })
+		s.cluster.WaitHealthy(t)
 		return nil
 	},
 	"power loss a minute after `patronictl list` on its host": func(t *testing.T, s *stack) func() {
 		old := s.leader(t)
 		for range 3 { // it takes one of the witnesses each time
-			_, err := old.Host.Exec(t.Context(), lab.Command{
-				User: postgresUser, Env: []string{"LC_ALL=C.UTF-8"},
-				Argv: []string{"/usr/bin/python3", "/usr/bin/patronictl", "-c", old.config, "list"},
-			})
-			must(t, err)
+			old.patronictl(t, old.Host, "list")
 		}
-		watchFor(t, time.Minute)
+		lab.Sleep(t, time.Minute)
 		return nil
 	},
 	"power loss of a host that one witness could not reach": func(t *testing.T, s *stack) func() {
 		w := s.witnesses.Nodes[0].Host
-		must(t, s.lab.Cut(t.Context(), w, s.leader(t).Host))
-		watchFor(t, 30*time.Second)
-		return func() { must(t, s.lab.Heal(t.Context(), w)) }
+		s.lab.Cut(t, w, s.leader(t).Host)
+		lab.Sleep(t, 30*time.Second)
+		return func() { s.lab.Heal(t, w) }
 	},
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func powerOff(t *testing.T, _ *stack, old *Member) {
 	t.Helper()
-	must(t, old.Host.KillAll(t.Context()))
+	old.Host.KillAll(t)
 }
 
 func cutOff(t *testing.T, s *stack, old *Member) {
 	t.Helper()
-	must(t, s.lab.Isolate(t.Context(), old.Host))
+	s.lab.Isolate(t, old.Host)
 }
 
 func moveAway(t *testing.T, s *stack, old *Member) {
 	t.Helper()
-	_, err := s.witnesses.Ctl(t.Context(), "switchover", scope, "--to", s.cluster.Replica(old).Name, "--by", "alice", "--reason", "measurement")
-	must(t, err)
+	s.witnesses.Ctl(t, "switchover", scope, "--to", s.cluster.Replica(old).Name, "--by", "alice", "--reason", "measurement")
+}
+
+func moveByPatronictl(t *testing.T, s *stack, old *Member) {
+	t.Helper()
+	s.cluster.Patronictl(t, "switchover", scope, "--leader", old.Name, "--candidate", s.cluster.Replica(old).Name, "--force")
+}
+
+// waitTurn returns right after the next turn of a leader's Patroni.
+func (m *Member) waitTurn(t *testing.T) {
+	t.Helper()
+	turns := func() int { return strings.Count(m.patroni.Output(), "the leader with the lock") }
+	before := turns()
+	must.NoError(t, lab.UntilEvery(t.Context(), bound, interval, "a turn of "+m.Name, func(context.Context) error { return lab.Unless(turns() > before, before) }))
 }
 
 func signalAll(t *testing.T, m *Member, sig syscall.Signal) {
 	t.Helper()
-	pids, err := m.Host.Pids()
-	must(t, err)
+	pids := must.Get(m.Host.Pids())(t)
 	for _, pid := range pids {
-		must(t, syscall.Kill(pid, sig))
+		must.NoError(t, syscall.Kill(pid, sig))
 	}
 }
 
 // postmaster is the first process of the member's PostgreSQL.
 func postmaster(t *testing.T, m *Member) int {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(m.dir, "data", "postmaster.pid"))
-	must(t, err)
-	first, _, _ := strings.Cut(string(text), "\n")
-	pid, err := strconv.Atoi(first)
-	must(t, err)
+	first, _, _ := strings.Cut(lab.Read(t, m.dir, "data", "postmaster.pid"), "\n")
+	pid := must.Get(strconv.Atoi(first))(t)
 	return pid
 }
 
 // patroniOf are the processes of the member's Patroni, without its PostgreSQL.
 func patroniOf(t *testing.T, m *Member) []int {
 	t.Helper()
-	pids, err := m.Host.Pids()
-	must(t, err)
+	pids := must.Get(m.Host.Pids())(t)
 	return slices.DeleteFunc(pids, func(pid int) bool {
 		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 		return err != nil || !strings.Contains(string(line), "/usr/bin/patroni\x00")
@@ -207,21 +180,18 @@ func patroniOf(t *testing.T, m *Member) []int {
 }
 
 // TestDurationsAreTrue compares what the history says of an outage with what a
-// client saw that wrote all the time.
+// client saw that wrote all the time. It compares times, so no other case of this suite runs beside it.
 func TestDurationsAreTrue(t *testing.T) {
 	want := os.Getenv(durationsVariable)
-	s := witnessStack(t, t.Name(), variant{fast: "on"})
+	s := witnessStack(t, variant{fast: "on"})
 	fast := "on"
 	for _, f := range failures {
 		if want == "" && !f.sample || want != "" && want != "all" && !slices.Contains(strings.Split(want, ";"), f.name) {
 			continue
 		}
 		t.Run(f.name, func(t *testing.T) {
-			if f.fast == "" {
-				f.fast = "on"
-			}
-			if f.fast != fast {
-				must(t, s.witnesses.Apply(t.Context(), s.cluster, s.bmcs, Policy{Fast: f.fast}))
+			if f.fast = cmp.Or(f.fast, "on"); f.fast != fast {
+				s.witnesses.Declare(t, s.cluster, s.bmcs, Policy{Fast: f.fast})
 				fast = f.fast
 			}
 			s.compareDurations(t, f)
@@ -237,17 +207,14 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 		}
 	}
 	old := s.leader(t)
-	before, err := s.witnesses.History(t.Context())
-	must(t, err)
+	before := s.waitRun(t, "the history", func(*witness.Run) bool { return true })
 	late := newLateness()
 	start := time.Now()
 	f.bring(t, s, old)
 	run := s.waitOutage(t, before)
 	o.waitWrite(t, start.Add(shortest), "writes again", func(a probe.Ack) bool { return a.Node != old.Host.IP() || run.To == old.Name })
-	watchFor(t, 2*time.Second) // a witness that saw more may say so now
-	if again := s.waitOutage(t, before); again != nil {
-		run = again
-	}
+	lab.Sleep(t, 2*time.Second) // a witness that saw more may say so now
+	run = s.waitOutage(t, before)
 	slack := late.stop()
 	o.stop()
 	measured := o.outageAt(start).Duration()
@@ -260,10 +227,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	if (shown - measured).Abs() > closeEnough+slack {
 		t.Errorf("the history says %s, a client saw %s; this machine was late by up to %s", shown, measured, slack)
 	}
-	if f.kind == "" {
-		f.kind = witness.RunFailover
-	}
-	if run.Kind != f.kind {
+	if f.kind = cmp.Or(f.kind, witness.RunFailover); run.Kind != f.kind {
 		t.Errorf("the history calls it a %s, want a %s", run.Kind, f.kind)
 	}
 	s.makeWhole(t, old)
@@ -272,39 +236,28 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 // shortest is less than any outage here takes.
 const shortest = 100 * time.Millisecond
 
-// waitOutage waits for a run that is not among those before, until both ends of its
-// outage are known.
-func (s *stack) waitOutage(t *testing.T, before []*witness.Run) *witness.Run {
+// waitOutage waits for a run after the one before, until both ends of its outage are known.
+func (s *stack) waitOutage(t *testing.T, before *witness.Run) *witness.Run {
 	t.Helper()
-	var run *witness.Run
-	err := lab.Until(t.Context(), bound, "a run with a known outage", func(ctx context.Context) error {
-		runs, err := s.witnesses.History(ctx)
-		if err != nil {
-			return err
+	return s.waitRun(t, "a new run with a known outage", func(r *witness.Run) bool {
+		if r == nil || before != nil && r.ID == before.ID {
+			return false
 		}
-		if len(runs) == 0 || len(before) > 0 && runs[len(runs)-1].ID == before[len(before)-1].ID {
-			return errors.New("no new run")
-		}
-		run = runs[len(runs)-1]
-		if _, _, ok := run.Outage(); !ok {
-			return fmt.Errorf("%+v", run)
-		}
-		return nil
+		_, _, known := r.Outage()
+		return known
 	})
-	must(t, err)
-	return run
 }
 
 // makeWhole ends what was done to the network, the BMCs and the witnesses, and gets
 // the lost member back.
 func (s *stack) makeWhole(t *testing.T, old *Member) {
 	t.Helper()
-	must(t, s.lab.Heal(t.Context(), old.Host))
-	must(t, s.lab.Heal(t.Context(), s.bmcs[old.Name].Host))
-	must(t, s.bmcs[old.Name].post(t.Context(), "/control/fault", map[string]any{"faults": []string{}, "delay": "0s"}))
+	s.lab.Heal(t, old.Host)
+	s.lab.Heal(t, s.bmcs[old.Name].Host)
+	s.bmcs[old.Name].SetDelay(t, 0)
 	for _, n := range s.witnesses.Nodes {
 		if pids, err := n.Host.Pids(); err == nil && len(pids) == 0 {
-			must(t, s.witnesses.Start(n))
+			s.witnesses.Start(t, n)
 		}
 	}
 	view := s.view(t)
@@ -315,9 +268,9 @@ func (s *stack) makeWhole(t *testing.T, old *Member) {
 		}
 	}
 	if len(patroniOf(t, old)) == 0 {
-		must(t, s.cluster.Start(old))
+		s.cluster.Start(t, old)
 	}
-	must(t, s.cluster.WaitHealthy(t.Context()))
+	s.cluster.WaitHealthy(t)
 	s.waitProtected(t)
 }
 

@@ -3,16 +3,20 @@
 package patroni
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
+	"quorate/test/lab"
 	"quorate/test/probe"
 )
 
 // TestPlannedSwitchover moves the primary there and back: what Patroni leaves
 // behind after the first switchover must not be in the way of the second.
 func TestPlannedSwitchover(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{})
+	t.Parallel()
+	s := witnessStack(t, variant{})
 	for _, name := range []string{"there", "back"} {
 		t.Run(name, s.plannedSwitchover)
 	}
@@ -21,41 +25,30 @@ func TestPlannedSwitchover(t *testing.T) {
 func (s *stack) plannedSwitchover(t *testing.T) {
 	o := s.observe(t)
 	before := s.view(t)
-	old, err := s.cluster.Member(before.Holder)
-	if err != nil {
-		t.Fatal(err)
-	}
+	old := s.cluster.Member(t, before.Holder)
 	to := s.cluster.Replica(old)
 	start := time.Now()
-	if _, err := s.witnesses.Ctl(t.Context(), "switchover", scope, "--to", to.Name,
-		"--by", "alice", "--reason", "moving to the new rack"); err != nil {
-		t.Fatal(err)
-	}
-	s.waitNames(t, o, to.Host.IP(), start)
-	o.waitWrite(t, start, "writes through DNS on "+to.Name, func(a probe.Ack) bool { return a.Node == to.Host.IP() })
+	s.witnesses.Ctl(t, "switchover", scope, "--to", to.Name,
+		"--by", "alice", "--reason", "moving to the new rack")
+	lab.WaitFor(t, bound, "DNS on every witness to name "+to.Name, func() bool {
+		return len(o.names.FirstAnswer(to.Host.IP(), start)) == len(s.witnesses.Nodes)
+	})
+	o.waitWrite(t, start, "writes through DNS on "+to.Name, on(to))
 	run := s.lastRun(t)
 	after := s.view(t)
-	if err := s.cluster.WaitHealthy(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	s.cluster.WaitHealthy(t)
 	s.waitProtected(t)
 	o.stop()
 
 	t.Logf("write outage %s", o.outageAt(start))
 	o.assertNoneLost(t)
 	o.assertOneWriter(t)
-	if after.Holder != to.Name || after.Epoch != before.Epoch+1 {
-		t.Errorf("%s holds epoch %d, want %s and epoch %d", after.Holder, after.Epoch, to.Name, before.Epoch+1)
-	}
+	assertHolder(t, after, to.Name, before.Epoch+1)
 	assertPhases(t, run, "switchover", "decided", "released", "granted")
 	if run.From != old.Name || run.To != to.Name || run.By != "alice" || run.Reason != "moving to the new rack" {
 		t.Errorf("the history does not tell who moved what where and why: %+v", run)
 	}
-	for name, bmc := range s.bmcs {
-		if off, err := bmc.OffSince(start); err == nil {
-			t.Errorf("a planned switchover powered off the host of %s at %s", name, off.At)
-		}
-	}
+	s.assertPowered(t, start, nil)
 }
 
 // loss is what was seen when a primary was lost and somebody took over.
@@ -78,14 +71,8 @@ func (s *stack) loseOver(t *testing.T, fault func(old *Member)) loss {
 	old := s.leader(t)
 	l := loss{old: old, start: time.Now()}
 	fault(old)
-	ack := o.waitWrite(t, l.start, "writes on another host than "+old.Host.Name(), func(a probe.Ack) bool {
-		return a.Node != old.Host.IP()
-	})
-	for _, m := range s.cluster.Members {
-		if m.Host.IP() == ack.Node {
-			l.by = m
-		}
-	}
+	ack := o.waitWrite(t, l.start, "writes on another host than "+old.Host.Name(), elsewhere(old))
+	l.by = s.cluster.Members[slices.Index(s.cluster.IPs(), ack.Node)]
 	if s.witnesses != nil {
 		s.assertNamed(t, o, l)
 	}
@@ -115,18 +102,11 @@ func (s *stack) assertNamed(t *testing.T, o *observers, l loss) {
 			living++
 		}
 	}
-	o.wait(t, "DNS on every living witness to name "+l.by.Host.Name(), func() bool {
+	lab.WaitFor(t, bound, "DNS on every living witness to name "+l.by.Host.Name(), func() bool {
 		return len(o.names.FirstAnswer(l.by.Host.IP(), l.start)) >= living
 	})
-	var first, last time.Time
-	for _, at := range o.names.FirstAnswer(l.by.Host.IP(), l.start) {
-		if first.IsZero() || at.Before(first) {
-			first = at
-		}
-		if at.After(last) {
-			last = at
-		}
-	}
+	named := slices.SortedFunc(maps.Values(o.names.FirstAnswer(l.by.Host.IP(), l.start)), time.Time.Compare)
+	first, last := named[0], named[len(named)-1]
 	t.Logf("DNS named the new primary after %s, on the last witness %s later", since(l.start, first), last.Sub(first))
 }
 
@@ -146,11 +126,7 @@ func (s *stack) assertOffFirst(t *testing.T, old *Member, l loss) time.Time {
 		t.Errorf("%s still runs %v (%v)", old.Host.Name(), pids, err)
 	}
 	assertPhases(t, s.lastRun(t), "failover", "lease-dead", "decided", "proven-off", "released", "granted")
-	for name, bmc := range s.bmcs {
-		if _, err := bmc.OffSince(l.start); err == nil && name != old.Name {
-			t.Errorf("the host of %s was powered off as well", name)
-		}
-	}
+	s.assertPowered(t, l.start, old)
 	return off.At
 }
 
@@ -162,52 +138,38 @@ func since(start, at time.Time) string {
 }
 
 func TestPowerLossOfThePrimary(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{fast: "on"})
+	t.Parallel()
+	s := witnessStack(t, variant{fast: "on"})
 	before := s.view(t)
 	l := s.loseOver(t, func(old *Member) {
-		if err := old.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		old.Host.KillAll(t)
 	})
-	after := s.view(t)
-	if after.Holder != l.by.Name || after.Epoch != before.Epoch+1 {
-		t.Errorf("%s holds epoch %d, want %s and epoch %d", after.Holder, after.Epoch, l.by.Name, before.Epoch+1)
-	}
+	assertHolder(t, s.view(t), l.by.Name, before.Epoch+1)
 	s.revive(t, l.old)
 }
 
 func TestPrimaryCutOff(t *testing.T) {
+	t.Parallel()
 	for _, fast := range []string{"off", "on"} {
 		t.Run("fast fencing "+fast, func(t *testing.T) {
-			s := witnessStack(t, t.Name(), variant{fast: fast})
+			t.Parallel()
+			s := witnessStack(t, variant{fast: fast})
 			s.loseOver(t, func(old *Member) {
-				if err := s.lab.Isolate(t.Context(), old.Host); err != nil {
-					t.Fatal(err)
-				}
+				s.lab.Isolate(t, old.Host)
 			})
 		})
 	}
 }
 
 func TestPrimaryCutOffAndWitnessLeaderDies(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{fast: "on"})
-	leader, err := s.witnesses.WaitLeader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	s := witnessStack(t, variant{fast: "on"})
+	leader := s.witnesses.WaitLeader(t)
 	s.loseOver(t, func(old *Member) {
-		if err := s.lab.Isolate(t.Context(), old.Host); err != nil {
-			t.Fatal(err)
-		}
-		if err := leader.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		s.lab.Isolate(t, old.Host)
+		leader.Host.KillAll(t)
 	})
-	next, err := s.witnesses.WaitLeader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if next == leader {
+	if s.witnesses.WaitLeader(t) == leader {
 		t.Errorf("%s was killed and still leads", leader.Name)
 	}
 }

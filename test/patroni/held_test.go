@@ -7,27 +7,24 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/probe"
+	"quorate/test/lab"
 )
 
 func TestUnreachableBMCHolds(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{})
+	t.Parallel()
+	s := witnessStack(t, variant{})
 	o := s.observe(t)
 	old := s.leader(t)
-	if err := s.lab.Isolate(t.Context(), s.bmcs[old.Name].Host); err != nil {
-		t.Fatal(err)
-	}
+	s.lab.Isolate(t, s.bmcs[old.Name].Host)
 	start := time.Now()
-	if err := old.Host.KillAll(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	held := s.waitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
+	old.Host.KillAll(t)
+	held := s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
 	t.Logf("held after %s", since(start, time.Now()))
 
 	// It stays held for another whole TTL: etcd would have released long ago.
 	deadline := time.Now().Add(ttlSeconds * time.Second)
 	for time.Now().Before(deadline) {
-		watchFor(t, 200*time.Millisecond)
+		lab.Sleep(t, 200*time.Millisecond)
 		if event, err := o.keys.ReleasedFrom(old.Name, start); err == nil {
 			t.Fatalf("the leader key went to %q without proof", event.Leader)
 		}
@@ -37,15 +34,9 @@ func TestUnreachableBMCHolds(t *testing.T) {
 			t.Fatalf("%s accepted a write though nobody was granted", a.Node)
 		}
 	}
-	view := s.view(t)
-	if view.Holder != old.Name || view.Epoch != held.Epoch {
-		t.Errorf("%s holds epoch %d, want still %s and epoch %d", view.Holder, view.Epoch, old.Name, held.Epoch)
-	}
+	assertHolder(t, s.view(t), old.Name, held.Epoch)
 
-	explanation, err := s.witnesses.Ctl(t.Context(), "cluster", "explain", scope, "-o", "json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	explanation := s.witnesses.Ctl(t, "cluster", "explain", scope, "-o", "json")
 	for _, part := range []string{"held", old.Host.Name(), "not proven off", "witnessctl fence confirm-off " + old.Host.Name()} {
 		if !strings.Contains(explanation, part) {
 			t.Errorf("explain does not say %q:\n%s", part, explanation)
@@ -53,11 +44,9 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	}
 
 	confirmed := time.Now()
-	if _, err := s.witnesses.Ctl(t.Context(), "fence", "confirm-off", old.Host.Name(),
-		"--by", "alice", "--reason", "pulled both power cords"); err != nil {
-		t.Fatal(err)
-	}
-	o.waitWrite(t, confirmed, "writes on another host", func(a probe.Ack) bool { return a.Node != old.Host.IP() })
+	s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(),
+		"--by", "alice", "--reason", "pulled both power cords")
+	o.waitWrite(t, confirmed, "writes on another host", elsewhere(old))
 	o.stop()
 	t.Logf("writes again %s after the confirmation", o.outageAt(start).To.Sub(confirmed).Round(time.Millisecond))
 	o.assertOneWriter(t)
@@ -71,10 +60,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	if !strings.Contains(story.String(), "by alice") || !strings.Contains(story.String(), "pulled both power cords") {
 		t.Errorf("the history does not record who confirmed and why:\n%s", story.String())
 	}
-	events, err := s.witnesses.Ctl(t.Context(), "events", "-o", "json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	events := s.witnesses.Ctl(t, "events", "-o", "json")
 	if !strings.Contains(events, "confirmed-off") || !strings.Contains(events, "pulled both power cords") {
 		t.Error("the events do not record the confirmation")
 	}

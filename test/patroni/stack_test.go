@@ -4,22 +4,24 @@ package patroni
 
 import (
 	"context"
-	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
+	"quorate/test/must"
 	"quorate/test/probe"
 )
 
 const (
 	// bound is for what must happen in a case; none is near it on an idle machine.
-	bound = 120 * time.Second
+	bound = lab.Bound
 	// interval is how often the probes look.
 	interval = 20 * time.Millisecond
 )
@@ -32,79 +34,24 @@ type stack struct {
 	endpoints []string
 	finder    probe.Finder
 	witnesses *Witnesses // nil over etcd
-	bmcs      map[string]*BMC
-}
-
-// newLab makes a lab whose logs are in out/lab/<name> and a host for clients.
-func newLab(t *testing.T, name string) (*lab.Lab, *lab.Host) {
-	t.Helper()
-	dir := filepath.Join(root(t), "out", "lab", strings.ReplaceAll(name, "/", "-"))
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	acts, err := os.Create(filepath.Join(dir, "lab.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := lab.New(t.Context(), lab.Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(acts, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), bound)
-		defer cancel()
-		if err := l.Cleanup(ctx); err != nil {
-			t.Error(err)
-		}
-		_ = acts.Close()
-		if t.Failed() {
-			t.Logf("the logs of this case are in %s", dir)
-			tails(t, dir)
-		}
-	})
-	client, err := l.Host(t.Context(), "client", "10.77.0.50")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l, client
+	bmcs      map[string]*lab.BMC
 }
 
 // etcdStack is a healthy cluster over a real etcd.
-func etcdStack(t *testing.T, name string) *stack {
+func etcdStack(t *testing.T) *stack {
 	t.Helper()
-	l, client := newLab(t, name)
-	etcd, err := NewEtcd(t.Context(), l, client)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &stack{lab: l, client: client, endpoints: etcd.Endpoints()}
-	s.database(t, Settings{Endpoints: s.endpoints})
+	etcd := lab.Open(t, "etcd").Etcd(t, "e", 60)
+	s := &stack{lab: etcd.Lab, client: etcd.Client, endpoints: etcd.Addrs(lab.EtcdPort)}
+	s.cluster = NewCluster(t, s.lab, s.client, Settings{Endpoints: s.endpoints})
+	s.cluster.Bootstrap(t)
 	s.finder = probe.Static(s.cluster.IPs())
 	return s
-}
-
-func (s *stack) database(t *testing.T, settings Settings) {
-	t.Helper()
-	cluster, err := NewCluster(t.Context(), s.lab, s.client, settings)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.cluster = cluster
-	if err := cluster.Bootstrap(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // leader is the member that leads now.
 func (s *stack) leader(t *testing.T) *Member {
 	t.Helper()
-	m, err := s.cluster.Leader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	m := must.Get(s.cluster.Leader(t.Context()))(t)
 	return m
 }
 
@@ -123,16 +70,13 @@ type observers struct {
 // stop, or with the test.
 func (s *stack) observe(t *testing.T) *observers {
 	t.Helper()
-	log, err := os.OpenFile(filepath.Join(s.lab.LogDir(), "probe.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
+	log := must.Get(os.OpenFile(filepath.Join(s.lab.LogDir(), "probe.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644))(t)
 	o := &observers{
 		writes: &probe.Writes{
 			Find: s.finder, Dial: s.client.DialContext, Port: postgresPort, Interval: interval, Log: log,
 		},
 		writers: &probe.Writers{Targets: s.cluster.Targets(), Interval: interval},
-		keys:    &KeyWatch{Endpoints: s.endpoints, Client: s.client},
+		keys:    &KeyWatch{Nodes: lab.Map(s.endpoints, func(node string) *clientv3.Client { return etcdclient.New(t, s.client, node) })},
 		group:   &sync.WaitGroup{},
 	}
 	var ctx context.Context
@@ -142,7 +86,7 @@ func (s *stack) observe(t *testing.T) *observers {
 	o.run(ctx, o.keys.Run)
 	if s.witnesses != nil {
 		o.names = &probe.Names{
-			Name: primaryName, Servers: s.witnesses.DNS(), Dial: s.client.DialContext, Interval: interval,
+			Name: primaryName, Servers: s.witnesses.Addrs(53), Dial: s.client.DialContext, Interval: interval,
 		}
 		o.run(ctx, o.names.Run)
 	}
@@ -152,8 +96,8 @@ func (s *stack) observe(t *testing.T) *observers {
 	})
 	start := time.Now()
 	o.waitWrite(t, start, "the first acknowledged writes", func(probe.Ack) bool { return true })
-	o.wait(t, "the leader key", func() bool { return len(o.keys.Events()) > 0 })
-	o.wait(t, "the first accepted local write", func() bool { return len(o.writers.Accepted()) > 0 })
+	lab.WaitFor(t, bound, "the leader key", func() bool { return len(o.keys.Events()) > 0 })
+	lab.WaitFor(t, bound, "the first accepted local write", func() bool { return len(o.writers.Accepted()) > 0 })
 	return o
 }
 
@@ -170,30 +114,20 @@ func (o *observers) stop() {
 // waitWrite waits for an acknowledged write after the given instant.
 func (o *observers) waitWrite(t *testing.T, since time.Time, what string, want func(probe.Ack) bool) probe.Ack {
 	t.Helper()
-	var found probe.Ack
-	o.wait(t, what, func() bool {
-		for _, a := range o.writes.Acked() {
-			if a.At.After(since) && want(a) {
-				found = a
-				return true
-			}
-		}
-		return false
+	var i int
+	lab.WaitFor(t, bound, what, func() bool {
+		i = slices.IndexFunc(o.writes.Acked(), func(a probe.Ack) bool { return a.At.After(since) && want(a) })
+		return i >= 0
 	})
-	return found
+	return o.writes.Acked()[i]
 }
 
-func (o *observers) wait(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	err := lab.Until(t.Context(), bound, what, func(context.Context) error {
-		if !done() {
-			return io.ErrNoProgress
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+func on(m *Member) func(probe.Ack) bool {
+	return func(a probe.Ack) bool { return a.Node == m.Host.IP() }
+}
+
+func elsewhere(m *Member) func(probe.Ack) bool {
+	return func(a probe.Ack) bool { return a.Node != m.Host.IP() }
 }
 
 // outageAt returns the outage that contains the instant, or began after it.
@@ -222,10 +156,7 @@ func (o *observers) assertOneWriter(t *testing.T) {
 // lost counts the acknowledged rows that the present primary does not have.
 func (o *observers) lost(t *testing.T) int {
 	t.Helper()
-	lost, err := o.writes.Lost(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	lost := must.Get(o.writes.Lost(t.Context()))(t)
 	return len(lost)
 }
 
@@ -234,22 +165,5 @@ func (o *observers) assertNoneLost(t *testing.T) {
 	t.Helper()
 	if n := o.lost(t); n > 0 {
 		t.Errorf("%d of %d acknowledged rows are lost", n, len(o.writes.Acked()))
-	}
-}
-
-// tails puts the end of every log of a failed case into the test's output.
-func tails(t *testing.T, dir string) {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "*"))
-	if err != nil {
-		t.Error(err)
-	}
-	for _, file := range files {
-		b, err := os.ReadFile(file)
-		if err != nil {
-			continue
-		}
-		lines := strings.Split(strings.TrimSpace(string(b)), "\n")
-		t.Logf("--- end of %s\n%s", filepath.Base(file), strings.Join(lines[max(0, len(lines)-15):], "\n"))
 	}
 }

@@ -4,19 +4,20 @@ package patroni
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
+	"quorate/test/must"
 	"quorate/test/probe"
 )
 
@@ -52,87 +53,51 @@ func (o *observers) assertNoOutage(t *testing.T, from time.Time) {
 	t.Logf("%d writes, longest gap %s", len(acked), probe.Longest(probe.Outages(acked, 0)).Duration())
 }
 
-// watchFor lets the case run on for the given time while the probes look.
-func watchFor(t *testing.T, d time.Duration) {
-	t.Helper()
-	select {
-	case <-t.Context().Done():
-	case <-time.After(d):
-	}
-}
-
 func TestOneWitnessIsolated(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{fast: "on"})
-	leader, err := s.witnesses.WaitLeader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	i := slices.IndexFunc(s.witnesses.Nodes, func(n *Witness) bool { return n != leader })
-	for _, alone := range []*Witness{s.witnesses.Nodes[i], leader} {
-		role := "follower"
-		if alone == leader {
-			role = "leader"
-		}
-		t.Run(role, func(t *testing.T) { s.isolateWitness(t, alone) })
-	}
+	t.Parallel()
+	s := witnessStack(t, variant{fast: "on"})
+	leader := s.witnesses.WaitLeader(t)
+	t.Run("follower", func(t *testing.T) { s.isolateWitness(t, s.witnesses.Others(leader)[0]) })
+	t.Run("leader", func(t *testing.T) { s.isolateWitness(t, leader) })
 }
 
-func (s *stack) isolateWitness(t *testing.T, alone *Witness) {
+func (s *stack) isolateWitness(t *testing.T, alone *lab.Node) {
 	o := s.observe(t)
 	before := s.view(t)
-	primary, err := s.cluster.Member(before.Holder)
-	if err != nil {
-		t.Fatal(err)
-	}
+	primary := s.cluster.Member(t, before.Holder)
 	start := time.Now()
-	if err := s.lab.Isolate(t.Context(), alone.Host); err != nil {
-		t.Fatal(err)
-	}
+	s.lab.Isolate(t, alone.Host)
 
 	// Everything is asked from inside its own host: nobody else reaches it.
-	err = lab.Until(t.Context(), bound, "the isolated witness to be read-only", func(ctx context.Context) error {
-		status, err := s.witnesses.Status(ctx, alone.Host, alone)
-		if err == nil && (!status.ReadOnly || status.Age <= 0) {
-			err = fmt.Errorf("%+v", status)
-		}
-		return err
+	lab.Wait(t, bound, "the isolated witness to be read-only", func(ctx context.Context) error {
+		status, err := alone.Status(ctx)
+		return cmp.Or(err, lab.Unless(status.ReadOnly && status.Age > 0, status))
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := lab.Until(t.Context(), bound, "etcd clients to be refused", func(ctx context.Context) error {
-		return refusesEtcd(ctx, alone)
-	}); err != nil {
-		t.Error(err)
-	}
+	lab.Wait(t, bound, "etcd clients to be refused", func(ctx context.Context) error { return refusesEtcd(ctx, alone) })
 	names := probe.DNS{Name: primaryName, Servers: []string{alone.Host.IP() + ":53"}, Dial: alone.Host.DialContext}
 	addresses, err := names.Find(t.Context())
 	if err != nil || !slices.Equal(addresses, []string{primary.Host.IP()}) {
 		t.Errorf("the isolated witness answers %v (%v), want its last good answer %s", addresses, err, primary.Host.IP())
 	}
 
-	watchFor(t, 1.5*ttlSeconds*time.Second) // a lost lease would show by now
+	lab.Sleep(t, 1.5*ttlSeconds*time.Second) // a lost lease would show by now
 	after := s.view(t)
 	o.stop()
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
-	if after.Holder != before.Holder || after.Epoch != before.Epoch {
-		t.Errorf("%s holds epoch %d, want still %s and epoch %d", after.Holder, after.Epoch, before.Holder, before.Epoch)
-	}
+	assertHolder(t, after, before.Holder, before.Epoch)
 
-	if err := s.lab.Heal(t.Context(), alone.Host); err != nil {
-		t.Fatal(err)
-	}
+	s.lab.Heal(t, alone.Host)
 	s.waitSameDigest(t)
 }
 
 // refusesEtcd sends a read as Patroni does and returns nil if the connection was
 // closed without an answer.
-func refusesEtcd(ctx context.Context, n *Witness) error {
+func refusesEtcd(ctx context.Context, n *lab.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	conn, err := n.Host.DialTCP(ctx, net.JoinHostPort(n.Host.IP(), "2379"))
+	conn, err := n.Host.DialTCP(ctx, n.Addr(lab.EtcdPort))
 	if err != nil {
 		return nil // refused at the door is refused as well
 	}
@@ -158,113 +123,57 @@ func refusesEtcd(ctx context.Context, n *Witness) error {
 }
 
 func TestAllWitnessesKilledUnderFailsafeMode(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{failsafe: true})
+	t.Parallel()
+	s := witnessStack(t, variant{failsafe: true})
 	o := s.observe(t)
 	before := s.view(t)
-	s.waitKey(t, "/"+namespace+"/"+scope+"/failsafe")
+	store := etcdclient.New(t, s.client, s.endpoints[0])
+	lab.WaitFor(t, bound, "Patroni's list of members", func() bool {
+		reply, err := store.Get(t.Context(), "/"+namespace+"/"+scope+"/failsafe")
+		return err == nil && len(reply.Kvs) > 0
+	})
 	start := time.Now()
-	for _, n := range s.witnesses.Nodes {
-		if err := n.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	watchFor(t, 2*ttlSeconds*time.Second)
-	for _, n := range s.witnesses.Nodes {
-		if err := s.witnesses.Start(n); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := s.witnesses.WaitLeader(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	s.witnesses.Kill()
+	lab.Sleep(t, 2*ttlSeconds*time.Second)
+	s.witnesses.Start(t, s.witnesses.Nodes...)
+	s.witnesses.WaitLeader(t)
 	s.waitProtected(t)
-	watchFor(t, 1.5*ttlSeconds*time.Second) // the old lease would have ended by now
+	lab.Sleep(t, 1.5*ttlSeconds*time.Second) // the old lease would have ended by now
 	after := s.view(t)
 	o.stop()
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
-	if after.Holder != before.Holder || after.Epoch != before.Epoch {
-		t.Errorf("%s holds epoch %d, want still %s and epoch %d", after.Holder, after.Epoch, before.Holder, before.Epoch)
-	}
-	for name, bmc := range s.bmcs {
-		if _, err := bmc.OffSince(start); err == nil {
-			t.Errorf("the host of %s was powered off", name)
-		}
-	}
-}
-
-// waitKey waits until the store has the key.
-func (s *stack) waitKey(t *testing.T, key string) {
-	t.Helper()
-	client, err := storeClient(s.client, s.endpoints[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	err = lab.Until(t.Context(), bound, "the key "+key, func(ctx context.Context) error {
-		reply, err := client.Get(ctx, key)
-		if err == nil && len(reply.Kvs) == 0 {
-			err = io.EOF
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	assertHolder(t, after, before.Holder, before.Epoch)
+	s.assertPowered(t, start, nil)
 }
 
 func TestWitnessReturns(t *testing.T) {
-	s := witnessStack(t, t.Name(), variant{})
-	leader, err := s.witnesses.WaitLeader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	i := slices.IndexFunc(s.witnesses.Nodes, func(n *Witness) bool { return n != leader })
-	back := s.witnesses.Nodes[i]
+	t.Parallel()
+	s := witnessStack(t, variant{})
+	back := s.witnesses.Others(s.witnesses.WaitLeader(t))[0]
 	o := s.observe(t)
 	start := time.Now()
 
 	t.Run("restarted", func(t *testing.T) {
-		if err := back.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		watchFor(t, loopSeconds*time.Second) // entries that it misses
-		if err := s.witnesses.Start(back); err != nil {
-			t.Fatal(err)
-		}
+		back.Host.KillAll(t)
+		lab.Sleep(t, loopSeconds*time.Second) // entries that it misses
+		s.witnesses.Start(t, back)
 		s.waitSameDigest(t)
 	})
 	t.Run("with a wiped disk", func(t *testing.T) {
-		if err := back.Host.KillAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		s.member(t, "remove", back.Name) // its address goes to the new one
-		if err := s.witnesses.Wipe(back, "w4"); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.witnesses.Start(back); err != nil {
-			t.Fatal(err)
-		}
-		s.member(t, "add", back.Name, back.Host.IP()+":7400")
+		back.Host.KillAll(t)
+		// A change of the members is refused while another one is not finished.
+		s.witnesses.WaitSays(t, bound, "", "member", "remove", back.Name) // its address goes to the new one
+		must.NoError(t, os.RemoveAll(filepath.Join(back.Dir, "data")))
+		back.Name, back.Join = "w4", true // the vote of the old one must not be cast twice
+		s.witnesses.Start(t, back)
+		s.witnesses.WaitSays(t, bound, "", "member", "add", back.Name, back.Addr(lab.PeerPort))
 		s.waitSameDigest(t)
 	})
 	o.stop()
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
-}
-
-// member changes the set of witnesses, again until it succeeds: a change is
-// refused while another one is not finished.
-func (s *stack) member(t *testing.T, argv ...string) {
-	t.Helper()
-	err := lab.Until(t.Context(), bound, "member "+strings.Join(argv, " "), func(ctx context.Context) error {
-		_, err := s.witnesses.Ctl(ctx, append([]string{"member"}, argv...)...)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // waitSameDigest waits until every witness has a vote and has shown the same
@@ -272,15 +181,12 @@ func (s *stack) member(t *testing.T, argv ...string) {
 // index.
 func (s *stack) waitSameDigest(t *testing.T) {
 	t.Helper()
-	var names []string
-	for _, n := range s.witnesses.Nodes {
-		names = append(names, n.Name)
-	}
+	names := lab.Map(s.witnesses.Nodes, func(n *lab.Node) string { return n.Name })
 	slices.Sort(names)
 	seen := map[uint64]map[string]string{} // index → witness → digest
-	err := lab.Until(t.Context(), bound, "the same state hash on all witnesses", func(ctx context.Context) error {
+	lab.Wait(t, bound, "the same state hash on all witnesses", func(ctx context.Context) error {
 		for _, n := range s.witnesses.Nodes {
-			status, err := s.witnesses.Status(ctx, s.client, n)
+			status, err := n.Status(ctx)
 			if err != nil {
 				return err
 			}
@@ -303,7 +209,4 @@ func (s *stack) waitSameDigest(t *testing.T) {
 		}
 		return fmt.Errorf("not yet seen on all at one index: %v", seen)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -3,9 +3,8 @@
 package patroni
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -20,43 +19,32 @@ type variant struct {
 	fast     string // default off
 	failsafe bool
 	quorum   bool   // a corosync cluster besides
-	daemon   string // path of witnessd; default that of this tree
+	commit   string // whose programs run, if not those of this tree
+	prepare  func(*lab.Node)
 }
 
 // witnessStack is a healthy database cluster over three witnesses, each database
 // host with a BMC, guarded and fully protected.
-func witnessStack(t *testing.T, name string, v variant) *stack {
+func witnessStack(t *testing.T, v variant) *stack {
 	t.Helper()
-	if v.fast == "" {
-		v.fast = "off"
+	var l *lab.Lab
+	if v.commit == "" {
+		l = lab.Open(t)
+	} else {
+		l, v.prepare = lab.Open(t, "against"), lab.Of(t, v.commit)
 	}
-	daemon, control := v.daemon, lab.Build(t, "cmd/witnessctl")
-	if daemon == "" {
-		daemon = lab.Build(t, "cmd/witnessd")
+	w := NewWitnesses(t, l, v.prepare)
+	if v.commit != "" {
+		w.Control = lab.BuildAt(t, v.commit, "dev", "cmd/witnessctl")
 	}
-	labbmc := lab.Build(t, "test/cmd/labbmc")
-	l, client := newLab(t, name)
-	witnesses, err := NewWitnesses(t.Context(), l, client, daemon, control)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &stack{lab: l, client: client, witnesses: witnesses, endpoints: witnesses.Etcd(), bmcs: map[string]*BMC{}}
-	s.cluster, err = NewCluster(t.Context(), l, client, Settings{Endpoints: s.endpoints, Failsafe: v.failsafe})
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := &stack{lab: l, client: w.Client, witnesses: w, endpoints: w.Addrs(lab.EtcdPort), bmcs: map[string]*lab.BMC{}}
+	s.cluster = NewCluster(t, l, s.client, Settings{Endpoints: s.endpoints, Failsafe: v.failsafe})
 	for i, m := range s.cluster.Members {
-		if s.bmcs[m.Name], err = NewBMC(t.Context(), l, i+1, m.Host, labbmc); err != nil {
-			t.Fatal(err)
-		}
+		s.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
 	}
-	if err := witnesses.Apply(t.Context(), s.cluster, s.bmcs, Policy{Fast: v.fast, Quorum: v.quorum}); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.cluster.Bootstrap(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	s.finder = probe.DNS{Name: primaryName, Servers: witnesses.DNS(), Dial: client.DialContext}
+	w.Declare(t, s.cluster, s.bmcs, Policy{Fast: cmp.Or(v.fast, "off"), Quorum: v.quorum})
+	s.cluster.Bootstrap(t)
+	s.finder = probe.DNS{Name: primaryName, Servers: w.Addrs(53), Dial: s.client.DialContext}
 	s.waitProtected(t)
 	if v.fast == "on" {
 		s.proveDevices(t)
@@ -70,7 +58,7 @@ func (s *stack) proveDevices(t *testing.T) {
 	t.Helper()
 	off := func(m *Member) {
 		t.Helper()
-		must(t, s.ctl(t, "fence", "off", m.Host.Name(), "--by", "alice", "--reason", "prove its BMC", "--yes", "--override", "fence.blast-radius"))
+		s.witnesses.Ctl(t, "fence", "off", m.Host.Name(), "--by", "alice", "--reason", "prove its BMC", "--yes", "--override", "fence.blast-radius")
 		s.revive(t, m)
 	}
 	first := s.view(t).Holder
@@ -81,108 +69,66 @@ func (s *stack) proveDevices(t *testing.T) {
 			next = m.Name
 		}
 	}
-	must(t, s.ctl(t, "switchover", scope, "--to", next, "--by", "alice", "--reason", "prove the last BMC"))
+	s.witnesses.Ctl(t, "switchover", scope, "--to", next, "--by", "alice", "--reason", "prove the last BMC")
 	s.waitProtected(t)
-	last, err := s.cluster.Member(first)
-	must(t, err)
-	off(last)
-}
-
-func (s *stack) ctl(t *testing.T, argv ...string) error {
-	_, err := s.witnesses.Ctl(t.Context(), argv...)
-	return err
+	off(s.cluster.Member(t, first))
 }
 
 // waitProtected waits until the witnesses call the cluster fully protected: they
 // would fence its holder, and somebody could take over.
 func (s *stack) waitProtected(t *testing.T) {
 	t.Helper()
-	err := lab.Until(t.Context(), bound, "full protection of the cluster", func(ctx context.Context) error {
-		view, err := s.witnesses.Cluster(ctx)
-		if err != nil {
-			return err
-		}
+	s.witnesses.WaitView(t, "full protection of the cluster", func(v ClusterView) bool {
 		ready := 0
-		for _, m := range view.Members {
+		for _, m := range v.Members {
 			if m.Ready {
 				ready++
 			}
 		}
-		if view.State != "ok" || view.Protection != "full" || ready != len(s.cluster.Members) {
-			return fmt.Errorf("%+v", view)
-		}
-		return nil
+		return v.State == "ok" && v.Protection == "full" && ready == len(s.cluster.Members)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // view is the cluster as a quorum of the witnesses knows it.
 func (s *stack) view(t *testing.T) ClusterView {
 	t.Helper()
-	var view ClusterView
-	err := lab.Until(t.Context(), bound, "an answer of the witnesses", func(ctx context.Context) error {
-		var err error
-		view, err = s.witnesses.Cluster(ctx)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return view
+	return s.witnesses.WaitView(t, "an answer of the witnesses", func(ClusterView) bool { return true })
 }
 
-// waitView waits until the cluster looks as wanted.
-func (s *stack) waitView(t *testing.T, what string, want func(ClusterView) bool) ClusterView {
+// assertHolder fails the test unless a member holds the cluster with this epoch.
+func assertHolder(t *testing.T, v ClusterView, holder string, epoch uint64) {
 	t.Helper()
-	var view ClusterView
-	err := lab.Until(t.Context(), bound, what, func(ctx context.Context) error {
-		var err error
-		if view, err = s.witnesses.Cluster(ctx); err != nil {
-			return err
-		}
-		if !want(view) {
-			return fmt.Errorf("%+v", view)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
+	if v.Holder != holder || v.Epoch != epoch {
+		t.Errorf("%s holds epoch %d, want %s and epoch %d", v.Holder, v.Epoch, holder, epoch)
 	}
-	return view
 }
 
-// waitNames waits until every witness answers the primary's name with this address.
-func (s *stack) waitNames(t *testing.T, o *observers, address string, since time.Time) map[string]time.Time {
+// assertPowered fails the test if a host was powered off since then, but for that of one member, which may be nil.
+func (s *stack) assertPowered(t *testing.T, since time.Time, but *Member) {
 	t.Helper()
-	o.wait(t, "DNS on every witness to name "+address, func() bool {
-		return len(o.names.FirstAnswer(address, since)) == len(s.witnesses.Nodes)
+	for _, m := range s.cluster.Members {
+		if off, err := s.bmcs[m.Name].OffSince(since); err == nil && m != but {
+			t.Errorf("the host of %s was powered off at %s", m.Name, off.At)
+		}
+	}
+}
+
+// waitRun waits until the newest run of the cluster, which is nil before the first, is as wanted.
+func (s *stack) waitRun(t *testing.T, what string, want func(*witness.Run) bool) *witness.Run {
+	t.Helper()
+	return lab.Await(t, bound, what, func(ctx context.Context) (newest *witness.Run, err error) {
+		var body struct{ Runs []*witness.Run }
+		if err = s.witnesses.Get(ctx, "/v1/clusters/"+scope+"/history?consistent=true", &body); len(body.Runs) > 0 {
+			newest = body.Runs[len(body.Runs)-1]
+		}
+		return newest, cmp.Or(err, lab.Unless(want(newest), newest))
 	})
-	return o.names.FirstAnswer(address, since)
 }
 
 // lastRun waits until the newest run is over and returns it.
 func (s *stack) lastRun(t *testing.T) *witness.Run {
 	t.Helper()
-	var run *witness.Run
-	err := lab.Until(t.Context(), bound, "the end of the run", func(ctx context.Context) error {
-		runs, err := s.witnesses.History(ctx)
-		if err != nil {
-			return err
-		}
-		if len(runs) == 0 {
-			return errors.New("no run is recorded")
-		}
-		if run = runs[len(runs)-1]; run.State == "running" || run.State == "held" {
-			return fmt.Errorf("it is %s: %+v", run.State, run.Phases)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return run
+	return s.waitRun(t, "the end of the run", func(r *witness.Run) bool { return r != nil && r.State != "running" && r.State != "held" })
 }
 
 // assertPhases fails the test unless the run completed and has the named phases
@@ -212,16 +158,10 @@ func assertPhases(t *testing.T, run *witness.Run, kind string, names ...string) 
 func (s *stack) revive(t *testing.T, m *Member) {
 	t.Helper()
 	if s.witnesses != nil {
-		if _, err := s.witnesses.Ctl(t.Context(), "fence", "on", m.Host.Name(), "--by", "alice", "--reason", "repaired"); err != nil {
-			t.Fatal(err)
-		}
+		s.witnesses.Ctl(t, "fence", "on", m.Host.Name(), "--by", "alice", "--reason", "repaired")
 	}
-	if err := s.cluster.Start(m); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.cluster.WaitHealthy(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	s.cluster.Start(t, m)
+	s.cluster.WaitHealthy(t)
 	if s.witnesses != nil {
 		s.waitProtected(t)
 	}

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/cluster/corosync/wire"
 )
 
@@ -26,29 +28,29 @@ const idleConnections = 5000
 func TestAbuse(t *testing.T) {
 	raiseFileLimit(t)
 	tr := newTrio(t, 1)
-	config := tr.identity("c1")
+	config := identity(t, tr.ca, tr.dir, "c1")
 	casts := make(chan Cast, 1000)
 	var nodes []*Device
 	for id := uint32(1); id <= 2; id++ {
-		d := New("c1", id, []uint32{1, 2}, tr.devices()...)
+		d := New("c1", id, []uint32{1, 2}, tr.Addrs(lab.QnetdPort)...)
 		d.TLS = config
 		d.OnCast = func(c Cast) { casts <- c }
 		nodes = append(nodes, d)
 	}
-	until(t, "the witnesses take devices", tr.all)
+	tr.waitServing()
 	running(t, nodes...)
-	voting := func() bool { return nodes[0].Cast().Vote == wire.ACK && nodes[1].Cast().Vote == wire.ACK }
-	until(t, "both nodes have the vote", voting)
+	voting := casting(nodes, wire.ACK, wire.ACK)
+	lab.WaitFor(t, bound, "both nodes have the vote", voting)
 	for len(casts) > 0 {
 		<-casts
 	}
-	target := tr.witnesses[0]
-	before := target.rss(t)
+	target := tr.Nodes[0]
+	before := target.Memory(t, "VmRSS")
 
 	for name, abuse := range map[string]func(*testing.T, string, *tls.Config){
 		"malformed": malformed, "truncated": truncated, "oversized": oversized, "does not read": deaf,
 	} {
-		t.Run(name, func(t *testing.T) { abuse(t, target.device, config) })
+		t.Run(name, func(t *testing.T) { abuse(t, target.Addr(lab.QnetdPort), config) })
 	}
 	// Half of the idle ones have begun a message that never ends.
 	var held []net.Conn
@@ -59,7 +61,7 @@ func TestAbuse(t *testing.T) {
 	}()
 	refused := 0
 	for i := range idleConnections {
-		c, err := net.DialTimeout("tcp", target.device, 5*time.Second)
+		c, err := net.DialTimeout("tcp", target.Addr(lab.QnetdPort), 5*time.Second)
 		if err != nil {
 			refused++
 			continue
@@ -72,15 +74,15 @@ func TestAbuse(t *testing.T) {
 			_, _ = c.Write(head) // the witness may have closed it already
 		}
 	}
-	during := target.rss(t)
+	during := target.Memory(t, "VmRSS")
 
 	// A cluster that is split meanwhile gets its decision.
 	nodes[1].Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
 	nodes[0].Member(wire.RingID{NodeID: 1, Seq: 13}, 1)
-	until(t, "node 1 alone has the vote", func() bool { return nodes[0].Cast().Vote == wire.ACK && nodes[1].Cast().Vote == wire.NACK })
+	lab.WaitFor(t, bound, "node 1 alone has the vote", casting(nodes, wire.ACK, wire.NACK))
 	nodes[1].Member(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
 	nodes[0].Member(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
-	until(t, "both nodes have the vote", voting)
+	lab.WaitFor(t, bound, "both nodes have the vote", voting)
 	for i, d := range nodes {
 		if d.Sessions() != 1 {
 			t.Errorf("node %d has had %d sessions", i+1, d.Sessions())
@@ -95,23 +97,29 @@ func TestAbuse(t *testing.T) {
 func raiseFileLimit(t *testing.T) {
 	t.Helper()
 	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	limit.Cur = max(limit.Cur, min(limit.Max, 2*idleConnections))
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+}
+
+// plain connects, until the test ends at the latest.
+func plain(t *testing.T, address string) net.Conn {
+	t.Helper()
+	c := must.Get(net.DialTimeout("tcp", address, bound))(t)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func encoded(t *testing.T, m wire.Message) []byte {
+	t.Helper()
+	raw := must.Get(wire.Append(nil, m))(t)
+	return raw
 }
 
 // secured connects for cluster c1, up to TLS.
 func secured(t *testing.T, address string, config *tls.Config) *tls.Conn {
 	t.Helper()
-	nc, err := net.DialTimeout("tcp", address, bound)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = nc.Close() })
+	nc := plain(t, address)
 	send(t, nc, wire.Preinit{Seq: 1, Cluster: "c1"})
 	if _, err := wire.NewReader(nc, wire.MaxMessage).Next(); err != nil {
 		t.Fatal(err)
@@ -119,31 +127,21 @@ func secured(t *testing.T, address string, config *tls.Config) *tls.Conn {
 	send(t, nc, wire.StartTLS{Seq: 2})
 	c := tls.Client(nc, config)
 	_ = nc.SetDeadline(time.Now().Add(bound))
-	if err := c.Handshake(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, c.Handshake())
 	return c
 }
 
 func send(t *testing.T, to io.Writer, m wire.Message) {
 	t.Helper()
-	raw, err := wire.Append(nil, m)
-	if err == nil {
-		_, err = to.Write(raw)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, err := to.Write(encoded(t, m))
+	must.NoError(t, err)
 }
 
 // malformed sends seeded nonsense, before and after TLS: bytes of any kind, and
 // well-framed messages with one byte changed.
 func malformed(t *testing.T, address string, config *tls.Config) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	good, err := wire.Append(nil, wire.NodeList{Seq: 1, List: wire.ListMembership, Nodes: []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	good := encoded(t, wire.NodeList{Seq: 1, List: wire.ListMembership, Nodes: []wire.NodeInfo{{NodeID: 1}, {NodeID: 2}}})
 	var work sync.WaitGroup
 	for i := range 200 {
 		raw := append([]byte{}, good...)
@@ -156,8 +154,8 @@ func malformed(t *testing.T, address string, config *tls.Config) {
 		var c net.Conn
 		if i%20 == 0 {
 			c = secured(t, address, config)
-		} else if c, err = net.DialTimeout("tcp", address, bound); err != nil {
-			t.Fatal(err)
+		} else {
+			c = plain(t, address)
 		}
 		work.Go(func() {
 			defer c.Close()
@@ -174,18 +172,15 @@ func malformed(t *testing.T, address string, config *tls.Config) {
 
 // truncated ends the connection inside a message, at every byte of an INIT.
 func truncated(t *testing.T, address string, config *tls.Config) {
-	raw, err := wire.Append(nil, wire.Init{
+	raw := encoded(t, wire.Init{
 		Seq: 3, NodeID: 7, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 8000, TieBreaker: wire.TieBreaker{Mode: wire.TieLowest},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for cut := range len(raw) {
 		var c net.Conn
 		if cut%16 == 0 {
 			c = secured(t, address, config)
-		} else if c, err = net.DialTimeout("tcp", address, bound); err != nil {
-			t.Fatal(err)
+		} else {
+			c = plain(t, address)
 		}
 		if _, err := c.Write(raw[:cut]); err != nil {
 			t.Fatal(err)
@@ -197,11 +192,7 @@ func truncated(t *testing.T, address string, config *tls.Config) {
 // oversized announces more than a server takes: it is told so, and either loses
 // the connection or goes on.
 func oversized(t *testing.T, address string, _ *tls.Config) {
-	c, err := net.DialTimeout("tcp", address, bound)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := plain(t, address)
 	head := []byte{0, byte(wire.TypeNodeList), 0xff, 0xff, 0xff, 0xff}
 	if _, err := c.Write(head); err != nil {
 		t.Fatal(err)
@@ -218,19 +209,13 @@ func oversized(t *testing.T, address string, _ *tls.Config) {
 // deaf asks a thousand times and never reads: the witness must cut it off, not
 // keep its answers.
 func deaf(t *testing.T, address string, _ *tls.Config) {
-	c, err := net.DialTimeout("tcp", address, bound)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := plain(t, address)
 	if tcp, is := c.(*net.TCPConn); is {
 		_ = tcp.SetReadBuffer(4096)
 	}
-	raw, err := wire.Append(nil, wire.Preinit{Seq: 1, Cluster: "c1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := encoded(t, wire.Preinit{Seq: 1, Cluster: "c1"})
 	_ = c.SetWriteDeadline(time.Now().Add(bound))
+	var err error
 	for i := 0; ; i++ {
 		if _, err = c.Write(raw); err != nil {
 			break

@@ -5,19 +5,14 @@ package qdevice
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"quorate/witness/cluster/corosync/authority"
+	"quorate/test/lab"
 	"quorate/witness/cluster/corosync/wire"
 )
 
@@ -27,113 +22,43 @@ const (
 	benchSplit    = 200  // of them, at once
 )
 
-// figure is one line of out/bench.jsonl.
-type figure struct {
-	Name  string    `json:"name"`
-	Unit  string    `json:"unit"`
-	Ours  float64   `json:"ours"`
-	Peer  float64   `json:"peer"`
-	Ratio float64   `json:"ratio,omitempty"`
-	Count [2]int    `json:"samples"` // ours, peer
-	Note  string    `json:"note"`
-	Load  string    `json:"load"` // of the machine, 1, 5 and 15 minutes
-	At    time.Time `json:"at"`
-}
-
-// publish prints a figure and appends it to out/bench.jsonl.
-func (f figure) publish(t *testing.T) {
-	t.Helper()
-	f.At = time.Now().UTC()
-	if raw, err := os.ReadFile("/proc/loadavg"); err == nil {
-		f.Load = strings.Join(strings.Fields(string(raw))[:3], " ")
-	}
-	ratio := "-"
-	if f.Peer > 0 {
-		f.Ratio = f.Ours / f.Peer
-		ratio = fmt.Sprintf("%.3f", f.Ratio)
-	}
-	fmt.Printf("%s ours=%.2f%s peer=%.2f%s ratio=%s\n", f.Name, f.Ours, f.Unit, f.Peer, f.Unit, ratio)
-	line, err := json.Marshal(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.MkdirAll("../../out", 0o755); err != nil {
-		t.Fatal(err)
-	}
-	out, err := os.OpenFile("../../out/bench.jsonl", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	if _, err := out.Write(append(line, '\n')); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // TestBenchScale keeps 2,000 devices of 1,000 clusters, all with TLS, on three
 // witnesses, and then on one stock corosync-qnetd. Clusters are split at once
 // with nothing between the lists of both sides, and the time is taken until the
 // last of them has its decision on both sides.
 func TestBenchScale(t *testing.T) {
-	runs, err := strconv.Atoi(os.Getenv("QUORATE_BENCH_RUNS"))
-	if err != nil || runs < 1 {
-		t.Skip("a benchmark; set QUORATE_BENCH_RUNS")
-	}
+	runs := lab.Runs(t)
 	raiseFileLimit(t)
 	tr := newTrio(t, benchClusters)
 	identities := make([]*tls.Config, benchClusters)
 	for c := range identities {
-		identities[c] = tr.identity(fmt.Sprintf("c%d", c+1))
+		identities[c] = identity(t, tr.ca, tr.dir, fmt.Sprintf("c%d", c+1))
 	}
-	nssdb := filepath.Join(tr.dir, "nssdb")
-	run(t, fmt.Sprintf(`cd %s && mkdir nssdb && echo -n >pw && cp pw nssdb/pwdfile.txt
-certutil -N -d nssdb -f pw
-certutil -A -d nssdb -f pw -t CT,c,c -n "QNet CA" -i ca/%s
-openssl pkcs12 -export -passout pass: -name "QNetd Cert" -in ca/%s -inkey ca/%s -out server.p12
-pk12util -d nssdb -k pw -W "" -i server.p12`, tr.dir, authority.CertFile, authority.ServerCertFile, authority.ServerKeyFile))
-	until(t, "the witnesses take devices", tr.all)
 
-	ours := load(t, tr.devices(), identities, runs, func() (largest float64) {
-		for _, p := range tr.witnesses {
-			largest = max(largest, p.rss(t))
-		}
-		return largest
-	})
+	tr.waitServing()
+
+	ours := load(t, tr.Addrs(lab.QnetdPort), identities, runs, func() float64 { return tr.Memory(t, "VmRSS") })
 	if ours == nil {
 		t.FailNow()
 	}
-	for _, p := range tr.witnesses {
-		tr.kill(p)
-	}
-	address, pid := stockServer(t, "req", nssdb)
-	peer := &process{pid: pid}
-	peers := load(t, []string{address}, identities, runs, func() float64 { return peer.rss(t) })
+	tr.Kill()
+	address, peer := stock(t, tr.dir)
+	peers := load(t, []string{address}, identities, runs, func() float64 { return peer.Memory(t, "VmRSS") })
 	if peers == nil {
 		peers = &sample{} // what it does under this load is the peer's business
 	}
-	figure{
-		Name: "qdevice-split-200", Unit: "s", Ours: ours.split(), Peer: peers.split(), Count: [2]int{len(ours.splits), len(peers.splits)},
-		Note: "1,000 two-node clusters with TLS; 200 split at once, until the last has its decision on both sides; median",
-	}.publish(t)
-	figure{
+	lab.Medians("qdevice-split-200", "s",
+		"1,000 two-node clusters with TLS; 200 split at once, until the last has its decision on both sides; median", ours.splits, peers.splits).Publish(t)
+	lab.Result{
 		Name: "qdevice-memory", Unit: "MiB", Ours: ours.memory, Peer: peers.memory, Count: [2]int{1, min(1, len(peers.splits))},
 		Note: "resident memory with 2,000 clients, after the splits; the largest of three witnesses, and one corosync-qnetd",
-	}.publish(t)
+	}.Publish(t)
 }
 
 // sample is what was measured on one side.
 type sample struct {
-	memory float64 // MiB
-	splits []time.Duration
-}
-
-// split is the median in seconds, 0 without one.
-func (s sample) split() float64 {
-	if len(s.splits) == 0 {
-		return 0
-	}
-	slices.Sort(s.splits)
-	return s.splits[len(s.splits)/2].Seconds()
+	memory float64   // MiB
+	splits []float64 // seconds
 }
 
 var digits = regexp.MustCompile(`[0-9]+`)
@@ -163,6 +88,9 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 			return !slices.ContainsFunc(some, func(c [2]*Device) bool { return c[0].Cast().Vote != one || c[1].Cast().Vote != two })
 		}
 	}
+	within := func(done func() bool) bool {
+		return lab.UntilEvery(ctx, lab.Bound, 20*time.Millisecond, "", func(context.Context) error { return lab.Unless(done(), nil) }) == nil
+	}
 	failed := func(what string) *sample {
 		without := map[string]int{}
 		for _, d := range all {
@@ -170,7 +98,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 				without[digits.ReplaceAllString(fmt.Sprintf("%v, %s", c.Vote, c.Why), "N")]++
 			}
 		}
-		t.Logf("%s: not within %v; without an ACK are %v", what, patience, without)
+		t.Logf("%s: not within %v; without an ACK are %v", what, lab.Bound, without)
 		return nil
 	}
 	start := time.Now()
@@ -210,7 +138,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 				}
 			}
 		}
-		out.splits = append(out.splits, last.Sub(start))
+		out.splits = append(out.splits, last.Sub(start).Seconds())
 		t.Logf("split %d: %v", i+1, last.Sub(start).Round(time.Millisecond))
 		for _, c := range some {
 			c[1].Member(wire.RingID{NodeID: 1, Seq: seq + 5}, 1, 2)
@@ -227,16 +155,4 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 	out.memory = memory()
 	t.Logf("%d sessions for %d devices; %.1f MiB", sessions, len(all), out.memory)
 	return out
-}
-
-// patience is how long thousands may take.
-const patience = 2 * time.Minute
-
-func within(done func() bool) bool {
-	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			return false
-		}
-	}
-	return true
 }

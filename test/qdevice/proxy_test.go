@@ -3,38 +3,24 @@
 package qdevice
 
 import (
-	"bytes"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"quorate/test/lab"
 	"quorate/test/ports"
 	"quorate/witness/cluster/corosync/wire"
 )
 
 // startAgent starts witness-agent for cluster c1 and returns its address.
-func startAgent(t *testing.T, tr *trio, lease string) (*exec.Cmd, string) {
+func startAgent(t *testing.T, tr *trio, lease string) (*lab.Process, string) {
 	t.Helper()
 	listen := ports.Addr(t)
-	var log bytes.Buffer
-	agent := exec.Command(filepath.Join(tr.dir, "witness-agent"), "qdevice-proxy", "--lease", lease, "--listen", listen,
-		"--witness", strings.Join(tr.devices(), ","),
-		"--ca", filepath.Join(tr.dir, "ca/ca.crt"), "--cert", filepath.Join(tr.dir, "c1.crt"), "--key", filepath.Join(tr.dir, "c1.key"))
-	agent.Stdout, agent.Stderr = &log, &log
-	if err := agent.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = agent.Process.Kill()
-		_ = agent.Wait()
-		if t.Failed() {
-			t.Logf("witness-agent said:\n%s", log.String())
-		}
-	})
-	return agent, listen
+	return tr.Client.Spawn(t, lab.Command{Dir: tr.dir, Argv: []string{
+		lab.Build(t, "cmd/witness-agent"), "qdevice-proxy", "--lease", lease, "--listen", listen,
+		"--witness", strings.Join(tr.Addrs(lab.QnetdPort), ","), "--ca", "ca/ca.crt", "--cert", "c1.crt", "--key", "c1.key",
+	}}), listen
 }
 
 // TestProxyStops is the winner of a standing split behind a proxy that is killed,
@@ -44,27 +30,25 @@ func TestProxyStops(t *testing.T) {
 	for name, signal := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "stopped": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
 			tr := newTrio(t, 1)
-			config := tr.identity("c1")
+			config := identity(t, tr.ca, tr.dir, "c1")
 			agent, listen := startAgent(t, tr, "2s")
-			until(t, "the witnesses take devices", tr.all)
-			one, two := New("c1", 1, []uint32{1, 2}, listen), New("c1", 2, []uint32{1, 2}, tr.devices()...)
+			tr.waitServing()
+			one, two := New("c1", 1, []uint32{1, 2}, listen), New("c1", 2, []uint32{1, 2}, tr.Addrs(lab.QnetdPort)...)
 			two.TLS = config
 			one.Heartbeat, two.Heartbeat = 4*time.Second, 4*time.Second
 			casts := make(chan Cast, 1000)
 			one.OnCast = func(c Cast) { casts <- c }
 			running(t, one, two)
-			until(t, "both nodes have the vote", func() bool { return one.Cast().Vote == wire.ACK && two.Cast().Vote == wire.ACK })
+			lab.WaitFor(t, bound, "both nodes have the vote", casting([]*Device{one, two}, wire.ACK, wire.ACK))
 			two.Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
 			one.Member(wire.RingID{NodeID: 1, Seq: 13}, 1)
-			until(t, "node 1 alone has the vote", func() bool { return one.Cast().Vote == wire.ACK && two.Cast().Vote == wire.NACK })
+			lab.WaitFor(t, bound, "node 1 alone has the vote", casting([]*Device{one, two}, wire.ACK, wire.NACK))
 			for len(casts) > 0 {
 				<-casts
 			}
-			if err := agent.Process.Signal(signal); err != nil {
-				t.Fatal(err)
-			}
+			agent.Signal(signal)
 			start := time.Now()
-			until(t, "node 2 has the vote", func() bool { return two.Cast().Vote == wire.ACK })
+			lab.WaitFor(t, bound, "node 2 has the vote", func() bool { return two.Cast().Vote == wire.ACK })
 			given := two.Cast().At
 			select {
 			case c := <-casts:
@@ -78,10 +62,8 @@ func TestProxyStops(t *testing.T) {
 			if signal != syscall.SIGSTOP {
 				return
 			}
-			if err := agent.Process.Signal(syscall.SIGCONT); err != nil {
-				t.Fatal(err)
-			}
-			until(t, "node 1 is connected again", func() bool { return one.Sessions() == 2 && one.Cast().Vote == wire.NACK })
+			agent.Signal(syscall.SIGCONT)
+			lab.WaitFor(t, bound, "node 1 is connected again", func() bool { return one.Sessions() == 2 && one.Cast().Vote == wire.NACK })
 			if got := two.Cast().Vote; got != wire.ACK {
 				t.Errorf("node 2, which has the vote, casts %v", got)
 			}
@@ -95,40 +77,41 @@ func TestProxyStops(t *testing.T) {
 // lease is longer than the default, for machines that are slow to elect a leader.
 func TestProxy(t *testing.T) {
 	tr := newTrio(t, 1)
-	tr.identity("c1")
+	identity(t, tr.ca, tr.dir, "c1")
 	agent, listen := startAgent(t, tr, "20s")
 	survivor := New("c1", 2, []uint32{1, 2}, listen)
 	survivor.Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
 	casts := make(chan Cast, 1000)
 	survivor.OnCast = func(c Cast) { casts <- c }
 	running(t, survivor)
-	until(t, "the survivor has the vote", func() bool { return survivor.Cast().Vote == wire.ACK })
+	lab.WaitFor(t, bound, "the survivor has the vote", func() bool { return survivor.Cast().Vote == wire.ACK })
 	for len(casts) > 0 {
 		<-casts
 	}
 
 	for round := range 6 {
-		var lost *process
-		until(t, "a witness has the session", func() bool { lost = tr.holder(agent); return lost != nil })
-		leads := lost == tr.leader()
+		var lost *lab.Node
+		lab.WaitFor(t, bound, "a witness has the session", func() bool { lost = tr.holder(agent); return lost != nil })
+		leads := lost == tr.WaitLeader(t)
 		if round%2 == 0 {
-			tr.kill(lost)
+			lost.Kill()
 		} else {
-			tr.pause(lost, true)
+			lost.Signal(syscall.SIGSTOP) // a black hole: its kernel still takes connections
 		}
 		start := time.Now()
-		until(t, "another witness has the session", func() bool {
+		lab.WaitFor(t, bound, "another witness has the session", func() bool {
 			now := tr.holder(agent)
 			return now != nil && now != lost
 		})
 		t.Logf("round %d: the lost witness led: %t; moved after %v", round, leads, time.Since(start).Round(time.Millisecond))
 		time.Sleep(time.Second) // for what a wrong move would bring about
 		if round%2 == 0 {
-			tr.start(lost)
+			tr.Start(t, lost)
 		} else {
-			tr.pause(lost, false)
+			lost.Signal(syscall.SIGCONT)
 		}
-		until(t, "three witnesses work", func() bool { return tr.leader() != nil && tr.all() })
+		tr.WaitLeader(t)
+		tr.waitServing()
 		for len(casts) > 0 {
 			c := <-casts
 			t.Errorf("round %d: the survivor cast %v: %s", round, c.Vote, c.Why)
@@ -139,12 +122,8 @@ func TestProxy(t *testing.T) {
 	}
 
 	// With no witness left the proxy is not one.
-	for _, p := range tr.witnesses {
-		tr.kill(p)
-	}
-	until(t, "the vote ends with the lease", func() bool { return survivor.Cast().Vote == wire.NACK })
-	for _, p := range tr.witnesses {
-		tr.start(p)
-	}
-	until(t, "the survivor has the vote again", func() bool { return survivor.Cast().Vote == wire.ACK })
+	tr.Kill()
+	lab.WaitFor(t, bound, "the vote ends with the lease", func() bool { return survivor.Cast().Vote == wire.NACK })
+	tr.Start(t, tr.Nodes...)
+	lab.WaitFor(t, bound, "the survivor has the vote again", func() bool { return survivor.Cast().Vote == wire.ACK })
 }

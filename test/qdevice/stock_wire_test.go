@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"net"
 	"testing"
 	"time"
 
@@ -17,12 +16,8 @@ import (
 // real server inside echo requests, which it decodes before it answers. Whatever
 // it takes for an error our decoder must, and nothing else.
 func TestStrictAsStock(t *testing.T) {
-	address := stock(t, "off", t.TempDir())
-	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	address, _ := stock(t, "")
+	conn := plain(t, address)
 	_ = conn.SetDeadline(time.Now().Add(2 * bound))
 	r := wire.NewReader(conn, wire.MaxMessage)
 	ask := func(raw []byte) wire.Message {
@@ -42,15 +37,9 @@ func TestStrictAsStock(t *testing.T) {
 		}
 		return m
 	}
-	message := func(m wire.Message) []byte {
-		raw, err := wire.Append(nil, m)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return raw
-	}
-	ask(message(wire.Preinit{Seq: 1, Cluster: "labcluster"}))
-	ask(message(wire.Init{
+
+	ask(encoded(t, wire.Preinit{Seq: 1, Cluster: "labcluster"}))
+	ask(encoded(t, wire.Init{
 		Seq: 2, Messages: wire.Types(), Options: wire.Options(), NodeID: 1, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: 120000,
 		TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}, Ring: wire.RingID{NodeID: 1, Seq: 9},
 	}))

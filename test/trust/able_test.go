@@ -3,178 +3,127 @@
 package trust
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
-// says waits until w1 tells what ails a witness, and returns how long that took.
+// says waits until w1 tells what ails a witness.
 func (a *auditTrio) says(name, cause string) {
 	a.t.Helper()
-	began := time.Now()
-	a.eventually("the status names "+cause+" of "+name, func() error {
-		out, code := a.ctl("--server", "http://"+a.ips["w1"]+":8080", "status")
-		if code != 0 || !strings.HasPrefix(out, "unprotected: no other witness may fail: 2 of 3 witnesses can be relied on; "+name) || !strings.Contains(out, cause) {
-			return errors.New(out)
-		}
-		a.t.Logf("after %s:\n%s", time.Since(began).Round(100*time.Millisecond), out[:strings.Index(out, "+--")])
-		return nil
-	})
+	a.status("unprotected: no other witness may fail: 2 of 3 witnesses can be relied on; "+name, cause)
 }
 
 // put stores a value through w1, or says why that fails.
 func (a *auditTrio) put(key, value string) error {
-	cmd := exec.CommandContext(a.t.Context(), "etcdctl", "--endpoints", "http://"+a.ips["w1"]+":2379", "--command-timeout", "5s", "put", key)
-	cmd.Env, cmd.Stdin = append(os.Environ(), "ETCDCTL_API=3"), strings.NewReader(value)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
+	_, err := a.Client.Exec(a.t.Context(), lab.Command{
+		Env: []string{"ETCDCTL_API=3"}, Stdin: value,
+		Argv: []string{"etcdctl", "--endpoints", "http://" + a.w1.Addr(lab.EtcdPort), "--command-timeout", "5s", "put", key},
+	})
+	return err
 }
 
 // A witness that answers and stores nothing: the status says so with the way out, and with
 // one more failure nothing is decided, as it says.
 func TestAliveIsNotAble(t *testing.T) {
-	a := newAuditTrio(t, 15, "")
-	for _, name := range auditNames[1:] { // w1 shall lead, and be asked
-		if strings.Contains(a.must("member", "list"), name+"      | yes") {
-			a.must("member", "move-leader", "w1")
+	t.Parallel()
+	a := newAuditTrio(t, "")
+	for _, name := range []string{"w2", "w3"} { // w1 shall lead, and be asked
+		if strings.Contains(a.Ctl(a.t, "member", "list"), name+"      | yes") {
+			a.Ctl(a.t, "member", "move-leader", "w1")
 		}
 	}
 
 	// Another address: its machine has moved, and its own configuration says so. That mends itself.
-	a.kill("w3")
-	a.ips["w3"] = "127.77.15.33"
-	a.start("w3")
-	a.eventually("the others follow", func() error {
-		if out, _ := a.ctl("member", "list"); !strings.Contains(out, "127.77.15.33:7400") {
-			return errors.New(out)
-		}
-		return nil
-	})
-	a.protected()
+	a.w3.Kill()
+	a.w3.Host = a.Lab.Add(t, "moved", 33)
+	a.Start(a.t, a.w3)
+	a.WaitSays(t, lab.Bound, a.w3.Addr(lab.PeerPort), "member", "list") // the others follow
+	a.status("protected")
 
 	// A full disk: small, so that it is full soon.
-	a.kill("w3")
-	data := filepath.Join(a.dir, "w3")
+	a.w3.Kill()
+	data := filepath.Join(a.w3.Dir, "data")
 	full(t, data)
-	a.start("w3")
-	a.protected()
+	a.Start(a.t, a.w3)
+	a.status("protected")
 	fill(t, filepath.Join(data, "fill"))
 	a.says("w3", witness.ImpairedDiskFull)
 	value := strings.Repeat("x", 1<<20)
 	a.eventually("its log has no room left", func() error {
-		if err := a.put("k", value); err != nil {
-			return err
-		}
-		if raw, err := os.ReadFile(filepath.Join(a.dir, "w3.log")); err != nil || !strings.Contains(string(raw), "no space left") {
-			return errors.New("it has")
-		}
-		return nil
+		return cmp.Or(a.put("k", value), lab.Unless(strings.Contains(a.w3.Output(), "no space left"), "it has"))
 	})
 	a.says("w3", witness.ImpairedDiskFull)
-	a.kill("w2")
+	a.w2.Kill()
 	if err := a.put("k", value); err == nil {
 		t.Error("stored by one of three")
 	}
-	if err := os.Remove(filepath.Join(data, "fill")); err != nil {
-		t.Fatal(err)
+	must.NoError(t, os.Remove(filepath.Join(data, "fill")))
+	a.Start(a.t, a.w2)
+	if a.w3.Ended() {
+		a.Start(a.t, a.w3)
 	}
-	a.start("w2")
-	if !running(a.procs["w3"]) {
-		a.start("w3")
-	}
-	a.protected()
+	a.status("protected")
 }
 
 // A witness whose folder is put back while the only other one that has what it acknowledged is away, and one that is
 // refused the log, as it comes with another disk.
 func TestFolderPutBackOrWiped(t *testing.T) {
-	a := newAuditTrio(t, 16, "")
-	data := filepath.Join(a.dir, "w3")
-	a.kill("w3")
-	if out, err := exec.Command("cp", "-a", data, data+".old").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	a.start("w3")
-	a.protected()
-	a.kill("w2")
+	t.Parallel()
+	a := newAuditTrio(t, "")
+	data := filepath.Join(a.w3.Dir, "data")
+	a.w3.Kill()
+	a.Client.Run(t, "cp", "-a", data, data+".old")
+	a.Start(a.t, a.w3)
+	a.status("protected")
+	a.w2.Kill()
 	a.eventually("w1 and w3 store", func() error { return a.put("k", "acknowledged") })
-	a.kill("w3")
-	if err := errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)); err != nil {
-		t.Fatal(err)
-	}
-	a.start("w3")
-	began := time.Now()
-	a.eventually("the status tells of it", func() error {
-		out, _ := a.ctl("--server", "http://"+a.ips["w1"]+":8080", "status")
-		if !strings.HasPrefix(out, "down") || !strings.Contains(out, witness.ImpairedRolledBack) {
-			return errors.New(out)
-		}
-		t.Logf("after %s:\n%s", time.Since(began).Round(100*time.Millisecond), out)
-		return nil
-	})
+	a.w3.Kill()
+	must.NoError(t, errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)))
+	a.Start(a.t, a.w3)
+	a.status("down", witness.ImpairedRolledBack)
 	if a.put("k", "early") == nil {
 		t.Error("stored with the vote of a witness that has forgotten")
 	}
-	a.start("w2")
-	a.protected()
+	a.Start(a.t, a.w2)
+	a.status("protected")
 
-	a.kill("w3")
-	if err := os.RemoveAll(data); err != nil {
-		t.Fatal(err)
-	}
-	a.start("w3")
+	a.w3.Kill()
+	must.NoError(t, os.RemoveAll(data))
+	a.Start(a.t, a.w3)
 	a.says("w3", witness.ImpairedWiped)
-	a.kill("w2")
+	a.w2.Kill()
 	if a.put("k", "late") == nil {
 		t.Error("stored with the vote of a witness that is refused")
 	}
-}
-
-func (a *auditTrio) protected() {
-	a.t.Helper()
-	a.eventually("all three count", func() error {
-		s, code := a.ctl("--server", "http://"+a.ips["w1"]+":8080", "status")
-		if code != 0 || !strings.HasPrefix(s, string(witness.Protected)) {
-			return errors.New(s)
-		}
-		return nil
-	})
 }
 
 // full moves a folder to a small disk of its own.
 func full(t *testing.T, dir string) {
 	t.Helper()
 	aside := dir + ".old"
-	if err := errors.Join(os.Rename(dir, aside), os.Mkdir(dir, 0o700), syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=300m,mode=700")); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, errors.Join(os.Rename(dir, aside), os.Mkdir(dir, 0o700), syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=300m,mode=700")))
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
 			t.Errorf("unmount: %v", err)
 		}
 	})
-	if out, err := exec.CommandContext(t.Context(), "cp", "-a", aside+"/.", dir).CombinedOutput(); err != nil {
-		t.Fatalf("copy: %v\n%s", err, out)
-	}
+	lab.Local(t).Run(t, "cp", "-a", aside+"/.", dir)
 }
 
 // fill takes all room that is left on the disk of a file.
 func fill(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	defer f.Close()
 	for block := make([]byte, 1<<20); err == nil; {
 		_, err = f.Write(block)
@@ -183,5 +132,3 @@ func fill(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 }
-
-func running(cmd *exec.Cmd) bool { return cmd.Process.Signal(syscall.Signal(0)) == nil }

@@ -16,6 +16,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
@@ -37,6 +39,7 @@ clusters:
 `
 
 func TestAccess(t *testing.T) {
+	t.Parallel()
 	r := newAccessRig(t, false)
 	r.admin.want(200, "", "PUT", "/v1/config", accessConfig)
 	t.Run("strangers", r.strangers)
@@ -69,10 +72,7 @@ func (r *accessRig) strangers(t *testing.T) {
 		r.caller().want(200, "", "GET", path, "")
 	}
 	r.caller().want(503, "", "GET", "/v1/clusters/crm/role/primary", "") // an answer: nobody is
-	keys, err := r.caller().keys("")
-	if err != nil {
-		t.Fatal(err)
-	}
+	keys := must.Get(r.caller().keys(""))(t)
 	if _, err := keys.Get(short(t), "/service/crm/leader"); !errors.Is(err, rpctypes.ErrUserEmpty) {
 		t.Errorf("the keys are open: %v", err)
 	}
@@ -126,13 +126,9 @@ func (r *accessRig) foreignKeys(t *testing.T) {
 	ctx := short(t)
 	pay := r.with(r.principal("patroni-pay", witness.Program, "", witness.Grant{Role: "cluster:pay"}))
 	theirs, err := pay.keys("patroni-pay")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	lease, err := theirs.Grant(ctx, 60)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	if _, err := theirs.Put(ctx, "/service/pay/members/p1", "x", clientv3.WithLease(lease.ID)); err != nil {
 		t.Fatal(err)
 	}
@@ -222,9 +218,7 @@ func (r *accessRig) revocation(t *testing.T) {
 	r = r.on(t)
 	token := r.principal("carl", witness.Person, "", witness.Grant{Role: "viewer"})
 	req, err := http.NewRequest("GET", "https://"+r.http[1]+"/v1/events/stream", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	req.Header.Set("Authorization", "Bearer "+token)
 	client := r.caller().client
 	client.Timeout = 0
@@ -251,15 +245,12 @@ func (r *accessRig) revocation(t *testing.T) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(accessLimit):
+	case <-time.After(lab.Bound):
 		t.Error("the stream goes on")
 	}
 	for i := range r.http {
 		r.eventually("the other witnesses", func() error {
-			if code, raw := r.with(token).at(i).call("GET", "/v1/status", "", nil); code != 401 {
-				return fmt.Errorf("%d %s", code, raw)
-			}
-			return nil
+			return r.with(token).at(i).answers(401, "GET", "/v1/status", "", nil)
 		})
 	}
 }
@@ -288,11 +279,11 @@ func (r *accessRig) bodies(t *testing.T) {
 	}
 	r.admin.want(200, "", "GET", "/v1/status", "")
 	for _, c := range slow {
-		if _, err := io.ReadAll(c); err != nil && time.Since(began) > accessLimit {
+		if _, err := io.ReadAll(c); err != nil && time.Since(began) > lab.Bound {
 			t.Fatalf("a slow client is kept: %v", err)
 		}
 	}
-	if took := time.Since(began); took > accessLimit {
+	if took := time.Since(began); took > lab.Bound {
 		t.Errorf("slow clients are kept for %s", took)
 	}
 }
@@ -345,9 +336,7 @@ func TestGuessing(t *testing.T) {
 func (r *accessRig) refusedLogins() int {
 	r.t.Helper()
 	var out struct{ Events []witness.Event }
-	if code, raw := r.admin.call("GET", "/v1/events?since=-1000&consistent=1", "", &out); code != 200 {
-		r.t.Fatalf("%d %s", code, raw)
-	}
+	must.NoError(r.t, r.admin.answers(200, "GET", "/v1/events?since=-1000&consistent=1", "", &out))
 	sum := 0
 	for _, ev := range out.Events {
 		var at string
@@ -365,20 +354,16 @@ func (r *accessRig) refusedLogins() int {
 // Clusters that run in clear when the first principal is declared go on, and are
 // closed one by one; everything else is closed at once.
 func TestFirstPrincipalTakesNothingDown(t *testing.T) {
+	t.Parallel()
 	r := newAccessRig(t, true)
 	r.admin.want(200, "", "PUT", "/v1/config", accessConfig)
-	patroni, err := r.caller().keys("")
-	if err != nil {
-		t.Fatal(err)
-	}
+	patroni := must.Get(r.caller().keys(""))(t)
 	ctx := short(t)
 	write := func(key string) error {
 		_, err := patroni.Put(ctx, key, "x")
 		return err
 	}
-	if err := write("/service/crm/config"); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, write("/service/crm/config"))
 	var first httpapi.TokenBody
 	if code, raw := r.admin.call("PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}],"reason":"x"}`, &first); code != 200 || first.Token == "" {
 		t.Fatalf("%d %s", code, raw)

@@ -3,22 +3,16 @@
 package trust
 
 import (
-	"bytes"
 	"context"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -26,48 +20,36 @@ import (
 	"go.uber.org/zap"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
 
-// accessLimit is how long a condition may take on a loaded machine.
-const accessLimit = 2 * time.Minute
-
 // accessRig is three witnessd on loopback addresses of their own, with TLS on all
 // ports and the certificate of the first admin, or with all ports in clear.
 type accessRig struct {
+	*lab.Trio
 	t     *testing.T
 	clear bool
 	ca    *pki.Authority
 	http  []string // host:port of each witness
 	etcd  []string
 	admin *caller
-	pids  []int
 }
-
-// accessNet keeps the addresses of rigs apart.
-var accessNet atomic.Int32
 
 // newAccessRig starts one; more are lines for the configuration of each witness, with $IP for its address.
 func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 	t.Helper()
-	ca, err := pki.NewAuthority("lab", time.Hour, time.Now())
-	if err != nil {
-		t.Fatal(err)
+	ca := must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t)
+	identify := func(n *lab.Node) {
+		key := must.Get(pki.NewKey())(t)
+		cert := must.Get(ca.SignWitness(n.Name, []string{n.Host.IP()}, key.Public(), time.Hour, time.Now()))(t)
+		must.NoError(t, pki.WriteIdentity(pki.NodeFiles(filepath.Join(n.Dir, "identity")), ca.Cert, cert, key))
 	}
-	daemon := lab.Build(t, "cmd/witnessd")
-	r := &accessRig{t: t, clear: clear, ca: ca}
-	n := accessNet.Add(1)
-	var peers []string
-	ip := func(i int) string { return fmt.Sprintf("127.88.%d.%d", n, i) }
-	for i := 1; i <= 3; i++ {
-		peers = append(peers, fmt.Sprintf("w%d: %q", i, ip(i)+":7400"))
-	}
-	for i := 1; i <= 3; i++ {
-		r.http, r.etcd = append(r.http, ip(i)+":8080"), append(r.etcd, ip(i)+":2379")
-		r.start(daemon, fmt.Sprintf("w%d", i), ip(i), strings.Join(peers, ", "), more)
-	}
+	config := "cluster: lab\ntiming: {heartbeat: 500ms}\n" + lab.ServeEtcd + strings.Join(more, "\n")
+	r := &accessRig{Trio: lab.Loopback(t).Witnesses(t, lab.Setup{Config: config, TLS: !clear, Prepare: identify}), t: t, clear: clear, ca: ca}
+	r.http, r.etcd = r.Addrs(lab.HTTPPort), r.Addrs(lab.EtcdPort)
 	name := ""
 	if r.admin = r.caller(); !clear {
 		name = "admin"
@@ -85,60 +67,9 @@ func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 	return r
 }
 
-func (r *accessRig) start(daemon, name, ip, peers string, more []string) {
-	r.t.Helper()
-	dir := r.t.TempDir()
-	key, err := pki.NewKey()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	cert, err := r.ca.SignWitness(name, []string{ip}, key.Public(), time.Hour, time.Now())
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	if err := pki.WriteIdentity(pki.NodeFiles(filepath.Join(dir, "identity")), r.ca.Cert, cert, key); err != nil {
-		r.t.Fatal(err)
-	}
-	config := filepath.Join(dir, "witnessd.yaml")
-	text := fmt.Sprintf("node: %s\ncluster: lab\ndata: data\npeers: {%s}\npeer: {listen: \"%s:7400\"}\netcd: {listen: \"%s:2379\"}\nhttp: {listen: \"%s:8080\"}\ntiming: {heartbeat: 500ms}\n", name, peers, ip, ip, ip)
-	if r.clear {
-		text += "clear: [peer, http, etcd]\n"
-	}
-	text += strings.ReplaceAll(strings.Join(more, "\n"), "$IP", ip)
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		r.t.Fatal(err)
-	}
-	var log bytes.Buffer
-	cmd := exec.Command(daemon, "--config", config)
-	cmd.Stdout, cmd.Stderr = &log, &log
-	if err := cmd.Start(); err != nil {
-		r.t.Fatal(err)
-	}
-	r.pids = append(r.pids, cmd.Process.Pid)
-	r.t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
-		late := time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() })
-		_ = cmd.Wait()
-		late.Stop()
-		if r.t.Failed() {
-			r.t.Logf("%s:\n%s", name, log.Bytes()[max(0, log.Len()-4000):])
-		}
-	})
-}
-
 func (r *accessRig) eventually(what string, check func() error) {
 	r.t.Helper()
-	end := time.Now().Add(accessLimit)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			r.t.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	lab.Wait(r.t, lab.Bound, what, func(context.Context) error { return check() })
 }
 
 // caller is somebody who asks the first witness, or another one.
@@ -182,15 +113,13 @@ func (r *accessRig) machine(name string) *caller {
 
 func (r *accessRig) signed(sign func(crypto.PublicKey) (*x509.Certificate, error)) *caller {
 	r.t.Helper()
-	key, err := pki.NewKey()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	cert, err := sign(key.Public())
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return r.caller(tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key})
+	return r.caller(certificate(r.t, sign))
+}
+
+// certificate makes a key, and has it signed.
+func certificate(t *testing.T, sign func(crypto.PublicKey) (*x509.Certificate, error)) tls.Certificate {
+	key := must.Get(pki.NewKey())(t)
+	return tls.Certificate{Certificate: [][]byte{must.Get(sign(key.Public()))(t).Raw}, PrivateKey: key}
 }
 
 // with returns somebody with a token.
@@ -208,28 +137,21 @@ func (c *caller) at(i int) *caller {
 
 func (c *caller) call(method, path, body string, out any) (int, string) {
 	c.r.t.Helper()
-	req, err := http.NewRequest(method, c.r.url(c.server)+path, strings.NewReader(body))
-	if err != nil {
-		c.r.t.Fatal(err)
-	}
-	if c.token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.token)
-	}
-	if body != "" {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	res, err := c.client.Do(req)
-	if err != nil {
+	code, text, err := lab.API{Client: c.client, Token: c.token}.Call(c.r.t.Context(), method, c.r.url(c.server)+path, body, out)
+	if code == 0 {
 		return 0, err.Error()
 	}
-	defer res.Body.Close()
-	raw, _ := io.ReadAll(res.Body)
-	if out != nil && res.StatusCode/100 == 2 {
-		if err := json.Unmarshal(raw, out); err != nil {
-			c.r.t.Fatalf("%s: %v: %s", path, err, raw)
-		}
+	if err != nil && out != nil {
+		c.r.t.Fatalf("%s: %v: %s", path, err, text)
 	}
-	return res.StatusCode, string(raw)
+	return code, text
+}
+
+// answers returns an error unless the answer has this status.
+func (c *caller) answers(status int, method, path, body string, out any) error {
+	c.r.t.Helper()
+	code, text := c.call(method, path, body, out)
+	return lab.Unless(code == status, fmt.Sprint(code, " ", text))
 }
 
 // want calls and expects a status and, in an error, a rule.
@@ -246,10 +168,7 @@ func (c *caller) want(status int, rule, method, path, body string) {
 // principal declares somebody and returns a token of theirs.
 func (r *accessRig) principal(name, kind, owner string, roles ...witness.Grant) string {
 	r.t.Helper()
-	order, err := json.Marshal(httpapi.PrincipalOrder{Kind: kind, Owner: owner, Roles: roles, Reason: "test"})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	order := must.Get(json.Marshal(httpapi.PrincipalOrder{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
 	r.admin.want(200, "", "PUT", "/v1/access/principals/"+name, string(order))
 	return r.token(name)
 }
@@ -257,9 +176,7 @@ func (r *accessRig) principal(name, kind, owner string, roles ...witness.Grant) 
 func (r *accessRig) token(name string) string {
 	r.t.Helper()
 	var out httpapi.TokenBody
-	if code, raw := r.admin.call("POST", "/v1/access/principals/"+name+"/tokens", `{"text":"test"}`, &out); code != 200 {
-		r.t.Fatalf("%d %s", code, raw)
-	}
+	must.NoError(r.t, r.admin.answers(200, "POST", "/v1/access/principals/"+name+"/tokens", `{"text":"test"}`, &out))
 	return out.Token
 }
 
@@ -289,10 +206,7 @@ func short(t *testing.T) context.Context {
 // raw opens a TLS connection to the first witness.
 func (c *caller) raw() net.Conn {
 	c.r.t.Helper()
-	conn, err := tls.Dial("tcp", c.server, c.tls)
-	if err != nil {
-		c.r.t.Fatal(err)
-	}
+	conn := must.Get(tls.Dial("tcp", c.server, c.tls))(c.r.t)
 	c.r.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }

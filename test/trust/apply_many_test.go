@@ -5,12 +5,10 @@ package trust
 import (
 	"flag"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
-	"quorate/test/lab"
 	"quorate/witness/httpapi"
 )
 
@@ -32,24 +30,17 @@ func manyDeclared(n int) string {
 
 // A configuration of many entries is applied and changed, through each of the witnesses.
 func TestApplyMany(t *testing.T) {
-	ctl, r := lab.Build(t, "cmd/witnessctl"), newAccessRig(t, true, "fencing: {allow_local: true}")
+	r := newAccessRig(t, true, "fencing: {allow_local: true}")
 	run := func(at int, in, want string, args ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), ctl, append(args, "--server", r.url(r.http[at]))...)
-		cmd.Stdin = strings.NewReader(in)
 		began := time.Now()
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
-			t.Fatalf("%v: %v: %s", args, err, out[max(0, len(out)-1000):])
-		}
-		t.Logf("%v of %d bytes: %s, %s of it in witnessctl", args, len(in), time.Since(began), cmd.ProcessState.UserTime())
+		r.Expect(t, 0, want, in, append(args, "--server", r.Nodes[at].URL())...)
+		t.Logf("%v of %d bytes: %s", args, len(in), time.Since(began))
 	}
 	term := func(at int) uint64 { // when that witness has applied everything
 		var s httpapi.StatusBody
 		r.eventually("status", func() error {
-			if code, raw := r.admin.at(at).call("GET", "/v1/status?consistent=1", "", &s); code != 200 {
-				return fmt.Errorf("%d %s", code, raw)
-			}
-			return nil
+			return r.admin.at(at).answers(200, "GET", "/v1/status?consistent=1", "", &s)
 		})
 		return s.Term
 	}

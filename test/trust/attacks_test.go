@@ -5,7 +5,9 @@ package trust
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -17,6 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
@@ -38,38 +42,19 @@ func shown(cert tls.Certificate) *tls.Config {
 
 // witness returns the identity of a witness, signed by any authority at any time.
 func (a *attacker) witness(ca *pki.Authority, name string, at time.Time) *tls.Config {
-	a.t.Helper()
-	key, err := pki.NewKey()
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	cert, err := ca.SignWitness(name, []string{a.stranger.IP()}, key.Public(), time.Hour, at)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return shown(tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key})
+	return shown(certificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
+		return ca.SignWitness(name, []string{a.stranger.IP()}, key, time.Hour, at)
+	}))
 }
 
 func (a *attacker) client(name string) *tls.Config {
-	a.t.Helper()
-	key, err := pki.NewKey()
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	cert, err := a.ca.SignPrincipal(name, key.Public(), time.Hour, time.Now())
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return shown(tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key})
+	return shown(certificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
+		return a.ca.SignPrincipal(name, key, time.Hour, time.Now())
+	}))
 }
 
 func (a *attacker) other() *pki.Authority {
-	a.t.Helper()
-	ca, err := pki.NewAuthority("quorate", time.Hour, time.Now())
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return ca
+	return must.Get(pki.NewAuthority("quorate", time.Hour, time.Now()))(a.t)
 }
 
 // greet says hello on the port between witnesses as somebody, and returns whether
@@ -126,34 +111,8 @@ func (a *attacker) peerPort() {
 }
 
 // call asks the API of w1 from the machine of the attacker.
-func (a *attacker) call(cfg *tls.Config, method, path, body string) (int, error) {
-	status, _, err := a.read(cfg, method, path, body)
-	return status, err
-}
-
-// metrics are those of w1.
-func (a *attacker) metrics() (int, string) {
-	status, body, err := a.read(a.client("admin"), "GET", "/metrics", "")
-	if err != nil {
-		a.t.Error(err)
-	}
-	return status, body
-}
-
-func (a *attacker) read(cfg *tls.Config, method, path, body string) (int, string, error) {
-	client := &http.Client{Timeout: bound, Transport: &http.Transport{DialContext: a.stranger.DialContext, TLSClientConfig: cfg, DisableKeepAlives: true}}
-	req, err := http.NewRequestWithContext(a.t.Context(), method, "https://10.0.1.11:8080"+path, strings.NewReader(body))
-	if err != nil {
-		return 0, "", err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	res, err := client.Do(req)
-	if err != nil {
-		return 0, "", err
-	}
-	defer res.Body.Close()
-	raw, err := io.ReadAll(res.Body)
-	return res.StatusCode, string(raw), err
+func (a *attacker) call(cfg *tls.Config, method, path, body string) (status int, text string, err error) {
+	return a.stranger.API(bound, cfg).Call(a.t.Context(), method, "https://10.0.1.11:8080"+path, body, nil)
 }
 
 // api tries to be somebody for the API.
@@ -163,7 +122,7 @@ func (a *attacker) api() {
 		"another authority":      a.witness(a.other(), "w2", now),
 		"an expired certificate": a.witness(a.ca, "w2", now.Add(-2*time.Hour)),
 	} {
-		if status, err := a.call(cfg, "GET", "/v1/status", ""); err == nil {
+		if status, _, err := a.call(cfg, "GET", "/v1/status", ""); err == nil {
 			a.t.Errorf("API, %s: status %d", what, status)
 		}
 	}
@@ -177,12 +136,12 @@ func (a *attacker) api() {
 		"a witness":                          {a.witness(a.ca, "w9", now), false},
 		"the admin, as a check of this test": {a.client("admin"), true},
 	} {
-		status, err := a.call(tc.cfg, "POST", "/v1/invites", invite)
+		status, _, err := a.call(tc.cfg, "POST", "/v1/invites", invite)
 		if err != nil || (status == http.StatusOK) != tc.in {
 			a.t.Errorf("API, %s asks for an invitation: status %d, %v", what, status, err)
 		}
 	}
-	if status, err := a.call(&tls.Config{InsecureSkipVerify: true}, "GET", "/healthz", ""); err != nil || status != http.StatusOK {
+	if status, _, err := a.call(&tls.Config{InsecureSkipVerify: true}, "GET", "/healthz", ""); err != nil || status != http.StatusOK {
 		a.t.Errorf("a health check: status %d, %v", status, err)
 	}
 }
@@ -214,10 +173,7 @@ func (a *attacker) tokens() {
 
 // between is somebody who answers at the address that a token names.
 func (a *attacker) between(join func(token, name string) error) {
-	token, err := pki.ParseToken(a.invite(""))
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	token := must.Get(pki.ParseToken(a.invite("")))(a.t)
 	got := a.listen(a.witness(a.other(), "w1", time.Now()))
 	token.Servers = []string{"https://10.0.9.66:8080"}
 	if err := mentions(join(token.String(), "w7"), "does not belong to the witness cluster"); err != nil {
@@ -284,10 +240,7 @@ type eventList struct {
 
 func (r *rig) events() uint64 {
 	r.t.Helper()
-	s, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	s := must.Get(ask[httpapi.StatusBody](r, "w1", "witnessctl status"))(r.t)
 	return s.LastEvent
 }
 
@@ -308,15 +261,10 @@ func (a *attacker) seen(before uint64) {
 		if refused > 200 {
 			a.t.Errorf("%d events of refusals: they are not taken together", refused)
 		}
-		for _, want := range []string{"peer: another authority", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: another authority", "http: no TLS", "etcd: no TLS", "join.used", "join.expired"} {
-			if !strings.Contains(all, want) {
-				return fmt.Errorf("nothing about %q in\n%s", want, all)
-			}
-		}
-		return nil
+		return lab.Has(all, "peer: another authority", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: another authority", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
 	})
-	if status, body := a.metrics(); !strings.Contains(body, `quorate_refused_connections_total{port="peer",reason="another authority"}`) {
-		a.t.Errorf("no metric of refused connections: status %d", status)
+	if status, body, err := a.call(a.client("admin"), "GET", "/metrics", ""); err != nil || !strings.Contains(body, `quorate_refused_connections_total{port="peer",reason="another authority"}`) {
+		a.t.Errorf("no metric of refused connections: status %d, %v", status, err)
 	}
 }
 
@@ -324,10 +272,7 @@ func (a *attacker) seen(before uint64) {
 // is called, which tells what was heard.
 func (a *attacker) listen(cfg *tls.Config) func() string {
 	a.t.Helper()
-	raw, err := a.stranger.Listen(a.t.Context(), "10.0.9.66:8080")
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	raw := must.Get(a.stranger.Listen(a.t.Context(), "10.0.9.66:8080"))(a.t)
 	var mu sync.Mutex
 	var heard bytes.Buffer
 	var work sync.WaitGroup

@@ -4,10 +4,8 @@ package trust
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,8 +13,9 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
+	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
 	"quorate/witness/httpapi"
 )
 
@@ -39,16 +38,7 @@ type patroni struct {
 
 func (a *auditTrio) patroni() *patroni {
 	a.t.Helper()
-	var endpoints []string
-	for _, n := range auditNames {
-		endpoints = append(endpoints, "http://"+a.ips[n]+":2379")
-	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 10 * time.Second, Logger: zap.NewNop()})
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	a.t.Cleanup(func() { _ = c.Close() })
-	return &patroni{a, c}
+	return &patroni{a, etcdclient.New(a.t, a.Client, a.Addrs(lab.EtcdPort)...)}
 }
 
 const leaderKey = "/service/demo/leader"
@@ -99,28 +89,21 @@ func (p *patroni) stepDown(member string) {
 	})
 }
 
-func (a *auditTrio) declare() {
+func (a *auditTrio) declare(more string) {
 	a.t.Helper()
-	file := filepath.Join(a.dir, "demo.yaml")
-	a.write(file, auditDeclared)
-	a.must("apply", "-f", file, "--by", "anna")
+	a.Ctl(a.t, "apply", "-f", lab.Write(a.t, a.dir, "demo.yaml", auditDeclared+more), "--by", "anna")
 }
 
 // audit returns what one witness says of its archive.
-func (a *auditTrio) audit(name string) (httpapi.AuditBody, error) {
-	var body httpapi.AuditBody
-	out, code := a.ctl("audit", "status", "-o", "json", "--server", "http://"+a.ips[name]+":8080")
-	if code != 0 {
-		return body, errors.New(out)
-	}
-	return body, json.Unmarshal([]byte(out), &body)
+func (a *auditTrio) audit(n *lab.Node) (httpapi.AuditBody, error) {
+	return auditJSON[httpapi.AuditBody](a, "audit", "status", "--server", n.URL())
 }
 
 // archived waits until a witness has archived all events.
-func (a *auditTrio) archived(name string) {
+func (a *auditTrio) archived(n *lab.Node) {
 	a.t.Helper()
-	a.eventually(name+" has archived all", func() error {
-		body, err := a.audit(name)
+	a.eventually(n.Name+" has archived all", func() error {
+		body, err := a.audit(n)
 		if err == nil && (body.Archived != body.Last || body.Archived == 0 || len(body.Signers) != 3) {
 			err = fmt.Errorf("%d of %d events, %d signers", body.Archived, body.Last, len(body.Signers))
 		}
@@ -129,55 +112,44 @@ func (a *auditTrio) archived(name string) {
 }
 
 // export writes the history of one witness to a file.
-func (a *auditTrio) export(name string) string {
+func (a *auditTrio) export(n *lab.Node) string {
 	a.t.Helper()
-	a.archived(name)
-	file := filepath.Join(a.dir, name+"-history.jsonl")
-	a.write(file, a.must("audit", "export", "--server", "http://"+a.ips[name]+":8080"))
-	return file
+	a.archived(n)
+	return lab.Write(a.t, a.dir, n.Name+"-history.jsonl", a.Ctl(a.t, "audit", "export", "--server", n.URL()))
 }
 
 // TestAuditTrail takes three real witnesses through decisions and refusals, kills one
 // in the middle, and tampers with what they export.
 func TestAuditTrail(t *testing.T) {
-	a := newAuditTrio(t, 1, "audit: {checkpoint: 10}\n")
-	a.declare()
+	t.Parallel()
+	a := newAuditTrio(t, "audit: {checkpoint: 10}\n")
+	a.declare("")
 	p := a.patroni()
 	p.lead("pg1")
-	if out, code := a.ctl("fence", "off", "db1", "--by", "bob", "--reason", "I want to", "--yes"); code != 2 {
-		t.Errorf("the holder may be powered off: exit %d\n%s", code, out)
-	}
-	if out, code := a.ctl("fence", "off", "nowhere", "--by", "bob", "--reason", "a typo", "--yes"); code == 0 {
+	a.Expect(t, 2, "", "", "fence", "off", "db1", "--by", "bob", "--reason", "I want to", "--yes") // the holder
+	if out, code := a.Type(a.t, "", "fence", "off", "nowhere", "--by", "bob", "--reason", "a typo", "--yes"); code == 0 {
 		t.Errorf("a host that is not there is powered off\n%s", out)
 	}
 	for range 3 { // more and more history, while w3 dies and comes back
-		a.kill("w3")
+		a.w3.Kill()
 		p.stepDown("pg1")
 		p.lead("pg2")
-		a.start("w3")
-		a.eventually("w3 is back", func() error { _, err := a.audit("w3"); return err })
+		a.Start(a.t, a.w3)
+		a.eventually("w3 is back", func() error { _, err := a.audit(a.w3); return err })
 		p.stepDown("pg2")
 		p.lead("pg1")
 	}
-	for _, name := range auditNames {
-		a.archived(name) // w3 may not have lived long enough to name its key
+	for _, n := range a.Nodes {
+		a.archived(n) // w3 may not have lived long enough to name its key
 	}
-	keys := filepath.Join(a.dir, "keys.json")
-	a.write(keys, a.must("audit", "keys", "-o", "json"))
+	keys := lab.Write(t, a.dir, "keys.json", a.Ctl(a.t, "audit", "keys", "-o", "json"))
 	files := map[string][]string{}
-	for _, name := range auditNames {
-		file := a.export(name)
-		out := a.must("audit", "verify", file, "--keys", keys)
-		if !strings.Contains(out, "proven: nothing was changed") {
-			t.Errorf("%s: %s", name, out)
-		}
-		raw, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for line := range strings.Lines(string(raw)) {
+	for _, n := range a.Nodes {
+		file := a.export(n)
+		a.Expect(t, 0, "proven: nothing was changed", "", "audit", "verify", file, "--keys", keys)
+		for line := range strings.Lines(lab.Read(t, file)) {
 			if strings.HasPrefix(line, `{"event"`) {
-				files[name] = append(files[name], line)
+				files[n.Name] = append(files[n.Name], line)
 			}
 		}
 	}
@@ -194,11 +166,8 @@ func TestAuditTrail(t *testing.T) {
 // tamper does what somebody might who wants another history.
 func (a *auditTrio) tamper(file, keys string) {
 	a.t.Helper()
-	raw, err := os.ReadFile(file)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	lines := strings.SplitAfter(strings.TrimSuffix(string(raw), "\n"), "\n")
+
+	lines := strings.SplitAfter(strings.TrimSuffix(lab.Read(a.t, file), "\n"), "\n")
 	lines[len(lines)-1] += "\n"
 	bob := slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, `"by":"bob"`) })
 	if bob < 0 {
@@ -213,9 +182,8 @@ func (a *auditTrio) tamper(file, keys string) {
 		"invented":  func(l []string) []string { return slices.Insert(l, bob, l[bob]) },
 		"cut off":   func(l []string) []string { return l[:bob] },
 	} {
-		bad := filepath.Join(a.dir, "tampered.jsonl")
-		a.write(bad, strings.Join(change(slices.Clone(lines)), ""))
-		out, code := a.ctl("audit", "verify", bad, "--keys", keys)
+		bad := lab.Write(a.t, a.dir, "tampered.jsonl", strings.Join(change(slices.Clone(lines)), ""))
+		out, code := a.Type(a.t, "", "audit", "verify", bad, "--keys", keys)
 		found := name == "cut off"
 		for line := bob + 1; line <= next+1; line++ {
 			found = found || strings.Contains(out, fmt.Sprintf("line %d: ", line))
@@ -229,66 +197,50 @@ func (a *auditTrio) tamper(file, keys string) {
 // TestEpochTokens: a holder of before is refused, by the witnesses and by what it
 // has in its hands.
 func TestEpochTokens(t *testing.T) {
-	a := newAuditTrio(t, 2, "")
-	a.declare()
+	t.Parallel()
+	a := newAuditTrio(t, "")
+	a.declare("")
 	p := a.patroni()
 	p.lead("pg1")
 	keys, seen := filepath.Join(a.dir, "keys.json"), filepath.Join(a.dir, "epochs.json")
 	a.eventually("all witnesses have published their keys", func() error {
-		out := a.must("audit", "keys", "-o", "json")
-		a.write(keys, out)
-		if strings.Count(out, `"public"`) != 3 {
-			return errors.New(out)
-		}
-		return nil
+		out := a.Ctl(a.t, "audit", "keys", "-o", "json")
+		lab.Write(t, a.dir, "keys.json", out)
+		return lab.Unless(strings.Count(out, `"public"`) == 3, out)
 	})
-	epoch := func(verb, member string, more ...string) (string, int) {
-		return a.ctl(append([]string{"epoch", verb, "demo", "--member", member, "--file", filepath.Join(a.dir, member+".token"), "--keys", keys, "--seen", seen}, more...)...)
+	epoch := func(code int, says, verb, member string, more ...string) {
+		t.Helper()
+		a.Expect(t, code, says, "", append([]string{"epoch", verb, "demo", "--member", member, "--file", filepath.Join(a.dir, member+".token"), "--keys", keys, "--seen", seen}, more...)...)
 	}
-	if out, code := epoch("get", "pg2"); code != 2 {
-		t.Errorf("who does not hold is given a token: exit %d\n%s", code, out)
-	}
-	if out, code := epoch("get", "pg1", "--wait", "30s"); code != 0 {
-		t.Fatalf("the holder is given none: exit %d\n%s", code, out)
-	}
-	if out, code := epoch("verify", "pg1"); code != 0 || !strings.Contains(out, "epoch 1") {
-		t.Errorf("exit %d\n%s", code, out)
-	}
+	epoch(2, "", "get", "pg2") // who does not hold is given no token
+	epoch(0, "", "get", "pg1", "--wait", "30s")
+	epoch(0, "epoch 1", "verify", "pg1")
 	a.documented(keys, seen)
+
 	p.stepDown("pg1")
 	p.lead("pg2")
-	if out, code := epoch("get", "pg2", "--wait", "30s"); code != 0 {
-		t.Fatalf("the new holder is given none: exit %d\n%s", code, out)
-	}
-	if out, code := epoch("verify", "pg1"); code != 2 || !strings.Contains(out, "stale") {
-		t.Errorf("a token of the epoch before is taken: exit %d\n%s", code, out)
-	}
-	if out, code := epoch("get", "pg1"); code != 2 {
-		t.Errorf("who held before is given a token: exit %d\n%s", code, out)
-	}
-	a.kill("w1")
-	a.kill("w2")
-	if out, code := epoch("get", "pg2"); code != 4 {
-		t.Errorf("a witness alone gives tokens: exit %d\n%s", code, out)
-	}
+	epoch(0, "", "get", "pg2", "--wait", "30s")
+	epoch(2, "stale", "verify", "pg1")
+	epoch(2, "", "get", "pg1") // nor who held before
+
+	a.w1.Kill()
+	a.w2.Kill()
+	epoch(4, "", "get", "pg2") // a witness alone gives none
 }
 
 // documented runs what the units of the page run, one after the other, with files
 // of the test.
 func (a *auditTrio) documented(keys, seen string) {
 	a.t.Helper()
-	page, err := os.ReadFile("../../docs/epoch-tokens.md")
-	if err != nil {
-		a.t.Fatal(err)
-	}
+
 	ran := 0
-	for line := range strings.Lines(string(page)) {
+	for line := range strings.Lines(lab.Read(a.t, "../../docs/epoch-tokens.md")) {
 		key, command, ok := strings.Cut(strings.TrimSpace(line), "=/usr/bin/witnessctl ")
 		if !ok || !strings.HasPrefix(key, "ExecStart") {
 			continue
 		}
 		ran++
-		a.must(append(strings.Fields(command), "--file", filepath.Join(a.dir, "unit.token"), "--keys", keys, "--seen", seen)...)
+		a.Ctl(a.t, append(strings.Fields(command), "--file", filepath.Join(a.dir, "unit.token"), "--keys", keys, "--seen", seen)...)
 	}
 	if ran != 4 {
 		a.t.Errorf("the page has %d commands in units", ran)

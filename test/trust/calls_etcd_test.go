@@ -16,6 +16,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/etcdapi"
 )
 
@@ -43,7 +45,7 @@ func (r *callsRig) etcdDoor() door {
 	clients := map[string]*clientv3.Client{}
 	for name, c := range r.who {
 		if !strings.HasSuffix(name, "node") {
-			clients[name] = must(c.keys(""))
+			clients[name] = must.Get(c.keys(""))(r.t)
 		}
 	}
 	d := door{}
@@ -52,7 +54,7 @@ func (r *callsRig) etcdDoor() door {
 		d["GET "+page] = func(who string) bool { code, _ := r.first(who, "GET", r.url(r.etcd[0])+page, ""); return code == 200 }
 	}
 	for _, name := range methods {
-		m := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name))).(protoreflect.MethodDescriptor)
+		m := must.Get(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name)))(r.t).(protoreflect.MethodDescriptor)
 		inputs := etcdInputs[string(m.Name())]
 		if inputs == nil {
 			inputs = map[string]string{"": `{}`}
@@ -102,7 +104,7 @@ func (r *callsRig) etcdCall(clients map[string]*clientv3.Client, m protoreflect.
 func (r *callsRig) ownersThings(owner *clientv3.Client, about string) *strings.Replacer {
 	var lease clientv3.LeaseID
 	if about != "" {
-		lease = must(owner.Grant(short(r.t), 600)).ID
+		lease = must.Get(owner.Grant(short(r.t), 600))(r.t).ID
 	}
 	held := "/service/crm/members/c1"
 	if about == "lock" {
@@ -111,7 +113,7 @@ func (r *callsRig) ownersThings(owner *clientv3.Client, about string) *strings.R
 		held = "/service/crm/held"
 	}
 	if about != "" && !strings.Contains(about, "fresh") {
-		must(owner.Put(short(r.t), held, "", clientv3.WithLease(lease)))
+		must.Get(owner.Put(short(r.t), held, "", clientv3.WithLease(lease)))(r.t)
 	}
 	quote := func(key string) string { return `"` + base64.StdEncoding.EncodeToString([]byte(key)) + `"` }
 	return strings.NewReplacer("$KEY", quote("/service/crm/k"), "$HELD", quote(held), "$LEASE", fmt.Sprint(lease))
@@ -119,13 +121,11 @@ func (r *callsRig) ownersThings(owner *clientv3.Client, about string) *strings.R
 
 // byGRPC returns the first answer to a call, or its error.
 func (r *callsRig) byGRPC(c *clientv3.Client, m protoreflect.MethodDescriptor, body string) string {
-	ctx, cancel := context.WithTimeout(r.t.Context(), accessLimit)
+	ctx, cancel := context.WithTimeout(r.t.Context(), lab.Bound)
 	defer cancel()
 	in, out := dynamicpb.NewMessage(m.Input()), dynamicpb.NewMessage(m.Output())
-	if err := protojson.Unmarshal([]byte(body), in); err != nil {
-		r.t.Fatal(err)
-	}
-	stream := must(c.ActiveConnection().NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())))
+	must.NoError(r.t, protojson.Unmarshal([]byte(body), in))
+	stream := must.Get(c.ActiveConnection().NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())))(r.t)
 	_ = stream.SendMsg(in) // the answer says why not
 	if err := stream.RecvMsg(out); err != nil {
 		return err.Error()

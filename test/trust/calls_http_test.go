@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"quorate/test/lab/memapi"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
 
@@ -64,12 +65,12 @@ func (r *callsRig) httpDoor() door {
 
 // first returns an answer, and of one that does not end the status.
 func (r *callsRig) first(who, method, url, body string) (int, string) {
-	req := must(http.NewRequest(method, url, strings.NewReader(body)))
+	req := must.Get(http.NewRequest(method, url, strings.NewReader(body)))(r.t)
 	req.Header.Set("Content-Type", "application/json")
-	res := must(r.who[who].client.Do(req))
+	res := must.Get(r.who[who].client.Do(req))(r.t)
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusOK && (strings.HasSuffix(url, "/v3/watch") || strings.Contains(res.Header.Get("Content-Type"), "event-stream")) {
 		return res.StatusCode, ""
 	}
-	return res.StatusCode, string(must(io.ReadAll(res.Body)))
+	return res.StatusCode, string(must.Get(io.ReadAll(res.Body))(r.t))
 }

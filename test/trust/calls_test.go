@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/member/pki"
@@ -55,7 +56,7 @@ func TestNeighboursWhoMayCall(t *testing.T) {
 	r := newCallsRig(t)
 	doors := map[string]func() door{"etcd": r.etcdDoor, "HTTP": r.httpDoor, "Quorum device": r.qnetdDoor, "DNS": r.dnsDoor, "Peers": r.peerDoor}
 	r.guards()
-	page := string(must(os.ReadFile("../../docs/calls.md")))
+	page := string(must.Get(os.ReadFile("../../docs/calls.md"))(t))
 	for _, name := range slices.Sorted(maps.Keys(doors)) {
 		columns, rows := table(page, name)
 		calls := doors[name]()
@@ -109,10 +110,8 @@ func table(page, heading string) (columns []string, rows map[string][]string) {
 
 func newCallsRig(t *testing.T) *callsRig {
 	// The quorum device has an authority of its own, as it has with every user who brings their own.
-	ca, key, files := must(pki.NewAuthority("lab", time.Hour, time.Now())), must(pki.NewKey()), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
-	if err := pki.WriteIdentity(files, ca.Cert, must(ca.SignQnetd(wire.ServerName, key.Public(), time.Now())), key); err != nil {
-		t.Fatal(err)
-	}
+	ca, key, files := must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
+	must.NoError(t, pki.WriteIdentity(files, ca.Cert, must.Get(ca.SignQnetd(wire.ServerName, key.Public(), time.Now()))(t), key))
 	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate: 20}",
 		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}
 	r.eventually("w1 leads", func() error { // at a follower each of some hundred writes would wait to hear of its commit
@@ -134,7 +133,7 @@ func newCallsRig(t *testing.T) *callsRig {
 			kind = witness.Program
 		}
 		for role := range strings.SplitSeq(roles, ",") {
-			grants = append(grants, must(witness.ParseGrant(role)))
+			grants = append(grants, must.Get(witness.ParseGrant(role))(t))
 		}
 		r.principal(name, kind, "", grants...)
 		r.who[name] = r.certified(name)
@@ -152,15 +151,9 @@ func newCallsRig(t *testing.T) *callsRig {
 
 // guards is refused once for each reason whose event is waited for, so that they get into the first report.
 func (r *callsRig) guards() {
-	r.eventually("the quorum device", func() error {
-		conn, err := net.Dial("tcp", r.port("5403"))
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
+	r.Client.WaitPort(r.t, lab.Bound, r.port("5403"))
 	for _, url := range []string{r.url(r.http[0]) + "/v1/backup", r.url(r.etcd[0]) + "/v3/kv/put", "http://" + r.port("5403")} {
-		req := must(http.NewRequest("POST", url, strings.NewReader(`{"key":"YQ=="}`)))
+		req := must.Get(http.NewRequest("POST", url, strings.NewReader(`{"key":"YQ=="}`)))(r.t)
 		req.Header.Set("Sec-Fetch-Site", "cross-site")
 		if res, err := r.admin.client.Do(req); err == nil {
 			if _ = res.Body.Close(); res.StatusCode != http.StatusForbidden {
@@ -168,7 +161,7 @@ func (r *callsRig) guards() {
 			}
 		}
 	}
-	_, _ = must(r.who["viewer"].keys("")).Grant(short(r.t), 60)
+	_, _ = must.Get(r.who["viewer"].keys(""))(r.t).Grant(short(r.t), 60)
 	r.qnetdDoor()["INIT"]("other-node")
 	r.dnsDoor()["AXFR"]("stranger")
 	r.peerDoor()["Raft"]("admin")
@@ -186,10 +179,3 @@ func (r *callsRig) guards() {
 
 // port returns the address of a port of the first witness.
 func (r *callsRig) port(number string) string { return strings.TrimSuffix(r.http[0], "8080") + number }
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err) // the rig's cleanup runs all the same
-	}
-	return v
-}

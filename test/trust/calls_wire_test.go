@@ -15,13 +15,15 @@ import (
 
 	"github.com/miekg/dns"
 
+	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/raft"
 )
 
 func (r *callsRig) dial(port string) net.Conn {
-	conn := must(net.Dial("tcp", r.port(port)))
-	_ = conn.SetDeadline(time.Now().Add(accessLimit))
+	conn := must.Get(net.Dial("tcp", r.port(port)))(r.t)
+	_ = conn.SetDeadline(time.Now().Add(lab.Bound))
 	return conn
 }
 
@@ -51,7 +53,7 @@ func (r *callsRig) qnetdDoor() door {
 		d[kind.String()] = func(who string) bool {
 			conn := r.dial("5403")
 			defer conn.Close()
-			say := func(m wire.Message) { _, _ = conn.Write(must(wire.Append(nil, m))) } // who is cut off hears nothing
+			say := func(m wire.Message) { _, _ = conn.Write(must.Get(wire.Append(nil, m))(r.t)) } // who is cut off hears nothing
 			hears := func(want wire.Type) bool {
 				for range 10 {
 					f, err := wire.NewReader(conn, wire.MaxMessage).Next()
@@ -101,7 +103,7 @@ func (r *callsRig) dnsDoor() door {
 		if m = m.Copy(); who != "stranger" {
 			m.SetTsig(who+".", dns.HmacSHA256, 300, time.Now().Unix())
 		}
-		reply, _, err := (&dns.Client{Net: via, Timeout: accessLimit, TsigSecret: map[string]string{who + ".": dnsSecret}}).Exchange(m, r.port("5300"))
+		reply, _, err := (&dns.Client{Net: via, Timeout: lab.Bound, TsigSecret: map[string]string{who + ".": dnsSecret}}).Exchange(m, r.port("5300"))
 		if reply == nil {
 			r.t.Fatal(err)
 		}
@@ -111,7 +113,7 @@ func (r *callsRig) dnsDoor() door {
 	for opcode := range 16 { // all that a header can say
 		m := new(dns.Msg).SetQuestion("a.test.", dns.TypeSOA)
 		if m.Opcode = opcode; opcode == dns.OpcodeUpdate {
-			m.Insert([]dns.RR{must(dns.NewRR("new.a.test. 60 TXT test"))})
+			m.Insert([]dns.RR{must.Get(dns.NewRR("new.a.test. 60 TXT test"))(r.t)})
 		}
 		messages[cmp.Or(dns.OpcodeToString[opcode], fmt.Sprint(opcode))] = m
 	}

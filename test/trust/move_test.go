@@ -5,8 +5,6 @@ package trust
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,31 +12,21 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
-
-func (r *rig) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
 
 // rewrite replaces text in the configuration of a witness.
 func (r *rig) rewrite(machine string, pairs ...string) {
 	r.t.Helper()
-	path := filepath.Join(r.etc(machine), "witnessd.yaml")
-	raw, err := os.ReadFile(path)
-	r.must(err)
-	r.must(os.WriteFile(path, []byte(strings.NewReplacer(pairs...).Replace(string(raw))), 0o644))
+	lab.Write(r.t, r.etc(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(lab.Read(r.t, r.etc(machine), "witnessd.yaml")))
 }
 
 // move does what docs/members.md says.
 func (r *rig) move(machine, from, to string) {
 	r.t.Helper()
 	r.stop(machine)
-	_, err := r.hosts[machine].Exec(r.t.Context(), lab.Command{Argv: []string{"sh", "-c", "ip -4 addr flush dev eth0 && ip addr add " + to + "/16 dev eth0"}})
-	r.must(err)
+	r.hosts[machine].Run(r.t, "sh", "-c", "ip -4 addr flush dev eth0 && ip addr add "+to+"/16 dev eth0")
 	r.rewrite(machine, from, to)
 	r.start(machine)
 }
@@ -62,15 +50,8 @@ func (r *rig) shows(line string, texts ...string) {
 	r.t.Helper()
 	r.until(line, func() error {
 		out, err := r.try("w1", line)
-		return has(fmt.Sprint(out, err), texts...)
+		return lab.Has(fmt.Sprint(out, err), texts...)
 	})
-}
-
-func has(out string, texts ...string) (err error) {
-	for _, text := range texts {
-		err = errors.Join(err, mentions(errors.New(out), text))
-	}
-	return err
 }
 
 func TestMoveOfAJoinedWitness(t *testing.T) {
@@ -78,26 +59,21 @@ func TestMoveOfAJoinedWitness(t *testing.T) {
 	r := newRig(t)
 	r.setUp("")
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
-	r.must(os.WriteFile(file, []byte("zones:\n- {name: db.example., ns: [{name: ns1.db.example., address: 10.0.1.11}, {name: ns2.db.example., address: 10.0.2.11}]}\n"), 0o644))
+	must.NoError(r.t, os.WriteFile(file, []byte("zones:\n- {name: db.example., ns: [{name: ns1.db.example., address: 10.0.1.11}, {name: ns2.db.example., address: 10.0.2.11}]}\n"), 0o644))
 	r.run("w1", "witnessctl apply -f "+file)
-	etcd := &http.Client{Timeout: bound, Transport: &http.Transport{DisableKeepAlives: true, DialContext: r.stranger.DialContext, TLSClientConfig: r.identity("w1").Client()}}
+	etcd := r.stranger.API(bound, r.identity("w1").Client())
 	followed := func(at string) {
 		t.Helper()
 		r.arrives("w2", at)
 		r.shows("witnessctl member list --server https://10.0.3.11:8080", at+":7400", "https://"+at+":8080")
 		r.shows("witnessctl events", "witness w2 is at "+at+":7400 from here on, also as a name server")
 		r.until("the name server", func() error {
-			out, err := r.stranger.Exec(t.Context(), lab.Command{Argv: []string{"dig", "+short", "@10.0.3.11", "ns2.db.example."}})
-			return errors.Join(err, has(out, at))
+			out, err := r.stranger.Try(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
+			return errors.Join(err, lab.Has(out, at))
 		})
 		r.until("etcd's members", func() error {
-			res, err := etcd.Post("https://10.0.3.11:2379/v3/cluster/member/list", "application/json", strings.NewReader("{}"))
-			if err != nil {
-				return err
-			}
-			defer res.Body.Close()
-			raw, err := io.ReadAll(res.Body)
-			return errors.Join(err, has(string(raw), at+":2379"))
+			_, text, err := etcd.Call(t.Context(), "POST", "https://10.0.3.11:2379/v3/cluster/member/list", "{}", nil)
+			return errors.Join(err, lab.Has(text, at+":2379"))
 		})
 	}
 	r.move("w2", "10.0.2.11", "10.0.2.12")
@@ -116,11 +92,11 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r := newRig(t)
 	r.run("w1", "witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --client "+filepath.Join(r.lab.DataDir(), "w1", "home", "quorate"))
 	made, data := r.etc("w1")+".all", func(machine string) string { return filepath.Join(r.lab.DataDir(), machine, "data") }
-	r.must(os.Rename(r.etc("w1"), made))
+	must.NoError(r.t, os.Rename(r.etc("w1"), made))
 	at := map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11"}
 	for name := range at {
-		r.must(os.MkdirAll(data(name), 0o700))
-		r.must(os.Rename(filepath.Join(made, name), r.etc(name)))
+		must.NoError(r.t, os.MkdirAll(data(name), 0o700))
+		must.NoError(r.t, os.Rename(filepath.Join(made, name), r.etc(name)))
 		r.rewrite(name, data("w1"), data(name))
 		r.start(name)
 	}
@@ -130,7 +106,7 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r.until("a leader", func() error {
 		s, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
 		lead = s.Leader
-		return errors.Join(err, has(lead, "w"))
+		return errors.Join(err, lab.Has(lead, "w"))
 	})
 	r.move(lead, at[lead], "10.0.7.7")
 	r.arrives(lead, "10.0.7.7")
@@ -141,25 +117,18 @@ func TestMoveInAFixedSet(t *testing.T) {
 	for other = range at {
 		r.stop(other)
 	}
-	r.must(os.CopyFS(r.etc("x"), os.DirFS(r.etc(other))))
-	_, err := r.stranger.Exec(t.Context(), lab.Command{Argv: []string{"cp", "-a", data(other), data("x")}})
-	r.must(err)
+	must.NoError(r.t, os.CopyFS(r.etc("x"), os.DirFS(r.etc(other))))
+	r.stranger.Run(t, "cp", "-a", data(other), data("x"))
 	r.start(other)
 	r.arrives(other, at[other]) // a majority only with the one that has moved
-	out, err := r.hosts[other].Exec(t.Context(), lab.Command{Argv: []string{r.daemon, "doctor", "--config", filepath.Join(r.etc(other), "witnessd.yaml")}})
+	out, err := r.hosts[other].Try(t.Context(), r.daemon, "doctor", "--config", filepath.Join(r.etc(other), "witnessd.yaml"))
 	if said := fmt.Sprint(out, err); strings.Count(said, "does not answer at") != 1 {
 		t.Errorf("one witness is down, and the doctor says: %s", said)
 	}
 	r.rewrite("x", data(other), data("x"), at[other], "10.0.9.66")
 	r.start("x")
 	r.until("the copy says why it is refused", func() error {
-		logs, _ := filepath.Glob(filepath.Join(r.lab.LogDir(), "x*.log"))
-		said := ""
-		for _, name := range logs {
-			raw, _ := os.ReadFile(name)
-			said += string(raw)
-		}
-		return has(said, "cannot move to 10.0.9.66:7400", "still answers at "+at[other])
+		return lab.Has(r.running["x"].Output(), "cannot move to 10.0.9.66:7400", "still answers at "+at[other])
 	})
 	r.arrives(other, at[other])
 	if out := r.run("w1", "witnessctl member list --server https://10.0.7.7:8080"); strings.Contains(out, "10.0.9.66") {

@@ -16,6 +16,7 @@ import (
 	"quorate/fencing/simulated"
 	"quorate/test/crowd"
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -76,9 +77,7 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 			if neighbour == "all" {
 				h.slow = 4 // they share the processors with the witnesses
 			}
-			if err := h.begin(bad.do); err != nil {
-				t.Fatal(err)
-			}
+			must.NoError(t, h.begin(bad.do))
 		}
 	}
 	for _, p := range pairs[:n] {
@@ -90,11 +89,11 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 	}
 	var outages []float64
 	for _, p := range pairs[n:] {
-		r.eventually("a successor in "+p.members[1].Cluster, func() error { return unless(p.members[1].Leads.Load() != 0) })
+		lab.WaitFor(r.t, lab.Bound, "a successor in "+p.members[1].Cluster, func() bool { return p.members[1].Leads.Load() != 0 })
 		outages = append(outages, time.Duration(p.members[1].Leads.Load()-p.died.Load()).Seconds())
 	}
 	for name, count := range stopped {
-		r.eventually(name+" to meet a limit", func() error { return unless(count.Load() > 0) })
+		lab.WaitFor(r.t, lab.Bound, name+" to meet a limit", func() bool { return count.Load() > 0 })
 	}
 	for i, p := range pairs {
 		for j, m := range p.members {
@@ -103,18 +102,9 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 			}
 		}
 	}
-	for _, pid := range r.pids {
-		memory = max(memory, float64(lab.ProcField(t, pid, "status", "VmHWM"))/1024)
-	}
-	slices.Sort(outages)
-	return outages[n/2], outages[n-1], memory
-}
 
-func unless(ok bool) error {
-	if !ok {
-		return os.ErrDeadlineExceeded
-	}
-	return nil
+	slices.Sort(outages)
+	return outages[n/2], outages[n-1], r.Memory(t, "VmHWM")
 }
 
 // pairs declares and starts databases with BMCs, and declares a cluster for each bad neighbour.
@@ -139,9 +129,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 				p.kill[j]()
 				return nil
 			}})
-			if err != nil {
-				r.t.Fatal(err)
-			}
+			must.NoError(r.t, err)
 			work.Go(func() { _ = bmc.Run(ctx) })
 			cfg.Devices = append(cfg.Devices, witness.Device{Name: m.Name, Driver: "redfish", Settings: map[string]string{"url": bmc.URL(), "username": "admin", "password": "password", "cert_sha256": bmc.Fingerprint()}})
 			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: m.Name, Addresses: []string{m.Address}, Fence: []witness.FenceStep{{Level: 1, Device: m.Name}}})
@@ -157,10 +145,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 	}
 	text, _ := json.Marshal(cfg)
 	r.eventually("the declaration", func() error { // secrets are taken once the witnesses have a key for them
-		if code, answer := r.admin.call("PUT", "/v1/config", string(text), nil); code != 200 {
-			return fmt.Errorf("%d %s", code, answer)
-		}
-		return nil
+		return r.admin.answers(200, "PUT", "/v1/config", string(text), nil)
 	})
 	for _, c := range cfg.Clusters {
 		r.admin.want(200, "", "PUT", "/v1/access/principals/"+c.Name, `{"kind":"program","reason":"test","roles":[{"role":"cluster:`+c.Name+`"}]}`)
@@ -168,14 +153,12 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 	for j := range 2 {
 		for _, p := range pairs {
 			m := p.members[j]
-			if err := crowd.Serve(lives[m], m.Address, m.Port); err != nil {
-				r.t.Fatal(err)
-			}
+			must.NoError(r.t, crowd.Serve(lives[m], m.Address, m.Port))
 			work.Go(func() { m.Run(lives[m]) })
 			time.Sleep(time.Second / time.Duration(n)) // their turns are spread
 		}
 		for _, p := range pairs {
-			r.eventually(p.members[j].Name, func() error { return unless(p.members[0].Leads.Load() != 0 && p.members[j].Turns.Load() > 0) })
+			lab.WaitFor(r.t, lab.Bound, p.members[j].Name, func() bool { return p.members[0].Leads.Load() != 0 && p.members[j].Turns.Load() > 0 })
 		}
 	}
 	return pairs

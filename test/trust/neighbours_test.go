@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -26,9 +27,7 @@ func TestNeighbours(t *testing.T) {
 	}
 	keys := func(name string) *clientv3.Client {
 		c, err := r.certified(name).keys("")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must.NoError(t, err)
 		return c
 	}
 	leads := func(when string, between func(clientv3.LeaseID)) {

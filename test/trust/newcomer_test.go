@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
@@ -20,10 +21,7 @@ func TestNewcomers(t *testing.T) {
 	r.stop("w3")
 	r.voters("w1", "w2")
 	changed := func(change func(*pki.Token)) string {
-		token, err := pki.ParseToken(good)
-		if err != nil {
-			t.Fatal(err)
-		}
+		token := must.Get(pki.ParseToken(good))(t)
 		change(token)
 		return token.String()
 	}

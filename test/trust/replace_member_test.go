@@ -4,36 +4,26 @@ package trust
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
+	"quorate/test/must"
 )
 
 // TestReplaceMember replaces a witness that was killed, with 1,000 leases of an
 // unmodified etcd client on it. None may end.
 func TestReplaceMember(t *testing.T) {
-	a := newAuditTrio(t, 9, "")
+	t.Parallel()
+	a := newAuditTrio(t, "")
 	const leases, ttl = 1000, 20
-	var endpoints []string
-	for _, name := range auditNames {
-		endpoints = append(endpoints, a.ips[name]+":2379")
-	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 10 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := etcdclient.New(t, a.Client, a.Addrs(lab.EtcdPort)...)
 	ids := make([]clientv3.LeaseID, leases)
 	var ended atomic.Int64
 	bounded, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -65,22 +55,18 @@ func TestReplaceMember(t *testing.T) {
 			return nil
 		})
 	}
-	if err := grants.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, grants.Wait())
 
-	a.kill("w3")
-	joinWitness(a, "w4", "127.77.9.4")
+	a.w3.Kill()
+	w4 := &lab.Node{Name: "w4", Host: a.Lab.Add(t, "w4", 14), Dir: t.TempDir(), Program: a.w3.Program, Join: true}
+	a.Start(t, w4)
 	began := time.Now()
-	out := a.must("member", "replace", "w3", "w4", "127.77.9.4:7400", "--reason", "it was killed")
+	out := a.Ctl(a.t, "member", "replace", "w3", "w4", w4.Addr(lab.PeerPort), "--reason", "it was killed")
 	took := time.Since(began)
 	if strings.Contains(out, "w3") || !strings.Contains(out, "w4") {
 		t.Errorf("after the replacement:\n%s", out)
 	}
-	select {
-	case <-time.After(2 * ttl * time.Second): // every lease has to be renewed again and again
-	case <-t.Context().Done():
-	}
+	lab.Sleep(t, 2*ttl*time.Second) // every lease has to be renewed again and again
 	gone := 0
 	for _, id := range ids {
 		a.eventually("an answer about a lease", func() error {
@@ -97,31 +83,4 @@ func TestReplaceMember(t *testing.T) {
 		t.Errorf("%d of %d leases are gone, %d clients were told so", gone, leases, n)
 	}
 	t.Logf("REPLACE seconds=%.1f leases=%d lost=%d", took.Seconds(), leases, gone)
-}
-
-// joinWitness starts one more witness, which waits to be taken in.
-func joinWitness(a *auditTrio, name, ip string) {
-	a.t.Helper()
-	if slices.Contains(auditNames, name) {
-		a.t.Fatalf("%s is there already", name)
-	}
-	config := filepath.Join(a.dir, name+".yaml")
-	a.write(config, fmt.Sprintf("node: %s\ndata: %s\njoin: true\nclear: [peer, http, etcd]\npeer: {listen: \"%s:7400\", advertise: \"%s:7400\"}\netcd: {listen: \"%s:2379\"}\nhttp: {listen: \"%s:8080\"}\n", name, name, ip, ip, ip, ip))
-	log, err := os.Create(filepath.Join(a.dir, name+".log"))
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	cmd := exec.Command(filepath.Join(a.bin, "witnessd"), "--config", config)
-	cmd.Stderr = log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		a.t.Fatal(err)
-	}
-	a.t.Cleanup(func() {
-		err := errors.Join(cmd.Process.Kill(), log.Close())
-		_ = cmd.Wait() // killed
-		if err != nil {
-			a.t.Error(err)
-		}
-	})
 }

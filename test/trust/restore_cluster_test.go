@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
 
@@ -28,13 +29,9 @@ func (r *rig) fresh(machine string) (aside string) {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), machine)
 	aside = dir + ".old"
-	if err := errors.Join(os.RemoveAll(aside), os.MkdirAll(aside, 0o755)); err != nil {
-		r.t.Fatal(err)
-	}
+	must.NoError(r.t, errors.Join(os.RemoveAll(aside), os.MkdirAll(aside, 0o755)))
 	for _, name := range []string{"etc", "data"} {
-		if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil {
-			r.t.Fatal(err)
-		}
+		must.NoError(r.t, os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)))
 	}
 	return aside
 }
@@ -42,24 +39,18 @@ func (r *rig) fresh(machine string) (aside string) {
 // TestRestoreCluster loses all three witnesses, and rebuilds the cluster on empty
 // disks from a backup, as docs/backup.md has it.
 func TestRestoreCluster(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.setUp("")
 	safe := t.TempDir()
 	key, file, config := filepath.Join(safe, "backup.key"), filepath.Join(safe, "quorate.backup"), filepath.Join(safe, "config.yaml")
-	made, err := ask[struct{ Public string }](r, "w1", "witnessctl backup key new --out "+key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(config, fmt.Appendf(nil, restoreConfig, made.Public), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	made := must.Get(ask[struct{ Public string }](r, "w1", "witnessctl backup key new --out "+key))(t)
+	must.NoError(t, os.WriteFile(config, fmt.Appendf(nil, restoreConfig, made.Public), 0o600))
 	r.run("w1", "witnessctl apply -f "+config)
 	r.until("a signed backup", func() error {
 		r.run("w1", "witnessctl backup create --out "+file)
-		if out := r.run("w1", "witnessctl backup show "+file); strings.Contains(out, "NOT SIGNED") {
-			return errors.New(out)
-		}
-		return nil
+		out := r.run("w1", "witnessctl backup show "+file)
+		return lab.Unless(!strings.Contains(out, "NOT SIGNED"), out)
 	})
 	checked, err := ask[struct {
 		StateHash string `json:"state_hash"`
@@ -68,26 +59,15 @@ func TestRestoreCluster(t *testing.T) {
 	if err != nil || !checked.Signed {
 		t.Fatalf("verify: %+v, %v", checked, err)
 	}
-	before, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil {
-		t.Fatal(err)
-	}
+	before := must.Get(ask[httpapi.StatusBody](r, "w1", "witnessctl status"))(t)
 
 	began := time.Now()
 	for _, name := range []string{"w1", "w2", "w3"} {
-		r.powerOff(name)
+		r.hosts[name].KillAll(t)
 	}
 	restore := func() {
-		aside := r.fresh("w1")
-		yaml, err := os.ReadFile(filepath.Join(aside, "etc", "witnessd.yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		path := filepath.Join(r.etc("w1"), "witnessd.yaml")
-		if err := errors.Join(os.MkdirAll(r.etc("w1"), 0o755), os.WriteFile(path, yaml, 0o644)); err != nil {
-			t.Fatal(err)
-		}
-		out, err := r.hosts["w1"].Exec(t.Context(), lab.Command{Argv: []string{r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna"}})
+		path := lab.Write(t, r.etc("w1"), "witnessd.yaml", lab.Read(t, r.fresh("w1"), "etc", "witnessd.yaml"))
+		out, err := r.hosts["w1"].Try(t.Context(), r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
 		if err != nil || !strings.Contains(out, checked.StateHash) {
 			t.Fatalf("restore: %v\n%s\nverify said %s", err, out, checked.StateHash)
 		}
@@ -100,14 +80,9 @@ func TestRestoreCluster(t *testing.T) {
 	// A witness of the old cluster comes back with its old disk, at its old address.
 	r.start("w3")
 	r.until("the old witness is refused", func() error {
-		for _, name := range []string{"w1", "w3"} {
-			if raw, err := os.ReadFile(filepath.Join(r.lab.LogDir(), name+"-witnessd.log")); err == nil && strings.Contains(string(raw), "different witness clusters") {
-				return nil
-			}
-		}
-		return errors.New("nobody says so")
+		return lab.Has(r.running["w1"].Output()+r.running["w3"].Output(), "different witness clusters")
 	})
-	r.powerOff("w3")
+	r.hosts["w3"].KillAll(t)
 
 	for _, m := range []struct{ machine, name, ip string }{{"w2", "w4", "10.0.2.11"}, {"w3", "w5", "10.0.3.11"}} {
 		r.fresh(m.machine)
@@ -133,7 +108,7 @@ func TestRestoreCluster(t *testing.T) {
 
 	// These are lost as well, and the same backup is all that there is.
 	for _, name := range []string{"w1", "w2", "w3"} {
-		r.powerOff(name)
+		r.hosts[name].KillAll(t)
 	}
 	restore()
 	again, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
@@ -141,11 +116,4 @@ func TestRestoreCluster(t *testing.T) {
 		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
 	}
 	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Text)
-}
-
-func (r *rig) powerOff(machine string) {
-	r.t.Helper()
-	if err := r.hosts[machine].KillAll(r.t.Context()); err != nil {
-		r.t.Fatal(err)
-	}
 }

@@ -7,9 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +14,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
@@ -38,46 +36,13 @@ type rig struct {
 // newRig makes the three machines of docs/install.md, and one of somebody else.
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	top, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &rig{t: t, hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
+	r := &rig{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
 	r.daemon, r.control = lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl")
-	log := slog.New(slog.NewTextHandler(io.Discard, nil))
-	r.lab, err = lab.New(t.Context(), lab.Options{LogDir: filepath.Join(top, "out", "lab", t.Name()), Logger: log})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			r.tails()
-		}
-		if err := r.lab.Cleanup(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
 	for name, ip := range map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "x": "10.0.9.66"} {
-		h, err := r.lab.Host(t.Context(), name, ip)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.hosts[name] = h
-		if _, err := h.Exec(t.Context(), lab.Command{Argv: []string{"ip", "route", "add", "10.0.0.0/16", "dev", "eth0"}}); err != nil {
-			t.Fatal(err)
-		}
+		r.hosts[name] = r.lab.AddRouted(t, name, ip)
 	}
 	r.stranger = r.hosts["x"]
 	return r
-}
-
-func (r *rig) tails() {
-	files, _ := filepath.Glob(filepath.Join(r.lab.LogDir(), "*.log"))
-	for _, name := range files {
-		if raw, err := os.ReadFile(name); err == nil {
-			r.t.Logf("%s:\n%s", filepath.Base(name), raw[max(0, len(raw)-3000):])
-		}
-	}
 }
 
 // etc is the folder of a machine that stands for its /etc/quorate: all machines
@@ -114,29 +79,15 @@ func (r *rig) run(machine, line string) string {
 // start starts witnessd as its supervisor would.
 func (r *rig) start(machine string) {
 	r.t.Helper()
-	var err error
-	if r.running[machine], err = r.hosts[machine].Start(lab.Command{Argv: []string{r.daemon, "--config", filepath.Join(r.etc(machine), "witnessd.yaml")}}); err != nil {
-		r.t.Fatal(err)
-	}
+	r.running[machine] = r.hosts[machine].Spawn(r.t, lab.Command{Argv: []string{r.daemon, "--config", filepath.Join(r.etc(machine), "witnessd.yaml")}})
 }
 
 // stop ends witnessd in good order.
-func (r *rig) stop(machine string) {
-	r.t.Helper()
-	p := r.running[machine]
-	p.Terminate()
-	select {
-	case <-p.Done():
-	case <-time.After(bound):
-		r.t.Fatalf("%s does not end", machine)
-	}
-}
+func (r *rig) stop(machine string) { r.running[machine].Stop(r.t) }
 
 func (r *rig) until(what string, check func() error) {
 	r.t.Helper()
-	if err := lab.Until(r.t.Context(), bound, what, func(context.Context) error { return check() }); err != nil {
-		r.t.Fatal(err)
-	}
+	lab.Wait(r.t, bound, what, func(context.Context) error { return check() })
 }
 
 // ask runs a command with -o json.
@@ -174,11 +125,7 @@ func (r *rig) voters(names ...string) {
 // starts the witnesses here, so each command leaves that to be done.
 func (r *rig) setUp(flags string) {
 	r.t.Helper()
-	lines, err := lab.PageCommands("../../docs/install.md", "# Three witnesses in three commands")
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	for i, line := range lines {
+	for i, line := range lab.PageCommands(r.t, "install.md", "# Three witnesses in three commands") {
 		machine := fmt.Sprintf("w%d", i+1)
 		if i == 0 {
 			line += flags
@@ -207,10 +154,7 @@ func (r *rig) invite(flags string) string {
 // identity opens the files of a machine.
 func (r *rig) identity(machine string) *pki.Identity {
 	r.t.Helper()
-	id, err := pki.OpenIdentity(pki.NodeFiles(filepath.Join(r.etc(machine), "identity")))
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	id := must.Get(pki.OpenIdentity(pki.NodeFiles(filepath.Join(r.etc(machine), "identity"))))(r.t)
 	return id
 }
 
@@ -218,8 +162,5 @@ func mentions(err error, text string) error {
 	if err == nil {
 		return errors.New("it was let in")
 	}
-	if !strings.Contains(err.Error(), text) {
-		return fmt.Errorf("nothing about %q in: %w", text, err)
-	}
-	return nil
+	return lab.Has(err.Error(), text)
 }

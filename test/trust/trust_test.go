@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
@@ -33,14 +34,8 @@ func TestTrust(t *testing.T) {
 	r.installedWell()
 	r.patroni()
 	w := r.writer()
-	raw, err := os.ReadFile(keyFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ca, err := pki.ParseAuthority(raw, raw)
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := must.Get(os.ReadFile(keyFile))(t)
+	ca := must.Get(pki.ParseAuthority(raw, raw))(t)
 	before := r.events()
 	a := &attacker{rig: r, ca: ca}
 	a.peerPort()
@@ -52,10 +47,7 @@ func TestTrust(t *testing.T) {
 
 	for name, serial := range first {
 		r.until("a new certificate of "+name, func() error {
-			if r.identity(name).Now().Leaf.SerialNumber.String() == serial {
-				return errors.New("it has the old one")
-			}
-			return nil
+			return lab.Unless(r.identity(name).Now().Leaf.SerialNumber.String() != serial, "it has the old one")
 		})
 	}
 	r.voters("w1", "w2", "w3")
@@ -110,15 +102,11 @@ etcd3:
   cert: %[1]s/patroni.pem
   key: %[1]s/patroni.key
 `, dir)
-	for name, text := range map[string]string{"patroni.yml": settings, "quorate.yaml": declared} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			r.t.Fatal(err)
-		}
-	}
+	lab.Write(r.t, dir, "patroni.yml", settings)
 	list := func() (string, error) {
-		return r.stranger.Exec(r.t.Context(), lab.Command{Argv: []string{"timeout", "60", "patronictl", "-c", filepath.Join(dir, "patroni.yml"), "list"}})
+		return r.stranger.Try(r.t.Context(), "timeout", "60", "patronictl", "-c", filepath.Join(dir, "patroni.yml"), "list")
 	}
-	r.run("w1", "witnessctl apply -f "+filepath.Join(dir, "quorate.yaml"))
+	r.run("w1", "witnessctl apply -f "+lab.Write(r.t, dir, "quorate.yaml", declared))
 	if out, err := list(); err == nil {
 		r.t.Errorf("Patroni may read keys before it has a role:\n%s", out)
 	}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
 
@@ -34,10 +35,7 @@ func (r *rig) writer() *writer {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), "writer")
 	r.run("w1", "witnessctl cert issue admin --ttl 1d --out "+dir)
-	id, err := pki.OpenIdentity(pki.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "admin.pem"), Key: filepath.Join(dir, "admin.key")})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	id := must.Get(pki.OpenIdentity(pki.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "admin.pem"), Key: filepath.Join(dir, "admin.key")}))(r.t)
 	ctx, cancel := context.WithCancel(r.t.Context())
 	w := &writer{rig: r, cancel: cancel}
 	client, err := clientv3.New(clientv3.Config{
@@ -47,9 +45,7 @@ func (r *rig) writer() *writer {
 			return r.stranger.DialTCP(ctx, addr)
 		})},
 	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	must.NoError(r.t, err)
 	w.done.Go(func() {
 		defer client.Close()
 		w.write(ctx, client)

@@ -5,10 +5,7 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/ports"
 )
@@ -58,39 +56,12 @@ func TestResolversOfAllKinds(t *testing.T) {
 
 func unbound(t *testing.T, upstream netip.AddrPort, settings string) string {
 	t.Helper()
-	addr := ports.Addr(t)
-	_, port, _ := net.SplitHostPort(addr)
-	dir := t.TempDir()
-	conf := filepath.Join(dir, "unbound.conf")
-	text := fmt.Sprintf(`
-server:
-	interface: 127.0.0.1
-	port: %s
-	username: ""
-	chroot: ""
-	directory: %q
-	pidfile: "pid"
-	use-syslog: no
-	do-daemonize: no
-	do-not-query-localhost: no
-	local-zone: "test." nodefault
-	module-config: "iterator"
-	%s
-remote-control:
-	control-enable: no
-stub-zone:
-	name: "ttl.test"
-	stub-addr: 127.0.0.1@%d
-`, port, dir, settings, upstream.Port())
-	must.Write(t, conf, text)
-	cmd := exec.Command("unbound", "-d", "-c", conf)
-	must.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(50 * time.Millisecond) {
-		if reply, err := dns.Exchange(new(dns.Msg).SetQuestion("www.ttl.test.", dns.TypeA), addr); err == nil && len(reply.Answer) == 1 {
-			return addr
-		}
-	}
-	t.Fatalf("unbound with %q does not answer", settings)
-	return ""
+	port := ports.Port(t)
+	addr := fmt.Sprint("127.0.0.1:", port)
+	lab.Unbound(t, port, "ttl.test", upstream.String(), "module-config: iterator\n"+settings, nil)
+	lab.WaitFor(t, time.Minute, "unbound with "+settings, func() bool {
+		reply, err := dns.Exchange(new(dns.Msg).SetQuestion("www.ttl.test.", dns.TypeA), addr)
+		return err == nil && len(reply.Answer) == 1
+	})
+	return addr
 }

@@ -1,11 +1,11 @@
 package patroni
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
+	"testing"
 
 	"quorate/test/lab"
 )
@@ -17,16 +17,34 @@ const (
 	primaryName = "primary." + scope + "." + zone
 )
 
-// Ctl runs witnessctl in the client's host against all witnesses. The error of a
-// failed run is a *lab.ExecError.
-func (w *Witnesses) Ctl(ctx context.Context, argv ...string) (string, error) {
-	var servers []string
-	for _, n := range w.Nodes {
-		servers = append(servers, "http://"+n.Host.IP()+":8080")
+// Witnesses are a trio as the store, and the name servers, of the database cluster.
+type Witnesses struct{ *lab.Trio }
+
+// NewWitnesses starts them; prepare may be nil.
+func NewWitnesses(t testing.TB, l *lab.Lab, prepare func(*lab.Node)) *Witnesses {
+	t.Helper()
+	return &Witnesses{l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + lab.ServeQnetd + `dns: {listen: "$IP:53"}`, Prepare: prepare})}
+}
+
+// ClusterView is what GET /v1/clusters/{name} tells that the cases look at.
+type ClusterView struct {
+	State      string // ok, guarded, held, vacant
+	Epoch      uint64
+	Holder     string
+	Protection string
+	Members    []struct {
+		Name          string
+		Fenced, Ready bool
 	}
-	return w.client.Exec(ctx, lab.Command{
-		Env:  []string{"XDG_CONFIG_HOME=" + w.lab.DataDir()}, // not the configuration of whoever runs the tests
-		Argv: append([]string{w.control, "--server", strings.Join(servers, ",")}, argv...),
+}
+
+// WaitView waits until the cluster, as a quorum of the witnesses knows it, looks as wanted.
+func (w *Witnesses) WaitView(t testing.TB, what string, want func(ClusterView) bool) ClusterView {
+	t.Helper()
+	return lab.Await(t, lab.Bound, what, func(ctx context.Context) (ClusterView, error) {
+		var body struct{ Cluster ClusterView }
+		err := w.Get(ctx, "/v1/clusters/"+scope+"?consistent=true", &body)
+		return body.Cluster, cmp.Or(err, lab.Unless(want(body.Cluster), body.Cluster))
 	})
 }
 
@@ -40,17 +58,9 @@ type Policy struct {
 // QuorumCluster is the name of the corosync cluster that a policy may declare.
 const QuorumCluster = "web"
 
-// Apply declares the sites, the hosts with their BMCs, the cluster and the zone.
-func (w *Witnesses) Apply(ctx context.Context, c *Cluster, bmcs map[string]*BMC, p Policy) error {
-	path := filepath.Join(w.lab.LogDir(), "quorate.yaml")
-	if err := os.WriteFile(path, []byte(w.manifest(c, bmcs, p)), 0o644); err != nil {
-		return err
-	}
-	_, err := w.Ctl(ctx, "apply", "-f", path, "--by", "the laboratory", "--reason", "set-up")
-	return err
-}
-
-func (w *Witnesses) manifest(c *Cluster, bmcs map[string]*BMC, p Policy) string {
+// Declare declares the sites, the hosts with their BMCs, the cluster and the zone.
+func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, p Policy) {
+	t.Helper()
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("sites: [{name: site1}, {name: site2}, {name: site3}]")
@@ -65,9 +75,7 @@ func (w *Witnesses) manifest(c *Cluster, bmcs map[string]*BMC, p Policy) string 
 	}
 	add("devices:")
 	for _, m := range c.Members {
-		bmc := bmcs[m.Name]
-		add("- {name: bmc-%s, driver: redfish, settings: {url: %q, username: %s, password: %s, cert_sha256: %q}}",
-			m.Host.Name(), bmc.URL, BMCUser, BMCPassword, bmc.Fingerprint)
+		add("%s", bmcs[m.Name].Device("bmc-"+m.Host.Name()))
 	}
 	add("clusters:")
 	add("- name: %s", scope)
@@ -92,5 +100,5 @@ func (w *Witnesses) manifest(c *Cluster, bmcs map[string]*BMC, p Policy) string 
 	for i, n := range w.Nodes {
 		add("  - {name: ns%d.%s, address: %s}", i+1, zone, n.Host.IP())
 	}
-	return b.String()
+	w.Apply(t, b.String())
 }

@@ -1,0 +1,111 @@
+package lab
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/must"
+)
+
+const (
+	BMCUser     = "root"
+	BMCPassword = "calvin"
+	bmcControl  = "127.0.0.1:8000" // in its own host
+)
+
+// BMC is the management controller of a host. It is a host of its own
+// on the lab's network, so that it stays reachable when its machine is cut off.
+type BMC struct {
+	Host        *Host
+	URL         string
+	Fingerprint string // SHA-256 of its certificate, hex
+
+	process *Process
+}
+
+// PowerEvent is one line of a BMC's output.
+type PowerEvent struct {
+	Event string    `json:"event"` // ready, off, on
+	Began time.Time `json:"began"` // off: when the killing began
+	At    time.Time `json:"at"`    // off: when no process was left
+	URL   string    `json:"url"`
+	Print string    `json:"fingerprint"`
+	Error string    `json:"error"`
+}
+
+// BMC makes the host bmc<i> and starts there the BMC of the given host.
+func (l *Lab) BMC(t testing.TB, i int, of *Host) *BMC {
+	t.Helper()
+	return l.Add(t, fmt.Sprint("bmc", i), 30+i).ServeBMC(t, of, "-control", bmcControl, "-user", BMCUser, "-password", BMCPassword)
+}
+
+// ServeBMC makes the host the BMC of another one, with flags of test/cmd/labbmc.
+func (h *Host) ServeBMC(t testing.TB, of *Host, flags ...string) *BMC {
+	t.Helper()
+	argv := []string{Build(t, "test/cmd/labbmc"), "-namespace", of.Namespace(), "-listen", h.IP() + ":443"}
+	b := &BMC{Host: h, process: h.Spawn(t, Command{Argv: append(argv, flags...)})}
+	WaitFor(t, Bound, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
+	ready := b.Events()[0]
+	b.URL, b.Fingerprint = ready.URL, ready.Print
+	return b
+}
+
+// Device declares it in the list of devices of a manifest.
+func (b *BMC) Device(name string) string {
+	return fmt.Sprintf("- {name: %s, driver: redfish, settings: {url: %q, username: %s, password: %s, cert_sha256: %q}}", name, b.URL, BMCUser, BMCPassword, b.Fingerprint)
+}
+
+// Events returns what the BMC has reported so far.
+func (b *BMC) Events() []PowerEvent {
+	var events []PowerEvent
+	for line := range strings.Lines(b.process.Output()) {
+		var e PowerEvent
+		if json.Unmarshal([]byte(line), &e) == nil && e.Event != "" { // other lines are its log
+			events = append(events, e)
+		}
+	}
+	return events
+}
+
+// OffSince returns when the host was completely off, for the first time after
+// the given instant.
+func (b *BMC) OffSince(since time.Time) (PowerEvent, error) {
+	for _, e := range b.Events() {
+		if e.Event == "off" && e.Error == "" && e.Began.After(since) {
+			return e, nil
+		}
+	}
+	return PowerEvent{}, fmt.Errorf("%s was never told to power its host off", b.Host.Name())
+}
+
+// WaitOff waits for OffSince.
+func (b *BMC) WaitOff(t testing.TB, bound time.Duration, since time.Time) PowerEvent {
+	t.Helper()
+	return Await(t, bound, "the power-off", func(context.Context) (PowerEvent, error) { return b.OffSince(since) })
+}
+
+// Press sets the machine's power as its button does, without a command by
+// Redfish: "On" or "Off".
+func (b *BMC) Press(t testing.TB, power string) {
+	b.post(t, "power", map[string]any{"system": "1", "power": power})
+}
+
+// SetFaults replaces the BMC's faults (package simulated names them).
+func (b *BMC) SetFaults(t testing.TB, faults ...string) {
+	b.post(t, "fault", map[string]any{"faults": append([]string{}, faults...)})
+}
+
+// SetDelay ends its faults, and says how long its machine takes to follow an order.
+func (b *BMC) SetDelay(t testing.TB, d time.Duration) {
+	b.post(t, "fault", map[string]any{"faults": []string{}, "delay": d.String()})
+}
+
+func (b *BMC) post(t testing.TB, what string, order any) {
+	t.Helper()
+	body := must.Get(json.Marshal(order))(t)
+	must.NoError(t, b.Host.API(5*time.Second, nil).OK(t.Context(), "POST", "http://"+bmcControl+"/control/"+what, string(body), nil))
+}

@@ -1,0 +1,142 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// askBound is for one question to one server, which may be dead or cut off.
+const askBound = 3 * time.Second
+
+// Status is what the cases look at of GET /v1/status, in every release.
+type Status struct {
+	Node, Leader string
+	Index        uint64
+	Age          float64 // seconds since contact with a quorum
+	ReadOnly     bool    `json:"read_only"`
+	Digest       string  // hash of the state
+	Level        int     // feature level in use
+	Members      []struct {
+		Name  string
+		Voter bool
+	}
+}
+
+// Voters are the names of the witnesses with a vote, as this one knows them.
+func (s Status) Voters() (names []string) {
+	for _, m := range s.Members {
+		if m.Voter {
+			names = append(names, m.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Get asks a witness from its own host, so that one that is cut off answers too.
+func (n *Node) Get(ctx context.Context, path string, into any) error {
+	return n.Host.API(askBound, nil).OK(ctx, "GET", n.URL()+path, "", into)
+}
+
+// Status asks a witness how it is.
+func (n *Node) Status(ctx context.Context) (s Status, err error) {
+	err = n.Get(ctx, "/v1/status", &s)
+	return s, err
+}
+
+// Get asks the witnesses in turn until one answers.
+func (tr *Trio) Get(ctx context.Context, path string, into any) (failed error) {
+	for _, n := range tr.Nodes {
+		err := n.Get(ctx, path, into)
+		if err == nil {
+			return nil
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+// WaitLeader returns the witness that a majority calls the leader, once there is one.
+func (tr *Trio) WaitLeader(t testing.TB) *Node {
+	t.Helper()
+	return Await(t, Bound, "a leader of the witnesses", func(ctx context.Context) (_ *Node, failed error) {
+		votes := map[string]int{}
+		for _, n := range tr.Nodes {
+			s, err := n.Status(ctx)
+			votes[s.Leader]++
+			failed = errors.Join(failed, err)
+		}
+		for _, n := range tr.Nodes {
+			if votes[n.Name] > len(tr.Nodes)/2 {
+				return n, nil
+			}
+		}
+		return nil, errors.Join(fmt.Errorf("no majority agrees on one: %v", votes), failed)
+	})
+}
+
+// ctl is witnessctl against all witnesses, or those that --server names, without the settings of whoever runs the tests.
+func (tr *Trio) ctl(args []string) Command {
+	return Command{
+		Env:  []string{"QUORATE_SERVER=" + tr.URLs(), "USER=anna", "HOME=" + tr.Lab.dataDir},
+		Argv: append([]string{tr.Control}, args...),
+	}
+}
+
+// Try runs witnessctl in the client's host, and returns its standard output.
+func (tr *Trio) Try(ctx context.Context, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, ctlBound)
+	defer cancel()
+	return tr.Client.Exec(ctx, tr.ctl(args))
+}
+
+// ctlBound is longer than the longest power-off that witnessctl waits for.
+const ctlBound = 5 * time.Minute
+
+// Ctl is Try for what has to succeed.
+func (tr *Trio) Ctl(t testing.TB, args ...string) string {
+	t.Helper()
+	out, err := tr.Try(t.Context(), args...)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return out
+}
+
+// Type runs witnessctl with an input, and returns all that it printed and its exit code.
+func (tr *Trio) Type(t testing.TB, stdin string, args ...string) (out string, code int) {
+	ctx, cancel := context.WithTimeout(t.Context(), ctlBound)
+	defer cancel()
+	c := tr.ctl(args)
+	c.Stdin, c.Combined = stdin, true
+	out, err := tr.Client.Exec(ctx, c)
+	if ExitCode(err) < 0 {
+		t.Error(err)
+	}
+	return out, ExitCode(err)
+}
+
+// Expect fails the test unless witnessctl, with an input, ends with this code and says this.
+func (tr *Trio) Expect(t testing.TB, code int, says, stdin string, args ...string) {
+	t.Helper()
+	if out, got := tr.Type(t, stdin, args...); got != code || !strings.Contains(out, says) {
+		t.Errorf("witnessctl %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), got, code, says, out[max(0, len(out)-3000):])
+	}
+}
+
+// WaitSays waits until witnessctl succeeds and says this, and returns all that it says.
+func (tr *Trio) WaitSays(t testing.TB, bound time.Duration, says string, args ...string) string {
+	t.Helper()
+	return WaitText(t, bound, func(ctx context.Context) (string, error) { return tr.Try(ctx, args...) }, says)
+}
+
+// Apply declares something, as soon as witnesses that have just begun take it.
+func (tr *Trio) Apply(t testing.TB, manifest string) {
+	t.Helper()
+	tr.WaitSays(t, Bound, "", "apply", "-f", Write(t, tr.Lab.logDir, "quorate.yaml", manifest), "--by", "the laboratory", "--reason", "set-up")
+}

@@ -1,0 +1,188 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+)
+
+// Trio is three servers of one store, each on a host of its own: witnessd, or etcd to compare with.
+type Trio struct {
+	Lab     *Lab
+	Nodes   []*Node
+	Client  *Host  // where people and programs ask from
+	Control string // path of witnessctl
+
+	argv func(t testing.TB, n *Node) []string
+}
+
+// Node is one of them. What a test changes of it counts from its next start.
+type Node struct {
+	*Process // the one that was started last
+	Name     string
+	Host     *Host
+	Dir      string // has its configuration, and its data in "data"
+	Program  string
+	Under    []string // a command that runs the program
+	Join     bool     // it belongs to no cluster yet, and waits to be added
+	First    bool     // the program is of the first release, which has all ports in clear and no word for that
+
+	site int
+}
+
+// Addr is the address of one of its ports.
+func (n *Node) Addr(port int) string { return fmt.Sprint(n.Host.IP(), ":", port) }
+
+// URL is that of its API in clear.
+func (n *Node) URL() string { return "http://" + n.Addr(HTTPPort) }
+
+// The ports of a witness. It has the first two always, and the others by the lines below.
+const (
+	PeerPort  = 7400
+	HTTPPort  = 8080
+	EtcdPort  = 2379
+	QnetdPort = 5403
+
+	ServeEtcd  = `etcd: {listen: "$IP:2379"}` + "\n"
+	ServeQnetd = `qnetd: {listen: "$IP:5403", tls: off}` + "\n"
+	OwnSites   = "site: site$N\n"
+)
+
+// Setup is how some witnesses differ from the usual ones.
+type Setup struct {
+	Config  string      // more lines of each one's configuration; $IP is its address, $N its number
+	Prepare func(*Node) // is called for each before its first start
+	TLS     bool        // no port is in clear: Prepare gives them identities, and the test waits for them
+	Single  bool        // one witness instead of three
+	Prefix  string      // of their names, if it is not "w"
+	Offset  int         // their addresses follow this one, if it is not 10
+}
+
+// Witnesses starts witnessd of this tree on the new hosts w1, w2, w3, and waits until they have a leader.
+func (l *Lab) Witnesses(t testing.TB, s Setup) *Trio {
+	t.Helper()
+	tr := l.trio(t, cmp.Or(s.Prefix, "w"), cmp.Or(s.Offset, 10), Build(t, "cmd/witnessd"))
+	if s.Single {
+		tr.Nodes = tr.Nodes[:1]
+	}
+	tr.Control = Build(t, "cmd/witnessctl")
+	tr.argv = func(t testing.TB, n *Node) []string {
+		config := Write(t, n.Dir, "witnessd.yaml", tr.config(n, s))
+		must.NoError(t, os.Chmod(config, 0o600)) // it may have secrets
+		return []string{"--config", config}
+	}
+	for _, n := range tr.Nodes {
+		if s.Prepare != nil {
+			s.Prepare(n)
+		}
+		tr.Start(t, n)
+	}
+	if !s.TLS {
+		tr.WaitLeader(t)
+	}
+	return tr
+}
+
+func (tr *Trio) config(n *Node, s Setup) string {
+	text := fmt.Sprintf("node: %s\ndata: %s/data\nhttp: {listen: %q}\n", n.Name, n.Dir, n.Addr(HTTPPort))
+	if n.Join {
+		text += fmt.Sprintf("join: true\npeer: {listen: %q, advertise: %[1]q}\n", n.Addr(PeerPort))
+	} else {
+		peers := tr.list(func(p *Node) string { return fmt.Sprintf(" %s: %q", p.Name, p.Addr(PeerPort)) })
+		text += fmt.Sprintf("peers: {%s}\npeer: {listen: %q}\n", peers, n.Addr(PeerPort))
+	}
+	if !s.TLS && !n.First {
+		text += "clear: [peer, http, etcd]\n"
+	}
+	return text + strings.NewReplacer("$IP", n.Host.IP(), "$N", strconv.Itoa(n.site)).Replace(s.Config)
+}
+
+// Etcd starts a real etcd, with its default settings but for flags, on three new hosts, and waits until all are well.
+func (l *Lab) Etcd(t testing.TB, prefix string, offset int, flags ...string) *Trio {
+	t.Helper()
+	tr := l.trio(t, prefix, offset, "/usr/bin/etcd")
+	tr.argv = func(_ testing.TB, n *Node) []string {
+		client, peer := "http://"+n.Addr(EtcdPort), "http://"+n.Addr(2380)
+		return append([]string{
+			"--name", n.Name, "--data-dir", n.Dir, "--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--initial-cluster", tr.list(func(p *Node) string { return p.Name + "=http://" + p.Addr(2380) }),
+		}, flags...)
+	}
+	tr.Start(t, tr.Nodes...)
+	tr.WaitEtcd(t)
+	return tr
+}
+
+// WaitEtcd waits until each calls itself healthy at the port of etcd's API.
+func (tr *Trio) WaitEtcd(t testing.TB) {
+	t.Helper()
+	for _, n := range tr.Nodes {
+		Wait(t, Bound, n.Name+" to be healthy", func(ctx context.Context) error {
+			return tr.Client.API(askBound, nil).OK(ctx, "GET", "http://"+n.Addr(EtcdPort)+"/health", "", nil)
+		})
+	}
+}
+
+func (l *Lab) trio(t testing.TB, prefix string, offset int, program string) *Trio {
+	t.Helper()
+	tr := &Trio{Lab: l, Client: l.hosts["client"]}
+	if tr.Client == nil {
+		tr.Client = l.Add(t, "client", 50)
+	}
+	for i := 1; i <= 3; i++ {
+		name := fmt.Sprint(prefix, i)
+		tr.Nodes = append(tr.Nodes, &Node{Name: name, Host: l.Add(t, name, offset+i), Dir: filepath.Join(l.dataDir, name), Program: program, site: i})
+	}
+	return tr
+}
+
+// Start starts nodes on the data that they have.
+func (tr *Trio) Start(t testing.TB, nodes ...*Node) {
+	t.Helper()
+	for _, n := range nodes {
+		n.Process = n.Host.Spawn(t, Command{Name: filepath.Base(n.Program), Argv: slices.Concat(n.Under, []string{n.Program}, tr.argv(t, n))})
+	}
+}
+
+// Kill kills all of them; their hosts refuse connections from then on.
+func (tr *Trio) Kill() {
+	for _, n := range tr.Nodes {
+		n.Kill()
+	}
+}
+
+// Hosts are those of the nodes.
+func (tr *Trio) Hosts() []*Host { return Map(tr.Nodes, func(n *Node) *Host { return n.Host }) }
+
+// Addrs are the addresses of one port of each.
+func (tr *Trio) Addrs(port int) []string {
+	return Map(tr.Nodes, func(n *Node) string { return n.Addr(port) })
+}
+
+// URLs are those of their APIs, as programs take them.
+func (tr *Trio) URLs() string { return tr.list((*Node).URL) }
+
+// Others are all nodes but one.
+func (tr *Trio) Others(but *Node) []*Node {
+	return slices.DeleteFunc(slices.Clone(tr.Nodes), func(n *Node) bool { return n == but })
+}
+
+func (tr *Trio) list(word func(*Node) string) string { return strings.Join(Map(tr.Nodes, word), ",") }
+
+// Map returns one thing of each item.
+func Map[A, B any](items []A, of func(A) B) []B {
+	out := make([]B, len(items))
+	for i, item := range items {
+		out[i] = of(item)
+	}
+	return out
+}

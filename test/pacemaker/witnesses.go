@@ -1,0 +1,41 @@
+package pacemaker
+
+import (
+	"fmt"
+	"testing"
+
+	"quorate/test/lab"
+)
+
+// Declare declares the nodes' hosts, with their BMCs if there are any, and the cluster; policy is more lines of the cluster.
+func (c *Cluster) Declare(t testing.TB, w *lab.Trio, policy string) {
+	t.Helper()
+	var hosts, devices, members string
+	for _, n := range c.Nodes {
+		fence := ""
+		if n.BMC != nil {
+			fence = fmt.Sprintf(", fence: [{level: 1, device: bmc-%s}]", n.Name)
+			devices += n.BMC.Device("bmc-"+n.Name) + "\n"
+		}
+		hosts += fmt.Sprintf("- {name: %s, site: site1, addresses: [%s]%s}\n", n.Name, n.Host.IP(), fence)
+		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node: %d}\n", n.Name, n.ID)
+	}
+	if devices != "" {
+		devices = "devices:\n" + devices
+	}
+	w.Apply(t, fmt.Sprintf("sites: [{name: site1}, {name: site2}, {name: site3}]\nhosts:\n%s%sclusters:\n- name: %s\n  kind: corosync\n  members:\n%s%s\n",
+		hosts, devices, clusterName, members, policy))
+}
+
+// StartQnetd makes the host q1 and starts a stock corosync-qnetd there, without TLS.
+func StartQnetd(t testing.TB, l *lab.Lab) *lab.Host {
+	t.Helper()
+	q := l.Add(t, "q1", 41)
+	q.Boot(t, `mkdir -p q1/qnetd
+mount --bind q1 /etc/corosync
+mount -t tmpfs -o mode=755 tmpfs /run
+mkdir -p /run/lock /run/corosync-qnetd`)
+	q.Spawn(t, lab.Command{Name: "qnetd", Argv: []string{"corosync-qnetd", "-f", "-d", "-s", "off"}})
+	q.WaitPort(t, bound, q.IP()+":5403")
+	return q
+}
