@@ -75,7 +75,7 @@ run: ## the same trio, left running, with commands to play with
 integration: ## real peers in network namespaces; RUN=patroni|etcd|pacemaker|fencing|dns|trust|neighbours|moving|peers|all (root)
 	test/integration.sh $(RUN)
 
-bench: ## us and the peer in one run; results in out/bench.jsonl (root)
+bench: ## us and the peer in one run; AGAINST=rev: another commit is the peer; SHORT=1; results in out/bench.jsonl (root)
 	test/bench.sh
 
 bench-dns: ## our DNS server beside NSD, Knot and gdnsd on one core (root)

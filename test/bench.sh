@@ -1,8 +1,11 @@
 #!/bin/sh
 # Measures Quorate and its peer in one run; needs root. Prints one line per
 # measurement and appends it to out/bench.jsonl.
-#   QUORATE_BENCH_RUNS=5     how often each fault is brought about on each side
-#   QUORATE_BENCH_PEER=only  measure the peer alone
+#   AGAINST=rev                 the witnesses of that commit are the peer: the etcd API, memory, and Patroni's failover
+#   SHORT=1                     the same suites with three runs, and of Patroni's faults only the power loss
+#   QUORATE_BENCH_RUNS=5        how often each fault is brought about on each side
+#   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, watch, leases, failover; of test/patroni: power-loss, silent-loss, switchover
+#   QUORATE_BENCH_PEER=only     Patroni over the peer alone
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -11,12 +14,11 @@ if [ "$(id -u)" -ne 0 ]; then
 	exit 1
 fi
 test/install.sh
-mkdir -p out
-QUORATE_BENCH_RUNS=${QUORATE_BENCH_RUNS:-5}
-export QUORATE_BENCH_RUNS
-"${GO:-go}" test -tags integration -count=1 -timeout 60m -run '^TestBench' -v ./test/etcd
-"${GO:-go}" test -tags integration -count=1 -timeout 60m -run '^TestBench' -v ./test/pacemaker
-"${GO:-go}" test -tags integration -count=1 -timeout 30m -run '^TestBench' -v ./test/fencing
-"${GO:-go}" test -tags integration -count=1 -timeout 30m -run '^TestBench' -v ./fencing/redfish
-"${GO:-go}" test -tags integration -count=1 -timeout 60m -run '^TestBench' -v ./test/qdevice
-exec "${GO:-go}" test -tags integration -count=1 -timeout 120m -run '^TestBench' -v ./test/patroni
+suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni"
+[ -z "${AGAINST:-}${SHORT:-}" ] || suites="test/etcd test/patroni"
+[ -z "${SHORT:-}" ] || : "${QUORATE_BENCH_RUNS:=3}" "${QUORATE_BENCH_PARTS:=idle,load,watch,leases,failover,power-loss}"
+export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}" QUORATE_BENCH_PARTS="${QUORATE_BENCH_PARTS:-}" QUORATE_BENCH_AGAINST="${AGAINST:-}"
+export CGO_ENABLED=0 # as the programs are built: what they share is compiled once
+for suite in $suites; do
+	"${GO:-go}" test -vet=off -tags integration -count=1 -timeout 120m -run '^TestBench' -v "./$suite"
+done

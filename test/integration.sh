@@ -4,31 +4,35 @@
 # or PEERS=sid takes the peers of that Debian (test/root.sh), PEERS=here this machine's.
 # "peers" is the suites for which that matters, "others" the rest. Without PEERS, "all" and
 # "peers" run the newest peers in full and the older by a sample. TESTS is a pattern for names.
+#
+# A part is one package with the peers of one Debian. Most of the time all of them wait: for a program, a device, a lease
+# that ends. So AT_A_TIME of them run side by side, one more than there are processors, the longest first.
 set -eu
 cd "$(dirname "$0")/.."
+go=${GO:-go}
+export CGO_ENABLED=0 # as in a root folder, which has no C compiler: what was built is used again
+
+# Makes the root folder of a Debian, or waits for whoever is making it.
+prepare() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$1" >/dev/null; }
+
+if [ "${1:-}" = --part ]; then # peers, package, pattern
+	peers=$2 package=$3 log=$(mktemp -p "$QUORATE_PROGRAMS") result=ok
+	prepare "$peers"
+	set -- "$go" test -vet=off -tags integration -count=1 -timeout 60m -run "^($4)\$" "$package"
+	[ "$peers" = here ] || set -- test/root.sh "$peers" -- "$@"
+	began=$(date +%s)
+	"$@" >"$log" 2>&1 || result=FAIL
+	printf '%5d s  %-4s  %-6s  %s\n' $(($(date +%s) - began)) $result "$peers" "$package" >>"$QUORATE_PROGRAMS/times"
+	printf '== %s, with the peers of %s\n%s\n' "$package" "$peers" "$(cat "$log")"
+	[ $result = ok ]
+	exit
+fi
 
 suite=${1:-all}
 if [ "$(id -u)" -ne 0 ]; then
 	echo "test/integration.sh: the laboratory makes network namespaces and needs root" >&2
 	exit 1
 fi
-if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
-	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates'
-	test/install.sh # before anything runs: it ends the servers that were started meanwhile
-	{ [ "$suite" = peers ] || AT_A_TIME=1 test/integration.sh others; } &
-	others=$! failed=0
-	PEERS=sid test/integration.sh peers || failed=1
-	PEERS=trixie TESTS=${TESTS:-$sample} test/integration.sh peers || failed=1
-	PEERS=here TESTS="${TESTS:-$sample|TestDurationsAreTrue}" test/integration.sh peers || failed=1
-	wait $others || failed=1
-	exit $failed
-fi
-if [ "${PEERS:-here}" != here ]; then
-	peers=$PEERS
-	unset PEERS
-	exec test/root.sh "$peers" -- test/integration.sh "$suite"
-fi
-[ -n "${QUORATE_PEERS:-}" ] || test/install.sh # in a root of test/root.sh they are
 
 # Everything that has integration tests below the folders of a suite.
 packages() {
@@ -41,35 +45,72 @@ packages() {
 
 everything=$(packages test witness fencing dnsfailover cmd hw image)
 versioned=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
+others=$(echo "$everything" | grep -vxF "$versioned")
 case $suite in
 all) found=$everything ;;
-lab | patroni) found=$(packages "test/$suite") ;;
 etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync cmd/fence_witness) ;;
 neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_NEIGHBOURS=each GOFLAGS="${GOFLAGS:-} -v" ;;
 peers) found=$versioned ;;
-others) found=$(echo "$everything" | grep -vxF "$versioned") ;;
+others) found=$others ;;
 *) found=$(packages "test/$suite") ;;
 esac
-if [ -z "$found" ]; then
-	echo "test/integration.sh: there is no suite \"$suite\"" >&2
+
+# Prints the parts for some peers, a pattern and some packages, each after its rank. Only the tests that need the real peers
+# are in them: `make test` has run the others of these packages.
+parts() {
+	for package in $3; do
+		names=$(grep -l '^//go:build integration' "$package"/*_test.go | xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' |
+			sed 's/^func //; /^TestMain$/d' | grep -xE "${TESTS:-$2}" | paste -sd '|')
+		case $1$package in
+		sid./test/patroni) rank=1 ;;
+		sid./test/pacemaker) rank=2 ;;
+		*/test/moving) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
+		*/test/image | */test/trust) rank=4 ;;
+		*/test/patroni) rank=5 ;;
+		*/test/* | */witness-init | */etcdapi) rank=6 ;;
+		*) rank=7 ;;
+		esac
+		[ -z "$names" ] || echo "$rank $1 $package $names"
+	done
+}
+if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
+	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates'
+	list=$(
+		parts sid '.*' "$versioned"
+		parts trixie "$sample" "$versioned"
+		parts here "$sample|TestDurationsAreTrue" "$versioned"
+		[ "$suite" = peers ] || parts here '.*' "$others"
+	)
+else
+	list=$(parts "${PEERS:-here}" '.*' "$found")
+fi
+if [ -z "$list" ]; then
+	echo "test/integration.sh: there is no suite \"$suite\", or it has no such tests" >&2
 	exit 1
 fi
-echo "== $suite, with the peers of ${QUORATE_PEERS:-this machine}"
+list=$(echo "$list" | sort -s -n -k1,1 | cut -d' ' -f2-)
+
+began=$(date +%s)
+# Before anything runs: it ends the servers that were started meanwhile. In a root of test/root.sh all is there.
+[ -n "${QUORATE_PEERS:-}" ] || test/install.sh
 mkdir -p out
-export CGO_ENABLED=0 # as in a root folder, which has no C compiler: what was built is used again
-# Only the tests that need the real peers: `make test` has run the others of these packages.
-names=$(for folder in $found; do grep -l '^//go:build integration' "$folder"/*_test.go; done |
-	xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' | sed 's/^func //; /^TestMain$/d' | sort -u | paste -sd '|')
-run() { # how many packages at a time, then the packages
-	at_a_time=$1
-	shift
-	[ $# -eq 0 ] || "${GO:-go}" test -vet=off -tags integration -count=1 -p "$at_a_time" -timeout 60m -run "^(${TESTS:-$names})\$" "$@"
-}
-# Most of the time all of them wait: for a program, a device, a lease that ends. Two at a time leave each what it needs.
-# shellcheck disable=SC2046 # the lists are meant to be split
-run "${AT_A_TIME:-2}" $(echo "$found" | grep -v '^\./test/')
-# shellcheck disable=SC2046
-run "${AT_A_TIME:-2}" $(echo "$found" | grep '^\./test/')
+QUORATE_PROGRAMS=$(mktemp -d -p /tmp quorate-programs.XXXXXX) # root folders see /tmp
+export QUORATE_PROGRAMS
+trap 'rm -rf "$QUORATE_PROGRAMS"' EXIT
+for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare "$peers"; done &
+
+# Once for all parts, and before them: compilers would take the processors from laboratories that run.
+"$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness ./test/cmd/...
+# shellcheck disable=SC2046 # the list is meant to be split
+"$go" list -export -test -tags integration $(echo "$list" | cut -d' ' -f2 | sort -u) >/dev/null
+printf '%5d s  to install and compile\n' $(($(date +%s) - began)) >"$QUORATE_PROGRAMS/times"
+
+failed=0
+echo "$list" | xargs -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
+wait
+echo "== $suite took $(($(date +%s) - began)) s"
+sort -rn "$QUORATE_PROGRAMS/times"
+exit $failed
