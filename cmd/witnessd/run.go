@@ -62,7 +62,7 @@ func (p *parts) workers() []worker {
 	timing := probe.Timing(cfg.Probe)
 	healthy := supervise.Health(node.Healthy, p.api)
 	all := append(p.servers,
-		// Deciding and fencing.
+		// Deciding and fencing; the zones are rows of the loop.
 		(&leader.Loop{Node: node, Executor: p.fencer, Rows: p.leaderRows(), Log: log}).Run,
 		p.checker.Run,
 
@@ -70,8 +70,6 @@ func (p *parts) workers() []worker {
 		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: timing}).Run,
 		(&probe.Writes{Node: node, Log: log, Timing: timing, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
-
-		// Zones.
 
 		// Trust.
 		p.gate.Run,
