@@ -53,6 +53,7 @@ var tools = []string{
 var uses = map[string][]string{
 	"witness":                 nil,
 	"witness/host/fence":      {"fencing"},
+	"witness/sim":             {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry"},
 	"witness/zone":            {"dnsfailover"},
 	"witness/drift":           {"image/update", "hw"},
 	"witness/httpapi":         {"witness/manifest", "witness/cluster/report", "witness/drift", "hw"},

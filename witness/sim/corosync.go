@@ -15,7 +15,6 @@ const (
 	qHeartbeat = 2 * time.Second
 	qContact   = 4*electionTimeout + time.Second
 	qReport    = time.Second
-	qTick      = 200 * time.Millisecond
 	qAnswer    = 10 * time.Second
 	qPropose   = 3 * time.Second
 )

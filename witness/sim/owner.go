@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync/expiry"
 	"quorate/witness/cluster/corosync/vote"
 )
 
@@ -19,15 +20,8 @@ type owner struct {
 	queue     []*submitted
 	busy      bool
 
-	heard map[string]heardOf // on the leader: by witness
-	armed time.Duration
-	since map[witness.QnetdRef]time.Duration
-	ticks int
-}
-
-type heardOf struct {
-	boot uint64
-	at   time.Duration
+	watch expiry.Watch    // on the leader
+	heard map[string]bool // witnesses that have reported in its term
 }
 
 type submitted struct {
@@ -42,7 +36,7 @@ func (n *node) startOwner() {
 		return
 	}
 	n.w.bootSeq++
-	n.own = &owner{boot: n.w.bootSeq}
+	n.own = &owner{boot: n.w.bootSeq, watch: expiry.Watch{Contact: qContact}}
 	n.reportLater()
 	n.gateLater()
 	n.reconcileConnsLater()
@@ -76,7 +70,8 @@ func (n *node) report() {
 			if !l.ready || l.term != term || !l.hasQuorum() {
 				return
 			}
-			l.own.heard[n.name] = heardOf{boot, at}
+			l.own.heard[n.name] = true
+			l.own.watch.Heard(n.name, boot, qContact, instant(at))
 			w.send(l.place(), n.place(), &n.actor, func() {
 				if n.own == o && sent > o.contact {
 					o.contact, o.met = sent, true
@@ -290,81 +285,45 @@ func (n *node) hasConn(number uint64) bool {
 	return slices.ContainsFunc(n.own.queue, func(s *submitted) bool { return s.c.number == number }) || n.own.busy
 }
 
-// armConns begins the watch of a new leader: everybody gets the full time.
+// armConns begins the watch of a new leader.
 func (n *node) armConns() {
-	if n.own == nil {
-		return
+	if n.own != nil {
+		n.own.heard = map[string]bool{}
+		n.own.watch.Turn(n.term, instant(n.w.now))
+		n.watchConnsLater(n.term)
 	}
-	o := n.own
-	o.heard, o.since = map[string]heardOf{}, map[witness.QnetdRef]time.Duration{}
-	o.armed = n.w.now
-	if n.w.opt.Break.InheritSessions {
-		o.armed -= time.Hour
-	}
-	o.ticks++
-	n.watchConnsLater(o.ticks)
 }
 
-func (n *node) watchConnsLater(ticks int) {
-	due := n.w.now + qTick
-	n.w.after(qTick, &n.actor, func() {
-		if n.ready && n.own != nil && n.own.ticks == ticks {
-			n.watchConns(due)
-			n.watchConnsLater(ticks)
+func (n *node) watchConnsLater(term uint64) {
+	n.w.after(expiry.Tick, &n.actor, func() {
+		if n.ready && n.term == term {
+			n.watchConns()
+			n.watchConnsLater(term)
 		}
 	})
 }
 
 // watchConns ends what has expired.
-func (n *node) watchConns(due time.Duration) {
+func (n *node) watchConns() {
 	w, o := n.w, n.own
-	if w.now-due > time.Second && !w.opt.Break.IgnorePauses {
-		o.armed, o.since = w.now, map[witness.QnetdRef]time.Duration{}
-		return
+	if !w.opt.Break.IgnorePauses {
+		o.watch.Turn(n.term, instant(w.now))
 	}
-	kept := map[witness.QnetdRef]time.Duration{}
-	cmd := witness.QnetdExpire{Term: n.term}
-	for _, c := range w.quorums {
-		for i := range witness.QuorumOf(n.st.Cluster(c.name)).Nodes {
-			q := &witness.QuorumOf(n.st.Cluster(c.name)).Nodes[i]
-			ref := witness.QnetdRef{Cluster: c.name, Node: q.ID}
-			at, limit := w.now, time.Duration(0)
-			switch {
-			case q.Session != nil:
-				ref.Index, at = q.Session.Index, o.armed
-				if h := o.heard[q.Session.Owner]; h.boot == q.Session.Boot && h.at > at {
-					at = h.at
-				}
-				limit = witness.SessionLimit(q.Session.Heartbeat, qContact)
-				if w.opt.Break.OwnerEarly {
-					limit = qContact
-				}
-			case q.Gone != nil && !q.Gone.Sticky:
-				ref.Index, limit = q.Gone.Index, q.Gone.Void()
-				if q.Gone.Stale() {
-					limit += qContact
-				}
-				if w.opt.Break.VoidEarly {
-					limit = 0
-				}
-			default:
-				continue
-			}
-			since, ok := o.since[ref]
-			if !ok {
-				since = w.now
-			}
-			kept[ref] = since
-			if q.Session == nil || since > at && !w.opt.Break.InheritSessions {
-				at = since
-			}
-			if w.now-at > limit {
-				cmd.Items = append(cmd.Items, ref)
-			}
+	waits := o.watch.Waits(n.st, instant(w.now))
+	for i := range waits {
+		switch wait := &waits[i]; {
+		case wait.Owner == "" && w.opt.Break.VoidEarly:
+			wait.Limit = 0
+		case wait.Owner != "" && w.opt.Break.OwnerEarly:
+			wait.Limit = qContact
+		case wait.Owner != "" && w.opt.Break.InheritSessions && !o.heard[wait.Owner]:
+			wait.Age = time.Hour
 		}
 	}
-	o.since = kept
-	if len(cmd.Items) > 0 {
+	if cmd := expiry.Due(waits, n.term); cmd != nil {
+		n.propose(cmd, nil)
+	}
+	if cmd := o.watch.Alert(n.st, instant(w.now)); cmd != nil {
 		n.propose(cmd, nil)
 	}
 }

@@ -19,6 +19,9 @@ type event struct {
 	fn   func()
 }
 
+// instant is a moment of the simulation for those who count in time.Time.
+func instant(at time.Duration) time.Time { return time.Unix(0, int64(at)) }
+
 // after schedules fn in the life of an actor as it is now.
 func (w *world) after(d time.Duration, who *actor, fn func()) {
 	w.seq++

@@ -109,6 +109,6 @@ func (s *Server) Alive(ctx context.Context, from string, req []byte) ([]byte, er
 	if err := s.Node.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
-	s.keeper.heard(from, r, now)
+	s.keeper.Heard(from, r.Boot, r.Contact, now)
 	return []byte("{}"), nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster/corosync/expiry"
 	"quorate/witness/cluster/corosync/vote"
 )
 
@@ -42,7 +43,7 @@ func newVigil(t *testing.T) *vigil {
 		}
 		v.propose(witness.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops})
 	}
-	v.k = &keeper{node: n, log: slog.New(slog.DiscardHandler), contact: 5 * time.Second}
+	v.k = &keeper{node: n, log: slog.New(slog.DiscardHandler), Watch: expiry.Watch{Contact: 5 * time.Second}}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); _ = v.k.run(ctx) }()
@@ -64,7 +65,7 @@ func (v *vigil) node(id uint32) *witness.QuorumNode {
 // report has the owner of a node report every second for a while.
 func (v *vigil) report(node uint32, boot uint64, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end) && v.ctx.Err() == nil; time.Sleep(time.Second) {
-		v.k.heard(owner(node), aliveReport{Boot: boot, Contact: 5 * time.Second}, time.Now())
+		v.k.Heard(owner(node), boot, 5*time.Second, time.Now())
 	}
 }
 

@@ -1,0 +1,175 @@
+// Package expiry is the leader's watch over the sessions of the quorum device: it says which have to end
+// because their witness has been silent for too long, and when the ACK of one that has ended counts no more.
+//
+// It reads no clock and proposes nothing: qnetd's keeper does both, and so does the simulator. The limits
+// themselves are rules of the state machine. Start at [Watch.Turn].
+package expiry
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster/corosync"
+)
+
+const (
+	Tick       = 200 * time.Millisecond // between two looks
+	pause      = time.Second            // a gap between two looks that is a pause
+	maxItems   = 512                    // of one entry
+	alertEvery = time.Second            // how often a missing vote is looked for
+	alertAfter = 30 * time.Second       // how long it is missing before that is an alert
+)
+
+// Watch counts by the monotonic clock of one process. Heard may be called at any time; all else is for one goroutine.
+type Watch struct {
+	Contact time.Duration // for how long an owner that has not said so answers echoes after a report
+
+	mu     sync.Mutex
+	owners map[owner]report
+
+	term   uint64 // of the last turn
+	last   time.Time
+	since  map[witness.QnetdRef]time.Time // when a session, or the end of one, was seen first
+	silent map[string]time.Time           // cluster → since when its device gives no full vote
+	looked time.Time                      // for a missing vote
+}
+
+// owner is one run of a witness's process.
+type owner struct {
+	name string
+	boot uint64
+}
+
+type report struct {
+	at      time.Time
+	contact time.Duration
+}
+
+// Heard notes that an owner lived when its report came, and for how long it answers echoes after it.
+func (w *Watch) Heard(from string, boot uint64, contact time.Duration, at time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.owners == nil {
+		w.owners = map[owner]report{}
+	}
+	maps.DeleteFunc(w.owners, func(o owner, r report) bool { // a former run of it reports no more
+		return o.name == from && o.boot != boot && at.Sub(r.at) > 10*time.Minute
+	})
+	w.owners[owner{from, boot}] = report{at, max(contact, 0)}
+}
+
+func (w *Watch) lastReport(s *witness.QuorumSession) report {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if r, ok := w.owners[owner{s.Owner, s.Boot}]; ok {
+		return r
+	}
+	return report{contact: w.Contact}
+}
+
+// Turn is called at each Tick, before Waits, with the term in which this witness leads, or 0. A new
+// leader, or one that was paused, has heard nothing for a while, so it gives everybody the full time.
+func (w *Watch) Turn(term uint64, now time.Time) {
+	if term != w.term || now.Sub(w.last) > pause {
+		w.since, w.silent = nil, nil
+	}
+	w.term, w.last = term, now
+}
+
+// Wait is a session, or the ACK of one that has ended. It expires when its age is beyond its limit.
+type Wait struct {
+	Ref        witness.QnetdRef
+	Owner      string // of the session; "" if that has ended
+	Age, Limit time.Duration
+}
+
+// Waits returns all that can expire.
+func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
+	kept := map[witness.QnetdRef]time.Time{}
+	for name, c := range s.Clusters() {
+		q := corosync.Of(c)
+		if q == nil {
+			continue
+		}
+		for i := range q.Nodes {
+			n := &q.Nodes[i]
+			wait := Wait{Ref: witness.QnetdRef{Cluster: name, Node: n.ID}}
+			var heard report
+			switch {
+			case n.Session != nil:
+				heard = w.lastReport(n.Session)
+				wait.Ref.Index, wait.Owner = n.Session.Index, n.Session.Owner
+				wait.Limit = witness.SessionLimit(n.Session.Heartbeat, heard.contact)
+			case n.Gone != nil && !n.Gone.Sticky:
+				wait.Ref.Index, wait.Limit = n.Gone.Index, n.Gone.Void()
+				if n.Gone.Stale() {
+					wait.Limit += w.Contact
+				}
+			default:
+				continue
+			}
+			since, ok := w.since[wait.Ref]
+			if !ok {
+				since = now
+			}
+			kept[wait.Ref] = since
+			wait.Age = min(now.Sub(since), now.Sub(heard.at)) // a report of before it was there says nothing of it
+			out = append(out, wait)
+		}
+	}
+	w.since = kept
+	return out
+}
+
+// Due returns the entry that ends what has expired, or nil. Only the leader of this term may commit it.
+func Due(waits []Wait, term uint64) witness.Command {
+	cmd := witness.QnetdExpire{Term: term}
+	for _, wait := range waits {
+		if wait.Age > wait.Limit && len(cmd.Items) < maxItems {
+			cmd.Items = append(cmd.Items, wait.Ref)
+		}
+	}
+	if len(cmd.Items) == 0 {
+		return nil
+	}
+	return cmd
+}
+
+// Alert returns the entry, or nil, that makes it an alert when a declared cluster has no full vote of its
+// quorum device for a while: nobody else would notice.
+func (w *Watch) Alert(s *witness.State, now time.Time) witness.Command {
+	if now.Sub(w.looked) < alertEvery {
+		return nil
+	}
+	w.looked = now
+	var items []witness.QnetdVoting
+	silent := map[string]time.Time{}
+	for name, c := range s.Clusters() {
+		q := corosync.Of(c)
+		if q == nil {
+			continue
+		}
+		why := corosync.NotVoting(&s.Registry, c)
+		if why == "" {
+			if q.NotVoting != "" {
+				items = append(items, witness.QnetdVoting{Cluster: name})
+			}
+			continue
+		}
+		since, ok := w.silent[name]
+		if !ok {
+			since = now
+		}
+		silent[name] = since
+		if q.NotVoting != why && now.Sub(since) > alertAfter {
+			items = append(items, witness.QnetdVoting{Cluster: name, Why: why})
+		}
+	}
+	w.silent = silent
+	if len(items) == 0 {
+		return nil
+	}
+	return witness.QnetdAlert{Items: items[:min(len(items), maxItems)]}
+}
