@@ -7,78 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"quorate/witness"
 )
-
-// apply makes the state after one more entry of term 1.
-func apply(t *testing.T, s *witness.State, c witness.Command) *witness.State {
-	t.Helper()
-	s, res, _ := s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: c})
-	if res.Err != nil {
-		t.Fatal(res.Err)
-	}
-	return s
-}
-
-func TestLessorMarks(t *testing.T) {
-	t0 := time.Now()
-	at := func(sec float64) time.Time { return t0.Add(time.Duration(sec * float64(time.Second))) }
-	s := stateWith(t, 1, 2)
-	l := newLessor(time.Second)
-	l.promote(t0, s)
-	l.renew(at(3), s, 2)
-	if got := l.unrenewed(at(3.7), s); len(got) != 0 {
-		t.Fatalf("marks %v before 3/8 of the TTL", got)
-	}
-	rests := l.unrenewed(at(4), s)
-	if len(rests) != 1 || rests[0].ID != 1 || rests[0].Rest != 6000 {
-		t.Fatalf("marks %v; want lease 1 with 6 s, without the margin", rests)
-	}
-	if got := l.renew(at(4), s, 1); got.wait == nil {
-		t.Fatalf("renewed while the mark is being written: %+v", got)
-	}
-	if got := l.unrenewed(at(5.9), s); len(got) != 0 {
-		t.Fatalf("two marks of one lease under way: %v", got)
-	}
-	s = apply(t, s, witness.LeaseCheckpoint{Rests: rests, Term: 1})
-	l.settleMarks(rests)
-
-	// Another leader counts from the mark; without it, from the full time.
-	other := newLessor(time.Second)
-	other.promote(at(5), s)
-	if left, _, _ := other.info(at(5), s, 1); left != 7020*time.Millisecond {
-		t.Errorf("the next leader gives %s, want the 6 s that were left, a margin of 1 s and 20 ms of drift", left)
-	}
-	if left, _, _ := other.info(at(5), s, 2); left != 11*time.Second {
-		t.Errorf("the next leader gives %s to a lease without a mark", left)
-	}
-	if got := other.renew(at(6), s, 1); got.unmark == nil || got.ttl != 0 {
-		t.Errorf("the next leader answers a renewal before it takes the mark back: %+v", got)
-	}
-
-	// Here the renewal must take the mark back, too; and a mark that was written
-	// meanwhile is another one.
-	got := l.renew(at(6), s, 1)
-	if got.unmark == nil || got.ttl != 0 {
-		t.Fatalf("renewal of a marked lease: %+v", got)
-	}
-	later := l.unrenewed(at(9.8), s)
-	l.settleMarks(later)
-	l.unmarked([]unmark{*got.unmark})
-	if got = l.renew(at(9.9), s, 1); got.unmark == nil {
-		t.Fatalf("the later mark was forgotten: %+v", got)
-	}
-	l.unmarked([]unmark{*got.unmark})
-	if got = l.renew(at(9.9), s, 1); got.ttl != 10 {
-		t.Errorf("renewal after the mark was taken back: %+v", got)
-	}
-	// A pause gives the full time in spite of a mark.
-	other.resume(at(50), s)
-	if left, _, _ := other.info(at(50), s, 1); left != 11*time.Second {
-		t.Errorf("%s left after a pause", left)
-	}
-}
 
 // Leaders that change every half TTL must not postpone the end of a lease for
 // ever. A change costs what was not marked yet: 3/8 of the TTL at the first one,

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/raft/lease"
 )
 
 // leadership is one term in which this node leads. All that only a leader has,
@@ -22,7 +23,7 @@ type leadership struct {
 
 	began time.Time // when it took office
 
-	lease *lessor // deadlines; never taken over from another leadership
+	lease *lease.Lessor // deadlines; never taken over from another leadership
 
 	unmarker unmarker
 
@@ -126,7 +127,7 @@ func (n *Node) followLeadership(ctx context.Context, r *raft.Raft) {
 func (n *Node) beginLeadership(parent context.Context, r *raft.Raft) (end func()) {
 	ctx, cancel := context.WithCancel(parent)
 	l := &leadership{term: r.CurrentTerm(), ctx: ctx, ready: make(chan struct{}), work: make(chan func())}
-	l.lease = newLessor(n.opts.ElectionTimeout)
+	l.lease = lease.New(n.opts.ElectionTimeout)
 	for range workers {
 		n.background.start(l.serveWork) // refused in a shutdown, when nobody needs them
 	}
@@ -136,7 +137,7 @@ func (n *Node) beginLeadership(parent context.Context, r *raft.Raft) (end func()
 		n.lead.CompareAndSwap(l, nil)
 		cancel()
 		<-done
-		l.lease.close()
+		l.lease.Close()
 	}
 }
 
@@ -177,7 +178,7 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 		}
 	}
 	l.began = time.Now()
-	l.lease.promote(l.began, n.State())
+	l.lease.Promote(l.began, n.State())
 	close(l.ready)
 	n.opts.Log.Info("this witness leads", "term", l.term, "index", n.State().Index)
 	n.keepLeases(l, r)

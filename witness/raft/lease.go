@@ -10,13 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/raft/lease"
 )
 
 // keepLeases ends leases whose deadline has passed, until the leadership ends.
 // The loop watches itself: if it was not run for some ticks, neither were the
 // renewals, so every lease gets its full time again, as after an election.
 func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
-	tick := time.NewTicker(leaseTick)
+	tick := time.NewTicker(lease.Tick)
 	defer tick.Stop()
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -32,7 +33,7 @@ func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 		if pause := gap.paused(now); pause > 0 {
 			n.metrics.pauses.Inc()
 			n.opts.Log.Warn("this witness was paused; all leases start anew", "pause", pause)
-			l.lease.resume(now, n.State())
+			l.lease.Resume(now, n.State())
 			continue
 		}
 		n.keepContact(l)
@@ -41,8 +42,8 @@ func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 		default:
 			continue
 		}
-		ids, epochs := l.lease.due(now, n.State())
-		rests := l.lease.unrenewed(now, n.State())
+		ids, epochs := l.lease.Due(now, n.State())
+		rests := l.lease.Unrenewed(now, n.State())
 		if len(ids)+len(rests) == 0 {
 			<-busy
 			continue
@@ -77,7 +78,7 @@ func (g *gapWatch) paused(now time.Time) time.Duration {
 }
 
 // longestGap is the longest time between two ticks that is not a pause.
-func (n *Node) longestGap() time.Duration { return max(3*leaseTick, n.opts.HeartbeatTimeout) }
+func (n *Node) longestGap() time.Duration { return max(3*lease.Tick, n.opts.HeartbeatTimeout) }
 
 // keepContact has leadership proven often enough for [Node.Contact].
 func (n *Node) keepContact(l *leadership) {
@@ -91,7 +92,7 @@ func (n *Node) keepContact(l *leadership) {
 // carries the term, and Apply ignores it under any other: only the leader that
 // watched the deadline may act on it. It is never forwarded.
 func (n *Node) expire(l *leadership, r *raft.Raft, end witness.LeaseExpire, seen time.Time) {
-	defer l.lease.settle(end.IDs)
+	defer l.lease.Settle(end.IDs)
 	ctx, cancel := context.WithTimeout(l.ctx, requestTime)
 	defer cancel()
 	if _, err := n.verify(ctx, l); err != nil {
@@ -131,23 +132,23 @@ func (n *Node) renew(ctx context.Context, l *leadership, id int64) (int64, error
 			// since, and its deadlines cover one election timeout, not more.
 			continue
 		}
-		got := l.lease.renew(now, n.State(), id)
-		if got.unmark != nil {
+		got := l.lease.Renew(now, n.State(), id)
+		if got.Unmark != nil {
 			// The next leader would count from the mark. Once that is committed, prove
 			// leadership again: the entry may have taken a while.
-			if err := n.unmark(ctx, l, *got.unmark); err != nil {
+			if err := n.unmark(ctx, l, *got.Unmark); err != nil {
 				return 0, err
 			}
 			continue
 		}
-		if got.wait == nil {
+		if got.Wait == nil {
 			if l.ctx.Err() != nil {
 				return 0, errNotLeading
 			}
-			return got.ttl, nil
+			return got.TTL, nil
 		}
 		select {
-		case <-got.wait:
+		case <-got.Wait:
 		case <-ctx.Done():
 			return 0, errNotLeading
 		}
@@ -162,7 +163,7 @@ func (n *Node) LeaseInfo(id int64) (remaining, sinceRenewal time.Duration, ok bo
 	if l == nil || !l.isReady() {
 		return 0, 0, false
 	}
-	return l.lease.info(time.Now(), n.State(), id)
+	return l.lease.Info(time.Now(), n.State(), id)
 }
 
 // leaseTime is the answer to TimeToLive between nodes.
@@ -188,12 +189,12 @@ func (n *Node) timeToLive(ctx context.Context, l *leadership, id int64) (leaseTi
 		return leaseTime{}, err
 	}
 	s := n.State()
-	left, _, ok := l.lease.info(time.Now(), s, id)
+	left, _, ok := l.lease.Info(time.Now(), s, id)
 	if !ok {
 		return leaseTime{Remaining: -1}, nil
 	}
-	lease, _ := s.KV.Lease(id)
-	return leaseTime{Remaining: int64((left + time.Second - 1) / time.Second), Granted: lease.TTL}, nil
+	granted, _ := s.KV.Lease(id)
+	return leaseTime{Remaining: int64((left + time.Second - 1) / time.Second), Granted: granted.TTL}, nil
 }
 
 // leaseFloor is the shortest TTL in seconds: a lease must outlive an election.

@@ -12,14 +12,17 @@ import (
 	"quorate/witness"
 )
 
-func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
-	s, l, now := witness.New(), newLessor(time.Second), time.Now()
-	for id := range int64(1000) {
-		s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: witness.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)}})
+func TestPauseIsNoticed(t *testing.T) {
+	t0 := time.Now()
+	gap := gapWatch{last: t0, longest: 600 * time.Millisecond}
+	if gap.paused(t0.Add(600*time.Millisecond)) != 0 {
+		t.Error("a tick in time counts as a pause")
 	}
-	l.due(now, s)
-	if early, late := l.agenda.Due(now.Add(10*time.Second)), l.agenda.Due(now.Add(30*time.Second)); len(early) != 0 || len(late) != 1 {
-		t.Errorf("%d leases would be looked at within 10 s, %d within 30", len(early), len(late))
+	if gap.paused(t0.Add(40*time.Second)) == 0 {
+		t.Fatal("a pause of 40 s was not noticed")
+	}
+	if gap.paused(t0.Add(40*time.Second+200*time.Millisecond)) != 0 {
+		t.Error("the tick after a pause counts as a pause")
 	}
 }
 

@@ -248,7 +248,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 		if err := l.beginGrant(ctx, g.ID); err != nil {
 			return none, err
 		}
-		done = func() { l.lease.grantEnd(g.ID) }
+		done = func() { l.lease.GrantEnd(g.ID) }
 	}
 	f, err := n.queue(ctx, l, r, cmd)
 	if err != nil {
@@ -304,7 +304,7 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd witne
 // beginGrant waits while a lease of the same id is being ended.
 func (l *leadership) beginGrant(ctx context.Context, id int64) error {
 	for {
-		wait := l.lease.grantBegin(id)
+		wait := l.lease.GrantBegin(id)
 		if wait == nil {
 			return nil
 		}

@@ -74,8 +74,8 @@ func (w *world) checkExpiry(prev *witness.State, e *entry, cmd witness.LeaseExpi
 		}
 		key := lifeOfLease{id, lease.Epoch}
 		w.expired[key] = true
-		if at, ok := w.acked[key]; ok && w.now < at+ttlOf(lease) {
-			w.violation("lease %d ends %s early", id, at+ttlOf(lease)-w.now)
+		if at, ok := w.acked[key]; ok && w.now < at+time.Duration(lease.TTL)*time.Second {
+			w.violation("lease %d ends %s early", id, at+time.Duration(lease.TTL)*time.Second-w.now)
 		}
 	}
 }

@@ -41,7 +41,7 @@ type node struct {
 	base        witness.Time
 	baseAt      time.Duration
 
-	keeper
+	leases
 	reconciler
 	prober
 	own *owner // nil without corosync clusters, and while it is down
@@ -162,7 +162,7 @@ func newer(a, b []*entry) bool {
 func (n *node) becomeReady() {
 	n.ready = true
 	n.base, n.baseAt = n.st.Now, n.w.now
-	n.armAll(true)
+	n.armLeases()
 	n.armConns()
 	n.wakeReconcile(0)
 }
@@ -174,7 +174,7 @@ func (n *node) stepDown(term uint64) {
 	}
 	n.leads, n.ready, n.pending = false, false, nil
 	n.replicating, n.planning = false, false
-	n.timers = nil
+	n.lessor = nil
 }
 
 // clock is the cluster time that a ready leader stamps.
@@ -302,7 +302,7 @@ func (n *node) applySelf(e *entry) {
 func (n *node) noticed() {
 	n.lookConns()
 	if n.ready {
-		n.keepLater()
+		n.keepLeases()
 	}
 	if n.ready || len(n.running) > 0 || witness.Busy(n.st) {
 		n.wakeReconcile(n.w.delay())

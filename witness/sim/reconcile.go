@@ -74,11 +74,11 @@ func (n *node) watchRenewals() {
 		if st == nil || st.Holder == "" || st.Guard != nil || st.Spec.Fast == "" || st.Spec.Fast == witness.FastOff {
 			continue
 		}
-		t := n.timers[st.HolderLease]
-		if t == nil {
+		_, since, ok := n.lessor.Info(n.leaseClock(), n.st, st.HolderLease)
+		if !ok {
 			continue
 		}
-		if late := n.w.now-t.renewed > loopWait+loopWait/2; late != (st.Overdue != nil) {
+		if late := since > loopWait+loopWait/2; late != (st.Overdue != nil) {
 			items = append(items, witness.Observation{Cluster: c.name, Kind: witness.SignalRenewal, Down: late})
 		}
 	}

@@ -1,4 +1,9 @@
-package raft
+// Package lease keeps the deadlines of leases for one leadership: when a lease is due to end, what a
+// renewal may be answered, and when to write down how long a lease has left.
+//
+// It reads no clock, proves no leadership and proposes nothing: package raft does, and so does the
+// simulator. Start at [Lessor.Promote], [Lessor.Renew] and [Lessor.Due].
+package lease
 
 import (
 	"math"
@@ -11,8 +16,8 @@ import (
 	"quorate/witness/kv"
 )
 
-// leaseTick is how often deadlines are looked at.
-const leaseTick = 200 * time.Millisecond
+// Tick is how often deadlines are looked at.
+const Tick = 200 * time.Millisecond
 
 // maxExpire bounds the leases that one entry ends.
 const maxExpire = 512
@@ -26,7 +31,7 @@ type timer struct {
 	renewed  time.Time
 	expiring chan struct{} // not nil while its end is being committed; closed with the outcome
 
-	mark    time.Time     // when to write down what is left; see checkpoint.go
+	mark    time.Time     // when to write down what is left; see marks.go
 	marked  bool          // the log may hold such a mark: take it back before an answer to a renewal
 	marks   int           // how many were written: taking one back says nothing of a later one
 	marking chan struct{} // not nil while one is being committed; closed with the outcome
@@ -35,9 +40,9 @@ type timer struct {
 // busy says that an entry about this lease is under way.
 func (t *timer) busy() bool { return t.expiring != nil || t.marking != nil }
 
-// lessor holds the deadlines of one leadership, by the monotonic clock of this
+// Lessor holds the deadlines of one leadership, by the monotonic clock of this
 // process. A lease that it has not seen before gets its full time from now.
-type lessor struct {
+type Lessor struct {
 	election time.Duration
 
 	mu       sync.Mutex
@@ -48,24 +53,25 @@ type lessor struct {
 	agenda   agenda.Agenda[int64] // never later than a deadline or a mark; renewals leave it alone
 }
 
-func newLessor(election time.Duration) *lessor {
-	return &lessor{seen: kv.New(), election: election, timers: map[int64]*timer{}, granting: map[int64]int{}}
+// New returns the lessor of a leadership; election is the election timeout of all witnesses.
+func New(election time.Duration) *Lessor {
+	return &Lessor{seen: kv.New(), election: election, timers: map[int64]*timer{}, granting: map[int64]int{}}
 }
 
-// promote gives every lease the time that it has left according to the log, or
+// Promote gives every lease the time that it has left according to the log, or
 // else its full time, and an election timeout: the margin covers renewals that
 // the previous leader answered until this one was elected.
-func (l *lessor) promote(now time.Time, s *witness.State) {
+func (l *Lessor) Promote(now time.Time, s *witness.State) {
 	l.arm(now, s, true)
 }
 
-// resume gives every lease its full time after a pause of this process, in which
+// Resume gives every lease its full time after a pause of this process, in which
 // renewals were not served; its clients may have been paused as well.
-func (l *lessor) resume(now time.Time, s *witness.State) {
+func (l *Lessor) Resume(now time.Time, s *witness.State) {
 	l.arm(now, s, false)
 }
 
-func (l *lessor) arm(now time.Time, s *witness.State, marks bool) {
+func (l *Lessor) arm(now time.Time, s *witness.State, marks bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for lease := range s.KV.Leases() {
@@ -89,9 +95,9 @@ func (l *lessor) arm(now time.Time, s *witness.State, marks bool) {
 	}
 }
 
-// due returns the leases whose deadline has passed, with their epochs, and marks
+// Due returns the leases whose deadline has passed, with their epochs, and marks
 // them as expiring.
-func (l *lessor) due(now time.Time, s *witness.State) (ids []int64, epochs []uint64) {
+func (l *Lessor) Due(now time.Time, s *witness.State) (ids []int64, epochs []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, lease := range l.ripe(now, s) {
@@ -107,7 +113,7 @@ func (l *lessor) due(now time.Time, s *witness.State) (ids []int64, epochs []uin
 
 // ripe returns the living leases whose deadline or mark has come, by id. It also meets new leases and forgets those that are
 // gone, and looks at no others. The lock is held.
-func (l *lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
+func (l *Lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
 	for id := range s.KV.ChangedLeases(l.seen) {
 		l.agenda.By(id, now)
 	}
@@ -131,9 +137,17 @@ func (l *lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
 	return out
 }
 
+// Next returns how long it is until Due or Unrenewed may find something among the leases that they have
+// met, or most if that is less.
+func (l *Lessor) Next(now time.Time, most time.Duration) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.agenda.Wait(now, most)
+}
+
 // timerOf returns the timer of a lease of s, made now if it is new; nil if s
 // has no such lease. The lock is held.
-func (l *lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
+func (l *Lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
 	lease, ok := s.KV.Lease(id)
 	if !ok {
 		return nil
@@ -147,8 +161,8 @@ func (l *lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
 	return t
 }
 
-// settle ends the expiring state of ids, whatever came of it.
-func (l *lessor) settle(ids []int64) {
+// Settle ends the expiring state of ids, whatever came of it.
+func (l *Lessor) Settle(ids []int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, id := range ids {
@@ -159,43 +173,43 @@ func (l *lessor) settle(ids []int64) {
 	}
 }
 
-// renewal is what became of the attempt to renew a lease.
-type renewal struct {
-	ttl    int64           // 0: the lease is gone or dead
-	wait   <-chan struct{} // not nil: not renewed yet; try again when it is closed
-	unmark *unmark         // not nil: renewed, but not to be answered before this is committed
+// Renewal is what became of the attempt to renew a lease.
+type Renewal struct {
+	TTL    int64           // 0: the lease is gone or dead
+	Wait   <-chan struct{} // not nil: not renewed yet; try again when it is closed
+	Unmark *Unmark         // not nil: renewed, but not to be answered before this is committed
 }
 
-// renew moves the deadline of a lease. A lease about which an entry is under way
+// Renew moves the deadline of a lease. A lease about which an entry is under way
 // has to wait for its fate: it may be gone then, or be marked.
-func (l *lessor) renew(now time.Time, s *witness.State, id int64) renewal {
+func (l *Lessor) Renew(now time.Time, s *witness.State, id int64) Renewal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.timerOf(now, s, id)
 	switch {
 	case t == nil:
-		return renewal{}
+		return Renewal{}
 	case t.expiring != nil:
-		return renewal{wait: t.expiring}
+		return Renewal{Wait: t.expiring}
 	case t.marking != nil:
-		return renewal{wait: t.marking}
+		return Renewal{Wait: t.marking}
 	}
 	lease, _ := s.KV.Lease(id)
 	if lease.Dead || l.closed {
-		return renewal{}
+		return Renewal{}
 	}
 	t.renewed, t.mark = now, now.Add(eighths(firstMark, lease.TTL))
 	if d := now.Add(seconds(lease.TTL)); d.After(t.deadline) {
 		t.deadline, t.margin = d, 0
 	}
 	if t.marked {
-		return renewal{unmark: &unmark{witness.LeaseRest{ID: id, Epoch: t.epoch}, t.marks}}
+		return Renewal{Unmark: &Unmark{witness.LeaseRest{ID: id, Epoch: t.epoch}, t.marks}}
 	}
-	return renewal{ttl: lease.TTL}
+	return Renewal{TTL: lease.TTL}
 }
 
-// info returns the time left and the time since the last renewal.
-func (l *lessor) info(now time.Time, s *witness.State, id int64) (left, since time.Duration, ok bool) {
+// Info returns the time left and the time since the last renewal.
+func (l *Lessor) Info(now time.Time, s *witness.State, id int64) (left, since time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.timerOf(now, s, id)
@@ -208,10 +222,10 @@ func (l *lessor) info(now time.Time, s *witness.State, id int64) (left, since ti
 	return max(0, t.deadline.Sub(now)), now.Sub(t.renewed), true
 }
 
-// grantBegin keeps a new lease apart from the expiry of an old one that had the
+// GrantBegin keeps a new lease apart from the expiry of an old one that had the
 // same id: an expiry entry behind the grant would end the new lease. It returns
 // a channel to wait on if the id is expiring.
-func (l *lessor) grantBegin(id int64) (wait <-chan struct{}) {
+func (l *Lessor) GrantBegin(id int64) (wait <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if t := l.timers[id]; t != nil && t.expiring != nil {
@@ -221,7 +235,8 @@ func (l *lessor) grantBegin(id int64) (wait <-chan struct{}) {
 	return nil
 }
 
-func (l *lessor) grantEnd(id int64) {
+// GrantEnd follows a GrantBegin that had not to wait, when the fate of the grant is known.
+func (l *Lessor) GrantEnd(id int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.granting[id]--; l.granting[id] == 0 {
@@ -229,8 +244,8 @@ func (l *lessor) grantEnd(id int64) {
 	}
 }
 
-// close wakes whoever waits for an outcome.
-func (l *lessor) close() {
+// Close wakes whoever waits for an outcome.
+func (l *Lessor) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true

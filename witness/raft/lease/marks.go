@@ -1,0 +1,80 @@
+package lease
+
+import (
+	"time"
+
+	"quorate/witness"
+)
+
+// A lease that nobody renews gets marks in the log: how long it has left. A new
+// leader gives it that time instead of its full time again, so that leaders that
+// change often cannot postpone its end for ever.
+//
+// Clients renew at a third of the TTL or earlier, so the first mark comes later
+// than that, at 3/8, and nothing is written while all renew. From then on there
+// is one at every 1/8 of the TTL; all that are due share an entry.
+const (
+	firstMark = 3 // eighths of the TTL after a renewal
+	nextMark  = 1
+	maxMarks  = 1024 // leases in one entry
+)
+
+func eighths(n, ttl int64) time.Duration { return seconds(ttl) / 8 * time.Duration(n) }
+
+// drift covers two clocks that differ by a thousandth each over a whole TTL:
+// the one that measured what is left, and the one that counts it down.
+func drift(ttl int64) time.Duration { return seconds(ttl) / 500 }
+
+// Unrenewed returns what to write about leases that were not renewed for long
+// enough. They cannot be renewed until SettleMarks.
+func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []witness.LeaseRest {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var out []witness.LeaseRest
+	for _, lease := range l.ripe(now, s) {
+		t := l.timerOf(now, s, lease.ID)
+		if t.epoch != lease.Epoch || l.granting[lease.ID] > 0 || now.Before(t.mark) || len(out) >= maxMarks {
+			continue
+		}
+		rest := t.deadline.Add(-t.margin).Sub(now) // the next leader adds its own margin
+		t.mark = now.Add(eighths(nextMark, lease.TTL))
+		ms := max((rest + time.Millisecond - 1).Milliseconds(), 1)
+		if ms >= lease.TTL*1000 {
+			continue // as good as no mark
+		}
+		t.marking, t.marked = make(chan struct{}), true
+		t.marks++
+		out = append(out, witness.LeaseRest{ID: lease.ID, Epoch: lease.Epoch, Rest: ms})
+	}
+	return out
+}
+
+// SettleMarks allows renewals again, whatever came of the entry. They take the
+// mark back first, with an entry that stands behind it in the log.
+func (l *Lessor) SettleMarks(rests []witness.LeaseRest) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range rests {
+		if t := l.timers[r.ID]; t != nil && t.marking != nil {
+			close(t.marking)
+			t.marking = nil
+		}
+	}
+}
+
+// Unmark takes a mark back, and all that were written before it.
+type Unmark struct {
+	witness.LeaseRest
+	marks int
+}
+
+// Unmarked records that marks were taken back.
+func (l *Lessor) Unmarked(backs []Unmark) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, b := range backs {
+		if t := l.timers[b.ID]; t != nil && t.epoch == b.Epoch && t.marks == b.marks {
+			t.marked = false
+		}
+	}
+}
