@@ -42,7 +42,7 @@ type node struct {
 	baseAt      time.Duration
 
 	leases
-	reconciler
+	loop
 	prober
 	own *owner // nil without corosync clusters, and while it is down
 }
@@ -164,7 +164,7 @@ func (n *node) becomeReady() {
 	n.base, n.baseAt = n.st.Now, n.w.now
 	n.armLeases()
 	n.armConns()
-	n.wakeReconcile(0)
+	n.wakeLoop(0)
 }
 
 func (n *node) stepDown(term uint64) {
@@ -173,7 +173,7 @@ func (n *node) stepDown(term uint64) {
 		n.w.trace("%s leads no more", n.name)
 	}
 	n.leads, n.ready, n.pending = false, false, nil
-	n.replicating, n.planning = false, false
+	n.replicating, n.deciding = false, false
 	n.lessor = nil
 }
 
@@ -304,8 +304,8 @@ func (n *node) noticed() {
 	if n.ready {
 		n.keepLeases()
 	}
-	if n.ready || len(n.running) > 0 || witness.Busy(n.st) {
-		n.wakeReconcile(n.w.delay())
+	if n.ready || n.core.Running() > 0 || witness.Busy(n.st) {
+		n.wakeLoop(n.w.delay())
 	}
 }
 
@@ -314,12 +314,12 @@ func (n *node) noticed() {
 func (n *node) crash() {
 	n.stepDown(n.term)
 	n.kill()
-	n.running, n.waking, n.known, n.own = nil, false, -1, nil
+	n.known, n.own = -1, nil
 }
 
 func (n *node) restart() {
 	n.down = false
-	n.running = map[string]bool{}
+	n.startLoop()
 	if n.w.opt.Verify {
 		raw, err := n.st.Marshal()
 		if err != nil {
@@ -332,7 +332,7 @@ func (n *node) restart() {
 		}
 	}
 	n.probeLater()
-	n.wakeReconcile(n.w.delay())
+	n.wakeLoop(n.w.delay())
 	n.watchLater()
 	n.startOwner()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/kv"
 )
 
 // cluster is one PostgreSQL cluster under Patroni.
@@ -37,7 +38,7 @@ func newWorld(seed uint64, opt Options) *world {
 	}
 	for i := range nodes {
 		n := &node{w: w, id: i, name: fmt.Sprintf("w%d", i+1), st: witness.New(), known: -1}
-		n.running = map[string]bool{}
+		n.startLoop()
 		w.nodes = append(w.nodes, n)
 	}
 	if opt.Corosync {
@@ -124,7 +125,11 @@ func (w *world) bootstrap(cfg witness.Config) {
 	if w.opt.Break.NoRoom {
 		level = 1
 	}
-	for _, cmd := range []witness.Command{witness.Bootstrap{ClusterID: 1, Level: level}, witness.Configure{Config: cfg, By: "anna"}} {
+	first := []witness.Command{witness.Bootstrap{ClusterID: 1, Level: level}, witness.Configure{Config: cfg, By: "anna"}}
+	for _, c := range w.clusters { // by which the leader knows when a renewal is late
+		first = append(first, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)})})
+	}
+	for _, cmd := range first {
 		e := &entry{cmd: cmd}
 		for _, n := range w.nodes {
 			n.log = append(n.log, e)

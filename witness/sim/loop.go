@@ -1,0 +1,138 @@
+package sim
+
+import (
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/leader"
+)
+
+// loop is what [leader.Loop] does around its core, with events in place of goroutines: each step can
+// be cut short by a pause or a crash.
+type loop struct {
+	core     *leader.Core
+	waking   bool
+	deciding bool
+}
+
+func (n *node) startLoop() {
+	n.loop = loop{core: &leader.Core{Name: n.name, SinceRenewal: func(id int64) (time.Duration, bool) {
+		_, since, ok := n.lessor.Info(n.leaseClock(), n.st, id)
+		return since, ok
+	}}}
+}
+
+func (n *node) wakeLoop(d time.Duration) {
+	if n.waking {
+		return
+	}
+	n.waking = true
+	n.w.after(d, &n.actor, func() {
+		n.waking = false
+		n.look()
+	})
+}
+
+func (n *node) look() {
+	if n.ready && !n.deciding {
+		n.decide(leader.Round{})
+	}
+	if !n.w.opt.Break.NeverFence {
+		for _, a := range n.core.Start(n.st, n.ready) {
+			n.execute(a)
+		}
+	}
+	if witness.Busy(n.st) && (n.ready || n.core.Running() > 0) {
+		n.wakeLoop(n.w.between(500*time.Millisecond, 1500*time.Millisecond))
+	}
+}
+
+func (n *node) view() witness.View {
+	v := witness.View{State: n.st, Presence: witness.Presence{Now: n.clock(), Alive: []string{n.name}}}
+	for _, m := range n.w.nodes {
+		v.Voters = append(v.Voters, m.name)
+		if m != n && n.w.hears(n, m) {
+			v.Alive = append(v.Alive, m.name)
+		}
+	}
+	return v
+}
+
+// decide proposes the round after last, and goes on when all of it is applied.
+func (n *node) decide(last leader.Round) {
+	round := n.core.Next(n.view(), last)
+	open := len(round.Commands)
+	n.deciding = open > 0
+	for _, cmd := range round.Commands {
+		n.propose(cmd, func(res witness.Result) {
+			round.Taken = round.Taken || res.Err == nil
+			if open--; open == 0 {
+				n.decide(round)
+			}
+		})
+	}
+}
+
+// execute carries out an action of which this witness is the executor.
+func (n *node) execute(a *witness.Action) {
+	if !n.entitled(a) {
+		n.core.Ended(a.ID)
+		return
+	}
+	n.w.checkEntitled(n, a)
+	h := n.w.hostNamed(a.Host)
+	n.w.after(n.w.delay(), &n.actor, func() {
+		switch execute, instead := n.core.Admit(n.st, a); {
+		case instead != nil:
+			n.finish(*instead)
+			return
+		case !execute:
+			n.core.Ended(a.ID)
+			return
+		}
+		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
+		heard := n.heard(h)
+		h.fence(n, a.Kind == witness.ActionFenceOn, func(f witness.Finished) {
+			if n.w.opt.Slips && a.Kind == witness.ActionFenceOff {
+				f = n.believe(h, f, heard)
+			}
+			f.Action, f.Executor = a.ID, n.name
+			n.finish(f)
+		})
+	})
+}
+
+// entitled confirms that this witness may touch a device now.
+func (n *node) entitled(a *witness.Action) bool {
+	switch {
+	case n.w.opt.Break.ExecuteBlindly:
+		return true
+	case a.Executor == "":
+		return n.ready && n.hasQuorum()
+	}
+	l := n.leaderOf()
+	return l != nil && l.ready && l.hasQuorum() && n.applied == l.applied
+}
+
+// finish reports an outcome until the action is pending no more.
+func (n *node) finish(f witness.Finished) {
+	if !leader.Pending(n.st, f.Action) {
+		n.core.Ended(f.Action)
+		return
+	}
+	n.forward(f)
+	n.w.after(n.w.between(500*time.Millisecond, 2*time.Second), &n.actor, func() { n.finish(f) })
+}
+
+// forward proposes a command through whoever leads, once.
+func (n *node) forward(cmd witness.Command) {
+	if n.leads {
+		n.propose(cmd, nil)
+		return
+	}
+	if n.known < 0 {
+		return
+	}
+	l := n.w.nodes[n.known]
+	n.w.send(n.place(), l.place(), &l.actor, func() { l.propose(cmd, nil) })
+}
