@@ -58,7 +58,7 @@ func TestUpdates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	writer := &view.Writer{Node: source}
+	writer := &view.Writer{Node: source.Node}
 	addr := runServer(t, dnsfailover.Config{Source: source, Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}, Write: writer.Write}})
 	lookup := func(name string, typ uint16) string {
 		t.Helper()

@@ -111,8 +111,7 @@ func (w *world) cutLink() {
 func (w *world) isolateNode() {
 	n := w.leaderOrSome()
 	w.trace("fault: %s is cut from the other witnesses", n.name)
-	w.cutAll(n.place(), 0, len(w.nodes), true)
-	w.mendLater(func() { w.cutAll(n.place(), 0, len(w.nodes), false) })
+	w.isolate(n.place(), 0)
 }
 
 func (w *world) isolateHost() {
@@ -122,8 +121,13 @@ func (w *world) isolateHost() {
 		from = 1 + w.rng.IntN(len(w.nodes)-1)
 	}
 	w.trace("fault: %s is cut from the witnesses but the first %d", h.name, from)
-	w.cutAll(h.place, from, len(w.nodes), true)
-	w.mendLater(func() { w.cutAll(h.place, from, len(w.nodes), false) })
+	w.isolate(h.place, from)
+}
+
+// isolate cuts a place from the witnesses for a while, but for so many of them.
+func (w *world) isolate(place, but int) {
+	w.cutAll(place, but, len(w.nodes), true)
+	w.mendLater(func() { w.cutAll(place, but, len(w.nodes), false) })
 }
 
 func (w *world) cutAll(place, from, to int, cut bool) {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"quorate/witness"
@@ -15,11 +16,7 @@ type feed struct {
 
 // fed says whether any power gets to a host.
 func (h *host) fed() bool {
-	on := len(h.feeds) == 0
-	for _, f := range h.feeds {
-		on = on || f.on
-	}
-	return on
+	return len(h.feeds) == 0 || slices.ContainsFunc(h.feeds, func(f *feed) bool { return f.on })
 }
 
 // plugIn is a person at the machine who sees to it that it has power.
@@ -124,25 +121,16 @@ func (n *node) checkPaths(items []witness.Observation) []witness.Observation {
 		if n.w.opt.Slips {
 			items = n.comparePower(h, items)
 		}
-		ready := map[string]bool{"bmc-" + h.name: h.bmc != bmcDead && h.bmc != bmcRefuses && !n.w.net.cutBMC[n.id][h.place] && h.fed()}
-		names := []string{"bmc-" + h.name}
+		paths := n.st.Host(h.name).Paths
+		check := func(device string, mode bmcMode, reached bool) {
+			ready := mode != bmcDead && mode != bmcRefuses && reached
+			if !slices.ContainsFunc(paths, func(p witness.FencePath) bool { return p.Witness == n.name && p.Device == device && p.Ready == ready }) {
+				items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalFence, Device: device, Down: !ready})
+			}
+		}
+		check("bmc-"+h.name, h.bmc, !n.w.net.cutBMC[n.id][h.place] && h.fed())
 		for i, f := range h.feeds {
-			name := pduName(h, i)
-			names = append(names, name)
-			ready[name] = f.mode != bmcDead && f.mode != bmcRefuses && !n.w.net.cutPDU[n.id][h.place]
-		}
-		known := map[string]bool{}
-		if n.st.Config.Host(h.name) != nil {
-			for _, p := range n.st.Host(h.name).Paths {
-				if p.Witness == n.name {
-					known[p.Device] = p.Ready
-				}
-			}
-		}
-		for _, name := range names {
-			if was, reported := known[name]; !reported || was != ready[name] {
-				items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalFence, Device: name, Down: !ready[name]})
-			}
+			check(pduName(h, i), f.mode, !n.w.net.cutPDU[n.id][h.place])
 		}
 	}
 	return items

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -11,7 +12,7 @@ import (
 
 // Options say what a run consists of. The zero value is a usual run.
 type Options struct {
-	Steps  int       // events under faults, before everything is healed; 0 = 1000
+	Steps  int       // events under faults, before everything is healed; 0 = 1000, or 8000 with Corosync
 	Trace  io.Writer // one line per event; nil = none
 	Verify bool      // every witness applies the log itself and all digests are compared, with restores from snapshots; costs time
 	// Corosync simulates a corosync cluster and its quorum device instead of Patroni
@@ -79,9 +80,10 @@ type Report struct {
 
 // Run simulates one schedule. The same seed and options give the same report.
 func Run(seed uint64, opt Options) Report {
-	if opt.Steps == 0 {
-		opt.Steps = 1000
+	if opt.Corosync {
+		opt.Steps = cmp.Or(opt.Steps, 8000) // heartbeats are events, too
 	}
+	opt.Steps = cmp.Or(opt.Steps, 1000)
 	w := newWorld(seed, opt)
 	if opt.Slips {
 		w.makeSlip()

@@ -2,9 +2,9 @@ package sim
 
 import (
 	"bytes"
-	"cmp"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"reflect"
 	"slices"
@@ -19,54 +19,51 @@ var (
 	trace     = flag.Bool("trace", false, "with -seed: print one line for each event")
 )
 
-// TestSimulate runs a small campaign; `go run ./witness/sim/simulate` runs a
-// large one. Every fourth schedule has each witness apply the log itself.
-func TestSimulate(t *testing.T) {
-	first, n := uint64(1), *schedules
-	if *seed != 0 {
-		first, n = *seed, 1
-	}
-	var sum Summary
-	for s := first; s < first+uint64(n); s++ {
-		opt := Options{Steps: *steps, Verify: s%4 == 0}
-		if *seed != 0 && *trace {
-			opt.Trace = os.Stdout
+// chosen returns the seeds from 1 to n, or the one of -seed, and where a trace goes.
+func chosen(n int) (seeds []uint64, to io.Writer) {
+	if *seed == 0 {
+		for s := range uint64(n) {
+			seeds = append(seeds, s+1)
 		}
+		return seeds, nil
+	}
+	if *trace {
+		to = os.Stdout
+	}
+	return []uint64{*seed}, to
+}
+
+// campaign runs n schedules. In one of so many as verify says, each witness applies the log itself.
+func campaign(t *testing.T, n int, verify uint64, opt Options, enough func(Summary) bool) {
+	var sum Summary
+	seeds, to := chosen(n)
+	for _, s := range seeds {
+		opt.Verify, opt.Trace = s%verify == 0, to
 		r := Run(s, opt)
 		sum.Add(r)
 		if len(r.Violations) > 0 {
-			t.Errorf("%v\nreplay: go test ./witness/sim -run TestSimulate -v -args -seed %d -steps %d -trace", r.Violations, s, *steps)
+			t.Errorf("%v\nreplay: go test ./witness/sim -run '%s$' -v -args -seed %d -steps %d -trace", r.Violations, t.Name(), s, *steps)
 		}
 	}
 	t.Log(sum)
-	if *seed == 0 && (sum.Grants < n || sum.Fences < n/4 || sum.Elections < n || sum.Held == 0 || sum.ByFeeds == 0 || sum.Orders == 0 || sum.Reboots == 0) {
+	if *seed == 0 && !enough(sum) {
 		t.Errorf("too little happens in these schedules to prove anything: %s", sum)
 	}
+}
+
+// TestSimulate runs a small campaign; `go run ./witness/sim/simulate` runs a large one.
+func TestSimulate(t *testing.T) {
+	n := *schedules
+	campaign(t, n, 4, Options{Steps: *steps}, func(sum Summary) bool {
+		return sum.Grants >= n && sum.Fences >= n/4 && sum.Elections >= n && min(sum.Held, sum.ByFeeds, sum.Orders, sum.Reboots) > 0
+	})
 }
 
 // TestSimulateCorosync plays the quorum device: clients, witnesses that own their
 // sessions, leaders that watch the owners.
 func TestSimulateCorosync(t *testing.T) {
-	first, n := uint64(1), *schedules/2
-	if *seed != 0 {
-		first, n = *seed, 1
-	}
-	var sum Summary
-	for s := first; s < first+uint64(n); s++ {
-		opt := Options{Steps: cmp.Or(*steps, 8000), Corosync: true, Verify: s%8 == 0}
-		if *seed != 0 && *trace {
-			opt.Trace = os.Stdout
-		}
-		r := Run(s, opt)
-		sum.Add(r)
-		if len(r.Violations) > 0 {
-			t.Errorf("%v\nreplay: go test ./witness/sim -run TestSimulateCorosync -v -args -seed %d -steps %d -trace", r.Violations, s, *steps)
-		}
-	}
-	t.Log(sum)
-	if *seed == 0 && (sum.Grants < 3*n || sum.Elections < n) {
-		t.Errorf("too little happens in these schedules to prove anything: %s", sum)
-	}
+	n := *schedules / 2
+	campaign(t, n, 8, Options{Steps: *steps, Corosync: true}, func(sum Summary) bool { return sum.Grants >= 3*n && sum.Elections >= n })
 }
 
 // TestSlips: one mistake in an otherwise right declaration of 400 installations is known while all is well, if a reading can
@@ -90,17 +87,10 @@ func TestSlips(t *testing.T) {
 // TestCuts: 200 cuts of 20 to 40 s between a healthy primary and the witnesses. Wherever a power-off
 // would leave the cluster without a writer there is none.
 func TestCuts(t *testing.T) {
-	first, n := uint64(1), uint64(200)
-	opt := Options{}
-	if *seed != 0 {
-		first, n = *seed, 1
-		if *trace {
-			opt.Trace = os.Stdout
-		}
-	}
+	seeds, to := chosen(200)
 	spared, replaced := 0, 0
-	for s := first; s < first+n; s++ {
-		cut := RunCut(s, opt)
+	for _, s := range seeds {
+		cut := RunCut(s, Options{Trace: to})
 		for _, fault := range cut.Faults {
 			t.Errorf("seed %d: %s", s, fault)
 		}
@@ -111,7 +101,7 @@ func TestCuts(t *testing.T) {
 			spared++
 		}
 	}
-	t.Logf("%d cuts: %d times nobody could follow and the primary was spared, %d times it was powered off and replaced", n, spared, replaced)
+	t.Logf("%d cuts: %d times nobody could follow and the primary was spared, %d times it was powered off and replaced", len(seeds), spared, replaced)
 	if *seed == 0 && (spared < 30 || replaced < 30) {
 		t.Error("too little happens in these cuts to prove anything")
 	}
@@ -136,6 +126,13 @@ func TestReplay(t *testing.T) {
 	}
 }
 
+// tooth is a rule that is broken on purpose.
+type tooth struct {
+	name         string
+	br           Break
+	first, seeds uint64 // see noticed
+}
+
 // noticed looks for a schedule that shows a broken rule among so many, beginning with the one that did when it was
 // looked for last.
 func noticed(t *testing.T, first, seeds uint64, opt Options) {
@@ -153,42 +150,37 @@ func noticed(t *testing.T, first, seeds uint64, opt Options) {
 // TestTeeth breaks one rule at a time. A simulator that does not notice would
 // prove nothing by being content with the program.
 func TestTeeth(t *testing.T) {
-	for _, c := range []struct {
-		name         string
-		br           Break
-		first, seeds uint64
-	}{
-		{"believe timeouts", Break{BelieveTimeouts: true}, 1, 300},
+	for _, c := range []tooth{
+		{"believe timeouts", Break{BelieveTimeouts: true}, 28, 300},
 		{"expire early", Break{ExpireEarly: true}, 1, 300},
-		{"expire without mark", Break{ExpireWithoutMark: true}, 1, 3000},
-		{"renew blindly", Break{RenewBlindly: true}, 1, 1000},
-		{"renew marked", Break{RenewMarked: true}, 1, 3000},
-		{"inherit deadlines", Break{InheritDeadlines: true}, 1, 300},
+		{"expire without mark", Break{ExpireWithoutMark: true}, 44, 3000},
+		{"renew blindly", Break{RenewBlindly: true}, 24, 1000},
+		{"renew marked", Break{RenewMarked: true}, 140, 3000},
+		{"inherit deadlines", Break{InheritDeadlines: true}, 7, 300},
 		{"ignore pauses", Break{IgnorePauses: true}, 1, 3000},
-		{"execute blindly", Break{ExecuteBlindly: true}, 732, 3000},
-		{"commit alone", Break{CommitAlone: true}, 1, 300},
-		{"no guard", Break{NoGuard: true}, 1, 300},
-		{"confirm blindly", Break{ConfirmBlindly: true}, 69, 1000},
+		{"execute blindly", Break{ExecuteBlindly: true}, 861, 3000},
+		{"commit alone", Break{CommitAlone: true}, 19, 300},
+		{"no guard", Break{NoGuard: true}, 6, 300},
+		{"confirm blindly", Break{ConfirmBlindly: true}, 171, 1000},
 		{"never fence", Break{NeverFence: true}, 1, 300},
-		{"believe one feed", Break{BelieveOneFeed: true}, 587, 3000},
+		{"believe one feed", Break{BelieveOneFeed: true}, 740, 3000},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			noticed(t, c.first, c.seeds, Options{Break: c.br})
-		})
+		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Break: c.br}) })
 	}
 }
 
 // TestTeethSlips: without signs of life a wrong device makes two writers.
 func TestTeethSlips(t *testing.T) {
-	noticed(t, 1, 200, Options{Slips: true, Break: Break{IgnoreLife: true}})
+	noticed(t, 27, 200, Options{Slips: true, Break: Break{IgnoreLife: true}})
 }
 
 // TestTeethProven: if devices that were never seen to follow their hosts counted as proven, a wrong one would make two writers.
 func TestTeethProven(t *testing.T) {
-	for s := uint64(1); s <= 1000; s++ {
+	for i := range uint64(1000) {
+		s := (350+i)%1000 + 1 // beginning with the one that showed it last
 		r := Run(s, Options{Slips: true, Break: Break{ProveAnything: true}})
-		if i := slices.IndexFunc(r.Violations, func(v string) bool { return strings.Contains(v, "write") }); i >= 0 {
-			t.Logf("seed %d, %s: %s", s, r.Slip, r.Violations[i])
+		if at := slices.IndexFunc(r.Violations, func(v string) bool { return strings.Contains(v, "write") }); at >= 0 {
+			t.Logf("seed %d, %s: %s", s, r.Slip, r.Violations[at])
 			return
 		}
 	}
@@ -197,20 +189,14 @@ func TestTeethProven(t *testing.T) {
 
 // TestTeethCorosync is TestTeeth for the rules of the quorum device.
 func TestTeethCorosync(t *testing.T) {
-	for _, c := range []struct {
-		name         string
-		br           Break
-		first, seeds uint64
-	}{
+	for _, c := range []tooth{
 		{"echo blindly", Break{EchoBlindly: true}, 155, 3000},
-		{"peer early", Break{PeerEarly: true}, 1, 3000},
+		{"peer early", Break{PeerEarly: true}, 19, 3000},
 		{"owner early", Break{OwnerEarly: true}, 2643, 3000},
 		{"inherit sessions", Break{InheritSessions: true}, 69, 3000},
 		{"void early", Break{VoidEarly: true}, 11, 3000},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			noticed(t, c.first, c.seeds, Options{Corosync: true, Steps: 8000, Break: c.br})
-		})
+		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Corosync: true, Break: c.br}) })
 	}
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"quorate/witness"
@@ -78,12 +79,7 @@ func (w *world) runWell() {
 
 // heard says whether any witness that works hears a host.
 func (n *node) heard(h *host) bool {
-	for _, m := range n.w.nodes {
-		if h.on && m.runs() && (m == n || n.w.hears(n, m)) && n.w.net.both(m.place(), h.place) {
-			return true
-		}
-	}
-	return false
+	return h.on && slices.ContainsFunc(n.w.nodes, func(m *node) bool { return m.runs() && n.w.hears(n, m) && n.w.net.both(m.place(), h.place) })
 }
 
 // believe voids a power-off after which the host is heard. heard says whether it was before.
@@ -158,18 +154,12 @@ func (w *world) isolateWriter() {
 		return
 	}
 	w.trace("fault: %s is cut from all witnesses", h.name)
-	w.cutAll(h.place, 0, len(w.nodes), true)
-	w.mendLater(func() { w.cutAll(h.place, 0, len(w.nodes), false) })
+	w.isolate(h.place, 0)
 }
 
 // cutOff says whether no witness can hear a host.
 func (h *host) cutOff() bool {
-	for _, n := range h.w.nodes {
-		if h.w.net.both(n.place(), h.place) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(h.w.nodes, func(n *node) bool { return h.w.net.both(n.place(), h.place) })
 }
 
 var slipFaults = []func(*world){

@@ -43,6 +43,10 @@ func (b *bmc) runs() bool {
 	return b.state == fencing.PowerOn || time.Since(b.turned) < 10*time.Millisecond
 }
 
+func powerOff(t *testing.T, f *Fencer, s *witness.State) witness.Finished {
+	return f.Execute(t.Context(), s, &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+}
+
 // A device that says off of a host that is alive stands in the state long before it is
 // needed; its off proves nothing until it is mended, and then it does again.
 func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
@@ -59,10 +63,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		if can := c.State().Fencers("h1"); len(can) != 0 {
 			t.Errorf("%v count as able to power it off", can)
 		}
-		off := func() witness.Finished {
-			return f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
-		}
-		if got := off(); got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "h1 still answers w2") || !strings.Contains(got.Reason, "is not its device") {
+		if got := powerOff(t, f, c.State()); got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "h1 still answers w2") || !strings.Contains(got.Reason, "is not its device") {
 			t.Errorf("a power-off by it: %s, %s", got.Outcome, got.Reason)
 		}
 		h.set(b.runs)
@@ -72,7 +73,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 			t.Fatalf("after it said on: %+v", got)
 		}
 		stop()
-		got := off()
+		got := powerOff(t, f, c.State())
 		c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
 		if got.Outcome != witness.Confirmed || !c.State().Trust("h1", "bmc").Follows {
 			t.Errorf("a power-off by the right device: %s, %s, %+v", got.Outcome, got.Reason, got.Paths)
@@ -90,7 +91,7 @@ func TestSignsOfLifeCostLittle(t *testing.T) {
 				f.Life.(*body).set(b.runs)
 			}
 			began := time.Now()
-			if got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"}); got.Outcome != witness.Confirmed {
+			if got := powerOff(t, f, c.State()); got.Outcome != witness.Confirmed {
 				t.Fatalf("%s: %s", got.Outcome, got.Reason)
 			}
 			return time.Since(began)
@@ -114,7 +115,7 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 					defer b.mu.Unlock()
 					return b.state == fencing.PowerOn || time.Since(b.turned) < rest
 				}}
-				got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+				got := powerOff(t, f, c.State())
 				c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
 				if got.Outcome != witness.Confirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
 					t.Errorf("%s: %s; %+v", got.Outcome, got.Reason, got.Paths)
@@ -142,7 +143,7 @@ func TestOneFeedFollows(t *testing.T) {
 				Drivers: map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return feeds[s["feed"]].open(s), nil }},
 				Life:    &body{alive: func() bool { return goesOn || feeds["b"].runs() }},
 			}
-			got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+			got := powerOff(t, f, c.State())
 			follow := ""
 			for _, item := range got.Paths {
 				if item.Follows {
@@ -187,7 +188,7 @@ func TestWhoCannotLookProvesNothing(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		f := fencer(&bmc{state: fencing.PowerOn})
 		f.Life, f.Short = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
-		got := f.Execute(t.Context(), c.State(), &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+		got := powerOff(t, f, c.State())
 		if got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "too many open files") {
 			t.Errorf("%s: %s", got.Outcome, got.Reason)
 		}

@@ -13,6 +13,7 @@ import (
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 	"quorate/fencing/simulated/snmppdu"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -47,10 +48,7 @@ func rackOfBMCs(t *testing.T, c bmcs) (r rack) {
 		if c.spare && i == 3 {
 			system.Power = simulated.Off
 		}
-		b, err := simulated.New(simulated.Config{Systems: []simulated.System{system}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := must.Get(simulated.New(simulated.Config{Systems: []simulated.System{system}}))(t)
 		all[i] = b
 		serving.Go(func() { _ = b.Run(t.Context()) })
 	}
@@ -80,10 +78,7 @@ func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
 		profile.Outlets = append(profile.Outlets, s)
 	}
 	p := snmppdu.Make(profile)
-	l, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	t.Cleanup(func() { _ = l.Close() })
 	go func() { _ = (&snmppdu.Agent{PDU: p}).Serve(l) }()
 

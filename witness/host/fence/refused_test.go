@@ -8,6 +8,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -74,10 +75,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		index := c.State().Index
 		// A person has mended it, and lets it be tested.
 		b.set(func(b *bmc) { b.refuses = false })
-		res, err := fencer(b).Check(t.Context(), c.State(), "h1")
-		if err != nil {
-			t.Fatal(err)
-		}
+		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.Tested(t.Context(), &res)
 		if len(c.State().Fencers("h1")) != 1 || c.State().Index == index {
 			t.Errorf("after a good test: %+v", c.State().Host("h1").Paths)
@@ -105,10 +103,7 @@ func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 		if len(c.State().Fencers("h1")) != 1 {
 			t.Fatal("known before anybody looked")
 		}
-		res, err := fencer(b).Check(t.Context(), c.State(), "h1")
-		if err != nil {
-			t.Fatal(err)
-		}
+		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.Tested(t.Context(), &res)
 		time.Sleep(20 * time.Second)
 		if who := c.State().Fencers("h1"); len(who) != 0 {

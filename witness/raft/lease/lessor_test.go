@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -78,10 +79,7 @@ func TestLessorGivesFullTimeAfterAPause(t *testing.T) {
 
 func TestDeadLeaseIsNeitherRenewedNorExpired(t *testing.T) {
 	s := stateWith(t, 1)
-	dead, err := s.KV.Kill(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	dead := must.Get(s.KV.Kill(1))(t)
 	c := *s
 	c.KV = dead
 	l := New(time.Second)

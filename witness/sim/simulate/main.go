@@ -5,6 +5,7 @@ package main
 import (
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -14,62 +15,55 @@ import (
 	"quorate/witness/sim"
 )
 
-var slips, digests bool
+var (
+	seed      = flag.Uint64("seed", 1, "first seed")
+	schedules = flag.Uint64("schedules", 20000, "how many seeds")
+	steps     = flag.Int("steps", 0, "events under faults in each schedule; 0 = as usual")
+	workers   = flag.Int("workers", 2, "schedules at one time")
+	corosync  = flag.Bool("corosync", false, "the quorum device of a corosync cluster instead of Patroni clusters")
+	slips     = flag.Bool("slips", false, "one fence device is declared wrongly in each schedule")
+	digests   = flag.Bool("digests", false, "print seed, digest and state hash of each schedule, to compare two builds (sort them)")
+	trace     = flag.Bool("trace", false, "print one line for each event (with -schedules 1)")
+)
 
 func main() {
-	seed := flag.Uint64("seed", 1, "first seed")
-	schedules := flag.Int("schedules", 20000, "how many seeds")
-	steps := flag.Int("steps", 0, "events under faults in each schedule; 0 = as usual")
-	workers := flag.Int("workers", 2, "schedules at one time")
-	corosync := flag.Bool("corosync", false, "the quorum device of a corosync cluster instead of Patroni clusters")
-	flag.BoolVar(&slips, "slips", false, "one fence device is declared wrongly in each schedule")
-	flag.BoolVar(&digests, "digests", false, "print seed, digest and state hash of each schedule, to compare two builds (sort them)")
-	trace := flag.Bool("trace", false, "print one line for each event (with -schedules 1)")
 	flag.Parse()
 	if *trace {
-		r := sim.Run(*seed, options(*seed, *steps, *corosync, true))
+		r := run(*seed, os.Stdout)
 		fmt.Printf("%+v\n", r)
 		os.Exit(min(len(r.Violations), 1))
 	}
 	begin := time.Now()
-	sum := campaign(*seed, *schedules, *steps, *workers, *corosync)
+	sum := campaign()
 	fmt.Printf("%s in %s\n", sum, time.Since(begin).Round(time.Millisecond))
 	if len(sum.Failed) > 0 {
-		fmt.Printf("replay: go run ./witness/sim/simulate -seed %d -steps %d -corosync=%t -slips=%t -trace\n", sum.Failed[0], *steps, *corosync, slips)
+		fmt.Printf("replay: go run ./witness/sim/simulate -seed %d -steps %d -corosync=%t -slips=%t -trace\n", sum.Failed[0], *steps, *corosync, *slips)
 		os.Exit(1)
 	}
 }
 
-// options has each fourth schedule compare all witnesses entry by entry.
-func options(seed uint64, steps int, corosync, trace bool) sim.Options {
-	opt := sim.Options{Steps: steps, Corosync: corosync, Slips: slips, Verify: seed%4 == 0}
-	if corosync && steps == 0 {
-		opt.Steps = 8000 // heartbeats are events, too
+// run has each fourth schedule compare all witnesses entry by entry.
+func run(seed uint64, trace io.Writer) sim.Report {
+	last := witness.New()
+	r := sim.Run(seed, sim.Options{
+		Steps: *steps, Corosync: *corosync, Slips: *slips, Verify: seed%4 == 0, Trace: trace,
+		Applied: func(_, next *witness.State) { last = next },
+	})
+	if *digests {
+		fmt.Printf("%d %016x %s\n", seed, last.Digest(), last.Hash())
 	}
-	if trace {
-		opt.Trace = os.Stdout
-	}
-	return opt
+	return r
 }
 
-func campaign(first uint64, schedules, steps, workers int, corosync bool) sim.Summary {
+func campaign() sim.Summary {
 	var mu sync.Mutex
 	var next atomic.Uint64
 	var wg sync.WaitGroup
 	var sum sim.Summary
-	for range max(workers, 1) {
+	for range max(*workers, 1) {
 		wg.Go(func() {
-			for {
-				i := next.Add(1) - 1
-				if i >= uint64(schedules) {
-					return
-				}
-				opt, last := options(first+i, steps, corosync, false), witness.New()
-				opt.Applied = func(_, next *witness.State) { last = next }
-				r := sim.Run(first+i, opt)
-				if digests {
-					fmt.Printf("%d %016x %s\n", r.Seed, last.Digest(), last.Hash())
-				}
+			for i := next.Add(1); i <= *schedules; i = next.Add(1) {
+				r := run(*seed+i-1, nil)
 				mu.Lock()
 				sum.Add(r)
 				for _, v := range r.Violations {

@@ -15,6 +15,7 @@ import (
 	"quorate/dnsfailover"
 	"quorate/dnsfailover/parent"
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/zone/view"
 )
@@ -68,10 +69,7 @@ func (z *signedZone) ask(parents ...string) {
 // add gives the zone a new key.
 func (z *signedZone) add(zsk bool) witness.ZoneKey {
 	for { // two keys may have the same tag
-		k, err := z.keys.create("a.test", zsk)
-		if err != nil {
-			z.t.Fatal(err)
-		}
+		k := must.Get(z.keys.create("a.test", zsk))(z.t)
 		if !slices.ContainsFunc(z.State().ZoneKeys(), func(o witness.ZoneKey) bool { return o.ID == k.ID }) {
 			z.propose(witness.AddZoneKey{Key: k, By: "anna"})
 			return k
@@ -96,9 +94,7 @@ func signedSet(t *testing.T, server string, typ uint16, keys []*dns.DNSKEY) (set
 	m := new(dns.Msg).SetQuestion("a.test.", typ)
 	m.SetEdns0(1232, true)
 	reply, _, err := (&dns.Client{Net: "tcp", Timeout: time.Minute}).Exchange(m, server)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	var sigs []*dns.RRSIG
 	for _, rr := range reply.Answer {
 		if sig, ok := rr.(*dns.RRSIG); ok {
@@ -145,10 +141,7 @@ func keysShown(t *testing.T, server string) shown {
 func TestTwoKeysRollOver(t *testing.T) {
 	z := newZone(t)
 	add := func(zsk bool) uint16 {
-		tag, err := strconv.ParseUint(z.add(zsk).ID, 10, 16)
-		if err != nil {
-			t.Fatal(err)
-		}
+		tag := must.Get(strconv.ParseUint(z.add(zsk).ID, 10, 16))(t)
 		return uint16(tag)
 	}
 	var ksk, parent uint16
@@ -157,7 +150,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 		z.propose(witness.MoveZoneKey{Zone: "a.test.", ID: strconv.Itoa(int(ksk)), Stage: witness.KeyActive, DSTime: 24 * time.Hour, By: "anna"})
 		parent = ksk
 	}
-	story := map[int]func(){
+	orders := map[int]func(){
 		0: func() { ksk = add(false) }, 3: seen,
 		24: func() { add(true) }, 27: func() { ksk = add(false) }, 30: seen, // the first key has signed everything until hour 26
 		250: func() { add(true) }, 430: func() { add(true); ksk = add(false) }, 433: seen,
@@ -168,7 +161,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 	var now shown
 	var index uint64
 	for hour := range 700 {
-		if act := story[hour]; act != nil {
+		if act := orders[hour]; act != nil {
 			act()
 		}
 		z.look()
@@ -198,16 +191,10 @@ func TestTwoKeysRollOver(t *testing.T) {
 // serve returns the address of a server that answers from one state until the test ends.
 func serve(t *testing.T, s *witness.State) string {
 	t.Helper()
-	view, err := (&view.Builder{Open: (&Keys{Sealer: clearSeal{}}).Open}).View(s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	view := must.Get((&view.Builder{Open: (&Keys{Sealer: clearSeal{}}).Open}).View(s))(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
-	server, err := dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source})
-	if err != nil {
-		t.Fatal(err)
-	}
+	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
 	memlog.Go(t, server.Run)
 	<-server.Ready()
 	return server.Addrs()[0].String()

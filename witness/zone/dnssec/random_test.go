@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 )
 
@@ -17,9 +18,9 @@ type hourOfKeys struct {
 	parents                [2][]string // DS records of each of its servers
 }
 
-// keyStory plays a zone, its parent and the people of both at random. Keys are names: what is tested is the order of
+// keyModel plays a zone, its parent and the people of both at random. Keys are names: what is tested is the order of
 // events, and nothing is signed.
-type keyStory struct {
+type keyModel struct {
 	*rand.Rand
 	t        *testing.T
 	s        *witness.State
@@ -35,18 +36,18 @@ type keyStory struct {
 }
 
 const (
-	storyTTL  = 48 * time.Hour // of records
-	storyKeep = int(storyTTL / time.Hour)
-	storyDS   = 24 // hours
+	modelTTL  = 48 * time.Hour // of records
+	modelKeep = int(modelTTL / time.Hour)
+	modelDS   = 24 // hours
 )
 
-func (k *keyStory) apply(c witness.Command) bool {
+func (k *keyModel) apply(c witness.Command) bool {
 	next, res, _ := k.s.Apply(witness.Entry{Index: k.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: k.now}, Cmd: c})
 	k.s = next
 	return res.Err == nil
 }
 
-func (k *keyStory) configure(declared bool) {
+func (k *keyModel) configure(declared bool) {
 	var cfg witness.Config
 	if k.declared = declared; declared {
 		cfg.Zones = []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}
@@ -55,11 +56,11 @@ func (k *keyStory) configure(declared bool) {
 }
 
 // order is something that people do, at any time.
-func (k *keyStory) order() {
+func (k *keyModel) order() {
 	keys := k.s.ZoneKeys()
 	move := func(stage string) {
 		if len(keys) > 0 {
-			k.apply(witness.MoveZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTime: storyTTL, By: "anna"})
+			k.apply(witness.MoveZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTime: modelTTL, By: "anna"})
 		}
 	}
 	what := []string{"key", "zsk", "remove", "keep", "undeclare", "wait"}[k.IntN(6)]
@@ -67,7 +68,7 @@ func (k *keyStory) order() {
 	case "key", "zsk":
 		k.made++
 		id := fmt.Sprint(k.made)
-		k.apply(witness.AddZoneKey{Keep: storyTTL, By: "anna", Key: witness.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: witness.SealedPrefix + "0:" + id}})
+		k.apply(witness.AddZoneKey{Keep: modelTTL, By: "anna", Key: witness.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: witness.SealedPrefix + "0:" + id}})
 	case "remove":
 		if k.declared { // or it says that nobody needs the keys
 			move(witness.KeyEnding)
@@ -81,7 +82,7 @@ func (k *keyStory) order() {
 }
 
 // restore begins a new life with a backup, if that has the keys that the parent zone may know of: others are lost.
-func (k *keyStory) restore() {
+func (k *keyModel) restore() {
 	named := func(s *witness.State) (out []string) {
 		for _, key := range s.ZoneKeys() {
 			if !key.ZSK {
@@ -104,7 +105,7 @@ func (k *keyStory) restore() {
 }
 
 // lead does what the leader does.
-func (k *keyStory) lead() {
+func (k *keyModel) lead() {
 	for _, step := range witness.DueZoneKeys(k.s, k.now) {
 		k.apply(step)
 	}
@@ -118,17 +119,14 @@ func (k *keyStory) lead() {
 			next = witness.KeyLeaving
 		}
 		if next != "" {
-			k.apply(witness.MoveZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTime: storyTTL, By: "w1"})
+			k.apply(witness.MoveZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTime: modelTTL, By: "w1"})
 		}
 	}
 }
 
 // look writes down what is served in this hour, and lets the parent zone follow.
-func (k *keyStory) look() {
-	signing, err := (&Keys{Sealer: clearSeal{}}).Open(k.s, "a.test.")
-	if err != nil {
-		k.t.Fatal(err)
-	}
+func (k *keyModel) look() {
+	signing := must.Get((&Keys{Sealer: clearSeal{}}).Open(k.s, "a.test."))(k.t)
 	h := hourOfKeys{served: k.declared, parents: k.parents}
 	var cds []string
 	ending := false
@@ -166,7 +164,7 @@ func (k *keyStory) look() {
 }
 
 // check asks whether every resolver can validate, whatever it has kept.
-func (k *keyStory) check(seed uint64) {
+func (k *keyModel) check(seed uint64) {
 	now := len(k.history) - 1
 	fail := func(format string, args ...any) {
 		k.t.Helper()
@@ -176,7 +174,7 @@ func (k *keyStory) check(seed uint64) {
 		return slices.ContainsFunc(a, func(x string) bool { return slices.Contains(b, x) })
 	}
 	secure := -1
-	for d := max(0, now-storyDS); d <= now; d++ {
+	for d := max(0, now-modelDS); d <= now; d++ {
 		for _, ds := range k.history[d].parents {
 			if len(ds) == 0 {
 				continue
@@ -189,7 +187,7 @@ func (k *keyStory) check(seed uint64) {
 			}
 		}
 	}
-	for r := max(0, now-storyKeep+1); r <= now && secure >= 0; r++ {
+	for r := max(0, now-modelKeep+1); r <= now && secure >= 0; r++ {
 		for i := max(0, now-1); i <= now; i++ {
 			if h := k.history[i]; h.served && k.history[r].served && !common(k.history[r].recordBy, h.keys) {
 				fail("records of hour %d are signed by %v, the keys of hour %d are %v, and the parent zone named one in hour %d", r, k.history[r].recordBy, i, h.keys, secure)
@@ -201,7 +199,7 @@ func (k *keyStory) check(seed uint64) {
 // Whatever people order, and whenever: no resolver takes an answer for forged, with anything that it has kept.
 func TestZoneKeysAtRandom(t *testing.T) {
 	for seed := range uint64(200) {
-		k := &keyStory{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), cds: seed%2 == 0}
+		k := &keyModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), cds: seed%2 == 0}
 		k.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
 		k.configure(true)
 		busy := 5 + k.IntN(100)

@@ -20,6 +20,7 @@ import (
 	"quorate/dnsfailover"
 	"quorate/dnsfailover/provider"
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/leader"
 	"quorate/witness/zone/view"
@@ -48,10 +49,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	}
 	stop := run()
 	at := l.State().Config.Provider("other")
-	p, err := provider.Open(at.Driver, at.Settings, f.Dial)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := must.Get(provider.Open(at.Driver, at.Settings, f.Dial))(t)
 	answers := func() (out []string, err error) {
 		found, err := p.Find(t.Context(), "corp.test", "www")
 		for _, r := range found {
@@ -88,9 +86,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		return
 	}
 	slept := []libdns.Record{libdns.TXT{Name: "_quorate.www", Text: fmt.Sprint("quorate entry ", old.Index)}, libdns.Address{Name: "www", IP: netip.MustParseAddr("192.0.2.1")}}
-	if err := p.Swap(t.Context(), "corp.test", nil, slept); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, p.Swap(t.Context(), "corp.test", nil, slept))
 	clear(f.look) // as for the next leader
 	run()
 	written("192.0.2.2")

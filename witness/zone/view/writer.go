@@ -15,10 +15,7 @@ import (
 
 // Writer writes the records of dynamic updates into the log.
 type Writer struct {
-	Node interface {
-		State() *witness.State
-		Propose(ctx context.Context, c witness.Command) (witness.Result, error)
-	}
+	Node witness.Node
 }
 
 // Write is dnsfailover.Updates.Write. A name that follows a cluster or a pool cannot be
