@@ -11,6 +11,7 @@ import (
 )
 
 // Key is a secret that a secondary and this server share, RFC 8945.
+// The names of the fields are settings in the configuration of a witness.
 type Key struct {
 	Name      string // a domain name
 	Algorithm string // hmac-sha256 (default), -sha224, -sha384, -sha512

@@ -47,3 +47,11 @@ func Space(dir string) (free, all uint64, ok bool) {
 	}
 	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), true
 }
+
+// Limits returns how many files this process may open, and the bytes of memory of its machine.
+func Limits() (files, memory uint64) {
+	var limit unix.Rlimit
+	var info unix.Sysinfo_t
+	_, _ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit), unix.Sysinfo(&info) // they fail for bad pointers only
+	return limit.Cur, uint64(info.Totalram) * uint64(info.Unit)
+}

@@ -11,3 +11,6 @@ func (Root) diskOf(string) *Disk                       { return nil }
 
 // Space knows of no disk here.
 func Space(string) (free, all uint64, ok bool) { return 0, 0, false }
+
+// Limits are guessed here.
+func Limits() (files, memory uint64) { return 8192, 1 << 30 }

@@ -13,13 +13,11 @@ import (
 	"quorate/image/appliance"
 	"quorate/witness"
 	"quorate/witness/access/gate"
-	"quorate/witness/access/rejected"
 	"quorate/witness/backup"
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
-	"quorate/witness/member/enrol"
 	"quorate/witness/member/machine"
 	"quorate/witness/zone/view"
 )
@@ -29,7 +27,7 @@ func (p *parts) httpAPI(places *lobby.Lobby) http.Handler {
 	o := httpapi.Options{
 		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Log: p.log,
 		Access: gate.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed",
-		Identity: enrolment{p.certs, p.rejected}, Secrets: p.secrets,
+		Identity: p.certs, Secrets: p.secrets,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups},
 		Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
@@ -74,21 +72,6 @@ func (b httpBackend) Node() httpapi.NodeInfo {
 		})
 	}
 	return info
-}
-
-// enrolment is the keeper of certificates as the HTTP API sees it.
-type enrolment struct {
-	*enrol.Keeper
-	rejected *rejected.Connections
-}
-
-func (e enrolment) Join(ctx context.Context, o httpapi.JoinOrder, from string) (httpapi.JoinAnswer, error) {
-	got, err := e.Keeper.Join(ctx, enrol.Joining{Secret: o.Secret, Name: o.Name, Address: o.Address, Peer: o.Peer, Request: o.Request, From: from})
-	if err != nil {
-		e.rejected.NoteJoin(from, err)
-		return httpapi.JoinAnswer{}, err
-	}
-	return httpapi.JoinAnswer{Cluster: got.Cluster, Cert: got.Cert, CA: got.Authority, Gossip: got.Gossip}, nil
 }
 
 // backups is the schedule as the HTTP API sees it.

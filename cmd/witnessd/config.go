@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -11,18 +10,18 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/dnsfailover"
 	"quorate/hw/supervise"
 	"quorate/witness/audit/trail"
 	"quorate/witness/cluster/corosync/qnetd"
+	"quorate/witness/host/probe"
 	"quorate/witness/member/pki"
-	"quorate/witness/zone/view"
 )
 
 // Config is what one witness needs to know of itself. Everything that holds
@@ -39,7 +38,7 @@ type Config struct {
 	DNS     DNSConfig         `yaml:"dns"`
 	HTTP    ListenConfig      `yaml:"http"`
 	Qnetd   QnetdConfig       `yaml:"qnetd"`
-	Probe   ProbeConfig       `yaml:"probe"`
+	Probe   probe.Timing      `yaml:"probe"`
 	Fencing FencingConfig     `yaml:"fencing"`
 	Audit   trail.Config      `yaml:"audit"`
 	Timing  TimingConfig      `yaml:"timing"`
@@ -49,8 +48,10 @@ type Config struct {
 
 	Hardware supervise.Config `yaml:"hardware"`
 
-	TLS   IdentityConfig `yaml:"tls"`
-	Clear []string       `yaml:"clear"` // ports that speak plain text: peer, http, etcd
+	// TLS names the files of this witness's certificate, in PEM form. The default is the folder
+	// "identity" beside the configuration, which `witnessctl init` and `witnessctl join` write.
+	TLS   pki.Files `yaml:"tls"`
+	Clear []string  `yaml:"clear"` // ports that speak plain text: peer, http, etcd
 
 	file      string        // that it was read from
 	identity  *pki.Identity // nil = none
@@ -68,122 +69,6 @@ type PeerConfig struct {
 type ListenConfig struct {
 	Listen    string `yaml:"listen"`    // host:port; empty turns the service off
 	Advertise string `yaml:"advertise"` // URL that clients are told; default https://listen, http:// in clear
-}
-
-// DNSConfig is the port of the DNS server.
-type DNSConfig struct {
-	ListenConfig `yaml:",inline"`
-	// RateLimit is how many replies per second one network (/24, /56) gets about one
-	// name over UDP; clients with a DNS cookie and TCP are exempt. Default 200, as
-	// NSD's; 0 means no limit.
-	RateLimit *uint32 `yaml:"rate_limit"`
-	// Transfer names the secondaries that may take whole zones.
-	Transfer DNSTransferConfig `yaml:"transfer"`
-	// Update has the keys with which programs may write records (RFC 2136).
-	Update view.UpdateConfig `yaml:"update"`
-	// Keys sign zones (DNSSEC). All witnesses need the same ones.
-	Keys []DNSKeyConfig `yaml:"keys"`
-	// TLS is DNS over TLS, RFC 7858.
-	TLS DNSTLSConfig `yaml:"tls"`
-}
-
-// DNSKeyConfig is one key of a zone.
-type DNSKeyConfig struct {
-	Zone      string `yaml:"zone"`
-	File      string `yaml:"file"`      // private key file, as `witnessctl dns key new` makes it
-	SEP       bool   `yaml:"sep"`       // the parent's DS record names this key
-	Published bool   `yaml:"published"` // in the DNSKEY set only: it signs nothing
-}
-
-// signingKeys reads the keys of all zones.
-func (c *DNSConfig) signingKeys() (map[string][]dnsfailover.SigningKey, error) {
-	out := map[string][]dnsfailover.SigningKey{}
-	var faults []error
-	for i, k := range c.Keys {
-		text, err := os.ReadFile(k.File)
-		if err != nil {
-			faults = append(faults, fmt.Errorf("dns.keys[%d]: %w", i, err))
-			continue
-		}
-		key := dnsfailover.SigningKey{Private: string(text), SEP: k.SEP, Published: k.Published}
-		if _, err := key.DS(k.Zone); err != nil {
-			faults = append(faults, fmt.Errorf("dns.keys[%d]: %s: %w", i, k.File, err))
-		}
-		zone := strings.ToLower(strings.TrimSuffix(k.Zone, ".")) + "."
-		out[zone] = append(out[zone], key)
-	}
-	return out, errors.Join(faults...)
-}
-
-// DNSTLSConfig is a port for DNS over TLS. The files may be renewed in place.
-type DNSTLSConfig struct {
-	Listen string `yaml:"listen"`
-	Cert   string `yaml:"cert"`
-	Key    string `yaml:"key"`
-}
-
-// load returns nil if there is no such port.
-func (c *DNSTLSConfig) load() (*tls.Config, error) {
-	if *c == (DNSTLSConfig{}) {
-		return nil, nil
-	}
-	if c.Listen == "" || c.Cert == "" || c.Key == "" {
-		return nil, errors.New("dns.tls: listen, cert and key belong together")
-	}
-	out, err := pki.ServeFiles(c.Cert, c.Key)
-	if err != nil {
-		return nil, fmt.Errorf("dns.tls: %w", err)
-	}
-	out.NextProtos = []string{"dot"}
-	return out, nil
-}
-
-// DNSTransferConfig is dnsfailover.Transfer in a file.
-type DNSTransferConfig struct {
-	Keys []struct {
-		Name      string `yaml:"name"`
-		Algorithm string `yaml:"algorithm"`
-		Secret    string `yaml:"secret"`
-	} `yaml:"keys"`
-	Allow []network `yaml:"allow"`
-	// Catalog is the name of a zone that lists all others (RFC 9432).
-	Catalog string `yaml:"catalog"`
-	Notify  []struct {
-		Address endpoint `yaml:"address"`
-		Key     string   `yaml:"key"`
-	} `yaml:"notify"`
-}
-
-func (c *DNSTransferConfig) transfer() dnsfailover.Transfer {
-	t := dnsfailover.Transfer{}
-	for _, n := range c.Allow {
-		t.Allow = append(t.Allow, n.Prefix)
-	}
-	for _, k := range c.Keys {
-		t.Keys = append(t.Keys, dnsfailover.Key{Name: k.Name, Algorithm: k.Algorithm, Secret: k.Secret})
-	}
-	for _, n := range c.Notify {
-		t.Notify = append(t.Notify, dnsfailover.Secondary{Addr: n.Address.AddrPort, Key: n.Key})
-	}
-	return t
-}
-
-// defaultRateLimit is that of NSD, nsd.conf(5): rrl-ratelimit.
-const defaultRateLimit = 200
-
-func (d *DNSConfig) rateLimit() uint32 {
-	if d.RateLimit == nil {
-		return defaultRateLimit
-	}
-	return *d.RateLimit
-}
-
-// ProbeConfig is how hosts are looked at.
-type ProbeConfig struct {
-	Interval time.Duration `yaml:"interval"` // default 500ms
-	Timeout  time.Duration `yaml:"timeout"`  // default 1s
-	Fall     int           `yaml:"fall"`     // default 3
-	Rate     int           `yaml:"rate"`     // untroubled clusters a second; default 32
 }
 
 // FencingConfig is how this witness looks after the fence devices.
@@ -236,9 +121,9 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 	cfg.file = path
 	cfg.setDefaults()
 	faults := errors.Join(misread, cfg.loadIdentity(filepath.Dir(path)), cfg.Validate(), cfg.Etcd.load(),
-		cfg.Qnetd.load(filepath.Dir(path), (cfg.identity != nil || cfg.restoring) && cfg.TLS == IdentityConfig{})) // a backup has an authority
-	if err := faults; err != nil {
-		return nil, fmt.Errorf("%s:\n%w", path, err)
+		cfg.Qnetd.load(filepath.Dir(path), (cfg.identity != nil || cfg.restoring) && cfg.TLS == (pki.Files{}))) // a backup has an authority
+	if faults != nil {
+		return nil, fmt.Errorf("%s:\n%w", path, faults)
 	}
 	return cfg, nil
 }
@@ -292,9 +177,9 @@ func (c *Config) Validate() error {
 			add("peers: %q of %s is not host:port", c.Peers[name], name)
 		}
 	}
-	for name, addr := range map[string]string{"peer.listen": c.Peer.Listen, "etcd.listen": c.Etcd.Listen, "dns.listen": c.DNS.Listen, "dns.tls.listen": c.DNS.TLS.Listen, "http.listen": c.HTTP.Listen, "qnetd.listen": c.Qnetd.Listen} {
-		if _, _, err := net.SplitHostPort(addr); addr != "" && err != nil {
-			add("%s: %q is not host:port", name, addr)
+	for _, p := range c.ports() {
+		if _, _, err := net.SplitHostPort(p.Addr); p.Addr != "" && p.Network == "tcp" && err != nil {
+			add("%s: %q is not host:port", p.Setting, p.Addr)
 		}
 	}
 	if c.HTTP.Listen == "" {
@@ -333,4 +218,41 @@ func (c *Config) Validate() error {
 		add("dns.update: %w", err)
 	}
 	return errors.Join(faults...)
+}
+
+// misread is a fault that the parser collects with its own.
+func misread(v *yaml.Node, format string, args ...any) error {
+	return &yaml.TypeError{Errors: []string{fmt.Sprintf("line %d: ", v.Line) + fmt.Sprintf(format, args...)}}
+}
+
+var (
+	unknownKey = regexp.MustCompile(`field (\S+) not found in type \S+`)
+	wrongType  = regexp.MustCompile("cannot unmarshal !!\\S+ (?:`(.*)` )?into (\\S+)")
+)
+
+// typeWords are the types of Go that settings have, in words.
+var typeWords = map[string]string{
+	"time.Duration": "a time with its unit, such as 15s", "bool": "true or false", "string": "a text", "int": "a number", "uint32": "a number", "[]string": "a list",
+}
+
+// readable words what the parser found for people who know the file and not the program.
+func readable(err error) error {
+	var found *yaml.TypeError
+	if !errors.As(err, &found) {
+		return errors.New("  " + strings.TrimPrefix(err.Error(), "yaml: "))
+	}
+	var out []error
+	for _, text := range found.Errors {
+		text = unknownKey.ReplaceAllString(text, "there is no setting $1 here")
+		if m := wrongType.FindStringSubmatch(text); m != nil {
+			want := typeWords[m[2]]
+			if want == "" {
+				want = "something else"
+			}
+			at, _, _ := strings.Cut(text, ": ")
+			text = fmt.Sprintf("%s: %q has to be %s", at, m[1], want)
+		}
+		out = append(out, errors.New("  "+text))
+	}
+	return errors.Join(out...)
 }

@@ -1,15 +1,8 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
-	"math/big"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,6 +13,7 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness/etcdapi"
+	"quorate/witness/member/pki"
 )
 
 const nodeText = `
@@ -33,7 +27,7 @@ http: {listen: 10.0.0.1:8080}
 func TestAccessFile(t *testing.T) {
 	dir := t.TempDir()
 	hash := strings.TrimSpace(must.Get(run(t, "secret\n", "hash-password"))(t))
-	must.Write(t, filepath.Join(dir, "access.yaml"), []byte(`
+	must.Write(t, filepath.Join(dir, "access.yaml"), `
 secrets: [0123456789012345678901234567890123456789]
 token_ttl: 10m
 users:
@@ -44,7 +38,7 @@ users:
     - {prefix: "", allow: read}
   pg1: {rules: [{prefix: /service/demo/, allow: write}]}
   root: {admin: true, password: `+hash+`}
-`))
+`)
 	cfg := must.Get(loadIn(t, dir, nodeText+"clear: [peer, http, etcd]\netcd: {listen: 10.0.0.1:2379, auth: access.yaml}\n"))(t)
 	a := cfg.Etcd.access
 	p := a.Users["patroni"]
@@ -59,20 +53,20 @@ users:
 
 func TestAccessFaultsAllAtOnce(t *testing.T) {
 	dir := t.TempDir()
-	must.Write(t, filepath.Join(dir, "access.yaml"), []byte(`
+	must.Write(t, filepath.Join(dir, "access.yaml"), `
 secrets: [short]
 token_ttl: 1s
 users:
   a: {password: plain}
   b: {rules: [{allow: all}]}
   c: {password: $2a$14$ajq8Q7fbtFRQvXpdCq7Jcuy.Rx1h/L4J60Otx.gyNLbAYctGMJ9tK, rules: [{prefix: x, allow: read}]}
-`))
+`)
 	_, err := loadIn(t, dir, "peer: {listen: here}\netcd: {listen: 10.0.0.1:2379, advertise: 'http://a', auth: access.yaml, tls: {cert: no.pem, client_ca: no.pem, client_cert: perhaps}}\n")
 	wantFaults(t, err,
 		"node:", "peer.listen:", "etcd.advertise:", "etcd.tls.cert, key:", "etcd.tls.client_ca:", "etcd.tls.client_cert:", "secrets: number 1", "token_ttl:",
 		"users.a.password: this is not a hash", "users.a: without rules", "users.b.rules[0].allow", "users.b.rules[0].prefix", "users.c.password: a cost of 14",
 	)
-	must.Write(t, filepath.Join(dir, "access.yaml"), []byte("users: {}\nroles: {}\n"))
+	must.Write(t, filepath.Join(dir, "access.yaml"), "users: {}\nroles: {}\n")
 	if _, err := etcdapi.LoadAccess(filepath.Join(dir, "access.yaml")); err == nil || !strings.Contains(err.Error(), "roles") {
 		t.Error(err)
 	}
@@ -81,14 +75,9 @@ users:
 // pemPair writes a self-signed certificate for a name.
 func pemPair(t *testing.T, dir, name string) {
 	t.Helper()
-	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}
-	der := must.Get(x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key))(t)
-	raw := must.Get(x509.MarshalPKCS8PrivateKey(key))(t)
-	must.Write(t, filepath.Join(dir, "cert.pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	must.Write(t, filepath.Join(dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw}))
+	self := must.Get(pki.NewIssuer(pkix.Name{CommonName: name}, nil, time.Hour, time.Now()))(t)
+	must.Write(t, filepath.Join(dir, "cert.pem"), self.PEM())
+	must.Write(t, filepath.Join(dir, "key.pem"), must.Get(self.KeyPEM())(t))
 }
 
 // A renewed certificate is used without a restart; half of one is not.
@@ -99,11 +88,7 @@ func TestCertificateIsRenewed(t *testing.T) {
 	if cfg.Etcd.Advertise != "https://10.0.0.1:2379" || cfg.Etcd.tls.ClientAuth != tls.RequireAndVerifyClientCert {
 		t.Errorf("%+v", cfg.Etcd)
 	}
-	name := func() string {
-		pair := must.Get(cfg.Etcd.tls.GetCertificate(nil))(t)
-		leaf := must.Get(x509.ParseCertificate(pair.Certificate[0]))(t)
-		return leaf.Subject.CommonName
-	}
+	name := func() string { return must.Get(cfg.Etcd.tls.GetCertificate(nil))(t).Leaf.Subject.CommonName }
 	stamp := func(offset time.Duration) {
 		for _, f := range []string{"cert.pem", "key.pem"} {
 			if at := time.Now().Add(offset); os.Chtimes(filepath.Join(dir, f), at, at) != nil {

@@ -13,15 +13,6 @@ import (
 	"quorate/witness/member/pki"
 )
 
-// IdentityConfig names the files of this witness's certificate, in PEM form. The
-// default is the folder "identity" beside the configuration, which `witnessctl
-// init` and `witnessctl join` write.
-type IdentityConfig struct {
-	CA   string `yaml:"ca"`   // authorities whose certificates are believed
-	Cert string `yaml:"cert"` // with its intermediates
-	Key  string `yaml:"key"`
-}
-
 // identityFolder is where the identity is, beside the configuration.
 const identityFolder = "identity"
 
@@ -36,12 +27,12 @@ const (
 // beside it if there is one.
 func (c *Config) loadIdentity(dir string) error {
 	files := pki.NodeFiles(filepath.Join(dir, identityFolder))
-	named := c.TLS != IdentityConfig{}
+	named := c.TLS != (pki.Files{})
 	if named {
 		if c.TLS.CA == "" || c.TLS.Cert == "" || c.TLS.Key == "" {
 			return errors.New("  tls: ca, cert and key belong together")
 		}
-		files = pki.Files(c.TLS)
+		files = c.TLS
 	} else if _, err := os.Stat(files.Cert); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

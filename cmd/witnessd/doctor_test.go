@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"net"
@@ -19,14 +18,10 @@ import (
 // this disk and the clock of this machine.
 func askDoctor(t *testing.T, config string) string {
 	t.Helper()
-	var out bytes.Buffer
-	c := command()
-	c.SetOut(&out)
-	c.SetArgs([]string{"doctor", "-o", "json", "--config", config})
-	err := c.ExecuteContext(t.Context())
+	out, err := run(t, "", "doctor", "-o", "json", "--config", config)
 	var r doctor.Result
-	if json.Unmarshal(out.Bytes(), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (len(r.Problems) > 0) {
-		t.Fatalf("%v: %s", err, out.Bytes())
+	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (len(r.Problems) > 0) {
+		t.Fatalf("%v: %s", err, out)
 	}
 	var ids []string
 	for _, p := range r.Problems {
@@ -62,9 +57,7 @@ func TestDoctor(t *testing.T) {
 
 	write("127.0.0.1:0", peer.Addr().String())
 	cfg := must.Get(LoadConfig(config))(t)
-	if err := cfg.forDoctor(t.Context()).OpenLog(); err != nil { // it makes the data directory as the witness does
-		t.Fatal(err)
-	}
+	must.NoError(t, cfg.forDoctor(t.Context()).OpenLog()) // it makes the data directory as the witness does
 	want("after a run", "")
 	must.NoError(t, os.Chmod(data, 0o755))
 	want("others may read the keys", "data-owner")

@@ -102,6 +102,7 @@ func TestTimeToLiveDuringLeaderChanges(t *testing.T) {
 // etcd#9496: a new leader was busy with its leases. Here all of them are renewed by it,
 // and none is lost.
 func TestPromotionWithManyLeases(t *testing.T) {
+	t.Parallel()
 	c := startTrio(t)
 	const leases, clients = 2000, 16
 	var wg sync.WaitGroup

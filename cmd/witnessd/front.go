@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"quorate/dnsfailover"
+	"quorate/hw"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/drift"
@@ -50,7 +51,7 @@ func (p *parts) openEtcd() error {
 		Denied: p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
-	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(machineRoom()))
+	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
 	s.Lobby.TurnedAway = p.life.Hearing.TurnedAway
 	p.openLobby(portEtcd, &s.Lobby)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {

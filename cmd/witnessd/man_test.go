@@ -1,7 +1,7 @@
 package main
 
 import (
-	goflag "flag"
+	"flag"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,7 +10,7 @@ import (
 	"quorate/test/must"
 )
 
-var manDir = goflag.String("man", "", "write the manual pages to this folder")
+var manDir = flag.String("man", "", "write the manual pages to this folder")
 
 // TestManPages makes the manual pages; `make release` keeps them.
 func TestManPages(t *testing.T) {

@@ -92,7 +92,7 @@ func (p *parts) openTrust() (err error) {
 	if p.secrets, err = seal.Open(cfg.Data, node, p.log); err != nil {
 		return err
 	}
-	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Log: p.log}
+	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.NoteJoin, Log: p.log}
 	oidc, err := cfg.Access.provider()
 	if err != nil {
 		return err

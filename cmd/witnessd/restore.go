@@ -82,6 +82,9 @@ of the restore, also if the same backup is restored again: so the clock has to b
 			if err != nil {
 				return err
 			}
+			if file == "" || key == "" {
+				return errors.New("name the backup with --backup, and the file with its private key with --key")
+			}
 			b, content, err := backup.OpenFile(file, key, keys)
 			if err != nil {
 				return err
@@ -144,7 +147,7 @@ func sameAuthority(cfg *Config, ca *witness.Authority) error {
 		return nil
 	}
 	folder := filepath.Dir(cfg.identity.Files().Cert)
-	same := cfg.TLS != IdentityConfig{} || slices.ContainsFunc(cfg.identity.Now().Authorities, func(c *x509.Certificate) bool {
+	same := cfg.TLS != (pki.Files{}) || slices.ContainsFunc(cfg.identity.Now().Authorities, func(c *x509.Certificate) bool {
 		return string(pki.EncodeCert(c.Raw)) == ca.Cert
 	})
 	if key, err := os.ReadFile(filepath.Join(folder, pki.AuthorityKeyFile)); same && err == nil {

@@ -59,7 +59,6 @@ type worker = func(context.Context) error
 // workers is the list of all that runs in a witness beside its log.
 func (p *parts) workers() []worker {
 	cfg, node, log := p.cfg, p.node, p.log
-	timing := probe.Timing(cfg.Probe)
 	healthy := supervise.Health(node.Healthy, p.api)
 	all := append(p.servers,
 		// Deciding and fencing; the zones are rows of the loop.
@@ -67,8 +66,8 @@ func (p *parts) workers() []worker {
 		p.checker.Run,
 
 		// Looking at hosts.
-		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: timing}).Run,
-		(&probe.Writes{Node: node, Log: log, Timing: timing, Dial: dialHosts}).Run,
+		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: cfg.Probe}).Run,
+		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Trust.

@@ -126,6 +126,7 @@ func (d *doors) people(i int, say func(input string) string) {
 
 // The corpus goes in at every door of a running witness, and comes out as text everywhere.
 func TestHostileText(t *testing.T) {
+	t.Parallel()
 	bmc := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		_ = json.NewEncoder(w).Encode(object{"error": object{"message": escapetest.Marked("device", strings.Join(escapetest.Corpus[:13], ""))}})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/backup"
@@ -17,19 +18,13 @@ import (
 // state is that of a cluster in which w1 signs with key.
 func state(t *testing.T, key ed25519.PrivateKey) *witness.State {
 	t.Helper()
-	s := witness.New()
-	for _, cmd := range []witness.Command{
+	l := memlog.New()
+	l.Must(t,
 		witness.Bootstrap{ClusterID: 7, Level: witness.Level},
 		witness.SignKey{Node: "w1", Public: base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey))},
 		witness.Configure{Config: witness.Config{Sites: []witness.Site{{Name: "north"}}}, By: "anna"},
-	} {
-		next, res, _ := s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: cmd})
-		if res.Err != nil {
-			t.Fatal(res.Err)
-		}
-		s = next
-	}
-	return s
+	)
+	return l.State()
 }
 
 func newKey(t *testing.T) (private, public string) {

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"path/filepath"
 	"time"
@@ -46,15 +45,7 @@ func (k *Maker) Make() ([]byte, error) {
 // OpenFile opens a backup with the private key in a file. keys has the public
 // keys of the witnesses that may have made it; "" = anybody.
 func OpenFile(path, key, keys string) (*Backup, *Content, error) {
-	if path == "" || key == "" {
-		return nil, nil, errors.New("name the backup with --backup, and the file with its private key with --key")
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer f.Close()
-	b, err := Read(f)
+	b, err := ReadFile(path)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -70,4 +61,14 @@ func OpenFile(path, key, keys string) (*Backup, *Content, error) {
 	defer k.Close()
 	c, err := b.Open(k)
 	return b, c, err
+}
+
+// ReadFile is [Read] for a file.
+func ReadFile(path string) (*Backup, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return Read(f)
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
 )
@@ -16,13 +17,11 @@ import (
 func TestSchedule(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	synctest.Test(t, func(t *testing.T) {
-		state := witness.New()
-		apply := func(cmd witness.Command) {
-			state, _, _ = state.Apply(witness.Entry{Index: state.Index + 1, Term: 1, Cmd: cmd})
-		}
+		l := memlog.New()
+		apply := func(cmd witness.Command) { _, _ = l.Apply(cmd) }
 		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Every: witness.Duration(time.Hour), Keep: 3}
 		made, broken := 0, false
-		s := &Schedule{Dir: dir, Name: "c", State: func() *witness.State { return state }, Log: slog.New(slog.DiscardHandler), Make: func() ([]byte, error) {
+		s := &Schedule{Dir: dir, Name: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Make: func() ([]byte, error) {
 			if broken {
 				return nil, errors.New("no key")
 			}

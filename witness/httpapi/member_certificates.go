@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/member/enrol"
 )
 
 // Identity signs certificates of witnesses and of clients. All methods return a
@@ -15,7 +16,7 @@ type Identity interface {
 	// Invite lets one new witness in, once, and returns the token for it.
 	Invite(ctx context.Context, name, address string, ttl time.Duration, by string) (token string, err error)
 	// Join uses an invitation.
-	Join(ctx context.Context, order JoinOrder, from string) (JoinAnswer, error)
+	Join(ctx context.Context, order enrol.JoinOrder, from string) (enrol.JoinAnswer, error)
 	// Issue signs the certificate of a client, or of a corosync cluster. Without a life
 	// it is good for as long as is usual.
 	Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error)
@@ -34,24 +35,6 @@ type InviteAnswer struct {
 	Meta
 	Token string  `json:"token" doc:"for witnessctl join; whoever has it can become a witness"`
 	TTL   float64 `json:"ttl" doc:"seconds"`
-}
-
-// JoinOrder is what a new witness sends. Its private key stays with it.
-type JoinOrder struct {
-	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"that of its invitation"`
-	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness ever had"`
-	Address string `json:"address" minLength:"1" maxLength:"255" doc:"IP address or host name"`
-	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port"`
-	Request string `json:"request" maxLength:"10000" doc:"PKCS#10, PEM"`
-}
-
-// JoinAnswer makes somebody a witness.
-type JoinAnswer struct {
-	Cluster string   `json:"cluster"`
-	Cert    string   `json:"cert" doc:"its certificate, PEM"`
-	CA      string   `json:"ca" doc:"that of the authority, PEM"`
-	Gossip  string   `json:"gossip,omitempty" doc:"key of the hints between witnesses"`
-	Servers []string `json:"servers" doc:"URLs of the witnesses"`
 }
 
 // CertOrder asks for the certificate of a client.
@@ -94,10 +77,10 @@ func (a *API) invite(ctx context.Context, in *body[InviteOrder]) (InviteAnswer, 
 	return InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
 }
 
-func (a *API) join(ctx context.Context, in *body[JoinOrder]) (JoinAnswer, error) {
+func (a *API) join(ctx context.Context, in *body[enrol.JoinOrder]) (enrol.JoinAnswer, error) {
 	// A refusal is final, so it must not come from a state that is out of date.
 	if _, err := a.read(ctx, true); err != nil {
-		return JoinAnswer{}, err
+		return enrol.JoinAnswer{}, err
 	}
 	from := callerOf(ctx).address
 	if host, _, err := net.SplitHostPort(from); err == nil {

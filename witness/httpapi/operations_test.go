@@ -15,6 +15,7 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
+	"quorate/witness/member/enrol"
 )
 
 // ledger stands below the API wherever somebody can change something, and notes in
@@ -60,8 +61,8 @@ func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ str
 	return "token", nil
 }
 
-func (l *ledger) Join(context.Context, httpapi.JoinOrder, string) (httpapi.JoinAnswer, error) {
-	return httpapi.JoinAnswer{}, nil
+func (l *ledger) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, error) {
+	return enrol.JoinAnswer{}, nil
 }
 
 func (l *ledger) Issue(ctx context.Context, _, _, _ string, _ time.Duration, _ string) (string, string, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
 )
@@ -17,19 +18,14 @@ func TestMetricsOfFenceDevices(t *testing.T) {
 		cfg.Devices = append(cfg.Devices, witness.Device{Name: name, Driver: "fake"})
 		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, witness.FenceStep{Level: i + 1, Device: name})
 	}
-	s := witness.New()
-	for _, cmd := range []witness.Command{witness.LevelCmd{Level: 2}, witness.Configure{Config: cfg}, witness.Observe{Witness: "w1", Items: []witness.Observation{
+	l := memlog.New()
+	l.Must(t, witness.LevelCmd{Level: 2}, witness.Configure{Config: cfg}, witness.Observe{Witness: "w1", Items: []witness.Observation{
 		{Host: "db1", Kind: witness.SignalPower, Device: "own", Follows: true},
 		{Host: "db1", Kind: witness.SignalPower, Device: "other", Down: true, Detail: "it answers"},
 		{Host: "db1", Kind: witness.SignalFence, Device: "person", Down: true, Detail: witness.PathPassive},
-	}}} {
-		var res witness.Result
-		if s, res, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: cmd}); res.Err != nil {
-			t.Fatal(res.Err)
-		}
-	}
+	}})
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(State(func() witness.View { return witness.View{State: s} }))
+	reg.MustRegister(State(l.View))
 	families := must.Get(reg.Gather())(t)
 	got := map[string]float64{}
 	for _, f := range families {

@@ -123,20 +123,11 @@ func writeBackups(w io.Writer, body *httpapi.BackupBody) {
 }
 
 func (a *app) showBackup(_ context.Context, args []string) error {
-	b, err := readBackup(args[0])
+	b, err := backup.ReadFile(args[0])
 	if err != nil {
 		return err
 	}
 	return a.printBackup(b, args[0])
-}
-
-func readBackup(path string) (*backup.Backup, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return backup.Read(f)
 }
 
 func (a *app) printBackup(b *backup.Backup, file string) error {
@@ -171,23 +162,9 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 	c.Flags().StringVar(&extract, "extract", "", "directory for the files in it that are no part of the state, such as DNSSEC keys")
 	_ = c.MarkFlagRequired("key")
 	return func(_ context.Context, args []string) error {
-		b, err := readBackup(args[0])
+		b, content, err := backup.OpenFile(args[0], key, keys)
 		if err != nil {
 			return err
-		}
-		k, err := os.Open(key)
-		if err != nil {
-			return err
-		}
-		defer k.Close()
-		content, err := b.Open(k)
-		if err != nil {
-			return err
-		}
-		if keys != "" {
-			if err := b.Trusted(keys); err != nil {
-				return err
-			}
 		}
 		s := content.State
 		out := backupCheck{Trusted: keys != "", StateHash: b.StateHash, Signed: b.Signature != nil, Clusters: len(s.Config.Clusters), Hosts: len(s.Config.Hosts), Keys: s.KV.Len()}

@@ -21,6 +21,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/httpapi"
+	"quorate/witness/member/enrol"
 	"quorate/witness/member/pki"
 )
 
@@ -117,7 +118,7 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	got, err := askToJoin(ctx, token, httpapi.JoinOrder{
+	got, err := askToJoin(ctx, token, enrol.JoinOrder{
 		Secret: token.SecretText(), Name: w.Name, Address: w.Address, Peer: net.JoinHostPort(w.Address, peerPort), Request: string(request),
 	})
 	if err != nil {
@@ -156,7 +157,7 @@ func (w *newWitness) newKey() (crypto.Signer, error) {
 }
 
 // askToJoin asks the witnesses that a token names, one after the other.
-func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (*httpapi.JoinAnswer, error) {
+func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*enrol.JoinAnswer, error) {
 	raw, err := json.Marshal(order)
 	if err != nil {
 		return nil, err
@@ -198,7 +199,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order httpapi.JoinOrder) (
 	return nil, &exitError{code, errors.New("no witness lets this one in:\n  " + errors.Join(failures...).Error())}
 }
 
-func ask(ctx context.Context, client *http.Client, server string, order []byte) (*httpapi.JoinAnswer, error) {
+func ask(ctx context.Context, client *http.Client, server string, order []byte) (*enrol.JoinAnswer, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server+"/v1/join", bytes.NewReader(order))
 	if err != nil {
 		return nil, err
@@ -213,6 +214,6 @@ func ask(ctx context.Context, client *http.Client, server string, order []byte) 
 		return nil, err
 	}
 	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
-	out := new(httpapi.JoinAnswer)
+	out := new(enrol.JoinAnswer)
 	return out, cmp.Or(err, decode(raw, out))
 }

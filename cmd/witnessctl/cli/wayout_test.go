@@ -238,8 +238,8 @@ func (signer) OpenText(_, text string) (string, error) {
 // issuer lets nobody join.
 type issuer struct{ *enrol.Keeper }
 
-func (issuer) Join(context.Context, httpapi.JoinOrder, string) (httpapi.JoinAnswer, error) {
-	return httpapi.JoinAnswer{}, witness.ErrNoQuorum
+func (issuer) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, error) {
+	return enrol.JoinAnswer{}, witness.ErrNoQuorum
 }
 
 // newWalker has witnesses that compare themselves, and sign.

@@ -61,27 +61,15 @@ func (is *issuer) token(edit func(claims map[string]any)) string {
 	if edit != nil {
 		edit(claims)
 	}
-	raw, err := json.Marshal(claims)
-	if err != nil {
-		is.t.Fatal(err)
-	}
+	raw := must.Get(json.Marshal(claims))(is.t)
 	return is.sign(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: is.key, KeyID: is.id}}, raw)
 }
 
 func (is *issuer) sign(key jose.SigningKey, raw []byte) string {
 	is.t.Helper()
-	signer, err := jose.NewSigner(key, nil)
-	if err != nil {
-		is.t.Fatal(err)
-	}
-	jws, err := signer.Sign(raw)
-	if err != nil {
-		is.t.Fatal(err)
-	}
-	text, err := jws.CompactSerialize()
-	if err != nil {
-		is.t.Fatal(err)
-	}
+	signer := must.Get(jose.NewSigner(key, nil))(is.t)
+	jws := must.Get(signer.Sign(raw))(is.t)
+	text := must.Get(jws.CompactSerialize())(is.t)
 	return text
 }
 

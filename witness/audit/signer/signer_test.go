@@ -1,7 +1,6 @@
 package signer
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -40,27 +39,15 @@ func (c *cluster) start(name, dir string) (*Signer, func()) {
 		s := at.State()
 		return s.LastEvent(), s.Head(), s.Index
 	}})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(c.t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err := n.Run(ctx); err != nil {
-			c.t.Error(err)
-		}
-	}()
-	return n, func() { cancel(); <-done }
+	must.NoError(c.t, err)
+	return n, must.Run(c.t, n.Run)
 }
 
 func TestCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "w1", "w2")
-		_, stop1 := c.start("w1", t.TempDir())
-		defer stop1()
-		_, stop2 := c.start("w2", t.TempDir())
-		defer stop2()
+		c.start("w1", t.TempDir())
+		c.start("w2", t.TempDir())
 		time.Sleep(time.Minute)
 		at := func(name string) uint64 {
 			g := c.State().Signer(name)
@@ -101,8 +88,7 @@ func TestCheckpoints(t *testing.T) {
 func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newCluster(t, "w1", "w2"), t.TempDir()
-		_, stop1 := c.start("w1", t.TempDir())
-		defer stop1()
+		c.start("w1", t.TempDir())
 		_, stop2 := c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
@@ -133,8 +119,7 @@ func TestRotation(t *testing.T) {
 func TestContradiction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "w1", "w2")
-		w1, stop1 := c.start("w1", t.TempDir())
-		defer stop1()
+		w1, _ := c.start("w1", t.TempDir())
 		at := c.Witness("w2")
 		liar := must.Get(Open(Options{Dir: t.TempDir(), Node: at}))(t)
 		must.Get(at.Propose(t.Context(), witness.SignKey{Node: "w2", Public: liar.pair.public()}))(t)

@@ -3,18 +3,11 @@ package syslog
 import (
 	"bufio"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"strings"
 	"sync"
@@ -26,6 +19,7 @@ import (
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/audit/archive"
+	"quorate/witness/member/pki"
 )
 
 func write(t *testing.T, l *memlog.Node, n int) {
@@ -50,24 +44,16 @@ type collector struct {
 
 func newCollector(t *testing.T) *collector {
 	t.Helper()
-	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
-	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "collector"}, NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"collector"},
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
-	}
-	der := must.Get(x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key))(t)
-	c := &collector{t: t, cert: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, addr: ports.Addr(t)}
-	c.pem = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	ca, key := must.Get(pki.NewAuthority("siem", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t)
+	cert := must.Get(ca.SignWitness("collector", nil, key.Public(), time.Hour, time.Now()))(t)
+	c := &collector{t: t, pem: string(ca.PEM()), cert: tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}, addr: ports.Addr(t)}
 	t.Cleanup(func() { c.down() })
 	return c
 }
 
 func (c *collector) up() {
 	c.t.Helper()
-	ln, err := tls.Listen("tcp", c.addr, &tls.Config{Certificates: []tls.Certificate{c.cert}})
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	ln := must.Get(tls.Listen("tcp", c.addr, &tls.Config{Certificates: []tls.Certificate{c.cert}}))(c.t)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -145,12 +131,7 @@ func start(t *testing.T, l *memlog.Node, a *archive.Archive) (stop func()) {
 		// not happen to one in a busy process.
 		timing: timing{settle: 500 * time.Millisecond, stall: 50 * time.Millisecond, retry: 10 * time.Millisecond},
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() { _ = f.Run(ctx) })
-	stop = sync.OnceFunc(func() { cancel(); wg.Wait() })
-	t.Cleanup(stop)
-	return stop
+	return must.Run(t, f.Run)
 }
 
 func eventually(t *testing.T, what string, ok func() bool) {
@@ -190,6 +171,7 @@ func (c *collector) complete(first, last uint64) error {
 // Connections break, the collector is away, this witness starts anew: every event
 // comes, and in order.
 func TestForwarding(t *testing.T) {
+	t.Parallel()
 	c := newCollector(t)
 	c.up()
 	l, a := setup(t, c)
@@ -225,6 +207,7 @@ func TestForwarding(t *testing.T) {
 // Who does not lead sends nothing, and a collector with another certificate gets
 // nothing.
 func TestNotForwarded(t *testing.T) {
+	t.Parallel()
 	c, other := newCollector(t), newCollector(t)
 	c.up()
 	l, a := setup(t, c)
@@ -267,11 +250,7 @@ func TestLostEventsAreTold(t *testing.T) {
 	write(t, l, 3000)
 	f := &Forwarder{Node: l, Archive: gapped{500}, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{} }, timing: timing{settle: time.Millisecond, stall: time.Hour, retry: time.Hour}}
 	w := &worker{Forwarder: f, spec: l.State().Config.Collectors[0]}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() { w.run(ctx) })
-	defer wg.Wait()
-	defer cancel()
+	must.Run(t, func(ctx context.Context) error { w.run(ctx); return nil })
 	eventually(t, "the loss is an event", func() bool {
 		for _, ev := range l.State().Events(0) {
 			if ev.Kind == witness.NoteForward && strings.Contains(ev.Text, "misses events: events 2 to 499 were cut off") {

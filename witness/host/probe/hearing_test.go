@@ -57,9 +57,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 
 func TestKeyDoesNotSteerProbes(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.Must(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{
-			Key: []byte("/service/demo/members/pg1"), Value: []byte(`{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`),
-		})})
+		l.Must(t, put("members/pg1", `{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`))
 		s := l.State()
 		if got := slices.Sorted(slices.Values(targetsOf(s, "h1"))); !slices.Equal(got, []string{"10.0.0.1:1", "10.0.0.1:2", sql}) {
 			t.Errorf("probes go to %v", got)

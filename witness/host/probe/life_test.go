@@ -10,7 +10,6 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
-	"quorate/witness/kv"
 )
 
 // lives makes witnesses w1 and w2 and a host at 127.0.0.7 whose keys name a database at
@@ -18,13 +17,7 @@ import (
 func lives(t *testing.T, port string) (w1, w2 *Life) {
 	t.Helper()
 	l := memlog.New("w1", "w2")
-	l.Must(t,
-		witness.Configure{Config: witness.Config{
-			Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"127.0.0.7"}}},
-			Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
-		}},
-		witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/members/pg1"), Value: []byte(`{"conn_url":"postgres://127.0.0.8:` + port + `/postgres"}`)})},
-	)
+	l.Must(t, oneMember("127.0.0.7", `{"conn_url":"postgres://127.0.0.8:`+port+`/postgres"}`)...)
 	life := func(name string) *Life {
 		w := &Life{Node: l.Witness(name), Sockets: &Sockets{}, Dial: new(net.Dialer).DialContext}
 		l.Witness(name).Handle(w.Answer)

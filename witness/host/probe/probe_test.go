@@ -83,16 +83,7 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &log{memlog.New()}
 		w := &world{open: map[string]bool{api: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
-		l.Must(t,
-			witness.Configure{Config: witness.Config{
-				Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}},
-				Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
-			}},
-			witness.Txn{Req: kv.PutTxn(kv.PutRequest{
-				Key:   []byte("/service/demo/members/pg1"),
-				Value: []byte(`{"role":"master","state":"running","api_url":"http://` + api + `/patroni","conn_url":"postgres://` + sql + `/postgres"}`),
-			})},
-		)
+		l.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://`+api+`/patroni","conn_url":"postgres://`+sql+`/postgres"}`)...)
 		w.hearing.State = l.State
 		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		must.Run(t, r.Run)
@@ -188,4 +179,19 @@ func TestMemberWithoutKeyIsNotProbed(t *testing.T) {
 			t.Error("a host without a reporting member got a verdict")
 		}
 	})
+}
+
+// oneMember declares the cluster demo with pg1 on h1 at an address, and gives pg1 its key.
+func oneMember(address, key string) []witness.Command {
+	return []witness.Command{
+		witness.Configure{Config: witness.Config{
+			Hosts:    []witness.Host{{Name: "h1", Addresses: []string{address}}},
+			Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
+		}},
+		put("members/pg1", key),
+	}
+}
+
+func put(key, value string) witness.Command {
+	return witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value)})}
 }

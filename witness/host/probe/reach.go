@@ -14,7 +14,7 @@ import (
 	"quorate/witness"
 )
 
-// Timing of the reach probe.
+// Timing of the reach probe. The names of the fields are settings in the configuration of a witness.
 type Timing struct {
 	Interval time.Duration // between rounds; default 500 ms
 	Timeout  time.Duration // of one connection; default 1 s

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
-	"quorate/witness/kv"
 )
 
 // The end and the new start of writes lie between two answers of Patroni, or of
@@ -57,23 +57,10 @@ func TestWritesEndAndBegin(t *testing.T) {
 			}()
 			return a, nil
 		}
-		ctx, cancel := context.WithCancel(t.Context())
-		s.Must(t,
-			witness.LevelCmd{Level: 2},
-			witness.Configure{Config: witness.Config{
-				Hosts:    []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}},
-				Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
-			}},
-			witness.Txn{Req: kv.PutTxn(kv.PutRequest{
-				Key:   []byte("/service/demo/members/pg1"),
-				Value: []byte(`{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`),
-			})},
-			witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1")})},
-		)
-		done := make(chan error, 1)
-		go func() {
-			done <- (&Writes{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
-		}()
+		s.Must(t, witness.LevelCmd{Level: 2})
+		s.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
+		s.Must(t, put("leader", "pg1"))
+		must.Run(t, (&Writes{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)
 		expect := func(what string, began bool, change func()) {
 			t.Helper()
 			time.Sleep(time.Minute)
@@ -94,9 +81,5 @@ func TestWritesEndAndBegin(t *testing.T) {
 		expect("PostgreSQL is back", true, func() { patroni.Store(takes) })
 		patroni.Store("") // Patroni dies, and PostgreSQL runs on
 		expect("the host dies", false, func() { postgres.Store(false) })
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
 	})
 }

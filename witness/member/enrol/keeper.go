@@ -39,8 +39,9 @@ type Keeper struct {
 	Node     witness.Node
 	Sealer   Sealer
 	Members  Members
-	Identity *pki.Identity // nil = this witness has none
-	Servers  func() []string
+	Identity *pki.Identity                // nil = this witness has none
+	Servers  func() []string              // URLs of the witnesses, for invitations
+	Refused  func(from string, err error) // is told of each join that fails; may be nil
 	Log      *slog.Logger
 
 	refusedRenewal time.Time // last time that a renewal failed, to say so once an hour

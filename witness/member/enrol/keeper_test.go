@@ -2,7 +2,6 @@ package enrol
 
 import (
 	"context"
-	"crypto"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -58,21 +57,9 @@ func (n *single) AddMember(_ context.Context, name, _ string) error {
 	return nil
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	must.NoError(t, err)
-}
-
-func newKey(t *testing.T) crypto.Signer {
-	t.Helper()
-	key, err := pki.NewKey()
-	check(t, err)
-	return key
-}
-
-// founded returns the keeper of a first witness whose certificate was signed some
+// first returns the keeper of a first witness whose certificate was signed some
 // time ago, as `witnessctl init` leaves it.
-func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
+func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 	t.Helper()
 	n := &single{Node: memlog.New(), there: map[string]bool{}}
 	n.Must(t,
@@ -80,18 +67,14 @@ func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 		witness.NodeKey{Node: "w1", Public: "p"},
 		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}},
 	)
-	ca, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago))
-	check(t, err)
-	key := newKey(t)
-	cert, err := ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), life, time.Now().Add(-ago))
-	check(t, err)
+	ca := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago)))(t)
+	key := must.Get(pki.NewKey())(t)
+	cert := must.Get(ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), life, time.Now().Add(-ago)))(t)
 	files := pki.NodeFiles(filepath.Join(t.TempDir(), "identity"))
-	check(t, pki.WriteIdentity(files, ca.Cert, cert, key))
-	raw, err := ca.KeyPEM()
-	check(t, err)
-	check(t, pki.WriteNew(filepath.Join(filepath.Dir(files.Cert), pki.AuthorityKeyFile), raw, 0o600))
-	id, err := pki.OpenIdentity(files)
-	check(t, err)
+	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))
+	raw := must.Get(ca.KeyPEM())(t)
+	must.NoError(t, pki.WriteNew(filepath.Join(filepath.Dir(files.Cert), pki.AuthorityKeyFile), raw, 0o600))
+	id := must.Get(pki.OpenIdentity(files))(t)
 	k := &Keeper{Node: n, Sealer: n, Members: n, Identity: id, Servers: func() []string { return []string{"https://w1"} }, Log: slog.New(slog.DiscardHandler)}
 	return k, n
 }
@@ -99,8 +82,8 @@ func founded(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 // The key of the authority gets into the state, sealed, and off the disk; a new
 // data key seals it anew.
 func TestTheAuthorityMovesIntoTheState(t *testing.T) {
-	k, n := founded(t, pki.WitnessLife, 0)
-	check(t, k.importAuthority(t.Context()))
+	k, n := first(t, pki.WitnessLife, 0)
+	must.NoError(t, k.importAuthority(t.Context()))
 	if a := n.State().Authority(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
 		t.Fatalf("%+v", a)
 	}
@@ -108,13 +91,12 @@ func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	if _, err := os.Stat(path); err != nil {
 		t.Error("the file went before the key was known to be readable")
 	}
-	check(t, k.importAuthority(t.Context()))
+	must.NoError(t, k.importAuthority(t.Context()))
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the key is still on the disk: %v", err)
 	}
-	_, err := n.Propose(t.Context(), witness.DataKey{Version: 2, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}})
-	check(t, err)
-	check(t, k.importAuthority(t.Context()))
+	must.Get(n.Propose(t.Context(), witness.DataKey{Version: 2, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}}))(t)
+	must.NoError(t, k.importAuthority(t.Context()))
 	if v := witness.SealedVersion(n.State().Authority().Key); v != 2 || len(n.State().DataKeys()) != 1 {
 		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.State().DataKeys()))
 	}
@@ -125,11 +107,11 @@ func TestRenewal(t *testing.T) {
 		ago  time.Duration
 		want bool
 	}{{30 * time.Minute, false}, {41 * time.Minute, true}} {
-		k, n := founded(t, time.Hour, tc.ago)
-		check(t, k.importAuthority(t.Context()))
+		k, n := first(t, time.Hour, tc.ago)
+		must.NoError(t, k.importAuthority(t.Context()))
 		old := k.Identity.Now().Leaf
-		check(t, k.renew(t.Context()))
-		check(t, k.report(t.Context()))
+		must.NoError(t, k.renew(t.Context()))
+		must.NoError(t, k.report(t.Context()))
 		now := k.Identity.Now().Leaf
 		if now.Equal(old) == tc.want {
 			t.Errorf("after %s of an hour: until %s, was %s", tc.ago, now.NotAfter, old.NotAfter)
@@ -140,29 +122,28 @@ func TestRenewal(t *testing.T) {
 	}
 }
 
+// invited returns the secret of a new invitation, and a request for a certificate.
+func invited(t *testing.T, k *Keeper) (secret, request string) {
+	token := must.Get(pki.ParseToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, "ann"))(t)))(t)
+	return token.SecretText(), string(must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t))
+}
+
 func TestJoin(t *testing.T) {
-	k, n := founded(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessLife, 0)
 	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); witness.ErrorCode(err) != witness.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
-	check(t, k.importAuthority(t.Context()))
-	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
-	check(t, err)
-	token, err := pki.ParseToken(text)
-	check(t, err)
-	request, err := pki.NewRequest(newKey(t))
-	check(t, err)
-	j := Joining{Secret: token.SecretText(), Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", Request: string(request), From: "10.0.2.11"}
+	must.NoError(t, k.importAuthority(t.Context()))
+	secret, request := invited(t, k)
+	j := JoinOrder{Secret: secret, Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", Request: request}
 	bad := j
 	bad.Name = "w/2"
-	if _, err := k.Join(t.Context(), bad); err == nil || len(n.State().Awaited()) != 0 {
+	if _, err := k.Join(t.Context(), bad, "10.0.2.11"); err == nil || len(n.State().Awaited()) != 0 {
 		t.Errorf("a name that cannot be: %v", err)
 	}
 	for range 2 { // the first answer may be lost
-		got, err := k.Join(t.Context(), j)
-		check(t, err)
-		certs, err := pki.ParseCerts([]byte(got.Cert))
-		check(t, err)
+		got := must.Get(k.Join(t.Context(), j, "10.0.2.11"))(t)
+		certs := must.Get(pki.ParseCerts([]byte(got.Cert)))(t)
 		if _, kind, name, ok := pki.PrincipalOf(certs[0]); !ok || kind != pki.KindWitness || name != "w2" {
 			t.Errorf("signed for %s %s", kind, name)
 		}
@@ -171,10 +152,9 @@ func TestJoin(t *testing.T) {
 		}
 	}
 	index := n.State().Index
-	other, err := pki.NewRequest(newKey(t))
-	check(t, err)
+	other := must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t)
 	j.Request = string(other)
-	if _, err := k.Join(t.Context(), j); err == nil || n.State().Index != index {
+	if _, err := k.Join(t.Context(), j, "10.0.2.11"); err == nil || n.State().Index != index {
 		t.Errorf("a token is used twice, or costs the log an entry: %v", err)
 	}
 	// The leader takes it in when it answers, and then looks for it no more.
@@ -183,7 +163,7 @@ func TestJoin(t *testing.T) {
 		t.Errorf("taken in before it answers: %v", err)
 	}
 	n.there["w2"] = true
-	check(t, k.add(t.Context(), w))
+	must.NoError(t, k.add(t.Context(), w))
 	if len(n.added) != 1 || len(n.State().Awaited()) != 0 {
 		t.Errorf("added %v, awaited %v", n.added, n.State().Awaited())
 	}
@@ -191,22 +171,16 @@ func TestJoin(t *testing.T) {
 
 // Whoever is invited becomes a witness of their own, and cannot pass for another.
 func TestJoinAsAnother(t *testing.T) {
-	k, n := founded(t, pki.WitnessLife, 0)
-	check(t, k.importAuthority(t.Context()))
-	text, err := k.Invite(t.Context(), "", "", time.Hour, "ann")
-	check(t, err)
-	token, err := pki.ParseToken(text)
-	check(t, err)
-	request, err := pki.NewRequest(newKey(t))
-	check(t, err)
-	for _, j := range []Joining{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
-		j.Secret, j.Peer, j.Request = token.SecretText(), "10.0.2.11:7400", string(request)
-		got, err := k.Join(t.Context(), j)
+	k, n := first(t, pki.WitnessLife, 0)
+	must.NoError(t, k.importAuthority(t.Context()))
+	secret, request := invited(t, k)
+	for _, j := range []JoinOrder{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
+		j.Secret, j.Peer, j.Request = secret, "10.0.2.11:7400", request
+		got, err := k.Join(t.Context(), j, "10.0.2.11")
 		if err != nil {
 			continue
 		}
-		certs, err := pki.ParseCerts([]byte(got.Cert))
-		check(t, err)
+		certs := must.Get(pki.ParseCerts([]byte(got.Cert)))(t)
 		t.Errorf("%s at %s got a certificate; it is good for w1: %t", j.Name, j.Address, certs[0].VerifyHostname("w1") == nil)
 	}
 	if len(n.State().Awaited()) != 0 {
@@ -217,18 +191,16 @@ func TestJoinAsAnother(t *testing.T) {
 // A new authority beside the old one, with its key, takes its place: that is what
 // one does when the old key has leaked.
 func TestAnotherAuthority(t *testing.T) {
-	k, n := founded(t, pki.WitnessLife, 0)
-	check(t, k.importAuthority(t.Context()))
-	check(t, k.importAuthority(t.Context()))
+	k, n := first(t, pki.WitnessLife, 0)
+	must.NoError(t, k.importAuthority(t.Context()))
+	must.NoError(t, k.importAuthority(t.Context()))
 	before := n.State().Authority().Cert
-	next, err := pki.NewAuthority("quorate", pki.AuthorityLife, time.Now())
-	check(t, err)
-	check(t, pki.Replace(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
-	raw, err := next.KeyPEM()
-	check(t, err)
-	check(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
-	check(t, k.importAuthority(t.Context()))
-	check(t, k.importAuthority(t.Context()))
+	next := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now()))(t)
+	must.NoError(t, pki.Replace(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
+	raw := must.Get(next.KeyPEM())(t)
+	must.NoError(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
+	must.NoError(t, k.importAuthority(t.Context()))
+	must.NoError(t, k.importAuthority(t.Context()))
 	if got := n.State().Authority().Cert; got != string(next.PEM()) {
 		t.Error("the old authority is in use")
 	}

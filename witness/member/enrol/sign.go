@@ -16,22 +16,22 @@ import (
 	"quorate/witness/member/pki"
 )
 
-// Joining is what a new witness asks with.
-type Joining struct {
-	Secret  string // of its invitation
-	Name    string
-	Address string // IP or host name, for its certificate
-	Peer    string // host:port
-	Request string // PKCS#10, PEM
-	From    string // address that it asks from
+// JoinOrder is what a new witness sends. Its private key stays with it.
+type JoinOrder struct {
+	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"that of its invitation"`
+	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness ever had"`
+	Address string `json:"address" minLength:"1" maxLength:"255" doc:"IP address or host name"`
+	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port"`
+	Request string `json:"request" maxLength:"10000" doc:"PKCS#10, PEM"`
 }
 
-// Joined is what it gets.
-type Joined struct {
-	Cluster   string `json:"cluster"`
-	Cert      string `json:"cert" doc:"its certificate, PEM"`
-	Authority string `json:"ca" doc:"the authority's certificate, PEM"`
-	Gossip    string `json:"gossip,omitempty" doc:"key of the hints between witnesses, base64"`
+// JoinAnswer makes somebody a witness.
+type JoinAnswer struct {
+	Cluster string   `json:"cluster"`
+	Cert    string   `json:"cert" doc:"its certificate, PEM"`
+	CA      string   `json:"ca" doc:"that of the authority, PEM"`
+	Gossip  string   `json:"gossip,omitempty" doc:"key of the hints between witnesses"`
+	Servers []string `json:"servers" doc:"URLs of the witnesses"`
 }
 
 // Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
@@ -59,8 +59,19 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 }
 
 // Join signs the certificate of a new witness that has an invitation. A wrong
-// one costs the log nothing.
-func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
+// one costs the log nothing. from is the address that it asks from.
+func (k *Keeper) Join(ctx context.Context, j JoinOrder, from string) (JoinAnswer, error) {
+	out, err := k.join(ctx, j, from)
+	if err == nil {
+		return *out, nil
+	}
+	if k.Refused != nil {
+		k.Refused(from, err)
+	}
+	return JoinAnswer{}, err
+}
+
+func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswer, error) {
 	key, err := pki.ParseRequest([]byte(j.Request))
 	if err != nil {
 		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
@@ -70,7 +81,7 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 		return nil, err
 	}
 	sum := sha256.Sum256(der)
-	cmd := witness.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: j.From}
+	cmd := witness.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: from}
 	before := k.Node.State()
 	if err := before.Refuses(cmd); err != nil {
 		return nil, err
@@ -102,7 +113,7 @@ func (k *Keeper) Join(ctx context.Context, j Joining) (*Joined, error) {
 	if _, err := k.Node.Propose(ctx, record(cert, before.Invitation(cmd.Hash).By)); err != nil {
 		return nil, err
 	}
-	return &Joined{Cluster: ca.Cluster, Cert: string(pki.EncodeCert(cert.Raw)), Authority: string(ca.PEM()), Gossip: gossip}, nil
+	return &JoinAnswer{Cluster: ca.Cluster, Cert: string(pki.EncodeCert(cert.Raw)), CA: string(ca.PEM()), Gossip: gossip}, nil
 }
 
 // free refuses the address of another member, also of one that is down: it may come back.

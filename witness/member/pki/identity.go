@@ -23,6 +23,7 @@ const (
 )
 
 // Files name an identity: PEM files that may be replaced at any time.
+// The names of the fields are settings in the configuration of a witness.
 type Files struct{ CA, Cert, Key string }
 
 // NodeFiles are the files of a witness in its folder.
