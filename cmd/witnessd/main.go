@@ -1,4 +1,8 @@
 // Command witnessd is one node of a Quorate failover witness.
+//
+// It is flags, configuration and a list of parts, and decides nothing itself. Start at [Run]: [parts.open]
+// makes the parts and hands them to each other, [parts.workers] lists what runs. Whatever waits in a loop
+// lives in its room, and test/house sees to that.
 package main
 
 import (

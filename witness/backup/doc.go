@@ -10,4 +10,7 @@
 // Inside are the state as its snapshot has it, with the configuration and the
 // kept events once more for people, and the data keys of the secrets: a new
 // cluster has new witnesses, to which nothing is sealed.
+//
+// Start at [Write] and [Backup.Open]; [Maker] collects what goes in, and [Schedule] keeps copies. Nothing is
+// restored here: that is `witnessd restore`.
 package backup

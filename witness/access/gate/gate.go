@@ -5,6 +5,8 @@
 // Whoever guesses is slowed down, by address. That never touches a certificate, a
 // break-glass code or a right token, nor that of an identity provider which was good
 // from the same address lately, so nobody can lock out everybody.
+//
+// Start at [Gate.Identify].
 package gate
 
 import (

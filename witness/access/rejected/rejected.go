@@ -76,7 +76,7 @@ func (c *Connections) Lately() []drift.Refusal {
 	return out
 }
 
-// New returns them, counted in reg.
+// New registers the counter of rejected connections.
 func New(reg prometheus.Registerer) *Connections {
 	c := &Connections{count: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "quorate_refused_connections_total", Help: "Connections that were not let in, by port and reason.",

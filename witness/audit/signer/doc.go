@@ -5,4 +5,6 @@
 // leaves it; the public half stands in the state. A new file makes a new key, and
 // the old public one is kept, so that what it has signed can still be checked.
 // Each witness compares the checkpoints of the others with its own chain.
+//
+// It stores no events: that is package archive. Start at [Signer.Run].
 package signer

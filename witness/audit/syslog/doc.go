@@ -7,4 +7,6 @@
 // is sent again on the next connection, by this leader or another one. The archive
 // of events is the queue: a collector may be away as long as the archive reaches
 // back.
+//
+// It keeps nothing itself. Start at [Forwarder].
 package syslog

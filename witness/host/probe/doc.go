@@ -11,4 +11,7 @@
 // Only edges are proposed, and a "down" is asserted again while it lasts. What
 // has been reported is read back from the replicated state, so the reporter
 // has no memory that could differ from what the others believe.
+//
+// Nothing is decided here, and the health checks of DNS pools are in pool/check. Start at [Reporter]; [Life] is
+// the last look before a power-off counts as proven, and [Writes] measures outages for reports.
 package probe

@@ -16,9 +16,11 @@ import (
 const (
 	longest   = 128 << 20       // bytes of an update
 	reserve   = 64 << 20        // bytes of the disk that the log may need meanwhile
-	KeptTime  = 5 * time.Second // between two questions whether this version is kept
 	checkTime = 3 * time.Minute // for the disk to take it and read it back
 )
+
+// KeptTime lies between two questions whether this version is kept, and bounds each.
+const KeptTime = 5 * time.Second
 
 // Updates receives new versions for the machine. What it does with them is not for
 // this process to decide: it may not even write there.

@@ -6,4 +6,7 @@
 // Poly1305, 32 bytes) stands in the state sealed to each public key, so that a
 // witness that joins needs nothing but to be one: another one seals the data
 // key to it. Both primitives are those of NaCl, from golang.org/x/crypto.
+//
+// This is envelope encryption: secrets under a data key, and the data key wrapped for each witness. It is no
+// protection against whoever has the whole data directory of one. Start at [Keeper.Run].
 package seal
