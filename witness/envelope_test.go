@@ -40,27 +40,25 @@ func corpus() []entry.Command {
 	}
 }
 
+var someStamp = entry.Stamp{Time: 12345, Wall: -7}
+
+func logForm(t testing.TB, c entry.Command) []byte {
+	raw, err := EncodeCommand(c, someStamp)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return raw
+}
+
 // The log form is that of an envelope, byte by byte: witnesses of all versions
 // read and write the same log.
 func TestEncodeCommandIsAnEnvelope(t *testing.T) {
 	for _, c := range corpus() {
-		s := entry.Stamp{Time: 12345, Wall: -7}
-		got, err := EncodeCommand(c, s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cmd, err := json.Marshal(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want, err := json.Marshal(envelope{Kind: c.CommandName(), Stamp: &s, Cmd: cmd})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if string(got) != string(want) {
+		cmd, _ := json.Marshal(c) // logForm would fail too
+		want, _ := json.Marshal(envelope{Kind: c.CommandName(), Stamp: &someStamp, Cmd: cmd})
+		if got := logForm(t, c); string(got) != string(want) {
 			t.Errorf("got  %s\nwant %s", got, want)
-		}
-		if _, _, ok := decodePlain(got); !ok {
+		} else if _, _, ok := decodePlain(got); !ok {
 			t.Errorf("the short way does not read %s", got)
 		}
 	}
@@ -69,11 +67,7 @@ func TestEncodeCommandIsAnEnvelope(t *testing.T) {
 // FuzzDecodeBothWays: what the short way reads, the long way reads alike.
 func FuzzDecodeBothWays(f *testing.F) {
 	for _, c := range corpus() {
-		raw, err := EncodeCommand(c, entry.Stamp{Time: 1, Wall: 2})
-		if err != nil {
-			f.Fatal(err)
-		}
-		f.Add(raw)
+		f.Add(logForm(f, c))
 	}
 	for _, odd := range []string{
 		`{"k":"touch","s":{"t":1,"w":2},"c":{},"k":"compact"}`,
@@ -100,31 +94,21 @@ func FuzzDecodeBothWays(f *testing.F) {
 }
 
 func BenchmarkDecodeCommand(b *testing.B) {
-	raw, err := EncodeCommand(putOf(256), entry.Stamp{Time: 1e9, Wall: 1e12})
-	if err != nil {
-		b.Fatal(err)
+	raw := logForm(b, putOf(256))
+	for name, decode := range map[string]func([]byte) (entry.Command, entry.Stamp, error){"plain": DecodeCommand, "any": decodeAny} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				if _, _, err := decode(raw); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
 	}
-	b.Run("plain", func(b *testing.B) {
-		for b.Loop() {
-			if _, _, err := DecodeCommand(raw); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
-	b.Run("any", func(b *testing.B) {
-		for b.Loop() {
-			if _, _, err := decodeAny(raw); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
 }
 
 func BenchmarkEncodeCommand(b *testing.B) {
-	c := putOf(256)
+	c := entry.Command(putOf(256))
 	for b.Loop() {
-		if _, err := EncodeCommand(c, entry.Stamp{Time: 1e9, Wall: 1e12}); err != nil {
-			b.Fatal(err)
-		}
+		logForm(b, c)
 	}
 }

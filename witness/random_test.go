@@ -1,6 +1,7 @@
 package witness_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
@@ -264,11 +266,7 @@ func (g *nonsense) qnetd() entry.Command {
 func (g *nonsense) qnetdExpire() entry.Command {
 	ref := corosync.QnetdRef{Cluster: pick(g, "cs", "cs", "pg", ""), Node: uint32(g.rng.IntN(4)), Index: uint64(g.rng.IntN(150))}
 	if c := g.s.Cluster(ref.Cluster); c != nil && corosync.Of(c) != nil && g.rng.IntN(4) > 0 {
-		if n := corosync.Of(c).Node(ref.Node); n != nil && n.Session != nil {
-			ref.Index = n.Session.Index
-		} else if n != nil && n.Gone != nil {
-			ref.Index = n.Gone.Index
-		}
+		ref.Index = cmp.Or(scenario.Session(g.s, ref.Cluster, ref.Node).Index, ref.Index)
 	}
 	return corosync.QnetdExpire{Items: []corosync.QnetdRef{ref}, Term: g.s.Term + uint64(g.rng.IntN(2))}
 }

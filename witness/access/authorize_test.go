@@ -142,22 +142,22 @@ func TestRefusalNamesTheRoles(t *testing.T) {
 	}
 }
 
+// opens wants a program to be let at the keys below these prefixes, and at no others.
+func opens(l *memlog.Log, who access.Who, want ...string) {
+	l.T.Helper()
+	if got, all := l.State().KeysOf(who); all || !slices.Equal(slices.Compact(got), want) {
+		l.T.Errorf("%+v may use %v, or all: %t; want %v", who, got, all, want)
+	}
+}
+
 // A token for the keys of one cluster opens them, whatever its principal may do
 // beside that, and no others.
 func TestKeysOfANarrowToken(t *testing.T) {
-	for role, prefixes := range map[string]int{"admin": 1, "cluster:crm": 1, "cluster:pay": 0} {
+	for role, want := range map[string][]string{"admin": {"/service/crm/"}, "cluster:crm": {"/service/crm/"}, "cluster:pay": nil} {
 		l := memlog.TwoSites(t)
 		l.Must(l.Principal("patroni", access.Program, role))
 		l.Must(access.AddToken{Principal: "patroni", Token: access.Token{ID: "t", Hash: strings.Repeat("a", 64), By: "root", Roles: []access.Grant{{Role: "cluster:crm"}}}})
-		got, all := l.State().KeysOf(access.Who{Name: "patroni", Kind: access.Program, Token: "t"})
-		for _, p := range got {
-			if p != "/service/crm/" {
-				t.Errorf("%s: %s", role, p)
-			}
-		}
-		if all || (len(got) > 0) != (prefixes > 0) {
-			t.Errorf("%s: %v, all %t", role, got, all)
-		}
+		opens(l, access.Who{Name: "patroni", Kind: access.Program, Token: "t"}, want...)
 	}
 }
 
@@ -171,9 +171,7 @@ func TestRoleOfAScope(t *testing.T) {
 	l.Must(witness.Configure{Config: cfg})
 	for _, scope := range []string{"main", "web"} {
 		l.Must(l.Principal("patroni-"+scope, access.Program, "cluster:"+scope))
-		if got, all := l.State().KeysOf(access.Who{Name: "patroni-" + scope, Kind: access.Program}); all || len(got) > 0 {
-			t.Errorf("the role cluster:%s opens %v, which are keys of another cluster", scope, got)
-		}
+		opens(l, access.Who{Name: "patroni-" + scope, Kind: access.Program})
 	}
 }
 

@@ -81,9 +81,7 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 		Hosts:    []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
 		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", Node: 1}}}},
 	}
-	if faults := cfg.Validate(nil); len(faults) != 1 || faults[0].Path != "clusters[0].approval" {
-		t.Errorf("%v", faults)
-	}
+	memlog.OneFault(t, cfg, "clusters[0].approval: ")
 	old := memlog.Empty(t)
 	old.Must(entry.Bootstrap{ClusterID: 1, Level: 1}, witness.Configure{Config: cfg})
 	now := memlog.Empty(t)

@@ -1,14 +1,11 @@
 package cluster_test
 
 import (
-	"errors"
 	"testing"
 	"time"
 
 	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
 	"quorate/witness/cluster"
-	"quorate/witness/entry"
 )
 
 // leases returns a log in term 3 with the leases 1 and 2.
@@ -77,62 +74,5 @@ func TestCheckpointIsPartOfTheDigest(t *testing.T) {
 	mark(b, 1, 5001)
 	if a.State().Digest() == b.State().Digest() {
 		t.Error("different marks, the same digest")
-	}
-}
-
-// TestReinstatedLeaseEnds: the lease that a holder lost and no longer needs
-// must come to an end like any other, with the keys that still hang on it.
-func TestReinstatedLeaseEnds(t *testing.T) {
-	sc := scenario.Play(t, `config pg=pg1@h1,pg2@h2
-lease 1
-create /service/pg/leader pg1 lease=1
-member pg pg1 lease=1
-expire 1
-lease 11
-put /service/pg/leader pg1 lease=11`)
-	lease, ok := sc.State().KV.Lease(1)
-	if !ok || lease.Dead {
-		t.Fatalf("lease 1 = %+v, %v; want it alive, so that its deadline is watched again", lease, ok)
-	}
-	sc.Run("expire 1")
-	if _, ok := sc.State().KV.Lease(1); ok {
-		t.Error("lease 1 is still there after its second expiry")
-	}
-	if sc.State().KV.Get("/service/pg/members/pg1") != nil {
-		t.Error("the member key outlives its lease")
-	}
-	if c := sc.State().Cluster("pg"); c.Holder != "pg1" || c.Guard != nil {
-		t.Errorf("holder %q, guard %v; the new lease carries the leader key", c.Holder, c.Guard)
-	}
-}
-
-func TestHolds(t *testing.T) {
-	sc := scenario.New(t)
-	check := func(name, rule string) {
-		t.Helper()
-		on, err := sc.State().Holds("pg", name)
-		var e *entry.Error
-		if errors.As(err, &e); err == nil && rule != "" || err != nil && e.Rule != rule || err == nil && on != "h"+name[2:] {
-			t.Errorf("%s on %q: %v, want rule %q", name, on, err, rule)
-		}
-	}
-	sc.Run("config pg=pg1@h1,pg2@h2\nlease 1\nlease 2")
-	check("pg1", "token.holder")
-	sc.Run("create /service/pg/leader pg1 lease=1")
-	check("pg1", "")
-	check("pg2", "token.holder")
-	sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "x", Override: []string{"fence.holder"}}})
-	sc.Run("decide")
-	if len(sc.State().PendingActions()) != 1 {
-		t.Fatal("nothing is planned")
-	}
-	check("pg1", "token.fencing")
-	sc.Run("expire 1")
-	check("pg1", "token.holder") // its lease is dead
-	if _, err := sc.State().Holds("pg", "pg9"); entry.ErrorCode(err) != entry.CodeNotFound {
-		t.Error(err)
-	}
-	if _, err := sc.State().Holds("none", "pg1"); entry.ErrorCode(err) != entry.CodeNotFound {
-		t.Error(err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/health"
 	"quorate/witness/host"
@@ -60,9 +61,7 @@ func TestPlacementOfAConfiguration(t *testing.T) {
 	if w := cfg.Warnings(); len(w) != 1 || w[0].Path != "witnesses[1]" {
 		t.Errorf("warnings %+v", w)
 	}
-	if f := cfg.Validate(nil); len(f) != 1 || f[0].Path != "witnesses[1].depends_on[0]" {
-		t.Errorf("faults %+v", f)
-	}
+	memlog.OneFault(t, cfg, "witnesses[1].depends_on[0]: ")
 	if witness.Needs(witness.Configure{Config: cfg}) != 2 {
 		t.Error("version 0.1.0 would drop what it does not know")
 	}

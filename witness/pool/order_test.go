@@ -1,10 +1,9 @@
 package pool_test
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/lab/scenario"
 	"quorate/witness"
 	"quorate/witness/entry"
@@ -60,26 +59,16 @@ func TestPoolFaults(t *testing.T) {
 		p.Answers = host.AnswerPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: "a", Host: "h9"}, pool.TargetSpec{Name: "d"}, pool.TargetSpec{Name: "e", Addresses: []string{"x"}, Networks: []string{"10.0.0.0"}})
 	})
-	all := fmt.Sprintln(cfg.Validate(nil))
-	for _, want := range []string{
+	memlog.Faults(t, cfg,
 		"pools[0].zone", "pools[0].choice: \"best\"", "pools[0].failback", "negative min_up", "pools[0].below_min_up", "which port", "does not begin with a slash", "interval of 100ms",
 		"answers.when_stale", "answers.fixed", `"a" is declared twice`, `"h9", which is not declared`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "belong together",
-	} {
-		if !strings.Contains(all, want) {
-			t.Errorf("no fault %q in\n%s", want, all)
-		}
-	}
+	)
 	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) {
 		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.AnswerPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
 		p.Targets = []pool.TargetSpec{{Name: "a", Data: map[string]string{"CNAME": "a.cdn.test."}}}
 	})
-	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].Msg, "never answers addresses") {
-		t.Errorf("fixed addresses beside a CNAME: %v", faults)
-	}
-	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 })
-	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].String(), "cannot keep 4 targets on: it has 3") {
-		t.Errorf("min_up that nothing can reach: %v", faults)
-	}
+	memlog.OneFault(t, cfg, "never answers addresses")
+	memlog.OneFault(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }), "cannot keep 4 targets on: it has 3")
 	cfg = scenario.PoolConfig(nil)
 	if faults := cfg.Validate(nil); len(faults) > 0 {
 		t.Error(faults)

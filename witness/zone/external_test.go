@@ -1,12 +1,12 @@
 package zone_test
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/lab/scenario"
 	"quorate/witness"
 	"quorate/witness/entry"
@@ -73,12 +73,7 @@ func TestForeignNameFollows(t *testing.T) {
 	p.Restart()
 	cfg.Foreign = []zone.ForeignSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
 	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
-	faults := fmt.Sprint(cfg.Validate(nil))
-	for _, want := range []string{"needs a zone, and a record", "witnesses' own", `provider "none", which is not declared`, `"other" is declared twice`, "has no driver", "either a cluster or a pool", `cluster "none" is not declared`} {
-		if !strings.Contains(faults, want) {
-			t.Errorf("no fault %q in %v", want, faults)
-		}
-	}
+	memlog.Faults(t, cfg, "needs a zone, and a record", "witnesses' own", `provider "none", which is not declared`, `"other" is declared twice`, "has no driver", "either a cluster or a pool", `cluster "none" is not declared`)
 }
 
 // After a restore every external record is written anew: the lost witnesses may have changed it since
@@ -105,9 +100,7 @@ func TestForeignNameAfterRestore(t *testing.T) {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}
 	cfg.Foreign = append(cfg.Foreign, zone.ForeignSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
-	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].Msg, `the same record as "corp"`) {
-		t.Errorf("one record for two names: %v", faults)
-	}
+	memlog.OneFault(t, cfg, `the same record as "corp"`)
 }
 
 // A target may be declared by the address of a host, however that is written. When the host is off the plan

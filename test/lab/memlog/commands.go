@@ -1,7 +1,9 @@
 package memlog
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"quorate/witness"
@@ -78,4 +80,23 @@ func Create(key, value string, lease int64) cluster.Txn {
 	txn := Write(key, value, lease)
 	txn.Req.Compare = []kv.Compare{{Key: []byte(key), Target: kv.CompareCreate}}
 	return txn
+}
+
+// Faults wants a configuration to have a fault with each of these parts, in "path: message".
+func Faults(t testing.TB, cfg witness.Config, parts ...string) {
+	t.Helper()
+	faults := fmt.Sprint(cfg.Validate(nil))
+	for _, part := range parts {
+		if !strings.Contains(faults, part) {
+			t.Errorf("no fault %q in %s", part, faults)
+		}
+	}
+}
+
+// OneFault wants it to have no other.
+func OneFault(t testing.TB, cfg witness.Config, part string) {
+	t.Helper()
+	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].String(), part) {
+		t.Errorf("%v, want one fault with %q", faults, part)
+	}
 }

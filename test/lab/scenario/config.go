@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"quorate/witness"
@@ -13,56 +14,69 @@ import (
 	"quorate/witness/zone"
 )
 
-// inConfig declares clusters in short form: `config pg=pg1@h1,pg2@h2 fast=on`.
-// Settings go for all clusters of the line.
+// inConfig declares Patroni clusters in short form: `config pg=pg1@h1,pg2@h2 fast=on`.
 func inConfig(sc *Scenario, in input) {
+	sc.declare(in, patroni.Name, func(_ int, text string) (cluster.MemberSpec, string) {
+		name, on, _ := strings.Cut(text, "@")
+		return cluster.MemberSpec{Name: name, Host: on}, "bmc-" + on
+	})
+}
+
+// settings are the words of a declaration that are no name of a cluster. They go for all clusters of the line.
+var settings = strings.Fields("fast fencing on_unproven release_after devices by unlock approval fence_limit levels password confirm zone wait_for_all strict_lms")
+
+// declare declares the clusters of a line, and nothing else. member reads one of their members, and names its BMC.
+func (sc *Scenario) declare(in input, kind string, member func(i int, text string) (_ cluster.MemberSpec, bmc string)) {
 	var cfg witness.Config
-	settings := map[string]bool{"fast": true, "fencing": true, "on_unproven": true, "release_after": true, "devices": true, "by": true, "unlock": true, "approval": true, "fence_limit": true, "levels": true, "password": true, "confirm": true, "zone": true}
+	spec := cluster.ClusterSpec{
+		Kind: kind, Fast: in.get("fast", ""), Fencing: in.get("fencing", ""), OnUnproven: in.get("on_unproven", ""), Zone: in.get("zone", ""),
+		Approval: in.get("approval", ""), FenceLimit: int(in.num(sc, "fence_limit", 0)), ReleaseAfter: entry.Duration(sc.duration(in.get("release_after", "0s"))),
+		WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", ""),
+	}
+	if spec.Zone != "" {
+		cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.0.1"}}}}
+	}
+	for _, g := range in.list("unlock") {
+		spec.Unlock = append(spec.Unlock, host.Grade(g))
+	}
 	for _, a := range in.args {
 		name, list, _ := strings.Cut(a, "=")
-		if settings[name] {
+		if slices.Contains(settings, name) {
 			continue
 		}
-		spec := cluster.ClusterSpec{
-			Name: name, Kind: patroni.Name, Fast: in.get("fast", ""), Fencing: in.get("fencing", ""), OnUnproven: in.get("on_unproven", ""),
-			Approval: in.get("approval", ""), FenceLimit: int(in.num(sc, "fence_limit", 0)), ReleaseAfter: entry.Duration(sc.duration(in.get("release_after", "0s"))),
-		}
-		if spec.Zone = in.get("zone", ""); spec.Zone != "" && len(cfg.Zones) == 0 {
-			cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.0.1"}}}}
-		}
-		for _, g := range in.list("unlock") {
-			spec.Unlock = append(spec.Unlock, host.Grade(g))
-		}
-		for _, m := range strings.Split(list, ",") {
-			member, on, _ := strings.Cut(m, "@")
-			spec.Members = append(spec.Members, cluster.MemberSpec{Name: member, Host: on})
-			n := len(cfg.Hosts) + 1
-			h := host.Host{Name: on, Addresses: []string{fmt.Sprintf("10.0.0.%d", n)}}
-			if in.get("devices", "yes") == "yes" {
-				dev := host.Device{Name: "bmc-" + on, Driver: "redfish"}
-				if p := in.get("password", ""); p != "" {
-					dev.Settings = map[string]string{"password": p}
-				}
-				cfg.Devices = append(cfg.Devices, dev)
-				h.Fence = []host.FenceStep{{Level: 1, Device: "bmc-" + on}}
-				if in.get("levels", "1") == "2" {
-					for _, feed := range []string{"a", "b"} {
-						cfg.Devices = append(cfg.Devices, host.Device{Name: "pdu-" + feed + "-" + on, Driver: "pdu"})
-						h.Fence = append(h.Fence, host.FenceStep{Level: 2, Device: "pdu-" + feed + "-" + on})
-					}
-				}
-			}
-			cfg.Hosts = append(cfg.Hosts, h)
+		spec.Name, spec.Members = name, nil
+		for i, text := range strings.Split(list, ",") {
+			m, bmc := member(i, text)
+			spec.Members = append(spec.Members, m)
+			addHost(&cfg, in, m.Host, bmc)
 		}
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
-	cmd := witness.Configure{Config: cfg, By: in.get("by", "anna"), Confirmed: in.list("confirm")}
 	losses := sc.State().Losses(&cfg)
-	if res := sc.apply(cmd); res.Err != nil && res.Err.Rule == witness.RuleConfirm {
+	if res := sc.apply(witness.Configure{Config: cfg, By: in.get("by", "anna"), Confirmed: in.list("confirm")}); res.Err != nil && res.Err.Rule == witness.RuleConfirm {
 		for _, l := range losses {
 			sc.say("  %s %s, %s: now %s; then %s", l.Kind, l.Name, l.What, l.Now, l.Text)
 		}
 	}
+}
+
+func addHost(cfg *witness.Config, in input, name, bmc string) {
+	h := host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.0.0.%d", len(cfg.Hosts)+1)}}
+	behind := func(level int, dev host.Device) {
+		cfg.Devices, h.Fence = append(cfg.Devices, dev), append(h.Fence, host.FenceStep{Level: level, Device: dev.Name})
+	}
+	if in.get("devices", "yes") == "yes" {
+		dev := host.Device{Name: bmc, Driver: "redfish"}
+		if p := in.get("password", ""); p != "" {
+			dev.Settings = map[string]string{"password": p}
+		}
+		behind(1, dev)
+	}
+	if in.get("levels", "1") == "2" {
+		behind(2, host.Device{Name: "pdu-a-" + name, Driver: "pdu"})
+		behind(2, host.Device{Name: "pdu-b-" + name, Driver: "pdu"})
+	}
+	cfg.Hosts = append(cfg.Hosts, h)
 }
 
 func inValidate(sc *Scenario, in input) {

@@ -11,36 +11,14 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/host"
 )
 
 // inCorosync declares corosync clusters: `corosync lab=n1,n2 fencing=proactive`.
 // Node ids are the places of the members, hosts are called h-<member>.
 func inCorosync(sc *Scenario, in input) {
-	var cfg witness.Config
-	settings := map[string]bool{"fencing": true, "wait_for_all": true, "strict_lms": true, "devices": true}
-	n := 0
-	for _, a := range in.args {
-		name, list, _ := strings.Cut(a, "=")
-		if settings[name] {
-			continue
-		}
-		spec := cluster.ClusterSpec{
-			Name: name, Kind: corosync.Name, Fencing: in.get("fencing", ""), WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", ""),
-		}
-		for i, m := range strings.Split(list, ",") {
-			n++
-			h := host.Host{Name: "h-" + m, Addresses: []string{fmt.Sprintf("10.0.0.%d", n)}}
-			if in.get("devices", "yes") == "yes" {
-				cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + m, Driver: "redfish"})
-				h.Fence = []host.FenceStep{{Level: 1, Device: "bmc-" + m}}
-			}
-			cfg.Hosts = append(cfg.Hosts, h)
-			spec.Members = append(spec.Members, cluster.MemberSpec{Name: m, Host: h.Name, Node: uint32(i + 1)})
-		}
-		cfg.Clusters = append(cfg.Clusters, spec)
-	}
-	sc.apply(witness.Configure{Config: cfg, By: "anna"})
+	sc.declare(in, corosync.Name, func(i int, name string) (cluster.MemberSpec, string) {
+		return cluster.MemberSpec{Name: name, Host: "h-" + name, Node: uint32(i + 1)}, "bmc-" + name
+	})
 }
 
 // qdevice is what a scenario keeps of one connection.
@@ -83,11 +61,9 @@ func ids(text string) []uint32 {
 	return out
 }
 
-func ringOf(text string) vote.Ring {
-	node, seq, _ := strings.Cut(text, ".")
-	n, _ := strconv.ParseUint(node, 10, 32)
-	s, _ := strconv.ParseUint(seq, 16, 64)
-	return vote.Ring{Node: uint32(n), Seq: s}
+func ringOf(text string) (r vote.Ring) {
+	_, _ = fmt.Sscanf(text, "%d.%x", &r.Node, &r.Seq) // what is missing is 0
+	return r
 }
 
 func heuristics(text string) vote.Heuristics {
@@ -146,15 +122,21 @@ func inQdevice(sc *Scenario, in input) {
 	sc.op(name, node, op)
 }
 
-// inQexpire is what the leader says of a session, or of an ended one, whose time
-// is over: `qexpire lab 1 [term=2]`.
-func inQexpire(sc *Scenario, in input) {
-	ref := corosync.QnetdRef{Cluster: in.at(0), Node: uint32(sc.number(in.at(1)))}
-	if n := corosync.Of(sc.State().Cluster(ref.Cluster)).Node(ref.Node); n != nil && n.Session != nil {
+// Session names the session of a node, or the one that has ended last; its Index is 0 if there is none.
+func Session(s *witness.State, name string, node uint32) corosync.QnetdRef {
+	ref := corosync.QnetdRef{Cluster: name, Node: node}
+	if n := corosync.Of(s.Cluster(name)).Node(node); n != nil && n.Session != nil {
 		ref.Index = n.Session.Index
 	} else if n != nil && n.Gone != nil {
 		ref.Index = n.Gone.Index
 	}
+	return ref
+}
+
+// inQexpire is what the leader says of a session, or of an ended one, whose time
+// is over: `qexpire lab 1 [term=2]`.
+func inQexpire(sc *Scenario, in input) {
+	ref := Session(sc.State(), in.at(0), uint32(sc.number(in.at(1))))
 	sc.apply(corosync.QnetdExpire{Items: []corosync.QnetdRef{ref}, Term: uint64(in.num(sc, "term", int64(sc.Term())))})
 }
 
@@ -194,16 +176,14 @@ func inQalert(sc *Scenario, in input) {
 
 // inQconnect connects nodes with all they say at first: `qconnect lab 1,2 1.9`.
 func inQconnect(sc *Scenario, in input) {
-	nodes := ids(in.at(1))
-	all := fmt.Sprint(len(sc.State().Cluster(in.at(0)).Spec.Members))
-	config := "1"
-	for i := 2; strconv.Itoa(i) <= all && i < 10; i++ {
-		config += "," + strconv.Itoa(i)
+	config := ""
+	for _, m := range sc.State().Cluster(in.at(0)).Spec.Members {
+		config += fmt.Sprint(m.Node, ",")
 	}
-	options := slices.DeleteFunc(slices.Clone(in.args), func(a string) bool { return !strings.Contains(a, "=") })
-	for _, n := range nodes {
+	options := slices.DeleteFunc(slices.Clone(in.args), func(a string) bool { return !named(a) })
+	for node := range strings.SplitSeq(in.at(1), ",") {
 		for _, line := range [][]string{{"init"}, {"config", config, "initial=yes"}, {"members", in.at(2), in.at(1)}} {
-			inQdevice(sc, input{args: append(append([]string{in.at(0), fmt.Sprint(n)}, line...), options...)})
+			inQdevice(sc, input{args: slices.Concat([]string{in.at(0), node}, line, options)})
 		}
 	}
 }

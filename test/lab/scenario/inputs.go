@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"encoding/json"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -71,6 +72,7 @@ var inputs = map[string]func(*Scenario, input){
 	"finished": inFinished,
 	"plan":     inPlan,
 	"run":      inRun,
+	"holds":    inHolds,
 	"writes":   inWrites,
 	"corosync": inCorosync,
 	"qdevice":  inQdevice,
@@ -89,16 +91,11 @@ type input struct {
 	body string
 }
 
+func named(word string) bool { return strings.Contains(word, "=") }
+
 func (in input) at(i int) string {
-	n := 0
-	for _, a := range in.args {
-		if strings.Contains(a, "=") {
-			continue
-		}
-		if n == i {
-			return a
-		}
-		n++
+	if plain := slices.DeleteFunc(slices.Clone(in.args), named); i < len(plain) {
+		return plain[i]
 	}
 	return ""
 }
@@ -121,11 +118,7 @@ func (in input) list(name string) []string {
 }
 
 func (in input) num(sc *Scenario, name string, def int64) int64 {
-	v := in.get(name, "")
-	if v == "" {
-		return def
-	}
-	return sc.number(v)
+	return sc.number(in.get(name, strconv.FormatInt(def, 10)))
 }
 
 // bodyAs reads the lines after an input as JSON.

@@ -6,6 +6,7 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/kv"
 )
 
@@ -74,4 +75,13 @@ func inWrites(sc *Scenario, in input) {
 		Witness: in.at(0), Cluster: name, Epoch: uint64(epoch), Member: in.at(1), Began: in.at(2) == "began",
 		After: sc.duration(in.get("after", "0s")), Before: sc.duration(in.get("before", "0s")),
 	})
+}
+
+// inHolds asks whether a member may be told that it holds a cluster: `holds pg pg1`.
+func inHolds(sc *Scenario, in input) {
+	if on, err := sc.State().Holds(in.at(0), in.at(1)); err != nil {
+		sc.say("error %s: %v", entry.ErrorCode(err), err)
+	} else {
+		sc.say("yes, on %s", on)
+	}
 }

@@ -8,6 +8,7 @@ package scenario
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -52,53 +53,36 @@ func (sc *Scenario) Run(script string) string {
 	lines := strings.Split(strings.TrimRight(script, "\n"), "\n")
 	for i := 0; i < len(lines); i++ {
 		line := lines[i]
-		switch {
-		case strings.HasPrefix(line, "    "):
+		if strings.HasPrefix(line, "    ") {
 			continue // an old answer
-		case strings.TrimSpace(line) == "" || strings.HasPrefix(line, "#"):
-			sc.out.WriteString(line + "\n")
-			continue
 		}
 		sc.out.WriteString(line + "\n")
-		var body []string
-		for i+1 < len(lines) && strings.HasPrefix(lines[i+1], "|") {
-			i++
-			sc.out.WriteString(lines[i] + "\n")
-			body = append(body, lines[i][1:])
+		in := input{args: split(line)}
+		if len(in.args) == 0 || line[0] == '#' {
+			continue
 		}
-		args := split(line)
-		do, ok := inputs[args[0]]
+		do, ok := inputs[in.args[0]]
 		if !ok {
-			sc.T.Fatalf("line %d: there is no input %q", i+1, args[0])
+			sc.T.Fatalf("line %d: there is no input %q", i+1, in.args[0])
 		}
-		do(sc, input{args: args[1:], body: strings.Join(body, "\n")})
+		for in.args = in.args[1:]; i+1 < len(lines) && strings.HasPrefix(lines[i+1], "|"); i++ {
+			sc.out.WriteString(lines[i+1] + "\n")
+			in.body += lines[i+1][1:] + "\n"
+		}
+		do(sc, in)
 	}
 	return sc.out.String()
 }
 
-// split splits a line at spaces, except inside double quotes; \xff and the like
-// stand for bytes.
+// words are what lies between spaces, except inside double quotes.
+var words = regexp.MustCompile(`(?:[^ "]|"[^"]*")+`)
+
+// split returns the words of a line without their quotes; \xff and the like stand for bytes.
 func split(line string) []string {
-	var out []string
-	quoted, some, cur := false, false, ""
-	for _, r := range line {
-		switch {
-		case r == '"':
-			quoted, some = !quoted, true
-		case r == ' ' && !quoted:
-			if cur != "" || some {
-				out = append(out, cur)
-			}
-			some, cur = false, ""
-		default:
-			cur += string(r)
-		}
-	}
-	if cur != "" {
-		out = append(out, cur)
-	}
-	for i, word := range out {
-		if raw, err := strconv.Unquote(`"` + word + `"`); err == nil && strings.Contains(word, `\x`) {
+	out := words.FindAllString(line, -1)
+	for i := range out {
+		out[i] = strings.ReplaceAll(out[i], `"`, "")
+		if raw, err := strconv.Unquote(`"` + out[i] + `"`); err == nil && strings.Contains(out[i], `\x`) {
 			out[i] = raw
 		}
 	}
@@ -150,10 +134,9 @@ func (sc *Scenario) sayState() {
 		}
 		b.WriteString("; keys:")
 		prefix := c.Spec.Prefix()
-		for _, key := range sc.keys() {
-			if rest, ok := strings.CutPrefix(key, prefix); ok {
-				b.WriteString(" " + rest)
-			}
+		below, _ := sc.State().KV.Range(kv.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))}) // only an old revision can fail
+		for _, e := range below.KVs {
+			b.WriteString(" " + string(e.Key[len(prefix):]))
 		}
 		b.WriteString("\n")
 	}
@@ -163,16 +146,4 @@ func (sc *Scenario) sayState() {
 			sc.say("%s", line)
 		}
 	}
-}
-
-func (sc *Scenario) keys() []string {
-	res, err := sc.State().KV.Range(kv.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
-	if err != nil {
-		sc.T.Fatal(err)
-	}
-	var out []string
-	for _, e := range res.KVs {
-		out = append(out, string(e.Key))
-	}
-	return out
 }

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
@@ -84,24 +86,20 @@ type wireVote struct {
 }
 
 func newGame(t *testing.T, seed uint64) *game {
-	g := &game{Log: memlog.Empty(t), rng: rand.New(rand.NewPCG(seed, 7)), seq: 8}
+	sc := scenario.New(t)
+	g := &game{Log: sc.Log, rng: rand.New(rand.NewPCG(seed, 7)), seq: 8}
 	n := 2 + g.rng.IntN(4)
-	alg := []vote.Algorithm{vote.FFSplit, vote.FFSplit, vote.LMS}[g.rng.IntN(3)]
+	g.alg = []vote.Algorithm{vote.FFSplit, vote.FFSplit, vote.LMS}[g.rng.IntN(3)]
 	if n == 2 && g.rng.IntN(5) == 0 {
-		alg = vote.TwoNodeLMS
+		g.alg = vote.TwoNodeLMS
 	}
-	spec := cluster.ClusterSpec{Name: "lab", Kind: corosync.Name, WaitForAll: []string{"", "no"}[g.rng.IntN(2)]}
-	g.sticky = alg == vote.TwoNodeLMS || alg == vote.LMS && spec.WaitForAll == ""
-	var cfg witness.Config
+	waitForAll := []string{"", "no"}[g.rng.IntN(2)]
+	g.sticky = g.alg == vote.TwoNodeLMS || g.alg == vote.LMS && waitForAll == ""
 	for i := range n {
-		name := fmt.Sprintf("h%d", i+1)
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.0.0.%d", i+1)}})
-		spec.Members = append(spec.Members, cluster.MemberSpec{Name: fmt.Sprintf("n%d", i+1), Host: name, Node: uint32(i + 1)})
 		g.clients = append(g.clients, &modelClient{id: uint32(i + 1)})
 	}
-	cfg.Clusters = []cluster.ClusterSpec{spec}
-	g.apply(witness.Configure{Config: cfg})
-	g.alg, g.keep = alg, g.rng.IntN(2) == 0
+	sc.Run("corosync devices=no lab=" + strings.Join([]string{"n1", "n2", "n3", "n4", "n5"}[:n], ",") + " wait_for_all=" + waitForAll)
+	g.keep = g.rng.IntN(2) == 0
 	g.rings()
 	return g
 }
@@ -254,7 +252,7 @@ func (g *game) step() {
 			g.rings()
 		}
 	case 7:
-		if c.off && g.State().Host(fmt.Sprintf("h%d", c.id)).Fenced {
+		if c.off && g.State().Host(fmt.Sprintf("h-n%d", c.id)).Fenced {
 			g.note("node %d: boots", c.id)
 			c.off, c.old = false, nil
 			g.rings()
@@ -263,7 +261,7 @@ func (g *game) step() {
 		g.expire(c)
 	case 10:
 		if c.off {
-			g.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h%d", c.id), By: "x", Reason: "y"}})
+			g.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h-n%d", c.id), By: "x", Reason: "y"}})
 		}
 	case 11, 12, 13:
 		if c.conn == nil && !c.off && !c.killed {
@@ -348,20 +346,9 @@ func (g *game) votes(c *modelClient) {
 // expire is the leader's clock. It never ends anything before the client has
 // given up, or has lost its power.
 func (g *game) expire(c *modelClient) {
-	n := corosync.Of(g.State().Cluster("lab")).Node(c.id)
-	if n == nil {
-		return
-	}
-	ref := corosync.QnetdRef{Cluster: "lab", Node: c.id}
-	switch {
-	case c.conn != nil && c.conn.init || c.killed:
+	ref := scenario.Session(g.State(), "lab", c.id)
+	if ref.Index == 0 || c.conn != nil && c.conn.init || c.killed {
 		return // it has not noticed anything yet, or counts its vote for a while
-	case n.Session != nil:
-		ref.Index = n.Session.Index
-	case n.Gone != nil:
-		ref.Index = n.Gone.Index
-	default:
-		return
 	}
 	term := g.Term()
 	if g.rng.IntN(6) == 0 {
@@ -390,7 +377,7 @@ func (g *game) check() {
 func (g *game) settle() {
 	for _, c := range g.clients {
 		if c.off {
-			g.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h%d", c.id), By: "x", Reason: "y"}})
+			g.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h-n%d", c.id), By: "x", Reason: "y"}})
 			c.off, c.old = false, nil
 		}
 		c.group = 0
@@ -420,11 +407,10 @@ func (g *game) settle() {
 
 // TestNodeIDsOfThePast: ids that were used once take no place from those of today.
 func TestNodeIDsOfThePast(t *testing.T) {
-	l := memlog.Empty(t)
-	l.Must(witness.Configure{Config: witness.Config{
-		Hosts:    []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "cs", Kind: corosync.Name, Members: []cluster.MemberSpec{{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 900}}}},
-	}})
+	l := scenario.Play(t, "corosync cs=n1,n2 devices=no")
+	cfg := l.Config()
+	cfg.Clusters[0].Members = []cluster.MemberSpec{cfg.Clusters[0].Members[0], {Name: "n2", Host: "h-n2", Node: 900}}
+	l.Must(witness.Configure{Config: cfg})
 	say := func(node uint32, op corosync.QnetdOp) corosync.QnetdReply {
 		op.Cluster, op.Node, op.Conn = "cs", node, uint64(node)
 		return l.Do(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}}).Qnetd[0]
