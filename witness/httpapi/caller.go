@@ -167,10 +167,7 @@ type signature struct{ by, principal, person string }
 // whose identity was checked. What decides is the principal; what the order itself says
 // can only add for whom a program works.
 func sign(ctx context.Context, by, reason string) signature {
-	who, named := callerOf(ctx).who, witness.AttributionOf(ctx)
-	if named == nil {
-		named = &witness.Attribution{}
-	}
+	who, named := callerOf(ctx).who, cmp.Or(witness.AttributionOf(ctx), &witness.Attribution{})
 	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
 	switch {
 	case who.Open:

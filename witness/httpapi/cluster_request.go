@@ -131,10 +131,7 @@ func (a *API) ended(r *witness.Request, err error) error {
 // explain returns the command that shows why a request ended without success,
 // or "".
 func (a *API) explain(r *witness.Request) string {
-	cluster := r.Cluster
-	if cluster == "" {
-		cluster = a.clusterOn(r.Host)
-	}
+	cluster := cmp.Or(r.Cluster, a.clusterOn(r.Host))
 	switch {
 	case r.Status == witness.StatusFailed && r.Kind == witness.RequestSwitchover:
 		return "witnessctl cluster history " + cluster + " --run last"
@@ -149,28 +146,18 @@ func (a *API) explain(r *witness.Request) string {
 // await returns a request when it is over, or as it is after wait, for which the
 // caller has a place.
 func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (RequestBody, error) {
-	over := time.NewTimer(wait)
-	defer over.Stop()
-	for {
-		changed := a.b.Changed()
-		s := a.b.State()
-		r := s.Request(id)
-		if r == nil {
-			return RequestBody{}, errorf(witness.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
-		}
-		body := RequestBody{Meta: a.meta(s), Request: toAgreeTo(*r), Action: s.Action(r.Action)}
-		body.Explain = a.explain(r)
-		if wait == 0 || !r.Open() || r.Status == witness.StatusApproval { // for a person: that may take long
-			return body, nil
-		}
-		select {
-		case <-changed:
-		case <-over.C:
-			return body, nil
-		case <-ctx.Done():
-			return body, nil
-		}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	var s *witness.State
+	var r *witness.Request
+	_ = a.until(ctx, func(now *witness.State) bool { // when the time is over, it is shown as it is
+		s, r = now, now.Request(id)
+		return r == nil || wait == 0 || !r.Open() || r.Status == witness.StatusApproval // for a person: that may take long
+	})
+	if r == nil {
+		return RequestBody{}, errorf(witness.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
 	}
+	return RequestBody{Meta: a.meta(s), Request: toAgreeTo(*r), Action: s.Action(r.Action), Explain: a.explain(r)}, nil
 }
 
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The

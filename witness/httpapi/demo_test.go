@@ -3,11 +3,9 @@ package httpapi_test
 import (
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,8 +18,6 @@ import (
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")
 
 // demo is a witness with one Patroni cluster of three members, and its API.
 type demo struct {
@@ -143,18 +139,6 @@ func want[T any](d *demo, status int, method, path, body string, header ...strin
 	d.t.Helper()
 	must.NoError(d.t, json.Unmarshal([]byte(d.expect(status, method, path, body, header...)), &out))
 	return out
-}
-
-func golden(t *testing.T, name, got string) {
-	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		must.Write(t, path, got)
-	}
-	raw := must.Read(t, path)
-	if got != string(raw) {
-		t.Errorf("%s differs.\ngot:\n%s\nwant:\n%s", path, got, raw)
-	}
 }
 
 // digest differs whenever the state machine computes another one, which is

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,12 +32,7 @@ var status = map[witness.Code]int{
 }
 
 // Status returns the HTTP status for a code; 500 for one that it does not know.
-func Status(c witness.Code) int {
-	if s, ok := status[c]; ok {
-		return s
-	}
-	return http.StatusInternalServerError
-}
+func Status(c witness.Code) int { return cmp.Or(status[c], http.StatusInternalServerError) }
 
 // Error is the body of every answer that is not a success.
 type Error struct {
@@ -48,8 +44,6 @@ type Error struct {
 	Request uint64          `json:"request,omitempty" doc:"id of the request that ended so"`
 	Faults  manifest.Faults `json:"faults,omitempty" doc:"all faults of a configuration"`
 	Losses  []witness.Loss  `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
-
-	status int // 0: as the table says
 }
 
 // Error returns the message.
@@ -61,12 +55,7 @@ func (e *Error) Error() string {
 }
 
 // GetStatus returns the HTTP status.
-func (e *Error) GetStatus() int {
-	if e.status != 0 {
-		return e.status
-	}
-	return Status(e.Code)
-}
+func (e *Error) GetStatus() int { return Status(e.Code) }
 
 // fail turns any error into the body that answers it. subject is the cluster
 // that it is about, or "".
@@ -147,11 +136,7 @@ func (a *API) ownErrors(ctx huma.Context, _ string, v any) (any, error) {
 	}
 	var details []string
 	for _, d := range model.Errors {
-		if d.Location != "" {
-			details = append(details, d.Location+": "+d.Message)
-		} else {
-			details = append(details, d.Message)
-		}
+		details = append(details, strings.TrimPrefix(d.Location+": "+d.Message, ": "))
 	}
 	if len(details) > 0 {
 		out.Message = strings.Join(details, "; ")

@@ -173,16 +173,7 @@ func (a *API) confirmSettings(ctx context.Context, in *TrialOrder) (*hw.Trial, e
 func (a *API) awaitOutcome(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	for ctx.Err() == nil {
-		changed := a.b.Changed()
-		if r := a.b.State().Risky; r == nil || r.Node != a.b.Node().Name {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
+	_ = a.until(ctx, func(s *witness.State) bool { return s.Risky == nil || s.Risky.Node != a.b.Node().Name }) // the change is kept anyway
 }
 
 // unwell says why the witness cannot be relied on with the settings of a trial, or "".

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -50,10 +51,7 @@ func placement(s *witness.State, n NodeInfo) []witness.PlacementRisk {
 			continue
 		}
 		w := declared[m.Name]
-		w.Name = m.Name
-		if w.Site == "" {
-			w.Site = m.Site
-		}
+		w.Name, w.Site = m.Name, cmp.Or(w.Site, m.Site)
 		specs = append(specs, w)
 		trips[m.Name] = m.Trips
 		if m.Impaired != nil {

@@ -75,18 +75,25 @@ func (a *API) propose(ctx context.Context, cmd witness.Command) (witness.Result,
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}
-	for s := a.b.State(); err == nil && s.Index < res.Index; s = a.b.State() {
+	if err == nil {
+		err = a.until(ctx, func(s *witness.State) bool { return s.Index >= res.Index })
+	}
+	return res, err
+}
+
+// until waits for a state in which something holds.
+func (a *API) until(ctx context.Context, holds func(*witness.State) bool) error {
+	for {
 		changed := a.b.Changed()
-		if a.b.State().Index >= res.Index {
-			break
+		if holds(a.b.State()) {
+			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			err = ctx.Err()
+			return ctx.Err()
 		}
 	}
-	return res, err
 }
 
 // ago words an age; a very long one means never.

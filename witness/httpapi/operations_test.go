@@ -15,13 +15,14 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
-	"quorate/witness/member/enrol"
 )
 
 // ledger stands below the API wherever somebody can change something, and notes in
 // whose name that happens.
 type ledger struct {
 	*memapi.Backend
+	httpapi.Membership // what changes nothing is not called
+	httpapi.Identity
 	mu   sync.Mutex
 	seen []witness.Attribution
 }
@@ -35,10 +36,6 @@ func (l *ledger) note(ctx context.Context) {
 func (l *ledger) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
 	l.note(ctx)
 	return l.Backend.Propose(ctx, c)
-}
-
-func (l *ledger) JudgeMember(context.Context, witness.MemberChange) (witness.MemberVerdict, error) {
-	return witness.MemberVerdict{}, nil
 }
 
 func (l *ledger) ChangeMember(ctx context.Context, _ witness.MemberChange) (witness.MemberVerdict, error) {
@@ -59,10 +56,6 @@ func (l *ledger) Rotate(ctx context.Context, _ string) (uint64, error) {
 func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ string) (string, error) {
 	l.note(ctx)
 	return "token", nil
-}
-
-func (l *ledger) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, error) {
-	return enrol.JoinAnswer{}, nil
 }
 
 func (l *ledger) Issue(ctx context.Context, _, _, _ string, _ time.Duration, _ string) (string, string, error) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/golden"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
@@ -14,7 +15,7 @@ func TestGolden(t *testing.T) {
 	d := newDemo(t)
 	get := func(name, path string) {
 		t.Helper()
-		golden(t, name+".json", indent(t, d.expect(http.StatusOK, "GET", path, "")))
+		golden.Equal(t, "testdata/"+name+".json", indent(t, d.expect(http.StatusOK, "GET", path, "")))
 	}
 	get("status", "/v1/status")
 	get("cluster", "/v1/clusters/demo?consistent=1")

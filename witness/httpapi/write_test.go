@@ -184,17 +184,6 @@ func TestInternalErrorsStayInside(t *testing.T) {
 	}
 }
 
-func TestStatusTableIsComplete(t *testing.T) {
-	for _, code := range []witness.Code{
-		witness.CodeInvalid, witness.CodeNotFound, witness.CodeConflict, witness.CodeRefused, witness.CodeGuarded,
-		witness.CodeNoQuorum, witness.CodeUnproven, witness.CodeKV, witness.CodeExhausted,
-	} {
-		if httpapi.Status(code) == http.StatusInternalServerError {
-			t.Errorf("code %s has no status", code)
-		}
-	}
-}
-
 func TestForeignPagesCannotWrite(t *testing.T) {
 	d := newDemo(t)
 	d.expect(http.StatusForbidden, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""), "Sec-Fetch-Site", "cross-site", "Origin", "https://evil.example")
@@ -216,5 +205,16 @@ func TestUnknownFate(t *testing.T) {
 	got := want[httpapi.Error](d, 503, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
 	if got.Code != witness.CodeNoQuorum || !strings.Contains(got.Message, "may or may not be done") {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestStatusTableIsComplete(t *testing.T) {
+	for _, code := range []witness.Code{
+		witness.CodeInvalid, witness.CodeNotFound, witness.CodeConflict, witness.CodeRefused, witness.CodeGuarded,
+		witness.CodeNoQuorum, witness.CodeUnproven, witness.CodeKV, witness.CodeExhausted,
+	} {
+		if httpapi.Status(code) == http.StatusInternalServerError {
+			t.Errorf("code %s has no status", code)
+		}
 	}
 }

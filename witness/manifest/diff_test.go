@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/manifest"
@@ -32,7 +33,7 @@ func TestDiff(t *testing.T) {
 		lines = append(lines, ch.String())
 	}
 	got := strings.Join(lines, "\n") + "\n"
-	golden(t, "diff.golden", got)
+	golden.Equal(t, "testdata/diff.golden", got)
 	for _, secret := range []string{"hunter2", "sesame", "private", "abc"} {
 		if strings.Contains(got, secret) {
 			t.Errorf("the diff shows the secret %q", secret)

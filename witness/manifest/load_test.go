@@ -2,32 +2,19 @@ package manifest_test
 
 import (
 	"encoding/json"
-	"flag"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/manifest"
 )
 
-var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")
-
 func read(t testing.TB, name string) []byte { return must.Read(t, filepath.Join("testdata", name)) }
-
-func golden(t *testing.T, name, got string) {
-	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		must.Write(t, path, got)
-	}
-	if want := string(read(t, name)); got != want {
-		t.Errorf("%s differs.\ngot:\n%s\nwant:\n%s", path, got, want)
-	}
-}
 
 func demo(t *testing.T) *witness.Config {
 	t.Helper()
@@ -56,7 +43,7 @@ func TestLoadReportsEveryFault(t *testing.T) {
 	if cfg != nil {
 		t.Error("a faulty file gave a configuration")
 	}
-	golden(t, "faulty.golden", faults.Error()+"\n")
+	golden.Equal(t, "testdata/faulty.golden", faults.Error()+"\n")
 }
 
 func TestLoadRefuses(t *testing.T) {
@@ -109,7 +96,7 @@ func TestLoadReadsJSON(t *testing.T) {
 func TestRenderRoundTrip(t *testing.T) {
 	cfg := demo(t)
 	raw := must.Get(manifest.Render(cfg))(t)
-	golden(t, "demo.golden.yaml", string(raw))
+	golden.Equal(t, "testdata/demo.golden.yaml", string(raw))
 	again, faults := manifest.Load("again", raw, nil)
 	if len(faults) > 0 || !reflect.DeepEqual(again, cfg) {
 		t.Errorf("rendered and read again: %+v, %v", again, faults)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"quorate/test/golden"
 	"quorate/witness/manifest"
 )
 
@@ -26,7 +27,7 @@ func TestOver(t *testing.T) {
 	for _, c := range manifest.Diff(current, got) {
 		lines = append(lines, c.String())
 	}
-	golden(t, "over.golden", strings.Join(lines, "\n")+"\n")
+	golden.Equal(t, "testdata/over.golden", strings.Join(lines, "\n")+"\n")
 	if again, faults := manifest.Read(source("none.yaml", "{}")).Over(current, manifest.Checks{}); len(faults) > 0 || !reflect.DeepEqual(again, current) {
 		t.Errorf("nothing is declared, and it becomes %+v, %v", again, faults)
 	}

@@ -204,7 +204,7 @@ func (a *app) otherRights(ctx context.Context, access *httpapi.AccessBody, certs
 func (a *app) localRights(ctx context.Context) ([]review, error) {
 	var body httpapi.DriftBody
 	err := a.get(ctx, "/v1/drift", nil, &body)
-	if api := new(httpapi.Error); errors.As(err, &api) && api.Code == witness.CodeNotFound {
+	if codeOf(err) == witness.CodeNotFound {
 		return nil, nil // an API without a witness around it has no files
 	}
 	var all []drift.Right

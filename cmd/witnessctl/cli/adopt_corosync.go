@@ -99,11 +99,11 @@ func (a *app) certify(ctx context.Context, cluster string, d *adopt.Device) erro
 	if err != nil {
 		return err
 	}
-	certs, err := pki.ParseCerts([]byte(body.Cert))
+	cert, _, err := certificates(body.Cert, body.CA)
 	if err != nil {
-		return fmt.Errorf("the answer has no certificate: %w", err)
+		return err
 	}
 	d.Authority = []byte(body.CA)
-	d.Identity, err = pkcs12.Modern.Encode(key, certs[0], nil, "")
+	d.Identity, err = pkcs12.Modern.Encode(key, cert, nil, "")
 	return err
 }

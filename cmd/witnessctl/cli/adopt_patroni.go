@@ -63,9 +63,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 		return err
 	}
 	out := adoptedPatroni{Cluster: name, Script: name + ".py", Notes: found.Notes}
-	for _, m := range found.Config.Clusters[0].Members {
-		out.Members = append(out.Members, m.Name)
-	}
+	out.Members = each(found.Config.Clusters[0].Members, func(m witness.MemberSpec) string { return m.Name })
 	if err := pki.Replace(out.Script, script, 0o600); err != nil {
 		return err
 	}

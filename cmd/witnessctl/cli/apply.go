@@ -142,8 +142,8 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		c.query = q
 		var done httpapi.Applied
 		err := a.send(ctx, c, &done)
-		var unknown *httpapi.Error
-		if c.method == http.MethodPatch && d != nil && errors.As(err, &unknown) && unknown.Code == witness.CodeNotFound {
+
+		if c.method == http.MethodPatch && d != nil && codeOf(err) == witness.CodeNotFound {
 			if c.body, ch.base, err = a.whole(ctx, d, ch.base); err != nil {
 				return nil, err
 			}

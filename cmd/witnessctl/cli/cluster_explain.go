@@ -54,7 +54,7 @@ func (a *app) history(c *cobra.Command) action {
 			return err
 		}
 		return a.print(run, func(w io.Writer) {
-			_ = report.Timeline(w, run.Run, report.Options{Cluster: h.Cluster}) // w is a buffer
+			_ = report.Timeline(w, run.Run, h.Cluster) // w is a buffer
 		})
 	}
 }

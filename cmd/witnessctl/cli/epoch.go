@@ -122,8 +122,7 @@ func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.
 			r.Token = body.Token
 			return r, nil
 		}
-		var api *httpapi.Error
-		again := errors.As(err, &api) && (api.Code == witness.CodeRefused || api.Code == witness.CodeNoQuorum)
+		again := codeOf(err) == witness.CodeRefused || codeOf(err) == witness.CodeNoQuorum
 		if !again || time.Now().Add(askPause).After(until) {
 			return nil, err
 		}

@@ -42,10 +42,14 @@ func (a *app) events(c *cobra.Command) action {
 			if body.Gap {
 				fmt.Fprintln(w, "(earlier events are no longer kept)")
 			}
-			for _, ev := range body.Events {
-				fmt.Fprintln(w, eventLine(ev))
-			}
+			writeEvents(w, body.Events)
 		})
+	}
+}
+
+func writeEvents(w io.Writer, events []*witness.Event) {
+	for _, ev := range events {
+		fmt.Fprintln(w, eventLine(ev))
 	}
 }
 
@@ -66,11 +70,11 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 			from, failures = int64(ev.Seq), 0
 			return a.printEvent(ev)
 		})
-		var api *httpapi.Error
+
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.As(err, &api), errors.Is(err, errOutput):
+		case codeOf(err) != "", errors.Is(err, errOutput):
 			return err
 		}
 		server++

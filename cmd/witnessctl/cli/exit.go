@@ -120,3 +120,11 @@ func refusal(res *http.Response) error {
 	}
 	return &e
 }
+
+// codeOf returns the code with which a witness has refused, or "" if none has.
+func codeOf(err error) witness.Code {
+	if api, ok := errors.AsType[*httpapi.Error](err); ok {
+		return api.Code
+	}
+	return ""
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"quorate/image"
+	"quorate/test/golden"
 	"quorate/test/must"
 )
 
@@ -66,29 +67,18 @@ func TestEveryHelpHasAnExample(t *testing.T) {
 	}
 }
 
-var updateDocs = flag.Bool("update-docs", false, "rewrite docs/cli.md")
-
-const cliDoc = "../../../docs/cli.md"
-
 // docs/cli.md is made from the commands themselves: regenerate it with
-// -update-docs.
+// -update.
 func TestDocumentation(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	t.Setenv("USER", "")
-	got := document()
-	if *updateDocs {
-		must.Write(t, cliDoc, got)
-	}
-	want := must.Read(t, cliDoc)
-	if got != string(want) {
-		t.Errorf("%s is not what the commands say; regenerate it: go test ./cmd/witnessctl/cli -run TestDocumentation -update-docs", cliDoc)
-	}
+	golden.Equal(t, "../../../docs/cli.md", document())
 }
 
 func document() string {
 	var b bytes.Buffer
 	root := newRoot(&app{})
-	b.WriteString("# witnessctl\n\n<!-- Made from the commands by `go test ./cmd/witnessctl/cli -run TestDocumentation -update-docs`. -->\n\n")
+	b.WriteString("# witnessctl\n\n<!-- Made from the commands by `go test ./cmd/witnessctl/cli -run TestDocumentation -update`. -->\n\n")
 	b.WriteString(root.Long + "\n\n```\n" + outdent(root.Example) + "\n```\n\nFlags of all commands:\n\n" + flagList(root.PersistentFlags()))
 	walk(root, func(c *cobra.Command) {
 		if !c.Runnable() || c.HasSubCommands() || c.Name() == "help" {

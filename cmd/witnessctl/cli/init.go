@@ -240,12 +240,9 @@ const operator = "admin"
 // writeClient writes the certificate of whoever sets the cluster up.
 func (o *initOptions) writeClient(list []*newWitness, ca *pki.Authority, own keyPair) (clientConfig, error) {
 	files := clientFiles(o.client, operator)
-	c := clientConfig{CA: files.CA, Cert: files.Cert, Key: files.Key}
+	c := clientConfig{CA: files.CA, Cert: files.Cert, Key: files.Key, Servers: each(list, (*newWitness).url)}
 	if err := pki.WriteIdentity(files, ca.Cert, own.cert, own.key); err != nil {
 		return c, err
-	}
-	for _, w := range list {
-		c.Servers = append(c.Servers, w.url())
 	}
 	return c, c.save(filepath.Join(o.client, clientFile))
 }

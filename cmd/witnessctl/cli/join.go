@@ -74,9 +74,7 @@ func (a *app) join(c *cobra.Command) action {
 			if err := a.begin(ctx, w, s.wait, client, "has a vote", a.votes(w.Name, &body)); err != nil {
 				return err
 			}
-			for _, m := range body.Members {
-				made.Members = append(made.Members, m.Name)
-			}
+			made.Members = each(body.Members, func(m httpapi.NodeMember) string { return m.Name })
 		}
 		return a.print(made, func(out io.Writer) { made.next(out) })
 	}

@@ -135,11 +135,10 @@ func (a *app) replaceMember(c *cobra.Command) action {
 	return func(ctx context.Context, args []string) error {
 		for giveUp := time.Now().Add(*limit); ; {
 			err := replace(ctx, args)
-			var api *httpapi.Error
-			if !errors.As(err, &api) || api.Code != witness.CodeNoQuorum || time.Now().After(giveUp) {
+			if codeOf(err) != witness.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
-			fmt.Fprintln(a.err, "not done yet:", api)
+			fmt.Fprintln(a.err, "not done yet:", err)
 			if !pause(ctx, 2*time.Second) {
 				return err
 			}

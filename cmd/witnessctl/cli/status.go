@@ -171,12 +171,10 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 		if string(c.Word) == args[0] || c.ID == args[0] {
 			found = append(found, c)
 		}
-		if len(words) == 0 || words[len(words)-1] != string(c.Word) {
-			words = append(words, string(c.Word))
-		}
+		words = append(words, string(c.Word))
 	}
 	if len(found) == 0 {
-		return fmt.Errorf("%q is none of the words %s, and none of their causes", args[0], strings.Join(words, ", "))
+		return fmt.Errorf("%q is none of the words %s, and none of their causes", args[0], strings.Join(slices.Compact(words), ", "))
 	}
 	return a.print(found, func(w io.Writer) {
 		for _, c := range found {

@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -11,12 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/httpapi"
 )
-
-var update = flag.Bool("update", false, "rewrite the transcripts; commit the change only if you can explain it")
 
 // TestTranscripts runs testdata/*.txt again and compares. In them
 //
@@ -34,15 +32,7 @@ func TestTranscripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			raw := must.Read(t, file)
-			got := replay(t, string(raw))
-			if *update {
-				must.Write(t, file, got)
-				return
-			}
-			if got != string(raw) {
-				t.Errorf("got:\n%s\nwant:\n%s", got, raw)
-			}
+			golden.Equal(t, file, replay(t, string(must.Read(t, file))))
 		})
 	}
 }

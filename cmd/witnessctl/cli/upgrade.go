@@ -111,12 +111,11 @@ func (u *upgrade) runs(m httpapi.NodeMember) bool {
 }
 
 func (u *upgrade) look(ctx context.Context) (*httpapi.StatusBody, error) {
-	var s httpapi.StatusBody
-	if err := u.get(ctx, "/v1/status", nil, &s); err != nil {
-		return nil, err
+	s, err := fetch[httpapi.StatusBody](ctx, u.app, "/v1/status")
+	if err == nil {
+		u.learn(s.Members)
 	}
-	u.learn(s.Members)
-	return &s, nil
+	return s, err
 }
 
 // wait waits until a witness runs the new version and votes, and until another one
@@ -153,7 +152,7 @@ func (u *upgrade) outcome(s *httpapi.StatusBody, name string, ago time.Duration)
 }
 
 // unanswered says that no witness has said no.
-func unanswered(err error) bool { return err != nil && !errors.As(err, new(*httpapi.Error)) }
+func unanswered(err error) bool { return err != nil && codeOf(err) == "" }
 
 // final is what no waiting mends, although no witness has said so.
 type final struct{ error }

@@ -62,9 +62,7 @@ func (a *app) look(ctx context.Context) (*picture, error) {
 
 func (v *picture) write(w io.Writer) {
 	v.writeTop(w)
-	for _, ev := range v.Events.Events {
-		fmt.Fprintln(w, eventLine(ev))
-	}
+	writeEvents(w, v.Events.Events)
 }
 
 // writeTop has what must be on the first screen: what needs a person, the clusters and
@@ -164,9 +162,7 @@ func (a *app) watchScreen(ctx context.Context, cancel context.CancelFunc, interv
 			fmt.Fprintln(top, "witnessctl:", err)
 		} else {
 			v.writeTop(top)
-			for _, ev := range v.Events.Events {
-				fmt.Fprintln(log, eventLine(ev))
-			}
+			writeEvents(log, v.Events.Events)
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -255,7 +255,7 @@ func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim 
 		return err
 	}
 	fmt.Fprintln(d.opts.Out)
-	if err := report.Timeline(d.opts.Out, run, report.Options{Cluster: "demo"}); err != nil {
+	if err := report.Timeline(d.opts.Out, run, "demo"); err != nil {
 		return err
 	}
 	fmt.Fprintln(d.opts.Out)

@@ -5,17 +5,9 @@ import (
 	"io"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"quorate/witness"
 )
-
-// Options say how a timeline looks. The zero value is good for a terminal.
-type Options struct {
-	Cluster string // named in the heading, if given
-	ASCII   bool   // bars of '#' instead of block characters
-	Width   int    // columns to wrap the sentences at; 0 = do not wrap
-}
 
 // barWidth is the width of the bars in columns: all of it is the whole run.
 const barWidth = 24
@@ -23,10 +15,10 @@ const barWidth = 24
 // Timeline writes the story of one failover or switchover: a heading and one
 // line for each phase with its time since the first one, how long the step to
 // it took, and that step as a bar on a common scale. docs/durations.md says what
-// each phase means. It returns the error of w.
-func Timeline(w io.Writer, run *witness.Run, opts Options) error {
+// each phase means. The cluster is named in the heading, if given. It returns the error of w.
+func Timeline(w io.Writer, run *witness.Run, cluster string) error {
 	var b strings.Builder
-	heading(&b, run, opts)
+	heading(&b, run, cluster)
 	if len(run.Phases) == 0 {
 		b.WriteString("  nothing is recorded of it yet\n")
 	}
@@ -37,18 +29,17 @@ func Timeline(w io.Writer, run *witness.Run, opts Options) error {
 	for i := range run.Phases {
 		p := &run.Phases[i]
 		before := run.Phases[max(0, i-1)].At
-		prefix := fmt.Sprintf("  %10s %9s  %s  %-*s  ", "+"+clock(p.At-run.Phases[0].At), step(i, p.At-before),
-			bar(run, before, p.At, opts.ASCII), name, p.Name)
-		wrap(&b, prefix, p.Text, opts.Width)
+		fmt.Fprintf(&b, "  %10s %9s  %s  %-*s  %s\n", "+"+clock(p.At-run.Phases[0].At), step(i, p.At-before),
+			bar(run, before, p.At), name, p.Name, p.Text)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-func heading(b *strings.Builder, run *witness.Run, opts Options) {
+func heading(b *strings.Builder, run *witness.Run, cluster string) {
 	fmt.Fprintf(b, "%s", run.Kind)
-	if opts.Cluster != "" {
-		fmt.Fprintf(b, " of %s", opts.Cluster)
+	if cluster != "" {
+		fmt.Fprintf(b, " of %s", cluster)
 	}
 	if run.From != "" {
 		fmt.Fprintf(b, " from %s", run.From)
@@ -92,11 +83,8 @@ func step(i int, d time.Duration) string {
 
 // bar draws the step from one time to another on the scale of the whole run. A
 // step too short to see still gets one thin mark.
-func bar(run *witness.Run, from, to witness.Time, ascii bool) string {
-	full, thin := "█", "▏"
-	if ascii {
-		full, thin = "#", "|"
-	}
+func bar(run *witness.Run, from, to witness.Time) string {
+	const full, thin = "█", "▏"
 	total := length(run)
 	if total <= 0 {
 		return thin + strings.Repeat(" ", barWidth-1)
@@ -108,29 +96,4 @@ func bar(run *witness.Run, from, to witness.Time, ascii bool) string {
 		return strings.Repeat(" ", start) + thin + strings.Repeat(" ", barWidth-1-start)
 	}
 	return strings.Repeat(" ", start) + strings.Repeat(full, end-start) + strings.Repeat(" ", barWidth-end)
-}
-
-// wrap writes text after prefix, and further lines below its start.
-func wrap(b *strings.Builder, prefix, text string, width int) {
-	indent := utf8.RuneCountInString(prefix)
-	room := width - indent
-	b.WriteString(prefix)
-	if width == 0 || room < 20 {
-		b.WriteString(text + "\n")
-		return
-	}
-	line := 0
-	for i, word := range strings.Fields(text) {
-		n := utf8.RuneCountInString(word)
-		if i > 0 && line+1+n > room {
-			b.WriteString("\n" + strings.Repeat(" ", indent))
-			line = 0
-		} else if i > 0 {
-			b.WriteString(" ")
-			line++
-		}
-		b.WriteString(word)
-		line += n
-	}
-	b.WriteString("\n")
 }

@@ -2,18 +2,15 @@ package report_test
 
 import (
 	"errors"
-	"flag"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/report"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")
 
 func failover() *witness.Run {
 	start := witness.Time(3 * time.Hour)
@@ -42,26 +39,18 @@ func TestTimeline(t *testing.T) {
 	asked := failover()
 	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = witness.RunSwitchover, "anna@ops", "new kernel", witness.RunRunning, 0, nil
 	for name, tc := range map[string]struct {
-		run  *witness.Run
-		opts report.Options
+		run     *witness.Run
+		cluster string
 	}{
-		"failover": {failover(), report.Options{Cluster: "demo"}},
-		"wrapped":  {failover(), report.Options{Width: 100, ASCII: true}},
-		"held":     {held, report.Options{}},
-		"blackout": {dark, report.Options{}},
-		"empty":    {asked, report.Options{Cluster: "demo"}},
+		"failover": {failover(), "demo"},
+		"held":     {held, ""},
+		"blackout": {dark, ""},
+		"empty":    {asked, "demo"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b strings.Builder
-			must.NoError(t, report.Timeline(&b, tc.run, tc.opts))
-			path := filepath.Join("testdata", name+".txt")
-			if *update {
-				must.Write(t, path, []byte(b.String()))
-			}
-			want := must.Read(t, path)
-			if b.String() != string(want) {
-				t.Errorf("got:\n%s\nwant:\n%s", b.String(), want)
-			}
+			must.NoError(t, report.Timeline(&b, tc.run, tc.cluster))
+			golden.Equal(t, "testdata/"+name+".txt", b.String())
 		})
 	}
 }
@@ -73,7 +62,7 @@ var errBroken = errors.New("broken pipe")
 func (broken) Write([]byte) (int, error) { return 0, errBroken }
 
 func TestTimelineReturnsTheErrorOfTheWriter(t *testing.T) {
-	if err := report.Timeline(broken{}, failover(), report.Options{}); !errors.Is(err, errBroken) {
+	if err := report.Timeline(broken{}, failover(), ""); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -1,0 +1,23 @@
+// Package golden compares what a test has got with a file, and gives it the flag -update, which writes the file instead.
+package golden
+
+import (
+	"flag"
+	"os"
+	"testing"
+
+	"quorate/test/must"
+)
+
+var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")
+
+// Equal fails the test unless the file holds got.
+func Equal(t testing.TB, file, got string) {
+	t.Helper()
+	if *update {
+		must.NoError(t, os.WriteFile(file, []byte(got), 0o644))
+	}
+	if want := string(must.Read(t, file)); got != want {
+		t.Errorf("%s differs; -update rewrites it.\ngot:\n%s\nwant:\n%s", file, got, want)
+	}
+}
