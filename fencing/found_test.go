@@ -15,7 +15,8 @@ import (
 type starting struct {
 	machine
 	blind time.Duration // how long it does
-	order func(b *starting) error
+	says  error         // to an order meanwhile
+	obeys bool          // meanwhile too
 	runs  bool
 }
 
@@ -23,10 +24,9 @@ func (b *starting) isBlind() bool { return time.Since(b.started) < b.blind }
 
 func (b *starting) Off(ctx context.Context) error {
 	_ = b.machine.Off(ctx)
-	return b.order(b)
-}
-
-func obeys(b *starting) error {
+	if b.isBlind() && !b.obeys {
+		return b.says
+	}
 	b.runs = false
 	return nil
 }
@@ -35,37 +35,18 @@ func obeys(b *starting) error {
 // while it knows nothing of its machine, the machine is really off when that is confirmed.
 func TestBMCThatJustRestarted(t *testing.T) {
 	for name, c := range map[string]struct {
-		order  func(*starting) error
+		obeys  bool
+		says   error
 		orders int
 	}{
-		"carries it out": {obeys, 1},
-		"takes it and forgets it": {func(b *starting) error {
-			if b.isBlind() {
-				return nil
-			}
-			return obeys(b)
-		}, 2},
-		"refuses it, as the machine is off": {func(b *starting) error {
-			if b.isBlind() {
-				return fencing.ErrAlready
-			}
-			return obeys(b)
-		}, 2},
-		"answers with an error": {func(b *starting) error {
-			if b.isBlind() {
-				return errors.New("503")
-			}
-			return obeys(b)
-		}, 8},
+		"carries it out":                    {obeys: true, orders: 1},
+		"takes it and forgets it":           {orders: 2},
+		"refuses it, as the machine is off": {says: fencing.ErrAlready, orders: 2},
+		"answers with an error":             {says: errors.New("503"), orders: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := &starting{blind: 15 * time.Second, order: c.order, runs: true}
-			b.machine.state = func(time.Duration) fencing.PowerState {
-				if b.isBlind() || !b.runs {
-					return fencing.PowerOff
-				}
-				return fencing.PowerOn
-			}
+			b := &starting{blind: 15 * time.Second, obeys: c.obeys, says: c.says, runs: true}
+			b.machine.state = func(time.Duration) fencing.PowerState { return offIf(b.isBlind() || !b.runs) }
 			r := fence(t, fencing.Level{b})
 			if r.Outcome != fencing.Confirmed || b.runs || len(b.commands) != c.orders {
 				t.Errorf("%s, orders at %v, the machine runs: %v: %s", r.Outcome, b.commands, b.runs, r.Reason)
@@ -122,16 +103,10 @@ func TestSilenceAfterTheOrder(t *testing.T) {
 	runs := true
 	m := &machine{}
 	m.state = func(since time.Duration) fencing.PowerState {
-		if !runs || (since >= 0 && since < 12*time.Second) {
-			return fencing.PowerOff
-		}
-		return fencing.PowerOn
+		return offIf(!runs || (since >= 0 && since < 12*time.Second))
 	}
 	m.readErr = func(since time.Duration) error {
-		if since >= 0 && since < 3*time.Second {
-			return errors.New("connection refused")
-		}
-		return nil
+		return failIf(since >= 0 && since < 3*time.Second, errors.New("connection refused"))
 	}
 	m.offErr = func(int) error {
 		runs = runs && m.since() < 12*time.Second
@@ -148,17 +123,9 @@ func TestSilenceAfterTheOrder(t *testing.T) {
 func TestARepeatedOrderFails(t *testing.T) {
 	m := &machine{}
 	runs := func() bool { return m.commands[len(m.commands)-1]-m.commands[0] < 15*time.Second }
-	m.offErr = func(n int) error {
-		if n == 2 {
-			return errors.New("connection reset")
-		}
-		return nil
-	}
+	m.offErr = func(n int) error { return failIf(n == 2, errors.New("connection reset")) }
 	m.state = func(since time.Duration) fencing.PowerState {
-		if since >= 0 && !runs() || since > 5050*ms && since < 15*time.Second {
-			return fencing.PowerOff
-		}
-		return fencing.PowerOn
+		return offIf(since >= 0 && !runs() || since > 5050*ms && since < 15*time.Second)
 	}
 	r := fence(t, fencing.Level{m})
 	if r.Outcome != fencing.Confirmed || runs() {
@@ -174,12 +141,7 @@ func TestAnOrderWorksOnce(t *testing.T) {
 			latest := m.commands[len(m.commands)-1] - m.commands[0]
 			return since >= 50*ms && since < 200*ms || since >= 8*time.Second && latest < 8*time.Second
 		}
-		m.state = func(since time.Duration) fencing.PowerState {
-			if since < 0 || runs(since) {
-				return fencing.PowerOn
-			}
-			return fencing.PowerOff
-		}
+		m.state = func(since time.Duration) fencing.PowerState { return state(since < 0 || runs(since)) }
 		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{})
 		if time.Sleep(time.Minute); r.Outcome != fencing.Confirmed || runs(m.since()) {
 			t.Errorf("%s, orders at %v: %s", r.Outcome, m.commands, r.Reason)

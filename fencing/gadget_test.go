@@ -380,6 +380,5 @@ func (g *gadget) On(ctx context.Context) error    { return g.switchTo(ctx, true)
 func (g *gadget) Close(ctx context.Context) error { return g.reach(ctx) }
 
 func (g *gadget) Check(ctx context.Context) (fencing.Readiness, error) {
-	r, err := g.Read(ctx)
-	return fencing.Readiness{Reading: r}, err
+	return fencing.ReadinessOf(g.Read(ctx))
 }

@@ -29,7 +29,7 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 			break
 		}
 		runs := op.level(ctx, i+1, level, PowerOff)
-		if grade, ok := proven(runs); ok {
+		if grade, ok := op.proven(runs); ok {
 			return op.finish(Confirmed, grade, i+1, fmt.Sprintf(
 				"%s is off: level %d (%s) read Off %s; what it held may be released.", host.Name, i+1, names(level), howOften(runs)))
 		}
@@ -89,7 +89,7 @@ func (op *operation) close(ctx context.Context, dev Device) {
 }
 
 // proven gives the weakest grade of a level in which every device proved its state.
-func proven(runs []*run) (Grade, bool) {
+func (op *operation) proven(runs []*run) (Grade, bool) {
 	grade := GradeObservedOff
 	for _, r := range runs {
 		switch {
@@ -98,7 +98,8 @@ func proven(runs []*run) (Grade, bool) {
 		case r.proves == GradeObservedOff:
 		case r.proves == GradeFeedsOff:
 			grade = GradeFeedsOff
-		default: // a driver that does not say what its reading proves has proved nothing
+		default:
+			op.failed = append(op.failed, fmt.Sprintf("level %d, %s: it reads off, but its driver does not say what that proves", r.log.Level, r.log.Device))
 			return GradeUnknown, false
 		}
 	}

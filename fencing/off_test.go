@@ -18,12 +18,7 @@ const ms = time.Millisecond
 
 // offAfter turns off d after the first command.
 func offAfter(d time.Duration) func(time.Duration) fencing.PowerState {
-	return func(since time.Duration) fencing.PowerState {
-		if since >= d {
-			return fencing.PowerOff
-		}
-		return fencing.PowerOn
-	}
+	return func(since time.Duration) fencing.PowerState { return offIf(since >= d) }
 }
 
 // TestPollingSchedule: virtual time makes the intervals exact: 50 ms at first, 1 s after 5 s, 50 ms to confirm.
@@ -52,10 +47,7 @@ func TestPollingSchedule(t *testing.T) {
 func TestTwoConsecutiveReadings(t *testing.T) {
 	// Off in single readings at 0, 300 and 600 ms; really off from 2 s on.
 	m := &machine{state: func(since time.Duration) fencing.PowerState {
-		if since >= 2*time.Second || (since >= 0 && since%(300*ms) == 0) {
-			return fencing.PowerOff
-		}
-		return fencing.PowerOn
+		return offIf(since >= 2*time.Second || (since >= 0 && since%(300*ms) == 0))
 	}}
 	r := fence(t, fencing.Level{m})
 	if r.Outcome != fencing.Confirmed || took(r) < 2*time.Second {
@@ -100,7 +92,7 @@ func TestOutcomes(t *testing.T) {
 		"403 to the command":  {&machine{offErr: func(int) error { return permanent("403") }}, fencing.Refused, 0, 1, "403"},
 		"401 after it":        {&machine{readErr: failAfterCommand(permanent("401"))}, fencing.Unknown, 0, 1, "401"},
 		"vanishes":            {&machine{readErr: failAfterCommand(errors.New("connection refused"))}, fencing.Unknown, 4900 * ms, 1, "vanished"},
-		"proves nothing":      {&machine{proves: fencing.GradeUnknown}, fencing.Unknown, 50 * ms, 1, ""},
+		"proves nothing":      {&machine{proves: fencing.GradeUnknown}, fencing.Unknown, 50 * ms, 1, "does not say what that proves"},
 		"transition for ever": {&machine{state: always(fencing.PowerTransition)}, fencing.Unknown, 20 * time.Second, 4, "transition"},
 	}
 	for name, c := range cases {
@@ -129,12 +121,7 @@ func TestOutcomes(t *testing.T) {
 }
 
 func failAfterCommand(err error) func(time.Duration) error {
-	return func(since time.Duration) error {
-		if since >= 0 {
-			return err
-		}
-		return nil
-	}
+	return func(since time.Duration) error { return failIf(since >= 0, err) }
 }
 
 // TestLevels: AND inside a level, the next level at once after a failure, and no level after a proof.

@@ -13,64 +13,43 @@ import (
 
 // onAfter is off until d after the first command.
 func onAfter(d time.Duration) func(time.Duration) fencing.PowerState {
-	return func(since time.Duration) fencing.PowerState {
-		if since >= d {
-			return fencing.PowerOn
-		}
-		return fencing.PowerOff
-	}
+	return func(since time.Duration) fencing.PowerState { return state(since >= d) }
 }
 
 // TestOnOrder: a BMC needs its outlets, so the last level comes first.
 func TestOnOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		bmc := &machine{name: "bmc", state: onAfter(time.Second)}
-		a := &machine{name: "a", state: onAfter(2 * time.Second)}
-		b := &machine{name: "b", state: always(fencing.PowerOn)}
-		r := fencing.On(t.Context(), host(fencing.Level{bmc}, fencing.Level{a, b}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed {
-			t.Fatal(r.Reason)
-		}
-		if len(b.commands) > 0 || bmc.started.Sub(a.started) != 2*time.Second {
-			t.Errorf("b got %v; the BMC was asked %v after the outlets", b.commands, bmc.started.Sub(a.started))
-		}
-	})
+	bmc := &machine{name: "bmc", state: onAfter(time.Second)}
+	a := &machine{name: "a", state: onAfter(2 * time.Second)}
+	b := &machine{name: "b", state: always(fencing.PowerOn)}
+	r := powerOn(t, fencing.Level{bmc}, fencing.Level{a, b})
+	if r.Outcome != fencing.Confirmed {
+		t.Fatal(r.Reason)
+	}
+	if len(b.commands) > 0 || bmc.started.Sub(a.started) != 2*time.Second {
+		t.Errorf("b got %v; the BMC was asked %v after the outlets", b.commands, bmc.started.Sub(a.started))
+	}
 }
 
 // TestOnGoesOn: a device that fails does not keep the others off.
 func TestOnGoesOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		bmc := &machine{name: "bmc", state: onAfter(0)}
-		dead := &machine{name: "dead", stall: true}
-		other := &machine{name: "other", state: onAfter(8 * time.Second)}
-		r := fencing.On(t.Context(), host(fencing.Level{bmc}, fencing.Level{dead, other}), fencing.Timing{})
-		if r.Outcome != fencing.Unknown || len(bmc.commands) != 1 || len(other.commands) == 0 {
-			t.Errorf("%s: %s; bmc %v, other %v", r.Outcome, r.Reason, bmc.commands, other.commands)
-		}
-	})
+	bmc := &machine{name: "bmc", state: onAfter(0)}
+	dead := &machine{name: "dead", stall: true}
+	other := &machine{name: "other", state: onAfter(8 * time.Second)}
+	r := powerOn(t, fencing.Level{bmc}, fencing.Level{dead, other})
+	if r.Outcome != fencing.Unknown || len(bmc.commands) != 1 || len(other.commands) == 0 {
+		t.Errorf("%s: %s; bmc %v, other %v", r.Outcome, r.Reason, bmc.commands, other.commands)
+	}
 }
 
 // TestOnConflict: On is repeated while the device refuses it, for as long as a BMC may need to settle.
 func TestOnConflict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &machine{}
-		m.state = func(time.Duration) fencing.PowerState {
-			if len(m.commands) >= 6 {
-				return fencing.PowerOn
-			}
-			return fencing.PowerOff
-		}
-		m.offErr = func(n int) error {
-			if n < 6 {
-				return errors.New("409 conflict")
-			}
-			return nil
-		}
-		r := fencing.On(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed || len(m.commands) != 6 {
-			t.Errorf("%s: %s; commands at %v", r.Outcome, r.Reason, m.commands)
-		}
-	})
+	m := &machine{}
+	m.state = func(time.Duration) fencing.PowerState { return state(len(m.commands) >= 6) }
+	m.offErr = func(n int) error { return failIf(n < 6, errors.New("409 conflict")) }
+	r := powerOn(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || len(m.commands) != 6 {
+		t.Errorf("%s: %s; commands at %v", r.Outcome, r.Reason, m.commands)
+	}
 }
 
 func TestState(t *testing.T) {
@@ -146,11 +125,9 @@ func TestOnLeavesPassiveDevicesOut(t *testing.T) {
 
 // TestOnSaysThatNothingWasSwitched: whoever powers on a host that hangs has to learn that it was never off.
 func TestOnSaysThatNothingWasSwitched(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &machine{state: always(fencing.PowerOn)}
-		r := fencing.On(t.Context(), host(fencing.Level{m}), fencing.Timing{})
-		if r.Outcome != fencing.Confirmed || len(m.commands) > 0 || !strings.Contains(r.Reason, "on already") {
-			t.Errorf("%s, commands %v: %s", r.Outcome, m.commands, r.Reason)
-		}
-	})
+	m := &machine{state: always(fencing.PowerOn)}
+	r := powerOn(t, fencing.Level{m})
+	if r.Outcome != fencing.Confirmed || len(m.commands) > 0 || !strings.Contains(r.Reason, "on already") {
+		t.Errorf("%s, commands %v: %s", r.Outcome, m.commands, r.Reason)
+	}
 }

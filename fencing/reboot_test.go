@@ -60,20 +60,14 @@ func (f *feed) order(on bool) error {
 	return nil
 }
 
-func (f *feed) Name() string              { return f.name }
-func (f *feed) Off(context.Context) error { return f.order(false) }
-func (f *feed) On(context.Context) error  { return f.order(true) }
-func (f *feed) Close(context.Context) error {
-	return nil
-}
+func (f *feed) Name() string                { return f.name }
+func (f *feed) Off(context.Context) error   { return f.order(false) }
+func (f *feed) On(context.Context) error    { return f.order(true) }
+func (f *feed) Close(context.Context) error { return nil }
 
 func (f *feed) Read(context.Context) (fencing.Reading, error) {
 	f.settle()
-	state := fencing.PowerOff
-	if f.on {
-		state = fencing.PowerOn
-	}
-	return fencing.Reading{State: state, At: time.Now(), Proves: fencing.GradeFeedsOff}, nil
+	return fencing.Reading{State: state(f.on), At: time.Now(), Proves: fencing.GradeFeedsOff}, nil
 }
 
 func (f *feed) Check(context.Context) (fencing.Readiness, error) { return fencing.Readiness{}, nil }

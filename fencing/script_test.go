@@ -1,6 +1,7 @@
 package fencing_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -68,10 +69,7 @@ func (m *machine) Read(ctx context.Context) (fencing.Reading, error) {
 	case since >= 0:
 		state = fencing.PowerOff
 	}
-	proves := m.proves
-	if proves == "" {
-		proves = fencing.GradeObservedOff
-	}
+	proves := cmp.Or(m.proves, fencing.GradeObservedOff)
 	r := fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: proves, Identity: "serial " + m.name}
 	if m.parts != nil {
 		r.Parts = m.parts(since)
@@ -105,8 +103,6 @@ func (m *machine) Close(ctx context.Context) error {
 	return nil
 }
 
-var _ fencing.Device = (*machine)(nil)
-
 func permanent(text string) error { return fmt.Errorf("%w: %s", fencing.ErrPermanent, text) }
 
 func host(levels ...fencing.Level) fencing.Host { return fencing.Host{Name: "db1", Levels: levels} }
@@ -117,8 +113,23 @@ func fence(t *testing.T, levels ...fencing.Level) (r fencing.Result) {
 	return r
 }
 
+// powerOn is the opposite of fence.
+func powerOn(t *testing.T, levels ...fencing.Level) (r fencing.Result) {
+	synctest.Test(t, func(t *testing.T) { r = fencing.On(t.Context(), host(levels...), fencing.Timing{}) })
+	return r
+}
+
 func always(state fencing.PowerState) func(time.Duration) fencing.PowerState {
 	return func(time.Duration) fencing.PowerState { return state }
 }
 
 func took(r fencing.Result) time.Duration { return r.Evidence.Finished.Sub(r.Evidence.Started) }
+
+func offIf(off bool) fencing.PowerState { return state(!off) }
+
+func failIf(fails bool, err error) error {
+	if fails {
+		return err
+	}
+	return nil
+}

@@ -68,6 +68,8 @@ func config(dir string, plugs ...string) agent.Config {
 	return agent.Config{Directory: dir, Plugs: plugs, StatusTimeout: 30 * time.Second, AttemptTimeout: time.Minute}
 }
 
+func patient(dir string) agent.Config { return config(dir) }
+
 // impatient is for agents that never come round.
 func impatient(dir string) agent.Config {
 	return agent.Config{Directory: dir, StatusTimeout: 10 * time.Second, CallTimeout: time.Second, AttemptTimeout: 8 * time.Second}
@@ -82,16 +84,16 @@ func TestOff(t *testing.T) {
 		reason  string
 		state   string // of the only plug afterwards
 	}{
-		"honest":    {script: honest, config: func(dir string) agent.Config { return config(dir) }, outcome: fencing.Confirmed, state: "off"},
+		"honest":    {script: honest, config: patient, outcome: fencing.Confirmed, state: "off"},
 		"two plugs": {script: honest, config: func(dir string) agent.Config { return config(dir, "3", "5") }, outcome: fencing.Confirmed},
 		"fails but acts": {
 			script: strings.Replace(honest, `>"$dir/state$plug"; exit 0`, `>"$dir/state$plug"; exit 1`, 1),
-			config: func(dir string) agent.Config { return config(dir) }, outcome: fencing.Confirmed, state: "off",
+			config: patient, outcome: fencing.Confirmed, state: "off",
 		},
 		"off already, and sends nothing": {
 			script: strings.Replace(strings.Replace(honest, "off | on)", `off) echo "Success: Already OFF"; exit 0 ;;
 on)`, 1), "|| echo on", "|| echo off", 1),
-			config: func(dir string) agent.Config { return config(dir) }, outcome: fencing.Confirmed, reason: "for 1s after the order",
+			config: patient, outcome: fencing.Confirmed, reason: "for 1s after the order",
 		},
 		"says success and does nothing": {
 			script: strings.Replace(honest, `echo $action >"$dir/state$plug"`, `echo Success: Powered OFF`, 1),
@@ -115,7 +117,7 @@ on)`, 1), "|| echo on", "|| echo off", 1),
 		"dies by a signal": {script: `kill -9 $$`, config: impatient, outcome: fencing.Refused, reason: "signal"},
 		"floods its output": {
 			script: strings.Replace(honest, "status)", "status) head -c 3000000 /dev/zero | tr '\\0' 'x'; echo;", 1),
-			config: func(dir string) agent.Config { return config(dir) }, outcome: fencing.Confirmed, state: "off",
+			config: patient, outcome: fencing.Confirmed, state: "off",
 		},
 	}
 	for name, c := range cases {

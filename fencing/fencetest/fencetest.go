@@ -85,6 +85,14 @@ func Off(t testing.TB, timing fencing.Timing, want fencing.Outcome, says string,
 	return r
 }
 
+// Reads wants a device to tell a state.
+func Reads(t testing.TB, d fencing.Device, want fencing.PowerState) {
+	t.Helper()
+	if r, err := d.Read(t.Context()); err != nil || r.State != want {
+		t.Fatalf("it reads %+v, %v; want %s", r, err, want)
+	}
+}
+
 // Reboot proves a host off, and then on again. It returns the proof of off.
 func Reboot(t testing.TB, host fencing.Host, timing fencing.Timing) fencing.Result {
 	t.Helper()

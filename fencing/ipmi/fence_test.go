@@ -2,8 +2,8 @@ package ipmi_test
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -35,6 +35,18 @@ func silent(when func(toConsole bool, p []byte) bool) func(bool, []byte) [][]byt
 	}
 }
 
+// answers lets tamper decide what arrives instead of each answer of a kind.
+func answers(of byte, tamper func(p []byte) [][]byte) func(bool, []byte) [][]byte {
+	return func(toConsole bool, p []byte) [][]byte {
+		if toConsole && (of == anyKind || kind(p) == of) {
+			return tamper(p)
+		}
+		return [][]byte{p}
+	}
+}
+
+const anyKind, challenge, encrypted = 0xff, 0x13, 0xc0
+
 // forged is an answer outside of any session, in the format of IPMI 1.5, to the console's latest request: "the machine is
 // off". go-ipmi v0.9.1 takes it, if nobody stops it.
 func forged(seq byte) []byte {
@@ -45,7 +57,7 @@ func forged(seq byte) []byte {
 
 func TestFaults(t *testing.T) {
 	t.Parallel()
-	inSession := func(_ bool, p []byte) bool { return kind(p) == 0xc0 }
+	inSession := func(_ bool, p []byte) bool { return kind(p) == encrypted }
 	cases := map[string]struct {
 		options options
 		config  func(*ipmi.Config)
@@ -54,43 +66,18 @@ func TestFaults(t *testing.T) {
 		on      bool // what the machine really does afterwards
 		reason  string
 	}{
-		"healthy":                    {outcome: fencing.Confirmed},
-		"slow off":                   {set: func(m *machine) { m.delay = 700 * time.Millisecond }, outcome: fencing.Confirmed},
-		"already off":                {set: func(m *machine) { m.on = false }, outcome: fencing.Confirmed},
-		"already off, and says so":   {set: func(m *machine) { m.on, m.control = false, types.CodeNotSupported }, outcome: fencing.Confirmed},
-		"off, but not switched off":  {set: failsToSwitch, outcome: fencing.Unknown, on: true, reason: "failed to switch it off"},
-		"SHA-1 only":                 {options: options{suites: []types.CipherSuiteID{3}}, outcome: fencing.Confirmed},
-		"right GUID":                 {config: func(c *ipmi.Config) { c.GUID = "00112233-4455-6677-8899-aabbccddeeff" }, outcome: fencing.Confirmed},
-		"every request is lost once": {set: func(m *machine) { m.wire = lossy(false) }, outcome: fencing.Confirmed},
-		"every answer is lost once":  {set: func(m *machine) { m.wire = lossy(true) }, outcome: fencing.Confirmed},
-		"every challenge comes late": { // that to the repeated request as well
-			set: func(m *machine) {
-				m.wire = func(toConsole bool, p []byte) [][]byte {
-					if toConsole && kind(p) == 0x13 {
-						time.Sleep(500 * time.Millisecond)
-					}
-					return [][]byte{p}
-				}
-			},
-			outcome: fencing.Confirmed,
-		},
-		"every answer comes twice": {
-			set:     func(m *machine) { m.wire = twice },
-			outcome: fencing.Confirmed,
-		},
-		"garbage before every answer": {
-			set: func(m *machine) {
-				m.wire = func(toConsole bool, p []byte) [][]byte {
-					if !toConsole {
-						return [][]byte{p}
-					}
-					short := append([]byte(nil), p...)
-					binary.LittleEndian.PutUint16(short[14:], 3) // an encrypted payload that is no whole block
-					return [][]byte{{6}, []byte("hello"), short[:19], short, p[:len(p)-1], p}
-				}
-			},
-			outcome: fencing.Confirmed,
-		},
+		"healthy":                     {outcome: fencing.Confirmed},
+		"slow off":                    {set: func(m *machine) { m.delay = 700 * time.Millisecond }, outcome: fencing.Confirmed},
+		"already off":                 {set: func(m *machine) { m.on = false }, outcome: fencing.Confirmed},
+		"already off, and says so":    {set: func(m *machine) { m.on, m.control = false, types.CodeNotSupported }, outcome: fencing.Confirmed},
+		"off, but not switched off":   {set: failsToSwitch, outcome: fencing.Unknown, on: true, reason: "failed to switch it off"},
+		"SHA-1 only":                  {options: options{suites: []types.CipherSuiteID{3}}, outcome: fencing.Confirmed},
+		"right GUID":                  {config: func(c *ipmi.Config) { c.GUID = "00112233-4455-6677-8899-aabbccddeeff" }, outcome: fencing.Confirmed},
+		"every request is lost once":  {set: func(m *machine) { m.wire = lossy(false) }, outcome: fencing.Confirmed},
+		"every answer is lost once":   {set: func(m *machine) { m.wire = lossy(true) }, outcome: fencing.Confirmed},
+		"every challenge comes late":  {set: func(m *machine) { m.wire = answers(challenge, late) }, outcome: fencing.Confirmed}, // that to the repeated request as well
+		"every answer comes twice":    {set: func(m *machine) { m.wire = answers(anyKind, twice) }, outcome: fencing.Confirmed},
+		"garbage before every answer": {set: func(m *machine) { m.wire = answers(anyKind, garbage) }, outcome: fencing.Confirmed},
 
 		"silent":                     {set: func(m *machine) { m.wire = silent(func(bool, []byte) bool { return true }) }, outcome: fencing.Refused, on: true, reason: "first contact"},
 		"silent after login":         {set: func(m *machine) { m.wire = silent(inSession) }, outcome: fencing.Refused, on: true, reason: "first contact"},
@@ -189,7 +176,7 @@ func lossy(toConsole bool) func(bool, []byte) [][]byte {
 			return [][]byte{p}
 		}
 		seen[kind(p)]++
-		if n := seen[kind(p)]; n == 1 || kind(p) == 0xc0 && n%2 == 1 {
+		if n := seen[kind(p)]; n == 1 || kind(p) == encrypted && n%2 == 1 {
 			return nil
 		}
 		return [][]byte{p}
@@ -206,12 +193,18 @@ func downgrade(toConsole bool, p []byte) [][]byte {
 	return [][]byte{p}
 }
 
-// twice delivers every answer twice.
-func twice(toConsole bool, p []byte) [][]byte {
-	if toConsole {
-		return [][]byte{p, p}
-	}
+// twice, late and garbage are ways for an answer to arrive.
+func twice(p []byte) [][]byte { return [][]byte{p, p} }
+
+func late(p []byte) [][]byte {
+	time.Sleep(500 * time.Millisecond)
 	return [][]byte{p}
+}
+
+func garbage(p []byte) [][]byte {
+	short := slices.Clone(p)
+	binary.LittleEndian.PutUint16(short[14:], 3) // an encrypted payload that is no whole block
+	return [][]byte{{6}, []byte("hello"), short[:19], short, p[:len(p)-1], p}
 }
 
 // vanish lets nothing through once the machine is off. It runs with m.mu held.
@@ -231,12 +224,12 @@ func TestForgedOff(t *testing.T) {
 			return append(flood, p)
 		},
 		"not authenticated": func(p []byte) [][]byte {
-			q := append([]byte(nil), p...)
+			q := slices.Clone(p)
 			q[5] = 0x00
 			return [][]byte{q, p}
 		},
 		"one bit changed": func(p []byte) [][]byte {
-			q := append([]byte(nil), p...)
+			q := slices.Clone(p)
 			q[40] ^= 1
 			return [][]byte{q, p}
 		},
@@ -245,15 +238,7 @@ func TestForgedOff(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := startBMC(t, options{})
-			m.set(func() {
-				m.deaf = true
-				m.wire = func(toConsole bool, p []byte) [][]byte {
-					if toConsole && kind(p) == 0xc0 {
-						return tamper(p)
-					}
-					return [][]byte{p}
-				}
-			})
+			m.set(func() { m.deaf, m.wire = true, answers(encrypted, tamper) })
 			fencetest.Off(t, fencetest.Impatient, fencing.Unknown, "last state on", open(t, config(m)))
 		})
 	}
@@ -265,37 +250,20 @@ func TestReplayedOff(t *testing.T) {
 	m := startBMC(t, options{})
 	m.set(func() { m.on = false })
 	d := open(t, config(m))
-	var mu sync.Mutex
 	var recorded [][]byte
 	m.set(func() {
-		m.wire = func(toConsole bool, p []byte) [][]byte {
-			if toConsole && kind(p) == 0xc0 {
-				mu.Lock()
-				recorded = append(recorded, p)
-				mu.Unlock()
-			}
+		m.wire = answers(encrypted, func(p []byte) [][]byte {
+			m.set(func() { recorded = append(recorded, p) })
 			return [][]byte{p}
-		}
+		})
 	})
-	if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOff {
-		t.Fatalf("%+v, %v", r, err)
-	}
+	fencetest.Reads(t, d, fencing.PowerOff)
 	m.set(func() {
-		m.on = true
-		mu.Lock()
-		old := recorded
-		mu.Unlock()
-		m.wire = func(toConsole bool, p []byte) [][]byte {
-			if toConsole {
-				return append(append([][]byte(nil), old...), p)
-			}
-			return [][]byte{p}
-		}
+		old := slices.Clip(recorded)
+		m.on, m.wire = true, answers(anyKind, func(p []byte) [][]byte { return append(old, p) })
 	})
 	for range 70 { // the sequence number of a request has six bits: it comes round
-		if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
-			t.Fatalf("%+v, %v", r, err)
-		}
+		fencetest.Reads(t, d, fencing.PowerOn)
 	}
 	if err := d.Close(t.Context()); err != nil {
 		t.Error(err)

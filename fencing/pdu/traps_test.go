@@ -171,13 +171,9 @@ func TestCheckNamesOutlets(t *testing.T) {
 func TestNewSession(t *testing.T) {
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: product(t, "apc-rpdu/old-firmware")}), "apc-rpdu", "3")
 	for range 2 {
-		if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
-			t.Fatalf("%s %q, %v", r.State, r.Raw, err)
-		}
+		fencetest.Reads(t, d, fencing.PowerOn)
 		must.NoError(t, d.Off(t.Context()))
-		if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOff {
-			t.Fatalf("%s %q, %v", r.State, r.Raw, err)
-		}
+		fencetest.Reads(t, d, fencing.PowerOff)
 		must.NoError(t, d.On(t.Context()))
 		_ = d.failed(errStale)
 	}

@@ -67,9 +67,7 @@ func TestIdentityBlankedWhenOff(t *testing.T) {
 	cfg := config(bmc)
 	cfg.System, cfg.Serial = "/redfish/v1/Systems/1", "SN1"
 	d := open(t, cfg)
-	if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOff {
-		t.Errorf("%+v, %v", r, err)
-	}
+	fencetest.Reads(t, d, fencing.PowerOff)
 	if err := errors.Join(d.Off(t.Context()), d.Close(t.Context())); err != nil || len(bmc.Commands()) != 1 {
 		t.Errorf("%v, commands %v", err, bmc.Commands())
 	}

@@ -128,7 +128,7 @@ func TestOffThatIsNone(t *testing.T) {
 				t.Run(fmt.Sprintf("%s/%s/%d", fault, model, len(others)+1), func(t *testing.T) {
 					t.Parallel()
 					s := start(t, model, append(others, outputs[0])...)
-					s.set(fault)
+					s.fault = fault
 					fencetest.Off(t, fencetest.Impatient, fencing.Unknown, c.reason, open(t, config(s, outputs[0])))
 				})
 			}

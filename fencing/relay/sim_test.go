@@ -63,12 +63,6 @@ func start(t *testing.T, model string, outputs ...int) *sim {
 	return s
 }
 
-func (s *sim) set(fault string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.fault = fault
-}
-
 func (s *sim) running(n int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,31 +132,11 @@ func (s *sim) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch s.model {
-	case "shelly-gen1":
-		s.gen1(w, r)
-	case "shelly-gen2":
-		s.gen2(w, r)
-	case "tasmota":
-		s.tasmota(w, r)
-	case "netio":
-		s.netio(w, r)
-	case "gude":
-		s.gude(w, r)
-	}
-	if s.fault == "vanish" && s.off() {
+	models := map[string]http.HandlerFunc{"shelly-gen1": s.gen1, "shelly-gen2": s.gen2, "tasmota": s.tasmota, "netio": s.netio, "gude": s.gude}
+	models[s.model](w, r)
+	if s.fault == "vanish" && slices.Contains(slices.Collect(maps.Values(s.on)), false) {
 		s.fault = "silent"
 	}
-}
-
-// off reports whether any output is off.
-func (s *sim) off() bool {
-	for _, on := range s.on {
-		if !on {
-			return true
-		}
-	}
-	return false
 }
 
 // login returns the status of a refusal, or 0.

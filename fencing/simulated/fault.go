@@ -112,11 +112,8 @@ func (b *BMC) broadcast() {
 	b.changed = make(chan struct{})
 }
 
-func (b *BMC) has(f Fault) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.faults[f]
-}
+func (b *BMC) has(f Fault) bool { return b.is(func() bool { return b.faults[f] }) }
+func (b *BMC) vanished() bool   { return b.is(func() bool { return b.gone }) }
 
 // hold blocks while stalled says so, until faults change or done is closed.
 func (b *BMC) hold(done <-chan struct{}, stalled func() bool) {
@@ -140,26 +137,30 @@ func (b *BMC) stalls(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b.hold(r.Context().Done(), func() bool { return b.faults[StallTLS] || b.silent })
 		if b.has(SlowAnswers) {
-			b.dawdle(r.Context())
+			sleep(r.Context(), b.config.AnswerDelay)
 		}
-		b.mu.Lock()
-		gone := b.gone
-		b.mu.Unlock()
-		if gone || r.Context().Err() != nil {
+		if b.vanished() || r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // drops a connection that was open already
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// dawdle waits for AnswerDelay, or until the client has gone.
-func (b *BMC) dawdle(ctx context.Context) {
-	timer := time.NewTimer(b.config.AnswerDelay)
-	defer timer.Stop()
+// sleep reports whether the time went by before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
-	case <-timer.C:
+	case <-time.After(d):
+		return true
 	case <-ctx.Done():
+		return false
 	}
+}
+
+// is asks a condition that needs b.mu.
+func (b *BMC) is(condition func() bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return condition()
 }
 
 // gate is the listener of a BMC that may stall before TLS, or vanish.
@@ -188,10 +189,7 @@ type conn struct {
 
 func (c *conn) Read(p []byte) (int, error) {
 	c.bmc.hold(c.closed, func() bool { return c.bmc.faults[StallConnect] })
-	c.bmc.mu.Lock()
-	gone := c.bmc.gone
-	c.bmc.mu.Unlock()
-	if gone {
+	if c.bmc.vanished() {
 		return 0, io.EOF
 	}
 	return c.Conn.Read(p)

@@ -2,8 +2,8 @@ package simulated
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -80,11 +80,7 @@ func (b *BMC) servePDUs(login func(pattern string, h http.HandlerFunc)) {
 	for i := range b.config.PDUs {
 		p := &b.config.PDUs[i]
 		ids = append(ids, p.ID)
-		var groups []string
-		for group := range p.Groups {
-			groups = append(groups, group)
-		}
-		slices.Sort(groups)
+		groups := slices.Sorted(maps.Keys(p.Groups))
 		login("GET "+root+p.path(), serve(resource(p.path(), "#PowerDistribution.v1_3_3.PowerDistribution", p.ID, object{
 			"EquipmentType": "RackPDU", "SerialNumber": p.SerialNumber, "Manufacturer": "Quorate", "Model": "simulated",
 			"Outlets": link(p.path() + "/Outlets"), "OutletGroups": link(p.path() + "/OutletGroups"),
@@ -206,9 +202,7 @@ func (b *BMC) controlGroup(w http.ResponseWriter, r *http.Request) {
 // control carries out one PowerControl for some outlets. The parameter is PowerState, as in Outlet.v1_4_4.
 func (b *BMC) control(w http.ResponseWriter, r *http.Request, outlets ...string) {
 	var action struct{ PowerState string }
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
-	if err := d.Decode(&action); err != nil {
-		refuse(w, http.StatusBadRequest, "MalformedJSON", "The request body was malformed JSON.")
+	if malformed(w, r, &action) {
 		return
 	}
 	b.mu.Lock()
@@ -228,16 +222,8 @@ func (b *BMC) control(w http.ResponseWriter, r *http.Request, outlets ...string)
 		}
 	}
 	b.gone, b.silent = b.faults[VanishAfterPost], b.faults[StallAfterPost]
-	stall := b.faults[StallPost]
 	b.mu.Unlock()
-	if stall {
-		b.hold(r.Context().Done(), func() bool { return b.faults[StallPost] })
-	}
-	if status < 300 {
-		w.WriteHeader(status)
-		return
-	}
-	refuse(w, status, "GeneralError", why)
+	b.answer(w, r, status, why)
 }
 
 // lastOutlet is the one that LastOutletOn is about: of a group its last, of single commands the PDU's last.

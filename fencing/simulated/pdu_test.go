@@ -43,6 +43,6 @@ func TestGofishDrivesPDU(t *testing.T) {
 		t.Error(err)
 	}
 	for outlet, want := range map[string]string{"1/A1": "Off", "1/A2": "Off", "1/A3": "Off", "1/A4": "On"} {
-		await(t, outlet+" "+want, func() bool { return bmc.Power(outlet) == want })
+		await(t, outlet+" "+want, func() any { return outlet + " " + bmc.Power(outlet) })
 	}
 }

@@ -79,14 +79,10 @@ func (b *BMC) Cycle(system string, pause time.Duration) error {
 		ctx = context.Background()
 	}
 	b.work.Go(func() {
-		timer := time.NewTimer(pause)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
+		if sleep(ctx, pause) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			m.set(true)
-		case <-ctx.Done():
 		}
 	})
 	return nil
@@ -94,11 +90,9 @@ func (b *BMC) Cycle(system string, pause time.Duration) error {
 
 // find needs b.mu.
 func (b *BMC) find(id string) *machine {
-	for _, list := range [][]*machine{b.systems, b.outlets} {
-		for _, m := range list {
-			if m.ID == id {
-				return m
-			}
+	for _, m := range slices.Concat(b.systems, b.outlets) {
+		if m.ID == id {
+			return m
 		}
 	}
 	return nil
@@ -171,17 +165,7 @@ func (b *BMC) begin(m *machine, on bool) {
 }
 
 func (b *BMC) settle(ctx context.Context, m *machine, order int, on bool, delay time.Duration) {
-	timer := time.NewTimer(delay)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-		return
-	}
-	b.mu.Lock()
-	overtaken := m.order != order
-	b.mu.Unlock()
-	if overtaken {
+	if !sleep(ctx, delay) || b.is(func() bool { return m.order != order }) {
 		return
 	}
 	hook := b.config.OnOff

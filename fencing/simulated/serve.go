@@ -129,10 +129,8 @@ func (b *BMC) Sessions() int {
 
 func (b *BMC) createSession(w http.ResponseWriter, r *http.Request) {
 	var login struct{ UserName, Password string }
-	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&login)
 	switch {
-	case err != nil:
-		refuse(w, http.StatusBadRequest, "MalformedJSON", "The request body was malformed JSON.")
+	case malformed(w, r, &login):
 		return
 	case b.has(SessionsFull):
 		refuse(w, http.StatusServiceUnavailable, "SessionLimitExceeded", "RAC0218: The maximum number of user sessions is reached.")
@@ -165,8 +163,7 @@ func (b *BMC) deleteSession(w http.ResponseWriter, r *http.Request) {
 
 func (b *BMC) serveReset(w http.ResponseWriter, r *http.Request) {
 	var action struct{ ResetType string }
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(&action); err != nil {
-		refuse(w, http.StatusBadRequest, "MalformedJSON", "The request body was malformed JSON.")
+	if malformed(w, r, &action) {
 		return
 	}
 	b.mu.Lock()
@@ -178,23 +175,32 @@ func (b *BMC) serveReset(w http.ResponseWriter, r *http.Request) {
 	}
 	ifMatch := r.Header.Get("If-Match")
 	status, why := b.reset(m, action.ResetType, ifMatch)
-	stall := b.faults[StallPost]
-	b.gone = b.faults[VanishAfterPost]
-	b.silent = b.faults[StallAfterPost]
+	b.gone, b.silent = b.faults[VanishAfterPost], b.faults[StallAfterPost]
 	c := Command{System: m.ID, ResetType: action.ResetType, IfMatch: ifMatch, Status: status, At: time.Now()}
-	if stall {
+	if b.faults[StallPost] {
 		c.Status = 0
 	}
 	b.commands = append(b.commands, c)
 	b.mu.Unlock()
 	b.config.Logger.Info("action", "system", c.System, "reset_type", c.ResetType, "status", c.Status)
-
-	if stall {
-		b.hold(r.Context().Done(), func() bool { return b.faults[StallPost] })
-	}
 	if status == http.StatusAccepted {
 		w.Header().Set("Location", root+"/TaskService/Tasks/1")
 	}
+	b.answer(w, r, status, why)
+}
+
+// malformed reads the body of a request, and refuses one that is no JSON.
+func malformed(w http.ResponseWriter, r *http.Request, into any) bool {
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest)).Decode(into)
+	if err != nil {
+		refuse(w, http.StatusBadRequest, "MalformedJSON", "The request body was malformed JSON.")
+	}
+	return err != nil
+}
+
+// answer tells what became of an action, once StallPost lets it.
+func (b *BMC) answer(w http.ResponseWriter, r *http.Request, status int, why string) {
+	b.hold(r.Context().Done(), func() bool { return b.faults[StallPost] })
 	if status < 300 {
 		w.WriteHeader(status)
 		return

@@ -44,14 +44,21 @@ func reset(t *testing.T, bmc *BMC, body string) int {
 	return status
 }
 
-func await(t *testing.T, what string, ok func() bool) {
+func await(t *testing.T, want string, state func() any) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if ok() {
-			return
+	for end := time.Now().Add(30 * time.Second); state() != want; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("waited in vain for %s", want)
 		}
 	}
-	t.Fatalf("waited in vain: %s", what)
+}
+
+// reported is what the BMC says of its system.
+func reported(t *testing.T, bmc *BMC) func() any {
+	return func() any {
+		_, o, _ := ask(t, bmc, http.MethodGet, root+"/Systems/1", "")
+		return o["PowerState"]
+	}
 }
 
 // TestLinks walks every link from the root: each leads to a resource that says the same path of itself.
@@ -97,7 +104,6 @@ func links(v any) (found []string) {
 }
 
 func TestHooks(t *testing.T) {
-	var bmc *BMC
 	fail := true
 	calls := make(chan string, 10)
 	hook := func(name string) func(context.Context, string) error {
@@ -110,31 +116,25 @@ func TestHooks(t *testing.T) {
 			return nil
 		}
 	}
-	bmc = Start(t, Config{OnOff: hook("off"), OnOn: hook("on")})
+	bmc := Start(t, Config{OnOff: hook("off"), OnOn: hook("on")})
 	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Fatal(status)
 	}
 	if got := <-calls; got != "off 1" {
 		t.Fatal(got)
 	}
-	reported := func(want string) func() bool {
-		return func() bool {
-			_, o, _ := ask(t, bmc, http.MethodGet, root+"/Systems/1", "")
-			return o["PowerState"] == want
-		}
-	}
-	await(t, "On again after the hook failed", reported(On))
+	await(t, On, reported(t, bmc))
 	if bmc.Power("1") != On {
 		t.Error("a system whose hook failed is off")
 	}
 	reset(t, bmc, forceOff)
 	<-calls
-	await(t, "Off", reported(Off))
+	await(t, Off, reported(t, bmc))
 	reset(t, bmc, `{"ResetType":"On"}`)
 	if got := <-calls; got != "on 1" {
 		t.Error(got)
 	}
-	await(t, "On", reported(On))
+	await(t, On, reported(t, bmc))
 }
 
 // TestLaterCommandWins: an On during a slow off is what remains.
@@ -143,10 +143,7 @@ func TestLaterCommandWins(t *testing.T) {
 	reset(t, bmc, forceOff)
 	bmc.SetDelay(0)
 	reset(t, bmc, `{"ResetType":"On"}`)
-	await(t, "On", func() bool {
-		_, o, _ := ask(t, bmc, http.MethodGet, root+"/Systems/1", "")
-		return o["PowerState"] == On
-	})
+	await(t, On, reported(t, bmc))
 	if bmc.Power("1") != On {
 		t.Error(bmc.Power("1"))
 	}
@@ -165,8 +162,7 @@ func TestLogin(t *testing.T) {
 }
 
 func TestVanishAndComeBack(t *testing.T) {
-	bmc := Start(t, Config{})
-	must.NoError(t, bmc.SetFault(VanishAfterPost))
+	bmc := Start(t, Config{}, VanishAfterPost)
 	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Errorf("the command was answered %d", status)
 	}
