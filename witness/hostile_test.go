@@ -62,7 +62,7 @@ func TestStatesNeverChange(t *testing.T) {
 			for _, e := range log {
 				n++
 				h, hash := &hostile{data: noise(uint64(n)), words: p.words}, s.Hash()
-				next, cmds := applied(t, s, e), []entry.Command{h.like(e.Cmd), h.of(kinds[n%len(kinds)])}
+				next, cmds := applied(t, s, e), []entry.Command{h.attributed(h.like(e.Cmd)), h.of(kinds[n%len(kinds)])}
 				for _, cmd := range cmds {
 					if other, ok := h.entry(s, cmd); ok {
 						applied(t, s, other)
@@ -170,8 +170,9 @@ func orders() []entry.Entry {
 func TestOrdersAreTaken(t *testing.T) {
 	l := memlog.Empty(t)
 	l.SetState(begun())
+	l.Restarts = true
 	for _, e := range orders() {
-		l.At(e.Stamp.Time).Must(e.Cmd)
+		l.At(e.Stamp.Time).Must(inAnnasName(e.Cmd))
 	}
 }
 
@@ -186,7 +187,7 @@ func (p *plots) play(t *testing.T, data []byte) {
 	w := twins{t, s, s}
 	w.restart()
 	for i := 0; i < 12 && len(h.data) > 0; i++ {
-		if e, ok := h.entry(w.s, h.command(p.logs[plot])); ok {
+		if e, ok := h.entry(w.s, h.attributed(h.plain(p.logs[plot]))); ok {
 			w.apply(e)
 		}
 	}

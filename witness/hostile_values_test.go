@@ -87,12 +87,15 @@ func (h *hostile) entry(s *witness.State, cmd entry.Command) (e entry.Entry, ok 
 	return e, err == nil
 }
 
-// command returns a command that may be in somebody's name.
-func (h *hostile) command(log []entry.Entry) entry.Command {
-	c := h.plain(log)
+// attributed returns a command as it is, or in somebody's name.
+func (h *hostile) attributed(c entry.Command) entry.Command {
 	if h.pick(4) != 1 {
 		return c
 	}
+	return inAnnasName(c)
+}
+
+func inAnnasName(c entry.Command) entry.Command {
 	who := &entry.Attribution{Principal: "anna", By: "Ann\xff\nLee", Reason: "} because", Ticket: "4711"}
 	return witness.Attribute(entry.WithAttribution(context.Background(), who), entry.Level, c)
 }

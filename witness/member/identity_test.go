@@ -27,6 +27,7 @@ func TestInvitations(t *testing.T) {
 	l.RefusedAs(entry.CodeRefused, "", invite)
 	l.Must(ownAuthority)
 	l.At(time.Minute).Must(invite)
+	l.RefusedAs(entry.CodeConflict, "", invite)
 	w2 := member.Enrol{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", Key: "k2", From: "10.0.2.11"}
 	l.At(2*time.Minute).Must(w2, w2) // the answer may be lost
 	if got := l.State().Awaited(); len(got) != 1 || got[0] != w2 {

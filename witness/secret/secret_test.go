@@ -43,8 +43,8 @@ func TestDataKeysAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := len(l.State().DataKeys()); n > 20 {
-		t.Errorf("%d data keys are kept", n)
+	if n := len(l.State().DataKeys()); n > 20 || l.State().Box(l.State().KeyVersion(), "w1") != "b" {
+		t.Errorf("%d data keys are kept, or the newest is not found", n)
 	}
 	if l.Must(witness.Configure{}); len(l.State().DataKeys()) != 1 {
 		t.Errorf("%d data keys after a configuration that needs none of the old ones", len(l.State().DataKeys()))
