@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -32,10 +31,7 @@ func TestResolversOfAllKinds(t *testing.T) {
 	}
 	source.Set(view)
 	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- server.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	must.Run(t, server.Run)
 	<-server.Ready()
 	var wg sync.WaitGroup
 	for settings, want := range map[string]string{
@@ -46,7 +42,7 @@ func TestResolversOfAllKinds(t *testing.T) {
 	} {
 		resolver := unbound(t, server.Addrs()[0], settings)
 		wg.Go(func() {
-			if r := testResolver(ctx, "www.ttl.test", resolver, 5, 13*time.Second); !strings.Contains(r.Says, want) {
+			if r := testResolver(t.Context(), "www.ttl.test", resolver, 5, 13*time.Second); !strings.Contains(r.Says, want) {
 				t.Errorf("%q: %s, want %s", settings, r.Says, want)
 			}
 		})
