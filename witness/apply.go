@@ -45,7 +45,7 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	}
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
-		if next.Life == s.Life {
+		if next.Incarnation == s.Incarnation {
 			next.Serials.Next(next.ConfigVersion != s.ConfigVersion)
 		}
 	}
@@ -180,7 +180,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 		if ev.Kind != "signal" {
 			return ""
 		}
-	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ForeignPlan, zone.ForeignDone:
+	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ExternalPlan, zone.ExternalDone:
 	default:
 		return ""
 	}

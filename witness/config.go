@@ -25,7 +25,7 @@ type Config struct {
 	Tiers    []Tier                `json:"tiers,omitempty" yaml:"tiers,omitempty"`
 	Zones    []zone.ZoneSpec       `json:"zones,omitempty" yaml:"zones,omitempty"`
 	Pools    []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
-	Foreign  []zone.ForeignSpec    `json:"foreign,omitempty" yaml:"external_records,omitempty"`
+	External []zone.ExternalSpec   `json:"foreign,omitempty" yaml:"external_records,omitempty"`
 
 	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of external records
 
@@ -49,11 +49,11 @@ func poolName(p *pool.PoolSpec) string { return p.Name }
 
 // HasZone says whether a zone is declared; its name is in lower case, with a final dot.
 func (c *Config) HasZone(name string) bool {
-	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.Fqdn(z.Name) == name })
+	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.FQDN(z.Name) == name })
 }
 
 // HasNames says whether DNS answers for anything, here or elsewhere.
-func (c *Config) HasNames() bool { return len(c.Zones)+len(c.Foreign) > 0 }
+func (c *Config) HasNames() bool { return len(c.Zones)+len(c.External) > 0 }
 
 // configIndex finds the things of one configuration by name.
 type configIndex struct {
@@ -216,7 +216,7 @@ func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 	audit.Validate(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)
-	zone.ValidateExternal(v, c.Foreign)
+	zone.ValidateExternal(v, c.External)
 	return v.Faults
 }
 

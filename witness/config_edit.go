@@ -228,7 +228,7 @@ func (tx *applier) dropDraft(id string) {
 
 // forgetDrafts drops the parts of changes that will not be finished.
 func (tx *applier) forgetDrafts(before *State) {
-	if tx.State.ConfigVersion != before.ConfigVersion || tx.State.Life != before.Life {
+	if tx.State.ConfigVersion != before.ConfigVersion || tx.State.Incarnation != before.Incarnation {
 		tx.State.changes.Drafts = nil
 	}
 	if d := tx.State.changes.Drafts; len(d) > 0 && tx.State.Now-d[0].At > draftTime {

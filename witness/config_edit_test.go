@@ -128,7 +128,7 @@ func TestAccessCostsLittleAmongThousands(t *testing.T) {
 	}
 	who, _ := s.Anonymous()
 	for name := range s.Clusters() {
-		if got := Authorize(s, who, access.MayUseKeys, access.Target{Cluster: name}); got.OK != (name != "c5") || len(fmt.Sprint(got)) > 300 {
+		if got := s.Authorize(who, access.MayUseKeys, access.Target{Cluster: name}); got.OK != (name != "c5") || len(fmt.Sprint(got)) > 300 {
 			t.Fatalf("%s: %.400v", name, got)
 		}
 	}

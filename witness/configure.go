@@ -98,7 +98,7 @@ func (s *State) Losses(next *Config) []host.Loss {
 	s.Registry.Losses(&l, next, next.Clusters)
 	s.ZoneLosses(&l, s.Config.Zones, next.Zones)
 	s.Table.Losses(&l, next.Pools)
-	s.ExternalLosses(&l, next.Foreign)
+	s.ExternalLosses(&l, next.External)
 	return l.Found
 }
 

@@ -163,9 +163,9 @@ func (c *Attributed) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
-// Petition says whether a command is in the name of a person or a program, who waits
+// IsAttributable says whether a command is in the name of a person or a program, who waits
 // for the answer.
-func Petition(c entry.Command) bool {
+func IsAttributable(c entry.Command) bool {
 	if a, ok := c.(Attributed); ok {
 		c = a.Cmd
 	}

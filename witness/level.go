@@ -65,7 +65,7 @@ func (c *Config) needs() int {
 
 // needsDNS returns the feature level of what the configuration declares for DNS.
 func (c *Config) needsDNS() int {
-	if len(c.Pools)+len(c.Foreign)+len(c.Providers) > 0 || c.locatesClients() {
+	if len(c.Pools)+len(c.External)+len(c.Providers) > 0 || c.locatesClients() {
 		return 2
 	}
 	for i := range c.Clusters {

@@ -87,11 +87,11 @@ func (g *nonsense) command() entry.Command {
 	case 15, 16:
 		id := g.lease()
 		lease, _ := g.s.KV.Lease(id)
-		rest := cluster.LeaseRest{ID: id, Epoch: uint64(g.rng.IntN(9)), Rest: int64(g.rng.IntN(70000)) - 9000}
+		rest := cluster.RemainingTTL{ID: id, Epoch: uint64(g.rng.IntN(9)), Rest: int64(g.rng.IntN(70000)) - 9000}
 		if lease != nil && g.rng.IntN(4) > 0 {
 			rest.Epoch = lease.Epoch
 		}
-		return cluster.LeaseCheckpoint{Rests: []cluster.LeaseRest{rest, {ID: g.lease(), Epoch: 1}}, Term: 1 + uint64(g.rng.IntN(4))}
+		return cluster.LeaseCheckpoint{Remaining: []cluster.RemainingTTL{rest, {ID: g.lease(), Epoch: 1}}, Term: 1 + uint64(g.rng.IntN(4))}
 	case 7:
 		return host.Observe{Witness: pick(g, "w1", "w2", "w3"), Items: []host.Observation{{
 			Host: g.host(), Cluster: g.cluster(), Kind: pick(g, "reach", "session", "renewal", "fence"), Down: g.rng.IntN(3) > 0,
@@ -100,8 +100,8 @@ func (g *nonsense) command() entry.Command {
 	case 18:
 		return pick[entry.Command](g,
 			member.NodeKey{Node: pick(g, "w1", "w2", ""), Public: pick(g, "p1", "p2")},
-			secret.DataKey{Version: uint64(g.rng.IntN(4)), Boxes: []secret.SealedBox{{Node: pick(g, "w1", "w2"), Box: "b"}}},
-			secret.SealKey{Version: uint64(g.rng.IntN(4)), Node: pick(g, "w1", "w2"), Public: pick(g, "p1", "p2"), Box: "b"},
+			secret.DataKey{Version: uint64(g.rng.IntN(4)), Wrapped: []secret.WrappedKey{{Node: pick(g, "w1", "w2"), Key: "b"}}},
+			secret.SealKey{Version: uint64(g.rng.IntN(4)), Node: pick(g, "w1", "w2"), Public: pick(g, "p1", "p2"), Key: "b"},
 			secret.Reseal{Base: g.s.ConfigVersion, Settings: []secret.ResealedItem{{Device: "dh1", Setting: "password", Value: fmt.Sprintf("sealed:v%d:x", g.rng.IntN(4))}}})
 	case 17:
 		return cluster.Approve{Request: g.request(), By: pick(g, "x", "z", ""), Reason: "w", Deny: g.rng.IntN(4) == 0}

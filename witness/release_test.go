@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // TestWhatTheFirstReleaseWrote replays the logs of all scenarios of version 0.1.0 as that version wrote them: from the
@@ -42,7 +43,7 @@ func TestWhatTheFirstReleaseWrote(t *testing.T) {
 			for _, e := range then.Log[from:] {
 				cmd, stamp, err := witness.DecodeCommand(e.Command)
 				check(err)
-				s, _, _ = s.Apply(witness.Entry{Index: e.Index, Term: e.Term, Stamp: stamp, Cmd: cmd})
+				s, _, _ = s.Apply(entry.Entry{Index: e.Index, Term: e.Term, Stamp: stamp, Cmd: cmd})
 			}
 			if s.Hash() != then.Hash {
 				t.Errorf("log %d, from entry %d: the state is another one than that of 0.1.0", logs, from)

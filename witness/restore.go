@@ -10,13 +10,13 @@ import (
 	"quorate/witness/zone"
 )
 
-// Reborn turns the state of a witness cluster, as a backup or a single survivor
+// Restore turns the state of a witness cluster, as a backup or a single survivor
 // has it, into the first one of a new cluster. It is applied before that cluster
 // has a log, and never proposed. Its index is that of [State.Beginning], from which
 // all epochs and the revision of the keys go on: nobody has seen these, whatever was
 // decided since the state was written. What the state says of holders is old, so
 // nobody is one any more; docs/backup.md has the reason for each part.
-type Reborn struct {
+type Restore struct {
 	ClusterID uint64 `json:"id"` // new: witnesses of the old cluster are refused
 	Level     int    `json:"level"`
 	From      string `json:"from"` // what it was made from, in words
@@ -30,9 +30,9 @@ type Reborn struct {
 	Public string           `json:"public,omitempty"` // key of Node
 }
 
-func (Reborn) CommandName() string { return "reborn" }
+func (Restore) CommandName() string { return "reborn" }
 
-func (tx *applier) restore(c Reborn) {
+func (tx *applier) restore(c Restore) {
 	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID || tx.State.ClusterID == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a new life needs a state with a cluster, and another id for it")
 		return
@@ -47,10 +47,10 @@ func (tx *applier) restore(c Reborn) {
 		tx.State.Level = c.Level
 		tx.StartChain()
 	}
-	tx.State.ClusterID, tx.State.Level, tx.State.Life = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Life+1
+	tx.State.ClusterID, tx.State.Level, tx.State.Incarnation = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Incarnation+1
 	tx.Event(entry.Event{Kind: "reborn", Level: entry.LevelAlert, Text: fmt.Sprintf(
 		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch goes on from %d, no cluster has a holder until one shows itself",
-		old, c.ClusterID, tx.State.Life+1, c.From, words.OrUnknown(c.By), tx.Entry.Index)})
+		old, c.ClusterID, tx.State.Incarnation+1, c.From, words.OrUnknown(c.By), tx.Entry.Index)})
 	for _, s := range subjects {
 		if s.restore != nil {
 			s.restore(tx, &c)
@@ -62,7 +62,7 @@ func (tx *applier) restore(c Reborn) {
 var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Beginning returns the index of the entry with which a state begins a new life, see
-// [Reborn], when the wall clock says now: the revision of the keys and all epochs go
+// [Restore], when the wall clock says now: the revision of the keys and all epochs go
 // on from the same number. It depends on the clock alone, and not on the state: a
 // backup that is restored twice, or an older one after a newer one, has to begin
 // above what was decided meanwhile, and nothing but time is known to have risen.

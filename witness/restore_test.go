@@ -46,7 +46,7 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		}
 		sc.SetState(from)
 		sc.Freeze(now)
-		if res := sc.DoAt(index, witness.Reborn{ClusterID: index, Level: 2, From: "a backup", Node: "n1", Public: "key"}); res.Err != nil {
+		if res := sc.DoAt(index, witness.Restore{ClusterID: index, Level: 2, From: "a backup", Node: "n1", Public: "key"}); res.Err != nil {
 			t.Fatal(name, res.Err)
 		}
 		first := top()
@@ -74,7 +74,7 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		}
 	}
 	ahead, _ := older.Beginning(now.AddDate(5, 0, 0), 0)
-	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Reborn{ClusterID: 9, Level: 2, Node: "n1", Public: "key"}})
+	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Restore{ClusterID: 9, Level: 2, Node: "n1", Public: "key"}})
 	if _, err := next.Beginning(now, 0); err == nil {
 		t.Error("a life begins below one that had a clock ahead of time")
 	}

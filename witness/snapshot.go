@@ -23,51 +23,51 @@ import (
 // snapshot is the stored form of a State. Its fields keep their order, and
 // lists are sorted by key, so equal states have equal bytes.
 type snapshot struct {
-	Format    int                      `json:"format"`
-	Index     uint64                   `json:"index"`
-	Term      uint64                   `json:"term"`
-	Now       entry.Time               `json:"now"`
-	Wall      int64                    `json:"wall"`
-	ClusterID uint64                   `json:"cluster_id"`
-	Level     int                      `json:"level,omitempty"`
-	Digest    uint64                   `json:"digest"`
-	EventSeq  uint64                   `json:"event_seq"`
-	ConfigVer uint64                   `json:"config_version"`
-	DNSIndex  uint64                   `json:"dns_index"`
-	DNSWall   int64                    `json:"dns_wall,omitempty"`
-	Config    *Config                  `json:"config"`
-	Clusters  []*cluster.Cluster       `json:"clusters,omitempty"`
-	Hosts     []*host.HostState        `json:"hosts,omitempty"`
-	Actions   []*cluster.Action        `json:"actions,omitempty"`
-	Requests  []*cluster.Request       `json:"requests,omitempty"`
-	Events    []*entry.Event           `json:"events,omitempty"`
-	Born      []cluster.LeaseGrantedAt `json:"born,omitempty"`
-	Rests     []cluster.LeaseRest      `json:"rests,omitempty"`
-	Retired   []*cluster.Retired       `json:"retired,omitempty"`
-	NodeKeys  []member.NodeKey         `json:"node_keys,omitempty"`
-	DataKeys  []secret.DataKey         `json:"data_keys,omitempty"`
-	Former    []member.FormerAddress   `json:"former,omitempty"`
-	Removed   []member.RemovedName     `json:"removed,omitempty"`
-	Life      int                      `json:"life,omitempty"`
-	Signers   []*audit.Signer          `json:"signers,omitempty"`
-	Pools     []*pool.Pool             `json:"pools,omitempty"`
-	ZoneKeys  []zone.ZoneKey           `json:"zone_keys,omitempty"`
-	Written   []zone.Written           `json:"written,omitempty"`
-	Foreign   []*zone.Foreign          `json:"foreign,omitempty"`
-	Head      string                   `json:"head,omitempty"`
-	Base      string                   `json:"base,omitempty"`
-	Forwards  []*audit.Forward         `json:"forwards,omitempty"`
-	Authority *member.Authority        `json:"authority,omitempty"`
-	Invites   []*member.Invitation     `json:"invites,omitempty"`
-	Certs     []*member.Certificate    `json:"certificates,omitempty"`
-	KV        *kv.Store                `json:"kv"`
+	Format      int                      `json:"format"`
+	Index       uint64                   `json:"index"`
+	Term        uint64                   `json:"term"`
+	Now         entry.Time               `json:"now"`
+	Wall        int64                    `json:"wall"`
+	ClusterID   uint64                   `json:"cluster_id"`
+	Level       int                      `json:"level,omitempty"`
+	Digest      uint64                   `json:"digest"`
+	EventSeq    uint64                   `json:"event_seq"`
+	ConfigVer   uint64                   `json:"config_version"`
+	DNSIndex    uint64                   `json:"dns_index"`
+	DNSWall     int64                    `json:"dns_wall,omitempty"`
+	Config      *Config                  `json:"config"`
+	Clusters    []*cluster.Cluster       `json:"clusters,omitempty"`
+	Hosts       []*host.HostState        `json:"hosts,omitempty"`
+	Actions     []*cluster.Action        `json:"actions,omitempty"`
+	Requests    []*cluster.Request       `json:"requests,omitempty"`
+	Events      []*entry.Event           `json:"events,omitempty"`
+	GrantedAt   []cluster.LeaseGrantedAt `json:"born,omitempty"`
+	Remaining   []cluster.RemainingTTL   `json:"rests,omitempty"`
+	Retired     []*cluster.Retired       `json:"retired,omitempty"`
+	NodeKeys    []member.NodeKey         `json:"node_keys,omitempty"`
+	DataKeys    []secret.DataKey         `json:"data_keys,omitempty"`
+	Former      []member.FormerAddress   `json:"former,omitempty"`
+	Removed     []member.RemovedName     `json:"removed,omitempty"`
+	Incarnation int                      `json:"life,omitempty"`
+	Signers     []*audit.Signer          `json:"signers,omitempty"`
+	Pools       []*pool.Pool             `json:"pools,omitempty"`
+	ZoneKeys    []zone.ZoneKey           `json:"zone_keys,omitempty"`
+	Written     []zone.Written           `json:"written,omitempty"`
+	External    []*zone.ExternalRecord   `json:"foreign,omitempty"`
+	Head        string                   `json:"head,omitempty"`
+	Base        string                   `json:"base,omitempty"`
+	Forwards    []*audit.Forward         `json:"forwards,omitempty"`
+	Authority   *member.Authority        `json:"authority,omitempty"`
+	Invites     []*member.Invitation     `json:"invites,omitempty"`
+	Certs       []*member.Certificate    `json:"certificates,omitempty"`
+	KV          *kv.Store                `json:"kv"`
 
-	Principals []*access.Principal `json:"principals,omitempty"`
-	Glass      []access.GlassCode  `json:"glass,omitempty"`
-	Open       []string            `json:"open_clusters,omitempty"`
-	Reports    []access.ReportMark `json:"access_reports,omitempty"`
-	Leaderless entry.Time          `json:"leaderless,omitempty"`
-	Budgets    []entry.Budget      `json:"budgets,omitempty"`
+	Principals []*access.Principal     `json:"principals,omitempty"`
+	BreakGlass []access.BreakGlassCode `json:"glass,omitempty"`
+	Open       []string                `json:"open_clusters,omitempty"`
+	Reports    []access.ReportMark     `json:"access_reports,omitempty"`
+	Leaderless entry.Time              `json:"leaderless,omitempty"`
+	Budgets    []entry.Budget          `json:"budgets,omitempty"`
 	zone.Serials
 	Silent   []member.SilentWitness `json:"silent_witnesses,omitempty"`
 	Majority entry.Time             `json:"majority,omitempty"`
@@ -81,15 +81,15 @@ const snapshotFormat = 1
 // Marshal returns the whole state as JSON: equal states give equal bytes.
 func (s *State) Marshal() ([]byte, error) {
 	snap := snapshot{
-		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Life: s.Life, Level: s.Level,
+		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.Level,
 		Digest: s.digest, ConfigVer: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
 		Leaderless: s.Leaderless, Blackout: s.Blackout, Silent: s.Silent, Majority: s.Majority, Risky: s.Risky, Serials: s.Serials, KV: s.KV,
 		Hosts: words.Values(s.HostStates().All()), Pools: words.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
 	}
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets = s.Log.Save()
-	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.Born, snap.Rests = s.Registry.Save()
-	snap.ZoneKeys, snap.Written, snap.Foreign = s.Zones.Save()
-	snap.Principals, snap.Glass, snap.Open, snap.Reports = s.Directory.Save()
+	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
+	snap.ZoneKeys, snap.Written, snap.External = s.Zones.Save()
+	snap.Principals, snap.BreakGlass, snap.Open, snap.Reports = s.Directory.Save()
 	snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs = s.Roster.Save()
 	return json.Marshal(snap)
 }
@@ -111,7 +111,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		return nil, fmt.Errorf("read state: the configuration or the key space is missing")
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
-		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Life: snap.Life, Level: snap.Level,
+		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, Level: snap.Level,
 		ConfigVersion: snap.ConfigVer, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall, Leaderless: snap.Leaderless, Blackout: snap.Blackout,
 	}}
 	s.KV, s.Serials, s.Silent, s.Majority, s.Risky = snap.KV, snap.Serials, snap.Silent, snap.Majority, snap.Risky
@@ -120,10 +120,10 @@ func Unmarshal(raw []byte) (*State, error) {
 	if err := cmp.Or(
 		s.Log.Load(snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets),
 		s.Inventory.Load(snap.Hosts),
-		s.Registry.Load(snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.Born, snap.Rests),
+		s.Registry.Load(snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining),
 		s.Table.Load(snap.Pools),
-		s.Zones.Load(snap.ZoneKeys, snap.Written, snap.Foreign, s.Config.Foreign),
-		s.Directory.Load(snap.Principals, snap.Glass, snap.Open, snap.Reports),
+		s.Zones.Load(snap.ZoneKeys, snap.Written, snap.External, s.Config.External),
+		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.Open, snap.Reports),
 		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
 	); err != nil {

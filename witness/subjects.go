@@ -26,7 +26,7 @@ var AllKinds = cluster.Kinds{
 type subject struct {
 	commands  []entry.Row[*applier]
 	configure func(a *applier, before *Config) // follows a new configuration
-	restore   func(a *applier, c *Reborn)      // follows a restore
+	restore   func(a *applier, c *Restore)     // follows a restore
 
 	// due returns what the leader has to propose. It is asked once in each span of every, in cluster time, or at each look if
 	// that is 0; with news, also after an event or a change of a DNS answer.
@@ -40,12 +40,12 @@ var subjects = []subject{
 	{commands: within(func(a *applier) *entry.Tx { return &a.Tx }, entry.Commands)},
 	{
 		configure: func(a *applier, before *Config) { a.hosts().Configure(before) },
-		restore:   func(a *applier, _ *Reborn) { a.hosts().Restore() },
+		restore:   func(a *applier, _ *Restore) { a.hosts().Restore() },
 	},
 	{
 		commands:  within((*applier).secrets, secret.Commands),
 		configure: func(a *applier, _ *Config) { a.Resealed() },
-		restore: func(a *applier, c *Reborn) {
+		restore: func(a *applier, c *Restore) {
 			if c.Lost == nil {
 				a.State.Keyring.Load(c.Keys)
 			}
@@ -54,29 +54,29 @@ var subjects = []subject{
 	{
 		commands:  within((*applier).trail, audit.Commands),
 		configure: func(a *applier, _ *Config) { a.trail().Configure(a.State.Config.Collectors) },
-		restore:   func(a *applier, c *Reborn) { a.trail().Restore(c.Lost) },
+		restore:   func(a *applier, c *Restore) { a.trail().Restore(c.Lost) },
 	},
 	{
 		commands: within((*applier).members, member.Commands),
-		restore:  func(a *applier, c *Reborn) { a.members().Restore(c.Lost, c.Node, c.Public) },
+		restore:  func(a *applier, c *Restore) { a.members().Restore(c.Lost, c.Node, c.Public) },
 	},
 	{commands: within((*applier).access, access.Commands)},
 	{
 		commands:  within((*applier).clusters, cluster.Commands),
 		configure: func(a *applier, _ *Config) { a.clusters().Configure(a.State.Config.Clusters) },
-		restore:   func(a *applier, c *Reborn) { a.clusters().Restore(c.From) },
+		restore:   func(a *applier, c *Restore) { a.clusters().Restore(c.From) },
 	},
 	{
 		commands:  within((*applier).pools, pool.Commands),
 		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
-		restore:   func(a *applier, c *Reborn) { a.pools().ForgetResults(func(string) bool { return c.Lost == nil }) },
+		restore:   func(a *applier, c *Restore) { a.pools().ForgetResults(func(string) bool { return c.Lost == nil }) },
 		due:       func(v View) []entry.Command { return asCommands(DecidePools(v)) },
 	},
 	{
 		commands:  within((*applier).zones, zone.Commands),
-		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.Foreign) },
-		restore:   func(a *applier, _ *Reborn) { a.zones().Restore() },
-		due:       func(v View) []entry.Command { return asCommands(v.State.DueForeign()) },
+		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.External) },
+		restore:   func(a *applier, _ *Restore) { a.zones().Restore() },
+		due:       func(v View) []entry.Command { return asCommands(v.State.DueExternal()) },
 		every:     time.Second,
 		news:      true,
 	},

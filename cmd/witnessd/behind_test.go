@@ -16,7 +16,9 @@ import (
 
 	"quorate/hw"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // answerOf returns status and body of the answer to a request as one text.
@@ -26,19 +28,19 @@ func answerOf(t *testing.T, method, url, token, body string) string {
 	return fmt.Sprintf("%d %s", status, raw)
 }
 
-func person(name, role string) witness.SetPrincipal {
-	return witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: witness.Person, Roles: []witness.Grant{{Role: role}}}, By: "test"}
+func person(name, role string) access.SetPrincipal {
+	return access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person, Roles: []access.Grant{{Role: role}}}, By: "test"}
 }
 
 // TestBehindAtEveryDoor: whom a witness without the others does not know, they may know.
 func TestBehindAtEveryDoor(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t)
-	secret := func(prefix, id string) string { return witness.Secret(prefix, id, strings.Repeat("s", 40)) }
-	known, other := secret(witness.TokenPrefix, "bob"), secret(witness.TokenPrefix, "eve")
-	token := witness.Token{By: "test"}
-	token.ID, token.Hash, _ = witness.ParseSecret(witness.TokenPrefix, known)
-	for _, cmd := range []witness.Command{person("ann", witness.RoleAdmin), person("bob", witness.RoleOperator), witness.AddToken{Principal: "bob", Token: token}} {
+	secret := func(prefix, id string) string { return access.Secret(prefix, id, strings.Repeat("s", 40)) }
+	known, other := secret(access.TokenPrefix, "bob"), secret(access.TokenPrefix, "eve")
+	token := access.Token{By: "test"}
+	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, known)
+	for _, cmd := range []entry.Command{person("ann", access.RoleAdmin), person("bob", access.RoleOperator), access.AddToken{Principal: "bob", Token: token}} {
 		c.eventually("principals", func() error { _, err := c.nodes[0].node.Propose(c.ctx, cmd); return err })
 	}
 	api := c.nodes[0].HTTP
@@ -50,7 +52,7 @@ func TestBehindAtEveryDoor(t *testing.T) {
 	doors := map[string]func() string{ // by what a witness in touch says
 		"the token is wrong": func() string { return answerOf(t, "GET", api+"/v1/status", other, "") },
 		"no break-glass code": func() string {
-			return answerOf(t, "POST", api+"/v1/access/break-glass/use", "", `{"by":"eve","reason":"fire","code":"`+secret(witness.GlassPrefix, "one")+`"}`)
+			return answerOf(t, "POST", api+"/v1/access/break-glass/use", "", `{"by":"eve","reason":"fire","code":"`+secret(access.BreakGlassPrefix, "one")+`"}`)
 		},
 		"authentication failed": func() string {
 			return fmt.Sprint(pb.NewAuthClient(conn).Authenticate(c.ctx, &pb.AuthenticateRequest{Name: "eve", Password: other}))
@@ -83,7 +85,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 		defer f.Close()
 		s, stop := serve(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
 		waitFor(t, text, func() bool {
-			_, err := s.node.Propose(t.Context(), witness.AuditNote{Node: "w1", Kind: witness.NoteDisk, Text: text})
+			_, err := s.node.Propose(t.Context(), audit.AuditNote{Node: "w1", Kind: audit.NoteDisk, Text: text})
 			return err == nil
 		})
 		stop()

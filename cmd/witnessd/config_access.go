@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/access/gate"
 )
 
@@ -34,11 +34,11 @@ func (c *AccessConfig) provider() (*gate.Provider, error) {
 	if c.OIDC == nil {
 		return nil, nil
 	}
-	cfg := gate.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]witness.Grant{}}
+	cfg := gate.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
 	var faults []error
 	for group, roles := range c.OIDC.Roles {
 		for _, text := range roles {
-			g, err := witness.ParseGrant(text)
+			g, err := access.ParseGrant(text)
 			if err != nil {
 				faults = append(faults, fmt.Errorf("access.oidc.roles.%s: %w", group, err))
 			}

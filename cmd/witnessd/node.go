@@ -15,10 +15,11 @@ import (
 
 	"quorate/hw"
 	"quorate/hw/supervise"
-	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
+	"quorate/witness/member"
 	"quorate/witness/raft"
 )
 
@@ -111,7 +112,7 @@ func (b *backend) lamp() hw.State {
 		return hw.NoQuorum
 	}
 	for _, a := range b.State().PendingActions() {
-		if a.Kind == witness.ActionFenceOff {
+		if a.Kind == cluster.ActionFenceOff {
 			return hw.Fencing
 		}
 	}
@@ -140,7 +141,7 @@ func (c candidates) Peers() map[string]string {
 
 // AddMember takes a witness in that has used an invitation.
 func (c candidates) AddMember(ctx context.Context, name, peer string) error {
-	_, err := c.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "it has used an invitation"})
+	_, err := c.ChangeMember(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "it has used an invitation"})
 	return err
 }
 

@@ -13,12 +13,12 @@ import (
 	"quorate/fencing"
 	"quorate/hw"
 	"quorate/hw/supervise"
-	"quorate/witness"
 	"quorate/witness/access/gate"
 	"quorate/witness/access/rejected"
 	"quorate/witness/audit/trail"
 	"quorate/witness/backup"
 	"quorate/witness/drift"
+	"quorate/witness/entry"
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/host/probe"
@@ -120,7 +120,7 @@ func (p *parts) openRecords() (err error) {
 	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: maker.Make, Log: p.log}
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
 		return drift.Self{
-			Node: cfg.Node, Site: cfg.Site, Version: version, Level: witness.Level,
+			Node: cfg.Node, Site: cfg.Site, Version: version, Level: entry.Level,
 			Settings: cfg.common(), Certificates: cfg.certificates(), Rights: cfg.rights(),
 			Stalls: node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Lately(),
 		}

@@ -9,8 +9,11 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/client"
 	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/host"
 )
 
 // startQuorumDevice starts a trio that serves one two-node cluster in plain text.
@@ -18,8 +21,8 @@ func startQuorumDevice(t *testing.T) *trio {
 	b := startTrio(t)
 	b.eventually("the cluster is declared", func() error {
 		_, err := b.nodes[0].node.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
-			Hosts: []witness.Host{{Name: "h1", Addresses: []string{"127.0.0.1"}}, {Name: "h2", Addresses: []string{"127.0.0.2"}}},
-			Clusters: []witness.ClusterSpec{{Name: "lab", Kind: witness.KindCorosync, Qnetd: "labcluster", Members: []witness.MemberSpec{
+			Hosts: []host.Host{{Name: "h1", Addresses: []string{"127.0.0.1"}}, {Name: "h2", Addresses: []string{"127.0.0.2"}}},
+			Clusters: []cluster.ClusterSpec{{Name: "lab", Kind: corosync.Name, Qnetd: "labcluster", Members: []cluster.MemberSpec{
 				{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
 			}}},
 		}})

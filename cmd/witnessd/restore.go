@@ -20,6 +20,8 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/backup"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 	"quorate/witness/member/enrol"
 	"quorate/witness/member/pki"
 	"quorate/witness/raft"
@@ -28,11 +30,11 @@ import (
 
 // rebirth makes the entry with which a state begins a new life, at the index of
 // [witness.State.Beginning].
-func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Reborn) witness.Entry {
+func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
-	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, witness.Level
-	return witness.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: witness.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
+	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, entry.Level
+	return entry.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: entry.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
 }
 
 // clockFlag lets a machine without a clock restore.
@@ -53,7 +55,7 @@ func clockOf(given string) (time.Time, error) {
 
 // sayBegin says from where everything goes on, and that this was taken from a clock.
 func sayBegin(w io.Writer, who string, s *witness.State) {
-	fmt.Fprintf(w, "%s as cluster %016x, incarnation %d\n", who, s.ClusterID, s.Life+1)
+	fmt.Fprintf(w, "%s as cluster %016x, incarnation %d\n", who, s.ClusterID, s.Incarnation+1)
 	fmt.Fprintf(w, "epochs, revisions and serials go on from those of %s, the time now: if that is wrong, begin again with --clock, or a later restore begins below this one\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
@@ -116,7 +118,7 @@ func restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 		return fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
 	}
 	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
-	cmd := witness.Reborn{From: "a backup of " + made + " by " + b.Witness, By: by, Node: cfg.Node}
+	cmd := witness.Restore{From: "a backup of " + made + " by " + b.Witness, By: by, Node: cfg.Node}
 	if cmd.Public, cmd.Keys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
 		return err
 	}
@@ -142,7 +144,7 @@ func restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 
 // sameAuthority refuses an identity with which the witness would put another authority in the
 // place of that of the backup, or not believe it. Who names files under `tls:` means to go by those.
-func sameAuthority(cfg *Config, ca *witness.Authority) error {
+func sameAuthority(cfg *Config, ca *member.Authority) error {
 	if ca == nil || cfg.identity == nil {
 		return nil
 	}
@@ -224,10 +226,10 @@ confirmed. As after a restore, nobody holds a cluster until its primary shows it
 }
 
 func recoverAlone(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
-	s, err := raft.Recover(ctx, nodeOptions(cfg), lost, func(s *witness.State) (witness.Entry, error) {
+	s, err := raft.Recover(ctx, nodeOptions(cfg), lost, func(s *witness.State) (entry.Entry, error) {
 		index, err := s.Beginning(now, 0)
 		from := "what " + cfg.Node + " knew when " + strings.Join(lost, " and ") + " were lost"
-		return rebirth(s, index, now, witness.Reborn{From: from, By: by, Lost: lost}), err
+		return rebirth(s, index, now, witness.Restore{From: from, By: by, Lost: lost}), err
 	})
 	if err != nil {
 		return err

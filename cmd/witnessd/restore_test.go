@@ -10,6 +10,8 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/backup"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // TestRestoreAndRecover takes a backup of a witness with a sealed secret, begins a
@@ -34,11 +36,11 @@ func TestRestoreAndRecover(t *testing.T) {
 	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().KeyVersion() == 1 })
 	declared := witness.Config{
 		Backup:  witness.BackupSpec{Recipients: []string{public}},
-		Devices: []witness.Device{{Name: "bmc", Driver: "manual", Settings: map[string]string{"password": "sesame"}}},
+		Devices: []host.Device{{Name: "bmc", Driver: "manual", Settings: map[string]string{"password": "sesame"}}},
 	}
 	must.Get(s.node.Propose(t.Context(), witness.Configure{Config: declared}))(t)
 	waitFor(t, "the secret is sealed", func() bool {
-		return witness.Sealed(s.node.State().Config.Device("bmc").Settings["password"])
+		return entry.Sealed(s.node.State().Config.Device("bmc").Settings["password"])
 	})
 	var copies []string
 	waitFor(t, "the first copy on its own disk", func() bool {
@@ -73,7 +75,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	s, stop = serve(t, fresh, quietly)
 	waitFor(t, "the restored witness leads", s.node.IsLeader)
 	settings, err := s.secrets.Reveal("bmc", s.node.State().Config.Device("bmc").Settings)
-	if err != nil || settings["password"] != "sesame" || s.node.State().Life != 1 {
+	if err != nil || settings["password"] != "sesame" || s.node.State().Incarnation != 1 {
 		t.Errorf("the secret of a device after a restore: %v", err)
 	}
 	stop()

@@ -27,10 +27,10 @@ import (
 	"quorate/cmd/witnessctl/cli"
 	"quorate/test/must"
 	"quorate/test/ports"
-	"quorate/witness"
 	"quorate/witness/audit/archive"
 	"quorate/witness/cluster/corosync/client"
 	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/escape/escapetest"
 	"quorate/witness/member/pki"
@@ -149,7 +149,7 @@ devices: [{name: bmc, driver: redfish, settings: {url: %q, username: op, passwor
 hosts: [{name: db1, addresses: [127.0.0.8]}, {name: db2, addresses: [127.0.0.9], fence: [{level: 1, device: bmc}]}]
 zones: [{name: example.org, ns: [{name: w1, address: 127.0.0.1}]}]
 clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members: [{name: pg1, host: db1}]}]`, bmc.URL, sha256.Sum256(bmc.Certificate().Raw)), "apply -f -")
-		return d.node.State().Cluster("demo") != nil && d.node.State().Level == witness.Level
+		return d.node.State().Cluster("demo") != nil && d.node.State().Level == entry.Level
 	})
 	tell := func(door func(int, func(string) string)) {
 		for i, text := range escapetest.Corpus {

@@ -17,6 +17,8 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
 
@@ -48,10 +50,10 @@ func (l *logSource) View() *dnsfailover.View {
 // from many sides at once.
 func TestUpdates(t *testing.T) {
 	source := &logSource{t: t, Node: memlog.New()}
-	for _, cmd := range []witness.Command{
-		witness.Bootstrap{ClusterID: 1, Level: witness.Level},
-		witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{
-			Name: Apex, NS: []witness.NameServer{{Name: "ns1." + Apex, Address: "127.0.0.1"}}, Records: "fixed A 192.0.2.1",
+	for _, cmd := range []entry.Command{
+		entry.Bootstrap{ClusterID: 1, Level: entry.Level},
+		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{
+			Name: Apex, NS: []zone.NameServer{{Name: "ns1." + Apex, Address: "127.0.0.1"}}, Records: "fixed A 192.0.2.1",
 		}}}},
 	} {
 		if _, err := source.Propose(t.Context(), cmd); err != nil {

@@ -217,7 +217,7 @@ func resting(c *trio, n int) figures {
 			began := time.Now()
 			must.NoError(c.t, do(lead(i, 1), member(i, 1, "primary")))
 			for c.ours && time.Since(began) < loopWait {
-				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+name(i)+"."+zone, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), address(i, 1)) {
+				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+name(i)+"."+zoneName, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), address(i, 1)) {
 					break
 				}
 				time.Sleep(2 * time.Millisecond)

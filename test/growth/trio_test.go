@@ -11,9 +11,13 @@ import (
 
 	"quorate/test/lab"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/host"
+	"quorate/witness/zone"
 )
 
-const zone = "db.test."
+const zoneName = "db.test."
 
 // trio is three witnesses or three etcd on loopback, with default settings.
 type trio struct {
@@ -45,14 +49,14 @@ func newTrio(t *testing.T, ours bool, clusters int) *trio {
 
 // declare gives each host a person as its fence device: thousands of BMCs would need processors of their own.
 func (c *trio) declare(clusters int) {
-	cfg := witness.Config{Zones: []witness.ZoneSpec{{Name: zone, NS: []witness.NameServer{{Name: "ns." + zone, Address: c.Nodes[0].Host.IP()}}}}}
+	cfg := witness.Config{Zones: []zone.ZoneSpec{{Name: zoneName, NS: []zone.NameServer{{Name: "ns." + zoneName, Address: c.Nodes[0].Host.IP()}}}}}
 	for i := range clusters {
-		spec := witness.ClusterSpec{Name: name(i), Kind: witness.KindPatroni, Zone: zone, Fencing: witness.FencingRequired}
+		spec := cluster.ClusterSpec{Name: name(i), Kind: patroni.Name, Zone: zoneName, Fencing: cluster.FencingRequired}
 		for j, member := range []string{"a", "b"} {
-			host := spec.Name + member
-			cfg.Devices = append(cfg.Devices, witness.Device{Name: host, Driver: "manual", Settings: map[string]string{"instructions": host}})
-			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{address(i, j)}, Fence: []witness.FenceStep{{Level: 1, Device: host}}})
-			spec.Members = append(spec.Members, witness.MemberSpec{Name: member, Host: host})
+			hostName := spec.Name + member
+			cfg.Devices = append(cfg.Devices, host.Device{Name: hostName, Driver: "manual", Settings: map[string]string{"instructions": hostName}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: hostName, Addresses: []string{address(i, j)}, Fence: []host.FenceStep{{Level: 1, Device: hostName}}})
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: member, Host: hostName})
 		}
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}

@@ -17,7 +17,7 @@ import (
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/probe"
-	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 // With QUORATE_DURATIONS=all every kind of failure is run, which takes half an
@@ -59,12 +59,12 @@ var failures = []failure{
 		s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
 		s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 	}},
-	{name: "PostgreSQL killed", sample: true, kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
+	{name: "PostgreSQL killed", sample: true, kind: cluster.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
 		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/durations.md).
 		old.waitTurn(t)
 		must.NoError(t, syscall.Kill(postmaster(t, old), syscall.SIGKILL))
 	}},
-	{name: "PostgreSQL restarted by patronictl", kind: witness.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
+	{name: "PostgreSQL restarted by patronictl", kind: cluster.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
 		s.cluster.Patronictl(t, "restart", scope, old.Name, "--force")
 	}},
 	{name: "Patroni killed, PostgreSQL runs on", bring: func(t *testing.T, _ *stack, old *Member) {
@@ -72,13 +72,13 @@ var failures = []failure{
 			must.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		}
 	}},
-	{name: "Patroni stopped in order", kind: witness.RunHandover, bring: func(t *testing.T, _ *stack, old *Member) {
+	{name: "Patroni stopped in order", kind: cluster.RunHandover, bring: func(t *testing.T, _ *stack, old *Member) {
 		for _, pid := range patroniOf(t, old) {
 			must.NoError(t, syscall.Kill(pid, syscall.SIGTERM))
 		}
 	}},
-	{name: "switchover", sample: true, kind: witness.RunSwitchover, bring: moveAway},
-	{name: "switchover by patronictl", kind: witness.RunHandover, bring: moveByPatronictl},
+	{name: "switchover", sample: true, kind: cluster.RunSwitchover, bring: moveAway},
+	{name: "switchover by patronictl", kind: cluster.RunHandover, bring: moveByPatronictl},
 	{name: "power loss right after a switchover", bring: powerOff},
 	{name: "power loss, and the leader of the witnesses dies", sample: true, bring: func(t *testing.T, s *stack, old *Member) {
 		leader := s.witnesses.WaitLeader(t)
@@ -207,7 +207,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 		}
 	}
 	old := s.leader(t)
-	before := s.waitRun(t, "the history", func(*witness.Run) bool { return true })
+	before := s.waitRun(t, "the history", func(*cluster.Run) bool { return true })
 	late := newLateness()
 	start := time.Now()
 	f.bring(t, s, old)
@@ -227,7 +227,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	if (shown - measured).Abs() > closeEnough+slack {
 		t.Errorf("the history says %s, a client saw %s; this machine was late by up to %s", shown, measured, slack)
 	}
-	if f.kind = cmp.Or(f.kind, witness.RunFailover); run.Kind != f.kind {
+	if f.kind = cmp.Or(f.kind, cluster.RunFailover); run.Kind != f.kind {
 		t.Errorf("the history calls it a %s, want a %s", run.Kind, f.kind)
 	}
 	s.makeWhole(t, old)
@@ -237,9 +237,9 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 const shortest = 100 * time.Millisecond
 
 // waitOutage waits for a run after the one before, until both ends of its outage are known.
-func (s *stack) waitOutage(t *testing.T, before *witness.Run) *witness.Run {
+func (s *stack) waitOutage(t *testing.T, before *cluster.Run) *cluster.Run {
 	t.Helper()
-	return s.waitRun(t, "a new run with a known outage", func(r *witness.Run) bool {
+	return s.waitRun(t, "a new run with a known outage", func(r *cluster.Run) bool {
 		if r == nil || before != nil && r.ID == before.ID {
 			return false
 		}

@@ -13,7 +13,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/health"
 )
 
 // says waits until w1 tells what ails a witness.
@@ -56,12 +56,12 @@ func TestAliveIsNotAble(t *testing.T) {
 	a.Start(a.t, a.w3)
 	a.status("protected")
 	fill(t, filepath.Join(data, "fill"))
-	a.says("w3", witness.ImpairedDiskFull)
+	a.says("w3", health.ImpairedDiskFull)
 	value := strings.Repeat("x", 1<<20)
 	a.eventually("its log has no room left", func() error {
 		return cmp.Or(a.put("k", value), lab.Unless(strings.Contains(a.w3.Output(), "no space left"), "it has"))
 	})
-	a.says("w3", witness.ImpairedDiskFull)
+	a.says("w3", health.ImpairedDiskFull)
 	a.w2.Kill()
 	if err := a.put("k", value); err == nil {
 		t.Error("stored by one of three")
@@ -89,7 +89,7 @@ func TestFolderPutBackOrWiped(t *testing.T) {
 	a.w3.Kill()
 	must.NoError(t, errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)))
 	a.Start(a.t, a.w3)
-	a.status("down", witness.ImpairedRolledBack)
+	a.status("down", health.ImpairedRolledBack)
 	if a.put("k", "early") == nil {
 		t.Error("stored with the vote of a witness that has forgotten")
 	}
@@ -99,7 +99,7 @@ func TestFolderPutBackOrWiped(t *testing.T) {
 	a.w3.Kill()
 	must.NoError(t, os.RemoveAll(data))
 	a.Start(a.t, a.w3)
-	a.says("w3", witness.ImpairedWiped)
+	a.says("w3", health.ImpairedWiped)
 	a.w2.Kill()
 	if a.put("k", "late") == nil {
 		t.Error("stored with the vote of a witness that is refused")

@@ -21,7 +21,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
@@ -166,7 +166,7 @@ func (c *caller) want(status int, rule, method, path, body string) {
 }
 
 // principal declares somebody and returns a token of theirs.
-func (r *accessRig) principal(name, kind, owner string, roles ...witness.Grant) string {
+func (r *accessRig) principal(name, kind, owner string, roles ...access.Grant) string {
 	r.t.Helper()
 	order := must.Get(json.Marshal(httpapi.PrincipalOrder{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
 	r.admin.want(200, "", "PUT", "/v1/access/principals/"+name, string(order))

@@ -30,21 +30,21 @@ clusters:
   - {name: demo, kind: patroni, members: [{name: pg1, host: db1}, {name: pg2, host: db2}]}
 `
 
-// patroni writes the keys that Patroni writes.
-type patroni struct {
+// playedPatroni writes the keys that Patroni writes.
+type playedPatroni struct {
 	a  *auditTrio
 	kv *clientv3.Client
 }
 
-func (a *auditTrio) patroni() *patroni {
+func (a *auditTrio) patroni() *playedPatroni {
 	a.t.Helper()
-	return &patroni{a, etcdclient.New(a.t, a.Client, a.Addrs(lab.EtcdPort)...)}
+	return &playedPatroni{a, etcdclient.New(a.t, a.Client, a.Addrs(lab.EtcdPort)...)}
 }
 
 const leaderKey = "/service/demo/leader"
 
 // lead lets a member take the leader key, and keeps its lease alive.
-func (p *patroni) lead(member string) {
+func (p *playedPatroni) lead(member string) {
 	p.a.t.Helper()
 	p.a.eventually(member+" leads", func() error {
 		ctx, cancel := context.WithTimeout(p.a.t.Context(), 10*time.Second)
@@ -76,7 +76,7 @@ func (p *patroni) lead(member string) {
 }
 
 // stepDown gives the leader key up, as a clean switchover does.
-func (p *patroni) stepDown(member string) {
+func (p *playedPatroni) stepDown(member string) {
 	p.a.t.Helper()
 	p.a.eventually(member+" steps down", func() error {
 		ctx, cancel := context.WithTimeout(p.a.t.Context(), 10*time.Second)

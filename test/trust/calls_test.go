@@ -18,7 +18,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/member/pki"
 )
@@ -128,12 +128,12 @@ func newCallsRig(t *testing.T) *callsRig {
 		"staff": "operator cluster=crm,approver cluster=crm,fencer cluster=crm", "other-staff": "operator cluster=pay,approver cluster=pay,fencer cluster=pay",
 		"agent": "fencer cluster=crm", "wild": "fencer",
 	} {
-		kind, grants := witness.Person, []witness.Grant{}
+		kind, grants := access.Person, []access.Grant{}
 		if name == "agent" || strings.HasPrefix(roles, "cluster:") {
-			kind = witness.Program
+			kind = access.Program
 		}
 		for role := range strings.SplitSeq(roles, ",") {
-			grants = append(grants, must.Get(witness.ParseGrant(role))(t))
+			grants = append(grants, must.Get(access.ParseGrant(role))(t))
 		}
 		r.principal(name, kind, "", grants...)
 		r.who[name] = r.certified(name)

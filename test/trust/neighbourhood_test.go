@@ -18,6 +18,9 @@ import (
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/host"
 )
 
 // Beside bad neighbours, primaries that have to reconnect for each turn keep their lease and their power, and those that
@@ -111,12 +114,12 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl time.Duration) (pairs []*pair) {
 	var cfg witness.Config
 	for i, bad := range badNeighbours {
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: bad.name, Addresses: []string{fmt.Sprintf("127.89.0.%d", i+1)}})
-		cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{Name: bad.name, Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "a", Host: bad.name}}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: bad.name, Addresses: []string{fmt.Sprintf("127.89.0.%d", i+1)}})
+		cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: bad.name, Kind: patroni.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "a", Host: bad.name}}})
 	}
 	lives := map[*crowd.Member]context.Context{}
 	for i := range n {
-		p, spec := new(pair), witness.ClusterSpec{Name: fmt.Sprint("db", i), Kind: witness.KindPatroni, Fencing: witness.FencingRequired}
+		p, spec := new(pair), cluster.ClusterSpec{Name: fmt.Sprint("db", i), Kind: patroni.Name, Fencing: cluster.FencingRequired}
 		for j := range 2 {
 			m := &crowd.Member{
 				Cluster: spec.Name, Name: fmt.Sprint(spec.Name, "-", j), Address: fmt.Sprintf("127.90.%d.%d", j, i+1), Port: 8008, Primary: j == 0,
@@ -131,9 +134,9 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 			}})
 			must.NoError(r.t, err)
 			work.Go(func() { _ = bmc.Run(ctx) })
-			cfg.Devices = append(cfg.Devices, witness.Device{Name: m.Name, Driver: "redfish", Settings: map[string]string{"url": bmc.URL(), "username": "admin", "password": "password", "cert_sha256": bmc.Fingerprint()}})
-			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: m.Name, Addresses: []string{m.Address}, Fence: []witness.FenceStep{{Level: 1, Device: m.Name}}})
-			spec.Members = append(spec.Members, witness.MemberSpec{Name: m.Name, Host: m.Name})
+			cfg.Devices = append(cfg.Devices, host.Device{Name: m.Name, Driver: "redfish", Settings: map[string]string{"url": bmc.URL(), "username": "admin", "password": "password", "cert_sha256": bmc.Fingerprint()}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: m.Name, Addresses: []string{m.Address}, Fence: []host.FenceStep{{Level: 1, Device: m.Name}}})
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: m.Name, Host: m.Name})
 		}
 		p.members[0].Took = func(_, _ time.Duration) { // when in its turn a primary dies would else decide its outage
 			if p.doomed.Load() {

@@ -14,7 +14,7 @@ const (
 	maxTokens     = 50    // of one principal
 	maxGrants     = 100
 	maxAliases    = 20 // certificates or logins of one principal
-	maxGlass      = 50
+	maxBreakGlass = 50
 	maxAccessText = 500
 	maxReported   = 100 // items of a report
 	glassSessions = 10  // that are remembered

@@ -91,7 +91,7 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	return nil
 }
 
-func (tx Tx) setBreakGlass(c SetGlass) *entry.Error {
+func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
 		if !words.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
@@ -99,8 +99,8 @@ func (tx Tx) setBreakGlass(c SetGlass) *entry.Error {
 		}
 		seen[g.ID] = true
 	}
-	if len(c.Codes) > maxGlass || len(c.By) > maxAccessText {
-		return entry.Errorf(entry.CodeInvalid, "there are at most %d break-glass codes", maxGlass)
+	if len(c.Codes) > maxBreakGlass || len(c.By) > maxAccessText {
+		return entry.Errorf(entry.CodeInvalid, "there are at most %d break-glass codes", maxBreakGlass)
 	}
 	if !tx.State.HasPrincipals() {
 		return entry.Refusedf("access.open", "nobody is declared, so there is no glass to break: declare an admin first")
@@ -112,8 +112,8 @@ func (tx Tx) setBreakGlass(c SetGlass) *entry.Error {
 
 // useBreakGlass uses up a code and opens the session that it stands for, as a
 // principal of its own: two codes are no two persons.
-func (tx Tx) useBreakGlass(c UseGlass) *entry.Error {
-	i := slices.IndexFunc(tx.State.breakGlass, func(g GlassCode) bool { return g.ID == c.ID })
+func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
+	i := slices.IndexFunc(tx.State.breakGlass, func(g BreakGlassCode) bool { return g.ID == c.ID })
 	if i < 0 {
 		return entry.Refusedf("access.break-glass", "there is no such code, or it was used")
 	}

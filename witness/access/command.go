@@ -33,18 +33,18 @@ type (
 		By     string `json:"by"`
 		Reason string `json:"reason,omitempty"`
 	}
-	// SetGlass replaces all break-glass codes.
-	SetGlass struct {
-		Codes []GlassCode `json:"codes"`
-		By    string      `json:"by"`
+	// SetBreakGlass replaces all break-glass codes.
+	SetBreakGlass struct {
+		Codes []BreakGlassCode `json:"codes"`
+		By    string           `json:"by"`
 	}
-	// GlassCode opens the door once when nothing else does. Only its hash is kept.
-	GlassCode struct {
+	// BreakGlassCode opens the door once when nothing else does. Only its hash is kept.
+	BreakGlassCode struct {
 		ID   string `json:"id"`
 		Hash string `json:"hash"` // SHA-256 of the whole code, in hexadecimal
 	}
-	// UseGlass uses up a code. Token is the short session that it gives.
-	UseGlass struct {
+	// UseBreakGlass uses up a code. Token is the short session that it gives.
+	UseBreakGlass struct {
 		ID      string `json:"id"`
 		Token   Token  `json:"token"`
 		By      string `json:"by"` // the person, as they say
@@ -111,8 +111,8 @@ func (SetPrincipal) CommandName() string  { return "set-principal" }
 func (DropPrincipal) CommandName() string { return "drop-principal" }
 func (AddToken) CommandName() string      { return "add-token" }
 func (DropToken) CommandName() string     { return "drop-token" }
-func (SetGlass) CommandName() string      { return "set-glass" }
-func (UseGlass) CommandName() string      { return "use-glass" }
+func (SetBreakGlass) CommandName() string { return "set-glass" }
+func (UseBreakGlass) CommandName() string { return "use-glass" }
 func (ReviewAccess) CommandName() string  { return "review-access" }
 func (CloseCluster) CommandName() string  { return "close-cluster" }
 func (AccessReport) CommandName() string  { return "access-report" }
@@ -124,8 +124,8 @@ var (
 	_ entry.Attributable = DropPrincipal{}
 	_ entry.Attributable = AddToken{}
 	_ entry.Attributable = DropToken{}
-	_ entry.Attributable = SetGlass{}
-	_ entry.Attributable = UseGlass{}
+	_ entry.Attributable = SetBreakGlass{}
+	_ entry.Attributable = UseBreakGlass{}
 	_ entry.Attributable = ReviewAccess{}
 	_ entry.Attributable = CloseCluster{}
 )
@@ -136,9 +136,9 @@ func (c SetPrincipal) Requester() (by, what string) {
 
 func (c DropPrincipal) Requester() (by, what string) { return c.By, "the end of principal " + c.Name }
 
-func (c AddToken) Requester() (by, what string)     { return c.Token.By, "a token of " + c.Principal }
-func (c DropToken) Requester() (by, what string)    { return c.By, "the end of token " + c.ID }
-func (c SetGlass) Requester() (by, what string)     { return c.By, "new break-glass codes" }
-func (c UseGlass) Requester() (by, what string)     { return c.By, "a break-glass session" }
-func (c ReviewAccess) Requester() (by, what string) { return c.By, "a review of access" }
-func (c CloseCluster) Requester() (by, what string) { return c.By, "principals for " + c.Cluster }
+func (c AddToken) Requester() (by, what string)      { return c.Token.By, "a token of " + c.Principal }
+func (c DropToken) Requester() (by, what string)     { return c.By, "the end of token " + c.ID }
+func (c SetBreakGlass) Requester() (by, what string) { return c.By, "new break-glass codes" }
+func (c UseBreakGlass) Requester() (by, what string) { return c.By, "a break-glass session" }
+func (c ReviewAccess) Requester() (by, what string)  { return c.By, "a review of access" }
+func (c CloseCluster) Requester() (by, what string)  { return c.By, "principals for " + c.Cluster }

@@ -19,7 +19,7 @@ type Directory struct {
 
 	principals   kv.Map[string, *Principal]
 	Known        directory                  // finds them; in no snapshot
-	breakGlass   []GlassCode                // not used yet; replaced, never changed
+	breakGlass   []BreakGlassCode           // not used yet; replaced, never changed
 	openClusters []string                   // whose programs need no principal yet; replaced, never changed
 	reports      kv.Map[string, ReportMark] // the last access report of each witness
 }
@@ -64,12 +64,12 @@ func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Row[Tx] {
 }
 
 // Save returns what a snapshot keeps.
-func (s *Directory) Save() (_ []*Principal, _ []GlassCode, open []string, _ []ReportMark) {
+func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportMark) {
 	return words.Values(s.principals.All()), s.breakGlass, s.openClusters, words.Values(s.reports.All())
 }
 
 // Load takes back what Save returned.
-func (s *Directory) Load(principals []*Principal, codes []GlassCode, open []string, reports []ReportMark) error {
+func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportMark) error {
 	s.breakGlass, s.openClusters = codes, open
 	for _, m := range reports {
 		s.reports = s.reports.Set(m.Witness, m)
@@ -142,9 +142,9 @@ func (p *Principal) Admin() bool {
 	return !p.Disabled && slices.ContainsFunc(p.Roles, func(g Grant) bool { return g.Role == RoleAdmin && g.unbounded() })
 }
 
-// GlassCodes returns the break-glass codes that were not used yet. The slice
+// BreakGlassCodes returns the break-glass codes that were not used yet. The slice
 // must not be changed.
-func (s *Directory) GlassCodes() []GlassCode { return s.breakGlass }
+func (s *Directory) BreakGlassCodes() []BreakGlassCode { return s.breakGlass }
 
 // OpenClusters returns the clusters that ran before the first principal was
 // declared, and whose programs need none until somebody closes them. The slice

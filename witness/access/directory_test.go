@@ -133,18 +133,18 @@ func TestAccessReport(t *testing.T) {
 func TestAccessSnapshot(t *testing.T) {
 	l := memlog.TwoSites(t)
 	l.Must(access.AddToken{Principal: "root", Token: access.Token{ID: "t1", Hash: strings.Repeat("b", 64), By: "root"}})
-	l.Must(access.SetGlass{Codes: []access.GlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
+	l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
 	l.Must(access.AccessReport{Witness: "w1", Boot: 7, Number: 1})
 	back := memlog.Reloaded(t, l.State())
-	if p, tok := back.PrincipalOfToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.GlassCodes()) != 1 {
+	if p, tok := back.PrincipalOfToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.BreakGlassCodes()) != 1 {
 		t.Errorf("%+v %+v", p, tok)
 	}
 }
 
 func TestBreakGlass(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(access.SetGlass{Codes: []access.GlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
-	use := access.UseGlass{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), Expires: 99, By: "anna"}}
+	l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
+	use := access.UseBreakGlass{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), Expires: 99, By: "anna"}}
 	l.Must(use)
 	if len(l.Last) != 1 || l.Last[0].Level != entry.LevelAlert {
 		t.Errorf("%+v", l.Last)

@@ -11,8 +11,8 @@ import (
 
 // The beginnings of secrets, by which people and secret scanners know them.
 const (
-	TokenPrefix = "qt_" // of a principal
-	GlassPrefix = "qg_" // a break-glass code
+	TokenPrefix      = "qt_" // of a principal
+	BreakGlassPrefix = "qg_" // a break-glass code
 )
 
 // Secret returns the text of a token or code. id is not secret; random must

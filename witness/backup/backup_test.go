@@ -12,7 +12,10 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/audit"
 	"quorate/witness/backup"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // state is that of a cluster in which w1 signs with key.
@@ -20,9 +23,9 @@ func state(t *testing.T, key ed25519.PrivateKey) *witness.State {
 	t.Helper()
 	l := memlog.New()
 	l.Must(t,
-		witness.Bootstrap{ClusterID: 7, Level: witness.Level},
-		witness.SignKey{Node: "w1", Public: base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey))},
-		witness.Configure{Config: witness.Config{Sites: []witness.Site{{Name: "north"}}}, By: "anna"},
+		entry.Bootstrap{ClusterID: 7, Level: entry.Level},
+		audit.SignKey{Node: "w1", Public: base64.StdEncoding.EncodeToString(key.Public().(ed25519.PublicKey))},
+		witness.Configure{Config: witness.Config{Sites: []host.Site{{Name: "north"}}}, By: "anna"},
 	)
 	return l.State()
 }
@@ -44,7 +47,7 @@ func newKey(t *testing.T) (private, public string) {
 
 func signer(key ed25519.PrivateKey) backup.Sign {
 	return func(text func(string) []byte) (string, string) {
-		id := witness.KeyID(key.Public().(ed25519.PublicKey))
+		id := audit.KeyID(key.Public().(ed25519.PublicKey))
 		return id, base64.StdEncoding.EncodeToString(ed25519.Sign(key, text(id)))
 	}
 }
@@ -111,7 +114,7 @@ func testMadeUp(t *testing.T, real, forger ed25519.PrivateKey, mine, public stri
 	t.Helper()
 	keys := filepath.Join(t.TempDir(), "keys.json")
 	own := real.Public().(ed25519.PublicKey)
-	text := fmt.Sprintf(`{"keys":[{"witness":"w1","id":%q,"public":%q}]}`, witness.KeyID(own), base64.StdEncoding.EncodeToString(own))
+	text := fmt.Sprintf(`{"keys":[{"witness":"w1","id":%q,"public":%q}]}`, audit.KeyID(own), base64.StdEncoding.EncodeToString(own))
 	must.Write(t, keys, text)
 	for _, by := range []ed25519.PrivateKey{real, forger} {
 		var file bytes.Buffer

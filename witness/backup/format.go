@@ -20,6 +20,7 @@ import (
 	"filippo.io/age"
 
 	"quorate/witness"
+	"quorate/witness/audit"
 	"quorate/witness/epoch"
 )
 
@@ -84,7 +85,7 @@ func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) 
 		return nil, err
 	}
 	sum, s := sha256.Sum256(sealed), c.State
-	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Life, s.Level, s.Index, witness.HashOf(state)
+	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Incarnation, s.Level, s.Index, witness.HashOf(state)
 	m.Recipients, m.Size, m.SHA256 = recipients, len(sealed), hex.EncodeToString(sum[:])
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -289,7 +290,7 @@ func (b *Backup) signedWith(node, id, key string) bool {
 		return false
 	}
 	sig, err := base64.StdEncoding.DecodeString(b.Signature.Sig)
-	public, perr := witness.ParsePublic(key)
+	public, perr := audit.ParsePublic(key)
 	return errors.Join(err, perr) == nil && ed25519.Verify(public, Text(b.manifest), sig)
 }
 

@@ -12,14 +12,16 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 func TestSchedule(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		apply := func(cmd witness.Command) { _, _ = l.Apply(cmd) }
-		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Every: witness.Duration(time.Hour), Keep: 3}
+		apply := func(cmd entry.Command) { _, _ = l.Apply(cmd) }
+		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Every: entry.Duration(time.Hour), Keep: 3}
 		made, broken := 0, false
 		s := &Schedule{Dir: dir, Name: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Make: func() ([]byte, error) {
 			if broken {
@@ -40,14 +42,14 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("nothing changes: %d were written, %+v", made, st)
 		}
 		for range 6 {
-			apply(witness.MemberCmd{Op: witness.MemberDemote, Name: "x"}) // anything with an event
+			apply(member.MemberCmd{Op: member.MemberDemote, Name: "x"}) // anything with an event
 			wait(time.Hour + time.Minute)
 		}
 		if st := s.Status(); made != 7 || st.Copies != 3 {
 			t.Errorf("%d were written, %+v", made, st)
 		}
 		broken = true
-		apply(witness.MemberCmd{Op: witness.MemberDemote, Name: "x"})
+		apply(member.MemberCmd{Op: member.MemberDemote, Name: "x"})
 		wait(2 * time.Hour)
 		if st := s.Status(); st.Fault != "no key" || st.Late {
 			t.Errorf("after an hour of failures: %+v", st)

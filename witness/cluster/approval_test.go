@@ -38,8 +38,8 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			l.Must(bot)
 			l.Must(l.Principal("chat", access.Program, "admin"))
 			hash := strings.Repeat("c", 64)
-			l.Must(access.SetGlass{Codes: []access.GlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
-			l.Must(access.UseGlass{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
+			l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
+			l.Must(access.UseBreakGlass{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
 			l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, For: tc.asksFor}})
 			id := l.State().Index
 			plan := witness.Decide(l.View())

@@ -96,7 +96,7 @@ func (s *Registry) Obsolete(a *Action) string {
 // late says why a power action must not be begun any more because nobody waits for it, or
 // "". What a failover needs, or the second half of a reboot, goes on whenever it can.
 func (s *Registry) late(a *Action) string {
-	if c := s.Cluster(a.Cluster); a.Request == 0 || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.Guard != nil && c.Guard.Action == a.ID {
+	if c := s.Cluster(a.Cluster); a.Request == 0 || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
 		return ""
 	}
 	if absence, yes := s.Forsaken(a.Leaderless); yes {

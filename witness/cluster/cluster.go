@@ -10,7 +10,7 @@ import (
 
 // Cluster is what the witnesses know of one managed cluster. It is immutable.
 //
-// It is in one of three states. Vacant: Holder is "". Held: Holder is set, and Guard is nil. Fence pending: both are set, the
+// It is in one of three states. Vacant: Holder is "". Held: Holder is set, and PendingFence is nil. Fence pending: both are set, the
 // holder has lost its lease and may still write. Whoever asks who serves has to look at both: see [Registry.Leads].
 type Cluster struct {
 	Spec    *ClusterSpec `json:"-"` // from the configuration; never nil
@@ -24,25 +24,25 @@ type Cluster struct {
 	HolderLease int64      `json:"holder_lease,omitempty"` // lease of the leader key
 	HolderSince entry.Time `json:"holder_since,omitempty"` // of the grant; a host that was unreachable before it is no news
 
-	Last    string   `json:"last,omitempty"`    // the holder before, while vacant
-	Guard   *Guard   `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept
-	Release *Release `json:"release,omitempty"` // how the last epoch ended
+	Last         string        `json:"last,omitempty"`    // the holder before, while vacant
+	PendingFence *PendingFence `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept
+	Release      *Release      `json:"release,omitempty"` // how the last epoch ended
 
 	Members  []Member       `json:"members,omitempty"` // by name, as Patroni's own keys say
 	Settings PatroniSetting `json:"settings"`          // zero until a member has written them; each reader has Patroni's default then
 	Optime   int64          `json:"optime,omitempty"`  // the leader's WAL position in bytes
 	// The position before that one, and when it changed; from feature level 2 on.
-	OptimeBefore int64        `json:"optime_before,omitempty"`
-	OptimeAt     entry.Time   `json:"optime_at,omitempty"`
-	Switch       string       `json:"switch,omitempty"`   // the failover key while Patroni works on it
-	Overdue      *host.Signal `json:"overdue,omitempty"`  // the holder's renewal is late
-	Would        uint64       `json:"would,omitempty"`    // entry that recorded "observe: would have fenced", or that nobody took over
-	Runs         []*Run       `json:"runs,omitempty"`     // newest last
-	Own          any          `json:"quorum,omitempty"`   // what only its kind reads; stored under the name that the first such kind gave it
-	Settle       entry.Time   `json:"settle,omitempty"`   // after a restore, until somebody holds it: see maySettle
-	Unheld       bool         `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
-	Prepared     *entry.Force `json:"prepared,omitempty"` // somebody says that a change is coming
-	Quiet        []WritesSeen `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
+	OptimeBefore int64           `json:"optime_before,omitempty"`
+	OptimeAt     entry.Time      `json:"optime_at,omitempty"`
+	Switch       string          `json:"switch,omitempty"`   // the failover key while Patroni works on it
+	Overdue      *host.Signal    `json:"overdue,omitempty"`  // the holder's renewal is late
+	DryRunEntry  uint64          `json:"would,omitempty"`    // entry that recorded "observe: would have fenced", or that nobody took over
+	Runs         []*Run          `json:"runs,omitempty"`     // newest last
+	Own          any             `json:"quorum,omitempty"`   // what only its kind reads; stored under the name that the first such kind gave it
+	Settle       entry.Time      `json:"settle,omitempty"`   // after a restore, until somebody holds it: see maySettle
+	Unheld       bool            `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
+	Prepared     *entry.Override `json:"prepared,omitempty"` // somebody says that a change is coming
+	Quiet        []WritesSeen    `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
 }
 
 // Member is what a Patroni member says of itself in its key.
@@ -96,9 +96,9 @@ const SettleRule = "guard.settle"
 // was not its fault: one turn of Patroni's loop.
 func SettleTime(p PatroniSetting) entry.Time { return RenewalLimit(p) }
 
-// Guard is the time between the death of a holder's lease and its release: the
+// PendingFence is the time between the death of a holder's lease and its release: the
 // leader key stays, renewals are refused, nobody else can be granted.
-type Guard struct {
+type PendingFence struct {
 	Since    entry.Time `json:"since"` // when the lease died here, which may be before its holder knows
 	Index    uint64     `json:"index"`
 	Cause    string     `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator

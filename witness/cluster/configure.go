@@ -44,13 +44,13 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 		switch {
 		case spec == nil && c.kind.MayDrop(c) != nil:
 			return c.kind.MayDrop(c)
-		case spec == nil && c.Guard == nil:
+		case spec == nil && c.PendingFence == nil:
 			continue
 		case spec != nil && (spec.Kind != c.Spec.Kind || spec.QnetdName() != c.Spec.QnetdName()):
 			return entry.Refusedf("config.rebind", "cluster %s is of kind %s and known to corosync as %q; to manage another one declare a cluster with another name", name, c.Spec.Kind, c.Spec.QnetdName())
 		case spec != nil && spec.Prefix() != c.Spec.Prefix():
 			return entry.Refusedf("config.rebind", "cluster %s has the keys %s; to manage %s declare a cluster with another name", name, c.Spec.Prefix(), spec.Prefix())
-		case c.Guard != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Holder) != c.HolderHost):
+		case c.PendingFence != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Holder) != c.HolderHost):
 			return entry.Refusedf("config.guarded", "cluster %s is in the middle of a failover: its fencing and its holder %s must stay until that is over", name, c.Holder)
 		case c.Holder != "" && tx.State.guarded(spec) && (hostOf(spec, c.Holder) == "" || c.HolderHost != "" && hostOf(spec, c.Holder) != c.HolderHost):
 			return entry.Refusedf("config.holder", "%s holds %s and must stay one of its members, on the same host; switch over first", c.Holder, name)
@@ -74,7 +74,7 @@ func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
 			return entry.Refusedf("config.unknown-holder", "cluster %s is led by %s, which is not one of its declared members: nobody could power it off", spec.Name, words.Text(leader.Value))
 		}
 		c := tx.State.Cluster(spec.Name)
-		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.Guard == nil) {
+		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.PendingFence == nil) {
 			return entry.Refusedf("config.no-lease", "the leader key of cluster %s has no living lease, so it would never expire: let Patroni write it, or delete it, before fencing is required", spec.Name)
 		}
 		if tx.State.Host(host).Fenced && !tx.youngerThanProof(host, leader.Lease) {

@@ -69,7 +69,7 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 	tx.State.KV = next
 	tx.State.remaining = tx.State.remaining.Delete(old.HolderLease) // should it live again, then with its full time
 	c := *old
-	c.Guard = &Guard{Since: tx.State.Now, Index: tx.Entry.Index, Cause: cause, Host: c.HolderHost}
+	c.PendingFence = &PendingFence{Since: tx.State.Now, Index: tx.Entry.Index, Cause: cause, Host: c.HolderHost}
 	text := fmt.Sprintf("the lease of %s died (%s); its leader key stays until %s is proven off", c.Holder, cause, c.HolderHost)
 	tx.StartRun(&c, Run{Kind: RunFailover, From: c.Holder})
 	tx.suspected(&c)
@@ -147,7 +147,7 @@ func (tx Tx) endEpoch(c *Cluster, how Release) {
 	tx.Phase(c, "released", text)
 	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
 	c.Last, c.Holder, c.HolderHost, c.HolderLease = c.Holder, "", "", 0
-	c.Guard, c.Overdue, c.Would = nil, nil, 0
+	c.PendingFence, c.Overdue, c.DryRunEntry = nil, nil, 0
 }
 
 // leaderPut follows a written leader key.
@@ -158,7 +158,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 	case "":
 		tx.grant(c, member, lease)
 	case member:
-		if c.Guard != nil {
+		if c.PendingFence != nil {
 			tx.reinstate(c)
 		}
 		c.HolderLease = lease // Patroni takes a new lease when it restarts, or its TTL changes
@@ -179,7 +179,7 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	if spec := c.Spec.Member(member); spec != nil {
 		c.HolderHost = spec.Host
 	}
-	c.Guard, c.Overdue, c.Would, c.Settle, c.Unheld = nil, nil, 0, 0, false
+	c.PendingFence, c.Overdue, c.DryRunEntry, c.Settle, c.Unheld = nil, nil, 0, 0, false
 	text := fmt.Sprintf("%s holds %s with epoch %d", member, c.Name, c.Epoch)
 	// Nobody has begun a record, so the holder gave up by itself.
 	if run := c.Current(); run == nil && c.Last != "" && c.Last != member {
@@ -202,7 +202,7 @@ func (tx Tx) reinstate(c *Cluster) {
 		tx.State.KV = next
 	}
 	text := fmt.Sprintf("%s came back with a live lease before anybody was granted; it holds %s again with epoch %d", c.Holder, c.Name, c.Epoch)
-	c.Guard = nil
+	c.PendingFence = nil
 	tx.Phase(c, "reinstated", text)
 	tx.EndRun(c, RunCompleted, c.Holder)
 	tx.Event(entry.Event{Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
@@ -242,7 +242,7 @@ func (s *Registry) FencingHolder(lease int64) bool {
 	for _, key := range l.Keys() {
 		if name, rest := s.Bound(key); name != "" && rest == "leader" {
 			c := s.Cluster(name)
-			return c.HolderLease == lease && c.Guard != nil && c.Guard.Action != ""
+			return c.HolderLease == lease && c.PendingFence != nil && c.PendingFence.Action != ""
 		}
 	}
 	return false

@@ -33,9 +33,9 @@ func stepFault(old, next *Cluster) string {
 		return fmt.Sprintf("epoch of %s jumps from %d to %d", next.Name, old.Epoch, next.Epoch)
 	case next.Holder != "" && next.Holder != old.Holder && !granted:
 		return fmt.Sprintf("%s becomes holder of %s without a new epoch", next.Holder, next.Name)
-	case next.Holder != "" && next.Guard != nil && next.Guard.Host != next.HolderHost:
-		return fmt.Sprintf("the guard of %s waits for %s, its holder is on %s", next.Name, next.Guard.Host, next.HolderHost)
-	case next.Holder == "" && next.Guard != nil:
+	case next.Holder != "" && next.PendingFence != nil && next.PendingFence.Host != next.HolderHost:
+		return fmt.Sprintf("the guard of %s waits for %s, its holder is on %s", next.Name, next.PendingFence.Host, next.HolderHost)
+	case next.Holder == "" && next.PendingFence != nil:
 		return fmt.Sprintf("%s is guarded without a holder", next.Name)
 	}
 	// What follows is safety rule 2. With fencing: none a cluster has declared that it does without.
@@ -51,10 +51,10 @@ func stepFault(old, next *Cluster) string {
 	if old.Holder != "" && next.Holder == "" && (next.Release == nil || next.Release.Epoch != old.Epoch) {
 		return fmt.Sprintf("%s loses its holder %s without a recorded release", next.Name, old.Holder)
 	}
-	if old.Guard != nil && next.Holder == "" && next.Release.Grade == host.GradeClean {
+	if old.PendingFence != nil && next.Holder == "" && next.Release.Grade == host.GradeClean {
 		return fmt.Sprintf("%s is released from %s as clean while it is guarded", old.Holder, next.Name)
 	}
-	if old.Guard != nil && next.Holder == "" && !next.Spec.Unlocks(next.Release.Grade) {
+	if old.PendingFence != nil && next.Holder == "" && !next.Spec.Unlocks(next.Release.Grade) {
 		return fmt.Sprintf("%s is released from %s as %s, which its policy does not take", old.Holder, next.Name, next.Release.Grade)
 	}
 	return ""
@@ -83,7 +83,7 @@ func Violations(prev, next *Registry) []string {
 		if old == c {
 			continue
 		}
-		if old != nil && next.Life != prev.Life { // see Reborn
+		if old != nil && next.Incarnation != prev.Incarnation { // see Restore
 			if c.Epoch != next.Index || c.Epoch <= old.Epoch || c.Holder != "" {
 				out = append(out, fmt.Sprintf("%s begins a new life with epoch %d after %d, and the holder %q", name, c.Epoch, old.Epoch, c.Holder))
 			}
@@ -92,7 +92,7 @@ func Violations(prev, next *Registry) []string {
 		out = append(out, c.kind.Faults(next, old, c)...)
 	}
 	for id := range next.remaining.All() {
-		if _, ok := next.LeaseRest(id); !ok {
+		if _, ok := next.RemainingTTL(id); !ok {
 			out = append(out, fmt.Sprintf("lease %d is gone, dead or another one, but the time it has left is kept", id))
 		}
 	}

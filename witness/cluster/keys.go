@@ -25,7 +25,7 @@ func (tx Tx) txn(c Txn) {
 		err = kv.ErrNoSpace
 	}
 	if err != nil {
-		tx.Err = entry.KvError(err)
+		tx.Err = entry.KVError(err)
 		return
 	}
 	if refusal := tx.guard(&change{req: &c.Req, done: res.Succeeded, next: next, evs: evs}); refusal != nil {
@@ -108,7 +108,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		switch {
 		case c.Holder == "":
 			return nil
-		case c.Guard != nil: // whoever deletes it cannot know that the holder has stopped
+		case c.PendingFence != nil: // whoever deletes it cannot know that the holder has stopped
 			return entry.Refusedf("guard.fencing", "the leader key of %s stays until %s is proven off", c.Name, c.Holder)
 		case !ch.done || !compares(ch.req, ev.KV.Key):
 			return entry.Refusedf("guard.unconditional-delete", "the leader key of %s is held by %s; only a delete that compares the key's value or revision first, as Patroni's own does, gives it up", c.Name, c.Holder)
@@ -131,7 +131,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	case value != c.Holder:
 		return entry.Refusedf("guard.leader-taken", "%s holds %s with epoch %d and is not released; %s cannot take the leader key", c.Holder, c.Name, c.Epoch, value)
 	// The order may have reached the device: a holder that came back now would be switched off while it writes.
-	case c.Guard != nil && c.Guard.Action != "":
+	case c.PendingFence != nil && c.PendingFence.Action != "":
 		return entry.Refusedf("guard.fencing", "%s is being powered off as holder of %s; its leader key cannot be renewed", c.Holder, c.Name)
 	}
 	return nil
@@ -207,7 +207,7 @@ func (Compact) CommandName() string { return "compact" }
 
 func (tx Tx) compact(c Compact) {
 	next, err := tx.State.KV.Compact(c.Rev)
-	if tx.Err = entry.KvError(err); err == nil {
+	if tx.Err = entry.KVError(err); err == nil {
 		tx.State.KV = next
 	}
 }

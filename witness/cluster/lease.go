@@ -37,8 +37,8 @@ type LeaseExpire struct {
 // again. What it says is void when Term is not the term of its entry, except
 // that marks may be taken back in any term. See docs/consensus.md.
 type LeaseCheckpoint struct {
-	Rests []LeaseRest `json:"rests"`
-	Term  uint64      `json:"term"`
+	Remaining []RemainingTTL `json:"rests"`
+	Term      uint64         `json:"term"`
 }
 
 func (LeaseGrant) CommandName() string      { return "lease-grant" }
@@ -50,7 +50,7 @@ func (LeaseCheckpoint) CommandName() string { return "lease-checkpoint" }
 func (tx Tx) leaseGrant(c LeaseGrant) {
 	next, err := tx.State.KV.Grant(c.ID, c.TTL, c.Owner)
 	if err != nil {
-		tx.Err = entry.KvError(err)
+		tx.Err = entry.KVError(err)
 		return
 	}
 	tx.State.KV = next
@@ -61,15 +61,15 @@ func (tx Tx) leaseGrant(c LeaseGrant) {
 func (tx Tx) leaseRevoke(c LeaseRevoke) {
 	lease, ok := tx.State.KV.Lease(c.ID)
 	if !ok || lease.Dead {
-		tx.Err = entry.KvError(kv.ErrLeaseNotFound)
+		tx.Err = entry.KVError(kv.ErrLeaseNotFound)
 		return
 	}
 	tx.endLease(lease, "lease-revoked")
 }
 
-// LeaseRest says how long one incarnation of a lease had left when the entry
+// RemainingTTL says how long one incarnation of a lease had left when the entry
 // was made. Rest is in milliseconds, rounded up; 0 takes an earlier mark back.
-type LeaseRest struct {
+type RemainingTTL struct {
 	ID    int64  `json:"id"`
 	Epoch uint64 `json:"epoch"` // kv.Lease.Epoch
 	Rest  int64  `json:"rest,omitempty"`
@@ -82,7 +82,7 @@ type LeaseRest struct {
 // forgotten a renewal that another leader answered. To take a mark back is
 // always safe.
 func (tx Tx) checkpoint(c LeaseCheckpoint) {
-	for _, r := range c.Rests {
+	for _, r := range c.Remaining {
 		lease, ok := tx.State.KV.Lease(r.ID)
 		if !ok || lease.Dead || lease.Epoch != r.Epoch {
 			continue
@@ -106,11 +106,11 @@ func (tx Tx) forgetLease(id int64) {
 	tx.State.remaining = tx.State.remaining.Delete(id)
 }
 
-// LeaseRest returns how long a living lease had left when its leader last said
+// RemainingTTL returns how long a living lease had left when its leader last said
 // so. ok is false if it was renewed since, or nothing was said: then it has its
 // full time. Whoever becomes leader may give such a lease this time, counted
 // from the beginning of its leadership, instead of the full one.
-func (s *Registry) LeaseRest(id int64) (rest time.Duration, ok bool) {
+func (s *Registry) RemainingTTL(id int64) (rest time.Duration, ok bool) {
 	lease, alive := s.KV.Lease(id)
 	r, marked := s.remaining.Get(id)
 	if !alive || lease.Dead || !marked || r.Epoch != lease.Epoch {

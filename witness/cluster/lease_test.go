@@ -19,14 +19,14 @@ func leases(t *testing.T) *memlog.Log {
 // mark records how many milliseconds a lease has left.
 func mark(l *memlog.Log, id, rest int64) {
 	lease, _ := l.State().KV.Lease(id)
-	l.Must(cluster.LeaseCheckpoint{Term: 3, Rests: []cluster.LeaseRest{{ID: id, Epoch: lease.Epoch, Rest: rest}}})
+	l.Must(cluster.LeaseCheckpoint{Term: 3, Remaining: []cluster.RemainingTTL{{ID: id, Epoch: lease.Epoch, Rest: rest}}})
 }
 
 func TestLeaseCheckpoint(t *testing.T) {
 	l := leases(t)
 	left := func(id int64, want time.Duration) {
 		t.Helper()
-		if got, ok := l.State().LeaseRest(id); got != want || ok != (want != 0) {
+		if got, ok := l.State().RemainingTTL(id); got != want || ok != (want != 0) {
 			t.Errorf("lease %d has %s left (%v), want %s", id, got, ok, want)
 		}
 	}
@@ -40,19 +40,19 @@ func TestLeaseCheckpoint(t *testing.T) {
 
 	lease, _ := l.State().KV.Lease(1)
 	for name, c := range map[string]cluster.LeaseCheckpoint{
-		"another term":        {Term: 2, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch, Rest: 1}}},
-		"another incarnation": {Term: 3, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch + 1, Rest: 1}}},
-		"a negative rest":     {Term: 3, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch, Rest: -1}}},
-		"a rest beyond a TTL": {Term: 3, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch, Rest: 20000}}},
-		"no such lease":       {Term: 3, Rests: []cluster.LeaseRest{{ID: 9, Epoch: 1, Rest: 1}}},
+		"another term":        {Term: 2, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, Rest: 1}}},
+		"another incarnation": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch + 1, Rest: 1}}},
+		"a negative rest":     {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, Rest: -1}}},
+		"a rest beyond a TTL": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, Rest: 20000}}},
+		"no such lease":       {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 9, Epoch: 1, Rest: 1}}},
 	} {
 		l.Do(c)
-		if got, _ := l.State().LeaseRest(1); got != 7500*time.Millisecond {
+		if got, _ := l.State().RemainingTTL(1); got != 7500*time.Millisecond {
 			t.Fatalf("%s: %s left", name, got)
 		}
 	}
 	// A renewal takes the mark back, whatever the term.
-	l.Do(cluster.LeaseCheckpoint{Term: 1, Rests: []cluster.LeaseRest{{ID: 1, Epoch: lease.Epoch}}})
+	l.Do(cluster.LeaseCheckpoint{Term: 1, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch}}})
 	left(1, 0)
 
 	// The mark of an incarnation does not outlive it.

@@ -65,7 +65,7 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 	// The lease is dead, or this is fast fencing, which the policy must allow and the state must bear out.
 	case c.HolderHost != item.Host:
 		return entry.Unsafe("%s does not hold %s", item.Host, c.Name)
-	case c.Guard != nil:
+	case c.PendingFence != nil:
 		return nil
 	case !item.Condemn || c.Spec.Fast != FastOn || !c.Guarded() || c.Settings.Pause:
 		return entry.Unsafe("the lease of %s is alive", c.Holder)
@@ -80,7 +80,7 @@ func (Leased) Obsolete(*Cluster, string) string { return "" }
 
 // MayOff spares a holder whose lease is alive.
 func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
-	host, live := q.Request.Host, c.Holder == member && c.Guard == nil
+	host, live := q.Request.Host, c.Holder == member && c.PendingFence == nil
 	return q.Gate(!live, health.Finding{
 		Rule: "fence.holder", Verdict: health.YesOrNo(!live),
 		Text: words.Either(live, fmt.Sprintf("%s runs %s, which holds %s with a live lease: powering it off would end a healthy service", host, member, c.Name),
@@ -93,7 +93,7 @@ func (Leased) ProvenOff(tx Tx, c *Cluster, member string, how Release) {
 	if c.Holder != member {
 		return
 	}
-	if c.Guard == nil && c.Guarded() { // an operator overrode the live lease
+	if c.PendingFence == nil && c.Guarded() { // an operator overrode the live lease
 		tx.startPendingFence(c, "operator")
 	}
 	c = tx.CopyOf(c.Name)
@@ -114,8 +114,8 @@ func (Leased) Status(c *Cluster) Status {
 		return m == nil || m.Name != c.Holder && !m.Healthy()
 	}
 	return Status{
-		Degraded: c.Holder == "" || c.Guard != nil || slices.ContainsFunc(c.Spec.Members, missing),
-		InUse:    c.Holder != "" || c.Guard != nil || len(c.Members) > 0, InTouch: len(c.Members),
+		Degraded: c.Holder == "" || c.PendingFence != nil || slices.ContainsFunc(c.Spec.Members, missing),
+		InUse:    c.Holder != "" || c.PendingFence != nil || len(c.Members) > 0, InTouch: len(c.Members),
 	}
 }
 
@@ -143,7 +143,7 @@ func (Leased) Votes(_ *Registry, c *Cluster, host string) (bool, string) {
 		return false, fmt.Sprintf("nobody holds %s now", c.Name)
 	case c.HolderHost != host:
 		return false, fmt.Sprintf("%s holds %s, not %s", c.HolderHost, c.Name, host)
-	case c.Guard != nil:
+	case c.PendingFence != nil:
 		return false, fmt.Sprintf("the lease of %s, which held %s, is dead", host, c.Name)
 	}
 	return true, fmt.Sprintf("%s holds %s", host, c.Name)
@@ -154,7 +154,7 @@ func (Leased) Leading(s *Registry, c *Cluster, member string, now entry.Time) en
 	switch {
 	case c.Holder != member || !c.Guarded():
 		return 0
-	case c.Guard == nil:
+	case c.PendingFence == nil:
 		return entry.Forever
 	}
 	return max(leaseOver(s, c)-now, 0)
@@ -185,7 +185,7 @@ func (Leased) Faults(s *Registry, old, c *Cluster) (out []string) {
 		out = append(out, fmt.Sprintf("%s has lease %d, but its leader key has %d", c.Name, c.HolderLease, leader.Lease))
 	}
 	if leader != nil && c.Guarded() {
-		if lease, ok := s.KV.Lease(leader.Lease); c.Holder != "" && (!ok || lease.Dead != (c.Guard != nil)) {
+		if lease, ok := s.KV.Lease(leader.Lease); c.Holder != "" && (!ok || lease.Dead != (c.PendingFence != nil)) {
 			out = append(out, fmt.Sprintf("%s: guard and the death of the holder's lease disagree", c.Name))
 		}
 	}
@@ -197,7 +197,7 @@ func (Leased) Faults(s *Registry, old, c *Cluster) (out []string) {
 
 // Leads returns the holder while its lease is alive.
 func (Leased) Leads(_ *Registry, c *Cluster) string {
-	return words.Either(c.Guard == nil, c.Holder, "")
+	return words.Either(c.PendingFence == nil, c.Holder, "")
 }
 
 // Standby is never so.

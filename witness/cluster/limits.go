@@ -79,7 +79,7 @@ func (tx Tx) countOff(item *PlanItem) {
 	if item.Kind != ActionFenceOff || item.Replaces != "" {
 		return
 	}
-	if c := tx.State.pendingFenceOf(item.Host); c != nil && c.Guard.Attempts > 0 {
+	if c := tx.State.pendingFenceOf(item.Host); c != nil && c.PendingFence.Attempts > 0 {
 		return
 	}
 	if c, member := tx.State.clusterOn(item.Host); c != nil && c.kind.Standing(tx.State, c, member).Attempts > 0 {

@@ -89,7 +89,7 @@ func (l clusterLosses) renamed(specs []ClusterSpec) {
 
 func (l clusterLosses) names(spec *ClusterSpec) {
 	if spec.Zone != "" {
-		l.Add(host.LossNames, "the names below %s.%s end: clients that ask for them find nothing", spec.Name, words.Fqdn(spec.Zone))
+		l.Add(host.LossNames, "the names below %s.%s end: clients that ask for them find nothing", spec.Name, words.FQDN(spec.Zone))
 	}
 }
 
@@ -112,7 +112,7 @@ func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) && !l.s.Kinds.Of(spec).Fences(spec) {
 		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
 	}
-	if c.Spec.Zone != "" && (spec.Zone == "" || words.Fqdn(spec.Zone) != words.Fqdn(c.Spec.Zone)) {
+	if c.Spec.Zone != "" && (spec.Zone == "" || words.FQDN(spec.Zone) != words.FQDN(c.Spec.Zone)) {
 		l.names(c.Spec)
 	}
 }

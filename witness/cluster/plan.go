@@ -42,13 +42,13 @@ func (tx Tx) plan(c PlanCmd) {
 func (tx Tx) note(p *Plan) {
 	c := tx.CopyOf(p.Cluster)
 	kind := "held"
-	if c.Guard != nil {
-		g := *c.Guard
+	if c.PendingFence != nil {
+		g := *c.PendingFence
 		g.Held = p.Rule
 		if p.Rule == SettleRule {
 			g.RetryAt = tx.State.Now + SettleTime(c.Settings)
 		}
-		c.Guard = &g
+		c.PendingFence = &g
 		tx.Phase(c, "held", p.Why)
 		tx.editRun(c, func(r *Run) { r.State = RunHeld })
 	} else {
@@ -56,7 +56,7 @@ func (tx Tx) note(p *Plan) {
 		if c.Holder == "" {
 			kind = "no-successor"
 		}
-		c.Would = tx.Entry.Index
+		c.DryRunEntry = tx.Entry.Index
 	}
 	tx.Event(entry.Event{Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
 	tx.Put(c, true)
@@ -107,15 +107,15 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	if p.Cluster != "" {
 		c := tx.State.Cluster(p.Cluster)
 		// Fast fencing: the lease dies in the same entry, or the holder could renew between the decision and the power-off.
-		if item.Condemn && c.Guard == nil {
+		if item.Condemn && c.PendingFence == nil {
 			tx.startPendingFence(c, "fast")
 		}
 		c = tx.CopyOf(p.Cluster) // as startGuard left it
 		// Also when a person asked: from here on the holder cannot take its key back.
-		if c.Guard != nil && c.Guard.Host == item.Host && item.Kind == ActionFenceOff {
-			g := *c.Guard
+		if c.PendingFence != nil && c.PendingFence.Host == item.Host && item.Kind == ActionFenceOff {
+			g := *c.PendingFence
 			g.Action, g.Held = id, ""
-			c.Guard = &g
+			c.PendingFence = &g
 		}
 		tx.Phase(c, "decided", p.Why)
 		tx.editRun(c, func(r *Run) { r.State = RunRunning })
@@ -182,7 +182,7 @@ func (tx Tx) finished(f Finished) {
 // that is refused.
 func (tx Tx) seenSince(act *Action) bool {
 	c, member := tx.State.clusterOn(act.Host)
-	return c != nil && (c.Guard == nil || c.Guard.Action != act.ID) && c.kind.Standing(tx.State, c, member).Since > act.Index
+	return c != nil && (c.PendingFence == nil || c.PendingFence.Action != act.ID) && c.kind.Standing(tx.State, c, member).Since > act.Index
 }
 
 // followAction lets the requests that wait for one action wait for another.
@@ -234,15 +234,15 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 // It never gives up: the device may come back, and until then the cluster is held.
 func (tx Tx) unproven(act *Action) {
 	c := tx.State.Cluster(act.Cluster)
-	if c == nil || c.Guard == nil || c.Guard.Action != act.ID {
+	if c == nil || c.PendingFence == nil || c.PendingFence.Action != act.ID {
 		return
 	}
 	c = tx.CopyOf(act.Cluster)
-	g := *c.Guard
+	g := *c.PendingFence
 	g.Action, g.LastWhy = "", act.Reason
 	g.Attempts++
 	g.RetryAt = tx.State.Now + FenceBackoff(g.Attempts)
-	c.Guard = &g
+	c.PendingFence = &g
 	tx.Phase(c, "unproven", fmt.Sprintf("attempt %d to power %s off proved nothing: %s", g.Attempts, act.Host, act.Reason))
 	tx.Put(c, true)
 }

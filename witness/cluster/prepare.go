@@ -12,7 +12,7 @@ import (
 // roles have the TTL for bad days until then, so that resolvers follow the change at once.
 type PrepareCluster struct {
 	Cluster string     `json:"cluster"`
-	State   string     `json:"state"`         // ForcePrepare or ForceClear
+	State   string     `json:"state"`         // OverridePrepare or OverrideClear
 	For     entry.Time `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
 	By      string     `json:"by,omitempty"`
 	Reason  string     `json:"reason,omitempty"`
@@ -39,7 +39,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	switch {
 	case old == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no cluster %q", c.Cluster)
-	case c.State != entry.ForcePrepare && c.State != entry.ForceClear:
+	case c.State != entry.OverridePrepare && c.State != entry.OverrideClear:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%q is neither prepare nor clear", c.State)
 	case c.For < 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an order cannot hold for a negative time")
@@ -52,11 +52,11 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 		return
 	}
 	by, why := words.Short(c.By), words.Short(c.Reason)
-	if c.State == entry.ForceClear {
+	if c.State == entry.OverrideClear {
 		tx.setPrepared(old, nil, entry.LevelWarn, fmt.Sprintf("no change is prepared any more, says %s: %s", by, why))
 		return
 	}
-	f := entry.Force{State: c.State, By: by, Reason: why, Wall: tx.State.Wall}
+	f := entry.Override{State: c.State, By: by, Reason: why, Wall: tx.State.Wall}
 	span := "until it is taken back"
 	if c.For > 0 {
 		f.Expires = tx.State.Now + min(c.For, entry.Forever)
@@ -65,7 +65,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	tx.setPrepared(old, &f, entry.LevelWarn, fmt.Sprintf("a change is prepared, %s, says %s: %s", span, by, why))
 }
 
-func (tx Tx) setPrepared(old *Cluster, f *entry.Force, level, text string) {
+func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level, text string) {
 	c := *old
 	c.Prepared = f
 	tx.Put(&c, false)
@@ -78,5 +78,5 @@ func (tx Tx) setPrepared(old *Cluster, f *entry.Force, level, text string) {
 
 // PreparedOver returns the end of the cluster's preparation, and whether there is one whose time is over.
 func (c *Cluster) PreparedOver(now entry.Time) (PrepareCluster, bool) {
-	return PrepareCluster{Cluster: c.Name, State: entry.ForceClear, Over: true}, c.Prepared != nil && c.Prepared.Over(now)
+	return PrepareCluster{Cluster: c.Name, State: entry.OverrideClear, Over: true}, c.Prepared != nil && c.Prepared.Over(now)
 }

@@ -55,7 +55,7 @@ func (s *Registry) pendingFenceOf(host string) *Cluster {
 	if !ok {
 		return nil
 	}
-	if c := s.Cluster(ref.Cluster); c.Guard != nil && c.Guard.Host == host {
+	if c := s.Cluster(ref.Cluster); c.PendingFence != nil && c.PendingFence.Host == host {
 		return c
 	}
 	return nil
@@ -115,8 +115,8 @@ func (s *Registry) Leading(host string, now entry.Time) time.Duration {
 // holder, too. One that expired had no renewal for its whole TTL; one that died in
 // another way may have been renewed just before.
 func leaseOver(s *Registry, c *Cluster) entry.Time {
-	at := c.Guard.Since
-	if lease, ok := s.KV.Lease(c.HolderLease); ok && c.Guard.Cause != causeExpired {
+	at := c.PendingFence.Since
+	if lease, ok := s.KV.Lease(c.HolderLease); ok && c.PendingFence.Cause != causeExpired {
 		at += entry.Time(min(lease.TTL, int64(entry.Forever/time.Second))) * time.Second
 	}
 	return at

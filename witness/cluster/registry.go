@@ -18,11 +18,11 @@ type Registry struct {
 	KV *kv.Store // the key space served over the etcd API
 
 	clusters  kv.Map[string, *Cluster]
-	retired   kv.Map[string, *Retired] // clusters that are declared no more
-	actions   kv.Map[string, *Action]  // pending and the latest finished ones
-	requests  kv.Map[uint64, *Request] // pending and the latest finished ones
-	grantedAt kv.Map[int64, uint64]    // lease → index of its grant
-	remaining kv.Map[int64, LeaseRest] // leases that nobody renewed for a while
+	retired   kv.Map[string, *Retired]    // clusters that are declared no more
+	actions   kv.Map[string, *Action]     // pending and the latest finished ones
+	requests  kv.Map[uint64, *Request]    // pending and the latest finished ones
+	grantedAt kv.Map[int64, uint64]       // lease → index of its grant
+	remaining kv.Map[int64, RemainingTTL] // leases that nobody renewed for a while
 
 	// What follows is in no snapshot. It lets costs follow what changes, and not what exists.
 	dirty          kv.Map[string, struct{}] // clusters that Decide has to look at
@@ -163,7 +163,7 @@ func (tx Tx) Put(c *Cluster, decision bool) {
 
 // attend keeps the list of clusters that Decide has to look at.
 func (tx Tx) attend(c *Cluster) {
-	need := c.Guard != nil || c.Overdue != nil || c.kind.Dirty(tx.State, c)
+	need := c.PendingFence != nil || c.Overdue != nil || c.kind.Dirty(tx.State, c)
 	_, has := tx.State.dirty.Get(c.Name)
 	switch {
 	case need && !has:

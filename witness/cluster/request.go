@@ -197,19 +197,19 @@ func (tx Tx) confirmOff(r *Request) {
 			tx.Err = entry.Refusedf("confirm.live-session", "%s", msg)
 			return
 		}
-		if c.Holder == ref.Member && c.Guarded() && c.Guard == nil {
+		if c.Holder == ref.Member && c.Guarded() && c.PendingFence == nil {
 			tx.endRequest(r.ID, StatusRefused, "confirm.live-lease", fmt.Sprintf(
 				"%s runs %s, which holds %s with a live lease: it is on and talks to the witnesses; stop it first", r.Host, c.Holder, c.Name))
 			tx.Err = entry.Refusedf("confirm.live-lease", "%s", tx.State.Request(r.ID).Msg)
 			return
 		}
-		if takes, f := ruleUnlock(c.Spec, host.GradePerson); c.Holder == ref.Member && c.Guard != nil && !takes {
+		if takes, f := ruleUnlock(c.Spec, host.GradePerson); c.Holder == ref.Member && c.PendingFence != nil && !takes {
 			msg := f.Text + "; power the host off by its devices, or apply a policy that takes it"
 			tx.endRequest(r.ID, StatusRefused, f.Rule, msg)
 			tx.Err = entry.Refusedf(f.Rule, "%s", msg)
 			return
 		}
-		if g := c.Guard; g != nil && g.Host == r.Host && g.Action != "" {
+		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
 			tx.closeAction(tx.State.Action(g.Action), Finished{
 				Action: g.Action, Outcome: Unknown, Grade: host.GradeUnknown,
 				Reason: "superseded: " + r.By + " confirmed that the host is off",

@@ -78,14 +78,14 @@ func TestPrepareCluster(t *testing.T) {
 	cfg := sc.Config()
 	cfg.Clusters[1].Zone = ""
 	sc.Must(witness.Configure{Config: cfg, Confirmed: []string{"bare"}})
-	good := cluster.PrepareCluster{Cluster: "pg", State: entry.ForcePrepare, For: time.Minute, By: "anna", Reason: "new disk"}
+	good := cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, For: time.Minute, By: "anna", Reason: "new disk"}
 	for _, tt := range []struct {
 		edit func(*cluster.PrepareCluster)
 		want string
 	}{
 		{func(c *cluster.PrepareCluster) { c.Cluster = "no" }, `no cluster "no"`},
 		{func(c *cluster.PrepareCluster) { c.Cluster = "bare" }, "no names in a zone"},
-		{func(c *cluster.PrepareCluster) { c.State = entry.ForceUp }, "neither prepare nor clear"},
+		{func(c *cluster.PrepareCluster) { c.State = entry.OverrideUp }, "neither prepare nor clear"},
 		{func(c *cluster.PrepareCluster) { c.For = -1 }, "negative time"},
 		{func(c *cluster.PrepareCluster) { c.Reason = " " }, "say who asks, and why"},
 		{func(c *cluster.PrepareCluster) { c.By = "" }, "say who asks, and why"},
@@ -101,7 +101,7 @@ func TestPrepareCluster(t *testing.T) {
 	}
 
 	// What the leader says too early, or twice, changes nothing and is no event.
-	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.ForceClear, Over: true}, sc.State().LastEvent()
+	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Over: true}, sc.State().LastEvent()
 	sc.Must(over)
 	if sc.State().Cluster("pg").Prepared == nil || sc.State().LastEvent() != last {
 		t.Fatal("it ended before its time")

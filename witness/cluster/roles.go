@@ -73,7 +73,7 @@ func (s *Registry) HolderAddresses(name string) (now, otherwise []string) {
 	if c == nil {
 		return nil, nil
 	}
-	if c.Leased() && c.Guard == nil {
+	if c.Leased() && c.PendingFence == nil {
 		now = s.HostAddresses(c.HolderHost)
 	}
 	for _, m := range c.Spec.Members {
@@ -93,7 +93,7 @@ func (s *Registry) HolderAddresses(name string) (now, otherwise []string) {
 // sameAnswers says whether two versions of a cluster give the same DNS answers.
 // It may say no when they are the same, which costs a new view; never yes when they differ.
 func sameAnswers(x, y *Cluster) bool {
-	if x.Holder != y.Holder || x.Last != y.Last || (x.Guard == nil) != (y.Guard == nil) || x.Epoch != y.Epoch ||
+	if x.Holder != y.Holder || x.Last != y.Last || (x.PendingFence == nil) != (y.PendingFence == nil) || x.Epoch != y.Epoch ||
 		len(x.Members) != len(y.Members) || x.Moving() != y.Moving() {
 		return false
 	}
@@ -116,14 +116,14 @@ type AnswerMark struct {
 
 // AnswerMark returns the mark of this state.
 func (s *Registry) AnswerMark() AnswerMark {
-	return AnswerMark{s.Config, s.Level, s.Life, s.answered, s.HostStates()}
+	return AnswerMark{s.Config, s.Level, s.Incarnation, s.answered, s.HostStates()}
 }
 
 // ChangedAnswers returns the clusters whose DNS answers may differ from those at a mark of the same log, and the hosts
 // that are fenced in only one of the two; or all, if anything may differ. Unlike ChangedClusters it leaves out the
 // clusters that have only renewed their keys, as each does every few seconds.
 func (s *Registry) ChangedAnswers(since AnswerMark) (clusters []string, hosts []*host.Host, all bool) {
-	if since.config != s.Config || since.level != s.Level || since.life != s.Life {
+	if since.config != s.Config || since.level != s.Level || since.life != s.Incarnation {
 		return nil, nil, true
 	}
 	clusters = slices.Collect(kv.Diff(since.answered, s.answered))

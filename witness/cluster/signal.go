@@ -17,7 +17,7 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	if item.Down {
 		c.Overdue = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, Seen: tx.Seen(item)}
 	} else {
-		c.Would = 0
+		c.DryRunEntry = 0
 	}
 	tx.Event(entry.Event{Kind: "signal", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: host.SignalText(from, item)})
 	tx.Put(c, true)
@@ -34,7 +34,7 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 	c := tx.CopyOf(ref.Cluster)
 	if edge && item.Kind != host.SignalDeaf { // that is said of all hosts at once
 		if !item.Down && c.Holder == ref.Member {
-			c.Would = 0
+			c.DryRunEntry = 0
 		}
 		tx.Event(entry.Event{Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch, Text: host.SignalText(from, item)})
 	}

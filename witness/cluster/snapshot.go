@@ -19,7 +19,7 @@ type LeaseGrantedAt struct {
 }
 
 // Save returns what a snapshot keeps beside the key space.
-func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []LeaseGrantedAt, []LeaseRest) {
+func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []LeaseGrantedAt, []RemainingTTL) {
 	var births []LeaseGrantedAt
 	for id, index := range s.grantedAt.All() {
 		births = append(births, LeaseGrantedAt{id, index})
@@ -28,7 +28,7 @@ func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []Leas
 }
 
 // Load takes back what Save returned. The hosts must be there.
-func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []LeaseRest) error {
+func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []RemainingTTL) error {
 	for _, c := range clusters {
 		if c == nil || s.Config.Cluster(c.Name) == nil {
 			return fmt.Errorf("a cluster that is not declared")
@@ -73,8 +73,8 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 // in words what the state was made of.
 func (tx Tx) Restore(from string) {
 	tx.forgetOrders()
-	tx.State.KV = tx.State.KV.Reborn(int64(tx.Entry.Index), tx.State.stale)
-	tx.State.grantedAt, tx.State.remaining = kv.Map[int64, uint64]{}, kv.Map[int64, LeaseRest]{}
+	tx.State.KV = tx.State.KV.Restore(int64(tx.Entry.Index), tx.State.stale)
+	tx.State.grantedAt, tx.State.remaining = kv.Map[int64, uint64]{}, kv.Map[int64, RemainingTTL]{}
 	for name, old := range tx.State.clusters.All() {
 		next := *old
 		tx.vacate(&next, from)
@@ -123,7 +123,7 @@ func (tx Tx) vacate(c *Cluster, from string) {
 		c.Last = c.Holder
 	}
 	c.Holder, c.HolderHost, c.HolderLease, c.HolderSince = "", "", 0, 0
-	c.Guard, c.Overdue, c.Would, c.Switch, c.Members = nil, nil, 0, "", nil
+	c.PendingFence, c.Overdue, c.DryRunEntry, c.Switch, c.Members = nil, nil, 0, "", nil
 	c.kind.Restore(tx, c)
 }
 

@@ -94,8 +94,8 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 // ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
 func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
 	placed := v.Taken("host")
-	if c.Zone != "" && !v.Declared("zone")[words.Fqdn(c.Zone)] {
-		v.Missing("zone", words.Fqdn(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, words.Fqdn(c.Zone))
+	if c.Zone != "" && !v.Declared("zone")[words.FQDN(c.Zone)] {
+		v.Missing("zone", words.FQDN(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, words.FQDN(c.Zone))
 	}
 	if len(c.Members) == 0 {
 		v.Add(p+".members", "cluster %q has no members", c.Name)

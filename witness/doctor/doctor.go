@@ -14,8 +14,9 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness"
 	"quorate/witness/escape"
+	"quorate/witness/health"
+	"quorate/witness/words"
 )
 
 // Problem is one thing that is wrong.
@@ -25,7 +26,7 @@ type Problem struct {
 	Text  string `json:"text"`  // what is wrong, and what it means
 	Do    string `json:"do"`    // what to do about it
 
-	Steps []witness.Remedy `json:"steps,omitempty"` // the same, each command for itself
+	Steps []health.Remedy `json:"steps,omitempty"` // the same, each command for itself
 }
 
 // Check looks at one thing of S. It is quick, changes nothing, and returns nil
@@ -41,7 +42,7 @@ func Look[S any](ctx context.Context, r *Result, table []Check[S], s S) {
 	r.Checks += len(table)
 	for _, c := range table {
 		for _, p := range c.Look(ctx, s) {
-			p.ID, p.Do = cmp.Or(p.ID, c.ID), cmp.Or(p.Do, witness.Told(p.Steps))
+			p.ID, p.Do = cmp.Or(p.ID, c.ID), cmp.Or(p.Do, health.Told(p.Steps))
 			r.Problems = append(r.Problems, p)
 		}
 	}
@@ -69,7 +70,7 @@ func (r *Result) Write(w io.Writer) {
 		WriteSteps(w, p.Steps)
 	}
 	if len(r.Problems) == 0 {
-		fmt.Fprintf(w, "nothing is wrong: %s\n", witness.Count(r.Checks, "check"))
+		fmt.Fprintf(w, "nothing is wrong: %s\n", words.Count(r.Checks, "check"))
 		return
 	}
 	fmt.Fprintf(w, "%d of %d checks found something\n", r.found(), r.Checks)
@@ -77,7 +78,7 @@ func (r *Result) Write(w io.Writer) {
 
 // WriteSteps prints what ends a state: each command on a line of its own, behind a
 // prompt, so that it can be pasted.
-func WriteSteps(w io.Writer, steps []witness.Remedy) {
+func WriteSteps(w io.Writer, steps []health.Remedy) {
 	for i := range steps {
 		if steps[i].Text != "" {
 			fmt.Fprintf(w, "    %s\n", steps[i].Text)

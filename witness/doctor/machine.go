@@ -19,8 +19,8 @@ import (
 
 	"quorate/hw"
 	"quorate/hw/supervise"
-	"quorate/witness"
 	"quorate/witness/drift"
+	"quorate/witness/health"
 )
 
 // Machine is a witness and its machine as the doctor looks at them, by what its configuration says.
@@ -78,7 +78,7 @@ func checkSpace(_ context.Context, p *Machine) []Problem {
 	if !ok || free >= lowSpace {
 		return nil
 	}
-	return []Problem{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s: a witness whose disk is full takes part in nothing", free>>20, p.Data), Steps: []witness.Remedy{
+	return []Problem{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s: a witness whose disk is full takes part in nothing", free>>20, p.Data), Steps: []health.Remedy{
 		{Text: "remove what nobody needs; this shows what is largest:", On: p.Node, Run: "du -xh / | sort -h | tail -20"},
 		{Text: "if the witness has stopped for that:", On: p.Node, Run: "systemctl restart witnessd"},
 	}}}
@@ -237,7 +237,7 @@ func checkHardware(_ context.Context, p *Machine) (out []Problem) {
 	m := hw.NewMonitor("/", existing(p.Data))
 	m.Wanted = p.Hardware.Watchdog > 0
 	for _, t := range m.Look(time.Now()).Troubles {
-		out = append(out, Problem{Grave: t.Grave, Text: t.Text, Steps: []witness.Remedy{{Text: t.Do, On: p.Node, Run: t.Run}}})
+		out = append(out, Problem{Grave: t.Grave, Text: t.Text, Steps: []health.Remedy{{Text: t.Do, On: p.Node, Run: t.Run}}})
 	}
 	return append(out, Generation(p.Hardware)...)
 }

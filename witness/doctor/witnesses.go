@@ -10,9 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
 	"quorate/witness/drift"
+	"quorate/witness/health"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
+	"quorate/witness/words"
 )
 
 // Witnesses is what the witnesses have answered.
@@ -65,7 +67,7 @@ func checkQuorum(_ context.Context, c *Witnesses) []Problem {
 		return nil
 	}
 	h := c.Best.Witnesses
-	return []Problem{{Grave: h.Word == witness.Down, Text: h.Why, Steps: h.Do}}
+	return []Problem{{Grave: h.Word == health.Down, Text: h.Why, Steps: h.Do}}
 }
 
 func checkMember(_ context.Context, c *Witnesses) []Problem {
@@ -78,13 +80,13 @@ func checkMember(_ context.Context, c *Witnesses) []Problem {
 		if slices.ContainsFunc(c.Best.Members, func(m httpapi.NodeMember) bool { return m.Name == name }) {
 			continue
 		}
-		steps := []witness.Remedy{{Text: "if it was removed, or is not wanted:", On: name, Run: "systemctl disable --now witnessd"}}
+		steps := []health.Remedy{{Text: "if it was removed, or is not wanted:", On: name, Run: "systemctl disable --now witnessd"}}
 		for _, m := range c.Status[server].Members {
 			if m.Name == name && m.Peer != "" {
-				steps = append(steps, witness.Remedy{Text: "to take it in, if it was never removed:", Run: "witnessctl member add " + name + " " + m.Peer})
+				steps = append(steps, health.Remedy{Text: "to take it in, if it was never removed:", Run: "witnessctl member add " + name + " " + m.Peer})
 			}
 		}
-		steps = witness.ForAppliances(steps, httpapi.Appliances(c.Status[server].Members))
+		steps = health.ForAppliances(steps, httpapi.Appliances(c.Status[server].Members))
 		out = append(out, Problem{Grave: true, Text: name + " runs, but is no member of the cluster that the others form", Steps: steps})
 	}
 	return out
@@ -102,7 +104,7 @@ func checkVoters(_ context.Context, c *Witnesses) []Problem {
 	}
 	switch {
 	case voters < 3:
-		return one(true, "run three witnesses: `witnessctl member add`", "%s with a vote: if one fails, nothing is decided", witness.Count(voters, "witness"))
+		return one(true, "run three witnesses: `witnessctl member add`", "%s with a vote: if one fails, nothing is decided", words.Count(voters, "witness"))
 	case voters%2 == 0:
 		return one(false, "remove one, or add one", "%d witnesses with a vote survive no more failures than %d", voters, voters-1)
 	}
@@ -151,7 +153,7 @@ func checkDrift(_ context.Context, c *Witnesses) (out []Problem) {
 func checkRoom(_ context.Context, c *Witnesses) (out []Problem) {
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		for _, at := range httpapi.RoomAttention(c.Status[server].Node, c.Status[server].Room) {
-			out = append(out, Problem{Text: at.Witness + ": " + at.Text, Steps: witness.ForAppliances(at.Do, httpapi.Appliances(c.Status[server].Members))})
+			out = append(out, Problem{Text: at.Witness + ": " + at.Text, Steps: health.ForAppliances(at.Do, httpapi.Appliances(c.Status[server].Members))})
 		}
 	}
 	return out
@@ -188,7 +190,7 @@ func checkAttention(_ context.Context, c *Witnesses) []Problem {
 const remindFor = 24 * time.Hour
 
 // former says which witness has left the machine that a URL names.
-func (c *Witnesses) former(server string) (witness.FormerAddress, bool) {
+func (c *Witnesses) former(server string) (member.FormerAddress, bool) {
 	if u, err := url.Parse(server); err == nil && c.Best != nil {
 		for _, f := range slices.Backward(c.Best.Former) {
 			if f.Is(u.Hostname()) {
@@ -196,7 +198,7 @@ func (c *Witnesses) former(server string) (witness.FormerAddress, bool) {
 			}
 		}
 	}
-	return witness.FormerAddress{}, false
+	return member.FormerAddress{}, false
 }
 
 func checkFormer(_ context.Context, c *Witnesses) (out []Problem) {

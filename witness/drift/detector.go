@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/health"
 )
 
 const (
@@ -94,7 +94,7 @@ func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
 	wg.Wait()
 	found := Compare(heard, time.Now())
 	for i := range found {
-		found[i].Do = witness.ForAppliances(found[i].Do, appliances)
+		found[i].Do = health.ForAppliances(found[i].Do, appliances)
 	}
 	var reports []Self
 	for i := range heard {

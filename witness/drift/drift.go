@@ -13,7 +13,7 @@ import (
 
 	"quorate/hw"
 	"quorate/image/update"
-	"quorate/witness"
+	"quorate/witness/health"
 )
 
 // Self is what one witness says of itself. It holds no secret: files appear as
@@ -62,7 +62,7 @@ type Difference struct {
 	Nodes []string `json:"nodes" doc:"the witnesses that differ"`
 	Text  string   `json:"text" doc:"what is different"`
 
-	Do []witness.Remedy `json:"do" doc:"what ends it, step by step"`
+	Do []health.Remedy `json:"do" doc:"what ends it, step by step"`
 }
 
 // Limits of what is worth a word.
@@ -82,13 +82,13 @@ func Compare(all []Heard, now time.Time) []Difference {
 	var heard []Heard
 	for _, h := range all {
 		if h.Err != "" {
-			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("%s gives no report about itself: %s", h.Node, h.Err), append(witness.Awaken(h.Node), witness.Remedy{Text: "upgrade it if it is older than the others"})})
+			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("%s gives no report about itself: %s", h.Node, h.Err), append(health.Awaken(h.Node), health.Remedy{Text: "upgrade it if it is older than the others"})})
 			continue
 		}
 		heard = append(heard, h)
 	}
 	slices.SortFunc(heard, func(a, b Heard) int { return cmp.Compare(a.Node, b.Node) })
-	odd(heard, "drift.version", false, "version", func([]string) []witness.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
+	odd(heard, "drift.version", false, "version", func([]string) []health.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
 	settings(heard, add)
 	sockets(heard, add)
 	odd(heard, "drift.firewall", false, "firewall", each("compare its rules with those of another:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)
@@ -110,17 +110,17 @@ func Compare(all []Heard, now time.Time) []Difference {
 }
 
 // look is one step. Without a command, and the host for it, it is a deed.
-func look(text, on, run string) []witness.Remedy {
+func look(text, on, run string) []health.Remedy {
 	if run == "" {
 		on = ""
 	}
-	return []witness.Remedy{{Text: text, On: on, Run: run}}
+	return []health.Remedy{{Text: text, On: on, Run: run}}
 }
 
 // each is the same step on every witness that differs.
-func each(text, run string) func(nodes []string) []witness.Remedy {
-	return func(nodes []string) []witness.Remedy {
-		var out []witness.Remedy
+func each(text, run string) func(nodes []string) []health.Remedy {
+	return func(nodes []string) []health.Remedy {
+		var out []health.Remedy
 		for _, node := range nodes {
 			out = append(out, look(text, node, run)...)
 		}
@@ -129,17 +129,17 @@ func each(text, run string) func(nodes []string) []witness.Remedy {
 }
 
 // finish ends an upgrade: each witness that is older than the newest is named.
-func finish(heard []Heard) []witness.Remedy {
+func finish(heard []Heard) []health.Remedy {
 	newest := ""
 	for i := range heard {
 		if v := heard[i].Version; newest == "" || update.Newer(v, newest) {
 			newest = v
 		}
 	}
-	var out []witness.Remedy
+	var out []health.Remedy
 	for i := range heard {
 		if update.Newer(newest, heard[i].Version) {
-			out = append(out, witness.Remedy{Text: "install " + newest + " on " + heard[i].Node + " (new functions wait for the last witness), and then:", On: heard[i].Node, Run: "systemctl restart witnessd"})
+			out = append(out, health.Remedy{Text: "install " + newest + " on " + heard[i].Node + " (new functions wait for the last witness), and then:", On: heard[i].Node, Run: "systemctl restart witnessd"})
 		}
 	}
 	if len(out) == 0 { // builds of developers, which have no order
@@ -171,7 +171,7 @@ func settings(heard []Heard, add func(Difference)) {
 
 // odd reports the witnesses whose value is not that of most. An empty value is
 // not known, and compared with nothing.
-func odd(heard []Heard, id string, grave bool, what string, do func(nodes []string) []witness.Remedy, value func(*Self) string, add func(Difference)) {
+func odd(heard []Heard, id string, grave bool, what string, do func(nodes []string) []health.Remedy, value func(*Self) string, add func(Difference)) {
 	by := map[string][]string{}
 	for i := range heard {
 		if v := value(&heard[i].Self); v != "" {

@@ -9,10 +9,10 @@ import (
 
 	"quorate/hw"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/health"
 )
 
-func commands(steps []witness.Remedy) string {
+func commands(steps []health.Remedy) string {
 	var out []string
 	for i := range steps {
 		out = append(out, steps[i].Prompt())

@@ -62,8 +62,8 @@ func ErrorCode(err error) Code {
 // ErrNoQuorum says that this witness has no leader to ask.
 var ErrNoQuorum = &Error{Code: CodeNoQuorum, Msg: "no leader: fewer than a majority of the witnesses can talk to each other; see `witnessctl status` on each of them"}
 
-// KvError returns an error of the key space as it travels in a result; nil for nil.
-func KvError(err error) *Error {
+// KVError returns an error of the key space as it travels in a result; nil for nil.
+func KVError(err error) *Error {
 	if err == nil {
 		return nil
 	}

@@ -11,13 +11,13 @@ import (
 
 // Log is what the entries so far have left behind, whatever they were about: the position, the clocks, the history.
 type Log struct {
-	Index     uint64 // of the last applied entry
-	Term      uint64 // of the last applied entry
-	Now       Time   // cluster time of the last applied entry
-	Wall      int64  // Unix milliseconds of the last applied entry, for people
-	ClusterID uint64 // identity of this witness cluster
-	Life      int    // how often it was restored from a backup or recovered from a minority
-	Level     int    // feature level in use; see Level
+	Index       uint64 // of the last applied entry
+	Term        uint64 // of the last applied entry
+	Now         Time   // cluster time of the last applied entry
+	Wall        int64  // Unix milliseconds of the last applied entry, for people
+	ClusterID   uint64 // identity of this witness cluster
+	Incarnation int    // how often it was restored from a backup or recovered from a minority
+	Level       int    // feature level in use; see Level
 
 	Leaderless Time      // how long nobody led, since the first entry; see Elapsed
 	Blackout   *Blackout // the last one, or nil

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/kv"
 )
 
@@ -57,7 +57,7 @@ func (acc *account) owner() string {
 	case acc == nil:
 		return ""
 	case acc.anonymous:
-		return witness.AnonymousName
+		return access.AnonymousName
 	}
 	return acc.name
 }

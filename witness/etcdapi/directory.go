@@ -8,12 +8,12 @@ import (
 	"net/http"
 	"strings"
 
-	"quorate/witness"
-
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+
+	"quorate/witness/entry"
 )
 
 // Directory knows the clients that are declared in the cluster's own state. It is
@@ -76,7 +76,7 @@ func (a *authority) certified(ctx context.Context) (*account, error) {
 
 // unlessBehind returns a refusal, or, if this witness cannot tell, the error after which clients try the next.
 func unlessBehind(err, refusal error) error {
-	if errors.Is(err, rpctypes.ErrGRPCNoLeader) || err != nil && witness.ErrorCode(err) == witness.CodeNoQuorum {
+	if errors.Is(err, rpctypes.ErrGRPCNoLeader) || err != nil && entry.ErrorCode(err) == entry.CodeNoQuorum {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return refusal

@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 // DefaultQuota is the size in bytes above which the key space takes no more puts.
-const DefaultQuota = witness.SharedRoom
+const DefaultQuota = cluster.SharedRoom
 
 // Limits bound what clients can make a node hold in memory. A zero field takes its
 // default.

@@ -6,15 +6,16 @@ import (
 	"sync/atomic"
 
 	"quorate/witness"
+	"quorate/witness/access"
 )
 
 // Principals lets the principals of the state use the etcd API: cluster:NAME
 // opens the keys of that cluster, and admin all of them.
 type Principals struct {
 	Gate interface {
-		Bearer(ctx context.Context, token, from string) (witness.Who, error)
-		Certificate(cert *x509.Certificate, from string) (witness.Who, error)
-		Refused(who witness.Who, from string, why witness.Permit)
+		Bearer(ctx context.Context, token, from string) (access.Who, error)
+		Certificate(cert *x509.Certificate, from string) (access.Who, error)
+		Refused(who access.Who, from string, why access.Permit)
 	}
 	State func() *witness.State
 
@@ -64,13 +65,13 @@ func (d *Principals) Anonymous() (User, bool) {
 // Refused notes that somebody wanted keys that they may not use: whoever set up a
 // Patroni looks for the reason here.
 func (d *Principals) Refused(name, key, from string) {
-	d.Gate.Refused(witness.Who{Name: name}, from, d.State().RefusedKey(name, key))
+	d.Gate.Refused(access.Who{Name: name}, from, d.State().RefusedKey(name, key))
 }
 
-func userOf(s *witness.State, who witness.Who) User {
+func userOf(s *witness.State, who access.Who) User {
 	prefixes, all := s.KeysOf(who)
 	u := User{Admin: all}
-	if !all && who.Name != witness.AnonymousName { // anybody could use up a budget of all open clusters
+	if !all && who.Name != access.AnonymousName { // anybody could use up a budget of all open clusters
 		u.Shares = max(len(prefixes), 1)
 	}
 	for _, p := range prefixes {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/kv"
 )
 
@@ -17,7 +19,7 @@ import (
 type Node interface {
 	State() *witness.State
 	Changed() <-chan struct{} // closed by every entry: a client may wait for any
-	Propose(ctx context.Context, cmd witness.Command) (witness.Result, error)
+	Propose(ctx context.Context, cmd entry.Command) (witness.Result, error)
 	Barrier(ctx context.Context) error
 	KeepAlive(ctx context.Context, id int64) (ttl int64, err error)
 	TimeToLive(ctx context.Context, id int64) (remaining, granted int64, err error)
@@ -42,7 +44,7 @@ func (e *Replica) Store() *kv.Store { return e.State().KV }
 func (e *Replica) Barrier(ctx context.Context) error { return logError(e.Node.Barrier(ctx)) }
 
 func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
-	res, err := e.propose(ctx, witness.Txn{Req: t})
+	res, err := e.propose(ctx, cluster.Txn{Req: t})
 	if err != nil {
 		return kv.TxnResult{}, err
 	}
@@ -50,7 +52,7 @@ func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error
 }
 
 func (e *Replica) Compact(ctx context.Context, rev int64) error {
-	_, err := e.propose(ctx, witness.Compact{Rev: rev})
+	_, err := e.propose(ctx, cluster.Compact{Rev: rev})
 	return err
 }
 
@@ -59,7 +61,7 @@ func (e *Replica) Grant(ctx context.Context, id, ttl int64, owner string) (int64
 	if id == 0 {
 		id = newLeaseID()
 	}
-	grant := witness.LeaseGrant{ID: id, TTL: ttl, Owner: owner}
+	grant := cluster.LeaseGrant{ID: id, TTL: ttl, Owner: owner}
 	if e.State().Level < witness.Needs(grant) {
 		grant.Owner = ""
 	}
@@ -81,7 +83,7 @@ func newLeaseID() int64 {
 }
 
 func (e *Replica) Revoke(ctx context.Context, id int64) error {
-	_, err := e.propose(ctx, witness.LeaseRevoke{ID: id})
+	_, err := e.propose(ctx, cluster.LeaseRevoke{ID: id})
 	return err
 }
 
@@ -144,7 +146,7 @@ func (e *Replica) Status() Status {
 
 // propose commits a command and returns once it is applied here too, so that
 // the client's next local read sees it.
-func (e *Replica) propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (e *Replica) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	res, err := e.Propose(ctx, cmd)
 	if err != nil {
 		return res, logError(err)
@@ -161,14 +163,14 @@ func (e *Replica) propose(ctx context.Context, cmd witness.Command) (witness.Res
 
 // logError puts an error of the log into the words of the etcd API.
 func logError(err error) error {
-	var we *witness.Error
+	var we *entry.Error
 	if err == nil || !errors.As(err, &we) {
 		return err
 	}
 	switch we.Code {
-	case witness.CodeNoQuorum:
+	case entry.CodeNoQuorum:
 		return fmt.Errorf("%w: %s", ErrNoLeader, we.Msg)
-	case witness.CodeGuarded:
+	case entry.CodeGuarded:
 		return fmt.Errorf("%w: %s", ErrGuarded, strings.TrimSpace(we.Error()))
 	}
 	return err // errors of the key space match their kv sentinels as they are

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/kv"
 	"quorate/witness/lobby"
 )
@@ -143,11 +143,11 @@ func (s *Server) Uses() []lobby.Use {
 	leases, watches, calls := lobby.Use{What: "leases", Limit: shareLeases}, lobby.Use{What: "watches"}, lobby.Use{What: "calls", Limit: shareBurst}
 	watches.Consider("", int(a.watchCount.Load()), a.limits.Watches)
 	for owner, has := range store.Owners() { // also of those who do not call here
-		if a.state == nil || owner == witness.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
+		if a.state == nil || owner == access.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
 			continue
 		}
 		if p := a.state().Principal(owner); p != nil {
-			if prefixes, admin := a.state().KeysOf(witness.Who{Name: p.Name, Kind: p.Kind}); !admin {
+			if prefixes, admin := a.state().KeysOf(access.Who{Name: p.Name, Kind: p.Kind}); !admin {
 				leases.Consider(owner, has, max(len(prefixes), 1)*shareLeases)
 			}
 		}

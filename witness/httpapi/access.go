@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 )
 
 // AccessBody is who may do what.
@@ -24,51 +26,51 @@ type AccessBody struct {
 
 // PrincipalView is a principal without anything that could be guessed from.
 type PrincipalView struct {
-	Name         string          `json:"name"`
-	Kind         string          `json:"kind" enum:"person,program"`
-	Owner        string          `json:"owner,omitempty" doc:"the person who answers for a program"`
-	Roles        []witness.Grant `json:"roles"`
-	Tokens       []TokenView     `json:"tokens"`
-	Certificates []string        `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
-	Logins       []string        `json:"logins,omitempty" doc:"names at the identity provider"`
-	Disabled     bool            `json:"disabled,omitempty"`
-	Version      uint64          `json:"version" doc:"changes with every change; give it back as base"`
-	Made         int64           `json:"made" doc:"Unix milliseconds"`
-	Used         int64           `json:"used,omitempty" doc:"Unix milliseconds of the hour of the last login"`
-	Reviewed     int64           `json:"reviewed,omitempty" doc:"Unix milliseconds"`
-	Reviewer     string          `json:"reviewer,omitempty"`
+	Name         string         `json:"name"`
+	Kind         string         `json:"kind" enum:"person,program"`
+	Owner        string         `json:"owner,omitempty" doc:"the person who answers for a program"`
+	Roles        []access.Grant `json:"roles"`
+	Tokens       []TokenView    `json:"tokens"`
+	Certificates []string       `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
+	Logins       []string       `json:"logins,omitempty" doc:"names at the identity provider"`
+	Disabled     bool           `json:"disabled,omitempty"`
+	Version      uint64         `json:"version" doc:"changes with every change; give it back as base"`
+	Made         int64          `json:"made" doc:"Unix milliseconds"`
+	Used         int64          `json:"used,omitempty" doc:"Unix milliseconds of the hour of the last login"`
+	Reviewed     int64          `json:"reviewed,omitempty" doc:"Unix milliseconds"`
+	Reviewer     string         `json:"reviewer,omitempty"`
 }
 
 // TokenView is a token without its secret, which nobody has but its owner.
 type TokenView struct {
-	ID      string          `json:"id"`
-	Roles   []witness.Grant `json:"roles,omitempty" doc:"narrows what the principal may do"`
-	Expires int64           `json:"expires,omitempty" doc:"Unix milliseconds; 0 = never"`
-	By      string          `json:"by"`
-	Made    int64           `json:"made"`
-	Used    int64           `json:"used,omitempty"`
-	Text    string          `json:"text,omitempty"`
+	ID      string         `json:"id"`
+	Roles   []access.Grant `json:"roles,omitempty" doc:"narrows what the principal may do"`
+	Expires int64          `json:"expires,omitempty" doc:"Unix milliseconds; 0 = never"`
+	By      string         `json:"by"`
+	Made    int64          `json:"made"`
+	Used    int64          `json:"used,omitempty"`
+	Text    string         `json:"text,omitempty"`
 }
 
 // PrincipalOrder declares a principal as it shall be.
 type PrincipalOrder struct {
-	Kind         string          `json:"kind" enum:"person,program"`
-	Owner        string          `json:"owner,omitempty" maxLength:"63"`
-	Roles        []witness.Grant `json:"roles" maxItems:"100"`
-	Certificates []string        `json:"certificates,omitempty" maxItems:"20"`
-	Logins       []string        `json:"logins,omitempty" maxItems:"20"`
-	Disabled     bool            `json:"disabled,omitempty"`
-	Base         uint64          `json:"base,omitempty" doc:"version that this one is based on; 0 for a new principal"`
-	By           string          `json:"by,omitempty" maxLength:"200"`
-	Reason       string          `json:"reason,omitempty" maxLength:"200"`
+	Kind         string         `json:"kind" enum:"person,program"`
+	Owner        string         `json:"owner,omitempty" maxLength:"63"`
+	Roles        []access.Grant `json:"roles" maxItems:"100"`
+	Certificates []string       `json:"certificates,omitempty" maxItems:"20"`
+	Logins       []string       `json:"logins,omitempty" maxItems:"20"`
+	Disabled     bool           `json:"disabled,omitempty"`
+	Base         uint64         `json:"base,omitempty" doc:"version that this one is based on; 0 for a new principal"`
+	By           string         `json:"by,omitempty" maxLength:"200"`
+	Reason       string         `json:"reason,omitempty" maxLength:"200"`
 }
 
 // TokenOrder asks for a token.
 type TokenOrder struct {
-	Roles []witness.Grant `json:"roles,omitempty" maxItems:"100" doc:"narrows what the principal may do"`
-	TTL   string          `json:"ttl,omitempty" doc:"how long it is good, such as 720h; without it for ever"`
-	Text  string          `json:"text,omitempty" maxLength:"200" doc:"what it is for"`
-	By    string          `json:"by,omitempty" maxLength:"200"`
+	Roles []access.Grant `json:"roles,omitempty" maxItems:"100" doc:"narrows what the principal may do"`
+	TTL   string         `json:"ttl,omitempty" doc:"how long it is good, such as 720h; without it for ever"`
+	Text  string         `json:"text,omitempty" maxLength:"200" doc:"what it is for"`
+	By    string         `json:"by,omitempty" maxLength:"200"`
 }
 
 // TokenBody has a new token. It is shown once and kept nowhere.
@@ -120,7 +122,7 @@ type BreakGlassSession struct {
 // WhoBody says who asks.
 type WhoBody struct {
 	Meta
-	Who witness.Who `json:"who"`
+	Who access.Who `json:"who"`
 }
 
 type dropInput struct {
@@ -130,7 +132,7 @@ type dropInput struct {
 }
 
 func (a *API) listAccess(_ context.Context, s *witness.State, _ *ReadInput) (AccessBody, error) {
-	out := AccessBody{Meta: a.meta(s), Now: s.Wall, Open: !s.HasPrincipals(), Principals: []PrincipalView{}, OpenFor: list(s.OpenClusters()), Glass: len(s.GlassCodes())}
+	out := AccessBody{Meta: a.meta(s), Now: s.Wall, Open: !s.HasPrincipals(), Principals: []PrincipalView{}, OpenFor: list(s.OpenClusters()), Glass: len(s.BreakGlassCodes())}
 	for _, p := range s.Principals() {
 		out.Principals = append(out.Principals, viewPrincipal(p))
 	}
@@ -139,7 +141,7 @@ func (a *API) listAccess(_ context.Context, s *witness.State, _ *ReadInput) (Acc
 
 const hour = int64(time.Hour / time.Millisecond)
 
-func viewPrincipal(p *witness.Principal) PrincipalView {
+func viewPrincipal(p *access.Principal) PrincipalView {
 	out := PrincipalView{
 		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: list(p.Roles), Tokens: []TokenView{}, Certificates: p.Certificates,
 		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: p.Made, Used: p.Used * hour, Reviewed: p.Reviewed, Reviewer: p.Reviewer,
@@ -150,27 +152,27 @@ func viewPrincipal(p *witness.Principal) PrincipalView {
 	return out
 }
 
-func viewToken(t *witness.Token) TokenView {
+func viewToken(t *access.Token) TokenView {
 	return TokenView{ID: t.ID, Roles: t.Roles, Expires: t.Expires, By: t.By, Made: t.Made, Used: t.Used * hour, Text: t.Text}
 }
 
 // mint makes a secret of 256 random bits.
 func mint(prefix string) (text, id, hash string) {
-	text = witness.Secret(prefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
-	id, hash, _ = witness.ParseSecret(prefix, text)
+	text = access.Secret(prefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
+	id, hash, _ = access.ParseSecret(prefix, text)
 	return text, id, hash
 }
 
-func (o *TokenOrder) token(by string) (text string, t witness.Token, err error) {
-	t = witness.Token{Roles: o.Roles, Text: o.Text, By: cmp.Or(by, "an unnamed person")}
+func (o *TokenOrder) token(by string) (text string, t access.Token, err error) {
+	t = access.Token{Roles: o.Roles, Text: o.Text, By: cmp.Or(by, "an unnamed person")}
 	if o.TTL != "" {
 		d, err := time.ParseDuration(o.TTL)
 		if err != nil || d <= 0 {
-			return "", t, errorf(witness.CodeInvalid, "ttl: %q is not a time above 0, such as 720h", o.TTL)
+			return "", t, errorf(entry.CodeInvalid, "ttl: %q is not a time above 0, such as 720h", o.TTL)
 		}
 		t.Expires = time.Now().Add(d).UnixMilli()
 	}
-	text, t.ID, t.Hash = mint(witness.TokenPrefix)
+	text, t.ID, t.Hash = mint(access.TokenPrefix)
 	return text, t, nil
 }
 
@@ -178,7 +180,7 @@ func whoami(ctx context.Context, _ *struct{}) (WhoBody, error) {
 	return WhoBody{Who: callerOf(ctx).who}, nil
 }
 
-func (a *API) changeAccess(ctx context.Context, cmd witness.Command) (AccessBody, error) {
+func (a *API) changeAccess(ctx context.Context, cmd entry.Command) (AccessBody, error) {
 	if _, err := a.propose(ctx, cmd); err != nil {
 		return AccessBody{}, err
 	}
@@ -186,35 +188,35 @@ func (a *API) changeAccess(ctx context.Context, cmd witness.Command) (AccessBody
 }
 
 func (a *API) dropPrincipal(ctx context.Context, in *dropInput) (AccessBody, error) {
-	return a.changeAccess(ctx, witness.DropPrincipal{Name: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
+	return a.changeAccess(ctx, access.DropPrincipal{Name: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
 }
 
 func (a *API) revokeToken(ctx context.Context, in *dropInput) (AccessBody, error) {
-	return a.changeAccess(ctx, witness.DropToken{ID: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
+	return a.changeAccess(ctx, access.DropToken{ID: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
 }
 
 func (a *API) reviewAccess(ctx context.Context, in *body[ReviewOrder]) (AccessBody, error) {
-	return a.changeAccess(ctx, witness.ReviewAccess{Principals: in.Body.Principals, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	return a.changeAccess(ctx, access.ReviewAccess{Principals: in.Body.Principals, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 }
 
 func (a *API) closeCluster(ctx context.Context, in *namedInput[ReasonOrder]) (AccessBody, error) {
-	return a.changeAccess(ctx, witness.CloseCluster{Cluster: in.Name, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	return a.changeAccess(ctx, access.CloseCluster{Cluster: in.Name, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 }
 
 func (a *API) newToken(ctx context.Context, in *namedInput[TokenOrder]) (TokenBody, error) {
 	text, t, err := in.Body.token(sign(ctx, in.Body.By, "").by)
 	if err == nil {
-		_, err = a.propose(ctx, witness.AddToken{Principal: in.Name, Token: t})
+		_, err = a.propose(ctx, access.AddToken{Principal: in.Name, Token: t})
 	}
 	return TokenBody{Principal: in.Name, Token: text, Info: viewToken(&t)}, err
 }
 
 func (a *API) newBreakGlassCodes(ctx context.Context, in *body[BreakGlassCodesOrder]) (BreakGlassCodesBody, error) {
-	cmd := witness.SetGlass{By: sign(ctx, in.Body.By, "").by}
+	cmd := access.SetBreakGlass{By: sign(ctx, in.Body.By, "").by}
 	codes := make([]string, in.Body.Count)
 	for i := range codes {
-		var g witness.GlassCode
-		codes[i], g.ID, g.Hash = mint(witness.GlassPrefix)
+		var g access.BreakGlassCode
+		codes[i], g.ID, g.Hash = mint(access.BreakGlassPrefix)
 		cmd.Codes = append(cmd.Codes, g)
 	}
 	_, err := a.propose(ctx, cmd)
@@ -230,8 +232,8 @@ func (a *API) breakGlass(ctx context.Context, in *body[BreakGlassOrder]) (BreakG
 // port in clear nobody could come in otherwise, not even to undo it.
 func (a *API) setPrincipal(ctx context.Context, in *namedInput[PrincipalOrder]) (TokenBody, error) {
 	s, name, o := a.b.State(), in.Name, in.Body
-	cmd := witness.SetPrincipal{
-		Principal: witness.Principal{
+	cmd := access.SetPrincipal{
+		Principal: access.Principal{
 			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: o.Roles, Disabled: o.Disabled,
 			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
 		},

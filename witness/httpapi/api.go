@@ -18,8 +18,12 @@ import (
 
 	"quorate/hw"
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/lobby"
 	"quorate/witness/manifest"
+	"quorate/witness/zone"
 )
 
 // Backend is the witness that the API speaks for.
@@ -30,7 +34,7 @@ type Backend interface {
 	Changed() <-chan struct{}
 	// Propose commits a command, through the leader wherever it is. It returns
 	// a *witness.Error: no-quorum, or what applying the command answered.
-	Propose(ctx context.Context, cmd witness.Command) (witness.Result, error)
+	Propose(ctx context.Context, cmd entry.Command) (witness.Result, error)
 	// Barrier waits until State is linearizable; it returns a no-quorum error.
 	Barrier(ctx context.Context) error
 	// View returns what a decision would be made from now.
@@ -45,7 +49,7 @@ type Options struct {
 	// Zone returns the RFC 1035 text of a declared zone as it is served.
 	Zone func(zone string) (string, error)
 	// NewZoneKey makes a sealed key for a DNS zone, and the order to use it; nil refuses to.
-	NewZoneKey func(zone string, zsk bool) (witness.AddZoneKey, error)
+	NewZoneKey func(zone string, zsk bool) (zone.AddZoneKey, error)
 	// Propagation returns who fetched new DNS answers; nil if there is no DNS server.
 	Propagation func() []Spread
 	// Trace explains the answer to a DNS question; nil if there is no DNS server.
@@ -56,7 +60,7 @@ type Options struct {
 	// Qnetd describes the port for corosync; nil if there is none.
 	Qnetd func() QnetdInfo
 	// ZoneWarnings returns what deserves attention in the zones of a configuration without faults.
-	ZoneWarnings func(*witness.Config) []witness.Fault
+	ZoneWarnings func(*witness.Config) []host.Fault
 	// Membership changes the set of witnesses; nil refuses to.
 	Membership Membership
 	// Drift compares the witnesses; nil compares nothing.
@@ -168,7 +172,7 @@ func (a *API) describe() {
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")
 	for _, form := range []string{".json", ".yaml", "-3.0.json", "-3.0.yaml"} {
-		a.routes["GET /openapi"+form] = operation{id: "openapi", may: witness.MayRead, part: true} // the framework answers whoever is known
+		a.routes["GET /openapi"+form] = operation{id: "openapi", may: access.MayRead, part: true} // the framework answers whoever is known
 	}
 }
 
@@ -188,7 +192,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
 		// Nobody can make this witness hold more than the operation could use.
 		if err := dw.takeBody(r, cmp.Or(callerOf(r.Context()).op.maxBody, maxBody)); errors.Is(err, lobby.ErrFull) {
-			a.refuse(dw, errorf(witness.CodeExhausted, "%s; send one at a time", err))
+			a.refuse(dw, errorf(entry.CodeExhausted, "%s; send one at a time", err))
 			return
 		} else if err != nil {
 			panic(http.ErrAbortHandler) // the client is too slow or gone: nobody is there to answer

@@ -11,6 +11,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // Audit is the history of the witnesses as this one has archived it.
@@ -35,7 +37,7 @@ type AuditBody struct {
 	Signers  []AuditProof `json:"signers" doc:"up to where each witness has signed"`
 	Warnings []string     `json:"warnings"`
 
-	Collectors []*witness.Forward `json:"collectors" doc:"up to where each has taken the events"`
+	Collectors []*audit.Forward `json:"collectors" doc:"up to where each has taken the events"`
 }
 
 // AuditProof is the newest signed checkpoint of a witness.
@@ -69,7 +71,7 @@ type exportInput struct {
 }
 
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditBody, error) {
-	out := AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: []string{}, Collectors: []*witness.Forward{}}
+	out := AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: []string{}, Collectors: []*audit.Forward{}}
 	if a.sees(ctx, s)("", "") {
 		out.Warnings, out.Collectors = a.auditWarnings(s), list(s.Forwards())
 	}
@@ -109,7 +111,7 @@ func (a *API) auditWarnings(s *witness.State) []string {
 		out = append(out, a.opts.Audit.Warnings()...)
 	}
 	for _, f := range s.Forwards() {
-		if f.Stage != witness.ForwardFine {
+		if f.Stage != audit.ForwardFine {
 			out = append(out, fmt.Sprintf("collector %s has taken the events up to %d of %d: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
 		}
 	}
@@ -133,10 +135,10 @@ func (a *API) export(ctx context.Context, w http.ResponseWriter, since, until ti
 		}
 		panic(http.ErrAbortHandler)
 	default:
-		var domain *witness.Error
+		var domain *entry.Error
 		if !errors.As(err, &domain) {
 			a.log.Error("the history cannot be exported", "err", err)
-			err = errorf(witness.CodeInternal, "%v; ask another witness, and look at the disk of this one", err)
+			err = errorf(entry.CodeInternal, "%v; ask another witness, and look at the disk of this one", err)
 		}
 		a.refuse(w, err)
 	}

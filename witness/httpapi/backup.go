@@ -3,7 +3,8 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // Backups makes backups of the witness cluster.
@@ -41,11 +42,11 @@ func (a *API) makeBackup(ctx context.Context, _ *struct{}) (*file, error) {
 		return nil, err
 	}
 	if len(s.Config.Backup.Recipients) == 0 {
-		return nil, errorf(witness.CodeConflict, "nobody could open a backup: make a key with `witnessctl backup key new`, and declare its public half as backup.recipients")
+		return nil, errorf(entry.CodeConflict, "nobody could open a backup: make a key with `witnessctl backup key new`, and declare its public half as backup.recipients")
 	}
 	archive, err := a.opts.Backups.Make()
 	if err != nil {
-		return nil, errorf(witness.CodeInternal, "no backup was made: %v", err)
+		return nil, errorf(entry.CodeInternal, "no backup was made: %v", err)
 	}
 	return &file{"application/x-tar", archive}, nil
 }
@@ -60,7 +61,7 @@ func (a *API) backupAttention(n NodeInfo) []Attention {
 	case st.Late && st.Fault != "":
 		return []Attention{{Text: n.Name + " has no backup that is new enough: " + st.Fault}}
 	case st.Late:
-		return []Attention{{Text: n.Name + " has no backup that is new enough", Do: []witness.Remedy{{Text: "its log says why:", On: n.Name, Run: "journalctl -u witnessd"}}}}
+		return []Attention{{Text: n.Name + " has no backup that is new enough", Do: []health.Remedy{{Text: "its log says why:", On: n.Name, Run: "journalctl -u witnessd"}}}}
 	}
 	return nil
 }

@@ -10,17 +10,20 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // Access knows who asks. What they may do is for [witness.Authorize] alone.
 type Access interface {
 	// Identify returns who sends a request, by its headers and its connection
 	// only. It returns a *witness.Error if nobody can be recognised.
-	Identify(r *http.Request) (witness.Who, error)
+	Identify(r *http.Request) (access.Who, error)
 	// Admit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
-	Admit(who witness.Who, address, budget string) error
+	Admit(who access.Who, address, budget string) error
 	// Refused notes that somebody was refused something.
-	Refused(who witness.Who, address string, why witness.Permit)
+	Refused(who access.Who, address string, why access.Permit)
 	// BreakGlass uses up a break-glass code and returns the token of a short
 	// session. Without a quorum that is good for reading, on this witness alone.
 	BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
@@ -28,7 +31,7 @@ type Access interface {
 
 // caller is who sends a request, in its context.
 type caller struct {
-	who     witness.Who
+	who     access.Who
 	address string
 	op      operation // zero for a path that there is not
 }
@@ -50,11 +53,11 @@ func (a *API) identify(w http.ResponseWriter, r *http.Request) *http.Request {
 		a.refuse(w, err)
 		return nil
 	}
-	named := &witness.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
+	named := &entry.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
 	if !c.who.Open {
 		named.Principal = c.who.Name
 	}
-	ctx := witness.WithAttribution(r.Context(), named)
+	ctx := entry.WithAttribution(r.Context(), named)
 	return r.WithContext(context.WithValue(ctx, callerKey{}, c))
 }
 
@@ -74,7 +77,7 @@ func header(r *http.Request, name string) string {
 // refuse answers outside of the framework.
 func (a *API) refuse(w http.ResponseWriter, err error) {
 	e := a.fail(err, "")
-	if e.Code == witness.CodeUnknown {
+	if e.Code == entry.CodeUnknown {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -92,11 +95,11 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 	}
 	may := op.may
 	if op.probe {
-		may = witness.MayRead
+		may = access.MayRead
 	}
 	s := a.b.State()
-	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != witness.MayRead {
-		return witness.ErrNoQuorum
+	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != access.MayRead {
+		return entry.ErrNoQuorum
 	}
 	if callerOf(ctx).who.Open {
 		return a.stillOpen(ctx, may)
@@ -121,11 +124,11 @@ func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
 // lasting are the permissions for what would outlive their end: somebody who lost
 // them could make another admin at a witness that has not heard of it yet. So a
 // quorum is asked first. Orders are looked at again when they are applied.
-var lasting = []witness.Permission{witness.MayGiveAccess, witness.MayConfigure, witness.MayWitnesses}
+var lasting = []access.Permission{access.MayGiveAccess, access.MayConfigure, access.MayWitnesses}
 
-func (a *API) permit(ctx context.Context, s *witness.State, may witness.Permission, t witness.Target) error {
+func (a *API) permit(ctx context.Context, s *witness.State, may access.Permission, t access.Target) error {
 	c := callerOf(ctx)
-	p := witness.Authorize(s, c.who, may, t)
+	p := s.Authorize(c.who, may, t)
 	if p.OK {
 		return nil
 	}
@@ -145,7 +148,7 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 		sub := subject{cluster, host}
 		ok, asked := known[sub]
 		if !asked {
-			ok = witness.Authorize(s, who, witness.MayRead, witness.Target{Cluster: cluster, Host: host}).OK
+			ok = s.Authorize(who, access.MayRead, access.Target{Cluster: cluster, Host: host}).OK
 			known[sub] = ok
 		}
 		return ok
@@ -157,7 +160,7 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 func (a *API) over(ctx context.Context, s *witness.State) bool {
 	who := callerOf(ctx).who
 	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) ||
-		!witness.Authorize(s, who, witness.MayRead, witness.Target{Part: true}).OK
+		!s.Authorize(who, access.MayRead, access.Target{Part: true}).OK
 }
 
 // signature is how somebody stands below an order.
@@ -167,14 +170,14 @@ type signature struct{ by, principal, person string }
 // whose identity was checked. What decides is the principal; what the order itself says
 // can only add for whom a program works.
 func sign(ctx context.Context, by, reason string) signature {
-	who, named := callerOf(ctx).who, cmp.Or(witness.AttributionOf(ctx), &witness.Attribution{})
+	who, named := callerOf(ctx).who, cmp.Or(entry.AttributionOf(ctx), &entry.Attribution{})
 	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
 	switch {
 	case who.Open:
 		return signature{by: named.By}
 	case who.For != "":
 		named.By = who.For
-	case who.Kind == witness.Person, named.By == "" || named.By == who.Name:
+	case who.Kind == access.Person, named.By == "" || named.By == who.Name:
 		return signature{by: named.String(), principal: who.Name}
 	}
 	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By}
@@ -184,14 +187,14 @@ func sign(ctx context.Context, by, reason string) signature {
 // 2 the reason stands beside the name, or it would be lost.
 func (a *API) signed(ctx context.Context, by, reason string) string {
 	sig := sign(ctx, by, reason)
-	if named := witness.AttributionOf(ctx); a.b.State().Level < 2 && named != nil && named.Reason != "" {
+	if named := entry.AttributionOf(ctx); a.b.State().Level < 2 && named != nil && named.Reason != "" {
 		return sig.by + " (" + named.Reason + ")"
 	}
 	return sig.by
 }
 
 // request returns a request as this caller makes it.
-func (sig signature) request(r witness.Request) witness.Request {
+func (sig signature) request(r cluster.Request) cluster.Request {
 	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
 	return r
 }
@@ -212,12 +215,12 @@ func (a *API) admit(r *http.Request) (caller, error) {
 	_, pattern := a.mux.Handler(r)
 	op := a.routes[pattern]
 	decided := op.may != "" || op.open || op.probe
-	c := caller{who: witness.Who{Open: true}, address: r.RemoteAddr, op: op}
+	c := caller{who: access.Who{Open: true}, address: r.RemoteAddr, op: op}
 	switch {
 	case new(http.CrossOriginProtection).Check(r) != nil:
-		return c, a.forbid(c, witness.Permit{Rule: "http.cross-site-request", Text: "a browser sent this for a page of another site, and nothing was done: use witnessctl"})
+		return c, a.forbid(c, access.Permit{Rule: "http.cross-site-request", Text: "a browser sent this for a page of another site, and nothing was done: use witnessctl"})
 	case !decided && pattern != "/": // that one says that there is no such thing
-		return c, a.forbid(c, witness.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
+		return c, a.forbid(c, access.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
 	case a.opts.Access == nil:
 		return c, nil
 	}
@@ -239,20 +242,20 @@ func (a *API) admit(r *http.Request) (caller, error) {
 }
 
 // forbid counts a refusal, and returns it as an error.
-func (a *API) forbid(c caller, why witness.Permit) error {
+func (a *API) forbid(c caller, why access.Permit) error {
 	if a.opts.Access != nil {
 		a.opts.Access.Refused(c.who, c.address, why)
 	}
-	return &witness.Error{Code: witness.CodeForbidden, Rule: why.Rule, Msg: why.Text}
+	return &entry.Error{Code: entry.CodeForbidden, Rule: why.Rule, Msg: why.Text}
 }
 
 // stillOpen asks a quorum whether nobody is declared, before somebody without a name changes anything: this witness may have
 // been away when the first principal was. Without a quorum, what stays on this witness goes on, and propose refuses the rest.
-func (a *API) stillOpen(ctx context.Context, may witness.Permission) error {
-	if a.opts.Access == nil || may == witness.MayRead {
+func (a *API) stillOpen(ctx context.Context, may access.Permission) error {
+	if a.opts.Access == nil || may == access.MayRead {
 		return nil
 	}
-	awaitsLeader := may == witness.MayWitnesses || may == witness.MayGiveAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
+	awaitsLeader := may == access.MayWitnesses || may == access.MayGiveAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
 	_, err := a.read(ctx, awaitsLeader || a.b.Node().Quorum)
 	return err
 }

@@ -10,27 +10,31 @@ import (
 
 	"quorate/test/lab/memapi"
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 )
 
 // doorman knows whoever the header Who names, and remembers who was refused.
 type doorman struct{ refused []string }
 
-func (d *doorman) Identify(r *http.Request) (witness.Who, error) {
+func (d *doorman) Identify(r *http.Request) (access.Who, error) {
 	name := r.Header.Get("Who")
 	if name == "" {
-		return witness.Who{}, &witness.Error{Code: witness.CodeUnknown, Rule: "access.unknown", Msg: "who are you?"}
+		return access.Who{}, &entry.Error{Code: entry.CodeUnknown, Rule: "access.unknown", Msg: "who are you?"}
 	}
-	kind := witness.Person
+	kind := access.Person
 	if strings.HasPrefix(name, "bot") {
-		kind = witness.Program
+		kind = access.Program
 	}
-	return witness.Who{Name: name, Kind: kind, Open: name == "early"}, nil
+	return access.Who{Name: name, Kind: kind, Open: name == "early"}, nil
 }
 
-func (d *doorman) Admit(witness.Who, string, string) error { return nil }
+func (d *doorman) Admit(access.Who, string, string) error { return nil }
 
-func (d *doorman) Refused(who witness.Who, _ string, why witness.Permit) {
+func (d *doorman) Refused(who access.Who, _ string, why access.Permit) {
 	d.refused = append(d.refused, who.Name+" "+why.Rule)
 }
 
@@ -43,24 +47,24 @@ func guarded(t *testing.T) (*demo, *doorman) {
 	t.Helper()
 	d, door := newDemo(t), &doorman{}
 	d.serve(httpapi.Options{Access: door, Zone: func(string) (string, error) { return "", nil }})
-	d.apply(witness.LevelCmd{Level: witness.Level})
-	add := func(name, kind string, roles ...witness.Grant) {
-		d.apply(witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: kind, Roles: roles}, By: "test"})
+	d.apply(entry.LevelCmd{Level: entry.Level})
+	add := func(name, kind string, roles ...access.Grant) {
+		d.apply(access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind, Roles: roles}, By: "test"})
 	}
-	add("admin", witness.Person, witness.Grant{Role: "admin"})
+	add("admin", access.Person, access.Grant{Role: "admin"})
 	for _, role := range []string{"viewer", "operator", "approver", "fencer"} {
-		add(role, witness.Person, witness.Grant{Role: role})
+		add(role, access.Person, access.Grant{Role: role})
 	}
-	add("half", witness.Person, witness.Grant{Role: "viewer", Cluster: "nothing"})
-	add("bot", witness.Program, witness.Grant{Role: "fencer", Cluster: "demo"})
-	d.apply(witness.CloseCluster{Cluster: "demo", By: "test"})
+	add("half", access.Person, access.Grant{Role: "viewer", Cluster: "nothing"})
+	add("bot", access.Program, access.Grant{Role: "fencer", Cluster: "demo"})
+	d.apply(access.CloseCluster{Cluster: "demo", By: "test"})
 	return d, door
 }
 
 // Whoever asks is whose identity was checked, whatever the order says.
 func TestNobodySignsAsSomebodyElse(t *testing.T) {
 	d, _ := guarded(t)
-	order := func(who, body string) witness.Request {
+	order := func(who, body string) cluster.Request {
 		t.Helper()
 		return *want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
 	}
@@ -87,7 +91,7 @@ func TestStrangersBodyIsNotRead(t *testing.T) {
 // Lists leave out what their reader may not see.
 func TestListsAreCut(t *testing.T) {
 	d, _ := guarded(t)
-	d.apply(witness.Certificate{Serial: "1", Kind: "principal", Name: "fencer", Until: 1, Left: -1})
+	d.apply(member.Certificate{Serial: "1", Kind: "principal", Name: "fencer", Until: 1, Left: -1})
 	for _, path := range []string{"/v1/status", "/v1/clusters", "/v1/fences", "/v1/fences/history", "/v1/events", "/v1/qnetd"} {
 		_, raw := d.call("GET", path, "", "Who", "half")
 		for _, secret := range []string{"demo", "db1", "pg1", "fencer"} {
@@ -115,10 +119,10 @@ func TestClosedRoles(t *testing.T) {
 // The first principal comes with a token, and everybody else is out from then on.
 func TestFirstPrincipal(t *testing.T) {
 	d := newDemo(t)
-	d.apply(witness.LevelCmd{Level: witness.Level})
+	d.apply(entry.LevelCmd{Level: entry.Level})
 	got := want[httpapi.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}]}`)
 	p, _ := d.mem.State().PrincipalOfToken(got.Info.ID)
-	id, hash, ok := witness.ParseSecret(witness.TokenPrefix, got.Token)
+	id, hash, ok := access.ParseSecret(access.TokenPrefix, got.Token)
 	if p == nil || p.Name != "anna" || !ok || id != got.Info.ID || hash != p.Token(id).Hash {
 		t.Errorf("%+v", got)
 	}
@@ -153,9 +157,9 @@ func (s *slow) Barrier(context.Context) error {
 // An admin who was dropped finds no witness that still lets them make another one.
 func TestDroppedAdminAtASlowWitness(t *testing.T) {
 	d, door := guarded(t)
-	d.apply(witness.SetPrincipal{Principal: witness.Principal{Name: "eve", Kind: witness.Person, Roles: []witness.Grant{{Role: "admin"}}}, By: "test"})
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "eve", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}, By: "test"})
 	before := d.mem.State()
-	d.apply(witness.DropPrincipal{Name: "eve", By: "test"})
+	d.apply(access.DropPrincipal{Name: "eve", By: "test"})
 	for _, tc := range []struct{ method, path, body string }{
 		{"PUT", "/v1/access/principals/mallory", `{"kind":"person","roles":[{"role":"admin"}]}`},
 		{"PUT", "/v1/config", "sites: []"},
@@ -185,7 +189,7 @@ func TestHalfwayBeforeTheLogWasRead(t *testing.T) {
 		method, path, body string
 		replayed           error
 	}{
-		{"GET", "/v1/config", "", witness.ErrNoQuorum},
+		{"GET", "/v1/config", "", entry.ErrNoQuorum},
 		{"POST", "/v1/fences", `{"op":"off","host":"db3","by":"x","reason":"x"}`, nil},
 		{"PUT", "/v1/access/principals/eve", `{"kind":"person","roles":[{"role":"admin"}]}`, nil},
 	} {

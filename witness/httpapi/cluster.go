@@ -7,8 +7,12 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/report"
+	"quorate/witness/entry"
 	"quorate/witness/epoch"
+	"quorate/witness/health"
 )
 
 type clusterInput struct {
@@ -16,8 +20,8 @@ type clusterInput struct {
 	ReadInput
 }
 
-func (in *clusterInput) target(*witness.State) witness.Target {
-	return witness.Target{Cluster: in.Cluster}
+func (in *clusterInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
 }
 
 // ClusterList has the clusters that its reader may see.
@@ -35,20 +39,20 @@ type ClusterBody struct {
 // Explanation is why a cluster is as it is, and why nothing else happens.
 type Explanation struct {
 	Meta
-	Cluster  string            `json:"cluster"`
-	Sentence string            `json:"sentence" doc:"the outcome in one sentence"`
-	Decisive string            `json:"decisive" doc:"the rule that settled it"`
-	Findings []witness.Finding `json:"findings" doc:"all rules that were evaluated"`
-	Plan     *witness.Plan     `json:"plan,omitempty" doc:"what the leader decides from here"`
-	Missing  []string          `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
-	Do       []witness.Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
+	Cluster  string           `json:"cluster"`
+	Sentence string           `json:"sentence" doc:"the outcome in one sentence"`
+	Decisive string           `json:"decisive" doc:"the rule that settled it"`
+	Findings []health.Finding `json:"findings" doc:"all rules that were evaluated"`
+	Plan     *cluster.Plan    `json:"plan,omitempty" doc:"what the leader decides from here"`
+	Missing  []string         `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
+	Do       []health.Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
 }
 
 // History is what happened to a cluster.
 type History struct {
 	Meta
 	Cluster string          `json:"cluster"`
-	Now     witness.Time    `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
+	Now     entry.Time      `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
 	Runs    []report.Record `json:"runs" doc:"newest last; times of phases are nanoseconds, wall is Unix milliseconds; docs/durations.md has the meaning of each phase"`
 	Removed *Removed        `json:"removed,omitempty" doc:"it is declared no more"`
 }
@@ -62,9 +66,9 @@ type Removed struct {
 
 func noCluster(s *witness.State, name string) error {
 	if s.Retired(name) != nil {
-		return errorf(witness.CodeNotFound, "cluster %q is declared no more; `witnessctl cluster history %s` has its past", name, name)
+		return errorf(entry.CodeNotFound, "cluster %q is declared no more; `witnessctl cluster history %s` has its past", name, name)
 	}
-	return errorf(witness.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", name)
+	return errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", name)
 }
 
 // listClusters leaves out those that the caller may not see.
@@ -93,7 +97,7 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	v := a.view(s)
 	ver, way, h := witness.Judge(v, in.Cluster), witness.WayOut(v, in.Cluster), v.Health(in.Cluster)
 	if !h.Word.OK() {
-		way = witness.Way{Do: h.Do}
+		way = cluster.Way{Do: h.Do}
 	}
 	out := Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: ver.Findings, Missing: way.Missing, Do: way.Do}
 	if ver.Plan != nil {
@@ -139,8 +143,8 @@ type epochInput struct {
 	Nonce   string `query:"nonce" required:"true" minLength:"16" maxLength:"64" doc:"a new random text; it comes back in the token"`
 }
 
-func (in *epochInput) target(*witness.State) witness.Target {
-	return witness.Target{Cluster: in.Cluster}
+func (in *epochInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
 }
 
 // EpochBody is an epoch token with what it says.

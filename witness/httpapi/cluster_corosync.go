@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 )
@@ -88,7 +89,7 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (Qnet
 		if !sees(name, "") {
 			continue
 		}
-		n := len(witness.QuorumOf(c).Connected())
+		n := len(corosync.Of(c).Connected())
 		out.Clients += n
 		if n > 0 {
 			out.Active++
@@ -100,26 +101,26 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (Qnet
 	return out, nil
 }
 
-func qnetdCluster(v witness.View, c *witness.Cluster, contact float64) QnetdCluster {
-	q := witness.QuorumOf(c)
+func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) QnetdCluster {
+	q := corosync.Of(c)
 	out := QnetdCluster{
 		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.Run,
 		Epoch: c.Epoch, Holder: c.Holder, NotVoting: q.NotVoting, Text: witness.Judge(v, c.Name).Sentence, Nodes: []QnetdNode{},
 	}
-	if out.Phase == witness.PhaseIdle {
+	if out.Phase == corosync.PhaseIdle {
 		out.Phase = "idle"
 	}
 	nodes := q.Connected()
 	out.KeepActive = q.Algorithm == vote.FFSplit && len(nodes) > 0
-	slices.SortFunc(nodes, func(a, b *witness.QuorumNode) int { return int(int64(a.ID) - int64(b.ID)) })
+	slices.SortFunc(nodes, func(a, b *corosync.QuorumNode) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, n := range nodes {
 		e := n.Session
 		out.KeepActive = out.KeepActive && e.KeepActive
 		out.Nodes = append(out.Nodes, QnetdNode{
 			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr), Heartbeat: e.Heartbeat, Config: e.Config, ConfigVersion: e.ConfigVersion,
 			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.AtMembership.String(), Regular: e.Regular.String(),
-			TLS: e.TLS, Verified: e.Verified, Vote: e.Said.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now - e.Since), Quorate: n.Quorate,
-			Silent: witness.PeerLimit(e.Heartbeat).Seconds(), OwnerSilent: witness.SessionLimit(e.Heartbeat, 0).Seconds() + contact,
+			TLS: e.TLS, Verified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now - e.Since), Quorate: n.Quorate,
+			Silent: corosync.PeerLimit(e.Heartbeat).Seconds(), OwnerSilent: corosync.SessionLimit(e.Heartbeat, 0).Seconds() + contact,
 		})
 	}
 	return out

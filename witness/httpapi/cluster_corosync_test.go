@@ -5,7 +5,10 @@ import (
 	"testing"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -13,19 +16,19 @@ import (
 func TestQuorumDevice(t *testing.T) {
 	d := newDemo(t)
 	d.apply(witness.Configure{Config: witness.Config{
-		Hosts: []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []witness.ClusterSpec{{Name: "files", Kind: witness.KindCorosync, Qnetd: "labcluster", Members: []witness.MemberSpec{
+		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
+		Clusters: []cluster.ClusterSpec{{Name: "files", Kind: corosync.Name, Qnetd: "labcluster", Members: []cluster.MemberSpec{
 			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
 		}}},
 	}})
-	for i, op := range []witness.QnetdOp{
-		{Kind: witness.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Addr: "10.0.0.1:4000", TLS: true, Verified: true},
-		{Kind: witness.QnetdOption, KeepActive: true},
-		{Kind: witness.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
-		{Kind: witness.QnetdMembership, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 9}},
+	for i, op := range []corosync.QnetdOp{
+		{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Addr: "10.0.0.1:4000", TLS: true, Verified: true},
+		{Kind: corosync.QnetdOption, KeepActive: true},
+		{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
+		{Kind: corosync.QnetdMembership, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 9}},
 	} {
 		op.Cluster, op.Node, op.Conn, op.Op = "files", 1, 1, uint64(i)
-		d.apply(witness.QnetdCmd{Owner: "w2", Boot: 1, Ops: []witness.QnetdOp{op}})
+		d.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 	for _, name := range []string{"files", "labcluster"} {
 		b := call[httpapi.QnetdBody](d, "/v1/qnetd?cluster="+name)

@@ -8,16 +8,19 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 )
 
 // RequestBody is what somebody asked for, and how far it is.
 type RequestBody struct {
 	Meta
-	Request *witness.Request `json:"request"`
-	Action  *witness.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
+	Request *cluster.Request `json:"request"`
+	Action  *cluster.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
-	Preview *witness.Verdict `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
+	Preview *cluster.Verdict `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
 	Would   string           `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
 }
 
@@ -41,8 +44,8 @@ type switchoverInput struct {
 	Body    SwitchoverOrder
 }
 
-func (in *switchoverInput) target(*witness.State) witness.Target {
-	return witness.Target{Cluster: in.Cluster}
+func (in *switchoverInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
 }
 
 type requestInput struct {
@@ -51,14 +54,14 @@ type requestInput struct {
 	ReadInput
 }
 
-func (in *requestInput) target(s *witness.State) witness.Target {
+func (in *requestInput) target(s *witness.State) access.Target {
 	return ofOrder(s, strconv.FormatUint(in.ID, 10))
 }
 
 func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {
 	o := in.Body
-	return a.order(ctx, o.Wait, sign(ctx, o.By, o.Reason).request(witness.Request{
-		Kind: witness.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, Key: o.Key, Override: o.Override,
+	return a.order(ctx, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
+		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, Key: o.Key, Override: o.Override,
 	}))
 }
 
@@ -73,7 +76,7 @@ func (a *API) getRequest(ctx context.Context, in *requestInput) (RequestBody, er
 func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (RequestBody, error) {
 	d, err := time.ParseDuration(cmp.Or(wait, "0s"))
 	if err != nil || d < 0 || d > maxWait {
-		return RequestBody{}, errorf(witness.CodeInvalid, "wait: %q is not a time from 0s to %s", wait, maxWait)
+		return RequestBody{}, errorf(entry.CodeInvalid, "wait: %q is not a time from 0s to %s", wait, maxWait)
 	}
 	if d > 0 {
 		release, err := a.slot(ctx)
@@ -92,9 +95,9 @@ func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64,
 // order proposes a request and waits for its end if asked to. It answers 200
 // when the request is done and 202 while it goes on. One that is over without
 // success is an error: refused by a rule, or unproven.
-func (a *API) order(ctx context.Context, wait string, req witness.Request) (*requestOutput, error) {
+func (a *API) order(ctx context.Context, wait string, req cluster.Request) (*requestOutput, error) {
 	return a.outcome(a.waitFor(ctx, wait, func() (uint64, error) {
-		res, err := a.propose(ctx, witness.RequestCmd{Request: req})
+		res, err := a.propose(ctx, cluster.RequestCmd{Request: req})
 		return res.ID, err
 	}))
 }
@@ -107,22 +110,22 @@ func (a *API) outcome(body RequestBody, err error) (*requestOutput, error) {
 	}
 	out := &requestOutput{Status: http.StatusAccepted, Body: body}
 	switch r := body.Request; r.Status {
-	case witness.StatusDone:
+	case cluster.StatusDone:
 		out.Status = http.StatusOK
-	case witness.StatusRefused:
-		return nil, a.ended(r, &witness.Error{Code: witness.CodeRefused, Rule: r.Rule, Msg: r.Msg})
-	case witness.StatusFailed:
-		code := witness.CodeUnproven
-		if r.Kind == witness.RequestSwitchover {
-			code = witness.CodeConflict
+	case cluster.StatusRefused:
+		return nil, a.ended(r, &entry.Error{Code: entry.CodeRefused, Rule: r.Rule, Msg: r.Msg})
+	case cluster.StatusFailed:
+		code := entry.CodeUnproven
+		if r.Kind == cluster.RequestSwitchover {
+			code = entry.CodeConflict
 		}
-		return nil, a.ended(r, &witness.Error{Code: code, Msg: r.Msg})
+		return nil, a.ended(r, &entry.Error{Code: code, Msg: r.Msg})
 	}
 	return out, nil
 }
 
 // ended words the end of a request without success.
-func (a *API) ended(r *witness.Request, err error) error {
+func (a *API) ended(r *cluster.Request, err error) error {
 	out := a.fail(err, "")
 	out.Request, out.Explain = r.ID, a.explain(r)
 	return out
@@ -130,15 +133,15 @@ func (a *API) ended(r *witness.Request, err error) error {
 
 // explain returns the command that shows why a request ended without success,
 // or "".
-func (a *API) explain(r *witness.Request) string {
-	cluster := cmp.Or(r.Cluster, a.clusterOn(r.Host))
+func (a *API) explain(r *cluster.Request) string {
+	name := cmp.Or(r.Cluster, a.clusterOn(r.Host))
 	switch {
-	case r.Status == witness.StatusFailed && r.Kind == witness.RequestSwitchover:
-		return "witnessctl cluster history " + cluster + " --run last"
-	case r.Status == witness.StatusFailed:
+	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
+		return "witnessctl cluster history " + name + " --run last"
+	case r.Status == cluster.StatusFailed:
 		return "witnessctl fence status " + r.Host
-	case r.Status == witness.StatusRefused && cluster != "":
-		return "witnessctl cluster explain " + cluster
+	case r.Status == cluster.StatusRefused && name != "":
+		return "witnessctl cluster explain " + name
 	}
 	return ""
 }
@@ -149,20 +152,20 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (Request
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	var s *witness.State
-	var r *witness.Request
+	var r *cluster.Request
 	_ = a.until(ctx, func(now *witness.State) bool { // when the time is over, it is shown as it is
 		s, r = now, now.Request(id)
-		return r == nil || wait == 0 || !r.Open() || r.Status == witness.StatusApproval // for a person: that may take long
+		return r == nil || wait == 0 || !r.Open() || r.Status == cluster.StatusApproval // for a person: that may take long
 	})
 	if r == nil {
-		return RequestBody{}, errorf(witness.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
+		return RequestBody{}, errorf(entry.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
 	}
 	return RequestBody{Meta: a.meta(s), Request: toAgreeTo(*r), Action: s.Action(r.Action), Explain: a.explain(r)}, nil
 }
 
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The
 // state and the events have it as it came.
-func toAgreeTo(r witness.Request) *witness.Request {
+func toAgreeTo(r cluster.Request) *cluster.Request {
 	r.By, r.For, r.Reason = escape.Line(r.By), escape.Line(r.For), escape.Line(r.Reason)
 	return &r
 }
@@ -179,7 +182,7 @@ type approvalInput struct {
 	Body ApprovalOrder
 }
 
-func (in *approvalInput) target(s *witness.State) witness.Target {
+func (in *approvalInput) target(s *witness.State) access.Target {
 	return ofOrder(s, strconv.FormatUint(in.ID, 10))
 }
 
@@ -196,30 +199,30 @@ func (a *API) deny(ctx context.Context, in *approvalInput) (*requestOutput, erro
 func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (RequestBody, error) {
 	return a.waitFor(ctx, in.Body.Wait, func() (uint64, error) {
 		sig := sign(ctx, in.Body.By, in.Body.Reason)
-		_, err := a.propose(ctx, witness.Approve{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny, Principal: sig.principal, For: sig.person})
+		_, err := a.propose(ctx, cluster.Approve{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny, Principal: sig.principal, For: sig.person})
 		return in.ID, err
 	})
 }
 
 // ofOrder returns what a request or an action is about: everything if there is
 // none, which only somebody who may see everything is told.
-func ofOrder(s *witness.State, id string) witness.Target {
+func ofOrder(s *witness.State, id string) access.Target {
 	r, act := find(s, id)
 	switch {
 	case r != nil && r.Host != "":
-		return witness.Target{Order: id, Host: r.Host}
+		return access.Target{Order: id, Host: r.Host}
 	case r != nil:
-		return witness.Target{Order: id, Cluster: r.Cluster}
+		return access.Target{Order: id, Cluster: r.Cluster}
 	case act != nil && act.Host != "":
-		return witness.Target{Order: id, Host: act.Host}
+		return access.Target{Order: id, Host: act.Host}
 	case act != nil:
-		return witness.Target{Order: id, Cluster: act.Cluster}
+		return access.Target{Order: id, Cluster: act.Cluster}
 	}
-	return witness.Target{Order: id}
+	return access.Target{Order: id}
 }
 
 // find returns what an id stands for: an action, or a request and its action.
-func find(s *witness.State, id string) (*witness.Request, *witness.Action) {
+func find(s *witness.State, id string) (*cluster.Request, *cluster.Action) {
 	if act := s.Action(id); act != nil {
 		return s.Request(act.Request), act
 	}

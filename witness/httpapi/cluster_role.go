@@ -7,6 +7,10 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // RoleInput asks who has a role.
@@ -18,8 +22,8 @@ type RoleInput struct {
 	MaxAge  string `query:"max_age" doc:"answer 503 when the state may be older, such as 30s; without it the cluster's max_stale holds"`
 }
 
-func (in *RoleInput) target(*witness.State) witness.Target {
-	return witness.Target{Cluster: in.Cluster}
+func (in *RoleInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
 }
 
 type roleMemberInput struct {
@@ -38,7 +42,7 @@ type RoleAnswer struct {
 	Epoch   uint64   `json:"epoch"`
 	Text    string   `json:"text" doc:"why"`
 
-	Health witness.Health `json:"health" doc:"of the cluster"`
+	Health health.Health `json:"health" doc:"of the cluster"`
 }
 
 type roleOutput struct {
@@ -65,18 +69,18 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	s := a.b.State()
 	c := s.Cluster(in.Cluster)
 	if c == nil {
-		return nil, errorf(witness.CodeNotFound, "there is no cluster %q", in.Cluster)
+		return nil, errorf(entry.CodeNotFound, "there is no cluster %q", in.Cluster)
 	}
 	limit := time.Duration(c.Spec.MaxStale)
 	if in.MaxAge != "" {
 		var err error
 		if limit, err = time.ParseDuration(in.MaxAge); err != nil {
-			return nil, errorf(witness.CodeInvalid, "max_age: %q is not a duration: write a number with a unit, such as 30s", in.MaxAge)
+			return nil, errorf(entry.CodeInvalid, "max_age: %q is not a duration: write a number with a unit, such as 30s", in.MaxAge)
 		}
 	}
 	out := RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
 	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
-		out.Health = witness.Health{Word: out.Health.Word, Cluster: c.Name, Why: "`witnessctl cluster explain " + c.Name + "` says why"}
+		out.Health = health.Health{Word: out.Health.Word, Cluster: c.Name, Why: "`witnessctl cluster explain " + c.Name + "` says why"}
 	}
 	has := hasRole(s, c, in, &out.Health)
 	for _, m := range members(s, c) {
@@ -99,10 +103,10 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 
 // hasRole says of each member whether it has the role that is asked for: for a Patroni
 // cluster what Patroni's REST API answers, as far as the witnesses do not know better.
-func hasRole(s *witness.State, c *witness.Cluster, in *RoleInput, h *witness.Health) func(m *MemberView) bool {
+func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health) func(m *MemberView) bool {
 	near := func(m *MemberView) bool { return in.Lag == 0 || m.Lag != nil && *m.Lag <= in.Lag }
 	if !c.Leased() {
-		lost := h.Word == witness.Failover || h.Word == witness.Down
+		lost := h.Word == health.Failover || h.Word == health.Down
 		return func(m *MemberView) bool {
 			return m.Role == in.Role && !m.Fenced && (in.Role == RolePrimary && !lost || in.Role == RoleReplica && m.Ready && near(m))
 		}
@@ -110,13 +114,13 @@ func hasRole(s *witness.State, c *witness.Cluster, in *RoleInput, h *witness.Hea
 	leads, answers := s.Leads(c), s.Answers(c, in.Role)
 	return func(m *MemberView) bool {
 		if m.Name == leads {
-			return h.Word != witness.Failover && answers(m.Name)
+			return h.Word != health.Failover && answers(m.Name)
 		}
 		return answers(m.Name) && near(m)
 	}
 }
 
-func roleText(c *witness.Cluster, in *RoleInput, out *RoleAnswer) string {
+func roleText(c *cluster.Cluster, in *RoleInput, out *RoleAnswer) string {
 	switch {
 	case out.Yes && in.Member != "":
 		return fmt.Sprintf("%s is %s of %s", in.Member, in.Role, c.Name)

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/health"
 )
 
 // The states of a cluster.
@@ -29,25 +31,25 @@ const (
 
 // ClusterView is a cluster as the API shows it.
 type ClusterView struct {
-	Name         string              `json:"name"`
-	Kind         string              `json:"kind"`
-	Health       witness.Health      `json:"health" doc:"how protected it is now: the word that everything shows"`
-	State        string              `json:"state" enum:"ok,guarded,held,vacant" doc:"for clients of version 0.1; health says more"`
-	Text         string              `json:"text" doc:"as health.why"`
-	Epoch        uint64              `json:"epoch" doc:"rises with every grant; the fencing token"`
-	Holder       string              `json:"holder,omitempty" doc:"member that holds the leader key"`
-	HolderHost   string              `json:"holder_host,omitempty"`
-	HeldFor      float64             `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
-	Last         string              `json:"last,omitempty" doc:"the holder before, while vacant"`
-	Protection   string              `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" doc:"for clients of version 0.1; health says more"`
-	Zone         string              `json:"zone,omitempty"`
-	Members      []MemberView        `json:"members"`
-	PendingFence *witness.Guard      `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
-	Guard        *witness.Guard      `json:"guard,omitempty" doc:"as pending_fence, for clients of version 0.1"`
-	Release      *witness.Release    `json:"release,omitempty" doc:"how the last epoch ended"`
-	Run          *witness.Run        `json:"run,omitempty" doc:"the failover or switchover under way"`
-	Prepared     *Preparation        `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
-	Policy       witness.ClusterSpec `json:"policy" doc:"as declared; empty fields have their defaults"`
+	Name         string                `json:"name"`
+	Kind         string                `json:"kind"`
+	Health       health.Health         `json:"health" doc:"how protected it is now: the word that everything shows"`
+	State        string                `json:"state" enum:"ok,guarded,held,vacant" doc:"for clients of version 0.1; health says more"`
+	Text         string                `json:"text" doc:"as health.why"`
+	Epoch        uint64                `json:"epoch" doc:"rises with every grant; the fencing token"`
+	Holder       string                `json:"holder,omitempty" doc:"member that holds the leader key"`
+	HolderHost   string                `json:"holder_host,omitempty"`
+	HeldFor      float64               `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
+	Last         string                `json:"last,omitempty" doc:"the holder before, while vacant"`
+	Protection   string                `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" doc:"for clients of version 0.1; health says more"`
+	Zone         string                `json:"zone,omitempty"`
+	Members      []MemberView          `json:"members"`
+	PendingFence *cluster.PendingFence `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
+	Guard        *cluster.PendingFence `json:"guard,omitempty" doc:"as pending_fence, for clients of version 0.1"`
+	Release      *cluster.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
+	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
+	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
+	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
 }
 
 // The roles of a member.
@@ -72,13 +74,13 @@ type MemberView struct {
 }
 
 // clusterState words a health as version 0.1 did.
-func clusterState(c *witness.Cluster, h witness.Health) string {
+func clusterState(c *cluster.Cluster, h health.Health) string {
 	switch {
 	case c.Holder == "":
 		return StateVacant
-	case h.Word == witness.Down:
+	case h.Word == health.Down:
 		return StateHeld
-	case h.Word == witness.Failover:
+	case h.Word == health.Failover:
 		return StateGuarded
 	}
 	return StateOK
@@ -86,25 +88,25 @@ func clusterState(c *witness.Cluster, h witness.Health) string {
 
 // protections words the cause of a health as version 0.1 did; others are none.
 var protections = map[string]string{
-	witness.CauseReady:       ProtectionFull,
-	witness.CauseSwitchover:  ProtectionFull,
-	witness.CauseUnchecked:   ProtectionFull,
-	witness.CauseUnfenced:    ProtectionUnfenced,
-	witness.CausePaused:      ProtectionPaused,
-	witness.CauseNoDevice:    ProtectionNoDevice,
-	witness.CauseNoPath:      ProtectionNoPath,
-	witness.CauseWrongDevice: ProtectionNoPath,
-	witness.CauseFenceLimit:  ProtectionNoPath,
-	witness.CauseNoCandidate: ProtectionNoCandidate,
-	witness.CauseNoVote:      ProtectionNoCandidate,
+	health.CauseReady:       ProtectionFull,
+	health.CauseSwitchover:  ProtectionFull,
+	health.CauseUnchecked:   ProtectionFull,
+	health.CauseUnfenced:    ProtectionUnfenced,
+	health.CausePaused:      ProtectionPaused,
+	health.CauseNoDevice:    ProtectionNoDevice,
+	health.CauseNoPath:      ProtectionNoPath,
+	health.CauseWrongDevice: ProtectionNoPath,
+	health.CauseFenceLimit:  ProtectionNoPath,
+	health.CauseNoCandidate: ProtectionNoCandidate,
+	health.CauseNoVote:      ProtectionNoCandidate,
 }
 
-func viewCluster(v witness.View, c *witness.Cluster) ClusterView {
+func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	s, h := v.State, v.Health(c.Name)
 	out := ClusterView{
 		Name: c.Name, Kind: c.Spec.Kind, Health: h, State: clusterState(c, h), Text: h.Why, Epoch: c.Epoch,
 		Holder: c.Holder, HolderHost: c.HolderHost, Last: c.Last, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: c.Guard, Guard: c.Guard, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
+		PendingFence: c.PendingFence, Guard: c.PendingFence, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
 	}
 	if c.Holder != "" {
 		out.HeldFor = seconds(s.Now - c.HolderSince)
@@ -115,7 +117,7 @@ func viewCluster(v witness.View, c *witness.Cluster) ClusterView {
 
 // members returns all members by name: those that are declared and those that
 // report.
-func members(s *witness.State, c *witness.Cluster) []MemberView {
+func members(s *witness.State, c *cluster.Cluster) []MemberView {
 	if !c.Leased() {
 		return votingMembers(s, c)
 	}
@@ -151,11 +153,11 @@ func members(s *witness.State, c *witness.Cluster) []MemberView {
 }
 
 // unfit says why a member could not serve or take over, or "".
-func unfit(s *witness.State, c *witness.Cluster, m *witness.Member) string {
+func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	if m.Name != c.Holder {
-		return witness.Unfit(s, c, m)
+		return s.Unfit(c, m)
 	}
-	if c.Guard != nil {
+	if c.PendingFence != nil {
 		return "its lease is dead"
 	}
 	switch { // what keeps others from taking over does not matter for it
@@ -170,7 +172,7 @@ func unfit(s *witness.State, c *witness.Cluster, m *witness.Member) string {
 }
 
 // votingMembers is members for a cluster that several of them hold together.
-func votingMembers(s *witness.State, c *witness.Cluster) []MemberView {
+func votingMembers(s *witness.State, c *cluster.Cluster) []MemberView {
 	out := make([]MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
 		link := c.Kind().Link(c, spec.Name)

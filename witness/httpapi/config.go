@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/host"
 	"quorate/witness/manifest"
 )
 
@@ -22,7 +24,7 @@ type Applied struct {
 	Applied bool              `json:"applied" doc:"false for a dry run, and when nothing changes"`
 	Version uint64            `json:"version" doc:"of the configuration that holds now"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []witness.Loss    `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
+	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
 }
 
 // Checked is the judgement of a configuration.
@@ -31,7 +33,7 @@ type Checked struct {
 	Valid   bool              `json:"valid"`
 	Faults  manifest.Faults   `json:"faults"`
 	Changes []manifest.Change `json:"changes" doc:"against the configuration that holds"`
-	Losses  []witness.Loss    `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
+	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
 
 	Warnings manifest.Faults `json:"warnings" doc:"of a valid one: what a single failure would take from fencing, as far as declared, and DNS records that lead nowhere"`
 }
@@ -90,7 +92,7 @@ func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (Applied,
 
 func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) {
 	s, d := a.b.State(), in.declared()
-	out := Checked{Meta: a.meta(s), Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []witness.Loss{}, Warnings: manifest.Faults{}}
+	out := Checked{Meta: a.meta(s), Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: manifest.Faults{}}
 	load, beside := d.Over, s.Config
 	if in.Whole {
 		load, beside = d.Check, &witness.Config{}
@@ -102,7 +104,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	}
 	// Unsealed, every secret looks like another one: a reader must not find out
 	// by this way which one is right. Nor must they make a witness talk to what they name.
-	open, may := cfg, witness.Authorize(s, callerOf(ctx).who, witness.MayConfigure, witness.Target{}).OK
+	open, may := cfg, s.Authorize(callerOf(ctx).who, access.MayConfigure, access.Target{}).OK
 	if may {
 		if sealed, err := a.seal(ctx, cfg); err == nil {
 			cfg = sealed
@@ -121,7 +123,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
 	out.Losses = append(out.Losses, s.Losses(cfg)...)
-	find := []func(*witness.Config) []witness.Fault{(*witness.Config).Warnings}
+	find := []func(*witness.Config) []host.Fault{(*witness.Config).Warnings}
 	if a.opts.ZoneWarnings != nil {
 		find = append(find, a.opts.ZoneWarnings)
 	}
@@ -139,11 +141,11 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 	found := a.opts.DeclaredDevices(ctx, cfg, names)
 	node := a.b.Node().Name
 	tell := func(texts func(DeviceTest) []string) manifest.Faults {
-		return d.Warnings(beside, func(view *witness.Config) (out []witness.Fault) {
+		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i := range view.Devices {
 				name := view.Devices[i].Name
 				for _, text := range texts(found[name]) {
-					out = append(out, witness.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent: "))})
+					out = append(out, host.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent: "))})
 				}
 			}
 			return out

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
+	"quorate/witness/host"
 	"quorate/witness/manifest"
 )
 
@@ -25,10 +27,10 @@ type editor func(current *witness.Config, checks manifest.Checks) (*witness.Conf
 // change makes another configuration of the one that holds. What was merged with it, and compared to
 // it, is the base of the entry; if another one holds by then the change is made to that.
 func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (Applied, error) {
-	var meant *[]witness.Loss
+	var meant *[]host.Loss
 	for try := 1; ; try++ {
 		out, err := a.changeOnce(ctx, in, &meant, edit)
-		if witness.ErrorCode(err) != witness.CodeConflict || in.Base != 0 || try == changeTries {
+		if entry.ErrorCode(err) != entry.CodeConflict || in.Base != 0 || try == changeTries {
 			return out, err
 		}
 		if _, err := a.read(ctx, true); err != nil { // the state with the change of the other one
@@ -39,15 +41,15 @@ func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (Applied
 
 // changeOnce makes a change of the configuration that holds now. Names that were given confirm what is
 // lost at the first try, or at the version in Base, and not what somebody else has added since.
-func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness.Loss, edit editor) (Applied, error) {
+func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (Applied, error) {
 	s := a.b.State()
 	cfg, faults := edit(s.Config, a.opts.Checks)
 	if cfg == nil {
-		return Applied{}, &Error{Meta: a.meta(s), Code: witness.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
+		return Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
 	}
 	stale := in.Base != 0 && in.Base != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
-		return Applied{}, errorf(witness.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, in.Base)
+		return Applied{}, errorf(entry.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, in.Base)
 	}
 	cfg, err := a.seal(ctx, cfg)
 	if err != nil {
@@ -69,7 +71,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness
 	if stale || !sameLosses(**meant, out.Losses) {
 		return Applied{}, unconfirmed(&out, "the configuration has changed since this was confirmed, so nothing is applied", nil)
 	}
-	if names := witness.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
+	if names := host.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return Applied{}, unconfirmed(&out, "nothing is applied: it takes something from what runs now, so each name has to be confirmed", names)
 	}
 	cmd := witness.Configure{Config: *cfg, Base: s.ConfigVersion, By: a.signed(ctx, in.By, "")}
@@ -85,15 +87,15 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]witness
 }
 
 // sameLosses says whether two plans take the same from the same.
-func sameLosses(a, b []witness.Loss) bool {
-	return slices.EqualFunc(a, b, func(x, y witness.Loss) bool { return x.Kind == y.Kind && x.Name == y.Name && x.What == y.What })
+func sameLosses(a, b []host.Loss) bool {
+	return slices.EqualFunc(a, b, func(x, y host.Loss) bool { return x.Kind == y.Kind && x.Name == y.Name && x.What == y.What })
 }
 
 // unconfirmed refuses a configuration, says what it would take from whom now, and how just that is
 // confirmed. Without names it means all of them.
 func unconfirmed(plan *Applied, why string, names []string) error {
 	if len(names) == 0 {
-		names = witness.Unconfirmed(plan.Losses, nil)
+		names = host.Unconfirmed(plan.Losses, nil)
 	}
 	text := []string{why + ": " + cmp.Or(strings.Join(names, ", "), "nobody loses anything by it now")}
 	for _, l := range plan.Losses {
@@ -105,7 +107,7 @@ func unconfirmed(plan *Applied, why string, names []string) error {
 	for i := range text {
 		text[i] = escape.Line(text[i])
 	}
-	return &Error{Meta: plan.Meta, Code: witness.CodeRefused, Rule: witness.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
+	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: witness.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
 }
 
 // OutcomeTime is how long a witness tries to learn what became of an entry of a configuration.
@@ -126,7 +128,7 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 		if !patient {
 			res, err = a.propose(ctx, cmd)
 		} else if res, err = a.insist(ctx, cmd); unanswered(err) && i < len(entries)-1 {
-			err = errorf(witness.CodeNoQuorum, "the witnesses lost their majority while the configuration was on its way, so nothing is applied: apply again when they have one")
+			err = errorf(entry.CodeNoQuorum, "the witnesses lost their majority while the configuration was on its way, so nothing is applied: apply again when they have one")
 		}
 		if err != nil {
 			return 0, err
@@ -137,7 +139,7 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 
 // insist proposes a command that counts once until the log has answered. A slow log, or another
 // leader, is no reason to leave somebody in doubt; only a majority that stays away is.
-func (a *API) insist(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (a *API) insist(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, OutcomeTime)
 	defer cancel()
 	for {
@@ -153,11 +155,11 @@ func (a *API) insist(ctx context.Context, cmd witness.Command) (witness.Result, 
 		case <-ctx.Done():
 		}
 		if n := a.b.Node(); ctx.Err() != nil || n.Lost() > outcomeAlone {
-			return res, errorf(witness.CodeNoQuorum, "no majority of the witnesses answered in time, so the configuration may or may not be applied: apply again when they have one, which does no harm")
+			return res, errorf(entry.CodeNoQuorum, "no majority of the witnesses answered in time, so the configuration may or may not be applied: apply again when they have one, which does no harm")
 		}
 	}
 }
 
 func unanswered(err error) bool {
-	return err != nil && (witness.ErrorCode(err) == witness.CodeNoQuorum || errors.Is(err, context.DeadlineExceeded))
+	return err != nil && (entry.ErrorCode(err) == entry.CodeNoQuorum || errors.Is(err, context.DeadlineExceeded))
 }

@@ -15,6 +15,9 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 	"quorate/witness/zone/view"
@@ -63,7 +66,7 @@ type faster struct {
 	first func()
 }
 
-func (f *faster) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
+func (f *faster) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
 	if first := f.first; first != nil {
 		f.first = nil
 		first()
@@ -84,7 +87,7 @@ func TestTheWordIsForThePlanThatWasShown(t *testing.T) {
 	shown := d.mem.State().ConfigVersion
 	f.first = func() { // the names of the cluster end: it has less to lose
 		cfg := *d.mem.State().Config
-		cfg.Clusters = append([]witness.ClusterSpec(nil), cfg.Clusters...)
+		cfg.Clusters = append([]cluster.ClusterSpec(nil), cfg.Clusters...)
 		for i := range cfg.Clusters {
 			cfg.Clusters[i].Zone = ""
 		}
@@ -123,7 +126,7 @@ func answered(t testing.TB, api *httpapi.API, status int, method, path, body str
 
 func emptyMemory() *memapi.Backend {
 	m := memapi.New(httpapi.NodeInfo{Name: "w1", Quorum: true})
-	_, _ = m.Propose(context.Background(), witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	_, _ = m.Propose(context.Background(), entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	return m
 }
 
@@ -133,14 +136,14 @@ type lossy struct {
 	calls int
 }
 
-func (l *lossy) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
+func (l *lossy) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
 	switch l.calls++; l.calls % 3 {
 	case 0:
 		return l.Backend.Propose(ctx, c)
 	case 2:
 		_, _ = l.Backend.Propose(ctx, c)
 	}
-	return witness.Result{}, witness.ErrNoQuorum
+	return witness.Result{}, entry.ErrNoQuorum
 }
 
 func TestTheAnswerKnowsTheOutcome(t *testing.T) {
@@ -190,12 +193,12 @@ type sealer struct{ httpapi.Secrets }
 
 func (sealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
 	out := *cfg
-	out.Devices = append([]witness.Device(nil), cfg.Devices...)
+	out.Devices = append([]host.Device(nil), cfg.Devices...)
 	for i := range out.Devices {
 		out.Devices[i].Settings = maps.Clone(out.Devices[i].Settings)
 		for k, v := range out.Devices[i].Settings {
-			if witness.SecretSetting(k) {
-				out.Devices[i].Settings[k] = witness.SealedPrefix + "1:" + strings.ToUpper(v)
+			if entry.SecretSetting(k) {
+				out.Devices[i].Settings[k] = entry.SealedPrefix + "1:" + strings.ToUpper(v)
 			}
 		}
 	}

@@ -15,6 +15,9 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -38,11 +41,11 @@ func newDemo(t *testing.T) *demo {
 	d.mem.Declare(t, "testdata/demo.yaml")
 	d.mem.StartDemo(t, 50000, 100)
 	d.serve(httpapi.Options{
-		Checks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []witness.Fault) {
+		Checks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.Fault) {
 			for i, dev := range cfg.Devices {
 				for _, key := range []string{"colour", "weight"} {
 					if _, ok := dev.Settings[key]; ok {
-						faults = append(faults, witness.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s: no such setting", dev.Name, key)})
+						faults = append(faults, host.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s: no such setting", dev.Name, key)})
 					}
 				}
 			}
@@ -64,23 +67,23 @@ func (d *demo) serve(o httpapi.Options) {
 	d.api = httpapi.New(o)
 }
 
-func (d *demo) apply(cmds ...witness.Command) {
+func (d *demo) apply(cmds ...entry.Command) {
 	d.t.Helper()
 	d.mem.Must(d.t, cmds...)
 }
 
 // settle lets the leader work; every fence ends as told.
-func (d *demo) settle(outcome witness.Outcome, grade witness.Grade, reason string) {
-	d.mem.Settle(d.t, func(act *witness.Action) witness.Finished {
+func (d *demo) settle(outcome cluster.Outcome, grade host.Grade, reason string) {
+	d.mem.Settle(d.t, func(act *cluster.Action) cluster.Finished {
 		d.mem.Advance(1500 * time.Millisecond)
-		return witness.Finished{Action: act.ID, Executor: "w1", Outcome: outcome, Grade: grade, Reason: reason}
+		return cluster.Finished{Action: act.ID, Executor: "w1", Outcome: outcome, Grade: grade, Reason: reason}
 	})
 }
 
 // loseHolder lets the lease of pg1 expire.
 func (d *demo) loseHolder() {
 	d.t.Helper()
-	d.apply(witness.LeaseExpire{IDs: []int64{1}, Term: 3})
+	d.apply(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
 }
 
 // call sends a request and returns the answer with its body. header has names and values in turn.

@@ -11,39 +11,41 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
+	"quorate/witness/host"
 	"quorate/witness/manifest"
 )
 
 // status is the one table from the code of an error to the status of HTTP.
-var status = map[witness.Code]int{
-	witness.CodeInvalid:   http.StatusBadRequest,
-	witness.CodeKV:        http.StatusBadRequest,
-	witness.CodeNotFound:  http.StatusNotFound,
-	witness.CodeConflict:  http.StatusConflict,
-	witness.CodeRefused:   http.StatusUnprocessableEntity, // 403 is for who asks, not for what
-	witness.CodeForbidden: http.StatusForbidden,
-	witness.CodeUnknown:   http.StatusUnauthorized,
-	witness.CodeGuarded:   http.StatusLocked,
-	witness.CodeExhausted: http.StatusTooManyRequests,
-	witness.CodeInternal:  http.StatusInternalServerError,
-	witness.CodeUnproven:  http.StatusBadGateway, // the device behind us gave no proof
-	witness.CodeNoQuorum:  http.StatusServiceUnavailable,
+var status = map[entry.Code]int{
+	entry.CodeInvalid:   http.StatusBadRequest,
+	entry.CodeKV:        http.StatusBadRequest,
+	entry.CodeNotFound:  http.StatusNotFound,
+	entry.CodeConflict:  http.StatusConflict,
+	entry.CodeRefused:   http.StatusUnprocessableEntity, // 403 is for who asks, not for what
+	entry.CodeForbidden: http.StatusForbidden,
+	entry.CodeUnknown:   http.StatusUnauthorized,
+	entry.CodeGuarded:   http.StatusLocked,
+	entry.CodeExhausted: http.StatusTooManyRequests,
+	entry.CodeInternal:  http.StatusInternalServerError,
+	entry.CodeUnproven:  http.StatusBadGateway, // the device behind us gave no proof
+	entry.CodeNoQuorum:  http.StatusServiceUnavailable,
 }
 
 // Status returns the HTTP status for a code; 500 for one that it does not know.
-func Status(c witness.Code) int { return cmp.Or(status[c], http.StatusInternalServerError) }
+func Status(c entry.Code) int { return cmp.Or(status[c], http.StatusInternalServerError) }
 
 // Error is the body of every answer that is not a success.
 type Error struct {
 	Meta
-	Code    witness.Code    `json:"code" doc:"kind of failure; the HTTP status follows from it" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,no-quorum"`
+	Code    entry.Code      `json:"code" doc:"kind of failure; the HTTP status follows from it" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,no-quorum"`
 	Rule    string          `json:"rule,omitempty" doc:"id of the rule that refused; a request may override it by name"`
 	Message string          `json:"message" doc:"what happened, what it means, what to do next"`
 	Explain string          `json:"explain,omitempty" doc:"command that shows the whole reason"`
 	Request uint64          `json:"request,omitempty" doc:"id of the request that ended so"`
 	Faults  manifest.Faults `json:"faults,omitempty" doc:"all faults of a configuration"`
-	Losses  []witness.Loss  `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
+	Losses  []host.Loss     `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
 }
 
 // Error returns the message.
@@ -60,25 +62,25 @@ func (e *Error) GetStatus() int { return Status(e.Code) }
 // fail turns any error into the body that answers it. subject is the cluster
 // that it is about, or "".
 func (a *API) fail(err error, subject string) *Error {
-	out := &Error{Meta: a.meta(a.b.State()), Code: witness.ErrorCode(err), Message: err.Error()}
+	out := &Error{Meta: a.meta(a.b.State()), Code: entry.ErrorCode(err), Message: err.Error()}
 	var own *Error
-	var domain *witness.Error
+	var domain *entry.Error
 	switch {
 	case errors.As(err, &own):
 		return own
 	case errors.As(err, &domain):
 		out.Rule, out.Message = domain.Rule, domain.Msg
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		out.Code = witness.CodeNoQuorum
+		out.Code = entry.CodeNoQuorum
 		out.Message = "no majority of the witnesses answered in time; what was asked may or may not be done: look before asking again, or ask again with the same key"
 	default:
 		a.log.Error("request failed", "err", err)
 		out.Message = "this witness failed at the request; its log says why"
 	}
 	switch out.Code {
-	case witness.CodeNoQuorum:
+	case entry.CodeNoQuorum:
 		out.Explain = "witnessctl status"
-	case witness.CodeRefused, witness.CodeUnproven, witness.CodeGuarded, witness.CodeConflict:
+	case entry.CodeRefused, entry.CodeUnproven, entry.CodeGuarded, entry.CodeConflict:
 		if subject != "" {
 			out.Explain = "witnessctl cluster explain " + subject
 		}
@@ -86,8 +88,8 @@ func (a *API) fail(err error, subject string) *Error {
 	return out
 }
 
-func errorf(code witness.Code, format string, args ...any) error {
-	return &witness.Error{Code: code, Msg: fmt.Sprintf(format, args...)}
+func errorf(code entry.Code, format string, args ...any) error {
+	return &entry.Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
 // humaContext is huma.Context under a name that leaves its method Context alone.
@@ -130,9 +132,9 @@ func (a *API) ownErrors(ctx huma.Context, _ string, v any) (any, error) {
 	if c, ok := ctx.(*plainContext); ok {
 		c.invalid = true
 	}
-	out := &Error{Meta: a.meta(a.b.State()), Code: witness.CodeInvalid, Message: model.Detail}
+	out := &Error{Meta: a.meta(a.b.State()), Code: entry.CodeInvalid, Message: model.Detail}
 	if model.Status >= 500 {
-		out.Code = witness.CodeInternal
+		out.Code = entry.CodeInternal
 	}
 	var details []string
 	for _, d := range model.Errors {

@@ -12,14 +12,15 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // EventsBody is a part of the history.
 type EventsBody struct {
 	Meta
-	Last   uint64           `json:"last" doc:"sequence number of the newest event"`
-	Gap    bool             `json:"gap" doc:"events after since are no longer kept"`
-	Events []*witness.Event `json:"events" doc:"oldest first"`
+	Last   uint64         `json:"last" doc:"sequence number of the newest event"`
+	Gap    bool           `json:"gap" doc:"events after since are no longer kept"`
+	Events []*entry.Event `json:"events" doc:"oldest first"`
 }
 
 type eventsInput struct {
@@ -41,7 +42,7 @@ const heartbeat = 15 * time.Second
 func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (EventsBody, error) {
 	sees := a.sees(ctx, s)
 	from, gap := start(s, in.Since)
-	out := EventsBody{Last: s.LastEvent(), Gap: gap, Events: []*witness.Event{}}
+	out := EventsBody{Last: s.LastEvent(), Gap: gap, Events: []*entry.Event{}}
 	for _, ev := range s.Events(from) {
 		if len(out.Events) == in.Limit {
 			break
@@ -90,7 +91,7 @@ func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamRes
 	if in.LastID != "" {
 		var err error
 		if since, err = strconv.ParseInt(in.LastID, 10, 64); err != nil || since < 0 {
-			return nil, errorf(witness.CodeInvalid, "Last-Event-ID: %q is not a sequence number", in.LastID)
+			return nil, errorf(entry.CodeInvalid, "Last-Event-ID: %q is not a sequence number", in.LastID)
 		}
 	}
 	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) {
@@ -101,7 +102,7 @@ func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamRes
 
 // streamWhere sends the events that keep wants, all without it, and ends when
 // over says so.
-func (a *API) streamWhere(ctx context.Context, w http.ResponseWriter, next uint64, gap bool, keep func(*witness.State, *witness.Event) bool, over func(*witness.State) bool) {
+func (a *API) streamWhere(ctx context.Context, w http.ResponseWriter, next uint64, gap bool, keep func(*witness.State, *entry.Event) bool, over func(*witness.State) bool) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("X-Accel-Buffering", "no") // proxies must not collect it
@@ -141,7 +142,7 @@ func (a *API) streamWhere(ctx context.Context, w http.ResponseWriter, next uint6
 	}
 }
 
-func sendEvent(w http.ResponseWriter, ev *witness.Event) error {
+func sendEvent(w http.ResponseWriter, ev *entry.Event) error {
 	raw, err := json.Marshal(ev)
 	if err != nil {
 		return err

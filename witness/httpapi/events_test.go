@@ -11,7 +11,8 @@ import (
 	"testing"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -33,18 +34,18 @@ func (d *demo) listen() (url string) {
 }
 
 // follow opens an event stream.
-func follow(t *testing.T, url string, header ...string) (next func() *witness.Event, stop func()) {
+func follow(t *testing.T, url string, header ...string) (next func() *entry.Event, stop func()) {
 	t.Helper()
 	res := open(t, url, header...)
 	if ct := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || ct != "text/event-stream" {
 		t.Fatalf("%s: %d %s", url, res.StatusCode, ct)
 	}
 	lines := bufio.NewScanner(res.Body)
-	next = func() *witness.Event {
+	next = func() *entry.Event {
 		t.Helper()
 		for lines.Scan() {
 			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-				var ev witness.Event
+				var ev entry.Event
 				must.NoError(t, json.Unmarshal([]byte(data), &ev))
 				return &ev
 			}
@@ -88,7 +89,7 @@ func TestEventStreamsAreBounded(t *testing.T) {
 		stops = append(stops, stop)
 	}
 	got := want[httpapi.Error](d, http.StatusTooManyRequests, "GET", "/v1/events/stream", "")
-	if got.Code != witness.CodeExhausted {
+	if got.Code != entry.CodeExhausted {
 		t.Errorf("got %+v", got)
 	}
 	index := d.mem.State().Index
@@ -120,7 +121,7 @@ func TestStreamsOfOnePrincipal(t *testing.T) {
 func TestEventList(t *testing.T) {
 	d := newDemo(t)
 	for i := range 2100 { // more than are kept
-		d.apply(witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "db3", Kind: witness.SignalReach, Down: i%2 == 0, Detail: "x"}}})
+		d.apply(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "db3", Kind: host.SignalReach, Down: i%2 == 0, Detail: "x"}}})
 	}
 
 	last := d.mem.State().LastEvent()

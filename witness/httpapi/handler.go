@@ -10,18 +10,19 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/access"
 )
 
 // targeted is an input that is about one cluster, host, witness or order.
 type targeted interface {
-	target(s *witness.State) witness.Target
+	target(s *witness.State) access.Target
 }
 
-func (op *operation) target(s *witness.State, in any) witness.Target {
+func (op *operation) target(s *witness.State, in any) access.Target {
 	if in, ok := in.(targeted); ok {
 		return in.target(s)
 	}
-	return witness.Target{Part: op.part}
+	return access.Target{Part: op.part}
 }
 
 // handler puts a function at the route of an operation: see reads, answers, raw and page.
@@ -110,7 +111,7 @@ func (op *operation) describe(h huma.API, tag string) huma.Operation {
 }
 
 // clusterOf names the cluster that explains a failure. A request that has ended says that itself.
-func (a *API) clusterOf(t witness.Target) string {
+func (a *API) clusterOf(t access.Target) string {
 	switch {
 	case t.Order != "":
 		return ""

@@ -5,28 +5,31 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // HostView is a host as the API shows it.
 type HostView struct {
-	Name      string           `json:"name"`
-	Site      string           `json:"site,omitempty"`
-	Addresses []string         `json:"addresses"`
-	Cluster   string           `json:"cluster,omitempty"`
-	Member    string           `json:"member,omitempty"`
-	Fenced    bool             `json:"fenced" doc:"proven or confirmed off, and not seen on since"`
-	Grade     witness.Grade    `json:"grade,omitempty" doc:"how that is known"`
-	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
-	Devices   []DeviceView     `json:"devices"`
-	Signals   []witness.Signal `json:"signals" doc:"signs of life, as each witness last reported them"`
+	Name      string        `json:"name"`
+	Site      string        `json:"site,omitempty"`
+	Addresses []string      `json:"addresses"`
+	Cluster   string        `json:"cluster,omitempty"`
+	Member    string        `json:"member,omitempty"`
+	Fenced    bool          `json:"fenced" doc:"proven or confirmed off, and not seen on since"`
+	Grade     host.Grade    `json:"grade,omitempty" doc:"how that is known"`
+	FencedFor float64       `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
+	Devices   []DeviceView  `json:"devices"`
+	Signals   []host.Signal `json:"signals" doc:"signs of life, as each witness last reported them"`
 
-	Fenceable string                `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
-	Fencers   []string              `json:"fencers" doc:"the witnesses that could"`
-	Paths     []witness.FencePath   `json:"paths" doc:"what each witness last reported of each device"`
-	Trust     []witness.DeviceTrust `json:"trust" doc:"what each device said beside the host's own signs of life; absent for one that nobody has compared yet"`
-	TakesOff  float64               `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
-	Warnings  []string              `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
-	Pending   *witness.Action       `json:"pending,omitempty" doc:"the action under way"`
+	Fenceable string             `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
+	Fencers   []string           `json:"fencers" doc:"the witnesses that could"`
+	Paths     []host.FencePath   `json:"paths" doc:"what each witness last reported of each device"`
+	Trust     []host.DeviceTrust `json:"trust" doc:"what each device said beside the host's own signs of life; absent for one that nobody has compared yet"`
+	TakesOff  float64            `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
+	Warnings  []string           `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
+	Pending   *cluster.Action    `json:"pending,omitempty" doc:"the action under way"`
 }
 
 // DeviceView is a fence device of a host, without its settings.
@@ -40,13 +43,13 @@ type DeviceView struct {
 type FencesBody struct {
 	Meta
 	Hosts   []HostView        `json:"hosts"`
-	Actions []*witness.Action `json:"actions" doc:"the latest, newest last"`
+	Actions []*cluster.Action `json:"actions" doc:"the latest, newest last"`
 }
 
 type actionBody struct {
 	Meta
-	Action  *witness.Action  `json:"action,omitempty" doc:"absent while a request has none yet"`
-	Request *witness.Request `json:"request,omitempty" doc:"that led to it"`
+	Action  *cluster.Action  `json:"action,omitempty" doc:"absent while a request has none yet"`
+	Request *cluster.Request `json:"request,omitempty" doc:"that led to it"`
 }
 
 // maxActions is how many actions are listed.
@@ -57,7 +60,7 @@ type fenceInput struct {
 	ReadInput
 }
 
-func (in *fenceInput) target(s *witness.State) witness.Target { return ofOrder(s, in.ID) }
+func (in *fenceInput) target(s *witness.State) access.Target { return ofOrder(s, in.ID) }
 
 type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
@@ -68,7 +71,7 @@ type confirmInput struct {
 	}
 }
 
-func (in *confirmInput) target(*witness.State) witness.Target { return witness.Target{Host: in.Host} }
+func (in *confirmInput) target(*witness.State) access.Target { return access.Target{Host: in.Host} }
 
 // confirmWait is for the leader's plan, which follows at once.
 const confirmWait = "5s"
@@ -88,8 +91,8 @@ func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (act
 }
 
 func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
-	return a.order(ctx, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(witness.Request{
-		Kind: witness.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
+	return a.order(ctx, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
+		Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
 	}))
 }
 
@@ -99,7 +102,7 @@ func (a *API) clusterOn(host string) string {
 }
 
 func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []HostView {
-	pending := map[string]*witness.Action{}
+	pending := map[string]*cluster.Action{}
 	for _, act := range s.PendingActions() {
 		pending[act.Host] = act
 	}
@@ -140,19 +143,19 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 
 // fenceable says whether a host could be powered off now: unknown as long as
 // no witness has found a level ready, and not all have found none.
-func fenceable(s *witness.State, host *witness.Host) string {
+func fenceable(s *witness.State, h *host.Host) string {
 	switch {
-	case len(s.Fencers(host.Name)) > 0:
-		return witness.ReadyYes
-	case s.NobodyCan(host.Name) || len(host.Fence) == 0:
-		return witness.ReadyNo
+	case len(s.Fencers(h.Name)) > 0:
+		return host.ReadyYes
+	case s.NobodyCan(h.Name) || len(h.Fence) == 0:
+		return host.ReadyNo
 	}
-	return witness.ReadyUnknown
+	return host.ReadyUnknown
 }
 
 // actions returns the power actions that are kept; the ids are in the order of time.
-func actions(s *witness.State, sees func(cluster, host string) bool) []*witness.Action {
-	out := []*witness.Action{}
+func actions(s *witness.State, sees func(cluster, host string) bool) []*cluster.Action {
+	out := []*cluster.Action{}
 	for _, act := range s.Actions() {
 		if strings.HasPrefix(act.Kind, "fence-") && sees("", act.Host) {
 			out = append(out, act)

@@ -11,6 +11,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // FenceOrder asks for a host to be powered off or on, or off and on.
@@ -28,20 +31,20 @@ type FenceOrder struct {
 }
 
 // request returns the order as the state machine takes it.
-func (o *FenceOrder) request() (witness.Request, error) {
-	r := witness.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
+func (o *FenceOrder) request() (cluster.Request, error) {
+	r := cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
 	if o.Op == "reboot" {
-		r.Kind = witness.RequestReboot
+		r.Kind = cluster.RequestReboot
 	}
 	for _, rule := range o.Override {
-		if !slices.Contains(witness.Overridable, rule) {
-			return r, errorf(witness.CodeInvalid, "override: %q is no rule that an order may override; those are %s", rule, strings.Join(witness.Overridable, ", "))
+		if !slices.Contains(cluster.Overridable, rule) {
+			return r, errorf(entry.CodeInvalid, "override: %q is no rule that an order may override; those are %s", rule, strings.Join(cluster.Overridable, ", "))
 		}
 	}
 	if o.Timeout != "" {
 		d, err := time.ParseDuration(o.Timeout)
 		if err != nil || d <= 0 || d > 24*time.Hour {
-			return r, errorf(witness.CodeInvalid, "timeout: %q is not a time above 0s and up to 24h", o.Timeout)
+			return r, errorf(entry.CodeInvalid, "timeout: %q is not a time above 0s and up to 24h", o.Timeout)
 		}
 		r.Timeout = d
 	}
@@ -50,8 +53,8 @@ func (o *FenceOrder) request() (witness.Request, error) {
 
 // FenceRecord is one power action with the request that led to it, if any did.
 type FenceRecord struct {
-	Action  *witness.Action  `json:"action"`
-	Request *witness.Request `json:"request,omitempty"`
+	Action  *cluster.Action  `json:"action"`
+	Request *cluster.Request `json:"request,omitempty"`
 }
 
 // FenceHistoryBody has the power actions that are kept.
@@ -91,21 +94,21 @@ const fenceTestTime = 15 * time.Second
 
 type fenceOrderInput struct{ Body FenceOrder }
 
-func (in *fenceOrderInput) target(*witness.State) witness.Target {
-	return witness.Target{Host: in.Body.Host, Requester: in.Body.Requester}
+func (in *fenceOrderInput) target(*witness.State) access.Target {
+	return access.Target{Host: in.Body.Host, Requester: in.Body.Requester}
 }
 
 type testInput struct {
 	Host string `path:"host" maxLength:"63"`
 }
 
-func (in *testInput) target(*witness.State) witness.Target { return witness.Target{Host: in.Host} }
+func (in *testInput) target(*witness.State) access.Target { return access.Target{Host: in.Host} }
 
 type followInput struct {
 	ID string `path:"id" maxLength:"40" doc:"number of a request, or id of an action"`
 }
 
-func (in *followInput) target(s *witness.State) witness.Target { return ofOrder(s, in.ID) }
+func (in *followInput) target(s *witness.State) access.Target { return ofOrder(s, in.ID) }
 
 // fenceTest asks the devices from this witness.
 func (a *API) fenceTest(ctx context.Context, in *testInput) (fenceTestBody, error) {
@@ -164,16 +167,16 @@ func (a *API) followFence(ctx context.Context, in *followInput) (*huma.StreamRes
 }
 
 func noFence(id string) error {
-	return errorf(witness.CodeNotFound, "there is no action and no request %q, or not any more: the latest are kept", id)
+	return errorf(entry.CodeNotFound, "there is no action and no request %q, or not any more: the latest are kept", id)
 }
 
 // follow is one order whose events are sent.
 type follow struct {
 	id      string
-	request *witness.Request // nil: id is that of an action that nobody asked for
+	request *cluster.Request // nil: id is that of an action that nobody asked for
 }
 
-func (f *follow) concerns(s *witness.State, ev *witness.Event) bool {
+func (f *follow) concerns(s *witness.State, ev *entry.Event) bool {
 	if f.request != nil && ev.Request == f.request.ID {
 		return true
 	}
@@ -193,11 +196,11 @@ func (f *follow) over(s *witness.State) bool {
 		return r == nil || !r.Open()
 	}
 	act := s.Action(f.id)
-	return act == nil || act.Outcome != witness.Pending
+	return act == nil || act.Outcome != cluster.Pending
 }
 
 // describe says in one line how a dry run would end.
-func describe(v *witness.View, ver *witness.Verdict) string {
+func describe(v *witness.View, ver *cluster.Verdict) string {
 	p := ver.Plan
 	switch {
 	case p == nil:

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -43,7 +45,7 @@ func TestOrderIsCheckedAtTheDoor(t *testing.T) {
 	if d.mem.State() != before {
 		t.Error("something was written")
 	}
-	d.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "db3", By: "a", Reason: "b", Key: "k"}})
+	d.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "db3", By: "a", Reason: "b", Key: "k"}})
 	if got := want[httpapi.Error](d, http.StatusConflict, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db2", "k", "")); !strings.Contains(got.Message, `"k"`) {
 		t.Errorf("%+v", got)
 	}
@@ -59,7 +61,7 @@ func TestRequesterWithoutTheVote(t *testing.T) {
 				d.expect(status, "POST", "/v1/fences", fmt.Sprintf(`{"op":"off","host":"db3","by":"stonith","reason":"lost","requester":%q,"wait":"5s"}`, who))
 			})
 			synctest.Wait()
-			d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice")
+			d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice")
 			asking.Wait()
 		}
 		ask("pg2", http.StatusUnprocessableEntity)
@@ -72,14 +74,14 @@ func TestRequesterWithoutTheVote(t *testing.T) {
 func TestApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = witness.ApprovalTwoPerson })
-		settle := func() { d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice") }
+		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
+		settle := func() { d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice") }
 
 		first := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
 		settle()
 		// Even a patient client is told at once that a person has to come first.
 		again := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
-		if again.Request.ID != first.Request.ID || again.Request.Status != witness.StatusApproval || again.Action != nil {
+		if again.Request.ID != first.Request.ID || again.Request.Status != cluster.StatusApproval || again.Action != nil {
 			t.Fatalf("%+v", again)
 		}
 		path := fmt.Sprintf("/v1/requests/%d/", first.Request.ID)
@@ -91,7 +93,7 @@ func TestApproval(t *testing.T) {
 		want[httpapi.RequestBody](d, http.StatusAccepted, "POST", path+"approve", `{"by":"bert","reason":"I see smoke"}`)
 		settle()
 		done := want[httpapi.RequestBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
-		if done.Request.Status != witness.StatusDone || len(done.Request.Approvals) != 1 || done.Request.Approvals[0].By != "bert" {
+		if done.Request.Status != cluster.StatusDone || len(done.Request.Approvals) != 1 || done.Request.Approvals[0].By != "bert" {
 			t.Errorf("%+v", done.Request)
 		}
 		want[httpapi.Error](d, http.StatusConflict, "POST", path+"deny", `{"by":"carl","reason":"no"}`)
@@ -117,7 +119,7 @@ func TestFollowOneFence(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		d.settle(witness.Confirmed, witness.GradeObserved, "read twice")
+		d.settle(cluster.Confirmed, host.GradeObserved, "read twice")
 		got := <-streams[mine.Request.ID] // it ends by itself
 		last := -1
 		for _, kind := range []string{"requested-reboot", "planned-fence-off", "fence-off-confirmed", "planned-fence-on", "fence-on-confirmed", "request-done"} {
@@ -137,9 +139,9 @@ func TestFollowOneFence(t *testing.T) {
 
 		act := d.mem.State().Request(mine.Request.ID).Off
 		if raw := want[struct {
-			Action  witness.Action
-			Request witness.Request
-		}](d, http.StatusOK, "GET", "/v1/fences/"+act, ""); raw.Action.Outcome != witness.Confirmed || raw.Request.Kind != witness.RequestReboot {
+			Action  cluster.Action
+			Request cluster.Request
+		}](d, http.StatusOK, "GET", "/v1/fences/"+act, ""); raw.Action.Outcome != cluster.Confirmed || raw.Request.Kind != cluster.RequestReboot {
 			t.Errorf("%+v", raw)
 		}
 	})
@@ -150,9 +152,9 @@ func TestOrderThatComesTooLate(t *testing.T) {
 		d := newDemo(t)
 		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
 		d.mem.Advance(31 * time.Second)
-		d.settle(witness.Confirmed, witness.GradeObserved, "read twice")
+		d.settle(cluster.Confirmed, host.GradeObserved, "read twice")
 		r := d.mem.State().Request(got.Request.ID)
-		if r.Status != witness.StatusRefused || r.Rule != "request.timeout" || d.mem.State().Host("db3").Fenced {
+		if r.Status != cluster.StatusRefused || r.Rule != "request.timeout" || d.mem.State().Host("db3").Fenced {
 			t.Errorf("%+v", r)
 		}
 	})

@@ -12,7 +12,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 )
 
 // places are those for connections that stay open.
@@ -26,7 +27,7 @@ type places struct {
 // event stream after the other would keep others out. Those who give orders wait for them in places of their own.
 func (a *API) slot(ctx context.Context) (release func(), err error) {
 	p, name := &a.places, callerOf(ctx).who.Name
-	known, shared := name != "" && name != witness.AnonymousName, 1
+	known, shared := name != "" && name != access.AnonymousName, 1
 	if a.awaitsOrder(callerOf(ctx)) {
 		name, known, shared = name+" about orders", true, 0
 	}
@@ -34,9 +35,9 @@ func (a *API) slot(ctx context.Context) (release func(), err error) {
 	defer p.mu.Unlock()
 	switch {
 	case p.taken+shared > maxStreams:
-		return nil, errorf(witness.CodeExhausted, "%d requests and event streams are waiting on this witness already; ask another one, or ask without wait", maxStreams)
+		return nil, errorf(entry.CodeExhausted, "%d requests and event streams are waiting on this witness already; ask another one, or ask without wait", maxStreams)
 	case known && p.of[name] >= maxOwn:
-		return nil, errorf(witness.CodeExhausted, "%d requests and event streams of %s are waiting on this witness already; end some, or ask without wait", maxOwn, name)
+		return nil, errorf(entry.CodeExhausted, "%d requests and event streams of %s are waiting on this witness already; end some, or ask without wait", maxOwn, name)
 	}
 	p.taken += shared
 	p.of[name]++
@@ -53,7 +54,7 @@ func (a *API) slot(ctx context.Context) (release func(), err error) {
 // awaitsOrder says whether a request is about an order, by somebody who gives some: operators, fencers and admins, who are
 // those that may test fence devices.
 func (a *API) awaitsOrder(c caller) bool {
-	return !c.who.Open && c.op.urgent && witness.Authorize(a.b.State(), c.who, witness.MayTest, witness.Target{Part: true}).OK
+	return !c.who.Open && c.op.urgent && a.b.State().Authorize(c.who, access.MayTest, access.Target{Part: true}).OK
 }
 
 // streaming answers with what send writes, in a place of its own.

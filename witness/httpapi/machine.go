@@ -7,6 +7,8 @@ import (
 
 	"quorate/hw"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 // HardwareBody is the machine under the witness that answers.
@@ -120,18 +122,18 @@ func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial,
 	}
 	n := a.b.Node()
 	if owner := n.memberAt(plan.Address); owner != "" && owner != n.Name { // also one that is off, and cannot say so
-		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is the address of the witness " + owner + ": take another one"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is the address of the witness " + owner + ": take another one"}
 	}
 	if plan.Address != "" && !n.spared() {
-		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.move", Msg: "without " + n.Name + " the others are no majority, so they could not follow it to another address, nor back: wait until they are"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.move", Msg: "without " + n.Name + " the others are no majority, so they could not follow it to another address, nor back: wait until they are"}
 	}
 	if away := n.away(); plan.Risky && !in.Force && away != "" {
-		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "settings.spare", Msg: "this change can cut " + n.Name + " off, and it cannot count on " + away + " now: wait for that one, or say --force"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.spare", Msg: "this change can cut " + n.Name + " off, and it cannot count on " + away + " now: wait for that one, or say --force"}
 	}
 	if in.DryRun {
 		return plan, nil
 	}
-	news := witness.MachineSettings{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
+	news := member.MachineSettings{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
 	if plan.Risky {
 		news.Risk = time.Duration(plan.Limit)*time.Second + time.Minute // and for the way back
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/member"
 )
 
 // Membership changes which witnesses there are. All methods return a
@@ -13,10 +15,10 @@ import (
 type Membership interface {
 	// JudgeMember says what a change would lead to, and which rule forbids it;
 	// nothing is changed.
-	JudgeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error)
+	JudgeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
 	// ChangeMember makes a change, or names the rule that forbids it. After a
 	// no-quorum error it may be repeated, and goes on where it stopped.
-	ChangeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error)
+	ChangeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
 	// TransferLeadership makes the named witness the leader, or any other if
 	// name is empty.
 	TransferLeadership(ctx context.Context, name string) error
@@ -43,11 +45,11 @@ type NewMember struct {
 // MembersBody has the witnesses, and what a change of them leads to.
 type MembersBody struct {
 	Meta
-	Leader  string                 `json:"leader,omitempty"`
-	Members []NodeMember           `json:"members"`
-	Verdict *witness.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
+	Leader  string                `json:"leader,omitempty"`
+	Members []NodeMember          `json:"members"`
+	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
 
-	Entrants []witness.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
+	Entrants []member.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
 }
 
 // VoteOrder gives a vote to a witness, or takes it.
@@ -70,7 +72,7 @@ type removeInput struct {
 	DryRun   bool     `query:"dry_run"`
 }
 
-func (in *removeInput) target(*witness.State) witness.Target { return witness.Target{Witness: in.Name} }
+func (in *removeInput) target(*witness.State) access.Target { return access.Target{Witness: in.Name} }
 
 type namedInput[T any] struct {
 	Name string `path:"name" maxLength:"63"`
@@ -85,8 +87,8 @@ type leaderInput struct {
 
 type addMemberInput struct{ Body NewMember }
 
-func (in *addMemberInput) target(*witness.State) witness.Target {
-	return witness.Target{Witness: in.Body.Name}
+func (in *addMemberInput) target(*witness.State) access.Target {
+	return access.Target{Witness: in.Body.Name}
 }
 
 func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (MembersBody, error) {
@@ -98,27 +100,27 @@ func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (
 }
 
 func (a *API) addMember(ctx context.Context, in *addMemberInput) (MembersBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: witness.MemberAdd, Name: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberAdd, Name: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) removeMember(ctx context.Context, in *removeInput) (MembersBody, error) {
-	return a.changeMember(ctx, MemberOrder{in.By, in.Reason, in.Override, in.DryRun}, witness.MemberChange{Op: witness.MemberRemove, Name: in.Name})
+	return a.changeMember(ctx, MemberOrder{in.By, in.Reason, in.Override, in.DryRun}, member.MemberChange{Op: member.MemberRemove, Name: in.Name})
 }
 
 func (a *API) replaceMember(ctx context.Context, in *namedInput[NewMember]) (MembersBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: witness.MemberReplace, Name: in.Name, With: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberReplace, Name: in.Name, With: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) updateMember(ctx context.Context, in *namedInput[AddressOrder]) (MembersBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: witness.MemberUpdate, Name: in.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberUpdate, Name: in.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) setVote(ctx context.Context, in *namedInput[VoteOrder]) (MembersBody, error) {
-	op := witness.MemberDemote
+	op := member.MemberDemote
 	if in.Body.Vote {
-		op = witness.MemberPromote
+		op = member.MemberPromote
 	}
-	return a.changeMember(ctx, in.Body.MemberOrder, witness.MemberChange{Op: op, Name: in.Name})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: op, Name: in.Name})
 }
 
 func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, error) {
@@ -127,7 +129,7 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, err
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
 		return MembersBody{}, err
 	}
-	led := witness.MemberCmd{Op: witness.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "another one"), By: sign(ctx, "", "").by}
+	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "another one"), By: sign(ctx, "", "").by}
 	if a.b.State().Level >= witness.Needs(led) {
 		if _, err := a.propose(ctx, led); err != nil {
 			a.log.Warn("who moved the leadership is not recorded", "by", led.By, "err", err)
@@ -136,7 +138,7 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, err
 	return a.changed(ctx, nil), nil
 }
 
-func (a *API) members(v *witness.MemberVerdict) MembersBody {
+func (a *API) members(v *member.MemberVerdict) MembersBody {
 	n := a.b.Node()
 	return MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Members), Verdict: v}
 }
@@ -149,7 +151,7 @@ func (a *API) memberNames() []string {
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o MemberOrder, c witness.MemberChange) (MembersBody, error) {
+func (a *API) changeMember(ctx context.Context, o MemberOrder, c member.MemberChange) (MembersBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
@@ -165,7 +167,7 @@ func (a *API) changeMember(ctx context.Context, o MemberOrder, c witness.MemberC
 }
 
 // changed is members after a change, which the leader has made: this witness may not have heard of it yet.
-func (a *API) changed(ctx context.Context, v *witness.MemberVerdict) MembersBody {
+func (a *API) changed(ctx context.Context, v *member.MemberVerdict) MembersBody {
 	if _, err := a.read(ctx, true); err != nil {
 		a.log.Debug("the witnesses after a change may be out of date", "err", err) // it is done all the same
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/member"
 	"quorate/witness/member/enrol"
 )
 
@@ -57,9 +58,9 @@ type CertAnswer struct {
 // CertsBody lists certificates.
 type CertsBody struct {
 	Meta
-	Certificates []*witness.Certificate `json:"certificates"`
-	Standing     map[string]string      `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
-	Entrants     []witness.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
+	Certificates []*member.Certificate `json:"certificates"`
+	Standing     map[string]string     `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
+	Entrants     []member.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
 }
 
 const defaultInvite = time.Hour

@@ -9,43 +9,45 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/drift"
+	"quorate/witness/health"
+	"quorate/witness/member"
 )
 
 // MemberCheck says how well the witnesses are placed.
 type MemberCheck struct {
 	Meta
-	Quorum   witness.Strength              `json:"quorum"`
-	Strength witness.Strength              `json:"strength" doc:"as quorum; the next release drops it"`
+	Quorum   member.QuorumStatus           `json:"quorum"`
+	Strength member.QuorumStatus           `json:"strength" doc:"as quorum; the next release drops it"`
 	Trips    map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
-	Risks    []witness.PlacementRisk       `json:"risks"`
+	Risks    []member.PlacementRisk        `json:"risks"`
 }
 
 func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (MemberCheck, error) {
 	n := a.b.Node()
 	out := MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(placement(s, n))}
-	var seats []witness.Seat
+	var seats []member.Member
 	for _, m := range n.Members {
-		seats = append(seats, witness.Seat{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
+		seats = append(seats, member.Member{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
 		row := map[string]float64{}
 		for to, d := range m.Trips {
 			row[to] = float64(d.Round(10*time.Microsecond)) / float64(time.Millisecond)
 		}
 		out.Trips[m.Name] = row
 	}
-	out.Quorum = witness.StrengthOf(seats)
+	out.Quorum = member.QuorumOf(seats)
 	out.Strength = out.Quorum
 	return out, nil
 }
 
 // placement judges the witnesses that vote, by what is declared of them; what is
 // not declared of a site is what the witness itself says.
-func placement(s *witness.State, n NodeInfo) []witness.PlacementRisk {
-	declared := map[string]witness.WitnessSpec{}
+func placement(s *witness.State, n NodeInfo) []member.PlacementRisk {
+	declared := map[string]member.WitnessSpec{}
 	for _, w := range s.Config.Witnesses {
 		declared[w.Name] = w
 	}
-	var specs []witness.WitnessSpec
-	trips, impaired := witness.Trips{}, []string(nil)
+	var specs []member.WitnessSpec
+	trips, impaired := member.RoundTrips{}, []string(nil)
 	for _, m := range n.Members {
 		if !m.Voter {
 			continue
@@ -58,11 +60,11 @@ func placement(s *witness.State, n NodeInfo) []witness.PlacementRisk {
 			impaired = append(impaired, m.Name)
 		}
 	}
-	return witness.Placement(specs, trips, n.Heartbeat, impaired...)
+	return member.Placement(specs, trips, n.Heartbeat, impaired...)
 }
 
 // memberAttention has what a person should know of the witnesses.
-func memberAttention(s *witness.State, n NodeInfo, h witness.Health) []Attention {
+func memberAttention(s *witness.State, n NodeInfo, h health.Health) []Attention {
 	var out []Attention
 	if !h.Word.OK() {
 		out = append(out, Attention{Grave: true, Text: fmt.Sprintf("%s: %s", h.Word, h.Why), Do: h.Do})
@@ -77,19 +79,19 @@ func memberAttention(s *witness.State, n NodeInfo, h witness.Health) []Attention
 		case s.Removed(m.Name) != 0:
 			out = append(out, Attention{
 				Witness: m.Name, Text: "it is being removed and still a member",
-				Do: []witness.Remedy{{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"}},
+				Do: []health.Remedy{{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"}},
 			})
 		case m.Impaired != nil && h.Word.OK(): // else it is told of as the reason
 			out = append(out, Attention{Witness: m.Name, Text: m.Impaired.Why, Do: m.Impaired.Do()})
 		case !m.Alive && h.Word.OK():
 			out = append(out, Attention{
 				Witness: m.Name, Text: "the others do not hear this witness",
-				Do: witness.Awaken(m.Name),
+				Do: health.Awaken(m.Name),
 			})
 		case !m.Voter && n.Quorum && h.Word.OK():
 			out = append(out, Attention{
 				Witness: m.Name, Text: "this witness has no vote",
-				Do: []witness.Remedy{witness.Promotion(m.Name)},
+				Do: []health.Remedy{health.Promotion(m.Name)},
 			})
 		}
 	}

@@ -9,24 +9,25 @@ import (
 	"testing"
 
 	"quorate/test/lab/memapi"
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 )
 
 // membership notes what it is asked for; a witness called "full" is refused.
 type membership struct{ asked []string }
 
-func (m *membership) ChangeMember(_ context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
+func (m *membership) ChangeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	m.asked = append(m.asked, strings.TrimSpace(c.Op+" "+c.Name+" "+c.With+" "+c.Peer+" "+c.By+strings.Join(c.Override, "+")))
 	if c.Name == "full" {
-		return witness.MemberVerdict{}, &witness.Error{Code: witness.CodeConflict, Msg: "another change is under way"}
+		return member.MemberVerdict{}, &entry.Error{Code: entry.CodeConflict, Msg: "another change is under way"}
 	}
-	return witness.MemberVerdict{}, nil
+	return member.MemberVerdict{}, nil
 }
 
-func (m *membership) JudgeMember(_ context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
+func (m *membership) JudgeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	m.asked = append(m.asked, "judge "+c.Op)
-	return witness.MemberVerdict{Rule: "member.spare"}, nil
+	return member.MemberVerdict{Rule: "member.spare"}, nil
 }
 
 func (m *membership) TransferLeadership(_ context.Context, name string) error {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Meta says where an answer comes from and how old it may be.
@@ -53,21 +54,21 @@ func (a *API) read(ctx context.Context, consistent bool) (*witness.State, error)
 	}
 	s := a.b.State()
 	if a.tooEarly(ctx, s) {
-		return nil, witness.ErrNoQuorum
+		return nil, entry.ErrNoQuorum
 	}
 	return s, nil
 }
 
 // propose commits a command on behalf of a client and waits until its effect
 // is in the local state too.
-func (a *API) propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (a *API) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if n := a.b.Node(); !n.Quorum {
-		return witness.Result{}, errorf(witness.CodeNoQuorum,
+		return witness.Result{}, errorf(entry.CodeNoQuorum,
 			"this witness is read-only: its last contact with a quorum was %s ago; ask another witness, or see `witnessctl status` on each of them", ago(n.Contact))
 	}
 	// The quorum may have come since the caller was let in. Who declares the first principal has asked one, and goes on to its token.
 	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op.id != "set-principal" {
-		return witness.Result{}, witness.ErrNoQuorum
+		return witness.Result{}, entry.ErrNoQuorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/health"
 )
 
 // NodeInfo describes a witness as it sees itself.
@@ -42,8 +42,8 @@ type NodeMember struct {
 	Voter   bool   `json:"voter"`
 	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
 
-	Appliance bool                `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
-	Impaired  *witness.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
+	Appliance bool               `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
+	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
 
 	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
 }

@@ -1,7 +1,8 @@
 package httpapi
 
 import (
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 	"quorate/witness/manifest"
 )
 
@@ -11,7 +12,7 @@ type operation struct {
 	route       string // method and path
 	formerly    string // a route that answers too until the next release, and is described nowhere
 	// may is what a caller needs: for what the input is about if that is [targeted], else for everything there is.
-	may  witness.Permission
+	may  access.Permission
 	part bool // may is needed for anything only: the answer leaves out what its reader may not see
 	open bool // nobody needs to be known. Without may, open or probe an operation is refused to everybody
 	// probe marks the checks of load balancers, which know no secrets: they are
@@ -29,121 +30,121 @@ type operation struct {
 // operations is the one table of the API, by the tags of the OpenAPI document; docs/calls.md has what comes of it.
 func (a *API) operations() map[string][]operation {
 	o := &a.opts
-	alone := lacks(o.Membership == nil, witness.CodeNotFound, "this witness stands alone: it has no membership to change")
-	noUpdates := lacks(o.Updates == nil, witness.CodeNotFound, "this witness is no appliance: update its package instead, docs/upgrade.md")
-	noSettings := lacks(o.Appliance == nil, witness.CodeNotFound, "this witness is no appliance: network and time are those of its operating system")
-	noBackups := lacks(o.Backups == nil, witness.CodeNotFound, "this witness makes no backups")
-	noIdentity := lacks(o.Identity == nil, witness.CodeNotFound, "this witness has no certificate, so it signs none")
+	alone := lacks(o.Membership == nil, entry.CodeNotFound, "this witness stands alone: it has no membership to change")
+	noUpdates := lacks(o.Updates == nil, entry.CodeNotFound, "this witness is no appliance: update its package instead, docs/upgrade.md")
+	noSettings := lacks(o.Appliance == nil, entry.CodeNotFound, "this witness is no appliance: network and time are those of its operating system")
+	noBackups := lacks(o.Backups == nil, entry.CodeNotFound, "this witness makes no backups")
+	noIdentity := lacks(o.Identity == nil, entry.CodeNotFound, "this witness has no certificate, so it signs none")
 	return map[string][]operation{
 		"witnesses": {
-			{id: "status", route: "GET /v1/status", may: witness.MayRead, part: true, serve: reads(a.status), summary: "The witnesses, and what needs attention"},
-			{id: "list-members", route: "GET /v1/members", may: witness.MayRead, part: true, serve: reads(a.listMembers), summary: "The witnesses"},
-			{id: "check-members", route: "GET /v1/members/check", may: witness.MayRead, serve: reads(a.checkMembers), summary: "What a single failure would take from the witnesses"},
-			{id: "add-member", route: "POST /v1/members", may: witness.MayWitnesses, serve: answers(a.addMember), absent: alone, summary: "Take a witness in"},
-			{id: "remove-member", route: "DELETE /v1/members/{name}", may: witness.MayWitnesses, serve: answers(a.removeMember), absent: alone, summary: "Take a witness out for good"},
-			{id: "replace-member", route: "POST /v1/members/{name}/replace", may: witness.MayWitnesses, serve: answers(a.replaceMember), absent: alone, summary: "Take a witness in, and another one out"},
-			{id: "update-member", route: "POST /v1/members/{name}/address", may: witness.MayWitnesses, serve: answers(a.updateMember), absent: alone, summary: "Look for a witness at another address"},
-			{id: "set-vote", route: "POST /v1/members/{name}/vote", may: witness.MayWitnesses, serve: answers(a.setVote), absent: alone, summary: "Give a witness a vote, or take it"},
-			{id: "move-leader", route: "POST /v1/leader", may: witness.MayWitnesses, serve: answers(a.moveLeader), absent: alone, summary: "Let another witness lead"},
-			{id: "drift", route: "GET /v1/drift", may: witness.MayRead, serve: answers(a.drift), absent: lacks(o.Drift == nil, witness.CodeNotFound, "this witness stands alone: there is nothing to compare"), summary: "What is different between the witnesses"},
-			{id: "hardware", route: "GET /v1/hardware", may: witness.MayRead, serve: answers(a.hardware), absent: lacks(o.Hardware == nil, witness.CodeNotFound, "this witness does not look at its machine"), summary: "The machine under this witness"},
-			{id: "put-update", route: "PUT /v1/update", may: witness.MayWitnesses, serve: answers(a.putUpdate), absent: noUpdates, maxBody: UpdatePiece + 1, summary: "A piece of a new version, for a witness that is an appliance"},
-			{id: "install-update", route: "POST /v1/update", may: witness.MayWitnesses, serve: answers(a.installUpdate), absent: noUpdates, summary: "Check the new version that has come, and start it"},
-			{id: "get-appliance", route: "GET /v1/appliance", may: witness.MayRead, serve: answers(a.settings), absent: noSettings, summary: "The settings of this appliance"},
-			{id: "set-appliance", route: "POST /v1/appliance", may: witness.MayWitnesses, serve: answers(trial(a.changeSettings)), absent: noSettings, summary: "Try other settings on this appliance"},
-			{id: "confirm-appliance", route: "POST /v1/appliance/confirm", may: witness.MayWitnesses, serve: answers(trial(a.confirmSettings)), absent: noSettings, summary: "Keep the settings on trial, if the witness is well"},
-			{id: "backup-status", route: "GET /v1/backup", may: witness.MayRead, serve: answers(a.backupStatus), absent: noBackups, summary: "The backups that this witness keeps"},
-			{id: "make-backup", route: "POST /v1/backup", may: witness.MayConfigure, serve: raw(a.makeBackup), absent: noBackups, summary: "A backup of now, encrypted to the declared recipients"},
+			{id: "status", route: "GET /v1/status", may: access.MayRead, part: true, serve: reads(a.status), summary: "The witnesses, and what needs attention"},
+			{id: "list-members", route: "GET /v1/members", may: access.MayRead, part: true, serve: reads(a.listMembers), summary: "The witnesses"},
+			{id: "check-members", route: "GET /v1/members/check", may: access.MayRead, serve: reads(a.checkMembers), summary: "What a single failure would take from the witnesses"},
+			{id: "add-member", route: "POST /v1/members", may: access.MayWitnesses, serve: answers(a.addMember), absent: alone, summary: "Take a witness in"},
+			{id: "remove-member", route: "DELETE /v1/members/{name}", may: access.MayWitnesses, serve: answers(a.removeMember), absent: alone, summary: "Take a witness out for good"},
+			{id: "replace-member", route: "POST /v1/members/{name}/replace", may: access.MayWitnesses, serve: answers(a.replaceMember), absent: alone, summary: "Take a witness in, and another one out"},
+			{id: "update-member", route: "POST /v1/members/{name}/address", may: access.MayWitnesses, serve: answers(a.updateMember), absent: alone, summary: "Look for a witness at another address"},
+			{id: "set-vote", route: "POST /v1/members/{name}/vote", may: access.MayWitnesses, serve: answers(a.setVote), absent: alone, summary: "Give a witness a vote, or take it"},
+			{id: "move-leader", route: "POST /v1/leader", may: access.MayWitnesses, serve: answers(a.moveLeader), absent: alone, summary: "Let another witness lead"},
+			{id: "drift", route: "GET /v1/drift", may: access.MayRead, serve: answers(a.drift), absent: lacks(o.Drift == nil, entry.CodeNotFound, "this witness stands alone: there is nothing to compare"), summary: "What is different between the witnesses"},
+			{id: "hardware", route: "GET /v1/hardware", may: access.MayRead, serve: answers(a.hardware), absent: lacks(o.Hardware == nil, entry.CodeNotFound, "this witness does not look at its machine"), summary: "The machine under this witness"},
+			{id: "put-update", route: "PUT /v1/update", may: access.MayWitnesses, serve: answers(a.putUpdate), absent: noUpdates, maxBody: UpdatePiece + 1, summary: "A piece of a new version, for a witness that is an appliance"},
+			{id: "install-update", route: "POST /v1/update", may: access.MayWitnesses, serve: answers(a.installUpdate), absent: noUpdates, summary: "Check the new version that has come, and start it"},
+			{id: "get-appliance", route: "GET /v1/appliance", may: access.MayRead, serve: answers(a.settings), absent: noSettings, summary: "The settings of this appliance"},
+			{id: "set-appliance", route: "POST /v1/appliance", may: access.MayWitnesses, serve: answers(trial(a.changeSettings)), absent: noSettings, summary: "Try other settings on this appliance"},
+			{id: "confirm-appliance", route: "POST /v1/appliance/confirm", may: access.MayWitnesses, serve: answers(trial(a.confirmSettings)), absent: noSettings, summary: "Keep the settings on trial, if the witness is well"},
+			{id: "backup-status", route: "GET /v1/backup", may: access.MayRead, serve: answers(a.backupStatus), absent: noBackups, summary: "The backups that this witness keeps"},
+			{id: "make-backup", route: "POST /v1/backup", may: access.MayConfigure, serve: raw(a.makeBackup), absent: noBackups, summary: "A backup of now, encrypted to the declared recipients"},
 		},
 		"clusters": {
-			{id: "list-clusters", route: "GET /v1/clusters", may: witness.MayRead, part: true, serve: reads(a.listClusters), summary: "All clusters with their holders"},
-			{id: "get-cluster", route: "GET /v1/clusters/{cluster}", may: witness.MayRead, urgent: true, serve: reads(a.getCluster), summary: "One cluster"},
-			{id: "explain-cluster", route: "GET /v1/clusters/{cluster}/explain", may: witness.MayRead, serve: reads(a.explainCluster), summary: "Why a cluster is as it is: every rule with its inputs"},
-			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: witness.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
-			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: witness.MaySwitch, urgent: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
-			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: witness.MayUseKeys, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, witness.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
-			{id: "qnetd", route: "GET /v1/qnetd", may: witness.MayRead, part: true, serve: reads(a.qnetd), summary: "The quorum device for corosync: its clients and where the votes are"},
+			{id: "list-clusters", route: "GET /v1/clusters", may: access.MayRead, part: true, serve: reads(a.listClusters), summary: "All clusters with their holders"},
+			{id: "get-cluster", route: "GET /v1/clusters/{cluster}", may: access.MayRead, urgent: true, serve: reads(a.getCluster), summary: "One cluster"},
+			{id: "explain-cluster", route: "GET /v1/clusters/{cluster}/explain", may: access.MayRead, serve: reads(a.explainCluster), summary: "Why a cluster is as it is: every rule with its inputs"},
+			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: access.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
+			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
+			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
+			{id: "qnetd", route: "GET /v1/qnetd", may: access.MayRead, part: true, serve: reads(a.qnetd), summary: "The quorum device for corosync: its clients and where the votes are"},
 		},
 		"load balancers": {
 			{id: "cluster-role", route: "GET /v1/clusters/{cluster}/role/{role}", probe: true, serve: raw(a.role), summary: roleSummary},
 			{id: "member-role", route: "GET /v1/clusters/{cluster}/role/{role}/{member}", probe: true, serve: raw(a.memberRole), summary: roleSummary},
 		},
 		"fencing": {
-			{id: "list-fences", route: "GET /v1/fences", may: witness.MayRead, part: true, urgent: true, serve: reads(a.listFences), summary: "All hosts: what is fenced, by what, and why"},
-			{id: "get-fence", route: "GET /v1/fences/{id}", may: witness.MayRead, urgent: true, serve: reads(a.getFence), summary: "One action with its evidence, by its id or by the number of the request"},
-			{id: "follow-fence", route: "GET /v1/fences/{id}/events", may: witness.MayRead, urgent: true, serve: raw(a.followFence), summary: "What happens about one order or action, as server-sent events until it is over"},
-			{id: "fence-history", route: "GET /v1/fences/history", may: witness.MayRead, part: true, serve: reads(a.fenceHistory), summary: "Power actions of the past: who asked, why, by which rule, with what proof"},
-			{id: "fence-test", route: "POST /v1/hosts/{host}/fence-test", may: witness.MayTest, serve: answers(a.fenceTest), absent: lacks(o.FenceTest == nil, witness.CodeInvalid, "this witness has no fence drivers"), summary: "Ask the fence devices of a host, from this witness, whether they could power it off now; changes nothing"},
-			{id: "fence", route: "POST /v1/fences", may: witness.MayFence, urgent: true, serve: raw(a.fence), summary: "Power a host off or on, with proof"},
-			{id: "confirm-off", route: "POST /v1/hosts/{host}/confirm-off", may: witness.MayConfirm, urgent: true, serve: raw(a.confirmOff), summary: "A named person confirms that a host is off"},
+			{id: "list-fences", route: "GET /v1/fences", may: access.MayRead, part: true, urgent: true, serve: reads(a.listFences), summary: "All hosts: what is fenced, by what, and why"},
+			{id: "get-fence", route: "GET /v1/fences/{id}", may: access.MayRead, urgent: true, serve: reads(a.getFence), summary: "One action with its evidence, by its id or by the number of the request"},
+			{id: "follow-fence", route: "GET /v1/fences/{id}/events", may: access.MayRead, urgent: true, serve: raw(a.followFence), summary: "What happens about one order or action, as server-sent events until it is over"},
+			{id: "fence-history", route: "GET /v1/fences/history", may: access.MayRead, part: true, serve: reads(a.fenceHistory), summary: "Power actions of the past: who asked, why, by which rule, with what proof"},
+			{id: "fence-test", route: "POST /v1/hosts/{host}/fence-test", may: access.MayTest, serve: answers(a.fenceTest), absent: lacks(o.FenceTest == nil, entry.CodeInvalid, "this witness has no fence drivers"), summary: "Ask the fence devices of a host, from this witness, whether they could power it off now; changes nothing"},
+			{id: "fence", route: "POST /v1/fences", may: access.MayFence, urgent: true, serve: raw(a.fence), summary: "Power a host off or on, with proof"},
+			{id: "confirm-off", route: "POST /v1/hosts/{host}/confirm-off", may: access.MayConfirm, urgent: true, serve: raw(a.confirmOff), summary: "A named person confirms that a host is off"},
 		},
 		"requests": {
-			{id: "get-request", route: "GET /v1/requests/{id}", may: witness.MayRead, urgent: true, serve: answers(a.getRequest), summary: "How far a request is"},
-			{id: "approve", route: "POST /v1/requests/{id}/approve", may: witness.MayApprove, urgent: true, serve: raw(a.approve), summary: "Agree to a request as a second person"},
-			{id: "deny", route: "POST /v1/requests/{id}/deny", may: witness.MayApprove, urgent: true, serve: raw(a.deny), summary: "Refuse a request that waits for a second person"},
+			{id: "get-request", route: "GET /v1/requests/{id}", may: access.MayRead, urgent: true, serve: answers(a.getRequest), summary: "How far a request is"},
+			{id: "approve", route: "POST /v1/requests/{id}/approve", may: access.MayApprove, urgent: true, serve: raw(a.approve), summary: "Agree to a request as a second person"},
+			{id: "deny", route: "POST /v1/requests/{id}/deny", may: access.MayApprove, urgent: true, serve: raw(a.deny), summary: "Refuse a request that waits for a second person"},
 		},
 		"configuration": {
-			{id: "get-config", route: "GET /v1/config", may: witness.MayRead, serve: reads(a.getConfig), summary: "The configuration, without secrets"},
-			{id: "put-config", route: "PUT /v1/config", may: witness.MayConfigure, serve: answers(a.putConfig), maxBody: manifest.MaxBytes, summary: "Replace the configuration as a whole: what it does not name is taken away"},
-			{id: "patch-config", route: "PATCH /v1/config", may: witness.MayConfigure, serve: answers(a.patchConfig), maxBody: manifest.MaxBytes, summary: "Declare things: what is named takes the place of what has its name, everything else stays"},
-			{id: "delete-config", route: "DELETE /v1/config", may: witness.MayConfigure, serve: answers(a.deleteConfig), summary: "Take things away by name"},
-			{id: "validate-config", route: "POST /v1/config/validate", may: witness.MayRead, serve: answers(a.validate), maxBody: manifest.MaxBytes, summary: "Every fault of a configuration, and what it would change"},
-			{id: "get-secrets", route: "GET /v1/secrets", may: witness.MayRead, serve: reads(a.secrets), summary: "How the secrets of devices are kept; never the secrets"},
-			{id: "rotate-secrets", route: "POST /v1/secrets/rotate", may: witness.MayConfigure, serve: answers(a.rotateSecrets), absent: lacks(o.Secrets == nil, witness.CodeInvalid, "this witness keeps no secrets"), summary: "Seal the secrets of devices with a new data key"},
+			{id: "get-config", route: "GET /v1/config", may: access.MayRead, serve: reads(a.getConfig), summary: "The configuration, without secrets"},
+			{id: "put-config", route: "PUT /v1/config", may: access.MayConfigure, serve: answers(a.putConfig), maxBody: manifest.MaxBytes, summary: "Replace the configuration as a whole: what it does not name is taken away"},
+			{id: "patch-config", route: "PATCH /v1/config", may: access.MayConfigure, serve: answers(a.patchConfig), maxBody: manifest.MaxBytes, summary: "Declare things: what is named takes the place of what has its name, everything else stays"},
+			{id: "delete-config", route: "DELETE /v1/config", may: access.MayConfigure, serve: answers(a.deleteConfig), summary: "Take things away by name"},
+			{id: "validate-config", route: "POST /v1/config/validate", may: access.MayRead, serve: answers(a.validate), maxBody: manifest.MaxBytes, summary: "Every fault of a configuration, and what it would change"},
+			{id: "get-secrets", route: "GET /v1/secrets", may: access.MayRead, serve: reads(a.secrets), summary: "How the secrets of devices are kept; never the secrets"},
+			{id: "rotate-secrets", route: "POST /v1/secrets/rotate", may: access.MayConfigure, serve: answers(a.rotateSecrets), absent: lacks(o.Secrets == nil, entry.CodeInvalid, "this witness keeps no secrets"), summary: "Seal the secrets of devices with a new data key"},
 		},
 		"events": {
-			{id: "list-events", route: "GET /v1/events", may: witness.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},
-			{id: "follow-events", route: "GET /v1/events/stream", may: witness.MayRead, part: true, serve: raw(a.eventStream), summary: "Events as they happen, as server-sent events: id is the sequence number, data the event"},
+			{id: "list-events", route: "GET /v1/events", may: access.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},
+			{id: "follow-events", route: "GET /v1/events/stream", may: access.MayRead, part: true, serve: raw(a.eventStream), summary: "Events as they happen, as server-sent events: id is the sequence number, data the event"},
 		},
 		"audit": {
-			{id: "audit", route: "GET /v1/audit", may: witness.MayRead, part: true, serve: reads(a.audit), summary: "How far the history is archived and signed"},
-			{id: "audit-keys", route: "GET /v1/audit/keys", may: witness.MayRead, part: true, serve: reads(a.auditKeys), summary: "The public keys of the witnesses, old ones too"},
-			{id: "audit-export", route: "GET /v1/audit/export", may: witness.MayRead, serve: raw(a.auditExport), absent: lacks(o.Audit == nil, witness.CodeInvalid, "this witness keeps no archive"), summary: "The history as a file that proves itself; see docs/audit.md"},
+			{id: "audit", route: "GET /v1/audit", may: access.MayRead, part: true, serve: reads(a.audit), summary: "How far the history is archived and signed"},
+			{id: "audit-keys", route: "GET /v1/audit/keys", may: access.MayRead, part: true, serve: reads(a.auditKeys), summary: "The public keys of the witnesses, old ones too"},
+			{id: "audit-export", route: "GET /v1/audit/export", may: access.MayRead, serve: raw(a.auditExport), absent: lacks(o.Audit == nil, entry.CodeInvalid, "this witness keeps no archive"), summary: "The history as a file that proves itself; see docs/audit.md"},
 		},
 		"dns": {
-			{id: "list-zones", route: "GET /v1/dns", may: witness.MayRead, part: true, serve: reads(a.listZones), summary: "The zones that the witnesses serve"},
-			{id: "show-zone", route: "GET /v1/dns/{zone}", may: witness.MayRead, serve: raw(a.showZone), summary: "A zone as this witness serves it, as RFC 1035 text"},
-			{id: "trace-name", route: "GET /v1/trace", may: witness.MayRead, serve: answers(a.trace), absent: lacks(o.Trace == nil, witness.CodeNotFound, noDNS), summary: "Why a DNS name is answered as it is, and from which log entry"},
-			{id: "propagation", route: "GET /v1/propagation", may: witness.MayRead, serve: answers(a.propagation), absent: lacks(o.Propagation == nil, witness.CodeNotFound, noDNS), summary: "Which resolvers fetched a new DNS answer from this witness after a change, and when"},
-			{id: "list-zone-keys", route: "GET /v1/zone-keys", may: witness.MayRead, part: true, serve: reads(a.zoneKeys), summary: "The keys that sign DNS zones, and how far a roll-over is"},
-			{id: "order-zone-key", route: "POST /v1/zone-keys/{zone}", may: witness.MayConfigure, serve: answers(a.orderZoneKey), summary: "Sign a zone, replace its key, say that the parent zone names the new one, or end it"},
-			{id: "list-external-records", route: "GET /v1/external-records", formerly: "GET /v1/foreign", may: witness.MayRead, part: true, serve: reads(a.listExternal), summary: "Names that the witnesses write into zones of other name servers"},
-			{id: "list-pools", route: "GET /v1/pools", may: witness.MayRead, serve: reads(a.listPools), summary: "Pools of DNS targets: who is healthy, what is answered, and why"},
-			{id: "order-pool", route: "POST /v1/pools/{pool}", may: witness.MaySwitch, serve: answers(a.orderPool), summary: "Override the health of a target, choose it, prepare a change, or hold what is answered"},
-			{id: "prepare-cluster", route: "POST /v1/clusters/{cluster}/prepare", may: witness.MaySwitch, serve: answers(a.prepareCluster), summary: "Lower the TTL of a cluster's names ahead of a planned change"},
+			{id: "list-zones", route: "GET /v1/dns", may: access.MayRead, part: true, serve: reads(a.listZones), summary: "The zones that the witnesses serve"},
+			{id: "show-zone", route: "GET /v1/dns/{zone}", may: access.MayRead, serve: raw(a.showZone), summary: "A zone as this witness serves it, as RFC 1035 text"},
+			{id: "trace-name", route: "GET /v1/trace", may: access.MayRead, serve: answers(a.trace), absent: lacks(o.Trace == nil, entry.CodeNotFound, noDNS), summary: "Why a DNS name is answered as it is, and from which log entry"},
+			{id: "propagation", route: "GET /v1/propagation", may: access.MayRead, serve: answers(a.propagation), absent: lacks(o.Propagation == nil, entry.CodeNotFound, noDNS), summary: "Which resolvers fetched a new DNS answer from this witness after a change, and when"},
+			{id: "list-zone-keys", route: "GET /v1/zone-keys", may: access.MayRead, part: true, serve: reads(a.zoneKeys), summary: "The keys that sign DNS zones, and how far a roll-over is"},
+			{id: "order-zone-key", route: "POST /v1/zone-keys/{zone}", may: access.MayConfigure, serve: answers(a.orderZoneKey), summary: "Sign a zone, replace its key, say that the parent zone names the new one, or end it"},
+			{id: "list-external-records", route: "GET /v1/external-records", formerly: "GET /v1/foreign", may: access.MayRead, part: true, serve: reads(a.listExternal), summary: "Names that the witnesses write into zones of other name servers"},
+			{id: "list-pools", route: "GET /v1/pools", may: access.MayRead, serve: reads(a.listPools), summary: "Pools of DNS targets: who is healthy, what is answered, and why"},
+			{id: "order-pool", route: "POST /v1/pools/{pool}", may: access.MaySwitch, serve: answers(a.orderPool), summary: "Override the health of a target, choose it, prepare a change, or hold what is answered"},
+			{id: "prepare-cluster", route: "POST /v1/clusters/{cluster}/prepare", may: access.MaySwitch, serve: answers(a.prepareCluster), summary: "Lower the TTL of a cluster's names ahead of a planned change"},
 		},
 		"certificates": {
 			// Who becomes a witness can do everything.
-			{id: "invite", route: "POST /v1/invites", may: witness.MayGiveAccess, serve: answers(a.invite), absent: noIdentity, summary: "Let one new witness in, once"},
+			{id: "invite", route: "POST /v1/invites", may: access.MayGiveAccess, serve: answers(a.invite), absent: noIdentity, summary: "Let one new witness in, once"},
 			// The invitation is what opens it.
 			{id: "join", route: "POST /v1/join", open: true, serve: answers(a.join), absent: noIdentity, summary: "Become a witness, with an invitation"},
-			{id: "issue-certificate", route: "POST /v1/certificates", may: witness.MayGiveAccess, serve: answers(a.issueCertificate), absent: noIdentity, summary: "Sign the certificate of a client"},
-			{id: "list-certificates", route: "GET /v1/certificates", may: witness.MayRead, serve: reads(a.listCertificates), summary: "The certificates of witnesses and clients, and when they end"},
+			{id: "issue-certificate", route: "POST /v1/certificates", may: access.MayGiveAccess, serve: answers(a.issueCertificate), absent: noIdentity, summary: "Sign the certificate of a client"},
+			{id: "list-certificates", route: "GET /v1/certificates", may: access.MayRead, serve: reads(a.listCertificates), summary: "The certificates of witnesses and clients, and when they end"},
 		},
 		"access": {
-			{id: "list-access", route: "GET /v1/access", may: witness.MayRead, serve: reads(a.listAccess), summary: "Who may do what, and when they last came"},
-			{id: "whoami", route: "GET /v1/access/me", may: witness.MayRead, part: true, serve: answers(whoami), summary: "Who asks, as this witness sees it"},
-			{id: "set-principal", route: "PUT /v1/access/principals/{name}", may: witness.MayGiveAccess, serve: answers(a.setPrincipal), summary: "Declare a principal, or change what it may do"},
-			{id: "drop-principal", route: "DELETE /v1/access/principals/{name}", may: witness.MayGiveAccess, serve: answers(a.dropPrincipal), summary: "Forget a principal with its tokens"},
-			{id: "new-token", route: "POST /v1/access/principals/{name}/tokens", may: witness.MayGiveAccess, serve: answers(a.newToken), summary: "Make a token; its secret is shown once"},
-			{id: "revoke-token", route: "DELETE /v1/access/tokens/{name}", may: witness.MayGiveAccess, serve: answers(a.revokeToken), summary: "Revoke a token"},
-			{id: "new-break-glass-codes", route: "POST /v1/access/break-glass", may: witness.MayGiveAccess, serve: answers(a.newBreakGlassCodes), summary: "Make break-glass codes, each for one use; they are shown once"},
+			{id: "list-access", route: "GET /v1/access", may: access.MayRead, serve: reads(a.listAccess), summary: "Who may do what, and when they last came"},
+			{id: "whoami", route: "GET /v1/access/me", may: access.MayRead, part: true, serve: answers(whoami), summary: "Who asks, as this witness sees it"},
+			{id: "set-principal", route: "PUT /v1/access/principals/{name}", may: access.MayGiveAccess, serve: answers(a.setPrincipal), summary: "Declare a principal, or change what it may do"},
+			{id: "drop-principal", route: "DELETE /v1/access/principals/{name}", may: access.MayGiveAccess, serve: answers(a.dropPrincipal), summary: "Forget a principal with its tokens"},
+			{id: "new-token", route: "POST /v1/access/principals/{name}/tokens", may: access.MayGiveAccess, serve: answers(a.newToken), summary: "Make a token; its secret is shown once"},
+			{id: "revoke-token", route: "DELETE /v1/access/tokens/{name}", may: access.MayGiveAccess, serve: answers(a.revokeToken), summary: "Revoke a token"},
+			{id: "new-break-glass-codes", route: "POST /v1/access/break-glass", may: access.MayGiveAccess, serve: answers(a.newBreakGlassCodes), summary: "Make break-glass codes, each for one use; they are shown once"},
 			// The code is what opens it.
-			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Access == nil, witness.CodeInvalid, "this witness asks nobody who they are: it needs no break-glass code"), summary: "Trade a break-glass code for a short session that may do everything"},
-			{id: "review-access", route: "POST /v1/access/review", may: witness.MayGiveAccess, serve: answers(a.reviewAccess), summary: "Certify what principals may do"},
-			{id: "close-cluster", route: "POST /v1/access/close/{name}", may: witness.MayGiveAccess, serve: answers(a.closeCluster), summary: "Let the programs of a cluster in only with a principal"},
+			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Access == nil, entry.CodeInvalid, "this witness asks nobody who they are: it needs no break-glass code"), summary: "Trade a break-glass code for a short session that may do everything"},
+			{id: "review-access", route: "POST /v1/access/review", may: access.MayGiveAccess, serve: answers(a.reviewAccess), summary: "Certify what principals may do"},
+			{id: "close-cluster", route: "POST /v1/access/close/{name}", may: access.MayGiveAccess, serve: answers(a.closeCluster), summary: "Let the programs of a cluster in only with a principal"},
 		},
 		"": { // not in the OpenAPI document
 			{id: "healthz", route: "GET /healthz", open: true, free: true, serve: page(healthz)},
 			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: page(a.readyz)},
-			{id: "metrics", route: "GET /metrics", may: witness.MayRead, serve: page(a.metrics)},
+			{id: "metrics", route: "GET /metrics", may: access.MayRead, serve: page(a.metrics)},
 		},
 	}
 }
 
-func lacks(missing bool, code witness.Code, why string) error {
+func lacks(missing bool, code entry.Code, why string) error {
 	if !missing {
 		return nil
 	}
-	return &witness.Error{Code: code, Msg: why}
+	return &entry.Error{Code: code, Msg: why}
 }

@@ -14,7 +14,10 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
+	"quorate/witness/zone"
 )
 
 // ledger stands below the API wherever somebody can change something, and notes in
@@ -24,23 +27,23 @@ type ledger struct {
 	httpapi.Membership // what changes nothing is not called
 	httpapi.Identity
 	mu   sync.Mutex
-	seen []witness.Attribution
+	seen []entry.Attribution
 }
 
 func (l *ledger) note(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.seen = append(l.seen, *cmp.Or(witness.AttributionOf(ctx), &witness.Attribution{}))
+	l.seen = append(l.seen, *cmp.Or(entry.AttributionOf(ctx), &entry.Attribution{}))
 }
 
-func (l *ledger) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
+func (l *ledger) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
 	l.note(ctx)
 	return l.Backend.Propose(ctx, c)
 }
 
-func (l *ledger) ChangeMember(ctx context.Context, _ witness.MemberChange) (witness.MemberVerdict, error) {
+func (l *ledger) ChangeMember(ctx context.Context, _ member.MemberChange) (member.MemberVerdict, error) {
 	l.note(ctx)
-	return witness.MemberVerdict{}, nil
+	return member.MemberVerdict{}, nil
 }
 func (l *ledger) TransferLeadership(context.Context, string) error { return nil }
 
@@ -197,11 +200,11 @@ func TestEveryChangeSaysWho(t *testing.T) {
 	l := &ledger{Backend: d.mem}
 	d.serve(httpapi.Options{
 		Backend: l, Access: door, Membership: l, Secrets: l, Identity: l, Updates: l, Appliance: &box{},
-		NewZoneKey: func(zone string, _ bool) (witness.AddZoneKey, error) {
-			return witness.AddZoneKey{Key: witness.ZoneKey{Zone: zone, ID: "1"}}, nil
+		NewZoneKey: func(name string, _ bool) (zone.AddZoneKey, error) {
+			return zone.AddZoneKey{Key: zone.ZoneKey{Zone: name, ID: "1"}}, nil
 		},
 	})
-	want := witness.Attribution{Principal: "admin", By: "Jörg Ann Lee", Reason: "kernel } update", Ticket: "CHG-4711"}
+	want := entry.Attribution{Principal: "admin", By: "Jörg Ann Lee", Reason: "kernel } update", Ticket: "CHG-4711"}
 	for route, id := range d.described() {
 		tc, known := calls[id]
 		if !known || route[0] == "GET" || reads[id] != "" { // TestEveryOperation tells of what is not known
@@ -232,9 +235,9 @@ func TestDocumentation(t *testing.T) {
 			t.Errorf("docs/http-api.md does not tell of %s", entry)
 		}
 	}
-	for _, code := range []witness.Code{
-		witness.CodeInvalid, witness.CodeNotFound, witness.CodeConflict, witness.CodeRefused, witness.CodeGuarded, witness.CodeNoQuorum,
-		witness.CodeUnproven, witness.CodeExhausted, witness.CodeInternal,
+	for _, code := range []entry.Code{
+		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded, entry.CodeNoQuorum,
+		entry.CodeUnproven, entry.CodeExhausted, entry.CodeInternal,
 	} {
 		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.Status(code)))
 	}

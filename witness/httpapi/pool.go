@@ -7,21 +7,25 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/pool"
 )
 
 // PoolBody is a pool of DNS targets as the witnesses see it.
 type PoolBody struct {
-	*witness.Pool
+	*pool.Pool
 	Zone   string `json:"zone"`
 	Record string `json:"record" doc:"its name in the zone"`
 	// Answered is Chosen, or what when_empty makes of none.
 	Answered []string `json:"answered" doc:"targets that are answered now, be it because no other one is healthy"`
 }
 
-func poolRecord(p *witness.Pool) string { return cmp.Or(p.Spec.Record, p.Name) }
+func poolRecord(p *pool.Pool) string { return cmp.Or(p.Spec.Record, p.Name) }
 
 // answered returns the targets of a pool that are named now.
-func answered(s *witness.State, p *witness.Pool) []string {
+func answered(s *witness.State, p *pool.Pool) []string {
 	out := []string{}
 	for i := range p.Spec.Targets {
 		t := &p.Spec.Targets[i]
@@ -39,8 +43,8 @@ func answered(s *witness.State, p *witness.Pool) []string {
 // PoolsBody are all pools.
 type PoolsBody struct {
 	Meta
-	Now   witness.Time `json:"now" doc:"cluster time in nanoseconds, that since and expires refer to"`
-	Pools []PoolBody   `json:"pools"`
+	Now   entry.Time `json:"now" doc:"cluster time in nanoseconds, that since and expires refer to"`
+	Pools []PoolBody `json:"pools"`
 	// Silent witnesses have no say: what they saw last is old.
 	Silent []string `json:"silent,omitempty" doc:"witnesses that are not heard from, and whose probe results do not count"`
 }
@@ -88,7 +92,7 @@ func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (PoolOrdered, e
 	if err != nil {
 		return PoolOrdered{}, err
 	}
-	order := witness.PoolOrder{Pool: in.Pool, Target: o.Target, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Anyway: o.Anyway}
+	order := pool.PoolOrder{Pool: in.Pool, Target: o.Target, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Anyway: o.Anyway}
 	if !o.DryRun {
 		res, err := a.propose(ctx, order)
 		return PoolOrdered{ID: res.ID}, err
@@ -124,11 +128,11 @@ type prepareInput struct {
 	Body    PrepareBody
 }
 
-func (in *prepareInput) target(*witness.State) witness.Target {
-	return witness.Target{Cluster: in.Cluster}
+func (in *prepareInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
 }
 
-func preparation(v witness.View, c *witness.Cluster) *Preparation {
+func preparation(v witness.View, c *cluster.Cluster) *Preparation {
 	p := c.Prepared
 	if p == nil {
 		return nil
@@ -147,7 +151,7 @@ func parseFor(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d <= 0 {
-		return 0, errorf(witness.CodeInvalid, "for: %q is not a time such as 30m", text)
+		return 0, errorf(entry.CodeInvalid, "for: %q is not a time such as 30m", text)
 	}
 	return d, nil
 }
@@ -158,6 +162,6 @@ func (a *API) prepareCluster(ctx context.Context, in *prepareInput) (PoolOrdered
 	if err != nil {
 		return PoolOrdered{}, err
 	}
-	res, err := a.propose(ctx, witness.PrepareCluster{Cluster: in.Cluster, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason})
+	res, err := a.propose(ctx, cluster.PrepareCluster{Cluster: in.Cluster, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason})
 	return PoolOrdered{ID: res.ID}, err
 }

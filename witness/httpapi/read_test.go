@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"quorate/test/golden"
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -26,7 +27,7 @@ func TestGolden(t *testing.T) {
 
 	d.loseHolder()
 	get("explain-guarded", "/v1/clusters/demo/explain")
-	d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice")
+	d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice")
 	get("cluster-vacant", "/v1/clusters/demo")
 	d.mem.Put(t, "leader", "pg2", 2)
 	get("history", "/v1/clusters/demo/history")
@@ -115,7 +116,7 @@ func TestRole(t *testing.T) {
 
 	d.loseHolder()
 	check(no, "primary", "primary/pg1") // its lease is dead
-	d.settle(witness.Confirmed, witness.GradeObserved, "off")
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	check(no, "primary", "replica/pg1") // fenced
 	d.mem.Put(t, "leader", "pg2", 2)
 	check(yes, "primary/pg2", "replica/pg3")

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Secrets seals the secrets of devices before they get into the log.
@@ -44,17 +45,17 @@ func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (SecretsBody, 
 func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (SecretsBody, error) {
 	out := SecretsBody{Meta: a.meta(s), Version: s.KeyVersion(), Witnesses: []string{}}
 	if keys := s.DataKeys(); len(keys) > 0 {
-		for _, b := range keys[len(keys)-1].Boxes {
+		for _, b := range keys[len(keys)-1].Wrapped {
 			out.Witnesses = append(out.Witnesses, b.Node)
 		}
 	}
 	for _, settings := range s.Config.Settings() {
 		for name, value := range settings {
 			switch {
-			case !witness.SecretSetting(name) || value == "":
-			case !witness.Sealed(value):
+			case !entry.SecretSetting(name) || value == "":
+			case !entry.Sealed(value):
 				out.Clear++
-			case witness.SealedVersion(value) == out.Version:
+			case entry.SealedVersion(value) == out.Version:
 				out.Sealed++
 			default:
 				out.Old++

@@ -7,7 +7,11 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/lobby"
+	"quorate/witness/member"
 )
 
 // How much the witnesses can still lose, as version 0.1 words it.
@@ -20,8 +24,8 @@ const (
 // StatusBody is the witness cluster at a glance.
 type StatusBody struct {
 	Meta
-	Health     witness.Health    `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
-	Witnesses  witness.Health    `json:"witnesses" doc:"how protected the witnesses themselves are"`
+	Health     health.Health     `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
+	Witnesses  health.Health     `json:"witnesses" doc:"how protected the witnesses themselves are"`
 	Words      map[string]int    `json:"words" doc:"how many clusters are how protected"`
 	Protection string            `json:"protection" enum:"protected,one more failure,unprotected" doc:"of the witnesses, for clients of version 0.1"`
 	Text       string            `json:"text" doc:"protection in one sentence, for clients of version 0.1"`
@@ -41,9 +45,9 @@ type StatusBody struct {
 	Clusters   map[string]int    `json:"clusters" doc:"how many clusters are in which state, for clients of version 0.1"`
 	Attention  []Attention       `json:"attention" doc:"what is not as it should be"`
 	Room       []lobby.Use       `json:"room,omitempty" doc:"how full the witness that answers is"`
-	Pending    []*witness.Action `json:"pending" doc:"actions that wait for an executor"`
+	Pending    []*cluster.Action `json:"pending" doc:"actions that wait for an executor"`
 
-	Former []witness.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
+	Former []member.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
 }
 
 func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (StatusBody, error) {
@@ -53,11 +57,11 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
 		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),
 		Clusters: map[string]int{StateOK: 0, StateGuarded: 0, StateHeld: 0, StateVacant: 0}, Attention: []Attention{}, Words: map[string]int{},
-		Pending: slices.DeleteFunc(list(s.PendingActions()), func(act *witness.Action) bool { return !sees(act.Cluster, act.Host) }),
+		Pending: slices.DeleteFunc(list(s.PendingActions()), func(act *cluster.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.Witnesses = v.Witnesses()
-	out.Witnesses.Do = witness.ForAppliances(out.Witnesses.Do, Appliances(n.Members))
+	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, Appliances(n.Members))
 	out.Protection, out.Text = rung(out.Witnesses), out.Witnesses.Why
 	if out.Protection != OneMoreFailure { // the sentence begins with it
 		out.Text = out.Protection + ": " + out.Text
@@ -68,8 +72,8 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 			out.Machine = new(a.opts.Hardware()).Text()
 		}
 	}
-	var clusters []witness.Health
-	healths := map[string]witness.Health{}
+	var clusters []health.Health
+	healths := map[string]health.Health{}
 	for name, c := range s.Clusters() {
 		if !sees(name, "") {
 			continue
@@ -80,7 +84,7 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		out.Words[string(h.Word)]++
 		healths[name] = h
 	}
-	out.Health = witness.Headline(out.Witnesses, clusters)
+	out.Health = health.Headline(out.Witnesses, clusters)
 	out.Attention = a.attention(s, n, healths, sees)
 	if a.opts.Room != nil {
 		out.Room = slices.DeleteFunc(a.opts.Room(), func(u lobby.Use) bool { return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name) })
@@ -88,18 +92,18 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 	}
 	for i, at := range out.Attention {
 		if at.Cluster == "" && at.Host == "" { // a host may have the name of a witness
-			out.Attention[i].Do = witness.ForAppliances(at.Do, Appliances(out.Members))
+			out.Attention[i].Do = health.ForAppliances(at.Do, Appliances(out.Members))
 		}
 	}
 	return out, nil
 }
 
 // rung words the health of the witnesses as version 0.1 did.
-func rung(h witness.Health) string {
+func rung(h health.Health) string {
 	switch h.Word {
-	case witness.Protected:
+	case health.Protected:
 		return Protected
-	case witness.Unprotected:
+	case health.Unprotected:
 		return OneMoreFailure
 	}
 	return Unprotected
@@ -117,7 +121,7 @@ func (a *API) metrics(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *API) notFound(w http.ResponseWriter, r *http.Request) {
-	a.refuse(w, errorf(witness.CodeNotFound, "there is no %s %s; GET /openapi.json lists what there is", r.Method, r.URL.Path))
+	a.refuse(w, errorf(entry.CodeNotFound, "there is no %s %s; GET /openapi.json lists what there is", r.Method, r.URL.Path))
 }
 
 // readyz says whether this witness can take part in decisions.

@@ -6,25 +6,28 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/host"
 	"quorate/witness/lobby"
 )
 
 // Attention is something that a person should know of, and what ends it.
 type Attention struct {
-	Cluster string           `json:"cluster,omitempty"`
-	Host    string           `json:"host,omitempty"`
-	Witness string           `json:"witness,omitempty"`
-	DNS     string           `json:"dns,omitempty" doc:"a name that follows a pool, or stands in a zone of others"`
-	Grave   bool             `json:"grave,omitempty" doc:"a service is down, or would be down after the next failure"`
-	Text    string           `json:"text"`
-	Do      []witness.Remedy `json:"do,omitempty" doc:"what ends it, step by step; nothing if it goes on by itself"`
+	Cluster string          `json:"cluster,omitempty"`
+	Host    string          `json:"host,omitempty"`
+	Witness string          `json:"witness,omitempty"`
+	DNS     string          `json:"dns,omitempty" doc:"a name that follows a pool, or stands in a zone of others"`
+	Grave   bool            `json:"grave,omitempty" doc:"a service is down, or would be down after the next failure"`
+	Text    string          `json:"text"`
+	Do      []health.Remedy `json:"do,omitempty" doc:"what ends it, step by step; nothing if it goes on by itself"`
 }
 
 // maxAttention bounds the list in the status; the cluster list has them all.
 const maxAttention = 100
 
 // attention lists what needs a person, the grave ones first.
-func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness.Health, sees func(cluster, host string) bool) []Attention {
+func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]health.Health, sees func(cluster, host string) bool) []Attention {
 	out := []Attention{}
 	told := map[string]bool{} // hosts whose broken fencing is the reason of a word
 	for name, c := range s.Clusters() {
@@ -32,7 +35,7 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 			continue
 		}
 		h := healths[name]
-		told[c.HolderHost] = told[c.HolderHost] || h.Cause == witness.CauseNoPath || h.Cause == witness.CauseWrongDevice
+		told[c.HolderHost] = told[c.HolderHost] || h.Cause == health.CauseNoPath || h.Cause == health.CauseWrongDevice
 		if !h.Word.OK() {
 			out = append(out, Attention{Cluster: name, Host: c.HolderHost, Grave: true, Text: fmt.Sprintf("%s: %s", h.Word, h.Why), Do: h.Do})
 		} else if way := witness.WayOut(a.view(s), name); len(way.Missing) > 0 {
@@ -40,10 +43,10 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 		}
 	}
 	for id, r := range s.Requests() {
-		if r.Status == witness.StatusApproval && len(out) < maxAttention && sees(r.Cluster, r.Host) {
+		if r.Status == cluster.StatusApproval && len(out) < maxAttention && sees(r.Cluster, r.Host) {
 			out = append(out, Attention{
 				Cluster: a.clusterOn(r.Host), Host: r.Host, Text: fmt.Sprintf("request %d of %s, %s of %s, waits for a second person: %s", id, r.By, r.Kind, r.Host, r.Reason),
-				Do: witness.SecondPerson(id),
+				Do: health.SecondPerson(id),
 			})
 		}
 	}
@@ -51,7 +54,7 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 		if len(out) < maxAttention && sees("", host) && !told[host] && len(s.Misled(host)) == 0 {
 			out = append(out, Attention{
 				Cluster: a.clusterOn(host), Host: host, Grave: true, Text: host + " could not be powered off now by any witness that has looked: " + pathFaults(s, host),
-				Do: []witness.Remedy{{Text: "mend that, and look again:", Run: "witnessctl fence test " + host}},
+				Do: []health.Remedy{{Text: "mend that, and look again:", Run: "witnessctl fence test " + host}},
 			})
 		}
 	}
@@ -67,7 +70,7 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 		out = append(out, a.backupAttention(n)...)
 	}
 	if a.opts.Access != nil && s.Index > 0 && !s.HasPrincipals() {
-		out = append(out, Attention{Text: "nobody is declared: whoever reaches a port in clear may do everything", Do: []witness.Remedy{
+		out = append(out, Attention{Text: "nobody is declared: whoever reaches a port in clear may do everything", Do: []health.Remedy{
 			{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`},
 		}})
 	}
@@ -101,15 +104,15 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]witness
 func trustAttention(s *witness.State, sees func(cluster, host string) bool, told map[string]bool, room int) []Attention {
 	var out []Attention
 	for i := range s.Config.Hosts {
-		host := s.Config.Hosts[i].Name
-		wrong := s.Misled(host)
-		if len(wrong) == 0 || told[host] || len(out) >= room || !sees("", host) {
+		name := s.Config.Hosts[i].Name
+		wrong := s.Misled(name)
+		if len(wrong) == 0 || told[name] || len(out) >= room || !sees("", name) {
 			continue
 		}
-		cluster, _, _ := s.MemberOn(host)
+		cluster, _, _ := s.MemberOn(name)
 		out = append(out, Attention{
-			Cluster: cluster, Host: host, Grave: len(s.Fencers(host)) == 0,
-			Text: fmt.Sprintf("%s says off of %s, which is alive: %s", wrong[0].Device, host, wrong[0].Wrong), Do: witness.RightDevice(host, wrong...),
+			Cluster: cluster, Host: name, Grave: len(s.Fencers(name)) == 0,
+			Text: fmt.Sprintf("%s says off of %s, which is alive: %s", wrong[0].Device, name, wrong[0].Wrong), Do: host.RightDevice(name, wrong...),
 		})
 	}
 	return out
@@ -143,25 +146,25 @@ func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
 		switch {
 		case u.Owner != "":
 			at.Text += " are taken by " + u.Owner + "; beyond that it is refused, and others notice nothing"
-			at.Do = []witness.Remedy{{Text: "stop the program that runs wild; this shows of which cluster it is:", Run: "witnessctl access list"}}
+			at.Do = []health.Remedy{{Text: "stop the program that runs wild; this shows of which cluster it is:", Run: "witnessctl access list"}}
 			if u.What == "leases" {
-				at.Do = append(at.Do, witness.Remedy{Text: "they last for their TTL; `etcdctl lease revoke ID` ends one, but never end one with keys (`lease timetolive --keys ID`). As " + u.Owner + ", this lists them:", Run: "etcdctl lease list"})
+				at.Do = append(at.Do, health.Remedy{Text: "they last for their TTL; `etcdctl lease revoke ID` ends one, but never end one with keys (`lease timetolive --keys ID`). As " + u.Owner + ", this lists them:", Run: "etcdctl lease list"})
 			}
 		case u.What == "load":
 			at.Text = "overloaded: it refuses some of what members report at each turn, so their positions may be old; renewals and failovers go first"
-			at.Do = []witness.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
+			at.Do = []health.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
 		case u.What == "unauthenticated":
 			at.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
-			at.Do = []witness.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
+			at.Do = []health.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
 		case u.What == "keys":
 			at.Text += " are taken; beyond that, only declared clusters can write"
-			at.Do = []witness.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
+			at.Do = []health.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
 		case u.What == "connections" && u.Port == "etcd":
 			at.Text += " are taken by all clients together; those of a witness that fails would come on top"
-			at.Do = []witness.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then:", On: node, Run: "systemctl restart witnessd"}}
+			at.Do = []health.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then:", On: node, Run: "systemctl restart witnessd"}}
 		default:
 			at.Text += " are taken by all clients together"
-			at.Do = []witness.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}
+			at.Do = []health.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}
 		}
 		out = append(out, at)
 	}
@@ -176,11 +179,11 @@ func roomAttention(s *witness.State, sees func(cluster, host string) bool, most 
 		if used < nearlyFull || len(out) >= most || !sees(name, "") {
 			continue
 		}
-		what, do := "keys that Patroni does not need have", witness.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		what, do := "keys that Patroni does not need have", health.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
-			what, do = "the key "+key+" has", witness.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
+			what, do = "the key "+key+" has", health.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
 		}
-		out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, witness.ClusterRoom>>10), Do: []witness.Remedy{do}})
+		out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, cluster.ClusterRoom>>10), Do: []health.Remedy{do}})
 	}
 	return out
 }

@@ -12,6 +12,9 @@ import (
 
 	"quorate/test/lab/memapi"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -25,9 +28,9 @@ func TestFenceAndWait(t *testing.T) {
 			done <- want[httpapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		}()
 		synctest.Wait()
-		d.settle(witness.Confirmed, witness.GradeObserved, "the BMC says Off, twice")
+		d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice")
 		body := <-done
-		if body.Request.Status != witness.StatusDone || body.Action == nil || body.Action.Outcome != witness.Confirmed {
+		if body.Request.Status != cluster.StatusDone || body.Action == nil || body.Action.Outcome != cluster.Confirmed {
 			t.Errorf("%+v", body)
 		}
 
@@ -36,7 +39,7 @@ func TestFenceAndWait(t *testing.T) {
 		if again.Request.ID != body.Request.ID {
 			t.Errorf("the same key made request %d after %d", again.Request.ID, body.Request.ID)
 		}
-		act := want[struct{ Action witness.Action }](d, http.StatusOK, "GET", "/v1/fences/"+body.Action.ID, "")
+		act := want[struct{ Action cluster.Action }](d, http.StatusOK, "GET", "/v1/fences/"+body.Action.ID, "")
 		if act.Action.Host != "db3" {
 			t.Errorf("action %+v", act)
 		}
@@ -48,11 +51,11 @@ func TestWaitEnds(t *testing.T) {
 		d := newDemo(t)
 		began := time.Now()
 		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", "20s"))
-		if waited := time.Since(began); waited != 20*time.Second || got.Request.Status != witness.StatusPending {
+		if waited := time.Since(began); waited != 20*time.Second || got.Request.Status != cluster.StatusPending {
 			t.Errorf("after %s: %+v", waited, got.Request)
 		}
 		path := fmt.Sprintf("/v1/requests/%d", got.Request.ID)
-		if r := want[httpapi.RequestBody](d, http.StatusOK, "GET", path, ""); r.Request.Status != witness.StatusPending {
+		if r := want[httpapi.RequestBody](d, http.StatusOK, "GET", path, ""); r.Request.Status != cluster.StatusPending {
 			t.Errorf("%+v", r.Request)
 		}
 		began = time.Now()
@@ -73,58 +76,58 @@ func TestErrors(t *testing.T) {
 		method, path string
 		body         string
 		status       int
-		code         witness.Code
+		code         entry.Code
 		rule         string
 		explain      string
 	}{
 		"refused": {
 			method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db1", "", "30s"),
-			status: 422, code: witness.CodeRefused, rule: "fence.holder", explain: "witnessctl cluster explain demo",
+			status: 422, code: entry.CodeRefused, rule: "fence.holder", explain: "witnessctl cluster explain demo",
 		},
 		"unproven": {
 			method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", "30s"),
-			status: 502, code: witness.CodeUnproven, explain: "witnessctl fence status db3",
+			status: 502, code: entry.CodeUnproven, explain: "witnessctl fence status db3",
 		},
 		"confirmed while alive": {
 			method: "POST", path: "/v1/hosts/db1/confirm-off", body: `{"by":"anna","reason":"I think so"}`,
-			status: 422, code: witness.CodeRefused, rule: "confirm.live-lease", explain: "witnessctl cluster explain demo",
+			status: 422, code: entry.CodeRefused, rule: "confirm.live-lease", explain: "witnessctl cluster explain demo",
 		},
 		"switchover to nobody": {
 			method: "POST", path: "/v1/clusters/demo/switchover", body: `{"to":"pg9","by":"anna","reason":"x","wait":"30s"}`,
-			status: 422, code: witness.CodeRefused, rule: "switchover.target", explain: "witnessctl cluster explain demo",
+			status: 422, code: entry.CodeRefused, rule: "switchover.target", explain: "witnessctl cluster explain demo",
 		},
 		"switchover failed": {
 			prepare: func(d *demo) {
 				d.executor = func() { d.mem.Delete(d.t, "failover") }
 			},
 			method: "POST", path: "/v1/clusters/demo/switchover", body: `{"to":"pg2","by":"anna","reason":"x","wait":"30s"}`,
-			status: 409, code: witness.CodeConflict, explain: "witnessctl cluster history demo --run last",
+			status: 409, code: entry.CodeConflict, explain: "witnessctl cluster history demo --run last",
 		},
-		"no reason":     {method: "POST", path: "/v1/fences", body: `{"op":"off","host":"db3","by":"anna","reason":" "}`, status: 400, code: witness.CodeInvalid},
-		"missing field": {method: "POST", path: "/v1/fences", body: `{"op":"off"}`, status: 400, code: witness.CodeInvalid},
-		"unknown field": {method: "POST", path: "/v1/fences", body: `{"op":"off","host":"db3","by":"a","reason":"b","force":true}`, status: 400, code: witness.CodeInvalid},
-		"bad op":        {method: "POST", path: "/v1/fences", body: `{"op":"cycle","host":"db3","by":"a","reason":"b"}`, status: 400, code: witness.CodeInvalid},
-		"not JSON":      {method: "POST", path: "/v1/fences", body: `{"op":`, status: 400, code: witness.CodeInvalid},
-		"long wait":     {method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", "1h"), status: 400, code: witness.CodeInvalid},
-		"large body":    {method: "POST", path: "/v1/fences", body: `{"op":"off","reason":"` + strings.Repeat("x", 70_000) + `"}`, status: 413, code: witness.CodeInvalid},
-		"unknown host":  {method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db9", "", ""), status: 404, code: witness.CodeNotFound},
-		"no cluster":    {method: "GET", path: "/v1/clusters/nope/explain", status: 404, code: witness.CodeNotFound},
-		"no request":    {method: "GET", path: "/v1/requests/9999", status: 404, code: witness.CodeNotFound},
-		"no action":     {method: "GET", path: "/v1/fences/x", status: 404, code: witness.CodeNotFound},
-		"no path":       {method: "GET", path: "/v1/nope", status: 404, code: witness.CodeNotFound},
-		"other method":  {method: "DELETE", path: "/v1/status", status: 404, code: witness.CodeNotFound},
-		"unknown query": {method: "PUT", path: "/v1/config?dryrun=1", body: "sites: []", status: 400, code: witness.CodeInvalid},
-		"stale base":    {method: "PUT", path: "/v1/config?base=1", body: "sites: []", status: 409, code: witness.CodeConflict},
+		"no reason":     {method: "POST", path: "/v1/fences", body: `{"op":"off","host":"db3","by":"anna","reason":" "}`, status: 400, code: entry.CodeInvalid},
+		"missing field": {method: "POST", path: "/v1/fences", body: `{"op":"off"}`, status: 400, code: entry.CodeInvalid},
+		"unknown field": {method: "POST", path: "/v1/fences", body: `{"op":"off","host":"db3","by":"a","reason":"b","force":true}`, status: 400, code: entry.CodeInvalid},
+		"bad op":        {method: "POST", path: "/v1/fences", body: `{"op":"cycle","host":"db3","by":"a","reason":"b"}`, status: 400, code: entry.CodeInvalid},
+		"not JSON":      {method: "POST", path: "/v1/fences", body: `{"op":`, status: 400, code: entry.CodeInvalid},
+		"long wait":     {method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", "1h"), status: 400, code: entry.CodeInvalid},
+		"large body":    {method: "POST", path: "/v1/fences", body: `{"op":"off","reason":"` + strings.Repeat("x", 70_000) + `"}`, status: 413, code: entry.CodeInvalid},
+		"unknown host":  {method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db9", "", ""), status: 404, code: entry.CodeNotFound},
+		"no cluster":    {method: "GET", path: "/v1/clusters/nope/explain", status: 404, code: entry.CodeNotFound},
+		"no request":    {method: "GET", path: "/v1/requests/9999", status: 404, code: entry.CodeNotFound},
+		"no action":     {method: "GET", path: "/v1/fences/x", status: 404, code: entry.CodeNotFound},
+		"no path":       {method: "GET", path: "/v1/nope", status: 404, code: entry.CodeNotFound},
+		"other method":  {method: "DELETE", path: "/v1/status", status: 404, code: entry.CodeNotFound},
+		"unknown query": {method: "PUT", path: "/v1/config?dryrun=1", body: "sites: []", status: 400, code: entry.CodeInvalid},
+		"stale base":    {method: "PUT", path: "/v1/config?base=1", body: "sites: []", status: 409, code: entry.CodeConflict},
 		"taken away": {
 			prepare: func(d *demo) { d.loseHolder() },
-			method:  "PUT", path: "/v1/config", body: "sites: [{name: x}]", status: 422, code: witness.CodeRefused, rule: "config.guarded",
+			method:  "PUT", path: "/v1/config", body: "sites: [{name: x}]", status: 422, code: entry.CodeRefused, rule: "config.guarded",
 		},
 		"read-only write": {
 			prepare: cutOff, method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", ""),
-			status: 503, code: witness.CodeNoQuorum, explain: "witnessctl status",
+			status: 503, code: entry.CodeNoQuorum, explain: "witnessctl status",
 		},
-		"read-only config": {prepare: cutOff, method: "PUT", path: "/v1/config", body: "sites: []", status: 503, code: witness.CodeNoQuorum, explain: "witnessctl status"},
-		"consistent read":  {prepare: cutOff, method: "GET", path: "/v1/clusters?consistent=1", status: 503, code: witness.CodeNoQuorum, explain: "witnessctl status"},
+		"read-only config": {prepare: cutOff, method: "PUT", path: "/v1/config", body: "sites: []", status: 503, code: entry.CodeNoQuorum, explain: "witnessctl status"},
+		"consistent read":  {prepare: cutOff, method: "GET", path: "/v1/clusters?consistent=1", status: 503, code: entry.CodeNoQuorum, explain: "witnessctl status"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -136,12 +139,12 @@ func TestErrors(t *testing.T) {
 				go func() {
 					synctest.Wait() // until the request waits, or is over
 					if d.executor != nil {
-						d.settle(witness.Confirmed, witness.GradeObserved, "off")
+						d.settle(cluster.Confirmed, host.GradeObserved, "off")
 						d.executor()
 						return
 					}
 					if d.mem.Node().Quorum {
-						d.settle(witness.Unknown, witness.GradeUnknown, "the BMC does not answer")
+						d.settle(cluster.Unknown, host.GradeUnknown, "the BMC does not answer")
 					}
 				}()
 				got := want[httpapi.Error](d, tc.status, tc.method, tc.path, tc.body)
@@ -179,7 +182,7 @@ func TestInternalErrorsStayInside(t *testing.T) {
 	d.serve(httpapi.Options{Zone: func(string) (string, error) { return "", errors.New("secret detail") }})
 
 	got := want[httpapi.Error](d, 500, "GET", "/v1/dns/db.example.org", "")
-	if got.Code != witness.CodeInternal || strings.Contains(got.Message, "secret") {
+	if got.Code != entry.CodeInternal || strings.Contains(got.Message, "secret") {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -195,7 +198,7 @@ func TestForeignPagesCannotWrite(t *testing.T) {
 // A proposal whose fate is unknown says so.
 type lostBackend struct{ *memapi.Backend }
 
-func (lostBackend) Propose(context.Context, witness.Command) (witness.Result, error) {
+func (lostBackend) Propose(context.Context, entry.Command) (witness.Result, error) {
 	return witness.Result{}, context.DeadlineExceeded
 }
 
@@ -203,15 +206,15 @@ func TestUnknownFate(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Backend: lostBackend{d.mem}})
 	got := want[httpapi.Error](d, 503, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
-	if got.Code != witness.CodeNoQuorum || !strings.Contains(got.Message, "may or may not be done") {
+	if got.Code != entry.CodeNoQuorum || !strings.Contains(got.Message, "may or may not be done") {
 		t.Errorf("got %+v", got)
 	}
 }
 
 func TestStatusTableIsComplete(t *testing.T) {
-	for _, code := range []witness.Code{
-		witness.CodeInvalid, witness.CodeNotFound, witness.CodeConflict, witness.CodeRefused, witness.CodeGuarded,
-		witness.CodeNoQuorum, witness.CodeUnproven, witness.CodeKV, witness.CodeExhausted,
+	for _, code := range []entry.Code{
+		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded,
+		entry.CodeNoQuorum, entry.CodeUnproven, entry.CodeKV, entry.CodeExhausted,
 	} {
 		if httpapi.Status(code) == http.StatusInternalServerError {
 			t.Errorf("code %s has no status", code)

@@ -8,13 +8,15 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // ZonesBody has the zones as they are declared.
 type ZonesBody struct {
 	Meta
-	Serial uint64             `json:"dns_index" doc:"log index of the last change of an answer"`
-	Zones  []witness.ZoneSpec `json:"zones"`
+	Serial uint64          `json:"dns_index" doc:"log index of the last change of an answer"`
+	Zones  []zone.ZoneSpec `json:"zones"`
 }
 
 const noDNS = "this witness serves no DNS"
@@ -34,11 +36,11 @@ type zoneInput struct {
 }
 
 func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
-	same := func(z witness.ZoneSpec) bool {
+	same := func(z zone.ZoneSpec) bool {
 		return strings.EqualFold(strings.TrimSuffix(z.Name, "."), strings.TrimSuffix(in.Zone, "."))
 	}
 	if a.opts.Zone == nil || !slices.ContainsFunc(a.b.State().Config.Zones, same) {
-		return nil, errorf(witness.CodeNotFound, "there is no zone %q; `witnessctl dns show` lists them", in.Zone)
+		return nil, errorf(entry.CodeNotFound, "there is no zone %q; `witnessctl dns show` lists them", in.Zone)
 	}
 	text, err := a.opts.Zone(in.Zone)
 	if err != nil {
@@ -49,7 +51,7 @@ func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 
 // ExternalRecord is a name in a zone of another name server.
 type ExternalRecord struct {
-	witness.ForeignSpec
+	zone.ExternalSpec
 	Values []string `json:"values" doc:"addresses that it shall have"`
 	Done   bool     `json:"done" doc:"they were written, and read back"`
 	Index  uint64   `json:"index" doc:"log index of the plan"`
@@ -64,7 +66,7 @@ type ExternalRecordsBody struct {
 
 func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) (ExternalRecordsBody, error) {
 	out, sees := ExternalRecordsBody{Names: []ExternalRecord{}}, a.sees(ctx, s)
-	for _, f := range s.Foreign() {
+	for _, f := range s.ExternalRecords() {
 		if sees(f.Spec.Cluster, "") {
 			out.Names = append(out.Names, ExternalRecord{*f.Spec, list(f.Values), f.Done, f.Index, f.Reason})
 		}
@@ -102,11 +104,11 @@ type traceInput struct {
 func (a *API) trace(_ context.Context, in *traceInput) (Trace, error) {
 	client, err := netip.ParseAddr(in.Client)
 	if err != nil && in.Client != "" {
-		return Trace{}, errorf(witness.CodeInvalid, "client: %q is not an IP address", in.Client)
+		return Trace{}, errorf(entry.CodeInvalid, "client: %q is not an IP address", in.Client)
 	}
 	t, err := a.opts.Trace(in.Name, in.Type, client)
 	if err != nil {
-		return Trace{}, errorf(witness.CodeInvalid, "%v", err)
+		return Trace{}, errorf(entry.CodeInvalid, "%v", err)
 	}
 	return *t, nil
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // ZoneKey is a key of a DNS zone without its private half.
@@ -49,11 +51,11 @@ func (a *API) orderZoneKey(ctx context.Context, in *zoneKeyInput) (ZoneKeysBody,
 	return a.zoneKeys(ctx, a.b.State(), nil)
 }
 
-func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (witness.Command, error) {
+func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command, error) {
 	by := sign(ctx, in.Body.By, "").by
 	if !in.Body.Seen && in.Body.Leave == "" {
 		if a.opts.NewZoneKey == nil {
-			return nil, errorf(witness.CodeNotFound, noDNS)
+			return nil, errorf(entry.CodeNotFound, noDNS)
 		}
 		order, err := a.opts.NewZoneKey(in.Zone, in.Body.ZSK)
 		order.By = by
@@ -63,24 +65,24 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (witness.Comma
 	if in.Body.DSTime != "" {
 		var err error
 		if wait, err = time.ParseDuration(in.Body.DSTime); err != nil || wait < 0 {
-			return nil, errorf(witness.CodeInvalid, "ds_ttl: %q is not a time such as 24h", in.Body.DSTime)
+			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q is not a time such as 24h", in.Body.DSTime)
 		}
 	}
 	keys := a.b.State().ZoneKeys()
-	at := slices.IndexFunc(keys, func(k witness.ZoneKey) bool {
-		waits := k.Stage == witness.KeyReady || k.Stage == witness.KeyIncoming
-		return !k.ZSK && k.Zone == witness.ZoneName(in.Zone) && (waits || in.Body.Leave != "")
+	at := slices.IndexFunc(keys, func(k zone.ZoneKey) bool {
+		waits := k.Stage == zone.KeyReady || k.Stage == zone.KeyIncoming
+		return !k.ZSK && k.Zone == zone.ZoneName(in.Zone) && (waits || in.Body.Leave != "")
 	})
 	switch {
 	case at < 0 && in.Body.Leave != "":
-		return nil, errorf(witness.CodeNotFound, "the witnesses keep no key for zone %s", in.Zone)
+		return nil, errorf(entry.CodeNotFound, "the witnesses keep no key for zone %s", in.Zone)
 	case in.Body.Leave == "begin" && keys[at].Idle == 0 && a.b.State().LeavesDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
-		return nil, errorf(witness.CodeConflict, "zone %s leaves DNSSEC already: see `witnessctl dns key list`", keys[at].Zone)
+		return nil, errorf(entry.CodeConflict, "zone %s leaves DNSSEC already: see `witnessctl dns key list`", keys[at].Zone)
 	case at < 0:
-		return nil, errorf(witness.CodeConflict, "zone %s has no key that waits for its DS record", in.Zone)
+		return nil, errorf(entry.CodeConflict, "zone %s has no key that waits for its DS record", in.Zone)
 	}
-	stage := map[string]string{"": witness.KeyActive, "begin": witness.KeyEnding, "ds-gone": witness.KeyLeaving, "back": witness.KeyIncoming}[in.Body.Leave]
-	return witness.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil
+	stage := map[string]string{"": zone.KeyActive, "begin": zone.KeyEnding, "ds-gone": zone.KeyLeaving, "back": zone.KeyIncoming}[in.Body.Leave]
+	return zone.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil
 }
 
 func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (ZoneKeysBody, error) {
@@ -88,12 +90,12 @@ func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (ZoneK
 	now := a.b.View().Now
 	split := map[string]bool{}
 	for _, k := range s.ZoneKeys() {
-		split[k.Zone] = split[k.Zone] || k.ZSK && k.Stage == witness.KeyActive
+		split[k.Zone] = split[k.Zone] || k.ZSK && k.Stage == zone.KeyActive
 	}
 	for _, k := range s.ZoneKeys() {
 		key := ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, Rest: max(0, k.Until-now).Seconds()}
 		if k.Idle != 0 {
-			key.Stage, key.Rest = "idle", max(0, k.Idle+witness.IdleKeyTime-now).Seconds()
+			key.Stage, key.Rest = "idle", max(0, k.Idle+zone.IdleKeyTime-now).Seconds()
 		}
 		switch {
 		case k.ZSK:

@@ -1,11 +1,11 @@
 package kv
 
-// Reborn returns the keys as the first Store of another cluster, made from a copy
+// Restore returns the keys as the first Store of another cluster, made from a copy
 // of an earlier time: without leases and the keys that hang on them, without those
 // that drop names, and without history. It goes on from the revision first, so that no
 // client has seen a higher one; whoever watches from an older one is told that it
 // is compacted, and reads the keys anew.
-func (s *Store) Reborn(first int64, drop func(key string) bool) *Store {
+func (s *Store) Restore(first int64, drop func(key string) bool) *Store {
 	next := &Store{rev: first, compacted: first, reborn: first, epoch: s.epoch}
 	for key, kv := range s.keys.All() {
 		if kv.Lease == 0 && !drop(key) {

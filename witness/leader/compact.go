@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // How much key history is kept: both an hour and ten thousand revisions, unless
@@ -20,18 +22,18 @@ const (
 func Compaction(node witness.Node, quota int64) Row {
 	var seen []int64 // revision at each look, oldest first
 	var walked int64 // size of the history when it was last looked through
-	return Row{Name: "key history", Every: compactEvery, Followers: true, Look: func(_ context.Context, v witness.View, propose func(witness.Command)) {
+	return Row{Name: "key history", Every: compactEvery, Followers: true, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 		store := v.State.KV
 		var target int64
 		seen, target = compactTarget(seen, store.Revision(), store.Size() > quota/2)
 		if walked = min(walked, store.HistorySize()); !node.IsLeader() {
 			return
 		}
-		if store.HistorySize() > walked+witness.ClusterHistory/4 {
+		if store.HistorySize() > walked+cluster.ClusterHistory/4 {
 			walked, target = store.HistorySize(), max(target, v.State.Overgrown())
 		}
 		if target > store.CompactRevision() {
-			propose(witness.Compact{Rev: target})
+			propose(cluster.Compact{Rev: target})
 		}
 	}}
 }

@@ -5,6 +5,9 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/agenda"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 const (
@@ -31,7 +34,7 @@ type Core struct {
 
 // Round is commands that the leader proposes side by side.
 type Round struct {
-	Commands []witness.Command
+	Commands []entry.Command
 	Taken    bool // set by whoever proposes: the log has taken at least one
 
 	plans int // rounds of plans so far
@@ -59,7 +62,7 @@ func (c *Core) Next(v witness.View, last Round) Round {
 	if last.stage < planning || last.stage == planning && last.Taken && last.plans < maxRounds {
 		next := Round{stage: planning, plans: last.plans + 1}
 		for _, plan := range witness.DecideSome(v, maxPlans) {
-			next.Commands = append(next.Commands, witness.PlanCmd{Plan: *plan})
+			next.Commands = append(next.Commands, cluster.PlanCmd{Plan: *plan})
 		}
 		if len(next.Commands) > 0 {
 			return next
@@ -73,7 +76,7 @@ func (c *Core) Next(v witness.View, last Round) Round {
 
 // signals is what time alone brings about for a cluster: reports of holders whose renewal is late and of those that are back in
 // time, and ends of preparations. It looks at the clusters that have changed, or whose moment has come.
-func (c *Core) signals(v witness.View) []witness.Command {
+func (c *Core) signals(v witness.View) []entry.Command {
 	s, now := v.State, time.Time{}.Add(v.Now)
 	if c.seen == nil || c.seen.Term != s.Term {
 		c.seen = witness.New()
@@ -82,8 +85,8 @@ func (c *Core) signals(v witness.View) []witness.Command {
 		c.agenda.By(name, now)
 	}
 	c.seen = s
-	var items []witness.Observation
-	var commands []witness.Command
+	var items []host.Observation
+	var commands []entry.Command
 	for _, name := range c.agenda.Due(now) {
 		cl := s.Cluster(name)
 		if cl == nil {
@@ -95,11 +98,11 @@ func (c *Core) signals(v witness.View) []witness.Command {
 		if end, over := cl.PreparedOver(v.Now); over {
 			commands = append(commands, end)
 		}
-		if cl.Holder == "" || cl.Guard != nil || !cl.Leased() {
+		if cl.Holder == "" || cl.PendingFence != nil || !cl.Leased() {
 			continue
 		}
 		since, ok := c.SinceRenewal(cl.HolderLease)
-		limit := witness.RenewalLimit(cl.Settings)
+		limit := cluster.RenewalLimit(cl.Settings)
 		late := since > limit
 		if ok && !late && cl.Overdue == nil {
 			c.agenda.By(name, now.Add(limit-since))
@@ -111,11 +114,11 @@ func (c *Core) signals(v witness.View) []witness.Command {
 			if late {
 				detail += ", expected every " + limit.String()
 			}
-			items = append(items, witness.Observation{Cluster: name, Kind: witness.SignalRenewal, Down: late, Detail: detail})
+			items = append(items, host.Observation{Cluster: name, Kind: host.SignalRenewal, Down: late, Detail: detail})
 		}
 	}
 	if len(items) > 0 {
-		commands = append(commands, witness.Observe{Witness: c.Name, Items: items})
+		commands = append(commands, host.Observe{Witness: c.Name, Items: items})
 	}
 	return commands
 }
@@ -123,20 +126,20 @@ func (c *Core) signals(v witness.View) []witness.Command {
 // abandon ends actions whose executor is silent and which nobody else may take
 // over, because what they were planned for is no more: they would keep others
 // from the host, and be done whenever their executor comes back.
-func (c *Core) abandon(v witness.View) (out []witness.Command) {
+func (c *Core) abandon(v witness.View) (out []entry.Command) {
 	for _, a := range witness.Abandoned(v) {
 		out = append(out, c.undone(a, "its executor did not report in time, and what it was planned for is no more, so nobody else does it"))
 	}
 	return out
 }
 
-func (c *Core) undone(a *witness.Action, why string) witness.Finished {
-	return witness.Finished{Action: a.ID, Executor: c.Name, Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: why}
+func (c *Core) undone(a *cluster.Action, why string) cluster.Finished {
+	return cluster.Finished{Action: a.ID, Executor: c.Name, Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: why}
 }
 
 // Start returns the pending actions that are this witness's own and not in its hands yet. They are
 // from now on, until Ended.
-func (c *Core) Start(s *witness.State, leads bool) (out []*witness.Action) {
+func (c *Core) Start(s *witness.State, leads bool) (out []*cluster.Action) {
 	if c.running == nil {
 		c.running = map[string]bool{}
 	}
@@ -160,11 +163,11 @@ func (c *Core) Running() int { return len(c.running) }
 
 // Admit is the last word before a device is touched, from a state that is taken after the witness has
 // proven its right to act. For an action that is pending but obsolete, it returns the outcome to record instead.
-func (c *Core) Admit(s *witness.State, a *witness.Action) (execute bool, instead *witness.Finished) {
+func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead *cluster.Finished) {
 	if !Pending(s, a.ID) {
 		return false, nil
 	}
-	if why := witness.Moot(s, a); why != "" {
+	if why := s.Obsolete(a); why != "" {
 		f := c.undone(a, "not done: "+why)
 		return false, &f
 	}
@@ -174,5 +177,5 @@ func (c *Core) Admit(s *witness.State, a *witness.Action) (execute bool, instead
 // Pending says whether an action still takes an outcome.
 func Pending(s *witness.State, id string) bool {
 	a := s.Action(id)
-	return a != nil && a.Outcome == witness.Pending
+	return a != nil && a.Outcome == cluster.Pending
 }

@@ -6,6 +6,7 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/kv"
 	"quorate/witness/leader"
 	"quorate/witness/sim"
@@ -19,14 +20,14 @@ func TestLoopOfAThousand(t *testing.T) {
 	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
 	for range 100 {
 		core.Next(c.View(), leader.Round{})
-		c.Must(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/c7/status"), Value: []byte(`{"optime":1}`)})})
+		c.Must(t, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/c7/status"), Value: []byte(`{"optime":1}`)})})
 		c.Advance(100 * time.Millisecond)
 	}
 	if asked < 1000 || asked > 1100 {
 		t.Errorf("%d looks at a cluster", asked)
 	}
 	for id := range int64(300) {
-		c.Must(t, witness.LeaseRevoke{ID: id + 1})
+		c.Must(t, cluster.LeaseRevoke{ID: id + 1})
 	}
 	var round leader.Round
 	for range 5 {

@@ -8,6 +8,9 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // newCluster is three witnesses. w1 leads, and hears none of the others until a test says so.
@@ -26,11 +29,11 @@ func run(t *testing.T, n witness.Node, e Executor) (stop func()) {
 type fakeExecutor struct {
 	mu     sync.Mutex
 	done   []string
-	answer witness.Finished
+	answer cluster.Finished
 	hold   chan struct{} // if not nil, an action lasts until it is closed
 }
 
-func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *witness.Action) witness.Finished {
+func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *cluster.Action) cluster.Finished {
 	h.mu.Lock()
 	h.done = append(h.done, a.Kind+" "+a.Host)
 	h.mu.Unlock()
@@ -38,7 +41,7 @@ func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *witness
 		select {
 		case <-h.hold:
 		case <-ctx.Done():
-			return witness.Finished{Outcome: witness.Unknown, Reason: "interrupted"}
+			return cluster.Finished{Outcome: cluster.Unknown, Reason: "interrupted"}
 		}
 	}
 	return h.answer
@@ -50,10 +53,10 @@ func (h *fakeExecutor) count() int {
 	return len(h.done)
 }
 
-var proven = witness.Finished{Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "read Off twice"}
+var proven = cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "read Off twice"}
 
-func order(kind string) witness.Command {
-	return witness.RequestCmd{Request: witness.Request{Kind: kind, Host: "h3", By: "anna", Reason: "x"}}
+func order(kind string) entry.Command {
+	return cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h3", By: "anna", Reason: "x"}}
 }
 
 // assign commits the next plan, with its action given to a witness by name.
@@ -61,5 +64,5 @@ func assign(t *testing.T, c *memlog.Node, executor string) {
 	t.Helper()
 	plan := witness.Decide(c.View())
 	plan.Actions[0].Executor = executor
-	c.Must(t, witness.PlanCmd{Plan: *plan})
+	c.Must(t, cluster.PlanCmd{Plan: *plan})
 }

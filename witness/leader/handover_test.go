@@ -7,16 +7,18 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
 )
 
 // A time limit of an order bounds what its executor does.
 func TestTimeLimitOfAnOrder(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		run(t, c, &fakeExecutor{hold: make(chan struct{})})
-		c.Must(t, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "h3", By: "anna", Reason: "x", Timeout: 7 * time.Second}})
+		c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x", Timeout: 7 * time.Second}})
 		time.Sleep(8 * time.Second)
 		for _, r := range c.State().Requests() {
-			if r.Status != witness.StatusFailed {
+			if r.Status != cluster.StatusFailed {
 				t.Errorf("after its time the order is %s", r.Status)
 			}
 		}
@@ -26,7 +28,7 @@ func TestTimeLimitOfAnOrder(t *testing.T) {
 // A power-on that could not be begun in time is left to whoever it is given to
 // next: by now somebody may have powered the host off again.
 func TestLatePowerOnIsNotBegun(t *testing.T) {
-	for _, kind := range []string{witness.RequestFenceOn, witness.RequestFenceOff} {
+	for _, kind := range []string{cluster.RequestFenceOn, cluster.RequestFenceOff} {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 			c.Must(t, order(kind))
 			assign(t, c, "w2")
@@ -37,7 +39,7 @@ func TestLatePowerOnIsNotBegun(t *testing.T) {
 			time.Sleep(85 * time.Second)
 			n.CutOff(false)
 			time.Sleep(20 * time.Second)
-			want := map[string]int{witness.RequestFenceOn: 0, witness.RequestFenceOff: 1}[kind]
+			want := map[string]int{cluster.RequestFenceOn: 0, cluster.RequestFenceOff: 1}[kind]
 			if h.count() != want {
 				t.Errorf("%s was done %d times after 85 s, want %d", kind, h.count(), want)
 			}
@@ -49,7 +51,7 @@ func TestLatePowerOnIsNotBegun(t *testing.T) {
 // is over: what it does late must not come after a later power-off.
 func TestPowerOnIsNotHandedOverEarly(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, order(witness.RequestFenceOn))
+		c.Must(t, order(cluster.RequestFenceOn))
 		assign(t, c, "w2")
 		h := &fakeExecutor{answer: proven}
 		run(t, c, h)
@@ -71,7 +73,7 @@ func TestPowerOnOutlivesItsLeadership(t *testing.T) {
 		first, second := &fakeExecutor{answer: proven, hold: make(chan struct{})}, &fakeExecutor{answer: proven}
 		run(t, c, first)
 		run(t, c.Witness("w2"), second)
-		c.Must(t, order(witness.RequestFenceOn))
+		c.Must(t, order(cluster.RequestFenceOn))
 		time.Sleep(time.Second)
 		if first.count() != 1 {
 			t.Fatalf("the leader began %d power-ons", first.count())
@@ -87,7 +89,7 @@ func TestPowerOnOutlivesItsLeadership(t *testing.T) {
 // limits records how long each action was given.
 type limits struct{ given chan time.Duration }
 
-func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *witness.Action) witness.Finished {
+func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *cluster.Action) cluster.Finished {
 	end, _ := ctx.Deadline()
 	l.given <- time.Until(end)
 	return proven
@@ -97,7 +99,7 @@ func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *witness.Actio
 // what is left of its time: afterwards somebody else does it.
 func TestPowerOnOfARestartedExecutor(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, order(witness.RequestFenceOn))
+		c.Must(t, order(cluster.RequestFenceOn))
 		assign(t, c, "w2")
 		time.Sleep(time.Minute)
 		l := &limits{make(chan time.Duration, 9)}
@@ -113,11 +115,11 @@ func TestPowerOnOfARestartedExecutor(t *testing.T) {
 // everybody from the host, and be done whenever its executor comes back.
 func TestActionWithoutACauseEnds(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, order(witness.RequestFenceOff))
+		c.Must(t, order(cluster.RequestFenceOff))
 		assign(t, c, "w2")
 		cfg := *c.State().Config
 		cfg.Hosts = cfg.Hosts[:2]
-		cfg.Clusters = []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Members: cfg.Clusters[0].Members[:2]}}
+		cfg.Clusters = []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Members: cfg.Clusters[0].Members[:2]}}
 		c.Must(t, witness.Configure{Config: cfg})
 		h := &fakeExecutor{answer: proven}
 		run(t, c, h)

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // Executor does one action on real devices and says how it ended. It returns
 // within the deadline of ctx; what it could not prove is witness.Unknown.
 type Executor interface {
-	Execute(ctx context.Context, s *witness.State, a *witness.Action) witness.Finished
+	Execute(ctx context.Context, s *witness.State, a *cluster.Action) cluster.Finished
 }
 
 // Row is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
@@ -26,7 +28,7 @@ type Row struct {
 	Followers bool          // look on all witnesses: it has to remember what it will need as a leader
 	// Look is never run twice at a time. propose returns when the fate of the command is known; one that
 	// was not taken is for a later look to make again.
-	Look func(ctx context.Context, v witness.View, propose func(witness.Command))
+	Look func(ctx context.Context, v witness.View, propose func(entry.Command))
 	// Wait returns when what Look has left running has ended; may be nil.
 	Wait func()
 }
@@ -62,7 +64,7 @@ func (l *Loop) Run(ctx context.Context) error {
 		wait := 10 * time.Second
 		if l.Node.IsLeader() {
 			wait = idleTick
-			if witness.Busy(l.Node.State()) {
+			if l.Node.State().Busy() {
 				wait = tick
 			}
 			l.decide(ctx)
@@ -101,11 +103,11 @@ func (l *Loop) decide(ctx context.Context) {
 }
 
 // propose commits a command if this witness leads, and says whether the log has taken it.
-func (l *Loop) propose(ctx context.Context, row string, cmd witness.Command) bool {
+func (l *Loop) propose(ctx context.Context, row string, cmd entry.Command) bool {
 	pctx, cancel := context.WithTimeout(ctx, proposeMax)
 	defer cancel()
 	_, err := l.Node.ProposeLocal(pctx, cmd)
-	if err != nil && ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
+	if err != nil && ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
 		l.Log.Warn("not taken by the log; it waits for the next look", "about", row, "command", witness.Kind(cmd), "err", err)
 	}
 	return err == nil
@@ -114,7 +116,7 @@ func (l *Loop) propose(ctx context.Context, row string, cmd witness.Command) boo
 // due is the row of all that follows from a view alone.
 func due() Row {
 	var last witness.View
-	return Row{Name: "due", Every: idleTick, News: true, Look: func(_ context.Context, v witness.View, propose func(witness.Command)) {
+	return Row{Name: "due", Every: idleTick, News: true, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 		for _, cmd := range witness.Due(v, last) {
 			propose(cmd)
 		}
@@ -135,7 +137,7 @@ func (l *Loop) keep(ctx context.Context, row Row) {
 		wait := max(row.Every, time.Second)
 		if row.Followers || l.Node.IsLeader() {
 			wait = row.Every
-			row.Look(ctx, l.Node.View(), func(cmd witness.Command) { l.propose(ctx, row.Name, cmd) })
+			row.Look(ctx, l.Node.View(), func(cmd entry.Command) { l.propose(ctx, row.Name, cmd) })
 		}
 		select {
 		case <-ctx.Done():
@@ -158,7 +160,7 @@ func (l *Loop) start(ctx context.Context) {
 }
 
 // execute does an action if this witness may, and says whether it could.
-func (l *Loop) execute(ctx context.Context, a *witness.Action) bool {
+func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	limit := actionMax
 	if a.Limit > 0 {
 		limit = min(limit, a.Limit)
@@ -166,7 +168,7 @@ func (l *Loop) execute(ctx context.Context, a *witness.Action) bool {
 	actx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := l.entitled(actx, a)
-	if err == nil && a.Kind == witness.ActionFenceOn {
+	if err == nil && a.Kind == cluster.ActionFenceOn {
 		began := time.Now()
 		var left time.Duration
 		if left, err = l.left(actx, a); err == nil && left <= 0 {
@@ -198,14 +200,14 @@ func (l *Loop) execute(ctx context.Context, a *witness.Action) bool {
 // somebody may have powered the host off again. How old the action is only
 // cluster time can tell, of an entry that is made now: this witness may have
 // been restarted, or cut off.
-func (l *Loop) left(ctx context.Context, a *witness.Action) (time.Duration, error) {
+func (l *Loop) left(ctx context.Context, a *cluster.Action) (time.Duration, error) {
 	left := func() time.Duration { return actionMax - (l.Node.State().Now - a.Planned) }
 	if left() <= 0 {
 		return 0, nil
 	}
 	pctx, cancel := context.WithTimeout(ctx, proposeMax)
 	defer cancel()
-	if _, err := l.Node.Propose(pctx, witness.Touch{}); err != nil {
+	if _, err := l.Node.Propose(pctx, entry.Touch{}); err != nil {
 		return 0, err
 	}
 	err := l.entitled(ctx, a)
@@ -221,7 +223,7 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 // entitled confirms that this witness may touch a device now.
-func (l *Loop) entitled(ctx context.Context, a *witness.Action) error {
+func (l *Loop) entitled(ctx context.Context, a *cluster.Action) error {
 	if a.Executor == "" {
 		return l.Node.VerifyLeader(ctx)
 	}
@@ -230,12 +232,12 @@ func (l *Loop) entitled(ctx context.Context, a *witness.Action) error {
 
 // report commits an outcome. It asks again while the action is pending: the
 // entry is idempotent, since only a pending action takes an outcome.
-func (l *Loop) report(ctx context.Context, f witness.Finished) {
+func (l *Loop) report(ctx context.Context, f cluster.Finished) {
 	for ctx.Err() == nil {
 		pctx, cancel := context.WithTimeout(ctx, proposeMax)
 		_, err := l.Node.Propose(pctx, f)
 		cancel()
-		if err == nil || witness.ErrorCode(err) == witness.CodeConflict {
+		if err == nil || entry.ErrorCode(err) == entry.CodeConflict {
 			return
 		}
 		l.Log.Warn("outcome not recorded yet", "action", f.Action, "outcome", f.Outcome, "err", err)

@@ -10,12 +10,15 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // unverified leads and can write, but no quorum confirms it when it asks.
 type unverified struct{ *memlog.Node }
 
-func (unverified) VerifyLeader(context.Context) error { return witness.ErrNoQuorum }
+func (unverified) VerifyLeader(context.Context) error { return entry.ErrNoQuorum }
 
 func TestLeaderFencesBeforeRelease(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
@@ -28,7 +31,7 @@ func TestLeaderFencesBeforeRelease(t *testing.T) {
 		}
 		close(h.hold)
 		time.Sleep(time.Second)
-		if got := c.Demo(); got.Holder != "" || got.Release.Grade != witness.GradeObserved {
+		if got := c.Demo(); got.Holder != "" || got.Release.Grade != host.GradeObserved {
 			t.Errorf("after the proof: holder %q, release %+v", got.Holder, got.Release)
 		}
 	})
@@ -96,10 +99,10 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: proven}
 		failures := 5
-		c.Filter(func(cmd witness.Command) error {
-			if _, ok := cmd.(witness.Finished); ok && failures > 0 {
+		c.Filter(func(cmd entry.Command) error {
+			if _, ok := cmd.(cluster.Finished); ok && failures > 0 {
 				failures--
-				return witness.ErrNoQuorum
+				return entry.ErrNoQuorum
 			}
 			return nil
 		})
@@ -114,13 +117,13 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 
 func TestUnprovenIsTriedAgainLater(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "the BMC is silent"}}
+		h := &fakeExecutor{answer: cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "the BMC is silent"}}
 		run(t, c, h)
 		c.Expire(t, 1)
 		time.Sleep(time.Minute - time.Second) // the next attempt is due at the full minute, and would end the hold just now
 		tries := h.count()
-		if tries < 3 || tries > 8 || c.Demo().Holder != "pg1" || c.Demo().Guard.Held == "" {
-			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.Demo().Holder, c.Demo().Guard)
+		if tries < 3 || tries > 8 || c.Demo().Holder != "pg1" || c.Demo().PendingFence.Held == "" {
+			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.Demo().Holder, c.Demo().PendingFence)
 		}
 	})
 }
@@ -128,17 +131,17 @@ func TestUnprovenIsTriedAgainLater(t *testing.T) {
 func TestLateRenewalIsASign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.Patroni(t, witness.FastOn)
+		c.Patroni(t, cluster.FastOn)
 		run(t, c, &fakeExecutor{})
 		set := func(d time.Duration) {
 			c.SetRenewal(1, d)
 			time.Sleep(time.Second)
 		}
-		set(witness.RenewalLimit(witness.PatroniSetting{}) - time.Millisecond)
+		set(cluster.RenewalLimit(cluster.PatroniSetting{}) - time.Millisecond)
 		if c.Demo().Overdue != nil {
 			t.Error("a renewal in time is called late")
 		}
-		set(witness.RenewalLimit(witness.PatroniSetting{}) + time.Millisecond)
+		set(cluster.RenewalLimit(cluster.PatroniSetting{}) + time.Millisecond)
 		if c.Demo().Overdue == nil {
 			t.Error("a late renewal is no sign")
 		}
@@ -154,11 +157,11 @@ func TestRows(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		var looks [2][2]atomic.Int32 // by witness and row
 		for i, name := range []string{"w1", "w2"} {
-			count := func(row int) func(context.Context, witness.View, func(witness.Command)) {
-				return func(context.Context, witness.View, func(witness.Command)) { looks[i][row].Add(1) }
+			count := func(row int) func(context.Context, witness.View, func(entry.Command)) {
+				return func(context.Context, witness.View, func(entry.Command)) { looks[i][row].Add(1) }
 			}
 			memlog.Go(t, (&Loop{Node: c.Witness(name), Executor: &fakeExecutor{answer: proven}, Log: slog.New(slog.DiscardHandler), Rows: []Row{
-				{Every: time.Second, Look: func(ctx context.Context, _ witness.View, _ func(witness.Command)) { <-ctx.Done() }},
+				{Every: time.Second, Look: func(ctx context.Context, _ witness.View, _ func(entry.Command)) { <-ctx.Done() }},
 				{Every: time.Minute, Look: count(0)},
 				{Every: time.Minute, Look: count(1), Followers: true},
 			}}).Run)

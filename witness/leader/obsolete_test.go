@@ -7,7 +7,10 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/host"
 )
 
 // votes is a log with the sessions of a quorum device.
@@ -17,20 +20,20 @@ type votes struct{ *memlog.Node }
 func (c votes) corosync(t *testing.T, fencing string) {
 	t.Helper()
 	c.Must(t, witness.Configure{Config: witness.Config{
-		Devices: []witness.Device{{Name: "bmc", Driver: "redfish"}},
-		Hosts: []witness.Host{
-			{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}},
-			{Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}},
+		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
+		Hosts: []host.Host{
+			{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}},
+			{Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}},
 		},
-		Clusters: []witness.ClusterSpec{{
-			Name: "lab", Kind: witness.KindCorosync, Fencing: fencing,
-			Members: []witness.MemberSpec{{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2}},
+		Clusters: []cluster.ClusterSpec{{
+			Name: "lab", Kind: corosync.Name, Fencing: fencing,
+			Members: []cluster.MemberSpec{{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2}},
 		}},
 	}})
 	for id := range uint32(2) {
 		c.says(t, id+1,
-			witness.QnetdOp{Kind: witness.QnetdInit, Algorithm: vote.FFSplit, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000},
-			witness.QnetdOp{Kind: witness.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
+			corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000},
+			corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
 	}
 	c.rings(t, 5, []uint32{1, 2}, []uint32{1, 2})
 	c.rings(t, 9, []uint32{1}, []uint32{2})
@@ -40,7 +43,7 @@ func (c votes) corosync(t *testing.T, fencing string) {
 func (c votes) rings(t *testing.T, seq uint64, sees ...[]uint32) {
 	t.Helper()
 	for i, members := range sees {
-		c.says(t, uint32(i+1), witness.QnetdOp{Kind: witness.QnetdMembership, Nodes: members, Ring: vote.Ring{Node: members[0], Seq: seq}})
+		c.says(t, uint32(i+1), corosync.QnetdOp{Kind: corosync.QnetdMembership, Nodes: members, Ring: vote.Ring{Node: members[0], Seq: seq}})
 	}
 	c.answers(t)
 }
@@ -49,24 +52,24 @@ func (c votes) answers(t *testing.T) {
 	t.Helper()
 	for _, n := range c.quorum().Nodes {
 		if n.Session.Vote == vote.NACK && !n.Session.Answered {
-			c.says(t, n.ID, witness.QnetdOp{Kind: witness.QnetdAnswered, Seq: n.Session.VoteSeq})
+			c.says(t, n.ID, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: n.Session.VoteSeq})
 		}
 	}
 }
 
-func (c votes) says(t *testing.T, node uint32, ops ...witness.QnetdOp) {
+func (c votes) says(t *testing.T, node uint32, ops ...corosync.QnetdOp) {
 	t.Helper()
 	for _, op := range ops {
 		op.Cluster, op.Node, op.Conn = "lab", node, uint64(node)
 		if n := c.quorum().Node(node); n != nil && n.Session != nil {
 			op.Op = n.Session.Ops + 1
 		}
-		c.Must(t, witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{op}})
+		c.Must(t, corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 }
 
-func (c votes) quorum() *witness.Quorum {
-	return witness.QuorumOf(c.State().Cluster("lab"))
+func (c votes) quorum() *corosync.Quorum {
+	return corosync.Of(c.State().Cluster("lab"))
 }
 
 // A power-off whose executor was away is not done once the vote has moved: not if
@@ -77,20 +80,20 @@ func TestNoPowerOffAfterTheVoteHasMoved(t *testing.T) {
 			"stays":     func(*testing.T, votes) {},
 			"is shared": func(t *testing.T, c votes) { c.rings(t, 13, []uint32{1, 2}, []uint32{1, 2}) },
 			"is moved": func(t *testing.T, c votes) {
-				c.says(t, 1, witness.QnetdOp{Kind: witness.QnetdHeuristics, Heuristics: vote.Fail})
+				c.says(t, 1, corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Fail})
 				c.answers(t)
 			},
 		} {
 			t.Run(name+", the vote "+what, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := votes{newCluster()}
-					fencing := witness.FencingProactive
+					fencing := cluster.FencingProactive
 					if ask {
-						fencing = witness.FencingOnRequest
+						fencing = cluster.FencingOnRequest
 					}
 					c.corosync(t, fencing)
 					if ask {
-						c.Must(t, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "h2", By: "fence_witness", Requester: "h1", Reason: "x"}})
+						c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "fence_witness", Requester: "h1", Reason: "x"}})
 					}
 					lead := c
 					plan := witness.Decide(lead.View())
@@ -98,7 +101,7 @@ func TestNoPowerOffAfterTheVoteHasMoved(t *testing.T) {
 						t.Fatalf("the plan is %+v", plan)
 					}
 					plan.Actions[0].Executor = "w3" // which is down
-					c.Must(t, witness.PlanCmd{Plan: *plan})
+					c.Must(t, cluster.PlanCmd{Plan: *plan})
 					moves(t, c)
 					c.SetAlive("w1", "w2")
 					h := &fakeExecutor{answer: proven}

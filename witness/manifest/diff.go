@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/zone"
 )
 
 // The kinds of change.
@@ -81,7 +82,7 @@ func (d *differ) structs(key, what string, a, b reflect.Value) {
 // named says whether t is a list of things that are told apart by name. A name
 // server is not: one name may have several addresses.
 func named(t reflect.Type) bool {
-	if t.Kind() != reflect.Slice || t.Elem().Kind() != reflect.Struct || t.Elem() == reflect.TypeFor[witness.NameServer]() {
+	if t.Kind() != reflect.Slice || t.Elem().Kind() != reflect.Struct || t.Elem() == reflect.TypeFor[zone.NameServer]() {
 		return false
 	}
 	_, ok := t.Elem().FieldByName("Name")
@@ -157,8 +158,8 @@ func byName(list reflect.Value) map[string]int {
 // nameOf returns what tells a thing from others of its kind.
 func nameOf(v reflect.Value) string {
 	name := v.FieldByName("Name").String()
-	if v.Type() == reflect.TypeFor[witness.ZoneSpec]() && name != "" {
-		return witness.ZoneName(name)
+	if v.Type() == reflect.TypeFor[zone.ZoneSpec]() && name != "" {
+		return zone.ZoneName(name)
 	}
 	return name
 }

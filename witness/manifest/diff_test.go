@@ -9,7 +9,11 @@ import (
 	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/manifest"
+	"quorate/witness/zone"
 )
 
 func TestDiff(t *testing.T) {
@@ -19,14 +23,14 @@ func TestDiff(t *testing.T) {
 	}
 	to.Sites = to.Sites[:1]
 	to.Devices[0].Settings = map[string]string{"address": "https://10.0.9.7", "user": "quorate", "password": "sesame", "token": "abc"}
-	to.Devices = append(to.Devices, witness.Device{Name: "pdu", Driver: "snmp", Settings: map[string]string{"community": "private", "outlet": "4"}})
+	to.Devices = append(to.Devices, host.Device{Name: "pdu", Driver: "snmp", Settings: map[string]string{"community": "private", "outlet": "4"}})
 	to.Hosts[0].Site = ""
-	to.Hosts[1].Fence = append(to.Hosts[1].Fence, witness.FenceStep{Level: 2, Device: "pdu"})
+	to.Hosts[1].Fence = append(to.Hosts[1].Fence, host.FenceStep{Level: 2, Device: "pdu"})
 	c := to.Cluster("demo")
-	c.Fast, c.ReleaseAfter = "", witness.Duration(2*time.Minute)
+	c.Fast, c.ReleaseAfter = "", entry.Duration(2*time.Minute)
 	c.Members[0], c.Members[1] = c.Members[1], c.Members[0] // order means nothing
 	c.Members[0].Port = 0
-	c.Members = append(c.Members, witness.MemberSpec{Name: "pg3", Host: "db3"})
+	c.Members = append(c.Members, cluster.MemberSpec{Name: "pg3", Host: "db3"})
 	to.Zones[0].NS = to.Zones[0].NS[:1]
 	var lines []string
 	for _, ch := range manifest.Diff(from, to) {
@@ -83,7 +87,7 @@ func TestKeepSecrets(t *testing.T) {
 }
 
 func TestKeepSecretsOfProviders(t *testing.T) {
-	current := &witness.Config{Providers: []witness.Provider{{Name: "dns", Driver: "powerdns", Settings: map[string]string{"url": "https://a", "token": "abc"}}}}
+	current := &witness.Config{Providers: []zone.Provider{{Name: "dns", Driver: "powerdns", Settings: map[string]string{"url": "https://a", "token": "abc"}}}}
 	next := current.Redacted()
 	if got, faults := manifest.KeepSecrets(&next, current); len(faults) > 0 || !reflect.DeepEqual(got, current) {
 		t.Errorf("masked and put back: %+v, %v", got, faults)

@@ -12,6 +12,7 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/manifest"
+	"quorate/witness/zone"
 )
 
 func read(t testing.TB, name string) []byte { return must.Read(t, filepath.Join("testdata", name)) }
@@ -126,7 +127,7 @@ func TestALongFileHasNotGrownByAliases(t *testing.T) {
 func TestLongListsAreRenderedAsOneDocument(t *testing.T) {
 	cfg := &witness.Config{Backup: witness.BackupSpec{Recipients: []string{"r"}}}
 	for i := range 45 {
-		cfg.Zones = append(cfg.Zones, witness.ZoneSpec{Name: strings.Repeat("z", i+1), NS: []witness.NameServer{}, Records: "a\nb" + strings.Repeat("\n", i%3)})
+		cfg.Zones = append(cfg.Zones, zone.ZoneSpec{Name: strings.Repeat("z", i+1), NS: []zone.NameServer{}, Records: "a\nb" + strings.Repeat("\n", i%3)})
 	}
 	raw, err := manifest.Render(cfg)
 	if got := manifest.Read(source("all.yaml", string(raw))).Config; err != nil || !reflect.DeepEqual(got, cfg) {

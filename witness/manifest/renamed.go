@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/host"
 )
 
 // renamed finds clusters that are declared under a new name beside their old one, and takes out of
@@ -25,7 +26,7 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 			hosts[m.Host] = c.Name
 		}
 	}
-	var asked []witness.Fault
+	var asked []host.Fault
 	was := map[string]string{} // path of a cluster → how faults name the old one
 	for i := range d.Config.Clusters {
 		c := &d.Config.Clusters[i]
@@ -43,7 +44,7 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
 		was[path] = fmt.Sprintf("cluster %q", old)
-		asked = append(asked, witness.Fault{Path: path + ".name", Msg: fmt.Sprintf(
+		asked = append(asked, host.Fault{Path: path + ".name", Msg: fmt.Sprintf(
 			"is %q the new name of %q, which is declared and has the same hosts or keys? It stays until somebody takes it away: its names end, and its history stays under the old name. Apply the whole configuration with --prune to do both at once", c.Name, old)})
 	}
 	faults = slices.DeleteFunc(faults, func(f Fault) bool {

@@ -6,25 +6,27 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // Mask stands for a secret wherever a configuration is shown.
 const Mask = "********"
 
 // Secret says whether a device setting of this name is never shown.
-func Secret(setting string) bool { return witness.SecretSetting(setting) }
+func Secret(setting string) bool { return entry.SecretSetting(setting) }
 
 // KeepSecrets returns a copy of next in which a masked secret has the value
 // that it has in current, so that a configuration can be read, edited and put
 // back by somebody who does not know the secrets. A mask is a fault on a
 // device or provider that is new, or whose driver or other settings change: the
 // old secret would go to a place that nobody chose for it.
-func KeepSecrets(next, current *witness.Config) (*witness.Config, []witness.Fault) {
+func KeepSecrets(next, current *witness.Config) (*witness.Config, []host.Fault) {
 	known := map[string]secretive{}
 	for _, k := range secretives(current) {
 		known[k.place] = k
 	}
-	var faults []witness.Fault
+	var faults []host.Fault
 	kept := map[string]map[string]string{}
 	for _, k := range secretives(next) {
 		settings, found := k.keep(known[k.place])
@@ -56,12 +58,12 @@ func secretives(cfg *witness.Config) (out []secretive) {
 }
 
 // keep returns the settings with the secrets of old for their masks.
-func (s secretive) keep(old secretive) (map[string]string, []witness.Fault) {
+func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 	settings := make(map[string]string, len(s.settings))
-	var faults []witness.Fault
+	var faults []host.Fault
 	for k, v := range s.settings {
-		if witness.Sealed(v) {
-			faults = append(faults, witness.Fault{
+		if entry.Sealed(v) {
+			faults = append(faults, host.Fault{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 				Msg:  fmt.Sprintf("the value of %s looks like a secret that a witness has sealed: give the secret itself, or %s to keep the present one", k, Mask),
 			})
@@ -69,7 +71,7 @@ func (s secretive) keep(old secretive) (map[string]string, []witness.Fault) {
 		}
 		if v == Mask && Secret(k) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
-				faults = append(faults, witness.Fault{
+				faults = append(faults, host.Fault{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 					Msg:  fmt.Sprintf("%s is new or changed, so its %s must be given: %s stands only for an unchanged secret", s.what, k, Mask),
 				})

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/zone"
 )
 
 // Kinds returns the words by which things of the configuration are named, such as "host".
@@ -65,7 +66,7 @@ func drop(cfg reflect.Value, kind, name string) bool {
 		}
 		left, found := reflect.Zero(f.Type()), false
 		for j := range f.Len() {
-			if item := f.Index(j); item.FieldByName("Name").String() == name || kind == "zone" && nameOf(item) == witness.ZoneName(name) {
+			if item := f.Index(j); item.FieldByName("Name").String() == name || kind == "zone" && nameOf(item) == zone.ZoneName(name) {
 				found = true
 			} else {
 				left = reflect.Append(left, item)

@@ -12,8 +12,8 @@ import (
 // for more sites, and hardly more of them may fail.
 const MaxVoters = 5
 
-// Seat is one witness of the present membership.
-type Seat struct {
+// Member is one witness of the present membership.
+type Member struct {
 	Name  string `json:"name"`
 	Voter bool   `json:"voter"`
 	Alive bool   `json:"alive"` // it has just answered
@@ -41,8 +41,8 @@ type MemberChange struct {
 	Override []string `json:"override,omitempty"` // ids of rules
 }
 
-// Strength says what a membership can lose.
-type Strength struct {
+// QuorumStatus says what a membership can lose.
+type QuorumStatus struct {
 	Voters   int `json:"voters"`
 	Alive    int `json:"alive" doc:"voters that answer"`
 	Majority int `json:"majority" doc:"voters that a decision needs"`
@@ -51,19 +51,19 @@ type Strength struct {
 
 // MemberVerdict is what a change of membership would lead to.
 type MemberVerdict struct {
-	Before      Strength `json:"before"`
-	After       Strength `json:"after"`
-	Steps       []string `json:"steps" doc:"what is done, in this order"`
-	Warnings    []string `json:"warnings,omitempty"`
-	Rule        string   `json:"rule,omitempty" doc:"that forbids it"`
-	Why         string   `json:"why,omitempty" doc:"what the rule says"`
-	Overridable bool     `json:"overridable,omitempty" doc:"the rule may be overridden by its name"`
+	Before      QuorumStatus `json:"before"`
+	After       QuorumStatus `json:"after"`
+	Steps       []string     `json:"steps" doc:"what is done, in this order"`
+	Warnings    []string     `json:"warnings,omitempty"`
+	Rule        string       `json:"rule,omitempty" doc:"that forbids it"`
+	Why         string       `json:"why,omitempty" doc:"what the rule says"`
+	Overridable bool         `json:"overridable,omitempty" doc:"the rule may be overridden by its name"`
 }
 
-// StrengthOf counts the votes of a membership.
-func StrengthOf(seats []Seat) Strength {
-	var s Strength
-	for _, m := range seats {
+// QuorumOf counts the votes of a membership.
+func QuorumOf(members []Member) QuorumStatus {
+	var s QuorumStatus
+	for _, m := range members {
 		if m.Voter {
 			s.Voters++
 			if m.Alive {
@@ -79,9 +79,9 @@ func StrengthOf(seats []Seat) Strength {
 // JudgeMember says what a change would do to the quorum, and which rule forbids
 // it. A rule whose breach would stop or split the cluster cannot be overridden.
 // An error means that the change makes no sense: it names nobody, or is done.
-func (s *Roster) JudgeMember(seats []Seat, leader string, c MemberChange) (MemberVerdict, error) {
-	v := MemberVerdict{Before: StrengthOf(seats), Steps: []string{}}
-	j := &memberJudge{state: s, seats: slices.Clone(seats), v: &v, change: c}
+func (s *Roster) JudgeMember(members []Member, leader string, c MemberChange) (MemberVerdict, error) {
+	v := MemberVerdict{Before: QuorumOf(members), Steps: []string{}}
+	j := &memberJudge{state: s, members: slices.Clone(members), v: &v, change: c}
 	var err error
 	switch c.Op {
 	case MemberAdd:
@@ -99,7 +99,7 @@ func (s *Roster) JudgeMember(seats []Seat, leader string, c MemberChange) (Membe
 	default:
 		err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
 	}
-	v.After = StrengthOf(j.seats)
+	v.After = QuorumOf(j.members)
 	if v.After.Voters%2 == 0 && v.After.Voters > 0 && v.After.Voters != v.Before.Voters {
 		v.Warnings = append(v.Warnings, fmt.Sprintf("%d voters survive no more failures than %d, and every decision waits for one more of them: add or remove one", v.After.Voters, v.After.Voters-1))
 	}
@@ -115,16 +115,16 @@ func (v *MemberVerdict) Err() error {
 }
 
 type memberJudge struct {
-	state  *Roster
-	seats  []Seat
-	v      *MemberVerdict
-	change MemberChange
+	state   *Roster
+	members []Member
+	v       *MemberVerdict
+	change  MemberChange
 }
 
-func (j *memberJudge) seat(name string) *Seat {
-	for i := range j.seats {
-		if j.seats[i].Name == name {
-			return &j.seats[i]
+func (j *memberJudge) find(name string) *Member {
+	for i := range j.members {
+		if j.members[i].Name == name {
+			return &j.members[i]
 		}
 	}
 	return nil
@@ -143,9 +143,9 @@ func (j *memberJudge) refuse(rule string, overridable bool, format string, args 
 
 // step records one step and checks the membership after it: each of them has to
 // be decided by a majority of its own.
-func (j *memberJudge) step(before Strength, transient bool, format string, args ...any) {
+func (j *memberJudge) step(before QuorumStatus, transient bool, format string, args ...any) {
 	j.v.Steps = append(j.v.Steps, fmt.Sprintf(format, args...))
-	now := StrengthOf(j.seats)
+	now := QuorumOf(j.members)
 	switch {
 	case now.Voters == 0:
 		j.refuse("member.quorum", false, "it is the last witness with a vote: nothing could be decided any more")
@@ -159,14 +159,14 @@ func (j *memberJudge) step(before Strength, transient bool, format string, args 
 }
 
 func (j *memberJudge) add(name, peer string) error {
-	old := j.seat(name)
+	old := j.find(name)
 	switch {
 	case name == "" || peer == "":
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
 	case old != nil && old.Voter:
 		return entry.Errorf(entry.CodeConflict, "witness %q is a voter already; to replace a lost disk, remove it and join under a new name", name)
 	}
-	for _, m := range j.seats {
+	for _, m := range j.members {
 		if m.Peer == peer && m.Name != name {
 			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q: remove that one first", peer, m.Name)
 		}
@@ -175,7 +175,7 @@ func (j *memberJudge) add(name, peer string) error {
 		j.refuse("member.name", false, "a witness called %q was removed at entry %d, and might come back with its old vote: give the new one a name that was never used", name, at)
 	}
 	if old == nil {
-		j.seats = append(j.seats, Seat{Name: name, Peer: peer})
+		j.members = append(j.members, Member{Name: name, Peer: peer})
 		j.v.Steps = append(j.v.Steps, fmt.Sprintf("%s at %s copies the log, without a vote", name, peer))
 	}
 	return nil
@@ -183,14 +183,14 @@ func (j *memberJudge) add(name, peer string) error {
 
 // update changes no vote, so no rule about votes can forbid it.
 func (j *memberJudge) update(name, peer string) error {
-	m := j.seat(name)
+	m := j.find(name)
 	switch {
 	case m == nil:
 		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
 	case peer == "":
 		return entry.Errorf(entry.CodeInvalid, "where is %s now? host:port of its peer port", name)
 	}
-	for _, o := range j.seats {
+	for _, o := range j.members {
 		if o.Peer == peer && o.Name != name {
 			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q", peer, o.Name)
 		}
@@ -201,7 +201,7 @@ func (j *memberJudge) update(name, peer string) error {
 }
 
 func (j *memberJudge) promote(name string) error {
-	m, before := j.seat(name), StrengthOf(j.seats)
+	m, before := j.find(name), QuorumOf(j.members)
 	switch {
 	case m == nil:
 		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
@@ -225,16 +225,16 @@ const ruleNewcomer = "member.newcomer"
 // leansOn says why the voters that run would be no majority without a further one, or "".
 // The second of all witnesses cannot be had in another way.
 func (j *memberJudge) leansOn(name string) string {
-	s := StrengthOf(j.seats)
-	down := slices.IndexFunc(j.seats, func(m Seat) bool { return m.Voter && !m.Alive })
+	s := QuorumOf(j.members)
+	down := slices.IndexFunc(j.members, func(m Member) bool { return m.Voter && !m.Alive })
 	if down < 0 || s.Alive > (s.Voters+1)/2 {
 		return ""
 	}
-	return fmt.Sprintf("while %s is down, nothing could be decided without %s if it had a vote: bring %[1]s back first, or `witnessctl member remove %[1]s`", j.seats[down].Name, name)
+	return fmt.Sprintf("while %s is down, nothing could be decided without %s if it had a vote: bring %[1]s back first, or `witnessctl member remove %[1]s`", j.members[down].Name, name)
 }
 
 func (j *memberJudge) leave(name, leader string) error {
-	m, before := j.seat(name), StrengthOf(j.seats)
+	m, before := j.find(name), QuorumOf(j.members)
 	awaited := func(e Enrol) bool { return e.Name == name }
 	entrant := func(e Entrant) bool { return e.Name == name && name != "" }
 	switch {
@@ -259,7 +259,7 @@ func (j *memberJudge) leave(name, leader string) error {
 		return nil
 	}
 	voter := m.Voter
-	j.seats = slices.DeleteFunc(j.seats, func(s Seat) bool { return s.Name == name })
+	j.members = slices.DeleteFunc(j.members, func(s Member) bool { return s.Name == name })
 	if !voter {
 		j.v.Steps = append(j.v.Steps, name+", which has no vote, is removed; its name is never used again")
 		return nil
@@ -276,7 +276,7 @@ func (j *memberJudge) replace(leader string) error {
 	if c.Name == c.With {
 		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used: the old one may come back with its old vote")
 	}
-	in, out := j.seat(c.With), j.seat(c.Name)
+	in, out := j.find(c.With), j.find(c.Name)
 	joined := in != nil && in.Voter
 	if out == nil && !joined && j.state.Removed(c.Name) == 0 {
 		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", c.Name)

@@ -17,12 +17,12 @@ import (
 	"quorate/witness/zone"
 )
 
-// seats reads "a b! c- d?": ! = the voter is dead, - = no vote, ? = neither.
-func seats(text string) []member.Seat {
-	var out []member.Seat
+// members reads "a b! c- d?": ! = the voter is dead, - = no vote, ? = neither.
+func members(text string) []member.Member {
+	var out []member.Member
 	for _, f := range strings.Fields(text) {
 		name := strings.TrimRight(f, "!-?")
-		out = append(out, member.Seat{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
+		out = append(out, member.Member{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
 	}
 	return out
 }
@@ -31,12 +31,12 @@ func TestJudgeMember(t *testing.T) {
 	l := memlog.Empty(t)
 	l.Must(member.MemberCmd{Op: "remove", Name: "old"})
 	for _, c := range []struct {
-		name, seats string
-		change      member.MemberChange
-		rule        string
-		code        entry.Code
-		spare       int // after it
-		steps       int
+		name, members string
+		change        member.MemberChange
+		rule          string
+		code          entry.Code
+		spare         int // after it
+		steps         int
 	}{
 		{"a dead one of three goes", "a b c!", member.MemberChange{Op: "remove", Name: "c"}, "", "", 0, 1},
 		{"a living one of three stays", "a b c", member.MemberChange{Op: "remove", Name: "c"}, "member.spare", "", 0, 1},
@@ -69,7 +69,7 @@ func TestJudgeMember(t *testing.T) {
 		{"replace without a majority", "a b! c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "member.quorum", "", 0, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			v, err := l.State().JudgeMember(seats(c.seats), "a", c.change)
+			v, err := l.State().JudgeMember(members(c.members), "a", c.change)
 			if entry.ErrorCode(err) != c.code && (err != nil || c.code != "") {
 				t.Fatalf("error %v, want %q", err, c.code)
 			}

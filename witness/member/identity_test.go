@@ -59,7 +59,7 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	thief := member.Enrol{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", Key: "k6", From: "10.0.66.6"}
 	l.At(time.Minute).Must(thief)
-	if v, err := l.State().JudgeMember(seats("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
+	if v, err := l.State().JudgeMember(members("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
 	l.At(2 * time.Minute).Must(member.MemberCmd{Op: member.MemberRemove, Name: "w6", By: "ann"})
@@ -145,7 +145,7 @@ func TestEntrants(t *testing.T) {
 	l.At(week).Do(member.Invite{}) // the invitation is forgotten
 	want(week, "w6:certificate ")
 	want(2*week, "")
-	if _, err := l.State().JudgeMember(seats("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil {
+	if _, err := l.State().JudgeMember(members("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil {
 		t.Errorf("its certificate cannot be made void: %v", err)
 	}
 	l.Must(member.MemberCmd{Op: member.MemberRemove, Name: "w6"})

@@ -38,8 +38,8 @@ func (w *WitnessSpec) Needs() int {
 	return 0
 }
 
-// Trips are measured round trips between witnesses, by both names.
-type Trips map[string]map[string]time.Duration
+// RoundTrips are measured round trips between witnesses, by both names.
+type RoundTrips map[string]map[string]time.Duration
 
 // PlacementRisk is one thing that several witnesses share, or that keeps them
 // from deciding together.
@@ -63,7 +63,7 @@ const (
 // what is declared of them and by what was measured; heartbeat is their timeout,
 // 0 if it is not known. All witnesses given have a vote; impaired names those that cannot
 // be relied on now, so that nobody counts on them when the others fail.
-func Placement(all []WitnessSpec, trips Trips, heartbeat time.Duration, impaired ...string) []PlacementRisk {
+func Placement(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration, impaired ...string) []PlacementRisk {
 	var out []PlacementRisk
 	for _, kind := range []struct {
 		name string
@@ -126,7 +126,7 @@ func shared(kind string, groups map[string][]string, voters int, impaired []stri
 }
 
 // distances looks at each pair once, with the shorter of both measures.
-func distances(all []WitnessSpec, trips Trips, heartbeat time.Duration) []PlacementRisk {
+func distances(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) []PlacementRisk {
 	var out []PlacementRisk
 	for i := range all {
 		for j := i + 1; j < len(all); j++ {

@@ -22,7 +22,7 @@ func TestPlacement(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		all      []member.WitnessSpec
-		trips    member.Trips
+		trips    member.RoundTrips
 		want     []string // kinds; ! = no majority is left
 		impaired string
 	}{
@@ -31,10 +31,10 @@ func TestPlacement(t *testing.T) {
 		{"two of five at one site", []member.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}, ""},
 		{"one line for two sites", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}, ""},
 		{"the same name server", []member.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}, ""},
-		{"far", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
-		{"measured on one side only", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
-		{"near enough", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"a": {"b": 20 * ms}}, nil, ""},
-		{"the same room", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.Trips{"a": {"b": ms / 10}}, []string{"near"}, ""},
+		{"far", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"measured on one side only", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"near enough", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"a": {"b": 20 * ms}}, nil, ""},
+		{"the same room", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"a": {"b": ms / 10}}, []string{"near"}, ""},
 		{"two of five at one site, and a third is impaired", []member.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site!"}, "c"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

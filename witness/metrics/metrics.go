@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 )
 
@@ -70,15 +70,15 @@ func flag(b bool) float64 {
 	return 0
 }
 
-var slogLevels = map[string]slog.Level{witness.LevelInfo: slog.LevelInfo, witness.LevelWarn: slog.LevelWarn, witness.LevelAlert: slog.LevelError}
+var slogLevels = map[string]slog.Level{entry.LevelInfo: slog.LevelInfo, entry.LevelWarn: slog.LevelWarn, entry.LevelAlert: slog.LevelError}
 
 // Events returns what logs and counts the events of an entry. Late ones say when they were, and raise no alarm by level, field or counter.
-func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []witness.Event, late bool) {
+func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []entry.Event, late bool) {
 	count := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "quorate_events_total", Help: "Events of the replicated state, by kind and level.",
 	}, []string{"kind", "level"})
 	reg.MustRegister(count)
-	return func(_ uint64, evs []witness.Event, late bool) {
+	return func(_ uint64, evs []entry.Event, late bool) {
 		for i := range evs {
 			ev := &evs[i]
 			if late {

@@ -6,8 +6,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/report"
+	"quorate/witness/health"
+	"quorate/witness/host"
 )
 
 var stateMetrics = map[string]metric{
@@ -45,7 +48,7 @@ func State(view func() witness.View) prometheus.Collector {
 
 func putState(put sink, v witness.View) {
 	s := v.State
-	health := func(name string, h witness.Health, labels ...string) {
+	health := func(name string, h health.Health, labels ...string) {
 		put(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
 	}
 	health("health", v.Witnesses())
@@ -62,7 +65,7 @@ func putState(put sink, v witness.View) {
 		_, used := s.RoomUsed(c)
 		put("cluster_room_used_ratio", used, name)
 		put("cluster_epoch", float64(c.Epoch), name)
-		put("cluster_held", flag(c.Guard != nil), name)
+		put("cluster_held", flag(c.PendingFence != nil), name)
 		put("cluster_vacant", flag(c.Holder == ""), name)
 		if c.Holder != "" {
 			put("cluster_holder", 1, name, c.Holder)
@@ -102,7 +105,7 @@ func putState(put sink, v witness.View) {
 	}
 	waiting := 0
 	for _, r := range s.Requests() {
-		if r.Status == witness.StatusApproval {
+		if r.Status == cluster.StatusApproval {
 			waiting++
 		}
 	}
@@ -117,13 +120,13 @@ func putState(put sink, v witness.View) {
 
 // switching returns the fence devices of a host, each once, though it may stand in several
 // levels. A person or a watchdog is left out: nothing could ever prove them.
-func switching(spec *witness.Host, h *witness.HostState) map[string]bool {
+func switching(spec *host.Host, h *host.HostState) map[string]bool {
 	devices := map[string]bool{}
 	for _, step := range spec.Fence {
 		devices[step.Device] = true
 	}
 	for _, p := range h.Paths {
-		if p.Detail == witness.PathPassive {
+		if p.Detail == host.PathPassive {
 			delete(devices, p.Device)
 		}
 	}

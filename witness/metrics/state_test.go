@@ -10,19 +10,21 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 func TestMetricsOfFenceDevices(t *testing.T) {
-	cfg := witness.Config{Hosts: []witness.Host{{Name: "db1", Addresses: []string{"10.0.0.1"}}}}
+	cfg := witness.Config{Hosts: []host.Host{{Name: "db1", Addresses: []string{"10.0.0.1"}}}}
 	for i, name := range []string{"own", "other", "new", "person"} {
-		cfg.Devices = append(cfg.Devices, witness.Device{Name: name, Driver: "fake"})
-		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, witness.FenceStep{Level: i + 1, Device: name})
+		cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "fake"})
+		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, host.FenceStep{Level: i + 1, Device: name})
 	}
 	l := memlog.New()
-	l.Must(t, witness.LevelCmd{Level: 2}, witness.Configure{Config: cfg}, witness.Observe{Witness: "w1", Items: []witness.Observation{
-		{Host: "db1", Kind: witness.SignalPower, Device: "own", Follows: true},
-		{Host: "db1", Kind: witness.SignalPower, Device: "other", Down: true, Detail: "it answers"},
-		{Host: "db1", Kind: witness.SignalFence, Device: "person", Down: true, Detail: witness.PathPassive},
+	l.Must(t, entry.LevelCmd{Level: 2}, witness.Configure{Config: cfg}, host.Observe{Witness: "w1", Items: []host.Observation{
+		{Host: "db1", Kind: host.SignalPower, Device: "own", Follows: true},
+		{Host: "db1", Kind: host.SignalPower, Device: "other", Down: true, Detail: "it answers"},
+		{Host: "db1", Kind: host.SignalFence, Device: "person", Down: true, Detail: host.PathPassive},
 	}})
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(State(l.View))

@@ -29,8 +29,8 @@ func (c PoolOrder) Requester() (by, what string) {
 
 var _ entry.Attributable = PoolOrder{}
 
-// maxForces bounds what people can say about one pool.
-const maxForces = 200
+// maxOverrides bounds what people can say about one pool.
+const maxOverrides = 200
 
 // ObservePool notes what a witness saw of a target. Only a verdict changes an answer.
 func (tx Tx) ObservePool(from string, item host.Observation) {
@@ -45,52 +45,52 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 	p := *old
 	p.Targets = slices.Clone(old.Targets)
 	t := &p.Targets[i]
-	at, known := slices.BinarySearchFunc(t.Sights, from, func(s Sight, name string) int { return strings.Compare(s.Witness, name) })
-	if known && t.Sights[at].Down == item.Down {
+	at, known := slices.BinarySearchFunc(t.Results, from, func(s ProbeResult, name string) int { return strings.Compare(s.Witness, name) })
+	if known && t.Results[at].Down == item.Down {
 		return
 	}
-	t.Sights = slices.Clone(t.Sights)
+	t.Results = slices.Clone(t.Results)
 	if !known {
-		t.Sights = slices.Insert(t.Sights, at, Sight{})
+		t.Results = slices.Insert(t.Results, at, ProbeResult{})
 	}
-	t.Sights[at] = Sight{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: words.Short(item.Detail)}
+	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: words.Short(item.Detail)}
 	p.Version = tx.Entry.Index
 	tx.Extra = fmt.Appendf(tx.Extra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
-	tx.answersAgain(p.Spec.Target(t.Name), t.Sights)
+	tx.answersAgain(p.Spec.Target(t.Name), t.Results)
 }
 
 // answersAgain ends the "fenced" mark of a host that is in no cluster, so that nothing else on it reports,
 // when most who look at it have seen it come up since the proof: somebody has switched it on by hand.
-func (tx Tx) answersAgain(spec *TargetSpec, sights []Sight) {
+func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 	old := tx.State.Host(spec.Host)
 	if _, member := tx.State.Placed[spec.Host]; !old.Fenced || member || len(spec.Addresses) > 0 { // those may be elsewhere by now
 		return
 	}
 	up := 0
-	for i := range sights {
-		if !sights[i].Down && sights[i].Since > old.FencedAt {
+	for i := range results {
+		if !results[i].Down && results[i].Since > old.FencedAt {
 			up++
 		}
 	}
-	if 2*up > len(sights) {
+	if 2*up > len(results) {
 		tx.PoweredOn(spec.Host)
 		tx.Event(entry.Event{Kind: "host-returned", Host: spec.Host, Text: spec.Host + " is on again: it answers the checks of a pool"})
 	}
 }
 
-// ForgetResults forgets what witnesses saw that are not there any more, but for the last sight of a
+// ForgetResults forgets what witnesses saw that are not there any more, but for the last result of a
 // target: without any nobody would have looked at it yet, and what was decided would not hold.
 func (tx Tx) ForgetResults(of func(witness string) bool) {
-	gone := func(s Sight) bool { return of(s.Witness) }
+	gone := func(s ProbeResult) bool { return of(s.Witness) }
 	for name, old := range tx.State.pools.All() {
 		p := *old
 		p.Targets = slices.Clone(old.Targets)
 		for i := range p.Targets {
-			if left := slices.DeleteFunc(slices.Clone(p.Targets[i].Sights), gone); len(left) > 0 {
-				p.Targets[i].Sights = left
+			if left := slices.DeleteFunc(slices.Clone(p.Targets[i].Results), gone); len(left) > 0 {
+				p.Targets[i].Results = left
 			} else {
-				p.Targets[i].Sights = p.Targets[i].Sights[:min(1, len(p.Targets[i].Sights))]
+				p.Targets[i].Results = p.Targets[i].Results[:min(1, len(p.Targets[i].Results))]
 			}
 		}
 		tx.State.pools = tx.State.pools.Set(name, &p)
@@ -121,7 +121,7 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 		}
 		t.Up, t.Judged = up, true
 	}
-	p.Forces = slices.DeleteFunc(slices.Clone(p.Forces), func(f entry.Force) bool {
+	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool {
 		if f.Over(tx.State.Now) {
 			tx.Event(entry.Event{Kind: "pool-order", Text: fmt.Sprintf("pool %s: the order of %s is over: %s", p.Name, f.By, strings.TrimSpace(f.State+" "+f.Target))})
 			return true
@@ -158,23 +158,23 @@ func (tx Tx) poolOrder(c PoolOrder) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no pool %q", c.Pool)
 		return
 	}
-	if err := tx.checkForce(old, c); err != nil {
+	if err := tx.checkOverride(old, c); err != nil {
 		tx.Err = err
 		return
 	}
 	p := *old
-	p.Forces = slices.DeleteFunc(slices.Clone(old.Forces), func(f entry.Force) bool {
-		if c.State == entry.ForceRelease {
-			return f.State == entry.ForceHold
+	p.Overrides = slices.DeleteFunc(slices.Clone(old.Overrides), func(f entry.Override) bool {
+		if c.State == entry.OverrideRelease {
+			return f.State == entry.OverrideHold
 		}
-		return f.Target == c.Target && (c.Target != "" || f.State == c.State) || c.State == entry.ForceClear && c.Target == "" || c.State == entry.ForcePrimary && f.State == entry.ForcePrimary
+		return f.Target == c.Target && (c.Target != "" || f.State == c.State) || c.State == entry.OverrideClear && c.Target == "" || c.State == entry.OverridePrimary && f.State == entry.OverridePrimary
 	})
-	if c.State != entry.ForceClear && c.State != entry.ForceRelease {
-		f := entry.Force{Target: c.Target, State: c.State, By: words.Short(c.By), Reason: words.Short(c.Reason), Wall: tx.State.Wall}
+	if c.State != entry.OverrideClear && c.State != entry.OverrideRelease {
+		f := entry.Override{Target: c.Target, State: c.State, By: words.Short(c.By), Reason: words.Short(c.Reason), Wall: tx.State.Wall}
 		if c.For > 0 {
 			f.Expires = tx.State.Now + min(c.For, entry.Forever)
 		}
-		p.Forces = append(p.Forces, f)
+		p.Overrides = append(p.Overrides, f)
 	}
 	p.Version = tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
@@ -184,40 +184,40 @@ func (tx Tx) poolOrder(c PoolOrder) {
 		span = "for " + min(c.For, entry.Forever).String()
 	}
 	switch c.State {
-	case entry.ForceClear:
+	case entry.OverrideClear:
 		span = "nothing is forced any more"
-	case entry.ForceRelease:
+	case entry.OverrideRelease:
 		span = "checks decide again"
 	}
 	tx.Event(entry.Event{Kind: "pool-order", Level: entry.LevelWarn, Text: fmt.Sprintf("pool %s: %s, %s, says %s: %s", p.Name, strings.TrimSpace(c.State+" "+c.Target), span, words.OrUnknown(words.Short(c.By)), words.Short(c.Reason))})
 }
 
-func (tx Tx) checkForce(p *Pool, c PoolOrder) *entry.Error {
-	t, hold := p.Spec.Target(c.Target), p.Forced(entry.ForceHold, tx.State.Now)
+func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
+	t, hold := p.Spec.Target(c.Target), p.Overridden(entry.OverrideHold, tx.State.Now)
 	switch {
-	case !slices.Contains(forces, c.State):
-		return entry.Errorf(entry.CodeInvalid, "%q is none of %s", c.State, strings.Join(forces, ", "))
+	case !slices.Contains(overrideStates, c.State):
+		return entry.Errorf(entry.CodeInvalid, "%q is none of %s", c.State, strings.Join(overrideStates, ", "))
 	case c.For < 0:
 		return entry.Errorf(entry.CodeInvalid, "an order cannot hold for a negative time")
 	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
 		return entry.Errorf(entry.CodeInvalid, "say who asks, and why: it is recorded with the decision")
-	case c.State == entry.ForcePrepare && c.Target != "":
+	case c.State == entry.OverridePrepare && c.Target != "":
 		return entry.Errorf(entry.CodeInvalid, "a change is prepared for a pool, not for a target")
-	case (c.State == entry.ForceHold || c.State == entry.ForceRelease) && c.Target != "":
+	case (c.State == entry.OverrideHold || c.State == entry.OverrideRelease) && c.Target != "":
 		return entry.Errorf(entry.CodeInvalid, "a pool is held as a whole, not a target")
-	case c.State == entry.ForceRelease && hold == nil:
+	case c.State == entry.OverrideRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "nobody holds pool %s", p.Name)
-	case hold != nil && c.State != entry.ForceHold && c.State != entry.ForceRelease:
+	case hold != nil && c.State != entry.OverrideHold && c.State != entry.OverrideRelease:
 		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns override %s release`", hold.By, p.Name, hold.Reason, p.Name)
-	case c.State == entry.ForcePrepare, c.State == entry.ForceHold, c.State == entry.ForceRelease, c.State == entry.ForceClear && c.Target == "":
+	case c.State == entry.OverridePrepare, c.State == entry.OverrideHold, c.State == entry.OverrideRelease, c.State == entry.OverrideClear && c.Target == "":
 		return nil
 	case t == nil:
 		return entry.Errorf(entry.CodeNotFound, "pool %s has no target %q", p.Name, c.Target)
-	case len(p.Forces) >= maxForces:
-		return entry.Errorf(entry.CodeExhausted, "pool %s has %d orders: take some back first", p.Name, len(p.Forces))
-	case c.State == entry.ForceUp && tx.State.TargetOff(t):
+	case len(p.Overrides) >= maxOverrides:
+		return entry.Errorf(entry.CodeExhausted, "pool %s has %d orders: take some back first", p.Name, len(p.Overrides))
+	case c.State == entry.OverrideUp && tx.State.TargetOff(t):
 		return entry.Refusedf("pool.fenced", "host %s is proven off: it is named again when it is on", t.Host)
-	case c.State != entry.ForceDown || c.Anyway:
+	case c.State != entry.OverrideDown || c.Anyway:
 		return nil
 	}
 	left := 0

@@ -38,8 +38,8 @@ func settled(v View, p *Pool, next *PoolVerdict) bool {
 			return false
 		}
 	}
-	over := func(f entry.Force) bool { return f.Over(v.Now) }
-	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.Low == next.Low && !slices.ContainsFunc(p.Forces, over)
+	over := func(f entry.Override) bool { return f.Over(v.Now) }
+	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.Low == next.Low && !slices.ContainsFunc(p.Overrides, over)
 }
 
 // Decide returns what the verdict on a pool should be now, whether the state has it or not.
@@ -56,7 +56,7 @@ func Decide(v View, p *Pool) PoolVerdict {
 	}
 	var why string
 	next.Chosen, why = choose(v, p, next.Up)
-	next.Low = len(down) > 0 || p.Forced(entry.ForcePrepare, v.Now) != nil
+	next.Low = len(down) > 0 || p.Overridden(entry.OverridePrepare, v.Now) != nil
 	next.Why = strings.Join(append([]string{why}, down...), "; ")
 	return next
 }
@@ -68,14 +68,14 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	if v.State.TargetOff(p.Spec.Target(t.Name)) {
 		return false, "its host is proven off"
 	}
-	if f := p.force(t.Name, v.Now); f != nil && f.State != entry.ForcePrimary {
-		return f.State == entry.ForceUp, fmt.Sprintf("%s says so (%s)", f.By, f.Reason)
+	if f := p.overrideOf(t.Name, v.Now); f != nil && f.State != entry.OverridePrimary {
+		return f.State == entry.OverrideUp, fmt.Sprintf("%s says so (%s)", f.By, f.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
 		return true, ""
 	}
 	votes, against, detail := 0, 0, ""
-	for _, s := range t.Sights {
+	for _, s := range t.Results {
 		if !slices.Contains(v.Alive, s.Witness) {
 			continue
 		}
@@ -87,7 +87,7 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	}
 	up = t.Up
 	switch {
-	case len(t.Sights) == 0:
+	case len(t.Results) == 0:
 		return p.Spec.Unknown != "down", "nobody has looked yet"
 	case 2*votes <= len(v.Alive):
 		return up, "too few witnesses have looked"
@@ -107,9 +107,9 @@ func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 	if kept, f := keep(v, p); len(kept) > 0 {
 		return kept, fmt.Sprintf("%s: as before, whatever the checks find: %s holds the pool (%s)", strings.Join(kept, ", "), f.By, f.Reason)
 	}
-	for i := len(p.Forces) - 1; i >= 0; i-- {
-		f := &p.Forces[i]
-		if f.State == entry.ForcePrimary && !f.Over(v.Now) && slices.Contains(up, f.Target) {
+	for i := len(p.Overrides) - 1; i >= 0; i-- {
+		f := &p.Overrides[i]
+		if f.State == entry.OverridePrimary && !f.Over(v.Now) && slices.Contains(up, f.Target) {
 			return []string{f.Target}, fmt.Sprintf("%s is answered: %s says so (%s)", f.Target, f.By, f.Reason)
 		}
 	}
@@ -193,10 +193,10 @@ func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 // least is how many targets of a pool should be on.
 func (p *PoolSpec) least() int { return max(p.MinUp, 1) }
 
-// Forced returns the order of a state for the pool as a whole that is not over, or nil.
-func (p *Pool) Forced(state string, now entry.Time) *entry.Force {
-	for i := range p.Forces {
-		if f := &p.Forces[i]; f.State == state && !f.Over(now) {
+// Overridden returns the order of a state for the pool as a whole that is not over, or nil.
+func (p *Pool) Overridden(state string, now entry.Time) *entry.Override {
+	for i := range p.Overrides {
+		if f := &p.Overrides[i]; f.State == state && !f.Over(now) {
 			return f
 		}
 	}
@@ -205,13 +205,13 @@ func (p *Pool) Forced(state string, now entry.Time) *entry.Force {
 
 // mayBeOn says whether nothing but checks speaks against a target.
 func mayBeOn(s *Table, p *Pool, target string, now entry.Time) bool {
-	f := p.force(target, now)
-	return !s.TargetOff(p.Spec.Target(target)) && (f == nil || f.State != entry.ForceDown)
+	f := p.overrideOf(target, now)
+	return !s.TargetOff(p.Spec.Target(target)) && (f == nil || f.State != entry.OverrideDown)
 }
 
 // keep returns what stays answered because somebody holds the pool.
-func keep(v View, p *Pool) ([]string, *entry.Force) {
-	f := p.Forced(entry.ForceHold, v.Now)
+func keep(v View, p *Pool) ([]string, *entry.Override) {
+	f := p.Overridden(entry.OverrideHold, v.Now)
 	if f == nil {
 		return nil, nil
 	}
@@ -226,7 +226,7 @@ func doubt(v View, p *Pool, up int) (out []string) {
 	}
 	for i := range p.Targets {
 		t := &p.Targets[i]
-		waits := p.Spec.Unknown == "down" && len(t.Sights) == 0 // there is no check to doubt
+		waits := p.Spec.Unknown == "down" && len(t.Results) == 0 // there is no check to doubt
 		if !waits && mayBeOn(v.State, p, t.Name, v.Now) {
 			out = append(out, t.Name)
 		}
@@ -241,6 +241,6 @@ func (s *Table) mayAnswer(p *Pool, target string, up []string) bool {
 	if t == nil || s.TargetOff(t) {
 		return false
 	}
-	held := slices.ContainsFunc(p.Forces, func(f entry.Force) bool { return f.State == entry.ForceHold }) && slices.Contains(p.Chosen, target)
+	held := slices.ContainsFunc(p.Overrides, func(f entry.Override) bool { return f.State == entry.OverrideHold }) && slices.Contains(p.Chosen, target)
 	return slices.Contains(up, target) || held || p.Spec.BelowMinUp == BelowAll && len(up) < p.Spec.least()
 }

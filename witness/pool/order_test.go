@@ -38,18 +38,18 @@ func TestHeldPool(t *testing.T) {
 	order := func(state, target string) pool.PoolOrder {
 		return pool.PoolOrder{Pool: "web", State: state, Target: target, By: "anna", Reason: "the network is rebuilt"}
 	}
-	p.Must(order(entry.ForceDown, "c"))
-	p.Must(order(entry.ForcePrepare, ""))
-	p.Must(order(entry.ForceHold, ""))
-	for _, o := range []pool.PoolOrder{order(entry.ForceDown, "a"), order(entry.ForceClear, ""), order(entry.ForceClear, "c"), order(entry.ForcePrepare, ""), order(entry.ForcePrimary, "b")} {
+	p.Must(order(entry.OverrideDown, "c"))
+	p.Must(order(entry.OverridePrepare, ""))
+	p.Must(order(entry.OverrideHold, ""))
+	for _, o := range []pool.PoolOrder{order(entry.OverrideDown, "a"), order(entry.OverrideClear, ""), order(entry.OverrideClear, "c"), order(entry.OverridePrepare, ""), order(entry.OverridePrimary, "b")} {
 		p.RefusedAs(entry.CodeRefused, "pool.held", o, "anna")
 	}
-	p.RefusedAs(entry.CodeInvalid, "", order(entry.ForceHold, "a")) // a target cannot be held
-	p.Must(order(entry.ForceRelease, ""))
-	if forces := p.Web().Forces; len(forces) != 2 || forces[0].Target != "c" || forces[1].State != entry.ForcePrepare {
+	p.RefusedAs(entry.CodeInvalid, "", order(entry.OverrideHold, "a")) // a target cannot be held
+	p.Must(order(entry.OverrideRelease, ""))
+	if forces := p.Web().Overrides; len(forces) != 2 || forces[0].Target != "c" || forces[1].State != entry.OverridePrepare {
 		t.Errorf("the end of a hold takes more with it: %+v", forces)
 	}
-	p.RefusedAs(entry.CodeConflict, "", order(entry.ForceRelease, "")) // nobody holds it
+	p.RefusedAs(entry.CodeConflict, "", order(entry.OverrideRelease, "")) // nobody holds it
 }
 
 func TestPoolFaults(t *testing.T) {

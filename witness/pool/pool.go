@@ -60,42 +60,42 @@ func (s *Table) Load(pools []*Pool) error {
 
 // Pool is what the witnesses know of a pool, and what they decided to answer for it.
 type Pool struct {
-	Name    string        `json:"name"`
-	Spec    *PoolSpec     `json:"-"`
-	Version uint64        `json:"version"` // index of the last entry that a decision must not ignore
-	Targets []TargetState `json:"targets"` // in the order of the declaration
-	Chosen  []string      `json:"chosen,omitempty"`
-	Last    []string      `json:"last,omitempty"`  // what was chosen before nothing was left
-	Index   uint64        `json:"index,omitempty"` // of the entry that chose; 0 = nobody has looked yet
-	Since   entry.Time    `json:"since,omitempty"`
-	Why     string        `json:"why,omitempty"`
-	Low     bool          `json:"low,omitempty"`    // the TTL for bad days holds
-	Forces  []entry.Force `json:"forces,omitempty"` // what people said, the latest last
+	Name      string           `json:"name"`
+	Spec      *PoolSpec        `json:"-"`
+	Version   uint64           `json:"version"` // index of the last entry that a decision must not ignore
+	Targets   []TargetState    `json:"targets"` // in the order of the declaration
+	Chosen    []string         `json:"chosen,omitempty"`
+	Last      []string         `json:"last,omitempty"`  // what was chosen before nothing was left
+	Index     uint64           `json:"index,omitempty"` // of the entry that chose; 0 = nobody has looked yet
+	Since     entry.Time       `json:"since,omitempty"`
+	Why       string           `json:"why,omitempty"`
+	Low       bool             `json:"low,omitempty"`    // the TTL for bad days holds
+	Overrides []entry.Override `json:"forces,omitempty"` // what people said, the latest last
 }
 
 // TargetState is what is known of one target.
 type TargetState struct {
-	Name   string     `json:"name"`
-	Up     bool       `json:"up"`
-	Since  entry.Time `json:"since,omitempty"`
-	Judged bool       `json:"judged,omitempty"` // Up is a verdict, not an assumption
-	Sights []Sight    `json:"sights,omitempty"` // one for each witness that has looked, by name
+	Name    string        `json:"name"`
+	Up      bool          `json:"up"`
+	Since   entry.Time    `json:"since,omitempty"`
+	Judged  bool          `json:"judged,omitempty"`  // Up is a verdict, not an assumption
+	Results []ProbeResult `json:"results,omitempty"` // one for each witness that has looked, by name
 }
 
-// Sight is what one witness saw when it last changed its mind.
-type Sight struct {
+// ProbeResult is what one witness saw when it last changed its mind.
+type ProbeResult struct {
 	Witness string     `json:"witness"`
 	Down    bool       `json:"down,omitempty"`
 	Since   entry.Time `json:"since,omitempty"`
 	Detail  string     `json:"detail,omitempty"`
 }
 
-var forces = []string{entry.ForceUp, entry.ForceDown, entry.ForcePrimary, entry.ForcePrepare, entry.ForceHold, entry.ForceRelease, entry.ForceClear}
+var overrideStates = []string{entry.OverrideUp, entry.OverrideDown, entry.OverridePrimary, entry.OverridePrepare, entry.OverrideHold, entry.OverrideRelease, entry.OverrideClear}
 
-// force returns the latest word about a target that is not over.
-func (p *Pool) force(target string, now entry.Time) *entry.Force {
-	for i := len(p.Forces) - 1; i >= 0; i-- {
-		if f := &p.Forces[i]; f.Target == target && !f.Over(now) {
+// overrideOf returns the latest word about a target that is not over.
+func (p *Pool) overrideOf(target string, now entry.Time) *entry.Override {
+	for i := len(p.Overrides) - 1; i >= 0; i-- {
+		if f := &p.Overrides[i]; f.Target == target && !f.Over(now) {
 			return f
 		}
 	}
@@ -164,7 +164,7 @@ func (tx Tx) Configure(specs []PoolSpec) {
 		}
 		gone := func(name string) bool { return spec.Target(name) == nil }
 		p.Chosen, p.Last = slices.DeleteFunc(slices.Clone(p.Chosen), gone), slices.DeleteFunc(slices.Clone(p.Last), gone)
-		p.Forces = slices.DeleteFunc(slices.Clone(p.Forces), func(f entry.Force) bool { return f.Target != "" && gone(f.Target) })
+		p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool { return f.Target != "" && gone(f.Target) })
 		tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	}
 }

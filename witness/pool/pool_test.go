@@ -69,23 +69,23 @@ func TestPoolAnswers(t *testing.T) {
 }
 
 // What a witness saw goes with it, or the state would grow with each that is replaced; what was decided stays.
-func TestSightsGoWithTheirWitness(t *testing.T) {
+func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 	p := scenario.NewPool(t, nil)
 	p.Step("all c down")
-	sights := func(want int) {
+	results := func(want int) {
 		t.Helper()
 		c := p.Web().Targets[2]
-		if len(c.Sights) != want || c.Up {
-			t.Errorf("%d sights, want %d; up: %t", len(c.Sights), want, c.Up)
+		if len(c.Results) != want || c.Up {
+			t.Errorf("%d results, want %d; up: %t", len(c.Results), want, c.Up)
 		}
 	}
 	p.Must(member.MemberCmd{Op: member.MemberRemove, Name: "w3", By: "anna"})
 	p.Settle()
-	sights(2)
+	results(2)
 	p.Must(p.Restore("w9"))
 	p.Alive = []string{"w9"}
 	p.Settle()
-	sights(1)
+	results(1)
 }
 
 // The TTL is low while something is wrong and ahead of a change, and the serial moves only
@@ -108,7 +108,7 @@ func TestPoolTTLAndSerial(t *testing.T) {
 		t.Error("a change is coming, and the TTL is high")
 	}
 	p.Step("wait 10m")
-	if web := p.Web(); web.Low || len(web.Forces) > 0 {
+	if web := p.Web(); web.Low || len(web.Overrides) > 0 {
 		t.Errorf("the change is over: %+v", web)
 	}
 }
@@ -164,7 +164,7 @@ func TestPoolsAtRandom(t *testing.T) {
 			case 3:
 				p.Step("h1 " + []string{"on", "off"}[rnd.IntN(2)])
 			case 4:
-				if p.Web().Forced(entry.ForceHold, p.Now()) != nil {
+				if p.Web().Overridden(entry.OverrideHold, p.Now()) != nil {
 					p.Step("force - release")
 				} else {
 					p.Step(fmt.Sprintf("force - hold %dm", rnd.IntN(5)))
@@ -180,7 +180,7 @@ func TestPoolsAtRandom(t *testing.T) {
 					up++
 				}
 			}
-			loose := po.Forced(entry.ForceHold, p.Now()) != nil || po.Spec.BelowMinUp == pool.BelowAll && up < max(po.Spec.MinUp, 1)
+			loose := po.Overridden(entry.OverrideHold, p.Now()) != nil || po.Spec.BelowMinUp == pool.BelowAll && up < max(po.Spec.MinUp, 1)
 			for _, name := range po.Chosen {
 				i := slices.IndexFunc(po.Targets, func(t pool.TargetState) bool { return t.Name == name })
 				if !po.Targets[i].Up && !loose || p.State().TargetOff(po.Spec.Target(name)) {

@@ -110,8 +110,8 @@ func Validate(v *host.Validator, list []PoolSpec) {
 		p := &list[i]
 		at := fmt.Sprintf("pools[%d]", i)
 		v.Name(seen, at+".name", p.Name, "pool")
-		if !v.Declared("zone")[words.Fqdn(p.Zone)] {
-			v.Missing("zone", words.Fqdn(p.Zone), at+".zone", "pool %q is named in zone %s, which is not declared", p.Name, words.Fqdn(p.Zone))
+		if !v.Declared("zone")[words.FQDN(p.Zone)] {
+			v.Missing("zone", words.FQDN(p.Zone), at+".zone", "pool %q is named in zone %s, which is not declared", p.Name, words.FQDN(p.Zone))
 		}
 		v.OneOf(at+".choice", p.Choice, "", ChoiceOrdered, ChoiceAll, ChoiceWeighted, ChoiceNetwork)
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
@@ -198,7 +198,7 @@ func (p *PoolSpec) owner() string {
 		record = p.Name
 	}
 	if record == "@" {
-		return words.Fqdn(p.Zone)
+		return words.FQDN(p.Zone)
 	}
-	return strings.ToLower(record) + "." + words.Fqdn(p.Zone)
+	return strings.ToLower(record) + "." + words.FQDN(p.Zone)
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 const (
@@ -40,7 +42,7 @@ func (n *Node) trackAttendance(ctx context.Context) {
 		}
 		last = now
 		n.handOverIfImpaired()
-		if l := n.inOffice(); l != nil && n.State().Level >= witness.Needs(witness.Attendance{}) {
+		if l := n.inOffice(); l != nil && n.State().Level >= witness.Needs(member.Attendance{}) {
 			n.reportAttendance(ctx, l)
 		}
 	}
@@ -51,15 +53,15 @@ type ownGap struct{ from, to time.Time }
 
 // lastGap says it to others. It is worked out anew each time: right after a start this
 // witness does not know yet how long it was off.
-func (n *Node) lastGap() *witness.Gap {
+func (n *Node) lastGap() *entry.Gap {
 	g := n.gap.Load()
 	switch {
 	case g == nil:
 		return nil
 	case g.from.IsZero():
-		return &witness.Gap{To: n.ElapsedAt(g.to)}
+		return &entry.Gap{To: n.ElapsedAt(g.to)}
 	}
-	return &witness.Gap{From: n.ElapsedAt(g.from), To: n.ElapsedAt(g.to)}
+	return &entry.Gap{From: n.ElapsedAt(g.from), To: n.ElapsedAt(g.to)}
 }
 
 // longElection is longer than the witnesses need to elect another leader: a shorter time
@@ -69,7 +71,7 @@ func (n *Node) longElection() time.Duration { return max(5*time.Second, 5*n.opts
 // reportAttendance proposes what is new among the witnesses: of each kind one, the others a second later.
 func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 	s, now, members := n.State(), time.Now(), n.Members()
-	news := witness.Attendance{}
+	news := member.Attendance{}
 	for _, m := range members {
 		if m.Voter {
 			news.Voters++
@@ -106,7 +108,7 @@ func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 // withoutMajority returns the time in which no witness had a majority, if that is not
 // written down yet: what the gaps of all that answer have in common. One that was cut
 // off alone has a gap that the others do not have.
-func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *witness.Gap {
+func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *entry.Gap {
 	own := n.lastGap()
 	if own == nil || own.To <= s.Majority || time.Since(l.began) < gapsKnown {
 		return nil

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // What happens to the witnesses themselves is written down once, as soon as somebody
@@ -137,7 +138,7 @@ func TestWhatWasMissedIsLate(t *testing.T) {
 		trio(t, func(t *testing.T, l *lab) {
 			lead := l.upgraded()
 			note := func(text string) {
-				must.Get(lead.Propose(t.Context(), witness.AuditNote{Node: "a", Kind: witness.NoteDisk, Text: text}))(t)
+				must.Get(lead.Propose(t.Context(), audit.AuditNote{Node: "a", Kind: audit.NoteDisk, Text: text}))(t)
 				time.Sleep(size(2*lateAfter, time.Minute))
 			}
 			o := l.follower().opts
@@ -149,7 +150,7 @@ func TestWhatWasMissedIsLate(t *testing.T) {
 			o.wall = func() time.Time { return time.Now().Add(wrong) }
 			n := must.Get(Open(o))(t)
 			got := map[string]bool{}
-			n.OnEvents(func(_ uint64, evs []witness.Event, late bool) { got[evs[0].Text] = late })
+			n.OnEvents(func(_ uint64, evs []entry.Event, late bool) { got[evs[0].Text] = late })
 			l.run(o.Name, n)
 			time.Sleep(size(2*lateAfter, time.Minute))
 			note("new")

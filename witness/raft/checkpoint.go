@@ -6,15 +6,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/raft/lease"
 )
 
 // mark commits what is left of leases that nobody renews.
-func (n *Node) mark(l *leadership, r *raft.Raft, rests []witness.LeaseRest) {
+func (n *Node) mark(l *leadership, r *raft.Raft, rests []cluster.RemainingTTL) {
 	defer l.lease.SettleMarks(rests)
 	// Not bounded in time: a renewal may only be answered by an entry behind this one.
-	if _, err := n.append(l.ctx, l, r, witness.LeaseCheckpoint{Rests: rests, Term: l.term}); err != nil {
+	if _, err := n.append(l.ctx, l, r, cluster.LeaseCheckpoint{Remaining: rests, Term: l.term}); err != nil {
 		n.opts.Log.Warn("the time that leases have left was not recorded", "leases", len(rests), "err", err)
 		return
 	}
@@ -72,9 +72,9 @@ func (n *Node) unmarkAll(l *leadership) {
 			return
 		}
 		u.mu.Unlock()
-		cmd := witness.LeaseCheckpoint{Term: l.term}
+		cmd := cluster.LeaseCheckpoint{Term: l.term}
 		for _, b := range batch.backs {
-			cmd.Rests = append(cmd.Rests, b.LeaseRest)
+			cmd.Remaining = append(cmd.Remaining, b.RemainingTTL)
 		}
 		if _, err := n.append(l.ctx, l, n.rt(), cmd); err != nil {
 			batch.err = errNotLeading

@@ -160,7 +160,7 @@ func TestLateRenewalsShareEntries(t *testing.T) {
 			t.Errorf("%d entries for %d late renewals", got, leases)
 		}
 		for i := range leases {
-			if rest, ok := lead.State().LeaseRest(int64(i + 1)); ok {
+			if rest, ok := lead.State().RemainingTTL(int64(i + 1)); ok {
 				t.Fatalf("lease %d was renewed and the log says that it has %s left", i+1, rest)
 			}
 		}

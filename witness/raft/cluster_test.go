@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 func TestElectionAndApplyOnAllNodes(t *testing.T) {
@@ -44,7 +45,7 @@ func TestFollowerForwardsOnce(t *testing.T) {
 		}
 		// An error of the state machine arrives as the same error.
 		_, err = f.Propose(t.Context(), putCmd("/k", "v", 4711))
-		if witness.ErrorCode(err) != witness.CodeKV {
+		if entry.ErrorCode(err) != entry.CodeKV {
 			t.Errorf("put with an unknown lease: %v", err)
 		}
 		grant(t, f.Node, 7, 10)
@@ -76,7 +77,7 @@ func TestLinearizableReadOnFollower(t *testing.T) {
 			}
 		}
 		l.net.Isolate(fs[0].name)
-		if err := fs[0].Barrier(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+		if err := fs[0].Barrier(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("read on a follower that is cut off: %v", err)
 		}
 	})
@@ -88,8 +89,8 @@ func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
 		l.isolate(abc...)
 		time.Sleep(5 * time.Second) // nobody leads any more
 		start := time.Now()
-		_, err := f.Propose(t.Context(), witness.Touch{})
-		if !errors.Is(err, witness.ErrNoQuorum) {
+		_, err := f.Propose(t.Context(), entry.Touch{})
+		if !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("proposal without a leader: %v", err)
 		}
 		if took := time.Since(start); took > requestTime {
@@ -105,13 +106,13 @@ func TestExpiryIsNeverForwarded(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		lead, f := l.leader(), l.follower()
 		grant(t, lead.Node, 7, 60)
-		if _, err := f.ProposeLocal(t.Context(), witness.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); !errors.Is(err, witness.ErrNoQuorum) {
+		if _, err := f.ProposeLocal(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("a follower proposed an expiry: %v", err)
 		}
-		if _, err := f.Propose(t.Context(), witness.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); witness.ErrorCode(err) != witness.CodeRefused {
+		if _, err := f.Propose(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term()}); entry.ErrorCode(err) != entry.CodeRefused {
 			t.Errorf("the leader took an expiry from a follower: %v", err)
 		}
-		if _, err := lead.ProposeLocal(t.Context(), witness.LeaseExpire{IDs: []int64{7}, Term: lead.Term() - 1}); err != nil {
+		if _, err := lead.ProposeLocal(t.Context(), cluster.LeaseExpire{IDs: []int64{7}, Term: lead.Term() - 1}); err != nil {
 			t.Error(err)
 		}
 		if !lead.hasLease(7) {
@@ -143,7 +144,7 @@ func TestVerifyLeaderSharesRounds(t *testing.T) {
 		if got := counter(t, lead.Node, "verify_rounds_total", "ok") - before; got < 1 || got > 4 {
 			t.Errorf("%v rounds for 500 concurrent calls", got)
 		}
-		if err := l.follower().VerifyLeader(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+		if err := l.follower().VerifyLeader(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("a follower verified its leadership: %v", err)
 		}
 	})
@@ -221,7 +222,7 @@ func TestInternalCalls(t *testing.T) {
 		for _, n := range l.live {
 			n.Handle(hosted[0], func(_ context.Context, from string, req []byte) ([]byte, error) {
 				if len(req) == 0 {
-					return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "empty"}
+					return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "empty"}
 				}
 				return append([]byte(from+":"), req...), nil
 			})
@@ -231,7 +232,7 @@ func TestInternalCalls(t *testing.T) {
 			if string(got) != "a:hi" || err != nil {
 				t.Errorf("call to %s: %q, %v", to, got, err)
 			}
-			if _, err := l.live["a"].Call(t.Context(), to, hosted[0], nil); witness.ErrorCode(err) != witness.CodeInvalid {
+			if _, err := l.live["a"].Call(t.Context(), to, hosted[0], nil); entry.ErrorCode(err) != entry.CodeInvalid {
 				t.Errorf("call to %s: %v", to, err)
 			}
 			if _, err := l.live["a"].Call(t.Context(), to, "test.none", nil); err == nil {
@@ -246,7 +247,7 @@ func TestEventsArriveInOrder(t *testing.T) {
 		n := newLab(t, nil, "a").leader()
 		var got []uint64
 		q := newEventQueue(n.events.dropped)
-		q.handle = func(index uint64, _ []witness.Event, _ bool) { got = append(got, index) }
+		q.handle = func(index uint64, _ []entry.Event, _ bool) { got = append(got, index) }
 		for i := range maxBatches + 10 {
 			q.put(batch{index: uint64(i)})
 		}
@@ -297,7 +298,7 @@ func TestSilentVoterDelaysProofOnce(t *testing.T) {
 		for _, f := range l.followers() {
 			l.net.Cut(lead.name, f.name)
 		}
-		if err := lead.VerifyLeader(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+		if err := lead.VerifyLeader(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("a leader without followers is verified: %v", err)
 		}
 		l.net.Heal()

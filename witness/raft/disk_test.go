@@ -13,7 +13,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/raft/raftlog"
 )
 
@@ -59,7 +59,7 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	if !says(err, "without its log") {
 		t.Errorf("a witness with a wiped disk got through: %v, %v", conn, err)
 	}
-	if _, err := w.Propose(t.Context(), witness.Touch{}); !errors.Is(err, witness.ErrNoQuorum) {
+	if _, err := w.Propose(t.Context(), entry.Touch{}); !errors.Is(err, entry.ErrNoQuorum) {
 		t.Errorf("a witness with a wiped disk proposed: %v", err)
 	}
 	if w.State().Index != 0 {

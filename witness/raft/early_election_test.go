@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Nothing may change leaders while nothing is broken, however long it lasts and
@@ -78,7 +78,7 @@ func (l *lab) replace(t *testing.T, fault func(name string)) time.Duration {
 	fault(old.name)
 	began := time.Now()
 	for time.Since(began) < 20*time.Second {
-		if _, err := f.Propose(t.Context(), witness.Touch{}); err == nil {
+		if _, err := f.Propose(t.Context(), entry.Touch{}); err == nil {
 			return time.Since(began)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // maxDrift is how much two clocks that nobody corrects may differ, per second.
@@ -16,14 +17,14 @@ const maxDrift = 200 * time.Microsecond
 // monotonic clock. Reports use it; no decision does.
 type elapsedClock struct {
 	mu   sync.Mutex
-	read witness.Time // at the time set
+	read entry.Time // at the time set
 	set  time.Time
 	sure bool // it has heard from somebody who ran on, and not only the own log
 }
 
 // at returns the estimate for a moment, and whether it stands on a clock that
 // ran all the time.
-func (w *elapsedClock) at(t time.Time) (witness.Time, bool) {
+func (w *elapsedClock) at(t time.Time) (entry.Time, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.set.IsZero() {
@@ -33,7 +34,7 @@ func (w *elapsedClock) at(t time.Time) (witness.Time, bool) {
 }
 
 // hear takes a reading that was true at some time before t.
-func (w *elapsedClock) hear(read witness.Time, t time.Time, sure bool) {
+func (w *elapsedClock) hear(read entry.Time, t time.Time, sure bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	past := t.Sub(w.set)
@@ -48,7 +49,7 @@ func (w *elapsedClock) hear(read witness.Time, t time.Time, sure bool) {
 // ElapsedAt returns what witness.State.Elapsed was, or would have been, at a
 // moment of this process: the same moment on all witnesses, but for the time that
 // a message takes.
-func (n *Node) ElapsedAt(t time.Time) witness.Time {
+func (n *Node) ElapsedAt(t time.Time) entry.Time {
 	now, _ := n.elapsed.at(t)
 	return now
 }
@@ -56,12 +57,12 @@ func (n *Node) ElapsedAt(t time.Time) witness.Time {
 // firstTouch is what a new leader knows of the time that has passed. If no witness
 // ran all the time that it could hear of, only the wall clock tells; one that was set
 // back tells nothing.
-func (n *Node) firstTouch(s *witness.State, now time.Time) witness.Touch {
+func (n *Node) firstTouch(s *witness.State, now time.Time) entry.Touch {
 	passed, sure := n.elapsed.at(now)
 	// Leaderless is a total since the cluster began, not the length of this one gap.
 	if s.Wall == 0 || sure {
-		return witness.Touch{Leaderless: max(passed-s.Now, 0)}
+		return entry.Touch{Leaderless: max(passed-s.Now, 0)}
 	}
 	passed = max(passed, s.Elapsed()+max(n.opts.wall().Sub(time.UnixMilli(s.Wall)), time.Millisecond))
-	return witness.Touch{Leaderless: passed - s.Now, Blackout: true}
+	return entry.Touch{Leaderless: passed - s.Now, Blackout: true}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // maxBatches bounds the events that wait for a slow listener.
@@ -19,7 +19,7 @@ const maxBatches = 4096
 // would every renewal and vote; dropping is safe because the events stay in the state,
 // where readers can catch up by their sequence numbers.
 type eventQueue struct {
-	handle  func(index uint64, evs []witness.Event, late bool)
+	handle  func(index uint64, evs []entry.Event, late bool)
 	dropped prometheus.Counter
 
 	mu    sync.Mutex
@@ -82,10 +82,10 @@ const lateAfter = 10 * time.Second
 
 // lateness returns what says whether an entry is no news when it is applied: it was in the log at the
 // start, which ended with last, or it was missed. A wrong clock makes nothing late for who is in touch.
-func (n *Node) lateness(last uint64) func(*raft.Log, witness.Stamp) bool {
+func (n *Node) lateness(last uint64) func(*raft.Log, entry.Stamp) bool {
 	var end raft.Log
 	_ = n.stores.log.GetLog(last, &end) // an empty log has none
-	return func(l *raft.Log, stamp witness.Stamp) bool {
+	return func(l *raft.Log, stamp entry.Stamp) bool {
 		// The term matters: the unconfirmed end of the own log may have been replaced by
 		// new entries at the same indices.
 		return l.Index <= end.Index && l.Term <= end.Term ||

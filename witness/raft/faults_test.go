@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
@@ -29,17 +29,17 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 			// Raft itself steps down only after its lease timeout: ask at once, and go on asking.
 			for time.Since(cut) < 10*time.Second {
 				wg.Go(func() {
-					if ttl, err := old.KeepAlive(t.Context(), id); !errors.Is(err, witness.ErrNoQuorum) {
+					if ttl, err := old.KeepAlive(t.Context(), id); !errors.Is(err, entry.ErrNoQuorum) {
 						t.Errorf("isolated leader answered a renewal: ttl %d, %v", ttl, err)
 					}
 				})
 				wg.Go(func() {
-					if err := old.VerifyLeader(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+					if err := old.VerifyLeader(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {
 						t.Errorf("isolated leader is verified: %v", err)
 					}
 				})
 				wg.Go(func() {
-					if err := old.Barrier(t.Context()); !errors.Is(err, witness.ErrNoQuorum) {
+					if err := old.Barrier(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {
 						t.Errorf("isolated leader allows a read: %v", err)
 					}
 				})
@@ -57,7 +57,7 @@ func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {
 func TestClusterClockNeverRunsBack(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		began := time.Now()
-		var last witness.Time
+		var last entry.Time
 		look := func() {
 			t.Helper()
 			for _, n := range l.live {
@@ -129,7 +129,7 @@ func TestDiskLostForGoodStopsTheNode(t *testing.T) {
 		old := l.leader()
 		name := old.name
 		l.disks[name].log.stall()
-		go func() { _, _ = old.Propose(context.Background(), witness.Touch{}) }()
+		go func() { _, _ = old.Propose(context.Background(), entry.Touch{}) }()
 		err := <-old.done
 		delete(l.live, name)
 		if !errors.Is(err, errDiskStalled) {

@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 )
 
 // trackFreshness watches whether the local state may be shown as the present one.
@@ -95,7 +97,7 @@ func (n *Node) Replayed(ctx context.Context) error {
 		return n.Barrier(ctx)
 	}
 	if n.declares() {
-		return &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness does not know who may ask until it has heard a majority: start the witnesses that are away"}
+		return &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness does not know who may ask until it has heard a majority: start the witnesses that are away"}
 	}
 	return nil
 }
@@ -105,7 +107,7 @@ func (n *Node) Replayed(ctx context.Context) error {
 // A search in the bytes may find too much, and a log that cannot be read counts as a yes:
 // both errors keep people out for a while, the opposite one would let anybody in.
 func (n *Node) logDeclares() bool {
-	kind := []byte(strconv.Quote(witness.Kind(witness.SetPrincipal{}))) // by itself, or within a command that says by whom
+	kind := []byte(strconv.Quote(witness.Kind(access.SetPrincipal{}))) // by itself, or within a command that says by whom
 	last, err := n.cache.LastIndex()
 	for i := last; err == nil && i > n.State().Index; i-- {
 		var e raft.Log

@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 )
 
 // Whoever says that it is in touch with a quorum shows nothing older than what was
@@ -93,13 +94,13 @@ func TestContactMeansCurrent(t *testing.T) {
 }
 
 func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
-	anna := witness.SetPrincipal{Principal: witness.Principal{Name: "anna", Kind: witness.Person, Roles: []witness.Grant{{Role: witness.RoleAdmin}}}, By: "test"}
+	anna := access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}}, By: "test"}
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t, nil, "a", "b")
 		for _, declared := range []bool{false, true} {
 			l.upgraded()
 			if declared {
-				must.Get(l.leader().Propose(witness.WithAttribution(t.Context(), &witness.Attribution{By: "anna"}), anna))(t)
+				must.Get(l.leader().Propose(entry.WithAttribution(t.Context(), &entry.Attribution{By: "anna"}), anna))(t)
 			}
 			l.settle()
 			l.crash("a", "b")

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // published is one state together with the signal that a newer one exists.
@@ -26,7 +28,7 @@ type published struct {
 // batch is what one round of applying caused, for the event goroutine.
 type batch struct {
 	index  uint64
-	events []witness.Event
+	events []entry.Event
 	late   bool // see Node.OnEvents
 }
 
@@ -35,7 +37,7 @@ type batch struct {
 type fsm struct {
 	cur     atomic.Pointer[published]
 	emit    func(batch) // must not block
-	late    func(*raft.Log, witness.Stamp) bool
+	late    func(*raft.Log, entry.Stamp) bool
 	heard   func(*witness.State) // gets each state before anybody else can see it
 	observe func(time.Duration)  // time to apply one batch
 	urgent  func(index uint64)   // followers should not have to wait for the next entry to learn of this one
@@ -50,7 +52,7 @@ func newFSM() *fsm {
 	m := &fsm{
 		urgent:  func(uint64) {},
 		emit:    func(batch) {},
-		late:    func(*raft.Log, witness.Stamp) bool { return false },
+		late:    func(*raft.Log, entry.Stamp) bool { return false },
 		heard:   func(*witness.State) {},
 		observe: func(time.Duration) {},
 	}
@@ -74,9 +76,9 @@ const quietTime = 20 * time.Millisecond
 
 // routine commands are the daily traffic of etcd clients. They alone do not wake those who
 // wait for [Node.News], or the leader's loop would run for every write.
-func routine(cmd witness.Command) bool {
+func routine(cmd entry.Command) bool {
 	switch cmd.(type) {
-	case witness.Txn, witness.LeaseGrant, witness.LeaseCheckpoint:
+	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint:
 		return true
 	}
 	return false
@@ -102,7 +104,7 @@ func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if err != nil {
 			panic(fmt.Sprintf("log entry %d (term %d) cannot be applied: %v", l.Index, l.Term, err))
 		}
-		next, res, events := s.Apply(witness.Entry{Index: l.Index, Term: l.Term, Stamp: stamp, Cmd: cmd})
+		next, res, events := s.Apply(entry.Entry{Index: l.Index, Term: l.Term, Stamp: stamp, Cmd: cmd})
 		news = news || !routine(cmd) || len(events) > 0 || next.DNSIndex != s.DNSIndex
 		s, out[i] = next, res
 		if len(events) > 0 {

@@ -10,6 +10,9 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 // FuzzReadSnapshot: any bytes give a state or an error, and a state that is given
@@ -34,21 +37,21 @@ func FuzzReadSnapshot(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, cmd := range []witness.Command{witness.Touch{}, putCmd("/k", "w", 0), witness.LeaseRevoke{ID: 1}, witness.Configure{}} {
-			s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
+		for _, cmd := range []entry.Command{entry.Touch{}, putCmd("/k", "w", 0), cluster.LeaseRevoke{ID: 1}, witness.Configure{}} {
+			s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
 		}
 	})
 }
 
 // someState is that of a cluster with a lease, and so many keys on it.
 func someState(keys int) *witness.State {
-	cmds := []witness.Command{witness.Bootstrap{ClusterID: 7, Level: witness.Level}, witness.LeaseGrant{ID: 1, TTL: 9}, witness.NodeKey{Node: "a", Public: "b"}}
+	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7, Level: entry.Level}, cluster.LeaseGrant{ID: 1, TTL: 9}, member.NodeKey{Node: "a", Public: "b"}}
 	for i := range keys {
 		cmds = append(cmds, putCmd(fmt.Sprint("/k", i), strings.Repeat("v", 256), 1))
 	}
 	s := witness.New()
 	for _, cmd := range cmds {
-		s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: cmd})
+		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cmd})
 	}
 	return s
 }

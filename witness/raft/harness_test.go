@@ -27,6 +27,8 @@ import (
 	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/kv"
 	"quorate/witness/raft/memnet"
 	"quorate/witness/raft/raftlog"
@@ -249,7 +251,7 @@ func (l *lab) depose(old *running) {
 // upgraded waits until the cluster uses the newest feature level, and returns its leader.
 func (l *lab) upgraded() *running {
 	l.t.Helper()
-	until(l.t, "the feature level rises", func() bool { return l.leader().State().Level == witness.Level })
+	until(l.t, "the feature level rises", func() bool { return l.leader().State().Level == entry.Level })
 	return l.leader()
 }
 
@@ -368,15 +370,15 @@ func put(t *testing.T, n *Node, key, value string) witness.Result {
 	return witness.Result{}
 }
 
-func putCmd(key, value string, lease int64) witness.Command {
-	return witness.Txn{Req: kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease}}}}}
+func putCmd(key, value string, lease int64) entry.Command {
+	return cluster.Txn{Req: kv.TxnRequest{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease}}}}}
 }
 
 // grant makes a lease and repeats until it is confirmed.
 func grant(t *testing.T, n *Node, id, ttl int64) {
 	t.Helper()
 	until(t, fmt.Sprintf("lease %d is granted", id), func() bool {
-		_, err := n.Propose(t.Context(), witness.LeaseGrant{ID: id, TTL: ttl})
+		_, err := n.Propose(t.Context(), cluster.LeaseGrant{ID: id, TTL: ttl})
 		return err == nil || strings.Contains(err.Error(), "already exists")
 	})
 }

@@ -16,8 +16,8 @@ import (
 // aliveFile is read when the log has nothing to write.
 const aliveFile = "alive"
 
-// health is what Healthy remembers between two questions.
-type health struct {
+// liveness is what Healthy remembers between two questions.
+type liveness struct {
 	written  atomic.Uint64 // log entries at the last question
 	stalls   atomic.Uint64 // times that the node kept off its peers for the disk
 	raft, io atomic.Bool   // a question that has not been answered yet

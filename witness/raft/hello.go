@@ -6,7 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // helloEvery is how often the members tell each other about themselves.
@@ -23,15 +24,15 @@ type helloMessage struct {
 	Index  uint64            `json:"index"`  // of the last applied entry
 	Digest uint64            `json:"digest"` // of the state after it
 
-	Elapsed witness.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
+	Elapsed entry.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
 
-	Gap *witness.Gap `json:"gap,omitempty"` // its last long time without a majority
+	Gap *entry.Gap `json:"gap,omitempty"` // its last long time without a majority
 
 	RTT map[string]time.Duration `json:"rtt,omitempty"` // shortest round trips lately, by witness
 
-	Impaired *witness.Impairment `json:"impaired,omitempty"` // why it cannot do its part
-	Peer     string              `json:"peer,omitempty"`     // where the others reach it, as far as it knows
-	Found    string              `json:"found,omitempty"`    // where it has found the other one, see foundAt
+	Impaired *health.Impairment `json:"impaired,omitempty"` // why it cannot do its part
+	Peer     string             `json:"peer,omitempty"`     // where the others reach it, as far as it knows
+	Found    string             `json:"found,omitempty"`    // where it has found the other one, see foundAt
 }
 
 func (n *Node) ownHello(to string) helloMessage {
@@ -94,7 +95,7 @@ func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
 func (n *Node) answerHello(_ context.Context, from string, req []byte) ([]byte, error) {
 	var h helloMessage
 	if err := json.Unmarshal(req, &h); err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "malformed hello"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed hello"}
 	}
 	n.hearHello(from, h)
 	return json.Marshal(n.ownHello(from))

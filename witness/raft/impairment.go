@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/health"
 	"quorate/witness/member/pki"
 	"quorate/witness/raft/raftlog"
 )
@@ -25,22 +25,22 @@ const impairedAfter = 3 * helloEvery
 // The order of the cases is that of the remedies: a witness that waits after a rollback
 // stores nothing by design, and one with a broken disk would also look as if the leader
 // did not reach it.
-func (n *Node) selfImpaired() *witness.Impairment {
-	i := &witness.Impairment{Witness: n.opts.Name, Cause: witness.ImpairedDisk}
+func (n *Node) selfImpaired() *health.Impairment {
+	i := &health.Impairment{Witness: n.opts.Name, Cause: health.ImpairedDisk}
 	err := n.stores.log.failed.Load()
 	free, known := freeSpace(n.opts.DataDir)
 	back := n.rollbackStatus()
 	switch {
 	case back != "":
-		i.Cause, i.Why = witness.ImpairedRolledBack, back
+		i.Cause, i.Why = health.ImpairedRolledBack, back
 	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrStuck)):
-		i.Cause, i.Why, i.Detail = witness.ImpairedDiskFull, "stores nothing of the log: its disk is full", (*err).Error()
+		i.Cause, i.Why, i.Detail = health.ImpairedDiskFull, "stores nothing of the log: its disk is full", (*err).Error()
 	case err != nil:
 		i.Why, i.Detail = "stores nothing of the log: "+(*err).Error(), (*err).Error()
 	case known && free < raftlog.NeedFree:
-		i.Cause, i.Why = witness.ImpairedDiskFull, fmt.Sprintf("has %d MB left on its disk, and its log soon needs %d", free>>20, raftlog.NeedFree>>20)
+		i.Cause, i.Why = health.ImpairedDiskFull, fmt.Sprintf("has %d MB left on its disk, and its log soon needs %d", free>>20, raftlog.NeedFree>>20)
 	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
-		i.Cause, i.Why = witness.ImpairedUnreachable, "gets nothing of the log: the leader does not reach it"
+		i.Cause, i.Why = health.ImpairedUnreachable, "gets nothing of the log: the leader does not reach it"
 	default:
 		return nil
 	}
@@ -56,7 +56,7 @@ func (n *Node) handOverIfImpaired() {
 		return
 	}
 	own := n.selfImpaired()
-	if own == nil || own.Cause == witness.ImpairedUnreachable {
+	if own == nil || own.Cause == health.ImpairedUnreachable {
 		return
 	}
 	for _, m := range n.Members() {
@@ -76,16 +76,16 @@ func (n *Node) handOverIfImpaired() {
 // Raft knows only that a follower answers. One that answers and stores nothing still looks
 // like the third of three, and the next failure stops all decisions: so it is named, and
 // the rules for changes of membership do not count it as alive.
-func (n *Node) impairment(name, addr string) *witness.Impairment {
+func (n *Node) impairment(name, addr string) *health.Impairment {
 	if name == n.opts.Name {
 		i := cmp.Or(n.ownMoveRefused(), n.selfImpaired())
-		if i != nil && i.Cause == witness.ImpairedUnreachable {
+		if i != nil && i.Cause == health.ImpairedUnreachable {
 			return nil // whoever asks it is told that it is cut off
 		}
 		return i
 	}
 	p, now := n.peers.get(name), time.Now()
-	i := &witness.Impairment{Witness: name}
+	i := &health.Impairment{Witness: name}
 	if now.Sub(p.heard) > impairedAfter {
 		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*probeAgain {
 			return refusedMove(name, w.to, w.err.Error())
@@ -95,10 +95,10 @@ func (n *Node) impairment(name, addr string) *witness.Impairment {
 	switch {
 	// Of its own disk a witness knows best; why it is not reached is seen better from
 	// here.
-	case p.impaired != nil && p.impaired.Cause != witness.ImpairedUnreachable:
+	case p.impaired != nil && p.impaired.Cause != health.ImpairedUnreachable:
 		i.Cause, i.Why, i.Detail = p.impaired.Cause, short(p.impaired.Why), short(p.impaired.Detail)
 	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
-		i.Cause, i.Why = witness.ImpairedBehind, "answers, and stores nothing new of the log"
+		i.Cause, i.Why = health.ImpairedBehind, "answers, and stores nothing new of the log"
 		if p.err != nil {
 			whyUnreachable(i, &p, addr)
 		}
@@ -109,7 +109,7 @@ func (n *Node) impairment(name, addr string) *witness.Impairment {
 }
 
 // whyUnreachable is for a witness that reaches this one, and is not reached.
-func whyUnreachable(i *witness.Impairment, p *peerInfo, addr string) {
+func whyUnreachable(i *health.Impairment, p *peerInfo, addr string) {
 	i.Detail = p.err.Error()
 	host, port, _ := net.SplitHostPort(addr)
 	at := p.addr
@@ -117,12 +117,12 @@ func whyUnreachable(i *witness.Impairment, p *peerInfo, addr string) {
 		at = net.JoinHostPort(p.from, port) // it has not noticed itself
 	}
 	if at != "" && at != addr {
-		i.Cause, i.Peer = witness.ImpairedAddress, at
+		i.Cause, i.Peer = health.ImpairedAddress, at
 		i.Why = fmt.Sprintf("gets nothing of the log: it is at %s, and the others look for it at %s", at, addr)
 		return
 	}
-	if whySilent(i, p, addr) == nil || i.Cause == witness.ImpairedStopped {
-		i.Cause, i.Why = witness.ImpairedUnreachable, "gets nothing of the log: the others cannot connect to "+addr
+	if whySilent(i, p, addr) == nil || i.Cause == health.ImpairedStopped {
+		i.Cause, i.Why = health.ImpairedUnreachable, "gets nothing of the log: the others cannot connect to "+addr
 	}
 }
 
@@ -130,7 +130,7 @@ func whyUnreachable(i *witness.Impairment, p *peerInfo, addr string) {
 //
 // The cases go from the most telling to the least: a refused connection is what every
 // stopped witness gives, whatever stopped it.
-func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairment {
+func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairment {
 	if p.err == nil {
 		return nil
 	}
@@ -138,20 +138,20 @@ func whySilent(i *witness.Impairment, p *peerInfo, addr string) *witness.Impairm
 	reason := pki.Reason(p.err)
 	var refused refusedError
 	switch {
-	case p.impaired != nil && p.impaired.Cause == witness.ImpairedDiskFull: // and then it stopped
-		i.Cause, i.Why = witness.ImpairedDiskFull, "does not answer; its last word was that its disk is full"
+	case p.impaired != nil && p.impaired.Cause == health.ImpairedDiskFull: // and then it stopped
+		i.Cause, i.Why = health.ImpairedDiskFull, "does not answer; its last word was that its disk is full"
 	case errors.Is(p.err, errWithoutLog):
-		i.Cause, i.Why = witness.ImpairedWiped, "has come back without its log, and is refused: it may have voted before"
+		i.Cause, i.Why = health.ImpairedWiped, "has come back without its log, and is refused: it may have voted before"
 	case errors.As(p.err, &refused):
-		i.Cause, i.Why = witness.ImpairedRefused, "refuses to talk to the others: "+short(string(refused))
+		i.Cause, i.Why = health.ImpairedRefused, "refuses to talk to the others: "+short(string(refused))
 	case reason == "expired certificate":
-		i.Cause, i.Why = witness.ImpairedCertificate, "is not believed: its certificate has expired, or the clocks differ"
+		i.Cause, i.Why = health.ImpairedCertificate, "is not believed: its certificate has expired, or the clocks differ"
 	case reason == "another authority" || reason == "another name" || reason == "wrong certificate":
-		i.Cause, i.Why = witness.ImpairedCertificate, "is not believed: it shows a certificate of "+strings.Replace(reason, "wrong certificate", "the wrong kind", 1)
+		i.Cause, i.Why = health.ImpairedCertificate, "is not believed: it shows a certificate of "+strings.Replace(reason, "wrong certificate", "the wrong kind", 1)
 	case reason == "it does not believe us":
-		i.Cause, i.Why = witness.ImpairedCertificate, "does not believe the certificates of the others: those have expired, or its clock is wrong"
+		i.Cause, i.Why = health.ImpairedCertificate, "does not believe the certificates of the others: those have expired, or its clock is wrong"
 	case errors.Is(p.err, syscall.ECONNREFUSED):
-		i.Cause, i.Why = witness.ImpairedStopped, "does not run: nothing listens at "+addr
+		i.Cause, i.Why = health.ImpairedStopped, "does not run: nothing listens at "+addr
 	default:
 		return nil
 	}

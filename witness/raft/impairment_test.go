@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/health"
+	"quorate/witness/member"
 )
 
 // impairments returns what one witness knows of the others, and of itself.
@@ -31,7 +32,7 @@ func TestAliveIsNotAble(t *testing.T) {
 	}
 	each(t, map[string]scenario{
 		"its disk is full": {
-			func(l *lab, name string) { l.disks[name].log.full.Store(true) }, witness.ImpairedDiskFull,
+			func(l *lab, name string) { l.disks[name].log.full.Store(true) }, health.ImpairedDiskFull,
 			func(l *lab, name string) { l.disks[name].log.full.Store(false) },
 		},
 		"it has another address, and does not know which": {
@@ -40,10 +41,10 @@ func TestAliveIsNotAble(t *testing.T) {
 				l.tune = func(o *Options) { o.Advertise = "0.0.0.0:7400" }
 				l.startAt(name, "elsewhere")
 				l.tune = nil
-			}, witness.ImpairedAddress,
+			}, health.ImpairedAddress,
 			func(l *lab, name string) {
 				for _, peer := range []string{"nowhere", "elsewhere"} {
-					_, err := l.leader().ChangeMember(l.t.Context(), witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: peer})
+					_, err := l.leader().ChangeMember(l.t.Context(), member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: peer})
 					if (err == nil) != (peer == "elsewhere") {
 						l.t.Errorf("update to %s: %v", peer, err)
 					}
@@ -71,7 +72,7 @@ func TestAliveIsNotAble(t *testing.T) {
 			}
 		}
 		other := slices.DeleteFunc(l.followers(), func(r *running) bool { return r.name == bad })[0].name
-		if v, err := lead.JudgeMember(t.Context(), witness.MemberChange{Op: witness.MemberRemove, Name: other}); err != nil || v.Rule != "member.quorum" {
+		if v, err := lead.JudgeMember(t.Context(), member.MemberChange{Op: member.MemberRemove, Name: other}); err != nil || v.Rule != "member.quorum" {
 			t.Errorf("removing the only other one that stores the log: %+v %v", v, err)
 		}
 
@@ -99,7 +100,7 @@ func TestWipedWitnessIsNamed(t *testing.T) {
 		l.putBack("c", image{newStallStore(), t.TempDir()})
 		l.start("c")
 		time.Sleep(10 * time.Second)
-		if got := impairments(l.live["a"]); got["c"] != witness.ImpairedWiped {
+		if got := impairments(l.live["a"]); got["c"] != health.ImpairedWiped {
 			t.Error(got)
 		}
 	})

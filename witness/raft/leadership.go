@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/raft/lease"
 )
 
@@ -51,18 +51,18 @@ func (l *leadership) isReady() bool {
 // only make waits longer, which is the safe side for every timeout in the state.
 type clock struct {
 	mu    sync.Mutex
-	base  witness.Time
+	base  entry.Time
 	since time.Time
-	last  witness.Time
+	last  entry.Time
 }
 
-func (c *clock) start(base witness.Time) {
+func (c *clock) start(base entry.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.base, c.since, c.last = base, time.Now(), base
 }
 
-func (c *clock) now() witness.Time {
+func (c *clock) now() entry.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last = max(c.last, c.base+time.Since(c.since))
@@ -159,13 +159,13 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 	l.clock.start(s.Now)
 	// Raft's own no-op never reaches the state machine. This entry does, and gives the
 	// state the term by which it voids what earlier leaders still have under way.
-	first := witness.Command(witness.Touch{})
+	first := entry.Command(entry.Touch{})
 	// The time without a leader needs a feature level that all witnesses know.
 	if s.Level > 1 {
 		first = n.firstTouch(s, time.Now())
 	}
 	if s.ClusterID == 0 {
-		first = witness.Bootstrap{ClusterID: randomID(), Level: *n.opts.level}
+		first = entry.Bootstrap{ClusterID: randomID(), Level: *n.opts.level}
 	}
 	for {
 		_, err := n.append(l.ctx, l, r, first)
@@ -269,7 +269,7 @@ func (n *Node) Term() uint64 { return n.State().Term }
 
 // Now returns cluster time: of this moment on the leader, of the last applied
 // entry elsewhere.
-func (n *Node) Now() witness.Time {
+func (n *Node) Now() entry.Time {
 	if l := n.inOffice(); l != nil {
 		return l.clock.now()
 	}

@@ -9,7 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/raft/lease"
 )
 
@@ -54,7 +55,7 @@ func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 				n.mark(l, r, rests)
 			}
 			if len(ids) > 0 {
-				n.expire(l, r, witness.LeaseExpire{IDs: ids, Epochs: epochs, Term: l.term}, now)
+				n.expire(l, r, cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: l.term}, now)
 			}
 		})
 	}
@@ -91,7 +92,7 @@ func (n *Node) keepContact(l *leadership) {
 // expire proves leadership and then commits the end of the leases. The entry
 // carries the term, and Apply ignores it under any other: only the leader that
 // watched the deadline may act on it. It is never forwarded.
-func (n *Node) expire(l *leadership, r *raft.Raft, end witness.LeaseExpire, seen time.Time) {
+func (n *Node) expire(l *leadership, r *raft.Raft, end cluster.LeaseExpire, seen time.Time) {
 	defer l.lease.Settle(end.IDs)
 	ctx, cancel := context.WithTimeout(l.ctx, requestTime)
 	defer cancel()
@@ -215,7 +216,7 @@ func (n *Node) answerTimeToLive(ctx context.Context, _ string, req []byte) ([]by
 func (n *Node) answerLease(ctx context.Context, req []byte, f func(*leadership, int64) (any, error)) ([]byte, error) {
 	var id int64
 	if err := json.Unmarshal(req, &id); err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "malformed lease id"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed lease id"}
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 func TestPauseIsNoticed(t *testing.T) {
@@ -126,11 +127,11 @@ func TestSameLeaseIDIsNotEndedByAnOldExpiry(t *testing.T) {
 			time.Sleep(700 * time.Millisecond)
 			log.stall()
 			var wg sync.WaitGroup
-			wg.Go(func() { _, _ = lead.Propose(t.Context(), witness.LeaseRevoke{ID: 5}) })
+			wg.Go(func() { _, _ = lead.Propose(t.Context(), cluster.LeaseRevoke{ID: 5}) })
 			time.Sleep(10 * time.Millisecond)
 			var res witness.Result
 			var err error
-			wg.Go(func() { res, err = lead.Propose(t.Context(), witness.LeaseGrant{ID: 5, TTL: 1}) })
+			wg.Go(func() { res, err = lead.Propose(t.Context(), cluster.LeaseGrant{ID: 5, TTL: 1}) })
 			time.Sleep(time.Second) // the deadline passes
 			log.thaw()
 			wg.Wait()

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // levelHeard is how fresh the word of a witness must be that it knows a feature
@@ -45,7 +45,7 @@ func (n *Node) raiseLevel(ctx context.Context) {
 	if common <= now {
 		return
 	}
-	if _, err := n.ProposeLocal(ctx, witness.LevelCmd{Level: common}); err != nil {
+	if _, err := n.ProposeLocal(ctx, entry.LevelCmd{Level: common}); err != nil {
 		n.opts.Log.Info("the feature level is not raised yet", "level", common, "err", err)
 	}
 }
@@ -62,10 +62,10 @@ func (n *Node) notYet(need, now int) error {
 	if len(behind) > 0 {
 		who = strings.Join(behind, ", ") + " must be upgraded first, or has not been heard"
 	}
-	return &witness.Error{Code: witness.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf("this needs feature level %d, and the witnesses use %d: %s", need, now, who)}
+	return &entry.Error{Code: entry.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf("this needs feature level %d, and the witnesses use %d: %s", need, now, who)}
 }
 
 func tooOld(name string, level, now int) error {
-	return &witness.Error{Code: witness.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf(
+	return &entry.Error{Code: entry.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf(
 		"witness %q runs a version that knows feature level %d, and the witnesses use %d: upgrade it, then repeat", name, level, now)}
 }

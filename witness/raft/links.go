@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // links are the outgoing call connections, one per peer.
@@ -165,12 +165,12 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 	if node == n.opts.Name {
 		h := n.handler(method)
 		if h == nil {
-			return nil, &witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q", method)}
+			return nil, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q", method)}
 		}
 		return h(ctx, node, req)
 	}
 	if n.rt() == nil {
-		return nil, witness.ErrNoQuorum
+		return nil, entry.ErrNoQuorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()

@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 // memberRequest asks the leader for a change of membership, for its verdict about
@@ -22,11 +24,11 @@ import (
 // overlaps any majority after it, so there is no joint configuration. Each step looks at
 // the membership as it is, so a change that was interrupted can be repeated.
 type memberRequest struct {
-	Op     string                `json:"op"` // of the change, or one of the following
-	Name   string                `json:"name"`
-	Addr   string                `json:"addr,omitempty"`
-	Change *witness.MemberChange `json:"change,omitempty"` // version 0.1.0 reads and sends only what is above
-	Who    *witness.Attribution  `json:"who,omitempty"`
+	Op     string               `json:"op"` // of the change, or one of the following
+	Name   string               `json:"name"`
+	Addr   string               `json:"addr,omitempty"`
+	Change *member.MemberChange `json:"change,omitempty"` // version 0.1.0 reads and sends only what is above
+	Who    *entry.Attribution   `json:"who,omitempty"`
 }
 
 const (
@@ -35,15 +37,15 @@ const (
 )
 
 // requestFor fills both forms, for a leader that is not upgraded yet.
-func requestFor(c witness.MemberChange) memberRequest {
+func requestFor(c member.MemberChange) memberRequest {
 	return memberRequest{Op: c.Op, Name: c.Name, Addr: c.Peer, Change: &c}
 }
 
-func (r *memberRequest) change() witness.MemberChange {
+func (r *memberRequest) change() member.MemberChange {
 	if r.Change != nil {
 		return *r.Change
 	}
-	return witness.MemberChange{Op: r.Op, Name: r.Name, Peer: r.Addr}
+	return member.MemberChange{Op: r.Op, Name: r.Name, Peer: r.Addr}
 }
 
 // catchUpTime bounds how long a new member may take to copy the log.
@@ -53,14 +55,14 @@ const catchUpTime = 20 * time.Second
 // it has the log. If it does not catch up in time it stays without a vote, the
 // error says so, and the call may be repeated.
 func (n *Node) AddMember(ctx context.Context, name, addr string) error {
-	_, err := n.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberAdd, Name: name, Peer: addr})
+	_, err := n.ChangeMember(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: addr})
 	return err
 }
 
 // JudgeMember returns what a change would lead to, from the leader, which asks
 // every witness whether it is there. Nothing is changed.
-func (n *Node) JudgeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
-	var v witness.MemberVerdict
+func (n *Node) JudgeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+	var v member.MemberVerdict
 	req := requestFor(c)
 	req.Op = opJudge
 	err := n.askMember(ctx, req, &v)
@@ -70,8 +72,8 @@ func (n *Node) JudgeMember(ctx context.Context, c witness.MemberChange) (witness
 // ChangeMember changes the membership, one step at a time, unless a rule forbids
 // it: the error then names the rule. After a no-quorum error it may be repeated,
 // and goes on where it stopped.
-func (n *Node) ChangeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
-	var v witness.MemberVerdict
+func (n *Node) ChangeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+	var v member.MemberVerdict
 	// A leader is not made to remove itself (thesis 4.2.2). The verdict comes first, so
 	// that a change that will be refused costs no election.
 	if lead, _ := n.Leader(); leaves(&c) && c.Name == lead {
@@ -91,16 +93,16 @@ func (n *Node) ChangeMember(ctx context.Context, c witness.MemberChange) (witnes
 }
 
 // leaves says whether a change takes the vote of the witness that it names.
-func leaves(c *witness.MemberChange) bool {
-	return c.Op == witness.MemberRemove || c.Op == witness.MemberDemote || c.Op == witness.MemberReplace
+func leaves(c *member.MemberChange) bool {
+	return c.Op == member.MemberRemove || c.Op == member.MemberDemote || c.Op == member.MemberReplace
 }
 
 // askMember has the leader carry req out; v, if not nil, gets its verdict. It may take
 // much longer than other requests, since a new member copies the log meanwhile.
-func (n *Node) askMember(ctx context.Context, req memberRequest, v *witness.MemberVerdict) error {
+func (n *Node) askMember(ctx context.Context, req memberRequest, v *member.MemberVerdict) error {
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	req.Who = witness.AttributionOf(ctx)
+	req.Who = entry.AttributionOf(ctx)
 	raw, err := json.Marshal(req)
 	if err != nil {
 		return err
@@ -122,23 +124,23 @@ func (n *Node) askMember(ctx context.Context, req memberRequest, v *witness.Memb
 func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, error) {
 	var req memberRequest
 	if err := json.Unmarshal(raw, &req); err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "malformed membership request"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed membership request"}
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v, err := n.applyMember(witness.WithAttribution(ctx, req.Who), l, req)
+	v, err := n.applyMember(entry.WithAttribution(ctx, req.Who), l, req)
 	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(v)
 }
 
-func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (witness.MemberVerdict, error) {
+func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (member.MemberVerdict, error) {
 	r, c := n.rt(), req.change()
 	if req.Op == opTransfer {
-		return witness.MemberVerdict{}, n.transfer(ctx, r, c.Name)
+		return member.MemberVerdict{}, n.transfer(ctx, r, c.Name)
 	}
 	// Judged here and now, by who answers the leader: the caller's view may be old.
 	v, err := n.State().JudgeMember(n.probeMembers(ctx), n.opts.Name, c)
@@ -152,13 +154,13 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 		return v, n.stepAside(ctx, l, r)
 	}
 	switch c.Op {
-	case witness.MemberAdd, witness.MemberPromote:
+	case member.MemberAdd, member.MemberPromote:
 		err = n.addAndPromote(ctx, l, r, c, &v)
-	case witness.MemberRemove, witness.MemberDemote:
+	case member.MemberRemove, member.MemberDemote:
 		err = n.removeOrDemote(ctx, l, r, c)
-	case witness.MemberReplace:
+	case member.MemberReplace:
 		err = n.replace(ctx, l, r, c)
-	case witness.MemberUpdate:
+	case member.MemberUpdate:
 		err = n.updateAddress(ctx, l, r, c, true)
 	}
 	return v, err
@@ -169,10 +171,10 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 // The order keeps a majority without the newcomer at every step. A dead witness goes
 // before the new one gets its vote: of four voters with one dead, three would be needed,
 // the untried one among them. A living one goes last.
-func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange) error {
 	in, out := c, c
-	in.Op, in.Name = witness.MemberAdd, c.With
-	out.Op, out.Peer = witness.MemberRemove, ""
+	in.Op, in.Name = member.MemberAdd, c.With
+	out.Op, out.Peer = member.MemberRemove, ""
 	if at, ok := n.addressOf(c.Name); ok && at == c.Peer { // the new one stands in its place
 		if err := n.removeOrDemote(ctx, l, r, out); err != nil {
 			return err
@@ -182,7 +184,7 @@ func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c witne
 		if err := n.addNonvoter(ctx, l, r, in); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(n.probeMembers(ctx), func(s witness.Seat) bool { return s.Name == c.Name && !s.Alive }) {
+		if slices.ContainsFunc(n.probeMembers(ctx), func(s member.Member) bool { return s.Name == c.Name && !s.Alive }) {
 			if err := n.removeOrDemote(ctx, l, r, out); err != nil {
 				return err
 			}
@@ -212,13 +214,13 @@ func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error
 }
 
 // probeMembers returns the membership with those alive that answer now.
-func (n *Node) probeMembers(ctx context.Context) []witness.Seat {
+func (n *Node) probeMembers(ctx context.Context) []member.Member {
 	servers := n.servers()
-	out := make([]witness.Seat, len(servers))
+	out := make([]member.Member, len(servers))
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		name := string(s.ID)
-		out[i] = witness.Seat{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}
+		out[i] = member.Member{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}
 		if !out[i].Alive {
 			wg.Go(func() {
 				_, err := n.hello(ctx, name)
@@ -241,9 +243,9 @@ func (n *Node) votes(name string) bool {
 
 // record writes a change of membership into the log: who wanted it, and why. A
 // log that older versions read does without.
-func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.MemberChange) error {
-	cmd := witness.MemberCmd{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
-	if op == witness.MemberUpdate || op == witness.MemberRemove {
+func (n *Node) record(ctx context.Context, l *leadership, op string, c member.MemberChange) error {
+	cmd := member.MemberCmd{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
+	if op == member.MemberUpdate || op == member.MemberRemove {
 		cmd.From, _ = n.addressOf(c.Name)
 	}
 	// The log has room for one rule.
@@ -258,7 +260,7 @@ func (n *Node) record(ctx context.Context, l *leadership, op string, c witness.M
 
 // addAndPromote adds a witness without a vote, waits until it has the log, and gives it
 // a vote. That is judged anew, into v: another witness may have failed meanwhile.
-func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, v *witness.MemberVerdict) error {
+func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange, v *member.MemberVerdict) error {
 	// A promotion names no address.
 	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
 		c.Peer = at
@@ -278,10 +280,10 @@ func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c
 //
 // A voter with an empty log would count towards the majority and could confirm nothing
 // until it has caught up (thesis 4.2.1).
-func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange) error {
 	id, addr := raft.ServerID(c.Name), raft.ServerAddress(c.Peer)
 	if at, ok := n.addressOf(c.Name); !ok || at != c.Peer {
-		if err := n.record(ctx, l, witness.MemberAdd, c); err != nil {
+		if err := n.record(ctx, l, member.MemberAdd, c); err != nil {
 			return err
 		}
 		// This changes no majority, so a wrong address or a dead newcomer does no harm.
@@ -304,31 +306,31 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c w
 			return nil
 		}
 		if !pause(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
-			return &witness.Error{Code: witness.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s is a member without a vote; it did not get the log in time (%v): check that it runs and is reachable, then repeat", c.Name, c.Peer, err)}
+			return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s is a member without a vote; it did not get the log in time (%v): check that it runs and is reachable, then repeat", c.Name, c.Peer, err)}
 		}
 	}
 }
 
 // promote is the step that changes the majority. It counts from when the entry is
 // appended, not from its commit (thesis 4.1).
-func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange) error {
 	if n.votes(c.Name) {
 		return nil // its invitation was quicker
 	}
 	if err := memberError(n.await(ctx, r.AddVoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0))); err != nil {
 		return err
 	}
-	return n.record(ctx, l, witness.MemberPromote, c)
+	return n.record(ctx, l, member.MemberPromote, c)
 }
 
 // removeOrDemote removes a witness, or takes its vote only. Its name is retired first:
 // if the removal then fails, it can be repeated, and nobody else can have the name.
-func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange) error {
+func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange) error {
 	return n.exclusively(ctx, func() error {
 		if err := n.record(ctx, l, c.Op, c); err != nil {
 			return err
 		}
-		if c.Op == witness.MemberDemote {
+		if c.Op == member.MemberDemote {
 			return memberError(n.await(ctx, r.DemoteVoter(raft.ServerID(c.Name), 0, 0)))
 		}
 		return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))

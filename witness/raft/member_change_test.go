@@ -15,6 +15,9 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 // TestReplaceADeadWitnessWhileLeasesRenew: 1,000 clients renew their leases while
@@ -27,7 +30,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range leases {
 			wg.Go(func() {
-				if _, err := lead.Propose(t.Context(), witness.LeaseGrant{ID: int64(i + 1), TTL: ttl}); err != nil {
+				if _, err := lead.Propose(t.Context(), cluster.LeaseGrant{ID: int64(i + 1), TTL: ttl}); err != nil {
 					t.Error(err)
 				}
 			})
@@ -56,8 +59,8 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		}
 		l.crash(dead)
 		time.Sleep(ttl * time.Second)
-		change := witness.MemberChange{Op: witness.MemberReplace, Name: dead, With: "d", Peer: "d", By: "anna", Reason: "its disk died"}
-		if _, err := l.leader().ChangeMember(t.Context(), change); witness.ErrorCode(err) != witness.CodeNoQuorum {
+		change := member.MemberChange{Op: member.MemberReplace, Name: dead, With: "d", Peer: "d", By: "anna", Reason: "its disk died"}
+		if _, err := l.leader().ChangeMember(t.Context(), change); entry.ErrorCode(err) != entry.CodeNoQuorum {
 			t.Errorf("a witness that does not run was given a vote: %v", err)
 		}
 		l.start("d") // and now the same again
@@ -94,7 +97,7 @@ func TestRemoveTheLeader(t *testing.T) {
 			if !askLeader {
 				asked = l.follower()
 			}
-			change := witness.MemberChange{Op: witness.MemberRemove, Name: gone, Override: []string{"member.spare"}}
+			change := member.MemberChange{Op: member.MemberRemove, Name: gone, Override: []string{"member.spare"}}
 			must.Get(asked.ChangeMember(t.Context(), change))(t)
 			next := l.leader(gone)
 			put(t, next.Node, "/k", gone)
@@ -120,7 +123,7 @@ func TestReplaceAtTheSameAddress(t *testing.T) {
 		dead := l.follower().name
 		l.crash(dead)
 		l.startAt("d", dead)
-		change := witness.MemberChange{Op: witness.MemberReplace, Name: dead, With: "d", Peer: dead}
+		change := member.MemberChange{Op: member.MemberReplace, Name: dead, With: "d", Peer: dead}
 		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
 		l.settle()
 		if got := l.live["d"].Members(); len(got) != 3 {
@@ -142,14 +145,14 @@ func TestRemovedWitnessIsCutOff(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		gone := l.follower()
 		put(t, gone.Node, "/k", "member") // through the leader
-		change := witness.MemberChange{Op: witness.MemberRemove, Name: gone.name, Override: []string{"member.spare"}}
+		change := member.MemberChange{Op: member.MemberRemove, Name: gone.name, Override: []string{"member.spare"}}
 		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
 		time.Sleep(2 * helloEvery)
 		for _, n := range l.live {
 			if n == gone {
 				continue
 			}
-			raw := must.Get(witness.EncodeCommand(putCmd("/k", "gone", 0), witness.Stamp{}))(t)
+			raw := must.Get(witness.EncodeCommand(putCmd("/k", "gone", 0), entry.Stamp{}))(t)
 			if _, err := gone.links.call(t.Context(), n.name, methodPropose, raw); err == nil {
 				t.Errorf("%s was removed, and %s still takes its proposals", gone.name, n.name)
 			}
@@ -168,7 +171,7 @@ func TestAddAndRemoveMembers(t *testing.T) {
 		if len(d.Members()) != 4 || d.State().KV.Get("/k") == nil {
 			t.Errorf("new member: %+v", d.Members())
 		}
-		if err := l.leader().AddMember(t.Context(), "e", "a"); witness.ErrorCode(err) != witness.CodeConflict {
+		if err := l.leader().AddMember(t.Context(), "e", "a"); entry.ErrorCode(err) != entry.CodeConflict {
 			t.Errorf("an address in use was accepted: %v", err)
 		}
 		gone := "a"
@@ -186,12 +189,12 @@ func TestAddAndRemoveMembers(t *testing.T) {
 // and not before. An older version is not taken in afterwards.
 func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const old = witness.Level - 1
+		const old = entry.Level - 1
 		version := old
 		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
 		l.leader()
 		put(t, l.live["a"].Node, "/k", "v")
-		version = witness.Level
+		version = entry.Level
 		for _, name := range abc {
 			time.Sleep(10 * time.Second) // hellos are exchanged
 			if got := l.leader().State().Level; got != old {
@@ -206,7 +209,7 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 		version = old
 		l.start("d")
 		err := l.leader().AddMember(t.Context(), "d", "d")
-		if witness.ErrorCode(err) != witness.CodeRefused {
+		if entry.ErrorCode(err) != entry.CodeRefused {
 			t.Errorf("a witness of an older version is taken in: %v", err)
 		}
 		until(t, "it is no member any more", func() bool { return len(l.leader().Members()) == 3 })
@@ -217,17 +220,17 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 // on the log of a higher level: it waits until it is kept.
 func TestLevelWaitsForATrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		version, trial := witness.Level-1, false
+		version, trial := entry.Level-1, false
 		l := newLab(t, func(o *Options) { o.level, o.Trial = new(version), trial }, abc...)
 		l.leader()
-		version = witness.Level
+		version = entry.Level
 		for _, name := range abc {
 			trial = name == "c"
 			l.outage(0, name)
 			l.leader()
 		}
 		time.Sleep(time.Minute)
-		if got := l.leader().State().Level; got != witness.Level-1 {
+		if got := l.leader().State().Level; got != entry.Level-1 {
 			t.Errorf("level %d while c may go back", got)
 		}
 		l.live["c"].Settled()
@@ -238,7 +241,7 @@ func TestLevelWaitsForATrial(t *testing.T) {
 // One of three is down, and a newcomer is lost at any moment of its coming, or after it.
 // The running two keep their leader, and confirm every write.
 func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
-	for _, op := range []string{witness.MemberAdd, witness.MemberReplace} {
+	for _, op := range []string{member.MemberAdd, member.MemberReplace} {
 		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += size(60*time.Millisecond, 20*time.Millisecond) {
 			t.Run(fmt.Sprint(op, " ", lost), func(t *testing.T) {
 				trio(t, func(t *testing.T, l *lab) {
@@ -247,8 +250,8 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 					l.crash(down)
 					l.start("d")
 					term := lead.rt().CurrentTerm()
-					change := witness.MemberChange{Op: op, Name: "d", Peer: "d"}
-					if op == witness.MemberReplace {
+					change := member.MemberChange{Op: op, Name: "d", Peer: "d"}
+					if op == member.MemberReplace {
 						change.Name, change.With = down, "d"
 					}
 					go func() { _, _ = lead.ChangeMember(t.Context(), change) }()
@@ -282,6 +285,6 @@ func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
 
 // RemoveMember takes a witness out of the cluster.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
-	_, err := n.ChangeMember(ctx, witness.MemberChange{Op: witness.MemberRemove, Name: name})
+	_, err := n.ChangeMember(ctx, member.MemberChange{Op: member.MemberRemove, Name: name})
 	return err
 }

@@ -10,7 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // Member is one witness of the cluster.
@@ -24,7 +25,7 @@ type Member struct {
 	Level    int                      // feature level that its version knows; 0 = not heard yet
 	RTT      map[string]time.Duration // shortest round trips that it measured lately, by witness
 	Gossip   bool                     // gossip believes it alive: a hint, never a reason
-	Impaired *witness.Impairment      // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
+	Impaired *health.Impairment       // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
 }
 
 // MemberID returns the numeric identity of this node.
@@ -106,7 +107,7 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 		if now != "" && (now == name || name == "" && now != before) {
 			return nil
 		}
-		if witness.ErrorCode(err) != witness.CodeNoQuorum || !pause(ctx, retryPause) {
+		if entry.ErrorCode(err) != entry.CodeNoQuorum || !pause(ctx, retryPause) {
 			break
 		}
 	}
@@ -124,7 +125,7 @@ func (n *Node) transfer(ctx context.Context, r *raft.Raft, name string) error {
 	}
 	addr, ok := n.addressOf(name)
 	if !ok {
-		return &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", name)}
+		return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", name)}
 	}
 	return memberError(n.await(ctx, r.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))))
 }

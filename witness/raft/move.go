@@ -7,7 +7,8 @@ import (
 	"net"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/health"
+	"quorate/witness/member"
 )
 
 // A witness that is started at another address stays the same witness: key and disk prove it.
@@ -33,7 +34,7 @@ type relocation struct {
 
 // routable returns the address that a witness gives as its own; "" if that only says that it listens everywhere.
 func routable(addr string) string {
-	if host := witness.HostOf(addr); host == "" || net.ParseIP(host).IsUnspecified() {
+	if host := member.HostOf(addr); host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return addr
@@ -140,7 +141,7 @@ func (n *Node) foundAt(name string) string {
 }
 
 // ownMoveRefused says why the others refuse this witness at its address, or returns nil.
-func (n *Node) ownMoveRefused() *witness.Impairment {
+func (n *Node) ownMoveRefused() *health.Impairment {
 	known, _ := n.addressOf(n.opts.Name)
 	if at := routable(n.transport.addr); at != "" && at != known {
 		for _, s := range n.servers() {
@@ -153,6 +154,6 @@ func (n *Node) ownMoveRefused() *witness.Impairment {
 	return nil
 }
 
-func refusedMove(name, to, why string) *witness.Impairment {
-	return &witness.Impairment{Witness: name, Cause: witness.ImpairedMove, Peer: to, Why: short("cannot move to " + to + ": " + why)}
+func refusedMove(name, to, why string) *health.Impairment {
+	return &health.Impairment{Witness: name, Cause: health.ImpairedMove, Peer: to, Why: short("cannot move to " + to + ": " + why)}
 }

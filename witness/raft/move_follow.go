@@ -9,7 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 // followMoves lets the membership follow the witnesses while this one leads, until ctx ends.
@@ -45,7 +46,7 @@ func (n *Node) followMove(ctx context.Context, l *leadership, name, known string
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	c := witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "it was started there"}
+	c := member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "it was started there"}
 	if moves {
 		return n.updateAddress(ctx, l, n.rt(), c, false)
 	}
@@ -83,7 +84,7 @@ func (n *Node) newAddress(name string) string {
 // updateAddress makes the others look for a witness at another address, if it answers there, and
 // no other process of it at the old one: a wrong address would cost its vote. One that answers
 // at both is moved only by order.
-func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c witness.MemberChange, ordered bool) error {
+func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange, ordered bool) error {
 	from, _ := n.addressOf(c.Name)
 	// A leader that probes for itself knows its process by the run.
 	run := ""
@@ -103,7 +104,7 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 		}
 	}
 	if err != nil {
-		return &witness.Error{Code: witness.CodeConflict, Msg: err.Error()}
+		return &entry.Error{Code: entry.CodeConflict, Msg: err.Error()}
 	}
 	return n.exclusively(ctx, func() error {
 		// Asked again under the lock: the probes took seconds.
@@ -111,13 +112,13 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 		case other == c.Name:
 			return nil
 		case other != "":
-			return &witness.Error{Code: witness.CodeConflict, Msg: fmt.Sprintf("address %s belongs to witness %q", c.Peer, other)}
+			return &entry.Error{Code: entry.CodeConflict, Msg: fmt.Sprintf("address %s belongs to witness %q", c.Peer, other)}
 		case !n.isMember(c.Name):
-			return &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", c.Name)}
+			return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", c.Name)}
 		}
 		// The record first: followMove mends a record without its change, but nothing
 		// would tell of a change without its record.
-		if err := n.record(ctx, l, witness.MemberUpdate, c); err != nil {
+		if err := n.record(ctx, l, member.MemberUpdate, c); err != nil {
 			return err
 		}
 		// Raft keeps the vote of a voter that is "added" without one.

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/member"
 )
 
 // movers is a lab whose nodes publish their address, on a network that takes some time.
@@ -96,7 +96,7 @@ func TestAMoveIsUndoneAtAnyMoment(t *testing.T) {
 func TestAMoveThatWasOnlyRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := movers(t, abc...)
-		must.Get(l.leader().Propose(t.Context(), witness.MemberCmd{Op: witness.MemberUpdate, Name: "c", From: "c", Peer: "new"}))(t)
+		must.Get(l.leader().Propose(t.Context(), member.MemberCmd{Op: member.MemberUpdate, Name: "c", From: "c", Peer: "new"}))(t)
 		l.arrives("c", "c")
 	})
 }
@@ -129,7 +129,7 @@ func TestAMoveIsRefused(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				mover := l.live[name]
 				if clone := l.live["copy"]; clone != nil {
-					if _, err := lead.ChangeMember(t.Context(), witness.MemberChange{Op: witness.MemberUpdate, Name: name, Peer: "copy"}); err == nil {
+					if _, err := lead.ChangeMember(t.Context(), member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: "copy"}); err == nil {
 						t.Error("a person could give the vote to the copy")
 					}
 					if lead.peers.get(name).Seen.Run != seen || len(impairments(lead)) > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Node is one witness of a cluster. Its methods may be called from any
@@ -58,7 +59,7 @@ type Node struct {
 	handedOver time.Time                 // when it last gave up a leadership that it could not exercise; of trackAttendance
 	verifier   verifier
 	background tasks // goroutines that Run waits for before it closes the log
-	health     health
+	health     liveness
 	metrics    *metrics
 }
 
@@ -207,18 +208,18 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 // since the last snapshot are applied, and reported, again: they are late, as are
 // those that this witness has missed for more than some seconds.
 // A function that is too slow loses the oldest events; they are counted.
-func (n *Node) OnEvents(f func(index uint64, evs []witness.Event, late bool)) {
+func (n *Node) OnEvents(f func(index uint64, evs []entry.Event, late bool)) {
 	n.events.handle = f
 }
 
 // asNoQuorum makes err a no-quorum error with a message, unless it already is
 // an error for the edge.
 func asNoQuorum(err error, format string, args ...any) error {
-	var e *witness.Error
+	var e *entry.Error
 	if errors.As(err, &e) {
 		return e
 	}
-	return &witness.Error{Code: witness.CodeNoQuorum, Msg: fmt.Sprintf(format, args...)}
+	return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf(format, args...)}
 }
 
 // News is Changed without the routine of clients: writes and leases that cause no event and change no DNS answer.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // DialFunc opens a connection to a peer address.
@@ -102,7 +102,7 @@ func (o *Options) complete() error {
 	o.SnapshotThreshold = cmp.Or(o.SnapshotThreshold, 8192)
 	o.TrailingLogs = cmp.Or(o.TrailingLogs, 10240)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.level = cmp.Or(o.level, new(witness.Level))
+	o.level = cmp.Or(o.level, new(entry.Level))
 	if o.wall == nil {
 		o.wall = time.Now
 	}

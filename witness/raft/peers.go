@@ -11,7 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // peerInfo is what this node remembers of another one, also across restarts.
@@ -28,14 +29,14 @@ type peerInfo struct {
 	level int                      // feature level that its version knows, as of then
 	rtt   map[string]time.Duration // that it measured, as of then
 	alive bool                     // gossip says so: a hint
-	gap   *witness.Gap             // its last long time without a majority, as of then
+	gap   *entry.Gap               // its last long time without a majority, as of then
 
-	impaired *witness.Impairment // what it said of itself, as of then
-	addr     string              // where it says that the others reach it
-	from     string              // host that its connections come from
-	err      error               // why this node did not reach it at the last try; nil: it did
-	stored   time.Time           // when it last had all that was decided a moment before
-	target   uint64              // what it has to have applied for the next time
+	impaired *health.Impairment // what it said of itself, as of then
+	addr     string             // where it says that the others reach it
+	from     string             // host that its connections come from
+	err      error              // why this node did not reach it at the last try; nil: it did
+	stored   time.Time          // when it last had all that was decided a moment before
+	target   uint64             // what it has to have applied for the next time
 
 	elsewhere relocation // of its last process that connected from another address
 	found     string     // where it has found this witness, if not at the address in the membership

@@ -10,6 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/entry"
 )
 
 const (
@@ -55,11 +58,11 @@ func (n *Node) ownHandlers() map[string]Handler {
 // Raft's cure for a repeated command is a session with serial numbers for each client
 // (thesis 6.3). The log has none: as with etcd, the caller is told that the outcome is
 // unknown, and guards its command by a comparison if it wants to repeat it.
-func (n *Node) Propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	var res witness.Result
 	cmd = witness.Attribute(ctx, n.State().Level, cmd)
 	// Without a stamp: only the leader's clock goes into the log.
-	raw, err := witness.EncodeCommand(cmd, witness.Stamp{})
+	raw, err := witness.EncodeCommand(cmd, entry.Stamp{})
 	if err != nil {
 		return res, err
 	}
@@ -85,7 +88,7 @@ func outcome(res witness.Result, err error) error {
 //
 // What a leader has concluded from its own view of time must not be committed by a
 // successor, who may have heard from the holder since.
-func (n *Node) ProposeLocal(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	l := n.inOffice()
 	if l == nil {
 		return witness.Result{}, errNotLeading
@@ -125,11 +128,11 @@ func (n *Node) seekLeader(ctx context.Context, again repeat, method string, req 
 	giveUp := time.Now().Add(leaderWait)
 	for {
 		err := n.tryLeader(ctx, method, req, local, remote)
-		if !errors.Is(err, errNotTaken) && (again == once || !errors.Is(err, witness.ErrNoQuorum)) {
+		if !errors.Is(err, errNotTaken) && (again == once || !errors.Is(err, entry.ErrNoQuorum)) {
 			return err
 		}
 		if time.Now().After(giveUp) || !pause(ctx, retryPause) {
-			return witness.ErrNoQuorum
+			return entry.ErrNoQuorum
 		}
 	}
 }
@@ -201,15 +204,15 @@ func (n *Node) readyLead(ctx context.Context) (*leadership, error) {
 func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]byte, error) {
 	cmd, _, err := witness.DecodeCommand(req)
 	if err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
 	// These are conclusions of one leader from its own clock or from whom it has heard.
 	switch cmd.(type) {
-	case witness.LeaseExpire, witness.LeaseCheckpoint, witness.QnetdExpire, witness.Bootstrap, witness.LevelCmd, witness.Reborn:
-		return nil, &witness.Error{Code: witness.CodeRefused, Msg: "only the leader itself proposes a " + witness.Kind(cmd)}
+	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.LevelCmd, witness.Restore:
+		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "only the leader itself proposes a " + witness.Kind(cmd)}
 	}
-	if _, ok := cmd.(witness.Touch); ok {
-		cmd = witness.Touch{} // only a new leader says how long nobody led
+	if _, ok := cmd.(entry.Touch); ok {
+		cmd = entry.Touch{} // only a new leader says how long nobody led
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {
@@ -226,13 +229,13 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 
 // append commits a command in the term of l. The error wraps errNotTaken if the
 // entry was certainly not appended; after any other error its fate is open.
-func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witness.Command) (witness.Result, error) {
+func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entry.Command) (witness.Result, error) {
 	var none witness.Result
 	// Refused before the log: a witness that cannot decode a committed entry stops.
 	if need, now := witness.Needs(cmd), n.State().Level; need > now {
 		return none, n.notYet(need, now)
 	}
-	if witness.Petition(cmd) {
+	if witness.IsAttributable(cmd) {
 		// Without a majority the entry would stay in the log, and be carried out when nobody
 		// waits for it any more.
 		if _, err := n.verify(ctx, l); err != nil {
@@ -240,7 +243,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 		}
 	}
 	done := func() {}
-	if g, ok := cmd.(witness.LeaseGrant); ok {
+	if g, ok := cmd.(cluster.LeaseGrant); ok {
 		// Raised before the log, so that all witnesses store the same TTL whatever their
 		// timing.
 		g.TTL = max(g.TTL, n.leaseFloor())
@@ -262,7 +265,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 	case err == nil:
 		res, ok := f.Response().(witness.Result)
 		if !ok {
-			return none, &witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("applying a %s answered %T", witness.Kind(cmd), f.Response())}
+			return none, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("applying a %s answered %T", witness.Kind(cmd), f.Response())}
 		}
 		return res, nil
 	// Raft returns these three before it appends. After ErrLeadershipLost the entry is in
@@ -275,7 +278,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd witn
 
 // queue stamps a command and hands it to Raft. Some may do so at once, so stamps
 // rise in the order of the log but for the time that they wait here together.
-func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd witness.Command) (raft.ApplyFuture, error) {
+func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd entry.Command) (raft.ApplyFuture, error) {
 	select {
 	case n.slot <- struct{}{}:
 		defer func() { <-n.slot }()
@@ -286,12 +289,12 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd witne
 	if r == nil || n.lead.Load() != l {
 		return nil, errNotTaken
 	}
-	raw, err := witness.EncodeCommand(cmd, witness.Stamp{Time: l.clock.now(), Wall: n.opts.wall().UnixMilli()})
+	raw, err := witness.EncodeCommand(cmd, entry.Stamp{Time: l.clock.now(), Wall: n.opts.wall().UnixMilli()})
 	if err != nil {
 		return nil, err
 	}
 	if len(raw) > maxCommand {
-		return nil, &witness.Error{Code: witness.CodeExhausted, Msg: fmt.Sprintf("a %s of %d bytes is too long for the log (limit %d): split it", witness.Kind(cmd), len(raw), maxCommand)}
+		return nil, &entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("a %s of %d bytes is too long for the log (limit %d): split it", witness.Kind(cmd), len(raw), maxCommand)}
 	}
 	wait := requestTime
 	if d, ok := ctx.Deadline(); ok {

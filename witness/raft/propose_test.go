@@ -11,6 +11,8 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // TestProposalsShareAWrite holds back the leader's disk while many clients
@@ -47,7 +49,7 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 		logged := 0
 		for range 5 {
 			old := l.leader()
-			must.Get(old.Propose(t.Context(), witness.Configure{By: "anna", Config: witness.Config{Hosts: []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}}}}))(t)
+			must.Get(old.Propose(t.Context(), witness.Configure{By: "anna", Config: witness.Config{Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}}}}))(t)
 			var answers sync.WaitGroup
 			cut := make(chan struct{})
 			for i := range 20 { // some are sent before the cut, and their fate is open
@@ -57,8 +59,8 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 						l.isolate(abc...)
 						close(cut)
 					}
-					_, _ = old.Propose(t.Context(), witness.RequestCmd{Request: witness.Request{
-						Kind: witness.RequestFenceOn, Host: "h1", By: "anna", Reason: "test", Timeout: 5 * time.Second,
+					_, _ = old.Propose(t.Context(), cluster.RequestCmd{Request: cluster.Request{
+						Kind: cluster.RequestFenceOn, Host: "h1", By: "anna", Reason: "test", Timeout: 5 * time.Second,
 					}})
 				})
 			}
@@ -72,11 +74,11 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 					continue
 				}
 				logged++
-				ver := witness.JudgeRequest(witness.View{State: s, Presence: witness.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
+				ver := witness.JudgeRequest(witness.View{State: s, Presence: host.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
 				if ver.Plan == nil || !ver.Plan.Refuse || ver.Decisive != "request.late" {
 					t.Fatalf("request %d would be carried out after the outage: %+v", id, ver)
 				}
-				must.Get(l.leader().ProposeLocal(t.Context(), witness.PlanCmd{Plan: *ver.Plan}))(t)
+				must.Get(l.leader().ProposeLocal(t.Context(), cluster.PlanCmd{Plan: *ver.Plan}))(t)
 			}
 		}
 		if logged == 0 {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Barrier makes a read linearizable: when it returns nil, [Node.State] holds
@@ -61,7 +61,7 @@ func (n *Node) lastCommand(r *raft.Raft) (uint64, error) {
 			break // behind a snapshot, so applied
 		}
 		if err != nil {
-			return 0, &witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("log entry %d cannot be read: %v", i, err)}
+			return 0, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("log entry %d cannot be read: %v", i, err)}
 		}
 		if e.Type == raft.LogCommand {
 			return i, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/raft/raftlog"
 )
 
@@ -109,7 +110,7 @@ func (o *Options) offline() (*raft.Config, raft.Transport) {
 // It is two steps, Raft's RecoverCluster and the snapshot with the new incarnation.
 // Between them the witness could lead alone under the old cluster id and the old epochs,
 // so a marker keeps it from starting until both are done.
-func Recover(ctx context.Context, o Options, lost []string, change func(*witness.State) (witness.Entry, error)) (*witness.State, error) {
+func Recover(ctx context.Context, o Options, lost []string, change func(*witness.State) (entry.Entry, error)) (*witness.State, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
@@ -158,7 +159,7 @@ func interrupted(marker string, lost []string) (*recovery, error) {
 
 // recover does both steps. again is the marker of an earlier attempt, whose first step
 // may have replaced the membership: that is not compared with lost a second time.
-func (st *stores) recover(ctx context.Context, o *Options, lost []string, again *recovery, marker string, change func(*witness.State) (witness.Entry, error)) (*witness.State, error) {
+func (st *stores) recover(ctx context.Context, o *Options, lost []string, again *recovery, marker string, change func(*witness.State) (entry.Entry, error)) (*witness.State, error) {
 	cfg, trans := o.offline()
 	m := newFSM()
 	if again == nil {

@@ -12,13 +12,14 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // begin is the change with which a survivor, or a backup, goes on.
-func begin(lost ...string) func(*witness.State) (witness.Entry, error) {
-	return func(s *witness.State) (witness.Entry, error) {
-		cmd := witness.Reborn{ClusterID: 99, Level: witness.Level, From: "a test", Lost: lost, Node: "x", Public: "key"}
-		return witness.Entry{Index: s.Index + 1<<40, Term: s.Term, Cmd: cmd}, nil
+func begin(lost ...string) func(*witness.State) (entry.Entry, error) {
+	return func(s *witness.State) (entry.Entry, error) {
+		cmd := witness.Restore{ClusterID: 99, Level: entry.Level, From: "a test", Lost: lost, Node: "x", Public: "key"}
+		return entry.Entry{Index: s.Index + 1<<40, Term: s.Term, Cmd: cmd}, nil
 	}
 }
 
@@ -38,8 +39,8 @@ func TestRestoredStateIsTheFirst(t *testing.T) {
 		x := r.run("x", must.Get(Open(fresh))(t))
 		until(t, "the restored witness leads alone", x.IsLeader)
 		put(t, x.Node, "/after", "v")
-		if got := x.State(); got.ClusterID != 99 || got.Life != 1 || got.KV.Len() != 51 || got.Index <= s.Index || len(x.Members()) != 1 || got.Term <= s.Term {
-			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v", got.ClusterID, got.Life, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Members())
+		if got := x.State(); got.ClusterID != 99 || got.Incarnation != 1 || got.KV.Len() != 51 || got.Index <= s.Index || len(x.Members()) != 1 || got.Term <= s.Term {
+			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v", got.ClusterID, got.Incarnation, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Members())
 		}
 		// A witness of the old cluster is refused, and refuses.
 		conn := must.Get(net.Dial("tcp", n.transport.ln.Addr().String()))(t)
@@ -89,7 +90,7 @@ func TestRecoverASurvivor(t *testing.T) {
 	}
 	elected(t, o)
 	// A crash in the middle: the witness does not start until the recovery is complete.
-	failed := func(*witness.State) (witness.Entry, error) { return witness.Entry{}, os.ErrClosed }
+	failed := func(*witness.State) (entry.Entry, error) { return entry.Entry{}, os.ErrClosed }
 	if _, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err == nil {
 		t.Fatal("no error")
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/audit"
 )
 
 // resolveRollback lets this witness take part again: in no term in which it may have voted, and
@@ -71,7 +72,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			return
 		}
 		text := r.text(n.opts.Name)
-		note := witness.AuditNote{Node: n.opts.Name, Kind: witness.NoteRollback, Text: text[:min(len(text), maxNote)]}
+		note := audit.AuditNote{Node: n.opts.Name, Kind: audit.NoteRollback, Text: text[:min(len(text), maxNote)]}
 		n.guard.mu.Unlock()
 		// During a rolling upgrade the note waits until every witness can read it.
 		if n.State().Level >= witness.Needs(note) {

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/audit"
 )
 
 // image is a copy of all that a stopped or running witness has on its disk.
@@ -159,7 +159,7 @@ func TestLostEntriesAreNamed(t *testing.T) {
 		l.start("c")
 		time.Sleep(10 * time.Second)
 		l.supervise()
-		l.told("^" + witness.NoteRollback + ":.*had been confirmed, and the other witnesses have lost them")
+		l.told("^" + audit.NoteRollback + ":.*had been confirmed, and the other witnesses have lost them")
 		l.settle()
 		kept, _ := filepath.Glob(filepath.Join(l.dir, "c", "lost-*.jsonl"))
 		if len(kept) != 1 {

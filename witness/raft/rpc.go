@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // A frame is a length, an id, a byte, and the rest. In a call the byte is the
@@ -132,7 +132,7 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 // the others their connection.
 func answerCall(ctx context.Context, from, method string, req []byte, h Handler) (byte, []byte) {
 	if h == nil {
-		return statusError, encodeError(&witness.Error{Code: witness.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q: run the same version on all witnesses", method)})
+		return statusError, encodeError(&entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q: run the same version on all witnesses", method)})
 	}
 	resp, err := h(ctx, from, req)
 	switch {
@@ -141,7 +141,7 @@ func answerCall(ctx context.Context, from, method string, req []byte, h Handler)
 	case err != nil:
 		return statusError, encodeError(err)
 	case len(resp) > maxFrame-frameHead:
-		return statusError, encodeError(&witness.Error{Code: witness.CodeExhausted, Msg: fmt.Sprintf("the answer of %d bytes is too long for the peer port; ask for less", len(resp))})
+		return statusError, encodeError(&entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the answer of %d bytes is too long for the peer port; ask for less", len(resp))})
 	}
 	return statusOK, resp
 }
@@ -149,16 +149,16 @@ func answerCall(ctx context.Context, from, method string, req []byte, h Handler)
 // encodeError keeps code and rule, so that a client gets the same error from a follower as
 // from the leader.
 func encodeError(err error) []byte {
-	var e *witness.Error
+	var e *entry.Error
 	if !errors.As(err, &e) {
-		e = &witness.Error{Code: witness.CodeInternal, Msg: err.Error()}
+		e = &entry.Error{Code: entry.CodeInternal, Msg: err.Error()}
 	}
 	raw, _ := json.Marshal(e) // plain strings
 	return raw
 }
 
 func decodeError(raw []byte) error {
-	e := new(witness.Error)
+	e := new(entry.Error)
 	if err := json.Unmarshal(raw, e); err != nil || e.Msg == "" {
 		return fmt.Errorf("unreadable error from a peer: %q", raw)
 	}

@@ -12,14 +12,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // never is the age of something that has not happened.
 const never = time.Duration(math.MaxInt64)
 
 // errNotLeading says that this node is not, or is no longer, the leader.
-var errNotLeading = &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness does not lead, or can no longer prove that it does; ask again"}
+var errNotLeading = &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness does not lead, or can no longer prove that it does; ask again"}
 
 // verifier batches proofs of leadership: whoever asks while a round is under
 // way waits for the next one, which starts after the question.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/host"
 )
 
 // aliveWithin is how long a member may be silent before the leader gives its work to others.
@@ -20,7 +21,7 @@ func (n *Node) Behind() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
 
 // View is what a decision, or its explanation, is made from here and now.
 func (n *Node) View() witness.View {
-	v := witness.View{State: n.State(), Presence: witness.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
+	v := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
 	if leader, _ := n.Leader(); leader == "" || n.Behind() {
 		// At least 1 ns, as 0 means that nothing is lost.
 		v.Lost = max(n.Contact(), 1)

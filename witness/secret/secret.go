@@ -42,21 +42,21 @@ type (
 
 	// DataKey is a new data key, sealed to each witness.
 	DataKey struct {
-		Version uint64      `json:"version"` // one above the last
-		Boxes   []SealedBox `json:"boxes"`
-		By      string      `json:"by,omitempty"`
+		Version uint64       `json:"version"` // one above the last
+		Wrapped []WrappedKey `json:"boxes"`
+		By      string       `json:"by,omitempty"`
 	}
-	// SealedBox is a data key sealed to one witness.
-	SealedBox struct {
+	// WrappedKey is a data key sealed to one witness.
+	WrappedKey struct {
 		Node string `json:"node"`
-		Box  string `json:"box"`
+		Key  string `json:"box"`
 	}
 	// SealKey seals a data key to one more witness.
 	SealKey struct {
 		Version uint64 `json:"version"`
 		Node    string `json:"node"`
 		Public  string `json:"public"` // that it was sealed to
-		Box     string `json:"box"`
+		Key     string `json:"box"`
 	}
 	// Reseal replaces secrets in the configuration by the same ones under
 	// another data key, or sealed instead of in clear. Nothing else changes.
@@ -81,15 +81,15 @@ func (Reseal) CommandName() string             { return "reseal" }
 // not be changed.
 func (s *Keyring) DataKeys() []DataKey { return s.dataKeys }
 
-// Box returns the data key of a version as it is sealed to a witness, or "".
-func (s *Keyring) Box(version uint64, node string) string {
+// WrappedKey returns the data key of a version as it is sealed to a witness, or "".
+func (s *Keyring) WrappedKey(version uint64, node string) string {
 	for i := range s.dataKeys {
 		if s.dataKeys[i].Version != version {
 			continue
 		}
-		for _, b := range s.dataKeys[i].Boxes {
+		for _, b := range s.dataKeys[i].Wrapped {
 			if b.Node == node {
-				return b.Box
+				return b.Key
 			}
 		}
 	}
@@ -114,20 +114,20 @@ func (tx Tx) dataKey(c DataKey) {
 		return
 	}
 	seen := map[string]bool{}
-	for _, b := range c.Boxes {
-		if tx.State.Users.NodePublic(b.Node) == "" || b.Box == "" || len(b.Box) > entry.MaxKeyText || seen[b.Node] {
+	for _, b := range c.Wrapped {
+		if tx.State.Users.NodePublic(b.Node) == "" || b.Key == "" || len(b.Key) > entry.MaxKeyText || seen[b.Node] {
 			tx.Err = entry.Errorf(entry.CodeInvalid, "a data key is sealed once to each witness that has published its key")
 			return
 		}
 		seen[b.Node] = true
 	}
-	if len(c.Boxes) == 0 {
+	if len(c.Wrapped) == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a data key that no witness can open would lose every secret")
 		return
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
 	tx.ID = c.Version
-	tx.Event(entry.Event{Kind: "data-key", Level: entry.LevelWarn, Text: fmt.Sprintf("data key %d for the secrets of devices, for %d witnesses, by %s", c.Version, len(c.Boxes), words.OrUnknown(c.By))})
+	tx.Event(entry.Event{Kind: "data-key", Level: entry.LevelWarn, Text: fmt.Sprintf("data key %d for the secrets of devices, for %d witnesses, by %s", c.Version, len(c.Wrapped), words.OrUnknown(c.By))})
 }
 
 func (tx Tx) sealKey(c SealKey) {
@@ -136,13 +136,13 @@ func (tx Tx) sealKey(c SealKey) {
 		if k.Version != c.Version {
 			continue
 		}
-		if tx.State.Users.NodePublic(c.Node) != c.Public || c.Public == "" || c.Box == "" || len(c.Box) > entry.MaxKeyText {
+		if tx.State.Users.NodePublic(c.Node) != c.Public || c.Public == "" || c.Key == "" || len(c.Key) > entry.MaxKeyText {
 			break
 		}
-		if tx.State.Box(c.Version, c.Node) != "" {
+		if tx.State.WrappedKey(c.Version, c.Node) != "" {
 			return // somebody else was faster
 		}
-		k.Boxes = append(slices.Clone(k.Boxes), SealedBox{c.Node, c.Box})
+		k.Wrapped = append(slices.Clone(k.Wrapped), WrappedKey{c.Node, c.Key})
 		tx.State.dataKeys = slices.Clone(tx.State.dataKeys)
 		tx.State.dataKeys[i] = k
 		tx.Event(entry.Event{Kind: "seal-key", Text: fmt.Sprintf("witness %s is given data key %d", c.Node, c.Version)})

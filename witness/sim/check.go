@@ -4,11 +4,14 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // commit makes an entry part of the one log. The first witness that learns of
 // it applies it for all, and what it changed is compared with the truth.
-func (w *world) commit(index int, e *entry) {
+func (w *world) commit(index int, e *logEntry) {
 	if index < len(w.committed) {
 		if w.committed[index] != e {
 			w.violation("two different entries are committed as number %d", index+1)
@@ -16,7 +19,7 @@ func (w *world) commit(index int, e *entry) {
 		return
 	}
 	prev := w.prev
-	next, res, events := prev.Apply(witness.Entry{Index: uint64(index + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
+	next, res, events := prev.Apply(entry.Entry{Index: uint64(index + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
 	e.res = res
 	w.committed = append(w.committed, e)
 	if w.opt.Trace != nil {
@@ -30,13 +33,13 @@ func (w *world) commit(index int, e *entry) {
 	}
 	w.checkNeighbours(prev, next, e)
 	switch cmd := e.cmd.(type) {
-	case witness.LeaseExpire:
+	case cluster.LeaseExpire:
 		w.checkExpiry(prev, e, cmd)
-	case witness.PlanCmd:
+	case cluster.PlanCmd:
 		if res.Err == nil {
 			w.checkPlan(prev, &cmd.Plan)
 		}
-	case witness.LeaseGrant:
+	case cluster.LeaseGrant:
 		if lease, ok := next.KV.Lease(cmd.ID); ok && res.Err == nil {
 			w.acked[lifeOfLease{cmd.ID, lease.Epoch}] = w.now
 		}
@@ -52,7 +55,7 @@ func (w *world) commit(index int, e *entry) {
 	e.after, w.prev = next, next
 }
 
-func (w *world) traceEntry(e *entry, events []witness.Event) {
+func (w *world) traceEntry(e *logEntry, events []entry.Event) {
 	w.trace("entry %d, term %d: %s", len(w.committed), e.term, witness.Kind(e.cmd))
 	if e.res.Err != nil {
 		w.trace("    %s: %s", e.res.Err.Code, e.res.Err)
@@ -63,7 +66,7 @@ func (w *world) traceEntry(e *entry, events []witness.Event) {
 }
 
 // checkExpiry: a lease that was granted or renewed at t lives until t + TTL.
-func (w *world) checkExpiry(prev *witness.State, e *entry, cmd witness.LeaseExpire) {
+func (w *world) checkExpiry(prev *witness.State, e *logEntry, cmd cluster.LeaseExpire) {
 	if cmd.Term != e.term {
 		return // void
 	}
@@ -95,7 +98,7 @@ func (w *world) checkRenewal(n *node, key lifeOfLease, proven bool, start time.D
 }
 
 // checkCluster compares a release and a grant with what is really the case.
-func (w *world) checkCluster(c *cluster, old, next *witness.Cluster) {
+func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 	if old == nil || next == nil || old == next || !c.guarded {
 		return
 	}
@@ -114,7 +117,7 @@ func (w *world) checkCluster(c *cluster, old, next *witness.Cluster) {
 			}
 		}
 	}
-	if next.Guard != nil && next.Guard.Held != "" && (old.Guard == nil || old.Guard.Held != next.Guard.Held) {
+	if next.PendingFence != nil && next.PendingFence.Held != "" && (old.PendingFence == nil || old.PendingFence.Held != next.PendingFence.Held) {
 		w.report.Held++
 	}
 }
@@ -125,15 +128,15 @@ func (w *world) checkCluster(c *cluster, old, next *witness.Cluster) {
 // be deleted, got no answer, and went on as leader, as Patroni does; the
 // request then took effect late. Its compare still held, so nobody can tell.
 // See "Known limits" in docs/simulator.md.
-func (w *world) checkReleased(c *cluster, r *witness.Release, rev int64) {
-	if r.Grade == witness.GradeObserved || r.Grade == witness.GradeFeeds {
+func (w *world) checkReleased(c *database, r *cluster.Release, rev int64) {
+	if r.Grade == host.GradeObserved || r.Grade == host.GradeFeeds {
 		w.report.Fences++
 	}
-	if r.Grade == witness.GradeFeeds {
+	if r.Grade == host.GradeFeeds {
 		w.report.ByFeeds++
 	}
 	for _, m := range c.members {
-		if m.name == r.Member && m.armed && r.Grade == witness.GradeClean && m.givenUp == rev {
+		if m.name == r.Member && m.armed && r.Grade == host.GradeClean && m.givenUp == rev {
 			w.report.LateGiveUps++
 			c.late = m
 			continue
@@ -145,7 +148,7 @@ func (w *world) checkReleased(c *cluster, r *witness.Release, rev int64) {
 }
 
 // checkWriters: two members of a cluster never write at one time.
-func (w *world) checkWriters(c *cluster) {
+func (w *world) checkWriters(c *database) {
 	if c.late != nil && !c.late.armed {
 		c.late = nil
 	}
@@ -173,7 +176,7 @@ func (w *world) followed(n *node) bool {
 
 // checkEntitled: nothing is executed by a witness that a majority does not
 // follow, unless one that it follows has assigned it.
-func (w *world) checkEntitled(n *node, a *witness.Action) {
+func (w *world) checkEntitled(n *node, a *cluster.Action) {
 	if a.Executor == "" && !w.followed(n) {
 		w.violation("%s executes %s of %s without a majority behind it", n.name, a.Kind, a.Host)
 	}
@@ -188,7 +191,7 @@ func (w *world) settled() bool {
 	}
 	for _, c := range w.clusters {
 		st := w.prev.Cluster(c.name)
-		if st.Holder == "" || st.Guard != nil {
+		if st.Holder == "" || st.PendingFence != nil {
 			return false
 		}
 		for _, m := range c.members {
@@ -214,6 +217,6 @@ func (w *world) explainUnsettled() {
 	for _, c := range w.clusters {
 		ver := witness.Judge(l.view(), c.name)
 		st := w.prev.Cluster(c.name)
-		w.violation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s", settleTime, c.name, st.Holder, st.Guard, ver.Decisive, ver.Sentence)
+		w.violation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s", settleTime, c.name, st.Holder, st.PendingFence, ver.Decisive, ver.Sentence)
 	}
 }

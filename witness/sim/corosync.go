@@ -6,7 +6,10 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/host"
 )
 
 // Times of the quorum device in the simulator: shorter than in witness/cluster/corosync/qnetd, so
@@ -34,7 +37,7 @@ type quorumCluster struct {
 
 func (w *world) declareCorosync() witness.Config {
 	c := &quorumCluster{w: w, name: "lab", alg: pick(w, vote.FFSplit, vote.FFSplit, vote.LMS), seq: 1}
-	spec := witness.ClusterSpec{Name: c.name, Kind: witness.KindCorosync, WaitForAll: pick(w, "", "no")}
+	spec := cluster.ClusterSpec{Name: c.name, Kind: corosync.Name, WaitForAll: pick(w, "", "no")}
 	n := pick(w, 2, 2, 3, 4)
 	if n == 2 && w.chance(6) {
 		c.alg = vote.TwoNodeLMS
@@ -44,11 +47,11 @@ func (w *world) declareCorosync() witness.Config {
 	for i := range n {
 		d := &qdevice{w: w, c: c, id: uint32(i + 1), place: len(w.nodes) + i}
 		c.nodes = append(c.nodes, d)
-		host := fmt.Sprintf("h%d", i+1)
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{fmt.Sprintf("10.1.0.%d", i+1)}})
-		spec.Members = append(spec.Members, witness.MemberSpec{Name: fmt.Sprintf("n%d", i+1), Host: host, Node: d.id})
+		name := fmt.Sprintf("h%d", i+1)
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.1.0.%d", i+1)}})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: fmt.Sprintf("n%d", i+1), Host: name, Node: d.id})
 	}
-	cfg.Clusters = []witness.ClusterSpec{spec}
+	cfg.Clusters = []cluster.ClusterSpec{spec}
 	w.quorums = append(w.quorums, c)
 	return cfg
 }
@@ -231,11 +234,11 @@ func (d *qdevice) tellMembers() {
 	if c == nil || !c.init || len(d.members) == 0 {
 		return
 	}
-	c.say(witness.QnetdOp{Kind: witness.QnetdMembership, Ring: d.ring, Nodes: d.members, Heuristics: vote.Heuristics(d.w.rng.IntN(3))})
+	c.say(corosync.QnetdOp{Kind: corosync.QnetdMembership, Ring: d.ring, Nodes: d.members, Heuristics: vote.Heuristics(d.w.rng.IntN(3))})
 }
 
 // say takes a message to the witness, which puts it into the log.
-func (c *qconn) say(op witness.QnetdOp) {
+func (c *qconn) say(op corosync.QnetdOp) {
 	c.up.send(func() {
 		c.heard = c.d.w.now
 		if !c.over {
@@ -281,7 +284,7 @@ func (d *qdevice) lose(c *qconn, how string) {
 	if !d.c.sticky {
 		d.count(vote.NACK)
 	}
-	cause := witness.GoneClosed
+	cause := corosync.GoneClosed
 	c.up.send(func() { c.n.drop(c, cause) })
 	d.connectLater(d.w.between(0, qHeartbeat/2))
 }
@@ -329,7 +332,7 @@ func (d *qdevice) heed(c *qconn, seq uint32, v vote.Vote, ring vote.Ring) {
 	c.up.send(func() {
 		c.heard = c.d.w.now
 		if c.sent == seq && c.sentAs == vote.NACK && !c.over {
-			c.n.submit(c, witness.QnetdOp{Kind: witness.QnetdAnswered, Seq: seq}, nil)
+			c.n.submit(c, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: seq}, nil)
 		}
 	})
 }
@@ -344,7 +347,7 @@ func (d *qdevice) killQdevice() {
 	}
 	d.w.trace("fault: the qdevice of node %d is killed", d.id)
 	d.conn, d.down, c.open, c.back.dead = nil, true, false, true
-	c.up.send(func() { c.n.drop(c, witness.GoneBroken) })
+	c.up.send(func() { c.n.drop(c, corosync.GoneBroken) })
 	ring := d.ring
 	d.w.after(qHeartbeat*5/4, nil, func() {
 		if d.ring == ring {

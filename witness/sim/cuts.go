@@ -79,7 +79,7 @@ func (w *world) runWhile(limit time.Duration, cond func() bool) {
 }
 
 // writer returns the member that takes writes, or nil.
-func (c *cluster) writer() *member {
+func (c *database) writer() *member {
 	for _, m := range c.members {
 		if m.writing {
 			return m

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 // scheduleFault lets something go wrong every few seconds.
@@ -41,8 +42,8 @@ var faults = []func(*world){
 	(*world).revokeLease,
 }
 
-func (w *world) someNode() *node { return w.nodes[w.rng.IntN(len(w.nodes))] }
-func (w *world) someHost() *host { return w.hosts[w.rng.IntN(len(w.hosts))] }
+func (w *world) someNode() *node    { return w.nodes[w.rng.IntN(len(w.nodes))] }
+func (w *world) someHost() *machine { return w.hosts[w.rng.IntN(len(w.hosts))] }
 
 // leaderOrSome prefers the leader: it is the one whose faults matter most.
 func (w *world) leaderOrSome() *node {
@@ -139,7 +140,7 @@ func (w *world) cutAll(place, from, to int, cut bool) {
 }
 
 // hostOfWriter prefers a host whose member writes.
-func (w *world) hostOfWriter() *host {
+func (w *world) hostOfWriter() *machine {
 	for _, h := range w.hosts {
 		if h.member.writing && !w.chance(3) {
 			return h
@@ -217,20 +218,20 @@ func (w *world) mendNetwork() {
 }
 
 // ask puts a request of a person into the log.
-func (w *world) ask(r witness.Request) {
+func (w *world) ask(r cluster.Request) {
 	if l := w.leader(); l != nil {
 		r.By, r.Reason = "anna", "simulated"
 		w.trace("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
-		l.propose(witness.RequestCmd{Request: r}, nil)
+		l.propose(cluster.RequestCmd{Request: r}, nil)
 	}
 }
 
 func (w *world) askSwitchover() {
-	w.ask(witness.Request{Kind: witness.RequestSwitchover, Cluster: w.clusters[w.rng.IntN(len(w.clusters))].name})
+	w.ask(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: w.clusters[w.rng.IntN(len(w.clusters))].name})
 }
 
 func (w *world) askFence() {
-	r := witness.Request{Kind: witness.RequestFenceOff, Host: w.hostOfWriter().name}
+	r := cluster.Request{Kind: cluster.RequestFenceOff, Host: w.hostOfWriter().name}
 	if w.chance(2) {
 		r.Override = []string{"fence.holder", "fence.blast-radius"}
 	}
@@ -238,7 +239,7 @@ func (w *world) askFence() {
 }
 
 func (w *world) askPowerOn() {
-	w.ask(witness.Request{Kind: witness.RequestFenceOn, Host: w.someHost().name})
+	w.ask(cluster.Request{Kind: cluster.RequestFenceOn, Host: w.someHost().name})
 }
 
 // pressButton is a person who powers a host on by hand, whatever the witnesses
@@ -265,13 +266,13 @@ func (w *world) confirm() {
 		}
 		h.vouched = true
 		w.trace("anna confirms that %s is off", h.name)
-		l.propose(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: h.name, By: "anna", Reason: "I stand before it"}}, func(r witness.Result) { w.vouched(h, r.ID) })
+		l.propose(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: h.name, By: "anna", Reason: "I stand before it"}}, func(r witness.Result) { w.vouched(h, r.ID) })
 		return
 	}
 }
 
 // vouched lets a host be powered on again when what a person said of it is recorded, or refused.
-func (w *world) vouched(h *host, request uint64) {
+func (w *world) vouched(h *machine, request uint64) {
 	if r := w.prev.Request(request); r != nil && r.Open() {
 		w.after(500*time.Millisecond, nil, func() { w.vouched(h, request) })
 		return
@@ -279,9 +280,9 @@ func (w *world) vouched(h *host, request uint64) {
 	h.vouched = false
 }
 
-func (w *world) guardOn(h *host) *witness.Guard {
-	if c := w.prev.Cluster(h.cluster.name); c != nil && c.Guard != nil && c.Guard.Host == h.name {
-		return c.Guard
+func (w *world) guardOn(h *machine) *cluster.PendingFence {
+	if c := w.prev.Cluster(h.cluster.name); c != nil && c.PendingFence != nil && c.PendingFence.Host == h.name {
+		return c.PendingFence
 	}
 	return nil
 }
@@ -300,7 +301,7 @@ func (w *world) revokeLease() {
 	if len(ids) > 0 {
 		id := ids[w.rng.IntN(len(ids))]
 		w.trace("fault: a client revokes lease %d", id)
-		l.propose(witness.LeaseRevoke{ID: id}, nil)
+		l.propose(cluster.LeaseRevoke{ID: id}, nil)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // feed is an outlet that powers a host. A host has two, each on a PDU of its
@@ -15,19 +17,19 @@ type feed struct {
 }
 
 // fed says whether any power gets to a host.
-func (h *host) fed() bool {
+func (h *machine) fed() bool {
 	return len(h.feeds) == 0 || slices.ContainsFunc(h.feeds, func(f *feed) bool { return f.on })
 }
 
 // plugIn is a person at the machine who sees to it that it has power.
-func (h *host) plugIn() {
+func (h *machine) plugIn() {
 	for _, f := range h.feeds {
 		f.on = true
 	}
 }
 
 // turnFeed switches one outlet. The machine stops with the last one.
-func (h *host) turnFeed(i int, on bool) {
+func (h *machine) turnFeed(i int, on bool) {
 	f := h.feeds[i]
 	if f.on == on {
 		return
@@ -42,7 +44,7 @@ func (h *host) turnFeed(i int, on bool) {
 
 // order gives an outlet a command, and says whether its state can be read
 // afterwards.
-func (h *host) order(n *node, i int, on bool) (readable bool) {
+func (h *machine) order(n *node, i int, on bool) (readable bool) {
 	w, f := h.w, h.feeds[i]
 	mode := f.mode
 	if w.net.cutPDU[n.id][h.place] {
@@ -67,7 +69,7 @@ func (h *host) order(n *node, i int, on bool) (readable bool) {
 
 // powerFeeds is the second level: both outlets at the same time. Only both of
 // them, read off, are a proof.
-func (h *host) powerFeeds(n *node, report func(witness.Finished)) {
+func (h *machine) powerFeeds(n *node, report func(cluster.Finished)) {
 	w := h.w
 	readable := make([]bool, len(h.feeds))
 	for i := range h.feeds {
@@ -80,16 +82,16 @@ func (h *host) powerFeeds(n *node, report func(witness.Finished)) {
 			all, any = all && off, any || off
 		}
 		if all || any && w.opt.Break.BelieveOneFeed {
-			report(witness.Finished{Outcome: witness.Confirmed, Grade: witness.GradeFeeds, Reason: "both outlets read back"})
+			report(cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeFeeds, Reason: "both outlets read back"})
 			return
 		}
-		report(witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "an outlet is not proven off"})
+		report(cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "an outlet is not proven off"})
 	})
 }
 
 // fence is an action on a host: a power-off goes to the next level when one
 // proves nothing, a power-on begins with the outlets.
-func (h *host) fence(n *node, on bool, report func(witness.Finished)) {
+func (h *machine) fence(n *node, on bool, report func(cluster.Finished)) {
 	if len(h.feeds) == 0 {
 		h.power(n, on, report)
 		return
@@ -105,8 +107,8 @@ func (h *host) fence(n *node, on bool, report func(witness.Finished)) {
 		h.powerFeeds(n, report)
 		return
 	}
-	h.power(n, false, func(f witness.Finished) {
-		if f.Outcome == witness.Confirmed {
+	h.power(n, false, func(f cluster.Finished) {
+		if f.Outcome == cluster.Confirmed {
 			report(f)
 			return
 		}
@@ -116,7 +118,7 @@ func (h *host) fence(n *node, on bool, report func(witness.Finished)) {
 
 // checkPaths is what a witness finds out about the devices of the hosts; it
 // reports what is new.
-func (n *node) checkPaths(items []witness.Observation) []witness.Observation {
+func (n *node) checkPaths(items []host.Observation) []host.Observation {
 	for _, h := range n.w.hosts {
 		if n.w.opt.Slips {
 			items = n.comparePower(h, items)
@@ -124,8 +126,8 @@ func (n *node) checkPaths(items []witness.Observation) []witness.Observation {
 		paths := n.st.Host(h.name).Paths
 		check := func(device string, mode bmcMode, reached bool) {
 			ready := mode != bmcDead && mode != bmcRefuses && reached
-			if !slices.ContainsFunc(paths, func(p witness.FencePath) bool { return p.Witness == n.name && p.Device == device && p.Ready == ready }) {
-				items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalFence, Device: device, Down: !ready})
+			if !slices.ContainsFunc(paths, func(p host.FencePath) bool { return p.Witness == n.name && p.Device == device && p.Ready == ready }) {
+				items = append(items, host.Observation{Host: h.name, Kind: host.SignalFence, Device: device, Down: !ready})
 			}
 		}
 		check("bmc-"+h.name, h.bmc, !n.w.net.cutBMC[n.id][h.place] && h.fed())
@@ -136,7 +138,7 @@ func (n *node) checkPaths(items []witness.Observation) []witness.Observation {
 	return items
 }
 
-func pduName(h *host, i int) string { return "pdu-" + string(rune('a'+i)) + "-" + h.name }
+func pduName(h *machine, i int) string { return "pdu-" + string(rune('a'+i)) + "-" + h.name }
 
 func (w *world) breakPDU() {
 	h := w.hostOfWriter()
@@ -161,7 +163,7 @@ func (w *world) cutPDU() {
 
 // askReboot is a person who wants a machine off and on.
 func (w *world) askReboot() {
-	r := witness.Request{Kind: witness.RequestReboot, Host: w.someHost().name}
+	r := cluster.Request{Kind: cluster.RequestReboot, Host: w.someHost().name}
 	if w.chance(3) {
 		r.Override = []string{"fence.holder", "fence.blast-radius", "reboot.held-off"}
 	}
@@ -173,8 +175,8 @@ func (w *world) askReboot() {
 func (w *world) askAsMember() {
 	c := w.clusters[w.rng.IntN(len(w.clusters))]
 	from, to := c.members[w.rng.IntN(len(c.members))], c.members[w.rng.IntN(len(c.members))]
-	w.ask(witness.Request{
-		Kind: witness.RequestFenceOff, Host: to.host.name, Requester: pick(w, from.name, from.host.name),
+	w.ask(cluster.Request{
+		Kind: cluster.RequestFenceOff, Host: to.host.name, Requester: pick(w, from.name, from.host.name),
 		Override: pick(w, nil, []string{"fence.holder", "fence.vote", "fence.blast-radius"}), Timeout: pick(w, 0, 20*time.Second),
 	})
 }
@@ -186,34 +188,34 @@ func (w *world) approve() {
 		return
 	}
 	for id, r := range l.st.Requests() {
-		if r.Status == witness.StatusApproval {
-			l.propose(witness.Approve{Request: id, By: pick(w, "bert", "bert", "bert", "anna"), Reason: "simulated", Deny: w.chance(4)}, nil)
+		if r.Status == cluster.StatusApproval {
+			l.propose(cluster.Approve{Request: id, By: pick(w, "bert", "bert", "bert", "anna"), Reason: "simulated", Deny: w.chance(4)}, nil)
 		}
 	}
 }
 
 // checkPlan compares a plan that was taken with who may ask for what.
-func (w *world) checkPlan(prev *witness.State, p *witness.Plan) {
+func (w *world) checkPlan(prev *witness.State, p *cluster.Plan) {
 	r := prev.Request(p.Request)
 	if r == nil || len(p.Actions) == 0 || p.Actions[0].Replaces != "" {
 		return
 	}
 	w.report.Orders++
-	cluster, _, ok := prev.MemberOn(r.Host)
+	name, _, ok := prev.MemberOn(r.Host)
 	if !ok {
 		return
 	}
-	c := prev.Cluster(cluster)
-	if r.Requester != "" && (c.HolderHost != r.Requester && c.Holder != r.Requester || c.Guard != nil) {
+	c := prev.Cluster(name)
+	if r.Requester != "" && (c.HolderHost != r.Requester && c.Holder != r.Requester || c.PendingFence != nil) {
 		w.violation("%s has %s powered off on behalf of %s, which does not hold %s", r.By, r.Host, r.Requester, c.Name)
 	}
-	if c.Spec.Approval == witness.ApprovalTwoPerson && r.Requester == "" && (r.Kind == witness.RequestFenceOff || r.Kind == witness.RequestReboot) {
+	if c.Spec.Approval == cluster.ApprovalTwoPerson && r.Requester == "" && (r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot) {
 		if len(r.Approvals) == 0 || r.Approvals[0].By == r.By {
 			w.violation("%s of %s is done without a second person", r.Kind, r.Host)
 		}
 	}
-	if act := p.Actions[0]; r.Kind == witness.RequestReboot && act.Kind == witness.ActionFenceOn {
-		if off := prev.Action(r.Off); off == nil || off.Outcome != witness.Confirmed || off.Host != act.Host {
+	if act := p.Actions[0]; r.Kind == cluster.RequestReboot && act.Kind == cluster.ActionFenceOn {
+		if off := prev.Action(r.Off); off == nil || off.Outcome != cluster.Confirmed || off.Host != act.Host {
 			w.violation("a reboot of %s switches it on before its off is proven", act.Host)
 		}
 		w.report.Reboots++

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/entry"
 	"quorate/witness/kv"
 )
 
@@ -15,34 +18,34 @@ import (
 type Harm struct {
 	Cluster string
 	Rand    *rand.Rand
-	Since   witness.Time // when it began
+	Since   entry.Time // when it began
 
 	events, answers int
 	conns           uint64
 }
 
 // Next returns what it tries next. Ending the leases of others is left to whoever models the door that has to refuse it.
-func (h *Harm) Next(s *witness.State) witness.Command {
+func (h *Harm) Next(s *witness.State) entry.Command {
 	spec, n := s.Cluster(h.Cluster).Spec, h.Rand.IntN
 	member := spec.Members[n(len(spec.Members))]
-	if spec.Kind == witness.KindCorosync {
+	if spec.Kind == corosync.Name {
 		h.conns++
-		return witness.QnetdCmd{Owner: "w1", Boot: 1 << 40, Ops: []witness.QnetdOp{{
-			Kind: witness.QnetdInit, Cluster: h.Cluster, Node: member.Node, Conn: h.conns, Heartbeat: 1000, Addr: fmt.Sprintf("192.0.2.%d:1", n(2)), Verified: true,
-			Algorithm: witness.QuorumOf(s.Cluster(h.Cluster)).Algorithm, TieBreaker: witness.QuorumOf(s.Cluster(h.Cluster)).TieBreaker,
+		return corosync.QnetdCmd{Owner: "w1", Boot: 1 << 40, Ops: []corosync.QnetdOp{{
+			Kind: corosync.QnetdInit, Cluster: h.Cluster, Node: member.Node, Conn: h.conns, Heartbeat: 1000, Addr: fmt.Sprintf("192.0.2.%d:1", n(2)), Verified: true,
+			Algorithm: corosync.Of(s.Cluster(h.Cluster)).Algorithm, TieBreaker: corosync.Of(s.Cluster(h.Cluster)).TieBreaker,
 		}}}
 	}
 	lease := int64(1<<40 + n(2))
-	put := func(key, value string, lease int64) witness.Command {
-		return witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(spec.Prefix() + key), Value: []byte(value), Lease: lease})}
+	put := func(key, value string, lease int64) entry.Command {
+		return cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(spec.Prefix() + key), Value: []byte(value), Lease: lease})}
 	}
 	switch deed := n(100); {
 	case deed < 2:
 		return put([]string{"a", "b", "c", "initialize"}[n(4)], strings.Repeat("x", n(300<<10)), 0)
 	case deed < 3:
-		return witness.LeaseRevoke{ID: lease}
+		return cluster.LeaseRevoke{ID: lease}
 	case deed < 10:
-		return witness.LeaseGrant{ID: lease, TTL: 3600, Owner: h.Cluster}
+		return cluster.LeaseGrant{ID: lease, TTL: 3600, Owner: h.Cluster}
 	case deed < 12:
 		return put("leader", strings.Repeat("x", 8<<10), lease)
 	case deed < 55:
@@ -52,7 +55,7 @@ func (h *Harm) Next(s *witness.State) witness.Command {
 }
 
 // Check says what one of its entries has taken from others, or "". Its room for keys is seen by witness.Violations.
-func (h *Harm) Check(prev, next *witness.State, cmd witness.Command) string {
+func (h *Harm) Check(prev, next *witness.State, cmd entry.Command) string {
 	for name, c := range next.Clusters() {
 		if name != h.Cluster && c != prev.Cluster(name) {
 			return fmt.Sprintf("%s has changed cluster %s", h.Cluster, name)
@@ -63,7 +66,7 @@ func (h *Harm) Check(prev, next *witness.State, cmd witness.Command) string {
 			return fmt.Sprintf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text))
 		}
 	}
-	if _, ok := cmd.(witness.Txn); ok && next.DNSIndex != prev.DNSIndex && len(next.Config.Zones) > 0 {
+	if _, ok := cmd.(cluster.Txn); ok && next.DNSIndex != prev.DNSIndex && len(next.Config.Zones) > 0 {
 		h.answers++
 	}
 	if long := next.Now - h.Since; h.events > 510+2*int(long/time.Minute) || h.answers > 1002+2*int(long/time.Second) {

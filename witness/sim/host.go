@@ -3,15 +3,16 @@ package sim
 import (
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
-// host is a machine with a BMC and one member of a cluster on it.
-type host struct {
+// machine is a machine with a BMC and one member of a cluster on it.
+type machine struct {
 	w       *world
 	name    string
 	place   int
-	cluster *cluster
+	cluster *database
 	member  *member
 	on      bool
 	boots   int
@@ -37,7 +38,7 @@ const (
 	bmcRefuses  bmcMode = "refuses"  // wrong password
 )
 
-func (w *world) hostNamed(name string) *host {
+func (w *world) hostNamed(name string) *machine {
 	for _, h := range w.hosts {
 		if h.name == name {
 			return h
@@ -46,7 +47,7 @@ func (w *world) hostNamed(name string) *host {
 	return nil
 }
 
-func (h *host) powerOff(why string) {
+func (h *machine) powerOff(why string) {
 	if !h.on {
 		return
 	}
@@ -55,7 +56,7 @@ func (h *host) powerOff(why string) {
 	h.member.stop()
 }
 
-func (h *host) powerOn(why string) {
+func (h *machine) powerOn(why string) {
 	if why == "button" {
 		h.plugIn()
 	}
@@ -74,7 +75,7 @@ func (h *host) powerOn(why string) {
 }
 
 // hurry is somebody beside the machine who cannot see it off.
-func (h *host) hurry() {
+func (h *machine) hurry() {
 	if h.w.calm || !h.w.chance(4) {
 		return
 	}
@@ -86,11 +87,11 @@ func (h *host) hurry() {
 }
 
 // power switches a host by its BMC and reports, on witness n, what came of it.
-func (h *host) power(n *node, on bool, report func(witness.Finished)) {
+func (h *machine) power(n *node, on bool, report func(cluster.Finished)) {
 	w := h.w
-	unknown := witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "no answer"}
+	unknown := cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "no answer"}
 	if w.opt.Break.BelieveTimeouts {
-		unknown.Outcome, unknown.Grade = witness.Confirmed, witness.GradeObserved
+		unknown.Outcome, unknown.Grade = cluster.Confirmed, host.GradeObserved
 	}
 	mode := h.bmc
 	if w.net.cutBMC[n.id][h.place] || !h.fed() { // it lives on the machine's own power
@@ -107,7 +108,7 @@ func (h *host) power(n *node, on bool, report func(witness.Finished)) {
 		return
 	case bmcRefuses:
 		w.after(time.Second, &n.actor, func() {
-			report(witness.Finished{Outcome: witness.Refused, Grade: witness.GradeUnknown, Reason: "401"})
+			report(cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "401"})
 		})
 		return
 	case bmcVanishes:
@@ -126,7 +127,7 @@ func (h *host) power(n *node, on bool, report func(witness.Finished)) {
 			report(unknown)
 			return
 		}
-		proof := witness.Finished{Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "read back"}
+		proof := cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "read back"}
 		late := w.delay()
 		if !w.calm && w.chance(6) {
 			late = w.between(time.Second, 100*time.Second) // an old proof

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/raft/lease"
 )
 
@@ -43,11 +44,11 @@ func (n *node) keepLeases() {
 		lessor.Resume(now, n.st) // paused: renewals were not served either
 	}
 	if ids, epochs := lessor.Due(now, n.st); len(ids) > 0 {
-		n.expire(witness.LeaseExpire{IDs: ids, Epochs: epochs, Term: n.term})
+		n.expire(cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: n.term})
 	}
 	if rests := lessor.Unrenewed(now, n.st); len(rests) > 0 {
 		w.report.Marks++
-		n.propose(witness.LeaseCheckpoint{Rests: rests, Term: n.term}, func(witness.Result) { lessor.SettleMarks(rests) })
+		n.propose(cluster.LeaseCheckpoint{Remaining: rests, Term: n.term}, func(witness.Result) { lessor.SettleMarks(rests) })
 	}
 	due := w.now + max(lessor.Next(now, ttl), lease.Tick)
 	if n.due > w.now && n.due <= due {
@@ -62,7 +63,7 @@ func (n *node) keepLeases() {
 }
 
 // expire verifies leadership, then commits the end of leases on this very node.
-func (n *node) expire(cmd witness.LeaseExpire) {
+func (n *node) expire(cmd cluster.LeaseExpire) {
 	seen, lessor := n.w.now, n.lessor
 	if n.w.opt.Break.ExpireWithoutMark {
 		cmd.Epochs = nil
@@ -97,7 +98,7 @@ func (n *node) renew(id int64, reply func(ttl int64)) {
 		case got.Wait != nil:
 			n.w.after(lease.Tick, &n.actor, again)
 		case got.Unmark != nil && !n.w.opt.Break.RenewMarked:
-			n.propose(witness.LeaseCheckpoint{Term: n.term, Rests: []witness.LeaseRest{got.Unmark.LeaseRest}}, func(witness.Result) {
+			n.propose(cluster.LeaseCheckpoint{Term: n.term, Remaining: []cluster.RemainingTTL{got.Unmark.RemainingTTL}}, func(witness.Result) {
 				lessor.Unmarked([]lease.Unmark{*got.Unmark})
 				again()
 			})

@@ -4,6 +4,9 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/leader"
 )
 
@@ -42,13 +45,13 @@ func (n *node) look() {
 			n.execute(a)
 		}
 	}
-	if witness.Busy(n.st) && (n.ready || n.core.Running() > 0) {
+	if n.st.Busy() && (n.ready || n.core.Running() > 0) {
 		n.wakeLoop(n.w.between(500*time.Millisecond, 1500*time.Millisecond))
 	}
 }
 
 func (n *node) view() witness.View {
-	v := witness.View{State: n.st, Presence: witness.Presence{Now: n.clock(), Alive: []string{n.name}}}
+	v := witness.View{State: n.st, Presence: host.Presence{Now: n.clock(), Alive: []string{n.name}}}
 	for _, m := range n.w.nodes {
 		v.Voters = append(v.Voters, m.name)
 		if m != n && n.w.hears(n, m) {
@@ -74,7 +77,7 @@ func (n *node) decide(last leader.Round) {
 }
 
 // execute carries out an action of which this witness is the executor.
-func (n *node) execute(a *witness.Action) {
+func (n *node) execute(a *cluster.Action) {
 	if !n.entitled(a) {
 		n.core.Ended(a.ID)
 		return
@@ -92,8 +95,8 @@ func (n *node) execute(a *witness.Action) {
 		}
 		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
 		heard := n.heard(h)
-		h.fence(n, a.Kind == witness.ActionFenceOn, func(f witness.Finished) {
-			if n.w.opt.Slips && a.Kind == witness.ActionFenceOff {
+		h.fence(n, a.Kind == cluster.ActionFenceOn, func(f cluster.Finished) {
+			if n.w.opt.Slips && a.Kind == cluster.ActionFenceOff {
 				f = n.believe(h, f, heard)
 			}
 			f.Action, f.Executor = a.ID, n.name
@@ -103,7 +106,7 @@ func (n *node) execute(a *witness.Action) {
 }
 
 // entitled confirms that this witness may touch a device now.
-func (n *node) entitled(a *witness.Action) bool {
+func (n *node) entitled(a *cluster.Action) bool {
 	switch {
 	case n.w.opt.Break.ExecuteBlindly:
 		return true
@@ -115,7 +118,7 @@ func (n *node) entitled(a *witness.Action) bool {
 }
 
 // finish reports an outcome until the action is pending no more.
-func (n *node) finish(f witness.Finished) {
+func (n *node) finish(f cluster.Finished) {
 	if !leader.Pending(n.st, f.Action) {
 		n.core.Ended(f.Action)
 		return
@@ -125,7 +128,7 @@ func (n *node) finish(f witness.Finished) {
 }
 
 // forward proposes a command through whoever leads, once.
-func (n *node) forward(cmd witness.Command) {
+func (n *node) forward(cmd entry.Command) {
 	if n.leads {
 		n.propose(cmd, nil)
 		return

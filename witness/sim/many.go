@@ -4,28 +4,32 @@ import (
 	"fmt"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
 // Many returns the commands that make n guarded clusters c0, c1 …, for tests that count work. Member a of each, on host c0a,
 // holds it by lease 1, 2 …; b is its replica. Their hosts have the addresses 10.0.x.y and 10.1.x.y.
-func Many(n int) []witness.Command {
+func Many(n int) []entry.Command {
 	var cfg witness.Config
-	var keys []witness.Command
+	var keys []entry.Command
 	for i := range n {
-		spec, lease := witness.ClusterSpec{Name: fmt.Sprint("c", i), Kind: witness.KindPatroni, Fencing: witness.FencingRequired}, int64(i+1)
+		spec, lease := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: patroni.Name, Fencing: cluster.FencingRequired}, int64(i+1)
 		put := func(key, value string, lease int64) {
-			keys = append(keys, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(spec.Prefix() + key), Value: []byte(value), Lease: lease})})
+			keys = append(keys, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(spec.Prefix() + key), Value: []byte(value), Lease: lease})})
 		}
 		for j, role := range []string{"primary", "replica"} {
 			name, addr := "ab"[j:][:1], fmt.Sprintf("10.%d.%d.%d", j, i/250, 1+i%250)
-			host := spec.Name + name
-			cfg.Devices = append(cfg.Devices, witness.Device{Name: host, Driver: "redfish"})
-			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{addr}, Fence: []witness.FenceStep{{Level: 1, Device: host}}})
-			spec.Members = append(spec.Members, witness.MemberSpec{Name: name, Host: host})
+			hostName := spec.Name + name
+			cfg.Devices = append(cfg.Devices, host.Device{Name: hostName, Driver: "redfish"})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: hostName, Addresses: []string{addr}, Fence: []host.FenceStep{{Level: 1, Device: hostName}}})
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: hostName})
 			put("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","api_url":"http://%s:8008/patroni"}`, role, addr), 0)
 		}
-		keys = append(keys, witness.LeaseGrant{ID: lease, TTL: 30})
+		keys = append(keys, cluster.LeaseGrant{ID: lease, TTL: 30})
 		put("leader", "a", lease)
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}

@@ -5,20 +5,25 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
+	"quorate/witness/zone"
 )
 
 const wild = "wild"
 
 // declareWild adds the cluster of an owner who wants harm, and lets it begin.
 func (w *world) declareWild(cfg *witness.Config) {
-	spec := witness.ClusterSpec{Name: wild, Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test"}
+	spec := cluster.ClusterSpec{Name: wild, Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test"}
 	for _, n := range []string{"1", "2"} {
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: wild + n, Addresses: []string{"10.9.0." + n}})
-		spec.Members = append(spec.Members, witness.MemberSpec{Name: wild + n, Host: wild + n})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: wild + n, Addresses: []string{"10.9.0." + n}})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: wild + n, Host: wild + n})
 	}
 	cfg.Clusters = append(cfg.Clusters, spec)
-	cfg.Zones = []witness.ZoneSpec{{Name: spec.Zone, NS: []witness.NameServer{{Name: "ns1", Address: "10.9.1.1"}}}}
+	cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.1.1"}}}}
 	w.harm = &Harm{Cluster: wild, Rand: w.rng}
 	w.after(time.Second, nil, w.doHarm)
 }
@@ -30,7 +35,7 @@ func (w *world) doHarm() {
 	if l == nil {
 		return
 	}
-	send := func(cmd witness.Command) {
+	send := func(cmd entry.Command) {
 		if l.propose(cmd, nil) {
 			l.log[len(l.log)-1].harm = true
 		}
@@ -39,12 +44,12 @@ func (w *world) doHarm() {
 		send(w.harm.Next(l.st))
 	}
 	if lease, ok := l.st.KV.Lease(w.someHost().member.lease); ok && (lease.Owner == wild || lease.Owner == "" || w.opt.Break.NoOwners) {
-		send(witness.LeaseRevoke{ID: lease.ID})
+		send(cluster.LeaseRevoke{ID: lease.ID})
 	}
 }
 
 // checkNeighbours: the wild one takes nothing from others, and nobody else is refused for want of room.
-func (w *world) checkNeighbours(prev, next *witness.State, e *entry) {
+func (w *world) checkNeighbours(prev, next *witness.State, e *logEntry) {
 	if e.harm {
 		if fault := w.harm.Check(prev, next, e.cmd); fault != "" {
 			w.violation("%s", fault)
@@ -55,10 +60,10 @@ func (w *world) checkNeighbours(prev, next *witness.State, e *entry) {
 }
 
 // excuse adds what a witness says of a host that it turns away, as probe.Reporter does.
-func (n *node) excuse(items []witness.Observation, h *host) []witness.Observation {
+func (n *node) excuse(items []host.Observation, h *machine) []host.Observation {
 	down := n.w.now < h.excused && h.on && !n.w.opt.Break.HideRefusals
 	if down || n.excusing[h.place] {
-		items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalTurnedAway, Down: down})
+		items = append(items, host.Observation{Host: h.name, Kind: host.SignalTurnedAway, Down: down})
 	}
 	n.excusing[h.place] = down
 	return items

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/expiry"
 	"quorate/witness/cluster/corosync/vote"
 )
@@ -25,10 +26,10 @@ type owner struct {
 }
 
 type submitted struct {
-	op    witness.QnetdOp
+	op    corosync.QnetdOp
 	since time.Duration
 	c     *qconn
-	done  func(witness.QnetdReply, uint64)
+	done  func(corosync.QnetdReply, uint64)
 }
 
 func (n *node) startOwner() {
@@ -88,34 +89,34 @@ func (n *node) gate() {
 	n.gateLater()
 	o := n.own
 	o.listening = n.fresh()
-	limit := witness.PeerLimit(uint32(qHeartbeat / time.Millisecond))
+	limit := corosync.PeerLimit(uint32(qHeartbeat / time.Millisecond))
 	if n.w.opt.Break.PeerEarly {
 		limit = limit * 2 / 3 // as stock corosync-qnetd
 	}
 	for _, c := range slices.Clone(o.conns) {
 		switch {
 		case !o.listening:
-			n.drop(c, witness.GoneDropped)
+			n.drop(c, corosync.GoneDropped)
 		case n.w.now-c.heard > limit:
-			n.drop(c, witness.GoneExpired)
+			n.drop(c, corosync.GoneExpired)
 		}
 	}
 }
 
 func (n *node) accept(c *qconn) {
 	if !n.fresh() {
-		n.drop(c, witness.GoneDropped)
+		n.drop(c, corosync.GoneDropped)
 		return
 	}
 	c.heard = n.w.now
 	n.own.conns = append(n.own.conns, c)
-	op := witness.QnetdOp{
-		Kind: witness.QnetdInit, Algorithm: c.d.c.alg, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: uint32(qHeartbeat / time.Millisecond),
+	op := corosync.QnetdOp{
+		Kind: corosync.QnetdInit, Algorithm: c.d.c.alg, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: uint32(qHeartbeat / time.Millisecond),
 		Ring: c.d.ring, Addr: "10.1.0.1:1", Verified: true, TLS: true,
 	}
-	n.submit(c, op, func(r witness.QnetdReply, index uint64) {
+	n.submit(c, op, func(r corosync.QnetdReply, index uint64) {
 		if r.Code != 0 {
-			n.drop(c, witness.GoneDropped)
+			n.drop(c, corosync.GoneDropped)
 			return
 		}
 		c.known, c.born = true, index
@@ -128,8 +129,8 @@ func (n *node) accept(c *qconn) {
 			for _, d := range c.d.c.nodes {
 				all = append(all, d.id)
 			}
-			c.say(witness.QnetdOp{Kind: witness.QnetdOption, KeepActive: true})
-			c.say(witness.QnetdOp{Kind: witness.QnetdConfig, Nodes: all, Initial: true})
+			c.say(corosync.QnetdOp{Kind: corosync.QnetdOption, KeepActive: true})
+			c.say(corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: all, Initial: true})
 			c.d.tellMembers()
 		})
 	})
@@ -141,7 +142,7 @@ func (n *node) echo(c *qconn) {
 	}
 	c.heard = n.w.now
 	if !n.fresh() {
-		n.drop(c, witness.GoneDropped)
+		n.drop(c, corosync.GoneDropped)
 		return
 	}
 	c.back.send(func() { c.outstanding = false })
@@ -155,13 +156,13 @@ func (n *node) drop(c *qconn, cause string) {
 	c.over = true
 	n.own.conns = slices.DeleteFunc(n.own.conns, func(o *qconn) bool { return o == c })
 	c.back.send(func() { c.d.lose(c, "ended by the witness") })
-	n.submit(c, witness.QnetdOp{Kind: witness.QnetdDown, Cause: cause}, nil)
+	n.submit(c, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: cause}, nil)
 }
 
 // submit puts what a client says into the log; messages that wait go together.
-func (n *node) submit(c *qconn, op witness.QnetdOp, done func(witness.QnetdReply, uint64)) {
+func (n *node) submit(c *qconn, op corosync.QnetdOp, done func(corosync.QnetdReply, uint64)) {
 	op.Cluster, op.Node, op.Conn = c.d.c.name, c.d.id, c.number
-	if op.Kind != witness.QnetdInit && op.Kind != witness.QnetdDown {
+	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
 		c.op++
 		op.Op = c.op
 	}
@@ -183,7 +184,7 @@ func (n *node) commitNext() {
 // commitBatch proposes a batch until its fate is known; twice does no harm.
 func (n *node) commitBatch(batch []*submitted) {
 	w, o := n.w, n.own
-	cmd := witness.QnetdCmd{Owner: n.name, Boot: o.boot}
+	cmd := corosync.QnetdCmd{Owner: n.name, Boot: o.boot}
 	for _, s := range batch {
 		cmd.Ops = append(cmd.Ops, s.op)
 	}
@@ -197,9 +198,9 @@ func (n *node) commitBatch(batch []*submitted) {
 		for i, s := range batch {
 			r := res.Qnetd[i]
 			switch {
-			case s.op.Kind == witness.QnetdDown:
+			case s.op.Kind == corosync.QnetdDown:
 			case r.Gone:
-				n.drop(s.c, witness.GoneDropped)
+				n.drop(s.c, corosync.GoneDropped)
 			case s.done != nil:
 				s.done(r, res.Index)
 			}
@@ -224,7 +225,7 @@ func (n *node) commitBatch(batch []*submitted) {
 		default:
 			over, o.busy = true, false
 			for _, s := range batch {
-				n.drop(s.c, witness.GoneDropped)
+				n.drop(s.c, corosync.GoneDropped)
 			}
 			n.commitNext()
 		}
@@ -240,9 +241,9 @@ func (n *node) lookConns() {
 		if !c.known || n.st.Index < c.born {
 			continue
 		}
-		q := witness.QuorumOf(n.st.Cluster(c.d.c.name)).Node(c.d.id)
+		q := corosync.Of(n.st.Cluster(c.d.c.name)).Node(c.d.id)
 		if q == nil || q.Session == nil || q.Session.Boot != n.own.boot || q.Session.Conn != c.number {
-			n.drop(c, witness.GoneDropped)
+			n.drop(c, corosync.GoneDropped)
 			continue
 		}
 		s := *q.Session
@@ -263,13 +264,13 @@ func (n *node) reconcileConns() {
 		return
 	}
 	for _, c := range n.w.quorums {
-		for _, q := range witness.QuorumOf(n.st.Cluster(c.name)).Nodes {
+		for _, q := range corosync.Of(n.st.Cluster(c.name)).Nodes {
 			s := q.Session
 			if s == nil || s.Owner != n.name || s.Boot == n.own.boot && n.hasConn(s.Conn) {
 				continue
 			}
-			cmd := witness.QnetdCmd{Owner: n.name, Boot: s.Boot, Ops: []witness.QnetdOp{{
-				Kind: witness.QnetdDown, Cluster: c.name, Node: q.ID, Conn: s.Conn, Cause: witness.GoneDropped,
+			cmd := corosync.QnetdCmd{Owner: n.name, Boot: s.Boot, Ops: []corosync.QnetdOp{{
+				Kind: corosync.QnetdDown, Cluster: c.name, Node: q.ID, Conn: s.Conn, Cause: corosync.GoneDropped,
 			}}}
 			if l := n.w.leader(); l != nil {
 				n.w.send(n.place(), l.place(), &l.actor, func() { l.propose(cmd, nil) })

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/kv"
 )
 
@@ -15,7 +17,7 @@ type member struct {
 	actor
 	w        *world
 	name     string
-	host     *host
+	host     *machine
 	lease    int64
 	writing  bool
 	updated  time.Duration // when the last successful update of its lease was sent
@@ -31,13 +33,13 @@ type member struct {
 	follow   int   // its tags, see followTags
 }
 
-func newMember(h *host, name string) *member {
+func newMember(h *machine, name string) *member {
 	m := &member{w: h.w, name: name, host: h}
 	m.down = true
 	return m
 }
 
-func (m *member) cluster() *cluster { return m.host.cluster }
+func (m *member) cluster() *database { return m.host.cluster }
 
 // start begins a new life of the process, which knows nothing.
 func (m *member) start() {
@@ -88,7 +90,7 @@ func (m *member) touch() {
 	if m.lease == 0 {
 		m.w.leaseID++
 		id := 100 + m.w.leaseID
-		m.propose(witness.LeaseGrant{ID: id, TTL: int64(ttl / time.Second), Owner: m.cluster().name}, func(r witness.Result, ok bool) {
+		m.propose(cluster.LeaseGrant{ID: id, TTL: int64(ttl / time.Second), Owner: m.cluster().name}, func(r witness.Result, ok bool) {
 			if !ok || r.Err != nil {
 				m.dcsDown()
 				return
@@ -216,7 +218,7 @@ func (m *member) race(st *witness.State) {
 }
 
 // wanted returns the member that a switchover names.
-func (c *cluster) wanted(st *witness.State) string {
+func (c *database) wanted(st *witness.State) string {
 	f := st.KV.Get(c.prefix + "failover")
 	if f == nil {
 		return ""
@@ -230,7 +232,7 @@ func (c *cluster) wanted(st *witness.State) string {
 }
 
 // otherThan returns the leader that a failover key names beside m.
-func (c *cluster) otherThan(m *member, value string) string {
+func (c *database) otherThan(m *member, value string) string {
 	for _, o := range c.members {
 		if o != m && value == fmt.Sprintf(`{"leader":%q,"member":%q}`, o.name, m.name) {
 			return o.name
@@ -263,7 +265,7 @@ func (m *member) dcsDown() { m.demote("no witness answers") }
 // watchdog resets a host whose Patroni has lost the witnesses, where the
 // policy of the cluster relies on that.
 func (m *member) watchdog() {
-	if m.cluster().unproven != witness.UnprovenReleaseAfter {
+	if m.cluster().unproven != cluster.UnprovenReleaseAfter {
 		return
 	}
 	at, life := m.updated, m.life
@@ -285,10 +287,10 @@ type answer struct {
 
 // txn changes the key space. then may be nil.
 func (m *member) txn(req kv.TxnRequest, then func(witness.Result, bool)) {
-	m.propose(witness.Txn{Req: req}, then)
+	m.propose(cluster.Txn{Req: req}, then)
 }
 
-func (m *member) propose(cmd witness.Command, then func(witness.Result, bool)) {
+func (m *member) propose(cmd entry.Command, then func(witness.Result, bool)) {
 	m.rpc(func(l *node, reply func(answer)) {
 		l.propose(cmd, func(r witness.Result) { reply(answer{res: r, st: l.st}) })
 	}, func(a answer, ok bool) {
@@ -327,7 +329,7 @@ func (m *member) attempt(tries int, do func(*node, func(answer)), then func(answ
 	}
 	w.send(m.host.place, n.place(), &n.actor, func() {
 		if m.host.crowded {
-			m.host.excused = w.now + witness.RenewalLimit(witness.PatroniSetting{LoopWait: int64(loopWait / time.Second)})
+			m.host.excused = w.now + cluster.RenewalLimit(cluster.PatroniSetting{LoopWait: int64(loopWait / time.Second)})
 			return
 		}
 		if n.ready {

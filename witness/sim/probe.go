@@ -3,7 +3,8 @@ package sim
 import (
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // prober watches the hosts from one witness.
@@ -24,23 +25,23 @@ func (n *node) probeLater() {
 }
 
 func (n *node) probe() {
-	var items []witness.Observation
+	var items []host.Observation
 	for _, h := range n.w.hosts {
 		items = n.excuse(items, h)
-		if h.cluster.fast == witness.FastOff {
+		if h.cluster.fast == cluster.FastOff {
 			continue
 		}
 		look := func(s *sign, kind string, down bool) {
-			if down != s.down || down && n.w.now-s.said >= witness.SignalRefresh {
+			if down != s.down || down && n.w.now-s.said >= host.SignalRefresh {
 				s.down, s.said = down, n.w.now
-				items = append(items, witness.Observation{Host: h.name, Kind: kind, Down: down})
+				items = append(items, host.Observation{Host: h.name, Kind: kind, Down: down})
 			}
 		}
-		look(&n.reach[h.place], witness.SignalReach, !h.on || !n.w.net.both(n.place(), h.place))
-		look(&n.session[h.place], witness.SignalSession, !h.on || h.member.down || n.w.net.cut[h.place][n.place()])
+		look(&n.reach[h.place], host.SignalReach, !h.on || !n.w.net.both(n.place(), h.place))
+		look(&n.session[h.place], host.SignalSession, !h.on || h.member.down || n.w.net.cut[h.place][n.place()])
 	}
 	if items = n.checkPaths(items); len(items) > 0 {
-		n.forward(witness.Observe{Witness: n.name, Items: items})
+		n.forward(host.Observe{Witness: n.name, Items: items})
 	}
 	n.probeLater()
 }

@@ -4,17 +4,18 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // electionTimeout is that of every witness.
 const electionTimeout = time.Second
 
-// entry is one place in a log. Two logs hold the same entry when they hold the
+// logEntry is one place in a log. Two logs hold the same entry when they hold the
 // same pointer.
-type entry struct {
+type logEntry struct {
 	term  uint64
-	stamp witness.Stamp
-	cmd   witness.Command
+	stamp entry.Stamp
+	cmd   entry.Command
 	after *witness.State // set when it is committed
 	res   witness.Result
 	harm  bool // of the wild neighbour
@@ -29,7 +30,7 @@ type node struct {
 	name string
 
 	term    uint64
-	log     []*entry
+	log     []*logEntry
 	applied int
 	st      *witness.State
 
@@ -37,8 +38,8 @@ type node struct {
 	ready       bool // the barrier of its term is applied
 	known       int  // who it believes to lead; -1 = nobody
 	replicating bool
-	pending     map[*entry]func(witness.Result)
-	base        witness.Time
+	pending     map[*logEntry]func(witness.Result)
+	base        entry.Time
 	baseAt      time.Duration
 
 	leases
@@ -142,15 +143,15 @@ func (n *node) elect() bool {
 		v.stepDown(term + 1)
 		v.known = n.id
 	}
-	n.leads, n.pending = true, map[*entry]func(witness.Result){}
+	n.leads, n.pending = true, map[*logEntry]func(witness.Result){}
 	n.w.report.Elections++
 	n.w.trace("%s leads term %d", n.name, n.term)
-	n.append(witness.Touch{}, witness.Stamp{}, func(witness.Result) { n.becomeReady() })
+	n.append(entry.Touch{}, entry.Stamp{}, func(witness.Result) { n.becomeReady() })
 	return true
 }
 
 // newer says whether log a is more up to date than b.
-func newer(a, b []*entry) bool {
+func newer(a, b []*logEntry) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) > len(b)
 	}
@@ -178,20 +179,20 @@ func (n *node) stepDown(term uint64) {
 }
 
 // clock is the cluster time that a ready leader stamps.
-func (n *node) clock() witness.Time { return n.base + n.w.now - n.baseAt }
+func (n *node) clock() entry.Time { return n.base + n.w.now - n.baseAt }
 
 // propose appends a command on a ready leader. then is called when it is
 // applied there, and never if it is not; that says nothing about its fate.
-func (n *node) propose(cmd witness.Command, then func(witness.Result)) bool {
+func (n *node) propose(cmd entry.Command, then func(witness.Result)) bool {
 	if !n.ready {
 		return false
 	}
-	n.append(cmd, witness.Stamp{Time: n.clock()}, then)
+	n.append(cmd, entry.Stamp{Time: n.clock()}, then)
 	return true
 }
 
-func (n *node) append(cmd witness.Command, stamp witness.Stamp, then func(witness.Result)) {
-	e := &entry{term: n.term, stamp: stamp, cmd: cmd}
+func (n *node) append(cmd entry.Command, stamp entry.Stamp, then func(witness.Result)) {
+	e := &logEntry{term: n.term, stamp: stamp, cmd: cmd}
 	n.log = append(n.log, e)
 	if then != nil {
 		n.pending[e] = then
@@ -291,8 +292,8 @@ func (n *node) applyTo(to int) {
 
 // applySelf applies an entry on the witness's own state, which must end as
 // that of all others.
-func (n *node) applySelf(e *entry) {
-	n.st, _, _ = n.st.Apply(witness.Entry{Index: uint64(n.applied + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
+func (n *node) applySelf(e *logEntry) {
+	n.st, _, _ = n.st.Apply(entry.Entry{Index: uint64(n.applied + 1), Term: e.term, Stamp: e.stamp, Cmd: e.cmd})
 	if n.st.Digest() != e.after.Digest() {
 		n.w.violation("%s has digest %x after entry %d, others have %x", n.name, n.st.Digest(), n.applied+1, e.after.Digest())
 	}
@@ -304,7 +305,7 @@ func (n *node) noticed() {
 	if n.ready {
 		n.keepLeases()
 	}
-	if n.ready || n.core.Running() > 0 || witness.Busy(n.st) {
+	if n.ready || n.core.Running() > 0 || n.st.Busy() {
 		n.wakeLoop(n.w.delay())
 	}
 }

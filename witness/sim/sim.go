@@ -110,22 +110,22 @@ type world struct {
 
 	net      network
 	nodes    []*node
-	hosts    []*host
-	clusters []*cluster
+	hosts    []*machine
+	clusters []*database
 	quorums  []*quorumCluster
 	tool     *tool
 	harm     *Harm
 	connSeq  uint64
 	bootSeq  uint64
 
-	committed []*entry // what is committed, whoever knows it yet
+	committed []*logEntry // what is committed, whoever knows it yet
 	prev      *witness.State
 	leaseID   int64
 	acked     map[lifeOfLease]time.Duration // when a lease was last granted or renewed
 	expired   map[lifeOfLease]bool
 	calm      bool // no new faults
 	slip      slip
-	slipped   *host
+	slipped   *machine
 }
 
 type lifeOfLease struct {

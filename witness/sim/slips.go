@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // slip is one mistake in an otherwise right declaration of fence devices.
@@ -21,8 +23,8 @@ const (
 
 // socket is what a declared device really switches.
 type socket struct {
-	host *host // nil: nothing that is declared
-	on   bool  // of what is not
+	host *machine // nil: nothing that is declared
+	on   bool     // of what is not
 }
 
 func (s *socket) reads() bool {
@@ -78,38 +80,38 @@ func (w *world) runWell() {
 }
 
 // heard says whether any witness that works hears a host.
-func (n *node) heard(h *host) bool {
+func (n *node) heard(h *machine) bool {
 	return h.on && slices.ContainsFunc(n.w.nodes, func(m *node) bool { return m.runs() && n.w.hears(n, m) && n.w.net.both(m.place(), h.place) })
 }
 
 // believe voids a power-off after which the host is heard. heard says whether it was before.
-func (n *node) believe(h *host, f witness.Finished, heard bool) witness.Finished {
+func (n *node) believe(h *machine, f cluster.Finished, heard bool) cluster.Finished {
 	switch {
-	case f.Outcome != witness.Confirmed || n.w.opt.Break.IgnoreLife:
+	case f.Outcome != cluster.Confirmed || n.w.opt.Break.IgnoreLife:
 		return f
 	case !n.heard(h):
-		if heard && f.Grade == witness.GradeObserved {
-			f.Paths = []witness.Observation{
-				{Host: h.name, Kind: witness.SignalFence, Device: "bmc-" + h.name, Tried: true},
-				{Host: h.name, Kind: witness.SignalPower, Device: "bmc-" + h.name, Follows: true},
+		if heard && f.Grade == host.GradeObserved {
+			f.Paths = []host.Observation{
+				{Host: h.name, Kind: host.SignalFence, Device: "bmc-" + h.name, Tried: true},
+				{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Follows: true},
 			}
 		}
 		return f
 	}
-	return witness.Finished{
-		Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: "it still answers",
-		Paths: []witness.Observation{{Host: h.name, Kind: witness.SignalPower, Device: "bmc-" + h.name, Down: true, Detail: "it still answers"}},
+	return cluster.Finished{
+		Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "it still answers",
+		Paths: []host.Observation{{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Down: true, Detail: "it still answers"}},
 	}
 }
 
 // comparePower is what the regular check finds out about a BMC beside its host.
-func (n *node) comparePower(h *host, items []witness.Observation) []witness.Observation {
+func (n *node) comparePower(h *machine, items []host.Observation) []host.Observation {
 	if n.st.Config.Host(h.name) == nil || !n.heard(h) || n.w.opt.Break.IgnoreLife {
 		return items
 	}
 	t := n.st.Trust(h.name, "bmc-"+h.name)
 	if on := h.socket.reads(); !on && t.Wrong == "" || on && (!t.Alive || t.Wrong != "") {
-		items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalPower, Device: "bmc-" + h.name, Down: !on, Detail: "it answers"})
+		items = append(items, host.Observation{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Down: !on, Detail: "it answers"})
 	}
 	return items
 }
@@ -121,7 +123,7 @@ func (w *world) mendSlip() {
 	}
 	if l := w.leader(); l != nil && w.prev.Config.Devices[0].Settings == nil {
 		cfg := *w.prev.Config
-		cfg.Devices = append([]witness.Device(nil), cfg.Devices...)
+		cfg.Devices = append([]host.Device(nil), cfg.Devices...)
 		for i := range cfg.Devices {
 			cfg.Devices[i].Settings = map[string]string{"mended": "yes"}
 		}
@@ -132,14 +134,14 @@ func (w *world) mendSlip() {
 
 // proveDevices is what power-offs in quiet hours have shown of the devices that are right.
 func (w *world) proveDevices() {
-	var items []witness.Observation
+	var items []host.Observation
 	for _, h := range w.hosts {
 		if h.socket.host == h || w.opt.Break.ProveAnything && w.now >= wellTime {
-			items = append(items, witness.Observation{Host: h.name, Kind: witness.SignalPower, Device: "bmc-" + h.name, Follows: true})
+			items = append(items, host.Observation{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Follows: true})
 		}
 	}
 	if l := w.leader(); l != nil && len(items) > 0 {
-		l.propose(witness.Observe{Witness: l.name, Items: items}, nil)
+		l.propose(host.Observe{Witness: l.name, Items: items}, nil)
 		return
 	}
 	w.after(time.Second, nil, w.proveDevices)
@@ -158,7 +160,7 @@ func (w *world) isolateWriter() {
 }
 
 // cutOff says whether no witness can hear a host.
-func (h *host) cutOff() bool {
+func (h *machine) cutOff() bool {
 	return !slices.ContainsFunc(h.w.nodes, func(n *node) bool { return h.w.net.both(n.place(), h.place) })
 }
 

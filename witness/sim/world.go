@@ -6,11 +6,15 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
-// cluster is one PostgreSQL cluster under Patroni.
-type cluster struct {
+// database is one PostgreSQL cluster under Patroni.
+type database struct {
 	name     string
 	prefix   string
 	fast     string
@@ -77,34 +81,34 @@ func (w *world) declare() witness.Config {
 		clusters = 2
 	}
 	for i := range clusters {
-		c := &cluster{
-			name: fmt.Sprintf("c%d", i+1), fast: pick(w, witness.FastOff, witness.FastObserve, witness.FastOn, witness.FastOn),
-			unproven: pick(w, witness.UnprovenHold, witness.UnprovenHold, witness.UnprovenReleaseAfter), guarded: !w.chance(12),
+		c := &database{
+			name: fmt.Sprintf("c%d", i+1), fast: pick(w, cluster.FastOff, cluster.FastObserve, cluster.FastOn, cluster.FastOn),
+			unproven: pick(w, cluster.UnprovenHold, cluster.UnprovenHold, cluster.UnprovenReleaseAfter), guarded: !w.chance(12),
 		}
-		spec := witness.ClusterSpec{Name: c.name, Kind: witness.KindPatroni, Fast: c.fast, OnUnproven: c.unproven, ReleaseAfter: witness.Duration(releaseAfter), FenceLimit: 1000}
-		spec.Approval = pick(w, "", "", witness.ApprovalOverrides, witness.ApprovalTwoPerson)
-		if c.unproven == witness.UnprovenHold && c.guarded {
-			spec.Unlock = pick(w, nil, nil, []witness.Grade{witness.GradeObserved, witness.GradeFeeds}, []witness.Grade{witness.GradeFeeds, witness.GradeObserved, witness.GradePerson})
+		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, Fast: c.fast, OnUnproven: c.unproven, ReleaseAfter: entry.Duration(releaseAfter), FenceLimit: 1000}
+		spec.Approval = pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
+		if c.unproven == cluster.UnprovenHold && c.guarded {
+			spec.Unlock = pick(w, nil, nil, []host.Grade{host.GradeObserved, host.GradeFeeds}, []host.Grade{host.GradeFeeds, host.GradeObserved, host.GradePerson})
 		}
 		if !c.guarded || w.opt.Break.NoGuard {
 			spec.Unlock = nil
-			c.fast, spec.Fast, spec.Fencing = witness.FastOff, witness.FastOff, witness.FencingNone
+			c.fast, spec.Fast, spec.Fencing = cluster.FastOff, cluster.FastOff, cluster.FencingNone
 		}
 		for j := range 2 + w.rng.IntN(2) {
-			h := &host{w: w, name: fmt.Sprintf("%sh%d", c.name, j+1), place: len(w.nodes) + len(w.hosts), cluster: c, on: true, bmc: bmcWorks}
+			h := &machine{w: w, name: fmt.Sprintf("%sh%d", c.name, j+1), place: len(w.nodes) + len(w.hosts), cluster: c, on: true, bmc: bmcWorks}
 			h.member = newMember(h, fmt.Sprintf("%sm%d", c.name, j+1))
 			c.members = append(c.members, h.member)
 			w.hosts = append(w.hosts, h)
-			spec.Members = append(spec.Members, witness.MemberSpec{Name: h.member.name, Host: h.name})
-			cfg.Devices = append(cfg.Devices, witness.Device{Name: "bmc-" + h.name, Driver: "simulated"})
-			spec := witness.Host{
-				Name: h.name, Addresses: []string{fmt.Sprintf("10.0.%d.%d", i, j+1)}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc-" + h.name}},
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: h.member.name, Host: h.name})
+			cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + h.name, Driver: "simulated"})
+			spec := host.Host{
+				Name: h.name, Addresses: []string{fmt.Sprintf("10.0.%d.%d", i, j+1)}, Fence: []host.FenceStep{{Level: 1, Device: "bmc-" + h.name}},
 			}
 			if w.chance(2) {
 				for f := range 2 {
 					h.feeds = append(h.feeds, &feed{on: true, mode: bmcWorks})
-					cfg.Devices = append(cfg.Devices, witness.Device{Name: pduName(h, f), Driver: "simulated"})
-					spec.Fence = append(spec.Fence, witness.FenceStep{Level: 2, Device: pduName(h, f)})
+					cfg.Devices = append(cfg.Devices, host.Device{Name: pduName(h, f), Driver: "simulated"})
+					spec.Fence = append(spec.Fence, host.FenceStep{Level: 2, Device: pduName(h, f)})
 				}
 			}
 			cfg.Hosts = append(cfg.Hosts, spec)
@@ -121,16 +125,16 @@ func (w *world) declare() witness.Config {
 
 // bootstrap gives every witness the same first entries, as a new installation has.
 func (w *world) bootstrap(cfg witness.Config) {
-	level := witness.Level
+	level := entry.Level
 	if w.opt.Break.NoRoom {
 		level = 1
 	}
-	first := []witness.Command{witness.Bootstrap{ClusterID: 1, Level: level}, witness.Configure{Config: cfg, By: "anna"}}
+	first := []entry.Command{entry.Bootstrap{ClusterID: 1, Level: level}, witness.Configure{Config: cfg, By: "anna"}}
 	for _, c := range w.clusters { // by which the leader knows when a renewal is late
-		first = append(first, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)})})
+		first = append(first, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)})})
 	}
 	for _, cmd := range first {
-		e := &entry{cmd: cmd}
+		e := &logEntry{cmd: cmd}
 		for _, n := range w.nodes {
 			n.log = append(n.log, e)
 		}
@@ -154,9 +158,9 @@ func (t *tool) later() { t.w.after(t.w.between(6*time.Second, 14*time.Second), n
 func (t *tool) act() {
 	if l := t.w.leader(); l != nil {
 		if _, ok := l.st.KV.Lease(toolLease); ok {
-			l.propose(witness.LeaseRevoke{ID: toolLease}, nil)
+			l.propose(cluster.LeaseRevoke{ID: toolLease}, nil)
 		}
-		l.propose(witness.LeaseGrant{ID: toolLease, TTL: 6}, nil)
+		l.propose(cluster.LeaseGrant{ID: toolLease, TTL: 6}, nil)
 	}
 	t.later()
 }

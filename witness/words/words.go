@@ -125,8 +125,8 @@ func GoodName(s string) bool {
 	return true
 }
 
-// Fqdn returns a DNS name as it is compared: in lower case, with a final dot.
-func Fqdn(name string) string {
+// FQDN returns a DNS name as it is compared: in lower case, with a final dot.
+func FQDN(name string) string {
 	name = strings.ToLower(name)
 	if !strings.HasSuffix(name, ".") {
 		name += "."

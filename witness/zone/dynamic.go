@@ -45,7 +45,7 @@ func (w Written) Warning() string {
 
 // WrittenByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
 func (s *Zones) WrittenByKey(zone string) []Written {
-	all, _ := s.written.Get(words.Fqdn(zone))
+	all, _ := s.written.Get(words.FQDN(zone))
 	return all
 }
 

@@ -13,9 +13,9 @@ import (
 	"quorate/witness/words"
 )
 
-// ForeignSpec declares a name in the zone of another name server that follows a cluster or a
+// ExternalSpec declares a name in the zone of another name server that follows a cluster or a
 // pool. The witnesses write it there.
-type ForeignSpec struct {
+type ExternalSpec struct {
 	Name     string `json:"name" yaml:"name"`
 	Zone     string `json:"zone" yaml:"zone"`
 	Record   string `json:"record" yaml:"record"`     // its name in the zone
@@ -25,26 +25,26 @@ type ForeignSpec struct {
 	TTL      uint32 `json:"ttl,omitempty" yaml:"ttl,omitempty"` // seconds; default 30, or the least that the provider takes
 }
 
-// Foreign is what shall stand at an external record, and whether it does.
-type Foreign struct {
-	Name   string       `json:"name"`
-	Spec   *ForeignSpec `json:"-"`
-	Ours   bool         `json:"ours,omitempty"`   // it was planned once, perhaps by witnesses that are lost
-	Index  uint64       `json:"index,omitempty"`  // of the entry that planned it; 0 = it has to be written anew
-	Values []string     `json:"values,omitempty"` // addresses
-	Done   bool         `json:"done,omitempty"`
-	Reason string       `json:"reason,omitempty"` // why not, as last reported
+// ExternalRecord is what shall stand at an external record, and whether it does.
+type ExternalRecord struct {
+	Name   string        `json:"name"`
+	Spec   *ExternalSpec `json:"-"`
+	Ours   bool          `json:"ours,omitempty"`   // it was planned once, perhaps by witnesses that are lost
+	Index  uint64        `json:"index,omitempty"`  // of the entry that planned it; 0 = it has to be written anew
+	Values []string      `json:"values,omitempty"` // addresses
+	Done   bool          `json:"done,omitempty"`
+	Reason string        `json:"reason,omitempty"` // why not, as last reported
 }
 
 type (
-	// ForeignPlan is the intent to write an external record.
-	ForeignPlan struct {
+	// ExternalPlan is the intent to write an external record.
+	ExternalPlan struct {
 		Name   string   `json:"name"`
-		Parent uint64   `json:"parent"` // Foreign.Index that it was made for
+		Parent uint64   `json:"parent"` // ExternalRecord.Index that it was made for
 		Values []string `json:"values,omitempty"`
 	}
-	// ForeignDone says how that went.
-	ForeignDone struct {
+	// ExternalDone says how that went.
+	ExternalDone struct {
 		Name   string `json:"name"`
 		Index  uint64 `json:"index"` // of the plan
 		OK     bool   `json:"ok"`
@@ -53,19 +53,19 @@ type (
 	}
 )
 
-func (ForeignPlan) CommandName() string { return "foreign-plan" }
-func (ForeignDone) CommandName() string { return "foreign-done" }
+func (ExternalPlan) CommandName() string { return "foreign-plan" }
+func (ExternalDone) CommandName() string { return "foreign-done" }
 
-// maxForeign bounds the external records.
-const maxForeign = 1000
+// maxExternal bounds the external records.
+const maxExternal = 1000
 
-// Foreign returns the external records by their declared names.
-func (s *Zones) Foreign() iter.Seq2[string, *Foreign] { return s.external.All() }
+// ExternalRecords returns the external records by their declared names.
+func (s *Zones) ExternalRecords() iter.Seq2[string, *ExternalRecord] { return s.external.All() }
 
 // ValidateExternal checks the external records. Providers, clusters and pools come before.
-func ValidateExternal(v *host.Validator, list []ForeignSpec) {
-	if len(list) > maxForeign {
-		v.Add("external_records", "%d external records are more than the limit of %d", len(list), maxForeign)
+func ValidateExternal(v *host.Validator, list []ExternalSpec) {
+	if len(list) > maxExternal {
+		v.Add("external_records", "%d external records are more than the limit of %d", len(list), maxExternal)
 	}
 	seen, written := map[string]bool{}, map[string]string{}
 	for i, f := range list {
@@ -74,13 +74,13 @@ func ValidateExternal(v *host.Validator, list []ForeignSpec) {
 		if !dnsName(f.Zone) || f.Record != "@" && !dnsName(f.Record) {
 			v.Add(p, "external record %q needs a zone, and a record in it: a name relative to the zone, or @", f.Name)
 		}
-		whole := words.Fqdn(f.Record) + words.Fqdn(f.Zone)
+		whole := words.FQDN(f.Record) + words.FQDN(f.Zone)
 		if other := written[whole]; other != "" {
 			v.Add(p+".record", "external record %q is the same record as %q: they would overwrite each other", f.Name, other)
 		}
 		written[whole] = f.Name
-		if v.Declared("zone")[words.Fqdn(f.Zone)] {
-			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", words.Fqdn(f.Zone))
+		if v.Declared("zone")[words.FQDN(f.Zone)] {
+			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", words.FQDN(f.Zone))
 		}
 		if !v.Declared("provider")[f.Provider] {
 			v.Missing("provider", f.Provider, p+".provider", "external record %q is written by provider %q, which is not declared", f.Name, f.Provider)
@@ -108,14 +108,14 @@ func dnsName(s string) bool {
 
 // rebindExternal gives every external record its new spec. One that is declared in another way, or
 // whose provider is elsewhere now, is written anew.
-func (tx Tx) rebindExternal(before Config, specs []ForeignSpec) {
+func (tx Tx) rebindExternal(before Config, specs []ExternalSpec) {
 	old := tx.State.external
 	for name := range old.All() {
 		tx.State.external = tx.State.external.Delete(name)
 	}
 	for i := range specs {
 		spec := &specs[i]
-		f := Foreign{Name: spec.Name}
+		f := ExternalRecord{Name: spec.Name}
 		if known, ok := old.Get(spec.Name); ok {
 			f = *known
 			same := sameServer(before.Provider(spec.Provider), tx.State.Config.Provider(spec.Provider))
@@ -129,24 +129,24 @@ func (tx Tx) rebindExternal(before Config, specs []ForeignSpec) {
 	}
 }
 
-// DueForeign returns what has to be written because the state has moved on. A name that was never
+// DueExternal returns what has to be written because the state has moved on. A name that was never
 // written stays as it is until there is an address for it.
-func (s *Zones) DueForeign() []ForeignPlan {
+func (s *Zones) DueExternal() []ExternalPlan {
 	if s.external.Len() == 0 {
 		return nil
 	}
-	var out []ForeignPlan
+	var out []ExternalPlan
 	off := s.OffAddresses()
-	for _, f := range s.Foreign() {
+	for _, f := range s.ExternalRecords() {
 		want := s.addressesFor(f.Spec, off)
 		if f.Index == 0 && (f.Ours || len(want) > 0) || f.Index != 0 && !slices.Equal(want, f.Values) {
-			out = append(out, ForeignPlan{Name: f.Name, Parent: f.Index, Values: want})
+			out = append(out, ExternalPlan{Name: f.Name, Parent: f.Index, Values: want})
 		}
 	}
 	return out
 }
 
-func (tx Tx) planExternal(c ForeignPlan) {
+func (tx Tx) planExternal(c ExternalPlan) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Parent {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the plan for external record %s was made for another state", c.Name)
@@ -170,7 +170,7 @@ func orNobody(values []string) string {
 	return strings.Join(values, ", ")
 }
 
-func (tx Tx) externalDone(c ForeignDone) {
+func (tx Tx) externalDone(c ExternalDone) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Index || old.Done {
 		tx.Err = entry.Errorf(entry.CodeConflict, "external record %s has another plan by now", c.Name)
@@ -201,7 +201,7 @@ func named(texts []string, off []netip.Addr) []string {
 
 // addressesFor returns the addresses that the witnesses' own DNS gives for what an external record
 // follows, and those of its policy when there are none.
-func (s *Zones) addressesFor(spec *ForeignSpec, off []netip.Addr) []string {
+func (s *Zones) addressesFor(spec *ExternalSpec, off []netip.Addr) []string {
 	now, otherwise := s.Sources.PoolAddresses(spec.Pool)
 	if spec.Cluster != "" {
 		now, otherwise = s.Sources.HolderAddresses(spec.Cluster)

@@ -19,7 +19,7 @@ import (
 func external(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.Config) {
 	p, cfg := scenario.NewPool(t, edit), scenario.PoolConfig(edit)
 	cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: map[string]string{"url": "a", "token": "1"}}}
-	cfg.Foreign = []zone.ForeignSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}}
+	cfg.External = []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}}
 	p.Must(witness.Configure{Config: cfg})
 	return p, cfg
 }
@@ -27,7 +27,7 @@ func external(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.
 // planned applies the plan for that name that is due, and returns its addresses; nil = none is due.
 func planned(p *scenario.Pool) []string {
 	p.T.Helper()
-	plans := p.State().DueForeign()
+	plans := p.State().DueExternal()
 	if len(plans) == 0 {
 		return nil
 	}
@@ -37,14 +37,14 @@ func planned(p *scenario.Pool) []string {
 
 // An external record follows a pool: the intent is written down before, the outcome after, and a host
 // that is off is never named.
-func TestForeignNameFollows(t *testing.T) {
+func TestExternalRecordFollows(t *testing.T) {
 	p, cfg := external(t, nil)
 	p.Settle()
-	plan := func(want string) zone.ForeignPlan {
+	plan := func(want string) zone.ExternalPlan {
 		t.Helper()
-		due := p.State().DueForeign()
+		due := p.State().DueExternal()
 		if want == "" && len(due) == 0 {
-			return zone.ForeignPlan{}
+			return zone.ExternalPlan{}
 		}
 		if len(due) != 1 || strings.Join(due[0].Values, " ") != want {
 			t.Fatalf("due: %+v, want %q", due, want)
@@ -55,15 +55,15 @@ func TestForeignNameFollows(t *testing.T) {
 	p.Must(first)
 	index := p.State().Index
 	p.RefusedAs(entry.CodeConflict, "", first)
-	p.Must(zone.ForeignDone{Name: "corp", Index: index, Reason: "refused", By: "w1"})
-	done := zone.ForeignDone{Name: "corp", Index: index, OK: true, By: "w1"}
+	p.Must(zone.ExternalDone{Name: "corp", Index: index, Reason: "refused", By: "w1"})
+	done := zone.ExternalDone{Name: "corp", Index: index, OK: true, By: "w1"}
 	p.Must(done)
 	p.RefusedAs(entry.CodeConflict, "", done)
 	plan("")
 	p.Step("h1 off")
-	p.RefusedAs(entry.CodeRefused, "plan.unsafe", zone.ForeignPlan{Name: "corp", Parent: index, Values: []string{"192.0.2.1"}})
+	p.RefusedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalPlan{Name: "corp", Parent: index, Values: []string{"192.0.2.1"}})
 	p.Must(plan("192.0.2.2"))
-	p.Must(zone.ForeignDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	p.Must(zone.ExternalDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
 	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} { // another secret, another server
 		cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: maps.Clone(cfg.Providers[0].Settings)}}
 		cfg.Providers[0].Settings[c.key] = c.value
@@ -71,41 +71,41 @@ func TestForeignNameFollows(t *testing.T) {
 		plan(c.due)
 	}
 	p.Restart()
-	cfg.Foreign = []zone.ForeignSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
+	cfg.External = []zone.ExternalSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
 	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
 	memlog.Faults(t, cfg, "needs a zone, and a record", "witnesses' own", `provider "none", which is not declared`, `"other" is declared twice`, "has no driver", "either a cluster or a pool", `cluster "none" is not declared`)
 }
 
 // After a restore every external record is written anew: the lost witnesses may have changed it since
 // the backup, to something that the state does not know.
-func TestForeignNameAfterRestore(t *testing.T) {
+func TestExternalRecordAfterRestore(t *testing.T) {
 	p, cfg := external(t, nil)
 	p.Settle()
-	p.Must(p.State().DueForeign()[0])
-	p.Must(zone.ForeignDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
-	if due := p.State().DueForeign(); len(due) != 0 {
+	p.Must(p.State().DueExternal()[0])
+	p.Must(zone.ExternalDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	if due := p.State().DueExternal(); len(due) != 0 {
 		t.Fatalf("due: %+v", due)
 	}
 	p.Must(p.Restore("w9"))
-	if due := p.State().DueForeign(); len(due) != 1 {
+	if due := p.State().DueExternal(); len(due) != 1 {
 		t.Errorf("after the restore nothing is due: %+v", due)
 	}
-	p.Must(p.State().DueForeign()[0])
+	p.Must(p.State().DueExternal()[0])
 	p.Step("force a down")
 	p.Step("force b down")
 	p.Step("force c down")
-	p.Must(p.State().DueForeign()[0]) // without an address
+	p.Must(p.State().DueExternal()[0]) // without an address
 	p.Must(p.Restore("w8"))
-	if due := p.State().DueForeign(); len(due) != 1 || len(due[0].Values) != 0 {
+	if due := p.State().DueExternal(); len(due) != 1 || len(due[0].Values) != 0 {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}
-	cfg.Foreign = append(cfg.Foreign, zone.ForeignSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
+	cfg.External = append(cfg.External, zone.ExternalSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
 	memlog.OneFault(t, cfg, `the same record as "corp"`)
 }
 
 // A target may be declared by the address of a host, however that is written. When the host is off the plan
 // leaves it out: one that is refused would be made again and again.
-func TestForeignNameOfAnAddressThatIsOff(t *testing.T) {
+func TestExternalRecordOfAnAddressThatIsOff(t *testing.T) {
 	p, _ := external(t, func(s *pool.PoolSpec) {
 		s.Targets = []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1", "::ffff:192.0.2.1", "2001:DB8::1", "2001:db8::1"}}, {Name: "b", Addresses: []string{"192.0.2.2"}}}
 	})
@@ -119,7 +119,7 @@ func TestForeignNameOfAnAddressThatIsOff(t *testing.T) {
 }
 
 // An external record follows the policy of its pool as well, and is taken over with the first address.
-func TestForeignNameOnBadDays(t *testing.T) {
+func TestExternalRecordOnBadDays(t *testing.T) {
 	for policy, want := range map[string][]string{
 		"": {}, "nodata": {}, "servfail": {}, "last-good": {"192.0.2.3"}, "all": {"192.0.2.1", "192.0.2.2", "192.0.2.3"}, "fixed": {"203.0.113.9"},
 	} {

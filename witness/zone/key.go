@@ -90,7 +90,7 @@ var (
 )
 
 // ZoneName returns the name of a zone as keys have it.
-func ZoneName(zone string) string { return words.Fqdn(zone) }
+func ZoneName(zone string) string { return words.FQDN(zone) }
 
 // ZoneKeys returns the keys of all zones, in the order in which they came. The slice must not
 // be changed.

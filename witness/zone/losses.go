@@ -12,20 +12,20 @@ import (
 func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
 	for i := range now {
 		z := &now[i]
-		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return words.Fqdn(n.Name) == words.Fqdn(z.Name) })
+		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return words.FQDN(n.Name) == words.FQDN(z.Name) })
 		n := recordLines(z.Records)
 		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "it has "+words.Count(n, "line")+" of static records"
 		written := s.Written(z.Name) != ""
 		if written {
 			l.Now += ", and records that programs wrote"
 		}
-		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == words.Fqdn(z.Name) })
+		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == words.FQDN(z.Name) })
 		if signed {
 			l.Now += ", and is signed"
 		}
 		switch {
 		case at < 0 && (n > 0 || written || signed):
-			l.Add(host.LossNames, "the witnesses answer for %s no more", words.Fqdn(z.Name))
+			l.Add(host.LossNames, "the witnesses answer for %s no more", words.FQDN(z.Name))
 		case at >= 0 && n > 0 && recordLines(next[at].Records) == 0:
 			l.Add(host.LossNames, "all of its static records end: `witnessctl dns export %s` prints them", z.Name)
 		case at >= 0 && z.Records != next[at].Records:
@@ -42,7 +42,7 @@ func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
 // the order of the text. It need not understand them: the DNS server has checked each.
 func recordSets(zone, records string) (known map[string]bool, sets []string) {
 	known = map[string]bool{}
-	owner, depth, zone := "", 0, "."+strings.ToLower(words.Fqdn(zone))
+	owner, depth, zone := "", 0, "."+strings.ToLower(words.FQDN(zone))
 	for line := range strings.Lines(records) {
 		var text string
 		for i, part := range strings.Split(line, `"`) {
@@ -85,9 +85,9 @@ func recordLines(records string) int {
 }
 
 // ExternalLosses adds the external records that nobody would look after any more.
-func (s *Zones) ExternalLosses(l *host.Losses, next []ForeignSpec) {
+func (s *Zones) ExternalLosses(l *host.Losses, next []ExternalSpec) {
 	for name, f := range s.external.All() {
-		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ForeignSpec) bool { return n.Name == name }) {
+		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ExternalSpec) bool { return n.Name == name }) {
 			continue
 		}
 		l.Kind, l.Name, l.Now = "external_record", name, "it is "+strings.Join(f.Values, ", ")

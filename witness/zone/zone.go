@@ -44,7 +44,7 @@ type Zones struct {
 
 	zoneKeys []ZoneKey                 // in the order in which they came; replaced, never changed
 	written  kv.Map[string, []Written] // by zone
-	external kv.Map[string, *Foreign]
+	external kv.Map[string, *ExternalRecord]
 }
 
 // Config is what zones have to know of the configuration.
@@ -76,7 +76,7 @@ var Commands = []entry.Row[Tx]{
 }
 
 // Configure follows a new configuration, which has these external records.
-func (tx Tx) Configure(before Config, specs []ForeignSpec) {
+func (tx Tx) Configure(before Config, specs []ExternalSpec) {
 	tx.rebindExternal(before, specs)
 	tx.restZoneKeys()
 	tx.dropWritten()
@@ -95,18 +95,18 @@ func (tx Tx) Restore() {
 }
 
 // Save returns what a snapshot keeps beside the serials.
-func (s *Zones) Save() ([]ZoneKey, []Written, []*Foreign) {
+func (s *Zones) Save() ([]ZoneKey, []Written, []*ExternalRecord) {
 	return s.zoneKeys, slices.Concat(words.Values(s.written.All())...), words.Values(s.external.All())
 }
 
 // Load takes back what Save returned, for the external records that are declared.
-func (s *Zones) Load(keys []ZoneKey, written []Written, external []*Foreign, specs []ForeignSpec) error {
+func (s *Zones) Load(keys []ZoneKey, written []Written, external []*ExternalRecord, specs []ExternalSpec) error {
 	s.zoneKeys = keys
 	for _, w := range written {
 		s.setWritten(w)
 	}
 	for _, f := range external {
-		at := slices.IndexFunc(specs, func(spec ForeignSpec) bool { return f != nil && spec.Name == f.Name })
+		at := slices.IndexFunc(specs, func(spec ExternalSpec) bool { return f != nil && spec.Name == f.Name })
 		if at < 0 {
 			return fmt.Errorf("an external record that is not declared")
 		}
@@ -126,7 +126,7 @@ func (RefreshDNS) CommandName() string { return "refresh-dns" }
 func Validate(v *host.Validator, list []ZoneSpec) {
 	for i, z := range list {
 		p := fmt.Sprintf("zones[%d]", i)
-		name := words.Fqdn(z.Name)
+		name := words.FQDN(z.Name)
 		if z.Name == "" || name == "." {
 			v.Add(p+".name", "zone has no name")
 			continue

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/httpapi"
 )
 
@@ -105,8 +105,8 @@ func kindOf(p *httpapi.PrincipalView) string {
 	return out
 }
 
-func grants(list []witness.Grant) string {
-	return dash(strings.Join(each(list, witness.Grant.String), "; "))
+func grants(list []access.Grant) string {
+	return dash(strings.Join(each(list, access.Grant.String), "; "))
 }
 
 func usedAt(ms int64) string {
@@ -135,7 +135,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*h
 		return err
 	}
 	i := slices.IndexFunc(body.Principals, func(p httpapi.PrincipalView) bool { return p.Name == name })
-	order := httpapi.PrincipalOrder{Roles: []witness.Grant{}, By: a.by, Reason: a.reason}
+	order := httpapi.PrincipalOrder{Roles: []access.Grant{}, By: a.by, Reason: a.reason}
 	if i >= 0 {
 		p := &body.Principals[i]
 		order.Kind, order.Owner, order.Roles, order.Disabled, order.Base = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
@@ -155,7 +155,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*h
 }
 
 func (a *app) grant(c *cobra.Command) action {
-	var g witness.Grant
+	var g access.Grant
 	var kind, owner string
 	var certificates, logins []string
 	scopeFlags(c, &g)
@@ -171,9 +171,9 @@ func (a *app) grant(c *cobra.Command) action {
 			case kind != "":
 				o.Kind = kind
 			case o.Kind == "" && (ofCluster || g.As != "" || owner != ""):
-				o.Kind = witness.Program
+				o.Kind = access.Program
 			case o.Kind == "":
-				o.Kind = witness.Person
+				o.Kind = access.Person
 			}
 			if owner != "" {
 				o.Owner = owner
@@ -196,7 +196,7 @@ func join(have, more []string) []string {
 	return have
 }
 
-func scopeFlags(c *cobra.Command, g *witness.Grant) {
+func scopeFlags(c *cobra.Command, g *access.Grant) {
 	c.Flags().StringVar(&g.Cluster, "cluster", "", "only for this cluster and its hosts")
 	c.Flags().StringVar(&g.Site, "site", "", "only at this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "only for clusters of this tier")
@@ -204,7 +204,7 @@ func scopeFlags(c *cobra.Command, g *witness.Grant) {
 }
 
 func (a *app) revoke(c *cobra.Command) action {
-	var g witness.Grant
+	var g access.Grant
 	scopeFlags(c, &g)
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]

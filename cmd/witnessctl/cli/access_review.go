@@ -13,9 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/drift"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
 )
 
@@ -77,7 +80,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
 		return nil, nil, err
 	}
-	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *witness.Certificate) bool { return c.Until*1000 <= body.Now })
+	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *member.Certificate) bool { return c.Until*1000 <= body.Now })
 	for _, p := range body.Principals {
 		if len(only) > 0 && !slices.Contains(only, p.Name) {
 			continue
@@ -115,7 +118,7 @@ func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration
 			r.Notes = append(r.Notes, "may do everything")
 		}
 	}
-	if p.Kind == witness.Program && p.Owner == "" {
+	if p.Kind == access.Program && p.Owner == "" {
 		r.Notes = append(r.Notes, "nobody answers for it (--owner)")
 	}
 	if others := slices.Concat(p.Certificates, p.Logins); len(others) > 0 {
@@ -157,7 +160,7 @@ func right(name, kind, opens, used string, notes ...string) review {
 }
 
 // certificateNote words a certificate for a review.
-func certificateNote(c *witness.Certificate, standing string) string {
+func certificateNote(c *member.Certificate, standing string) string {
 	note := fmt.Sprintf("certificate %.8s until %s", c.Serial, when(c.Until * 1000)[:10])
 	if standing != witness.StandingCame && standing != "" {
 		note += ": " + standing
@@ -166,7 +169,7 @@ func certificateNote(c *witness.Certificate, standing string) string {
 }
 
 // otherRights returns all ways in beside the principals.
-func (a *app) otherRights(ctx context.Context, access *httpapi.AccessBody, certs *httpapi.CertsBody) ([]review, error) {
+func (a *app) otherRights(ctx context.Context, ac *httpapi.AccessBody, certs *httpapi.CertsBody) ([]review, error) {
 	var out []review
 	for _, e := range certs.Entrants {
 		out = append(out, right(cmp.Or(e.Name, "(anybody)"), e.Has, "witness", "never", fmt.Sprintf("could come in until %s, by %s", when(e.Until), dash(e.By))))
@@ -176,18 +179,18 @@ func (a *app) otherRights(ctx context.Context, access *httpapi.AccessBody, certs
 		switch {
 		case c.Kind == pki.KindQdevice:
 			out = append(out, right(c.Name, "certificate", "quorum device", "-", note))
-		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(access.Principals, func(p httpapi.PrincipalView) bool { return p.Name == c.Name }):
+		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(ac.Principals, func(p httpapi.PrincipalView) bool { return p.Name == c.Name }):
 			out = append(out, right(c.Name, "certificate", "-", "-", note, "gets whatever this name is granted"))
 		}
 	}
-	if access.Open {
-		out = append(out, right(witness.AnonymousName, "anybody", witness.RoleAdmin, "-", "on ports in clear, until somebody is declared"))
+	if ac.Open {
+		out = append(out, right(access.AnonymousName, "anybody", access.RoleAdmin, "-", "on ports in clear, until somebody is declared"))
 	}
-	for _, name := range access.OpenFor {
-		out = append(out, right(witness.AnonymousName, "anybody", "cluster:"+name, "-", "on ports in clear, until it is closed"))
+	for _, name := range ac.OpenFor {
+		out = append(out, right(access.AnonymousName, "anybody", "cluster:"+name, "-", "on ports in clear, until it is closed"))
 	}
-	if access.Glass > 0 {
-		out = append(out, right(witness.BreakGlassName, count(access.Glass, "code"), witness.RoleAdmin, "never"))
+	if ac.Glass > 0 {
+		out = append(out, right(access.BreakGlassName, count(ac.Glass, "code"), access.RoleAdmin, "never"))
 	}
 	declared, err := a.config(ctx)
 	if err != nil {
@@ -204,7 +207,7 @@ func (a *app) otherRights(ctx context.Context, access *httpapi.AccessBody, certs
 func (a *app) localRights(ctx context.Context) ([]review, error) {
 	var body httpapi.DriftBody
 	err := a.get(ctx, "/v1/drift", nil, &body)
-	if codeOf(err) == witness.CodeNotFound {
+	if codeOf(err) == entry.CodeNotFound {
 		return nil, nil // an API without a witness around it has no files
 	}
 	var all []drift.Right

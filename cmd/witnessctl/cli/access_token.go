@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/httpapi"
 )
 
@@ -52,7 +52,7 @@ func (a *app) newToken(c *cobra.Command) action {
 			order.TTL = ttl.String()
 		}
 		for _, r := range roles {
-			g, err := witness.ParseGrant(r)
+			g, err := access.ParseGrant(r)
 			if err != nil {
 				return fmt.Errorf("--role: %w", err)
 			}

@@ -17,8 +17,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/adopt"
 	"quorate/witness/escape"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -101,7 +103,7 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 	fresh := witness.Config{Devices: found.Config.Devices}
 	var faults []error
 	for _, h := range found.Config.Hosts {
-		i := slices.IndexFunc(now.Config.Hosts, func(x witness.Host) bool { return x.Name == h.Name })
+		i := slices.IndexFunc(now.Config.Hosts, func(x host.Host) bool { return x.Name == h.Name })
 		switch {
 		case i < 0:
 			fresh.Hosts = append(fresh.Hosts, h)
@@ -113,7 +115,7 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 		}
 	}
 	for _, c := range found.Config.Clusters {
-		i := slices.IndexFunc(now.Config.Clusters, func(x witness.ClusterSpec) bool { return x.Name == c.Name })
+		i := slices.IndexFunc(now.Config.Clusters, func(x cluster.ClusterSpec) bool { return x.Name == c.Name })
 		switch {
 		case i < 0:
 			fresh.Clusters = append(fresh.Clusters, c)
@@ -128,8 +130,8 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 	return err
 }
 
-func sameHosts(a, b *witness.ClusterSpec) bool {
-	return slices.EqualFunc(a.Members, b.Members, func(x, y witness.MemberSpec) bool { return x.Host == y.Host && x.Node == y.Node })
+func sameHosts(a, b *cluster.ClusterSpec) bool {
+	return slices.EqualFunc(a.Members, b.Members, func(x, y cluster.MemberSpec) bool { return x.Host == y.Host && x.Node == y.Node })
 }
 
 func writeAdopted(w io.Writer, found *adopt.Cluster) {
@@ -145,7 +147,7 @@ func writeAdopted(w io.Writer, found *adopt.Cluster) {
 // has fence agents of its own may be left without one.
 func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[string]string, optional bool) error {
 	for name := range given {
-		if !slices.ContainsFunc(found.Config.Hosts, func(h witness.Host) bool { return h.Name == name }) {
+		if !slices.ContainsFunc(found.Config.Hosts, func(h host.Host) bool { return h.Name == name }) {
 			return fmt.Errorf("--bmc %s: the cluster has no such host; `--dry-run` shows them", name)
 		}
 	}
@@ -171,7 +173,7 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 		if err != nil {
 			return err
 		}
-		d := witness.Device{Name: "bmc-" + h.Name, Driver: "ipmi", Settings: map[string]string{"address": u.Host, "username": u.User.Username(), "password": password}}
+		d := host.Device{Name: "bmc-" + h.Name, Driver: "ipmi", Settings: map[string]string{"address": u.Host, "username": u.User.Username(), "password": password}}
 		if u.Scheme == "https" {
 			pin, err := fingerprint(ctx, u)
 			if err != nil {
@@ -181,7 +183,7 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 			d.Driver, d.Settings = "redfish", map[string]string{"url": "https://" + u.Host, "username": u.User.Username(), "password": password, "cert_sha256": pin}
 		}
 		found.Config.Devices = append(found.Config.Devices, d)
-		h.Fence = []witness.FenceStep{{Level: 1, Device: d.Name}}
+		h.Fence = []host.FenceStep{{Level: 1, Device: d.Name}}
 	}
 	return nil
 }

@@ -11,7 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/adopt"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
@@ -63,7 +64,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 		return err
 	}
 	out := adoptedPatroni{Cluster: name, Script: name + ".py", Notes: found.Notes}
-	out.Members = each(found.Config.Clusters[0].Members, func(m witness.MemberSpec) string { return m.Name })
+	out.Members = each(found.Config.Clusters[0].Members, func(m cluster.MemberSpec) string { return m.Name })
 	if err := pki.Replace(out.Script, script, 0o600); err != nil {
 		return err
 	}
@@ -129,8 +130,8 @@ func (a *app) openKeys(ctx context.Context, principal, cluster string) error {
 	if err != nil || body.Open {
 		return err
 	}
-	role := witness.Grant{Role: "cluster:" + cluster}
-	order := httpapi.PrincipalOrder{Kind: witness.Program, Roles: []witness.Grant{role}, By: a.by, Reason: "Patroni of " + cluster}
+	role := access.Grant{Role: "cluster:" + cluster}
+	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []access.Grant{role}, By: a.by, Reason: "Patroni of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {

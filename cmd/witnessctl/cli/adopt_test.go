@@ -10,6 +10,7 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster/adopt"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -25,7 +26,7 @@ func TestAskBMCs(t *testing.T) {
 		{"ipmi://fence:secret@10.0.1.121", "", "leave the password out"},
 	} {
 		a := &app{stdin: strings.NewReader(c.typed), err: io.Discard}
-		found := &adopt.Cluster{Config: witness.Config{Hosts: []witness.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}}}
+		found := &adopt.Cluster{Config: witness.Config{Hosts: []host.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}}}
 		given := map[string]string{}
 		if c.bmc != "" {
 			given["pg1"] = c.bmc

@@ -15,7 +15,7 @@ import (
 
 	"quorate/hw"
 	"quorate/image/appliance"
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -167,7 +167,7 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (httpap
 		var api *httpapi.Error
 		why := "it does not answer"
 		switch err := a.send(ctx, post("/v1/appliance/confirm", httpapi.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
-		case errors.As(err, &api) && api.Code == witness.CodeRefused:
+		case errors.As(err, &api) && api.Code == entry.CodeRefused:
 			return body, err
 		case api != nil:
 			why = api.Error()

@@ -18,6 +18,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -62,7 +64,7 @@ func (ch *change) carriedOut(plan *httpapi.Applied) string {
 			}
 		}
 	})
-	for _, name := range witness.Unconfirmed(plan.Losses, nil) {
+	for _, name := range host.Unconfirmed(plan.Losses, nil) {
 		words = append(words, "--yes", name)
 	}
 	words = append(words, "--base", strconv.FormatUint(plan.Version, 10))
@@ -143,7 +145,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		var done httpapi.Applied
 		err := a.send(ctx, c, &done)
 
-		if c.method == http.MethodPatch && d != nil && codeOf(err) == witness.CodeNotFound {
+		if c.method == http.MethodPatch && d != nil && codeOf(err) == entry.CodeNotFound {
 			if c.body, ch.base, err = a.whole(ctx, d, ch.base); err != nil {
 				return nil, err
 			}
@@ -162,7 +164,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		}
 		writePlan(shown(a.out), plan)
 		told = true
-		for _, name := range witness.Unconfirmed(plan.Losses, ch.yes) {
+		for _, name := range host.Unconfirmed(plan.Losses, ch.yes) {
 			if !a.askFor(name) {
 				return fmt.Errorf("nothing is applied: say --yes %s where nobody can be asked", name)
 			}
@@ -258,7 +260,7 @@ func rendered(d *manifest.Declared) ([]byte, error) {
 }
 
 func invalid(faults manifest.Faults) *httpapi.Error {
-	return &httpapi.Error{Code: witness.CodeInvalid, Message: faults.Error(), Faults: faults}
+	return &httpapi.Error{Code: entry.CodeInvalid, Message: faults.Error(), Faults: faults}
 }
 
 func (a *app) configCommand() command {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/audit"
 	"quorate/witness/audit/archive"
 	"quorate/witness/httpapi"
 )
@@ -163,7 +163,7 @@ func readKeys(path string) ([]archive.Key, error) {
 		return nil, fmt.Errorf("%s has no keys: make it with `witnessctl audit keys -o json`", path)
 	}
 	for _, k := range body.Keys {
-		if _, err := witness.ParsePublic(k.Public); err != nil {
+		if _, err := audit.ParsePublic(k.Public); err != nil {
 			return nil, fmt.Errorf("%s: key %s of %s: %w", path, k.ID, k.Witness, err)
 		}
 	}

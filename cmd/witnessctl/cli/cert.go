@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
 )
 
@@ -115,7 +115,7 @@ func (a *app) listCerts(ctx context.Context, _ []string) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil {
 		return err
 	}
-	slices.SortStableFunc(body.Certificates, func(x, y *witness.Certificate) int { return cmp.Compare(x.Until, y.Until) })
+	slices.SortStableFunc(body.Certificates, func(x, y *member.Certificate) int { return cmp.Compare(x.Until, y.Until) })
 	return a.print(body, func(w io.Writer) {
 		readOnlyNote(w, &body.Meta)
 		t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -106,11 +106,11 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 				continue
 			}
 			return a.decode(raw, out)
-		case errors.As(err, &api) && api.Code == witness.CodeNoQuorum:
+		case errors.As(err, &api) && api.Code == entry.CodeNoQuorum:
 			noQuorum = api
 			continue
 		case errors.As(err, &api):
-			if api.ReadOnly && (c.method == http.MethodGet || api.Code == witness.CodeForbidden) { // what it does not know, others may
+			if api.ReadOnly && (c.method == http.MethodGet || api.Code == entry.CodeForbidden) { // what it does not know, others may
 				old = api
 				continue
 			}

@@ -11,7 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
+	"quorate/witness/pool"
 )
 
 func (a *app) clusterCommand() command {
@@ -142,7 +146,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
 	fmt.Fprintf(w, "holder      %s, epoch %d\n", holder, c.Epoch)
 	fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "off"), cmp.Or(p.OnUnproven, "hold"))
 	if witness.AllKinds.Of(&p).Guarded(&p) {
-		grades := each(p.Unlocking(), func(g witness.Grade) string { return string(g) })
+		grades := each(p.Unlocking(), func(g host.Grade) string { return string(g) })
 		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
 	if c.Zone != "" {
@@ -191,12 +195,12 @@ func (a *app) removeCluster(c *cobra.Command) action {
 }
 
 // onlyOf returns a cluster with the hosts and devices that nothing else has, as KIND/NAME.
-func onlyOf(cfg *witness.Config, spec *witness.ClusterSpec) []string {
+func onlyOf(cfg *witness.Config, spec *cluster.ClusterSpec) []string {
 	out := []string{"cluster/" + spec.Name}
 	gone := map[string]bool{}
 	for _, m := range spec.Members {
-		answered := slices.ContainsFunc(cfg.Pools, func(p witness.PoolSpec) bool {
-			return slices.ContainsFunc(p.Targets, func(t witness.TargetSpec) bool { return t.Host == m.Host })
+		answered := slices.ContainsFunc(cfg.Pools, func(p pool.PoolSpec) bool {
+			return slices.ContainsFunc(p.Targets, func(t pool.TargetSpec) bool { return t.Host == m.Host })
 		})
 		if !answered {
 			gone[m.Host] = true
@@ -227,10 +231,10 @@ func (a *app) prepare(c *cobra.Command) action {
 	var undo bool
 	c.Flags().BoolVar(&undo, "clear", false, "take it back")
 	return func(ctx context.Context, args []string) error {
-		order := httpapi.PrepareBody{State: witness.ForcePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
+		order := httpapi.PrepareBody{State: entry.OverridePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
 		text := "a change of %s is prepared"
 		if undo {
-			order.State, text = witness.ForceClear, "no change of %s is prepared any more"
+			order.State, text = entry.OverrideClear, "no change of %s is prepared any more"
 		}
 		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *httpapi.PoolOrdered) {
 			fmt.Fprintf(w, "entry %d: "+text+"\n", done.ID, args[0])

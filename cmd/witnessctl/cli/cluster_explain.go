@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/report"
 	"quorate/witness/doctor"
 	"quorate/witness/httpapi"
@@ -97,7 +97,7 @@ func writeHistory(w io.Writer, h *httpapi.History) {
 		if len(r.Phases) > 0 {
 			began = when(r.Phases[0].Wall)
 		}
-		unseen = unseen || r.State == witness.RunCompleted && r.Short() == "-"
+		unseen = unseen || r.State == cluster.RunCompleted && r.Short() == "-"
 		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, r.Short(), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
 	}
 	t.write(w)

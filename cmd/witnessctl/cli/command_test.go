@@ -12,7 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // looking are the commands that change nothing that the witnesses agree on.
@@ -49,7 +50,7 @@ func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
 
 func TestARequestSaysWhoAsks(t *testing.T) {
 	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate", http.NoBody))(t)
-	(&app{who: &witness.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req)
+	(&app{who: &entry.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req)
 	if req.Header.Get("Quorate-Ticket") != "CHG-7" {
 		t.Error(req.Header)
 	}
@@ -57,8 +58,8 @@ func TestARequestSaysWhoAsks(t *testing.T) {
 
 // Each word has an exit code of its own, beyond those of errors, or is as declared.
 func TestExitCodeOfEveryWord(t *testing.T) {
-	seen := map[int]witness.Word{}
-	for _, c := range witness.HealthCauses {
+	seen := map[int]health.Word{}
+	for _, c := range health.HealthCauses {
 		code, known := wordCodes[c.Word]
 		if other := seen[code]; !known || (code == ExitOK) != c.Word.OK() || code != ExitOK && (code < 10 || other != "" && other != c.Word) {
 			t.Errorf("%s ends with %d, as %q", c.Word, code, other)
@@ -73,10 +74,10 @@ func TestExitCodeOfEveryWord(t *testing.T) {
 		out := tr.command("status --exit-code --server $UP")
 		word, _, _ := strings.Cut(out, ":")
 		want := ""
-		if code := wordCodes[witness.Word(word)]; code != ExitOK {
+		if code := wordCodes[health.Word(word)]; code != ExitOK {
 			want = fmt.Sprintf("[exit %d]\n", code)
 		}
-		if _, known := wordCodes[witness.Word(word)]; !known || !strings.HasSuffix(out, want) || want == "" && strings.Contains(out, "[exit") {
+		if _, known := wordCodes[health.Word(word)]; !known || !strings.HasSuffix(out, want) || want == "" && strings.Contains(out, "[exit") {
 			t.Errorf("want %q at the end of\n%s", want, out)
 		}
 		t.Log(word, want)
@@ -108,8 +109,8 @@ func TestCommandsOfAnAppliance(t *testing.T) {
 func TestFormerNames(t *testing.T) {
 	newTrio(t).event("level 2")
 	for former, now := range map[string]string{"dns foreign": "dns external", "dns force web clear --reason r": "dns override web clear --reason r"} {
-		_, out, errs := run(t, words(former)...)
-		if _, out2, errs2 := run(t, words(now)...); out != out2 || errs != errs2 || strings.Contains(errs, "verb") {
+		_, out, errs := run(t, splitWords(former)...)
+		if _, out2, errs2 := run(t, splitWords(now)...); out != out2 || errs != errs2 || strings.Contains(errs, "verb") {
 			t.Errorf("%s: %s%s\n%s: %s%s", former, out, errs, now, out2, errs2)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
 	"quorate/witness/httpapi"
+	"quorate/witness/zone"
 )
 
 func (a *app) dnsCommand() command {
@@ -102,7 +102,7 @@ func writeZones(w io.Writer, body *httpapi.ZonesBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Zone", "TTL", "Name servers"}}
 	for _, z := range body.Zones {
-		servers := each(z.NS, func(ns witness.NameServer) string { return ns.Name + " " + ns.Address })
+		servers := each(z.NS, func(ns zone.NameServer) string { return ns.Name + " " + ns.Address })
 		t.add(z.Name, fmt.Sprintf("%d s", cmp.Or(z.TTL, 5)), strings.Join(servers, ", "))
 	}
 	t.write(w)

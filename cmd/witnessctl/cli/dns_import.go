@@ -13,11 +13,12 @@ import (
 	"quorate/witness"
 	"quorate/witness/escape"
 	"quorate/witness/manifest"
+	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
 
 // declared reads the configuration and finds a zone in it.
-func (a *app) declared(ctx context.Context, zone string) (*witness.Config, *witness.ZoneSpec, uint64, error) {
+func (a *app) declared(ctx context.Context, zone string) (*witness.Config, *zone.ZoneSpec, uint64, error) {
 	body, err := a.config(ctx)
 	if err != nil {
 		return nil, nil, 0, err
@@ -65,12 +66,12 @@ type imported struct {
 	Version uint64            `json:"version"`
 }
 
-func (a *app) importZone(ctx context.Context, file, zone, by string, yes, dry bool) error {
+func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dry bool) error {
 	raw, name, err := a.readFile(file)
 	if err != nil {
 		return err
 	}
-	cfg, z, version, err := a.declared(ctx, zone)
+	cfg, z, version, err := a.declared(ctx, zoneName)
 	if err != nil {
 		return err
 	}
@@ -84,7 +85,7 @@ func (a *app) importZone(ctx context.Context, file, zone, by string, yes, dry bo
 	}
 	z.Records = view.Export(z) // so that only what says something else differs
 	old := *cfg
-	old.Zones = append([]witness.ZoneSpec(nil), cfg.Zones...)
+	old.Zones = append([]zone.ZoneSpec(nil), cfg.Zones...)
 	z.Records = records
 	if clashes := view.Check(cfg); len(clashes) > 0 { // known before anybody is asked
 		text := []string{"nothing is applied: these records have no place beside the rest of the configuration"}
@@ -114,7 +115,7 @@ func (a *app) importZone(ctx context.Context, file, zone, by string, yes, dry bo
 		return errors.New("nothing is applied")
 	}
 	agreed := query("by", by, "confirm", strings.TrimSuffix(z.Name, ".")) // to what the zone loses
-	if done.Version, err = a.patch(ctx, &witness.Config{Zones: []witness.ZoneSpec{*z}}, version, agreed); err != nil {
+	if done.Version, err = a.patch(ctx, &witness.Config{Zones: []zone.ZoneSpec{*z}}, version, agreed); err != nil {
 		return err
 	}
 	done.Applied = true

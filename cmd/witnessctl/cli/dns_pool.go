@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -41,7 +41,7 @@ func writePools(w io.Writer, body *httpapi.PoolsBody) {
 				health = "unknown"
 			}
 			var seen []string
-			for _, s := range target.Sights {
+			for _, s := range target.Results {
 				word := "up"
 				switch {
 				case slices.Contains(body.Silent, s.Witness):
@@ -59,7 +59,7 @@ func writePools(w io.Writer, body *httpapi.PoolsBody) {
 		if p.Why != "" {
 			fmt.Fprintf(w, "%s: %s (entry %d)\n", p.Name, p.Why, p.Index)
 		}
-		for _, f := range p.Forces {
+		for _, f := range p.Overrides {
 			until := "until it is taken back"
 			if f.Expires != 0 {
 				until = "for another " + since((f.Expires - body.Now).Seconds())
@@ -69,7 +69,7 @@ func writePools(w io.Writer, body *httpapi.PoolsBody) {
 	}
 }
 
-var poolOrders = []string{witness.ForceUp, witness.ForceDown, witness.ForcePrimary, witness.ForcePrepare, witness.ForceHold, witness.ForceRelease, witness.ForceClear}
+var poolOrders = []string{entry.OverrideUp, entry.OverrideDown, entry.OverridePrimary, entry.OverridePrepare, entry.OverrideHold, entry.OverrideRelease, entry.OverrideClear}
 
 func (a *app) overridePool(c *cobra.Command) action {
 	span := forFlag(c)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/epoch"
 	"quorate/witness/httpapi"
 )
@@ -122,7 +122,7 @@ func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.
 			r.Token = body.Token
 			return r, nil
 		}
-		again := codeOf(err) == witness.CodeRefused || codeOf(err) == witness.CodeNoQuorum
+		again := codeOf(err) == entry.CodeRefused || codeOf(err) == entry.CodeNoQuorum
 		if !again || time.Now().Add(askPause).After(until) {
 			return nil, err
 		}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
@@ -47,15 +47,15 @@ func (a *app) events(c *cobra.Command) action {
 	}
 }
 
-func writeEvents(w io.Writer, events []*witness.Event) {
+func writeEvents(w io.Writer, events []*entry.Event) {
 	for _, ev := range events {
 		fmt.Fprintln(w, eventLine(ev))
 	}
 }
 
-func eventLine(ev *witness.Event) string {
+func eventLine(ev *entry.Event) string {
 	level := ""
-	if ev.Level != witness.LevelInfo {
+	if ev.Level != entry.LevelInfo {
 		level = strings.ToUpper(ev.Level) + " "
 	}
 	return fmt.Sprintf("%6d  %s  %s%s: %s%s", ev.Seq, when(ev.Wall), level, ev.Kind, ev.Text, told(ev))
@@ -66,7 +66,7 @@ func eventLine(ev *witness.Event) string {
 func (a *app) followEvents(ctx context.Context, from int64) error {
 	server, failures := 0, 0
 	for {
-		err := a.streamEvents(ctx, a.servers[server%len(a.servers)], from, func(ev *witness.Event) error {
+		err := a.streamEvents(ctx, a.servers[server%len(a.servers)], from, func(ev *entry.Event) error {
 			from, failures = int64(ev.Seq), 0
 			return a.printEvent(ev)
 		})
@@ -90,7 +90,7 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 // errOutput says that nobody reads the output any more.
 var errOutput = errors.New("output is closed")
 
-func (a *app) printEvent(ev *witness.Event) error {
+func (a *app) printEvent(ev *entry.Event) error {
 	if a.format == formatTable {
 		if _, err := fmt.Fprintln(a.out, escape.Line(eventLine(ev))); err != nil {
 			return errOutput
@@ -115,7 +115,7 @@ func (a *app) printEvent(ev *witness.Event) error {
 
 // streamEvents reads the event stream of one witness. It returns an error when
 // the stream ends; silence for three heartbeats is an end, too.
-func (a *app) streamEvents(parent context.Context, server string, from int64, show func(*witness.Event) error) error {
+func (a *app) streamEvents(parent context.Context, server string, from int64, show func(*entry.Event) error) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	silence := time.AfterFunc(45*time.Second, func() { cancel(errors.New("the witness is silent")) })
@@ -136,7 +136,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 		if !ok {
 			continue
 		}
-		var ev witness.Event
+		var ev entry.Event
 		if err := a.decode([]byte(data), &ev); err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 }
 
 // told is what the text of an event leaves out of who gave the command behind it.
-func told(ev *witness.Event) string {
+func told(ev *entry.Event) string {
 	if ev.Who == nil {
 		return ""
 	}

@@ -8,8 +8,9 @@ import (
 	"io"
 	"net/http"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
+	"quorate/witness/health"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -25,9 +26,9 @@ const (
 )
 
 // wordCodes are the exit codes of status --exit-code, beyond those of errors.
-var wordCodes = map[witness.Word]int{
-	witness.Protected: ExitOK, witness.Unfenced: ExitOK,
-	witness.Unprotected: 10, witness.Switchover: 11, witness.Suspect: 12, witness.Failover: 13, witness.Down: 14,
+var wordCodes = map[health.Word]int{
+	health.Protected: ExitOK, health.Unfenced: ExitOK,
+	health.Unprotected: 10, health.Switchover: 11, health.Suspect: 12, health.Failover: 13, health.Down: 14,
 }
 
 const exitHelp = `Exit codes:
@@ -38,13 +39,13 @@ const exitHelp = `Exit codes:
   4  no quorum: the witnesses have no majority, and nothing is decided
   5  unproven: whether the host is off is not known`
 
-var exitCodes = map[witness.Code]int{
-	witness.CodeRefused:   ExitRefused,
-	witness.CodeForbidden: ExitRefused,
-	witness.CodeUnknown:   ExitRefused,
-	witness.CodeGuarded:   ExitRefused,
-	witness.CodeNoQuorum:  ExitNoQuorum,
-	witness.CodeUnproven:  ExitUnproven,
+var exitCodes = map[entry.Code]int{
+	entry.CodeRefused:   ExitRefused,
+	entry.CodeForbidden: ExitRefused,
+	entry.CodeUnknown:   ExitRefused,
+	entry.CodeGuarded:   ExitRefused,
+	entry.CodeNoQuorum:  ExitNoQuorum,
+	entry.CodeUnproven:  ExitUnproven,
 }
 
 // exitError ends the program with a code and, unless it is nil, an error.
@@ -98,7 +99,7 @@ func (a *app) reportAPI(e *httpapi.Error) {
 	switch {
 	case e.Rule != "":
 		fmt.Fprintf(a.err, "witnessctl: refused by rule %s: %s\n", e.Rule, e)
-	case e.Code == witness.CodeUnproven:
+	case e.Code == entry.CodeUnproven:
 		fmt.Fprintf(a.err, "witnessctl: unproven: %s\n", e)
 	default:
 		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
@@ -122,7 +123,7 @@ func refusal(res *http.Response) error {
 }
 
 // codeOf returns the code with which a witness has refused, or "" if none has.
-func codeOf(err error) witness.Code {
+func codeOf(err error) entry.Code {
 	if api, ok := errors.AsType[*httpapi.Error](err); ok {
 		return api.Code
 	}

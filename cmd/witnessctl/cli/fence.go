@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -102,7 +103,7 @@ func (a *app) fences(ctx context.Context, only ...string) (*httpapi.FencesBody, 
 		return body, err
 	}
 	body.Hosts = slices.DeleteFunc(body.Hosts, func(h httpapi.HostView) bool { return h.Name != only[0] })
-	body.Actions = slices.DeleteFunc(body.Actions, func(act *witness.Action) bool { return act.Host != only[0] })
+	body.Actions = slices.DeleteFunc(body.Actions, func(act *cluster.Action) bool { return act.Host != only[0] })
 	if len(body.Hosts) == 0 {
 		return nil, fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", only[0])
 	}
@@ -172,7 +173,7 @@ func writeFenceHistory(w io.Writer, body *httpapi.FenceHistoryBody) {
 		act, asked, approved := rec.Action, "the witnesses", "-"
 		if rec.Request != nil {
 			asked = rec.Request.By
-			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap witness.Approval) string { return ap.By }), ", "))
+			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap cluster.Approval) string { return ap.By }), ", "))
 		}
 		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.Why))
 	}
@@ -187,8 +188,8 @@ func (a *app) fenceHistory(c *cobra.Command) action {
 }
 
 // proofOf is the grade of what proved a power-off; a power-on proves nothing, and neither does one that failed.
-func proofOf(act *witness.Action) string {
-	if act.Grade == witness.GradeUnknown {
+func proofOf(act *cluster.Action) string {
+	if act.Grade == host.GradeUnknown {
 		return "-"
 	}
 	return dash(string(act.Grade))
@@ -199,7 +200,7 @@ func fencers(h *httpapi.HostView) string {
 	switch {
 	case len(h.Fencers) > 0:
 		return strings.Join(h.Fencers, ", ")
-	case h.Fenceable == witness.ReadyNo:
+	case h.Fenceable == host.ReadyNo:
 		return "nobody"
 	}
 	return "not known"
@@ -219,7 +220,7 @@ func writePaths(w io.Writer, b *httpapi.FencesBody) {
 		h := &b.Hosts[i]
 		var lost findings
 		for _, p := range h.Paths {
-			if !p.Ready && p.Detail != witness.PathPassive {
+			if !p.Ready && p.Detail != host.PathPassive {
 				lost.add(p.Witness, fmt.Sprintf("cannot use %s: %s", p.Device, dash(p.Detail)))
 			}
 		}
@@ -245,8 +246,8 @@ func neverFollowed(b *httpapi.FencesBody) []string {
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
 		for _, d := range h.Devices {
-			passive := slices.ContainsFunc(h.Paths, func(p witness.FencePath) bool { return p.Device == d.Device && p.Detail == witness.PathPassive })
-			known := slices.ContainsFunc(h.Trust, func(t witness.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
+			passive := slices.ContainsFunc(h.Paths, func(p host.FencePath) bool { return p.Device == d.Device && p.Detail == host.PathPassive })
+			known := slices.ContainsFunc(h.Trust, func(t host.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
 			if !passive && !known {
 				out = append(out, d.Device+" ("+h.Name+")")
 			}

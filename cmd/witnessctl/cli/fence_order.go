@@ -15,7 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -71,7 +72,7 @@ func (a *app) approve(c *cobra.Command) action {
 		switch {
 		case err != nil:
 			return err
-		case o.wait || body.Request.Status == witness.StatusDone:
+		case o.wait || body.Request.Status == cluster.StatusDone:
 			return a.conclude(ctx, o.timeout, body)
 		}
 		return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "request %d goes on\n", body.Request.ID) })
@@ -159,7 +160,7 @@ func (a *app) order(ctx context.Context, o *ordering, target string, order any) 
 	if body.Preview != nil {
 		return a.print(body, func(out io.Writer) { writePreview(out, &body) })
 	}
-	if !o.wait && body.Request.Status != witness.StatusApproval {
+	if !o.wait && body.Request.Status != cluster.StatusApproval {
 		return a.print(body, func(out io.Writer) {
 			fmt.Fprintf(out, "request %d is taken; `witnessctl events` tells how it goes on\n", body.Request.ID)
 		})
@@ -173,7 +174,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *httpapi
 		return err
 	}
 	if err := a.print(body, func(out io.Writer) {
-		if body.Request.Status == witness.StatusDone {
+		if body.Request.Status == cluster.StatusDone {
 			fmt.Fprintf(out, "done: %s\n", body.Request.Msg)
 		}
 	}); err != nil {
@@ -187,7 +188,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *httpapi
 func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.RequestBody) error {
 	until := time.Now().Add(timeout)
 	id := body.Request.ID
-	for body.Request.Open() && body.Request.Status != witness.StatusApproval {
+	for body.Request.Open() && body.Request.Status != cluster.StatusApproval {
 		left := time.Until(until)
 		if left <= 0 {
 			return nil
@@ -215,19 +216,19 @@ func verdict(body *httpapi.RequestBody, timeout time.Duration) error {
 	r := body.Request
 	fail := &httpapi.Error{Meta: body.Meta, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
 	switch {
-	case r.Status == witness.StatusDone:
+	case r.Status == cluster.StatusDone:
 		return nil
-	case r.Status == witness.StatusApproval:
+	case r.Status == cluster.StatusApproval:
 		return &exitError{ExitApproval, fmt.Errorf("request %d waits for a second person, who agrees with `witnessctl fence approve %d --by NAME --reason TEXT`; nothing is done before", r.ID, r.ID)}
-	case r.Status == witness.StatusRefused:
-		fail.Code = witness.CodeRefused
-	case r.Status == witness.StatusFailed && r.Kind == witness.RequestSwitchover:
-		fail.Code = witness.CodeConflict
-	case r.Status == witness.StatusFailed:
-		fail.Code = witness.CodeUnproven
+	case r.Status == cluster.StatusRefused:
+		fail.Code = entry.CodeRefused
+	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
+		fail.Code = entry.CodeConflict
+	case r.Status == cluster.StatusFailed:
+		fail.Code = entry.CodeUnproven
 	default:
 		code := ExitError
-		if r.Kind != witness.RequestSwitchover {
+		if r.Kind != cluster.RequestSwitchover {
 			code = ExitUnproven
 		}
 		return &exitError{code, fmt.Errorf("%s of %s%s is still %s after %s; it goes on, and `witnessctl events` tells how", r.Kind, r.Host, r.Cluster, r.Status, timeout)}

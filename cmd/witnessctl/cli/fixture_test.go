@@ -16,9 +16,14 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/ports"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/kv"
+	"quorate/witness/member"
+	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
 
@@ -45,7 +50,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{},
 		FenceTest: func(_ context.Context, host string) (httpapi.FenceTest, error) {
 			if host == "db9" {
-				return httpapi.FenceTest{}, &witness.Error{Code: witness.CodeNotFound, Msg: `there is no host "db9"`}
+				return httpapi.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
 			}
 			d := httpapi.DeviceTest{Device: "bmc1", Level: 1, Ready: true, State: "on", Found: "https://10.0.9.1/redfish/v1/Systems/1 serial=CZ1 HPE ProLiant DL360", Faults: []string{}, Warnings: []string{"its certificate expires in 9 days"}, Took: 0.12}
 			if tr.mem.State().NobodyCan(host) {
@@ -68,11 +73,11 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 		Propagation: func() []httpapi.Spread {
 			return []httpapi.Spread{{Name: "www.db.example.org.", Index: 19, Wall: 1_795_000_000_000, TTL: 5, Resolvers: []httpapi.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
 		},
-		NewZoneKey: func(zone string, zsk bool) (witness.AddZoneKey, error) {
+		NewZoneKey: func(zoneName string, zsk bool) (zone.AddZoneKey, error) {
 			tr.keys++
 			id := fmt.Sprint(tr.keys)
-			key := witness.ZoneKey{Zone: witness.ZoneName(zone), ID: id, ZSK: zsk, Private: witness.SealedPrefix + "1:x", DS: zone + ". 3600 IN DS " + id + " 13 2 AB"}
-			return witness.AddZoneKey{Key: key}, nil
+			key := zone.ZoneKey{Zone: zone.ZoneName(zoneName), ID: id, ZSK: zsk, Private: entry.SealedPrefix + "1:x", DS: zoneName + ". 3600 IN DS " + id + " 13 2 AB"}
+			return zone.AddZoneKey{Key: key}, nil
 		},
 		Trace: tr.trace,
 		Zone:  func(zone string) (string, error) { return "$ORIGIN " + zone + ".\n", nil },
@@ -113,16 +118,16 @@ func (c cutOff) View() witness.View {
 	return v
 }
 
-func (c cutOff) Barrier(context.Context) error { return witness.ErrNoQuorum }
+func (c cutOff) Barrier(context.Context) error { return entry.ErrNoQuorum }
 
 // members accepts any change but of w9.
 type members struct{}
 
-func (members) JudgeMember(_ context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
-	return witness.New().JudgeMember([]witness.Seat{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
+func (members) JudgeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+	return witness.New().JudgeMember([]member.Member{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
 }
 
-func (m members) ChangeMember(ctx context.Context, c witness.MemberChange) (witness.MemberVerdict, error) {
+func (m members) ChangeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	v, err := m.JudgeMember(ctx, c)
 	if err == nil {
 		err = v.Err()
@@ -132,12 +137,12 @@ func (m members) ChangeMember(ctx context.Context, c witness.MemberChange) (witn
 
 func (members) TransferLeadership(_ context.Context, name string) error {
 	if name == "w9" {
-		return &witness.Error{Code: witness.CodeNotFound, Msg: `no witness is called "w9"`}
+		return &entry.Error{Code: entry.CodeNotFound, Msg: `no witness is called "w9"`}
 	}
 	return nil
 }
 
-func (tr *trio) apply(cmd witness.Command) {
+func (tr *trio) apply(cmd entry.Command) {
 	tr.t.Helper()
 	tr.mem.Do(tr.t, cmd)
 }
@@ -157,14 +162,14 @@ func (tr *trio) work() {
 	if tr.asleep {
 		return
 	}
-	tr.mem.Settle(tr.t, func(act *witness.Action) witness.Finished {
+	tr.mem.Settle(tr.t, func(act *cluster.Action) cluster.Finished {
 		tr.mem.Advance(1500 * time.Millisecond)
-		f := witness.Finished{Action: act.ID, Executor: "w1", Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "the BMC says so, twice"}
-		if act.Kind == witness.ActionFenceOn {
+		f := cluster.Finished{Action: act.ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "the BMC says so, twice"}
+		if act.Kind == cluster.ActionFenceOn {
 			f.Grade = ""
 		}
 		if tr.silent {
-			f.Outcome, f.Grade, f.Reason = witness.Unknown, witness.GradeUnknown, "the BMC does not answer"
+			f.Outcome, f.Grade, f.Reason = cluster.Unknown, host.GradeUnknown, "the BMC does not answer"
 		}
 		return f
 	})
@@ -180,7 +185,7 @@ func (tr *trio) work() {
 	tr.mem.Advance(2 * time.Second)
 	if tr.patroni {
 		leader := []byte("/service/demo/leader")
-		tr.apply(witness.Txn{Req: kv.TxnRequest{
+		tr.apply(cluster.Txn{Req: kv.TxnRequest{
 			Compare: []kv.Compare{{Key: leader, Target: kv.CompareValue, Result: kv.Equal, Value: []byte(order.Leader)}},
 			Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: leader}}},
 		}})

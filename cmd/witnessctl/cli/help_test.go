@@ -47,7 +47,7 @@ func TestEveryHelpHasAnExample(t *testing.T) {
 				continue
 			}
 			root := newRoot(&app{})
-			found, args, err := root.Find(words(rest))
+			found, args, err := root.Find(splitWords(rest))
 			if err == nil {
 				err = found.ParseFlags(args)
 			}

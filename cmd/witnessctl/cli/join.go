@@ -19,7 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/enrol"
 	"quorate/witness/member/pki"
@@ -182,11 +182,11 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 		case errors.Is(err, pki.ErrOtherAuthority):
 			others++
 		case !errors.As(err, &refused):
-		case refused.Code == witness.CodeRefused:
+		case refused.Code == entry.CodeRefused:
 			return nil, refused
-		case refused.Code == witness.CodeInvalid:
+		case refused.Code == entry.CodeInvalid:
 			return nil, &exitError{ExitRefused, errors.New(refused.Error())}
-		case refused.Code == witness.CodeNoQuorum:
+		case refused.Code == entry.CodeNoQuorum:
 			code = ExitNoQuorum
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))

@@ -12,8 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 )
 
 func (a *app) memberCommand() command {
@@ -135,7 +136,7 @@ func (a *app) replaceMember(c *cobra.Command) action {
 	return func(ctx context.Context, args []string) error {
 		for giveUp := time.Now().Add(*limit); ; {
 			err := replace(ctx, args)
-			if codeOf(err) != witness.CodeNoQuorum || time.Now().After(giveUp) {
+			if codeOf(err) != entry.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
 			fmt.Fprintln(a.err, "not done yet:", err)
@@ -168,7 +169,7 @@ func (a *app) printVerdict(body *httpapi.MembersBody, dry bool) error {
 		t := &table{head: []string{"", "Voters", "Alive", "Majority", "May fail"}}
 		for _, row := range []struct {
 			name string
-			s    witness.Strength
+			s    member.QuorumStatus
 		}{{"before", v.Before}, {"after", v.After}} {
 			t.add(row.name, fmt.Sprint(row.s.Voters), fmt.Sprint(row.s.Alive), fmt.Sprint(row.s.Majority), fmt.Sprint(max(row.s.Spare, 0)))
 		}
@@ -225,7 +226,7 @@ func (a *app) invite(c *cobra.Command) action {
 }
 
 // writeEntrants lists who could become a witness, if anybody could.
-func writeEntrants(w io.Writer, list []witness.Entrant) {
+func writeEntrants(w io.Writer, list []member.Entrant) {
 	if len(list) == 0 {
 		return
 	}

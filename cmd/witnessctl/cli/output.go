@@ -13,9 +13,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
+	"quorate/witness/words"
 )
 
 // The output formats.
@@ -238,4 +238,4 @@ func readOnlyNote(w io.Writer, m *httpapi.Meta) {
 func sorted(names []string) []string { slices.Sort(names); return names }
 
 // count words a number of things.
-func count(n int, what string) string { return witness.Count(n, what) }
+func count(n int, what string) string { return words.Count(n, what) }

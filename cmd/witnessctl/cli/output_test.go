@@ -13,8 +13,10 @@ import (
 	"unicode/utf8"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/escape/escapetest"
+	"quorate/witness/member"
 )
 
 // Whoever asks for a power-off writes the reason. It must not be able to wipe the line
@@ -24,7 +26,7 @@ func TestNobodyCommandsTheTerminal(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{out: &out, err: shown(&out), format: formatTable}
 	must.NoError(t, a.print(nil, func(w io.Writer) { fmt.Fprintf(w, "db1\toff: %s\n", reason) }))
-	must.NoError(t, a.printEvent(&witness.Event{Text: reason}))
+	must.NoError(t, a.printEvent(&entry.Event{Text: reason}))
 	a.exit(errors.New(reason))
 	if strings.ContainsAny(out.String(), "\x1b\r\u009b\u202e") || strings.Count(out.String(), "tests") != 3 || !strings.HasPrefix(out.String(), "db1\toff") {
 		t.Errorf("%q", out.String())
@@ -52,11 +54,11 @@ func TestNobodyForgesALine(t *testing.T) {
 func TestHostileTextKeepsTheShape(t *testing.T) {
 	shape := func(text string) (out []string) {
 		tr, said := newTrio(t), escapetest.Marked("", text)
-		member, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
-		tr.mem.Put(tr.t, "members/"+said, string(member), 2)
-		tr.mem.Put(tr.t, "members/pg3", string(member), 3)
-		tr.apply(witness.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, Until: 1 << 33})
-		tr.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
+		m, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
+		tr.mem.Put(tr.t, "members/"+said, string(m), 2)
+		tr.mem.Put(tr.t, "members/pg3", string(m), 3)
+		tr.apply(member.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, Until: 1 << 33})
+		tr.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
 		tr.work()
 		for _, command := range []string{"status", "events", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --run last", "cert list", "access review"} {
 			for _, format := range []string{formatTable, formatJSON, formatYAML} {

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -36,8 +36,8 @@ type app struct {
 	identity           identityFlags
 	client             *clientConfig
 	tls                *tls.Config
-	by, reason, ticket string               // as they were typed
-	who                *witness.Attribution // nil = the command changes nothing
+	by, reason, ticket string             // as they were typed
+	who                *entry.Attribution // nil = the command changes nothing
 }
 
 const defaultServer = "http://127.0.0.1:8080"
@@ -189,7 +189,7 @@ func (a *app) signs(c *cobra.Command) {
 		a.by = ""
 	}
 	line := func(text string) string { return strings.Join(strings.Fields(text), " ") }
-	a.who = &witness.Attribution{By: line(a.by), Reason: line(a.reason), Ticket: line(a.ticket)}
+	a.who = &entry.Attribution{By: line(a.by), Reason: line(a.reason), Ticket: line(a.ticket)}
 }
 
 // attribute puts it into a request. A command that cannot say in whose name it is would be

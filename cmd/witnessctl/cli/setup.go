@@ -18,7 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/pki"
 )
@@ -195,7 +195,7 @@ func (a *app) begin(ctx context.Context, w *newWitness, limit time.Duration, cli
 func (a *app) become(c *clientConfig) error {
 	a.client, a.servers = c, slices.Clone(c.Servers)
 	a.identity = identityFlags{ca: c.CA, cert: c.Cert, key: c.Key}
-	a.who = &witness.Attribution{} // the certificate says it
+	a.who = &entry.Attribution{} // the certificate says it
 	var err error
 	a.tls, err = a.identity.load()
 	return err

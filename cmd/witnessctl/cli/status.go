@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
 	"quorate/witness/doctor"
+	"quorate/witness/health"
 	"quorate/witness/httpapi"
 	"quorate/witness/lobby"
 )
@@ -49,7 +49,7 @@ func (a *app) status(c *cobra.Command) action {
 
 // exitByWord ends the program with the code of a word; one of a later version, which
 // this one does not know, is no good news.
-func exitByWord(word witness.Word) error {
+func exitByWord(word health.Word) error {
 	code, known := wordCodes[word]
 	switch {
 	case !known:
@@ -70,7 +70,7 @@ const wordsHelp = `  protected     it runs, and the next failure is survived wit
   down          it is lost, and needs a person`
 
 // writeHealth is one health on a line, and what ends it on the next.
-func writeHealth(w io.Writer, h *witness.Health) {
+func writeHealth(w io.Writer, h *health.Health) {
 	subject := ""
 	if h.Cluster != "" {
 		subject = h.Cluster + ": "
@@ -163,11 +163,11 @@ each. Why one cluster is as it is says witnessctl cluster explain.`,
 
 func (a *app) explainWord(_ context.Context, args []string) error {
 	if len(args) == 0 {
-		return a.print(witness.HealthCauses, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
+		return a.print(health.HealthCauses, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
 	}
-	var found []witness.HealthCause
+	var found []health.HealthCause
 	var words []string
-	for _, c := range witness.HealthCauses {
+	for _, c := range health.HealthCauses {
 		if string(c.Word) == args[0] || c.ID == args[0] {
 			found = append(found, c)
 		}

@@ -13,6 +13,9 @@ import (
 	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -79,7 +82,7 @@ func replay(t *testing.T, script string) string {
 
 func (tr *trio) command(line string) string {
 	line, input, _ := strings.Cut(line, " < ")
-	args := words(line)
+	args := splitWords(line)
 	for i := range args {
 		for name, url := range tr.urls {
 			args[i] = strings.ReplaceAll(args[i], "$"+name, url)
@@ -109,8 +112,8 @@ func (tr *trio) command(line string) string {
 	return text
 }
 
-// words splits a line at blanks; single quotes hold words together.
-func words(line string) []string {
+// splitWords splits a line at blanks; single quotes hold words together.
+func splitWords(line string) []string {
 	var out []string
 	for i, part := range strings.Split(line, "'") {
 		if i%2 == 1 {
@@ -137,7 +140,7 @@ func (tr *trio) event(what string) {
 	case "patroni disobeys":
 		tr.patroni = false
 	case "pg1 dies":
-		tr.apply(witness.LeaseExpire{IDs: []int64{1}, Term: 3})
+		tr.apply(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
 	case "pg2 takes over":
 		tr.mem.Grant(tr.t, "pg2", 2)
 	case "a minute passes":
@@ -145,24 +148,24 @@ func (tr *trio) event(what string) {
 	case "w2 and w3 die":
 		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive, n.Members[2].Alive = false, false })
 	case "policy two-person":
-		tr.mem.Configure(tr.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = witness.ApprovalTwoPerson })
+		tr.mem.Configure(tr.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 	case "w1 loses bmc1":
-		tr.apply(witness.Observe{Witness: "w2", Items: []witness.Observation{{Host: "db1", Kind: witness.SignalFence, Device: "bmc1"}}})
-		tr.apply(witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "db1", Kind: witness.SignalFence, Device: "bmc1", Down: true, Detail: "401: the password was changed"}}})
+		tr.apply(host.Observe{Witness: "w2", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1"}}})
+		tr.apply(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1", Down: true, Detail: "401: the password was changed"}}})
 	case "w2 loses bmc1":
-		tr.apply(witness.Observe{Witness: "w2", Items: []witness.Observation{{Host: "db1", Kind: witness.SignalFence, Device: "bmc1", Down: true, Detail: "no route"}}})
+		tr.apply(host.Observe{Witness: "w2", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1", Down: true, Detail: "no route"}}})
 	case "two hours pass":
 		tr.mem.Advance(2 * time.Hour)
-		for _, step := range witness.DueZoneKeys(tr.mem.State(), tr.mem.View().Now) {
+		for _, step := range tr.mem.State().DueZoneKeys(tr.mem.View().Now) {
 			tr.apply(step)
 		}
 	case "level 2":
-		tr.apply(witness.LevelCmd{Level: 2})
+		tr.apply(entry.LevelCmd{Level: 2})
 	case "north falls", "north rises", "both fall":
 		for _, w := range []string{"w1", "w2", "w3"} {
-			tr.apply(witness.Observe{Witness: w, Items: []witness.Observation{
-				{Kind: witness.SignalCheck, Pool: "web", Target: "north", Down: what != "north rises", Detail: "connection refused"},
-				{Kind: witness.SignalCheck, Pool: "web", Target: "south", Down: what == "both fall", Detail: "answers"},
+			tr.apply(host.Observe{Witness: w, Items: []host.Observation{
+				{Kind: host.SignalCheck, Pool: "web", Target: "north", Down: what != "north rises", Detail: "connection refused"},
+				{Kind: host.SignalCheck, Pool: "web", Target: "south", Down: what == "both fall", Detail: "answers"},
 			}})
 		}
 	case "w2 dies":

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	release "quorate/image/update"
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -161,7 +161,7 @@ type final struct{ error }
 func passing(err error) bool {
 	var api *httpapi.Error
 	if errors.As(err, &api) {
-		return api.Code == witness.CodeNoQuorum || api.ReadOnly && api.Code != witness.CodeRefused
+		return api.Code == entry.CodeNoQuorum || api.ReadOnly && api.Code != entry.CodeRefused
 	}
 	return err != nil && !errors.As(err, new(final))
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memapi"
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -40,7 +40,7 @@ var machines [3]fleetMachine
 
 func (m *fleetMachine) Take(offset int64, piece []byte) error {
 	if offset != 0 && offset != int64(len(m.file)) {
-		return &witness.Error{Code: witness.CodeConflict, Msg: "begin it anew"}
+		return &entry.Error{Code: entry.CodeConflict, Msg: "begin it anew"}
 	}
 	m.file = append(m.file[:offset], piece...)
 	return nil
@@ -48,7 +48,7 @@ func (m *fleetMachine) Take(offset int64, piece []byte) error {
 
 func (m *fleetMachine) Install(context.Context, string) (string, error) {
 	if m.away > 0 || !bytes.Equal(m.file, m.raw) {
-		return "", &witness.Error{Code: witness.CodeRefused, Msg: "not whole, or while another one is away"}
+		return "", &entry.Error{Code: entry.CodeRefused, Msg: "not whole, or while another one is away"}
 	}
 	m.Describe(func(n *httpapi.NodeInfo) {
 		n.Members[m.i].Version = "v0.3.0"

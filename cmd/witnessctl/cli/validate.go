@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/host/drivers"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
@@ -119,7 +121,7 @@ func (a *app) validate(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		checked := httpapi.Checked{Valid: true, Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []witness.Loss{}}
+		checked := httpapi.Checked{Valid: true, Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
 		left := "left to --online: whether it fits what is declared already and what runs there"
 		if online {
 			left = "the witnesses would take it"
@@ -136,7 +138,7 @@ func (a *app) validate(c *cobra.Command) action {
 			for _, f := range checked.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", f)
 			}
-			for _, name := range witness.Unconfirmed(checked.Losses, nil) {
+			for _, name := range host.Unconfirmed(checked.Losses, nil) {
 				fmt.Fprintf(w, "warning: %s runs and loses something by it: see `witnessctl apply --dry-run`\n", name)
 			}
 		})
@@ -174,7 +176,7 @@ func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Ch
 	}
 	checked.Faults, checked.Warnings = d.Relocate(checked.Faults, raw), d.Relocate(checked.Warnings, raw)
 	if !checked.Valid {
-		return &httpapi.Error{Meta: checked.Meta, Code: witness.CodeInvalid, Message: checked.Faults.Error(), Faults: checked.Faults}
+		return &httpapi.Error{Meta: checked.Meta, Code: entry.CodeInvalid, Message: checked.Faults.Error(), Faults: checked.Faults}
 	}
 	return nil
 }

@@ -14,9 +14,14 @@ import (
 	"quorate/hw"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/drift"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 	"quorate/witness/member/enrol"
 	"quorate/witness/member/pki"
 )
@@ -65,7 +70,7 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 			if len(steps) == 0 || !strings.HasPrefix(prompt(steps[0]), c.first) {
 				t.Fatalf("status names no way out, or another one than %q:\n%s", c.first, text)
 			}
-			if at := w.mem.State().Cluster("demo"); at.Guard != nil {
+			if at := w.mem.State().Cluster("demo"); at.PendingFence != nil {
 				if why := w.command("cluster explain demo"); !strings.Contains(why, steps[0][0]) {
 					t.Errorf("explain does not name %q:\n%s", steps[0][0], why)
 				}
@@ -128,7 +133,7 @@ func (w *walker) do(what string) {
 		}
 		fmt.Fprintln(&w.log, w.command(args))
 		if strings.HasPrefix(args, "member ") {
-			w.membership(words(args))
+			w.membership(splitWords(args))
 		}
 		w.warn()
 	} else {
@@ -143,8 +148,8 @@ var members3 = []string{"pg1", "pg2", "pg3"}
 
 func (w *walker) happen(what string) {
 	w.t.Helper()
-	host, command, printed := strings.Cut(what, "$ ")
-	member := "pg" + strings.TrimPrefix(host, "db")
+	hostName, command, printed := strings.Cut(what, "$ ")
+	member := "pg" + strings.TrimPrefix(hostName, "db")
 	f := strings.Fields(what)
 	switch {
 	case printed && command == "systemctl restart patroni", printed && command == "patronictl reinit demo "+member:
@@ -152,27 +157,27 @@ func (w *walker) happen(what string) {
 	case printed && command == "patronictl resume demo":
 		w.mem.Put(w.t, "config", `{"ttl":20,"loop_wait":5}`, 0)
 	case printed && command == "systemctl restart corosync-qdevice":
-		w.connects(host)
-	case printed && w.onWitness(host, command):
+		w.connects(hostName)
+	case printed && w.onWitness(hostName, command):
 	case printed:
-		w.t.Fatalf("nobody could run %q on %s", command, host)
+		w.t.Fatalf("nobody could run %q on %s", command, hostName)
 	case w.fails(what):
 	case what == "pg1 is back":
 		w.start("pg1")
 	case what == "patroni is paused":
 		w.mem.Put(w.t, "config", `{"ttl":20,"loop_wait":5,"pause":true}`, 0)
 	case f[0] != "w2" && len(f) == 2 && (f[1] == "dies" || f[1] == "stops"):
-		w.apply(witness.LeaseExpire{IDs: []int64{w.lease(f[0])}, Term: 3})
+		w.apply(cluster.LeaseExpire{IDs: []int64{w.lease(f[0])}, Term: 3})
 	case len(f) == 2 && f[1] == "fails":
 		w.mem.Put(w.t, "members/"+f[0], `{"role":"replica","state":"start failed"}`, w.lease(f[0]))
 	case what == "one power-off in an hour":
 		w.mem.Configure(w.t, func(cfg *witness.Config) {
-			cfg.Clusters[0].FenceLimit, cfg.Clusters[0].FenceWindow = 1, witness.Duration(time.Hour)
+			cfg.Clusters[0].FenceLimit, cfg.Clusters[0].FenceWindow = 1, entry.Duration(time.Hour)
 		})
 	case what == "all hosts are silent":
 		for _, from := range []string{"w1", "w2", "w3"} {
-			for _, host := range []string{"db1", "db2", "db3"} {
-				w.apply(witness.Observe{Witness: from, Items: []witness.Observation{{Host: host, Kind: witness.SignalReach, Down: true}, {Host: host, Kind: witness.SignalSession, Down: true}}})
+			for _, name := range []string{"db1", "db2", "db3"} {
+				w.apply(host.Observe{Witness: from, Items: []host.Observation{{Host: name, Kind: host.SignalReach, Down: true}, {Host: name, Kind: host.SignalSession, Down: true}}})
 			}
 		}
 	default:
@@ -184,7 +189,7 @@ func (w *walker) happen(what string) {
 func (w *walker) start(member string) {
 	w.t.Helper()
 	id := int64(w.mem.State().Index) + 1000
-	w.apply(witness.LeaseGrant{ID: id, TTL: 20})
+	w.apply(cluster.LeaseGrant{ID: id, TTL: 20})
 	w.mem.Put(w.t, "members/"+member, `{"role":"replica","state":"running","xlog_location":5000000}`, id)
 }
 
@@ -228,18 +233,18 @@ func (r *reports) of(name string) *drift.Self {
 type signer struct{}
 
 func (signer) SealText(_, plain string) (string, error) {
-	return witness.SealedPrefix + "1:" + plain, nil
+	return entry.SealedPrefix + "1:" + plain, nil
 }
 
 func (signer) OpenText(_, text string) (string, error) {
-	return strings.TrimPrefix(text, witness.SealedPrefix+"1:"), nil
+	return strings.TrimPrefix(text, entry.SealedPrefix+"1:"), nil
 }
 
 // issuer lets nobody join.
 type issuer struct{ *enrol.Keeper }
 
 func (issuer) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, error) {
-	return enrol.JoinAnswer{}, witness.ErrNoQuorum
+	return enrol.JoinAnswer{}, entry.ErrNoQuorum
 }
 
 // newWalker has witnesses that compare themselves, and sign.
@@ -261,7 +266,7 @@ func (w *walker) found() {
 	ca := must.Get(pki.NewAuthority("demo", 24*time.Hour, time.Now()))(w.t)
 	key := must.Get(ca.KeyPEM())(w.t)
 	sealed, _ := signer{}.SealText("", string(key))
-	w.apply(witness.Authority{Cert: string(ca.PEM()), Key: sealed, By: "anna"})
+	w.apply(member.Authority{Cert: string(ca.PEM()), Key: sealed, By: "anna"})
 }
 
 // warn does what a witness does all the time: it looks which certificates end.
@@ -294,16 +299,16 @@ func (w *walker) connects(host string) {
 	node := uint32(host[1] - '0')
 	all := append(slices.Collect(maps.Keys(w.nodes)), node)
 	slices.Sort(all)
-	op := func(node uint32, op witness.QnetdOp) {
+	op := func(node uint32, op corosync.QnetdOp) {
 		op.Cluster, op.Node, op.Conn, op.Op = "files", node, uint64(node), w.nodes[node]
 		w.nodes[node]++
-		w.apply(witness.QnetdCmd{Owner: "w2", Boot: 1, Ops: []witness.QnetdOp{op}})
+		w.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 	w.nodes[node] = 0
-	op(node, witness.QnetdOp{Kind: witness.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Addr: fmt.Sprintf("10.3.0.%d:4000", node), TLS: true, Verified: true})
-	op(node, witness.QnetdOp{Kind: witness.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
+	op(node, corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Addr: fmt.Sprintf("10.3.0.%d:4000", node), TLS: true, Verified: true})
+	op(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true})
 	for _, n := range all {
-		op(n, witness.QnetdOp{Kind: witness.QnetdMembership, Nodes: all, Ring: vote.Ring{Node: 1, Seq: uint64(10 * len(all))}})
+		op(n, corosync.QnetdOp{Kind: corosync.QnetdMembership, Nodes: all, Ring: vote.Ring{Node: 1, Seq: uint64(10 * len(all))}})
 	}
 }
 
@@ -313,12 +318,12 @@ func (w *walker) fails(what string) bool {
 	switch what {
 	case "anna's certificate ends":
 		w.found()
-		c := witness.Certificate{Serial: "01", Kind: "principal", Name: "anna", From: time.Now().Add(-9000 * time.Hour).Unix(), Until: time.Now().Add(-time.Hour).Unix(), Left: -1}
+		c := member.Certificate{Serial: "01", Kind: "principal", Name: "anna", From: time.Now().Add(-9000 * time.Hour).Unix(), Until: time.Now().Add(-time.Hour).Unix(), Left: -1}
 		w.apply(c)
 	case "a corosync cluster without its nodes":
 		cfg := *w.mem.State().Config
-		cfg.Hosts = append(slices.Clone(cfg.Hosts), witness.Host{Name: "n1", Addresses: []string{"10.3.0.1"}}, witness.Host{Name: "n2", Addresses: []string{"10.3.0.2"}})
-		cfg.Clusters = append(slices.Clone(cfg.Clusters), witness.ClusterSpec{Name: "files", Kind: witness.KindCorosync, Fencing: witness.FencingOff, Members: []witness.MemberSpec{
+		cfg.Hosts = append(slices.Clone(cfg.Hosts), host.Host{Name: "n1", Addresses: []string{"10.3.0.1"}}, host.Host{Name: "n2", Addresses: []string{"10.3.0.2"}})
+		cfg.Clusters = append(slices.Clone(cfg.Clusters), cluster.ClusterSpec{Name: "files", Kind: corosync.Name, Fencing: cluster.FencingOff, Members: []cluster.MemberSpec{
 			{Name: "n1", Host: "n1", Node: 1}, {Name: "n2", Host: "n2", Node: 2},
 		}})
 		w.apply(witness.Configure{Config: cfg, By: "anna"})
@@ -328,7 +333,7 @@ func (w *walker) fails(what string) bool {
 		w.mem.Describe(func(n *httpapi.NodeInfo) {
 			n.Members = append(n.Members, httpapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
-		w.apply(witness.MemberCmd{Op: witness.MemberRemove, Name: "w4", By: "anna", Reason: "it is old"})
+		w.apply(member.MemberCmd{Op: member.MemberRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":
 		w.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[2].Voter = false })
 	case "w3 is older":

@@ -13,8 +13,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/report"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -29,7 +30,7 @@ type Options struct {
 type demo struct {
 	opts  Options
 	nodes []Node
-	hosts []*host
+	hosts []*machine
 	api   *api
 	began time.Time
 	cli   *client
@@ -83,7 +84,7 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 	if err := d.boot(ctx, g, etcd); err != nil {
 		return err
 	}
-	d.cli = &client{name: "primary.demo." + zone, servers: dnsServers}
+	d.cli = &client{name: "primary.demo." + demoZone, servers: dnsServers}
 	for _, h := range d.hosts {
 		d.cli.members = append(d.cli.members, h.member)
 	}
@@ -168,15 +169,15 @@ func (d *demo) cluster(ctx context.Context) (*httpapi.ClusterView, error) {
 }
 
 // failover returns the newest failover that is over, once its outage is known.
-func (d *demo) failover(ctx context.Context) (*witness.Run, error) {
+func (d *demo) failover(ctx context.Context) (*cluster.Run, error) {
 	var doc struct {
-		Runs []*witness.Run `json:"runs"`
+		Runs []*cluster.Run `json:"runs"`
 	}
 	if err := d.api.do(ctx, "GET", "/v1/clusters/demo/history", nil, &doc); err != nil {
 		return nil, err
 	}
 	for i := len(doc.Runs) - 1; i >= 0; i-- {
-		if _, _, measured := doc.Runs[i].Outage(); measured && doc.Runs[i].Kind == witness.RunFailover {
+		if _, _, measured := doc.Runs[i].Outage(); measured && doc.Runs[i].Kind == cluster.RunFailover {
 			return doc.Runs[i], nil
 		}
 	}
@@ -215,7 +216,7 @@ func (d *demo) killPrimary(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var victim *host
+	var victim *machine
 	for _, h := range d.hosts {
 		if h.member.name == before.Holder {
 			victim = h
@@ -224,7 +225,7 @@ func (d *demo) killPrimary(ctx context.Context) error {
 	if victim == nil {
 		return fmt.Errorf("holder %q is no member of the demo", before.Holder)
 	}
-	d.say("%s on %s holds demo with epoch %d; a client writes every 20 ms to primary.demo.%s", before.Holder, victim.name, before.Epoch, zone)
+	d.say("%s on %s holds demo with epoch %d; a client writes every 20 ms to primary.demo.%s", before.Holder, victim.name, before.Epoch, demoZone)
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -241,12 +242,12 @@ func (d *demo) killPrimary(ctx context.Context) error {
 }
 
 // verdict prints the timeline and says whether the outcome is right.
-func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim *host, cut time.Time) error {
+func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim *machine, cut time.Time) error {
 	after, err := d.cluster(ctx)
 	if err != nil {
 		return err
 	}
-	var run *witness.Run
+	var run *cluster.Run
 	err = d.until(ctx, 15*time.Second, "the history says how long the outage was", func(ctx context.Context) error {
 		run, err = d.failover(ctx)
 		return err
@@ -295,7 +296,7 @@ func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim 
 	case after.Holder == before.Holder:
 		fault("%s still holds the cluster", after.Holder)
 	}
-	if after.Release == nil || after.Release.Grade != witness.GradeObserved {
+	if after.Release == nil || after.Release.Grade != host.GradeObserved {
 		fault("epoch %d did not end with an observed power-off: %+v", before.Epoch, after.Release)
 	}
 	if state := victim.bmc.Power("1"); state != "Off" {
@@ -316,7 +317,7 @@ func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim 
 }
 
 // inOrder says whether the phases of a run contain names in this order.
-func inOrder(run *witness.Run, names ...string) bool {
+func inOrder(run *cluster.Run, names ...string) bool {
 	i := 0
 	for _, p := range run.Phases {
 		if i < len(names) && p.Name == names[i] {
@@ -349,7 +350,7 @@ func (d *demo) stay(ctx context.Context, g *errgroup.Group) error {
   dig @%s -p %s primary.demo.%s
   curl -s %s/v1/clusters/demo/role/primary
 
-`, "http://"+strings.Join(d.api.servers, ",http://"), zone, host, port, zone, server)
+`, "http://"+strings.Join(d.api.servers, ",http://"), demoZone, host, port, demoZone, server)
 	fmt.Fprintf(d.opts.Out, troubleHelp, url)
 	<-ctx.Done()
 	return nil

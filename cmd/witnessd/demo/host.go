@@ -8,9 +8,9 @@ import (
 	"quorate/fencing/simulated"
 )
 
-// host is one simulated machine: a member on it, and a BMC that can really
+// machine is one simulated machine: a member on it, and a BMC that can really
 // switch it off and on.
-type host struct {
+type machine struct {
 	name   string
 	member *member
 	bmc    *simulated.BMC
@@ -22,8 +22,8 @@ type host struct {
 	err  error
 }
 
-func newHost(ctx context.Context, name string, m *member) (*host, error) {
-	h := &host{name: name, member: m, parent: ctx}
+func newHost(ctx context.Context, name string, m *member) (*machine, error) {
+	h := &machine{name: name, member: m, parent: ctx}
 	bmc, err := simulated.New(simulated.Config{
 		Systems: []simulated.System{{HostName: name}},
 		OnOff:   func(context.Context, string) error { h.cut(); return nil },
@@ -37,7 +37,7 @@ func newHost(ctx context.Context, name string, m *member) (*host, error) {
 }
 
 // boot starts everything that runs on the host.
-func (h *host) boot() {
+func (h *machine) boot() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stop != nil || h.parent.Err() != nil {
@@ -58,7 +58,7 @@ func (h *host) boot() {
 
 // cut ends everything that runs on the host at once, and returns when nothing
 // runs any more.
-func (h *host) cut() {
+func (h *machine) cut() {
 	h.mu.Lock()
 	stop, done := h.stop, h.done
 	h.stop = nil
@@ -69,7 +69,7 @@ func (h *host) cut() {
 	}
 }
 
-func (h *host) fault() error {
+func (h *machine) fault() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.err

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -44,7 +44,7 @@ func (d *demo) proveSpare(ctx context.Context) error {
 }
 
 // proven says whether the BMC of a host was seen to follow it, and the host is back.
-func (d *demo) proven(ctx context.Context, h *host) error {
+func (d *demo) proven(ctx context.Context, h *machine) error {
 	var doc struct {
 		Hosts []httpapi.HostView `json:"hosts"`
 	}
@@ -52,7 +52,7 @@ func (d *demo) proven(ctx context.Context, h *host) error {
 		return err
 	}
 	for i := range doc.Hosts {
-		if v := &doc.Hosts[i]; v.Name == h.name && (v.Fenced || !slices.ContainsFunc(v.Trust, func(t witness.DeviceTrust) bool { return t.Follows })) {
+		if v := &doc.Hosts[i]; v.Name == h.name && (v.Fenced || !slices.ContainsFunc(v.Trust, func(t host.DeviceTrust) bool { return t.Follows })) {
 			return fmt.Errorf("fenced %t, seen %+v", v.Fenced, v.Trust)
 		}
 	}

@@ -12,6 +12,10 @@ import (
 
 	"quorate/test/ports"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/host"
+	"quorate/witness/zone"
 )
 
 // Node is what one witness of the demo is told.
@@ -89,31 +93,31 @@ func (a *api) ask(ctx context.Context, server, method, path string, in, out any)
 }
 
 // config declares the demo's hosts, BMCs, cluster and zone.
-func config(hosts []*host, nodes []Node) witness.Config {
-	cfg := witness.Config{Zones: []witness.ZoneSpec{{Name: zone, TTL: 5}}}
+func config(hosts []*machine, nodes []Node) witness.Config {
+	cfg := witness.Config{Zones: []zone.ZoneSpec{{Name: demoZone, TTL: 5}}}
 	for i, n := range nodes {
 		ip, _, _ := net.SplitHostPort(n.DNS)
-		cfg.Sites = append(cfg.Sites, witness.Site{Name: n.Site})
-		cfg.Zones[0].NS = append(cfg.Zones[0].NS, witness.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, zone), Address: ip})
+		cfg.Sites = append(cfg.Sites, host.Site{Name: n.Site})
+		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, demoZone), Address: ip})
 	}
-	cluster := witness.ClusterSpec{
-		Name: "demo", Kind: witness.KindPatroni, Zone: zone, Fencing: witness.FencingRequired, Fast: witness.FastOn,
+	c := cluster.ClusterSpec{
+		Name: "demo", Kind: patroni.Name, Zone: demoZone, Fencing: cluster.FencingRequired, Fast: cluster.FastOn,
 	}
 	for i, h := range hosts {
 		device := "bmc-" + h.name
-		cfg.Devices = append(cfg.Devices, witness.Device{Name: device, Driver: "redfish", Settings: map[string]string{
+		cfg.Devices = append(cfg.Devices, host.Device{Name: device, Driver: "redfish", Settings: map[string]string{
 			"url": h.bmc.URL(), "username": "admin", "password": "password", "cert_sha256": h.bmc.Fingerprint(),
 		}})
-		cfg.Hosts = append(cfg.Hosts, witness.Host{
-			Name: h.name, Site: nodes[i].Site, Addresses: []string{h.member.addr}, Fence: []witness.FenceStep{{Level: 1, Device: device}},
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name: h.name, Site: nodes[i].Site, Addresses: []string{h.member.addr}, Fence: []host.FenceStep{{Level: 1, Device: device}},
 		})
-		cluster.Members = append(cluster.Members, witness.MemberSpec{Name: h.member.name, Host: h.name})
+		c.Members = append(c.Members, cluster.MemberSpec{Name: h.member.name, Host: h.name})
 	}
-	cfg.Clusters = []witness.ClusterSpec{cluster}
+	cfg.Clusters = []cluster.ClusterSpec{c}
 	return cfg
 }
 
-const zone = "db.demo."
+const demoZone = "db.demo."
 
 func splitAddr(addr string) (host, port string) {
 	host, port, _ = net.SplitHostPort(addr)

@@ -18,6 +18,9 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/kv"
 	"quorate/witness/manifest"
@@ -70,13 +73,13 @@ func (b *Backend) Describe(edit func(*httpapi.NodeInfo)) {
 // Barrier fails while the witness says that it has no quorum.
 func (b *Backend) Barrier(context.Context) error {
 	if !b.Node().Quorum {
-		return witness.ErrNoQuorum
+		return entry.ErrNoQuorum
 	}
 	return nil
 }
 
 // Propose does so too, and for a client that has gone.
-func (b *Backend) Propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (b *Backend) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if err := cmp.Or(ctx.Err(), b.Barrier(ctx)); err != nil {
 		return witness.Result{}, err
 	}
@@ -104,7 +107,7 @@ func (b *Backend) View() witness.View {
 }
 
 // Do applies commands. One that is refused fails the test and lets it go on, so any goroutine may call it.
-func (b *Backend) Do(t testing.TB, cmds ...witness.Command) {
+func (b *Backend) Do(t testing.TB, cmds ...entry.Command) {
 	t.Helper()
 	for _, cmd := range cmds {
 		if _, err := b.Apply(cmd); err != nil {
@@ -114,7 +117,7 @@ func (b *Backend) Do(t testing.TB, cmds ...witness.Command) {
 }
 
 // Settle decides as a leader does, and lets execute carry out each pending action, until nothing is left to do now.
-func (b *Backend) Settle(t testing.TB, execute func(*witness.Action) witness.Finished) {
+func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Finished) {
 	t.Helper()
 	for !t.Failed() {
 		for _, verdict := range witness.DecidePools(b.View()) {
@@ -127,7 +130,7 @@ func (b *Backend) Settle(t testing.TB, execute func(*witness.Action) witness.Fin
 		}
 		plan := witness.Decide(b.View())
 		if plan != nil {
-			b.Do(t, witness.PlanCmd{Plan: *plan})
+			b.Do(t, cluster.PlanCmd{Plan: *plan})
 		}
 		pending := b.State().PendingActions()
 		for _, act := range pending {
@@ -164,7 +167,7 @@ func (b *Backend) Declare(t testing.TB, file string) {
 	if cfg == nil {
 		t.Fatal(faults)
 	}
-	b.Must(t, witness.Bootstrap{ClusterID: 0xabcdef}, witness.Configure{Config: *cfg, By: "anna"})
+	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef}, witness.Configure{Config: *cfg, By: "anna"})
 }
 
 // Configure applies what edit makes of a copy of the configuration.
@@ -182,7 +185,7 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 	t.Helper()
 	b.Put(t, "config", `{"ttl":20,"loop_wait":5,"maximum_lag_on_failover":1048576}`, 0)
 	for i := range int64(3) {
-		b.Must(t, witness.LeaseGrant{ID: i + 1, TTL: 20})
+		b.Must(t, cluster.LeaseGrant{ID: i + 1, TTL: 20})
 		role, state := "replica", "streaming"
 		if i == 0 {
 			role, state = "master", "running"
@@ -192,10 +195,10 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 		b.Put(t, fmt.Sprint("members/pg", i+1), fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state, position-i*lag), i+1)
 	}
 	b.Advance(90 * time.Second)
-	ready := witness.Observe{Witness: "w1"}
-	for _, host := range b.State().Config.Hosts {
-		for _, step := range host.Fence {
-			ready.Items = append(ready.Items, witness.Observation{Kind: witness.SignalFence, Host: host.Name, Device: step.Device})
+	ready := host.Observe{Witness: "w1"}
+	for _, h := range b.State().Config.Hosts {
+		for _, step := range h.Fence {
+			ready.Items = append(ready.Items, host.Observation{Kind: host.SignalFence, Host: h.Name, Device: step.Device})
 		}
 	}
 	b.Must(t, ready)
@@ -206,20 +209,20 @@ const prefix = "/service/demo/"
 // Put writes a key of "demo".
 func (b *Backend) Put(t testing.TB, key, value string, lease int64) {
 	t.Helper()
-	b.Do(t, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(prefix + key), Value: []byte(value), Lease: lease})})
+	b.Do(t, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(prefix + key), Value: []byte(value), Lease: lease})})
 }
 
 // Delete removes one.
 func (b *Backend) Delete(t testing.TB, key string) {
 	t.Helper()
-	b.Do(t, witness.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(prefix + key)})})
+	b.Do(t, cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(prefix + key)})})
 }
 
 // Grant lets a member take the leader key, as Patroni does.
 func (b *Backend) Grant(t testing.TB, member string, lease int64) {
 	t.Helper()
 	key := []byte(prefix + "leader")
-	b.Do(t, witness.Txn{Req: kv.TxnRequest{
+	b.Do(t, cluster.Txn{Req: kv.TxnRequest{
 		Compare: []kv.Compare{{Key: key, Target: kv.CompareCreate, Result: kv.Equal}},
 		Success: []kv.Op{{Put: &kv.PutRequest{Key: key, Value: []byte(member), Lease: lease}}},
 	}})

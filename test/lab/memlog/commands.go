@@ -66,8 +66,8 @@ func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal 
 }
 
 // Restore returns the command with which this witness goes on alone from a backup of the present state.
-func (l *Log) Restore(node string) witness.Reborn {
-	return witness.Reborn{ClusterID: l.State().ClusterID + 1, Level: entry.Level, From: "a backup", Node: node, Public: "key"}
+func (l *Log) Restore(node string) witness.Restore {
+	return witness.Restore{ClusterID: l.State().ClusterID + 1, Level: entry.Level, From: "a backup", Node: node, Public: "key"}
 }
 
 // Write puts a key.

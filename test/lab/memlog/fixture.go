@@ -7,6 +7,10 @@ import (
 	"testing/synctest"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // Go runs a part of a witness until stop is called, or the test ends.
@@ -30,7 +34,7 @@ func InBubble(t *testing.T, test func(*testing.T, *Node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New("w1", "w2", "w3")
 		n.SetAlive()
-		n.Patroni(t, witness.FastOff)
+		n.Patroni(t, cluster.FastOff)
 		test(t, n)
 	})
 }
@@ -39,30 +43,30 @@ func InBubble(t *testing.T, test func(*testing.T, *Node)) {
 // "fake". pg1 holds it with lease 1, and the others are healthy replicas.
 func (s *shared) Patroni(t testing.TB, fast string) {
 	t.Helper()
-	cfg := witness.Config{Devices: []witness.Device{{Name: "bmc", Driver: "fake"}}}
-	spec := witness.ClusterSpec{Name: "demo", Kind: witness.KindPatroni, Fast: fast}
+	cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "fake"}}}
+	spec := cluster.ClusterSpec{Name: "demo", Kind: patroni.Name, Fast: fast}
 	for _, n := range []string{"1", "2", "3"} {
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "h" + n, Addresses: []string{"10.0.0." + n}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}})
-		spec.Members = append(spec.Members, witness.MemberSpec{Name: "pg" + n, Host: "h" + n})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: "h" + n, Addresses: []string{"10.0.0." + n}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: "pg" + n, Host: "h" + n})
 	}
-	cfg.Clusters = []witness.ClusterSpec{spec}
+	cfg.Clusters = []cluster.ClusterSpec{spec}
 	s.Must(t, witness.Configure{Config: cfg})
 	for i, n := range []string{"1", "2", "3"} {
-		s.Must(t, witness.LeaseGrant{ID: int64(i + 1), TTL: 30}, Put("members/pg"+n, `{"role":"replica","state":"running"}`, int64(i+1)))
+		s.Must(t, cluster.LeaseGrant{ID: int64(i + 1), TTL: 30}, Put("members/pg"+n, `{"role":"replica","state":"running"}`, int64(i+1)))
 	}
 	s.Must(t, Put("leader", "pg1", 1))
 }
 
 // Put writes a key of the cluster "demo", as Patroni does.
-func Put(key, value string, lease int64) witness.Command {
+func Put(key, value string, lease int64) entry.Command {
 	return Write("/service/demo/"+key, value, lease)
 }
 
 // Demo returns the cluster of [Node.Patroni] as it is now.
-func (s *shared) Demo() *witness.Cluster { return s.State().Cluster("demo") }
+func (s *shared) Demo() *cluster.Cluster { return s.State().Cluster("demo") }
 
 // Expire ends a lease as the present leader would.
 func (s *shared) Expire(t testing.TB, lease int64) {
 	t.Helper()
-	s.Must(t, witness.LeaseExpire{IDs: []int64{lease}, Term: read(s, &s.term)})
+	s.Must(t, cluster.LeaseExpire{IDs: []int64{lease}, Term: read(s, &s.term)})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Node is one witness on a log. What is said to one about the log, such as [Node.Lead], holds for all.
@@ -21,7 +22,7 @@ type Node struct {
 	*shared
 	name    string
 	cutOff  bool
-	filter  func(witness.Command) error
+	filter  func(entry.Command) error
 	handler Handler
 }
 
@@ -35,7 +36,7 @@ type shared struct {
 	mu      sync.Mutex
 	state   *witness.State
 	changed chan struct{}
-	entries []witness.Entry
+	entries []entry.Entry
 	nodes   map[string]*Node
 	voters  []string
 	alive   []string
@@ -110,13 +111,13 @@ func (s *shared) Advance(d time.Duration) { s.change(func() { s.ahead += d }) }
 func (n *Node) CutOff(cut bool) { n.change(func() { n.cutOff = cut }) }
 
 // Filter shows f each proposal of this witness first; one for which it returns an error is lost.
-func (n *Node) Filter(f func(witness.Command) error) { n.change(func() { n.filter = f }) }
+func (n *Node) Filter(f func(entry.Command) error) { n.change(func() { n.filter = f }) }
 
 // Handle says how this witness answers calls.
 func (n *Node) Handle(h Handler) { n.change(func() { n.handler = h }) }
 
 // Apply commits a command, whoever leads or is cut off.
-func (s *shared) Apply(cmd witness.Command) (res witness.Result, err error) {
+func (s *shared) Apply(cmd entry.Command) (res witness.Result, err error) {
 	s.change(func() { res, _ = s.commit(s.state.Index+1, cmd) })
 	if res.Err != nil {
 		return res, res.Err
@@ -124,16 +125,16 @@ func (s *shared) Apply(cmd witness.Command) (res witness.Result, err error) {
 	return res, nil
 }
 
-func (s *shared) commit(index uint64, cmd witness.Command) (res witness.Result, events []witness.Event) {
+func (s *shared) commit(index uint64, cmd entry.Command) (res witness.Result, events []entry.Event) {
 	now := s.at(time.Now())
-	e := witness.Entry{Index: index, Term: s.term, Stamp: witness.Stamp{Time: now, Wall: s.began.Add(now).UnixMilli()}, Cmd: cmd}
+	e := entry.Entry{Index: index, Term: s.term, Stamp: entry.Stamp{Time: now, Wall: s.began.Add(now).UnixMilli()}, Cmd: cmd}
 	s.state, res, events = s.state.Apply(e)
 	s.entries = append(s.entries, e)
 	return res, events
 }
 
 // Must applies commands, and ends the test at one that is refused.
-func (s *shared) Must(t testing.TB, cmds ...witness.Command) {
+func (s *shared) Must(t testing.TB, cmds ...entry.Command) {
 	t.Helper()
 	for _, cmd := range cmds {
 		if _, err := s.Apply(cmd); err != nil {
@@ -143,10 +144,10 @@ func (s *shared) Must(t testing.TB, cmds ...witness.Command) {
 }
 
 // Entries returns the whole log, refused commands included.
-func (s *shared) Entries() []witness.Entry { return slices.Clip(read(s, &s.entries)) }
+func (s *shared) Entries() []entry.Entry { return slices.Clip(read(s, &s.entries)) }
 
 // Commands returns the commands of one type in the log.
-func Commands[C witness.Command](n *Node) (out []C) {
+func Commands[C entry.Command](n *Node) (out []C) {
 	for _, e := range n.Entries() {
 		if c, ok := e.Cmd.(C); ok {
 			out = append(out, c)
@@ -155,7 +156,7 @@ func Commands[C witness.Command](n *Node) (out []C) {
 	return out
 }
 
-func (s *shared) at(t time.Time) witness.Time {
+func (s *shared) at(t time.Time) entry.Time {
 	if s.frozen {
 		return s.ahead
 	}
@@ -175,7 +176,7 @@ func (s *shared) Leader() (string, uint64) {
 	return s.leader, uint64(slices.Index(s.voters, s.leader) + 1)
 }
 
-func (s *shared) ElapsedAt(t time.Time) witness.Time {
+func (s *shared) ElapsedAt(t time.Time) entry.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.at(t)
@@ -202,19 +203,19 @@ func (n *Node) View() (v witness.View) {
 
 func (n *Node) Barrier(context.Context) error {
 	if leader, _ := n.Leader(); leader == "" || read(n.shared, &n.cutOff) {
-		return witness.ErrNoQuorum
+		return entry.ErrNoQuorum
 	}
 	return nil
 }
 
 func (n *Node) VerifyLeader(ctx context.Context) error {
 	if !n.IsLeader() {
-		return witness.ErrNoQuorum
+		return entry.ErrNoQuorum
 	}
 	return n.Barrier(ctx)
 }
 
-func (n *Node) Propose(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	err := n.Barrier(ctx)
 	if filter := read(n.shared, &n.filter); err == nil && filter != nil {
 		err = filter(cmd)
@@ -225,9 +226,9 @@ func (n *Node) Propose(ctx context.Context, cmd witness.Command) (witness.Result
 	return n.Apply(witness.Attribute(ctx, n.State().Level, cmd))
 }
 
-func (n *Node) ProposeLocal(ctx context.Context, cmd witness.Command) (witness.Result, error) {
+func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if !n.IsLeader() {
-		return witness.Result{}, witness.ErrNoQuorum
+		return witness.Result{}, entry.ErrNoQuorum
 	}
 	return n.Propose(ctx, cmd)
 }
@@ -235,7 +236,7 @@ func (n *Node) ProposeLocal(ctx context.Context, cmd witness.Command) (witness.R
 func (n *Node) Call(ctx context.Context, to, method string, req []byte) ([]byte, error) {
 	h := read(n.shared, &n.Witness(to).handler)
 	if h == nil || to != n.name && read(n.shared, &n.cutOff) {
-		return nil, witness.ErrNoQuorum
+		return nil, entry.ErrNoQuorum
 	}
 	return h(ctx, method, req)
 }

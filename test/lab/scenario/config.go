@@ -97,14 +97,14 @@ func inDataKey(sc *Scenario, in input) {
 	k := secret.DataKey{Version: uint64(sc.number(in.at(0))), By: "anna"}
 	for _, a := range in.args[1:] {
 		name, box, _ := strings.Cut(a, ":")
-		k.Boxes = append(k.Boxes, secret.SealedBox{Node: name, Box: box})
+		k.Wrapped = append(k.Wrapped, secret.WrappedKey{Node: name, Key: box})
 	}
 	sc.apply(k)
 }
 
 // inSealKey: `sealkey 1 w3 public box`.
 func inSealKey(sc *Scenario, in input) {
-	sc.apply(secret.SealKey{Version: uint64(sc.number(in.at(0))), Node: in.at(1), Public: in.at(2), Box: in.at(3)})
+	sc.apply(secret.SealKey{Version: uint64(sc.number(in.at(0))), Node: in.at(1), Public: in.at(2), Key: in.at(3)})
 }
 
 // inReseal: `reseal device setting value`, on the present configuration unless
@@ -119,7 +119,7 @@ func inReseal(sc *Scenario, in input) {
 func inKeys(sc *Scenario, _ input) {
 	for _, k := range sc.State().DataKeys() {
 		var names []string
-		for _, b := range k.Boxes {
+		for _, b := range k.Wrapped {
 			names = append(names, b.Node)
 		}
 		sc.say("key %d: %s", k.Version, strings.Join(names, " "))

@@ -156,11 +156,11 @@ func inVotes(sc *Scenario, in input) {
 		} else {
 			text += " not connected"
 		}
-		if n.May {
+		if n.MayCountACK {
 			text += ", may count an ACK"
 		}
 		if g := n.Gone; g != nil {
-			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", g.Cause, g.Sticky, g.Void())
+			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", g.Cause, g.NoExpiry, g.Void())
 		}
 		if n.Lost > 0 {
 			text += fmt.Sprintf(", lost with epoch %d", n.Lost)

@@ -81,7 +81,7 @@ var inputs = map[string]func(*Scenario, input){
 	"qalert":   inQalert,
 	"votes":    inVotes,
 	"restore":  func(sc *Scenario, _ input) { sc.Restart() },
-	"reborn":   inReborn,
+	"reborn":   inRestore,
 }
 
 // input is one line of a scenario: positional words, name=value words, and the
@@ -145,9 +145,9 @@ func (sc *Scenario) duration(v string) time.Duration {
 	return d
 }
 
-// inReborn makes the state the first one of another witness cluster: `reborn`, or
+// inRestore makes the state the first one of another witness cluster: `reborn`, or
 // `reborn lost=w2,w3` for a survivor.
-func inReborn(sc *Scenario, in input) {
+func inRestore(sc *Scenario, in input) {
 	if sc.State().ClusterID == 0 {
 		sc.apply(entry.Bootstrap{ClusterID: 1, Level: 2})
 	}

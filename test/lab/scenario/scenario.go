@@ -118,7 +118,7 @@ func (sc *Scenario) sayState() {
 	var b strings.Builder
 	for name, c := range sc.State().Clusters() {
 		fmt.Fprintf(&b, "= %s: holder %s, epoch %d", name, cmp.Or(c.Holder, "nobody"), c.Epoch)
-		if g := c.Guard; g != nil {
+		if g := c.PendingFence; g != nil {
 			fmt.Fprintf(&b, ", guarded since %s", g.Since)
 			if g.Action != "" {
 				b.WriteString(", fence pending")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
 )
 
 const (
@@ -30,9 +31,9 @@ func BootstrapAdmin(ctx context.Context, node witness.Node, secured bool, log *s
 		}
 		var wait <-chan time.Time
 		if secured && node.IsLeader() && s.Level >= 2 {
-			_, err := node.Propose(ctx, witness.SetPrincipal{
-				Principal: witness.Principal{Name: firstAdmin, Kind: witness.Person, Roles: []witness.Grant{{Role: witness.RoleAdmin}}},
-				By:        witness.Machine + " " + node.Name(), Reason: "the first one, by its certificate",
+			_, err := node.Propose(ctx, access.SetPrincipal{
+				Principal: access.Principal{Name: firstAdmin, Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}},
+				By:        access.Machine + " " + node.Name(), Reason: "the first one, by its certificate",
 			})
 			if err != nil && ctx.Err() == nil {
 				log.Info("the first admin is not declared yet", "err", err)

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 	// witness alone, for reading.
 	breakGlassWait = 5 * time.Second
 	// isolatedName is who reads here without a quorum. No principal can be called so.
-	isolatedName = witness.BreakGlassName + ":isolated"
+	isolatedName = access.BreakGlassName + ":isolated"
 )
 
 // isolated is a session that only this witness knows of.
@@ -32,22 +33,22 @@ type isolated struct {
 // and for everything as soon as the use of the code is in the log.
 func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error) {
 	from := host(address)
-	id, hash, _ := witness.ParseSecret(witness.GlassPrefix, strings.TrimSpace(code))
+	id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, strings.TrimSpace(code))
 	behind := g.opts.Behind()
-	codes := g.opts.Node.State().GlassCodes()
-	i := slices.IndexFunc(codes, func(c witness.GlassCode) bool { return c.ID == id })
-	unknown := i < 0 || !witness.SameHash(codes[i].Hash, hash)
+	codes := g.opts.Node.State().BreakGlassCodes()
+	i := slices.IndexFunc(codes, func(c access.BreakGlassCode) bool { return c.ID == id })
+	unknown := i < 0 || !access.SameHash(codes[i].Hash, hash)
 	if unknown && behind {
 		return "", time.Time{}, false, g.cannotTell(from, "break-glass code", "")
 	}
 	if unknown || g.spent(id) {
 		return "", time.Time{}, false, g.unknown("access.break-glass", from, "", "that is no break-glass code, or it was used: each opens once")
 	}
-	token = witness.Secret(witness.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
+	token = access.Secret(access.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
 	expires = time.Now().Add(breakGlassSession)
-	use := witness.UseGlass{ID: id, By: by, Reason: reason, Witness: g.opts.Node.Name(), Address: from}
-	use.Token = witness.Token{By: by, Text: reason, Expires: expires.UnixMilli()}
-	use.Token.ID, use.Token.Hash, _ = witness.ParseSecret(witness.TokenPrefix, token)
+	use := access.UseBreakGlass{ID: id, By: by, Reason: reason, Witness: g.opts.Node.Name(), Address: from}
+	use.Token = access.Token{By: by, Text: reason, Expires: expires.UnixMilli()}
+	use.Token.ID, use.Token.Hash, _ = access.ParseSecret(access.TokenPrefix, token)
 	ctx, cancel := context.WithTimeout(ctx, breakGlassWait)
 	defer cancel()
 	switch _, err = g.opts.Node.Propose(ctx, use); {
@@ -66,7 +67,7 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 
 // undecided says whether a command may or may not get into the log.
 func undecided(err error) bool {
-	return witness.ErrorCode(err) == witness.CodeNoQuorum || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	return entry.ErrorCode(err) == entry.CodeNoQuorum || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // spent says whether a code was used here without a quorum.
@@ -83,14 +84,14 @@ func (g *Gate) spent(id string) bool {
 
 // isolatedSession returns who has the session of a code that the log does not
 // know of.
-func (g *Gate) isolatedSession(hash string) (witness.Who, bool) {
+func (g *Gate) isolatedSession(hash string) (access.Who, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s, ok := g.isolated[hash]
 	if !ok || time.Now().After(s.until) {
-		return witness.Who{}, false
+		return access.Who{}, false
 	}
-	return witness.Who{Name: isolatedName, Kind: witness.Person, Until: s.until.UnixMilli(), Roles: []witness.Grant{{Role: witness.RoleViewer}}}, true
+	return access.Who{Name: isolatedName, Kind: access.Person, Until: s.until.UnixMilli(), Roles: []access.Grant{{Role: access.RoleViewer}}}, true
 }
 
 // recordBreakGlass tells the log of codes that were used without a quorum.
@@ -109,7 +110,7 @@ func (g *Gate) recordBreakGlass(ctx context.Context) {
 			g.opts.Log.Warn("a break-glass code that was used without a quorum is not good any more", "err", err)
 		}
 		g.mu.Lock()
-		g.unrecorded = slices.DeleteFunc(g.unrecorded, func(u witness.UseGlass) bool { return u.ID == use.ID })
+		g.unrecorded = slices.DeleteFunc(g.unrecorded, func(u access.UseBreakGlass) bool { return u.ID == use.ID })
 		if err != nil {
 			delete(g.isolated, use.Token.Hash)
 		}

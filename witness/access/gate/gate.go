@@ -26,6 +26,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
 	"quorate/witness/lobby"
 	"quorate/witness/member/pki"
 )
@@ -59,8 +61,8 @@ type Gate struct {
 	pace     lobby.Pace
 
 	mu         sync.Mutex
-	isolated   map[string]isolated // sessions of codes that were used without a quorum, by hash
-	unrecorded []witness.UseGlass  // that the log does not know of yet
+	isolated   map[string]isolated    // sessions of codes that were used without a quorum, by hash
+	unrecorded []access.UseBreakGlass // that the log does not know of yet
 }
 
 // New returns a gate.
@@ -80,16 +82,16 @@ func New(opts Options) *Gate {
 // Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
 // other counts for each machine apart, since the nodes of a cluster share a principal and the one that runs wild is the
 // one to be powered off. So do all budgets of those who have no name.
-func (g *Gate) Admit(who witness.Who, address, budget string) error {
+func (g *Gate) Admit(who access.Who, address, budget string) error {
 	party := who.Name
-	if budget != "" || who.Name == "" || who.Name == witness.AnonymousName {
+	if budget != "" || who.Name == "" || who.Name == access.AnonymousName {
 		party += " " + budget + " " + lobby.Network(host(address))
 	}
 	if who.Open || g.pace.Allow(party) {
 		return nil
 	}
-	err := fail(witness.CodeExhausted, "access.rate", "%s sends more than %.0f requests a second to this witness: slow down", cmp.Or(who.Name, "somebody"), g.opts.Rate)
-	g.Refused(who, address, witness.Permit{Rule: err.Rule, Text: err.Msg})
+	err := fail(entry.CodeExhausted, "access.rate", "%s sends more than %.0f requests a second to this witness: slow down", cmp.Or(who.Name, "somebody"), g.opts.Rate)
+	g.Refused(who, address, access.Permit{Rule: err.Rule, Text: err.Msg})
 	return err
 }
 
@@ -97,12 +99,12 @@ func (g *Gate) Admit(who witness.Who, address, budget string) error {
 // alone: a wrong one is refused, whatever else is shown. Errors are
 // *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
 // witness that is behind.
-func (g *Gate) Identify(r *http.Request) (witness.Who, error) {
+func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 	from := host(r.RemoteAddr)
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
 		kind, text, _ := strings.Cut(shown[0], " ")
 		if len(shown) > 1 || !strings.EqualFold(kind, "Bearer") {
-			return witness.Who{}, g.unknown("access.header", from, "", "the header Authorization has to be one, with Bearer and a token")
+			return access.Who{}, g.unknown("access.header", from, "", "the header Authorization has to be one, with Bearer and a token")
 		}
 		return g.Bearer(r.Context(), strings.TrimSpace(text), from)
 	}
@@ -114,30 +116,30 @@ func (g *Gate) Identify(r *http.Request) (witness.Who, error) {
 			return who, nil
 		}
 	}
-	return witness.Who{}, fail(witness.CodeUnknown, "access.unknown", "this needs a principal: show a client certificate, or a token (--token, QUORATE_TOKEN)")
+	return access.Who{}, fail(entry.CodeUnknown, "access.unknown", "this needs a principal: show a client certificate, or a token (--token, QUORATE_TOKEN)")
 }
 
 // Bearer returns who shows a token, of ours or of the identity provider.
-func (g *Gate) Bearer(ctx context.Context, text, from string) (witness.Who, error) {
-	if strings.HasPrefix(text, witness.TokenPrefix) {
+func (g *Gate) Bearer(ctx context.Context, text, from string) (access.Who, error) {
+	if strings.HasPrefix(text, access.TokenPrefix) {
 		return g.token(text, from)
 	}
 	if g.opts.OIDC == nil {
-		return witness.Who{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
+		return access.Who{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
 	}
 	sum := sha256.Sum256([]byte(text))
 	shown := "oidc " + hex.EncodeToString(sum[:])
 	if wait := g.throttle.pause(from, shown); wait > 0 {
-		return witness.Who{}, g.paused(from, "", wait)
+		return access.Who{}, g.paused(from, "", wait)
 	}
 	behind := g.opts.Behind()
 	who, err := g.opts.OIDC.who(ctx, text, g.opts.Node.State())
 	if err != nil {
 		g.throttle.strike(from)
 		if behind {
-			return witness.Who{}, g.cannotTell(from, "token of the identity provider", err.Error())
+			return access.Who{}, g.cannotTell(from, "token of the identity provider", err.Error())
 		}
-		return witness.Who{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
+		return access.Who{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
 	}
 	g.throttle.good(from, shown)
 	g.seen(who, "oidc", from)
@@ -147,8 +149,8 @@ func (g *Gate) Bearer(ctx context.Context, text, from string) (witness.Who, erro
 // token looks a token up. What is wrong with one is not told: that would help
 // whoever guesses. A right one is taken however many guess beside it: nobody finds
 // 256 random bits, and Patroni must not lose its leader key to somebody who tries.
-func (g *Gate) token(text, from string) (witness.Who, error) {
-	id, hash, _ := witness.ParseSecret(witness.TokenPrefix, text)
+func (g *Gate) token(text, from string) (access.Who, error) {
+	id, hash, _ := access.ParseSecret(access.TokenPrefix, text)
 	behind := g.opts.Behind()
 	p, t := g.opts.Node.State().PrincipalOfToken(id)
 	if t == nil {
@@ -157,21 +159,21 @@ func (g *Gate) token(text, from string) (witness.Who, error) {
 		}
 		id = "" // what somebody made up gets no entry of its own
 	}
-	if t == nil || !witness.SameHash(t.Hash, hash) {
+	if t == nil || !access.SameHash(t.Hash, hash) {
 		if behind {
-			return witness.Who{}, g.cannotTell(from, "token", "")
+			return access.Who{}, g.cannotTell(from, "token", "")
 		}
 		if wait := g.throttle.pause(from, ""); wait > 0 {
-			return witness.Who{}, g.paused(from, id, wait)
+			return access.Who{}, g.paused(from, id, wait)
 		}
 		g.throttle.strike(from)
-		return witness.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
+		return access.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
 	}
 	if t.Expired(time.Now().UnixMilli()) {
-		return witness.Who{}, g.unknown("access.expired", from, id, "the token has expired: ask an admin for another one")
+		return access.Who{}, g.unknown("access.expired", from, id, "the token has expired: ask an admin for another one")
 	}
-	who := witness.Who{Name: p.Name, Kind: p.Kind, Token: id, Until: t.Expires}
-	if p.Name == witness.BreakGlassName {
+	who := access.Who{Name: p.Name, Kind: p.Kind, Token: id, Until: t.Expires}
+	if p.Name == access.BreakGlassName {
 		who.For = t.By
 	}
 	g.seen(who, "token", from)
@@ -180,10 +182,10 @@ func (g *Gate) token(text, from string) (witness.Who, error) {
 
 // Certificate returns who a verified client certificate belongs to: by its URI,
 // or, from the user's own CA, by its common name.
-func (g *Gate) Certificate(cert *x509.Certificate, from string) (witness.Who, error) {
+func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, error) {
 	kind, name, ours := g.named(cert)
 	if ours && kind == pki.KindWitness {
-		return witness.Who{Name: witness.Machine + ":" + name, Kind: witness.Machine}, nil
+		return access.Who{Name: access.Machine + ":" + name, Kind: access.Machine}, nil
 	}
 	behind := g.opts.Behind()
 	s := g.opts.Node.State()
@@ -196,12 +198,12 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (witness.Who, er
 		if ours && g.opts.Waits != nil {
 			why = g.opts.Waits()
 		}
-		return witness.Who{}, g.cannotTell(from, "certificate", why)
+		return access.Who{}, g.cannotTell(from, "certificate", why)
 	}
-	if p == nil || name == witness.BreakGlassName {
-		return witness.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
+	if p == nil || name == access.BreakGlassName {
+		return access.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
 	}
-	who := witness.Who{Name: p.Name, Kind: p.Kind}
+	who := access.Who{Name: p.Name, Kind: p.Kind}
 	g.seen(who, "certificate", from)
 	return who, nil
 }
@@ -222,37 +224,37 @@ func (g *Gate) named(cert *x509.Certificate) (kind, name string, ours bool) {
 // Rejected notes a connection that was not let in at a port, for one of a few
 // reasons.
 func (g *Gate) Rejected(port, reason, from string) {
-	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason}, host(from))
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason}, host(from))
 }
 
 // Denied returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
 func (g *Gate) Denied(port string) func(who, reason, from string) {
 	return func(who, reason, from string) {
-		g.Refused(witness.Who{Name: who}, from, witness.Permit{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason})
+		g.Refused(access.Who{Name: who}, from, access.Permit{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason})
 	}
 }
 
 // Refused notes that somebody was refused something.
-func (g *Gate) Refused(who witness.Who, address string, why witness.Permit) {
-	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedAccess, Who: cmp.Or(who.Name, witness.AnonymousName), Rule: why.Rule, Text: why.Text}, host(address))
+func (g *Gate) Refused(who access.Who, address string, why access.Permit) {
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedAccess, Who: cmp.Or(who.Name, access.AnonymousName), Rule: why.Rule, Text: why.Text}, host(address))
 }
 
 // seen notes the first login within an hour.
-func (g *Gate) seen(who witness.Who, how, from string) {
-	g.tally.login(g.opts.Node.State(), witness.AccessLogin{Principal: who.Name, Token: who.Token, How: how, Address: from})
+func (g *Gate) seen(who access.Who, how, from string) {
+	g.tally.login(g.opts.Node.State(), access.AccessLogin{Principal: who.Name, Token: who.Token, How: how, Address: from})
 }
 
 func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
-	err := fail(witness.CodeUnknown, rule, format, args...)
-	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Who: token, Rule: err.Rule, Text: err.Msg}, from)
+	err := fail(entry.CodeUnknown, rule, format, args...)
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: err.Msg}, from)
 	return err
 }
 
 // cannotTell sends somebody who is not known on to the next witness. Ask Options.Behind before the
 // state is read: it may catch up between the two.
 func (g *Gate) cannotTell(from, what, why string) error {
-	err := fail(witness.CodeNoQuorum, "access.behind", "this witness has not caught up with the others, and cannot tell whose %s that is", what)
-	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Rule: err.Rule, Text: err.Msg}, from)
+	err := fail(entry.CodeNoQuorum, "access.behind", "this witness has not caught up with the others, and cannot tell whose %s that is", what)
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: err.Rule, Text: err.Msg}, from)
 	if err.Msg += ": ask another one, try again, or start the witnesses that are away"; why != "" {
 		err.Msg += "; " + why
 	}
@@ -260,13 +262,13 @@ func (g *Gate) cannotTell(from, what, why string) error {
 }
 
 func (g *Gate) paused(from, token string, wait time.Duration) error {
-	err := fail(witness.CodeExhausted, "access.paused", "too many wrong tokens: try again in %s; a right token, a client certificate or a break-glass code is taken at once", wait.Round(time.Second))
-	g.tally.refuse(witness.AccessRefusal{Kind: witness.RefusedLogin, Who: token, Rule: err.Rule, Text: "too many wrong tokens"}, from)
+	err := fail(entry.CodeExhausted, "access.paused", "too many wrong tokens: try again in %s; a right token, a client certificate or a break-glass code is taken at once", wait.Round(time.Second))
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: "too many wrong tokens"}, from)
 	return err
 }
 
-func fail(code witness.Code, rule, format string, args ...any) *witness.Error {
-	return &witness.Error{Code: code, Rule: rule, Msg: fmt.Sprintf(format, args...)}
+func fail(code entry.Code, rule, format string, args ...any) *entry.Error {
+	return &entry.Error{Code: code, Rule: rule, Msg: fmt.Sprintf(format, args...)}
 }
 
 // host returns an address without its port.

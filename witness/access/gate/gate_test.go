@@ -17,8 +17,9 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/access/gate"
+	"quorate/witness/entry"
 )
 
 type rig struct {
@@ -32,18 +33,18 @@ func newRig(t *testing.T, opts gate.Options) *rig {
 	r := &rig{t: t, node: memlog.New()}
 	opts.Node, opts.Log, opts.Cluster = r.node, slog.New(slog.DiscardHandler), "lab"
 	r.gate = gate.New(opts)
-	r.node.Must(r.t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	r.node.Must(r.t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	return r
 }
 
 // principal declares somebody with a token, which it returns.
 func (r *rig) principal(name, role string, expires int64) string {
 	r.t.Helper()
-	text := witness.Secret(witness.TokenPrefix, "id"+name, strings.Repeat("s", 40))
-	r.node.Must(r.t, witness.SetPrincipal{Principal: witness.Principal{Name: name, Kind: witness.Person, Roles: []witness.Grant{{Role: role}}}, By: "test"})
-	t := witness.Token{By: "test", Expires: expires}
-	t.ID, t.Hash, _ = witness.ParseSecret(witness.TokenPrefix, text)
-	r.node.Must(r.t, witness.AddToken{Principal: name, Token: t})
+	text := access.Secret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
+	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person, Roles: []access.Grant{{Role: role}}}, By: "test"})
+	t := access.Token{By: "test", Expires: expires}
+	t.ID, t.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
+	r.node.Must(r.t, access.AddToken{Principal: name, Token: t})
 	return text
 }
 
@@ -73,7 +74,7 @@ func certificate(name string, uris ...string) *x509.Certificate {
 }
 
 func code(err error) string {
-	var e *witness.Error
+	var e *entry.Error
 	if errors.As(err, &e) {
 		return string(e.Code)
 	}
@@ -125,7 +126,7 @@ func TestIdentify(t *testing.T) {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
 	}
-	r.node.Must(r.t, witness.DropToken{ID: "idanna", By: "test"})
+	r.node.Must(r.t, access.DropToken{ID: "idanna", By: "test"})
 	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); code(err) != "unauthenticated" {
 		t.Errorf("revoked: %v", err)
 	}
@@ -138,9 +139,9 @@ func TestGuessing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, gate.Options{})
 		anna := r.principal("anna", "admin", 0)
-		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
-		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
-		r.node.Must(r.t, witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		glass := access.Secret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
+		id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, glass)
+		r.node.Must(r.t, access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
 		must.Get(r.gate.Identify(from("10.0.0.1", anna, nil)))(t)
 		stop := must.Run(t, r.gate.Run)
 		quorum := func(has bool) { r.node.CutOff(!has) }
@@ -198,7 +199,7 @@ func TestGuessing(t *testing.T) {
 func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, gate.Options{Rate: 10, Burst: 20})
-		anna, bob := witness.Who{Name: "anna"}, witness.Who{Name: "bob"}
+		anna, bob := access.Who{Name: "anna"}, access.Who{Name: "bob"}
 		passed := 0
 		for range 100 {
 			if err := r.gate.Admit(anna, "10.0.0.1", ""); err == nil {
@@ -231,20 +232,20 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, gate.Options{})
 		r.principal("anna", "admin", 0)
-		glass := witness.Secret(witness.GlassPrefix, "g1", strings.Repeat("g", 40))
-		id, hash, _ := witness.ParseSecret(witness.GlassPrefix, glass)
-		r.node.Must(r.t, witness.SetGlass{Codes: []witness.GlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		glass := access.Secret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
+		id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, glass)
+		r.node.Must(r.t, access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
 		r.node.CutOff(true)
 		token, _, readOnly, err := r.gate.BreakGlass(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
 		if err != nil || !readOnly {
 			t.Fatalf("%v %v", readOnly, err)
 		}
-		may := func(p witness.Permission) bool {
+		may := func(p access.Permission) bool {
 			t.Helper()
 			who, err := r.gate.Identify(from("10.0.0.1", token, nil))
-			return err == nil && witness.Authorize(r.node.State(), who, p, witness.Target{}).OK
+			return err == nil && r.node.State().Authorize(who, p, access.Target{}).OK
 		}
-		if !may(witness.MayRead) || may(witness.MayConfigure) {
+		if !may(access.MayRead) || may(access.MayConfigure) {
 			t.Error("without a quorum the session is for reading")
 		}
 		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); code(err) != "unauthenticated" {
@@ -253,11 +254,11 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		r.node.CutOff(false)
 		must.Run(t, r.gate.Run)
 		time.Sleep(10 * time.Second)
-		if !may(witness.MayConfigure) || len(r.node.State().GlassCodes()) != 0 {
+		if !may(access.MayConfigure) || len(r.node.State().BreakGlassCodes()) != 0 {
 			t.Error("with a quorum the code is used up, and the session may do everything")
 		}
 		time.Sleep(time.Hour)
-		if may(witness.MayRead) {
+		if may(access.MayRead) {
 			t.Error("the session does not end")
 		}
 	})
@@ -270,7 +271,7 @@ func TestNobodyIsKnownYet(t *testing.T) {
 	gate := gate.New(gate.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Behind: func() bool { return true }, Waits: func() string { return "waits for w2" }})
 	for cluster, told := range map[string]bool{"lab": true, "other": false} {
 		_, err := gate.Certificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")
-		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (code(err) == string(witness.CodeNoQuorum)) != told {
+		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (code(err) == string(entry.CodeNoQuorum)) != told {
 			t.Errorf("%s: %v", cluster, err)
 		}
 	}

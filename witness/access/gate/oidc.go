@@ -15,6 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"quorate/witness"
+	"quorate/witness/access"
 )
 
 // ProviderConfig describes an identity provider. It is part of a node's own
@@ -27,7 +28,7 @@ type ProviderConfig struct {
 	// Groups is the claim with the groups of a person; default "groups".
 	Groups string
 	// Roles maps groups to roles, for people who are not declared as principals.
-	Roles map[string][]witness.Grant
+	Roles map[string][]access.Grant
 }
 
 const (
@@ -78,23 +79,23 @@ func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 
 // who returns the person behind a token: a declared principal with that login, or
 // somebody with the roles of their groups.
-func (p *Provider) who(ctx context.Context, raw string, s *witness.State) (witness.Who, error) {
+func (p *Provider) who(ctx context.Context, raw string, s *witness.State) (access.Who, error) {
 	token, err := p.verifier.Verify(ctx, raw)
 	if err != nil {
-		return witness.Who{}, err
+		return access.Who{}, err
 	}
 	claims := map[string]any{}
 	if err := token.Claims(&claims); err != nil {
-		return witness.Who{}, err
+		return access.Who{}, err
 	}
 	name := p.name(claims)
 	if name == "" || len(name) > 200 {
-		return witness.Who{}, errors.New("it names nobody")
+		return access.Who{}, errors.New("it names nobody")
 	}
 	if pr := s.PrincipalOfLogin(name); pr != nil {
-		return witness.Who{Name: pr.Name, Kind: pr.Kind, Until: token.Expiry.UnixMilli()}, nil
+		return access.Who{Name: pr.Name, Kind: pr.Kind, Until: token.Expiry.UnixMilli()}, nil
 	}
-	who := witness.Who{Name: witness.LoginPrefix + name, Kind: witness.Person, Until: token.Expiry.UnixMilli()}
+	who := access.Who{Name: access.LoginPrefix + name, Kind: access.Person, Until: token.Expiry.UnixMilli()}
 	groups, _ := claims[p.cfg.Groups].([]any)
 	for _, g := range groups {
 		if group, ok := g.(string); ok {
@@ -102,7 +103,7 @@ func (p *Provider) who(ctx context.Context, raw string, s *witness.State) (witne
 		}
 	}
 	if len(who.Roles) == 0 || !s.HasPrincipals() {
-		return witness.Who{}, fmt.Errorf("%s is no login of a principal, and none of their groups has a role", name)
+		return access.Who{}, fmt.Errorf("%s is no login of a principal, and none of their groups has a role", name)
 	}
 	return who, nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/access/gate"
 )
 
@@ -77,12 +77,12 @@ func withProvider(t *testing.T) (*issuer, *rig) {
 	t.Helper()
 	is := newIssuer(t)
 	p, err := gate.NewProvider(gate.ProviderConfig{
-		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]witness.Grant{"dba": {{Role: "operator"}}},
+		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
 	}, is.srv.Client())
 	must.NoError(t, err)
 	r := newRig(t, gate.Options{OIDC: p})
-	r.node.Must(r.t, witness.SetPrincipal{Principal: witness.Principal{
-		Name: "root", Kind: witness.Person, Roles: []witness.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
+	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{
+		Name: "root", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
 	}, By: "test"})
 	return is, r
 }

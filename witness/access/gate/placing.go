@@ -3,7 +3,7 @@ package gate
 import (
 	"net/http"
 
-	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/lobby"
 )
 
@@ -14,11 +14,11 @@ type Placing struct {
 }
 
 // Identify is [Gate.Identify].
-func (g Placing) Identify(r *http.Request) (witness.Who, error) {
+func (g Placing) Identify(r *http.Request) (access.Who, error) {
 	who, err := g.Gate.Identify(r)
 	switch {
 	case err != nil:
-	case who.Name == witness.AnonymousName: // anybody can be that
+	case who.Name == access.AnonymousName: // anybody can be that
 		g.Places.Recognise(r.RemoteAddr, "")
 	case !g.Places.Guest(r.RemoteAddr).Known():
 		shares := 0

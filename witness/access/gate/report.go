@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/access"
 )
 
 // proposeTime bounds one attempt to put something into the log.
@@ -20,7 +20,7 @@ type reporter struct {
 	g      *Gate
 	boot   uint64
 	number uint64
-	open   *witness.AccessReport // whose fate is not known
+	open   *access.AccessReport // whose fate is not known
 	pause  time.Duration
 	next   time.Time
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
 )
 
 // Bounds of what is remembered between two reports. Whatever does not fit is
@@ -22,32 +23,32 @@ const (
 // that says how many they were.
 type tally struct {
 	mu      sync.Mutex
-	hour    int64                        // that noted is about
-	noted   map[witness.AccessLogin]bool // logins without their address
-	logins  []witness.AccessLogin
+	hour    int64                       // that noted is about
+	noted   map[access.AccessLogin]bool // logins without their address
+	logins  []access.AccessLogin
 	refused map[refusalKey]*refusals
 }
 
 type refusalKey struct{ kind, who, rule string }
 
 type refusals struct {
-	first witness.AccessRefusal
+	first access.AccessRefusal
 	from  map[string]uint64
 }
 
 func newTally() *tally {
-	return &tally{noted: map[witness.AccessLogin]bool{}, refused: map[refusalKey]*refusals{}}
+	return &tally{noted: map[access.AccessLogin]bool{}, refused: map[refusalKey]*refusals{}}
 }
 
 // login notes the first login of a principal, or a token, within an hour.
-func (t *tally) login(s *witness.State, l witness.AccessLogin) {
+func (t *tally) login(s *witness.State, l access.AccessLogin) {
 	now := time.Now().Unix() / 3600
 	key := l
 	key.Address = ""
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.hour != now {
-		t.hour, t.noted = now, map[witness.AccessLogin]bool{}
+		t.hour, t.noted = now, map[access.AccessLogin]bool{}
 	}
 	if t.noted[key] || len(t.logins) >= maxLogins { // then the next request is noted
 		return
@@ -64,12 +65,12 @@ func (t *tally) login(s *witness.State, l witness.AccessLogin) {
 }
 
 // refuse counts a refusal.
-func (t *tally) refuse(r witness.AccessRefusal, from string) {
+func (t *tally) refuse(r access.AccessRefusal, from string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := refusalKey{r.Kind, r.Who, r.Rule}
 	if t.refused[key] == nil && len(t.refused) >= maxKinds {
-		r = witness.AccessRefusal{Kind: r.Kind, Text: "of many kinds"}
+		r = access.AccessRefusal{Kind: r.Kind, Text: "of many kinds"}
 		key = refusalKey{kind: r.Kind}
 	}
 	sum := t.refused[key]
@@ -86,22 +87,22 @@ func (t *tally) refuse(r witness.AccessRefusal, from string) {
 
 // take returns what was collected, and begins anew. ok is false if that is
 // nothing.
-func (t *tally) take() (r witness.AccessReport, ok bool) {
+func (t *tally) take() (r access.AccessReport, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r = witness.AccessReport{Hour: time.Now().Unix() / 3600, Logins: t.logins}
+	r = access.AccessReport{Hour: time.Now().Unix() / 3600, Logins: t.logins}
 	for _, sum := range t.refused {
 		item := sum.first
 		for address, n := range sum.from {
-			item.Addresses = append(item.Addresses, witness.AddressCount{Address: address, Count: n})
+			item.Addresses = append(item.Addresses, access.AddressCount{Address: address, Count: n})
 		}
-		slices.SortFunc(item.Addresses, func(a, b witness.AddressCount) int {
+		slices.SortFunc(item.Addresses, func(a, b access.AddressCount) int {
 			return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Address, b.Address))
 		})
 		item.Addresses = item.Addresses[:min(len(item.Addresses), shownFrom)]
 		r.Refused = append(r.Refused, item)
 	}
-	slices.SortFunc(r.Refused, func(a, b witness.AccessRefusal) int {
+	slices.SortFunc(r.Refused, func(a, b access.AccessRefusal) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Who, b.Who), cmp.Compare(a.Rule, b.Rule))
 	})
 	t.logins, t.refused = nil, map[refusalKey]*refusals{}

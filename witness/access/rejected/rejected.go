@@ -13,8 +13,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
 	"quorate/witness/drift"
+	"quorate/witness/entry"
 	"quorate/witness/member/pki"
 )
 
@@ -100,7 +100,7 @@ func (c *Connections) Note(port string, remote net.Addr, err error) {
 
 // NoteJoin counts an invitation that was good for nothing.
 func (c *Connections) NoteJoin(from string, err error) {
-	var e *witness.Error
+	var e *entry.Error
 	if errors.As(err, &e) && e.Rule != "" {
 		c.tell("join", e.Rule, from)
 	}

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/audit"
 )
 
 // Options describes an archive.
@@ -25,7 +25,7 @@ type Options struct {
 	// MaxAge is how old events may get; 0 = as old as there is room for.
 	MaxAge time.Duration
 	// Sign signs a checkpoint, which stands where older events were cut off.
-	Sign func(*witness.Checkpoint) error
+	Sign func(*audit.Checkpoint) error
 	Log  *slog.Logger
 }
 

@@ -16,6 +16,8 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // history is a log of which each event is a note, and witnesses that sign.
@@ -26,9 +28,9 @@ type history struct {
 
 func newHistory(t testing.TB, signers ...string) *history {
 	h := &history{t: t, s: witness.New()}
-	h.apply(witness.Bootstrap{ClusterID: 0xabc, Level: 2})
+	h.apply(entry.Bootstrap{ClusterID: 0xabc, Level: 2})
 	for _, name := range signers {
-		h.apply(witness.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
+		h.apply(audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
 	}
 	return h
 }
@@ -38,9 +40,9 @@ func private(name string) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed([]byte(fmt.Sprintf("%-32.32s", name)))
 }
 
-func (h *history) apply(cmd witness.Command) {
+func (h *history) apply(cmd entry.Command) {
 	h.t.Helper()
-	next, res, _ := h.s.Apply(witness.Entry{Index: h.s.Index + 1, Term: 1, Cmd: cmd, Stamp: witness.Stamp{Wall: 1_800_000_000_000 + int64(h.s.Index)*1000}})
+	next, res, _ := h.s.Apply(entry.Entry{Index: h.s.Index + 1, Term: 1, Cmd: cmd, Stamp: entry.Stamp{Wall: 1_800_000_000_000 + int64(h.s.Index)*1000}})
 	if res.Err != nil {
 		h.t.Fatal(res.Err)
 	}
@@ -50,14 +52,14 @@ func (h *history) apply(cmd witness.Command) {
 func (h *history) write(n int) {
 	h.t.Helper()
 	for range n {
-		h.apply(witness.AuditNote{Kind: witness.NoteResumed, Text: fmt.Sprintf("note <%d> with \"quotes\", ünïcode & more", h.s.Index)})
+		h.apply(audit.AuditNote{Kind: audit.NoteResumed, Text: fmt.Sprintf("note <%d> with \"quotes\", ünïcode & more", h.s.Index)})
 	}
 }
 
-func signFor(name string) func(*witness.Checkpoint) error {
-	return func(c *witness.Checkpoint) error {
+func signFor(name string) func(*audit.Checkpoint) error {
+	return func(c *audit.Checkpoint) error {
 		key := private(name)
-		c.Node, c.Key = name, witness.KeyID(key.Public().(ed25519.PublicKey))
+		c.Node, c.Key = name, audit.KeyID(key.Public().(ed25519.PublicKey))
 		c.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(key, c.Text()))
 		return nil
 	}
@@ -66,7 +68,7 @@ func signFor(name string) func(*witness.Checkpoint) error {
 // sign lets a witness sign the newest event.
 func (h *history) sign(name string) {
 	h.t.Helper()
-	c := witness.Checkpoint{Cluster: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEvent(), Head: h.s.Head(), Index: h.s.Index}
+	c := audit.Checkpoint{Cluster: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEvent(), Head: h.s.Head(), Index: h.s.Index}
 	_ = signFor(name)(&c)
 	h.apply(c)
 }
@@ -74,7 +76,7 @@ func (h *history) sign(name string) {
 func endFor(name string) Signature {
 	return func(e *End) error {
 		key := private(name)
-		e.Witness, e.Key = name, witness.KeyID(key.Public().(ed25519.PublicKey))
+		e.Witness, e.Key = name, audit.KeyID(key.Public().(ed25519.PublicKey))
 		e.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(key, e.Text()))
 		return nil
 	}
@@ -131,7 +133,7 @@ func TestExportProvesItself(t *testing.T) {
 		t.Errorf("a part: %+v, bad %+v", r, r.Bad)
 	}
 	var b bytes.Buffer
-	if err := a.Export(&b, Range{Since: time.Now().AddDate(100, 0, 0)}, nil, endFor("w1")); witness.ErrorCode(err) != witness.CodeNotFound {
+	if err := a.Export(&b, Range{Since: time.Now().AddDate(100, 0, 0)}, nil, endFor("w1")); entry.ErrorCode(err) != entry.CodeNotFound {
 		t.Errorf("an empty range: %v", err)
 	}
 }
@@ -164,7 +166,7 @@ func TestTampering(t *testing.T) {
 			if i == at(seq) {
 				l.Event = bytes.Replace(l.Event, []byte("note"), []byte("lie"), 1)
 			}
-			c.head = witness.Link(c.head, l.Event)
+			c.head = entry.Link(c.head, l.Event)
 			lines[i] = eventLine(l.Event, c.head)
 		}
 		return lines
@@ -288,7 +290,7 @@ func TestGap(t *testing.T) {
 	a := open(t, t.TempDir())
 	h.write(10)
 	take(t, a, h.s)
-	h.apply(witness.SignKey{Node: "w1", Retire: true}) // nobody waits for it
+	h.apply(audit.SignKey{Node: "w1", Retire: true}) // nobody waits for it
 	h.write(3000)
 	gap, err := a.Take(h.s)
 	if err != nil || gap == nil || gap.From != 13 {
@@ -334,7 +336,7 @@ func TestAnotherHistory(t *testing.T) {
 	h.write(10)
 	take(t, a, h.s)
 	h.s = old
-	h.apply(witness.AuditNote{Kind: witness.NoteDisk, Text: "another life"})
+	h.apply(audit.AuditNote{Kind: audit.NoteDisk, Text: "another life"})
 	take(t, a, old) // a state that is still read from the log says nothing yet
 	h.write(15)
 	if _, err := a.Take(h.s); !errors.Is(err, errElse) {

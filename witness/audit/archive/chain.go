@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // chain follows the events of a file and says what is wrong with the next line.
@@ -21,7 +21,7 @@ type chain struct {
 
 // take checks a line of any kind but the closing ones. The event is nil if the
 // line has none.
-func (c *chain) take(l *Line) (*witness.Event, error) {
+func (c *chain) take(l *Line) (*entry.Event, error) {
 	switch {
 	case l.Start != nil:
 		if c.start != nil {
@@ -48,8 +48,8 @@ func (c *chain) take(l *Line) (*witness.Event, error) {
 	return nil, nil
 }
 
-func (c *chain) event(l *Line) (*witness.Event, error) {
-	var ev witness.Event
+func (c *chain) event(l *Line) (*entry.Event, error) {
+	var ev entry.Event
 	if err := json.Unmarshal(l.Event, &ev); err != nil {
 		return nil, fmt.Errorf("event after %d cannot be read: %w", c.seq, err)
 	}
@@ -58,7 +58,7 @@ func (c *chain) event(l *Line) (*witness.Event, error) {
 		return nil, fmt.Errorf("event %d is there twice", ev.Seq)
 	case ev.Seq != c.seq+1:
 		return nil, fmt.Errorf("event %d follows event %d: some are missing, added or in another order", ev.Seq, c.seq)
-	case witness.Link(c.head, l.Event) != l.Hash:
+	case entry.Link(c.head, l.Event) != l.Hash:
 		return nil, fmt.Errorf("event %d does not have the hash that belongs to it: it, or the hash of the event before, was changed", ev.Seq)
 	case ev.Hash != "" || bytes.ContainsAny(l.Event, "\n\r"):
 		return nil, fmt.Errorf("event %d is not written as its hash covers it", ev.Seq)

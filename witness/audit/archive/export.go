@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // Range says which events are wanted: all between two wall times, and those
@@ -56,7 +56,7 @@ func (a *Archive) open(seq uint64) (*reader, error) {
 
 // each gives every line to f, checked against its chain, until f returns an
 // error; errStop ends it without one.
-func (r *reader) each(f func(raw []byte, l *Line, ev *witness.Event, c *chain) error) error {
+func (r *reader) each(f func(raw []byte, l *Line, ev *entry.Event, c *chain) error) error {
 	var c chain
 	for i := range r.files {
 		in := bufio.NewReaderSize(io.NewSectionReader(r.files[i], 0, r.sizes[i]), 64<<10)
@@ -99,13 +99,13 @@ var errStop = errors.New("enough")
 
 // Each gives the archived events from seq on to f, oldest first, until it
 // returns an error, which is returned.
-func (a *Archive) Each(seq uint64, f func(*witness.Event) error) error {
+func (a *Archive) Each(seq uint64, f func(*entry.Event) error) error {
 	r, err := a.open(seq)
 	if err != nil {
 		return err
 	}
 	defer r.close()
-	return r.each(func(_ []byte, _ *Line, ev *witness.Event, _ *chain) error {
+	return r.each(func(_ []byte, _ *Line, ev *entry.Event, _ *chain) error {
 		if ev == nil || ev.Seq < seq {
 			return nil
 		}
@@ -119,7 +119,7 @@ func (a *Archive) span(want Range) (from, to uint64, err error) {
 		seq, _, _ := a.Position()
 		return a.First(), seq, nil
 	}
-	err = a.Each(0, func(ev *witness.Event) error {
+	err = a.Each(0, func(ev *entry.Event) error {
 		if want.holds(ev.Wall) {
 			if from == 0 {
 				from = ev.Seq
@@ -142,7 +142,7 @@ func (a *Archive) Export(w io.Writer, want Range, keys []Key, sign Signature) er
 		return err
 	}
 	if from == 0 || to < from {
-		return &witness.Error{Code: witness.CodeNotFound, Msg: "the archive has no event of that time"}
+		return &entry.Error{Code: entry.CodeNotFound, Msg: "the archive has no event of that time"}
 	}
 	r, err := a.open(from)
 	if err != nil {
@@ -180,7 +180,7 @@ type exporter struct {
 	index uint64
 }
 
-func (x *exporter) line(raw []byte, l *Line, ev *witness.Event, c *chain) error {
+func (x *exporter) line(raw []byte, l *Line, ev *entry.Event, c *chain) error {
 	switch {
 	case l.Start != nil:
 		if l.Start.From != x.from {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/audit"
 )
 
 const (
@@ -23,7 +24,7 @@ type Follower struct {
 	Failed  func(error) // told of each failed write, and of nil when it works again; may be nil
 
 	failed bool
-	notes  []witness.AuditNote // that are not in the log yet
+	notes  []audit.AuditNote // that are not in the log yet
 	pruned time.Time
 }
 
@@ -67,13 +68,13 @@ func (f *Follower) step(ctx context.Context) (again bool, wait time.Duration) {
 		if aerr != nil {
 			return false, tryAgain
 		}
-		f.note(witness.NoteGap, "the archive of witness %s had another history than the witnesses, as after a restore: it is kept in %s, and a new one begins", f.Archive.opts.Witness, to)
+		f.note(audit.NoteGap, "the archive of witness %s had another history than the witnesses, as after a restore: it is kept in %s, and a new one begins", f.Archive.opts.Witness, to)
 		return true, 0
 	case err != nil:
 		f.report(err)
 		wait = tryAgain
 	case gap != nil:
-		f.note(witness.NoteGap, "the archive of witness %s misses events %d to %d; those of the other witnesses have them", f.Archive.opts.Witness, gap.From, gap.To)
+		f.note(audit.NoteGap, "the archive of witness %s misses events %d to %d; those of the other witnesses have them", f.Archive.opts.Witness, gap.From, gap.To)
 		return true, 0
 	default:
 		f.report(nil)
@@ -98,9 +99,9 @@ func (f *Follower) report(err error) {
 	switch {
 	case err != nil && !f.failed:
 		f.Archive.opts.Log.Error("the archive of events cannot be written; the witnesses keep the events for it, up to a limit", "err", err)
-		f.note(witness.NoteDisk, "the archive of witness %s cannot be written: %v", f.Archive.opts.Witness, err)
+		f.note(audit.NoteDisk, "the archive of witness %s cannot be written: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:
-		f.note(witness.NoteResumed, "the archive of witness %s is written again", f.Archive.opts.Witness)
+		f.note(audit.NoteResumed, "the archive of witness %s is written again", f.Archive.opts.Witness)
 	}
 	f.failed = err != nil
 }
@@ -112,7 +113,7 @@ func (f *Follower) note(kind, format string, args ...any) {
 	if len(text) > 500 {
 		text = text[:500]
 	}
-	f.notes = append(f.notes, witness.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: text})
+	f.notes = append(f.notes, audit.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: text})
 	f.notes = f.notes[max(0, len(f.notes)-maxNotes):]
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 )
 
@@ -28,13 +28,13 @@ const facility = 13
 
 // severities of RFC 5424, table 2, and of CEF (0 to 10).
 var severities = map[string]struct{ syslog, cef int }{
-	witness.LevelInfo:  {6, 3},
-	witness.LevelWarn:  {4, 6},
-	witness.LevelAlert: {1, 9},
+	entry.LevelInfo:  {6, 3},
+	entry.LevelWarn:  {4, 6},
+	entry.LevelAlert: {1, 9},
 }
 
 // Message returns an event as a message of RFC 5424, without any framing.
-func (s Source) Message(ev *witness.Event, format string) string {
+func (s Source) Message(ev *entry.Event, format string) string {
 	sev := severities[ev.Level].syslog
 	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, at(ev).Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
 	if format == FormatCEF {
@@ -55,7 +55,7 @@ func (s Source) Message(ev *witness.Event, format string) string {
 
 type field struct{ name, cef, value string }
 
-func fields(ev *witness.Event) []field {
+func fields(ev *entry.Event) []field {
 	return []field{
 		{"by", "suser", ev.By},
 		{"host", "dhost", ev.Host},
@@ -70,7 +70,7 @@ func fields(ev *witness.Event) []field {
 var cefLabels = map[string]string{"cs1": "cluster", "cs2": "rule", "cn1": "epoch", "cn2": "request", "cs4": "action"}
 
 // CEF returns an event in the Common Event Format.
-func (s Source) CEF(ev *witness.Event) string {
+func (s Source) CEF(ev *entry.Event) string {
 	var b strings.Builder
 	name := strings.ReplaceAll(ev.Kind, "-", " ")
 	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s", escape.CEFHeader(s.Version), escape.CEFHeader(ev.Kind), escape.CEFHeader(name),
@@ -91,7 +91,7 @@ func (s Source) CEF(ev *witness.Event) string {
 // ExportCEF writes a range of events, one on a line. It holds for reading: only
 // an [Archive.Export] can be checked.
 func (a *Archive) ExportCEF(w io.Writer, want Range, s Source) error {
-	return a.Each(0, func(ev *witness.Event) error {
+	return a.Each(0, func(ev *entry.Event) error {
 		if !want.holds(ev.Wall) {
 			return nil
 		}
@@ -107,4 +107,4 @@ func number(n uint64) string {
 	return fmt.Sprint(n)
 }
 
-func at(ev *witness.Event) time.Time { return time.UnixMilli(ev.Wall).UTC() }
+func at(ev *entry.Event) time.Time { return time.UnixMilli(ev.Wall).UTC() }

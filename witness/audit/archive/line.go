@@ -10,18 +10,19 @@ import (
 	"io"
 
 	"quorate/witness"
+	"quorate/witness/audit"
 )
 
 // Line is one line of an archive or of an export. One of its members is set;
 // Hash belongs to Event.
 type Line struct {
-	Start      *Start              `json:"start,omitempty"`
-	Keys       []Key               `json:"keys,omitempty"`
-	Event      json.RawMessage     `json:"event,omitempty"` // witness.Event as witness.Event.Record has it
-	Hash       string              `json:"hash,omitempty"`
-	Checkpoint *witness.Checkpoint `json:"checkpoint,omitempty"`
-	Gap        *Gap                `json:"gap,omitempty"`
-	End        *End                `json:"end,omitempty"`
+	Start      *Start            `json:"start,omitempty"`
+	Keys       []Key             `json:"keys,omitempty"`
+	Event      json.RawMessage   `json:"event,omitempty"` // witness.Event as witness.Event.Record has it
+	Hash       string            `json:"hash,omitempty"`
+	Checkpoint *audit.Checkpoint `json:"checkpoint,omitempty"`
+	Gap        *Gap              `json:"gap,omitempty"`
+	End        *End              `json:"end,omitempty"`
 }
 
 // Start is the first line of a file: what the chain had come to before it.

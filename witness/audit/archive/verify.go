@@ -12,7 +12,8 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // maxLine bounds a line; an event has at most some kilobytes.
@@ -63,8 +64,8 @@ type verifier struct {
 	sum    hash.Hash
 	line   int
 	end    *End
-	early  []witness.Checkpoint // of events that have not come yet
-	recent map[uint64]string    // hashes of the last events
+	early  []audit.Checkpoint // of events that have not come yet
+	recent map[uint64]string  // hashes of the last events
 }
 
 // Verify reads an export to its first fault. keys are
@@ -134,8 +135,8 @@ func (v *verifier) key(name, id string, index uint64) ed25519.PublicKey {
 		}
 		return nil
 	}
-	public, err := witness.ParsePublic(k.Public)
-	if err != nil || witness.KeyID(public) != id || k.Until != 0 && index > k.Until {
+	public, err := audit.ParsePublic(k.Public)
+	if err != nil || audit.KeyID(public) != id || k.Until != 0 && index > k.Until {
 		return nil
 	}
 	return public
@@ -182,12 +183,12 @@ func startOf(cluster string) string {
 	if _, err := fmt.Sscanf(cluster, "%016x", &id); err != nil {
 		return ""
 	}
-	return witness.ChainStart(id)
+	return entry.ChainStart(id)
 }
 
 // checkpoint takes a signature for an event that was read just now, or is still
 // to come: a witness may sign before another one has archived the event.
-func (v *verifier) checkpoint(c *witness.Checkpoint) {
+func (v *verifier) checkpoint(c *audit.Checkpoint) {
 	if c.Cluster != v.chain.start.Cluster {
 		v.bad("a checkpoint of another cluster, %s", c.Cluster)
 		return
@@ -209,7 +210,7 @@ const maxRecent = 20000
 func (v *verifier) due() {
 	v.recent[v.chain.seq] = v.chain.head
 	delete(v.recent, v.chain.seq-maxRecent)
-	v.early = slices.DeleteFunc(v.early, func(c witness.Checkpoint) bool {
+	v.early = slices.DeleteFunc(v.early, func(c audit.Checkpoint) bool {
 		if c.Seq > v.chain.seq {
 			return false
 		}

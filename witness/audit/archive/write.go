@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // errElse says that the archive is of another history than the state.
@@ -75,7 +77,7 @@ func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
 			next.seq, next.head = gap.To, gap.Before
 		}
 		record := ev.Record()
-		if witness.Link(next.head, record) != ev.Hash {
+		if entry.Link(next.head, record) != ev.Hash {
 			return nil, false, fmt.Errorf("%w: event %d does not have the hash that belongs to it", errElse, seq)
 		}
 		lines = append(lines, eventLine(record, ev.Hash)...)
@@ -133,7 +135,7 @@ func (a *Archive) roll(first *Start) error {
 	}
 	lines := encode(Line{Start: &start})
 	if a.chain.start != nil {
-		cut := witness.Checkpoint{Node: a.opts.Witness, Cluster: start.Cluster, Seq: a.chain.seq, Head: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
+		cut := audit.Checkpoint{Node: a.opts.Witness, Cluster: start.Cluster, Seq: a.chain.seq, Head: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
 		if err := a.opts.Sign(&cut); err != nil {
 			return err
 		}

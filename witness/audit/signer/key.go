@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"quorate/witness"
+	"quorate/witness/audit"
 	"quorate/witness/member/pki"
 )
 
@@ -33,7 +33,7 @@ func (p *pair) sign(text []byte) string {
 
 func newPair(seed []byte) *pair {
 	private := ed25519.NewKeyFromSeed(seed)
-	return &pair{private, witness.KeyID(private.Public().(ed25519.PublicKey))}
+	return &pair{private, audit.KeyID(private.Public().(ed25519.PublicKey))}
 }
 
 // loadPair reads the key of a witness from its data directory; the first start

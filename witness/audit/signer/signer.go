@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // Options is what a signer is made with. Only Dir and Node are required.
@@ -72,7 +74,7 @@ func (n *Signer) Sign(text func(key string) []byte) (key, sig string) {
 }
 
 // Checkpoint signs a checkpoint in the name of this witness.
-func (n *Signer) Checkpoint(c *witness.Checkpoint) error {
+func (n *Signer) Checkpoint(c *audit.Checkpoint) error {
 	c.Node = n.opts.Node.Name()
 	c.Key, c.Sig = n.Sign(func(string) []byte { return c.Text() })
 	return nil
@@ -81,7 +83,7 @@ func (n *Signer) Checkpoint(c *witness.Checkpoint) error {
 // Run publishes the key, signs what was archived, and compares what others have
 // signed, until ctx ends.
 func (n *Signer) Run(ctx context.Context) error {
-	var unsaid witness.Command // a contradiction that is not in the log yet
+	var unsaid entry.Command // a contradiction that is not in the log yet
 	for {
 		changed := n.opts.Node.Changed()
 		s := n.opts.Node.State()
@@ -102,7 +104,7 @@ func (n *Signer) Run(ctx context.Context) error {
 		}
 		wait := lookEvery
 		if err != nil { // perhaps the leader changes: the state tells nothing of that
-			if ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
+			if ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
 				n.opts.Log.Warn("signing the events needs attention", "err", err)
 			}
 			changed, wait = nil, time.Second
@@ -121,13 +123,13 @@ func (n *Signer) Run(ctx context.Context) error {
 }
 
 // next returns what is to be done now, or nil.
-func (n *Signer) next(s *witness.State, now time.Time) (witness.Command, error) {
-	if witness.Needs(witness.SignKey{}) > s.Level {
+func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
+	if witness.Needs(audit.SignKey{}) > s.Level {
 		return nil, nil
 	}
 	own, p := s.Signer(n.opts.Node.Name()), n.key()
 	if used := own.InUse(); used == nil || used.ID != p.id {
-		if own != nil && slices.ContainsFunc(own.Keys, func(k witness.SignerKey) bool { return k.ID == p.id }) {
+		if own != nil && slices.ContainsFunc(own.Keys, func(k audit.SignerKey) bool { return k.ID == p.id }) {
 			next, err := makePair(n.opts.Dir) // a retired key, as from an old copy of the directory
 			if err != nil {
 				return nil, err
@@ -136,7 +138,7 @@ func (n *Signer) next(s *witness.State, now time.Time) (witness.Command, error) 
 			n.pair, p = next, next
 			n.mu.Unlock()
 		}
-		return witness.SignKey{Node: n.opts.Node.Name(), Public: p.public()}, nil
+		return audit.SignKey{Node: n.opts.Node.Name(), Public: p.public()}, nil
 	}
 	if c := n.due(s, own, now); c != nil {
 		return *c, nil
@@ -149,7 +151,7 @@ func (n *Signer) next(s *witness.State, now time.Time) (witness.Command, error) 
 
 // due returns a checkpoint when enough was archived since the last one, or
 // anything at all for a day. Without new events there is none.
-func (n *Signer) due(s *witness.State, own *witness.Signer, now time.Time) *witness.Checkpoint {
+func (n *Signer) due(s *witness.State, own *audit.Signer, now time.Time) *audit.Checkpoint {
 	seq, head, index := n.opts.Archived()
 	if seq == 0 || seq > s.LastEvent() {
 		return nil // the state is still read from the log
@@ -157,13 +159,13 @@ func (n *Signer) due(s *witness.State, own *witness.Signer, now time.Time) *witn
 	if last := own.Last; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.Every && now.Sub(time.UnixMilli(last.Wall)) < daily) {
 		return nil
 	}
-	c := &witness.Checkpoint{Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, Head: head, Index: index, Wall: now.UnixMilli()}
+	c := &audit.Checkpoint{Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, Head: head, Index: index, Wall: now.UnixMilli()}
 	_ = n.Checkpoint(c) // never fails
 	return c
 }
 
 // retire returns the end of the key of a witness that was taken out.
-func (n *Signer) retire(s *witness.State, now time.Time) witness.Command {
+func (n *Signer) retire(s *witness.State, now time.Time) entry.Command {
 	v := n.opts.Node.View()
 	members := slices.Concat(v.Voters, v.Guests)
 	if !slices.Contains(members, n.opts.Node.Name()) {
@@ -180,7 +182,7 @@ func (n *Signer) retire(s *witness.State, now time.Time) witness.Command {
 			n.gone[g.Node] = now
 		case now.Sub(since) >= goneFor:
 			delete(n.gone, g.Node)
-			return witness.SignKey{Node: g.Node, Retire: true, Reason: "it is no witness of this cluster any more"}
+			return audit.SignKey{Node: g.Node, Retire: true, Reason: "it is no witness of this cluster any more"}
 		}
 	}
 	return nil
@@ -188,7 +190,7 @@ func (n *Signer) retire(s *witness.State, now time.Time) witness.Command {
 
 // compare looks at what others have signed since the last look. The chain in the
 // state is this witness's own: it made every hash itself.
-func (n *Signer) compare(s *witness.State) witness.Command {
+func (n *Signer) compare(s *witness.State) entry.Command {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, g := range s.Signers() {
@@ -212,7 +214,7 @@ func (n *Signer) compare(s *witness.State) witness.Command {
 			g.Node, c.Head, c.Seq, n.opts.Node.Name(), own)
 		n.wrong[g.Node] = text
 		n.opts.Log.Error(text)
-		return witness.AuditNote{Node: n.opts.Node.Name(), Kind: witness.NoteMismatch, Text: text}
+		return audit.AuditNote{Node: n.opts.Node.Name(), Kind: audit.NoteMismatch, Text: text}
 	}
 	return nil
 }

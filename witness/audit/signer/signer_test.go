@@ -10,7 +10,8 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // cluster is witnesses on one log, of which the first leads.
@@ -21,13 +22,13 @@ type cluster struct {
 
 func newCluster(t *testing.T, members ...string) *cluster {
 	c := &cluster{memlog.New(members...), t}
-	c.Must(t, witness.Bootstrap{ClusterID: 7, Level: 2})
+	c.Must(t, entry.Bootstrap{ClusterID: 7, Level: 2})
 	return c
 }
 
 func (c *cluster) notes(n int) {
 	for range n {
-		c.Must(c.t, witness.AuditNote{Kind: witness.NoteResumed, Text: "x"})
+		c.Must(c.t, audit.AuditNote{Kind: audit.NoteResumed, Text: "x"})
 	}
 }
 
@@ -122,15 +123,15 @@ func TestContradiction(t *testing.T) {
 		w1, _ := c.start("w1", t.TempDir())
 		at := c.Witness("w2")
 		liar := must.Get(Open(Options{Dir: t.TempDir(), Node: at}))(t)
-		must.Get(at.Propose(t.Context(), witness.SignKey{Node: "w2", Public: liar.pair.public()}))(t)
+		must.Get(at.Propose(t.Context(), audit.SignKey{Node: "w2", Public: liar.pair.public()}))(t)
 		time.Sleep(time.Minute)
-		lie := witness.Checkpoint{Cluster: "0000000000000007", Seq: 2, Head: strings.Repeat("0", 64)}
+		lie := audit.Checkpoint{Cluster: "0000000000000007", Seq: 2, Head: strings.Repeat("0", 64)}
 		must.NoError(t, liar.Checkpoint(&lie))
 		must.Get(at.Propose(t.Context(), lie))(t)
 		time.Sleep(time.Minute)
 		alarms := 0
 		for _, ev := range c.State().Events(0) {
-			if ev.Kind == witness.NoteMismatch && ev.Level == witness.LevelAlert {
+			if ev.Kind == audit.NoteMismatch && ev.Level == entry.LevelAlert {
 				alarms++
 			}
 		}

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/audit"
 	"quorate/witness/audit/archive"
+	"quorate/witness/entry"
 )
 
 // Archive has the events that the state does not have any more.
 type Archive interface {
 	// Each gives the events from seq on to f, oldest first, until it returns an error.
-	Each(seq uint64, f func(*witness.Event) error) error
+	Each(seq uint64, f func(*entry.Event) error) error
 	// Endangered says whether the event after seq is about to be cut off.
 	Endangered(seq uint64) bool
 }
@@ -50,7 +52,7 @@ const (
 
 // running is the worker of one collector as it was declared.
 type running struct {
-	spec witness.Collector
+	spec audit.Collector
 	stop func()
 }
 

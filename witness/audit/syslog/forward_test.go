@@ -18,14 +18,16 @@ import (
 	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
+	"quorate/witness/audit"
 	"quorate/witness/audit/archive"
+	"quorate/witness/entry"
 	"quorate/witness/member/pki"
 )
 
 func write(t *testing.T, l *memlog.Node, n int) {
 	t.Helper()
 	for range n {
-		l.Must(t, witness.AuditNote{Kind: witness.NoteResumed, Text: "a note"})
+		l.Must(t, audit.AuditNote{Kind: audit.NoteResumed, Text: "a note"})
 	}
 }
 
@@ -115,10 +117,10 @@ func (c *collector) count() int {
 func setup(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
 	t.Helper()
 	l := memlog.New()
-	l.Must(t, witness.Bootstrap{ClusterID: 7, Level: 2})
-	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
+	l.Must(t, entry.Bootstrap{ClusterID: 7, Level: 2})
+	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
-	a := must.Get(archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*witness.Checkpoint) error { return nil }}))(t)
+	a := must.Get(archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*audit.Checkpoint) error { return nil }}))(t)
 	t.Cleanup(func() { _ = a.Close() })
 	return l, a
 }
@@ -179,7 +181,7 @@ func TestForwarding(t *testing.T) {
 	taken := func() bool {
 		s := l.State()
 		f := s.Forward("siem")
-		return f.Seq == s.LastEvent() && f.Stage == witness.ForwardFine
+		return f.Seq == s.LastEvent() && f.Stage == audit.ForwardFine
 	}
 	write(t, l, 100)
 	eventually(t, "a hundred events are taken", taken)
@@ -190,7 +192,7 @@ func TestForwarding(t *testing.T) {
 	eventually(t, "events are taken over broken connections", taken)
 	c.down()
 	write(t, l, 10)
-	eventually(t, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == witness.ForwardStalled })
+	eventually(t, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
 	stop()
 	for range 30 { // more than the state keeps
 		write(t, l, 100)
@@ -220,10 +222,10 @@ func TestNotForwarded(t *testing.T) {
 		t.Error("a follower sends")
 	}
 	l.Lead("w1")
-	cfg := witness.Config{Collectors: []witness.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
+	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	start(t, l, a)
-	eventually(t, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == witness.ForwardStalled })
+	eventually(t, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
 	if c.count() > 0 {
 		t.Error("events go to whoever answers")
 	}
@@ -232,9 +234,9 @@ func TestNotForwarded(t *testing.T) {
 // gapped is an archive that has lost its oldest events.
 type gapped struct{ from uint64 }
 
-func (g gapped) Each(first uint64, f func(*witness.Event) error) error {
+func (g gapped) Each(first uint64, f func(*entry.Event) error) error {
 	for seq := max(first, g.from); seq < 600; seq++ {
-		if err := f(&witness.Event{Seq: seq, Level: witness.LevelInfo, Kind: "x"}); err != nil {
+		if err := f(&entry.Event{Seq: seq, Level: entry.LevelInfo, Kind: "x"}); err != nil {
 			return err
 		}
 	}
@@ -253,7 +255,7 @@ func TestLostEventsAreTold(t *testing.T) {
 	must.Run(t, func(ctx context.Context) error { w.run(ctx); return nil })
 	eventually(t, "the loss is an event", func() bool {
 		for _, ev := range l.State().Events(0) {
-			if ev.Kind == witness.NoteForward && strings.Contains(ev.Text, "misses events: events 2 to 499 were cut off") {
+			if ev.Kind == audit.NoteForward && strings.Contains(ev.Text, "misses events: events 2 to 499 were cut off") {
 				return true
 			}
 		}
@@ -262,7 +264,7 @@ func TestLostEventsAreTold(t *testing.T) {
 }
 
 func TestUnreadableCA(t *testing.T) {
-	w := &worker{Forwarder: &Forwarder{}, spec: witness.Collector{Address: "127.0.0.1:1", CA: "-----BEGIN CERTIFICATE-----"}}
+	w := &worker{Forwarder: &Forwarder{}, spec: audit.Collector{Address: "127.0.0.1:1", CA: "-----BEGIN CERTIFICATE-----"}}
 	if _, _, err := w.dial(t.Context()); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}

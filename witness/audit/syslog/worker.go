@@ -10,13 +10,14 @@ import (
 	"net"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
 )
 
 // worker sends to one collector.
 type worker struct {
 	*Forwarder
-	spec  witness.Collector
+	spec  audit.Collector
 	since time.Time // of the first failure after a success; zero = it works
 }
 
@@ -46,16 +47,16 @@ func (w *worker) complain(ctx context.Context, err error) {
 	if at == nil || time.Since(w.since) < w.timing.stall || w.Node.State().LastEvent() == at.Seq {
 		return
 	}
-	stage := witness.ForwardStalled
+	stage := audit.ForwardStalled
 	if w.Archive.Endangered(at.Seq) {
-		stage = witness.ForwardEndangered
+		stage = audit.ForwardEndangered
 	}
 	if stage > at.Stage {
-		w.record(ctx, witness.Forwarded{Collector: w.spec.Name, Seq: at.Seq, Stage: stage, Text: err.Error()})
+		w.record(ctx, audit.Forwarded{Collector: w.spec.Name, Seq: at.Seq, Stage: stage, Text: err.Error()})
 	}
 }
 
-func (w *worker) record(ctx context.Context, f witness.Forwarded) bool {
+func (w *worker) record(ctx context.Context, f audit.Forwarded) bool {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
 	_, err := w.Node.Propose(ctx, f)
@@ -121,13 +122,13 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		if err != nil {
 			return moved, err
 		}
-		if upTo > at.Seq || at.Stage != witness.ForwardFine {
+		if upTo > at.Seq || at.Stage != audit.ForwardFine {
 			if err := w.taken(ctx, raw, gone); err != nil {
 				return moved, err
 			}
-			next := witness.Forwarded{Collector: w.spec.Name, Seq: upTo}
+			next := audit.Forwarded{Collector: w.spec.Name, Seq: upTo}
 			if lost != "" {
-				next.Stage, next.Text = witness.ForwardLost, lost
+				next.Stage, next.Text = audit.ForwardLost, lost
 			}
 			if !w.record(ctx, next) {
 				return moved, errors.New("the witnesses have no leader")
@@ -159,10 +160,10 @@ func (w *worker) send(conn *tls.Conn, after uint64) (upTo uint64, lost string, e
 	}
 	out := bufio.NewWriterSize(conn, 16<<10)
 	source, n := w.Source(), 0
-	one := func(ev *witness.Event) error {
+	one := func(ev *entry.Event) error {
 		if ev.Seq > after+1 && n == 0 {
 			lost = fmt.Sprintf("events %d to %d were cut off before it took them", after+1, ev.Seq-1)
-			gap := witness.Event{Kind: witness.NoteGap, Level: witness.LevelAlert, Wall: ev.Wall, Text: lost}
+			gap := entry.Event{Kind: audit.NoteGap, Level: entry.LevelAlert, Wall: ev.Wall, Text: lost}
 			if err := frame(out, source.Message(&gap, w.spec.Format)); err != nil {
 				return err
 			}
@@ -182,7 +183,7 @@ func (w *worker) send(conn *tls.Conn, after uint64) (upTo uint64, lost string, e
 
 // each takes the events from the state as long as it has them: reading the
 // archive for each new one would be slow.
-func (w *worker) each(seq uint64, f func(*witness.Event) error) error {
+func (w *worker) each(seq uint64, f func(*entry.Event) error) error {
 	s := w.Node.State()
 	if _, kept := s.Before(seq); !kept && seq <= s.LastEvent() {
 		return w.Archive.Each(seq, f)

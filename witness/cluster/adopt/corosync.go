@@ -9,7 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/host"
 )
 
 // Corosync is a corosync cluster as its corosync.conf describes it.
@@ -95,7 +97,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 		fault("totem.cluster_name is missing: by that name the witnesses know the cluster")
 	}
 	out.version, _ = strconv.Atoi(totem.values["config_version"])
-	spec := witness.ClusterSpec{Name: out.Name, Kind: witness.KindCorosync}
+	spec := cluster.ClusterSpec{Name: out.Name, Kind: corosync.Name}
 	for _, n := range top.one("nodelist").all("node") {
 		id, err := strconv.ParseUint(n.values["nodeid"], 10, 32)
 		if err != nil || id == 0 {
@@ -103,7 +105,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 			continue
 		}
 		name := cmp.Or(n.values["name"], n.values["ring0_addr"])
-		host := witness.Host{Name: name}
+		host := host.Host{Name: name}
 		for i := range 8 {
 			addr := n.values[fmt.Sprintf("ring%d_addr", i)]
 			if addr == "" {
@@ -123,13 +125,13 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 		}
 		out.Nodes = append(out.Nodes, uint32(id))
 		out.Config.Hosts = append(out.Config.Hosts, host)
-		spec.Members = append(spec.Members, witness.MemberSpec{Name: name, Host: name, Node: uint32(id)})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: name, Node: uint32(id)})
 	}
 	if len(spec.Members) < 2 {
 		fault("the section nodelist has %d nodes; a quorum device decides between two at least", len(spec.Members))
 	}
 	slices.Sort(out.Nodes)
-	out.Config.Clusters = []witness.ClusterSpec{spec}
+	out.Config.Clusters = []cluster.ClusterSpec{spec}
 	if model := top.one("quorum").one("device").one("net").values["host"]; model != "" {
 		out.Notes = append(out.Notes, "the quorum device at "+model+" is replaced; its certificates on the nodes are kept beside the new ones")
 	}

@@ -12,7 +12,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/host"
 )
 
 // Source is something that was read: a configuration file of one member.
@@ -79,7 +81,7 @@ func PatroniFiles(files []Source) (*Cluster, error) {
 	if err := errors.Join(faults...); err != nil {
 		return nil, err
 	}
-	return patroni(scope, namespace, nodes)
+	return patroniReader(scope, namespace, nodes)
 }
 
 // PatroniAnswers reads what the REST API of any member answers: GET /cluster,
@@ -113,15 +115,15 @@ func PatroniAnswers(cluster, patroniStatus, config []byte, namespace string) (*C
 		}
 		nodes = append(nodes, node{m.Name, m.Host, api, standard(port)})
 	}
-	out, err := patroni(status.Patroni.Scope, strings.Trim(namespace, "/"), nodes)
+	out, err := patroniReader(status.Patroni.Scope, strings.Trim(namespace, "/"), nodes)
 	if err == nil {
 		out.Notes = append(out.Notes, advice(config)...)
 	}
 	return out, err
 }
 
-// patroni declares a cluster with its hosts.
-func patroni(scope, namespace string, nodes []node) (*Cluster, error) {
+// patroniReader declares a cluster with its hosts.
+func patroniReader(scope, namespace string, nodes []node) (*Cluster, error) {
 	if len(nodes) == 0 {
 		return nil, fmt.Errorf("the cluster %s has no members", scope)
 	}
@@ -130,17 +132,17 @@ func patroni(scope, namespace string, nodes []node) (*Cluster, error) {
 	}
 	slices.SortFunc(nodes, func(a, b node) int { return strings.Compare(a.name, b.name) })
 	out := &Cluster{APIs: map[string]string{}}
-	spec := witness.ClusterSpec{Name: scope, Kind: witness.KindPatroni, Namespace: namespace, Scope: scope, Fast: witness.FastObserve}
+	spec := cluster.ClusterSpec{Name: scope, Kind: patroni.Name, Namespace: namespace, Scope: scope, Fast: cluster.FastObserve}
 	for _, n := range nodes {
-		host := n.name
+		name := n.name
 		if net.ParseIP(n.host) == nil {
-			host, _, _ = strings.Cut(n.host, ".")
+			name, _, _ = strings.Cut(n.host, ".")
 		}
-		spec.Members = append(spec.Members, witness.MemberSpec{Name: n.name, Host: host, Port: n.port})
-		out.Config.Hosts = append(out.Config.Hosts, witness.Host{Name: host, Addresses: []string{n.host}})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: n.name, Host: name, Port: n.port})
+		out.Config.Hosts = append(out.Config.Hosts, host.Host{Name: name, Addresses: []string{n.host}})
 		out.APIs[n.name] = n.api
 	}
-	out.Config.Clusters = []witness.ClusterSpec{spec}
+	out.Config.Clusters = []cluster.ClusterSpec{spec}
 	return out, nil
 }
 

@@ -14,7 +14,7 @@ import (
 // is answered at once. ACK and NACK always follow as messages of their own.
 func cast(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) QnetdReply {
 	runVote(tx, c)
-	if n.Session.Want == vote.WaitForReply || Of(c).Phase == PhaseWaiting && Of(c).Algorithm == vote.FFSplit {
+	if n.Session.Decided == vote.WaitForReply || Of(c).Phase == PhaseWaiting && Of(c).Algorithm == vote.FFSplit {
 		return QnetdReply{Vote: vote.WaitForReply}
 	}
 	return QnetdReply{Vote: vote.NoChange}
@@ -60,7 +60,7 @@ func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
 		q.Phase = PhaseWaiting
 	}
 	for i, n := range q.Connected() {
-		n.Session.Want = r.Votes[i]
+		n.Session.Decided = r.Votes[i]
 		if r.Votes[i] == vote.NACK {
 			tell(tx, n, vote.NACK)
 			if !r.Fleeting[i] { // a NACK that only says "not yet" must not count as having lost
@@ -87,7 +87,7 @@ func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.B
 	q := Of(c)
 	i := slices.IndexFunc(before.Clients, func(x vote.Client) bool { return x.ID == n.ID })
 	v, fleeting := vote.StrictLMS(before, i, ring)
-	n.Session.Want = v
+	n.Session.Decided = v
 	if v == vote.WaitForReply {
 		return QnetdReply{Vote: v}
 	}
@@ -101,11 +101,11 @@ func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.B
 	q.Selected = nil
 	// Stock lms has no notion of a partition: it is made here of all who are to have an ACK, and of whom they see.
 	for _, m := range q.Connected() {
-		if v == vote.ACK && m.Session.Want == vote.ACK && m.Session.Ring != n.Session.Ring {
-			m.Session.Want, m.Last = vote.NACK, vote.NACK // the stock server lets both have it
+		if v == vote.ACK && m.Session.Decided == vote.ACK && m.Session.Ring != n.Session.Ring {
+			m.Session.Decided, m.Last = vote.NACK, vote.NACK // the stock server lets both have it
 			tell(tx, m, vote.NACK)
 		}
-		if m.Session.Want == vote.ACK {
+		if m.Session.Decided == vote.ACK {
 			q.Selected = append(append(q.Selected, m.ID), m.Session.Members...)
 		}
 	}
@@ -121,7 +121,7 @@ func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.B
 func tell(tx cluster.Tx, n *QuorumNode, v vote.Vote) {
 	s := n.Session
 	s.VoteSeq++
-	s.Vote, s.VoteRing, s.Answered, s.Said = v, s.Ring, false, v
+	s.Vote, s.VoteRing, s.Answered, s.LastSent = v, s.Ring, false, v
 }
 
 // decided notes that another partition shall have the vote.
@@ -150,7 +150,7 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	switch q.Phase {
 	case PhaseIdle:
 		// The holder outlives its sessions for as long as one of its nodes may count an ACK.
-		if c.Holder != "" && !slices.ContainsFunc(q.Nodes, func(n QuorumNode) bool { return n.May }) {
+		if c.Holder != "" && !slices.ContainsFunc(q.Nodes, func(n QuorumNode) bool { return n.MayCountACK }) {
 			moveVote(tx, c, nil)
 		}
 		return
@@ -163,10 +163,10 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	}
 	q.Phase = PhaseACK
 	for _, n := range q.Connected() {
-		if n.Session.Want == vote.ACK {
+		if n.Session.Decided == vote.ACK {
 			tell(tx, n, vote.ACK)
 			// Marked in the entry that tells it: whether the message ever arrives, nobody will know.
-			n.May, n.Gone, n.Last = true, nil, vote.ACK
+			n.MayCountACK, n.Gone, n.Last = true, nil, vote.ACK
 		}
 	}
 	moveVote(tx, c, q.Selected)

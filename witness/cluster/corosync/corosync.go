@@ -111,7 +111,7 @@ func (Kind) Status(c *cluster.Cluster) cluster.Status {
 		if q.Nodes[i].Session != nil {
 			out.InTouch++
 		}
-		out.InUse = out.InUse || out.InTouch > 0 || q.Nodes[i].May
+		out.InUse = out.InUse || out.InTouch > 0 || q.Nodes[i].MayCountACK
 	}
 	return out
 }
@@ -144,7 +144,7 @@ func (Kind) Link(c *cluster.Cluster, member string) cluster.Link {
 
 // Leading is for ever while the node may count an ACK: it may keep that without the witnesses.
 func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) entry.Time {
-	if n := Of(c).Node(c.Spec.Member(member).Node); n != nil && n.May {
+	if n := Of(c).Node(c.Spec.Member(member).Node); n != nil && n.MayCountACK {
 		return entry.Forever
 	}
 	return 0

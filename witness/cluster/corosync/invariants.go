@@ -21,15 +21,15 @@ func (Kind) Faults(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		if n.Session == nil {
-			if n.May != (n.Gone != nil) {
-				out = append(out, fmt.Sprintf("node %d of %s is gone: may=%t, but nobody waits for its end", n.ID, c.Name, n.May))
+			if n.MayCountACK != (n.Gone != nil) {
+				out = append(out, fmt.Sprintf("node %d of %s is gone: may=%t, but nobody waits for its end", n.ID, c.Name, n.MayCountACK))
 			}
 			continue
 		}
-		if n.Session.Vote == vote.ACK && !n.May {
+		if n.Session.Vote == vote.ACK && !n.MayCountACK {
 			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not counted", n.ID, c.Name))
 		}
-		if q.Phase == PhaseACK && n.Session.Want == vote.ACK && !slices.Contains(q.Partition, n.ID) {
+		if q.Phase == PhaseACK && n.Session.Decided == vote.ACK && !slices.Contains(q.Partition, n.ID) {
 			out = append(out, fmt.Sprintf("node %d of %s has an ACK outside the partition %v", n.ID, c.Name, q.Partition))
 		}
 	}
@@ -50,10 +50,10 @@ func (Kind) StepFault(old, next *cluster.Cluster) string {
 		}
 		for j := range Of(next).Nodes {
 			m := &Of(next).Nodes[j]
-			if m.May && (m.Session == nil || m.Session.Vote != vote.ACK) {
+			if m.MayCountACK && (m.Session == nil || m.Session.Vote != vote.ACK) {
 				return fmt.Sprintf("node %d of %s is told ACK while node %d may still count one", n.ID, next.Name, m.ID)
 			}
-			if s := m.Session; s != nil && s.Want == vote.NACK && (s.Vote != vote.NACK || !s.Answered) {
+			if s := m.Session; s != nil && s.Decided == vote.NACK && (s.Vote != vote.NACK || !s.Answered) {
 				return fmt.Sprintf("node %d of %s is told ACK before node %d has answered its NACK", n.ID, next.Name, m.ID)
 			}
 		}

@@ -33,7 +33,7 @@ func nodesToFence(c *cluster.Cluster) []*QuorumNode {
 // stuck says whether others shall have the vote and only the power-off of a node
 // can take it from there. One that is with them has the vote as they do.
 func (q *Quorum) stuck(n *QuorumNode) bool {
-	return q.Phase == PhaseNACK && len(q.Selected) > 0 && !slices.Contains(q.Selected, n.ID) && n.May && n.Gone != nil && n.Gone.Sticky
+	return q.Phase == PhaseNACK && len(q.Selected) > 0 && !slices.Contains(q.Selected, n.ID) && n.MayCountACK && n.Gone != nil && n.Gone.NoExpiry
 }
 
 // fit counts the connected nodes that have the vote or shall have it and could run the service, and names those
@@ -134,13 +134,13 @@ func withdrawing(j *cluster.Judge) {
 	for _, n := range q.Withdrawing() {
 		name := NodeName(c.Spec, n.ID)
 		switch {
-		case n.Session != nil && n.Session.Want == vote.NACK:
+		case n.Session != nil && n.Session.Decided == vote.NACK:
 			why = fmt.Sprintf("%s has been told NACK %d and has not answered", name, n.Session.VoteSeq)
 		case n.Session != nil: // neither winner nor loser yet
 			why = fmt.Sprintf("%s may still count its ACK, and does not agree with the others on the membership yet", name)
-		case n.Gone.Sticky && slices.Contains(q.Selected, n.ID):
+		case n.Gone.NoExpiry && slices.Contains(q.Selected, n.ID):
 			why = fmt.Sprintf("%s is on that side and keeps its ACK without the witnesses; a new ACK waits until it is connected again, or proven off", name)
-		case n.Gone.Sticky: // the one wait that no time ends
+		case n.Gone.NoExpiry: // the one wait that no time ends
 			rule = "vote.gate"
 			why = fmt.Sprintf("%s was given the ACK and keeps it without the witnesses (%s with wait_for_all): only a proof that it is off makes it safe to hand the vote over; power it off (`witnessctl fence off %s`), or declare `wait_for_all: no` if that is how corosync is configured",
 				name, q.Algorithm, words.OrName(NodeHost(c.Spec, n.ID), name))
@@ -212,7 +212,7 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 		return
 	}
 	// The proof will end its ACK and hand the vote over, so it has to be about this very machine.
-	if n.May {
+	if n.MayCountACK {
 		ok, f := s.RuleProven(hostName)
 		if s.Level >= entry.PowerLevel {
 			j.Verdict.Findings = append(j.Verdict.Findings, f)

@@ -159,7 +159,7 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	told := s.VoteSeq
 	reply := qnetdMessage(tx, op, c, n)
 	if reply.Code == 0 && reply.Vote != vote.None && s.VoteSeq == told { // a vote of its own follows the answer
-		s.Said = reply.Vote
+		s.LastSent = reply.Vote
 	}
 	reply.Ring = s.Ring
 	// A report of quorum follows every vote, and must not make the plan for its losers stale.
@@ -201,7 +201,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		// corosync has been seen to count an ACK of before once more after a NACK,
 		// until its qdevice casts the NACK again: half a timeout later by itself,
 		// at once if it is told.
-		if op.Quorate && s.Want == vote.NACK && s.Vote == vote.NACK && s.Answered {
+		if op.Quorate && s.Decided == vote.NACK && s.Vote == vote.NACK && s.Answered {
 			tell(tx, n, vote.NACK)
 		}
 		return QnetdReply{Vote: vote.NoChange}
@@ -215,7 +215,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		}
 		return cast(tx, c, n)
 	case QnetdTimer:
-		if strict(c) && s.Want == vote.WaitForReply {
+		if strict(c) && s.Decided == vote.WaitForReply {
 			return castStrict(tx, c, n, Of(c).Ballot(), s.Ring)
 		}
 	case QnetdAsk:
@@ -231,7 +231,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		if op.Seq == s.VoteSeq && s.Vote == vote.NACK && !s.Answered { // the answer to an earlier vote says nothing of this one
 			s.Answered = true
 			if s.VoteRing == s.Ring { // it heeds a vote for another ring as no vote
-				n.May, n.Gone = false, nil
+				n.MayCountACK, n.Gone = false, nil
 			}
 			advance(tx, c)
 		}

@@ -40,12 +40,12 @@ type QuorumNode struct {
 	ID      uint32         `json:"id"`                // corosync's nodeid; it need not be declared
 	Session *QuorumSession `json:"session,omitempty"` // nil = not connected
 	Last    vote.Vote      `json:"last,omitempty"`    // the last ACK or NACK that counts
-	// May says that the node may still count an ACK: it was sent one and has not
+	// MayCountACK says that the node may still count an ACK: it was sent one and has not
 	// answered a NACK since, nor is its session known to be over for it.
-	May     bool        `json:"may,omitempty"`
-	Gone    *QuorumGone `json:"gone,omitempty"`    // how its session ended, while May
-	Left    bool        `json:"left,omitempty"`    // it ended its session itself
-	Quorate bool        `json:"quorate,omitempty"` // what it last said of itself
+	MayCountACK bool        `json:"may,omitempty"`
+	Gone        *QuorumGone `json:"gone,omitempty"`    // how its session ended, while MayCountACK
+	Left        bool        `json:"left,omitempty"`    // it ended its session itself
+	Quorate     bool        `json:"quorate,omitempty"` // what it last said of itself
 	// Lost is the epoch with which it lost the vote to others; 0 = it did not,
 	// or has been proven off since.
 	Lost     uint64       `json:"lost,omitempty"`
@@ -116,12 +116,12 @@ type QuorumSession struct {
 	AtMembership  vote.Heuristics `json:"at_membership,omitempty"`
 	Regular       vote.Heuristics `json:"regular,omitempty"`
 
-	Want     vote.Vote `json:"want,omitempty"`     // of the present run
+	Decided  vote.Vote `json:"want,omitempty"`     // of the present run
 	Vote     vote.Vote `json:"vote,omitempty"`     // the last VOTE_INFO
 	VoteSeq  uint32    `json:"vote_seq,omitempty"` // its number
 	VoteRing vote.Ring `json:"vote_ring"`          // the membership that it was decided for
 	Answered bool      `json:"answered,omitempty"` // it was answered, if it was a NACK
-	Said     vote.Vote `json:"said,omitempty"`     // the last vote of any message, for people
+	LastSent vote.Vote `json:"said,omitempty"`     // the last vote of any message, for people
 }
 
 // QuorumGone says how the last session of a node ended that may still count an
@@ -130,9 +130,9 @@ type QuorumGone struct {
 	Index     uint64 `json:"index"` // of the entry that ended the session
 	Cause     string `json:"cause"` // one of the constants below
 	Heartbeat uint32 `json:"heartbeat"`
-	// Sticky: no time makes the ACK void, since the client keeps it when it loses
+	// NoExpiry: no time makes the ACK void, since the client keeps it when it loses
 	// the witnesses. Only a proof that the node is off does.
-	Sticky bool `json:"sticky,omitempty"`
+	NoExpiry bool `json:"sticky,omitempty"`
 }
 
 // How a session ended.
@@ -255,8 +255,8 @@ func (q *Quorum) Withdrawing() []*QuorumNode {
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		s := n.Session
-		told := s != nil && s.Want == vote.NACK && (s.Vote != vote.NACK || !s.Answered)
-		if told || n.May && (s == nil || s.Want != vote.ACK) {
+		told := s != nil && s.Decided == vote.NACK && (s.Vote != vote.NACK || !s.Answered)
+		if told || n.MayCountACK && (s == nil || s.Decided != vote.ACK) {
 			out = append(out, n)
 		}
 	}
@@ -266,7 +266,7 @@ func (q *Quorum) Withdrawing() []*QuorumNode {
 // counted names a node that may count an ACK, or "".
 func (q *Quorum) counted() string {
 	for i := range q.Nodes {
-		if q.Nodes[i].May {
+		if q.Nodes[i].MayCountACK {
 			return fmt.Sprintf("node %d", q.Nodes[i].ID)
 		}
 	}
@@ -280,7 +280,7 @@ func (q *Quorum) declared(spec *cluster.ClusterSpec) {
 	for i := range q.Nodes {
 		if n := &q.Nodes[i]; n.Gone != nil && q.Algorithm == vote.LMS && !ackWithoutExpiry(spec, vote.LMS) {
 			g := *n.Gone
-			g.Sticky = false
+			g.NoExpiry = false
 			n.Gone = &g
 		}
 	}
@@ -306,7 +306,7 @@ func (q *Quorum) restored(spec *cluster.ClusterSpec, index uint64) *Quorum {
 	sticky := ackWithoutExpiry(spec, q.Algorithm) || q.Algorithm == vote.Test
 	for i := range spec.Members {
 		n := next.grow(spec.Members[i].Node)
-		n.May, n.Gone = true, &QuorumGone{Index: index, Cause: GoneDropped, Heartbeat: slowest, Sticky: sticky}
+		n.MayCountACK, n.Gone = true, &QuorumGone{Index: index, Cause: GoneDropped, Heartbeat: slowest, NoExpiry: sticky}
 	}
 	return next
 }

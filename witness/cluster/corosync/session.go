@@ -34,7 +34,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	if old == nil && len(q.Nodes) >= MaxQuorumNodes { // ids of the past make room
 		q.Nodes = slices.DeleteFunc(q.Nodes, func(n QuorumNode) bool {
-			return n.Session == nil && !n.May && n.Lost == 0 && NodeHost(c.Spec, n.ID) == ""
+			return n.Session == nil && !n.MayCountACK && n.Lost == 0 && NodeHost(c.Spec, n.ID) == ""
 		})
 	}
 	if old == nil && len(q.Nodes) >= MaxQuorumNodes {
@@ -42,7 +42,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	n := q.grow(op.Node)
 	// Its ACK of before may still count, so the end of this session alone must not clear it: see Stale.
-	second := n.Session != nil || n.May
+	second := n.Session != nil || n.MayCountACK
 	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) { // a proposal whose fate was unknown may arrive after a later one
 		return QnetdReply{Gone: true, Why: "the node has had a newer connection to this witness"}
 	}
@@ -122,13 +122,13 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) 
 	sticky := ackWithoutExpiry(c.Spec, q.Algorithm) && cause != gonePower
 	n.Session = nil
 	n.Left = cause == GoneClosed // who leaves has lost nothing, and is not powered off for it
-	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, Sticky: sticky}
+	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, NoExpiry: sticky}
 	switch {
-	case !n.May: // it had no ACK, so there is nothing to wait for
+	case !n.MayCountACK: // it had no ACK, so there is nothing to wait for
 	case sticky || g.Void() > 0: // it may not know yet, or may keep the ACK anyway: the leader watches the time
 		n.Gone = g
 	default:
-		n.May, n.Gone = false, nil
+		n.MayCountACK, n.Gone = false, nil
 	}
 	level := entry.LevelWarn
 	if n.Left {
@@ -186,10 +186,10 @@ func nodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
 // voidACK takes the ACK from a node that is not connected.
 // The caller has the reason why that is safe: time, a proof, or the word of the other nodes.
 func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
-	if !n.May {
+	if !n.MayCountACK {
 		return
 	}
-	n.May, n.Gone = false, nil
+	n.MayCountACK, n.Gone = false, nil
 	advance(tx, c)
 }
 
@@ -212,7 +212,7 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 		// By index: a session that was made since the leader looked is another one.
 		case n.Session != nil && n.Session.Index == ref.Index:
 			endSession(tx, c, n, GoneExpired)
-		case n.Session == nil && n.Gone != nil && n.Gone.Index == ref.Index && !n.Gone.Sticky:
+		case n.Session == nil && n.Gone != nil && n.Gone.Index == ref.Index && !n.Gone.NoExpiry:
 			voidACK(tx, c, n)
 		default:
 			continue

@@ -45,7 +45,7 @@ func (Kind) Dirty(*cluster.Registry, *cluster.Cluster) bool { return false }
 
 // Resting is so unless a power-off is due.
 func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
-	return c.Guard == nil || c.Guard.Action != "" || v.Now < c.Guard.RetryAt
+	return c.PendingFence == nil || c.PendingFence.Action != "" || v.Now < c.PendingFence.RetryAt
 }
 
 // Judge powers a holder off whose lease is dead, again and again until that is proven.
@@ -53,7 +53,7 @@ func (k Kind) Judge(j *cluster.Judge) {
 	c := j.Cluster
 	j.Settle("lease.alive", "%s", k.Health(j.View, c).Why)
 	if !k.Resting(j.View, c) && j.Gate(cluster.RuleBlast(j.View.State, c, c.HolderHost, true)) {
-		executor := cluster.ExecutorFor(j.View, c.HolderHost, c.Guard.Attempts)
+		executor := cluster.ExecutorFor(j.View, c.HolderHost, c.PendingFence.Attempts)
 		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: c.HolderHost, Executor: executor})
 	}
 }
@@ -68,7 +68,7 @@ func (Kind) Health(_ cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case c.Holder == "":
 		return health.Of(c.Name, health.CauseNoSuccessor, "start a member", "nobody holds %s", c.Name)
-	case c.Guard != nil:
+	case c.PendingFence != nil:
 		return health.Of(c.Name, health.CauseFencing, "", "the lease of %s is dead: %s is powered off", c.Holder, c.HolderHost)
 	}
 	return health.Of(c.Name, health.CauseReady, "", "%s holds %s", c.Holder, c.Name)

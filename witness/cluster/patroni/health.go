@@ -17,7 +17,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case c.Holder == "":
 		return vacantHealth(v, c)
-	case c.Guard != nil:
+	case c.PendingFence != nil:
 		return guardHealth(v, c)
 	}
 	if h, sign := signsOfLoss(v, c); sign {
@@ -55,13 +55,13 @@ func electTime(c *cluster.Cluster) entry.Time {
 // by a witness that has not tried yet, or by time.
 func tries(v cluster.View, c *cluster.Cluster) bool {
 	byTime := c.Spec.OnUnproven == cluster.UnprovenReleaseAfter && !c.Settings.Pause && !c.Settings.Failsafe
-	return c.Guard.Attempts == 0 || byTime || c.Guard.Attempts < len(v.Alive) && len(v.Hosts().AbleToFence(c.Guard.Host)) > 0
+	return c.PendingFence.Attempts == 0 || byTime || c.PendingFence.Attempts < len(v.Alive) && len(v.Hosts().AbleToFence(c.PendingFence.Host)) > 0
 }
 
 // guardHealth is for a holder whose lease is dead.
 // The rule that decides says whether it goes on by itself (failover) or needs a person (down).
 func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	g, ver := c.Guard, v.Judge(c.Name)
+	g, ver := c.PendingFence, v.Judge(c.Name)
 	why := ver.Sentence
 	switch ver.Decisive {
 	case "fence.pending", "guard.fence", "fence.unproven":

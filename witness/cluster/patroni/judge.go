@@ -21,7 +21,7 @@ func (Kind) Judge(j *cluster.Judge) {
 	case !c.Guarded():
 		j.Find("policy.fencing", health.No, "", "")
 		j.Settle("policy.fencing", "%s holds %s; fencing is none, so its lease ends as in etcd and nothing is powered off", c.Holder, c.Name)
-	case c.Guard != nil:
+	case c.PendingFence != nil:
 		judgePendingFence(j)
 	default:
 		judgeLiving(j)
@@ -31,7 +31,7 @@ func (Kind) Judge(j *cluster.Judge) {
 // Dirty is so while a race may end without a winner, or a witness misses a host.
 func (Kind) Dirty(s *cluster.Registry, c *cluster.Cluster) bool {
 	down := func(sig host.Signal) bool { return sig.Down }
-	return unwon(s, c) && c.Would == 0 ||
+	return unwon(s, c) && c.DryRunEntry == 0 ||
 		slices.ContainsFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return slices.ContainsFunc(s.Host(m.Host).Signals, down) })
 }
 
@@ -40,8 +40,8 @@ func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
 	switch {
 	case c.Holder == "":
 		return false
-	case c.Guard != nil:
-		return c.Guard.Action != ""
+	case c.PendingFence != nil:
+		return c.PendingFence.Action != ""
 	}
 	return c.Spec.Fast != cluster.FastOn && c.Spec.Fast != cluster.FastObserve || len(v.State.SilentTo(v.Now, c.HolderHost, c.HolderSince)) == 0
 }
@@ -69,7 +69,7 @@ func judgeVacant(j *cluster.Judge) {
 	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), words.Span(j.View.Now-c.Release.At)), "nobody has taken the leader key in the time that a race takes")
 	j.Settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, words.Either(len(fit) > 0,
 		strings.Join(fit, " and ")+" could, and the log of Patroni there says why not", unfit))
-	if c.Would == 0 { // recorded once, not at each look
+	if c.DryRunEntry == 0 { // recorded once, not at each look
 		why := j.Verdict.Sentence
 		if do := health.Told(j.View.WayOut(c.Name).Do); do != "" {
 			why += "; " + do
@@ -118,7 +118,7 @@ func judgeLiving(j *cluster.Judge) {
 		if !proven {
 			j.Settle(f.Rule, "%s looks gone; with fast: on its lease would decide all the same: %s", name, f.Text)
 		}
-		if c.Would == 0 {
+		if c.DryRunEntry == 0 {
 			j.Propose("fast.observe", j.Verdict.Sentence)
 		}
 		return
@@ -141,12 +141,12 @@ func gates(j *cluster.Judge, host string) bool {
 		j.Gate(ruleCandidate(j.View.State, j.Cluster)) &&
 		j.Veto(ruleGrantable(j.View, j.Cluster)) &&
 		j.Gate(cluster.RuleBlast(j.View.State, j.Cluster, host, true)) &&
-		(j.Cluster.Guard != nil && j.Cluster.Guard.Attempts > 0 || j.Gate(cluster.RuleRate(j.View.State, j.View.Now, host, false)))
+		(j.Cluster.PendingFence != nil && j.Cluster.PendingFence.Attempts > 0 || j.Gate(cluster.RuleRate(j.View.State, j.View.Now, host, false)))
 }
 
 // judgePendingFence judges a holder whose lease is dead and whose key is kept.
 func judgePendingFence(j *cluster.Judge) {
-	c, g := j.Cluster, j.Cluster.Guard
+	c, g := j.Cluster, j.Cluster.PendingFence
 	j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d cause=%s", c.Holder, c.Epoch, g.Cause),
 		fmt.Sprintf("the lease of %s is dead; renewals are refused, and the leader key stays until %s is proven off", c.Holder, g.Host))
 	if g.Action != "" { // its outcome is the next thing to happen
@@ -189,7 +189,7 @@ func judgePendingFence(j *cluster.Judge) {
 // settling gives the holder one turn of its loop to come back, after a hold
 // that was not its fault: the network of all hosts, or Patroni's pause.
 func settling(j *cluster.Judge) bool {
-	c, g := j.Cluster, j.Cluster.Guard
+	c, g := j.Cluster, j.Cluster.PendingFence
 	begin := g.Held == "patroni.managed" || strings.HasPrefix(g.Held, "candidate.")
 	if !begin && (g.Held != cluster.SettleRule || j.View.Now >= g.RetryAt) {
 		return false
@@ -204,7 +204,7 @@ func settling(j *cluster.Judge) bool {
 // surely that of the host.
 // An off by a device that was never proven may be that of another machine. Then only the lease protects, as with etcd.
 func leading(j *cluster.Judge) bool {
-	host := j.Cluster.Guard.Host
+	host := j.Cluster.PendingFence.Host
 	left := j.View.State.Leading(host, j.View.Now)
 	ok, f := j.View.State.RuleProven(host)
 	if left == 0 || ok {
@@ -217,14 +217,14 @@ func leading(j *cluster.Judge) bool {
 }
 
 func unprovenSentence(j *cluster.Judge) string {
-	c, g := j.Cluster, j.Cluster.Guard
+	c, g := j.Cluster, j.Cluster.PendingFence
 	return fmt.Sprintf("%s, the host of %s, is not proven off after %s, so nobody else is granted %s", g.Host, c.Holder, words.Count(g.Attempts, "attempt"), c.Name)
 }
 
 // watchdogTime releases without proof where policy trusts a watchdog.
 // It returns whether it has settled the verdict.
 func watchdogTime(j *cluster.Judge) bool {
-	c, g := j.Cluster, j.Cluster.Guard
+	c, g := j.Cluster, j.Cluster.PendingFence
 	if c.Spec.OnUnproven != cluster.UnprovenReleaseAfter {
 		j.Find("unproven.policy", health.No, "on_unproven=hold", "without proof "+c.Name+" is held")
 		return false
@@ -258,7 +258,7 @@ func hold(j *cluster.Judge) {
 // recordHold makes the hold itself an entry, once per reason.
 // The leader looks ten times a second; the log gets the rule when it changes.
 func recordHold(j *cluster.Judge, rule string) {
-	if j.Cluster.Guard.Held == rule {
+	if j.Cluster.PendingFence.Held == rule {
 		return
 	}
 	w := &cluster.Guide{State: j.View.State, Cluster: j.Cluster}

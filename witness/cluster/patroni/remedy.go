@@ -13,7 +13,7 @@ import (
 // WayOut goes by the rule that holds a failover, or by the members that are missing.
 func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 	switch c := w.Cluster; {
-	case c.Guard != nil:
+	case c.PendingFence != nil:
 		rule := v.Judge(c.Name).Decisive
 		if (rule == "fence.pending" || rule == "guard.fence") && !tries(v, c) {
 			rule = "fence.unproven" // one more attempt like those before it
@@ -29,7 +29,7 @@ func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 
 // outOfHold has the way out of a hold, by the rule that holds.
 func outOfHold(w *cluster.Guide, rule string) {
-	c, name := w.Cluster, w.Cluster.Guard.Host
+	c, name := w.Cluster, w.Cluster.PendingFence.Host
 	switch rule {
 	case "fence.unproven", "fence.device":
 		w.Do = append(w.Do, host.RightDevice(name, w.State.Misled(name)...)...)
@@ -64,7 +64,7 @@ const restartPatroni = "systemctl restart patroni"
 func resume(w *cluster.Guide) {
 	on := w.Cluster.HolderHost
 	for i := range w.Cluster.Members {
-		if m := &w.Cluster.Members[i]; m.Host != "" && m.Healthy() && !w.State.Host(m.Host).Fenced && (w.Cluster.Guard == nil || m.Name != w.Cluster.Holder) {
+		if m := &w.Cluster.Members[i]; m.Host != "" && m.Healthy() && !w.State.Host(m.Host).Fenced && (w.Cluster.PendingFence == nil || m.Name != w.Cluster.Holder) {
 			on = m.Host
 			break
 		}

@@ -34,7 +34,7 @@ func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
 			p.State = "powered off" // it races no more, and nobody hears its vote
 		}
 	}
-	r.p.Leader, r.p.Lost, r.p.Optime = c.Holder, c.Guard != nil, written(c, s.Now)
+	r.p.Leader, r.p.Lost, r.p.Optime = c.Holder, c.PendingFence != nil, written(c, s.Now)
 	if c.Holder == "" {
 		r.p.Leader, r.p.Lost = c.Last, true
 	}
@@ -83,7 +83,7 @@ func racers(v cluster.View, c *cluster.Cluster) (fit []string, unfit string) {
 // known of. Patroni writes its position once a loop on each member, at different moments:
 // while the holder writes on, its last position may be newer than that of any other.
 func written(c *cluster.Cluster, now entry.Time) int64 {
-	if c.OptimeAt > 0 && c.Holder != "" && c.Guard == nil && now-c.OptimeAt < cluster.RenewalLimit(c.Settings) {
+	if c.OptimeAt > 0 && c.Holder != "" && c.PendingFence == nil && now-c.OptimeAt < cluster.RenewalLimit(c.Settings) {
 		return c.OptimeBefore
 	}
 	return c.Optime
@@ -94,7 +94,7 @@ func written(c *cluster.Cluster, now entry.Time) int64 {
 // nobody else can get the key, so its name must stay.
 func (Kind) Leads(s *cluster.Registry, c *cluster.Cluster) string {
 	switch {
-	case c.Holder != "" && c.Guard == nil:
+	case c.Holder != "" && c.PendingFence == nil:
 		return c.Holder
 	case s.Level < entry.PatroniLevel || !c.Settings.Pause:
 	case c.Holder != "" && !s.Host(c.HolderHost).Fenced:

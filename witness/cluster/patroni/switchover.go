@@ -10,7 +10,7 @@ import (
 
 // Switchover lets a living holder hand over to a member that Patroni would accept.
 func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	held := c.Holder != "" && c.Guard == nil
+	held := c.Holder != "" && c.PendingFence == nil
 	if !q.Gate(held, health.Finding{Rule: "switchover.holder", Verdict: health.YesOrNo(held), Text: words.Either(held, c.Holder+" holds "+c.Name+" with a live lease",
 		fmt.Sprintf("a switchover needs a living holder of %s; for a lost one the witnesses fail over by themselves (`witnessctl cluster explain %s`)", c.Name, c.Name))}) {
 		return

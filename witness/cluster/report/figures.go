@@ -4,19 +4,19 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 // Record is a run together with its figures, as the HTTP API and witnessctl show it.
 type Record struct {
-	*witness.Run
+	*cluster.Run
 	Outage float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness could see that"`
 	Within float64 `json:"outage_within_seconds,omitempty" doc:"the outage may have been so much shorter"`
 	Took   float64 `json:"took_seconds" doc:"from the first phase to the last"`
 }
 
 // NewRecord measures a run. Whoever shows a duration takes it from here.
-func NewRecord(run *witness.Run) Record {
+func NewRecord(run *cluster.Run) Record {
 	r := Record{Run: run, Took: length(run).Seconds()}
 	if outage, within, ok := run.Outage(); ok {
 		r.Outage, r.Within = outage.Seconds(), within.Seconds()
@@ -25,7 +25,7 @@ func NewRecord(run *witness.Run) Record {
 }
 
 // Records measures all of them.
-func Records(runs []*witness.Run) []Record {
+func Records(runs []*cluster.Run) []Record {
 	out := make([]Record, 0, len(runs))
 	for _, run := range runs {
 		out = append(out, NewRecord(run))
@@ -36,7 +36,7 @@ func Records(runs []*witness.Run) []Record {
 // Sentence says how long clients could not write, or "" while that is not known.
 func (r Record) Sentence() string {
 	switch {
-	case r.Phase(witness.PhaseWritable) == nil || r.Phase(witness.PhaseLastWrite) == nil:
+	case r.Phase(cluster.PhaseWritable) == nil || r.Phase(cluster.PhaseLastWrite) == nil:
 		return ""
 	case r.Blackout:
 		return fmt.Sprintf("clients could not write for about %s: all witnesses were off meanwhile, and only their wall clocks tell for how long", seconds(r.Outage))
@@ -65,7 +65,7 @@ func seconds(s float64) string {
 }
 
 // length is the time from the first to the last phase.
-func length(run *witness.Run) time.Duration {
+func length(run *cluster.Run) time.Duration {
 	if len(run.Phases) == 0 {
 		return 0
 	}

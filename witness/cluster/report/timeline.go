@@ -6,7 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // barWidth is the width of the bars in columns: all of it is the whole run.
@@ -16,7 +17,7 @@ const barWidth = 24
 // line for each phase with its time since the first one, how long the step to
 // it took, and that step as a bar on a common scale. docs/durations.md says what
 // each phase means. The cluster is named in the heading, if given. It returns the error of w.
-func Timeline(w io.Writer, run *witness.Run, cluster string) error {
+func Timeline(w io.Writer, run *cluster.Run, cluster string) error {
 	var b strings.Builder
 	heading(&b, run, cluster)
 	if len(run.Phases) == 0 {
@@ -36,7 +37,7 @@ func Timeline(w io.Writer, run *witness.Run, cluster string) error {
 	return err
 }
 
-func heading(b *strings.Builder, run *witness.Run, cluster string) {
+func heading(b *strings.Builder, run *cluster.Run, cluster string) {
 	fmt.Fprintf(b, "%s", run.Kind)
 	if cluster != "" {
 		fmt.Fprintf(b, " of %s", cluster)
@@ -83,13 +84,13 @@ func step(i int, d time.Duration) string {
 
 // bar draws the step from one time to another on the scale of the whole run. A
 // step too short to see still gets one thin mark.
-func bar(run *witness.Run, from, to witness.Time) string {
+func bar(run *cluster.Run, from, to entry.Time) string {
 	const full, thin = "█", "▏"
 	total := length(run)
 	if total <= 0 {
 		return thin + strings.Repeat(" ", barWidth-1)
 	}
-	at := func(t witness.Time) int { return int(int64(t-run.Phases[0].At) * barWidth / int64(total)) }
+	at := func(t entry.Time) int { return int(int64(t-run.Phases[0].At) * barWidth / int64(total)) }
 	start, end := at(from), at(to)
 	if start == end {
 		start = min(start, barWidth-1)

@@ -8,18 +8,19 @@ import (
 
 	"quorate/test/golden"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/report"
+	"quorate/witness/entry"
 )
 
-func failover() *witness.Run {
-	start := witness.Time(3 * time.Hour)
-	phase := func(name string, after time.Duration, text string) witness.Phase {
-		return witness.Phase{Name: name, At: start + after, Wall: 1_795_000_000_000 + after.Milliseconds(), Text: text}
+func failover() *cluster.Run {
+	start := entry.Time(3 * time.Hour)
+	phase := func(name string, after time.Duration, text string) cluster.Phase {
+		return cluster.Phase{Name: name, At: start + after, Wall: 1_795_000_000_000 + after.Milliseconds(), Text: text}
 	}
-	return &witness.Run{
-		ID: 42, Kind: witness.RunFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: witness.RunCompleted,
-		Phases: []witness.Phase{
+	return &cluster.Run{
+		ID: 42, Kind: cluster.RunFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: cluster.RunCompleted,
+		Phases: []cluster.Phase{
 			phase("lease-dead", 0, "the lease of pg1 died (fast); its leader key stays until db1 is proven off"),
 			phase("decided", 0, "db1 is unreachable from a majority of the witnesses and it lost its own connections to all of them; it is powered off before its lease ends, then demo is released"),
 			phase("proven-off", 2140*time.Millisecond, "db1 is off: observed-off; read back twice"),
@@ -30,16 +31,16 @@ func failover() *witness.Run {
 }
 
 func TestTimeline(t *testing.T) {
-	held := &witness.Run{ID: 9, Kind: witness.RunFailover, From: "pg1", Epoch: 1, State: witness.RunHeld, Phases: []witness.Phase{
-		{Name: "lease-dead", At: 0, Text: "dead"}, {Name: "held", At: witness.Time(26 * time.Hour), Text: "held: nobody looked"},
+	held := &cluster.Run{ID: 9, Kind: cluster.RunFailover, From: "pg1", Epoch: 1, State: cluster.RunHeld, Phases: []cluster.Phase{
+		{Name: "lease-dead", At: 0, Text: "dead"}, {Name: "held", At: entry.Time(26 * time.Hour), Text: "held: nobody looked"},
 	}}
-	dark := &witness.Run{ID: 10, Kind: witness.RunInterruption, From: "pg1", To: "pg1", Epoch: 1, NewEpoch: 1, State: witness.RunCompleted, Blackout: true, Phases: []witness.Phase{
-		{Name: witness.PhaseLastWrite, At: 0, Text: "pg1 took writes until here"}, {Name: witness.PhaseWritable, At: witness.Time(9 * time.Minute), Text: "pg1 takes writes"},
+	dark := &cluster.Run{ID: 10, Kind: cluster.RunInterruption, From: "pg1", To: "pg1", Epoch: 1, NewEpoch: 1, State: cluster.RunCompleted, Blackout: true, Phases: []cluster.Phase{
+		{Name: cluster.PhaseLastWrite, At: 0, Text: "pg1 took writes until here"}, {Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: "pg1 takes writes"},
 	}}
 	asked := failover()
-	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = witness.RunSwitchover, "anna@ops", "new kernel", witness.RunRunning, 0, nil
+	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = cluster.RunSwitchover, "anna@ops", "new kernel", cluster.RunRunning, 0, nil
 	for name, tc := range map[string]struct {
-		run     *witness.Run
+		run     *cluster.Run
 		cluster string
 	}{
 		"failover": {failover(), "demo"},

@@ -19,6 +19,7 @@ import (
 	"quorate/fencing/relay"
 	"quorate/fencing/watchdog"
 	"quorate/witness"
+	"quorate/witness/host"
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
 	"quorate/witness/zone/view"
@@ -43,14 +44,14 @@ func Fence(node string, lines gpio.Lines) map[string]fence.Driver {
 
 // Checks are all checks that a configuration has to pass. device returns every fault in the settings
 // of a device: see [Offline] for one that needs no witness.
-func Checks(device func(witness.Device) error) manifest.Checks {
+func Checks(device func(host.Device) error) manifest.Checks {
 	known := map[string]bool{}
 	for name := range Fence("", nil) {
 		known[name] = true
 	}
 	return manifest.Checks{
 		Drivers: known, Records: view.CheckRecords, Zones: view.Check,
-		Settings: func(cfg *witness.Config) (out []witness.Fault) {
+		Settings: func(cfg *witness.Config) (out []host.Fault) {
 			for i, d := range cfg.Devices {
 				out = append(out, faults("devices", "device", i, d.Name, device(d))...)
 			}
@@ -67,7 +68,7 @@ func Checks(device func(witness.Device) error) manifest.Checks {
 
 // Offline returns every fault in the settings of a device that can be found without a witness. Files
 // that a driver reads are there, and whether devices may be at a witness itself is its own setting.
-func Offline(d witness.Device) error {
+func Offline(d host.Device) error {
 	if d.Settings["ca_file"] != "" {
 		d.Settings = maps.Clone(d.Settings)
 		delete(d.Settings, "ca_file")
@@ -76,13 +77,13 @@ func Offline(d witness.Device) error {
 }
 
 // faults makes one of each line of an error: see errors.Join.
-func faults(list, what string, i int, name string, err error) (out []witness.Fault) {
+func faults(list, what string, i int, name string, err error) (out []host.Fault) {
 	if err == nil {
 		return nil
 	}
 	for text := range strings.SplitSeq(err.Error(), "\n") {
 		path := fmt.Sprintf("%s[%d].settings", list, i)
-		out = append(out, witness.Fault{Path: path, Msg: fmt.Sprintf("%s %q: %s", what, name, text)})
+		out = append(out, host.Fault{Path: path, Msg: fmt.Sprintf("%s %q: %s", what, name, text)})
 	}
 	return out
 }

@@ -8,6 +8,8 @@ import (
 
 	"quorate/fencing"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // HostCheck is what this witness found out about the fence devices of a host.
@@ -40,7 +42,7 @@ type DeviceCheck struct {
 func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (HostCheck, error) {
 	spec := s.Config.Host(name)
 	if spec == nil {
-		return HostCheck{}, &witness.Error{Code: witness.CodeNotFound, Msg: fmt.Sprintf("there is no host %q; `witnessctl fence status` lists them", name)}
+		return HostCheck{}, &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("there is no host %q; `witnessctl fence status` lists them", name)}
 	}
 	began := time.Now()
 	levels := f.host(s.Config, spec)
@@ -65,7 +67,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 	return out, nil
 }
 
-func judged(cfg *witness.Config, step witness.FenceStep, d *fencing.DeviceState) DeviceCheck {
+func judged(cfg *witness.Config, step host.FenceStep, d *fencing.DeviceState) DeviceCheck {
 	out := DeviceCheck{Device: step.Device, Level: step.Level, State: d.Reading.State, Raw: d.Reading.Raw, Found: d.Reading.Identity}
 	if d.Readiness != nil {
 		out.Faults = append(out.Faults, d.Readiness.Faults...)
@@ -105,7 +107,7 @@ func (f *Fencer) CheckDeclared(ctx context.Context, cfg *witness.Config, names [
 			state := fencing.Check(f.reach(ctx), fencing.Host{Name: name, Levels: []fencing.Level{{dev}}}, f.Timing)
 			mu.Lock()
 			defer mu.Unlock()
-			found[name] = judged(cfg, witness.FenceStep{Device: name, Level: 1}, &state.Devices[0])
+			found[name] = judged(cfg, host.FenceStep{Device: name, Level: 1}, &state.Devices[0])
 		})
 	}
 	wg.Wait()

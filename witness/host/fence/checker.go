@@ -12,6 +12,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/agenda"
+	"quorate/witness/host"
 )
 
 // CheckTiming says how often devices are looked at.
@@ -77,7 +78,7 @@ func (c *Checker) Run(ctx context.Context) error {
 // Tested reports what a test found that a person asked for: it outweighs an older
 // power-off that failed, since they may have mended the device.
 func (c *Checker) Tested(ctx context.Context, res *HostCheck) {
-	var items []witness.Observation
+	var items []host.Observation
 	for i := range res.Devices {
 		d := &res.Devices[i]
 		if !d.Passive && !d.Ready && !d.Certain {
@@ -88,8 +89,8 @@ func (c *Checker) Tested(ctx context.Context, res *HostCheck) {
 		}
 		for _, p := range c.Node.State().Host(res.Host).Paths {
 			if p.Device == d.Device && p.Witness == c.Node.Name() && p.Ready != d.Ready {
-				items = append(items, witness.Observation{
-					Host: res.Host, Kind: witness.SignalFence, Device: d.Device, Down: !d.Ready, Tried: p.Tried, Detail: strings.Join(d.Faults, "; "),
+				items = append(items, host.Observation{
+					Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, Tried: p.Tried, Detail: strings.Join(d.Faults, "; "),
 				})
 			}
 		}
@@ -162,7 +163,7 @@ func (c *Checker) Warnings(host string) []string {
 
 // edges compares a check with what the state says this witness knows. again
 // says that a failure has to be seen once more before it counts.
-func (c *Checker) edges(res *HostCheck) (items []witness.Observation, again bool) {
+func (c *Checker) edges(res *HostCheck) (items []host.Observation, again bool) {
 	known, tried := map[string]bool{}, map[string]bool{}
 	for _, p := range c.Node.State().Host(res.Host).Paths {
 		if p.Witness == c.Node.Name() {
@@ -176,7 +177,7 @@ func (c *Checker) edges(res *HostCheck) (items []witness.Observation, again bool
 		key := res.Host + "\x00" + d.Device
 		detail := strings.Join(d.Faults, "; ")
 		if d.Passive {
-			detail = witness.PathPassive
+			detail = host.PathPassive
 			c.failed[key] = true // it is not expected to become ready: no second look
 		}
 		before, reported := known[d.Device]
@@ -187,21 +188,21 @@ func (c *Checker) edges(res *HostCheck) (items []witness.Observation, again bool
 		case !d.Ready && !twice && !d.Certain:
 			again = true
 		default:
-			items = append(items, witness.Observation{
-				Host: res.Host, Kind: witness.SignalFence, Device: d.Device, Down: !d.Ready, Detail: detail,
+			items = append(items, host.Observation{
+				Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, Detail: detail,
 			})
 		}
 	}
 	return items, again
 }
 
-func (c *Checker) report(ctx context.Context, items []witness.Observation) bool {
+func (c *Checker) report(ctx context.Context, items []host.Observation) bool {
 	if len(items) == 0 {
 		return true
 	}
 	pctx, cancel := context.WithTimeout(ctx, proposeMax)
 	defer cancel()
-	_, err := c.Node.Propose(pctx, witness.Observe{Witness: c.Node.Name(), Items: items})
+	_, err := c.Node.Propose(pctx, host.Observe{Witness: c.Node.Name(), Items: items})
 	if err != nil {
 		c.Log.Debug("findings about fence devices not recorded", "host", items[0].Host, "err", err)
 	}

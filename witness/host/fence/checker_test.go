@@ -15,6 +15,9 @@ import (
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/leader"
 )
 
@@ -138,7 +141,7 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 		n := c.Witness("w2")
 		check(t, n, fencer(b))
 		time.Sleep(10 * time.Minute)
-		if ready, _ := n.State().Readiness("h1", "w2"); ready != witness.ReadyYes {
+		if ready, _ := n.State().Readiness("h1", "w2"); ready != host.ReadyYes {
 			t.Fatalf("h1 from w2: %s, paths %+v", ready, n.State().Host("h1").Paths)
 		}
 		index, checks := n.State().Index, b.count()
@@ -162,7 +165,7 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 		}
 		alerts := 0
 		for _, ev := range n.State().Events(0) {
-			if ev.Kind == "unfenceable" && ev.Level == witness.LevelAlert && strings.Contains(ev.Text, "401") {
+			if ev.Kind == "unfenceable" && ev.Level == entry.LevelAlert && strings.Contains(ev.Text, "401") {
 				alerts++
 			}
 		}
@@ -198,7 +201,7 @@ func TestAStateThatNobodyUnderstandsIsNotReady(t *testing.T) {
 		if err != nil || got.Devices[0].Ready {
 			t.Errorf("%+v, %v", got, err)
 		}
-		if _, err := fencer(&bmc{}).Check(t.Context(), c.State(), "nosuch"); witness.ErrorCode(err) != witness.CodeNotFound {
+		if _, err := fencer(&bmc{}).Check(t.Context(), c.State(), "nosuch"); entry.ErrorCode(err) != entry.CodeNotFound {
 			t.Errorf("no such host: %v", err)
 		}
 		// A silent BMC has its deadline.
@@ -245,9 +248,9 @@ func (person) Passive() {}
 func TestAPersonIsNoPath(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		cfg := *c.State().Config
-		cfg.Devices = append(cfg.Devices, witness.Device{Name: "door", Driver: "person"})
-		cfg.Hosts = append([]witness.Host(nil), cfg.Hosts...)
-		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, witness.FenceStep{Level: 2, Device: "door"})
+		cfg.Devices = append(cfg.Devices, host.Device{Name: "door", Driver: "person"})
+		cfg.Hosts = append([]host.Host(nil), cfg.Hosts...)
+		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, host.FenceStep{Level: 2, Device: "door"})
 		c.Must(t, witness.Configure{Config: cfg})
 		b := &bmc{state: fencing.PowerOn}
 		f := fencer(b)
@@ -257,7 +260,7 @@ func TestAPersonIsNoPath(t *testing.T) {
 		checker := &Checker{Node: c, Fencer: f, Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, checker.Run)
 		time.Sleep(20 * time.Minute)
-		if ready, level := c.State().Readiness("h1", "w1"); ready != witness.ReadyYes || level != 1 {
+		if ready, level := c.State().Readiness("h1", "w1"); ready != host.ReadyYes || level != 1 {
 			t.Errorf("%s, level %d", ready, level)
 		}
 		for _, ev := range c.State().Events(0) {
@@ -298,11 +301,11 @@ func TestWarningsStayHere(t *testing.T) {
 // More hosts than can be looked at in one interval.
 func TestEachOfManyHostsHasItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg := witness.Config{Devices: []witness.Device{{Name: "d", Driver: "x"}}}
+		cfg := witness.Config{Devices: []host.Device{{Name: "d", Driver: "x"}}}
 		for i := range 4000 {
-			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: fmt.Sprint(i), Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []witness.FenceStep{{Level: 1, Device: "d"}}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: fmt.Sprint(i), Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []host.FenceStep{{Level: 1, Device: "d"}}})
 		}
-		s, _, _ := witness.New().Apply(witness.Entry{Index: 1, Cmd: witness.Configure{Config: cfg}})
+		s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Cmd: witness.Configure{Config: cfg}})
 		c, seen := &Checker{}, map[string]bool{}
 		c.defaults()
 		for range 510 {
@@ -321,7 +324,7 @@ func TestEachOfManyHostsHasItsTurn(t *testing.T) {
 
 // The outcomes and grades of package fencing go into the log as they are.
 func TestSameWords(t *testing.T) {
-	if got, want := fmt.Sprint([]fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}), fmt.Sprint([]witness.Outcome{witness.Confirmed, witness.Refused, witness.Unknown}); got != want {
+	if got, want := fmt.Sprint([]fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}), fmt.Sprint([]cluster.Outcome{cluster.Confirmed, cluster.Refused, cluster.Unknown}); got != want {
 		t.Errorf("outcomes %s, in the log %s", got, want)
 	}
 	if got := fmt.Sprint([]fencing.Grade{fencing.GradeObservedOff, fencing.GradeFeedsOff, fencing.GradeSelfFenced, fencing.GradeUnknown}); got != fmt.Sprint(byDevices) {

@@ -7,11 +7,12 @@ import (
 
 	"quorate/fencing"
 	"quorate/witness"
+	"quorate/witness/host"
 )
 
 // host builds the levels of a host. A device that cannot be opened stays in
 // its level as one that proves nothing, so that the level fails for a reason.
-func (f *Fencer) host(cfg *witness.Config, spec *witness.Host) fencing.Host {
+func (f *Fencer) host(cfg *witness.Config, spec *host.Host) fencing.Host {
 	steps := stepsOf(spec)
 	host := fencing.Host{Name: spec.Name}
 	for i, step := range steps {
@@ -49,7 +50,7 @@ func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
 
 // CheckSettings returns every fault in the settings of a declared device, as its driver finds them, without touching the
 // device. A driver that this witness does not have is a fault of the configuration, and told there.
-func (f *Fencer) CheckSettings(d witness.Device) error {
+func (f *Fencer) CheckSettings(d host.Device) error {
 	driver := f.Drivers[d.Driver]
 	if driver == nil {
 		return nil
@@ -74,8 +75,8 @@ func (f *Fencer) CheckSettings(d witness.Device) error {
 }
 
 // stepsOf returns the fence steps of a host in the order of their levels.
-func stepsOf(spec *witness.Host) []witness.FenceStep {
+func stepsOf(spec *host.Host) []host.FenceStep {
 	steps := slices.Clone(spec.Fence)
-	slices.SortStableFunc(steps, func(a, b witness.FenceStep) int { return a.Level - b.Level })
+	slices.SortStableFunc(steps, func(a, b host.FenceStep) int { return a.Level - b.Level })
 	return steps
 }

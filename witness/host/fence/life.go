@@ -9,6 +9,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/witness"
+	"quorate/witness/host"
 )
 
 // Life looks for signs of life of a host.
@@ -41,7 +42,7 @@ func outlasts(ctx context.Context, life Life, host, sign string, off time.Time) 
 	return sign
 }
 
-var power = []witness.Observation{{Kind: witness.SignalPower}}
+var power = []host.Observation{{Kind: host.SignalPower}}
 
 // compare holds what the devices of a host say against the host's own signs of life.
 // The witnesses look only if a device says off, or was not seen to say on yet.
@@ -72,15 +73,15 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck) 
 // power returns what a check has found out about devices beside their host that the
 // state does not know yet. wrong says that somebody may be mending one. A check proves no
 // device: a host that is silent beside an off may have been cut off before, and run on.
-func (c *Checker) power(res *HostCheck) (items []witness.Observation, wrong bool) {
+func (c *Checker) power(res *HostCheck) (items []host.Observation, wrong bool) {
 	s := c.Node.State()
-	if s.Level < witness.Needs(witness.Observe{Items: power}) {
+	if s.Level < witness.Needs(host.Observe{Items: power}) {
 		return nil, false
 	}
 	for i := range res.Devices {
 		d := &res.Devices[i]
 		t := s.Trust(res.Host, d.Device)
-		o := witness.Observation{Host: res.Host, Kind: witness.SignalPower, Device: d.Device, Down: d.Wrong != "", Detail: d.Wrong}
+		o := host.Observation{Host: res.Host, Kind: host.SignalPower, Device: d.Device, Down: d.Wrong != "", Detail: d.Wrong}
 		switch {
 		case d.Passive:
 		case o.Down && t.Wrong == "", d.Alive && (t.Wrong != "" || !t.Alive):

@@ -11,6 +11,9 @@ import (
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // body is a host as the witnesses hear it: alive until it is switched off.
@@ -43,15 +46,15 @@ func (b *bmc) runs() bool {
 	return b.state == fencing.PowerOn || time.Since(b.turned) < 10*time.Millisecond
 }
 
-func powerOff(t *testing.T, f *Fencer, s *witness.State) witness.Finished {
-	return f.Execute(t.Context(), s, &witness.Action{Kind: witness.ActionFenceOff, Host: "h1"})
+func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.Finished {
+	return f.Execute(t.Context(), s, &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1"})
 }
 
 // A device that says off of a host that is alive stands in the state long before it is
 // needed; its off proves nothing until it is mended, and then it does again.
 func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, witness.LevelCmd{Level: 2})
+		c.Must(t, entry.LevelCmd{Level: 2})
 		b, h := &bmc{state: fencing.PowerOff}, &body{alive: func() bool { return true }} // an outlet that nobody uses
 		f := fencer(b)
 		f.Life = h
@@ -63,7 +66,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		if can := c.State().Fencers("h1"); len(can) != 0 {
 			t.Errorf("%v count as able to power it off", can)
 		}
-		if got := powerOff(t, f, c.State()); got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "h1 still answers w2") || !strings.Contains(got.Reason, "is not its device") {
+		if got := powerOff(t, f, c.State()); got.Outcome != cluster.Unknown || !strings.Contains(got.Reason, "h1 still answers w2") || !strings.Contains(got.Reason, "is not its device") {
 			t.Errorf("a power-off by it: %s, %s", got.Outcome, got.Reason)
 		}
 		h.set(b.runs)
@@ -74,8 +77,8 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		}
 		stop()
 		got := powerOff(t, f, c.State())
-		c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
-		if got.Outcome != witness.Confirmed || !c.State().Trust("h1", "bmc").Follows {
+		c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
+		if got.Outcome != cluster.Confirmed || !c.State().Trust("h1", "bmc").Follows {
 			t.Errorf("a power-off by the right device: %s, %s, %+v", got.Outcome, got.Reason, got.Paths)
 		}
 	})
@@ -91,7 +94,7 @@ func TestSignsOfLifeCostLittle(t *testing.T) {
 				f.Life.(*body).set(b.runs)
 			}
 			began := time.Now()
-			if got := powerOff(t, f, c.State()); got.Outcome != witness.Confirmed {
+			if got := powerOff(t, f, c.State()); got.Outcome != cluster.Confirmed {
 				t.Fatalf("%s: %s", got.Outcome, got.Reason)
 			}
 			return time.Since(began)
@@ -107,7 +110,7 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 	for name, rest := range map[string]time.Duration{"a server": 80 * time.Millisecond, "a small machine with a large supply": 900 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-				c.Must(t, witness.LevelCmd{Level: 2})
+				c.Must(t, entry.LevelCmd{Level: 2})
 				b := &bmc{state: fencing.PowerOn}
 				f := fencer(b)
 				f.Life = &body{alive: func() bool {
@@ -116,8 +119,8 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 					return b.state == fencing.PowerOn || time.Since(b.turned) < rest
 				}}
 				got := powerOff(t, f, c.State())
-				c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
-				if got.Outcome != witness.Confirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
+				c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
+				if got.Outcome != cluster.Confirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
 					t.Errorf("%s: %s; %+v", got.Outcome, got.Reason, got.Paths)
 				}
 			})
@@ -129,14 +132,14 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 func TestOneFeedFollows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		host := witness.Host{Name: "h1", Addresses: []string{"10.0.0.1"}}
+		h := host.Host{Name: "h1", Addresses: []string{"10.0.0.1"}}
 		feeds, cfg := map[string]*bmc{"a": {state: fencing.PowerOff}, "b": {state: fencing.PowerOn}}, witness.Config{}
 		for _, name := range []string{"a", "b"} {
-			cfg.Devices = append(cfg.Devices, witness.Device{Name: name, Driver: "fake", Settings: map[string]string{"feed": name}})
-			host.Fence = append(host.Fence, witness.FenceStep{Level: 1, Device: name})
+			cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "fake", Settings: map[string]string{"feed": name}})
+			h.Fence = append(h.Fence, host.FenceStep{Level: 1, Device: name})
 		}
-		cfg.Hosts = []witness.Host{host}
-		c.Must(t, witness.LevelCmd{Level: 2}, witness.Configure{Config: cfg})
+		cfg.Hosts = []host.Host{h}
+		c.Must(t, entry.LevelCmd{Level: 2}, witness.Configure{Config: cfg})
 		for _, goesOn := range []bool{false, true} {
 			feeds["b"].set(func(b *bmc) { b.state = fencing.PowerOn })
 			f := &Fencer{
@@ -150,7 +153,7 @@ func TestOneFeedFollows(t *testing.T) {
 					follow += item.Device
 				}
 			}
-			if want := map[bool]witness.Outcome{false: witness.Confirmed, true: witness.Unknown}[goesOn]; got.Outcome != want || (follow == "b") == goesOn {
+			if want := map[bool]cluster.Outcome{false: cluster.Confirmed, true: cluster.Unknown}[goesOn]; got.Outcome != want || (follow == "b") == goesOn {
 				t.Errorf("the host goes on: %t: %s, %q follows: %s", goesOn, got.Outcome, follow, got.Reason)
 			}
 		}
@@ -161,7 +164,7 @@ func TestOneFeedFollows(t *testing.T) {
 func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 	for _, ordered := range []bool{false, true} {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-			c.Must(t, witness.LevelCmd{Level: 2})
+			c.Must(t, entry.LevelCmd{Level: 2})
 			b, h := &bmc{state: fencing.PowerOn}, &body{alive: func() bool { return true }}
 			f := fencer(b)
 			f.Life = h
@@ -169,9 +172,9 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 			run(t, c, f)
 			time.Sleep(time.Minute)
 			h.set(func() bool { return false })
-			c.Must(t, witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "h3", Kind: witness.SignalReach, Down: true}}})
+			c.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h3", Kind: host.SignalReach, Down: true}}})
 			if ordered {
-				c.Must(t, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "h3", By: "anna", Reason: "gone"}})
+				c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "gone"}})
 			} else {
 				b.set(func(b *bmc) { b.state = fencing.PowerOff })
 			}
@@ -189,7 +192,7 @@ func TestWhoCannotLookProvesNothing(t *testing.T) {
 		f := fencer(&bmc{state: fencing.PowerOn})
 		f.Life, f.Short = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
 		got := powerOff(t, f, c.State())
-		if got.Outcome != witness.Unknown || !strings.Contains(got.Reason, "too many open files") {
+		if got.Outcome != cluster.Unknown || !strings.Contains(got.Reason, "too many open files") {
 			t.Errorf("%s: %s", got.Outcome, got.Reason)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 	"quorate/fencing"
 	"quorate/witness"
+	"quorate/witness/host"
 )
 
 // anotherHost is the part of the fault of misnamed by which it is known in the reports of all witnesses.
@@ -26,7 +27,7 @@ func misnamed(cfg *witness.Config, device string, d *fencing.DeviceState) string
 		if !sameName(h.Name, d.Readiness.HostName) {
 			continue
 		}
-		if slices.ContainsFunc(h.Fence, func(f witness.FenceStep) bool { return f.Device == device }) {
+		if slices.ContainsFunc(h.Fence, func(f host.FenceStep) bool { return f.Device == device }) {
 			return ""
 		}
 		other = h.Name
@@ -40,13 +41,13 @@ func misnamed(cfg *witness.Config, device string, d *fencing.DeviceState) string
 
 // spareOthers keeps orders from the devices of a host that a check found to be another host's. Only these are asked again
 // first, as the cables may have been put right since; all others lose no time.
-func (f *Fencer) spareOthers(ctx context.Context, s *witness.State, spec *witness.Host, host fencing.Host) {
+func (f *Fencer) spareOthers(ctx context.Context, s *witness.State, spec *host.Host, h fencing.Host) {
 	steps, paths := stepsOf(spec), s.Host(spec.Name).Paths
-	for _, level := range host.Levels {
+	for _, level := range h.Levels {
 		for i := range level {
 			name := steps[0].Device
 			steps = steps[1:]
-			if !slices.ContainsFunc(paths, func(p witness.FencePath) bool { return p.Device == name && strings.Contains(p.Detail, anotherHost) }) {
+			if !slices.ContainsFunc(paths, func(p host.FencePath) bool { return p.Device == name && strings.Contains(p.Detail, anotherHost) }) {
 				continue
 			}
 			if faults := f.CheckDeclared(ctx, s.Config, []string{name})[name].Faults; len(faults) > 0 {

@@ -4,26 +4,27 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // A BMC that the check found to be another host's gets no order, as long as it is that.
 func TestAnotherHostsBMCGetsNoOrder(t *testing.T) {
 	s := &slipped{T: t, c: newCluster(), rack: rackOfBMCs(t, bmcs{at: [3]int{1, 0, 2}, named: true})}
 	s.find()
-	do := func(kind string) witness.Finished {
-		return s.checker.Fencer.Execute(t.Context(), s.c.State(), &witness.Action{Kind: kind, Host: "h1"})
+	do := func(kind string) cluster.Finished {
+		return s.checker.Fencer.Execute(t.Context(), s.c.State(), &cluster.Action{Kind: kind, Host: "h1"})
 	}
 	s.cutOff.Store(true)
-	for _, kind := range []string{witness.ActionFenceOff, witness.ActionFenceOff, witness.ActionFenceOn} {
+	for _, kind := range []string{cluster.ActionFenceOff, cluster.ActionFenceOff, cluster.ActionFenceOn} {
 		got := do(kind)
-		if got.Outcome != witness.Refused || !strings.Contains(got.Reason, "another host, h2") || !s.on(1) {
+		if got.Outcome != cluster.Refused || !strings.Contains(got.Reason, "another host, h2") || !s.on(1) {
 			t.Fatalf("%s: %s, h2 is on: %t: %s", kind, got.Outcome, s.on(1), got.Reason)
 		}
-		s.c.Must(t, witness.Observe{Witness: "w1", Items: got.Paths})
+		s.c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
 	}
 	s.checker.Fencer.Reveal = func(string, map[string]string) (map[string]string, error) { return s.declared[1].Settings, nil }
-	if got := do(witness.ActionFenceOff); got.Outcome != witness.Confirmed || s.on(0) || !s.on(1) {
+	if got := do(cluster.ActionFenceOff); got.Outcome != cluster.Confirmed || s.on(0) || !s.on(1) {
 		t.Errorf("with the cables put right, before the next check: %s: %s", got.Outcome, got.Reason)
 	}
 }

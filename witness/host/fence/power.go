@@ -10,6 +10,8 @@ import (
 
 	"quorate/fencing"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // Driver opens a device from its declared settings. It does no I/O, and
@@ -41,53 +43,53 @@ func (f *Fencer) reach(ctx context.Context) context.Context {
 }
 
 // Execute powers the host of an action off or on, as the state declares it.
-func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *witness.Action) witness.Finished {
+func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action) cluster.Finished {
 	spec := s.Config.Host(a.Host)
 	if spec == nil {
-		return witness.Finished{Outcome: witness.Refused, Grade: witness.GradeUnknown, Reason: "host " + a.Host + " is declared no more"}
+		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "host " + a.Host + " is declared no more"}
 	}
 	ctx = f.reach(ctx)
 	var life *alive
-	if a.Kind == witness.ActionFenceOff {
+	if a.Kind == cluster.ActionFenceOff {
 		spec = believed(s, spec)
 		life = f.watch(ctx, s, spec)
 	}
-	host := f.host(s.Config, spec)
-	f.spareOthers(ctx, s, spec, host)
+	h := f.host(s.Config, spec)
+	f.spareOthers(ctx, s, spec, h)
 	var res fencing.Result
 	switch a.Kind {
-	case witness.ActionFenceOff:
-		res = fencing.Off(ctx, host, f.Timing)
-	case witness.ActionFenceOn:
-		res = fencing.On(ctx, host, f.Timing)
+	case cluster.ActionFenceOff:
+		res = fencing.Off(ctx, h, f.Timing)
+	case cluster.ActionFenceOn:
+		res = fencing.On(ctx, h, f.Timing)
 	default:
-		return witness.Finished{Outcome: witness.Refused, Grade: witness.GradeUnknown, Reason: "this witness cannot execute " + a.Kind}
+		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "this witness cannot execute " + a.Kind}
 	}
 	evidence, err := json.Marshal(res.Evidence)
 	if err != nil {
-		return witness.Finished{Outcome: witness.Unknown, Grade: witness.GradeUnknown, Reason: fmt.Sprintf("the evidence cannot be written: %v", err)}
+		return cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: fmt.Sprintf("the evidence cannot be written: %v", err)}
 	}
-	out := witness.Finished{Outcome: witness.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
-	if grade := witness.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
+	out := cluster.Finished{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
+	if grade := host.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
 		out.Grade = grade
 	}
-	if a.Kind == witness.ActionFenceOff && s.Level >= witness.Needs(witness.Finished{Paths: tried}) && !errors.Is(ctx.Err(), context.Canceled) {
-		out.Paths = showed(spec, &host, res.Evidence.Devices)
+	if a.Kind == cluster.ActionFenceOff && s.Level >= witness.Needs(cluster.Finished{Paths: tried}) && !errors.Is(ctx.Err(), context.Canceled) {
+		out.Paths = showed(spec, &h, res.Evidence.Devices)
 	}
-	if a.Kind == witness.ActionFenceOff && res.Outcome == fencing.Confirmed {
+	if a.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
 		life.judge(ctx, s, spec, &res, &out)
 	}
 	return out
 }
 
-var tried = []witness.Observation{{Tried: true}}
+var tried = []host.Observation{{Tried: true}}
 
 // showed says which devices of a host did their part in a power-off, and which did
 // not. One that fails at or after the command fails at what no check tries.
-func showed(spec *witness.Host, host *fencing.Host, devices []fencing.DeviceEvidence) []witness.Observation {
-	var out []witness.Observation
+func showed(spec *host.Host, h *fencing.Host, devices []fencing.DeviceEvidence) []host.Observation {
+	var out []host.Observation
 	steps, i := stepsOf(spec), 0
-	for _, level := range host.Levels {
+	for _, level := range h.Levels {
 		for _, dev := range level {
 			if i == len(devices) {
 				return out // the levels after the one that proved it were not needed
@@ -98,8 +100,8 @@ func showed(spec *witness.Host, host *fencing.Host, devices []fencing.DeviceEvid
 				continue
 			}
 			ordered := slices.ContainsFunc(d.Steps, func(s fencing.Step) bool { return s.What == fencing.StepOff })
-			out = append(out, witness.Observation{
-				Host: spec.Name, Kind: witness.SignalFence, Device: step.Device, Down: d.Error != "", Tried: ordered || d.Error == "", Detail: d.Error,
+			out = append(out, host.Observation{
+				Host: spec.Name, Kind: host.SignalFence, Device: step.Device, Down: d.Error != "", Tried: ordered || d.Error == "", Detail: d.Error,
 			})
 		}
 	}
@@ -108,13 +110,13 @@ func showed(spec *witness.Host, host *fencing.Host, devices []fencing.DeviceEvid
 
 // byDevices are the grades that a device can earn. Outcomes and grades are the same words in package
 // fencing and in the log; any other grade, such as a person's word, proves nothing here.
-var byDevices = []witness.Grade{witness.GradeObserved, witness.GradeFeeds, witness.GradeSelf, witness.GradeUnknown}
+var byDevices = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSelf, host.GradeUnknown}
 
 // believed leaves out the levels of a host with a device whose off proves nothing, if
 // another level is left. Whatever such a device switches, it is not this host.
-func believed(s *witness.State, spec *witness.Host) *witness.Host {
+func believed(s *witness.State, spec *host.Host) *host.Host {
 	out := *spec
-	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f witness.FenceStep) bool { return s.Misleads(spec.Name, f.Level) })
+	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f host.FenceStep) bool { return s.Misleads(spec.Name, f.Level) })
 	if len(out.Fence) == 0 {
 		return spec // its off counts only if it follows the host this time
 	}
@@ -130,9 +132,9 @@ type alive struct {
 
 // watch looks, beside the power-off, whether the host is alive when it begins: a device
 // whose off then comes with silence is surely the right one.
-func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *witness.Host) *alive {
+func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *alive {
 	a := &alive{life: f.Life, short: f.Short}
-	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f witness.FenceStep) bool { return !s.Trust(spec.Name, f.Device).Follows }) {
+	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.Trust(spec.Name, f.Device).Follows }) {
 		return a
 	}
 	a.before = make(chan string, 1)
@@ -142,7 +144,7 @@ func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *witness.Host
 }
 
 // judge compares a proof with the host's own signs. One that comes after it voids it.
-func (a *alive) judge(ctx context.Context, s *witness.State, spec *witness.Host, res *fencing.Result, out *witness.Finished) {
+func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, res *fencing.Result, out *cluster.Finished) {
 	if a.life == nil {
 		return
 	}
@@ -155,24 +157,24 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *witness.Host,
 	began := time.Now()
 	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
 	if sign == "" && a.short != nil && a.short(began) != "" {
-		out.Outcome, out.Grade = witness.Unknown, witness.GradeUnknown
+		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s is said to be off, but this witness could not look for signs of life (%s). Treat it as running; nothing was released", spec.Name, a.short(began))
 		return
 	}
 	follows := sign == "" && len(on) > 0 && a.before != nil && <-a.before != ""
 	if sign != "" {
-		out.Outcome, out.Grade = witness.Unknown, witness.GradeUnknown
+		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s; %s, so it says nothing about %s. Treat it as running; nothing was released", sign, wrong(s.Config, proved), spec.Name)
 	}
-	if s.Level < witness.Needs(witness.Observe{Items: power}) || sign == "" && !follows {
+	if s.Level < witness.Needs(host.Observe{Items: power}) || sign == "" && !follows {
 		return
 	}
 	if follows {
 		proved = on
 	}
 	for _, device := range proved {
-		out.Paths = append(out.Paths, witness.Observation{
-			Host: spec.Name, Kind: witness.SignalPower, Device: device, Down: sign != "", Follows: follows, Detail: sign,
+		out.Paths = append(out.Paths, host.Observation{
+			Host: spec.Name, Kind: host.SignalPower, Device: device, Down: sign != "", Follows: follows, Detail: sign,
 		})
 	}
 }
@@ -187,7 +189,7 @@ func saidOff(res *fencing.Result) time.Time {
 
 // provedBy returns the devices of the level that proved a host off, and those of them
 // that said on before.
-func provedBy(spec *witness.Host, res *fencing.Result) (devices, on []string) {
+func provedBy(spec *host.Host, res *fencing.Result) (devices, on []string) {
 	for i, step := range stepsOf(spec) {
 		if i >= len(res.Evidence.Devices) {
 			break

@@ -15,6 +15,8 @@ import (
 	"quorate/fencing/simulated/snmppdu"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 var realDrivers = map[string]Driver{
@@ -24,7 +26,7 @@ var realDrivers = map[string]Driver{
 
 // rack is h1 to h3 on simulated devices, and a declaration of these in which that of h1 has a slip.
 type rack struct {
-	declared [3]witness.Device
+	declared [3]host.Device
 	on       func(host int) bool // the truth, from 0
 	dark     bool                // what is declared for h1 is off, so a reading can show the slip
 }
@@ -57,7 +59,7 @@ func rackOfBMCs(t *testing.T, c bmcs) (r rack) {
 		if c.pinned {
 			settings["serial"] = fmt.Sprint("CZ470", i)
 		}
-		r.declared[i] = witness.Device{Driver: "redfish", Settings: settings}
+		r.declared[i] = host.Device{Driver: "redfish", Settings: settings}
 	}
 	r.on = func(host int) bool { return all[host].Power("1") == simulated.On }
 	r.dark = !r.on(c.at[0])
@@ -97,7 +99,7 @@ func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
 		at[0], at[1] = at[1], at[0]
 	}
 	for i, outlet := range at {
-		r.declared[i] = witness.Device{Driver: "pdu", Settings: map[string]string{
+		r.declared[i] = host.Device{Driver: "pdu", Settings: map[string]string{
 			"address": l.LocalAddr().String(), "model": model, "outlets": outlet, "version": "2c", "community": "private",
 			"timeout": "10s", "call_timeout": "30s", "linger": "1s",
 		}}
@@ -108,12 +110,12 @@ func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
 }
 
 // declare puts the devices of the rack in place of those of a configuration.
-func (r *rack) declare(cfg witness.Config) witness.Command {
+func (r *rack) declare(cfg witness.Config) entry.Command {
 	cfg.Hosts, cfg.Devices = slices.Clone(cfg.Hosts), nil
 	for i, d := range r.declared {
 		d.Name = fmt.Sprint("d", i+1)
 		cfg.Devices = append(cfg.Devices, d)
-		cfg.Hosts[i].Fence = []witness.FenceStep{{Level: 1, Device: d.Name}}
+		cfg.Hosts[i].Fence = []host.FenceStep{{Level: 1, Device: d.Name}}
 	}
 	return witness.Configure{Config: cfg}
 }

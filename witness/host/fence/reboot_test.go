@@ -8,6 +8,8 @@ import (
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 	"quorate/witness/leader"
 )
 
@@ -15,11 +17,11 @@ import (
 // done, and nobody hears of it.
 type dying struct {
 	leader.Executor
-	before, after func(*witness.Action) bool // dies before or after the deed of this action
+	before, after func(*cluster.Action) bool // dies before or after the deed of this action
 	dead          chan struct{}
 }
 
-func (d *dying) Execute(ctx context.Context, s *witness.State, a *witness.Action) witness.Finished {
+func (d *dying) Execute(ctx context.Context, s *witness.State, a *cluster.Action) cluster.Finished {
 	if d.before != nil && d.before(a) {
 		close(d.dead)
 		<-ctx.Done()
@@ -32,8 +34,8 @@ func (d *dying) Execute(ctx context.Context, s *witness.State, a *witness.Action
 	return f
 }
 
-func isOff(a *witness.Action) bool { return a.Kind == witness.ActionFenceOff }
-func isOn(a *witness.Action) bool  { return a.Kind == witness.ActionFenceOn }
+func isOff(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }
+func isOn(a *cluster.Action) bool  { return a.Kind == cluster.ActionFenceOn }
 
 // A reboot goes to its end whoever dies on the way, and the machine is never
 // switched on before its off is an entry of the log.
@@ -58,16 +60,16 @@ func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
 	mortal := "w1"
 	if assigned { // the leader w1 cannot reach the BMC, w2 and w3 can
 		mortal = "w2"
-		c.Must(t, witness.Observe{Witness: "w1", Items: []witness.Observation{{Host: "h3", Kind: witness.SignalFence, Device: "bmc", Down: true}}},
-			witness.Observe{Witness: "w2", Items: []witness.Observation{{Host: "h3", Kind: witness.SignalFence, Device: "bmc"}}},
-			witness.Observe{Witness: "w3", Items: []witness.Observation{{Host: "h3", Kind: witness.SignalFence, Device: "bmc"}}})
+		c.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc", Down: true}}},
+			host.Observe{Witness: "w2", Items: []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc"}}},
+			host.Observe{Witness: "w3", Items: []host.Observation{{Host: "h3", Kind: host.SignalFence, Device: "bmc"}}})
 		run(t, c, fencer(&bmc{fault: "no way to the BMC", permanent: true}))
 	}
 	d.Executor, d.dead = fencer(machine), make(chan struct{})
 	kill := run(t, c.Witness(mortal), &d)
 	run(t, c.Witness("w3"), fencer(machine))
 	go watchOutlet(t, c, machine)
-	c.Must(t, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestReboot, Host: "h3", By: "anna", Reason: "hangs"}})
+	c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestReboot, Host: "h3", By: "anna", Reason: "hangs"}})
 	<-d.dead
 	kill()
 	if assigned {
@@ -78,7 +80,7 @@ func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
 	}
 	time.Sleep(5 * time.Minute)
 	for _, r := range c.State().Requests() {
-		if r.Status != witness.StatusDone || r.Off == "" {
+		if r.Status != cluster.StatusDone || r.Off == "" {
 			t.Errorf("%s: the request ended as %+v", mortal, r)
 		}
 	}
@@ -97,7 +99,7 @@ func watchOutlet(t *testing.T, c *memlog.Node, machine *bmc) {
 		if machine.done() == "off on" {
 			proven := false
 			for _, a := range c.State().Actions() {
-				proven = proven || a.Kind == witness.ActionFenceOff && a.Outcome == witness.Confirmed
+				proven = proven || a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.Confirmed
 			}
 			if !proven {
 				t.Error("the machine was switched on before its off was an entry")

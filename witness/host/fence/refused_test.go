@@ -9,7 +9,9 @@ import (
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // A refused login is told by the witness that meets it first, at once, and the
@@ -17,8 +19,8 @@ import (
 func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
-		c.Patroni(t, witness.FastOff)
+		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		c.Patroni(t, cluster.FastOff)
 		b := &bmc{state: fencing.PowerOn}
 		var nodes []*memlog.Node
 		for _, name := range []string{"w1", "w2", "w3"} {
@@ -27,12 +29,12 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 			check(t, n, fencer(b))
 		}
 		time.Sleep(10 * time.Minute)
-		if word := nodes[0].View().Health("demo"); word.Word != witness.Protected {
+		if word := nodes[0].View().Health("demo"); word.Word != health.Protected {
 			t.Fatalf("%+v", word)
 		}
 		b.set(func(b *bmc) { b.fault, b.permanent = "401 the password was changed", true })
 		first := time.Duration(0)
-		for began := time.Now(); nodes[0].View().Health("demo").Cause != witness.CauseNoPath; time.Sleep(100 * time.Millisecond) {
+		for began := time.Now(); nodes[0].View().Health("demo").Cause != health.CauseNoPath; time.Sleep(100 * time.Millisecond) {
 			if time.Since(began) > 10*time.Minute {
 				t.Fatalf("nobody tells: %+v", nodes[0].State().Host("h1").Paths)
 			}
@@ -45,7 +47,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 		}
 		b.set(func(b *bmc) { b.fault = "" })
 		time.Sleep(6 * time.Minute)
-		if h := nodes[0].View().Health("demo"); h.Word != witness.Protected {
+		if h := nodes[0].View().Health("demo"); h.Word != health.Protected {
 			t.Errorf("after the password is right again: %+v", h)
 		}
 	})
@@ -56,21 +58,21 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
-		c.Patroni(t, witness.FastOff)
+		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		c.Patroni(t, cluster.FastOff)
 		b := &bmc{state: fencing.PowerOn, refuses: true}
 		checker := &Checker{Node: c, Fencer: fencer(b), Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, checker.Run)
 		run(t, c, fencer(b))
 		time.Sleep(10 * time.Minute)
-		if h := c.View().Health("demo"); h.Word != witness.Protected {
+		if h := c.View().Health("demo"); h.Word != health.Protected {
 			t.Fatalf("%+v", h)
 		}
 		c.Expire(t, 1)
 		time.Sleep(5 * time.Minute)
 		h := c.View().Health("demo")
-		if h.Word != witness.Down || len(h.Do) == 0 || len(c.State().Fencers("h1")) != 0 {
-			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().Guard.Attempts, h, c.State().Fencers("h1"))
+		if h.Word != health.Down || len(h.Do) == 0 || len(c.State().Fencers("h1")) != 0 {
+			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().PendingFence.Attempts, h, c.State().Fencers("h1"))
 		}
 		index := c.State().Index
 		// A person has mended it, and lets it be tested.
@@ -82,7 +84,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if c.Demo().Holder != "" {
-			t.Errorf("the host is not powered off: %+v", c.Demo().Guard)
+			t.Errorf("the host is not powered off: %+v", c.Demo().PendingFence)
 		}
 	})
 }
@@ -92,8 +94,8 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
-		c.Patroni(t, witness.FastOff)
+		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		c.Patroni(t, cluster.FastOff)
 		b := &bmc{state: fencing.PowerOn}
 		checker := &Checker{Node: c, Fencer: fencer(b), Timing: CheckTiming{Interval: time.Hour}, Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, checker.Run)

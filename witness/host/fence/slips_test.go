@@ -16,7 +16,9 @@ import (
 
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/leader"
 )
 
@@ -86,8 +88,8 @@ func (s *slipped) Since(_ context.Context, host string, _ time.Time, _ time.Dura
 
 // find declares the rack, and says how the slip shows while all is well.
 func (s *slipped) find() string {
-	s.c.Must(s.T, witness.LevelCmd{Level: 2})
-	s.c.Patroni(s.T, witness.FastOn)
+	s.c.Must(s.T, entry.LevelCmd{Level: 2})
+	s.c.Patroni(s.T, cluster.FastOn)
 	if _, err := s.c.Apply(s.declare(*s.c.State().Config)); err != nil {
 		if !strings.Contains(err.Error(), "and so is host") {
 			s.Fatal(err)
@@ -120,10 +122,10 @@ func (s *slipped) find() string {
 func (s *slipped) fail(cutOff bool) string {
 	s.cutOff.Store(cutOff)
 	if cutOff {
-		s.c.Must(s.T, witness.Observe{Witness: "w1", Items: []witness.Observation{{Cluster: "demo", Kind: witness.SignalRenewal, Down: true}}})
+		s.c.Must(s.T, host.Observe{Witness: "w1", Items: []host.Observation{{Cluster: "demo", Kind: host.SignalRenewal, Down: true}}})
 		s.turn(true)
 		for range 2 { // the second order meets what the check has made of the first
-			s.c.Must(s.T, witness.RequestCmd{Request: witness.Request{Kind: witness.RequestFenceOff, Host: "h1", By: "anna", Reason: "gone", Override: []string{"fence.holder"}}})
+			s.c.Must(s.T, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "gone", Override: []string{"fence.holder"}}})
 			s.turn(true)
 		}
 	}
@@ -140,7 +142,7 @@ func (s *slipped) fail(cutOff bool) string {
 func (s *slipped) turn(writes bool) {
 	for _, w := range []string{"w1", "w2", "w3"} {
 		for i := range s.declared {
-			s.c.Must(s.T, witness.Observe{Witness: w, Items: []witness.Observation{{Host: fmt.Sprint("h", i+1), Kind: witness.SignalReach, Down: !s.hears(i)}}})
+			s.c.Must(s.T, host.Observe{Witness: w, Items: []host.Observation{{Host: fmt.Sprint("h", i+1), Kind: host.SignalReach, Down: !s.hears(i)}}})
 		}
 	}
 	core := &leader.Core{Name: "w1", SinceRenewal: s.c.SinceRenewal}

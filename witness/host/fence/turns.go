@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/host"
 )
 
 // schedule sets the turn of a host. c.mu is held.
@@ -31,11 +32,11 @@ func (c *Checker) pick(s *witness.State) []string {
 	if s.Config != c.seen.Config {
 		c.redeclare(s, now)
 	}
-	for host := range s.ChangedHosts(c.seen) {
-		for _, p := range s.Host(host).Paths {
-			if heard, fenced := c.heard[host]; fenced && p.Index > heard && p.Witness != c.Node.Name() && p.Detail != witness.PathPassive {
-				c.heard[host] = p.Index
-				c.hurry(host, now.Add(rand.N(soon)))
+	for name := range s.ChangedHosts(c.seen) {
+		for _, p := range s.Host(name).Paths {
+			if heard, fenced := c.heard[name]; fenced && p.Index > heard && p.Witness != c.Node.Name() && p.Detail != host.PathPassive {
+				c.heard[name] = p.Index
+				c.hurry(name, now.Add(rand.N(soon)))
 			}
 		}
 	}
@@ -70,8 +71,8 @@ func (c *Checker) redeclare(s *witness.State, now time.Time) {
 }
 
 // fencedAlike says whether a host that both configurations have is fenced in the same way.
-func fencedAlike(old, now *witness.Config, h *witness.Host) bool {
-	return slices.EqualFunc(old.Host(h.Name).Fence, h.Fence, func(a, b witness.FenceStep) bool {
+func fencedAlike(old, now *witness.Config, h *host.Host) bool {
+	return slices.EqualFunc(old.Host(h.Name).Fence, h.Fence, func(a, b host.FenceStep) bool {
 		x, y := old.Device(a.Device), now.Device(b.Device)
 		return a == b && x != nil && y != nil && x.Driver == y.Driver && maps.Equal(x.Settings, y.Settings)
 	})

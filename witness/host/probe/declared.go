@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // What the watched says does not steer the watcher. A name or address in the key of a member may lead anywhere, and to
@@ -26,7 +28,7 @@ var (
 
 // services returns where a host would answer, at the addresses that are declared as its own. The key of its member can add
 // ports to the declared one of the database, and cannot take that away; named says whether it has any.
-func services(s *witness.State, spec *witness.Host) (out []service, named bool) {
+func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 	ports := map[string][]byte{}
 	name, member, _ := s.MemberOn(spec.Name)
 	switch c := s.Cluster(name); {
@@ -74,7 +76,7 @@ func targetsOf(s *witness.State, host string) (out []string) {
 
 // declaredURL returns a URL of a member's key as it may be asked: at the address of its host that it names, else at
 // the next one for each try, and with Patroni's own path. It is "" for a member that is not declared.
-func declaredURL(s *witness.State, m *witness.Member, raw string, try int) string {
+func declaredURL(s *witness.State, m *cluster.Member, raw string, try int) string {
 	spec := s.HostSpec(m.Host)
 	u, err := url.Parse(raw)
 	if err != nil || spec == nil || portOf(raw) == "" {

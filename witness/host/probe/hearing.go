@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
 )
 
 // Hearing remembers when this witness was itself the reason for a silence. It keeps only what concerns declared hosts, so
@@ -42,7 +44,7 @@ func (h *Hearing) TurnedAway(remote, principal, why string) {
 	host, declared := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
 	cluster, _, _ := s.MemberOn(host)
 	switch p := s.Principal(principal); {
-	case declared && (p == nil || witness.Authorize(s, witness.Who{Name: p.Name, Kind: p.Kind}, witness.MayUseKeys, witness.Target{Cluster: cluster}).OK):
+	case declared && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: cluster}).OK):
 		who = party{host: host} // and not the program of a neighbour that runs there
 	case p == nil:
 		return
@@ -111,7 +113,7 @@ func (h *Hearing) excuses(s *witness.State, host string, now time.Time) (turnedA
 		return "", ""
 	}
 	c := s.Cluster(name)
-	turn := now.Add(-witness.RenewalLimit(c.Settings))
+	turn := now.Add(-cluster.RenewalLimit(c.Settings))
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	turnedAway = h.lapses[party{host: host}].since(turn)

@@ -8,13 +8,16 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
 func TestSilenceWithAnotherCause(t *testing.T) {
-	principal := func(name, kind, role string) witness.Command {
-		return witness.SetPrincipal{By: "anna", Principal: witness.Principal{Name: name, Kind: kind, Roles: []witness.Grant{{Role: role}}}}
+	principal := func(name, kind, role string) entry.Command {
+		return access.SetPrincipal{By: "anna", Principal: access.Principal{Name: name, Kind: kind, Roles: []access.Grant{{Role: role}}}}
 	}
 	for name, c := range map[string]struct {
 		from, as string // who is turned away
@@ -29,12 +32,12 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[deaf]"},
 	} {
 		watch(t, func(l *log, w *world) {
-			l.Must(t, witness.LevelCmd{Level: 2}, principal("anna", witness.Person, "admin"), principal("own", witness.Program, "cluster:demo"), principal("wild", witness.Program, "viewer"),
-				witness.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1"), Lease: 1})})
+			l.Must(t, entry.LevelCmd{Level: 2}, principal("anna", access.Person, "admin"), principal("own", access.Program, "cluster:demo"), principal("wild", access.Program, "viewer"),
+				cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1"), Lease: 1})})
 			expect := func(want string) {
 				var down []string
 				for _, sig := range l.State().Host("h1").Signals {
-					if sig.Down || sig.Kind == witness.SignalTurnedAway || sig.Kind == witness.SignalDeaf {
+					if sig.Down || sig.Kind == host.SignalTurnedAway || sig.Kind == host.SignalDeaf {
 						down = append(down, sig.Kind)
 					}
 				}
@@ -62,12 +65,12 @@ func TestKeyDoesNotSteerProbes(t *testing.T) {
 		if got := slices.Sorted(slices.Values(targetsOf(s, "h1"))); !slices.Equal(got, []string{"10.0.0.1:1", "10.0.0.1:2", sql}) {
 			t.Errorf("probes go to %v", got)
 		}
-		if m := s.Cluster("demo").MemberNamed("pg1"); declaredURL(s, m, m.APIURL, 1) != "https://10.0.0.1:1/patroni" || declaredURL(s, &witness.Member{}, m.APIURL, 1) != "" {
+		if m := s.Cluster("demo").MemberNamed("pg1"); declaredURL(s, m, m.APIURL, 1) != "https://10.0.0.1:1/patroni" || declaredURL(s, &cluster.Member{}, m.APIURL, 1) != "" {
 			t.Errorf("Patroni is asked at %s", declaredURL(s, m, m.APIURL, 1))
 		}
 		w.set(func() { w.open = map[string]bool{"192.0.2.7:1": true} })
 		time.Sleep(2 * time.Second)
-		if down, _ := l.down(witness.SignalReach); !down {
+		if down, _ := l.down(host.SignalReach); !down {
 			t.Error("a dead host is reachable where its key says")
 		}
 	})

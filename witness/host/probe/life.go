@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // LifeMethod is the internal call by which one witness asks another whether a host
@@ -93,7 +94,7 @@ const maxLook = 5 * time.Second
 func (l *Life) Answer(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var q lifeQuestion
 	if err := json.Unmarshal(req, &q); err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "unreadable question about a host"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "unreadable question about a host"}
 	}
 	return json.Marshal(l.look(ctx, q.Host, time.Now().Add(-max(q.Ago, 0)), min(q.Look, maxLook)))
 }

@@ -9,7 +9,7 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // lives makes witnesses w1 and w2 and a host at 127.0.0.7 whose keys name a database at
@@ -81,7 +81,7 @@ func TestOpenConnectionsAreLife(t *testing.T) {
 
 func TestLifeAnswersNonsense(t *testing.T) {
 	w1, _ := lives(t, "1")
-	if _, err := w1.Answer(t.Context(), LifeMethod, []byte("{")); witness.ErrorCode(err) != witness.CodeInvalid {
+	if _, err := w1.Answer(t.Context(), LifeMethod, []byte("{")); entry.ErrorCode(err) != entry.CodeInvalid {
 		t.Errorf("an unreadable question: %v", err)
 	}
 	if raw, err := w1.Answer(t.Context(), LifeMethod, []byte(`{"host":"nosuch","look":1}`)); err != nil || !json.Valid(raw) || string(raw) != `""` {

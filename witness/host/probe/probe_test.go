@@ -13,13 +13,17 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
 // log is asked what a witness has reported.
 type log struct{ *memlog.Node }
 
-func (l *log) count() int { return len(memlog.Commands[witness.Observe](l.Node)) }
+func (l *log) count() int { return len(memlog.Commands[host.Observe](l.Node)) }
 
 func (l *log) down(kind string) (down, known bool) {
 	for _, s := range l.State().Host("h1").Signals {
@@ -95,10 +99,10 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 func TestHealthyHostCostsOneEntry(t *testing.T) {
 	watch(t, func(l *log, _ *world) {
 		time.Sleep(time.Hour)
-		if down, known := l.down(witness.SignalSession); down || !known {
+		if down, known := l.down(host.SignalSession); down || !known {
 			t.Errorf("session: down=%v known=%v, want a known connection", down, known)
 		}
-		if _, known := l.down(witness.SignalReach); known || l.count() != 1 {
+		if _, known := l.down(host.SignalReach); known || l.count() != 1 {
 			t.Errorf("a healthy host cost %d entries in an hour, want 1 (its session)", l.count())
 		}
 	})
@@ -108,21 +112,21 @@ func TestReachNeedsAllServicesSilent(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open[sql] = false })
 		time.Sleep(time.Minute)
-		if down, _ := l.down(witness.SignalReach); down {
+		if down, _ := l.down(host.SignalReach); down {
 			t.Fatal("a host whose Patroni answers is called unreachable")
 		}
 		w.set(func() { w.open[api] = false })
 		time.Sleep(900 * time.Millisecond)
-		if down, _ := l.down(witness.SignalReach); down {
+		if down, _ := l.down(host.SignalReach); down {
 			t.Fatal("called unreachable after fewer than three rounds")
 		}
 		time.Sleep(time.Second)
-		if down, _ := l.down(witness.SignalReach); !down {
+		if down, _ := l.down(host.SignalReach); !down {
 			t.Fatal("three failed rounds are no sign")
 		}
 		w.set(func() { w.open[api] = true })
 		time.Sleep(time.Second)
-		if down, _ := l.down(witness.SignalReach); down {
+		if down, _ := l.down(host.SignalReach); down {
 			t.Error("a host that answers again is still called unreachable")
 		}
 	})
@@ -133,7 +137,7 @@ func TestDownIsAssertedAgain(t *testing.T) {
 		w.set(func() { w.open = map[string]bool{} })
 		time.Sleep(3 * time.Second)
 		before := l.count()
-		time.Sleep(10 * witness.SignalRefresh)
+		time.Sleep(10 * host.SignalRefresh)
 		if again := l.count() - before; again < 8 || again > 12 {
 			t.Errorf("asserted again %d times in ten intervals", again)
 		}
@@ -146,12 +150,12 @@ func TestSessionLostAfterGrace(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		w.set(func() { w.conns = map[string]int{"10.0.0.1": 1} })
 		time.Sleep(5 * time.Second)
-		if down, _ := l.down(witness.SignalSession); down {
+		if down, _ := l.down(host.SignalSession); down {
 			t.Fatal("a client that only reconnected is called gone")
 		}
 		w.set(func() { w.conns = nil })
 		time.Sleep(2 * time.Second)
-		if down, _ := l.down(witness.SignalSession); !down {
+		if down, _ := l.down(host.SignalSession); !down {
 			t.Error("a client without connections is not called gone")
 		}
 	})
@@ -164,7 +168,7 @@ func TestReportsWhatItMissedWhileCutOff(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		l.CutOff(false)
 		time.Sleep(time.Second)
-		if down, _ := l.down(witness.SignalReach); !down {
+		if down, _ := l.down(host.SignalReach); !down {
 			t.Error("what happened while cut off is not reported afterwards")
 		}
 	})
@@ -173,25 +177,25 @@ func TestReportsWhatItMissedWhileCutOff(t *testing.T) {
 func TestMemberWithoutKeyIsNotProbed(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open = map[string]bool{} })
-		l.Must(t, witness.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/members/pg1")})})
+		l.Must(t, cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/members/pg1")})})
 		time.Sleep(10 * time.Second)
-		if _, known := l.down(witness.SignalReach); known {
+		if _, known := l.down(host.SignalReach); known {
 			t.Error("a host without a reporting member got a verdict")
 		}
 	})
 }
 
 // oneMember declares the cluster demo with pg1 on h1 at an address, and gives pg1 its key.
-func oneMember(address, key string) []witness.Command {
-	return []witness.Command{
+func oneMember(address, key string) []entry.Command {
+	return []entry.Command{
 		witness.Configure{Config: witness.Config{
-			Hosts:    []witness.Host{{Name: "h1", Addresses: []string{address}}},
-			Clusters: []witness.ClusterSpec{{Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "pg1", Host: "h1"}}}},
+			Hosts:    []host.Host{{Name: "h1", Addresses: []string{address}}},
+			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}}}},
 		}},
 		put("members/pg1", key),
 	}
 }
 
-func put(key, value string) witness.Command {
-	return witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value)})}
+func put(key, value string) entry.Command {
+	return cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value)})}
 }

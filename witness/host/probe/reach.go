@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 // Timing of the reach probe. The names of the fields are settings in the configuration of a witness.
@@ -63,11 +63,11 @@ type reach struct {
 // reach a successor must not be known later than that they do not reach the holder.
 func (r *Reporter) visitor() visit {
 	var hosts map[string]*reach
-	return func(ctx context.Context, c *witness.Cluster) (troubled bool) {
+	return func(ctx context.Context, c *cluster.Cluster) (troubled bool) {
 		if hosts == nil {
 			hosts = map[string]*reach{}
 		}
-		fast := c.Spec.Fast == witness.FastOn
+		fast := c.Spec.Fast == cluster.FastOn
 		for again := false; ctx.Err() == nil; again = true {
 			var round sync.WaitGroup
 			var open atomic.Bool
@@ -98,7 +98,7 @@ func (r *Reporter) visitor() visit {
 			}
 			sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
-		return c.Guarded() && (troubled || c.Overdue != nil || c.Guard != nil)
+		return c.Guarded() && (troubled || c.Overdue != nil || c.PendingFence != nil)
 	}
 }
 

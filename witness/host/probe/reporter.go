@@ -11,6 +11,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/agenda"
+	"quorate/witness/host"
 )
 
 // Sessions tells which addresses keep connections to this witness.
@@ -38,7 +39,7 @@ type Reporter struct {
 	reach     map[string]finding    // by host, while the state may not know it
 	connected map[string]bool       // by IP address
 	lostAt    map[string]*loss      // by host
-	downAt    map[witness.Observation]time.Time
+	downAt    map[host.Observation]time.Time
 	wake      chan struct{}
 	waiting   sync.WaitGroup
 }
@@ -66,7 +67,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 		r.Dial = (&net.Dialer{}).DialContext
 	}
 	r.seen, r.fresh, r.reach, r.connected = witness.New(), map[string]finding{}, map[string]finding{}, map[string]bool{}
-	r.lostAt, r.downAt = map[string]*loss{}, map[witness.Observation]time.Time{}
+	r.lostAt, r.downAt = map[string]*loss{}, map[host.Observation]time.Time{}
 	r.wake = make(chan struct{}, 1)
 	defer r.waiting.Wait()
 	ticker := time.NewTicker(reportEvery)
@@ -87,11 +88,11 @@ func (r *Reporter) Run(ctx context.Context) error {
 }
 
 // found takes the verdict of a probe.
-func (r *Reporter) found(host string, f finding) {
+func (r *Reporter) found(name string, f finding) {
 	r.mu.Lock()
-	r.fresh[host] = f
+	r.fresh[name] = f
 	r.mu.Unlock()
-	if sig := r.said(r.Node.State(), host, witness.SignalReach); f.known && f.down != (sig != nil && sig.Down) {
+	if sig := r.said(r.Node.State(), name, host.SignalReach); f.known && f.down != (sig != nil && sig.Down) {
 		select {
 		case r.wake <- struct{}{}:
 		default:
@@ -133,7 +134,7 @@ func (r *Reporter) gather(s *witness.State, now time.Time) {
 func (r *Reporter) report(ctx context.Context) {
 	s, now := r.Node.State(), time.Now()
 	r.gather(s, now)
-	var items []witness.Observation
+	var items []host.Observation
 	for _, host := range r.due.Due(now) {
 		before := len(items)
 		if _, _, member := s.MemberOn(host); !member {
@@ -153,7 +154,7 @@ func (r *Reporter) report(ctx context.Context) {
 	}
 	pctx, cancel := context.WithTimeout(ctx, reportMax)
 	defer cancel()
-	if _, err := r.Node.Propose(pctx, witness.Observe{Witness: r.Node.Name(), Items: items}); err != nil {
+	if _, err := r.Node.Propose(pctx, host.Observe{Witness: r.Node.Name(), Items: items}); err != nil {
 		r.Log.Debug("observations not recorded", "items", len(items), "err", err)
 		return
 	}
@@ -165,57 +166,57 @@ func (r *Reporter) report(ctx context.Context) {
 
 // about adds what there is to say of one host. One that this witness reached, and reaches no more, is silent by itself,
 // whoever was turned away: so no flood holds up the failover of a dead machine.
-func (r *Reporter) about(items []witness.Observation, s *witness.State, host string, session finding, now time.Time) []witness.Observation {
-	reach := r.reach[host]
+func (r *Reporter) about(items []host.Observation, s *witness.State, hostName string, session finding, now time.Time) []host.Observation {
+	reach := r.reach[hostName]
 	// Among many troubled clusters the next probe may be far away. An old "down" must not speak against a holder; against a
 	// successor it may, which holds a power-off back.
-	if name, _, ok := s.MemberOn(host); ok && reach.down && s.Cluster(name).HolderHost == host && now.Sub(reach.at) > witness.SignalRefresh+r.Timing.Interval+r.Timing.Timeout {
+	if name, _, ok := s.MemberOn(hostName); ok && reach.down && s.Cluster(name).HolderHost == hostName && now.Sub(reach.at) > host.SignalRefresh+r.Timing.Interval+r.Timing.Timeout {
 		reach = finding{}
 	}
 	var turnedAway, deaf string
 	if !reach.fell {
-		turnedAway, deaf = r.Hearing.excuses(s, host, now)
+		turnedAway, deaf = r.Hearing.excuses(s, hostName, now)
 	}
 	if session.down && turnedAway+deaf != "" {
 		session = finding{}
-		r.due.By(host, now)
+		r.due.By(hostName, now)
 	}
-	items = r.edge(items, s, host, witness.SignalReach, reach, now)
-	items = r.edge(items, s, host, witness.SignalSession, session, now)
+	items = r.edge(items, s, hostName, host.SignalReach, reach, now)
+	items = r.edge(items, s, hostName, host.SignalSession, session, now)
 	if s.Level < excuseLevel {
 		return items
 	}
-	items = r.edge(items, s, host, witness.SignalTurnedAway, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
-	return r.edge(items, s, host, witness.SignalDeaf, finding{known: true, down: deaf != "", detail: deaf}, now)
+	items = r.edge(items, s, hostName, host.SignalTurnedAway, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
+	return r.edge(items, s, hostName, host.SignalDeaf, finding{known: true, down: deaf != "", detail: deaf}, now)
 }
 
-var excuseLevel = witness.Needs(witness.Observe{Items: []witness.Observation{{Kind: witness.SignalDeaf}}})
+var excuseLevel = witness.Needs(host.Observe{Items: []host.Observation{{Kind: host.SignalDeaf}}})
 
 // edge adds an observation if the state knows otherwise, or if a "down" has to
 // be asserted again.
-func (r *Reporter) edge(items []witness.Observation, s *witness.State, host, kind string, f finding, now time.Time) []witness.Observation {
+func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind string, f finding, now time.Time) []host.Observation {
 	if !f.known {
 		return items
 	}
-	h, sig := s.Host(host), r.said(s, host, kind)
+	h, sig := s.Host(name), r.said(s, name, kind)
 	known := sig != nil
 	down, old := known && sig.Down, known && sig.Term != s.Term
-	obs := witness.Observation{Host: host, Kind: kind, Down: f.down}
+	obs := host.Observation{Host: name, Kind: kind, Down: f.down}
 	// A new leader believes only what was asserted under its own term.
-	again := f.down && !h.Fenced && (old || now.Sub(r.downAt[obs]) > witness.SignalRefresh)
-	if f.down && (kind == witness.SignalTurnedAway || kind == witness.SignalDeaf) {
-		r.due.By(host, now) // it ends by time
+	again := f.down && !h.Fenced && (old || now.Sub(r.downAt[obs]) > host.SignalRefresh)
+	if f.down && (kind == host.SignalTurnedAway || kind == host.SignalDeaf) {
+		r.due.By(name, now) // it ends by time
 	} else if f.down && !h.Fenced {
-		r.due.By(host, r.downAt[obs].Add(witness.SignalRefresh))
+		r.due.By(name, r.downAt[obs].Add(host.SignalRefresh))
 	}
 	// An "up" that was never down needs no entry, except for sessions: that one
 	// witness still has them is what contradicts the others.
-	news := known && down != f.down || !known && (f.down || kind == witness.SignalSession)
+	news := known && down != f.down || !known && (f.down || kind == host.SignalSession)
 	if news || again {
 		obs.Detail = f.detail
 		if news && f.down && !f.since.IsZero() {
 			obs.Seen = r.Node.ElapsedAt(f.since)
-			if witness.Needs(witness.Observe{Items: []witness.Observation{obs}}) > s.Level {
+			if witness.Needs(host.Observe{Items: []host.Observation{obs}}) > s.Level {
 				obs.Seen = 0
 			}
 		}
@@ -225,25 +226,25 @@ func (r *Reporter) edge(items []witness.Observation, s *witness.State, host, kin
 }
 
 // session says whether a host keeps connections to this witness, or had some and lost them all for longer than the grace.
-func (r *Reporter) session(s *witness.State, host *witness.Host, now time.Time) finding {
-	if slices.ContainsFunc(host.Addresses, func(ip string) bool { return r.connected[ip] }) {
-		delete(r.lostAt, host.Name)
+func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) finding {
+	if slices.ContainsFunc(h.Addresses, func(ip string) bool { return r.connected[ip] }) {
+		delete(r.lostAt, h.Name)
 		return finding{known: true, detail: "connected"}
 	}
-	if r.said(s, host.Name, witness.SignalSession) == nil {
+	if r.said(s, h.Name, host.SignalSession) == nil {
 		return finding{}
 	}
-	l := cmp.Or(r.lostAt[host.Name], &loss{at: now})
-	r.lostAt[host.Name] = l
+	l := cmp.Or(r.lostAt[h.Name], &loss{at: now})
+	r.lostAt[h.Name] = l
 	if l.looks++; l.looks <= sessionLooks || now.Sub(l.at) < sessionGrace {
-		r.due.By(host.Name, now)
+		r.due.By(h.Name, now)
 		return finding{}
 	}
 	return finding{known: true, down: true, since: l.at, detail: "all its connections to this witness ended"}
 }
 
 // said returns what the state has from this witness, or nil.
-func (r *Reporter) said(s *witness.State, host, kind string) *witness.Signal {
+func (r *Reporter) said(s *witness.State, host, kind string) *host.Signal {
 	signals := s.Host(host).Signals
 	for i := range signals {
 		if signals[i].Kind == kind && signals[i].Witness == r.Node.Name() {

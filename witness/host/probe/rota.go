@@ -8,6 +8,8 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/agenda"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
 )
 
 // sweepTime is within which all clusters are visited when all of them give reason to: well within the shortest lease.
@@ -30,7 +32,7 @@ type rota struct {
 	booked   time.Time // up to when visits out of turn are given away
 }
 
-type visit func(context.Context, *witness.Cluster) (troubled bool)
+type visit func(context.Context, *cluster.Cluster) (troubled bool)
 
 type stop struct {
 	name                  string
@@ -47,22 +49,22 @@ type reason struct {
 	late, silent, moving bool
 }
 
-func reasonOf(s *witness.State, c *witness.Cluster) reason {
+func reasonOf(s *witness.State, c *cluster.Cluster) reason {
 	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.Switch != "" || c.Holder == "" && c.Last != ""}
 	if !c.Guarded() {
 		return r // no decision can come of a probe
 	}
-	fast := c.Spec.Fast == witness.FastOn
-	if r.late = c.Overdue != nil || c.Guard != nil; fast {
+	fast := c.Spec.Fast == cluster.FastOn
+	if r.late = c.Overdue != nil || c.PendingFence != nil; fast {
 		r.members = len(c.Members) // who could never be reached has to be known before it holds
 	}
 	for _, m := range c.Spec.Members {
 		holds := m.Host == c.HolderHost
 		for _, sig := range s.Host(m.Host).Signals {
-			if sig.Down && sig.Kind == witness.SignalSession && (fast || !holds) { // else its lease decides
+			if sig.Down && sig.Kind == host.SignalSession && (fast || !holds) { // else its lease decides
 				r.lost++
 			}
-			r.silent = r.silent || fast && holds && sig.Down && sig.Kind == witness.SignalReach
+			r.silent = r.silent || fast && holds && sig.Down && sig.Kind == host.SignalReach
 		}
 	}
 	return r

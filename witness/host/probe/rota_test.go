@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
-	"quorate/witness"
+	"quorate/witness/host"
 	"quorate/witness/sim"
 )
 
@@ -36,11 +36,11 @@ func TestProbesOfAThousand(t *testing.T) {
 			t.Errorf("%d connections a second", each)
 		}
 		cut.Store(true)
-		l.Must(t, witness.Observe{Witness: "w2", Items: []witness.Observation{{Cluster: "c500", Kind: witness.SignalRenewal, Down: true}}})
+		l.Must(t, host.Observe{Witness: "w2", Items: []host.Observation{{Cluster: "c500", Kind: host.SignalRenewal, Down: true}}})
 		time.Sleep(2 * time.Second)
-		for _, host := range []string{"c500a", "c500b"} {
-			if !slices.ContainsFunc(l.State().Host(host).Signals, func(s witness.Signal) bool { return s.Down }) {
-				t.Errorf("nothing is known of %s", host)
+		for _, name := range []string{"c500a", "c500b"} {
+			if !slices.ContainsFunc(l.State().Host(name).Signals, func(s host.Signal) bool { return s.Down }) {
+				t.Errorf("nothing is known of %s", name)
 			}
 		}
 		old := &Reporter{Node: l, reach: map[string]finding{"c500a": {known: true, down: true}, "c500b": {known: true, down: true}}}

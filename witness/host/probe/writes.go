@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 const (
@@ -33,7 +35,7 @@ type Writes struct {
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	client *http.Client
-	news   chan witness.WritesSeen
+	news   chan cluster.WritesSeen
 }
 
 // Run asks until ctx ends.
@@ -47,7 +49,7 @@ func (w *Writes) Run(ctx context.Context) error {
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // nothing secret is sent, nothing decided by the answer
 		},
 	}
-	w.news = make(chan witness.WritesSeen, 1024)
+	w.news = make(chan cluster.WritesSeen, 1024)
 	var reports sync.WaitGroup
 	defer reports.Wait()
 	reports.Go(func() { w.report(ctx) })
@@ -142,14 +144,14 @@ type writer struct {
 	hurry   time.Time // since when a change is under way
 }
 
-func (r *writer) visit(ctx context.Context, c *witness.Cluster) bool {
+func (r *writer) visit(ctx context.Context, c *cluster.Cluster) bool {
 	r.cluster = c.Name
 	r.look(ctx, c)
 	return r.changing(r.w.Node.State().Cluster(r.cluster))
 }
 
 // changing says whether the holder changes or is about to.
-func (r *writer) changing(c *witness.Cluster) bool {
+func (r *writer) changing(c *cluster.Cluster) bool {
 	t := &r.seen
 	now := c != nil && (c.Current() != nil || c.Switch != "" || c.Holder != t.member || c.Epoch != t.epoch || t.yes.IsZero() || t.refused > 0)
 	switch {
@@ -163,7 +165,7 @@ func (r *writer) changing(c *witness.Cluster) bool {
 
 // look asks the holder once. While nobody holds the cluster it asks the last one,
 // which stops before it gives up its key.
-func (r *writer) look(ctx context.Context, c *witness.Cluster) {
+func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
 	t, member := &r.seen, c.Holder
 	if member == "" {
 		member = c.Last
@@ -230,13 +232,13 @@ func (r *writer) refused(sent time.Time, err error) {
 
 // promotion returns the last moment at which the new holder surely took no writes
 // yet. ok is false if that is not known.
-func (r *writer) promotion(c *witness.Cluster) (after witness.Time, ok bool) {
+func (r *writer) promotion(c *cluster.Cluster) (after entry.Time, ok bool) {
 	if len(c.Runs) == 0 {
 		return 0, false
 	}
 	run := c.Runs[len(c.Runs)-1]
 	granted := run.Phase("granted")
-	if run.NewEpoch != r.seen.epoch || granted == nil || run.Phase(witness.PhaseWritable) != nil && r.seen.no.IsZero() {
+	if run.NewEpoch != r.seen.epoch || granted == nil || run.Phase(cluster.PhaseWritable) != nil && r.seen.no.IsZero() {
 		return 0, false
 	}
 	if r.seen.no.IsZero() {
@@ -245,12 +247,12 @@ func (r *writer) promotion(c *witness.Cluster) (after witness.Time, ok bool) {
 	return max(granted.At, r.at(r.seen.no)), true
 }
 
-func (r *writer) at(t time.Time) witness.Time { return r.w.Node.ElapsedAt(t) }
+func (r *writer) at(t time.Time) entry.Time { return r.w.Node.ElapsedAt(t) }
 
 // tell queues what was seen. What nobody takes for so long is of no interest any more.
-func (r *writer) tell(began bool, after witness.Time, before time.Time) {
+func (r *writer) tell(began bool, after entry.Time, before time.Time) {
 	select {
-	case r.w.news <- witness.WritesSeen{
+	case r.w.news <- cluster.WritesSeen{
 		Witness: r.w.Node.Name(), Cluster: r.cluster, Epoch: r.seen.epoch, Member: r.seen.member,
 		Began: began, After: after, Before: max(r.at(before), after),
 	}:

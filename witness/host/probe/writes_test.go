@@ -15,7 +15,8 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // The end and the new start of writes lie between two answers of Patroni, or of
@@ -23,9 +24,9 @@ import (
 func TestWritesEndAndBegin(t *testing.T) {
 	const takes, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
-		s, seen := memlog.New(), make(chan witness.WritesSeen, 9)
-		s.Filter(func(cmd witness.Command) error {
-			if w, ok := cmd.(witness.WritesSeen); ok {
+		s, seen := memlog.New(), make(chan cluster.WritesSeen, 9)
+		s.Filter(func(cmd entry.Command) error {
+			if w, ok := cmd.(cluster.WritesSeen); ok {
 				seen <- w
 			}
 			return nil
@@ -57,7 +58,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 			}()
 			return a, nil
 		}
-		s.Must(t, witness.LevelCmd{Level: 2})
+		s.Must(t, entry.LevelCmd{Level: 2})
 		s.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
 		s.Must(t, put("leader", "pg1"))
 		must.Run(t, (&Writes{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)

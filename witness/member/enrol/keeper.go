@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
 )
 
@@ -72,7 +74,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		for _, step := range []func(context.Context) error{k.importAuthority, k.renew, k.report, k.warn, k.follow} {
 			if err := step(ctx); err != nil && ctx.Err() == nil {
 				wait, changed = time.Second, nil
-				if c := witness.ErrorCode(err); c != witness.CodeConflict && c != witness.CodeNoQuorum && !isLevel(err) {
+				if c := entry.ErrorCode(err); c != entry.CodeConflict && c != entry.CodeNoQuorum && !isLevel(err) {
 					k.Log.Warn("the certificates need attention", "err", err)
 					wait = lookEvery
 				}
@@ -110,11 +112,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // isLevel says whether something has to wait until all witnesses are upgraded.
 func isLevel(err error) bool {
-	var e *witness.Error
+	var e *entry.Error
 	return errors.As(err, &e) && e.Rule == "upgrade.level"
 }
 
-func (k *Keeper) propose(ctx context.Context, cmd witness.Command) error {
+func (k *Keeper) propose(ctx context.Context, cmd entry.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	_, err := k.Node.Propose(ctx, cmd)
@@ -151,7 +153,7 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 				return nil // another witness gives us the data key first
 			}
 			// A backup was restored, and nobody is left who could open it.
-			return k.keep(ctx, witness.Authority{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
+			return k.keep(ctx, member.Authority{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
 		}
 		if err := k.recordFirst(ctx, raw, ca); err != nil {
 			return err
@@ -162,7 +164,7 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 	if s.Authority() == nil && !k.Node.IsLeader() {
 		return nil // all witnesses of a fixed set have the key
 	}
-	return k.keep(ctx, witness.Authority{Cert: string(ca.PEM()), Replace: s.Authority() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
+	return k.keep(ctx, member.Authority{Cert: string(ca.PEM()), Replace: s.Authority() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
 }
 
 func (k *Keeper) gossipKey() string {
@@ -187,7 +189,7 @@ func matching(raw []byte, authorities []*x509.Certificate) (*pki.Authority, stri
 	return nil, "", last
 }
 
-func (k *Keeper) keep(ctx context.Context, a witness.Authority, key, gossip string) error {
+func (k *Keeper) keep(ctx context.Context, a member.Authority, key, gossip string) error {
 	var err error
 	if a.Key, err = k.Sealer.SealText(placeKey, key); err != nil {
 		return err
@@ -204,17 +206,17 @@ func (k *Keeper) keep(ctx context.Context, a witness.Authority, key, gossip stri
 func (k *Keeper) reseal(ctx context.Context) error {
 	s := k.Node.State()
 	a := s.Authority()
-	if a == nil || !k.Node.IsLeader() || witness.SealedVersion(a.Key) == s.KeyVersion() {
+	if a == nil || !k.Node.IsLeader() || entry.SealedVersion(a.Key) == s.KeyVersion() {
 		return nil
 	}
 	key, gossip, err := k.secrets(a)
 	if err != nil {
 		return err
 	}
-	return k.keep(ctx, witness.Authority{Cert: a.Cert, By: a.By}, key, gossip)
+	return k.keep(ctx, member.Authority{Cert: a.Cert, By: a.By}, key, gossip)
 }
 
-func (k *Keeper) secrets(a *witness.Authority) (key, gossip string, err error) {
+func (k *Keeper) secrets(a *member.Authority) (key, gossip string, err error) {
 	if key, err = k.Sealer.OpenText(placeKey, a.Key); err == nil && a.Gossip != "" {
 		gossip, err = k.Sealer.OpenText(placeGossip, a.Gossip)
 	}
@@ -225,11 +227,11 @@ func (k *Keeper) secrets(a *witness.Authority) (key, gossip string, err error) {
 func (k *Keeper) authority() (*pki.Authority, string, error) {
 	a := k.Node.State().Authority()
 	if a == nil {
-		return nil, "", &witness.Error{Code: witness.CodeNotFound, Msg: "the witnesses have no authority of their own, so they sign nothing: ask whoever signs your certificates; docs/identity.md says what must be in them"}
+		return nil, "", &entry.Error{Code: entry.CodeNotFound, Msg: "the witnesses have no authority of their own, so they sign nothing: ask whoever signs your certificates; docs/identity.md says what must be in them"}
 	}
 	key, gossip, err := k.secrets(a)
 	if err != nil {
-		return nil, "", &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness cannot use the authority yet (" + err.Error() + "): ask another one, or this one in a minute"}
+		return nil, "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot use the authority yet (" + err.Error() + "): ask another one, or this one in a minute"}
 	}
 	ca, err := pki.ParseAuthority([]byte(a.Cert), []byte(key))
 	return ca, gossip, err
@@ -269,9 +271,9 @@ func (k *Keeper) renew(context.Context) error {
 }
 
 // record is what the state keeps of a certificate.
-func record(c *x509.Certificate, by string) witness.Certificate {
+func record(c *x509.Certificate, by string) member.Certificate {
 	_, kind, name, _ := pki.PrincipalOf(c)
-	return witness.Certificate{
+	return member.Certificate{
 		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, From: c.NotBefore.Add(pki.Early).Unix(), Until: c.NotAfter.Unix(),
 		Issuer: c.Issuer.CommonName, By: by,
 	}
@@ -302,7 +304,7 @@ func (k *Keeper) warn(ctx context.Context) error {
 	s, now := k.Node.State(), time.Now().Unix()
 	for _, c := range s.Certificates() {
 		due := s.Warning(c, now)
-		if c.Kind == pki.KindWitness && !k.Members.Voter(c.Name) && due != witness.Forgotten {
+		if c.Kind == pki.KindWitness && !k.Members.Voter(c.Name) && due != member.Forgotten {
 			due = 0 // it is no witness any more
 		}
 		if due != c.Left && (due <= 0 || c.Left == 0 || due < c.Left) {
@@ -330,7 +332,7 @@ func (k *Keeper) takeIn(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) add(ctx context.Context, w witness.Enrol) error {
+func (k *Keeper) add(ctx context.Context, w member.Enrol) error {
 	if !k.Members.Voter(w.Name) {
 		w.Peer = cmp.Or(k.Members.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
 		// Asked first: a member that does not answer would count as a failed one.
@@ -341,5 +343,5 @@ func (k *Keeper) add(ctx context.Context, w witness.Enrol) error {
 			return err
 		}
 	}
-	return k.propose(ctx, witness.Enrolled{Name: w.Name})
+	return k.propose(ctx, member.Enrolled{Name: w.Name})
 }

@@ -15,8 +15,10 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
+	"quorate/witness/secret"
 )
 
 // single is a witness that stands alone.
@@ -28,11 +30,11 @@ type single struct {
 
 // SealText and OpenText seal with a version and nothing else.
 func (n *single) SealText(place, plain string) (string, error) {
-	return fmt.Sprintf("%s%d:%s", witness.SealedPrefix, n.State().KeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
+	return fmt.Sprintf("%s%d:%s", entry.SealedPrefix, n.State().KeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
 }
 
 func (n *single) OpenText(place, text string) (string, error) {
-	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, witness.SealedPrefix), ":")
+	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	at, plain, ok := strings.Cut(string(raw), "\n")
 	if err != nil || !ok || at != place {
@@ -63,9 +65,9 @@ func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 	t.Helper()
 	n := &single{Node: memlog.New(), there: map[string]bool{}}
 	n.Must(t,
-		witness.Bootstrap{ClusterID: 1, Level: witness.Level},
-		witness.NodeKey{Node: "w1", Public: "p"},
-		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}},
+		entry.Bootstrap{ClusterID: 1, Level: entry.Level},
+		member.NodeKey{Node: "w1", Public: "p"},
+		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}},
 	)
 	ca := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago)))(t)
 	key := must.Get(pki.NewKey())(t)
@@ -95,9 +97,9 @@ func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the key is still on the disk: %v", err)
 	}
-	must.Get(n.Propose(t.Context(), witness.DataKey{Version: 2, Boxes: []witness.SealedBox{{Node: "w1", Box: "b"}}}))(t)
+	must.Get(n.Propose(t.Context(), secret.DataKey{Version: 2, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}))(t)
 	must.NoError(t, k.importAuthority(t.Context()))
-	if v := witness.SealedVersion(n.State().Authority().Key); v != 2 || len(n.State().DataKeys()) != 1 {
+	if v := entry.SealedVersion(n.State().Authority().Key); v != 2 || len(n.State().DataKeys()) != 1 {
 		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.State().DataKeys()))
 	}
 }
@@ -130,7 +132,7 @@ func invited(t *testing.T, k *Keeper) (secret, request string) {
 
 func TestJoin(t *testing.T) {
 	k, n := first(t, pki.WitnessLife, 0)
-	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); witness.ErrorCode(err) != witness.CodeNotFound {
+	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); entry.ErrorCode(err) != entry.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
 	must.NoError(t, k.importAuthority(t.Context()))

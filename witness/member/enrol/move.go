@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
 )
 
@@ -19,7 +19,7 @@ func (k *Keeper) follow(context.Context) error {
 	if k.Identity == nil || s.Authority() == nil || peer == "" || peer != k.Members.Peers()[name] {
 		return nil
 	}
-	leaf, host := k.Identity.Now().Leaf, witness.HostOf(peer)
+	leaf, host := k.Identity.Now().Leaf, member.HostOf(peer)
 	if leaf.VerifyHostname(host) == nil {
 		return nil
 	}

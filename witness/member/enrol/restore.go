@@ -5,13 +5,13 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
 )
 
 // OpenAuthority returns the authority of a state, with its key; open opens a
 // sealed text.
-func OpenAuthority(a *witness.Authority, open func(place, text string) (string, error)) (*pki.Authority, error) {
+func OpenAuthority(a *member.Authority, open func(place, text string) (string, error)) (*pki.Authority, error) {
 	keyPEM, err := open(placeKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("the key of the authority: %w", err)
@@ -23,7 +23,7 @@ func OpenAuthority(a *witness.Authority, open func(place, text string) (string, 
 // with the authority that the backup holds: those who had a certificate of the
 // lost witnesses, people and programs, are believed by the new ones and believe
 // them.
-func Certify(a *witness.Authority, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
+func Certify(a *member.Authority, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
 	ca, err := OpenAuthority(a, open)
 	if err != nil {
 		return err

@@ -12,7 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 	"quorate/witness/member/pki"
 )
 
@@ -42,7 +43,7 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 	}
 	if name != "" {
 		if err := pki.CheckName("name", name); err != nil {
-			return "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+			return "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 		}
 	}
 	if err := k.free(name, address); err != nil {
@@ -52,7 +53,7 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 	if err != nil {
 		return "", err
 	}
-	if err := k.propose(ctx, witness.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by}); err != nil {
+	if err := k.propose(ctx, member.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by}); err != nil {
 		return "", err
 	}
 	return token.String(), nil
@@ -74,23 +75,23 @@ func (k *Keeper) Join(ctx context.Context, j JoinOrder, from string) (JoinAnswer
 func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswer, error) {
 	key, err := pki.ParseRequest([]byte(j.Request))
 	if err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256(der)
-	cmd := witness.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: from}
+	cmd := member.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: from}
 	before := k.Node.State()
 	if err := before.Refuses(cmd); err != nil {
 		return nil, err
 	}
 	if k.Members.Voter(j.Name) {
-		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " is a member"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " is a member"}
 	}
 	if !strings.EqualFold(j.Address, j.Name) && k.Node.State().WasWitness(j.Address) { // it will be in the certificate
-		return nil, &witness.Error{Code: witness.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " is the name of another witness, which this one could pass for: use an IP address"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " is the name of another witness, which this one could pass for: use an IP address"}
 	}
 	if err := cmp.Or(k.free(j.Name, j.Address), k.free(j.Name, j.Peer)); err != nil {
 		return nil, err
@@ -102,7 +103,7 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 	// Signed first: what cannot be signed must not use the invitation up.
 	cert, err := ca.SignWitness(j.Name, []string{j.Address}, key, k.witnessLife(), time.Now())
 	if err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
@@ -118,10 +119,10 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 
 // free refuses the address of another member, also of one that is down: it may come back.
 func (k *Keeper) free(name, address string) error {
-	for member, peer := range k.Members.Peers() {
-		if member != name && address != "" && witness.HostOf(peer) == witness.HostOf(address) {
-			return &witness.Error{Code: witness.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
-				"%s is the address of witness %s: give the new one another. If it is to stand in its place, first `witnessctl member remove %[2]s`; a token stays good", witness.HostOf(peer), member)}
+	for memberName, peer := range k.Members.Peers() {
+		if memberName != name && address != "" && member.HostOf(peer) == member.HostOf(address) {
+			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
+				"%s is the address of witness %s: give the new one another. If it is to stand in its place, first `witnessctl member remove %[2]s`; a token stays good", member.HostOf(peer), memberName)}
 		}
 	}
 	return nil
@@ -140,7 +141,7 @@ func (k *Keeper) witnessLife() time.Duration {
 func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error) {
 	key, err := pki.ParseRequest([]byte(request))
 	if err != nil {
-		return "", "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
 	ca, _, err := k.authority()
 	if err != nil {
@@ -152,7 +153,7 @@ func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life tim
 	}
 	signed, err := sign(name, key, cmp.Or(life, usual), time.Now())
 	if err != nil {
-		return "", "", &witness.Error{Code: witness.CodeInvalid, Msg: err.Error()}
+		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
 	noted := record(signed, by)
 	noted.Kind, noted.Name = kind, name
@@ -187,7 +188,7 @@ func (k *Keeper) recordFirst(ctx context.Context, file []byte, ca *pki.Authority
 	certs, _ := pki.ParseCerts(file) // a key alone is fine
 	for _, cert := range certs {
 		c := record(cert, "witnessctl init")
-		listed := func(o *witness.Certificate) bool {
+		listed := func(o *member.Certificate) bool {
 			return o.Serial == c.Serial || c.Kind == pki.KindWitness && o.Kind == c.Kind && o.Name == c.Name
 		}
 		if cert.IsCA || c.Name == "" || cert.CheckSignatureFrom(ca.Cert) != nil || slices.ContainsFunc(k.Node.State().Certificates(), listed) {

@@ -12,7 +12,7 @@ import (
 
 	"quorate/hw"
 	"quorate/image/appliance"
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // FirstProcess is the machine, by the socket of its first process.
@@ -47,7 +47,7 @@ func ask[T any](ctx context.Context, p FirstProcess, order, text string) (out *T
 // refusedBy gives a refusal of the first process the rule under which the API tells it.
 func refusedBy(rule string, err error) error {
 	if errors.As(err, new(appliance.Refusal)) {
-		return &witness.Error{Code: witness.CodeRefused, Rule: rule, Msg: appliance.Line(err)}
+		return &entry.Error{Code: entry.CodeRefused, Rule: rule, Msg: appliance.Line(err)}
 	}
 	return err
 }

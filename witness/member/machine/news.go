@@ -12,6 +12,8 @@ import (
 
 	"quorate/image/update"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
 )
 
 const (
@@ -55,11 +57,11 @@ func (v *News) tell(ctx context.Context) bool {
 			v.Log.Error("news about a version of this machine cannot be read", "file", file, "err", err)
 		} else {
 			pctx, cancel := context.WithTimeout(ctx, versionsTime)
-			var news witness.Command = witness.MachineVersion{
+			var news entry.Command = member.MachineVersion{
 				Node: v.Node.Name(), Step: n.Step, Version: n.Version, Before: n.Before, By: n.By, Key: n.Key, Reason: n.Reason,
 			}
 			if n.Change != "" {
-				news = witness.MachineSettings{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
+				news = member.MachineSettings{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
 			}
 			_, err = v.Node.Propose(pctx, news)
 			cancel()

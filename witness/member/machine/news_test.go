@@ -11,14 +11,14 @@ import (
 	"quorate/image/update"
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // TestVersionNews keeps the news of the first process until the log has them, in order.
 // Each step that it can name is one that the log knows.
 func TestVersionNews(t *testing.T) {
 	l := memlog.New()
-	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: 2})
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: 2})
 	before := l.State().LastEvent()
 	l.Lead("")
 	v := &News{l, t.TempDir(), slog.New(slog.DiscardHandler)}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // TestPiecesOfAnUpdate takes pieces in order only: one that is lost or doubled must
@@ -20,8 +20,8 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 	u := Updates{filepath.Join(t.TempDir(), "update")}
 	conflict := func(offset int64) {
 		t.Helper()
-		var e *witness.Error
-		if err := u.Take(offset, []byte("x")); !errors.As(err, &e) || e.Code != witness.CodeConflict {
+		var e *entry.Error
+		if err := u.Take(offset, []byte("x")); !errors.As(err, &e) || e.Code != entry.CodeConflict {
 			t.Errorf("a piece at %d: %v", offset, err)
 		}
 	}

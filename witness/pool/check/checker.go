@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/host"
+	"quorate/witness/pool"
 )
 
 const (
@@ -89,7 +91,7 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 	want := map[[2]string]job{}
 	for i := range s.Config.Pools {
 		p := &s.Config.Pools[i]
-		if p.Check.Kind == witness.CheckNone {
+		if p.Check.Kind == pool.CheckNone {
 			continue
 		}
 		name := p.Record
@@ -131,7 +133,7 @@ func (c *Checker) doubt(s *witness.State) {
 			continue
 		}
 		for _, t := range p.Targets {
-			if t.Name == w.target && slices.ContainsFunc(t.Sights, func(o witness.Sight) bool { return o.Down }) {
+			if t.Name == w.target && slices.ContainsFunc(t.Results, func(o pool.ProbeResult) bool { return o.Down }) {
 				nudge(w.soon)
 			}
 		}
@@ -194,20 +196,20 @@ func (w *targetWatch) get() finding {
 
 // report proposes what the state does not know yet.
 func (c *Checker) report(ctx context.Context, s *witness.State) {
-	var items []witness.Observation
+	var items []host.Observation
 	for _, w := range c.watches {
 		f := w.get()
 		if !f.known || len(items) >= batchMax || said(s, c.Node.Name(), w, f.down) {
 			continue
 		}
-		items = append(items, witness.Observation{Kind: witness.SignalCheck, Pool: w.pool, Target: w.target, Down: f.down, Detail: f.detail})
+		items = append(items, host.Observation{Kind: host.SignalCheck, Pool: w.pool, Target: w.target, Down: f.down, Detail: f.detail})
 	}
 	if len(items) == 0 {
 		return
 	}
 	pctx, cancel := context.WithTimeout(ctx, reportMax)
 	defer cancel()
-	if _, err := c.Node.Propose(pctx, witness.Observe{Witness: c.Node.Name(), Items: items}); err != nil {
+	if _, err := c.Node.Propose(pctx, host.Observe{Witness: c.Node.Name(), Items: items}); err != nil {
 		c.Log.Debug("checks not recorded", "items", len(items), "err", err)
 	}
 }
@@ -223,7 +225,7 @@ func said(s *witness.State, name string, w *targetWatch, down bool) bool {
 		if t.Name != w.target {
 			continue
 		}
-		for _, sight := range t.Sights {
+		for _, sight := range t.Results {
 			if sight.Witness == name {
 				return sight.Down == down
 			}

@@ -19,12 +19,16 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
+	"quorate/witness/zone"
 )
 
-func pooled(check witness.CheckSpec, addresses ...string) witness.Config {
+func pooled(check pool.CheckSpec, addresses ...string) witness.Config {
 	return witness.Config{
-		Zones: []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "192.0.2.53"}}}},
-		Pools: []witness.PoolSpec{{Name: "web", Zone: "a.test", Check: check, Targets: []witness.TargetSpec{{Name: "a", Addresses: addresses}}}},
+		Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "192.0.2.53"}}}},
+		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: check, Targets: []pool.TargetSpec{{Name: "a", Addresses: addresses}}}},
 	}
 }
 
@@ -48,15 +52,15 @@ func (l *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (l *world) count() int { return len(memlog.Commands[witness.Observe](l.Node)) }
+func (l *world) count() int { return len(memlog.Commands[host.Observe](l.Node)) }
 
 // sight returns what the state knows of the only target from w1: "up", "down" or "".
 func (l *world) sight() string {
-	sights := l.State().Pool("web").Targets[0].Sights
+	results := l.State().Pool("web").Targets[0].Results
 	switch {
-	case len(sights) == 0:
+	case len(results) == 0:
 		return ""
-	case sights[0].Down:
+	case results[0].Down:
 		return "down"
 	}
 	return "up"
@@ -67,7 +71,7 @@ func TestCheckerReportsEdges(t *testing.T) {
 		l := newWorld("10.0.0.1:80")
 		c := &Checker{Node: l, Dial: l.dial, Log: slog.New(slog.DiscardHandler)}
 		must.Run(t, c.Run)
-		l.Must(t, witness.Configure{Config: pooled(witness.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")})
+		l.Must(t, witness.Configure{Config: pooled(pool.CheckSpec{Port: 80}, "10.0.0.1", "10.0.0.2")})
 		expect := func(after time.Duration, want string, entries int) {
 			t.Helper()
 			time.Sleep(after)
@@ -126,7 +130,7 @@ func TestWebChecks(t *testing.T) {
 		{"/bad", "", 503, ""},
 		{"/slow", "", 0, "deadline"},
 	} {
-		for kind, server := range map[string]*httptest.Server{witness.CheckHTTP: plain, witness.CheckHTTPS: secure} {
+		for kind, server := range map[string]*httptest.Server{pool.CheckHTTP: plain, pool.CheckHTTPS: secure} {
 			u, err := url.Parse(server.URL)
 			must.NoError(t, err)
 			port, _ := strconv.Atoi(u.Port())
@@ -134,7 +138,7 @@ func TestWebChecks(t *testing.T) {
 			if tt.path == "/slow" {
 				timeout = 200 * time.Millisecond
 			}
-			spec := witness.CheckSpec{Kind: kind, Port: uint16(port), Path: tt.path, Text: tt.text, Status: tt.status, Timeout: witness.Duration(timeout)}
+			spec := pool.CheckSpec{Kind: kind, Port: uint16(port), Path: tt.path, Text: tt.text, Status: tt.status, Timeout: entry.Duration(timeout)}
 			j := job{spec: withDefaults(spec, "www.a.test"), addresses: []string{"127.0.0.1"}}
 			err = j.once(t.Context(), (&net.Dialer{}).DialContext)
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
@@ -149,7 +153,7 @@ func TestCheckerFollowsADoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newWorld("10.0.0.1:80")
 		c := &Checker{Node: l, Dial: l.dial, Log: slog.New(slog.DiscardHandler)}
-		check := witness.CheckSpec{Port: 80, Interval: witness.Duration(time.Hour), Rise: 1, Fall: 1}
+		check := pool.CheckSpec{Port: 80, Interval: entry.Duration(time.Hour), Rise: 1, Fall: 1}
 		l.Must(t, witness.Configure{Config: pooled(check, "10.0.0.1")})
 		must.Run(t, c.Run)
 		time.Sleep(2 * time.Hour)
@@ -157,7 +161,7 @@ func TestCheckerFollowsADoubt(t *testing.T) {
 			t.Fatal("nothing is seen yet")
 		}
 		l.open.Clear()
-		l.Must(t, witness.Observe{Witness: "w2", Items: []witness.Observation{{Kind: witness.SignalCheck, Pool: "web", Target: "a", Down: true}}})
+		l.Must(t, host.Observe{Witness: "w2", Items: []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: "a", Down: true}}})
 		time.Sleep(3 * time.Second)
 		if l.sight() != "down" {
 			t.Error("the other witness is not followed")

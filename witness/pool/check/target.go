@@ -14,7 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/pool"
 )
 
 // maxAnswer is how much of an answer is searched for the text of a check.
@@ -25,15 +26,15 @@ type dialer func(ctx context.Context, network, addr string) (net.Conn, error)
 // job is everything that one check depends on.
 type job struct {
 	pool, target string
-	spec         witness.CheckSpec
+	spec         pool.CheckSpec
 	addresses    []string
 }
 
 // withDefaults completes the settings of a check.
-func withDefaults(c witness.CheckSpec, host string) witness.CheckSpec {
-	set := func(d *witness.Duration, to time.Duration) {
+func withDefaults(c pool.CheckSpec, host string) pool.CheckSpec {
+	set := func(d *entry.Duration, to time.Duration) {
 		if *d <= 0 {
-			*d = witness.Duration(to)
+			*d = entry.Duration(to)
 		}
 	}
 	set(&c.Interval, time.Second)
@@ -44,8 +45,8 @@ func withDefaults(c witness.CheckSpec, host string) witness.CheckSpec {
 	if c.Rise <= 0 {
 		c.Rise = 2
 	}
-	c.Kind = cmp.Or(c.Kind, witness.CheckTCP)
-	c.Port = cmp.Or(c.Port, map[string]uint16{witness.CheckHTTP: 80, witness.CheckHTTPS: 443}[c.Kind])
+	c.Kind = cmp.Or(c.Kind, pool.CheckTCP)
+	c.Port = cmp.Or(c.Port, map[string]uint16{pool.CheckHTTP: 80, pool.CheckHTTPS: 443}[c.Kind])
 	c.Host, c.Path = cmp.Or(c.Host, host), cmp.Or(c.Path, "/")
 	return c
 }
@@ -58,7 +59,7 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 	for _, address := range j.addresses {
 		go func() {
 			addr := net.JoinHostPort(address, strconv.Itoa(int(j.spec.Port)))
-			if j.spec.Kind == witness.CheckTCP {
+			if j.spec.Kind == pool.CheckTCP {
 				results <- connect(ctx, dial, addr)
 			} else {
 				results <- fetch(ctx, dial, addr, &j.spec)
@@ -84,7 +85,7 @@ func connect(ctx context.Context, dial dialer, addr string) error {
 
 // fetch asks a web server. Its certificate is not checked: whether it is the right one is
 // for its clients to say, whether it answers is the question here.
-func fetch(ctx context.Context, dial dialer, addr string, c *witness.CheckSpec) error {
+func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Kind+"://"+addr+c.Path, nil)
 	if err != nil {
 		return err

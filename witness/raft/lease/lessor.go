@@ -13,6 +13,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/agenda"
+	"quorate/witness/cluster"
 	"quorate/witness/kv"
 )
 
@@ -83,7 +84,7 @@ func (l *Lessor) arm(now time.Time, s *witness.State, marks bool) {
 		l.agenda.By(lease.ID, now)
 		t.ttl, t.renewed = lease.TTL, now
 		left, first := seconds(lease.TTL), int64(firstMark)
-		rest, marked := s.LeaseRest(lease.ID)
+		rest, marked := s.RemainingTTL(lease.ID)
 		if marked && marks {
 			left, first = min(left, max(rest, 0)+drift(lease.TTL)), nextMark
 		}
@@ -203,7 +204,7 @@ func (l *Lessor) Renew(now time.Time, s *witness.State, id int64) Renewal {
 		t.deadline, t.margin = d, 0
 	}
 	if t.marked {
-		return Renewal{Unmark: &Unmark{witness.LeaseRest{ID: id, Epoch: t.epoch}, t.marks}}
+		return Renewal{Unmark: &Unmark{cluster.RemainingTTL{ID: id, Epoch: t.epoch}, t.marks}}
 	}
 	return Renewal{TTL: lease.TTL}
 }

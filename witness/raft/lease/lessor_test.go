@@ -7,6 +7,8 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // stateWith returns a state with leases of 10 s, made by entries as always.
@@ -14,7 +16,7 @@ func stateWith(t *testing.T, ids ...int64) *witness.State {
 	t.Helper()
 	l := memlog.New()
 	for _, id := range ids {
-		l.Must(t, witness.LeaseGrant{ID: id, TTL: 10})
+		l.Must(t, cluster.LeaseGrant{ID: id, TTL: 10})
 	}
 	return l.State()
 }
@@ -121,7 +123,7 @@ func TestLessorMarks(t *testing.T) {
 	if got := l.Unrenewed(at(5.9), s); len(got) != 0 {
 		t.Fatalf("two marks of one lease under way: %v", got)
 	}
-	s, res, _ := s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: witness.LeaseCheckpoint{Rests: rests, Term: 1}})
+	s, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseCheckpoint{Remaining: rests, Term: 1}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
@@ -166,7 +168,7 @@ func TestLessorMarks(t *testing.T) {
 func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
 	s, l, now := witness.New(), New(time.Second), time.Now()
 	for id := range int64(1000) {
-		s, _, _ = s.Apply(witness.Entry{Index: s.Index + 1, Term: 1, Cmd: witness.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)}})
+		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)}})
 	}
 	l.Due(now, s)
 	if early, late := l.agenda.Due(now.Add(10*time.Second)), l.agenda.Due(now.Add(30*time.Second)); len(early) != 0 || len(late) != 1 {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 )
 
 // A lease that nobody renews gets marks in the log: how long it has left. A new
@@ -27,10 +28,10 @@ func drift(ttl int64) time.Duration { return seconds(ttl) / 500 }
 
 // Unrenewed returns what to write about leases that were not renewed for long
 // enough. They cannot be renewed until SettleMarks.
-func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []witness.LeaseRest {
+func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []cluster.RemainingTTL {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var out []witness.LeaseRest
+	var out []cluster.RemainingTTL
 	for _, lease := range l.ripe(now, s) {
 		t := l.timerOf(now, s, lease.ID)
 		if t.epoch != lease.Epoch || l.granting[lease.ID] > 0 || now.Before(t.mark) || len(out) >= maxMarks {
@@ -44,14 +45,14 @@ func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []witness.LeaseRest 
 		}
 		t.marking, t.marked = make(chan struct{}), true
 		t.marks++
-		out = append(out, witness.LeaseRest{ID: lease.ID, Epoch: lease.Epoch, Rest: ms})
+		out = append(out, cluster.RemainingTTL{ID: lease.ID, Epoch: lease.Epoch, Rest: ms})
 	}
 	return out
 }
 
 // SettleMarks allows renewals again, whatever came of the entry. They take the
 // mark back first, with an entry that stands behind it in the log.
-func (l *Lessor) SettleMarks(rests []witness.LeaseRest) {
+func (l *Lessor) SettleMarks(rests []cluster.RemainingTTL) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range rests {
@@ -64,7 +65,7 @@ func (l *Lessor) SettleMarks(rests []witness.LeaseRest) {
 
 // Unmark takes a mark back, and all that were written before it.
 type Unmark struct {
-	witness.LeaseRest
+	cluster.RemainingTTL
 	marks int
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/secret"
 )
 
 // DataKeys returns all data keys in clear, for a backup that is encrypted to
@@ -22,7 +24,7 @@ func (k *Keeper) DataKeys(s *witness.State) (map[uint64][]byte, error) {
 
 // Adopt makes the key pair of a new witness in its data directory and seals the
 // data keys of a backup to it.
-func Adopt(dir, node string, s *witness.State, keys map[uint64][]byte) (public string, sealed []witness.DataKey, err error) {
+func Adopt(dir, node string, s *witness.State, keys map[uint64][]byte) (public string, sealed []secret.DataKey, err error) {
 	p, err := loadPair(dir)
 	if err != nil {
 		return "", nil, err
@@ -36,7 +38,7 @@ func Adopt(dir, node string, s *witness.State, keys map[uint64][]byte) (public s
 		if err != nil {
 			return "", nil, err
 		}
-		sealed = append(sealed, witness.DataKey{Version: old.Version, By: old.By, Boxes: []witness.SealedBox{{Node: node, Box: wrapped}}})
+		sealed = append(sealed, secret.DataKey{Version: old.Version, By: old.By, Wrapped: []secret.WrappedKey{{Node: node, Key: wrapped}}})
 	}
 	return p.text(), sealed, nil
 }
@@ -56,10 +58,10 @@ func Check(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 	for place, settings := range cfg.Settings() {
 		for _, name := range secretsOf(settings) {
 			n++
-			if !witness.Sealed(settings[name]) {
+			if !entry.Sealed(settings[name]) {
 				continue
 			}
-			data, err := asKey(keys, witness.SealedVersion(settings[name]))
+			data, err := asKey(keys, entry.SealedVersion(settings[name]))
 			if err == nil {
 				_, err = openValue(data, place, name, settings[name])
 			}
@@ -73,7 +75,7 @@ func Check(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 
 // OpenText opens what [Keeper.SealText] has sealed, with the data keys of a backup.
 func OpenText(keys map[uint64][]byte, place, text string) (string, error) {
-	data, err := asKey(keys, witness.SealedVersion(text))
+	data, err := asKey(keys, entry.SealedVersion(text))
 	if err != nil {
 		return "", err
 	}

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
+	"quorate/witness/secret"
 )
 
 // Keeper seals and opens for one witness.
@@ -59,7 +62,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			_, err = k.node.Propose(pctx, cmd)
 			cancel()
 		}
-		if err != nil && ctx.Err() == nil && witness.ErrorCode(err) != witness.CodeConflict && !errors.Is(err, witness.ErrNoQuorum) {
+		if err != nil && ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
 			k.log.Warn("the secrets of devices need attention", "err", err)
 		}
 		if err == nil && cmd == nil {
@@ -82,11 +85,11 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // next returns what is to be done now, or nil.
-func (k *Keeper) next(s *witness.State) (witness.Command, error) {
+func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 	own := s.NodePublic(k.node.Name())
 	switch {
 	case own == "":
-		return witness.NodeKey{Node: k.node.Name(), Public: k.pair.text()}, nil
+		return member.NodeKey{Node: k.node.Name(), Public: k.pair.text()}, nil
 	case own != k.pair.text():
 		return nil, fmt.Errorf("witness %s has published another key before: its secret.key was replaced. Restore it, or give the witness a new name and an empty data directory", k.node.Name())
 	}
@@ -107,14 +110,14 @@ func (k *Keeper) next(s *witness.State) (witness.Command, error) {
 		}
 		for _, name := range k.node.View().Voters {
 			public := s.NodePublic(name)
-			if public == "" || s.Box(sealed.Version, name) != "" {
+			if public == "" || s.WrappedKey(sealed.Version, name) != "" {
 				continue
 			}
 			text, err := wrap(data, public)
 			if err != nil {
 				return nil, fmt.Errorf("witness %s: %w", name, err)
 			}
-			return witness.SealKey{Version: sealed.Version, Node: name, Public: public, Box: text}, nil
+			return secret.SealKey{Version: sealed.Version, Node: name, Public: public, Key: text}, nil
 		}
 	}
 	if !k.node.IsLeader() {
@@ -125,10 +128,10 @@ func (k *Keeper) next(s *witness.State) (witness.Command, error) {
 
 // newKey makes the next data key, for the witnesses that vote now and have
 // published their keys. Others are given it when they do.
-func (k *Keeper) newKey(s *witness.State, by string) (witness.Command, error) {
+func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 	var data key
 	_, _ = rand.Read(data[:]) // never fails
-	out := witness.DataKey{Version: s.KeyVersion() + 1, By: by}
+	out := secret.DataKey{Version: s.KeyVersion() + 1, By: by}
 	for _, name := range k.node.View().Voters {
 		public := s.NodePublic(name)
 		if public == "" {
@@ -138,16 +141,16 @@ func (k *Keeper) newKey(s *witness.State, by string) (witness.Command, error) {
 		if err != nil {
 			return nil, fmt.Errorf("witness %s: %w", name, err)
 		}
-		out.Boxes = append(out.Boxes, witness.SealedBox{Node: name, Box: text})
+		out.Wrapped = append(out.Wrapped, secret.WrappedKey{Node: name, Key: text})
 	}
-	if len(out.Boxes) == 0 {
+	if len(out.Wrapped) == 0 {
 		return nil, nil
 	}
 	return out, nil
 }
 
 // resealed seals what is in clear, or under an older data key.
-func (k *Keeper) resealed(s *witness.State) (witness.Command, error) {
+func (k *Keeper) resealed(s *witness.State) (entry.Command, error) {
 	version := s.KeyVersion()
 	data, err := k.dataKey(s, version)
 	if err != nil {
@@ -155,21 +158,21 @@ func (k *Keeper) resealed(s *witness.State) (witness.Command, error) {
 	}
 	now := looked{config: s.ConfigVersion, key: version}
 	for _, sealed := range s.DataKeys() {
-		if s.Box(sealed.Version, k.node.Name()) != "" {
+		if s.WrappedKey(sealed.Version, k.node.Name()) != "" {
 			now.wrapped++
 		}
 	}
 	if now == k.seen { // or every entry of the log would cost a look at every device
 		return nil, nil
 	}
-	cmd, size := witness.Reseal{Base: s.ConfigVersion}, 0
+	cmd, size := secret.Reseal{Base: s.ConfigVersion}, 0
 	for place, settings := range s.Config.Settings() {
 		if size > resealBytes {
 			break // the next look finds the rest
 		}
 		for _, name := range secretsOf(settings) {
 			value := settings[name]
-			if witness.SealedVersion(value) == version {
+			if entry.SealedVersion(value) == version {
 				continue
 			}
 			plain, err := k.reveal(s, place, name, value)
@@ -182,7 +185,7 @@ func (k *Keeper) resealed(s *witness.State) (witness.Command, error) {
 				return nil, err
 			}
 			size += len(text)
-			cmd.Settings = append(cmd.Settings, witness.ResealedItem{Device: place, Setting: name, Value: text})
+			cmd.Settings = append(cmd.Settings, secret.ResealedItem{Device: place, Setting: name, Value: text})
 		}
 	}
 	if len(cmd.Settings) == 0 {
@@ -199,7 +202,7 @@ func (k *Keeper) dataKey(s *witness.State, version uint64) (*key, error) {
 	if data := k.keys[version]; data != nil {
 		return data, nil
 	}
-	text := s.Box(version, k.node.Name())
+	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
 		return nil, fmt.Errorf("witness %s has not been given data key %d yet; another witness does that within seconds of being in touch", k.node.Name(), version)
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/crypto/nacl/box"
 	"golang.org/x/crypto/nacl/secretbox"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/member/pki"
 )
 
@@ -113,11 +113,11 @@ func sealValue(data *key, version uint64, c content) (string, error) {
 	var nonce [nonceSize]byte
 	_, _ = rand.Read(nonce[:]) // never fails
 	sealed := secretbox.Seal(nonce[:], plain, &nonce, data)
-	return fmt.Sprintf("%s%d:%s", witness.SealedPrefix, version, base64.StdEncoding.EncodeToString(sealed)), nil
+	return fmt.Sprintf("%s%d:%s", entry.SealedPrefix, version, base64.StdEncoding.EncodeToString(sealed)), nil
 }
 
 func openValue(data *key, device, setting, text string) (string, error) {
-	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, witness.SealedPrefix), ":")
+	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(raw) < nonceSize {
 		return "", fmt.Errorf("%s is not readable: apply it again", setting)

@@ -15,6 +15,10 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/member"
+	"quorate/witness/zone"
 )
 
 // cluster is witnesses on one log, of which the first leads.
@@ -47,14 +51,14 @@ func (c *cluster) start(t *testing.T, name string) *Keeper {
 	return k
 }
 
-const secret = "hunter2-is-secret"
+const plainText = "hunter2-is-secret"
 
 func config() *witness.Config {
-	return &witness.Config{Devices: []witness.Device{
-		{Name: "bmc1", Driver: "redfish", Settings: map[string]string{"url": "https://10.0.0.1", "username": "op", "password": secret}},
-		{Name: "pdu", Driver: "pdu", Settings: map[string]string{"community": secret + "-too", "host": "10.0.0.9"}},
+	return &witness.Config{Devices: []host.Device{
+		{Name: "bmc1", Driver: "redfish", Settings: map[string]string{"url": "https://10.0.0.1", "username": "op", "password": plainText}},
+		{Name: "pdu", Driver: "pdu", Settings: map[string]string{"community": plainText + "-too", "host": "10.0.0.9"}},
 		{Name: "open", Driver: "x"},
-	}, Providers: []witness.Provider{{Name: "pdu", Driver: "cloudflare", Settings: map[string]string{"token": secret + "-dns"}}}}
+	}, Providers: []zone.Provider{{Name: "pdu", Driver: "cloudflare", Settings: map[string]string{"token": plainText + "-dns"}}}}
 }
 
 // reads says whether a witness can read the secret of a device, and that of the provider.
@@ -62,7 +66,7 @@ func reads(k *Keeper, device, setting, want string) bool {
 	cfg := k.node.State().Config
 	got, err := k.Reveal(device, cfg.Device(device).Settings)
 	dns, derr := k.Reveal(cfg.Providers[0].Place(), cfg.Providers[0].Settings)
-	return err == nil && got[setting] == want && derr == nil && dns["token"] == secret+"-dns"
+	return err == nil && got[setting] == want && derr == nil && dns["token"] == plainText+"-dns"
 }
 
 func (c *cluster) put(t *testing.T, k *Keeper) {
@@ -81,11 +85,11 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 		c.put(t, ks[2]) // at once: it waits for the key
 		time.Sleep(time.Minute)
 		for _, k := range ks {
-			if !reads(k, "bmc1", "password", secret) || !reads(k, "pdu", "community", secret+"-too") {
+			if !reads(k, "bmc1", "password", plainText) || !reads(k, "pdu", "community", plainText+"-too") {
 				t.Errorf("%s cannot read the secrets", k.node.Name())
 			}
 		}
-		if strings.Contains(c.stored(t), secret) {
+		if strings.Contains(c.stored(t), plainText) {
 			t.Error("a secret is in the log or in the snapshot")
 		}
 		dev := ks[0].node.State().Config.Device("bmc1")
@@ -109,7 +113,7 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 		if _, err := ks[0].Reveal("bmc2", moved); err == nil || !strings.Contains(err.Error(), "another place") {
 			t.Errorf("a secret of another device: %v", err)
 		}
-		if _, err := ks[0].Reveal("bmc1", map[string]string{"password": dev.Settings["password"] + "AAAA"}); err == nil || strings.Contains(err.Error(), secret) {
+		if _, err := ks[0].Reveal("bmc1", map[string]string{"password": dev.Settings["password"] + "AAAA"}); err == nil || strings.Contains(err.Error(), plainText) {
 			t.Errorf("a damaged secret: %v", err)
 		}
 	})
@@ -125,12 +129,12 @@ func TestReplacementAndRotation(t *testing.T) {
 		// w3 goes, w4 comes: it is given the key by another witness.
 		w4 := c.start(t, "w4")
 		time.Sleep(time.Minute)
-		if reads(w4, "bmc1", "password", secret) {
+		if reads(w4, "bmc1", "password", plainText) {
 			t.Error("a witness without a vote was given the key")
 		}
 		c.SetVoters("w1", "w2", "w4")
 		time.Sleep(time.Minute)
-		if !reads(w4, "bmc1", "password", secret) {
+		if !reads(w4, "bmc1", "password", plainText) {
 			t.Fatal("the new witness cannot read the secrets")
 		}
 
@@ -141,17 +145,17 @@ func TestReplacementAndRotation(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for _, k := range []*Keeper{w1, w2, w4} {
-			if !reads(k, "bmc1", "password", secret) {
+			if !reads(k, "bmc1", "password", plainText) {
 				t.Errorf("after the rotation %s cannot read the secrets", k.node.Name())
 			}
 		}
-		if reads(w3, "bmc1", "password", secret) {
+		if reads(w3, "bmc1", "password", plainText) {
 			t.Error("a witness that was taken out reads secrets that were sealed later")
 		}
 		if keys := w1.node.State().DataKeys(); len(keys) != 1 || keys[0].Version != 2 {
 			t.Errorf("data keys %+v", keys)
 		}
-		if strings.Contains(c.stored(t), secret) {
+		if strings.Contains(c.stored(t), plainText) {
 			t.Error("a secret is in the log or in the snapshot")
 		}
 	})
@@ -170,7 +174,7 @@ func TestOlderKeyIsGivenToo(t *testing.T) {
 		c.SetVoters("w1", "w2")
 		w2 := c.start(t, "w2")
 		time.Sleep(time.Minute)
-		if !reads(w2, "bmc1", "password", secret) {
+		if !reads(w2, "bmc1", "password", plainText) {
 			t.Error("the new leader cannot read a secret")
 		}
 		if keys := w1.node.State().DataKeys(); len(keys) != 1 || keys[0].Version != 2 {
@@ -189,15 +193,15 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 		stop := must.Run(t, k.Run)
 		time.Sleep(time.Minute)
 		cfg := config()
-		cfg.Devices[0].Settings["password"] = witness.SealedPrefix + "9:bm9uZQ=="
+		cfg.Devices[0].Settings["password"] = entry.SealedPrefix + "9:bm9uZQ=="
 		c.Must(t, witness.Configure{Config: *cfg})
 		for range 20 {
 			time.Sleep(time.Second)
-			c.Must(t, witness.Touch{})
+			c.Must(t, entry.Touch{})
 		}
 		stop()
 		// Once for the configuration as it was applied, once for that in which the other secret is sealed.
-		if n := strings.Count(told.String(), "cannot be opened"); n < 1 || n > 4 || !reads(k, "pdu", "community", secret+"-too") {
+		if n := strings.Count(told.String(), "cannot be opened"); n < 1 || n > 4 || !reads(k, "pdu", "community", plainText+"-too") {
 			t.Errorf("told %d times:\n%s", n, told.String())
 		}
 	})
@@ -212,16 +216,16 @@ func TestOldClearSecretsAreSealed(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, d := range w1.node.State().Config.Devices {
 			for name, v := range d.Settings {
-				if witness.SecretSetting(name) && !witness.Sealed(v) {
+				if entry.SecretSetting(name) && !entry.Sealed(v) {
 					t.Errorf("%s of %s is still in clear", name, d.Name)
 				}
 			}
 		}
-		if !reads(w1, "pdu", "community", secret+"-too") || !reads(w2, "pdu", "community", secret+"-too") {
+		if !reads(w1, "pdu", "community", plainText+"-too") || !reads(w2, "pdu", "community", plainText+"-too") {
 			t.Error("the secrets are lost")
 		}
 		raw, err := w1.node.State().Marshal()
-		if err != nil || bytes.Contains(raw, []byte(secret)) {
+		if err != nil || bytes.Contains(raw, []byte(plainText)) {
 			t.Errorf("the snapshot has a secret in clear (%v)", err)
 		}
 	})
@@ -247,7 +251,7 @@ func TestKeyFile(t *testing.T) {
 	// A replaced key is a fault that is told, not another identity.
 	c := newCluster("w1")
 	k := c.keeper(t, "w1", t.TempDir())
-	c.Must(t, witness.NodeKey{Node: "w1", Public: first.text()})
+	c.Must(t, member.NodeKey{Node: "w1", Public: first.text()})
 	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "secret.key was replaced") {
 		t.Errorf("a replaced key: %v", err)
 	}
@@ -257,12 +261,12 @@ func TestManySecretsAreSealedInSeveralEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, cfg := newCluster("w1"), config()
 		for i := range 1000 {
-			cfg.Devices = append(cfg.Devices, witness.Device{Name: strconv.Itoa(i), Driver: "x", Settings: map[string]string{"token": strings.Repeat("s", 1000)}})
+			cfg.Devices = append(cfg.Devices, host.Device{Name: strconv.Itoa(i), Driver: "x", Settings: map[string]string{"token": strings.Repeat("s", 1000)}})
 		}
 		c.Must(t, witness.Configure{Config: *cfg})
 		k := c.start(t, "w1")
 		time.Sleep(time.Minute)
-		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !witness.Sealed(k.node.State().Config.Providers[0].Settings["token"]) {
+		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !entry.Sealed(k.node.State().Config.Providers[0].Settings["token"]) {
 			t.Errorf("%d entries, or the last secret is in clear", n)
 		}
 	})

@@ -1,6 +1,6 @@
 package seal
 
-import "quorate/witness"
+import "quorate/witness/entry"
 
 // SealText seals something that is no setting of a device, such as the key of
 // the witnesses' authority. place names what it is, and must be said again to
@@ -9,14 +9,14 @@ func (k *Keeper) SealText(place, plain string) (string, error) {
 	s := k.node.State()
 	data, err := k.dataKey(s, s.KeyVersion())
 	if s.KeyVersion() == 0 || err != nil {
-		return "", &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness cannot seal anything yet: " + errNoKey.Error()}
+		return "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot seal anything yet: " + errNoKey.Error()}
 	}
 	return sealValue(data, s.KeyVersion(), content{Setting: place, Value: plain})
 }
 
 // OpenText opens what SealText has sealed on any witness.
 func (k *Keeper) OpenText(place, text string) (string, error) {
-	data, err := k.dataKey(k.node.State(), witness.SealedVersion(text))
+	data, err := k.dataKey(k.node.State(), entry.SealedVersion(text))
 	if err != nil {
 		return "", err
 	}

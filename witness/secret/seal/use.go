@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // secretsOf returns the names of the secret settings that have a value.
 func secretsOf(settings map[string]string) []string {
 	var out []string
 	for name, value := range settings {
-		if witness.SecretSetting(name) && value != "" {
+		if entry.SecretSetting(name) && value != "" {
 			out = append(out, name)
 		}
 	}
@@ -24,10 +25,10 @@ func secretsOf(settings map[string]string) []string {
 }
 
 func (k *Keeper) reveal(s *witness.State, device, setting, value string) (string, error) {
-	if !witness.Sealed(value) {
+	if !entry.Sealed(value) {
 		return value, nil
 	}
-	data, err := k.dataKey(s, witness.SealedVersion(value))
+	data, err := k.dataKey(s, entry.SealedVersion(value))
 	if err != nil {
 		return "", err
 	}
@@ -66,7 +67,7 @@ func (k *Keeper) Seal(ctx context.Context, cfg *witness.Config) (*witness.Config
 		case <-changed:
 		case <-time.After(time.Second):
 		case <-ctx.Done():
-			return nil, &witness.Error{Code: witness.CodeNoQuorum, Msg: "this witness cannot seal the secrets of devices yet: " + err.Error() + "; ask another witness, or this one in a minute"}
+			return nil, &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot seal the secrets of devices yet: " + err.Error() + "; ask another witness, or this one in a minute"}
 		}
 	}
 }
@@ -100,14 +101,14 @@ func (k *Keeper) seal(s *witness.State, cfg *witness.Config) (*witness.Config, e
 // sealed returns the sealed form of a value: the present one, if it says the
 // same.
 func (k *Keeper) sealed(s *witness.State, present, place, setting, value string) (string, error) {
-	if witness.Sealed(value) {
+	if entry.Sealed(value) {
 		return value, nil // taken over from the present configuration
 	}
 	data, err := k.dataKey(s, s.KeyVersion())
 	if s.KeyVersion() == 0 || err != nil {
 		return "", errNoKey
 	}
-	if witness.SealedVersion(present) == s.KeyVersion() {
+	if entry.SealedVersion(present) == s.KeyVersion() {
 		if plain, err := openValue(data, place, setting, present); err == nil && plain == value {
 			return present, nil
 		}
@@ -124,7 +125,7 @@ func (k *Keeper) Rotate(ctx context.Context, by string) (version uint64, err err
 	case err != nil:
 		return 0, err
 	case cmd == nil:
-		return 0, &witness.Error{Code: witness.CodeConflict, Msg: "no voting witness has published its key yet; try again in a minute"}
+		return 0, &entry.Error{Code: entry.CodeConflict, Msg: "no voting witness has published its key yet; try again in a minute"}
 	}
 	res, err := k.node.Propose(ctx, cmd)
 	if err != nil {

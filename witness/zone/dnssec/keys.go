@@ -17,6 +17,8 @@ import (
 	"quorate/dnsfailover"
 	"quorate/dnsfailover/parent"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // Sealer seals and opens texts with the data key of the witnesses.
@@ -40,52 +42,52 @@ type Keys struct {
 func keyPlace(zone string) string { return "dns key of " + zone }
 
 // create makes a sealed key; the private half is nowhere else.
-func (z *Keys) create(zone string, zsk bool) (witness.ZoneKey, error) {
-	zone = strings.ToLower(strings.TrimSuffix(zone, ".")) + "."
-	key, err := dnsfailover.NewSigningKey(zone, !zsk)
+func (z *Keys) create(name string, zsk bool) (zone.ZoneKey, error) {
+	name = strings.ToLower(strings.TrimSuffix(name, ".")) + "."
+	key, err := dnsfailover.NewSigningKey(name, !zsk)
 	if err != nil {
-		return witness.ZoneKey{}, err
+		return zone.ZoneKey{}, err
 	}
-	ds, err := key.DS(zone)
+	ds, err := key.DS(name)
 	if err != nil {
-		return witness.ZoneKey{}, err
+		return zone.ZoneKey{}, err
 	}
 	fields := strings.Fields(ds) // name ttl class DS tag …
-	sealed, err := z.Sealer.SealText(keyPlace(zone), key.Private)
+	sealed, err := z.Sealer.SealText(keyPlace(name), key.Private)
 	if err != nil {
-		return witness.ZoneKey{}, err
+		return zone.ZoneKey{}, err
 	}
-	return witness.ZoneKey{Zone: zone, ID: fields[4], ZSK: zsk, Private: sealed, DS: strings.Join(fields, " ")}, nil
+	return zone.ZoneKey{Zone: name, ID: fields[4], ZSK: zsk, Private: sealed, DS: strings.Join(fields, " ")}, nil
 }
 
 // Order makes the entry that gives a zone a new key.
-func (z *Keys) Order(zone string, zsk bool) (witness.AddZoneKey, error) {
-	key, err := z.create(zone, zsk)
+func (z *Keys) Order(name string, zsk bool) (zone.AddZoneKey, error) {
+	key, err := z.create(name, zsk)
 	if err != nil {
-		return witness.AddZoneKey{}, err
+		return zone.AddZoneKey{}, err
 	}
 	keep, _ := longestTTL(z.Node.State(), key.Zone) // nobody has answers of a zone that is not served
-	return witness.AddZoneKey{Key: key, Keep: keep}, nil
+	return zone.AddZoneKey{Key: key, Keep: keep}, nil
 }
 
 // Open returns the keys of a zone as they sign now. One that cannot be opened keeps the zone
 // from being served by this witness: unsigned answers would be taken for forged.
-func (z *Keys) Open(s *witness.State, zone string) (keys []dnsfailover.SigningKey, err error) {
-	leaves := s.LeavesDNSSEC(zone)
-	next := slices.ContainsFunc(s.ZoneKeys(), func(k witness.ZoneKey) bool { return k.Zone == zone && k.Stage == witness.KeyReady })
+func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKey, err error) {
+	leaves := s.LeavesDNSSEC(name)
+	next := slices.ContainsFunc(s.ZoneKeys(), func(k zone.ZoneKey) bool { return k.Zone == name && k.Stage == zone.KeyReady })
 	for _, k := range s.ZoneKeys() {
-		if k.Zone != zone {
+		if k.Zone != name {
 			continue
 		}
-		private, fault := z.Sealer.OpenText(keyPlace(zone), k.Private)
+		private, fault := z.Sealer.OpenText(keyPlace(name), k.Private)
 		if fault != nil {
-			err = errors.Join(err, fmt.Errorf("key %s of zone %s: %w", k.ID, zone, fault))
+			err = errors.Join(err, fmt.Errorf("key %s of zone %s: %w", k.ID, name, fault))
 		}
 		key := dnsfailover.SigningKey{Private: private, SEP: !k.ZSK}
-		if moving := k.Stage == witness.KeyIncoming || k.Stage == witness.KeyLeaving; k.ZSK {
+		if moving := k.Stage == zone.KeyIncoming || k.Stage == zone.KeyLeaving; k.ZSK {
 			key.Published = moving
 		} else {
-			key.Unnamed, key.Ending = moving || next && k.Stage != witness.KeyReady, leaves
+			key.Unnamed, key.Ending = moving || next && k.Stage != zone.KeyReady, leaves
 		}
 		keys = append(keys, key)
 	}
@@ -93,9 +95,9 @@ func (z *Keys) Open(s *witness.State, zone string) (keys []dnsfailover.SigningKe
 }
 
 // Reseal seals those keys anew that are not sealed with the present data key.
-func (z *Keys) Reseal(_ context.Context, v witness.View, propose func(witness.Command)) {
+func (z *Keys) Reseal(_ context.Context, v witness.View, propose func(entry.Command)) {
 	for _, k := range v.State.ZoneKeys() {
-		if witness.SealedVersion(k.Private) == v.State.KeyVersion() {
+		if entry.SealedVersion(k.Private) == v.State.KeyVersion() {
 			continue
 		}
 		private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
@@ -106,6 +108,6 @@ func (z *Keys) Reseal(_ context.Context, v witness.View, propose func(witness.Co
 			z.Log.Warn("the keys of DNS zones need attention", "err", err)
 			return
 		}
-		propose(witness.AddZoneKey{Key: k, By: "the leader"})
+		propose(zone.AddZoneKey{Key: k, By: "the leader"})
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
 
@@ -24,11 +26,11 @@ import (
 type clearSeal struct{}
 
 func (clearSeal) SealText(_, plain string) (string, error) {
-	return witness.SealedPrefix + "0:" + plain, nil
+	return entry.SealedPrefix + "0:" + plain, nil
 }
 
 func (clearSeal) OpenText(_, text string) (string, error) {
-	return strings.TrimPrefix(text, witness.SealedPrefix+"0:"), nil
+	return strings.TrimPrefix(text, entry.SealedPrefix+"0:"), nil
 }
 
 // signedZone is the zone a.test on a log whose clocks stand still, and what a leader does for its keys.
@@ -43,15 +45,15 @@ func newZone(t *testing.T) *signedZone {
 	z := &signedZone{Node: memlog.New(), t: t}
 	z.Freeze(time.Now())
 	z.keys = &Keys{Node: z, Sealer: clearSeal{}, Log: slog.New(slog.NewTextHandler(&z.told, nil)), Parent: parent.Asker{Dial: new(net.Dialer).DialContext}}
-	z.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level}, declare("a.test", ""))
+	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, declare("a.test", ""))
 	return z
 }
 
-func declare(zone, records string, parents ...string) witness.Command {
-	return witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{Name: zone, Records: records, Parent: parents, NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}}
+func declare(name, records string, parents ...string) entry.Command {
+	return witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: name, Records: records, Parent: parents, NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}}
 }
 
-func (z *signedZone) propose(c witness.Command) { z.Must(z.t, c) }
+func (z *signedZone) propose(c entry.Command) { z.Must(z.t, c) }
 
 // look does what is due by now.
 func (z *signedZone) look() {
@@ -67,18 +69,18 @@ func (z *signedZone) ask(parents ...string) {
 }
 
 // add gives the zone a new key.
-func (z *signedZone) add(zsk bool) witness.ZoneKey {
+func (z *signedZone) add(zsk bool) zone.ZoneKey {
 	for { // two keys may have the same tag
 		k := must.Get(z.keys.create("a.test", zsk))(z.t)
-		if !slices.ContainsFunc(z.State().ZoneKeys(), func(o witness.ZoneKey) bool { return o.ID == k.ID }) {
-			z.propose(witness.AddZoneKey{Key: k, By: "anna"})
+		if !slices.ContainsFunc(z.State().ZoneKeys(), func(o zone.ZoneKey) bool { return o.ID == k.ID }) {
+			z.propose(zone.AddZoneKey{Key: k, By: "anna"})
 			return k
 		}
 	}
 }
 
 // ready adds a key and waits until the parent zone may name it.
-func (z *signedZone) ready() witness.ZoneKey {
+func (z *signedZone) ready() zone.ZoneKey {
 	k := z.add(false)
 	z.Advance(3 * time.Hour)
 	z.look()
@@ -147,7 +149,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 	var ksk, parent uint16
 	seen := func() {
 		t.Helper()
-		z.propose(witness.MoveZoneKey{Zone: "a.test.", ID: strconv.Itoa(int(ksk)), Stage: witness.KeyActive, DSTime: 24 * time.Hour, By: "anna"})
+		z.propose(zone.MoveZoneKey{Zone: "a.test.", ID: strconv.Itoa(int(ksk)), Stage: zone.KeyActive, DSTime: 24 * time.Hour, By: "anna"})
 		parent = ksk
 	}
 	orders := map[int]func(){

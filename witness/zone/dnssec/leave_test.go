@@ -7,7 +7,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/witness"
+	"quorate/witness/zone"
 )
 
 // A zone leaves DNSSEC when each server of its parent has forgotten its DS record, and a day later: until then it
@@ -43,7 +43,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	second := z.ready()
 	shows("a roll-over", second.ID)
 
-	z.propose(witness.MoveZoneKey{Zone: "a.test.", ID: first.ID, Stage: witness.KeyEnding, By: "anna"})
+	z.propose(zone.MoveZoneKey{Zone: "a.test.", ID: first.ID, Stage: zone.KeyEnding, By: "anna"})
 	shows("ordered", "0")
 	z.ask(none, one)
 	z.Advance(100 * time.Hour)

@@ -13,6 +13,8 @@ import (
 	"quorate/dnsfailover"
 	"quorate/dnsfailover/parent"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
 
@@ -27,7 +29,7 @@ const (
 )
 
 // AskParents asks the parent zones whether they name the keys that wait for it, or none any more.
-func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(witness.Command)) {
+func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entry.Command)) {
 	if z.asked == nil {
 		z.asked, z.ttl = map[string]time.Time{}, map[string]time.Duration{}
 	}
@@ -35,7 +37,7 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(witn
 	for _, k := range v.State.ZoneKeys() {
 		pause := min((v.Now-k.Since)/12, parentSeldom)
 		ends := v.State.LeavesDNSSEC(k.Zone) && !k.ZSK
-		if k.Idle != 0 || k.Stage != witness.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
+		if k.Idle != 0 || k.Stage != zone.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
 			continue
 		}
 		z.asked[k.Zone] = time.Now()
@@ -48,16 +50,16 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(witn
 
 // askParent records that the parent zone names a key, or no key of an ending zone, if all its name servers
 // say so; and that it names one again, if any of them does.
-func (z *Keys) askParent(ctx context.Context, s *witness.State, k witness.ZoneKey, propose func(witness.Command)) error {
+func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
 	var answer parent.Answer
-	servers, next := view.Declared(s.Config, k.Zone).Parent, witness.KeyActive
+	servers, next := view.Declared(s.Config, k.Zone).Parent, zone.KeyActive
 	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
 	switch {
-	case k.Stage == witness.KeyEnding:
-		next = witness.KeyLeaving
+	case k.Stage == zone.KeyEnding:
+		next = zone.KeyLeaving
 		answer, err = z.Parent.Forgot(ctx, k.Zone, servers)
-	case k.Stage == witness.KeyLeaving:
-		next = witness.KeyEnding
+	case k.Stage == zone.KeyLeaving:
+		next = zone.KeyEnding
 		if answer, _ = z.Parent.Forgot(ctx, k.Zone, servers); !answer.Named { // who cannot ask has been told by a person
 			return nil
 		}
@@ -73,7 +75,7 @@ func (z *Keys) askParent(ctx context.Context, s *witness.State, k witness.ZoneKe
 	if err != nil {
 		return err
 	}
-	propose(witness.MoveZoneKey{
+	propose(zone.MoveZoneKey{
 		Zone: k.Zone, ID: k.ID, Stage: next, DSTime: max(leastDSTime, z.ttl[k.Zone], longest),
 		By: fmt.Sprintf("%s, which has asked %s", z.Node.Name(), strings.Join(answer.Servers, ", ")),
 	})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // parentWith returns the address of a name server of the zone "test" with these DS records for a.test.
@@ -18,7 +18,7 @@ func parentWith(t *testing.T, ttl int, ds ...string) string {
 		records += fmt.Sprintf("a %d DS %s\n", ttl, strings.SplitN(text, " DS ", 2)[1])
 	}
 	l := memlog.New()
-	l.Must(t, witness.Bootstrap{ClusterID: 2, Level: witness.Level}, declare("test", records))
+	l.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.Level}, declare("test", records))
 	return serve(t, l.State())
 }
 

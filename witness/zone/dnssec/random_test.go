@@ -9,6 +9,8 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // hourOfKeys is what resolvers can learn of a zone and of its parent within one hour.
@@ -41,8 +43,8 @@ const (
 	modelDS   = 24 // hours
 )
 
-func (k *keyModel) apply(c witness.Command) bool {
-	next, res, _ := k.s.Apply(witness.Entry{Index: k.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: k.now}, Cmd: c})
+func (k *keyModel) apply(c entry.Command) bool {
+	next, res, _ := k.s.Apply(entry.Entry{Index: k.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: k.now}, Cmd: c})
 	k.s = next
 	return res.Err == nil
 }
@@ -50,7 +52,7 @@ func (k *keyModel) apply(c witness.Command) bool {
 func (k *keyModel) configure(declared bool) {
 	var cfg witness.Config
 	if k.declared = declared; declared {
-		cfg.Zones = []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}
+		cfg.Zones = []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}
 	}
 	k.apply(witness.Configure{Config: cfg})
 }
@@ -60,7 +62,7 @@ func (k *keyModel) order() {
 	keys := k.s.ZoneKeys()
 	move := func(stage string) {
 		if len(keys) > 0 {
-			k.apply(witness.MoveZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTime: modelTTL, By: "anna"})
+			k.apply(zone.MoveZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTime: modelTTL, By: "anna"})
 		}
 	}
 	what := []string{"key", "zsk", "remove", "keep", "undeclare", "wait"}[k.IntN(6)]
@@ -68,13 +70,13 @@ func (k *keyModel) order() {
 	case "key", "zsk":
 		k.made++
 		id := fmt.Sprint(k.made)
-		k.apply(witness.AddZoneKey{Keep: modelTTL, By: "anna", Key: witness.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: witness.SealedPrefix + "0:" + id}})
+		k.apply(zone.AddZoneKey{Keep: modelTTL, By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: entry.SealedPrefix + "0:" + id}})
 	case "remove":
 		if k.declared { // or it says that nobody needs the keys
-			move(witness.KeyEnding)
+			move(zone.KeyEnding)
 		}
 	case "keep":
-		move(witness.KeyIncoming)
+		move(zone.KeyIncoming)
 	case "undeclare":
 		k.configure(false) // by mistake
 	}
@@ -96,7 +98,7 @@ func (k *keyModel) restore() {
 		return
 	}
 	k.s, k.now = k.backup, k.when
-	k.apply(witness.Reborn{ClusterID: k.s.ClusterID + 1, Level: witness.Level, From: "a backup", Node: "w9", Public: "key"})
+	k.apply(witness.Restore{ClusterID: k.s.ClusterID + 1, Level: entry.Level, From: "a backup", Node: "w9", Public: "key"})
 	k.asked = append(k.asked, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
 	for i := range k.history { // what lost zone signing keys have signed, nobody can validate again
 		k.history[i].recordBy = k.history[i].keysBy
@@ -106,20 +108,20 @@ func (k *keyModel) restore() {
 
 // lead does what the leader does.
 func (k *keyModel) lead() {
-	for _, step := range witness.DueZoneKeys(k.s, k.now) {
+	for _, step := range k.s.DueZoneKeys(k.now) {
 		k.apply(step)
 	}
 	for _, key := range k.s.ZoneKeys() {
 		next := ""
 		switch names := func(ds []string) bool { return slices.Contains(ds, key.ID) }; {
 		case key.Idle != 0:
-		case key.Stage == witness.KeyReady && names(k.parents[0]) && names(k.parents[1]):
-			next = witness.KeyActive
-		case key.Stage == witness.KeyEnding && len(k.parents[0])+len(k.parents[1]) == 0:
-			next = witness.KeyLeaving
+		case key.Stage == zone.KeyReady && names(k.parents[0]) && names(k.parents[1]):
+			next = zone.KeyActive
+		case key.Stage == zone.KeyEnding && len(k.parents[0])+len(k.parents[1]) == 0:
+			next = zone.KeyLeaving
 		}
 		if next != "" {
-			k.apply(witness.MoveZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTime: modelTTL, By: "w1"})
+			k.apply(zone.MoveZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTime: modelTTL, By: "w1"})
 		}
 	}
 }
@@ -149,7 +151,7 @@ func (k *keyModel) look() {
 	if !k.cds {
 		cds = nil
 		for _, key := range k.s.ZoneKeys() { // what `dns key list` shows to people
-			if key.Stage == witness.KeyReady {
+			if key.Stage == zone.KeyReady {
 				cds = append(cds, key.ID)
 			}
 		}
@@ -200,7 +202,7 @@ func (k *keyModel) check(seed uint64) {
 func TestZoneKeysAtRandom(t *testing.T) {
 	for seed := range uint64(200) {
 		k := &keyModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), cds: seed%2 == 0}
-		k.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+		k.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 		k.configure(true)
 		busy := 5 + k.IntN(100)
 		for range 1500 {

@@ -6,6 +6,8 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // resignAfter is the age of the last DNS change at which the leader lets all
@@ -15,13 +17,13 @@ const resignAfter = dnsfailover.SignatureLife / 4
 
 // Resign keeps the signatures of zones fresh when nothing else changes them. The
 // wall clock decides about nothing but that.
-func (z *Keys) Resign(_ context.Context, v witness.View, propose func(witness.Command)) {
+func (z *Keys) Resign(_ context.Context, v witness.View, propose func(entry.Command)) {
 	s := v.State
 	if len(s.Config.Zones) == 0 || !z.InFiles && len(s.ZoneKeys()) == 0 {
 		return
 	}
 	// Signatures of the future, which a wrong clock has made, are not valid yet.
 	if age := time.Since(time.UnixMilli(s.DNSWall)); age >= resignAfter || age <= -time.Hour {
-		propose(witness.RefreshDNS{})
+		propose(zone.RefreshDNS{})
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
-	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // A quiet cluster signs anew long before the signatures end, and not more often.
@@ -14,7 +15,7 @@ func TestZonesAreSignedAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memlog.New()
 		n.Must(t, declare("db.test.", ""))
-		look := func() { (&Keys{InFiles: true}).Resign(t.Context(), n.View(), func(c witness.Command) { n.Must(t, c) }) }
+		look := func() { (&Keys{InFiles: true}).Resign(t.Context(), n.View(), func(c entry.Command) { n.Must(t, c) }) }
 		serials := map[uint64]bool{}
 		for range 60 * 24 { // sixty days, an hour each
 			time.Sleep(time.Hour)
@@ -28,7 +29,7 @@ func TestZonesAreSignedAnew(t *testing.T) {
 			t.Errorf("%d serials in sixty days", len(serials))
 		}
 		n.Freeze(time.Now().Add(365 * 24 * time.Hour)) // the clock of a leader was wrong when an answer changed
-		n.Must(t, witness.RefreshDNS{})
+		n.Must(t, zone.RefreshDNS{})
 		n.Freeze(time.Now())
 		if look(); time.UnixMilli(n.State().DNSWall).After(time.Now()) {
 			t.Error("signatures of the next year stay until an answer changes")
@@ -40,7 +41,7 @@ func TestZonesAreSignedAnew(t *testing.T) {
 func TestSigningTimeSurvivesASnapshot(t *testing.T) {
 	n, began := memlog.New(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	n.Freeze(began)
-	for _, cmd := range []witness.Command{witness.RefreshDNS{}, witness.Touch{}} {
+	for _, cmd := range []entry.Command{zone.RefreshDNS{}, entry.Touch{}} {
 		n.Must(t, cmd)
 		if s := n.State(); s.DNSWall != began.UnixMilli() || s.DNSIndex != 1 {
 			t.Errorf("after %T: wall %d, index %d", cmd, s.DNSWall, s.DNSIndex)

@@ -9,6 +9,9 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/pool"
+	"quorate/witness/zone"
 )
 
 // Names that fail again and again take no turn from one that has to change now, and another text of the
@@ -16,17 +19,17 @@ import (
 func TestExternalRecordsTakeTurns(t *testing.T) {
 	l := memlog.New()
 	cfg := witness.Config{
-		Zones:     []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
-		Pools:     []witness.PoolSpec{{Name: "web", Zone: "a.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1"}, Level: 1}}}},
-		Providers: []witness.Provider{{Name: "p", Driver: "powerdns"}, {Name: "q", Driver: "powerdns"}},
+		Zones:     []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
+		Pools:     []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1"}, Level: 1}}}},
+		Providers: []zone.Provider{{Name: "p", Driver: "powerdns"}, {Name: "q", Driver: "powerdns"}},
 	}
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
-		cfg.Foreign = append(cfg.Foreign, witness.ForeignSpec{Name: name, Zone: "corp.test", Record: name, Provider: "p", Pool: "web"})
+		cfg.External = append(cfg.External, zone.ExternalSpec{Name: name, Zone: "corp.test", Record: name, Provider: "p", Pool: "web"})
 	}
-	cfg.Foreign[4].Provider = "q"
-	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	cfg.External[4].Provider = "q"
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	l.Must(t, witness.Configure{Config: cfg})
-	for _, plan := range witness.DueForeign(l.State()) {
+	for _, plan := range l.State().DueExternal() {
 		l.Must(t, plan)
 	}
 	now := time.Now()
@@ -41,9 +44,9 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 		}
 	}
 	turn("c")
-	for name, item := range l.State().Foreign() {
+	for name, item := range l.State().ExternalRecords() {
 		if name == "c" {
-			l.Must(t, witness.ForeignDone{Name: "c", Index: item.Index, OK: true, By: "w1"})
+			l.Must(t, zone.ExternalDone{Name: "c", Index: item.Index, OK: true, By: "w1"})
 		}
 	}
 	turn("b") // c is written, and only looked at again when there is nothing else
@@ -74,7 +77,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	if err := f.mayWrite(t.Context(), item); err != nil {
 		t.Error(err)
 	}
-	l.Must(t, witness.ForeignPlan{Name: item.Name, Parent: item.Index, Values: []string{"192.0.2.9"}})
+	l.Must(t, zone.ExternalPlan{Name: item.Name, Parent: item.Index, Values: []string{"192.0.2.9"}})
 	if err := f.mayWrite(t.Context(), item); !errors.Is(err, errReplaced) {
 		t.Errorf("a plan that was replaced while it was under way: %v", err)
 	}

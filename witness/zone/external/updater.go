@@ -15,6 +15,8 @@ import (
 
 	"quorate/dnsfailover/provider"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // Updater carries out the plans for external records, on the leader. Beside the addresses it
@@ -51,7 +53,7 @@ const (
 )
 
 // Look begins to write at each provider that is idle and has a name to be told of. It does not wait for them.
-func (u *Updater) Look(ctx context.Context, _ witness.View, _ func(witness.Command)) {
+func (u *Updater) Look(ctx context.Context, _ witness.View, _ func(entry.Command)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.busy == nil {
@@ -90,9 +92,9 @@ func (u *Updater) ended(ctx context.Context, a attempt) {
 
 // next returns the name that each idle provider is to be told of: one that has to be written before
 // one that is only looked at again, then the one that has waited longest.
-func (u *Updater) next(s *witness.State, now time.Time) map[string]*witness.Foreign {
-	out := map[string]*witness.Foreign{}
-	for name, item := range s.Foreign() {
+func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.ExternalRecord {
+	out := map[string]*zone.ExternalRecord{}
+	for name, item := range s.ExternalRecords() {
 		at := s.Config.Provider(item.Spec.Provider)
 		place := at.Place()
 		if item.Index == 0 || u.busy[place] || now.Before(u.again[name]) || now.Before(u.again[place]) {
@@ -109,7 +111,7 @@ func (u *Updater) next(s *witness.State, now time.Time) map[string]*witness.Fore
 }
 
 // try writes a name and reports how that went.
-func (u *Updater) try(ctx context.Context, item *witness.Foreign, at *witness.Provider, tell bool) attempt {
+func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider, tell bool) attempt {
 	ctx, cancel := context.WithTimeout(ctx, writeTime)
 	defer cancel()
 	out := attempt{name: item.Name, provider: at.Place(), look: provider.LookAgain(at.Driver)}
@@ -123,7 +125,7 @@ func (u *Updater) try(ctx context.Context, item *witness.Foreign, at *witness.Pr
 		if errors.Is(err, errReplaced) {
 			return out
 		}
-		done := witness.ForeignDone{Name: item.Name, Index: item.Index, OK: err == nil, By: u.Node.Name()}
+		done := zone.ExternalDone{Name: item.Name, Index: item.Index, OK: err == nil, By: u.Node.Name()}
 		if err != nil {
 			done.Reason, out.pause = err.Error(), failurePause
 		}
@@ -136,7 +138,7 @@ func (u *Updater) try(ctx context.Context, item *witness.Foreign, at *witness.Pr
 			_, err = u.Node.ProposeLocal(ctx, done)
 		}
 	}
-	if err != nil && witness.ErrorCode(err) != witness.CodeConflict {
+	if err != nil && entry.ErrorCode(err) != entry.CodeConflict {
 		out.pause = failurePause
 		u.Log.Warn("external record not written", "name", item.Name, "err", err)
 	}
@@ -144,7 +146,7 @@ func (u *Updater) try(ctx context.Context, item *witness.Foreign, at *witness.Pr
 }
 
 // write replaces the addresses of a name and reads them back.
-func (u *Updater) write(ctx context.Context, item *witness.Foreign, at *witness.Provider) (changed bool, err error) {
+func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider) (changed bool, err error) {
 	settings, err := u.Reveal(at.Place(), at.Settings)
 	if err != nil {
 		return false, fmt.Errorf("provider %s: %w", at.Name, err)
@@ -166,11 +168,11 @@ var errReplaced = errors.New("there is another plan for the name by now")
 
 // mayWrite proves that this witness leads, and that a plan still holds: an address in it may be that of
 // a host which has been powered off since.
-func (u *Updater) mayWrite(ctx context.Context, item *witness.Foreign) error {
+func (u *Updater) mayWrite(ctx context.Context, item *zone.ExternalRecord) error {
 	if err := u.Node.VerifyLeader(ctx); err != nil {
 		return err
 	}
-	for name, now := range u.Node.State().Foreign() {
+	for name, now := range u.Node.State().ExternalRecords() {
 		if name == item.Name && now.Index == item.Index {
 			return nil
 		}

@@ -22,7 +22,10 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/leader"
+	"quorate/witness/pool"
+	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
 
@@ -33,14 +36,14 @@ const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
 func followPool(t *testing.T, driver string, settings map[string]string) {
 	t.Helper()
 	l := memlog.New()
-	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	l.Must(t, witness.Configure{Config: witness.Config{
-		Zones: []witness.ZoneSpec{{Name: "a.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
-		Pools: []witness.PoolSpec{{Name: "web", Zone: "a.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{
+		Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
+		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
 			{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Level: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Level: 2},
 		}}},
-		Providers: []witness.Provider{{Name: "other", Driver: driver, Settings: settings}},
-		Foreign:   []witness.ForeignSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
+		Providers: []zone.Provider{{Name: "other", Driver: driver, Settings: settings}},
+		External:  []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
 	}})
 	inClear := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
 	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), Reveal: inClear, Dial: new(net.Dialer).DialContext}
@@ -57,13 +60,13 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		}
 		return out, err
 	}
-	written := func(want ...string) *witness.Foreign {
+	written := func(want ...string) *zone.ExternalRecord {
 		t.Helper()
 		var got []string
 		var err error
 		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(20 * time.Millisecond) {
 			got, err = answers()
-			for _, item := range l.State().Foreign() {
+			for _, item := range l.State().ExternalRecords() {
 				if err == nil && slices.Equal(got, want) && item.Done {
 					return item
 				}
@@ -73,7 +76,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		return nil
 	}
 	old := written("192.0.2.1", "2001:db8::1")
-	l.Must(t, witness.PoolOrder{Pool: "web", Target: "a", State: witness.ForceDown, By: "anna", Reason: "test"})
+	l.Must(t, pool.PoolOrder{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "test"})
 	written("192.0.2.2")
 	stop()
 	if _, err := f.write(t.Context(), old, at); err == nil || !strings.Contains(err.Error(), "does not know yet") {
@@ -140,8 +143,8 @@ func TestExternalRecordIsLookedAtAgain(t *testing.T) {
 // Another installation of Quorate is the other name server.
 func TestExternalRecord(t *testing.T) {
 	other := memlog.New("x")
-	other.Must(t, witness.Bootstrap{ClusterID: 2, Level: witness.Level},
-		witness.Configure{Config: witness.Config{Zones: []witness.ZoneSpec{{Name: "corp.test", NS: []witness.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
+	other.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.Level},
+		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "corp.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
 	source := &view.Source{Node: other, Silence: func() time.Duration { return 0 }, Builder: new(view.Builder), Log: slog.New(slog.DiscardHandler)}
 	writer := &view.Writer{Node: other}
 	server, err := dnsfailover.NewServer(dnsfailover.Config{

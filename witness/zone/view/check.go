@@ -7,16 +7,19 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
+	"quorate/witness/zone"
 )
 
 // Check returns every fault of all zones, and in the records of zones and pools. The
 // configuration must be valid in itself.
-func Check(cfg *witness.Config) []witness.Fault {
-	var faults []witness.Fault
+func Check(cfg *witness.Config) []host.Fault {
+	var faults []host.Fault
 	for i := range cfg.Zones {
 		z := &cfg.Zones[i]
 		for _, err := range dnsfailover.CheckZone(spec(z)) {
-			faults = append(faults, witness.Fault{Path: fmt.Sprintf("zones[%d]", i), Msg: err.Error()})
+			faults = append(faults, host.Fault{Path: fmt.Sprintf("zones[%d]", i), Msg: err.Error()})
 		}
 		if z.Records == "" {
 			continue
@@ -25,7 +28,7 @@ func Check(cfg *witness.Config) []witness.Fault {
 		records, found := readRecords(i, z)
 		faults = append(faults, found...)
 		for _, msg := range taken(cfg, z, records) {
-			faults = append(faults, witness.Fault{Path: path, Msg: msg})
+			faults = append(faults, host.Fault{Path: path, Msg: msg})
 		}
 	}
 	return append(append(faults, checkMembers(cfg)...), checkPools(cfg)...)
@@ -33,8 +36,8 @@ func Check(cfg *witness.Config) []witness.Fault {
 
 // CheckRecords returns the faults in the static records alone, of a configuration that may have
 // others.
-func CheckRecords(cfg *witness.Config) []witness.Fault {
-	var faults []witness.Fault
+func CheckRecords(cfg *witness.Config) []host.Fault {
+	var faults []host.Fault
 	for i := range cfg.Zones {
 		if z := &cfg.Zones[i]; z.Name != "" && z.Records != "" {
 			_, found := readRecords(i, z)
@@ -44,18 +47,18 @@ func CheckRecords(cfg *witness.Config) []witness.Fault {
 	return faults
 }
 
-func readRecords(i int, z *witness.ZoneSpec) ([]dnsfailover.RRset, []witness.Fault) {
+func readRecords(i int, z *zone.ZoneSpec) ([]dnsfailover.RRset, []host.Fault) {
 	records, found := dnsfailover.ParseRecords(spec(z), z.Records)
-	var faults []witness.Fault
+	var faults []host.Fault
 	for _, f := range found {
-		faults = append(faults, witness.Fault{Path: fmt.Sprintf("zones[%d].records", i), Line: f.Line, Msg: f.Msg})
+		faults = append(faults, host.Fault{Path: fmt.Sprintf("zones[%d].records", i), Line: f.Line, Msg: f.Msg})
 	}
 	return records, faults
 }
 
 // checkMembers returns every fault in the records that members of clusters have of their own.
-func checkMembers(cfg *witness.Config) []witness.Fault {
-	var faults []witness.Fault
+func checkMembers(cfg *witness.Config) []host.Fault {
+	var faults []host.Fault
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
 		view := dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone, NoService: witness.AllKinds.Prefix(c) == ""}
@@ -69,18 +72,18 @@ func checkMembers(cfg *witness.Config) []witness.Fault {
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
 		if c.Zone == "" {
-			faults = append(faults, witness.Fault{Path: path, Msg: fmt.Sprintf("members of cluster %q have data, and it has no zone to show it in", c.Name)})
+			faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("members of cluster %q have data, and it has no zone to show it in", c.Name)})
 			continue
 		}
 		for _, err := range dnsfailover.CheckCluster(view) {
-			faults = append(faults, witness.Fault{Path: path, Msg: err.Error()})
+			faults = append(faults, host.Fault{Path: path, Msg: err.Error()})
 		}
 	}
 	return faults
 }
 
 // taken says which static records stand where the names of a cluster are, or give them away.
-func taken(cfg *witness.Config, z *witness.ZoneSpec, records []dnsfailover.RRset) []string {
+func taken(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfailover.RRset) []string {
 	var out []string
 	near := byLabel(z, records)
 	for i := range cfg.Clusters {
@@ -99,7 +102,7 @@ func taken(cfg *witness.Config, z *witness.ZoneSpec, records []dnsfailover.RRset
 }
 
 // byLabel returns a function that finds the records of a zone which may be in the way of a cluster, without looking at all.
-func byLabel(z *witness.ZoneSpec, records []dnsfailover.RRset) func(*witness.ClusterSpec) []*dnsfailover.RRset {
+func byLabel(z *zone.ZoneSpec, records []dnsfailover.RRset) func(*cluster.ClusterSpec) []*dnsfailover.RRset {
 	apex, at := absolute(z.Name), map[string][]*dnsfailover.RRset{}
 	for i := range records {
 		if rs := &records[i]; rs.Name != apex || rs.GivesAway(apex) {
@@ -108,7 +111,7 @@ func byLabel(z *witness.ZoneSpec, records []dnsfailover.RRset) func(*witness.Clu
 			at[label] = append(at[label], rs)
 		}
 	}
-	return func(c *witness.ClusterSpec) []*dnsfailover.RRset {
+	return func(c *cluster.ClusterSpec) []*dnsfailover.RRset {
 		found := slices.Concat(at[""], at[strings.ToLower(c.Name[strings.LastIndexByte(c.Name, '.')+1:])])
 		if len(found) == 0 || c.Zone == "" || absolute(c.Zone) != apex {
 			return nil
@@ -118,7 +121,7 @@ func byLabel(z *witness.ZoneSpec, records []dnsfailover.RRset) func(*witness.Clu
 }
 
 // Declared returns the declared zone called name, or nil.
-func Declared(cfg *witness.Config, name string) *witness.ZoneSpec {
+func Declared(cfg *witness.Config, name string) *zone.ZoneSpec {
 	for i := range cfg.Zones {
 		if absolute(cfg.Zones[i].Name) == absolute(name) {
 			return &cfg.Zones[i]
@@ -129,13 +132,13 @@ func Declared(cfg *witness.Config, name string) *witness.ZoneSpec {
 
 // Import reads a zone file of another name server into the static records of a declared
 // zone. What is left out of it is noted; see dnsfailover.ImportZone.
-func Import(z *witness.ZoneSpec, file string) (records string, notes, faults []dnsfailover.RecordFault) {
+func Import(z *zone.ZoneSpec, file string) (records string, notes, faults []dnsfailover.RecordFault) {
 	sets, notes, faults := dnsfailover.ImportZone(spec(z), file)
 	return dnsfailover.FormatRecords(z.Name, sets), notes, faults
 }
 
 // Export returns the static records of a declared zone as Import writes them.
-func Export(z *witness.ZoneSpec) string {
+func Export(z *zone.ZoneSpec) string {
 	sets, _ := dnsfailover.ParseRecords(spec(z), z.Records)
 	return dnsfailover.FormatRecords(z.Name, sets)
 }

@@ -6,12 +6,14 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/host"
+	"quorate/witness/zone"
 )
 
 // checkPools returns every fault in the records of pools, and names that two things claim. Thousands of pools
 // may stand beside thousands of records: each zone is read once.
-func checkPools(cfg *witness.Config) []witness.Fault {
-	var faults []witness.Fault
+func checkPools(cfg *witness.Config) []host.Fault {
+	var faults []host.Fault
 	clusters, owners := map[string]string{}, map[string]string{}
 	for i := range cfg.Zones {
 		z := &cfg.Zones[i]
@@ -30,12 +32,12 @@ func checkPools(cfg *witness.Config) []witness.Fault {
 		path := fmt.Sprintf("pools[%d].record", i)
 		for _, name := range view.Names() {
 			if other, taken := owners[name]; taken {
-				faults = append(faults, witness.Fault{Path: path, Msg: fmt.Sprintf("pools %s and %s have the same name %s", other, p.Name, name)})
+				faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("pools %s and %s have the same name %s", other, p.Name, name)})
 			}
 			owners[name] = p.Name
 			for _, above, ok := strings.Cut(name, "."); ok; _, above, ok = strings.Cut(above, ".") {
 				if c, taken := clusters[above]; taken {
-					faults = append(faults, witness.Fault{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s", name, above, c)})
+					faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s", name, above, c)})
 				}
 			}
 			path = fmt.Sprintf("pools[%d]", i) // the others are in the data of targets
@@ -45,19 +47,19 @@ func checkPools(cfg *witness.Config) []witness.Fault {
 }
 
 // poolFaults returns the faults in the records of the pools of one zone, which is given with its static records.
-func poolFaults(cfg *witness.Config, z *witness.ZoneSpec, zone dnsfailover.ZoneSpec) []witness.Fault {
+func poolFaults(cfg *witness.Config, z *zone.ZoneSpec, zone dnsfailover.ZoneSpec) []host.Fault {
 	pools, at := poolsIn(cfg, z)
-	var faults []witness.Fault
+	var faults []host.Fault
 	for i, found := range dnsfailover.CheckPools(zone, pools) {
 		for _, err := range found {
-			faults = append(faults, witness.Fault{Path: fmt.Sprintf("pools[%d]", at[i]), Msg: err.Error()})
+			faults = append(faults, host.Fault{Path: fmt.Sprintf("pools[%d]", at[i]), Msg: err.Error()})
 		}
 	}
 	return faults
 }
 
 // poolsIn returns the pools of a zone as they are declared, and the place of each in the configuration.
-func poolsIn(cfg *witness.Config, z *witness.ZoneSpec) (pools []dnsfailover.PoolView, at []int) {
+func poolsIn(cfg *witness.Config, z *zone.ZoneSpec) (pools []dnsfailover.PoolView, at []int) {
 	for i := range cfg.Pools {
 		if p := &cfg.Pools[i]; absolute(p.Zone) == absolute(z.Name) {
 			pools, at = append(pools, poolSpec(cfg, p, func(string) bool { return false })), append(at, i)

@@ -7,6 +7,7 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 )
 
@@ -15,16 +16,16 @@ import (
 func TestNamesFollowTheVote(t *testing.T) {
 	cfg := testConfig()
 	spec := &cfg.Clusters[0]
-	spec.Kind = witness.KindCorosync
+	spec.Kind = corosync.Name
 	for i := range spec.Members {
 		spec.Members[i].Node = uint32(i + 1)
 	}
 	st := memlog.New()
 	st.Must(t, witness.Configure{Config: cfg})
-	say := func(node uint32, op witness.QnetdOp) {
+	say := func(node uint32, op corosync.QnetdOp) {
 		t.Helper()
 		op.Cluster, op.Node, op.Conn = "demo", node, 1
-		st.Must(t, witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{op}})
+		st.Must(t, corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 	names := func(when string, want ...string) {
 		t.Helper()
@@ -40,16 +41,16 @@ func TestNamesFollowTheVote(t *testing.T) {
 		}
 	}
 	for node := uint32(1); node <= 2; node++ {
-		say(node, witness.QnetdOp{Kind: witness.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}})
-		say(node, witness.QnetdOp{Kind: witness.QnetdConfig, Op: 1, Nodes: []uint32{1, 2}, Initial: true})
-		say(node, witness.QnetdOp{Kind: witness.QnetdMembership, Op: 2, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}})
+		say(node, corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}})
+		say(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Op: 1, Nodes: []uint32{1, 2}, Initial: true})
+		say(node, corosync.QnetdOp{Kind: corosync.QnetdMembership, Op: 2, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}})
 	}
 	names("together", "10.0.1.1", "10.0.1.2")
-	say(2, witness.QnetdOp{Kind: witness.QnetdMembership, Op: 3, Nodes: []uint32{2}, Ring: vote.Ring{Node: 2, Seq: 13}})
+	say(2, corosync.QnetdOp{Kind: corosync.QnetdMembership, Op: 3, Nodes: []uint32{2}, Ring: vote.Ring{Node: 2, Seq: 13}})
 	names("one has seen a cut", "10.0.1.1", "10.0.1.2")
-	say(1, witness.QnetdOp{Kind: witness.QnetdMembership, Op: 3, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 13}})
+	say(1, corosync.QnetdOp{Kind: corosync.QnetdMembership, Op: 3, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 13}})
 	names("the loser has been told")
-	say(2, witness.QnetdOp{Kind: witness.QnetdAnswered, Op: 4, Seq: witness.QuorumOf(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
+	say(2, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Op: 4, Seq: corosync.Of(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
 	names("decided", "10.0.1.1")
 	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 holder=pg1"`) {
 		t.Errorf("the zone does not tell the holder:\n%s", zone)

@@ -6,19 +6,23 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/host"
+	"quorate/witness/zone"
 )
 
 func testConfig() witness.Config {
 	cfg := witness.Config{
-		Devices: []witness.Device{{Name: "bmc", Driver: "redfish"}},
-		Zones:   []witness.ZoneSpec{{Name: "db.test", NS: []witness.NameServer{{Name: "ns1.db.test", Address: "10.0.0.1"}}}},
+		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
+		Zones:   []zone.ZoneSpec{{Name: "db.test", NS: []zone.NameServer{{Name: "ns1.db.test", Address: "10.0.0.1"}}}},
 	}
-	c := witness.ClusterSpec{Name: "demo", Kind: witness.KindPatroni, Zone: "db.test."}
+	c := cluster.ClusterSpec{Name: "demo", Kind: patroni.Name, Zone: "db.test."}
 	for _, n := range []string{"1", "2"} {
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "db" + n, Addresses: []string{"10.0.1." + n}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}})
-		c.Members = append(c.Members, witness.MemberSpec{Name: "pg" + n, Host: "db" + n})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: "db" + n, Addresses: []string{"10.0.1." + n}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
+		c.Members = append(c.Members, cluster.MemberSpec{Name: "pg" + n, Host: "db" + n})
 	}
-	cfg.Clusters = []witness.ClusterSpec{c}
+	cfg.Clusters = []cluster.ClusterSpec{c}
 	return cfg
 }
 
@@ -28,7 +32,7 @@ func TestNamesFollowTheState(t *testing.T) {
 	st := memlog.New()
 	replica := `{"role":"replica","state":"running","conn_url":"postgres://10.0.1.2:5433/postgres"}`
 	st.Must(t, witness.Configure{Config: testConfig()},
-		witness.LeaseGrant{ID: 1, TTL: 30}, witness.LeaseGrant{ID: 2, TTL: 30},
+		cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30},
 		memlog.Put("members/pg1", `{"role":"master","state":"running"}`, 1), memlog.Put("members/pg2", replica, 2), memlog.Put("leader", "pg1", 1))
 	has := func(when string, wants ...string) {
 		t.Helper()
@@ -43,17 +47,17 @@ func TestNamesFollowTheState(t *testing.T) {
 	primary := func(ip string) string { return "\nprimary.demo.db.test.\t5\tIN\tA\t" + ip }
 	has("granted", primary("10.0.1.1"), "\nreplica.demo.db.test.\t5\tIN\tA\t10.0.1.2", "epoch=1 holder=pg1", "0 0 5433 pg2.demo.db.test.")
 
-	st.Must(t, witness.LeaseExpire{IDs: []int64{1}, Term: 1})
+	st.Must(t, cluster.LeaseExpire{IDs: []int64{1}, Term: 1})
 	has("guarded", "no "+primary("10.0.1.1"), "no "+primary("10.0.1.2"))
 
-	view := witness.View{State: st.State(), Presence: witness.Presence{Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}
+	view := witness.View{State: st.State(), Presence: host.Presence{Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}
 	plan := witness.Decide(view)
 	if plan == nil || len(plan.Actions) != 1 {
 		t.Fatalf("no power-off is decided: %+v", witness.Judge(view, "demo"))
 	}
-	st.Must(t, witness.PlanCmd{Plan: *plan})
+	st.Must(t, cluster.PlanCmd{Plan: *plan})
 	action := st.State().PendingActions()[0].ID
-	st.Must(t, witness.Finished{Action: action, Executor: "w1", Outcome: witness.Confirmed, Grade: witness.GradeObserved})
+	st.Must(t, cluster.Finished{Action: action, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved})
 	has("fenced", "no \t10.0.1.1\n", "no "+primary("10.0.1.2"))
 
 	st.Must(t, memlog.Put("leader", "pg2", 2))

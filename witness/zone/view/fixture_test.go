@@ -8,30 +8,35 @@ import (
 	"quorate/dnsfailover"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/zone"
 )
 
 // fixture is a state that a test applies entries to, and a builder that follows it.
 type fixture struct {
 	t       testing.TB
 	s       *witness.State
-	now     witness.Time // of the next entry
+	now     entry.Time // of the next entry
 	builder Builder
 }
 
 func newFixture(t testing.TB, cfg witness.Config) *fixture {
 	f := &fixture{t: t, s: witness.New(), now: time.Second}
-	f.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	f.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	f.apply(witness.Configure{Config: cfg, By: "anna"})
 	return f
 }
 
 // try applies a command that may be refused.
-func (f *fixture) try(cmd witness.Command) (res witness.Result) {
-	f.s, res, _ = f.s.Apply(witness.Entry{Index: f.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: f.now}, Cmd: cmd})
+func (f *fixture) try(cmd entry.Command) (res witness.Result) {
+	f.s, res, _ = f.s.Apply(entry.Entry{Index: f.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: f.now}, Cmd: cmd})
 	return res
 }
 
-func (f *fixture) apply(cmd witness.Command) {
+func (f *fixture) apply(cmd entry.Command) {
 	f.t.Helper()
 	if res := f.try(cmd); res.Err != nil {
 		f.t.Fatalf("%s: %v", witness.Kind(cmd), res.Err)
@@ -41,8 +46,8 @@ func (f *fixture) apply(cmd witness.Command) {
 // confirmOff has a person say that a host is off.
 func (f *fixture) confirmOff(host string) {
 	f.t.Helper()
-	f.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
-	f.apply(witness.PlanCmd{Plan: *witness.Decide(witness.View{State: f.s})})
+	f.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
+	f.apply(cluster.PlanCmd{Plan: *witness.Decide(witness.View{State: f.s})})
 }
 
 func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.s))(f.t) }
@@ -66,12 +71,12 @@ func wantAll(t *testing.T, text string, parts ...string) {
 
 func config(records string) witness.Config {
 	return witness.Config{
-		Hosts: []witness.Host{{Name: "db1", Addresses: []string{"10.0.1.1"}}},
-		Zones: []witness.ZoneSpec{{Name: "db.test", Records: records, NS: []witness.NameServer{
+		Hosts: []host.Host{{Name: "db1", Addresses: []string{"10.0.1.1"}}},
+		Zones: []zone.ZoneSpec{{Name: "db.test", Records: records, NS: []zone.NameServer{
 			{Name: "ns1", Address: "10.0.0.1"}, {Name: "NS1", Address: "10.0.0.2"}, {Name: "ns1", Address: "2001:db8::1"},
 		}}},
-		Clusters: []witness.ClusterSpec{{
-			Name: "demo", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test.", Members: []witness.MemberSpec{{Name: "pg1", Host: "db1"}},
+		Clusters: []cluster.ClusterSpec{{
+			Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test.", Members: []cluster.MemberSpec{{Name: "pg1", Host: "db1"}},
 		}},
 	}
 }

@@ -6,15 +6,17 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/pool"
 )
 
 // follower tells an editor what changes from state to state, for as long as one configuration lasts.
 type follower struct {
-	last   witness.AnswerMark
+	last   cluster.AnswerMark
 	editor *dnsfailover.Editor
 	names  []string // of the editor's clusters, ascending
 	off    []netip.Addr
-	pools  []*witness.Pool
+	pools  []*pool.Pool
 	views  []dnsfailover.PoolView // of pools
 }
 
@@ -60,7 +62,7 @@ func (f *follower) follow(s *witness.State) bool {
 }
 
 func (f *follower) followPools(s *witness.State) {
-	pools := make([]*witness.Pool, 0, len(f.views))
+	pools := make([]*pool.Pool, 0, len(f.views))
 	for _, p := range s.Pools() {
 		pools = append(pools, p)
 	}

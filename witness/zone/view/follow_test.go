@@ -11,7 +11,12 @@ import (
 	"quorate/dnsfailover"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
+	"quorate/witness/pool"
 	"quorate/witness/sim"
 )
 
@@ -47,24 +52,24 @@ func fleetConfig(n int) witness.Config {
 	cfg := config("app A 10.1.0.0\ndb CNAME primary.c0")
 	cfg.Hosts, cfg.Clusters = nil, nil
 	for i := range n {
-		c := witness.ClusterSpec{Name: fmt.Sprint("c", i), Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test"}
+		c := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test"}
 		for m := range 3 {
-			host := fmt.Sprintf("h%d-%d", i, m)
-			cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m+1, i>>8, i&255)}})
-			c.Members = append(c.Members, witness.MemberSpec{Name: fmt.Sprint("pg", m), Host: host})
+			name := fmt.Sprintf("h%d-%d", i, m)
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m+1, i>>8, i&255)}})
+			c.Members = append(c.Members, cluster.MemberSpec{Name: fmt.Sprint("pg", m), Host: name})
 		}
 		cfg.Clusters = append(cfg.Clusters, c)
 	}
-	cfg.Pools = []witness.PoolSpec{{
-		Name: "web", Zone: "db.test", Check: witness.CheckSpec{Kind: witness.CheckNone},
-		Targets: []witness.TargetSpec{{Name: "a", Host: "h0-0"}, {Name: "b", Host: "h0-1"}},
+	cfg.Pools = []pool.PoolSpec{{
+		Name: "web", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone},
+		Targets: []pool.TargetSpec{{Name: "a", Host: "h0-0"}, {Name: "b", Host: "h0-1"}},
 	}}
 	return cfg
 }
 
 func newFleet(t testing.TB, n int) *fleet {
 	f := &fleet{witness.New()}
-	f.apply(witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	f.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	f.apply(witness.Configure{Config: fleetConfig(n)})
 	for i := range n {
 		for m := range 3 {
@@ -79,18 +84,18 @@ func newFleet(t testing.TB, n int) *fleet {
 }
 
 // apply applies a command a second after the last one; it may be refused.
-func (f *fleet) apply(cmd witness.Command) {
-	f.s, _, _ = f.s.Apply(witness.Entry{Index: f.s.Index + 1, Term: 1, Stamp: witness.Stamp{Time: f.s.Now + 1e9}, Cmd: cmd})
+func (f *fleet) apply(cmd entry.Command) {
+	f.s, _, _ = f.s.Apply(entry.Entry{Index: f.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: f.s.Now + 1e9}, Cmd: cmd})
 }
 
-func (f *fleet) put(cluster int, key, value string) {
-	f.apply(witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: fmt.Appendf(nil, "/service/c%d/%s", cluster, key), Value: []byte(value)})})
+func (f *fleet) put(c int, key, value string) {
+	f.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: fmt.Appendf(nil, "/service/c%d/%s", c, key), Value: []byte(value)})})
 }
 
-func (f *fleet) fence(cluster, member int) {
-	f.apply(witness.RequestCmd{Request: witness.Request{Kind: witness.RequestConfirmOff, Host: fmt.Sprintf("h%d-%d", cluster, member), By: "anna", Reason: "test"}})
-	if plan := witness.Decide(witness.View{State: f.s, Presence: witness.Presence{Now: f.s.Now}}); plan != nil {
-		f.apply(witness.PlanCmd{Plan: *plan})
+func (f *fleet) fence(c, member int) {
+	f.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h%d-%d", c, member), By: "anna", Reason: "test"}})
+	if plan := witness.Decide(witness.View{State: f.s, Presence: host.Presence{Now: f.s.Now}}); plan != nil {
+		f.apply(cluster.PlanCmd{Plan: *plan})
 	}
 }
 
@@ -112,7 +117,7 @@ func TestFollowingEqualsBuilding(t *testing.T) {
 		case 3:
 			f.fence(c, m)
 		case 4:
-			f.apply(witness.PoolOrder{Pool: "web", Target: pick("a", "b"), State: pick(witness.ForceDown, witness.ForceUp), By: "anna", Reason: "test"})
+			f.apply(pool.PoolOrder{Pool: "web", Target: pick("a", "b"), State: pick(entry.OverrideDown, entry.OverrideUp), By: "anna", Reason: "test"})
 			for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
 				f.apply(verdict)
 			}

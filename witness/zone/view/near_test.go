@@ -7,13 +7,16 @@ import (
 
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
 )
 
 // The clients of a site are sent to the targets there; when those are down, or the site has none, to others of its
 // jurisdiction, and then to any.
 func TestClientsOfASite(t *testing.T) {
 	cfg := config("")
-	cfg.Sites = []witness.Site{
+	cfg.Sites = []host.Site{
 		{Name: "paris", Jurisdiction: "EU", Networks: []string{"10.1.0.0/16", "2001:db8:1::/48"}},
 		{Name: "rome", Jurisdiction: "EU", Networks: []string{"10.2.0.0/16"}},
 		{Name: "boston", Jurisdiction: "US", Networks: []string{"10.3.0.0/16"}},
@@ -21,13 +24,13 @@ func TestClientsOfASite(t *testing.T) {
 		{Name: "moon", Networks: []string{"10.5.0.0/16"}},
 		{Name: "mars"},
 	}
-	pool := witness.PoolSpec{Name: "web", Zone: "db.test", Choice: witness.ChoiceNetwork, Check: witness.CheckSpec{Kind: witness.CheckNone}}
+	p := pool.PoolSpec{Name: "web", Zone: "db.test", Choice: pool.ChoiceNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}}
 	for i, site := range []string{"paris", "rome", "boston", "mars"} {
 		name := site[:1]
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: name, Site: site, Addresses: []string{"192.0.2." + string(rune('1'+i))}})
-		pool.Targets = append(pool.Targets, witness.TargetSpec{Name: name, Host: name})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: site, Addresses: []string{"192.0.2." + string(rune('1'+i))}})
+		p.Targets = append(p.Targets, pool.TargetSpec{Name: name, Host: name})
 	}
-	cfg.Pools = []witness.PoolSpec{pool}
+	cfg.Pools = []pool.PoolSpec{p}
 	if got := witness.Needs(witness.Configure{Config: witness.Config{Sites: cfg.Sites}}); got != 2 {
 		t.Errorf("level %d", got)
 	}
@@ -42,7 +45,7 @@ func TestClientsOfASite(t *testing.T) {
 		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
 	} {
 		if step.down != "" {
-			f.apply(witness.PoolOrder{Pool: "web", Target: step.down, State: witness.ForceDown, By: "anna", Reason: "test"})
+			f.apply(pool.PoolOrder{Pool: "web", Target: step.down, State: entry.OverrideDown, By: "anna", Reason: "test"})
 		}
 		for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
 			f.apply(verdict)
@@ -64,9 +67,9 @@ func TestClientsOfASite(t *testing.T) {
 func TestNetworksOfSitesAreChecked(t *testing.T) {
 	cfg := config("")
 	cfg.Hosts[0].Site = "paris"
-	cfg.Pools = []witness.PoolSpec{{Name: "web", Zone: "db.test", Choice: witness.ChoiceNetwork, Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{{Name: "a", Host: "db1"}}}}
+	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", Choice: pool.ChoiceNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Host: "db1"}}}}
 	for network, want := range map[string]string{"": "belong together", "10.1.0.0": "is not a network", "10.1.0.0/16": ""} {
-		cfg.Sites = []witness.Site{{Name: "paris"}}
+		cfg.Sites = []host.Site{{Name: "paris"}}
 		if network != "" {
 			cfg.Sites[0].Networks = []string{network}
 		}

@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
@@ -16,18 +18,18 @@ type demo struct{ *fixture }
 
 func newDemo(t *testing.T, fencing string) *demo {
 	cfg := config("")
-	cfg.Devices = []witness.Device{{Name: "bmc", Driver: "simulated"}}
+	cfg.Devices = []host.Device{{Name: "bmc", Driver: "simulated"}}
 	cfg.Hosts = nil
 	c := &cfg.Clusters[0]
 	c.Fencing, c.Members = fencing, nil
 	for i := 1; i <= 3; i++ {
-		host := fmt.Sprintf("db%d", i)
-		cfg.Hosts = append(cfg.Hosts, witness.Host{Name: host, Addresses: []string{fmt.Sprintf("10.0.1.%d", i)}, Fence: []witness.FenceStep{{Level: 1, Device: "bmc"}}})
-		c.Members = append(c.Members, witness.MemberSpec{Name: fmt.Sprintf("pg%d", i), Host: host})
+		name := fmt.Sprintf("db%d", i)
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.0.1.%d", i)}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
+		c.Members = append(c.Members, cluster.MemberSpec{Name: fmt.Sprintf("pg%d", i), Host: name})
 	}
 	l := &demo{newFixture(t, cfg)}
 	for id := range int64(3) {
-		l.apply(witness.LeaseGrant{ID: id + 1, TTL: 30})
+		l.apply(cluster.LeaseGrant{ID: id + 1, TTL: 30})
 	}
 	l.member(1, "primary", "")
 	l.put("leader", "pg1", 1)
@@ -38,7 +40,7 @@ func newDemo(t *testing.T, fencing string) *demo {
 
 func (l *demo) put(key, value string, lease int64) {
 	l.t.Helper()
-	l.apply(witness.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})})
+	l.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})})
 }
 
 func (l *demo) member(n int64, role, tags string) {
@@ -64,7 +66,7 @@ func (l *demo) names() string {
 // TestNamesAnswerAsPatroni: names lead where Patroni's own health checks would let a load
 // balancer, and each change of that gets a new serial.
 func TestNamesAnswerAsPatroni(t *testing.T) {
-	l := newDemo(t, witness.FencingRequired)
+	l := newDemo(t, cluster.FencingRequired)
 	step := func(what, want string, do func()) {
 		t.Helper()
 		before, index := l.names(), l.s.DNSIndex
@@ -81,16 +83,16 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 	step("and back", "pg1; pg2 pg3", func() { l.member(2, "replica", "") })
 	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() { l.put("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0) })
 	step("it is one of its own again", "pg1; pg2 pg3", func() { l.put("config", `{}`, 0) })
-	step("a lost primary", "-; pg2 pg3", func() { l.apply(witness.LeaseRevoke{ID: 1}) })
+	step("a lost primary", "-; pg2 pg3", func() { l.apply(cluster.LeaseRevoke{ID: 1}) })
 }
 
 // TestPauseKeepsTheName: in Patroni's maintenance mode a leader runs on without a lease, and
 // nobody else can get its key.
 func TestPauseKeepsTheName(t *testing.T) {
-	for _, fencing := range []string{witness.FencingRequired, witness.FencingNone} {
+	for _, fencing := range []string{cluster.FencingRequired, cluster.FencingNone} {
 		l := newDemo(t, fencing)
 		l.put("config", `{"pause":true}`, 0)
-		l.apply(witness.LeaseRevoke{ID: 1})
+		l.apply(cluster.LeaseRevoke{ID: 1})
 		if got := l.names(); got != "pg1; pg2 pg3" {
 			t.Errorf("fencing %s: in pause: %s", fencing, got)
 		}
@@ -114,7 +116,7 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 			t.Fatalf("not a new serial (%d, entry %d)", f.s.DNSIndex, f.s.Index)
 		}
 	}
-	order := witness.PrepareCluster{Cluster: "demo", State: witness.ForcePrepare, For: time.Minute, By: "anna", Reason: "x"}
+	order := cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, For: time.Minute, By: "anna", Reason: "x"}
 	expect(60)
 	f.apply(order)
 	expect(5)
@@ -129,7 +131,7 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 	order.For = 0
 	f.apply(order)
 	expect(5)
-	order.State = witness.ForceClear
+	order.State = entry.OverrideClear
 	f.apply(order)
 	expect(60)
 }

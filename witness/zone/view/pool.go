@@ -8,10 +8,13 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
+	"quorate/witness/pool"
 )
 
 // poolView shows the targets that the witnesses agreed on. off are the addresses of hosts that are off.
-func poolView(s *witness.State, p *witness.Pool, off []netip.Addr) dnsfailover.PoolView {
+func poolView(s *witness.State, p *pool.Pool, off []netip.Addr) dnsfailover.PoolView {
 	view := poolSpec(s.Config, p.Spec, func(host string) bool { return s.Host(host).Fenced })
 	for i := range view.All { // its data may name that host
 		t := &view.All[i]
@@ -27,7 +30,7 @@ func poolView(s *witness.State, p *witness.Pool, off []netip.Addr) dnsfailover.P
 		return out
 	}
 	view.Index, view.Targets, view.Last = p.Index, pick(p.Chosen), pick(p.Last)
-	if p.Spec.Choice == witness.ChoiceNetwork {
+	if p.Spec.Choice == pool.ChoiceNetwork {
 		nearBy(s.Config, p.Spec, view.Targets)
 	}
 	if p.Low {
@@ -37,12 +40,12 @@ func poolView(s *witness.State, p *witness.Pool, off []netip.Addr) dnsfailover.P
 }
 
 // poolSpec is a pool as it is declared.
-func poolSpec(cfg *witness.Config, spec *witness.PoolSpec, fenced func(host string) bool) dnsfailover.PoolView {
+func poolSpec(cfg *witness.Config, spec *pool.PoolSpec, fenced func(host string) bool) dnsfailover.PoolView {
 	view := dnsfailover.PoolView{Name: spec.Name, Zone: spec.Zone, Record: cmp.Or(spec.Record, spec.Name), Policy: policy(&spec.Answers)}
 	switch spec.Choice {
-	case witness.ChoiceWeighted:
+	case pool.ChoiceWeighted:
 		view.Choice = dnsfailover.ChoiceWeighted
-	case witness.ChoiceNetwork:
+	case pool.ChoiceNetwork:
 		view.Choice = dnsfailover.ChoiceNetwork
 	}
 	for i := range spec.Targets {
@@ -69,7 +72,7 @@ func addrs(texts []string) (out []netip.Addr) {
 }
 
 // policy is what a declared policy says for good days.
-func policy(p *witness.AnswerPolicy) dnsfailover.RolePolicy {
+func policy(p *host.AnswerPolicy) dnsfailover.RolePolicy {
 	return dnsfailover.RolePolicy{
 		TTL: p.TTL, WhenEmpty: dnsfailover.Policy(p.WhenEmpty), WhenStale: dnsfailover.Policy(p.WhenStale),
 		MaxStale: time.Duration(p.MaxStale), Fallback: addrs(p.Fixed),
@@ -77,7 +80,7 @@ func policy(p *witness.AnswerPolicy) dnsfailover.RolePolicy {
 }
 
 // lowTTL is the TTL for bad days: short, unless the policy says something else.
-func lowTTL(p *witness.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
+func lowTTL(p *host.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
 	ttl := p.TTL
 	if z := Declared(cfg, zone); z != nil {
 		ttl = cmp.Or(ttl, z.TTL)
@@ -86,7 +89,7 @@ func lowTTL(p *witness.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
 }
 
 // rolePolicy is the policy of the names of a role: its own, or else that of the cluster.
-func rolePolicy(s *witness.State, c *witness.Cluster, own *witness.AnswerPolicy, empty string) dnsfailover.RolePolicy {
+func rolePolicy(s *witness.State, c *cluster.Cluster, own *host.AnswerPolicy, empty string) dnsfailover.RolePolicy {
 	p := policy(own)
 	p.WhenEmpty = cmp.Or(p.WhenEmpty, dnsfailover.Policy(empty))
 	p.MaxStale = cmp.Or(p.MaxStale, time.Duration(c.Spec.MaxStale))

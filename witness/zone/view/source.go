@@ -9,6 +9,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/secret"
 )
 
 // Source shows the DNS server the answers that follow from the state.
@@ -25,8 +26,8 @@ type Source struct {
 // builtView is a view, and what it was made of beside the state's DNS index.
 type builtView struct {
 	*dnsfailover.View
-	lacks *witness.DataKey // the first data key there was when the key of a zone could not be opened
-	whole bool             // all could
+	lacks *secret.DataKey // the first data key there was when the key of a zone could not be opened
+	whole bool            // all could
 }
 
 var _ dnsfailover.Source = (*Source)(nil)
@@ -36,7 +37,7 @@ var _ dnsfailover.Source = (*Source)(nil)
 // that it lacked.
 func (d *Source) View() *dnsfailover.View {
 	s := d.Node.State()
-	var keys *witness.DataKey // their slice is replaced when anything about them changes
+	var keys *secret.DataKey // their slice is replaced when anything about them changes
 	if all := s.DataKeys(); len(all) > 0 {
 		keys = &all[0]
 	}

@@ -8,6 +8,9 @@ import (
 	"quorate/dnsfailover"
 	"quorate/test/lab/memlog"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/member"
+	"quorate/witness/secret"
 )
 
 // A witness that cannot open the key of a zone tries again when it may have been given the data key, not
@@ -15,29 +18,29 @@ import (
 func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	st := memlog.New()
 	st.Must(t,
-		witness.Bootstrap{ClusterID: 1, Level: witness.Level}, witness.Configure{Config: testConfig()},
-		witness.NodeKey{Node: "w1", Public: "one"}, witness.NodeKey{Node: "w2", Public: "two"},
-		witness.DataKey{Version: 1, Boxes: []witness.SealedBox{{Node: "w1", Box: "box"}}},
+		entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: testConfig()},
+		member.NodeKey{Node: "w1", Public: "one"}, member.NodeKey{Node: "w2", Public: "two"},
+		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}},
 	)
 	tries := 0
 	d := &Source{Node: st, Log: slog.New(slog.DiscardHandler), Builder: &Builder{
 		Open: func(s *witness.State, _ string) ([]dnsfailover.SigningKey, error) {
-			if tries++; s.Box(1, "w2") == "" {
+			if tries++; s.WrappedKey(1, "w2") == "" {
 				return nil, errors.New("not sealed to w2")
 			}
 			return nil, nil
 		},
 	}}
 	for range 5 {
-		st.Must(t, witness.Touch{})
+		st.Must(t, entry.Touch{})
 		d.View()
 	}
 	if tries != 1 {
 		t.Errorf("%d tries while nothing has changed", tries)
 	}
-	st.Must(t, witness.SealKey{Version: 1, Node: "w2", Public: "two", Box: "box"})
+	st.Must(t, secret.SealKey{Version: 1, Node: "w2", Public: "two", Key: "box"})
 	for range 5 {
-		st.Must(t, witness.Touch{})
+		st.Must(t, entry.Touch{})
 		d.View()
 	}
 	if tries != 2 {

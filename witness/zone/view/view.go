@@ -12,6 +12,8 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/zone"
 )
 
 // Builder makes views, and makes each of the one before and what has changed since. Its states
@@ -68,7 +70,7 @@ type text struct {
 }
 
 // read returns the static records of a zone. It reads them when they have changed.
-func (b *Builder) read(s *witness.State, z *witness.ZoneSpec) []dnsfailover.RRset {
+func (b *Builder) read(s *witness.State, z *zone.ZoneSpec) []dnsfailover.RRset {
 	name, written := absolute(z.Name), s.Written(z.Name)
 	if t, ok := b.texts[name]; ok && t.declared == z.Records && t.written == written {
 		return t.records
@@ -92,7 +94,7 @@ func (b *Builder) read(s *witness.State, z *witness.ZoneSpec) []dnsfailover.RRse
 
 // spec is a declared zone without its records. A name server may be declared once for
 // each of its addresses.
-func spec(z *witness.ZoneSpec) dnsfailover.ZoneSpec {
+func spec(z *zone.ZoneSpec) dnsfailover.ZoneSpec {
 	out := dnsfailover.ZoneSpec{Name: z.Name, Admin: z.Admin, TTL: z.TTL, NegativeTTL: z.NegativeTTL}
 	for _, ns := range z.NS {
 		addr, err := netip.ParseAddr(ns.Address)
@@ -112,7 +114,7 @@ func spec(z *witness.ZoneSpec) dnsfailover.ZoneSpec {
 // absolute returns the name of a zone as it is compared.
 func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zone, ".")) + "." }
 
-func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
+func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
 		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: !c.Leased(),
 		First:         s.Level < 2, // witnesses of version 0.1.0 may answer beside this one: equal serials are equal answers
@@ -146,7 +148,7 @@ func clusterView(s *witness.State, c *witness.Cluster) dnsfailover.ClusterView {
 
 // target gives a member its addresses: those declared for its host, or what
 // the member itself reports.
-func target(s *witness.State, c *witness.Cluster, m witness.MemberSpec) dnsfailover.Target {
+func target(s *witness.State, c *cluster.Cluster, m cluster.MemberSpec) dnsfailover.Target {
 	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.Data}
 	if h := s.HostSpec(m.Host); h != nil {
 		t.Addrs = addrs(h.Addresses)

@@ -11,6 +11,8 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 // Writer writes the records of dynamic updates into the log.
@@ -45,9 +47,9 @@ func (w *Writer) Write(ctx context.Context, c dnsfailover.Change) (index uint64,
 	cmd.Base, cmd.By, cmd.What = c.Base, "key "+c.By, what
 	res, err := w.Node.Propose(ctx, cmd)
 	switch {
-	case witness.ErrorCode(err) == witness.CodeConflict:
+	case entry.ErrorCode(err) == entry.CodeConflict:
 		return 0, dnsfailover.ErrMoved
-	case err != nil && !errors.Is(err, witness.ErrNoQuorum):
+	case err != nil && !errors.Is(err, entry.ErrNoQuorum):
 		return 0, fmt.Errorf("%w: %w", dnsfailover.ErrRefused, err)
 	}
 	return res.ID, err
@@ -59,7 +61,7 @@ type setName struct {
 }
 
 // shares divides the records after a change among the keys, and returns the parts that are new.
-func shares(s *witness.State, z *witness.ZoneSpec, c dnsfailover.Change, next []dnsfailover.RRset) (cmd witness.WriteRecords, changed bool) {
+func shares(s *witness.State, z *zone.ZoneSpec, c dnsfailover.Change, next []dnsfailover.RRset) (cmd zone.WriteRecords, changed bool) {
 	owners := map[setName]string{}
 	for _, w := range s.WrittenByKey(c.Zone) {
 		sets, _ := dnsfailover.ParseRecords(spec(z), w.Records)
@@ -80,8 +82,8 @@ func shares(s *witness.State, z *witness.ZoneSpec, c dnsfailover.Change, next []
 		}
 		sets[key] = append(sets[key], rs)
 	}
-	part := func(key string) witness.Written {
-		return witness.Written{Zone: witness.ZoneName(c.Zone), Key: key, Records: dnsfailover.FormatRecords(c.Zone, sets[key])}
+	part := func(key string) zone.Written {
+		return zone.Written{Zone: zone.ZoneName(c.Zone), Key: key, Records: dnsfailover.FormatRecords(c.Zone, sets[key])}
 	}
 	cmd.Written = part(c.By)
 	own := ""
@@ -96,14 +98,14 @@ func shares(s *witness.State, z *witness.ZoneSpec, c dnsfailover.Change, next []
 }
 
 // apart returns the declared records of a zone, and the written ones that have room beside them.
-func apart(z *witness.ZoneSpec, text string) (declared, written []dnsfailover.RRset) {
+func apart(z *zone.ZoneSpec, text string) (declared, written []dnsfailover.RRset) {
 	declared, _ = dnsfailover.ParseRecords(spec(z), z.Records)
 	written, _ = dnsfailover.ParseRecords(spec(z), text)
 	return declared, dnsfailover.Beside(spec(z), declared, written)
 }
 
 // unclaimed returns the written records whose names have not become those of a cluster or a pool.
-func unclaimed(cfg *witness.Config, z *witness.ZoneSpec, written []dnsfailover.RRset) []dnsfailover.RRset {
+func unclaimed(cfg *witness.Config, z *zone.ZoneSpec, written []dnsfailover.RRset) []dnsfailover.RRset {
 	zone := spec(z)
 	zone.Records = written
 	var clusters []dnsfailover.ClusterView
@@ -123,7 +125,7 @@ func unclaimed(cfg *witness.Config, z *witness.ZoneSpec, written []dnsfailover.R
 }
 
 // together is what a zone has of static records: declared ones, and then written ones.
-func together(z *witness.ZoneSpec, written string) string {
+func together(z *zone.ZoneSpec, written string) string {
 	if written == "" {
 		return z.Records
 	}
@@ -131,7 +133,7 @@ func together(z *witness.ZoneSpec, written string) string {
 }
 
 // claims says why written records cannot stand beside everything else.
-func claims(cfg *witness.Config, z *witness.ZoneSpec, written string) []string {
+func claims(cfg *witness.Config, z *zone.ZoneSpec, written string) []string {
 	var out []string
 	records, faults := dnsfailover.ParseRecords(spec(z), together(z, written))
 	for _, f := range faults {

@@ -14,11 +14,16 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
 )
 
 func configured(t *testing.T, records string) *memlog.Node {
 	l := memlog.New()
-	l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	l.Must(t, witness.Configure{Config: config(records)})
 	return l
 }
@@ -44,15 +49,15 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 			switch records {
 			case "pool h":
 				cfg = config("")
-				cfg.Pools = []witness.PoolSpec{{Name: "h", Zone: "db.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{{Name: "x", Data: map[string]string{"TXT": "new"}}}}}
+				cfg.Pools = []pool.PoolSpec{{Name: "h", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "x", Data: map[string]string{"TXT": "new"}}}}}
 			case "cluster h":
 				cfg = config("")
-				cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{Name: "h", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Zone: "db.test", Members: []witness.MemberSpec{{Name: "x", Host: "db2"}}})
-				cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "db2", Addresses: []string{"10.0.1.2"}})
+				cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "h", Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test", Members: []cluster.MemberSpec{{Name: "x", Host: "db2"}}})
+				cfg.Hosts = append(cfg.Hosts, host.Host{Name: "db2", Addresses: []string{"10.0.1.2"}})
 			}
 			l.Must(t, witness.Configure{Config: cfg})
 		}
-		l.Must(t, witness.Bootstrap{ClusterID: 1, Level: witness.Level})
+		l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 		configure("")
 		must.NoError(t, writeRecords(t, l, "h.db.test. 60 TXT old", "x.h.db.test. 60 TXT old", "a.b.h.db.test. 60 TXT old", "g.db.test. 60 A 10.0.0.7"))
 		configure(declared)

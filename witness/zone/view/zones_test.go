@@ -7,19 +7,25 @@ import (
 	"testing"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/pool"
+	"quorate/witness/zone"
 )
 
 func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
 		records string
-		want    []witness.Fault
+		want    []host.Fault
 	}{
 		{"", nil},
 		{"www A 192.0.2.1\ndemo TXT x\nother.demo2 A 192.0.2.1", nil},
-		{"\nwww A x\n  MX y", []witness.Fault{{Line: 2, Msg: `"x" is no IPv4 address`}, {Line: 3, Msg: `MX: "y" stands where Pref`}}},
-		{"x.demo A 192.0.2.1", []witness.Fault{{Msg: "belong to cluster demo"}}},
-		{"demo DNAME x", []witness.Fault{{Msg: "would lie elsewhere"}}},
-		{"@ DNAME x.test.", []witness.Fault{{Msg: "would lie elsewhere"}}},
+		{"\nwww A x\n  MX y", []host.Fault{{Line: 2, Msg: `"x" is no IPv4 address`}, {Line: 3, Msg: `MX: "y" stands where Pref`}}},
+		{"x.demo A 192.0.2.1", []host.Fault{{Msg: "belong to cluster demo"}}},
+		{"demo DNAME x", []host.Fault{{Msg: "would lie elsewhere"}}},
+		{"@ DNAME x.test.", []host.Fault{{Msg: "would lie elsewhere"}}},
 	} {
 		cfg := config(tt.records)
 		got := Check(&cfg)
@@ -38,8 +44,8 @@ func TestCheck(t *testing.T) {
 // A zone that could not be served, or not as it is declared, is not accepted.
 func TestCheckOfTheZoneItself(t *testing.T) {
 	cfg := config("")
-	cfg.Zones = append(cfg.Zones, witness.ZoneSpec{Name: "no zone.test", NS: cfg.Zones[0].NS}, witness.ZoneSpec{
-		Name: "a.test", Admin: "no body", NS: []witness.NameServer{{Name: "n s", Address: "10.0.0.1"}, {Name: "ns", Address: "0.0.0.0"}},
+	cfg.Zones = append(cfg.Zones, zone.ZoneSpec{Name: "no zone.test", NS: cfg.Zones[0].NS}, zone.ZoneSpec{
+		Name: "a.test", Admin: "no body", NS: []zone.NameServer{{Name: "n s", Address: "10.0.0.1"}, {Name: "ns", Address: "0.0.0.0"}},
 	})
 	var all strings.Builder
 	for _, f := range Check(&cfg) {
@@ -53,7 +59,7 @@ func TestCheckOfTheZoneItself(t *testing.T) {
 
 // What is declared is served, and read once for each configuration.
 func TestViewHasTheStaticRecords(t *testing.T) {
-	s, res, _ := witness.New().Apply(witness.Entry{Index: 7, Term: 1, Cmd: witness.Configure{Config: config("db CNAME primary.demo\nx TYPE65400 \\# 1 00")}})
+	s, res, _ := witness.New().Apply(entry.Entry{Index: 7, Term: 1, Cmd: witness.Configure{Config: config("db CNAME primary.demo\nx TYPE65400 \\# 1 00")}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
@@ -69,8 +75,8 @@ func TestViewHasTheStaticRecords(t *testing.T) {
 
 // The catalog changes with the configuration only, or secondaries would take it at each failover.
 func TestCatalogFollowsTheConfiguration(t *testing.T) {
-	s, _, _ := witness.New().Apply(witness.Entry{Index: 7, Term: 1, Cmd: witness.Configure{Config: config("")}})
-	s, _, _ = s.Apply(witness.Entry{Index: 8, Term: 1, Cmd: witness.RefreshDNS{}})
+	s, _, _ := witness.New().Apply(entry.Entry{Index: 7, Term: 1, Cmd: witness.Configure{Config: config("")}})
+	s, _, _ = s.Apply(entry.Entry{Index: 8, Term: 1, Cmd: zone.RefreshDNS{}})
 	wantAll(t, zoneText(t, &Builder{Catalog: "catalog.test"}, s, "catalog.test"),
 		" 7 1200 ", "NS\tinvalid.", "version.catalog.test.\t3600\tIN\tTXT\t\"2\"", ".zones.catalog.test.\t3600\tIN\tPTR\tdb.test.")
 }
@@ -96,7 +102,7 @@ func TestDataOfMembers(t *testing.T) {
 		t.Errorf("there is no holder, and the name does not exist: %+v, %v", trace, err)
 	}
 	cfg.Clusters[0].Members[0].Data = map[string]string{"MX": "mail", "A": "192.0.2.1"}
-	cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{Name: "inner", Members: []witness.MemberSpec{{Name: "x", Data: map[string]string{"MX": "10 mail"}}}})
+	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "inner", Members: []cluster.MemberSpec{{Name: "x", Data: map[string]string{"MX": "10 mail"}}}})
 	if faults := Check(&cfg); len(faults) != 3 || faults[0].Path != "clusters[0]" || faults[2].Path != "clusters[1]" {
 		t.Errorf("%v", faults)
 	}
@@ -105,7 +111,7 @@ func TestDataOfMembers(t *testing.T) {
 // A target may have the address of a host that is off without naming it. What else it has names that host, too.
 func TestDataOfTargetThatIsOff(t *testing.T) {
 	cfg := config("")
-	cfg.Pools = []witness.PoolSpec{{Name: "web", Zone: "db.test", Check: witness.CheckSpec{Kind: witness.CheckNone}, Targets: []witness.TargetSpec{
+	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
 		{Name: "x", Addresses: []string{"10.0.1.1"}, Data: map[string]string{"MX": "10 x"}}, {Name: "y", Addresses: []string{"10.0.1.2"}, Data: map[string]string{"MX": "10 y"}},
 	}}}
 	f := newFixture(t, cfg)
@@ -124,10 +130,10 @@ func TestCheckOfManyPools(t *testing.T) {
 	}
 	cfg := config(records.String())
 	for i := range n {
-		cfg.Pools = append(cfg.Pools, witness.PoolSpec{Name: fmt.Sprint("p", i), Zone: "db.test", Targets: []witness.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}}}})
+		cfg.Pools = append(cfg.Pools, pool.PoolSpec{Name: fmt.Sprint("p", i), Zone: "db.test", Targets: []pool.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}}}})
 	}
 	cfg.Pools[7].Record, cfg.Pools[8].Record, cfg.Pools[9].Record = "r7", "p6.db.test.", "x.demo"
-	var faults []witness.Fault
+	var faults []host.Fault
 	if per := testing.AllocsPerRun(1, func() { faults = Check(&cfg) }) / n; per > 500 {
 		t.Errorf("%.0f allocations for each pool", per)
 	}
@@ -139,21 +145,21 @@ func TestCheckOfManyPools(t *testing.T) {
 // The data of a target has names of its own: no other pool, cluster or name server can have them as well, or one of
 // the two would not be answered, and secondaries would not take the zone.
 func TestNamesOfPoolsApart(t *testing.T) {
-	pool := func(name, record, data string) witness.PoolSpec {
-		return witness.PoolSpec{Name: name, Record: record, Zone: "db.test", Targets: []witness.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}, Data: map[string]string{data: "x"}}}}
+	p := func(name, record, data string) pool.PoolSpec {
+		return pool.PoolSpec{Name: name, Record: record, Zone: "db.test", Targets: []pool.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}, Data: map[string]string{data: "x"}}}}
 	}
-	alias := pool("root", "@", "CNAME")
+	alias := p("root", "@", "CNAME")
 	alias.Targets[0].Addresses = nil
 	for _, tt := range []struct {
-		pools []witness.PoolSpec
+		pools []pool.PoolSpec
 		want  string
 	}{
-		{[]witness.PoolSpec{pool("web", "", "api TXT"), pool("api", "", "web TXT"), pool("demo", "", "TXT")}, ""},
-		{[]witness.PoolSpec{pool("web", "", "api CNAME"), pool("api", "api.web", "TXT")}, "pools[1].record pools web and api have the same name api.web.db.test."},
-		{[]witness.PoolSpec{pool("demo", "", "primary TXT")}, "pools[0] primary.demo.db.test.: the names below demo.db.test. belong to cluster demo"},
-		{[]witness.PoolSpec{pool("root", "@", "TXT")}, ""},
-		{[]witness.PoolSpec{alias}, "pools[0] pool root: db.test. CNAME: a CNAME cannot stand at the apex, beside SOA and NS"},
-		{[]witness.PoolSpec{pool("ns1", "", "TXT")}, "pools[0] pool ns1: ns1.db.test. A: the addresses of a name server are set with the name server\npools[0] pool ns1: ns1.db.test. AAAA: the addresses of a name server are set with the name server"},
+		{[]pool.PoolSpec{p("web", "", "api TXT"), p("api", "", "web TXT"), p("demo", "", "TXT")}, ""},
+		{[]pool.PoolSpec{p("web", "", "api CNAME"), p("api", "api.web", "TXT")}, "pools[1].record pools web and api have the same name api.web.db.test."},
+		{[]pool.PoolSpec{p("demo", "", "primary TXT")}, "pools[0] primary.demo.db.test.: the names below demo.db.test. belong to cluster demo"},
+		{[]pool.PoolSpec{p("root", "@", "TXT")}, ""},
+		{[]pool.PoolSpec{alias}, "pools[0] pool root: db.test. CNAME: a CNAME cannot stand at the apex, beside SOA and NS"},
+		{[]pool.PoolSpec{p("ns1", "", "TXT")}, "pools[0] pool ns1: ns1.db.test. A: the addresses of a name server are set with the name server\npools[0] pool ns1: ns1.db.test. AAAA: the addresses of a name server are set with the name server"},
 	} {
 		cfg := config("")
 		cfg.Pools = tt.pools
@@ -170,9 +176,9 @@ func TestNamesOfPoolsApart(t *testing.T) {
 // A host that is proven off is named nowhere, also if no cluster with names and no pool has it.
 func TestFencedHostOutsideOfTheZones(t *testing.T) {
 	cfg := config("app A 10.0.9.1\napp A 10.0.9.2")
-	cfg.Hosts = append(cfg.Hosts, witness.Host{Name: "app1", Addresses: []string{"10.0.9.1"}})
-	cfg.Clusters = append(cfg.Clusters, witness.ClusterSpec{
-		Name: "inner", Kind: witness.KindPatroni, Fencing: witness.FencingNone, Members: []witness.MemberSpec{{Name: "app1", Host: "app1"}},
+	cfg.Hosts = append(cfg.Hosts, host.Host{Name: "app1", Addresses: []string{"10.0.9.1"}})
+	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
+		Name: "inner", Kind: patroni.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "app1", Host: "app1"}},
 	})
 	f := newFixture(t, cfg)
 	f.confirmOff("app1")
@@ -203,7 +209,7 @@ func TestWarnings(t *testing.T) {
 		"app CNAME b\na.b A 192.0.2.1":                  "", // it exists, without records
 	} {
 		cfg := config(records)
-		cfg.Pools = []witness.PoolSpec{{Name: "www", Zone: "db.test", Check: witness.CheckSpec{Port: 80}, Targets: []witness.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.7"}}}}}
+		cfg.Pools = []pool.PoolSpec{{Name: "www", Zone: "db.test", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.7"}}}}}
 		if faults := Check(&cfg); len(faults) > 0 || len(cfg.Validate(nil)) > 0 {
 			t.Fatalf("%q: %v %v", records, faults, cfg.Validate(nil))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster/corosync"
+	"quorate/witness/entry"
 )
 
 const (
@@ -31,9 +32,9 @@ type Watch struct {
 
 	term   uint64 // of the last turn
 	last   time.Time
-	since  map[witness.QnetdRef]time.Time // when a session, or the end of one, was seen first
-	silent map[string]time.Time           // cluster → since when its device gives no full vote
-	looked time.Time                      // for a missing vote
+	since  map[corosync.QnetdRef]time.Time // when a session, or the end of one, was seen first
+	silent map[string]time.Time            // cluster → since when its device gives no full vote
+	looked time.Time                       // for a missing vote
 }
 
 // owner is one run of a witness's process.
@@ -60,7 +61,7 @@ func (w *Watch) Heard(from string, boot uint64, contact time.Duration, at time.T
 	w.owners[owner{from, boot}] = report{at, max(contact, 0)}
 }
 
-func (w *Watch) lastReport(s *witness.QuorumSession) report {
+func (w *Watch) lastReport(s *corosync.QuorumSession) report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if r, ok := w.owners[owner{s.Owner, s.Boot}]; ok {
@@ -80,14 +81,14 @@ func (w *Watch) Turn(term uint64, now time.Time) {
 
 // Wait is a session, or the ACK of one that has ended. It expires when its age is beyond its limit.
 type Wait struct {
-	Ref        witness.QnetdRef
+	Ref        corosync.QnetdRef
 	Owner      string // of the session; "" if that has ended
 	Age, Limit time.Duration
 }
 
 // Waits returns all that can expire.
 func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
-	kept := map[witness.QnetdRef]time.Time{}
+	kept := map[corosync.QnetdRef]time.Time{}
 	for name, c := range s.Clusters() {
 		q := corosync.Of(c)
 		if q == nil {
@@ -95,14 +96,14 @@ func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
 		}
 		for i := range q.Nodes {
 			n := &q.Nodes[i]
-			wait := Wait{Ref: witness.QnetdRef{Cluster: name, Node: n.ID}}
+			wait := Wait{Ref: corosync.QnetdRef{Cluster: name, Node: n.ID}}
 			var heard report
 			switch {
 			case n.Session != nil:
 				heard = w.lastReport(n.Session)
 				wait.Ref.Index, wait.Owner = n.Session.Index, n.Session.Owner
-				wait.Limit = witness.SessionLimit(n.Session.Heartbeat, heard.contact)
-			case n.Gone != nil && !n.Gone.Sticky:
+				wait.Limit = corosync.SessionLimit(n.Session.Heartbeat, heard.contact)
+			case n.Gone != nil && !n.Gone.NoExpiry:
 				wait.Ref.Index, wait.Limit = n.Gone.Index, n.Gone.Void()
 				if n.Gone.Stale() {
 					wait.Limit += w.Contact
@@ -124,8 +125,8 @@ func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
 }
 
 // Due returns the entry that ends what has expired, or nil. Only the leader of this term may commit it.
-func Due(waits []Wait, term uint64) witness.Command {
-	cmd := witness.QnetdExpire{Term: term}
+func Due(waits []Wait, term uint64) entry.Command {
+	cmd := corosync.QnetdExpire{Term: term}
 	for _, wait := range waits {
 		if wait.Age > wait.Limit && len(cmd.Items) < maxItems {
 			cmd.Items = append(cmd.Items, wait.Ref)
@@ -139,12 +140,12 @@ func Due(waits []Wait, term uint64) witness.Command {
 
 // Alert returns the entry, or nil, that makes it an alert when a declared cluster has no full vote of its
 // quorum device for a while: nobody else would notice.
-func (w *Watch) Alert(s *witness.State, now time.Time) witness.Command {
+func (w *Watch) Alert(s *witness.State, now time.Time) entry.Command {
 	if now.Sub(w.looked) < alertEvery {
 		return nil
 	}
 	w.looked = now
-	var items []witness.QnetdVoting
+	var items []corosync.QnetdVoting
 	silent := map[string]time.Time{}
 	for name, c := range s.Clusters() {
 		q := corosync.Of(c)
@@ -154,7 +155,7 @@ func (w *Watch) Alert(s *witness.State, now time.Time) witness.Command {
 		why := corosync.NotVoting(&s.Registry, c)
 		if why == "" {
 			if q.NotVoting != "" {
-				items = append(items, witness.QnetdVoting{Cluster: name})
+				items = append(items, corosync.QnetdVoting{Cluster: name})
 			}
 			continue
 		}
@@ -164,12 +165,12 @@ func (w *Watch) Alert(s *witness.State, now time.Time) witness.Command {
 		}
 		silent[name] = since
 		if q.NotVoting != why && now.Sub(since) > alertAfter {
-			items = append(items, witness.QnetdVoting{Cluster: name, Why: why})
+			items = append(items, corosync.QnetdVoting{Cluster: name, Why: why})
 		}
 	}
 	w.silent = silent
 	if len(items) == 0 {
 		return nil
 	}
-	return witness.QnetdAlert{Items: items[:min(len(items), maxItems)]}
+	return corosync.QnetdAlert{Items: items[:min(len(items), maxItems)]}
 }

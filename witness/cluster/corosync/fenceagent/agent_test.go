@@ -19,7 +19,10 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/escape/escapetest"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -47,7 +50,7 @@ func newFixture(t *testing.T) *fixture {
 	return w
 }
 
-func (w *fixture) apply(cmd witness.Command) {
+func (w *fixture) apply(cmd entry.Command) {
 	w.t.Helper()
 	w.mem.Do(w.t, cmd)
 }
@@ -57,12 +60,12 @@ func (w *fixture) work() {
 	if w.asleep.Load() {
 		return
 	}
-	w.mem.Settle(w.t, func(act *witness.Action) witness.Finished {
-		f := witness.Finished{Action: act.ID, Executor: "w1", Outcome: witness.Confirmed, Grade: witness.GradeObserved, Reason: "the BMC says so, twice"}
+	w.mem.Settle(w.t, func(act *cluster.Action) cluster.Finished {
+		f := cluster.Finished{Action: act.ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "the BMC says so, twice"}
 		switch {
 		case w.silent.Add(-1) >= 0:
-			f.Outcome, f.Grade, f.Reason = witness.Unknown, witness.GradeUnknown, "the BMC does not answer"
-		case act.Kind == witness.ActionFenceOn:
+			f.Outcome, f.Grade, f.Reason = cluster.Unknown, host.GradeUnknown, "the BMC does not answer"
+		case act.Kind == cluster.ActionFenceOn:
 			f.Grade = ""
 		default:
 			w.offs.Add(1)
@@ -180,7 +183,7 @@ func TestRefusalThatPasses(t *testing.T) {
 	}
 	refused := 0
 	for _, r := range w.mem.State().Requests() {
-		if r.Status == witness.StatusRefused {
+		if r.Status == cluster.StatusRefused {
 			refused++
 		}
 	}
@@ -194,14 +197,14 @@ func TestPersonSaysNo(t *testing.T) {
 	w := newFixture(t)
 	cfg := *w.mem.State().Config
 	cfg.Clusters = slices.Clone(cfg.Clusters)
-	cfg.Clusters[0].Approval = witness.ApprovalTwoPerson
+	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
 	w.apply(witness.Configure{Config: cfg, By: "anna"})
 	go func() {
 		for {
 			changed := w.mem.Changed()
 			for id, r := range w.mem.State().Requests() {
-				if r.Status == witness.StatusApproval {
-					w.apply(witness.Approve{Request: id, By: "bert", Reason: "it is healthy", Deny: true})
+				if r.Status == cluster.StatusApproval {
+					w.apply(cluster.Approve{Request: id, By: "bert", Reason: "it is healthy", Deny: true})
 					return
 				}
 			}
@@ -310,7 +313,7 @@ func TestRepeatedRebootStands(t *testing.T) {
 	h := &httpapi.HostView{}
 	at := time.UnixMilli(1_000_000)
 	a := agent{options: options{action: "reboot"}, now: func() time.Time { return at.Add(3 * time.Second) }}
-	done := &witness.Request{Status: witness.StatusDone, Wall: at.UnixMilli()}
+	done := &cluster.Request{Status: cluster.StatusDone, Wall: at.UnixMilli()}
 	if !a.holds(done, h, "off") || !a.holds(done, h, "on") {
 		t.Error("the fencer's second call would reset the machine again")
 	}
@@ -318,7 +321,7 @@ func TestRepeatedRebootStands(t *testing.T) {
 	if a.holds(done, h, "off") {
 		t.Error("an old reset stands for a new one")
 	}
-	done.Status = witness.StatusFailed
+	done.Status = cluster.StatusFailed
 	a.now = func() time.Time { return at }
 	if a.holds(done, h, "off") {
 		t.Error("a failed order stands for a new one")
@@ -347,7 +350,7 @@ func TestHostileText(t *testing.T) {
 			if r.Method == http.MethodPost {
 				w.WriteHeader(http.StatusForbidden)
 			}
-			_ = json.NewEncoder(w).Encode(map[string]any{"code": witness.CodeForbidden, "message": said, "hosts": []httpapi.HostView{{Name: "h", Member: said}}})
+			_ = json.NewEncoder(w).Encode(map[string]any{"code": entry.CodeForbidden, "message": said, "hosts": []httpapi.HostView{{Name: "h", Member: said}}})
 		}))
 		for _, action := range []string{"list", "status --plug other", "off --plug h"} {
 			var out strings.Builder

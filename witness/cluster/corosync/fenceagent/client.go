@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
@@ -215,14 +215,14 @@ func final(err error) bool {
 		return false
 	}
 	// These speak of the one witness, its contact or its load, and not of the request.
-	return !api.ReadOnly && api.Code != witness.CodeNoQuorum && api.Code != witness.CodeExhausted && api.Code != witness.CodeInternal && !rejected(err)
+	return !api.ReadOnly && api.Code != entry.CodeNoQuorum && api.Code != entry.CodeExhausted && api.Code != entry.CodeInternal && !rejected(err)
 }
 
 // rejected says whether a witness does not let this one in. Another one may: it has the latest
 // principals and certificates already.
 func rejected(err error) bool {
 	var api *httpapi.Error
-	return errors.As(err, &api) && (api.Code == witness.CodeUnknown || api.Code == witness.CodeForbidden)
+	return errors.As(err, &api) && (api.Code == entry.CodeUnknown || api.Code == entry.CodeForbidden)
 }
 
 // everywhere says whether all errors that are joined in err are so.

@@ -24,7 +24,7 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/test/ports"
-	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -42,7 +42,7 @@ func (c *cutOff) Node() httpapi.NodeInfo {
 
 func (c *cutOff) Barrier(ctx context.Context) error {
 	if !c.elected.Load() {
-		return witness.ErrNoQuorum
+		return entry.ErrNoQuorum
 	}
 	return c.Backend.Barrier(ctx)
 }

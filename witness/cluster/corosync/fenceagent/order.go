@@ -10,7 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
 
@@ -106,7 +107,7 @@ func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, inc
 		if err := a.follow(ctx, &body); err != nil {
 			return err
 		}
-		if r = body.Request; r.Status != witness.StatusDone {
+		if r = body.Request; r.Status != cluster.StatusDone {
 			a.tried[op] = n + 1
 			return &endedError{request: r, explain: body.Explain}
 		}
@@ -129,8 +130,8 @@ func (a *agent) requester(v *view) string {
 }
 
 // holds says whether an older order that is over answers this one too.
-func (a *agent) holds(r *witness.Request, h *httpapi.HostView, op string) bool {
-	if r.Status != witness.StatusDone {
+func (a *agent) holds(r *cluster.Request, h *httpapi.HostView, op string) bool {
+	if r.Status != cluster.StatusDone {
 		return false
 	}
 	// However long ago: a node that is still proven off needs no second power-off.
@@ -143,13 +144,13 @@ func (a *agent) holds(r *witness.Request, h *httpapi.HostView, op string) bool {
 }
 
 // denied says whether a person has just said no: nobody wants to be asked twenty times.
-func (a *agent) denied(r *witness.Request) bool { return r.Rule == ruleDenied && a.age(r) < orderTime }
+func (a *agent) denied(r *cluster.Request) bool { return r.Rule == ruleDenied && a.age(r) < orderTime }
 
 // age is how long ago an order was given, by two clocks.
 //
 // The node's and the leader's may differ either way. If by much, the order looks old and a
 // new one is given, which errs towards fencing.
-func (a *agent) age(r *witness.Request) time.Duration {
+func (a *agent) age(r *cluster.Request) time.Duration {
 	return a.now().Sub(time.UnixMilli(r.Wall)).Abs()
 }
 
@@ -172,10 +173,10 @@ func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key str
 	var api *httpapi.Error
 	switch {
 	case errors.As(err, &api) && api.Request != 0: // it is over, and not done
-		body.Request = &witness.Request{ID: api.Request, Status: witness.StatusFailed, Rule: api.Rule, Msg: api.Message}
+		body.Request = &cluster.Request{ID: api.Request, Status: cluster.StatusFailed, Rule: api.Rule, Msg: api.Message}
 		body.Explain = api.Explain
-		if api.Code == witness.CodeRefused {
-			body.Request.Status = witness.StatusRefused
+		if api.Code == entry.CodeRefused {
+			body.Request.Status = cluster.StatusRefused
 		}
 	case err != nil:
 		return body, err
@@ -207,7 +208,7 @@ func (a *agent) follow(ctx context.Context, body *httpapi.RequestBody) error {
 		if next.Request != nil {
 			*body = next
 		}
-		if body.Request.Status == witness.StatusApproval { // the witness does not wait for a person
+		if body.Request.Status == cluster.StatusApproval { // the witness does not wait for a person
 			select {
 			case <-ctx.Done():
 			case <-time.After(firstPause):

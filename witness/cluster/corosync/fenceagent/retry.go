@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/httpapi"
 )
 
@@ -31,16 +31,16 @@ const ruleDenied = "approval.denied"
 
 // endedError is an order that is over, and was not carried out.
 type endedError struct {
-	request *witness.Request
+	request *cluster.Request
 	explain string // command that shows the whole reason
 }
 
 func (e *endedError) Error() string {
 	text := e.request.Msg
 	switch e.request.Status {
-	case witness.StatusRefused:
+	case cluster.StatusRefused:
 		text = fmt.Sprintf("refused by rule %s: %s", e.request.Rule, e.request.Msg)
-	case witness.StatusFailed:
+	case cluster.StatusFailed:
 		text = "not proven: " + e.request.Msg
 	}
 	if e.explain != "" {
@@ -69,7 +69,7 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 		before = err
 		// One pause at least. After a refusal, dry runs until the rules would agree: each
 		// real order is an entry and an event.
-		for wait := true; wait; wait = ended.request.Status == witness.StatusRefused && !a.wouldAccept(ctx, v, h) {
+		for wait := true; wait; wait = ended.request.Status == cluster.StatusRefused && !a.wouldAccept(ctx, v, h) {
 			select {
 			case <-ctx.Done():
 				return err

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/entry"
 )
 
 // contact is when the newest report was sent that a leader acknowledged. The
@@ -100,10 +100,10 @@ func (s *Server) whileLeads(ctx context.Context, leader string, giveUp context.C
 func (s *Server) Alive(ctx context.Context, from string, req []byte) ([]byte, error) {
 	var r aliveReport
 	if err := json.Unmarshal(req, &r); err != nil {
-		return nil, &witness.Error{Code: witness.CodeInvalid, Msg: "unreadable report of a witness: " + err.Error()}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "unreadable report of a witness: " + err.Error()}
 	}
 	if !s.Node.IsLeader() {
-		return nil, witness.ErrNoQuorum
+		return nil, entry.ErrNoQuorum
 	}
 	now := time.Now()
 	if err := s.Node.VerifyLeader(ctx); err != nil {

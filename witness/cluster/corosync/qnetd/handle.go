@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/cluster/corosync/wire"
 )
@@ -22,7 +22,7 @@ func (c *session) serverError(code wire.ErrorCode, seq *uint32) *ending {
 // dropped is an end of which the client may know nothing, so its vote counts on for a
 // while.
 func dropped(format string, args ...any) *ending {
-	return &ending{witness.GoneDropped, fmt.Sprintf(format, args...)}
+	return &ending{corosync.GoneDropped, fmt.Sprintf(format, args...)}
 }
 
 // handle takes one message; it returns why the connection shall end, or nil.
@@ -73,7 +73,7 @@ func (c *session) handle(f wire.Frame) *ending {
 		return c.onNodeList(m)
 	// Answered from the log like all else, since this witness's state may be behind.
 	case wire.AskForVote:
-		c.submit(witness.QnetdOp{Kind: witness.QnetdAsk}, func(r witness.QnetdReply) {
+		c.submit(corosync.QnetdOp{Kind: corosync.QnetdAsk}, func(r corosync.QnetdReply) {
 			if !c.refused(r, m.Seq) {
 				c.send(wire.AskForVoteReply{Seq: m.Seq, Vote: wire.Vote(r.Vote), Ring: ringOut(r.Ring)})
 			}
@@ -85,10 +85,10 @@ func (c *session) handle(f wire.Frame) *ending {
 		// Only the answer to the newest NACK frees the vote for others. That to an ACK or
 		// to an overtaken vote changes nothing, and is not worth an entry.
 		if nacked {
-			c.submit(witness.QnetdOp{Kind: witness.QnetdAnswered, Seq: m.Seq}, func(witness.QnetdReply) {})
+			c.submit(corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: m.Seq}, func(corosync.QnetdReply) {})
 		}
 	case wire.HeuristicsChange:
-		c.submit(witness.QnetdOp{Kind: witness.QnetdHeuristics, Heuristics: vote.Heuristics(m.Heuristics)}, func(r witness.QnetdReply) {
+		c.submit(corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Heuristics(m.Heuristics)}, func(r corosync.QnetdReply) {
 			if !c.refused(r, m.Seq) {
 				c.send(wire.HeuristicsChangeReply{Seq: m.Seq, Vote: wire.Vote(r.Vote), Ring: ringOut(r.Ring), Heuristics: m.Heuristics})
 			}
@@ -231,12 +231,12 @@ func (c *session) onInit(m wire.Init) *ending {
 	c.s.lobby.Recognise(c.raw.RemoteAddr().String(), cl.Name)
 	// No longer a stranger: a flood of idle connections cannot push it out.
 	c.guest.Leave()
-	op := witness.QnetdOp{
-		Kind: witness.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
+	op := corosync.QnetdOp{
+		Kind: corosync.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
 		Heartbeat: m.HeartbeatMS, Ring: ringIn(m.Ring), Addr: c.addr, TLS: c.tls != nil, Verified: c.tls != nil && certificate(c.tls, c.name) == nil,
 		Hold: m.Hold,
 	}
-	c.submit(op, func(r witness.QnetdReply) {
+	c.submit(op, func(r corosync.QnetdReply) {
 		// By listing HOLD the witness promises to reckon with a vote that outlives the
 		// connection, which it can only after the log has it.
 		c.initReply(m.Seq, wire.ErrorCode(r.Code), m.Hold)
@@ -261,7 +261,7 @@ func (c *session) initReply(seq uint32, code wire.ErrorCode, hold bool) {
 }
 
 func (c *session) onSetOption(m wire.SetOption) *ending {
-	op := witness.QnetdOp{Kind: witness.QnetdOption}
+	op := corosync.QnetdOp{Kind: corosync.QnetdOption}
 	if hb := m.HeartbeatMS; hb != nil {
 		if *hb < heartbeatMin || *hb > heartbeatMax {
 			return c.serverError(wire.InvalidHeartbeatInterval, &m.Seq)
@@ -273,7 +273,7 @@ func (c *session) onSetOption(m wire.SetOption) *ending {
 	}
 	// The entry has no way to say "unchanged", so it carries the values in force.
 	op.KeepActive, op.Hold = c.keepActive, c.hold
-	c.submit(op, func(r witness.QnetdReply) {
+	c.submit(op, func(r corosync.QnetdReply) {
 		// Only now: owner and leader have to count with the same interval.
 		if op.Heartbeat != 0 {
 			c.hb.Store(op.Heartbeat)
@@ -284,10 +284,10 @@ func (c *session) onSetOption(m wire.SetOption) *ending {
 }
 
 func (c *session) onNodeList(m wire.NodeList) *ending {
-	if len(m.Nodes) > witness.MaxQuorumNodes { // it would not be taken, and is too much for the log
-		return dropped("a list of %d nodes: a cluster has at most %d", len(m.Nodes), witness.MaxQuorumNodes)
+	if len(m.Nodes) > corosync.MaxQuorumNodes { // it would not be taken, and is too much for the log
+		return dropped("a list of %d nodes: a cluster has at most %d", len(m.Nodes), corosync.MaxQuorumNodes)
 	}
-	op := witness.QnetdOp{Ring: ringIn(m.Ring), Heuristics: vote.Heuristics(m.Heuristics), Quorate: m.Quorate}
+	op := corosync.QnetdOp{Ring: ringIn(m.Ring), Heuristics: vote.Heuristics(m.Heuristics), Quorate: m.Quorate}
 	for _, n := range m.Nodes {
 		op.Nodes = append(op.Nodes, n.NodeID)
 		// A node that leaves in good order is no loser to be fenced.
@@ -303,14 +303,14 @@ func (c *session) onNodeList(m wire.NodeList) *ending {
 	// and whether votequorum calls that quorate.
 	switch m.List {
 	case wire.ListInitialConfig, wire.ListChangedConfig:
-		op.Kind, op.Initial = witness.QnetdConfig, m.List == wire.ListInitialConfig
+		op.Kind, op.Initial = corosync.QnetdConfig, m.List == wire.ListInitialConfig
 	case wire.ListMembership:
-		op.Kind = witness.QnetdMembership
+		op.Kind = corosync.QnetdMembership
 	default:
 		// No algorithm looks at the nodes of a quorum list.
-		op.Kind, op.Nodes = witness.QnetdQuorum, nil
+		op.Kind, op.Nodes = corosync.QnetdQuorum, nil
 	}
-	c.submit(op, func(r witness.QnetdReply) {
+	c.submit(op, func(r corosync.QnetdReply) {
 		if !c.refused(r, m.Seq) {
 			// The ring is the one that the state has decided for: the client ignores a
 			// vote for another.
@@ -324,7 +324,7 @@ func (c *session) onNodeList(m wire.NodeList) *ending {
 //
 // That is a list without the sender, or 2nodelms with other than two nodes: a fault of
 // corosync.conf, which connecting again would not mend.
-func (c *session) refused(r witness.QnetdReply, seq uint32) bool {
+func (c *session) refused(r corosync.QnetdReply, seq uint32) bool {
 	if r.Code == 0 {
 		return false
 	}

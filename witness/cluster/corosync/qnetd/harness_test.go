@@ -12,7 +12,11 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // soleNode is a log of one witness.
@@ -25,24 +29,24 @@ type soleNode struct {
 func newSoleNode(t *testing.T) *soleNode {
 	n := &soleNode{Node: memlog.New()}
 	must.Get(n.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
-		Hosts: []witness.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []witness.ClusterSpec{{Name: "lab", Kind: witness.KindCorosync, Qnetd: "labcluster", Members: []witness.MemberSpec{
+		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
+		Clusters: []cluster.ClusterSpec{{Name: "lab", Kind: corosync.Name, Qnetd: "labcluster", Members: []cluster.MemberSpec{
 			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
 		}}},
 	}}))(t)
 	return n
 }
 
-func (n *soleNode) quorum() *witness.Quorum { return witness.QuorumOf(n.State().Cluster("lab")) }
+func (n *soleNode) quorum() *corosync.Quorum { return corosync.Of(n.State().Cluster("lab")) }
 
 // ended waits until the session of node 1 is over, and returns the node.
-func (n *soleNode) ended(t *testing.T) *witness.QuorumNode {
+func (n *soleNode) ended(t *testing.T) *corosync.QuorumNode {
 	t.Helper()
 	until(t, "its session is over", func() bool { return n.quorum().Node(1).Session == nil })
 	return n.quorum().Node(1)
 }
 
-func (n *soleNode) Propose(ctx context.Context, c witness.Command) (witness.Result, error) {
+func (n *soleNode) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
 	defer time.Sleep(time.Duration(n.late.Load()))
 	return n.Node.Propose(ctx, c)
 }
@@ -54,7 +58,7 @@ func (n *soleNode) lead(on bool) {
 		return
 	}
 	n.Lead("w1")
-	_, _ = n.Apply(witness.Touch{})
+	_, _ = n.Apply(entry.Touch{})
 }
 
 // serve runs a server on loopback.

@@ -9,6 +9,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/expiry"
+	"quorate/witness/entry"
 )
 
 // keeper is what the leader does for all sessions: it gives an [expiry.Watch] the time, and the log what that finds.
@@ -45,7 +46,7 @@ func (k *keeper) run(ctx context.Context) error {
 
 // propose commits a command, if any, beside the loop, which must go on watching itself.
 // While one is under way others are left for the next look.
-func (k *keeper) propose(ctx context.Context, cmd witness.Command) {
+func (k *keeper) propose(ctx context.Context, cmd entry.Command) {
 	if cmd == nil || !k.busy.CompareAndSwap(false, true) {
 		return
 	}

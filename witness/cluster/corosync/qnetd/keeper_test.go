@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"quorate/test/must"
-	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/expiry"
 	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
 )
 
 // vigil is a keeper in virtual time over a log with two connected nodes, whose
@@ -32,16 +33,16 @@ func newVigil(t *testing.T) *vigil {
 	n := newSoleNode(t)
 	v := &vigil{T: t, n: n}
 	for node := uint32(1); node <= 2; node++ {
-		var ops []witness.QnetdOp
-		for i, op := range []witness.QnetdOp{
-			{Kind: witness.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: uint32(vigilHB / time.Millisecond), TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}},
-			{Kind: witness.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
-			{Kind: witness.QnetdMembership, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}},
+		var ops []corosync.QnetdOp
+		for i, op := range []corosync.QnetdOp{
+			{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: uint32(vigilHB / time.Millisecond), TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}},
+			{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
+			{Kind: corosync.QnetdMembership, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}},
 		} {
 			op.Cluster, op.Node, op.Conn, op.Op = "lab", node, 1, uint64(i)
 			ops = append(ops, op)
 		}
-		v.propose(witness.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops})
+		v.propose(corosync.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops})
 	}
 	v.k = &keeper{node: n, log: slog.New(slog.DiscardHandler), Watch: expiry.Watch{Contact: 5 * time.Second}}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -53,12 +54,12 @@ func newVigil(t *testing.T) *vigil {
 
 func owner(node uint32) string { return []string{"", "w1", "w2"}[node] }
 
-func (v *vigil) propose(c witness.Command) {
+func (v *vigil) propose(c entry.Command) {
 	v.Helper()
 	must.Get(v.n.Propose(v.Context(), c))(v)
 }
 
-func (v *vigil) node(id uint32) *witness.QuorumNode {
+func (v *vigil) node(id uint32) *corosync.QuorumNode {
 	return v.n.quorum().Node(id)
 }
 
@@ -83,7 +84,7 @@ func TestSilentOwner(t *testing.T) {
 			t.Fatal("the session ended before its client has surely given up")
 		}
 		time.Sleep(2 * time.Second)
-		if v.node(1).Session != nil || v.node(1).May {
+		if v.node(1).Session != nil || v.node(1).MayCountACK {
 			t.Error("the session of a silent witness has not ended")
 		}
 		if v.node(2).Session == nil {
@@ -134,16 +135,16 @@ func TestBrokenConnection(t *testing.T) {
 		v := newVigil(t)
 		defer v.stop()
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
-		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{Kind: witness.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: witness.GoneBroken}}})
+		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.GoneBroken}}})
 		time.Sleep(8 * time.Second)
 		v.n.lead(false)
 		v.n.lead(true)
 		time.Sleep(vigilHB * 5 / 4)
-		if !v.node(1).May {
+		if !v.node(1).MayCountACK {
 			t.Fatal("the ACK ended before corosync has surely dropped it")
 		}
 		time.Sleep(time.Second)
-		if v.node(1).May {
+		if v.node(1).MayCountACK {
 			t.Error("the ACK of a killed qdevice counts for ever")
 		}
 	})
@@ -155,7 +156,7 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 		v := newVigil(t)
 		defer v.stop()
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
-		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{Kind: witness.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: witness.GoneClosed}}})
+		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.GoneClosed}}})
 		time.Sleep(29 * time.Second)
 		if why := v.n.quorum().NotVoting; why != "" {
 			t.Errorf("alert after 29 s: %s", why)
@@ -164,8 +165,8 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 		if why := v.n.quorum().NotVoting; why != "n1 not connected" {
 			t.Errorf("the alert says %q", why)
 		}
-		v.propose(witness.QnetdCmd{Owner: "w1", Boot: 1, Ops: []witness.QnetdOp{{
-			Kind: witness.QnetdInit, Cluster: "lab", Node: 1, Conn: 2, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
+		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{
+			Kind: corosync.QnetdInit, Cluster: "lab", Node: 1, Conn: 2, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
 		}}})
 		time.Sleep(3 * time.Second)
 		if why := v.n.quorum().NotVoting; why != "" {

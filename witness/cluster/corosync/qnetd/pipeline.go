@@ -5,7 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/entry"
 )
 
 // Bounds of what waits for the log.
@@ -21,9 +22,9 @@ const (
 
 // pending is a message on its way through the log.
 type pending struct {
-	op    witness.QnetdOp
-	since time.Time                                           // when it was queued
-	done  func(r witness.QnetdReply, index uint64, err error) // must not block
+	op    corosync.QnetdOp
+	since time.Time                                            // when it was queued
+	done  func(r corosync.QnetdReply, index uint64, err error) // must not block
 }
 
 // pipeline puts the messages of all clients of this witness into the log: those
@@ -45,7 +46,7 @@ var errBusy = errors.New("too many messages wait for the log")
 // put queues a message. Messages of one session keep their order.
 //
 // It never waits: the caller holds a lock of its session.
-func (p *pipeline) put(op witness.QnetdOp, done func(witness.QnetdReply, uint64, error)) error {
+func (p *pipeline) put(op corosync.QnetdOp, done func(corosync.QnetdReply, uint64, error)) error {
 	select {
 	case p.in <- &pending{op: op, since: time.Now(), done: done}:
 		return nil
@@ -73,7 +74,7 @@ func (p *pipeline) run(ctx context.Context) error {
 // commit proposes a batch until its fate is known. Proposing it again is safe:
 // messages are numbered, and none counts twice.
 func (p *pipeline) commit(ctx context.Context, batch []*pending) {
-	cmd := witness.QnetdCmd{Owner: p.s.Node.Name(), Boot: p.s.boot, Ops: make([]witness.QnetdOp, len(batch))}
+	cmd := corosync.QnetdCmd{Owner: p.s.Node.Name(), Boot: p.s.boot, Ops: make([]corosync.QnetdOp, len(batch))}
 	for i, m := range batch {
 		cmd.Ops[i] = m.op
 	}
@@ -97,10 +98,10 @@ func (p *pipeline) commit(ctx context.Context, batch []*pending) {
 		}
 		// Only the lack of a leader passes by itself. The entry may be committed after
 		// all; the sessions end either way, and reconcile clears what is left of them.
-		if ctx.Err() != nil || time.Since(batch[0].since) > answerMax || !errors.Is(err, witness.ErrNoQuorum) {
+		if ctx.Err() != nil || time.Since(batch[0].since) > answerMax || !errors.Is(err, entry.ErrNoQuorum) {
 			p.s.Log.Warn("messages of qdevice clients did not get into the log; their connections end", "messages", len(batch), "err", err)
 			for _, m := range batch {
-				m.done(witness.QnetdReply{}, 0, err)
+				m.done(corosync.QnetdReply{}, 0, err)
 			}
 			return
 		}

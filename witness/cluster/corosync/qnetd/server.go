@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/lobby"
 )
 
@@ -219,7 +220,7 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	ses := newSession(s, conn, s.sessions.next)
 	s.sessions.all[ses.conn] = ses
 	// The lobby may push another stranger out from within this call, under our lock.
-	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() { go ses.drop(witness.GoneDropped, "too many connections without a session") })
+	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() { go ses.drop(corosync.GoneDropped, "too many connections without a session") })
 	return ses, true
 }
 
@@ -250,7 +251,7 @@ func (s *Server) has(conn uint64) bool {
 
 func (s *Server) dropAll(why string) {
 	for _, ses := range s.list() {
-		ses.drop(witness.GoneDropped, why)
+		ses.drop(corosync.GoneDropped, why)
 	}
 }
 

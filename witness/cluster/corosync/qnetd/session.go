@@ -12,7 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/lobby"
@@ -72,7 +73,7 @@ type session struct {
 	sent    uint32           // number of the last VOTE_INFO that was sent
 	sentAs  vote.Vote        // and what it was
 	heardAt time.Time        // last message
-	looked  *witness.Cluster // as of the last look; states are immutable, so the same pointer is no news
+	looked  *cluster.Cluster // as of the last look; states are immutable, so the same pointer is no news
 	answers uint64           // number of the newest message whose answer is on its way
 	timing  bool             // a timer of stock lms runs
 }
@@ -117,7 +118,7 @@ func (c *session) serve() {
 	end := c.ended.Load()
 	if c.init { // it stays known here until the log knows of its end
 		c.s.Log.Info("qdevice client is gone", "cluster", c.cluster, "node", c.node, "remote", c.addr, "cause", end.cause, "why", end.why)
-		c.submit(witness.QnetdOp{Kind: witness.QnetdDown, Cause: end.cause}, nil)
+		c.submit(corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: end.cause}, nil)
 		return
 	}
 	c.s.forget(c)
@@ -159,7 +160,7 @@ func (c *session) read() (cause, why string) {
 			// last vote of that for another 1.25 HB. Only close_notify is the client's own
 			// word.
 			if c.under != nil && c.under.fin.Load() {
-				return witness.GoneBroken, "its connection ended, and it did not say so: it was killed"
+				return corosync.GoneBroken, "its connection ended, and it did not say so: it was killed"
 			}
 			return endOf(err)
 		}
@@ -183,16 +184,16 @@ func (c *session) read() (cause, why string) {
 func endOf(err error) (cause, why string) {
 	switch {
 	case err == io.EOF: // in good order: under TLS only after the client said so
-		return witness.GoneClosed, ""
+		return corosync.GoneClosed, ""
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return witness.GoneExpired, "silent for too long"
+		return corosync.GoneExpired, "silent for too long"
 	// Closed within a message, as no client in good order does.
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return witness.GoneBroken, err.Error()
+		return corosync.GoneBroken, err.Error()
 	}
 	// A reset may be of a firewall, a bad record is our word alone: the client may
 	// know nothing of it.
-	return witness.GoneDropped, err.Error()
+	return corosync.GoneDropped, err.Error()
 }
 
 // alive restarts the time after which a silent client is dead.
@@ -205,7 +206,7 @@ func (c *session) alive() {
 	c.heardAt = now
 	c.mu.Unlock()
 	if hb := c.hb.Load(); hb != 0 {
-		_ = c.raw.SetReadDeadline(now.Add(witness.PeerLimit(hb)))
+		_ = c.raw.SetReadDeadline(now.Add(corosync.PeerLimit(hb)))
 	}
 }
 
@@ -219,7 +220,7 @@ func (c *session) write(done <-chan struct{}) {
 			// Asked a second time: the reply may have waited here, or the process been
 			// paused, since handle has asked.
 			if o.echo && !c.s.contact.fresh() {
-				c.drop(witness.GoneDropped, "no contact with the leader")
+				c.drop(corosync.GoneDropped, "no contact with the leader")
 				return
 			}
 			c.mu.Lock()
@@ -230,7 +231,7 @@ func (c *session) write(done <-chan struct{}) {
 			c.mu.Unlock()
 			_ = c.raw.SetWriteDeadline(time.Now().Add(writeMax))
 			if _, err := conn.Write(o.raw); err != nil {
-				c.drop(witness.GoneDropped, err.Error())
+				c.drop(corosync.GoneDropped, err.Error())
 				return
 			}
 		}
@@ -243,7 +244,7 @@ func (c *session) write(done <-chan struct{}) {
 func (c *session) send(m wire.Message) {
 	raw, err := wire.Append(nil, m)
 	if err != nil {
-		c.drop(witness.GoneDropped, "a message cannot be encoded: "+err.Error())
+		c.drop(corosync.GoneDropped, "a message cannot be encoded: "+err.Error())
 		return
 	}
 	_, echo := m.(wire.EchoReply)
@@ -251,7 +252,7 @@ func (c *session) send(m wire.Message) {
 	case c.out <- outgoing{raw, echo}:
 		c.s.metrics.sent.Inc()
 	default:
-		c.drop(witness.GoneDropped, "the client does not read its messages")
+		c.drop(corosync.GoneDropped, "the client does not read its messages")
 	}
 }
 
@@ -277,37 +278,37 @@ func (c *session) startTLS() error {
 //
 // done runs on the pipeline's goroutine, in the order of submission, and only if the
 // session still counts.
-func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
+func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
 	c.queue.Lock()
 	defer c.queue.Unlock()
 	op.Cluster, op.Node, op.Conn = c.cluster, c.node, c.conn
 	// By its number the state knows a message that is proposed again. Beginning and end
 	// need none: the number of the connection makes them unique.
-	if op.Kind != witness.QnetdInit && op.Kind != witness.QnetdDown {
+	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
 		c.op++
 		op.Op = c.op
 	}
 	c.waiting.Add(1)
-	err := c.s.pipe.put(op, func(r witness.QnetdReply, index uint64, err error) {
+	err := c.s.pipe.put(op, func(r corosync.QnetdReply, index uint64, err error) {
 		c.waiting.Add(-1)
 		// Before done, which sets known: look reads the two in the other order.
-		if op.Kind == witness.QnetdInit {
+		if op.Kind == corosync.QnetdInit {
 			c.born.Store(index)
 		}
 		// Also if it failed: reconcile then finds the session in the log and not here.
-		if op.Kind == witness.QnetdDown {
+		if op.Kind == corosync.QnetdDown {
 			c.s.forget(c)
 			return
 		}
 		switch {
 		case err != nil:
 			c.s.turnAway(c.addr, "the log does not answer")
-			c.drop(witness.GoneDropped, "the log does not answer: "+err.Error())
+			c.drop(corosync.GoneDropped, "the log does not answer: "+err.Error())
 		case done == nil:
 		// Another connection of the node has taken over, or the leader has given this one
 		// up.
 		case r.Gone:
-			c.drop(witness.GoneDropped, "the session is void: "+r.Why)
+			c.drop(corosync.GoneDropped, "the session is void: "+r.Why)
 		default:
 			done(r)
 			c.replied(op.Op)
@@ -316,8 +317,8 @@ func (c *session) submit(op witness.QnetdOp, done func(witness.QnetdReply)) {
 	if err != nil {
 		c.waiting.Add(-1)
 		c.s.turnAway(c.addr, err.Error())
-		c.drop(witness.GoneDropped, err.Error())
-		if op.Kind == witness.QnetdDown {
+		c.drop(corosync.GoneDropped, err.Error())
+		if op.Kind == corosync.QnetdDown {
 			c.s.forget(c)
 		}
 	}

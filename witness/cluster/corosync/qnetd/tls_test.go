@@ -135,8 +135,8 @@ func TestBrokenTLSIsNotAGoodbye(t *testing.T) {
 		} else {
 			_ = nc.(*net.TCPConn).CloseWrite()
 		}
-		if node := n.ended(t); node.May == polite {
-			t.Errorf("polite=%t: the ACK may be counted: %t", polite, node.May)
+		if node := n.ended(t); node.MayCountACK == polite {
+			t.Errorf("polite=%t: the ACK may be counted: %t", polite, node.MayCountACK)
 		}
 		_ = nc.Close()
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/cluster/corosync/wire"
 )
@@ -50,19 +51,19 @@ func (c *session) look(state *witness.State) {
 		return
 	}
 	c.looked = cl
-	var own *witness.QuorumSession
-	if cl != nil && witness.QuorumOf(cl) != nil {
-		if n := witness.QuorumOf(cl).Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
+	var own *corosync.QuorumSession
+	if cl != nil && corosync.Of(cl) != nil {
+		if n := corosync.Of(cl).Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
 			own = n.Session
 		}
 	}
 	if own == nil {
-		go c.drop(witness.GoneDropped, "another connection of the node took over, or the session is over")
+		go c.drop(corosync.GoneDropped, "another connection of the node took over, or the session is over")
 		return
 	}
 	// Stock lms judges by stored values, and gets out of a wait only by asking again after
 	// HB/4.
-	if own.Want == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && witness.QuorumOf(cl).Algorithm == vote.LMS && !c.timing {
+	if own.Decided == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && corosync.Of(cl).Algorithm == vote.LMS && !c.timing {
 		c.timing = true
 		time.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
 	}
@@ -99,11 +100,11 @@ func (c *session) lookAgain() {
 	c.timing, c.looked = false, nil
 	c.mu.Unlock()
 	if c.ended.Load() == nil {
-		c.submit(witness.QnetdOp{Kind: witness.QnetdTimer}, func(witness.QnetdReply) {})
+		c.submit(corosync.QnetdOp{Kind: corosync.QnetdTimer}, func(corosync.QnetdReply) {})
 	}
 }
 
-func (s *Server) owns(q *witness.QuorumSession, conn uint64) bool {
+func (s *Server) owns(q *corosync.QuorumSession, conn uint64) bool {
 	return q != nil && q.Owner == s.Node.Name() && q.Boot == s.boot && q.Conn == conn
 }
 
@@ -125,20 +126,20 @@ func (s *Server) reconcile(ctx context.Context) error {
 		if !s.contact.fresh() {
 			continue
 		}
-		former := map[uint64][]witness.QnetdOp{}
+		former := map[uint64][]corosync.QnetdOp{}
 		for name, c := range s.Node.State().Clusters() {
-			if witness.QuorumOf(c) == nil {
+			if corosync.Of(c) == nil {
 				continue
 			}
-			for i := range witness.QuorumOf(c).Nodes {
-				q := witness.QuorumOf(c).Nodes[i].Session
+			for i := range corosync.Of(c).Nodes {
+				q := corosync.Of(c).Nodes[i].Session
 				// A session is here before it is in the log, so one that is just beginning
 				// is never taken for a leftover.
 				if q == nil || q.Owner != s.Node.Name() || q.Boot == s.boot && s.has(q.Conn) {
 					continue
 				}
-				former[q.Boot] = append(former[q.Boot], witness.QnetdOp{
-					Kind: witness.QnetdDown, Cluster: name, Node: witness.QuorumOf(c).Nodes[i].ID, Conn: q.Conn, Cause: witness.GoneDropped,
+				former[q.Boot] = append(former[q.Boot], corosync.QnetdOp{
+					Kind: corosync.QnetdDown, Cluster: name, Node: corosync.Of(c).Nodes[i].ID, Conn: q.Conn, Cause: corosync.GoneDropped,
 				})
 			}
 		}
@@ -146,7 +147,7 @@ func (s *Server) reconcile(ctx context.Context) error {
 		// its owner. What does not fit goes with the next tick.
 		for boot, ops := range former {
 			pctx, cancel := context.WithTimeout(ctx, proposeMax)
-			_, err := s.Node.Propose(pctx, witness.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: ops[:min(len(ops), batchMax)]})
+			_, err := s.Node.Propose(pctx, corosync.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: ops[:min(len(ops), batchMax)]})
 			cancel()
 			if err != nil {
 				s.Log.Debug("sessions of a former life are not ended yet", "sessions", len(ops), "err", err)
