@@ -40,3 +40,26 @@ func TestLoopOfAThousand(t *testing.T) {
 		t.Errorf("%d power-offs are planned; %s", n, witness.Judge(v, "c1").Sentence)
 	}
 }
+
+// In one look the log hears of renewals before anybody is judged, whatever becomes of that entry; and an
+// overdue action that a plan hands to somebody else is not abandoned.
+func TestOrderOfALook(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x"}})
+		plan := witness.Decide(c.View())
+		plan.Actions[0].Executor = "w2" // which is down
+		c.Must(t, cluster.PlanCmd{Plan: *plan})
+		c.Advance(time.Hour)
+		c.SetRenewal(1, time.Minute)
+		core, got := &leader.Core{Name: "w1", SinceRenewal: c.SinceRenewal}, ""
+		for r := core.Next(c.View(), leader.Round{}); len(r.Commands) > 0; r = core.Next(c.View(), r) {
+			if _, r.Taken = r.Commands[0].(cluster.PlanCmd); r.Taken {
+				c.Must(t, r.Commands...)
+			}
+			got += witness.Kind(r.Commands[0]) + " "
+		}
+		if got != "observe plan " {
+			t.Errorf("the rounds are %q", got)
+		}
+	})
+}

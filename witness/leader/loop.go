@@ -103,12 +103,15 @@ func (l *Loop) decide(ctx context.Context) {
 }
 
 // propose commits a command if this witness leads, and says whether the log has taken it.
-func (l *Loop) propose(ctx context.Context, row string, cmd entry.Command) bool {
+func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) bool {
 	pctx, cancel := context.WithTimeout(ctx, proposeMax)
 	defer cancel()
 	_, err := l.Node.ProposeLocal(pctx, cmd)
 	if err != nil && ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
-		l.Log.Warn("not taken by the log; it waits for the next look", "about", row, "command", witness.Kind(cmd), "err", err)
+		if plan, ok := cmd.(cluster.PlanCmd); ok {
+			about = plan.Plan.Cluster + " " + plan.Plan.Rule
+		}
+		l.Log.Warn("not taken by the log; it waits for the next look", "about", about, "command", witness.Kind(cmd), "err", err)
 	}
 	return err == nil
 }
