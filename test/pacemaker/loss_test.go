@@ -44,9 +44,9 @@ var moments = []struct {
 const corosyncLog = "corosync/corosync.log"
 
 // TestLeaderDiesDuringRingCut kills the witnesses' leader at every phase of a
-// vote: one side wins, and never two.
+// vote: one side wins, and never two. It runs alone: here votes are cast while the ring breaks, and corosync counts such a
+// vote until the NACK is repeated, which takes as long as the machine is slow (docs/testing.md).
 func TestLeaderDiesDuringRingCut(t *testing.T) {
-	t.Parallel()
 	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
 	seed := uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 0))
