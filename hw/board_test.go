@@ -3,6 +3,8 @@
 package hw
 
 import (
+	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,23 +22,25 @@ func board(t *testing.T, name string) Root {
 	if name == "" {
 		return root
 	}
-	raw, err := os.ReadFile(filepath.Join("testdata", name+".txt"))
-	must.NoError(t, err)
-	for line := range strings.Lines(string(raw)) {
+	for line := range strings.Lines(string(must.Read(t, filepath.Join("testdata", name+".txt")))) {
 		path, content, file := strings.Cut(strings.TrimSuffix(line, "\n"), " = ")
 		if strings.HasPrefix(line, "#") {
 			continue
 		}
-		link, target, _ := strings.Cut(path, " -> ")
-		err := os.MkdirAll(filepath.Dir(root.path(link)), 0o755)
-		if err == nil && file {
-			err = os.WriteFile(root.path(path), []byte(content+"\n"), 0o644)
-		} else if err == nil {
-			err = os.Symlink(target, root.path(link))
+		if link, target, _ := strings.Cut(path, " -> "); file {
+			put(t, root, path, content+"\n")
+		} else {
+			must.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(root.path(link)), 0o755), os.Symlink(target, root.path(link))))
 		}
-		must.NoError(t, err)
 	}
 	return root
+}
+
+// put writes a file of a machine, and makes its folders.
+func put(t *testing.T, r Root, path, content string) {
+	t.Helper()
+	must.NoError(t, os.MkdirAll(filepath.Dir(r.path(path)), 0o755))
+	must.Write(t, r.path(path), content)
 }
 
 func TestBoards(t *testing.T) {
@@ -85,11 +89,7 @@ func TestBoards(t *testing.T) {
 			if got := r.Power(); got != want.power {
 				t.Errorf("power %+v", got)
 			}
-			disk := r.Disk(179, 2)
-			if disk == nil {
-				disk = &Disk{}
-			}
-			if *disk != want.disk {
+			if disk := cmp.Or(r.Disk(179, 2), &Disk{}); *disk != want.disk {
 				t.Errorf("disk %+v", *disk)
 			}
 			dog := ""
@@ -119,9 +119,7 @@ func TestThrottled(t *testing.T) {
 		"what?": {},
 	} {
 		r := Root(t.TempDir())
-		dir := r.path("sys/devices/platform/soc/soc:firmware")
-		must.NoError(t, os.MkdirAll(dir, 0o755))
-		must.NoError(t, os.WriteFile(filepath.Join(dir, "get_throttled"), []byte(bits+"\n"), 0o644))
+		put(t, r, "sys/devices/platform/soc/soc:firmware/get_throttled", bits+"\n")
 		if got := r.Power(); got != want {
 			t.Errorf("%s: %+v", bits, got)
 		}

@@ -2,14 +2,7 @@
 
 package hw
 
-import (
-	"errors"
-	"os"
-	"path/filepath"
-	"testing"
-
-	"quorate/test/must"
-)
+import "testing"
 
 func TestGeneration(t *testing.T) {
 	root := board(t, "vm")
@@ -19,8 +12,7 @@ func TestGeneration(t *testing.T) {
 	// As Linux 6.1 showed it under QEMU 7.2.
 	page := append(make([]byte, 40), "\x67\x45\x23\x01\xab\x89\xef\xcd\x01\x23\x45\x67\x89\xab\xcd\xef"...)
 	for size, want := range map[int]string{56: "01234567-89ab-cdef-0123-456789abcdef", 55: ""} {
-		file := root.path(GenerationFile)
-		must.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, page[:size], 0o600)))
+		put(t, root, GenerationFile, string(page[:size]))
 		if id, err := root.Generation(); id != want || (err != nil) != (want == "") {
 			t.Errorf("%d bytes: %q, %v", size, id, err)
 		}

@@ -125,11 +125,7 @@ func (c *cpio) add(t *testing.T, name, from string) {
 	t.Helper()
 	mode, content := 0o040755, []byte(nil)
 	if from != "" {
-		var err error
-		if content, err = os.ReadFile(from); err != nil {
-			t.Fatal(err)
-		}
-		mode = 0o100755
+		mode, content = 0o100755, must.Read(t, from)
 	}
 	pad := func() {
 		for c.Len()%4 != 0 {

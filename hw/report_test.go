@@ -114,16 +114,6 @@ func TestThisMachine(t *testing.T) {
 
 func TestRunning(t *testing.T) {
 	r, dir := Root(t.TempDir()), t.TempDir()
-	boot := func(id, watchdog string) {
-		t.Helper()
-		for path, text := range map[string]string{
-			"proc/sys/kernel/random/boot_id": id, "sys/class/watchdog/watchdog0/bootstatus": watchdog,
-		} {
-			full := r.path(path)
-			must.NoError(t, os.MkdirAll(full[:strings.LastIndex(full, "/")], 0o755))
-			must.NoError(t, os.WriteFile(full, []byte(text+"\n"), 0o644))
-		}
-	}
 	for _, step := range []struct {
 		boot, watchdog string
 		want           Ending
@@ -136,7 +126,8 @@ func TestRunning(t *testing.T) {
 		{"three", "32", EndOrderly, true}, // restarted by hand: the watchdog still speaks of the start
 		{"four", "0", EndOrderly, true},
 	} {
-		boot(step.boot, step.watchdog)
+		put(t, r, "proc/sys/kernel/random/boot_id", step.boot+"\n")
+		put(t, r, "sys/class/watchdog/watchdog0/bootstatus", step.watchdog+"\n")
 		got, end, err := r.Running(dir)
 		if err != nil || got != step.want {
 			t.Fatalf("%+v: %q, %v", step, got, err)

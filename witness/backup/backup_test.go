@@ -96,9 +96,7 @@ func TestBackup(t *testing.T) {
 	file.Reset()
 	forger := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, 32))
 	must.Get(backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, signer(forger)))(t)
-	if b, err = backup.Read(&file); err != nil {
-		t.Fatal(err)
-	}
+	b = must.Get(backup.Read(&file))(t)
 	if _, err := b.Open(strings.NewReader(mine)); err == nil || !strings.Contains(err.Error(), "not signed by w1") {
 		t.Errorf("a made-up backup: %v", err)
 	}

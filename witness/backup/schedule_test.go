@@ -30,7 +30,7 @@ func TestSchedule(t *testing.T) {
 			made++
 			return []byte("x"), nil
 		}}
-		stop := must.Run(t, s.Run)
+		must.Run(t, s.Run)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
 		wait(2 * time.Hour)
 		if st := s.Status(); made != 0 || st != (Status{}) {
@@ -63,7 +63,6 @@ func TestSchedule(t *testing.T) {
 		if st := s.Status(); st.Late || st.Fault != "" {
 			t.Errorf("still an alarm: %+v", st)
 		}
-		stop()
 	})
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 3 {

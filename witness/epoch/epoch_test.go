@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"quorate/test/must"
 )
 
 // witness signs tokens.
@@ -25,10 +27,7 @@ func newSigner(name string) signer {
 func (s signer) token(t testing.TB, tok Token) string {
 	t.Helper()
 	tok.Witness = s.key.Witness
-	payload, err := tok.Payload(s.key.ID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	payload := must.Get(tok.Payload(s.key.ID))(t)
 	return Join(payload, ed25519.Sign(s.private, payload))
 }
 
@@ -71,18 +70,11 @@ func TestVerify(t *testing.T) {
 func TestReceiptAges(t *testing.T) {
 	w1 := newSigner("w1")
 	keys := []Key{w1.key}
-	r, err := Ask()
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := must.Get(Ask())(t)
 	r.Token = w1.token(t, Token{Cluster: "pg", Epoch: 7, Holder: "pg1", Valid: 15000, Nonce: r.Nonce})
 	path := filepath.Join(t.TempDir(), "run", "pg.token")
-	if err := r.Save(path); err != nil {
-		t.Fatal(err)
-	}
-	if r, err = Load(path); err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, r.Save(path))
+	r = must.Get(Load(path))(t)
 	for name, c := range map[string]struct {
 		boot string
 		age  time.Duration
@@ -126,10 +118,7 @@ func TestSeen(t *testing.T) {
 	if err := s.Raise("pg", 19); !errors.Is(err, ErrStale) {
 		t.Errorf("a lower epoch: %v", err)
 	}
-	if err := s.Raise("pg", 20); err != nil {
-		t.Error(err)
-	}
-	if err := s.Raise("other", 1); err != nil {
+	if err := errors.Join(s.Raise("pg", 20), s.Raise("other", 1)); err != nil {
 		t.Error(err)
 	}
 }

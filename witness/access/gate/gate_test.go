@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -48,6 +47,14 @@ func (r *rig) principal(name, role string, expires int64) string {
 	return text
 }
 
+// breakGlassCode declares one, and returns it.
+func (r *rig) breakGlassCode() string {
+	code := access.Secret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
+	id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, code)
+	r.node.Must(r.t, access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
+	return code
+}
+
 // from is a request with a token, or a certificate, or nothing.
 func from(address, token string, cert *x509.Certificate) *http.Request {
 	req := httptest.NewRequest("GET", "/", nil)
@@ -64,21 +71,10 @@ func from(address, token string, cert *x509.Certificate) *http.Request {
 func certificate(name string, uris ...string) *x509.Certificate {
 	c := &x509.Certificate{Subject: pkix.Name{CommonName: name}}
 	for _, text := range uris {
-		u, err := url.Parse(text)
-		if err != nil {
-			panic(err)
-		}
+		u, _ := url.Parse(text) // those of these tests are right
 		c.URIs = append(c.URIs, u)
 	}
 	return c
-}
-
-func code(err error) string {
-	var e *entry.Error
-	if errors.As(err, &e) {
-		return string(e.Code)
-	}
-	return fmt.Sprint(err)
 }
 
 func TestIdentify(t *testing.T) {
@@ -88,7 +84,7 @@ func TestIdentify(t *testing.T) {
 	}
 	secured := from("10.0.0.1", "", nil)
 	secured.TLS = &tls.ConnectionState{}
-	if _, err := r.gate.Identify(secured); code(err) != "unauthenticated" {
+	if _, err := r.gate.Identify(secured); entry.ErrorCode(err) != "unauthenticated" {
 		t.Errorf("nobody is declared, over TLS: %v", err)
 	}
 	anna := r.principal("anna", "admin", 0)
@@ -122,12 +118,12 @@ func TestIdentify(t *testing.T) {
 		"wrong token, certificate": {from("10.0.0.1", "qt_x_y", certificate("anna")), "unauthenticated"},
 	} {
 		who, err := r.gate.Identify(tc.req)
-		if got := who.Name; got != tc.want && code(err) != tc.want || err != nil && who.Name != "" {
+		if got := who.Name; got != tc.want && string(entry.ErrorCode(err)) != tc.want || err != nil && who.Name != "" {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
 	}
 	r.node.Must(r.t, access.DropToken{ID: "idanna", By: "test"})
-	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); code(err) != "unauthenticated" {
+	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); entry.ErrorCode(err) != "unauthenticated" {
 		t.Errorf("revoked: %v", err)
 	}
 }
@@ -139,24 +135,16 @@ func TestGuessing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, gate.Options{})
 		anna := r.principal("anna", "admin", 0)
-		glass := access.Secret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
-		id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, glass)
-		r.node.Must(r.t, access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		glass := r.breakGlassCode()
 		must.Get(r.gate.Identify(from("10.0.0.1", anna, nil)))(t)
 		stop := must.Run(t, r.gate.Run)
-		quorum := func(has bool) { r.node.CutOff(!has) }
 		paused := 0
 		for i := range 10000 {
-			if i == 3000 {
-				quorum(false)
-			}
-			if i == 7000 {
-				quorum(true)
-			}
+			r.node.CutOff(i >= 3000 && i < 7000)
 			_, err := r.gate.Identify(from([]string{"10.0.0.1", "10.0.0.9"}[i%2], fmt.Sprintf("qt_idanna_guess%d", i), nil))
-			if code(err) == "exhausted" {
+			if entry.ErrorCode(err) == "exhausted" {
 				paused++
-			} else if code(err) != "unauthenticated" {
+			} else if entry.ErrorCode(err) != "unauthenticated" {
 				t.Fatalf("guess %d: %v", i, err)
 			}
 			time.Sleep(time.Millisecond)
@@ -167,7 +155,7 @@ func TestGuessing(t *testing.T) {
 		if _, err := r.gate.Identify(from("10.0.0.9", "", certificate("anna"))); err != nil {
 			t.Errorf("a certificate is locked out: %v", err)
 		}
-		if _, err := r.gate.Identify(from("10.0.0.9", anna+"x", nil)); paused < 9000 || code(err) != "exhausted" {
+		if _, err := r.gate.Identify(from("10.0.0.9", anna+"x", nil)); paused < 9000 || entry.ErrorCode(err) != "exhausted" {
 			t.Errorf("the guessers are not slowed down: %d of 10000 guesses, then %v", paused, err)
 		}
 		for _, address := range []string{"10.0.0.9", "10.0.0.20"} {
@@ -204,7 +192,7 @@ func TestRate(t *testing.T) {
 		for range 100 {
 			if err := r.gate.Admit(anna, "10.0.0.1", ""); err == nil {
 				passed++
-			} else if code(err) != "exhausted" {
+			} else if entry.ErrorCode(err) != "exhausted" {
 				t.Fatal(err)
 			}
 		}
@@ -232,9 +220,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, gate.Options{})
 		r.principal("anna", "admin", 0)
-		glass := access.Secret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
-		id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, glass)
-		r.node.Must(r.t, access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
+		glass := r.breakGlassCode()
 		r.node.CutOff(true)
 		token, _, readOnly, err := r.gate.BreakGlass(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
 		if err != nil || !readOnly {
@@ -248,7 +234,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		if !may(access.MayRead) || may(access.MayConfigure) {
 			t.Error("without a quorum the session is for reading")
 		}
-		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); code(err) != "unauthenticated" {
+		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); entry.ErrorCode(err) != "unauthenticated" {
 			t.Errorf("the code opens twice: %v", err)
 		}
 		r.node.CutOff(false)
@@ -271,7 +257,7 @@ func TestNobodyIsKnownYet(t *testing.T) {
 	gate := gate.New(gate.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Behind: func() bool { return true }, Waits: func() string { return "waits for w2" }})
 	for cluster, told := range map[string]bool{"lab": true, "other": false} {
 		_, err := gate.Certificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")
-		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (code(err) == string(entry.CodeNoQuorum)) != told {
+		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (entry.ErrorCode(err) == entry.CodeNoQuorum) != told {
 			t.Errorf("%s: %v", cluster, err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"quorate/test/must"
 	"quorate/witness/access"
 	"quorate/witness/access/gate"
+	"quorate/witness/entry"
 )
 
 // issuer is a small identity provider.
@@ -69,8 +70,7 @@ func (is *issuer) sign(key jose.SigningKey, raw []byte) string {
 	is.t.Helper()
 	signer := must.Get(jose.NewSigner(key, nil))(is.t)
 	jws := must.Get(signer.Sign(raw))(is.t)
-	text := must.Get(jws.CompactSerialize())(is.t)
-	return text
+	return must.Get(jws.CompactSerialize())(is.t)
 }
 
 func withProvider(t *testing.T) (*issuer, *rig) {
@@ -89,7 +89,6 @@ func withProvider(t *testing.T) (*issuer, *rig) {
 
 func TestIdentityProvider(t *testing.T) {
 	is, r := withProvider(t)
-	is.t = t
 	set := func(claim string, value any) func(map[string]any) {
 		return func(c map[string]any) { c[claim] = value }
 	}
@@ -110,7 +109,7 @@ func TestIdentityProvider(t *testing.T) {
 	} {
 		// Each from an address of its own, or the wrong ones would slow down the others.
 		who, err := r.gate.Identify(from("10.1.0."+string(rune('0'+len(name)%10)), tc.token, nil))
-		if who.Name != tc.want && code(err) != tc.want {
+		if who.Name != tc.want && string(entry.ErrorCode(err)) != tc.want {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
 	}

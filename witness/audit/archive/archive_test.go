@@ -56,6 +56,13 @@ func (h *history) write(n int) {
 	}
 }
 
+// archive writes n events, and has an archive take all that it lacks.
+func (h *history) archive(a *Archive, n int) {
+	h.t.Helper()
+	h.write(n)
+	take(h.t, a, h.s)
+}
+
 func signFor(name string) func(*audit.Checkpoint) error {
 	return func(c *audit.Checkpoint) error {
 		key := private(name)
@@ -105,8 +112,15 @@ func export(t testing.TB, a *Archive, s *witness.State, want Range) []byte {
 
 func verify(t testing.TB, raw []byte, keys []Key) *Report {
 	t.Helper()
-	r := must.Get(Verify(bytes.NewReader(raw), keys))(t)
-	return r
+	return must.Get(Verify(bytes.NewReader(raw), keys))(t)
+}
+
+// proven wants the export of an archive to prove all events from one to the newest.
+func (h *history) proven(a *Archive, from uint64) {
+	h.t.Helper()
+	if r := verify(h.t, export(h.t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != from || r.To != h.s.LastEvent() {
+		h.t.Errorf("%+v, bad %+v", r, r.Bad)
+	}
 }
 
 func TestExportProvesItself(t *testing.T) {
@@ -116,8 +130,7 @@ func TestExportProvesItself(t *testing.T) {
 	h.sign("w2")
 	h.write(10) // the checkpoint is archived after later events
 	take(t, a, h.s)
-	h.write(20)
-	take(t, a, h.s)
+	h.archive(a, 20)
 	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s))
 	if !r.Complete() || r.From != 1 || r.To != h.s.LastEvent() || r.Head != h.s.Head() || len(r.Proofs) != 2 || !r.Trusted {
 		t.Errorf("%+v, bad %+v", r, r.Bad)
@@ -145,8 +158,7 @@ func TestTampering(t *testing.T) {
 	h.write(30)
 	h.sign("w2")
 	take(t, a, h.s)
-	h.write(10)
-	take(t, a, h.s)
+	h.archive(a, 10)
 	good := bytes.SplitAfter(export(t, a, h.s, Range{}), []byte("\n"))
 	good = good[:len(good)-1]
 	at := func(seq int) int { // line of an event
@@ -230,18 +242,12 @@ func TestTornLine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, dir := newHistory(t, "w1"), t.TempDir()
 			a := open(t, dir)
-			h.write(30)
-			take(t, a, h.s)
+			h.archive(a, 30)
 			must.NoError(t, a.Close())
-			path := a.path(1)
-			raw := must.Read(t, path)
-			must.NoError(t, os.WriteFile(path, cut(raw), 0o600))
+			must.Write(t, a.path(1), cut(must.Read(t, a.path(1))))
 			b := open(t, dir)
-			h.write(5)
-			take(t, b, h.s)
-			if r := verify(t, export(t, b, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != 1 || r.To != h.s.LastEvent() {
-				t.Errorf("%+v, bad %+v", r, r.Bad)
-			}
+			h.archive(b, 5)
+			h.proven(b, 1)
 		})
 	}
 }
@@ -253,43 +259,34 @@ func TestPrune(t *testing.T) {
 	dir := t.TempDir()
 	a := open(t, dir)
 	for range 60 {
-		h.write(100)
-		take(t, a, h.s)
+		h.archive(a, 100)
 		must.Get(a.Prune(time.Now()))(t)
 	}
 	var total int64
 	files := must.Get(filepath.Glob(filepath.Join(dir, "*.jsonl")))(t)
 	for _, f := range files {
-		info := must.Get(os.Stat(f))(t)
-		total += info.Size()
+		total += must.Get(os.Stat(f))(t).Size()
 	}
 	if a.First() == 1 || total > minBytes+minBytes/segments*2 {
 		t.Errorf("%d bytes in %d files, from event %d", total, len(files), a.First())
 	}
-	raw := export(t, a, h.s, Range{})
-	r := verify(t, raw, Keys(h.s))
-	if !r.Complete() || r.From != a.First() || r.To != h.s.LastEvent() {
-		t.Errorf("%+v, bad %+v", r, r.Bad)
-	}
-	second := bytes.Split(raw, []byte("\n"))[2]
-	if l, err := parseLine(second); err != nil || l.Checkpoint == nil || l.Checkpoint.Seq != r.From-1 {
+	h.proven(a, a.First())
+	second := bytes.Split(export(t, a, h.s, Range{}), []byte("\n"))[2]
+	if l, err := parseLine(second); err != nil || l.Checkpoint == nil || l.Checkpoint.Seq != a.First()-1 {
 		t.Errorf("at the cut there is %s", second)
 	}
 	a.opts.MaxAge = time.Minute
 	if upTo, err := a.Prune(time.UnixMilli(1_800_000_000_000).AddDate(1, 0, 0)); err != nil || upTo == 0 || len(a.files) != 1 {
 		t.Errorf("by age: up to %d, %v, %d files", upTo, err, len(a.files))
 	}
-	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() {
-		t.Errorf("%+v, bad %+v", r, r.Bad)
-	}
+	h.proven(a, a.First())
 }
 
 // Events that the state has dropped are a gap that everybody sees.
 func TestGap(t *testing.T) {
 	h := newHistory(t, "w1")
 	a := open(t, t.TempDir())
-	h.write(10)
-	take(t, a, h.s)
+	h.archive(a, 10)
 	h.apply(audit.SignKey{Node: "w1", Retire: true}) // nobody waits for it
 	h.write(3000)
 	gap, err := a.Take(h.s)
@@ -307,8 +304,7 @@ func TestGap(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	h := newHistory(t, "w1")
 	a := open(t, t.TempDir())
-	h.write(10)
-	take(t, a, h.s)
+	h.archive(a, 10)
 	full := must.Get(os.OpenFile("/dev/full", os.O_WRONLY, 0))(t)
 	disk := a.out
 	a.out = full
@@ -322,9 +318,7 @@ func TestFullDisk(t *testing.T) {
 	a.out = disk
 	_ = full.Close()
 	take(t, a, h.s)
-	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() {
-		t.Errorf("%+v, bad %+v", r, r.Bad)
-	}
+	h.proven(a, a.First())
 }
 
 // After a restore the log goes on otherwise; the archive of before is kept apart.
@@ -333,8 +327,7 @@ func TestAnotherHistory(t *testing.T) {
 	a := open(t, t.TempDir())
 	h.write(10)
 	old := h.s
-	h.write(10)
-	take(t, a, h.s)
+	h.archive(a, 10)
 	h.s = old
 	h.apply(audit.AuditNote{Kind: audit.NoteDisk, Text: "another life"})
 	take(t, a, old) // a state that is still read from the log says nothing yet
@@ -344,20 +337,23 @@ func TestAnotherHistory(t *testing.T) {
 	}
 	to := must.Get(a.SetAside(time.Now()))(t)
 	take(t, a, h.s)
-	if r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != 1 {
-		t.Errorf("%+v, bad %+v", r, r.Bad)
-	}
+	h.proven(a, 1)
 	if kept, err := os.ReadDir(to); err != nil || len(kept) != 1 {
 		t.Error(kept, err)
 	}
 }
 
-func FuzzVerify(f *testing.F) {
-	h := newHistory(f, "w1", "w2")
-	a := open(f, f.TempDir())
+// fuzzSeed is a short archive with a checkpoint.
+func fuzzSeed(f *testing.F) (*history, *Archive) {
+	h, a := newHistory(f, "w1", "w2"), open(f, f.TempDir())
 	h.write(3)
 	h.sign("w2")
 	take(f, a, h.s)
+	return h, a
+}
+
+func FuzzVerify(f *testing.F) {
+	h, a := fuzzSeed(f)
 	good := export(f, a, h.s, Range{})
 	keys := Keys(h.s)
 	f.Add(good)
@@ -375,11 +371,7 @@ func FuzzVerify(f *testing.F) {
 
 // FuzzReplay: whatever is in a file, what is good of it stays good.
 func FuzzReplay(f *testing.F) {
-	h := newHistory(f, "w1", "w2")
-	a := open(f, f.TempDir())
-	h.write(3)
-	h.sign("w2")
-	take(f, a, h.s)
+	_, a := fuzzSeed(f)
 	good := must.Read(f, a.path(1))
 	f.Add(good)
 	f.Add(good[:len(good)-7])

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab"
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/test/ports"
@@ -39,7 +40,7 @@ type collector struct {
 	addr string
 
 	mu    sync.Mutex
-	seen  []string // seq= of each message
+	seen  []uint64 // seq= of each message
 	conns []net.Conn
 	stop  func()
 }
@@ -101,7 +102,10 @@ func (c *collector) read(conn net.Conn) {
 			return
 		}
 		_, rest, _ := strings.Cut(string(msg), ` seq="`)
-		seq, _, _ := strings.Cut(rest, `"`)
+		var seq uint64
+		if _, err := fmt.Sscanf(rest, "%d", &seq); err != nil {
+			c.t.Errorf("%s: %v", msg, err)
+		}
 		c.mu.Lock()
 		c.seen = append(c.seen, seq)
 		c.mu.Unlock()
@@ -136,27 +140,13 @@ func start(t *testing.T, l *memlog.Node, a *archive.Archive) (stop func()) {
 	return must.Run(t, f.Run)
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if ok() {
-			return
-		}
-	}
-	t.Fatal(what + ": never")
-}
-
 // complete says whether every event from first on was taken, in order, but for
 // those that came again.
 func (c *collector) complete(first, last uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	want := first
-	for _, text := range c.seen {
-		var seq uint64
-		if _, err := fmt.Sscan(text, &seq); err != nil {
-			return err
-		}
+	for _, seq := range c.seen {
 		if seq > want {
 			return fmt.Errorf("event %d comes before event %d", seq, want)
 		}
@@ -184,15 +174,15 @@ func TestForwarding(t *testing.T) {
 		return f.Seq == s.LastEvent() && f.Stage == audit.ForwardFine
 	}
 	write(t, l, 100)
-	eventually(t, "a hundred events are taken", taken)
+	lab.WaitFor(t, time.Minute, "a hundred events are taken", taken)
 	for range 5 {
 		write(t, l, 50)
 		c.cut()
 	}
-	eventually(t, "events are taken over broken connections", taken)
+	lab.WaitFor(t, time.Minute, "events are taken over broken connections", taken)
 	c.down()
 	write(t, l, 10)
-	eventually(t, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
+	lab.WaitFor(t, time.Minute, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
 	stop()
 	for range 30 { // more than the state keeps
 		write(t, l, 100)
@@ -200,7 +190,7 @@ func TestForwarding(t *testing.T) {
 	}
 	c.up()
 	start(t, l, a)
-	eventually(t, "what waited in the archive is taken", taken)
+	lab.WaitFor(t, time.Minute, "what waited in the archive is taken", taken)
 	if err := c.complete(2, l.State().LastEvent()); err != nil {
 		t.Error(err)
 	}
@@ -225,7 +215,7 @@ func TestNotForwarded(t *testing.T) {
 	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	start(t, l, a)
-	eventually(t, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
+	lab.WaitFor(t, time.Minute, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
 	if c.count() > 0 {
 		t.Error("events go to whoever answers")
 	}
@@ -253,7 +243,7 @@ func TestLostEventsAreTold(t *testing.T) {
 	f := &Forwarder{Node: l, Archive: gapped{500}, Log: slog.New(slog.DiscardHandler), Source: func() archive.Source { return archive.Source{} }, timing: timing{settle: time.Millisecond, stall: time.Hour, retry: time.Hour}}
 	w := &worker{Forwarder: f, spec: l.State().Config.Collectors[0]}
 	must.Run(t, func(ctx context.Context) error { w.run(ctx); return nil })
-	eventually(t, "the loss is an event", func() bool {
+	lab.WaitFor(t, time.Minute, "the loss is an event", func() bool {
 		for _, ev := range l.State().Events(0) {
 			if ev.Kind == audit.NoteForward && strings.Contains(ev.Text, "misses events: events 2 to 499 were cut off") {
 				return true

@@ -13,9 +13,7 @@ func TestPatroniFiles(t *testing.T) {
 		{"pg2.yml", []byte("scope: demo\nname: pg2\nnamespace: /db/\npostgresql: {connect_address: '10.0.2.21:5433'}")},
 		{"pg1.yml", []byte("scope: demo\nname: pg1\nnamespace: /db/\npostgresql: {connect_address: '10.0.1.21:5432'}")},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	text := must.Get(manifest.Render(&got.Config))(t)
 	const want = `hosts:
   - name: pg1
@@ -48,9 +46,7 @@ func TestPatroniAnswers(t *testing.T) {
 		[]byte(`{"members": [{"name": "pg1", "role": "leader", "state": "running", "api_url": "http://10.77.0.21:8008/patroni", "host": "10.77.0.21", "port": 5432, "timeline": 1}]}`),
 		[]byte(`{"state": "running", "role": "master", "database_system_identifier": "7721691964068915709", "patroni": {"version": "3.0.2", "scope": "demo"}}`),
 		[]byte(`{"ttl": 20, "loop_wait": 10, "retry_timeout": 10, "failsafe_mode": false}`), "/db/")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	c := got.Config.Clusters[0]
 	if c.Prefix() != "/db/demo/" || c.Member("pg1") == nil || got.Config.Hosts[0].Addresses[0] != "10.77.0.21" || got.APIs["pg1"] != "http://10.77.0.21:8008" {
 		t.Errorf("got %+v", got)

@@ -55,17 +55,12 @@ func (b *bmc) done() string {
 	return strings.Join(slices.Compact(slices.Clone(b.orders)), " ")
 }
 
-// handle is one opening of it.
-type handle struct{ *bmc }
+func (b *bmc) Name() string { return "bmc" }
 
-var _ fencing.Device = handle{}
-
-func (h handle) Name() string { return "bmc" }
-
-func (h handle) Read(ctx context.Context) (fencing.Reading, error) {
-	h.mu.Lock()
-	state, hangs, fault, permanent := h.state, h.hangs, h.fault, h.permanent
-	h.mu.Unlock()
+func (b *bmc) Read(ctx context.Context) (fencing.Reading, error) {
+	b.mu.Lock()
+	state, hangs, fault, permanent := b.state, b.hangs, b.fault, b.permanent
+	b.mu.Unlock()
 	switch {
 	case hangs:
 		<-ctx.Done()
@@ -78,31 +73,30 @@ func (h handle) Read(ctx context.Context) (fencing.Reading, error) {
 	return fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: fencing.GradeObservedOff}, nil
 }
 
-func (h handle) command(ctx context.Context, to fencing.PowerState) error {
-	if _, err := h.Read(ctx); err != nil {
+func (b *bmc) command(ctx context.Context, to fencing.PowerState) error {
+	if _, err := b.Read(ctx); err != nil {
 		return err
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.refuses {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.refuses {
 		return fmt.Errorf("%w: 403 this user may not reset the machine", fencing.ErrPermanent)
 	}
-	h.orders, h.state, h.turned = append(h.orders, string(to)), to, time.Now()
+	b.orders, b.state, b.turned = append(b.orders, string(to)), to, time.Now()
 	return nil
 }
 
-func (h handle) Off(ctx context.Context) error       { return h.command(ctx, fencing.PowerOff) }
-func (h handle) On(ctx context.Context) error        { return h.command(ctx, fencing.PowerOn) }
-func (h handle) Close(context.Context) error         { return nil }
-func (h handle) String() string                      { return "bmc" }
-func (b *bmc) open(map[string]string) fencing.Device { return handle{b} }
+func (b *bmc) Off(ctx context.Context) error { return b.command(ctx, fencing.PowerOff) }
+func (b *bmc) On(ctx context.Context) error  { return b.command(ctx, fencing.PowerOn) }
+func (b *bmc) Close(context.Context) error   { return nil }
+func (b *bmc) String() string                { return "bmc" }
 
-func (h handle) Check(ctx context.Context) (fencing.Readiness, error) {
-	h.mu.Lock()
-	h.checks++
-	warning := h.warning
-	h.mu.Unlock()
-	r, err := h.Read(ctx)
+func (b *bmc) Check(ctx context.Context) (fencing.Readiness, error) {
+	b.mu.Lock()
+	b.checks++
+	warning := b.warning
+	b.mu.Unlock()
+	r, err := b.Read(ctx)
 	out := fencing.Readiness{Reading: r}
 	if warning != "" {
 		out.Warnings = []string{warning}
@@ -114,7 +108,7 @@ func (h handle) Check(ctx context.Context) (fencing.Readiness, error) {
 }
 
 func fencer(b *bmc) *Fencer {
-	return &Fencer{Drivers: map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return b.open(s), nil }}}
+	return &Fencer{Drivers: map[string]Driver{"fake": func(map[string]string) (fencing.Device, error) { return b, nil }}}
 }
 
 // newCluster is three witnesses. w1 leads, and hears none of the others until a test says so.
@@ -240,7 +234,7 @@ func TestTheWitnessThatCanDoesIt(t *testing.T) {
 }
 
 // person is a device that switches nothing by itself.
-type person struct{ handle }
+type person struct{ *bmc }
 
 func (person) Passive() {}
 
@@ -255,10 +249,9 @@ func TestAPersonIsNoPath(t *testing.T) {
 		b := &bmc{state: fencing.PowerOn}
 		f := fencer(b)
 		f.Drivers["person"] = func(map[string]string) (fencing.Device, error) {
-			return person{handle{&bmc{state: fencing.PowerUnknown}}}, nil
+			return person{&bmc{state: fencing.PowerUnknown}}, nil
 		}
-		checker := &Checker{Node: c, Fencer: f, Log: slog.New(slog.DiscardHandler)}
-		memlog.Go(t, checker.Run)
+		check(t, c, f)
 		time.Sleep(20 * time.Minute)
 		if ready, level := c.State().Readiness("h1", "w1"); ready != host.ReadyYes || level != 1 {
 			t.Errorf("%s, level %d", ready, level)

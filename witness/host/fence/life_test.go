@@ -143,7 +143,7 @@ func TestOneFeedFollows(t *testing.T) {
 		for _, goesOn := range []bool{false, true} {
 			feeds["b"].set(func(b *bmc) { b.state = fencing.PowerOn })
 			f := &Fencer{
-				Drivers: map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return feeds[s["feed"]].open(s), nil }},
+				Drivers: map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return feeds[s["feed"]], nil }},
 				Life:    &body{alive: func() bool { return goesOn || feeds["b"].runs() }},
 			}
 			got := powerOff(t, f, c.State())

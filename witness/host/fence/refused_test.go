@@ -3,13 +3,11 @@ package fence
 import (
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"quorate/fencing"
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
-	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 )
@@ -17,28 +15,23 @@ import (
 // A refused login is told by the witness that meets it first, at once, and the
 // others look for themselves without waiting for their turn.
 func TestARefusedLoginIsToldAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-		c.Patroni(t, cluster.FastOff)
 		b := &bmc{state: fencing.PowerOn}
-		var nodes []*memlog.Node
 		for _, name := range []string{"w1", "w2", "w3"} {
-			n := c.Witness(name)
-			nodes = append(nodes, n)
-			check(t, n, fencer(b))
+			check(t, c.Witness(name), fencer(b))
 		}
 		time.Sleep(10 * time.Minute)
-		if word := nodes[0].View().Health("demo"); word.Word != health.Protected {
+		if word := c.View().Health("demo"); word.Word != health.Protected {
 			t.Fatalf("%+v", word)
 		}
 		b.set(func(b *bmc) { b.fault, b.permanent = "401 the password was changed", true })
 		first := time.Duration(0)
-		for began := time.Now(); nodes[0].View().Health("demo").Cause != health.CauseNoPath; time.Sleep(100 * time.Millisecond) {
+		for began := time.Now(); c.View().Health("demo").Cause != health.CauseNoPath; time.Sleep(100 * time.Millisecond) {
 			if time.Since(began) > 10*time.Minute {
-				t.Fatalf("nobody tells: %+v", nodes[0].State().Host("h1").Paths)
+				t.Fatalf("nobody tells: %+v", c.State().Host("h1").Paths)
 			}
-			if first == 0 && len(nodes[0].State().Fencers("h1")) < 3 {
+			if first == 0 && len(c.State().Fencers("h1")) < 3 {
 				first = time.Since(began)
 			}
 			if first != 0 && time.Since(began) > first+5*time.Second {
@@ -47,7 +40,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 		}
 		b.set(func(b *bmc) { b.fault = "" })
 		time.Sleep(6 * time.Minute)
-		if h := nodes[0].View().Health("demo"); h.Word != health.Protected {
+		if h := c.View().Health("demo"); h.Word != health.Protected {
 			t.Errorf("after the password is right again: %+v", h)
 		}
 	})
@@ -56,13 +49,10 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 // A device that answers every question and refuses the order is no path, whatever
 // the checks say afterwards.
 func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-		c.Patroni(t, cluster.FastOff)
 		b := &bmc{state: fencing.PowerOn, refuses: true}
-		checker := &Checker{Node: c, Fencer: fencer(b), Log: slog.New(slog.DiscardHandler)}
-		memlog.Go(t, checker.Run)
+		checker, _ := check(t, c, fencer(b))
 		run(t, c, fencer(b))
 		time.Sleep(10 * time.Minute)
 		if h := c.View().Health("demo"); h.Word != health.Protected {
@@ -92,10 +82,8 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 // A test that a person asked for and that meets silence is the first look of two: status tells within seconds, and
 // not only when the next turn has come.
 func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster()
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-		c.Patroni(t, cluster.FastOff)
 		b := &bmc{state: fencing.PowerOn}
 		checker := &Checker{Node: c, Fencer: fencer(b), Timing: CheckTiming{Interval: time.Hour}, Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, checker.Run)

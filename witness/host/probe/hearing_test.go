@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness/access"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
-	"quorate/witness/kv"
 )
 
 func TestSilenceWithAnotherCause(t *testing.T) {
@@ -33,7 +33,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 	} {
 		watch(t, func(l *log, w *world) {
 			l.Must(t, entry.LevelCmd{Level: 2}, principal("anna", access.Person, "admin"), principal("own", access.Program, "cluster:demo"), principal("wild", access.Program, "viewer"),
-				cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/leader"), Value: []byte("pg1"), Lease: 1})})
+				cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, memlog.Put("leader", "pg1", 1))
 			expect := func(want string) {
 				var down []string
 				for _, sig := range l.State().Host("h1").Signals {
@@ -60,7 +60,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 
 func TestKeyDoesNotSteerProbes(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.Must(t, put("members/pg1", `{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`))
+		l.Must(t, memlog.Put("members/pg1", `{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`, 0))
 		s := l.State()
 		if got := slices.Sorted(slices.Values(targetsOf(s, "h1"))); !slices.Equal(got, []string{"10.0.0.1:1", "10.0.0.1:2", sql}) {
 			t.Errorf("probes go to %v", got)
@@ -69,9 +69,6 @@ func TestKeyDoesNotSteerProbes(t *testing.T) {
 			t.Errorf("Patroni is asked at %s", declaredURL(s, m, m.APIURL, 1))
 		}
 		w.set(func() { w.open = map[string]bool{"192.0.2.7:1": true} })
-		time.Sleep(2 * time.Second)
-		if down, _ := l.down(host.SignalReach); !down {
-			t.Error("a dead host is reachable where its key says")
-		}
+		l.after(2*time.Second, host.SignalReach, true, "a dead host is reachable where its key says")
 	})
 }

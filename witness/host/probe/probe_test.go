@@ -21,17 +21,29 @@ import (
 )
 
 // log is asked what a witness has reported.
-type log struct{ *memlog.Node }
+type log struct {
+	*memlog.Node
+	t *testing.T
+}
 
 func (l *log) count() int { return len(memlog.Commands[host.Observe](l.Node)) }
 
-func (l *log) down(kind string) (down, known bool) {
+// signal is what w1 has said of h1; the zero value if nothing.
+func (l *log) signal(kind string) host.Signal {
 	for _, s := range l.State().Host("h1").Signals {
 		if s.Kind == kind && s.Witness == "w1" {
-			return s.Down, true
+			return s
 		}
 	}
-	return false, false
+	return host.Signal{}
+}
+
+// after waits, and wants w1 to say then that h1 is down in this way, or not to say so.
+func (l *log) after(d time.Duration, kind string, down bool, otherwise string) {
+	l.t.Helper()
+	if time.Sleep(d); l.signal(kind).Down != down {
+		l.t.Fatal(otherwise)
+	}
 }
 
 // world is the network that the probes see.
@@ -85,7 +97,7 @@ const (
 func watch(t *testing.T, check func(l *log, w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{memlog.New()}
+		l := &log{memlog.New(), t}
 		w := &world{open: map[string]bool{api: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
 		l.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://`+api+`/patroni","conn_url":"postgres://`+sql+`/postgres"}`)...)
 		w.hearing.State = l.State
@@ -99,10 +111,10 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 func TestHealthyHostCostsOneEntry(t *testing.T) {
 	watch(t, func(l *log, _ *world) {
 		time.Sleep(time.Hour)
-		if down, known := l.down(host.SignalSession); down || !known {
-			t.Errorf("session: down=%v known=%v, want a known connection", down, known)
+		if s := l.signal(host.SignalSession); s.Down || s.Kind == "" {
+			t.Errorf("session: %+v, want a known connection", s)
 		}
-		if _, known := l.down(host.SignalReach); known || l.count() != 1 {
+		if l.signal(host.SignalReach).Kind != "" || l.count() != 1 {
 			t.Errorf("a healthy host cost %d entries in an hour, want 1 (its session)", l.count())
 		}
 	})
@@ -111,24 +123,12 @@ func TestHealthyHostCostsOneEntry(t *testing.T) {
 func TestReachNeedsAllServicesSilent(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open[sql] = false })
-		time.Sleep(time.Minute)
-		if down, _ := l.down(host.SignalReach); down {
-			t.Fatal("a host whose Patroni answers is called unreachable")
-		}
+		l.after(time.Minute, host.SignalReach, false, "a host whose Patroni answers is called unreachable")
 		w.set(func() { w.open[api] = false })
-		time.Sleep(900 * time.Millisecond)
-		if down, _ := l.down(host.SignalReach); down {
-			t.Fatal("called unreachable after fewer than three rounds")
-		}
-		time.Sleep(time.Second)
-		if down, _ := l.down(host.SignalReach); !down {
-			t.Fatal("three failed rounds are no sign")
-		}
+		l.after(900*time.Millisecond, host.SignalReach, false, "called unreachable after fewer than three rounds")
+		l.after(time.Second, host.SignalReach, true, "three failed rounds are no sign")
 		w.set(func() { w.open[api] = true })
-		time.Sleep(time.Second)
-		if down, _ := l.down(host.SignalReach); down {
-			t.Error("a host that answers again is still called unreachable")
-		}
+		l.after(time.Second, host.SignalReach, false, "a host that answers again is still called unreachable")
 	})
 }
 
@@ -149,15 +149,9 @@ func TestSessionLostAfterGrace(t *testing.T) {
 		w.set(func() { w.conns = nil })
 		time.Sleep(500 * time.Millisecond)
 		w.set(func() { w.conns = map[string]int{"10.0.0.1": 1} })
-		time.Sleep(5 * time.Second)
-		if down, _ := l.down(host.SignalSession); down {
-			t.Fatal("a client that only reconnected is called gone")
-		}
+		l.after(5*time.Second, host.SignalSession, false, "a client that only reconnected is called gone")
 		w.set(func() { w.conns = nil })
-		time.Sleep(2 * time.Second)
-		if down, _ := l.down(host.SignalSession); !down {
-			t.Error("a client without connections is not called gone")
-		}
+		l.after(2*time.Second, host.SignalSession, true, "a client without connections is not called gone")
 	})
 }
 
@@ -167,10 +161,7 @@ func TestReportsWhatItMissedWhileCutOff(t *testing.T) {
 		w.set(func() { w.open = map[string]bool{} })
 		time.Sleep(5 * time.Second)
 		l.CutOff(false)
-		time.Sleep(time.Second)
-		if down, _ := l.down(host.SignalReach); !down {
-			t.Error("what happened while cut off is not reported afterwards")
-		}
+		l.after(time.Second, host.SignalReach, true, "what happened while cut off is not reported afterwards")
 	})
 }
 
@@ -179,7 +170,7 @@ func TestMemberWithoutKeyIsNotProbed(t *testing.T) {
 		w.set(func() { w.open = map[string]bool{} })
 		l.Must(t, cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/members/pg1")})})
 		time.Sleep(10 * time.Second)
-		if _, known := l.down(host.SignalReach); known {
+		if l.signal(host.SignalReach).Kind != "" {
 			t.Error("a host without a reporting member got a verdict")
 		}
 	})
@@ -192,10 +183,6 @@ func oneMember(address, key string) []entry.Command {
 			Hosts:    []host.Host{{Name: "h1", Addresses: []string{address}}},
 			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}}}},
 		}},
-		put("members/pg1", key),
+		memlog.Put("members/pg1", key, 0),
 	}
-}
-
-func put(key, value string) entry.Command {
-	return cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value)})}
 }

@@ -19,7 +19,7 @@ import (
 // A thousand calm clusters cost the connections of two, and one whose renewal is late is probed at once, replica and all.
 func TestProbesOfAThousand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &log{memlog.New()}
+		l := memlog.New()
 		l.Must(t, sim.Many(1000)...)
 		var dials atomic.Int64
 		var cut atomic.Bool

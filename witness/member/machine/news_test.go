@@ -27,10 +27,7 @@ func TestVersionNews(t *testing.T) {
 		raw := must.Get(yaml.Marshal(update.Note{Step: step, Version: "2", Before: "1", By: "anna"}))(t)
 		must.Write(t, filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw)
 	}
-	left := func() int {
-		files := must.Get(os.ReadDir(v.Dir))(t)
-		return len(files)
-	}
+	left := func() int { return len(must.Get(os.ReadDir(v.Dir))(t)) }
 	if v.tell(t.Context()) || left() != len(steps) {
 		t.Errorf("without a leader %d news are left of %d", left(), len(steps))
 	}

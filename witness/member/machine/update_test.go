@@ -2,7 +2,6 @@ package machine
 
 import (
 	"bufio"
-	"errors"
 	"io"
 	"net"
 	"os"
@@ -20,8 +19,7 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 	u := Updates{filepath.Join(t.TempDir(), "update")}
 	conflict := func(offset int64) {
 		t.Helper()
-		var e *entry.Error
-		if err := u.Take(offset, []byte("x")); !errors.As(err, &e) || e.Code != entry.CodeConflict {
+		if err := u.Take(offset, []byte("x")); entry.ErrorCode(err) != entry.CodeConflict {
 			t.Errorf("a piece at %d: %v", offset, err)
 		}
 	}

@@ -8,8 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -131,16 +129,14 @@ func TestWebChecks(t *testing.T) {
 		{"/slow", "", 0, "deadline"},
 	} {
 		for kind, server := range map[string]*httptest.Server{pool.CheckHTTP: plain, pool.CheckHTTPS: secure} {
-			u, err := url.Parse(server.URL)
-			must.NoError(t, err)
-			port, _ := strconv.Atoi(u.Port())
+			port := server.Listener.Addr().(*net.TCPAddr).Port
 			timeout := 20 * time.Second
 			if tt.path == "/slow" {
 				timeout = 200 * time.Millisecond
 			}
 			spec := pool.CheckSpec{Kind: kind, Port: uint16(port), Path: tt.path, Text: tt.text, Status: tt.status, Timeout: entry.Duration(timeout)}
 			j := job{spec: withDefaults(spec, "www.a.test"), addresses: []string{"127.0.0.1"}}
-			err = j.once(t.Context(), (&net.Dialer{}).DialContext)
+			err := j.once(t.Context(), (&net.Dialer{}).DialContext)
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("%s %+v: %v", kind, tt, err)
 			}

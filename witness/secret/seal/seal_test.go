@@ -31,22 +31,20 @@ func (c *cluster) stored(t *testing.T) string {
 	t.Helper()
 	all := must.Get(c.State().Marshal())(t)
 	for _, e := range c.Entries() {
-		raw := must.Get(witness.EncodeCommand(e.Cmd, e.Stamp))(t)
-		all = append(all, raw...)
+		all = append(all, memlog.Encoded(t, e.Cmd, e.Stamp)...)
 	}
 	return string(all)
 }
 
-func (c *cluster) keeper(t *testing.T, name, dir string) *Keeper {
+func (c *cluster) keeper(t *testing.T, name string) *Keeper {
 	t.Helper()
-	k := must.Get(Open(dir, c.Witness(name), slog.New(slog.DiscardHandler)))(t)
-	return k
+	return must.Get(Open(t.TempDir(), c.Witness(name), slog.New(slog.DiscardHandler)))(t)
 }
 
 // start runs a keeper until the test ends.
 func (c *cluster) start(t *testing.T, name string) *Keeper {
 	t.Helper()
-	k := c.keeper(t, name, t.TempDir())
+	k := c.keeper(t, name)
 	must.Run(t, k.Run)
 	return k
 }
@@ -188,7 +186,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1")
 		var told bytes.Buffer
-		k := c.keeper(t, "w1", t.TempDir())
+		k := c.keeper(t, "w1")
 		k.log = slog.New(slog.NewTextHandler(&told, nil))
 		stop := must.Run(t, k.Run)
 		time.Sleep(time.Minute)
@@ -250,7 +248,7 @@ func TestKeyFile(t *testing.T) {
 	}
 	// A replaced key is a fault that is told, not another identity.
 	c := newCluster("w1")
-	k := c.keeper(t, "w1", t.TempDir())
+	k := c.keeper(t, "w1")
 	c.Must(t, member.NodeKey{Node: "w1", Public: first.text()})
 	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "secret.key was replaced") {
 		t.Errorf("a replaced key: %v", err)

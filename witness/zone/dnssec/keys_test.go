@@ -91,7 +91,7 @@ func (z *signedZone) ready() zone.ZoneKey {
 type shown struct{ keys, keysBy, recordsBy []uint16 }
 
 // signedSet returns a set and the keys that have signed it, each signature verified.
-func signedSet(t *testing.T, server string, typ uint16, keys []*dns.DNSKEY) (set []dns.RR, by []uint16) {
+func signedSet(t *testing.T, server string, typ uint16, keys []dns.RR) (set []dns.RR, by []uint16) {
 	t.Helper()
 	m := new(dns.Msg).SetQuestion("a.test.", typ)
 	m.SetEdns0(1232, true)
@@ -106,16 +106,14 @@ func signedSet(t *testing.T, server string, typ uint16, keys []*dns.DNSKEY) (set
 		}
 	}
 	if typ == dns.TypeDNSKEY {
-		for _, rr := range set {
-			keys = append(keys, rr.(*dns.DNSKEY))
-		}
+		keys = set
 	}
 	for _, sig := range sigs {
-		at := slices.IndexFunc(keys, func(k *dns.DNSKEY) bool { return k.KeyTag() == sig.KeyTag })
+		at := slices.IndexFunc(keys, func(k dns.RR) bool { return k.(*dns.DNSKEY).KeyTag() == sig.KeyTag })
 		if at < 0 {
 			t.Fatalf("%s is signed by key %d, which is not there", dns.TypeToString[typ], sig.KeyTag)
 		}
-		if err := sig.Verify(keys[at], set); err != nil {
+		if err := sig.Verify(keys[at].(*dns.DNSKEY), set); err != nil {
 			t.Fatalf("%s: %v", dns.TypeToString[typ], err)
 		}
 		by = append(by, sig.KeyTag)
@@ -125,14 +123,11 @@ func signedSet(t *testing.T, server string, typ uint16, keys []*dns.DNSKEY) (set
 
 func keysShown(t *testing.T, server string) shown {
 	t.Helper()
-	var out shown
-	var keys []*dns.DNSKEY
-	set, by := signedSet(t, server, dns.TypeDNSKEY, nil)
-	for _, rr := range set {
-		keys = append(keys, rr.(*dns.DNSKEY))
+	keys, by := signedSet(t, server, dns.TypeDNSKEY, nil)
+	out := shown{keysBy: by}
+	for _, rr := range keys {
 		out.keys = append(out.keys, rr.(*dns.DNSKEY).KeyTag())
 	}
-	out.keysBy = by
 	_, out.recordsBy = signedSet(t, server, dns.TypeSOA, keys)
 	return out
 }
@@ -142,10 +137,7 @@ func keysShown(t *testing.T, server string) shown {
 // and while either is replaced.
 func TestTwoKeysRollOver(t *testing.T) {
 	z := newZone(t)
-	add := func(zsk bool) uint16 {
-		tag := must.Get(strconv.ParseUint(z.add(zsk).ID, 10, 16))(t)
-		return uint16(tag)
-	}
+	add := func(zsk bool) uint16 { return uint16(must.Get(strconv.Atoi(z.add(zsk).ID))(t)) }
 	var ksk, parent uint16
 	seen := func() {
 		t.Helper()

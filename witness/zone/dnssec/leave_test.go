@@ -22,11 +22,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 		if len(by) == 0 {
 			got = append(got, "unsigned")
 		}
-		public := []*dns.DNSKEY{}
-		for _, rr := range set {
-			public = append(public, rr.(*dns.DNSKEY))
-		}
-		set, _ = signedSet(t, server, dns.TypeCDS, public)
+		set, _ = signedSet(t, server, dns.TypeCDS, set)
 		for _, rr := range set {
 			got = append(got, strings.Fields(rr.String())[4])
 		}

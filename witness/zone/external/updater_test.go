@@ -151,9 +151,7 @@ func TestExternalRecord(t *testing.T) {
 		Addrs: []string{"127.0.0.1:0"}, Source: source,
 		Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: "k", Secret: secret}}, Write: writer.Write},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.NoError(t, err)
 	memlog.Go(t, server.Run)
 	<-server.Ready()
 	followPool(t, "rfc2136", map[string]string{"server": server.Addrs()[0].String(), "key": "k", "secret": secret})

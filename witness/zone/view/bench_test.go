@@ -3,7 +3,6 @@
 package view
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
 	"runtime"
@@ -47,10 +46,7 @@ func growth(b *testing.B, f fleet, n int, builder *Builder) {
 		Addrs: []string{"127.0.0.1:0"}, Source: source, Transfer: dnsfailover.Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
 	})
 	must.NoError(b, err)
-	ctx, cancel := context.WithCancel(b.Context())
-	done := make(chan error)
-	defer func() { cancel(); <-done }()
-	go func() { done <- server.Run(ctx) }()
+	defer must.Run(b, server.Run)()
 	answered := func(role string, cluster int) bool {
 		t, err := server.Trace(fmt.Sprintf("%s.c%d.db.test", role, cluster), "A", netip.Addr{})
 		return err == nil && t.Index == f.s.DNSIndex

@@ -6,51 +6,35 @@ import (
 	"time"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/zone"
 )
 
 // fixture is a state that a test applies entries to, and a builder that follows it.
 type fixture struct {
-	t       testing.TB
-	s       *witness.State
-	now     entry.Time // of the next entry
+	*memlog.Log
 	builder Builder
 }
 
 func newFixture(t testing.TB, cfg witness.Config) *fixture {
-	f := &fixture{t: t, s: witness.New(), now: time.Second}
-	f.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-	f.apply(witness.Configure{Config: cfg, By: "anna"})
+	f := &fixture{Log: memlog.Start(t).At(time.Second)}
+	f.Must(witness.Configure{Config: cfg, By: "anna"})
 	return f
-}
-
-// try applies a command that may be refused.
-func (f *fixture) try(cmd entry.Command) (res witness.Result) {
-	f.s, res, _ = f.s.Apply(entry.Entry{Index: f.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: f.now}, Cmd: cmd})
-	return res
-}
-
-func (f *fixture) apply(cmd entry.Command) {
-	f.t.Helper()
-	if res := f.try(cmd); res.Err != nil {
-		f.t.Fatalf("%s: %v", witness.Kind(cmd), res.Err)
-	}
 }
 
 // confirmOff has a person say that a host is off.
 func (f *fixture) confirmOff(host string) {
-	f.t.Helper()
-	f.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
-	f.apply(cluster.PlanCmd{Plan: *witness.Decide(witness.View{State: f.s})})
+	f.T.Helper()
+	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
+	f.Must(cluster.PlanCmd{Plan: *witness.Decide(witness.View{State: f.State()})})
 }
 
-func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.s))(f.t) }
+func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.State()))(f.T) }
 
 // zoneText is a zone as in a zone file.
 func zoneText(t testing.TB, b *Builder, s *witness.State, zone string) string {

@@ -9,13 +9,13 @@ import (
 	"testing"
 
 	"quorate/dnsfailover"
+	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/patroni"
 	"quorate/witness/entry"
 	"quorate/witness/host"
-	"quorate/witness/kv"
 	"quorate/witness/pool"
 	"quorate/witness/sim"
 )
@@ -89,7 +89,7 @@ func (f *fleet) apply(cmd entry.Command) {
 }
 
 func (f *fleet) put(c int, key, value string) {
-	f.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: fmt.Appendf(nil, "/service/c%d/%s", c, key), Value: []byte(value)})})
+	f.apply(memlog.Write(fmt.Sprintf("/service/c%d/%s", c, key), value, 0))
 }
 
 func (f *fleet) fence(c, member int) {

@@ -45,10 +45,10 @@ func TestClientsOfASite(t *testing.T) {
 		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
 	} {
 		if step.down != "" {
-			f.apply(pool.PoolOrder{Pool: "web", Target: step.down, State: entry.OverrideDown, By: "anna", Reason: "test"})
+			f.Must(pool.PoolOrder{Pool: "web", Target: step.down, State: entry.OverrideDown, By: "anna", Reason: "test"})
 		}
-		for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
-			f.apply(verdict)
+		for _, verdict := range witness.DecidePools(witness.View{State: f.State()}) {
+			f.Must(verdict)
 		}
 		v := f.view()
 		for client, want := range step.want {

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
-	"quorate/witness/kv"
 )
 
 // demo is a Patroni cluster whose keys a test writes.
@@ -29,29 +29,24 @@ func newDemo(t *testing.T, fencing string) *demo {
 	}
 	l := &demo{newFixture(t, cfg)}
 	for id := range int64(3) {
-		l.apply(cluster.LeaseGrant{ID: id + 1, TTL: 30})
+		l.Must(cluster.LeaseGrant{ID: id + 1, TTL: 30})
 	}
 	l.member(1, "primary", "")
-	l.put("leader", "pg1", 1)
+	l.Must(memlog.Put("leader", "pg1", 1))
 	l.member(2, "replica", "")
 	l.member(3, "replica", "")
 	return l
 }
 
-func (l *demo) put(key, value string, lease int64) {
-	l.t.Helper()
-	l.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/demo/" + key), Value: []byte(value), Lease: lease})})
-}
-
 func (l *demo) member(n int64, role, tags string) {
-	l.t.Helper()
-	l.put(fmt.Sprintf("members/pg%d", n), fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n)
+	l.T.Helper()
+	l.Must(memlog.Put(fmt.Sprintf("members/pg%d", n), fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n))
 }
 
 // names returns who is named as primary, and as replicas.
 func (l *demo) names() string {
-	l.t.Helper()
-	v := clusterView(l.s, l.s.Cluster("demo"))
+	l.T.Helper()
+	v := clusterView(l.State(), l.State().Cluster("demo"))
 	primary, replicas := "-", []string(nil)
 	if v.Primary != nil {
 		primary = v.Primary.Name
@@ -69,11 +64,11 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 	l := newDemo(t, cluster.FencingRequired)
 	step := func(what, want string, do func()) {
 		t.Helper()
-		before, index := l.names(), l.s.DNSIndex
+		before, index := l.names(), l.State().DNSIndex
 		do()
 		if got := l.names(); got != want {
 			t.Errorf("%s: %s, want %s", what, got, want)
-		} else if got != before && l.s.DNSIndex == index {
+		} else if got != before && l.State().DNSIndex == index {
 			t.Errorf("%s: the answers changed, and the serial did not", what)
 		}
 	}
@@ -81,9 +76,9 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 	step("a member that may never lead is read from", "pg1; pg2 pg3", func() { l.member(2, "replica", `"nofailover":true`) })
 	step("one is taken out of load balancing", "pg1; pg3", func() { l.member(2, "replica", `"noloadbalance":true`) })
 	step("and back", "pg1; pg2 pg3", func() { l.member(2, "replica", "") })
-	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() { l.put("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0) })
-	step("it is one of its own again", "pg1; pg2 pg3", func() { l.put("config", `{}`, 0) })
-	step("a lost primary", "-; pg2 pg3", func() { l.apply(cluster.LeaseRevoke{ID: 1}) })
+	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() { l.Must(memlog.Put("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0)) })
+	step("it is one of its own again", "pg1; pg2 pg3", func() { l.Must(memlog.Put("config", `{}`, 0)) })
+	step("a lost primary", "-; pg2 pg3", func() { l.Must(cluster.LeaseRevoke{ID: 1}) })
 }
 
 // TestPauseKeepsTheName: in Patroni's maintenance mode a leader runs on without a lease, and
@@ -91,14 +86,14 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 func TestPauseKeepsTheName(t *testing.T) {
 	for _, fencing := range []string{cluster.FencingRequired, cluster.FencingNone} {
 		l := newDemo(t, fencing)
-		l.put("config", `{"pause":true}`, 0)
-		l.apply(cluster.LeaseRevoke{ID: 1})
+		l.Must(memlog.Put("config", `{"pause":true}`, 0))
+		l.Must(cluster.LeaseRevoke{ID: 1})
 		if got := l.names(); got != "pg1; pg2 pg3" {
 			t.Errorf("fencing %s: in pause: %s", fencing, got)
 		}
-		index := l.s.DNSIndex
-		l.put("config", `{"pause":false}`, 0)
-		if got := l.names(); got != "-; pg2 pg3" || l.s.DNSIndex == index {
+		index := l.State().DNSIndex
+		l.Must(memlog.Put("config", `{"pause":false}`, 0))
+		if got := l.names(); got != "-; pg2 pg3" || l.State().DNSIndex == index {
 			t.Errorf("fencing %s: after the pause: %s", fencing, got)
 		}
 	}
@@ -111,27 +106,27 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 	f := newFixture(t, cfg)
 	expect := func(ttl uint32) {
 		t.Helper()
-		wantAll(t, zoneText(t, &f.builder, f.s, "db.test"), fmt.Sprintf("\nprimary.demo.db.test.\t%d\tIN\t", ttl))
-		if f.s.DNSIndex != f.s.Index {
-			t.Fatalf("not a new serial (%d, entry %d)", f.s.DNSIndex, f.s.Index)
+		wantAll(t, zoneText(t, &f.builder, f.State(), "db.test"), fmt.Sprintf("\nprimary.demo.db.test.\t%d\tIN\t", ttl))
+		if f.State().DNSIndex != f.State().Index {
+			t.Fatalf("not a new serial (%d, entry %d)", f.State().DNSIndex, f.State().Index)
 		}
 	}
 	order := cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, For: time.Minute, By: "anna", Reason: "x"}
 	expect(60)
-	f.apply(order)
+	f.Must(order)
 	expect(5)
-	if _, over := f.s.Cluster(order.Cluster).PreparedOver(f.now + time.Minute - 1); over {
+	if _, over := f.State().Cluster(order.Cluster).PreparedOver(f.Now() + time.Minute - 1); over {
 		t.Fatal("it ends too early")
 	}
-	f.now += time.Minute
-	if end, over := f.s.Cluster(order.Cluster).PreparedOver(f.now); over {
-		f.apply(end)
+	f.Advance(time.Minute)
+	if end, over := f.State().Cluster(order.Cluster).PreparedOver(f.Now()); over {
+		f.Must(end)
 	}
 	expect(60)
 	order.For = 0
-	f.apply(order)
+	f.Must(order)
 	expect(5)
 	order.State = entry.OverrideClear
-	f.apply(order)
+	f.Must(order)
 	expect(60)
 }

@@ -16,17 +16,9 @@ import (
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/pool"
 )
-
-func configured(t *testing.T, records string) *memlog.Node {
-	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-	l.Must(t, witness.Configure{Config: config(records)})
-	return l
-}
 
 // writeRecords writes into db.test, as a program with the key "k" does.
 func writeRecords(t *testing.T, l *memlog.Node, texts ...string) error {
@@ -42,25 +34,19 @@ func writeRecords(t *testing.T, l *memlog.Node, texts ...string) error {
 // others are answered, and programs can write on.
 func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 	for _, declared := range []string{"h CNAME www", "h NS ns.other.test.", "@ A 10.0.0.9\nh DNAME other.test.", "a.b.h CNAME www", "pool h", "cluster h"} {
-		l := memlog.New()
-		configure := func(records string) {
-			t.Helper()
-			cfg := config(records)
-			switch records {
-			case "pool h":
-				cfg = config("")
-				cfg.Pools = []pool.PoolSpec{{Name: "h", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "x", Data: map[string]string{"TXT": "new"}}}}}
-			case "cluster h":
-				cfg = config("")
-				cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "h", Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test", Members: []cluster.MemberSpec{{Name: "x", Host: "db2"}}})
-				cfg.Hosts = append(cfg.Hosts, host.Host{Name: "db2", Addresses: []string{"10.0.1.2"}})
-			}
-			l.Must(t, witness.Configure{Config: cfg})
-		}
-		l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-		configure("")
+		l := newFixture(t, config("")).Node
 		must.NoError(t, writeRecords(t, l, "h.db.test. 60 TXT old", "x.h.db.test. 60 TXT old", "a.b.h.db.test. 60 TXT old", "g.db.test. 60 A 10.0.0.7"))
-		configure(declared)
+		cfg := config("")
+		switch declared {
+		case "pool h":
+			cfg.Pools = []pool.PoolSpec{{Name: "h", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "x", Data: map[string]string{"TXT": "new"}}}}}
+		case "cluster h":
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "h", Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test", Members: []cluster.MemberSpec{{Name: "x", Host: "db2"}}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: "db2", Addresses: []string{"10.0.1.2"}})
+		default:
+			cfg = config(declared)
+		}
+		l.Must(t, witness.Configure{Config: cfg})
 		if err := writeRecords(t, l, "k.db.test. 60 A 10.0.0.8"); err != nil {
 			t.Errorf("%q: a program cannot write any more: %v", declared, err)
 		}
@@ -80,7 +66,7 @@ func TestNobodyWritesIntoTheCatalog(t *testing.T) {
 
 // Who looks for a record in the configuration that a program has written shall be told.
 func TestTraceTellsWhoWroteARecord(t *testing.T) {
-	l := configured(t, "mail A 10.0.0.1\nftp A 10.0.0.2")
+	l := newFixture(t, config("mail A 10.0.0.1\nftp A 10.0.0.2")).Node
 	must.NoError(t, writeRecords(t, l, "mail.db.test. 60 A 10.0.0.9", "_acme-challenge.db.test. 60 A 10.0.0.8",
 		"mail.db.test. 60 A 10.0.0.1", "ftp.db.test. 60 A 10.0.0.2")) // declared ones stay
 	v := must.Get(new(Builder).View(l.State()))(t)
@@ -97,7 +83,7 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 
 // A program with thousands of hosts fills its own room, is warned of before, and takes none from another one.
 func TestEachKeyHasItsOwnRoom(t *testing.T) {
-	l := configured(t, "")
+	l := newFixture(t, config("")).Node
 	write := func(key, name string, class uint16) error {
 		rr := &dns.TXT{Hdr: dns.RR_Header{Name: name + ".db.test.", Rrtype: dns.TypeTXT, Class: class, Ttl: 60}, Txt: slices.Repeat([]string{strings.Repeat("x", 250)}, 40)}
 		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: key, Records: []dns.RR{rr}})

@@ -182,8 +182,8 @@ func TestFencedHostOutsideOfTheZones(t *testing.T) {
 	})
 	f := newFixture(t, cfg)
 	f.confirmOff("app1")
-	if text := zoneText(t, &f.builder, f.s, "db.test"); !f.s.Host("app1").Fenced || strings.Contains(text, "10.0.9.1") || !strings.Contains(text, "10.0.9.2") {
-		t.Errorf("app1 is off: %t, and the zone is\n%s", f.s.Host("app1").Fenced, text)
+	if text := zoneText(t, &f.builder, f.State(), "db.test"); !f.State().Host("app1").Fenced || strings.Contains(text, "10.0.9.1") || !strings.Contains(text, "10.0.9.2") {
+		t.Errorf("app1 is off: %t, and the zone is\n%s", f.State().Host("app1").Fenced, text)
 	}
 }
 
