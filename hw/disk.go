@@ -1,6 +1,8 @@
 package hw
 
 import (
+	"cmp"
+	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -29,7 +31,7 @@ const sector = 512 // of the statistics, whatever the disk has; Documentation/bl
 // Disk returns the disk that a device number stands for, or nil if there is none
 // behind it, as with a file system in memory. A partition counts as its disk.
 func (r Root) Disk(major, minor uint32) *Disk {
-	link := r.path("sys/dev/block", strconv.FormatUint(uint64(major), 10)+":"+strconv.FormatUint(uint64(minor), 10))
+	link := r.path("sys/dev/block", fmt.Sprintf("%d:%d", major, minor))
 	real, err := filepath.EvalSymlinks(link)
 	if err != nil {
 		return nil
@@ -52,10 +54,7 @@ func (r Root) Disk(major, minor uint32) *Disk {
 	d.Model = strings.TrimSpace(r.text(dir, "device/model") + r.text(dir, "device/name"))
 	switch {
 	case strings.HasPrefix(d.Name, "mmcblk"):
-		d.Kind = map[string]string{"SD": "sd-card", "MMC": "emmc"}[r.text(dir, "device/type")]
-		if d.Kind == "" {
-			d.Kind = "other"
-		}
+		d.Kind = cmp.Or(map[string]string{"SD": "sd-card", "MMC": "emmc"}[r.text(dir, "device/type")], "other")
 		d.wear(r, dir)
 	case strings.HasPrefix(d.Name, "nvme"):
 		d.Kind = "nvme"

@@ -23,21 +23,13 @@ const (
 
 // SecureBoot reads the firmware's own word.
 func (r Root) SecureBoot() SecureBoot {
-	is := func(name string) (value byte, ok bool) {
-		raw, err := os.ReadFile(r.path(efiVariables, name+efiGlobal))
-		if err != nil || len(raw) <= efiAttribute {
-			return 0, false
-		}
-		return raw[efiAttribute], true
-	}
-	on, known := is("SecureBoot")
-	if !known {
+	on, setup := r.efiVariable("SecureBoot"+efiGlobal), r.efiVariable("SetupMode"+efiGlobal)
+	switch {
+	case len(on) == 0:
 		return ""
-	}
-	if on == 1 {
+	case on[0] == 1:
 		return SecureBootOn
-	}
-	if setup, _ := is("SetupMode"); setup == 1 {
+	case len(setup) > 0 && setup[0] == 1:
 		return SecureBootSetup
 	}
 	return SecureBootOff
@@ -45,8 +37,10 @@ func (r Root) SecureBoot() SecureBoot {
 
 // MayStart returns the list of what the firmware starts under Secure Boot: its variable
 // db, or nil.
-func (r Root) MayStart() []byte {
-	raw, err := os.ReadFile(r.path(efiVariables, "db"+efiSecurity))
+func (r Root) MayStart() []byte { return r.efiVariable("db" + efiSecurity) }
+
+func (r Root) efiVariable(name string) []byte {
+	raw, err := os.ReadFile(r.path(efiVariables, name))
 	if err != nil || len(raw) < efiAttribute {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package hw
 
 import (
-	"cmp"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -45,9 +44,7 @@ func (r Root) Watchdogs() []Watchdog {
 		}
 		out = append(out, w)
 	}
-	slices.SortStableFunc(out, func(a, b Watchdog) int {
-		return cmp.Compare(rank(a.Soft), rank(b.Soft))
-	})
+	slices.SortStableFunc(out, func(a, b Watchdog) int { return rank(a.Soft) - rank(b.Soft) })
 	return out
 }
 

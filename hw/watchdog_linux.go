@@ -25,7 +25,9 @@ func (r Root) arm(w Watchdog, want time.Duration) (*Dog, error) {
 	if info, err := unix.IoctlGetWatchdogInfo(fd); err == nil {
 		w.Identity = unix.ByteSliceToString(info.Identity[:])
 	}
-	w.Timeout = setTimeout(fd, r.limits(w.Name), int(want.Round(time.Second)/time.Second))
+	least, _ := r.number("sys/class/watchdog", w.Name, "min_timeout")
+	most, _ := r.number("sys/class/watchdog", w.Name, "max_timeout")
+	w.Timeout = setTimeout(fd, int(least), int(most), int(want.Round(time.Second)/time.Second))
 	if status, err := unix.IoctlGetInt(fd, unix.WDIOC_GETBOOTSTATUS); err == nil {
 		w.Reset = w.Reset || status&cardReset != 0
 	}
@@ -33,19 +35,11 @@ func (r Root) arm(w Watchdog, want time.Duration) (*Dog, error) {
 	return &Dog{w, watchdogFile{f}}, nil
 }
 
-// limits returns the shortest and the longest timeout of a device in seconds, as
-// far as the kernel tells them; 0 = not told.
-func (r Root) limits(name string) [2]int {
-	least, _ := r.number("sys/class/watchdog", name, "min_timeout")
-	most, _ := r.number("sys/class/watchdog", name, "max_timeout")
-	return [2]int{int(least), int(most)}
-}
-
-// setTimeout returns what the device has made of the wish; 0 = it does not tell.
-func setTimeout(fd int, limit [2]int, want int) int {
-	want = max(want, limit[0], 1)
-	if limit[1] > 0 {
-		want = min(want, limit[1])
+// setTimeout returns what the device has made of the wish; 0 = it does not tell, as with its limits. All are seconds.
+func setTimeout(fd, least, most, want int) int {
+	want = max(want, least, 1)
+	if most > 0 {
+		want = min(want, most)
 	}
 	// A driver refuses what it cannot do and keeps what it has. Try less, too: the
 	// longest that many boards know is 15 s or so, and not all kernels tell it.

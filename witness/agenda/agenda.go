@@ -1,8 +1,9 @@
-// Package agenda keeps when each of many things is due, so that a loop looks at those alone.
+// Package agenda keeps when each of many things is due, so that a loop looks at those alone, and lets it wait.
 package agenda
 
 import (
 	"container/heap"
+	"context"
 	"time"
 )
 
@@ -79,4 +80,14 @@ func (q *queue[K]) Pop() any {
 	last := (*q)[len(*q)-1]
 	*q = (*q)[:len(*q)-1]
 	return last
+}
+
+// Sleep waits for d, and says whether that passed before ctx ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
 }

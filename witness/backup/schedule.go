@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/member/pki"
 )
 
@@ -67,10 +69,8 @@ func (s *Schedule) Status() Status {
 func (s *Schedule) Run(ctx context.Context) error {
 	for started := time.Now(); ; {
 		s.look(time.Now(), started)
-		select {
-		case <-ctx.Done():
+		if !agenda.Sleep(ctx, lookEvery) {
 			return nil
-		case <-time.After(lookEvery):
 		}
 	}
 }
@@ -90,8 +90,7 @@ func (s *Schedule) look(now, started time.Time) {
 		s.tried = now
 		if err = s.write(state, files, now); err == nil {
 			st.Last = now
-		}
-		if err != nil {
+		} else {
 			s.Log.Error("no backup was written", "dir", s.Dir, "err", err)
 		}
 		st.Fault = ""
@@ -103,11 +102,7 @@ func (s *Schedule) look(now, started time.Time) {
 		st.Fault = err.Error()
 	}
 	st.Copies = len(files)
-	since := st.Last
-	if since.IsZero() {
-		since = started
-	}
-	st.Late = now.Sub(since) > spec.Late()
+	st.Late = now.Sub(cmp.Or(st.Last, started)) > spec.Late()
 	s.set(st)
 }
 

@@ -19,10 +19,9 @@ func clockSynced() (synced, known bool) {
 
 func checkOwner(_ context.Context, p *Machine) []Problem {
 	info, err := os.Stat(p.Data)
-	if err != nil {
-		if errors.Is(err, os.ErrNotExist) {
-			return nil // it is made at the first start
-		}
+	if errors.Is(err, os.ErrNotExist) {
+		return nil // it is made at the first start
+	} else if err != nil {
 		return one(true, "correct its path and owner", "the data directory cannot be looked at: %v", err)
 	}
 	if !info.IsDir() {
@@ -68,11 +67,9 @@ func AsOwner(ctx context.Context, dir, config, format string, out io.Writer) (do
 		Credential:  &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid},
 		AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}, // as the unit gives it
 	}
-	var exit *exec.ExitError
-	if err := c.Run(); errors.As(err, &exit) && exit.ExitCode() == 1 {
+	err = c.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
 		return true, ErrUnwell
-	} else if err != nil {
-		return true, err
 	}
-	return true, nil
+	return true, err
 }

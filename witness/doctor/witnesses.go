@@ -44,9 +44,8 @@ func checkReach(_ context.Context, c *Witnesses) (out []Problem) {
 		if _, left := c.former(server); left {
 			continue // see checkFormer
 		}
-		var api *httpapi.Error
-		if errors.As(c.Errs[server], &api) {
-			out = append(out, one(c.Best == nil, "it runs: do what it says", "%s gives no Status: %v", server, api)...)
+		if api, ok := errors.AsType[*httpapi.Error](c.Errs[server]); ok {
+			out = append(out, one(c.Best == nil, "it runs: do what it says", "%s gives no status: %v", server, api)...)
 			continue
 		}
 		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "%s does not answer: %v", server, c.Errs[server])...)

@@ -103,9 +103,7 @@ func Compare(all []Heard, now time.Time) []Difference {
 			add(Difference{"drift.disk", true, []string{heard[i].Node}, fmt.Sprintf("the disk of %s hangs (%d since it was started): each time it left its peers", heard[i].Node, heard[i].Stalls), look("the kernel says more; replace the disk:", heard[i].Node, "dmesg --level=err,warn")})
 		}
 	}
-	slices.SortStableFunc(out, func(a, b Difference) int {
-		return cmp.Compare(rank(a), rank(b))
-	})
+	slices.SortStableFunc(out, func(a, b Difference) int { return cmp.Compare(rank(a), rank(b)) })
 	return out
 }
 
@@ -233,11 +231,11 @@ func certificates(h *Heard, now time.Time, add func(Difference)) {
 			continue
 		}
 		f := Difference{"drift.certificate", left < expiresSoon/7, []string{h.Node}, "", look("put a renewed one in its place; the witness reads it by itself, and this says whether all is well then:", h.Node, "witnessctl doctor")}
+		ends := "expires"
 		if left <= 0 {
-			f.Text = fmt.Sprintf("the certificate %s of %s has expired on %s", c.Name, h.Node, c.NotAfter.Format(time.DateOnly))
-		} else {
-			f.Text = fmt.Sprintf("the certificate %s of %s expires on %s", c.Name, h.Node, c.NotAfter.Format(time.DateOnly))
+			ends = "has expired"
 		}
+		f.Text = fmt.Sprintf("the certificate %s of %s %s on %s", c.Name, h.Node, ends, c.NotAfter.Format(time.DateOnly))
 		add(f)
 	}
 }

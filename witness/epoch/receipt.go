@@ -72,14 +72,10 @@ func Load(path string) (*Receipt, error) {
 
 // Save writes the receipt to a file, complete or not at all. Its folder is made.
 func (r *Receipt) Save(path string) error {
-	raw, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return replace(path, append(raw, '\n'))
+	return replace(path, r)
 }
 
-func replace(path string, raw []byte) error {
+func replace(path string, v any) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -87,7 +83,7 @@ func replace(path string, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(raw)
+	err = json.NewEncoder(f).Encode(v)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}

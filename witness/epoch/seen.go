@@ -39,11 +39,7 @@ func (s Seen) Raise(cluster string, epoch uint64) error {
 		return nil
 	}
 	all[cluster] = epoch
-	raw, err := json.Marshal(all)
-	if err != nil {
-		return err
-	}
-	return replace(string(s), append(raw, '\n'))
+	return replace(string(s), all)
 }
 
 func (s Seen) read() (map[string]uint64, error) {

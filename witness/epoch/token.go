@@ -91,11 +91,11 @@ const maxToken = 8 << 10
 // Verify checks who signed a token and what it says. It cannot tell how old a
 // token is: [Receipt.Check] does. The error wraps ErrForged, ErrOther or ErrStale.
 func Verify(text string, keys []Key, want Want) (*Token, error) {
-	payload, sig, ok := cutLast(strings.TrimSpace(text))
-	if !ok || len(text) > maxToken {
+	parts := strings.SplitN(strings.TrimSpace(text), ".", 4)
+	if len(parts) != 3 || len(text) > maxToken {
 		return nil, fmt.Errorf("%w: it is none", ErrForged)
 	}
-	head, body, _ := strings.Cut(payload, ".")
+	head, body, sig := parts[0], parts[1], parts[2]
 	var h jwsHeader
 	if err := decodePart(head, &h); err != nil || h.Alg != "EdDSA" || h.Typ != tokenType {
 		return nil, fmt.Errorf("%w: it is no epoch token", ErrForged)
@@ -105,7 +105,7 @@ func Verify(text string, keys []Key, want Want) (*Token, error) {
 		return nil, fmt.Errorf("%w: it is damaged", ErrForged)
 	}
 	var t Token
-	if err := signed(keys, h.Kid, payload, signature, &t, body); err != nil {
+	if err := signed(keys, h.Kid, head+"."+body, signature, &t, body); err != nil {
 		return nil, err
 	}
 	switch {
@@ -139,14 +139,6 @@ func signed(keys []Key, id, payload string, signature []byte, t *Token, body str
 		return nil
 	}
 	return fmt.Errorf("%w whose key is known (key %.40q): renew the file of keys with `witnessctl audit keys -o json` if a witness is new", ErrForged, id)
-}
-
-func cutLast(s string) (before, after string, ok bool) {
-	i := strings.LastIndexByte(s, '.')
-	if i < 0 || strings.Count(s, ".") != 2 {
-		return "", "", false
-	}
-	return s[:i], s[i+1:], true
 }
 
 func decodePart(s string, out any) error {

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"encoding"
 	"fmt"
 	"reflect"
@@ -48,10 +49,7 @@ func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
 // mistyped records a value that cannot be what its place wants.
 func (d *decoder) mistyped(n *yaml.Node, path, want string) {
 	d.bad[path] = true
-	what := path[strings.LastIndexByte(path, '.')+1:]
-	if what == "" {
-		what = "the file"
-	}
+	what := cmp.Or(path[strings.LastIndexByte(path, '.')+1:], "the file")
 	d.fault(n, path, "%s must be %s, not %s", what, want, describe(n))
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/zone"
 )
 
@@ -173,7 +174,7 @@ func (d *differ) settings(key, what string, a, b map[string]string) {
 		if had == has && before == after {
 			continue
 		}
-		if Secret(k) {
+		if entry.SecretSetting(k) {
 			before, after = masked(had), masked(has)
 			if had && has {
 				after = "(another secret)"
@@ -231,7 +232,7 @@ func summary(v reflect.Value) string {
 	case reflect.Map:
 		var parts []string
 		for k, val := range v.Interface().(map[string]string) {
-			if Secret(k) {
+			if entry.SecretSetting(k) {
 				val = Mask
 			}
 			parts = append(parts, k+" "+val)

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -35,9 +36,7 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 		}
 		old := keys[witness.AllKinds.Prefix(c)]
 		for _, m := range c.Members {
-			if old == "" {
-				old = hosts[m.Host]
-			}
+			old = cmp.Or(old, hosts[m.Host])
 		}
 		if old == "" {
 			continue

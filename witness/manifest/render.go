@@ -51,8 +51,6 @@ func encode(cfg *witness.Config) ([]byte, error) {
 	if err := enc.Encode(cfg); err != nil {
 		return nil, err
 	}
-	if err := enc.Close(); err != nil {
-		return nil, err
-	}
-	return out.Bytes(), nil
+	err := enc.Close()
+	return out.Bytes(), err
 }

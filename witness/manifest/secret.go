@@ -13,9 +13,6 @@ import (
 // Mask stands for a secret wherever a configuration is shown.
 const Mask = "********"
 
-// Secret says whether a device setting of this name is never shown.
-func Secret(setting string) bool { return entry.SecretSetting(setting) }
-
 // KeepSecrets returns a copy of next in which a masked secret has the value
 // that it has in current, so that a configuration can be read, edited and put
 // back by somebody who does not know the secrets. A mask is a fault on a
@@ -69,7 +66,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 			})
 			continue
 		}
-		if v == Mask && Secret(k) {
+		if v == Mask && entry.SecretSetting(k) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
 				faults = append(faults, host.Fault{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
@@ -87,7 +84,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 // sameOpenly says whether two of them agree in all but their secrets.
 func sameOpenly(a, b secretive) bool {
 	for _, k := range slices.AppendSeq(slices.Collect(maps.Keys(a.settings)), maps.Keys(b.settings)) {
-		if !Secret(k) && a.settings[k] != b.settings[k] {
+		if !entry.SecretSetting(k) && a.settings[k] != b.settings[k] {
 			return false
 		}
 	}

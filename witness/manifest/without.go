@@ -32,12 +32,9 @@ func Without(current *witness.Config, names []string, checks Checks) (*witness.C
 	for _, whole := range names {
 		kind, name, _ := strings.Cut(whole, "/")
 		kind = cmp.Or(Singular(formerKeys[kind]), kind)
-		at := slices.Index(Kinds(), kind)
-		if at < 0 || name == "" {
+		if !slices.Contains(Kinds(), kind) || name == "" {
 			faults = append(faults, Fault{File: whole, Msg: "write KIND/NAME, with one of these kinds: " + strings.Join(Kinds(), ", ")})
-			continue
-		}
-		if !drop(v, kind, name) {
+		} else if !drop(v, kind, name) {
 			faults = append(faults, Fault{File: whole, Msg: fmt.Sprintf("no %s has that name", kind)})
 		}
 	}

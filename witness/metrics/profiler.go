@@ -13,6 +13,8 @@ import (
 	"runtime/pprof"
 	"strconv"
 	"time"
+
+	"quorate/witness/agenda"
 )
 
 const (
@@ -73,10 +75,7 @@ func profileProcessor(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer pprof.StopCPUProfile()
-	select {
-	case <-time.After(time.Duration(seconds) * time.Second):
-	case <-r.Context().Done():
-	}
+	agenda.Sleep(r.Context(), time.Duration(seconds)*time.Second)
 }
 
 func profileNamed(w http.ResponseWriter, r *http.Request) {

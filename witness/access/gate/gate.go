@@ -44,8 +44,6 @@ type Options struct {
 	// many at once; default 200 and 2000.
 	Rate  float64
 	Burst int
-	// Every is how often logins and refusals are put into the log; default 5 s.
-	Every time.Duration
 	// Behind says whether the others may know somebody whom this witness does not; nil = never.
 	Behind func() bool
 	// Waits says why this witness has no majority; may be nil.
@@ -72,9 +70,6 @@ func New(opts Options) *Gate {
 	}
 	if opts.Behind == nil {
 		opts.Behind = func() bool { return false }
-	}
-	if opts.Every == 0 {
-		opts.Every = 5 * time.Second
 	}
 	return &Gate{opts: opts, throttle: newThrottle(), tally: newTally(), pace: lobby.Pace{Rate: opts.Rate, Burst: opts.Burst}, isolated: map[string]isolated{}}
 }

@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,13 +63,8 @@ func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1") || cfg.Audience == "" {
 		return nil, errors.New("oidc: issuer has to be an https URL, and audience the client id that tokens are made for")
 	}
-	if client == nil {
-		client = &http.Client{Timeout: keyTime}
-	}
-	if cfg.Groups == "" {
-		cfg.Groups = "groups"
-	}
-	p := &Provider{cfg: cfg, client: client}
+	cfg.Groups = cmp.Or(cfg.Groups, "groups")
+	p := &Provider{cfg: cfg, client: cmp.Or(client, &http.Client{Timeout: keyTime})}
 	names := make([]string, len(algorithms))
 	for i, a := range algorithms {
 		names[i] = string(a)

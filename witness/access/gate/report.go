@@ -9,7 +9,10 @@ import (
 )
 
 // proposeTime bounds one attempt to put something into the log.
-const proposeTime = 10 * time.Second
+const (
+	proposeTime = 10 * time.Second
+	reportEvery = 5 * time.Second // between two reports of logins and refusals, at least
+)
 
 // maxEvery is how far apart reports get while somebody goes on to be refused: the
 // events of a long attack must not push out all others.
@@ -30,7 +33,7 @@ type reporter struct {
 // counts once; what comes meanwhile is in the next one.
 func (g *Gate) Run(ctx context.Context) error {
 	r := &reporter{g: g, boot: rand.Uint64()}
-	tick := time.NewTicker(g.opts.Every)
+	tick := time.NewTicker(reportEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -60,7 +63,7 @@ func (r *reporter) flush(ctx context.Context) {
 			return
 		}
 		if len(report.Refused) > 0 {
-			r.pause = min(max(2*r.pause, r.g.opts.Every), maxEvery)
+			r.pause = min(max(2*r.pause, reportEvery), maxEvery)
 			r.next = now.Add(r.pause)
 		}
 		r.number++

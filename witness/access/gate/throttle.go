@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -82,11 +83,7 @@ func makeRoom[V any](m map[string]V, old func(V) bool) {
 	if len(m) < maxWatched {
 		return
 	}
-	for key, v := range m {
-		if old(v) {
-			delete(m, key)
-		}
-	}
+	maps.DeleteFunc(m, func(_ string, v V) bool { return old(v) })
 	for key := range m {
 		if len(m) < maxWatched*9/10 {
 			return

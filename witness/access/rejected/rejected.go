@@ -91,8 +91,7 @@ func (c *Connections) Note(port string, remote net.Addr, err error) {
 	if remote != nil {
 		from = remote.String()
 	}
-	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.Expired && invalid.Cert != nil {
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired && invalid.Cert != nil {
 		c.Keep(port, invalid.Cert.Subject.CommonName, from, reason)
 	}
 	c.tell(port, reason, from)
@@ -100,8 +99,7 @@ func (c *Connections) Note(port string, remote net.Addr, err error) {
 
 // NoteJoin counts an invitation that was good for nothing.
 func (c *Connections) NoteJoin(from string, err error) {
-	var e *entry.Error
-	if errors.As(err, &e) && e.Rule != "" {
+	if e, ok := errors.AsType[*entry.Error](err); ok && e.Rule != "" {
 		c.tell("join", e.Rule, from)
 	}
 }

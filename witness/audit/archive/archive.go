@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -58,9 +59,7 @@ type segment struct {
 // Open reads the newest file of an archive and takes off a line that a crash
 // has torn; the events come again from the state.
 func Open(o Options) (*Archive, error) {
-	if o.MaxBytes == 0 {
-		o.MaxBytes = defaultBytes
-	}
+	o.MaxBytes = cmp.Or(o.MaxBytes, defaultBytes)
 	if o.MaxBytes < minBytes {
 		return nil, fmt.Errorf("an archive of %d bytes is too small: give it at least %d", o.MaxBytes, minBytes)
 	}
@@ -104,7 +103,7 @@ func (a *Archive) list() error {
 		}
 		a.files = append(a.files, segment{first: first, size: info.Size(), wall: info.ModTime().UnixMilli()})
 	}
-	slices.SortFunc(a.files, func(x, y segment) int { return int(int64(x.first) - int64(y.first)) })
+	slices.SortFunc(a.files, func(x, y segment) int { return cmp.Compare(x.first, y.first) })
 	return nil
 }
 
@@ -151,8 +150,11 @@ func (a *Archive) replay(f io.Reader) (good int64, lost int, err error) {
 	sc := newLines(f)
 	for {
 		raw, err := readLine(sc)
+		if len(raw) == 0 && errors.Is(err, io.EOF) {
+			return good, lost, nil
+		}
 		if len(raw) == 0 && err != nil && !errors.Is(err, errLong) {
-			return good, lost, ignoreEOF(err)
+			return good, lost, err
 		}
 		if lost > 0 {
 			lost++

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -84,10 +85,9 @@ func (r *reader) each(f func(raw []byte, l *Line, ev *entry.Event, c *chain) err
 			if err != nil {
 				return fmt.Errorf("the archive of events is damaged: %w", err)
 			}
-			if err := f(raw, &l, ev, &c); err != nil {
-				if errors.Is(err, errStop) {
-					return nil
-				}
+			if err := f(raw, &l, ev, &c); errors.Is(err, errStop) {
+				return nil
+			} else if err != nil {
 				return err
 			}
 		}
@@ -121,10 +121,7 @@ func (a *Archive) span(want Range) (from, to uint64, err error) {
 	}
 	err = a.Each(0, func(ev *entry.Event) error {
 		if want.holds(ev.Wall) {
-			if from == 0 {
-				from = ev.Seq
-			}
-			to = ev.Seq
+			from, to = cmp.Or(from, ev.Seq), ev.Seq
 		}
 		return nil
 	})
@@ -192,10 +189,7 @@ func (x *exporter) line(raw []byte, l *Line, ev *entry.Event, c *chain) error {
 			return nil // it says nothing of these events
 		}
 	case l.Gap != nil:
-		if l.Gap.To < x.from {
-			return nil
-		}
-		if x.start == nil { // the range begins in what is missing
+		if l.Gap.To < x.from || x.start == nil { // before the range, or that begins in what is missing
 			return nil
 		}
 		x.seq, x.head = l.Gap.To, l.Gap.Before

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/audit"
 )
 
@@ -48,10 +49,7 @@ func (f *Follower) Run(ctx context.Context) error {
 			f.step(context.WithoutCancel(ctx)) // the last events of this process
 			return nil
 		case <-changed:
-			select {
-			case <-ctx.Done():
-			case <-time.After(together):
-			}
+			agenda.Sleep(ctx, together)
 		case <-time.After(wait):
 		}
 	}
@@ -110,10 +108,7 @@ const maxNotes = 20
 
 func (f *Follower) note(kind, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if len(text) > 500 {
-		text = text[:500]
-	}
-	f.notes = append(f.notes, audit.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: text})
+	f.notes = append(f.notes, audit.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: text[:min(len(text), 500)]})
 	f.notes = f.notes[max(0, len(f.notes)-maxNotes):]
 }
 

@@ -36,7 +36,7 @@ var severities = map[string]struct{ syslog, cef int }{
 // Message returns an event as a message of RFC 5424, without any framing.
 func (s Source) Message(ev *entry.Event, format string) string {
 	sev := severities[ev.Level].syslog
-	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, at(ev).Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
+	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, time.UnixMilli(ev.Wall).UTC().Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
 	if format == FormatCEF {
 		return head + "- " + s.CEF(ev)
 	}
@@ -106,5 +106,3 @@ func number(n uint64) string {
 	}
 	return fmt.Sprint(n)
 }
-
-func at(ev *entry.Event) time.Time { return time.UnixMilli(ev.Wall).UTC() }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"quorate/witness"
 	"quorate/witness/audit"
@@ -88,10 +89,7 @@ func Keys(s *witness.State) []Key {
 
 // eventLine writes an event with its hash, without looking at its JSON again.
 func eventLine(record []byte, hash string) []byte {
-	line := make([]byte, 0, len(record)+len(hash)+24)
-	line = append(append(line, `{"event":`...), record...)
-	line = append(append(line, `,"hash":"`...), hash...)
-	return append(line, "\"}\n"...)
+	return slices.Concat([]byte(`{"event":`), record, []byte(`,"hash":"`+hash+"\"}\n"))
 }
 
 func encode(l Line) []byte {

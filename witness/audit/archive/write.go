@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/audit"
 	"quorate/witness/entry"
+	"quorate/witness/member/pki"
 )
 
 // errElse says that the archive is of another history than the state.
@@ -99,9 +101,7 @@ func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
 		return nil, false, err
 	}
 	a.chain = next
-	for name, seq := range marks {
-		a.last[name] = seq
-	}
+	maps.Copy(a.last, marks)
 	return gap, more, nil
 }
 
@@ -147,7 +147,7 @@ func (a *Archive) roll(first *Start) error {
 		return fmt.Errorf("write the archive of events: %w", err)
 	}
 	if _, err = f.Write(lines); err == nil {
-		err = errors.Join(f.Sync(), syncDir(a.opts.Dir))
+		err = errors.Join(f.Sync(), pki.SyncDir(a.opts.Dir))
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("write the archive of events: %w", err), f.Close(), os.Remove(path))
@@ -165,10 +165,7 @@ func (a *Archive) roll(first *Start) error {
 func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var total int64
-	for i := range a.files {
-		total += a.files[i].size
-	}
+	total := a.size()
 	for len(a.files) > 1 {
 		old := &a.files[0]
 		aged := a.opts.MaxAge > 0 && now.Sub(time.UnixMilli(old.wall)) > a.opts.MaxAge
@@ -190,10 +187,7 @@ func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 func (a *Archive) Endangered(seq uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	var total int64
-	for i := range a.files {
-		total += a.files[i].size
-	}
+	total := a.size()
 	quarter := len(a.files) / 4
 	if len(a.files) < 2 || seq+1 >= a.files[max(quarter, 1)].first {
 		return false
@@ -218,15 +212,7 @@ func (a *Archive) SetAside(now time.Time) (to string, err error) {
 		err = errors.Join(err, os.Rename(path, filepath.Join(to, filepath.Base(path))))
 	}
 	a.files, a.out, a.chain, a.last = nil, nil, chain{}, map[string]uint64{}
-	return to, errors.Join(err, syncDir(a.opts.Dir))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return to, errors.Join(err, pki.SyncDir(a.opts.Dir))
 }
 
 func copyFile(from, to string) error {
@@ -245,9 +231,10 @@ func copyFile(from, to string) error {
 
 func newLines(r io.Reader) *bufio.Reader { return bufio.NewReaderSize(r, 64<<10) }
 
-func ignoreEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return nil
+// size is that of all files together.
+func (a *Archive) size() (total int64) {
+	for _, f := range a.files {
+		total += f.size
 	}
-	return err
+	return total
 }

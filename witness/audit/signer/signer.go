@@ -1,6 +1,7 @@
 package signer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/audit"
 	"quorate/witness/entry"
 )
@@ -51,12 +53,7 @@ func Open(o Options) (*Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Every == 0 {
-		o.Every = defaultEvery
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Every, o.Log = cmp.Or(o.Every, defaultEvery), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Signer{opts: o, pair: p, compared: map[string]uint64{}, wrong: map[string]string{}, gone: map[string]time.Time{}}, nil
 }
 
@@ -113,10 +110,7 @@ func (n *Signer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			select { // the state changes often, and there is seldom something to sign
-			case <-ctx.Done():
-			case <-time.After(200 * time.Millisecond):
-			}
+			agenda.Sleep(ctx, 200*time.Millisecond) // the state changes often, and there is seldom something to sign
 		case <-time.After(wait):
 		}
 	}

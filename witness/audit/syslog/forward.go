@@ -1,6 +1,7 @@
 package syslog
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"log/slog"
@@ -58,9 +59,7 @@ type running struct {
 
 // Run sends to every declared collector while this witness leads, until ctx ends.
 func (f *Forwarder) Run(ctx context.Context) error {
-	if f.timing == (timing{}) {
-		f.timing = usual
-	}
+	f.timing = cmp.Or(f.timing, usual)
 	workers := map[string]*running{}
 	defer func() {
 		for _, w := range workers {
@@ -88,8 +87,7 @@ func (f *Forwarder) adjust(ctx context.Context, workers map[string]*running) {
 			delete(workers, name)
 		}
 	}
-	for i := range cfg.Collectors {
-		spec := cfg.Collectors[i]
+	for _, spec := range cfg.Collectors {
 		if !leads || workers[spec.Name] != nil {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"quorate/witness/agenda"
 	"quorate/witness/audit"
 	"quorate/witness/entry"
 )
@@ -33,10 +34,7 @@ func (w *worker) run(ctx context.Context) {
 			w.Log.Warn("a collector does not take events; they wait", "collector", w.spec.Name, "err", err)
 		}
 		w.complain(ctx, err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		agenda.Sleep(ctx, pause)
 		pause = min(2*pause, maxRetry)
 	}
 }
@@ -142,10 +140,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		case err := <-gone:
 			return moved, err
 		case <-changed: // which may be often, and seldom with an event
-			select {
-			case <-ctx.Done():
-			case <-time.After(w.timing.settle / 10):
-			}
+			agenda.Sleep(ctx, w.timing.settle/10)
 		}
 	}
 }

@@ -22,7 +22,8 @@ type Corosync struct {
 
 	raw     []byte
 	lines   []string
-	version int // config_version
+	top     *section // the lines, parsed
+	version int      // config_version
 }
 
 // section is one of corosync.conf, with the numbers of its lines.
@@ -88,6 +89,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file.Name, err)
 	}
+	out.top = top
 	var faults []error
 	fault := func(format string, args ...any) {
 		faults = append(faults, fmt.Errorf("%s: "+format, append([]any{file.Name}, args...)...))
@@ -145,13 +147,9 @@ var excluded = []string{"two_node", "auto_tie_breaker", "auto_tie_breaker_node",
 // WithDevice returns corosync.conf with the witnesses as quorum device, and its new
 // config_version. Everything else stays as it is.
 func (c *Corosync) WithDevice(host, algorithm string) (text string, version int) {
-	top, err := parse(c.lines)
-	if err != nil {
-		panic(err) // it was read before
-	}
 	lines, drop := slices.Clone(c.lines), map[int]bool{}
 	version = c.version + 1
-	totem, quorum := top.one("totem"), top.one("quorum")
+	totem, quorum := c.top.one("totem"), c.top.one("quorum")
 	setting := fmt.Sprintf("  config_version: %d", version)
 	if at, there := totem.at["config_version"]; there {
 		lines[at] = setting

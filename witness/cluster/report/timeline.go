@@ -48,8 +48,7 @@ func heading(b *strings.Builder, run *cluster.Run, cluster string) {
 	if run.To != "" {
 		fmt.Fprintf(b, " to %s", run.To)
 	}
-	fmt.Fprintf(b, ": %s", run.State)
-	fmt.Fprintf(b, ", epoch %d", run.Epoch)
+	fmt.Fprintf(b, ": %s, epoch %d", run.State, run.Epoch)
 	if run.NewEpoch != 0 {
 		fmt.Fprintf(b, " → %d", run.NewEpoch)
 	}

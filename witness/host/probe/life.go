@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/entry"
 )
 
@@ -47,12 +49,7 @@ type lifeQuestion struct {
 func (l *Life) Since(ctx context.Context, host string, after time.Time, look time.Duration) string {
 	ctx, cancel := whileAwake(ctx, look+onTheWay)
 	defer cancel()
-	var others []string
-	for _, w := range l.Node.View().Alive {
-		if w != l.Node.Name() {
-			others = append(others, w)
-		}
-	}
+	others := slices.DeleteFunc(slices.Clone(l.Node.View().Alive), func(w string) bool { return w == l.Node.Name() })
 	signs := make(chan string, len(others)+1)
 	go func() {
 		sign := l.look(ctx, host, after, look)
@@ -133,7 +130,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 					say("its connection from " + text + " is alive")
 				}
 			}
-			if sleep(ctx, socketPoll); ctx.Err() != nil {
+			if agenda.Sleep(ctx, socketPoll); ctx.Err() != nil {
 				return
 			}
 		}
@@ -167,7 +164,7 @@ func (l *Life) answers(ctx context.Context, to service) bool {
 		if taken(tcp) {
 			return true
 		}
-		sleep(ctx, time.Millisecond)
+		agenda.Sleep(ctx, time.Millisecond)
 	}
 	return false
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/witness/agenda"
 	"quorate/witness/cluster"
 )
 
@@ -23,18 +24,10 @@ type Timing struct {
 }
 
 func (t Timing) withDefaults() Timing {
-	if t.Interval <= 0 {
-		t.Interval = 500 * time.Millisecond
-	}
-	if t.Timeout <= 0 {
-		t.Timeout = time.Second
-	}
-	if t.Fall <= 0 {
-		t.Fall = 3
-	}
-	if t.Rate <= 0 {
-		t.Rate = 32
-	}
+	t.Interval = cmp.Or(max(t.Interval, 0), 500*time.Millisecond)
+	t.Timeout = cmp.Or(max(t.Timeout, 0), time.Second)
+	t.Fall = cmp.Or(max(t.Fall, 0), 3)
+	t.Rate = cmp.Or(max(t.Rate, 0), 32)
 	return t
 }
 
@@ -62,11 +55,8 @@ type reach struct {
 // visitor probes the hosts of a cluster in step, until each has answered or failed often enough: whether the witnesses still
 // reach a successor must not be known later than that they do not reach the holder.
 func (r *Reporter) visitor() visit {
-	var hosts map[string]*reach
+	hosts := map[string]*reach{}
 	return func(ctx context.Context, c *cluster.Cluster) (troubled bool) {
-		if hosts == nil {
-			hosts = map[string]*reach{}
-		}
 		fast := c.Spec.Fast == cluster.FastOn
 		for again := false; ctx.Err() == nil; again = true {
 			var round sync.WaitGroup
@@ -96,7 +86,7 @@ func (r *Reporter) visitor() visit {
 			if round.Wait(); !open.Load() {
 				break
 			}
-			sleep(ctx, r.Timing.Interval-time.Since(began))
+			agenda.Sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
 		return c.Guarded() && (troubled || c.Overdue != nil || c.PendingFence != nil)
 	}

@@ -82,7 +82,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		case <-r.wake:
-			sleep(ctx, together)
+			agenda.Sleep(ctx, together)
 		}
 	}
 }

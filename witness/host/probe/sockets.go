@@ -89,9 +89,6 @@ func (s *Sockets) heard(from netip.Addr, made time.Time) time.Time {
 }
 
 func remote(conn *net.TCPConn) netip.Addr {
-	ap, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	if err != nil {
-		return netip.Addr{}
-	}
+	ap, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // what is no address is the zero one
 	return ap.Addr().Unmap().WithZone("")
 }

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 )
@@ -166,10 +168,7 @@ func (r *writer) changing(c *cluster.Cluster) bool {
 // look asks the holder once. While nobody holds the cluster it asks the last one,
 // which stops before it gives up its key.
 func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
-	t, member := &r.seen, c.Holder
-	if member == "" {
-		member = c.Last
-	}
+	t, member := &r.seen, cmp.Or(c.Holder, c.Last)
 	if member != t.member || c.Epoch != t.epoch {
 		if member != t.member && !t.yes.IsZero() && !t.told {
 			if t.ended.IsZero() {
@@ -275,18 +274,9 @@ func (w *Writes) report(ctx context.Context) {
 					break
 				}
 				w.Log.Debug("what was seen of writes is not recorded yet", "err", err)
-				sleep(ctx, reportEvery)
+				agenda.Sleep(ctx, reportEvery)
 			}
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
 	}
 }
 

@@ -9,10 +9,13 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/entry"
 	"quorate/witness/member"
 	"quorate/witness/member/pki"
@@ -62,12 +65,9 @@ const (
 
 // Run looks after everything until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	joins := make(chan struct{})
-	go func() {
-		defer close(joins)
-		k.takeIn(ctx)
-	}()
-	defer func() { <-joins }()
+	var joins sync.WaitGroup
+	defer joins.Wait()
+	joins.Go(func() { k.takeIn(ctx) })
 	for {
 		changed := k.Node.Changed()
 		wait := k.pause()
@@ -85,7 +85,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			if !sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
+			if !agenda.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
 				return nil
 			}
 		case <-time.After(wait):
@@ -101,19 +101,10 @@ func (k *Keeper) pause() time.Duration {
 	return max(min(lookEvery, time.Until(pki.RenewAt(k.Identity.Now().Leaf))), 100*time.Millisecond)
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // isLevel says whether something has to wait until all witnesses are upgraded.
 func isLevel(err error) bool {
-	var e *entry.Error
-	return errors.As(err, &e) && e.Rule == "upgrade.level"
+	e, ok := errors.AsType[*entry.Error](err)
+	return ok && e.Rule == "upgrade.level"
 }
 
 func (k *Keeper) propose(ctx context.Context, cmd entry.Command) error {
@@ -288,10 +279,8 @@ func (k *Keeper) report(ctx context.Context) error {
 	if c.Kind != pki.KindWitness || c.Name != k.Node.Name() {
 		return nil // it is good for clients only
 	}
-	for _, known := range k.Node.State().Certificates() {
-		if known.Serial == c.Serial {
-			return nil
-		}
+	if slices.ContainsFunc(k.Node.State().Certificates(), func(known *member.Certificate) bool { return known.Serial == c.Serial }) {
+		return nil
 	}
 	return k.propose(ctx, c)
 }
@@ -320,7 +309,7 @@ func (k *Keeper) warn(ctx context.Context) error {
 
 // takeIn takes in whoever has used an invitation and answers.
 func (k *Keeper) takeIn(ctx context.Context) {
-	for sleep(ctx, time.Second) {
+	for agenda.Sleep(ctx, time.Second) {
 		if !k.Node.IsLeader() {
 			continue
 		}

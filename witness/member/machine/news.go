@@ -12,8 +12,10 @@ import (
 
 	"quorate/image/update"
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/entry"
 	"quorate/witness/member"
+	"quorate/witness/member/pki"
 )
 
 const (
@@ -32,16 +34,12 @@ type News struct {
 
 // Run looks for news until ctx ends.
 func (v *News) Run(ctx context.Context) error {
-	for wait := versionsEvery; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(wait):
-		}
+	for wait := versionsEvery; agenda.Sleep(ctx, wait); {
 		if wait = versionsEvery; !v.tell(ctx) {
 			wait = versionsAgain
 		}
 	}
+	return nil
 }
 
 // tell proposes the news in their order; false if the log does not take them now.
@@ -69,20 +67,10 @@ func (v *News) tell(ctx context.Context) bool {
 				return false // there is no leader now, or an older witness would not understand it
 			}
 		}
-		if err := errors.Join(os.Remove(file), v.flush()); err != nil {
+		if err := errors.Join(os.Remove(file), pki.SyncDir(v.Dir)); err != nil {
 			v.Log.Error("news about a version of this machine get into the log again and again", "err", err)
 			return false
 		}
 	}
 	return true
-}
-
-// flush makes sure that news do not come back after a power cut, which often follows
-// upon a new version.
-func (v *News) flush() error {
-	dir, err := os.Open(v.Dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

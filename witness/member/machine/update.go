@@ -3,13 +3,13 @@ package machine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
 
 	"quorate/hw"
 	"quorate/image/appliance"
+	"quorate/witness/agenda"
 	"quorate/witness/entry"
 )
 
@@ -37,9 +37,7 @@ func OpenUpdates(data string) Updates {
 // not any more: until then the one before it may come back.
 func Settle(ctx context.Context, settled func(), socket string, every time.Duration) error {
 	for !kept(ctx, socket) {
-		select {
-		case <-time.After(every):
-		case <-ctx.Done():
+		if !agenda.Sleep(ctx, every) {
 			return nil
 		}
 	}
@@ -64,7 +62,7 @@ func (u Updates) Take(offset int64, piece []byte) error {
 	}
 	f, err := os.OpenFile(u.file, flags, 0o600)
 	if err != nil {
-		return &entry.Error{Code: entry.CodeConflict, Msg: fmt.Sprintf("the update does not go on here: begin it anew: %v", err)}
+		return entry.Errorf(entry.CodeConflict, "the update does not go on here: begin it anew: %v", err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
@@ -72,10 +70,10 @@ func (u Updates) Take(offset int64, piece []byte) error {
 		return err
 	}
 	if info.Size() != offset || offset+int64(len(piece)) > longest {
-		return &entry.Error{Code: entry.CodeConflict, Msg: fmt.Sprintf("%d bytes of the update are here, and this piece begins at %d: begin it anew", info.Size(), offset)}
+		return entry.Errorf(entry.CodeConflict, "%d bytes of the update are here, and this piece begins at %d: begin it anew", info.Size(), offset)
 	}
 	if free, _, ok := hw.Space(filepath.Dir(u.file)); ok && free < reserve+uint64(len(piece)) {
-		return errors.Join(&entry.Error{Code: entry.CodeConflict, Msg: fmt.Sprintf("the disk has %d MB left, which the log may need: the update is not taken", free>>20)}, os.Remove(u.file))
+		return errors.Join(entry.Errorf(entry.CodeConflict, "the disk has %d MB left, which the log may need: the update is not taken", free>>20), os.Remove(u.file))
 	}
 	if _, err := f.WriteAt(piece, offset); err != nil {
 		return errors.Join(err, os.Remove(u.file)) // the log needs the room more

@@ -88,9 +88,13 @@ func (a *Authority) SignWitness(name string, addresses []string, public crypto.P
 
 // SignPrincipal signs the certificate of a client.
 func (a *Authority) SignPrincipal(name string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+	return a.signClient(KindPrincipal, name, public, life, now)
+}
+
+func (a *Authority) signClient(kind, name string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	return a.sign(name, &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
-		URIs:        []*url.URL{nameURI(a.Cluster, KindPrincipal, name)},
+		URIs:        []*url.URL{nameURI(a.Cluster, kind, name)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, public, life, now)
 }

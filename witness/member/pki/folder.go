@@ -16,10 +16,9 @@ func MakeFolder(dir, like string) error {
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		if errors.Is(err, os.ErrExist) {
-			return nil
-		}
+	if err := os.Mkdir(dir, 0o700); errors.Is(err, os.ErrExist) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	f, err := os.Open(dir)
@@ -57,4 +56,13 @@ func NewGossipKey() (string, error) {
 	var key [32]byte
 	_, err := rand.Read(key[:])
 	return base64.StdEncoding.EncodeToString(key[:]), err
+}
+
+// SyncDir makes it last that a file in a folder was made, renamed or removed.
+func SyncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
 }

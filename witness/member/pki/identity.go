@@ -136,8 +136,7 @@ func load(files Files) (*Material, error) {
 }
 
 func describe(name string, err error) error {
-	var path *fs.PathError
-	if errors.As(err, &path) {
+	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err // it has the name
 	}
 	return fmt.Errorf("%s: %w", name, err)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -41,11 +42,10 @@ func Listen(l net.Listener, config *tls.Config, refused func(remote net.Addr, er
 func (l *Listener) run() {
 	for l.ctx.Err() == nil {
 		raw, err := l.Listener.Accept()
-		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				l.cancel()
-				return
-			}
+		if errors.Is(err, net.ErrClosed) {
+			l.cancel()
+			return
+		} else if err != nil {
 			time.Sleep(10 * time.Millisecond) // too many open files, for example: that passes
 			continue
 		}
@@ -58,8 +58,7 @@ func (l *Listener) shake(raw net.Conn) {
 	defer cancel()
 	conn := tls.Server(raw, l.config)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		var clear tls.RecordHeaderError
-		if errors.As(err, &clear) && clear.Conn != nil && speaksHTTP(clear.RecordHeader) {
+		if clear, ok := errors.AsType[tls.RecordHeaderError](err); ok && clear.Conn != nil && speaksHTTP(clear.RecordHeader) {
 			_ = raw.SetWriteDeadline(time.Now().Add(time.Second))
 			_, _ = io.WriteString(raw, "HTTP/1.0 400 Bad Request\r\n\r\nThis port speaks TLS: use https.\n")
 		}
@@ -77,11 +76,7 @@ func (l *Listener) shake(raw net.Conn) {
 }
 
 func speaksHTTP(head [5]byte) bool {
-	switch string(head[:]) {
-	case "GET /", "HEAD ", "POST ", "PUT /", "DELET", "OPTIO":
-		return true
-	}
-	return false
+	return slices.Contains([]string{"GET /", "HEAD ", "POST ", "PUT /", "DELET", "OPTIO"}, string(head[:]))
 }
 
 // Accept implements net.Listener.
@@ -108,27 +103,23 @@ const HungUp = "hung up"
 
 // Reason says in a few words, of which there are few, why a handshake failed.
 func Reason(err error) string {
-	var unknown x509.UnknownAuthorityError
 	var invalid x509.CertificateInvalidError
-	var name x509.HostnameError
-	var clear tls.RecordHeaderError
-	var alert tls.AlertError
 	switch {
 	case errors.Is(err, net.ErrClosed): // by us, to make room
 		return "too many at once"
 	case errors.Is(err, errNoWitness):
 		return "not a witness"
-	case errors.As(err, &unknown):
+	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return "another authority"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "expired certificate"
-	case errors.As(err, &name):
+	case errors.As(err, new(x509.HostnameError)):
 		return "another name"
 	case errors.As(err, &invalid):
 		return "wrong certificate"
-	case errors.As(err, &clear):
+	case errors.As(err, new(tls.RecordHeaderError)):
 		return "no TLS"
-	case errors.As(err, &alert), strings.Contains(err.Error(), "remote error: tls:"):
+	case errors.As(err, new(tls.AlertError)), strings.Contains(err.Error(), "remote error: tls:"):
 		return "it does not believe us"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		return "silence"

@@ -7,7 +7,6 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -25,11 +24,7 @@ const ClusterLife = 10 * 365 * 24 * time.Hour
 
 // SignQdevice signs the certificate of a corosync cluster.
 func (a *Authority) SignQdevice(cluster string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
-	return a.sign(cluster, &x509.Certificate{
-		Subject:     pkix.Name{CommonName: cluster},
-		URIs:        []*url.URL{nameURI(a.Cluster, KindQdevice, cluster)},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	}, public, life, now)
+	return a.signClient(KindQdevice, cluster, public, life, now)
 }
 
 // SignQnetd signs a certificate for a witness as quorum device. All of them have the

@@ -37,7 +37,7 @@ type finding struct {
 type Checker struct {
 	Node witness.Node
 	Log  *slog.Logger
-	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil = net.Dialer
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	watches map[[2]string]*targetWatch // by pool and target
 	wake    chan struct{}
@@ -56,9 +56,6 @@ type targetWatch struct {
 
 // Run checks and reports until ctx ends.
 func (c *Checker) Run(ctx context.Context) error {
-	if c.Dial == nil {
-		c.Dial = (&net.Dialer{}).DialContext
-	}
 	c.watches, c.wake = map[[2]string]*targetWatch{}, make(chan struct{}, 1)
 	defer c.waiting.Wait()
 	tick := time.NewTicker(time.Second) // for a new configuration, and for what could not be recorded
@@ -164,10 +161,8 @@ func (w *targetWatch) run(ctx context.Context, dial dialer, wake chan<- struct{}
 			ok, failed = 0, failed+1
 			next.down, next.detail = true, err.Error()
 		}
-		if ok >= w.spec.Rise || failed >= w.spec.Fall {
-			if w.set(next) {
-				nudge(wake)
-			}
+		if (ok >= w.spec.Rise || failed >= w.spec.Fall) && w.set(next) {
+			nudge(wake)
 		}
 		pause = max(0, every*9/10+rand.N(every/5+1)-time.Since(began))
 	}

@@ -32,19 +32,9 @@ type job struct {
 
 // withDefaults completes the settings of a check.
 func withDefaults(c pool.CheckSpec, host string) pool.CheckSpec {
-	set := func(d *entry.Duration, to time.Duration) {
-		if *d <= 0 {
-			*d = entry.Duration(to)
-		}
-	}
-	set(&c.Interval, time.Second)
-	set(&c.Timeout, time.Second)
-	if c.Fall <= 0 {
-		c.Fall = 3
-	}
-	if c.Rise <= 0 {
-		c.Rise = 2
-	}
+	const second = entry.Duration(time.Second)
+	c.Interval, c.Timeout = cmp.Or(max(c.Interval, 0), second), cmp.Or(max(c.Timeout, 0), second)
+	c.Fall, c.Rise = cmp.Or(max(c.Fall, 0), 3), cmp.Or(max(c.Rise, 0), 2)
 	c.Kind = cmp.Or(c.Kind, pool.CheckTCP)
 	c.Port = cmp.Or(c.Port, map[string]uint16{pool.CheckHTTP: 80, pool.CheckHTTPS: 443}[c.Kind])
 	c.Host, c.Path = cmp.Or(c.Host, host), cmp.Or(c.Path, "/")
@@ -100,11 +90,9 @@ func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) err
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	res, err := client.Do(req)
-	if err != nil {
-		var u *url.Error
-		if errors.As(err, &u) {
-			err = u.Err
-		}
+	if u, ok := errors.AsType[*url.Error](err); ok {
+		return u.Err
+	} else if err != nil {
 		return err
 	}
 	defer res.Body.Close()

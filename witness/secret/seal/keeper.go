@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/entry"
 	"quorate/witness/member"
 	"quorate/witness/secret"
@@ -66,10 +67,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			k.log.Warn("the secrets of devices need attention", "err", err)
 		}
 		if err == nil && cmd == nil {
-			select {
-			case <-ctx.Done():
-			case <-time.After(idlePause):
-			}
+			agenda.Sleep(ctx, idlePause)
 		}
 		wait := lookAgain
 		if err != nil { // perhaps the leader changes: the state tells nothing of that

@@ -60,7 +60,7 @@ func (k *Keeper) Seal(ctx context.Context, cfg *witness.Config) (*witness.Config
 		changed := k.node.Changed()
 		s := k.node.State()
 		out, err := k.seal(s, cfg)
-		if err == nil || !errors.Is(err, errNoKey) {
+		if !errors.Is(err, errNoKey) {
 			return out, err
 		}
 		select {

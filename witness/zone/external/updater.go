@@ -129,8 +129,7 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 		if err != nil {
 			done.Reason, out.pause = err.Error(), failurePause
 		}
-		var busy *provider.BusyError
-		if errors.As(err, &busy) {
+		if busy, ok := errors.AsType[*provider.BusyError](err); ok {
 			out.rest = busy.After
 		}
 		if !item.Done && (err == nil || tell && done.Reason != item.Reason) {
