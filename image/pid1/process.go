@@ -109,7 +109,7 @@ func refused(err error) string {
 }
 
 const (
-	refusedCode = 2  // see cmd/control/exit.go
+	refusedCode = 2  // see cmd/witnessctl/cli/exit.go
 	heardLines  = 10 // that call remembers
 )
 
