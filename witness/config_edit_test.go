@@ -17,7 +17,7 @@ func manyClusters(n int) (cfg Config) {
 	for i := range 2 * n {
 		name := fmt.Sprint("h", i)
 		cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "redfish", Settings: map[string]string{"url": "https://" + name, "password": fmt.Sprintf("%0200d", i)}})
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []host.FenceStep{{1, name}}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("fd00::%x", i)}, Fence: []host.FenceStep{{Level: 1, Device: name}}})
 		if i%2 == 1 {
 			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: fmt.Sprint("c", i/2), Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "a", Host: cfg.Hosts[i-1].Name}, {Name: "b", Host: name}}})
 		}

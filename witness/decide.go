@@ -1,6 +1,8 @@
 package witness
 
 import (
+	"time"
+
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -36,20 +38,21 @@ func Decide(v View) *cluster.Plan {
 // DecideSome is Decide for up to most plans that may be proposed side by side.
 func DecideSome(v View, most int) []*cluster.Plan { return v.clusters().DecideSome(most) }
 
-// Due returns what the leader has to propose beside the plans of [Decide], and what follows from a view
+// Duty is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
 // alone. A command that comes too late is refused by the log, and made again for the newer state.
-//
-// last is the view of the look before: subjects that are costly to ask are left out until their turn
-// has come. With the zero View all are asked.
-func Due(v, last View) (out []entry.Command) {
-	first := last.State == nil
-	news := first || v.State.LastEvent() != last.State.LastEvent() || v.State.DNSIndex != last.State.DNSIndex
-	for _, d := range subjects {
-		if d.due != nil && (first || d.every == 0 || d.news && news || v.Now/d.every != last.Now/d.every) {
-			out = append(out, d.due(v)...)
-		}
+type Duty struct {
+	Name  string
+	Every time.Duration // between two looks
+	News  bool          // look after each change of the state as well
+	Due   func(View) []entry.Command
+}
+
+// Duties returns those of all subjects. None may wait for another.
+func Duties() (all []Duty) {
+	for _, s := range subjects {
+		all = append(all, s.duties...)
 	}
-	return out
+	return all
 }
 
 func asCommands[C entry.Command](of []C) (out []entry.Command) {

@@ -27,12 +27,7 @@ type subject struct {
 	commands  []entry.Row[*applier]
 	configure func(a *applier, before *Config) // follows a new configuration
 	restore   func(a *applier, c *Restore)     // follows a restore
-
-	// due returns what the leader has to propose. It is asked once in each span of every, in cluster time, or at each look if
-	// that is 0; with news, also after an event or a change of a DNS answer.
-	due   func(v View) []entry.Command
-	every entry.Time
-	news  bool
+	duties    []Duty
 }
 
 // subjects are told in this order. It is that of their events, which are part of the state: it never changes.
@@ -70,17 +65,17 @@ var subjects = []subject{
 		commands:  within((*applier).pools, pool.Commands),
 		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
 		restore:   func(a *applier, c *Restore) { a.pools().ForgetResults(func(string) bool { return c.Lost == nil }) },
-		due:       func(v View) []entry.Command { return asCommands(DecidePools(v)) },
+		duties:    []Duty{{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }}},
 	},
 	{
 		commands:  within((*applier).zones, zone.Commands),
 		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.External) },
 		restore:   func(a *applier, _ *Restore) { a.zones().Restore() },
-		due:       func(v View) []entry.Command { return asCommands(v.State.DueExternal()) },
-		every:     time.Second,
-		news:      true,
+		duties: []Duty{
+			{"external records", time.Second, true, func(v View) []entry.Command { return asCommands(v.State.DueExternal()) }},
+			{"zone keys", time.Minute, false, func(v View) []entry.Command { return asCommands(v.State.DueZoneKeys(v.Now)) }},
+		},
 	},
-	{due: func(v View) []entry.Command { return asCommands(v.State.DueZoneKeys(v.Now)) }, every: time.Minute},
 }
 
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.

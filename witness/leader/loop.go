@@ -37,7 +37,7 @@ type Row struct {
 type Loop struct {
 	Node     witness.Node
 	Executor Executor
-	Rows     []Row // beside the one of witness.Due, which is always there
+	Rows     []Row // beside those of witness.Duties, which are always there
 	Log      *slog.Logger
 
 	core Core
@@ -56,7 +56,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	l.core = Core{Name: l.Node.Name(), SinceRenewal: l.Node.SinceRenewal}
 	l.done = make(chan string, maxActions+maxOrdered)
 	defer l.wg.Wait()
-	for _, row := range append([]Row{due()}, l.Rows...) {
+	for _, row := range append(duties(), l.Rows...) {
 		l.wg.Go(func() { l.keep(ctx, row) })
 	}
 	for ctx.Err() == nil {
@@ -116,15 +116,16 @@ func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) boo
 	return err == nil
 }
 
-// due is the row of all that follows from a view alone.
-func due() Row {
-	var last witness.View
-	return Row{Name: "due", Every: idleTick, News: true, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
-		for _, cmd := range witness.Due(v, last) {
-			propose(cmd)
-		}
-		last = v
-	}}
+// duties returns a row for each of [witness.Duties].
+func duties() (rows []Row) {
+	for _, d := range witness.Duties() {
+		rows = append(rows, Row{Name: d.Name, Every: d.Every, News: d.News, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+			for _, cmd := range d.Due(v) {
+				propose(cmd)
+			}
+		}})
+	}
+	return rows
 }
 
 // keep gives a row its turns until ctx ends.

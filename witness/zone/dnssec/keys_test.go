@@ -57,7 +57,9 @@ func (z *signedZone) propose(c entry.Command) { z.Must(z.t, c) }
 
 // look does what is due by now.
 func (z *signedZone) look() {
-	z.Must(z.t, witness.Due(z.View(), witness.View{})...)
+	for _, d := range witness.Duties() {
+		z.Must(z.t, d.Due(z.View())...)
+	}
 	z.keys.Reseal(z.t.Context(), z.View(), z.propose)
 }
 

@@ -81,4 +81,14 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	if err := f.mayWrite(t.Context(), item); !errors.Is(err, errReplaced) {
 		t.Errorf("a plan that was replaced while it was under way: %v", err)
 	}
+
+	// The pool has moved on, and the new plans are not in the log yet: the old ones name what is down, or off.
+	item = f.next(l.State(), now)["provider p"]
+	l.Must(t, pool.PoolVerdict{Pool: "web", Parent: l.State().Pool("web").Version})
+	if got := f.next(l.State(), now); len(got) > 0 {
+		t.Errorf("an outdated plan has its turn: %v", got)
+	}
+	if err := f.mayWrite(t.Context(), item); !errors.Is(err, errReplaced) {
+		t.Errorf("a plan that became outdated while it was under way: %v", err)
+	}
 }

@@ -93,11 +93,11 @@ func (u *Updater) ended(ctx context.Context, a attempt) {
 // next returns the name that each idle provider is to be told of: one that has to be written before
 // one that is only looked at again, then the one that has waited longest.
 func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.ExternalRecord {
-	out := map[string]*zone.ExternalRecord{}
+	out, old := map[string]*zone.ExternalRecord{}, outdated(s)
 	for name, item := range s.ExternalRecords() {
 		at := s.Config.Provider(item.Spec.Provider)
 		place := at.Place()
-		if item.Index == 0 || u.busy[place] || now.Before(u.again[name]) || now.Before(u.again[place]) {
+		if item.Index == 0 || old[name] || u.busy[place] || now.Before(u.again[name]) || now.Before(u.again[place]) {
 			continue
 		}
 		if item.Done && (provider.LookAgain(at.Driver) == 0 || now.Before(u.look[name])) {
@@ -108,6 +108,15 @@ func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.Externa
 		}
 	}
 	return out
+}
+
+// outdated returns the names whose plan the state has left behind. The next one is on its way into the log.
+func outdated(s *witness.State) map[string]bool {
+	names := map[string]bool{}
+	for _, plan := range s.DueExternal() {
+		names[plan.Name] = true
+	}
+	return names
 }
 
 // try writes a name and reports how that went.
@@ -171,8 +180,9 @@ func (u *Updater) mayWrite(ctx context.Context, item *zone.ExternalRecord) error
 	if err := u.Node.VerifyLeader(ctx); err != nil {
 		return err
 	}
-	for name, now := range u.Node.State().ExternalRecords() {
-		if name == item.Name && now.Index == item.Index {
+	s := u.Node.State()
+	for name, now := range s.ExternalRecords() {
+		if name == item.Name && now.Index == item.Index && !outdated(s)[name] {
 			return nil
 		}
 	}
