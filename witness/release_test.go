@@ -13,14 +13,20 @@ import (
 // TestWhatTheFirstReleaseWrote replays the logs of all scenarios of version 0.1.0 as that version wrote them: from the
 // beginning, and from its snapshot in the middle. Witnesses of both versions run together, so both must come to the hash that
 // it came to. The file is never made anew.
-func TestWhatTheFirstReleaseWrote(t *testing.T) {
+func TestWhatTheFirstReleaseWrote(t *testing.T) { replayStored(t, "release-0.1.0", 66) }
+
+// TestWhatLevelTwoWrote is the same for a log with the commands of the other rooms, and a refusal: a name that changes in the
+// code must not change a field of a snapshot, or the text of an event.
+func TestWhatLevelTwoWrote(t *testing.T) { replayStored(t, "level-2", 1) }
+
+func replayStored(t *testing.T, name string, want int) {
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	file, err := os.Open("testdata/release-0.1.0.jsonl.gz")
+	file, err := os.Open("testdata/" + name + ".jsonl.gz")
 	check(err)
 	defer file.Close()
 	plain, err := gzip.NewReader(file)
@@ -46,11 +52,11 @@ func TestWhatTheFirstReleaseWrote(t *testing.T) {
 				s, _, _ = s.Apply(entry.Entry{Index: e.Index, Term: e.Term, Stamp: stamp, Cmd: cmd})
 			}
 			if s.Hash() != then.Hash {
-				t.Errorf("log %d, from entry %d: the state is another one than that of 0.1.0", logs, from)
+				t.Errorf("log %d, from entry %d: the state is another one than it was", logs, from)
 			}
 		}
 	}
-	if logs != 66 {
+	if logs != want {
 		t.Errorf("%d logs were replayed", logs)
 	}
 }

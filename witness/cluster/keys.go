@@ -32,7 +32,7 @@ func (tx Tx) txn(c Txn) {
 		tx.Err = refusal
 		return
 	}
-	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // only afterwards is it known whether it has to be paid for
+	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // all that commit writes to: only afterwards is it known whether it can be paid for
 	tx.commit(next, evs, Release{Grade: host.GradeClean})
 	if tx.State.DNSIndex != log.DNSIndex { // most writes change no answer, and are free
 		if tx.Err = tx.payAnswers(evs); tx.Err != nil {

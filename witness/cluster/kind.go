@@ -14,7 +14,7 @@ import (
 //
 // A kind has no state: what it keeps of a cluster is Cluster.Own. Judge, Resting, MayOff, Switchover, Health and WayOut run outside
 // the log, and may change between versions. The others run inside Apply, on every witness, or tell it something: they change with
-// a feature level only. A member that is passed in is a declared one.
+// a feature level only. A member that is passed in by name is a declared one.
 type Kind interface {
 	// Name is what `kind:` says in the configuration.
 	Name() string
@@ -167,7 +167,7 @@ func (c *Cluster) Leased() bool {
 }
 
 // Moving says whether the vote is being withdrawn from the holder.
-func (c *Cluster) Moving() bool { return c.kind.Status(c).Moving }
+func (c *Cluster) Moving() bool { return !c.Leased() && c.kind.Status(c).Moving }
 
 // Kind returns its kind.
 func (c *Cluster) Kind() Kind { return c.kind }

@@ -110,7 +110,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 		if item.Condemn && c.PendingFence == nil {
 			tx.startPendingFence(c, "fast")
 		}
-		c = tx.CopyOf(p.Cluster) // as startGuard left it
+		c = tx.CopyOf(p.Cluster) // as startPendingFence left it
 		// Also when a person asked: from here on the holder cannot take its key back.
 		if c.PendingFence != nil && c.PendingFence.Host == item.Host && item.Kind == ActionFenceOff {
 			g := *c.PendingFence

@@ -101,7 +101,7 @@ const provenRule = "fence.proven"
 
 // Leading returns for how long the member on a host may still take itself for the holder
 // of its cluster, though no witness hears it. Patroni steps down when the time of its
-// lease is over; while the lease is alive nobody knows the end, and it is maxWait. So it is
+// lease is over; while the lease is alive nobody knows the end, and it is for ever. So it is
 // for a node of a corosync cluster that may still count the vote of the quorum device.
 func (s *Registry) Leading(host string, now entry.Time) time.Duration {
 	c, member := s.clusterOn(host)

@@ -23,7 +23,7 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	tx.Put(c, true)
 }
 
-// ObserveHost takes a sign of life of a host, and lets its cluster see it.
+// ObserveMember takes a sign of life of a host, and lets its cluster see it.
 // An edge makes plans stale, since they rest on it; its repetition every few seconds does not.
 func (tx Tx) ObserveMember(from string, item host.Observation) {
 	edge := tx.ObserveHost(from, item)

@@ -78,8 +78,8 @@ type TargetState struct {
 	Name    string        `json:"name"`
 	Up      bool          `json:"up"`
 	Since   entry.Time    `json:"since,omitempty"`
-	Judged  bool          `json:"judged,omitempty"`  // Up is a verdict, not an assumption
-	Results []ProbeResult `json:"results,omitempty"` // one for each witness that has looked, by name
+	Judged  bool          `json:"judged,omitempty"` // Up is a verdict, not an assumption
+	Results []ProbeResult `json:"sights,omitempty"` // one for each witness that has looked, by name
 }
 
 // ProbeResult is what one witness saw when it last changed its mind.

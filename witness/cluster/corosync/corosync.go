@@ -193,7 +193,7 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	}
 }
 
-// fencing returns the fencing policy of a corosync cluster.
+// fencingPolicy returns the fencing policy of a corosync cluster.
 // By default Pacemaker asks: it knows whether a loser had anything running.
 func fencingPolicy(c *cluster.ClusterSpec) string {
 	if c.Fencing == "" {
