@@ -21,9 +21,9 @@ import (
 
 // TestRollingUpgrade replaces the witnesses of the previous release one after the
 // other by those of this tree, while a database is written to, a quorum device
-// is connected and a client writes keys. Nobody may notice.
+// is connected and a client writes keys. Nobody may notice. It runs alone: while one
+// witness is down, another that waits half a second for a processor costs the quorum.
 func TestRollingUpgrade(t *testing.T) {
-	t.Parallel()
 	s := witnessStack(t, variant{prepare: previous(t), quorum: true})
 	var devices []*qdevice.Device
 	ctx, cancel := context.WithCancel(t.Context())
