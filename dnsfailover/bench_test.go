@@ -19,12 +19,7 @@ func BenchmarkRespond(b *testing.B) {
 func BenchmarkPublish(b *testing.B) {
 	for _, n := range []int{10, 1000} {
 		b.Run(fmt.Sprintf("clusters=%d", n), func(b *testing.B) {
-			var clusters []ClusterView
-			for i := range n {
-				c := benchCluster()
-				c.Name = fmt.Sprintf("pg%d", i)
-				clusters = append(clusters, c)
-			}
+			clusters := copiesOf("pg", n)
 			for b.Loop() {
 				view := buildAt(b, 1, benchZones(), clusters)
 				mustCompile(b, view)

@@ -122,13 +122,6 @@ func addPools(zones []Zone, at map[string]int, pools []PoolView) []error {
 	return faults
 }
 
-func checkClusterName(name, origin string) error {
-	if err := checkLabel(name); err != nil {
-		return err
-	}
-	return checkName(origin, false)
-}
-
 // buildZone normalises a zone and drops its faulty records. The zone is nil if
 // nothing of it can be served.
 func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
@@ -138,12 +131,9 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	}
 	zone := &Zone{
 		Name: apex, Admin: adminName(spec.Admin, apex),
-		TTL: spec.TTL, NegativeTTL: spec.NegativeTTL, NSTTL: spec.NSTTL,
+		TTL: cmp.Or(spec.TTL, DefaultTTL), NegativeTTL: cmp.Or(spec.NegativeTTL, DefaultNegativeTTL), NSTTL: cmp.Or(spec.NSTTL, DefaultNSTTL),
 	}
 	zone.stamp(index, spec)
-	zone.TTL = cmp.Or(zone.TTL, DefaultTTL)
-	zone.NegativeTTL = cmp.Or(zone.NegativeTTL, DefaultNegativeTTL)
-	zone.NSTTL = cmp.Or(zone.NSTTL, DefaultNSTTL)
 	var faults []error
 	if _, ok := dns.IsDomainName(zone.Admin); !ok || strings.ContainsAny(zone.Admin, " \t\r\n;()\"") {
 		faults = append(faults, fmt.Errorf("zone %s: admin %q is no mailbox; %s is used", apex, spec.Admin, adminName("", apex)))

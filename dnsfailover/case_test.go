@@ -220,32 +220,21 @@ var staticCases = []testCase{
 	},
 }
 
+// The referral to sub.example.test.
+var (
+	subNS   = []string{"sub.example.test. 60 NS ns.sub.example.test.", "sub.example.test. 60 NS ns.other.test."}
+	subGlue = []string{"ns.sub.example.test. 60 A 192.0.2.53"}
+)
+
 // exitCases are names that the zone gives away.
 var exitCases = []testCase{
-	{
-		name: "delegation", question: "www.sub.example.test. A", noAA: true,
-		ns:    []string{"sub.example.test. 60 NS ns.sub.example.test.", "sub.example.test. 60 NS ns.other.test."},
-		extra: []string{"ns.sub.example.test. 60 A 192.0.2.53"},
-	},
-	{
-		name: "delegation itself", question: "sub.example.test. NS", noAA: true,
-		ns:    []string{"sub.example.test. 60 NS ns.sub.example.test.", "sub.example.test. 60 NS ns.other.test."},
-		extra: []string{"ns.sub.example.test. 60 A 192.0.2.53"},
-	},
-	{
-		name: "glue is no answer", question: "ns.sub.example.test. A", noAA: true,
-		ns:    []string{"sub.example.test. 60 NS ns.sub.example.test.", "sub.example.test. 60 NS ns.other.test."},
-		extra: []string{"ns.sub.example.test. 60 A 192.0.2.53"},
-	},
+	{name: "delegation", question: "www.sub.example.test. A", noAA: true, ns: subNS, extra: subGlue},
+	{name: "delegation itself", question: "sub.example.test. NS", noAA: true, ns: subNS, extra: subGlue},
+	{name: "glue is no answer", question: "ns.sub.example.test. A", noAA: true, ns: subNS, extra: subGlue},
 	{name: "ds is the parent's", question: "sub.example.test. DS", answer: []string{"sub.example.test. 60 DS " + subDS}},
 	{name: "no ds", question: "far.wild.example.test. DS", ns: []string{soa7}},
 	{name: "delegation beside a wildcard", question: "x.far.wild.example.test. A", noAA: true, ns: []string{"far.wild.example.test. 60 NS ns.other.test."}},
-	{
-		name: "alias into a delegation", question: "insub.example.test. A",
-		answer: []string{"insub.example.test. 60 CNAME www.sub.example.test."},
-		ns:     []string{"sub.example.test. 60 NS ns.sub.example.test.", "sub.example.test. 60 NS ns.other.test."},
-		extra:  []string{"ns.sub.example.test. 60 A 192.0.2.53"},
-	},
+	{name: "alias into a delegation", question: "insub.example.test. A", answer: []string{"insub.example.test. 60 CNAME www.sub.example.test."}, ns: subNS, extra: subGlue},
 	{
 		name: "dname", question: "a.b.old.example.test. A",
 		answer: []string{"old.example.test. 60 DNAME deep.example.test.", "a.b.old.example.test. 60 CNAME a.b.deep.example.test.", "a.b.deep.example.test. 60 A 192.0.2.9"},

@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"net/netip"
@@ -143,10 +144,7 @@ func (b *clusterBuild) members(primary RolePolicy) []RRset {
 			continue
 		}
 		owner := label + "." + b.origin
-		err := checkLabel(label)
-		if err == nil {
-			err = checkName(owner, false)
-		}
+		err := cmp.Or(checkLabel(label), checkName(owner, false))
 		if label == rolePrimary || label == roleReplica || strings.HasPrefix(label, "_") {
 			err = fmt.Errorf("the name %q is reserved", label)
 		}
@@ -171,19 +169,12 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 	if b.c.NoService {
 		return b.addresses(owner, role, now, p)
 	}
-	service := b.c.Service
-	if service == "" {
-		service = defaultService
-	}
-	srv := b.set(fqdn(service)+owner, dns.TypeSRV, role, p)
+	srv := b.set(fqdn(cmp.Or(b.c.Service, defaultService))+owner, dns.TypeSRV, role, p)
 	if err := checkName(srv.Name, false); err != nil {
 		b.faults = append(b.faults, fmt.Errorf("cluster %q: no SRV record for %s: %w", b.c.Name, role, err))
 		return b.addresses(owner, role, now, p)
 	}
-	port := b.c.Port
-	if port == 0 {
-		port = defaultPort
-	}
+	port := cmp.Or(b.c.Port, defaultPort)
 	weight := 1 // RFC 2782 gives 0 for a lone server, but HAProxy takes it for one that is drained
 	if b.c.First {
 		weight = 0
@@ -200,13 +191,7 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 		if label := fold(t.Name); b.named[label] {
 			host = label + "." + b.origin
 		}
-		if t.Port == 0 {
-			t.Port = port
-		}
-		value := fmt.Sprintf("0 %d %d %s", weight, t.Port, host)
-		if !slices.Contains(srv.Values, value) {
-			srv.Values = append(srv.Values, value)
-		}
+		srv.Values = appendNew(srv.Values, fmt.Sprintf("0 %d %d %s", weight, cmp.Or(t.Port, port), host))
 	}
 	return append(b.addresses(owner, role, now, p), srv)
 }
@@ -214,13 +199,14 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 // addresses makes the A and the AAAA set of a managed name. Both always exist, so
 // that each carries the policies.
 func (b *clusterBuild) addresses(owner, role string, targets []Target, p RolePolicy) []RRset {
-	a, aaaa := b.set(owner, dns.TypeA, role, p), b.set(owner, dns.TypeAAAA, role, p)
+	sets := []RRset{b.set(owner, dns.TypeA, role, p), b.set(owner, dns.TypeAAAA, role, p)}
+	a, aaaa := &sets[0], &sets[1]
 	for _, addr := range p.Fallback {
-		addToFamily(&a.Fallback, &aaaa.Fallback, plain(addr).Is4(), plain(addr).String())
+		addToFamily(&a.Fallback, &aaaa.Fallback, addr)
 	}
 	for _, t := range targets {
 		for _, addr := range t.Addrs {
-			addToFamily(&a.Values, &aaaa.Values, plain(addr).Is4(), plain(addr).String())
+			addToFamily(&a.Values, &aaaa.Values, addr)
 		}
 	}
 	if len(a.Values)+len(aaaa.Values) > 0 {
@@ -229,37 +215,26 @@ func (b *clusterBuild) addresses(owner, role string, targets []Target, p RolePol
 	} else if p.WhenEmpty == PolicyFixed {
 		a.Values, aaaa.Values = a.Fallback, aaaa.Fallback
 	}
-	return []RRset{a, aaaa}
+	return sets
 }
 
-func addToFamily(v4, v6 *[]string, is4 bool, value string) {
+func addToFamily(v4, v6 *[]string, addr netip.Addr) {
 	list := v6
-	if is4 {
+	if family(addr) == dns.TypeA {
 		list = v4
 	}
-	if !slices.Contains(*list, value) {
-		*list = append(*list, value)
-	}
+	*list = appendNew(*list, plain(addr).String())
 }
 
 // set returns an empty managed set.
 func (b *clusterBuild) set(owner string, typ uint16, role string, p RolePolicy) RRset {
 	rs := RRset{
-		Name: owner, Type: typ, TTL: b.c.TTL, Managed: true,
+		Name: owner, Type: typ, TTL: cmp.Or(p.TTL, b.c.TTL, b.zone.TTL), Managed: true,
 		Epoch: b.c.Epoch, Cluster: b.c.Name, Role: role,
-		WhenEmpty: p.WhenEmpty, MaxStale: p.MaxStale, WhenStale: p.WhenStale,
-	}
-	if p.TTL != 0 {
-		rs.TTL = p.TTL
-	}
-	if rs.TTL == 0 {
-		rs.TTL = b.zone.TTL
+		WhenEmpty: p.WhenEmpty, MaxStale: p.MaxStale, WhenStale: cmp.Or(p.WhenStale, PolicyServFail),
 	}
 	if rs.WhenEmpty == "" || rs.WhenEmpty == PolicyLastGood {
 		rs.WhenEmpty = PolicyNoData // last-good has been looked up by now
-	}
-	if rs.WhenStale == "" {
-		rs.WhenStale = PolicyServFail
 	}
 	if rs.MaxStale <= 0 {
 		rs.MaxStale = DefaultMaxStale

@@ -51,11 +51,7 @@ func (b *clusterBuild) further(sets []RRset, role string, now, last []Target, p 
 			rs.WhenEmpty = PolicyNoData // a member without such a record is not a missing one
 		}
 		for _, t := range now {
-			for _, v := range of[fold(t.Name)][key] {
-				if !slices.Contains(rs.Values, v) {
-					rs.Values = append(rs.Values, v)
-				}
-			}
+			rs.Values = appendNew(rs.Values, of[fold(t.Name)][key]...)
 		}
 		rs.Values = only(key, rs.Values)
 		sets = b.merge(sets, rs)

@@ -59,29 +59,28 @@ func TestCookieIsValidForItsClientAndHour(t *testing.T) {
 		edit func(b []byte)
 		want bool
 	}{
-		"at once":          {"192.0.2.1", now, nil, true},
-		"an hour later":    {"192.0.2.1", now + cookieLife, nil, true},
-		"too late":         {"192.0.2.1", now + cookieLife + 1, nil, false},
-		"clocks differ":    {"192.0.2.1", now - cookieAhead, nil, true},
-		"from the future":  {"192.0.2.1", now - cookieAhead - 1, nil, false},
-		"somebody else":    {"192.0.2.2", now, nil, false},
-		"another client":   {"192.0.2.1", now, func(b []byte) { b[0]++ }, false},
-		"another version":  {"192.0.2.1", now, func(b []byte) { b[8]++ }, false},
-		"a reserved bit":   {"192.0.2.1", now, func(b []byte) { b[9] = 1 }, false},
-		"a forged hash":    {"192.0.2.1", now, func(b []byte) { b[23]++ }, false},
-		"a forged time":    {"192.0.2.1", now, func(b []byte) { b[15]++ }, false},
-		"only client part": {"192.0.2.1", now, func(b []byte) {}, true},
+		"at once":         {"192.0.2.1", now, nil, true},
+		"an hour later":   {"192.0.2.1", now + cookieLife, nil, true},
+		"too late":        {"192.0.2.1", now + cookieLife + 1, nil, false},
+		"clocks differ":   {"192.0.2.1", now - cookieAhead, nil, true},
+		"from the future": {"192.0.2.1", now - cookieAhead - 1, nil, false},
+		"somebody else":   {"192.0.2.2", now, nil, false},
+		"another client":  {"192.0.2.1", now, func(b []byte) { b[0]++ }, false},
+		"another version": {"192.0.2.1", now, func(b []byte) { b[8]++ }, false},
+		"a reserved bit":  {"192.0.2.1", now, func(b []byte) { b[9] = 1 }, false},
+		"a forged hash":   {"192.0.2.1", now, func(b []byte) { b[23]++ }, false},
+		"a forged time":   {"192.0.2.1", now, func(b []byte) { b[15]++ }, false},
 	} {
 		b := bytes.Clone(cookie[:])
 		if tt.edit != nil {
 			tt.edit(b)
 		}
-		if name == "only client part" {
-			b, tt.want = b[:8], false
-		}
 		if got := c.valid(b, netip.MustParseAddr(tt.who), tt.when); got != tt.want {
 			t.Errorf("%s: valid = %v", name, got)
 		}
+	}
+	if c.valid(cookie[:8], me, now) {
+		t.Error("the client's part alone is valid")
 	}
 	c.roll()
 	if !c.valid(cookie[:], me, now) {

@@ -3,6 +3,7 @@
 package dnsfailover
 
 import (
+	"fmt"
 	"net/netip"
 	"os/exec"
 	"regexp"
@@ -14,7 +15,7 @@ import (
 // dig runs the real dig against a server of ours.
 func dig(t *testing.T, addr netip.AddrPort, args ...string) string {
 	t.Helper()
-	args = append([]string{"@" + addr.Addr().String(), "-p", strings.TrimPrefix(addr.String(), addr.Addr().String()+":"), "+tries=1", "+timeout=30"}, args...)
+	args = append([]string{"@" + addr.Addr().String(), "-p", fmt.Sprint(addr.Port()), "+tries=1", "+timeout=30"}, args...)
 	out, err := exec.CommandContext(t.Context(), "dig", args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("dig %s: %v\n%s", strings.Join(args, " "), err, out)

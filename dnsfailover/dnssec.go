@@ -168,7 +168,7 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 	}
 	zs := &zoneSigner{apex: fqdn(z.Name), period: uint32(z.SignedAt.Truncate(signPeriod).Unix())}
 	var faults []error
-	sep, signs := false, false
+	sep := false
 	for i, k := range z.Keys {
 		loaded, err := k.load(zs.apex, z.NSTTL)
 		if err != nil {
@@ -178,9 +178,8 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 		zs.keys = append(zs.keys, loaded)
 		zs.dnskeys = append(zs.dnskeys, loaded.record)
 		sep = sep || k.SEP && !k.Published
-		signs = signs || !k.Published
 	}
-	if len(faults) == 0 && (!sep || !signs) {
+	if len(faults) == 0 && !sep {
 		faults = append(faults, fmt.Errorf("zone %s: no key with sep signs: the parent's DS record would name nothing", zs.apex))
 	}
 	if len(faults) > 0 {
@@ -224,10 +223,7 @@ func (zs *zoneSigner) keySets(ttl uint32) []*set {
 		cds = []dns.RR{&dns.CDS{DS: dns.DS{Hdr: dns.RR_Header{Name: zs.apex, Rrtype: dns.TypeCDS, Class: dns.ClassINET}, Digest: "00"}}}
 		cdnskey = []dns.RR{&dns.CDNSKEY{DNSKEY: dns.DNSKEY{Hdr: dns.RR_Header{Name: zs.apex, Rrtype: dns.TypeCDNSKEY, Class: dns.ClassINET}, Protocol: 3, PublicKey: "AA=="}}}
 	}
-	for _, rr := range cds {
-		rr.Header().Ttl = ttl
-	}
-	for _, rr := range cdnskey {
+	for _, rr := range slices.Concat(cds, cdnskey) {
 		rr.Header().Ttl = ttl
 	}
 	sets := []*set{staticSet(zs.dnskeys...)}

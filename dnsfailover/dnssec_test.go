@@ -3,6 +3,7 @@ package dnsfailover
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -87,10 +88,7 @@ func mustVerify(t testing.TB, ix *index, at time.Time, rrs []dns.RR) (sets int) 
 func TestEverythingIsSigned(t *testing.T) {
 	at := time.Date(2026, 11, 25, 22, 0, 0, 0, time.UTC)
 	ix := mustCompile(t, signedView(t, at, testKeys(t), benchCluster()))
-	names := []string{"nx.example.test.", "x.wild.example.test.", "a.b.nx.example.test.", "EXAMPLE.test."}
-	for name := range ix.names() {
-		names = append(names, name)
-	}
+	names := slices.AppendSeq([]string{"nx.example.test.", "x.wild.example.test.", "a.b.nx.example.test.", "EXAMPLE.test."}, maps.Keys(ix.names()))
 	for _, name := range names {
 		for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeSOA, dns.TypeMX, dns.TypeDNSKEY, dns.TypeCDS, dns.TypeNSEC, dns.TypeANY, dns.TypeSRV} {
 			if ix.zoneOf(fqdn(name)) == nil {
@@ -151,10 +149,7 @@ func TestRollOver(t *testing.T) {
 	ksk := testKeys(t)[0]
 	var keys [4]SigningKey
 	for i := range keys {
-		var err error
-		if keys[i], err = NewSigningKey("example.test", i == 3); err != nil {
-			t.Fatal(err)
-		}
+		keys[i] = must.Get(NewSigningKey("example.test", i == 3))(t)
 	}
 	zsk1, zsk2, ksk2 := keys[0], keys[1], keys[3]
 	published := func(k SigningKey) SigningKey { k.Published = true; return k }
@@ -169,11 +164,7 @@ func TestRollOver(t *testing.T) {
 		"it signs":                   {[]SigningKey{ksk, published(zsk1), zsk2}, 3, 1, 1},
 		"both key signing keys sign": {[]SigningKey{ksk, ksk2, zsk2}, 3, 1, 2},
 	} {
-		ix, err := compile(signedView(t, at, tt.keys, benchCluster()), nil)
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-			continue
-		}
+		ix := mustCompile(t, signedView(t, at, tt.keys, benchCluster()))
 		z := ix.zones["example.test."]
 		set, www := z.names()["example.test."].find(dns.TypeDNSKEY), z.names()["primary.pg.example.test."].find(dns.TypeA)
 		if len(set.rrs) != tt.dnskeys || len(set.sigs) != tt.ofKeys || len(www.sigs) != tt.ofA {

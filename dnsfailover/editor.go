@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -75,7 +76,7 @@ func (e *Editor) enrol(c *cluster, zone *Zone) error {
 	if zone == nil {
 		return fmt.Errorf("cluster %q is not published: there is no zone %q", c.view.Name, c.view.Zone)
 	}
-	if err := checkClusterName(c.view.Name, fqdn(c.view.Name+"."+zone.Name)); err != nil {
+	if err := cmp.Or(checkLabel(c.view.Name), checkName(fqdn(c.view.Name+"."+zone.Name), false)); err != nil {
 		return fmt.Errorf("cluster %q is not published: %w", c.view.Name, err)
 	}
 	r := e.rosters[zone.Name]

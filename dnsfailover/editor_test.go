@@ -129,10 +129,9 @@ func TestEditedEqualsWhole(t *testing.T) {
 // Allocations stand for work: of view, index, signatures, history and watch.
 func TestChangeCostsWhatChanged(t *testing.T) {
 	cost := func(n int) float64 {
-		zones, clusters := benchZones(), slices.Repeat([]ClusterView{benchCluster()}, n)
+		zones, clusters := benchZones(), copiesOf("c", n)
 		zones[0].Keys = testKeys(t)
 		for i := range clusters {
-			clusters[i].Name = fmt.Sprint("c", i)
 			zones[0].Records = append(zones[0].Records, RRset{Name: fmt.Sprint("app", i), Type: dns.TypeCNAME, Values: []string{fmt.Sprint("primary.c", i)}})
 		}
 		w, c := newFixture(t, zones, clusters), clusters[5]

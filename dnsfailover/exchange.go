@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,12 +14,7 @@ import (
 func FormatRecords(zone string, records []RRset) string {
 	apex := fqdn(zone)
 	sets := slices.Clone(records)
-	slices.SortStableFunc(sets, func(a, b RRset) int {
-		if c := compareNames(a.Name, b.Name); c != 0 {
-			return c
-		}
-		return int(a.Type) - int(b.Type)
-	})
+	slices.SortStableFunc(sets, func(a, b RRset) int { return cmp.Or(compareNames(a.Name, b.Name), cmp.Compare(a.Type, b.Type)) })
 	uses := map[uint32]int{}
 	usual := uint32(DefaultStaticTTL)
 	for _, rs := range sets {

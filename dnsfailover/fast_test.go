@@ -170,23 +170,17 @@ func TestFastPathAgreesOnDamagedQueries(t *testing.T) {
 
 func TestFastPathAllocatesNothing(t *testing.T) {
 	s, _ := fastServer(t, 1_000_000)
-	w := s.newUDPWorker()
-	out := make([]byte, ednsSize)
-	from := netip.AddrPortFrom(testClient, 5353)
+	ask := overUDP(s)
 	for name, packet := range map[string][]byte{
 		"hit":             queryFor(t, "primary.pg.example.test.", dns.TypeA, 0),
 		"EDNS and cookie": queryFor(t, "primary.pg.example.test.", dns.TypeA, 2|8|32),
 		"NODATA":          queryFor(t, "primary.pg.example.test.", dns.TypeMX, 2|32),
 		"NXDOMAIN":        queryFor(t, "nx.example.test.", dns.TypeA, 2|32),
 	} {
-		w.begin()
-		if w.answer(packet, out, from) == 0 {
+		if len(ask(packet, testClient)) == 0 {
 			t.Fatalf("%s: no answer", name)
 		}
-		if n := testing.AllocsPerRun(1000, func() {
-			w.begin()
-			w.answer(packet, out, from)
-		}); n != 0 {
+		if n := testing.AllocsPerRun(1000, func() { ask(packet, testClient) }); n != 0 {
 			t.Errorf("%s: %v allocations", name, n)
 		}
 	}
@@ -195,18 +189,12 @@ func TestFastPathAllocatesNothing(t *testing.T) {
 // Out of touch with the quorum, ready-made bytes are not used.
 func TestStaleNodeTakesTheSlowPath(t *testing.T) {
 	s, source := fastServer(t, 0)
-	w := s.newUDPWorker()
-	out := make([]byte, ednsSize)
-	packet := queryFor(t, "primary.pg.example.test.", dns.TypeA, 2|32)
-	ask := func() *dns.Msg {
-		w.begin()
-		return unpack(t, out[:w.answer(packet, out, netip.AddrPortFrom(testClient, 1))])
-	}
-	if m := ask(); m.Rcode != dns.RcodeSuccess || len(m.Answer) == 0 {
+	ask, packet := overUDP(s), queryFor(t, "primary.pg.example.test.", dns.TypeA, 2|32)
+	if m := unpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeSuccess || len(m.Answer) == 0 {
 		t.Fatalf("in touch: %v", m)
 	}
 	source.SetContact(time.Hour)
-	if m := ask(); m.Rcode != dns.RcodeServerFailure {
+	if m := unpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeServerFailure {
 		t.Errorf("out of touch: %v", m)
 	}
 }

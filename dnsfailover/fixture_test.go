@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -14,9 +15,7 @@ import (
 // buildAt makes the view of a log index, of what has no faults.
 func buildAt(t testing.TB, index uint64, zones []ZoneSpec, clusters []ClusterView, pools ...PoolView) *View {
 	t.Helper()
-	view, err := Build(index, zones, clusters, pools...)
-	must.NoError(t, err)
-	return view
+	return must.Get(Build(index, zones, clusters, pools...))(t)
 }
 
 func mustBuild(t testing.TB, zones []ZoneSpec, clusters ...ClusterView) *View {
@@ -26,9 +25,7 @@ func mustBuild(t testing.TB, zones []ZoneSpec, clusters ...ClusterView) *View {
 
 func mustCompile(t testing.TB, view *View) *index {
 	t.Helper()
-	ix, err := compile(view, nil)
-	must.NoError(t, err)
-	return ix
+	return must.Get(compile(view, nil))(t)
 }
 
 func mustIndex(t testing.TB, zones []ZoneSpec, clusters ...ClusterView) *index {
@@ -55,9 +52,7 @@ func in(name string, typ uint16) dns.Question {
 
 func pack(t testing.TB, m *dns.Msg) []byte {
 	t.Helper()
-	raw, err := m.Pack()
-	must.NoError(t, err)
-	return raw
+	return must.Get(m.Pack())(t)
 }
 
 func unpack(t testing.TB, raw []byte) *dns.Msg {
@@ -92,9 +87,7 @@ func newServer(t testing.TB, cfg Config) *Server {
 	if cfg.Addrs == nil {
 		cfg.Addrs = []string{"127.0.0.1:0"}
 	}
-	s, err := NewServer(cfg)
-	must.NoError(t, err)
-	return s
+	return must.Get(NewServer(cfg))(t)
 }
 
 // fastServer is a server that has published the zones of the other tests.
@@ -104,6 +97,15 @@ func fastServer(t testing.TB, rate uint32) (*Server, *StaticSource) {
 	s := newServer(t, Config{Source: source, ID: "w1", RateLimit: rate})
 	s.publish(source.View())
 	return s, source
+}
+
+// overUDP asks a server as its readers of datagrams do. The reply is empty if it is dropped, and valid until the next one.
+func overUDP(s *Server) func(packet []byte, from netip.Addr) []byte {
+	w, out := s.newUDPWorker(), make([]byte, ednsSize)
+	return func(packet []byte, from netip.Addr) []byte {
+		w.begin()
+		return out[:w.answer(packet, out, netip.AddrPortFrom(from, 5353))]
+	}
 }
 
 // patience bounds waits on a busy machine; nothing waits that long when it works.
@@ -164,4 +166,14 @@ func addrs(texts ...string) []netip.Addr {
 		out = append(out, netip.MustParseAddr(s))
 	}
 	return out
+}
+
+// copiesOf returns the cluster of the other tests n times, named by a prefix and a number.
+func copiesOf(prefix string, n int) []ClusterView {
+	clusters := make([]ClusterView, n)
+	for i := range clusters {
+		clusters[i] = benchCluster()
+		clusters[i].Name = fmt.Sprint(prefix, i)
+	}
+	return clusters
 }

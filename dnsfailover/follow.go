@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ type further map[setKey][]string
 func readData(owner string, data map[string]string) (further, error) {
 	out := further{}
 	var faults []error
-	for _, declared := range declarations(data) {
+	for _, declared := range slices.Sorted(maps.Keys(data)) {
 		key, err := dataKey(owner, declared)
 		if err != nil {
 			faults = append(faults, err)
@@ -41,23 +42,14 @@ func (f further) add(key setKey, value string) {
 	if f[key] == nil {
 		f[key] = []string{} // the name exists even so
 	}
-	if value != "" && !slices.Contains(f[key], value) {
-		f[key] = append(f[key], value)
+	if value != "" {
+		f[key] = appendNew(f[key], value)
 	}
 }
 
 // addressKeys are the sets of a name that has addresses: both always exist, so that each has the policies.
 func addressKeys(owner string) further {
 	return further{{owner, dns.TypeA}: nil, {owner, dns.TypeAAAA}: nil}
-}
-
-func declarations(data map[string]string) []string {
-	out := make([]string, 0, len(data))
-	for declared := range data {
-		out = append(out, declared)
-	}
-	slices.Sort(out)
-	return out
 }
 
 // dataKey says which set a declaration is for.
@@ -82,7 +74,7 @@ func dataKey(owner, declared string) (setKey, error) {
 // show only those of the targets that are answered.
 func checkData(zone, owner, target string, data map[string]string) []error {
 	var faults []error
-	for _, declared := range declarations(data) {
+	for _, declared := range slices.Sorted(maps.Keys(data)) {
 		key, err := dataKey(owner, declared)
 		if err != nil {
 			continue // readData says so
@@ -104,9 +96,7 @@ func keysOf(all ...further) []setKey {
 	var out []setKey
 	for _, f := range all {
 		for key := range f {
-			if !slices.Contains(out, key) {
-				out = append(out, key)
-			}
+			out = appendNew(out, key)
 		}
 	}
 	slices.SortFunc(out, func(a, b setKey) int { return cmp.Or(strings.Compare(a.name, b.name), int(a.typ)-int(b.typ)) })
@@ -138,4 +128,14 @@ func only(key setKey, values []string) []string {
 		return values[:1]
 	}
 	return values
+}
+
+// appendNew appends those of the values that a list does not have yet.
+func appendNew[T comparable](list []T, values ...T) []T {
+	for _, v := range values {
+		if !slices.Contains(list, v) {
+			list = append(list, v)
+		}
+	}
+	return list
 }

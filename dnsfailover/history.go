@@ -5,7 +5,6 @@ import (
 	"iter"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/miekg/dns"
 )
@@ -158,44 +157,26 @@ func (h *history) then(from, to *zoneIndex) *history {
 // difference returns what has to go and what has to come. A record whose TTL
 // changes does both.
 func difference(old, new []dns.RR) (removed, added []dns.RR) {
-	byText := func(rrs []dns.RR) ([]dns.RR, []string) {
-		type pair struct {
-			rr   dns.RR
-			text string
-		}
-		pairs := make([]pair, len(rrs))
-		for i, rr := range rrs {
-			pairs[i] = pair{rr, rr.String()}
-		}
-		slices.SortFunc(pairs, func(a, b pair) int { return cmp.Compare(a.text, b.text) })
-		sorted, texts := make([]dns.RR, len(rrs)), make([]string, len(rrs))
-		for i, p := range pairs {
-			sorted[i], texts[i] = p.rr, p.text
-		}
-		return sorted, texts
+	type record struct {
+		rr   dns.RR
+		text string
 	}
-	oldRRs, oldText := byText(old)
-	newRRs, newText := byText(new)
-	i, j := 0, 0
-	for i < len(oldRRs) || j < len(newRRs) {
-		order := 0
-		switch {
-		case i == len(oldRRs):
-			order = 1
-		case j == len(newRRs):
-			order = -1
-		default:
-			order = strings.Compare(oldText[i], newText[j])
+	byText := func(rrs []dns.RR) []record {
+		out := make([]record, len(rrs))
+		for i, rr := range rrs {
+			out[i] = record{rr, rr.String()}
 		}
+		slices.SortFunc(out, func(a, b record) int { return cmp.Compare(a.text, b.text) })
+		return out
+	}
+	for was, will := byText(old), byText(new); len(was)+len(will) > 0; {
 		switch {
-		case order < 0:
-			removed = append(removed, oldRRs[i])
-			i++
-		case order > 0:
-			added = append(added, newRRs[j])
-			j++
+		case len(will) == 0 || len(was) > 0 && was[0].text < will[0].text:
+			removed, was = append(removed, was[0].rr), was[1:]
+		case len(was) == 0 || will[0].text < was[0].text:
+			added, will = append(added, will[0].rr), will[1:]
 		default:
-			i, j = i+1, j+1
+			was, will = was[1:], will[1:]
 		}
 	}
 	return removed, added

@@ -9,17 +9,11 @@ func TestLimiter(t *testing.T) {
 	l := newLimiter(100)
 	a := limitKey(netip.MustParseAddr("192.0.2.1"), 7)
 	count := func(key uint64, n int, now uint32) (passed, cut, dropped int) {
+		seen := map[any]int{}
 		for range n {
-			switch l.judge(key, now) {
-			case pass:
-				passed++
-			case truncate:
-				cut++
-			case drop:
-				dropped++
-			}
+			seen[l.judge(key, now)]++
 		}
-		return
+		return seen[pass], seen[truncate], seen[drop]
 	}
 	if passed, cut, dropped := count(a, 300, 5); passed != 100 || cut != 100 || dropped != 100 {
 		t.Errorf("at once: %d passed, %d truncated, %d dropped", passed, cut, dropped)

@@ -160,12 +160,10 @@ func (s *Server) retry(ctx context.Context, op string, err error) bool {
 		return false
 	}
 	s.cfg.Log.Warn("DNS socket error, trying again", "op", op, "err", err)
-	timer := time.NewTimer(100 * time.Millisecond)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-timer.C:
+	case <-time.After(100 * time.Millisecond):
 		return true
 	}
 }

@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -51,9 +52,7 @@ func absolute(name, zone string) string {
 	switch {
 	case name == "@" || name == "":
 		return zone
-	case strings.HasSuffix(name, "."):
-		return fqdn(name)
-	case zone == ".":
+	case strings.HasSuffix(name, ".") || zone == ".":
 		return fqdn(name)
 	}
 	return fqdn(name + "." + zone)
@@ -130,8 +129,5 @@ func checkOwner(name string) error {
 // parent returns the name above name, which must be canonical and not the root.
 func parent(name string) string {
 	_, rest, _ := strings.Cut(name, ".")
-	if rest == "" {
-		return "."
-	}
-	return rest
+	return cmp.Or(rest, ".")
 }

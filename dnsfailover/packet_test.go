@@ -276,7 +276,7 @@ func FuzzPacket(f *testing.F) {
 	} {
 		f.Add(w.packet())
 	}
-	source := sourceOf(mustBuild(f, benchZones(), benchCluster()))
+	source := benchSource(f)
 	server := newServer(f, Config{Source: source, ID: "w1"})
 	server.publish(source.View())
 	f.Fuzz(func(t *testing.T, packet []byte) {

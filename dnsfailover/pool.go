@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -96,7 +97,7 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 func (p *PoolView) Names() []string {
 	out := []string{absolute(p.Record, fqdn(p.Zone))}
 	for _, t := range p.All {
-		for _, declared := range declarations(t.Data) {
+		for _, declared := range slices.Sorted(maps.Keys(t.Data)) {
 			if key, err := dataKey(out[0], declared); err == nil && !slices.Contains(out, key.name) {
 				out = append(out, key.name)
 			}
@@ -160,21 +161,14 @@ func (b *poolBuild) keys() ([]setKey, error) {
 // values returns what targets have for a set.
 func (b *poolBuild) values(key setKey, targets []PoolTarget) []string {
 	var out []string
-	add := func(v string) {
-		if !slices.Contains(out, v) {
-			out = append(out, v)
-		}
-	}
 	for _, t := range targets {
 		if t.Fenced {
 			continue
 		}
-		for _, v := range b.further[t.Name][key] {
-			add(v)
-		}
+		out = appendNew(out, b.further[t.Name][key]...)
 		for _, addr := range t.Addrs {
 			if key.name == b.owner && key.typ == family(addr) {
-				add(plain(addr).String())
+				out = appendNew(out, plain(addr).String())
 			}
 		}
 	}

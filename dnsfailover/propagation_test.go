@@ -13,20 +13,17 @@ import (
 // other changes are not.
 func TestPropagation(t *testing.T) {
 	s, source := fastServer(t, 0)
-	w := s.newUDPWorker()
-	out := make([]byte, ednsSize)
+	udp := overUDP(s)
 	ask := func(name, client string, variant int) {
 		t.Helper()
-		w.begin()
-		if w.answer(queryFor(t, name, dns.TypeA, variant), out, netip.AddrPortFrom(netip.MustParseAddr(client), 53)) == 0 {
+		if len(udp(queryFor(t, name, dns.TypeA, variant), netip.MustParseAddr(client))) == 0 {
 			t.Fatal("no answer")
 		}
 	}
 	publish := func(index uint64, primary string) {
 		t.Helper()
 		c := benchCluster()
-		p := target("pg1", primary)
-		c.Primary = &p
+		c.Primary = new(target("pg1", primary))
 		view := buildAt(t, index, benchZones(), []ClusterView{c}, benchPools()...)
 		source.Set(view)
 		s.publish(view)
@@ -64,8 +61,7 @@ func TestPropagationIsBounded(t *testing.T) {
 	s, _ := fastServer(t, 0)
 	for i := range uint64(3 * maxSpreads) {
 		c := benchCluster()
-		p := target("pg1", fmt.Sprintf("10.0.1.%d", i%200))
-		c.Primary = &p
+		c.Primary = new(target("pg1", fmt.Sprintf("10.0.1.%d", i%200)))
 		view := buildAt(t, 100+i, benchZones(), []ClusterView{c})
 		s.publish(view)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -55,8 +56,7 @@ func (g gen) maybe() *Target {
 	if g.IntN(3) == 0 {
 		return nil
 	}
-	t := g.target()
-	return &t
+	return new(g.target())
 }
 
 func (g gen) policy() RolePolicy {
@@ -98,18 +98,12 @@ func TestNoAnswerNamesAFencedTarget(t *testing.T) {
 	for range 300 {
 		zones, clusters := g.state()
 		view, _ := Build(1, zones, clusters) // faults are part of what is tested
-		ix, err := compile(view, nil)
-		if err != nil {
-			t.Fatalf("a built view does not compile: %v", err)
-		}
+		ix := mustCompile(t, view)
 		check := newFenceCheck(clusters)
 		if len(check.addrs) > 0 {
 			fencedStates++
 		}
-		names := []string{"nothing.at.all.example.test."}
-		for name := range ix.zones["example.test."].names() {
-			names = append(names, name)
-		}
+		names := slices.AppendSeq([]string{"nothing.at.all.example.test."}, maps.Keys(ix.zones["example.test."].names()))
 		slices.Sort(names)
 		for _, name := range names {
 			for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT, dns.TypeSRV, dns.TypeHTTPS, dns.TypeNS, dns.TypeANY, dns.TypeMX} {

@@ -182,11 +182,7 @@ www    CNAME mail.a.test.
 	if got := FormatRecords("a.test", sets); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	var why []string
-	for _, n := range notes {
-		why = append(why, n.Msg)
-	}
-	all := strings.Join(why, "\n")
+	all := fmt.Sprint(notes)
 	for _, want := range []string{"a.test. SOA is left out", "a.test. NS is left out", "RRSIG is left out", "ns.a.test. A is left out"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("no note %q in\n%s", want, all)

@@ -101,9 +101,7 @@ func (r *resolution) step(z *zoneIndex, owner, name string, qtype uint16) (next 
 	case qtype == dns.TypeANY:
 		s = n.any() // RFC 8482 section 4.1: one set is enough
 	case s == nil && qtype != dns.TypeCNAME:
-		if alias := n.find(dns.TypeCNAME); alias != nil {
-			s = alias
-		}
+		s = n.find(dns.TypeCNAME)
 	}
 	rrs, sigs, ok := r.judge(n, s)
 	if !ok {
@@ -177,11 +175,9 @@ func (r *resolution) judge(n *node, s *set) (rrs, sigs []dns.RR, ok bool) {
 	if guard != nil && r.age > guard.maxStale && guard.whenStale != PolicyLastGood {
 		r.note(dns.ExtendedErrorCodeNoReachableAuthority, r.noQuorum())
 		switch {
-		case guard.whenStale == PolicyNoData:
-			return nil, nil, true
 		case guard.whenStale == PolicyFixed && s != nil:
 			return s.fallback, s.fallbackSigs, true
-		case guard.whenStale == PolicyFixed:
+		case guard.whenStale == PolicyFixed, guard.whenStale == PolicyNoData:
 			return nil, nil, true
 		}
 		r.out.silent = guard.whenStale == PolicySilent
@@ -207,26 +203,18 @@ func (r *resolution) judge(n *node, s *set) (rrs, sigs []dns.RR, ok bool) {
 	return rrs, sigs, true
 }
 
-// negative answers that a name has no such record.
+// negative answers that a name has no such record, or none at all.
 func (r *resolution) negative(z *zoneIndex, name string) {
-	r.soa(z)
+	r.out.authority = append(r.out.authority, z.negSOA)
 	if !r.do || !z.signed {
 		return
 	}
 	proof := z.denial(name)
-	r.out.authority = append(r.out.authority, proof...)
-	if z.node(name) == nil { // the wildcard exists without the type
+	r.out.authority = append(append(r.out.authority, z.negSigs...), proof...)
+	if z.node(name) == nil { // a wildcard lacks the type, or there is none: RFC 4035 section 3.1.3
 		if wild := z.denial("*." + z.encloser(name)); wild[0] != proof[0] {
 			r.out.authority = append(r.out.authority, wild...)
 		}
-	}
-}
-
-// soa puts the SOA record of a negative answer into the authority section.
-func (r *resolution) soa(z *zoneIndex) {
-	r.out.authority = append(r.out.authority, z.negSOA)
-	if r.do && z.signed {
-		r.out.authority = append(r.out.authority, z.negSigs...)
 	}
 }
 
@@ -247,14 +235,7 @@ func (r *resolution) nxdomain(z *zoneIndex, name string) {
 		return
 	}
 	r.out.rcode = dns.RcodeNameError // of the last name in a chain, RFC 6604
-	r.soa(z)
-	if r.do && z.signed { // neither the name nor a wildcard for it: RFC 4035 section 3.1.3.2
-		proof, wild := z.denial(name), z.denial("*."+z.encloser(name))
-		r.out.authority = append(r.out.authority, proof...)
-		if wild[0] != proof[0] {
-			r.out.authority = append(r.out.authority, wild...)
-		}
-	}
+	r.negative(z, name)
 }
 
 func (r *resolution) fail() {
@@ -322,10 +303,9 @@ func owned(rrs []dns.RR, owner, name string) []dns.RR {
 	if len(rrs) == 0 || (owner == name && rrs[0].Header().Name == name) {
 		return rrs
 	}
-	out := make([]dns.RR, len(rrs))
-	for i, rr := range rrs {
-		out[i] = dns.Copy(rr)
-		out[i].Header().Name = owner
+	out := copies(rrs)
+	for _, rr := range out {
+		rr.Header().Name = owner
 	}
 	return out
 }

@@ -119,6 +119,10 @@ func servfail(q string, ede int) testCase {
 	return testCase{question: q, rcode: dns.RcodeServerFailure, noAA: true, ede: ede}
 }
 
+func answered(q, record string, ede int) testCase {
+	return testCase{question: q, answer: []string{record}, ede: ede}
+}
+
 func nodata(q string, ede int) testCase {
 	return testCase{question: q, ns: []string{soa7}, ede: ede}
 }
@@ -129,44 +133,22 @@ func nobody() testCase {
 }
 
 func TestPoliciesWhenEmpty(t *testing.T) {
-	primary, last := target("pg1", "10.0.0.1"), target("pg1", "10.0.0.1")
-	fallback := addrs("10.9.9.9")
+	pg1 := new(target("pg1", "10.0.0.1"))
+	fenced := &Target{Name: "pg1", Addrs: pg1.Addrs, Fenced: true}
+	fail, lastGood := RolePolicy{WhenEmpty: PolicyServFail}, RolePolicy{WhenEmpty: PolicyLastGood}
+	fixed := RolePolicy{WhenEmpty: PolicyFixed, Fallback: addrs("10.9.9.9")}
+	good, noHolder := answered(primaryName+"A", goodRecord, 0), answered(primaryName+"TXT", noHolderText, 0)
+	fixedSRV := testCase{question: primarySRV + "SRV", answer: []string{primarySRV + "5 SRV 0 1 5432 primary.pg.example.test."}, extra: []string{fixedRecord}}
 	for _, tt := range []policyCase{
 		{name: "empty: default", want: []testCase{nobody(), nodata(primarySRV+"SRV", 0)}},
 		{name: "empty: nodata", policy: RolePolicy{WhenEmpty: PolicyNoData}, want: []testCase{nobody()}},
-		{
-			name: "empty: servfail", policy: RolePolicy{WhenEmpty: PolicyServFail},
-			want: []testCase{servfail(primaryName+"A", 0), servfail(primaryName+"AAAA", 0), servfail(primarySRV+"SRV", 0), {
-				question: primaryName + "TXT", answer: []string{noHolderText},
-			}},
-		},
-		{
-			name: "servfail needs a missing target, not a missing family", primary: &primary,
-			policy: RolePolicy{WhenEmpty: PolicyServFail}, want: []testCase{nodata(primaryName+"AAAA", 0)},
-		},
-		{
-			name: "empty: last good", last: &last, policy: RolePolicy{WhenEmpty: PolicyLastGood},
-			want: []testCase{{question: primaryName + "A", answer: []string{goodRecord}}, {
-				question: primaryName + "TXT", answer: []string{noHolderText},
-			}},
-		},
-		{name: "empty: last good, nothing known", policy: RolePolicy{WhenEmpty: PolicyLastGood}, want: []testCase{nobody()}},
-		{
-			name: "empty: last good is fenced", last: &Target{Name: "pg1", Addrs: last.Addrs, Fenced: true},
-			policy: RolePolicy{WhenEmpty: PolicyLastGood}, want: []testCase{nobody(), nodata("pg1.pg.example.test. A", 0)},
-		},
-		{
-			name: "empty: fixed", policy: RolePolicy{WhenEmpty: PolicyFixed, Fallback: fallback},
-			want: []testCase{{question: primaryName + "A", answer: []string{fixedRecord}}, nodata(primaryName+"AAAA", 0), {
-				question: primarySRV + "SRV",
-				answer:   []string{"_postgresql._tcp.primary.pg.example.test. 5 SRV 0 1 5432 primary.pg.example.test."},
-				extra:    []string{fixedRecord},
-			}},
-		},
-		{
-			name: "fixed is not added to a target", primary: &primary, policy: RolePolicy{WhenEmpty: PolicyFixed, Fallback: fallback},
-			want: []testCase{{question: primaryName + "A", answer: []string{goodRecord}}},
-		},
+		{name: "empty: servfail", policy: fail, want: []testCase{servfail(primaryName+"A", 0), servfail(primaryName+"AAAA", 0), servfail(primarySRV+"SRV", 0), noHolder}},
+		{name: "servfail needs a missing target, not a missing family", primary: pg1, policy: fail, want: []testCase{nodata(primaryName+"AAAA", 0)}},
+		{name: "empty: last good", last: pg1, policy: lastGood, want: []testCase{good, noHolder}},
+		{name: "empty: last good, nothing known", policy: lastGood, want: []testCase{nobody()}},
+		{name: "empty: last good is fenced", last: fenced, policy: lastGood, want: []testCase{nobody(), nodata("pg1.pg.example.test. A", 0)}},
+		{name: "empty: fixed", policy: fixed, want: []testCase{answered(primaryName+"A", fixedRecord, 0), nodata(primaryName+"AAAA", 0), fixedSRV}},
+		{name: "fixed is not added to a target", primary: pg1, policy: fixed, want: []testCase{good}},
 	} {
 		t.Run(tt.name, tt.run)
 	}
@@ -174,31 +156,17 @@ func TestPoliciesWhenEmpty(t *testing.T) {
 
 func TestPoliciesWhenStale(t *testing.T) {
 	const stale = 11 * time.Second
-	primary := target("pg1", "10.0.0.1")
-	fallback := addrs("10.9.9.9")
+	fixed := RolePolicy{WhenStale: PolicyFixed, Fallback: addrs("10.9.9.9")}
+	noted := []testCase{answered(primaryName+"A", goodRecord, 3)}
 	for _, tt := range []policyCase{
-		{name: "stale: default", primary: &primary, age: stale, want: []testCase{servfail(primaryName+"A", 22)}},
-		{
-			name: "stale: nodata", primary: &primary, age: stale, policy: RolePolicy{WhenStale: PolicyNoData},
-			want: []testCase{nodata(primaryName+"A", 22), nodata(primarySRV+"SRV", 22)},
-		},
-		{
-			name: "stale: last good", primary: &primary, age: stale, policy: RolePolicy{WhenStale: PolicyLastGood},
-			want: []testCase{{question: primaryName + "A", answer: []string{goodRecord}, ede: 3}},
-		},
-		{
-			name: "stale: fixed", primary: &primary, age: stale, policy: RolePolicy{WhenStale: PolicyFixed, Fallback: fallback},
-			want: []testCase{{question: primaryName + "A", answer: []string{fixedRecord}, ede: 22}, nodata(primaryName+"AAAA", 22), nodata(primaryName+"TXT", 22)},
-		},
-		{
-			name: "max stale is the record's", primary: &primary, age: stale, policy: RolePolicy{MaxStale: time.Minute},
-			want: []testCase{{question: primaryName + "A", answer: []string{goodRecord}, ede: 3}},
-		},
-		{
-			name: "exactly max stale is not stale", primary: &primary, age: DefaultMaxStale,
-			want: []testCase{{question: primaryName + "A", answer: []string{goodRecord}, ede: 3}},
-		},
+		{name: "stale: default", age: stale, want: []testCase{servfail(primaryName+"A", 22)}},
+		{name: "stale: nodata", age: stale, policy: RolePolicy{WhenStale: PolicyNoData}, want: []testCase{nodata(primaryName+"A", 22), nodata(primarySRV+"SRV", 22)}},
+		{name: "stale: last good", age: stale, policy: RolePolicy{WhenStale: PolicyLastGood}, want: noted},
+		{name: "stale: fixed", age: stale, policy: fixed, want: []testCase{answered(primaryName+"A", fixedRecord, 22), nodata(primaryName+"AAAA", 22), nodata(primaryName+"TXT", 22)}},
+		{name: "max stale is the record's", age: stale, policy: RolePolicy{MaxStale: time.Minute}, want: noted},
+		{name: "exactly max stale is not stale", age: DefaultMaxStale, want: noted},
 	} {
+		tt.primary = new(target("pg1", "10.0.0.1"))
 		t.Run(tt.name, tt.run)
 	}
 }

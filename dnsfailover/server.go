@@ -102,20 +102,13 @@ func NewServer(cfg Config) (*Server, error) {
 			faults = append(faults, fmt.Errorf("address %q is not ip:port: %w", a, err))
 		}
 	}
-	keys, err := cfg.Transfer.keyring()
+	keys, keysErr := cfg.Transfer.keyring()
+	writers, writersErr := newKeyring(cfg.Updates.Keys)
+	err := errors.Join(append(faults, keysErr, writersErr)...)
 	if err != nil {
-		faults = append(faults, err)
+		return nil, fmt.Errorf("DNS server configuration: %w", err)
 	}
-	writers, err := newKeyring(cfg.Updates.Keys)
-	if err != nil {
-		faults = append(faults, err)
-	}
-	if len(faults) > 0 {
-		return nil, fmt.Errorf("DNS server configuration: %w", errors.Join(faults...))
-	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Registerer == nil {
 		cfg.Registerer = prometheus.NewRegistry()
 	}

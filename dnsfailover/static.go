@@ -1,6 +1,7 @@
 package dnsfailover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -49,9 +50,7 @@ func staticSets(zone *Zone, records []RRset) ([]RRset, []error) {
 		rs := records[i]
 		if rs.rrs == nil {
 			rs.Name = absolute(rs.Name, zone.Name)
-			if rs.TTL == 0 {
-				rs.TTL = zone.TTL
-			}
+			rs.TTL = cmp.Or(rs.TTL, zone.TTL)
 			fault := checkStatic(zone, &rs)
 			if types.has(rs.Name, rs.Type) {
 				fault = errors.Join(fault, errors.New("it appears twice; put all values into one record"))
@@ -80,10 +79,7 @@ func staticSets(zone *Zone, records []RRset) ([]RRset, []error) {
 
 // checkStatic reports what is wrong with a set for itself.
 func checkStatic(zone *Zone, rs *RRset) error {
-	var faults []error
-	if err := checkOwner(rs.Name); err != nil {
-		faults = append(faults, err)
-	}
+	faults := []error{checkOwner(rs.Name)}
 	if !within(rs.Name, zone.Name) {
 		faults = append(faults, errors.New("its name lies outside the zone"))
 	}
@@ -93,18 +89,15 @@ func checkStatic(zone *Zone, rs *RRset) error {
 	if rs.TTL > 1<<31-1 {
 		faults = append(faults, fmt.Errorf("TTL %d is above 2147483647 (RFC 2181 section 8)", rs.TTL))
 	}
-	if err := checkType(zone, rs); err != nil {
-		faults = append(faults, err)
-	}
+	faults = append(faults, checkType(zone, rs))
 	if len(rs.Values) == 0 {
 		faults = append(faults, errors.New("it has no values"))
 	}
 	rrs := rs.rrs
 	if rrs == nil {
 		var err error
-		if rrs, err = parseValues(zone.Name, rs.Name, rs.Type, rs.TTL, rs.Values); err != nil {
-			faults = append(faults, err)
-		}
+		rrs, err = parseValues(zone.Name, rs.Name, rs.Type, rs.TTL, rs.Values)
+		faults = append(faults, err)
 	}
 	if size := wireSize(rs.Name, rrs); size > dns.MaxMsgSize-1024 {
 		faults = append(faults, fmt.Errorf("its values need %d bytes, more than one answer holds", size))

@@ -1,7 +1,6 @@
 package dnsfailover
 
 import (
-	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -57,18 +56,12 @@ func TestTrace(t *testing.T) {
 func TestServerTrace(t *testing.T) {
 	zones := benchZones()
 	zones[0].Keys, zones[0].SignedAt = testKeys(t), time.Now()
-	var clusters []ClusterView
-	for i := range 100 {
-		c := benchCluster()
-		c.Name = fmt.Sprintf("pg%d", i)
-		clusters = append(clusters, c)
-	}
 	source := new(StaticSource)
 	server := newServer(t, Config{Source: source})
 	if _, err := server.Trace("primary.pg7.example.test", "A", testClient); err == nil {
 		t.Error("a server without a view explains an answer")
 	}
-	view := mustBuild(t, zones, clusters...)
+	view := mustBuild(t, zones, copiesOf("pg", 100)...)
 	server.publish(view)
 	for _, tt := range [][2]string{{"primary.pg7.example.test", "A"}, {"mail.example.test", "A"}, {"nx.example.test", "A"}, {"example.test", "SOA"}} {
 		want := must.Get(view.Trace(tt[0], tt[1], 0, testClient))(t)

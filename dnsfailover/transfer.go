@@ -186,13 +186,6 @@ func knownSerial(req *dns.Msg) (serial uint32, ok bool) {
 }
 
 func (s *Server) send(reply *dns.Msg, sig *signature, write func([]byte) error) error {
-	if sig == nil {
-		out, err := reply.Pack()
-		if err != nil {
-			return err
-		}
-		return write(out)
-	}
 	out, err := sig.sign(reply)
 	if err != nil {
 		return err

@@ -92,21 +92,16 @@ func patch(t testing.TB, zone map[string]bool, rrs []dns.RR) {
 	}
 	removing := false
 	for i, rr := range rrs[1:] {
-		if soa, is := rr.(*dns.SOA); is {
-			if soa.Serial == last && i == len(rrs)-2 {
-				break
-			}
+		soa, is := rr.(*dns.SOA)
+		if is && soa.Serial == last && i == len(rrs)-2 {
+			break
+		}
+		if is {
 			removing = !removing
-			if removing {
-				delete(zone, soa.String())
-			} else {
-				zone[soa.String()] = true
-			}
-			continue
 		}
 		text := rr.String()
 		if removing {
-			if !zone[text] {
+			if !is && !zone[text] {
 				t.Fatalf("to be removed, but not there: %s", text)
 			}
 			delete(zone, text)

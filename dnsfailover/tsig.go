@@ -96,8 +96,11 @@ func (sig *signature) room() int {
 	return len(sig.query.Hdr.Name) + len(sig.query.Algorithm) + 2 + 26 + 64 + 6
 }
 
-// sign adds the record to a reply. The replies of one transfer form a chain.
+// sign packs a reply with the record; without one if sig is nil. The replies of one transfer form a chain.
 func (sig *signature) sign(reply *dns.Msg) ([]byte, error) {
+	if sig == nil {
+		return reply.Pack()
+	}
 	t := &dns.TSIG{
 		Hdr:       dns.RR_Header{Name: sig.query.Hdr.Name, Rrtype: dns.TypeTSIG, Class: dns.ClassANY},
 		Algorithm: sig.query.Algorithm, TimeSigned: uint64(time.Now().Unix()), Fudge: 300,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/miekg/dns"
@@ -211,30 +212,20 @@ func (z *zoneIndex) present(name string, typ uint16) (used bool, rrs []dns.RR) {
 }
 
 func sameRecords(a, b []dns.RR) bool {
-	for _, x := range a {
-		if !containsData(b, x) {
-			return false
-		}
+	lacks := func(rrs, others []dns.RR) bool {
+		return slices.ContainsFunc(others, func(rr dns.RR) bool { return !containsData(rrs, rr) })
 	}
-	for _, y := range b {
-		if !containsData(a, y) {
-			return false
-		}
-	}
-	return true
+	return !lacks(a, b) && !lacks(b, a)
 }
 
 // containsData looks for a record with the same owner, type and data; class and TTL of an
 // update say something else.
 func containsData(rrs []dns.RR, rr dns.RR) bool {
-	for _, o := range rrs {
+	return slices.ContainsFunc(rrs, func(o dns.RR) bool {
 		x, y := dns.Copy(o), dns.Copy(rr)
 		x.Header().Class, y.Header().Class = dns.ClassINET, dns.ClassINET
-		if dns.IsDuplicate(x, y) {
-			return true
-		}
-	}
-	return false
+		return dns.IsDuplicate(x, y)
+	})
 }
 
 // prescan refuses an update as a whole if a part of it makes no sense, RFC 2136 section 3.4.1.

@@ -25,8 +25,7 @@ func updated(t *testing.T, fill func(m *dns.Msg)) *dns.Msg {
 func records(t *testing.T, texts ...string) (out []dns.RR) {
 	t.Helper()
 	for _, text := range texts {
-		rr := must.Get(dns.NewRR(text))(t)
-		out = append(out, rr)
+		out = append(out, must.Get(dns.NewRR(text))(t))
 	}
 	return out
 }

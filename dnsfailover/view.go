@@ -2,6 +2,7 @@ package dnsfailover
 
 import (
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,11 +40,7 @@ const (
 )
 
 func (p Policy) known() bool {
-	switch p {
-	case "", PolicyNoData, PolicyServFail, PolicySilent, PolicyLastGood, PolicyFixed:
-		return true
-	}
-	return false
+	return slices.Contains([]Policy{"", PolicyNoData, PolicyServFail, PolicySilent, PolicyLastGood, PolicyFixed}, p)
 }
 
 // View is one immutable picture of what to answer, made from the state at one

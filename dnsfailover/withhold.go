@@ -69,13 +69,7 @@ func (z *Zone) withhold(fenced addrSet) {
 		return
 	}
 	for i := range z.NS {
-		var kept []netip.Addr
-		for _, addr := range z.NS[i].Addrs {
-			if !fenced[plain(addr)] {
-				kept = append(kept, addr)
-			}
-		}
-		z.NS[i].Addrs = kept
+		z.NS[i].Addrs = slices.DeleteFunc(slices.Clone(z.NS[i].Addrs), fenced.has)
 	}
 	for i := range z.Records {
 		rs := &z.Records[i]

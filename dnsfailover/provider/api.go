@@ -2,6 +2,7 @@ package provider
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -75,10 +76,7 @@ func (a *api) masked(text string) string {
 // judge makes an error of an answer that is no good one.
 func (a *api) judge(answer *http.Response, raw []byte) error {
 	text, busy := a.explain(raw)
-	if text == "" {
-		text = strings.Join(strings.Fields(string(raw)), " ")
-	}
-	text = strings.TrimSpace(answer.Status + " " + text)
+	text = strings.TrimSpace(answer.Status + " " + cmp.Or(text, strings.Join(strings.Fields(string(raw)), " ")))
 	switch code := answer.StatusCode; {
 	case busy || code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable:
 		after := busyTime

@@ -30,7 +30,7 @@ const (
 )
 
 func openCloudflare(o *options) Provider {
-	p := &cloudflare{zones: zoneIDs{set: o.may("zone_id", "")}}
+	p := &cloudflare{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
 	p.api = o.bearer("Cloudflare", "https://api.cloudflare.com/client/v4", "an API token that may edit DNS of the zone", explainCloudflare)
 	var err error
 	if p.proxied, err = strconv.ParseBool(o.may("proxied", "false")); err != nil {

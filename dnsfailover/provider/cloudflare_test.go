@@ -40,12 +40,7 @@ func (f *fakeCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		_, _ = w.Write([]byte(`{"success":true,"result":[{"id":"023e105f","name":"corp.example","status":"active"}],"result_info":{"page":1,"per_page":20,"total_pages":1}}`))
 	case "GET /zones/023e105f/dns_records":
-		var found []cloudflareRecord
-		for _, record := range f.records {
-			if record.Name == query.Get("name") {
-				found = append(found, record)
-			}
-		}
+		found := slices.DeleteFunc(slices.Clone(f.records), func(r cloudflareRecord) bool { return r.Name != query.Get("name") })
 		page, _ := strconv.Atoi(query.Get("page"))
 		const each = 1 // less than was asked for, so that there are several pages
 		pages := (len(found) + each - 1) / each
@@ -95,7 +90,7 @@ func (f *fakeCloudflare) batch(w http.ResponseWriter, r *http.Request) {
 
 func (f *fakeCloudflare) addresses() (out []string) {
 	for _, r := range f.records {
-		if r.Name == "db.corp.example" && r.Type != "TXT" {
+		if r.Name == "db.corp.example" && r.Type != "TXT" && r.Content != "mail.corp.example" {
 			out = append(out, r.Content)
 		}
 	}
@@ -107,9 +102,7 @@ func TestCloudflare(t *testing.T) {
 	fake := &fakeCloudflare{t: t, least: 60, records: []cloudflareRecord{
 		{ID: "a", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 300}, {ID: "b", Type: "MX", Name: "db.corp.example", Content: "mail.corp.example", TTL: 300},
 	}}
-	conform(t, open(t, "cloudflare", fake, map[string]string{"token": secret}), true, func() []string {
-		return slices.DeleteFunc(fake.addresses(), func(value string) bool { return value == "mail.corp.example" })
-	})
+	conform(t, open(t, "cloudflare", fake, map[string]string{"token": secret}), true, fake.addresses)
 	if fake.records[0].Type != "MX" {
 		t.Errorf("others' records are gone: %+v", fake.records)
 	}

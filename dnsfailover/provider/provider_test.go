@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -32,9 +33,7 @@ func open(t *testing.T, driver string, api http.Handler, settings map[string]str
 
 func mustOpen(t *testing.T, driver string, settings map[string]string) Provider {
 	t.Helper()
-	p, err := Open(driver, settings, new(net.Dialer).DialContext)
-	must.NoError(t, err)
-	return p
+	return must.Get(Open(driver, settings, new(net.Dialer).DialContext))(t)
 }
 
 // decode reads the body of a request as strictly as an API does.
@@ -95,10 +94,7 @@ func conform(t *testing.T, p Provider, conditional bool, shown func() []string) 
 			}
 		}}
 		_, err := at(slept, c.record).Write(t.Context(), 11, []string{"192.0.2.11"})
-		now, lerr := at(p, c.record).look(t.Context())
-		if lerr != nil {
-			t.Fatal(lerr)
-		}
+		now := must.Get(at(p, c.record).look(t.Context()))(t)
 		if conditional && (err == nil || !slices.Equal(now.addresses, []string{"192.0.2.12"})) {
 			t.Errorf("%s: a writer that slept before change %d: %v, and there is %v", c.record, c.in, err, now.addresses)
 		}
@@ -149,9 +145,7 @@ func TestErrors(t *testing.T) {
 	var body string
 	header := http.Header{}
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		for k, v := range header {
-			w.Header()[k] = v
-		}
+		maps.Copy(w.Header(), header)
 		w.WriteHeader(status)
 		if !strings.HasPrefix(body, "{") { // JSON has nothing behind it
 			body += " " + r.Header.Get("Authorization") + r.Header.Get("X-API-Key")

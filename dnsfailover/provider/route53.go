@@ -29,7 +29,7 @@ const route53Version = "/2013-04-01/"
 func openRoute53(o *options) Provider {
 	who := aws.Credentials{AccessKeyID: o.need("access_key", "the id of an access key"), SecretAccessKey: o.need("secret", "the secret access key")}
 	region := o.may("region", "us-east-1") // of the signature; the service is global
-	p := &route53{zones: zoneIDs{set: o.may("zone_id", "")}}
+	p := &route53{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
 	p.api = o.api("Route 53", o.may("url", "https://route53.amazonaws.com"), who.SecretAccessKey)
 	p.explain = explainRoute53
 	p.sign = func(r *http.Request, body []byte) error {

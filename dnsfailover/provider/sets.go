@@ -84,17 +84,11 @@ type zoneIDs struct {
 }
 
 func (z *zoneIDs) id(ctx context.Context, zone string, find func(context.Context, string) (string, error)) (string, error) {
-	if z.set != "" {
-		return z.set, nil
-	}
-	if id := z.known[zone]; id != "" {
+	if id := cmp.Or(z.set, z.known[zone]); id != "" {
 		return id, nil
 	}
 	id, err := find(ctx, zone)
 	if err == nil {
-		if z.known == nil {
-			z.known = map[string]string{}
-		}
 		z.known[zone] = id
 	}
 	return id, err
