@@ -29,8 +29,7 @@ func TestPollingSchedule(t *testing.T) {
 		if r.Outcome != fencing.Confirmed {
 			t.Fatal(r.Reason)
 		}
-		var want []time.Duration
-		want = append(want, 0, 0) // first contact; and right after the command
+		want := []time.Duration{0, 0} // first contact; and right after the command
 		for at := 50 * ms; at <= 5050*ms; at += 50 * ms {
 			want = append(want, at)
 		}
@@ -60,10 +59,8 @@ func TestUnansweredReadingBreaksTheRow(t *testing.T) {
 	n := 0
 	m := &machine{state: always(fencing.PowerOff)}
 	m.readErr = func(since time.Duration) error {
-		if n++; n%2 == 0 {
-			return errors.New("no route to host")
-		}
-		return nil
+		n++
+		return failIf(n%2 == 0, errors.New("no route to host"))
 	}
 	r := fence(t, fencing.Level{m})
 	if r.Outcome == fencing.Confirmed {
@@ -204,10 +201,7 @@ func TestUnusableAndInvalid(t *testing.T) {
 		if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 			t.Errorf("%+v", r)
 		}
-		var many fencing.Level
-		for range fencing.MaxDevices + 1 {
-			many = append(many, &machine{})
-		}
+		many := slices.Repeat(fencing.Level{&machine{}}, fencing.MaxDevices+1)
 		for name, h := range map[string]fencing.Host{"no level": host(), "empty level": host(nil, fencing.Level{&machine{}}), "too many": host(many)} {
 			if r := fencing.Off(t.Context(), h, fencing.Timing{}); r.Outcome != fencing.Refused {
 				t.Errorf("%s: %+v", name, r)
@@ -231,10 +225,8 @@ func TestEvidenceIsBounded(t *testing.T) {
 			return slices.Repeat([]fencing.Part{{Name: noise, State: fencing.PowerState(noise), Raw: noise}}, fencing.MaxParts+1)
 		}
 		m.readErr = func(time.Duration) error {
-			if n++; n > 1 && n%3 == 0 {
-				return errors.New(noise)
-			}
-			return nil
+			n++
+			return failIf(n > 1 && n%3 == 0, errors.New(noise))
 		}
 		level = append(level, m)
 	}

@@ -61,9 +61,7 @@ func TestState(t *testing.T) {
 		m.proves = fencing.GradeFeedsOff
 		return m
 	}
-	const (
-		on, off, between, unknown = fencing.PowerOn, fencing.PowerOff, fencing.PowerTransition, fencing.PowerUnknown
-	)
+	const on, off, between, unknown = fencing.PowerOn, fencing.PowerOff, fencing.PowerTransition, fencing.PowerUnknown
 	dead := &machine{name: "dead", stall: true}
 	cases := map[string]struct {
 		host fencing.Host

@@ -18,9 +18,7 @@ func outlets(states ...fencing.PowerState) []fencing.Part {
 }
 
 func TestTogether(t *testing.T) {
-	const (
-		on, off, between, unknown = fencing.PowerOn, fencing.PowerOff, fencing.PowerTransition, fencing.PowerUnknown
-	)
+	const on, off, between, unknown = fencing.PowerOn, fencing.PowerOff, fencing.PowerTransition, fencing.PowerUnknown
 	for _, c := range []struct {
 		parts []fencing.Part
 		want  fencing.PowerState

@@ -62,12 +62,9 @@ func (m *machine) Read(ctx context.Context) (fencing.Reading, error) {
 			return fencing.Reading{}, err
 		}
 	}
-	state := fencing.PowerOn
-	switch {
-	case m.state != nil:
+	state := offIf(since >= 0)
+	if m.state != nil {
 		state = m.state(since)
-	case since >= 0:
-		state = fencing.PowerOff
 	}
 	proves := cmp.Or(m.proves, fencing.GradeObservedOff)
 	r := fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: proves, Identity: "serial " + m.name}

@@ -245,9 +245,7 @@ func TestSettings(t *testing.T) {
 	for _, name := range []string{"../../bin/sh", "fence_scsi", "fence_ack_manual", "sh", ""} {
 		fencetest.Refuses(t, agent.Open, map[string]string{"agent": name}, "")
 	}
-	if _, err := agent.Open(map[string]string{"agent": "fence_ipmilan", "option.ip": "10.0.0.1", "option.method": "onoff"}); err != nil {
-		t.Error(err)
-	}
+	fencetest.Open(t, agent.Open, map[string]string{"agent": "fence_ipmilan", "option.ip": "10.0.0.1", "option.method": "onoff"})
 }
 
 // TestBrokenAgentIsNotOff: shells and Python leave with 2, the code for off, when a script is cut off, a file is missing or
@@ -267,10 +265,7 @@ func TestBrokenAgentIsNotOff(t *testing.T) {
 			}
 		})
 	}
-	r, err := open(t, config(script(t, "exit 2"))).Read(t.Context())
-	if err != nil || r.State != fencing.PowerOff {
-		t.Errorf("an agent that says nothing but its code: %+v, %v", r, err)
-	}
+	fencetest.Reads(t, open(t, config(script(t, "exit 2"))), fencing.PowerOff) // an agent that says nothing but its code
 }
 
 // TestAbsentOutletIsNotOff: over SNMP some agents call an outlet off that the device does not have.
@@ -284,8 +279,6 @@ func TestAbsentOutletIsNotOff(t *testing.T) {
 		c.Agent = "fence_apc_snmp"
 		d := open(t, c)
 		must.NoError(t, d.Off(t.Context()))
-		if r, err := d.Read(t.Context()); err != nil || r.State != want {
-			t.Errorf("plug %s: %v, %v; want %s", plug, r, err, want)
-		}
+		fencetest.Reads(t, d, want)
 	}
 }

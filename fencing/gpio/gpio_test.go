@@ -2,7 +2,6 @@ package gpio
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -80,9 +79,7 @@ func TestOff(t *testing.T) {
 					return
 				}
 				must.NoError(t, dev.On(t.Context()))
-				if r, err := dev.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
-					t.Errorf("after on: %+v, %v", r, err)
-				}
+				fencetest.Reads(t, dev, fencing.PowerOn)
 			})
 		})
 	}
@@ -100,15 +97,10 @@ func TestCheck(t *testing.T) {
 }
 
 func TestEveryFaultAtOnce(t *testing.T) {
-	_, err := Open(map[string]string{"off": "up", "sense": "-3", "relay": "1"}, "w3", newWired())
-	for _, want := range []string{"off: \"up\" is neither", "sense: -3", "relay: no such setting", "gpio: witness:", "gpio: chip:", "gpio: line:"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q is missing in: %v", want, err)
-		}
-	}
+	open := func(s map[string]string) (fencing.Device, error) { return Open(s, "w3", newWired()) }
+	fencetest.Refuses(t, open, map[string]string{"off": "up", "sense": "-3", "relay": "1"}, "",
+		"off: \"up\" is neither", "sense: -3", "relay: no such setting", "gpio: witness:", "gpio: chip:", "gpio: line:")
 	for _, sense := range []string{"17", ""} {
-		if _, err := Open(settings("sense", sense), "w3", newWired()); err == nil {
-			t.Errorf("sense %q: the relay senses itself", sense)
-		}
+		fencetest.Refuses(t, open, settings("sense", sense), "") // the relay would sense itself
 	}
 }

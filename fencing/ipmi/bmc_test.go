@@ -1,9 +1,11 @@
 package ipmi_test
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,9 +49,6 @@ type options struct {
 func startBMC(t *testing.T, o options) *machine {
 	t.Helper()
 	m := &machine{on: true}
-	if o.privilege == 0 {
-		o.privilege = bmc.PrivilegeLevelOperator
-	}
 	var more []bmc.Option
 	if o.suites != nil {
 		more = append(more, bmc.WithCipherSuites(o.suites))
@@ -61,7 +60,7 @@ func startBMC(t *testing.T, o options) *machine {
 	user := must.Get(b.Users.Add(2, "fence"))(t)
 	user.SetPassword([]byte(password))
 	user.Enabled = true
-	user.ChannelAccess[1] = bmc.UserChannelAccess{MaxPrivilege: o.privilege, Enabled: true}
+	user.ChannelAccess[1] = bmc.UserChannelAccess{MaxPrivilege: cmp.Or(o.privilege, bmc.PrivilegeLevelOperator), Enabled: true}
 
 	registry := handlers.NewRegistry()
 	handlers.RegisterAllHandlers(registry)
@@ -93,6 +92,11 @@ func (m *machine) answerStatus() ([]byte, types.CompletionCode) {
 	if m.status != nil {
 		return m.status()
 	}
+	return m.truth()
+}
+
+// truth is the status of a BMC without a fault. It needs m.mu.
+func (m *machine) truth() ([]byte, types.CompletionCode) {
 	var power byte
 	if m.on {
 		power = 1
@@ -109,11 +113,7 @@ func (m *machine) answerControl(req []byte) types.CompletionCode {
 	}
 	if !m.deaf {
 		on := req[0]&0xf == 1
-		time.AfterFunc(m.delay, func() {
-			m.mu.Lock()
-			m.on = on
-			m.mu.Unlock()
-		})
+		time.AfterFunc(m.delay, func() { m.set(func() { m.on = on }) })
 	}
 	return types.CodeOK
 }
@@ -136,8 +136,7 @@ func (m *machine) relay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop
 	outer := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	m.address = outer.LocalAddr().String()
 	back := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
-	var mu sync.Mutex
-	var console *net.UDPAddr
+	var console atomic.Pointer[net.UDPAddr]
 	pump := func(from *net.UDPConn, toConsole bool) {
 		buf := make([]byte, 4096)
 		for {
@@ -152,15 +151,12 @@ func (m *machine) relay(t *testing.T, wg *sync.WaitGroup, to *net.UDPAddr) (stop
 			if wire != nil {
 				packets = wire(toConsole, packets[0])
 			}
-			mu.Lock()
 			if !toConsole {
-				console = addr
+				console.Store(addr)
 			}
-			back2 := console
-			mu.Unlock()
 			for _, p := range packets {
 				if toConsole {
-					_, _ = outer.WriteToUDP(p, back2)
+					_, _ = outer.WriteToUDP(p, console.Load())
 				} else {
 					_, _ = back.WriteToUDP(p, to)
 				}

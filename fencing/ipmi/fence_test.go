@@ -265,9 +265,7 @@ func TestReplayedOff(t *testing.T) {
 	for range 70 { // the sequence number of a request has six bits: it comes round
 		fencetest.Reads(t, d, fencing.PowerOn)
 	}
-	if err := d.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, d.Close(t.Context()))
 }
 
 // TestSessions: a BMC with one session serves one fence after another, because each logs out; and when it has none left,
@@ -283,9 +281,7 @@ func TestSessions(t *testing.T) {
 	other := open(t, config(m))
 	must.Get(other.Read(t.Context()))(t)
 	fencetest.Off(t, fencetest.Patient, fencing.Refused, "no session left", open(t, config(m)))
-	if err := other.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, other.Close(t.Context()))
 }
 
 // TestSessionThatLostItsPrivilege: a BMC that refuses an old session takes a new one.
@@ -304,11 +300,7 @@ func TestSessionThatLostItsPrivilege(t *testing.T) {
 			if readings++; opened == 1 && readings > 1 {
 				return nil, types.CodeInsufficientPrivilege
 			}
-			power := byte(0)
-			if m.on {
-				power = 1
-			}
-			return []byte{power, 0, 0}, types.CodeOK
+			return m.truth()
 		}
 	})
 	r := fencetest.Try(t, fencetest.Patient, open(t, config(m)))
@@ -358,9 +350,7 @@ func TestCheck(t *testing.T) {
 	if len(m.controls) > 0 || !m.running() {
 		t.Errorf("Check changed something: %v", m.controls)
 	}
-	if err := d.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, d.Close(t.Context()))
 }
 
 func TestSettings(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"quorate/fencing"
 	"quorate/fencing/fencetest"
 	"quorate/fencing/ipmi"
+	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/ports"
 )
@@ -84,13 +85,8 @@ set_working_mc 0x20
 			t.Logf("ipmi_sim: %s", log)
 		}
 	})
-	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		if _, err := s.ipmitool(t, "chassis", "power", "status"); err == nil {
-			return s
-		} else if time.Now().After(end) {
-			t.Fatalf("ipmi_sim does not answer: %v", err)
-		}
-	}
+	lab.Await(t, time.Minute, "ipmi_sim", func(context.Context) (string, error) { return s.ipmitool(t, "chassis", "power", "status") })
+	return s
 }
 
 func write(t *testing.T, path string, mode os.FileMode, text string) {
@@ -213,9 +209,7 @@ func TestSimulatorAndAgent(t *testing.T) {
 		t.Errorf("on: exit %d %s", code, out)
 	}
 	d := open(t, c)
-	if reading, err := d.Read(t.Context()); err != nil || reading.State != fencing.PowerOn {
-		t.Errorf("ours after its on: %+v, %v", reading, err)
-	}
+	fencetest.Reads(t, d, fencing.PowerOn)
 	_ = d.Close(t.Context())
 	started = time.Now()
 	if out, code := agent("off"); code != 0 || s.really(t) != "off" {

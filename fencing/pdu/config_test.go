@@ -52,9 +52,7 @@ func TestOpenAccepts(t *testing.T) {
 		t.Errorf("%v, %v", d, err)
 	}
 	clear := map[string]string{"address": "pdu-a", "model": "apc-rpdu", "outlets": "3", "version": "2c", "community": "private"}
-	if _, err := Open(clear); err != nil {
-		t.Error(err)
-	}
+	fencetest.Open(t, Open, clear)
 }
 
 func TestOpenRefuses(t *testing.T) {
@@ -117,16 +115,13 @@ func TestCancelEndsACall(t *testing.T) {
 			_, err := d.Read(ctx)
 			done <- err
 		}()
-		if _, _, err := pdu.ReadFrom(make([]byte, 2048)); err != nil { // the request is under way
-			t.Fatal(err)
-		}
+		_, _, err := pdu.ReadFrom(make([]byte, 2048)) // the request is under way
+		must.NoError(t, err)
 		cancel(stopped)
 		if err := <-done; !errors.Is(err, stopped) { // the test's own deadline ends a call that does not return
 			t.Errorf("%v", err)
 		}
-		if err := d.Close(t.Context()); err != nil {
-			t.Error(err)
-		}
+		must.NoError(t, d.Close(t.Context()))
 	}
 }
 

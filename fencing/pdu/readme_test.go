@@ -3,7 +3,6 @@ package pdu
 import (
 	"flag"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -24,9 +23,7 @@ func TestDocumentation(t *testing.T) {
 	}
 	want := before + begin + modelTable() + end + after
 	if *updateDocs {
-		if err := os.WriteFile("README.md", []byte(want), 0o644); err != nil { //nolint:gosec // documentation
-			t.Fatal(err)
-		}
+		must.Write(t, "README.md", want)
 		return
 	}
 	if want != string(data) {

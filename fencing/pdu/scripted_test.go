@@ -112,9 +112,7 @@ func TestScriptedAgents(t *testing.T) {
 			t.Parallel()
 			a := script(t)
 			a.set, a.get = c.set, c.get
-			d := fencetest.Open(t, Open, map[string]string{
-				"address": serve(t, a.agent), "model": "apc-rpdu", "outlets": "3,5", "version": "2c", "community": "private", "timeout": "100ms",
-			})
+			d := openDevice(t, serve(t, a.agent), "apc-rpdu", "3,5", "timeout", "100ms")
 			timing := limit
 			if c.want == fencing.Confirmed {
 				timing.Attempt, timing.Operation = time.Minute, time.Minute
@@ -136,7 +134,7 @@ func TestScriptedAgents(t *testing.T) {
 func TestOneOutletPerRequest(t *testing.T) {
 	a := script(t)
 	a.set = singly(gosnmp.GenErr, 1)
-	d := fencetest.Open(t, Open, map[string]string{"address": serve(t, a.agent), "model": "apc-rpdu", "outlets": "3,5", "version": "2c", "community": "private"})
+	d := openDevice(t, serve(t, a.agent), "apc-rpdu", "3,5")
 	must.NoError(t, errors.Join(d.Off(t.Context()), d.On(t.Context()), d.Close(t.Context())))
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -23,15 +23,10 @@ func TestUnitLeavesTheChain(t *testing.T) {
 		p := product(t, name)
 		address := serve(t, &snmppdu.Agent{PDU: p})
 		second, first := openDevice(t, address, p.Profile.Model, "2.3"), openDevice(t, address, p.Profile.Model, "3")
-		for _, d := range []*Device{first, second} {
-			if r, err := d.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
-				t.Fatalf("%s: %s, %v", name, r.State, err)
-			}
-		}
+		fencetest.Reads(t, first, fencing.PowerOn)
+		fencetest.Reads(t, second, fencing.PowerOn)
 		p.Leave(1)
-		if r, err := second.Read(t.Context()); err != nil || r.State != fencing.PowerOn {
-			t.Errorf("%s: outlet 2.3 in its new row: %s, %v", name, r.State, err)
-		}
+		fencetest.Reads(t, second, fencing.PowerOn) // in its new row
 		if r := fencetest.Try(t, roomy, second); r.Outcome != fencing.Confirmed || slices.Contains(p.On(), "2.3") {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
@@ -120,11 +115,8 @@ func TestRestartInTheMiddle(t *testing.T) {
 		}
 		return out
 	}
-	r := fencetest.Try(t, brief, openDevice(t, serve(t, a), "apc-rpdu", "3"))
+	fencetest.Off(t, brief, fencing.Unknown, "restarted", openDevice(t, serve(t, a), "apc-rpdu", "3"))
 	<-restarted
-	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "restarted") {
-		t.Errorf("%s: %s", r.Outcome, r.Reason)
-	}
 }
 
 // TestNotAPDU: a BMC that tells the sysObjectID of ATEN, and has none of its objects.

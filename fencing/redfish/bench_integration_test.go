@@ -17,26 +17,21 @@ import (
 
 // TestBenchOverhead measures what a fence costs above the machine's own time, ours and fence_redfish's, in turns.
 func TestBenchOverhead(t *testing.T) {
-	// The machine's own time varies, or the readings would always fall on the same moment after it.
-	device := func() time.Duration { return 450*time.Millisecond + rand.N(100*time.Millisecond) }
-	var ours, peer []time.Duration
-	for range lab.Runs(t) {
-		for range 20 {
-			own := device()
-			bmc := startBMC(t, simulated.Config{Delay: own})
-			s := fenceByUs(t, adversary{any: true}, bmc)
-			if !s.off || s.is != simulated.Off {
-				t.Fatalf("%+v", s)
-			}
-			ours = append(ours, s.took-own)
-		}
-		own := device()
-		bmc := startBMC(t, simulated.Config{Delay: own})
-		s := fenceByAgent(t, adversary{}, bmc)
+	overhead := func(fence func(*testing.T, adversary, *simulated.BMC) said, a adversary) time.Duration {
+		// The machine's own time varies, or the readings would always fall on the same moment after it.
+		own := 450*time.Millisecond + rand.N(100*time.Millisecond)
+		s := fence(t, a, startBMC(t, simulated.Config{Delay: own}))
 		if !s.off || s.is != simulated.Off {
 			t.Fatalf("%+v", s)
 		}
-		peer = append(peer, s.took-own)
+		return s.took - own
+	}
+	var ours, peer []time.Duration
+	for range lab.Runs(t) {
+		for range 20 {
+			ours = append(ours, overhead(fenceByUs, adversary{any: true}))
+		}
+		peer = append(peer, overhead(fenceByAgent, adversary{}))
 	}
 	(&lab.Times{ours, peer}).Publish(t, "fence-overhead",
 		"above 450 to 550 ms of the machine's own time; Redfish over TLS on loopback; peer fence_redfish; target 150 ms at p99", 50, 99)

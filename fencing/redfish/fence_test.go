@@ -17,6 +17,8 @@ import (
 
 const password = fencetest.Secret + "-of-the-BMC"
 
+const confirmed, refused, unknown = fencing.Confirmed, fencing.Refused, fencing.Unknown
+
 // timing is for tests in virtual time. Each reading costs the processor, so they give up early.
 func timing() fencing.Timing {
 	return fencing.Timing{Attempt: 6 * time.Second, Contact: 4 * time.Second, Call: 3 * time.Second, PollFast: time.Second, Linger: 2 * time.Second}
@@ -53,11 +55,6 @@ func TestFaults(t *testing.T) {
 		power   string // what the machine really does afterwards
 		reason  string
 	}
-	const (
-		confirmed = fencing.Confirmed
-		refused   = fencing.Refused
-		unknown   = fencing.Unknown
-	)
 	cases := map[string]struct {
 		config  simulated.Config
 		auth    redfish.Auth

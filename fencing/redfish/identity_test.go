@@ -43,14 +43,11 @@ func TestIdentity(t *testing.T) {
 			bmc := startBMC(t, blades)
 			cfg := config(bmc)
 			cfg.System, cfg.UUID, cfg.Serial, cfg.HostName = c.pin.System, c.pin.UUID, c.pin.Serial, c.pin.HostName
-			r := fencetest.Try(t, fencetest.Patient, open(t, cfg))
 			want := fencing.Confirmed
 			if c.want == "" {
 				want = fencing.Refused
 			}
-			if r.Outcome != want {
-				t.Fatalf("%s: %s", r.Outcome, r.Reason)
-			}
+			fencetest.Off(t, fencetest.Patient, want, "", open(t, cfg))
 			for _, id := range []string{"A", "B", "C"} {
 				if off := bmc.Power(id) == simulated.Off; off != (id == c.want) {
 					t.Errorf("blade %s off: %v", id, off)

@@ -26,11 +26,6 @@ func outletsOf(t *testing.T, bmc *simulated.BMC, change func(*redfish.OutletConf
 // TestOutlets drives outlets and groups over HTTPS, with the faults of PDUs. Off is claimed only if it is so.
 func TestOutlets(t *testing.T) {
 	t.Parallel()
-	const (
-		confirmed = fencing.Confirmed
-		refused   = fencing.Refused
-		unknown   = fencing.Unknown
-	)
 	pair := map[string][]string{"db1": {"A1", "A3"}}
 	group := func(c *redfish.OutletConfig) { c.Outlets, c.Group = "", "db1" }
 	cases := map[string]struct {

@@ -16,15 +16,11 @@ func BenchmarkOverhead(b *testing.B) {
 	const device = 200 * time.Millisecond
 	var total []time.Duration
 	for b.Loop() {
-		total = append(total, fenceOnce(b, device)-device)
+		r := fencetest.Off(b, fencetest.Patient, fencing.Confirmed, "", open(b, config(startBMC(b, simulated.Config{Delay: device}))))
+		total = append(total, r.Evidence.Finished.Sub(r.Evidence.Started)-device)
 	}
 	slices.Sort(total)
 	b.ReportMetric(float64(total[len(total)/2].Microseconds())/1000, "ms-p50")
 	b.ReportMetric(float64(total[len(total)*99/100].Microseconds())/1000, "ms-p99")
 	b.ReportMetric(float64(total[len(total)-1].Microseconds())/1000, "ms-max")
-}
-
-func fenceOnce(b *testing.B, delay time.Duration) time.Duration {
-	r := fencetest.Off(b, fencetest.Patient, fencing.Confirmed, "", open(b, config(startBMC(b, simulated.Config{Delay: delay}))))
-	return r.Evidence.Finished.Sub(r.Evidence.Started)
 }

@@ -23,9 +23,7 @@ func tree(t *testing.T, name string) simulated.Config {
 	}
 	d := json.NewDecoder(strings.NewReader(string(data)))
 	d.DisallowUnknownFields()
-	if err := d.Decode(&file); err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
+	must.NoError(t, d.Decode(&file))
 	return simulated.Config{Systems: file.Systems}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"quorate/fencing"
+	"quorate/fencing/fencetest"
 	"quorate/fencing/redfish"
 	"quorate/fencing/simulated"
 	"quorate/test/must"
@@ -22,8 +23,7 @@ func TestTrust(t *testing.T) {
 	bmc := startBMC(t, simulated.Config{})
 	cert := must.Get(bmc.Certificate())(t)
 	spki := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
-	caFile := filepath.Join(t.TempDir(), "ca.pem")
-	must.Write(t, caFile, bmc.CertificatePEM())
+	caFile := must.Write(t, filepath.Join(t.TempDir(), "ca.pem"), bmc.CertificatePEM())
 	cases := map[string]struct {
 		trust func(*redfish.Config)
 		ok    bool
@@ -42,16 +42,12 @@ func TestTrust(t *testing.T) {
 			cfg.CertSHA256 = ""
 			c.trust(&cfg)
 			d := open(t, cfg)
-			r, err := d.Read(t.Context())
-			if c.ok && (err != nil || r.State != fencing.PowerOn) {
-				t.Fatalf("%+v, %v", r, err)
-			}
-			if !c.ok && !errors.Is(err, fencing.ErrPermanent) {
+			if c.ok {
+				fencetest.Reads(t, d, fencing.PowerOn)
+			} else if r, err := d.Read(t.Context()); !errors.Is(err, fencing.ErrPermanent) {
 				t.Fatalf("%+v, %v; want a permanent error", r, err)
 			}
-			if err := d.Close(t.Context()); err != nil {
-				t.Error(err)
-			}
+			must.NoError(t, d.Close(t.Context()))
 		})
 	}
 }

@@ -51,24 +51,25 @@ func TestModels(t *testing.T) {
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
-		set     func(*sim)
+		fault   string
+		answer  string
 		config  func(*relay.Config)
 		outcome fencing.Outcome
 		on      bool
 		reason  string
 	}{
-		"silent":         {set: func(s *sim) { s.fault = "silent" }, outcome: fencing.Refused, on: true, reason: "first contact"},
-		"unauthorized":   {set: func(s *sim) { s.fault = "unauthorized" }, outcome: fencing.Refused, on: true},
+		"silent":         {fault: "silent", outcome: fencing.Refused, on: true, reason: "first contact"},
+		"unauthorized":   {fault: "unauthorized", outcome: fencing.Refused, on: true},
 		"wrong password": {config: func(c *relay.Config) { c.Password = "wrong" }, outcome: fencing.Refused, on: true},
-		"redirect":       {set: func(s *sim) { s.fault = "redirect" }, outcome: fencing.Unknown, on: true},
-		"500":            {set: func(s *sim) { s.fault = "500" }, outcome: fencing.Unknown, on: true, reason: ""},
-		"a login page":   {set: func(s *sim) { s.fault = "html" }, outcome: fencing.Unknown, on: true},
-		"empty":          {set: func(s *sim) { s.fault = "empty" }, outcome: fencing.Unknown, on: true},
-		"lie":            {set: func(s *sim) { s.fault = "lie" }, outcome: fencing.Unknown, on: true, reason: "last state on"},
-		"state null":     {set: func(s *sim) { s.answer = "null" }, outcome: fencing.Unknown},
-		"state a word":   {set: func(s *sim) { s.answer = `"of"` }, outcome: fencing.Unknown},
-		"state a number": {set: func(s *sim) { s.answer = "2" }, outcome: fencing.Unknown},
-		"vanishes":       {set: func(s *sim) { s.fault = "vanish" }, outcome: fencing.Unknown, reason: "vanished"},
+		"redirect":       {fault: "redirect", outcome: fencing.Unknown, on: true},
+		"500":            {fault: "500", outcome: fencing.Unknown, on: true, reason: ""},
+		"a login page":   {fault: "html", outcome: fencing.Unknown, on: true},
+		"empty":          {fault: "empty", outcome: fencing.Unknown, on: true},
+		"lie":            {fault: "lie", outcome: fencing.Unknown, on: true, reason: "last state on"},
+		"state null":     {answer: "null", outcome: fencing.Unknown},
+		"state a word":   {answer: `"of"`, outcome: fencing.Unknown},
+		"state a number": {answer: "2", outcome: fencing.Unknown},
+		"vanishes":       {fault: "vanish", outcome: fencing.Unknown, reason: "vanished"},
 		"wrong device":   {config: func(c *relay.Config) { c.Identity = "00:00:00:00:00:01" }, outcome: fencing.Refused, on: true, reason: "wrong device"},
 	}
 	for model, outputs := range models {
@@ -76,9 +77,7 @@ func TestFaults(t *testing.T) {
 			t.Run(model+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				s := start(t, model, outputs[0], 7)
-				if c.set != nil {
-					c.set(s)
-				}
+				s.fault, s.answer = c.fault, c.answer
 				cfg := config(s, outputs[0])
 				if c.config != nil {
 					c.config(&cfg)

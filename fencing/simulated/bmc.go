@@ -100,9 +100,7 @@ func New(c Config) (*BMC, error) {
 	c.Role = cmp.Or(c.Role, "Operator")
 	c.AnswerDelay = cmp.Or(c.AnswerDelay, 10*time.Second)
 	c.Systems = slices.Clone(c.Systems)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if len(c.Systems) == 0 {
 		c.Systems = []System{{}}
 	}
@@ -131,9 +129,7 @@ func (b *BMC) addSystems() error {
 	for i, s := range b.config.Systems {
 		s.ID = cmp.Or(s.ID, fmt.Sprint(i+1))
 		s.Power = cmp.Or(s.Power, On)
-		if s.UUID == "" {
-			s.UUID = randomUUID()
-		}
+		s.UUID = cmp.Or(s.UUID, randomUUID())
 		if s.AllowableValues == nil {
 			s.AllowableValues = []string{On, "ForceOff"}
 		}

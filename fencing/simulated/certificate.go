@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"math/big"
 	"net"
 	"time"
 )
@@ -18,12 +17,7 @@ func selfSigned() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 64))
-	if err != nil {
-		return tls.Certificate{}, err
-	}
 	template := x509.Certificate{
-		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: "simulated BMC"},
 		NotBefore:             time.Now().Add(-24 * time.Hour), // the reader's clock may be behind
 		NotAfter:              time.Now().AddDate(10, 0, 0),

@@ -139,12 +139,7 @@ func (b *BMC) serveOutlet(w http.ResponseWriter, r *http.Request) {
 	}
 	etag, empty := m.etag(), b.faults[EmptyBodyAlways]
 	b.mu.Unlock()
-	w.Header().Set("ETag", etag)
-	if empty {
-		w.WriteHeader(http.StatusOK)
-		return
-	}
-	write(w, http.StatusOK, o)
+	writeTagged(w, o, etag, empty)
 }
 
 func (b *BMC) outletValues() []string {

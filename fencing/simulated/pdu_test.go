@@ -34,14 +34,10 @@ func TestGofishDrivesPDU(t *testing.T) {
 			continue
 		}
 		o.DisableEtagMatch(true)
-		if err := o.PowerControl(redfish.OffActionPowerState); err != nil {
-			t.Error(err)
-		}
+		must.NoError(t, o.PowerControl(redfish.OffActionPowerState))
 	}
 	groups[0].DisableEtagMatch(true)
-	if err := groups[0].PowerControl(redfish.OffPowerState); err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, groups[0].PowerControl(redfish.OffPowerState))
 	for outlet, want := range map[string]string{"1/A1": "Off", "1/A2": "Off", "1/A3": "Off", "1/A4": "On"} {
 		await(t, outlet+" "+want, func() any { return outlet + " " + bmc.Power(outlet) })
 	}

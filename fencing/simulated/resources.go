@@ -171,12 +171,7 @@ func (b *BMC) serveSystem(w http.ResponseWriter, r *http.Request) {
 	moving := m.reported == PoweringOff || m.reported == PoweringOn
 	empty := b.faults[EmptyBodyAlways] || (b.faults[EmptyBody] && moving)
 	b.mu.Unlock()
-	w.Header().Set("ETag", etag)
-	if empty {
-		w.WriteHeader(http.StatusOK)
-		return
-	}
-	write(w, http.StatusOK, o)
+	writeTagged(w, o, etag, empty)
 }
 
 // system is the resource as it is reported now. It needs b.mu.
@@ -250,4 +245,11 @@ func (b *BMC) serveActionInfo(w http.ResponseWriter, r *http.Request) {
 	write(w, http.StatusOK, resource("/Systems/"+m.ID+"/ResetActionInfo", "#ActionInfo.v1_4_2.ActionInfo", "ResetActionInfo", object{
 		"Parameters": []object{{"Name": "ResetType", "Required": true, "DataType": "String", "AllowableValues": b.values(m)}},
 	}))
+}
+
+// writeTagged answers with a resource that can be switched; with empty, without its body.
+func writeTagged(w http.ResponseWriter, o object, etag string, empty bool) {
+	if w.Header().Set("ETag", etag); !empty {
+		write(w, http.StatusOK, o)
+	}
 }

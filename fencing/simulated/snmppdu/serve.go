@@ -1,6 +1,7 @@
 package snmppdu
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"slices"
@@ -139,11 +140,7 @@ func (a *Agent) value(oid string, after bool) gosnmp.SnmpPDU {
 			ticks := uint32(runs / (10 * time.Millisecond))
 			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.TimeTicks, Value: ticks}
 		case sysName:
-			name := a.SysName
-			if name == "" {
-				name = "pdu-a"
-			}
-			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.OctetString, Value: name}
+			return gosnmp.SnmpPDU{Name: oid, Type: gosnmp.OctetString, Value: cmp.Or(a.SysName, "pdu-a")}
 		}
 	}
 	at, kind, value := a.PDU.get(parse(oid), after)
