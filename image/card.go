@@ -1,8 +1,6 @@
 package image
 
 import (
-	"bytes"
-	"compress/gzip"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -77,17 +75,12 @@ func (a *Appliance) System(parts string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var packed bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&packed, gzip.BestCompression) // the level is right
-	if _, err := z.Write(kernel); err != nil || z.Close() != nil {
-		return nil, errors.New("image: the kernel cannot be packed")
-	}
 	files = append([]File{
 		{Path: "/config.txt", Data: []byte(piConfig)},
 		// Firmware of before 2024 looks for this one when it tries a partition.
 		{Path: "/tryboot.txt", Data: []byte(piConfig)},
 		{Path: "/cmdline.txt", Data: []byte(strings.TrimSpace("console=tty1 console=serial0,115200 "+kernelOptions+" "+a.Options) + "\n")},
-		{Path: "/kernel8.img", Data: packed.Bytes()},
+		{Path: "/kernel8.img", Data: compress(kernel)},
 		{Path: "/initramfs8", Data: root},
 	}, files...)
 	return a.system(files)
@@ -166,36 +159,18 @@ func (a *Appliance) Card(parts string, system []byte, more ...File) (*Card, erro
 }
 
 // Write writes the card to a new file.
-func (c *Card) Write(file string) (err error) {
-	work, err := os.MkdirTemp("", "quorate-card-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	boot, data := filepath.Join(work, "boot"), filepath.Join(work, "data")
-	d := &Disk{Created: c.Created, Seed: c.Seed}
-	if err := errors.Join((&fat{"QUORATE", settingsSize, c.Created, c.Boot}).write(boot), d.ext4(data)); err != nil {
-		return err
-	}
-	out, err := os.OpenFile(file, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, out.Close()) }()
+func (c *Card) Write(file string) error {
 	var parts []Partition
 	at := int64(firstPart)
 	for _, size := range []int64{settingsSize, SystemSize, SystemSize, DataSize} {
 		parts = append(parts, Partition{Name: fmt.Sprint(len(parts) + 1), First: uint64(at / SectorSize), Last: uint64((at+size)/SectorSize - 1)})
 		at += size
 	}
-	if err := out.Truncate(at); err != nil {
-		return err
-	}
 	id := NamedGUID(c.Seed)
-	if err := WriteMBR(out, binary.LittleEndian.Uint32(id[:]), []byte{mbrFAT, mbrFAT, mbrFAT, mbrLinux}, parts); err != nil {
-		return err
-	}
 	start := func(n int) int64 { return int64(parts[n-1].First * SectorSize) }
-	_, err = io.NewOffsetWriter(out, start(2)).Write(c.System)
-	return errors.Join(err, copySparse(out, start(1), boot), copySparse(out, start(4), data))
+	d := &Disk{Boot: c.Boot, Created: c.Created, Seed: c.Seed}
+	return d.write(file, layout{size: at, boot: start(1), bootSize: settingsSize, data: start(4)}, func(out io.WriterAt) error {
+		_, err := out.WriteAt(c.System, start(2))
+		return errors.Join(err, WriteMBR(out, binary.LittleEndian.Uint32(id[:]), []byte{mbrFAT, mbrFAT, mbrFAT, mbrLinux}, parts))
+	})
 }

@@ -57,12 +57,9 @@ func TestCard(t *testing.T) {
 	if err != nil || info.Size() > smallest {
 		t.Errorf("%d bytes do not fit onto a small card: %v", info.Size(), err)
 	}
-	table := make([]byte, SectorSize)
-	if f, err := os.Open(file); err != nil {
-		t.Fatal(err)
-	} else if _, err := f.Read(table); err != nil || f.Close() != nil {
-		t.Fatal(err)
-	}
+	table, f := make([]byte, SectorSize), must.Get(os.Open(file))(t)
+	defer f.Close()
+	must.Get(f.Read(table))(t)
 	end := uint32(1)
 	for i, want := range []byte{0x0c, 0x0c, 0x0c, 0x83} {
 		e := table[446+16*i:]

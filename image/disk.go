@@ -30,34 +30,41 @@ type Disk struct {
 
 // Write writes the disk to a new file. It runs mkfs.vfat, mcopy and mkfs.ext4 of
 // Debian's packages dosfstools, mtools and e2fsprogs.
-func (d *Disk) Write(file string) (err error) {
+func (d *Disk) Write(file string) error {
+	const firstBoot, firstData = mega, mega + BootSize
+	const size = firstData + DataSize + mega
+	parts := []Partition{
+		{TypeESP, NamedGUID(d.Seed + BootName), BootName, firstBoot / SectorSize, firstData/SectorSize - 1},
+		{TypeLinux, NamedGUID(d.Seed + DataName), DataName, firstData / SectorSize, (firstData+DataSize)/SectorSize - 1},
+	}
+	return d.write(file, layout{size: size, boot: firstBoot, bootSize: BootSize, data: firstData}, func(out io.WriterAt) error {
+		return WriteGPT(out, size/SectorSize, NamedGUID(d.Seed), parts)
+	})
+}
+
+// layout says in bytes how large a disk or a card is, and where its two file systems are.
+type layout struct{ size, boot, bootSize, data int64 }
+
+// write makes a new file with both file systems; rest adds the partition table, and whatever else there is.
+func (d *Disk) write(file string, at layout, rest func(io.WriterAt) error) (err error) {
 	work, err := os.MkdirTemp("", "quorate-disk-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
 	boot, data := filepath.Join(work, "boot"), filepath.Join(work, "data")
-	if err := errors.Join((&fat{"QUORATE", BootSize, d.Created, d.Boot}).write(boot), d.ext4(data)); err != nil {
+	if err := errors.Join((&fat{"QUORATE", at.bootSize, d.Created, d.Boot}).write(boot), d.ext4(data)); err != nil {
 		return err
 	}
-	out, err := os.Create(file)
+	out, err := os.OpenFile(file, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	const firstBoot, firstData = mega, mega + BootSize
-	const size = firstData + DataSize + mega
-	if err := out.Truncate(size); err != nil {
+	if err := out.Truncate(at.size); err != nil {
 		return err
 	}
-	parts := []Partition{
-		{TypeESP, NamedGUID(d.Seed + BootName), BootName, firstBoot / SectorSize, firstData/SectorSize - 1},
-		{TypeLinux, NamedGUID(d.Seed + DataName), DataName, firstData / SectorSize, (firstData+DataSize)/SectorSize - 1},
-	}
-	if err := WriteGPT(out, size/SectorSize, NamedGUID(d.Seed), parts); err != nil {
-		return err
-	}
-	return errors.Join(copySparse(out, firstBoot, boot), copySparse(out, firstData, data))
+	return errors.Join(rest(out), copySparse(out, at.boot, boot), copySparse(out, at.data, data))
 }
 
 // run runs a program with additional environment.

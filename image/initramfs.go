@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"debug/elf"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -62,13 +63,8 @@ func (r *Initramfs) Bytes() ([]byte, error) {
 			return nil, err
 		}
 	}
-	names := make([]string, 0, len(all))
-	for name := range all {
-		names = append(names, name)
-	}
-	slices.Sort(names)
 	var b bytes.Buffer
-	for i, name := range names {
+	for i, name := range slices.Sorted(maps.Keys(all)) {
 		writeCPIO(&b, i+1, strings.TrimPrefix(name, "/"), all[name].mode, all[name].data)
 	}
 	writeCPIO(&b, 0, "TRAILER!!!", 0, nil)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -62,7 +63,7 @@ func Modules(tree string, names []string) (files []File, missing []string, err e
 		}
 	}
 	var index strings.Builder
-	for _, name := range sortedKeys(taken) {
+	for _, name := range slices.Sorted(maps.Keys(taken)) {
 		m := taken[name]
 		needs := slices.DeleteFunc(m.needs, func(n string) bool { return taken[n] == nil })
 		fmt.Fprintln(&index, strings.Join(append([]string{"module", name}, needs...), " "))
@@ -123,13 +124,4 @@ func (m *kernelModule) need(names []string) {
 			m.needs = append(m.needs, moduleName(n))
 		}
 	}
-}
-
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }

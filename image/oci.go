@@ -11,8 +11,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"path"
-	"sort"
+	"slices"
 	"strings"
 	"time"
 )
@@ -59,17 +60,13 @@ func (o *OCI) WriteTo(w io.Writer) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	packed, err := compress(layer)
-	if err != nil {
-		return 0, err
-	}
 	blobs := map[string][]byte{}
 	add := func(mediaType string, data []byte) descriptor {
 		sum := digest(data)
 		blobs["blobs/sha256/"+strings.TrimPrefix(sum, "sha256:")] = data
 		return descriptor{MediaType: mediaType, Digest: sum, Size: len(data)}
 	}
-	layerRef := add(typeLayer, packed)
+	layerRef := add(typeLayer, compress(layer))
 	config, err := json.Marshal(o.config(digest(layer)))
 	if err != nil {
 		return 0, err
@@ -112,8 +109,7 @@ func (o *OCI) config(diffID string) map[string]any {
 
 // layer is the root file system as an uncompressed tar.
 func (o *OCI) layer() ([]byte, error) {
-	files := append([]File(nil), o.Files...)
-	sort.Slice(files, func(i, j int) bool { return files[i].Path < files[j].Path })
+	files := slices.SortedFunc(slices.Values(o.Files), func(a, b File) int { return strings.Compare(a.Path, b.Path) })
 	var buf bytes.Buffer
 	tw := tar.NewWriter(&buf)
 	made := map[string]bool{"/": true}
@@ -159,19 +155,13 @@ func (o *OCI) entry(tw *tar.Writer, name string, kind byte, mode int64, data []b
 	return err
 }
 
-func compress(data []byte) ([]byte, error) {
+// compress cannot fail: the level is right, and it writes to memory.
+func compress(data []byte) []byte {
 	var buf bytes.Buffer
-	zw, err := gzip.NewWriterLevel(&buf, gzip.BestCompression)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := zw.Write(data); err != nil {
-		return nil, err
-	}
-	if err := zw.Close(); err != nil {
-		return nil, err
-	}
-	return buf.Bytes(), nil
+	zw, _ := gzip.NewWriterLevel(&buf, gzip.BestCompression)
+	_, _ = zw.Write(data)
+	_ = zw.Close()
+	return buf.Bytes()
 }
 
 func digest(data []byte) string {
@@ -181,14 +171,9 @@ func digest(data []byte) string {
 
 // pack writes the blobs by name.
 func (o *OCI) pack(w io.Writer, blobs map[string][]byte) (int64, error) {
-	names := make([]string, 0, len(blobs))
-	for name := range blobs {
-		names = append(names, name)
-	}
-	sort.Strings(names)
 	count := &counter{w: w}
 	tw := tar.NewWriter(count)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(blobs)) {
 		if err := o.entry(tw, name, tar.TypeReg, 0o644, blobs[name]); err != nil {
 			return count.n, err
 		}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -69,9 +70,7 @@ func WriteSBOM(w io.Writer, version string, programs []string) error {
 		doc.Dependencies = append(doc.Dependencies, uses)
 	}
 	doc.Dependencies = append(doc.Dependencies, all)
-	for _, c := range modules {
-		doc.Components = append(doc.Components, c)
-	}
+	doc.Components = slices.AppendSeq(doc.Components, maps.Values(modules))
 	slices.SortStableFunc(doc.Components, func(a, b bomComponent) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Ref, b.Ref))
 	})

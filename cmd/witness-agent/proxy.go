@@ -126,14 +126,10 @@ func (o *proxyOptions) watchExpiry(ctx context.Context, log *slog.Logger) {
 	tick := time.NewTicker(24 * time.Hour)
 	defer tick.Stop()
 	for o.cert != "" {
-		cert, err := authority.ReadCert(o.cert)
-		switch {
-		case err != nil:
+		if cert, err := authority.ReadCert(o.cert); err != nil {
 			log.Warn("the certificate cannot be read any more", "err", err)
-		default:
-			if why := authority.Expiry(cert, time.Now()); why != "" {
-				log.Warn(why, "file", o.cert)
-			}
+		} else if why := authority.Expiry(cert, time.Now()); why != "" {
+			log.Warn(why, "file", o.cert)
 		}
 		select {
 		case <-ctx.Done():

@@ -1,6 +1,7 @@
 package appliance
 
 import (
+	"cmp"
 	_ "embed"
 	"fmt"
 	"maps"
@@ -114,16 +115,10 @@ func (s *Settings) Differs(next *Settings, names ...string) bool {
 // Diff words what is different in next, but for the token; "" if nothing is.
 func (s *Settings) Diff(next *Settings) string {
 	before, after := s.Texts(), next.Texts()
-	word := func(text string) string {
-		if text == "" {
-			return "the default"
-		}
-		return text
-	}
 	var parts []string
 	for _, name := range Names {
 		if name != "join" && before[name] != after[name] {
-			parts = append(parts, fmt.Sprintf("%s %s instead of %s", name, word(after[name]), word(before[name])))
+			parts = append(parts, fmt.Sprintf("%s %s instead of %s", name, cmp.Or(after[name], "the default"), cmp.Or(before[name], "the default")))
 		}
 	}
 	return strings.Join(parts, "; ")

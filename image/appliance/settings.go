@@ -150,10 +150,7 @@ func Parse(raw []byte) (*Settings, error) {
 			faults = append(faults, Fault{name, text})
 		}
 	}
-	if faults = append(faults, s.check(faults)...); len(faults) > 0 {
-		return s, faults
-	}
-	return s, nil
+	return s, append(faults, s.check(faults)...).Err()
 }
 
 // set takes one setting, or says what is wrong with it.

@@ -99,18 +99,14 @@ func run(ctx context.Context) (*guard, error) {
 	go g.watchPoweroff(ctx, restart)
 	g.loader = findLoader(partition(bootName))
 	name := g.loader.trial()
-	if err := recall(g.loader, update.Number(version), name != ""); err != nil {
-		say("the log does not hear of this version: %v", err)
-	}
+	sayFault("the log does not hear of this version", recall(g.loader, update.Number(version), name != ""))
 	if name != "" {
 		go g.trial(ctx, name, restart)
 	}
 	g.leave.Store(0) // the disk answers
 	context.AfterFunc(ctx, func() { g.leave.Store(g.now()) })
 	sayFirmware()
-	if err := g.takeOrders(ctx, appliance.WitnessSocket, restart); err != nil {
-		say("no updates and no settings are taken: %v", err)
-	}
+	sayFault("no updates and no settings are taken", g.takeOrders(ctx, appliance.WitnessSocket, restart))
 	return g, g.bringUp(ctx, drivers)
 }
 
@@ -123,9 +119,7 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	if len(told.Faults) > 0 {
 		say("settings: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
 	}
-	if err := unix.Sethostname([]byte(set.hostname())); err != nil {
-		say("host name: %v", err)
-	}
+	sayFault("host name", unix.Sethostname([]byte(set.hostname())))
 	drivers.load("nf_tables", "nft_ct")
 	if err := closeFirewall(); err != nil {
 		return fmt.Errorf("the firewall cannot be closed, so the network stays down: %w", err)

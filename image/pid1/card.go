@@ -48,9 +48,7 @@ func (s *settings) attend(ctx context.Context, d *drivers, cutOff func() bool, u
 			return context.Cause(round)
 		}
 		say("%v: the network is set up again", context.Cause(round))
-		if err := clearNetwork(); err != nil {
-			say("network: %v", err)
-		}
+		sayFault("network", clearNetwork())
 		pause(ctx, cardEvery)
 	}
 }

@@ -197,9 +197,7 @@ func (c *changes) end(t *change, state string) {
 	} else {
 		say("the settings are as before: %s", t.Reason)
 	}
-	if err := errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))); err != nil {
-		say("the log may not hear of that: %v", err)
-	}
+	sayFault("the log may not hear of that", errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))))
 }
 
 // start takes the kept settings, and ends a trial that the last start has left open.

@@ -76,9 +76,7 @@ func TestTrialOfSettings(t *testing.T) {
 			if _, err := changes.confirm(ctx, "another"); err == nil {
 				t.Error("confirmed by who has begun another one")
 			}
-			if _, err := changes.confirm(ctx, trial.ID); err != nil {
-				t.Error(err)
-			}
+			must.Get(changes.confirm(ctx, trial.ID))(t)
 			time.Sleep(c.cut)
 			cut()
 			synctest.Wait()

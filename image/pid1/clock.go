@@ -97,9 +97,7 @@ func (c *clock) first(ctx context.Context) {
 	}
 	say("the clock says %s, which is long gone: it goes on from %s", now.UTC().Format(time.DateOnly), floor.UTC().Format(time.DateTime))
 	guessed.Store(true)
-	if err := setClock(floor); err != nil {
-		say("clock: %v", err)
-	}
+	sayFault("clock", setClock(floor))
 	wait, cancel := context.WithTimeout(ctx, firstWait)
 	defer cancel()
 	for !c.ask(ctx) && pause(wait, time.Second) {

@@ -15,10 +15,7 @@ import (
 // consoles returns the terminals on which the kernel's log is, screen and serial lines:
 // Documentation/filesystems/proc.rst, /proc/consoles.
 func consoles() []string {
-	raw, err := os.ReadFile("/proc/consoles")
-	if err != nil {
-		return nil
-	}
+	raw, _ := os.ReadFile("/proc/consoles") // then there are none
 	return terminals(string(raw))
 }
 

@@ -116,9 +116,7 @@ func (s *settings) use(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv
 		decline(ctx, link, ack)
 	}
 	if err == nil {
-		if err := save(leaseFile, g); err != nil {
-			say("the next start needs the DHCP server: %v", err)
-		}
+		sayFault("the next start needs the DHCP server", save(leaseFile, g))
 	}
 	return addr, err
 }

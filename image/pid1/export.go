@@ -98,9 +98,7 @@ func grantGeneration() {
 func grantRelays(dev string) {
 	chips, _ := filepath.Glob(filepath.Join(dev, "gpiochip*")) // the pattern is right
 	for _, chip := range chips {
-		if err := os.Chown(chip, uid, gid); err != nil {
-			say("relays: %v", err)
-		}
+		sayFault("relays", os.Chown(chip, uid, gid))
 	}
 }
 
@@ -132,10 +130,10 @@ func write(name string, raw []byte) error {
 	return flush(os.Open(filepath.Dir(name)))
 }
 
-// flush makes the names in a folder outlast a power cut, and closes it.
-func flush(dir *os.File, err error) error {
+// flush makes a file, or the names in a folder, outlast a power cut, and closes it.
+func flush(f *os.File, err error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(f.Sync(), f.Close())
 }

@@ -27,9 +27,7 @@ func TestLinksOfTheWitness(t *testing.T) {
 	if err := export(own, "versions/1.yaml", []byte("news")); err == nil {
 		t.Error("a folder that is none is no error")
 	}
-	if err := export(own, "witnessd.yaml", []byte("node: w1")); err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, export(own, "witnessd.yaml", []byte("node: w1")))
 	raw, err := os.ReadFile(disk)
 	if err != nil || string(raw) != "boot loader" {
 		t.Errorf("the disk has %q, %v", raw, err)

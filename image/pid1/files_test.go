@@ -32,11 +32,8 @@ func putFile(t *testing.T, dir, name, text string) {
 // TestForgetAttempt: a certificate that is left of an attempt would make `witnessctl join`
 // take the machine for a witness, whatever token it gets.
 func TestForgetAttempt(t *testing.T) {
-	dir := t.TempDir()
-	if err := forgetAttempt(dir); err != nil {
-		t.Errorf("the first attempt: %v", err)
-	}
-	dir = folderWith(t, map[string]string{"identity/node.key": "", "identity/node.pem": "", "identity/ca.key": ""})
+	must.NoError(t, forgetAttempt(t.TempDir())) // the first attempt
+	dir := folderWith(t, map[string]string{"identity/node.key": "", "identity/node.pem": "", "identity/ca.key": ""})
 	must.NoError(t, forgetAttempt(dir))
 	if left, err := os.ReadDir(filepath.Join(dir, "identity")); err != nil || len(left) != 1 || left[0].Name() != "node.key" {
 		t.Errorf("left: %v, %v", left, err)

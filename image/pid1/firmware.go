@@ -35,10 +35,10 @@ var loaders = map[string]string{"amd64": `\EFI\BOOT\BOOTX64.EFI`, "arm64": `\EFI
 // listInFirmware puts the boot loader into the firmware's list several times, before
 // all else. It writes only what is not there: that memory wears, too.
 func listInFirmware(device string) error {
-	if _, err := os.Stat(variables); err != nil || device == "" {
+	if !there(variables) || device == "" {
 		return nil // no UEFI
 	}
-	if _, err := os.Stat(variables + "BootOrder" + global); err != nil {
+	if !there(variables + "BootOrder" + global) {
 		return nil // its variables are not there, or cannot be kept
 	}
 	place, err := findPlace(device)
@@ -97,10 +97,7 @@ type place struct {
 func findPlace(device string) (place, error) {
 	class := "/sys/class/block/" + filepath.Base(device)
 	number := func(name string) uint64 {
-		raw, err := os.ReadFile(filepath.Join(class, name))
-		if err != nil {
-			return 0
-		}
+		raw, _ := os.ReadFile(filepath.Join(class, name))                 // then it is 0
 		n, _ := strconv.ParseUint(strings.TrimSpace(string(raw)), 10, 64) // the kernel writes numbers
 		return n
 	}

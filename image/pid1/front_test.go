@@ -16,15 +16,17 @@ import (
 )
 
 // lampBoard is a board with a green lamp.
-func lampBoard(t *testing.T) (hw.Root, func() string) {
+func lampBoard(t *testing.T) (board hw.Root, shows func(when, want string)) {
 	t.Helper()
 	root := t.TempDir()
 	dir := filepath.Join(root, "sys/class/leds/ACT")
 	for _, name := range []string{"trigger", "delay_on", "delay_off", "brightness"} {
 		putFile(t, dir, name, "")
 	}
-	return hw.Root(root), func() string {
-		return fmt.Sprintf("%s %s", must.Read(t, dir+"/trigger"), must.Read(t, dir+"/delay_on"))
+	return hw.Root(root), func(when, want string) {
+		if got := fmt.Sprintf("%s %s", must.Read(t, dir+"/trigger"), must.Read(t, dir+"/delay_on")); got != want {
+			t.Errorf("%s: %s", when, got)
+		}
 	}
 }
 
@@ -42,21 +44,13 @@ func TestWitnessTellsItsState(t *testing.T) {
 		must.Get(witness.Write([]byte(line)))(t)
 	}
 	<-well // which came after the state
-	if got := shows(); got != "timer 1900" {
-		t.Errorf("a leader: %s", got)
-	}
+	shows("a leader", "timer 1900")
 	g.lamp.hold(true)
-	if got := shows(); got != "timer 250" {
-		t.Errorf("the button is held: %s", got)
-	}
+	shows("the button is held", "timer 250")
 	g.lamp.show(hw.NoQuorum)
-	if got := shows(); got != "timer 250" {
-		t.Errorf("the button is still held: %s", got)
-	}
+	shows("the button is still held", "timer 250")
 	g.lamp.hold(false)
-	if got := shows(); got != "timer 100" {
-		t.Errorf("the button was let go: %s", got)
-	}
+	shows("the button was let go", "timer 100")
 	signs.Close()
 	<-heard
 }

@@ -97,9 +97,7 @@ func (g *guard) run(ctx context.Context) {
 		if g.givesUp(restartsFile) {
 			continue
 		}
-		if err := g.dog.Feed(); err != nil {
-			say("watchdog: %v", err)
-		}
+		sayFault("watchdog", g.dog.Feed())
 	}
 }
 

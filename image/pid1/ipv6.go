@@ -243,9 +243,7 @@ func (s *settings) hold6(ctx context.Context, conn *routers, link netlink.Link, 
 			continue
 		}
 		if dns = r.dns; ctx.Err() == nil {
-			if err := writeResolver(dns); err != nil {
-				say("name servers: %v", err)
-			}
+			sayFault("name servers", writeResolver(dns))
 		}
 	}
 }

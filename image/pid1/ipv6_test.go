@@ -187,12 +187,8 @@ func TestNetworkWithIPv6Only(t *testing.T) {
 			router, machine := newNetns(t), newNetns(t)
 			lan, eth := fmt.Sprint("lan", i), fmt.Sprint("machine", i) // package net remembers the numbers of cards, whichever network they are in
 			card := cable(t, router, lan, machine, eth)
-			for _, r := range []struct {
-				*netns
-				card string
-			}{{router, lan}, {machine, eth}} {
-				r.run(t, func() error { return linkLocal(t.Context(), r.card) })
-			}
+			router.run(t, func() error { return linkLocal(t.Context(), lan) })
+			machine.run(t, func() error { return linkLocal(t.Context(), eth) })
 			router.run(t, func() error {
 				if c.gone {
 					return nil
@@ -203,11 +199,8 @@ func TestNetworkWithIPv6Only(t *testing.T) {
 						PrefixLength: 64, Prefix: prefix, OnLink: true, AutonomousAddressConfiguration: c.alone, ValidLifetime: time.Hour, PreferredLifetime: time.Hour,
 					}},
 				})
-				if err != nil {
+				if err != nil || c.silent {
 					return err
-				}
-				if c.silent {
-					return nil
 				}
 				return serve6(t, lan, leased.AsSlice())
 			})

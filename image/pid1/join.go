@@ -44,9 +44,7 @@ func (n *newcomer) giveUp(setting, why string) {
 	told.Faults = append(slices.Clone(told.Faults), appliance.Fault{Setting: setting, Text: why})
 	if setting == "address" {
 		next.Address, next.Gateway = nil, nil
-		if err := clearNetwork(); err != nil {
-			say("network: %v", err)
-		}
+		sayFault("network", clearNetwork())
 	}
 	n.told.Store(&told)
 	n.known.Store(next)

@@ -40,6 +40,13 @@ func say(format string, args ...any) {
 	writeLine(fmt.Sprintf(format, args...))
 }
 
+// sayFault logs an error, if there is one, behind what it means. The machine goes on.
+func sayFault(means string, err error) {
+	if err != nil {
+		say("%s: %v", means, err)
+	}
+}
+
 // writeLine marks all records of a message but the first: whoever chooses the length of a
 // name would otherwise choose how a line of the console begins.
 func writeLine(message string) {

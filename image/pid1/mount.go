@@ -60,9 +60,7 @@ func mountKernel() error {
 // no fault.
 func setKernel() {
 	// The kernel gives 4096, and each client takes one.
-	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: openFiles, Max: openFiles}); err != nil {
-		say("kernel: %v", err)
-	}
+	sayFault("kernel", unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: openFiles, Max: openFiles}))
 	for _, s := range [][2]string{
 		{"kernel/ctrl-alt-del", "0"},      // it asks us, and does not cut the machine off
 		{"user/max_user_namespaces", "0"}, // nobody here needs one, but most ways from a user to root
@@ -114,12 +112,8 @@ func mountDisk(ctx context.Context, d *drivers) error {
 		}
 	}
 	if boot := partition(bootName); boot != "" {
-		if err := mountBoot(boot); err != nil {
-			say("the boot partition cannot be read: %v", err)
-		}
-		if err := listInFirmware(boot); err != nil {
-			say("the firmware does not take the boot loader into its list: %v", err)
-		}
+		sayFault("the boot partition cannot be read", mountBoot(boot))
+		sayFault("the firmware does not take the boot loader into its list", listInFirmware(boot))
 	}
 	// The witness syncs what it promises. Times of access would wear the flash.
 	if err := unix.Mount(data, dataDir, "ext4", guarded|unix.MS_NOATIME, "errors=remount-ro"); err != nil {
@@ -135,10 +129,8 @@ func mountDisk(ctx context.Context, d *drivers) error {
 
 // pause waits, and returns false if ctx ends before.
 func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

@@ -52,18 +52,14 @@ func reap() {
 	}
 }
 
-// start starts a program as the witness's user; its output goes to the log.
-func start(env []string, args ...string) (pid int, ended <-chan unix.WaitStatus, err error) {
-	null, err := os.Open(os.DevNull)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer null.Close()
-	return launch(null, env, func(out *os.File) { relay(out, writeLine) }, args...)
-}
-
-// launch starts a program with its input; hear gets its output.
+// launch starts a program as the witness's user, with its input unless that is nil; hear gets its output.
 func launch(input *os.File, env []string, hear func(*os.File), args ...string) (pid int, ended <-chan unix.WaitStatus, err error) {
+	if input == nil {
+		if input, err = os.Open(os.DevNull); err != nil {
+			return 0, nil, err
+		}
+		defer input.Close()
+	}
 	out, in, err := os.Pipe()
 	if err != nil {
 		return 0, nil, err
@@ -115,14 +111,9 @@ const (
 
 // call runs a program to its end. The error is an *exit if it was not content.
 func call(ctx context.Context, args ...string) error {
-	null, err := os.Open(os.DevNull)
-	if err != nil {
-		return err
-	}
-	defer null.Close()
 	var said []string
 	heard := make(chan struct{})
-	pid, ended, err := launch(null, nil, func(out *os.File) {
+	pid, ended, err := launch(nil, nil, func(out *os.File) {
 		defer close(heard)
 		relay(out, func(line string) {
 			writeLine(line)

@@ -51,9 +51,7 @@ func (g *guard) recallRestarts(file, news string) {
 		return
 	}
 	g.restarts.Store(int64(n))
-	if err := os.WriteFile(news, raw, 0o644); err != nil { // the witness tells it to the others
-		say("restarts: %v", err)
-	}
+	sayFault("restarts", os.WriteFile(news, raw, 0o644)) // the witness tells it to the others
 }
 
 // sayRestarts tells whoever looks at the console why nothing happens for so long.
@@ -66,9 +64,7 @@ func (g *guard) sayRestarts() {
 // countRestart notes that the watchdog is about to start the machine.
 func (g *guard) countRestart(file string) {
 	g.counted.Store(true)
-	if err := write(file, fmt.Appendln(nil, g.restarts.Load()+1)); err != nil {
-		say("this start is not counted: %v", err)
-	}
+	sayFault("this start is not counted", write(file, fmt.Appendln(nil, g.restarts.Load()+1)))
 }
 
 // calm forgets the starts that did not help when the witness was well, without a break, for

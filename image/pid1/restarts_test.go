@@ -64,7 +64,7 @@ func TestRestartThatDidNotCome(t *testing.T) {
 		g.calm(file, file+".news")
 		g.boot = g.boot.Add(-silence / 2)
 	}
-	if _, err := os.Stat(file); err == nil {
+	if there(file) {
 		t.Error("a start that never was is counted")
 	}
 }

@@ -43,9 +43,7 @@ func (n *newcomer) restoreFromBoot() {
 		err = n.become(ctx, s)
 		cancel()
 		s.work.Wait()
-		if err := clearNetwork(); err != nil {
-			say("network: %v", err)
-		}
+		sayFault("network", clearNetwork())
 	}
 	_ = os.RemoveAll(appliance.Restoring) // the page does it again
 	if errors.As(err, new(*conflict)) {

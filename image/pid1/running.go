@@ -75,9 +75,7 @@ func (r *running) use(next *appliance.Settings, address netip.Addr) {
 	r.endNetwork = background(r.ctx, func(ctx context.Context) {
 		err := s.attend(ctx, r.drivers, r.guard.lamp.cutOff, func(address netip.Addr) {
 			say("%s has the address %s", s.hostname(), address)
-			if err := write(heldFile, []byte(address.String())); err != nil {
-				say("the next start takes longer: %v", err)
-			}
+			sayFault("the next start takes longer", write(heldFile, []byte(address.String())))
 			s.keepTime(ctx)
 			isUp()
 		})
@@ -96,9 +94,7 @@ func (r *running) rewire(clear bool, address netip.Addr) {
 	r.endWitness()
 	r.guard.well.Store(0) // a new start does not help one that waits for a network
 	if clear {
-		if err := clearNetwork(); err != nil {
-			say("network: %v", err)
-		}
+		sayFault("network", clearNetwork())
 	}
 	if raw, _ := readOwn(configDir, nodeName); address.IsValid() && address != listenOf(raw) {
 		say("the witness moves from %s to %s", listenOf(raw), address)

@@ -167,14 +167,14 @@ func TestLastWrite(t *testing.T) {
 func TestDriverOfDevice(t *testing.T) {
 	d := parseDrivers("module e1000 \nalias pci:v00008086d0000100Esv*sd*bc*sc*i* e1000\nalias virtio:d00000001v* virtio_net\nmodule virtio_net net_failover failover\n" +
 		"alias acpi*:LNXPWRBN:* button\n")
-	if got := d.match("pci:v00008086d0000100Esv00001AF4sd00001100bc02sc00i00"); !reflect.DeepEqual(got, []string{"e1000"}) {
-		t.Errorf("e1000: %v", got)
-	}
-	if got := d.match("pci:v00008086d0000100Fsv00001AF4sd00001100bc02sc00i00"); got != nil {
-		t.Errorf("another card: %v", got)
-	}
-	if got := d.match("acpi:LNXPWRBN:"); !reflect.DeepEqual(got, []string{"button"}) {
-		t.Errorf("a bus with a pattern for its name: %v", got)
+	for device, want := range map[string][]string{
+		"pci:v00008086d0000100Esv00001AF4sd00001100bc02sc00i00": {"e1000"},
+		"pci:v00008086d0000100Fsv00001AF4sd00001100bc02sc00i00": nil, // another card
+		"acpi:LNXPWRBN:": {"button"}, // a bus with a pattern for its name
+	} {
+		if got := d.match(device); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %v", device, got)
+		}
 	}
 	if got := d.needs["virtio_net"]; !reflect.DeepEqual(got, []string{"net_failover", "failover"}) {
 		t.Errorf("needs = %v", got)

@@ -94,9 +94,7 @@ func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d 
 			say("%v", err)
 		}
 	}
-	if err := clearNetwork(); err != nil {
-		say("network: %v", err)
-	}
+	sayFault("network", clearNetwork())
 	return s, errors.Join(os.RemoveAll(appliance.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
 }
 
@@ -224,9 +222,7 @@ func (n *newcomer) become(ctx context.Context, s *settings) error {
 		return err
 	}
 	s.Join = "" // it was good for once
-	if err := s.keep(); err != nil {
-		say("a token that is used up stays on the disk: %v", err)
-	}
+	sayFault("a token that is used up stays on the disk", s.keep())
 	return nil
 }
 

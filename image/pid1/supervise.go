@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"time"
 
@@ -37,13 +38,9 @@ func (g *guard) supervise(ctx context.Context) error {
 	well := make(chan struct{}, 1)
 	go g.listen(signs, well)
 	recoverAlone(ctx)
-	if err := serveQnetd(); err != nil {
-		say("corosync is not served: %v", err)
-	}
+	sayFault("corosync is not served", serveQnetd())
 	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, 30*time.Second) {
-		if err := openFirewall(); err != nil {
-			say("firewall: %v", err)
-		}
+		sayFault("firewall", openFirewall())
 		began := time.Now()
 		err := watch(ctx, well)
 		say("witnessd: %v", err)
@@ -92,9 +89,9 @@ func (g *guard) listen(signs *net.UnixConn, well chan<- struct{}) {
 
 // watch runs witnessd once, and says why it has ended.
 func watch(ctx context.Context, well <-chan struct{}) error {
-	pid, ended, err := start([]string{
+	pid, ended, err := launch(nil, []string{
 		"NOTIFY_SOCKET=" + notifyName, fmt.Sprintf("WATCHDOG_USEC=%d", silence.Microseconds()), "GOMEMLIMIT=96MiB", hw.TellEnv + "=1",
-	}, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
+	}, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
 	if err != nil {
 		return err
 	}

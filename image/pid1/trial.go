@@ -60,9 +60,7 @@ func (g *guard) trial(ctx context.Context, file string, restart func()) {
 				return
 			}
 			say("this version is well, and is kept")
-			if err := recall(g.loader, update.Number(version), false); err != nil {
-				say("the log does not hear that this version is kept: %v", err)
-			}
+			sayFault("the log does not hear that this version is kept", recall(g.loader, update.Number(version), false))
 			g.kept.Store(true)
 			return
 		}

@@ -36,9 +36,7 @@ func report(subject string, t hw.Trouble) {
 		all = append(all, troubles.now[subject].Line()...)
 	}
 	const file = "/" + hw.TroublesFile
-	if err := errors.Join(os.WriteFile(file+".tmp", all, 0o644), os.Rename(file+".tmp", file)); err != nil {
-		say("the witness does not hear of that: %v", err)
-	}
+	sayFault("the witness does not hear of that", errors.Join(os.WriteFile(file+".tmp", all, 0o644), os.Rename(file+".tmp", file)))
 }
 
 func resolve(subject string) { report(subject, hw.Trouble{}) }

@@ -219,9 +219,7 @@ func TestPartitionNames(t *testing.T) {
 		} else {
 			copy(raw[82:], "FAT32   ")
 		}
-		file := filepath.Join(dir, name)
-		must.Write(t, file, raw)
-		return file
+		return must.Write(t, filepath.Join(dir, name), raw)
 	}
 	fat, ext := device("fat", 71, "QUORATE    "), device("ext4", 1144, "quorate-data")
 	const old, whole = "MAJOR=179\nDEVTYPE=partition\nPARTN=1\n", "MAJOR=179\nDEVTYPE=disk\n"

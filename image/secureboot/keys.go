@@ -7,6 +7,7 @@
 package secureboot
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
@@ -62,9 +63,7 @@ func Make(dir, owner string, trust []*x509.Certificate) error {
 		if err != nil {
 			return err
 		}
-		if above == nil {
-			above = p // PK signs itself
-		}
+		above = cmp.Or(above, p) // PK signs itself
 		list := signature.NewSignatureDatabase()
 		certs := []*x509.Certificate{p.cert}
 		if name == "db" {

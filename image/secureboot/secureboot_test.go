@@ -123,9 +123,7 @@ func TestMakeKeepsKeys(t *testing.T) {
 	for _, name := range []string{"PK.key", "KEK.key"} {
 		must.NoError(t, os.Remove(filepath.Join(dir, name)))
 	}
-	if _, err := Load(dir); err != nil {
-		t.Error(err)
-	}
+	must.Get(Load(dir))(t)
 	must.NoError(t, os.Remove(filepath.Join(dir, "db.auth")))
 	if _, err := Load(dir); err == nil {
 		t.Error("without its variable a firmware learns no key")

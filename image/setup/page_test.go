@@ -2,6 +2,7 @@ package setup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -77,9 +78,7 @@ func (b *browser) post(path string, o order) (status int, a answer, raw []byte) 
 
 func (b *browser) send(path string, o order) ([]byte, *http.Response) {
 	b.t.Helper()
-	if o.Code == "" {
-		o.Code = b.code
-	}
+	o.Code = cmp.Or(o.Code, b.code)
 	body := must.Get(json.Marshal(o))(b.t)
 	res := must.Get(b.client.Post(b.url+path, "application/json", bytes.NewReader(body)))(b.t)
 	defer res.Body.Close()
@@ -160,9 +159,7 @@ func TestJoin(t *testing.T) {
 	if status, a, _ := b.post("/take", fine); status != 200 || a.Name != "w2" {
 		t.Errorf("%d %+v", status, a)
 	}
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, <-ended)
 	if len(m.taken) != 1 || m.taken[0].Name != "w2" || m.taken[0].Address[0].String() != "10.0.2.11/24" {
 		t.Errorf("taken: %+v", m.taken)
 	}
@@ -204,9 +201,7 @@ func TestFound(t *testing.T) {
 	if status, a, _ := b.post("/take", o); status != 200 {
 		t.Errorf("%d %+v", status, a)
 	}
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
+	must.NoError(t, <-ended)
 }
 
 // TestWithoutDHCP: an address that the machine gave itself is good for the page only.
@@ -254,23 +249,23 @@ func TestLock(t *testing.T) {
 	var l lock
 	now, one, two := time.Unix(1_700_000_000, 0), netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
 	code := l.fresh(now)
-	if err := l.try(one, " "+strings.ToLower(readable(code)), now); err != nil {
-		t.Errorf("as people type it: %v", err)
-	}
-	if err := l.try(one, "", now); !errors.Is(err, errCode) {
-		t.Error(err)
-	}
-	if err := l.try(one, code, now); !errors.Is(err, errWait) {
-		t.Errorf("at once after a wrong one: %v", err)
-	}
-	if err := l.try(two, code, now); err != nil {
-		t.Errorf("another one has to wait, too: %v", err)
-	}
-	if err := l.try(one, code, now.Add(penalty)); err != nil {
-		t.Error(err)
-	}
-	if err := l.try(one, code, now.Add(codeLife)); !errors.Is(err, errCode) {
-		t.Errorf("an old code: %v", err)
+	for _, c := range []struct {
+		name  string
+		who   netip.Addr
+		code  string
+		after time.Duration
+		want  error
+	}{
+		{"as people type it", one, " " + strings.ToLower(readable(code)), 0, nil},
+		{"a wrong one", one, "", 0, errCode},
+		{"at once after it", one, code, 0, errWait},
+		{"another one need not wait", two, code, 0, nil},
+		{"after the wait", one, code, penalty, nil},
+		{"an old code", one, code, codeLife, errCode},
+	} {
+		if err := l.try(c.who, c.code, now.Add(c.after)); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v", c.name, err)
+		}
 	}
 	if next := l.fresh(now.Add(codeLife)); next == code {
 		t.Error("the code does not change")

@@ -11,18 +11,18 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/http"
 	"net/netip"
 	"slices"
 	"time"
 
-	"quorate/witness/escape"
-
 	"golang.org/x/net/netutil"
+
+	"quorate/witness/escape"
 )
 
 const (
@@ -47,7 +47,7 @@ func (p *Page) Serve(ctx context.Context, l net.Listener) error {
 		Handler: p.handler(), ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{*cert}, MinVersion: tls.VersionTLS12},
 		// Each browser that does not trust the certificate yet would be a line.
-		ErrorLog: log.New(nothing{}, "", 0),
+		ErrorLog: log.New(io.Discard, "", 0),
 	}
 	server.Protocols = new(http.Protocols)
 	server.Protocols.SetHTTP1(true) // one order at a time on each connection: 64 clients cannot take all memory
@@ -95,11 +95,6 @@ func (p *Page) Serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// nothing takes what nobody wants to read.
-type nothing struct{}
-
-func (nothing) Write(b []byte) (int, error) { return len(b), nil }
-
 // selfSigned makes a certificate that nobody vouches for but the machine's screen. The
 // clock may not be right yet, on either side.
 func selfSigned(now time.Time) (*tls.Certificate, error) {
@@ -107,12 +102,8 @@ func selfSigned(now time.Time) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
-	if err != nil {
-		return nil, err
-	}
 	of := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: "Quorate, not set up yet"}, DNSNames: []string{"quorate"},
+		Subject: pkix.Name{CommonName: "Quorate, not set up yet"}, DNSNames: []string{"quorate"},
 		NotBefore: now.AddDate(0, -1, 0), NotAfter: now.AddDate(1, 0, 0), KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}

@@ -83,13 +83,7 @@ func Read(efi io.ReaderAt) (Release, error) {
 	if err != nil {
 		return Release{}, fmt.Errorf("this is no EFI file: %w", err)
 	}
-	var r Release
-	switch f.Machine {
-	case pe.IMAGE_FILE_MACHINE_AMD64:
-		r.Arch = "amd64"
-	case pe.IMAGE_FILE_MACHINE_ARM64:
-		r.Arch = "arm64"
-	}
+	r := Release{Arch: map[uint16]string{pe.IMAGE_FILE_MACHINE_AMD64: "amd64", pe.IMAGE_FILE_MACHINE_ARM64: "arm64"}[f.Machine]}
 	section := f.Section(".osrel")
 	if section == nil {
 		return r, errors.New("this EFI file is no version of the appliance")
