@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -94,9 +95,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		if out == "" {
-			out = b.Cluster + "-" + time.UnixMilli(b.Wall).UTC().Format("20060102T150405Z") + ".backup"
-		}
+		out = cmp.Or(out, b.Cluster+"-"+time.UnixMilli(b.Wall).UTC().Format("20060102T150405Z")+".backup")
 		if err := pki.WritePrivate(out, raw); err != nil {
 			return fmt.Errorf("the backup is not written: %w", err)
 		}

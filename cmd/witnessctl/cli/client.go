@@ -164,8 +164,7 @@ func neverSent(err error) bool {
 
 // reason takes the method and the URL out of an error of net/http.
 func reason(err error) error {
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
 	return err
@@ -225,10 +224,5 @@ func (a *app) request(ctx context.Context, server string, c call) (*http.Respons
 
 // path joins escaped parts to a path of the API.
 func path(parts ...string) string {
-	var b strings.Builder
-	b.WriteString("/v1")
-	for _, p := range parts {
-		b.WriteString("/" + url.PathEscape(p))
-	}
-	return b.String()
+	return "/v1/" + strings.Join(each(parts, url.PathEscape), "/")
 }

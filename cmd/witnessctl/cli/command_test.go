@@ -95,10 +95,7 @@ func TestCommandsOfAnAppliance(t *testing.T) {
 			called = append(called, string(m[1]))
 		}
 	}
-	var there []string
-	for _, c := range machineCommands(new(app)) {
-		there = append(there, strings.Fields(c.use)[0])
-	}
+	there := each(machineCommands(new(app)), func(c command) string { return strings.Fields(c.use)[0] })
 	slices.Sort(called)
 	slices.Sort(there)
 	if !slices.Equal(called, there) {

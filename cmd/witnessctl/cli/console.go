@@ -183,9 +183,7 @@ func (l *consoleLog) send(ctx context.Context, message string) error {
 		if wait == firstRetry {
 			l.log.Warn("the syslog server does not take lines; they wait", "address", l.to.Address, "err", err)
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !pause(ctx, wait) {
 			return nil
 		}
 	}

@@ -22,14 +22,10 @@ import (
 // floor for TTLs, and serving what has expired.
 func TestResolversOfAllKinds(t *testing.T) {
 	source := new(dnsfailover.StaticSource)
-	view, err := dnsfailover.Build(1, []dnsfailover.ZoneSpec{{
+	source.Set(must.Get(dnsfailover.Build(1, []dnsfailover.ZoneSpec{{
 		Name: "ttl.test", NS: []dnsfailover.NameServer{{Name: "ns", Addrs: []netip.Addr{netip.MustParseAddr("127.0.0.1")}}},
 		Records: []dnsfailover.RRset{{Name: "www", Type: dns.TypeA, TTL: 5, Values: []string{"192.0.2.1"}}},
-	}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	source.Set(view)
+	}}, nil))(t))
 	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
 	must.Run(t, server.Run)
 	<-server.Ready()

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,15 +57,11 @@ func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
 	if err != nil {
 		return r, nil // a copy of the file on the desk of an operator
 	}
-	var out bytes.Buffer
-	c := exec.CommandContext(ctx, program, "doctor", "--config", config, "--output", "json")
-	c.Stdout = &out
-	err = c.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
+	out, err := exec.CommandContext(ctx, program, "doctor", "--config", config, "--output", "json").Output()
+	if err != nil && !errors.As(err, new(*exec.ExitError)) {
 		return nil, err
 	}
-	if err := json.Unmarshal(out.Bytes(), r); err != nil {
+	if err := json.Unmarshal(out, r); err != nil {
 		return nil, fmt.Errorf("%s doctor gives no result (%w): is it of the same version as witnessctl?", program, err)
 	}
 	return r, nil

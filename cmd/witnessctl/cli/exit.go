@@ -70,8 +70,7 @@ func (a *app) exit(err error) int {
 		if c, ok := exitCodes[api.Code]; ok {
 			code = c
 		}
-		var done *reported
-		if a.format != formatTable && !errors.As(err, &done) {
+		if a.format != formatTable && !errors.As(err, new(*reported)) {
 			_ = a.structured(api) // the sentence on the error output says the same
 		}
 		a.reportAPI(api)

@@ -56,13 +56,10 @@ func (a *app) testFence(ctx context.Context, host string) []fenceTest {
 
 func (a *app) testHost(ctx context.Context, args []string) error {
 	host, tests := args[0], a.testFence(ctx, args[0])
-	able, failed := []string{}, []string{}
+	var failed []string
 	for i := range tests {
-		switch {
-		case tests[i].Error != "":
+		if tests[i].Error != "" {
 			failed = append(failed, tests[i].Server+": "+tests[i].Error)
-		case tests[i].ready():
-			able = append(able, tests[i].Node)
 		}
 	}
 	if len(failed) == len(tests) {
@@ -71,7 +68,7 @@ func (a *app) testHost(ctx context.Context, args []string) error {
 	if err := a.print(tests, func(w io.Writer) { writeTests(w, tests) }); err != nil {
 		return err
 	}
-	if len(able) == 0 {
+	if !slices.ContainsFunc(tests, func(t fenceTest) bool { return t.Error == "" && t.ready() }) {
 		return &exitError{code: ExitUnproven, err: fmt.Errorf("no witness that was asked could power %s off now", host)}
 	}
 	return nil

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -128,10 +129,7 @@ var manDir = flag.String("man", "", "write the manual pages to this folder")
 func TestManPages(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	t.Setenv("USER", "")
-	dir := *manDir
-	if dir == "" {
-		dir = t.TempDir()
-	}
+	dir := cmp.Or(*manDir, t.TempDir())
 	root := newRoot(&app{})
 	walk(root, func(c *cobra.Command) {
 		if f := c.Flags().Lookup("by"); f != nil {

@@ -18,18 +18,11 @@ import (
 type watcher struct {
 	mu   sync.Mutex
 	text bytes.Buffer
-	more chan struct{}
 }
-
-func newWatcher() *watcher { return &watcher{more: make(chan struct{}, 1)} }
 
 func (w *watcher) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	select {
-	case w.more <- struct{}{}:
-	default:
-	}
 	return w.text.Write(p)
 }
 
@@ -42,11 +35,8 @@ func (w *watcher) String() string {
 // until waits for a piece of output.
 func (w *watcher) until(t *testing.T, piece string) {
 	t.Helper()
-	limit := time.After(time.Minute)
-	for !strings.Contains(w.String(), piece) {
-		select {
-		case <-w.more:
-		case <-limit:
+	for end := time.Now().Add(time.Minute); !strings.Contains(w.String(), piece); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
 			t.Fatalf("no %q in:\n%s", piece, w.String())
 		}
 	}
@@ -72,7 +62,7 @@ func background(t *testing.T, out io.Writer, args ...string) (stop func() int) {
 
 func TestWatchPrintsEachChangeOnce(t *testing.T) {
 	tr := newTrio(t)
-	out := newWatcher()
+	out := new(watcher)
 	stop := background(t, out, "watch", "--interval", "100ms", "--server", tr.urls["UP"])
 	out.until(t, "3 of 3 witnesses are alive")
 	tr.event("w2 dies")
@@ -91,7 +81,7 @@ func TestWatchPrintsEachChangeOnce(t *testing.T) {
 func TestEventsFollowSurvivesAWitness(t *testing.T) {
 	tr := newTrio(t)
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
-	out := newWatcher()
+	out := new(watcher)
 	stop := background(t, out, "events", "--follow", "--since", "0", "-o", "json", "--server", first.URL+","+tr.urls["UP"])
 	out.until(t, `"kind":"granted"`)
 	first.CloseClientConnections()
@@ -117,7 +107,7 @@ func TestEventsFollowGivesUp(t *testing.T) {
 func TestOrderSurvivesAWitness(t *testing.T) {
 	tr := newTrio(t)
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
-	out := newWatcher()
+	out := new(watcher)
 	changed := tr.mem.Changed()
 	ended := make(chan int, 1)
 	go func() {

@@ -104,13 +104,7 @@ type table struct {
 	rows [][]string
 }
 
-func (t *table) add(cells ...string) {
-	row := make([]string, len(cells))
-	for i := range cells {
-		row[i] = escape.Cell(cells[i])
-	}
-	t.rows = append(t.rows, row)
-}
+func (t *table) add(cells ...string) { t.rows = append(t.rows, each(cells, escape.Cell)) }
 
 func (t *table) write(w io.Writer) {
 	width, least := make([]int, len(t.head)), make([]int, len(t.head))
@@ -219,11 +213,11 @@ func since(s float64) string {
 // when words the wall time of an entry, in the local zone.
 func when(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04:05") }
 
-// each words every item of a list.
-func each[T any](items []T, word func(T) string) []string {
-	out := make([]string, len(items))
+// each is what f makes of every item of a list.
+func each[T, R any](items []T, f func(T) R) []R {
+	out := make([]R, len(items))
 	for i, item := range items {
-		out[i] = word(item)
+		out[i] = f(item)
 	}
 	return out
 }

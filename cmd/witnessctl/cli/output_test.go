@@ -106,7 +106,7 @@ func TestPagesFit(t *testing.T) {
 				t.Errorf("folding loses words:\n%s\n%s", words[true], words[false])
 			}
 			if isTerminal(tty) {
-				out := newWatcher()
+				out := new(watcher)
 				go func() { _, _ = io.Copy(out, keys) }()
 				Run(t.Context(), append(strings.Fields(line), "--server", tr.urls["UP"]), tty, tty, out)
 				_, _ = tty.WriteString("THE END\n")

@@ -68,10 +68,7 @@ func fold(line string, cols int) []string {
 	margin := strings.Repeat(" ", indent)
 	first := string([]rune(line)[:indent])
 	rest := wrap(string([]rune(line)[indent:]), max(cols-indent, 10))
-	out := make([]string, len(rest))
-	for i, part := range rest {
-		out[i] = margin + part
-	}
+	out := each(rest, func(part string) string { return margin + part })
 	out[0] = first + rest[0]
 	return out
 }

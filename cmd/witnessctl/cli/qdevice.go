@@ -1,9 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -192,9 +192,7 @@ func (q *qdevice) sign(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		if out == "" {
-			out = "cluster-" + name + ".crt"
-		}
+		out = cmp.Or(out, "cluster-"+name+".crt")
 		if err := os.WriteFile(out, cert.Raw, 0o644); err != nil {
 			return err
 		}
@@ -232,10 +230,7 @@ func (q *qdevice) list(_ context.Context, _ []string) error {
 	if err != nil {
 		return err
 	}
-	out := make([]certificate, len(list))
-	for i, issued := range list {
-		out[i] = described(issued.Cert, issued.File)
-	}
+	out := each(list, func(issued authority.Issued) certificate { return described(issued.Cert, issued.File) })
 	return q.print(out, func(w io.Writer) {
 		t := &table{head: []string{"Name", "Ends", "File"}}
 		for _, c := range out {
@@ -267,7 +262,7 @@ func issue(ca *authority.Authority, cluster string, over bool) (*x509.Certificat
 	if err := os.Rename(fresh, keyFile); err != nil {
 		return nil, err
 	}
-	return cert, os.WriteFile(cluster+".crt", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}), 0o644)
+	return cert, os.WriteFile(cluster+".crt", pki.EncodeCert(cert.Raw), 0o644)
 }
 
 // secret writes a new file that only its owner can read.

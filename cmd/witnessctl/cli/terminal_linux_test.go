@@ -27,7 +27,7 @@ func pty(t *testing.T) (keys, tty *os.File) {
 func TestWatchOnAScreenEndsAtQ(t *testing.T) {
 	tr := newTrio(t)
 	keys, tty := pty(t)
-	screen := newWatcher()
+	screen := new(watcher)
 	go func() { _, _ = io.Copy(screen, keys) }()
 	before := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	done := make(chan int, 1)
@@ -50,7 +50,7 @@ func TestFenceOffAsksForTheName(t *testing.T) {
 		t.Run(strings.TrimSpace(typed), func(t *testing.T) {
 			tr := newTrio(t)
 			keys, tty := pty(t)
-			out := newWatcher()
+			out := new(watcher)
 			got := make(chan int, 1)
 			t.Cleanup(tr.mem.Beside(tr.work))
 			go func() {

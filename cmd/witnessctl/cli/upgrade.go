@@ -159,8 +159,7 @@ type final struct{ error }
 
 // passing says whether an error may be gone after an election or a restart.
 func passing(err error) bool {
-	var api *httpapi.Error
-	if errors.As(err, &api) {
+	if api, ok := errors.AsType[*httpapi.Error](err); ok {
 		return api.Code == entry.CodeNoQuorum || api.ReadOnly && api.Code != entry.CodeRefused
 	}
 	return err != nil && !errors.As(err, new(final))
