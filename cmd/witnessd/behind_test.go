@@ -89,8 +89,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 			return err == nil
 		})
 		stop()
-		raw := must.Read(t, f.Name())
-		return string(raw)
+		return string(must.Read(t, f.Name()))
 	}
 	life("of last week")
 	log := life("of today")

@@ -197,24 +197,17 @@ func (c *Config) Validate() error {
 		add("etcd.advertise: %q is plain text but the port speaks TLS, and Patroni follows what it is told", c.Etcd.Advertise)
 	}
 	faults = append(faults, c.portFaults()...)
-	if _, err := c.DNS.signingKeys(); err != nil {
-		add("%w", err)
+	_, keys := c.DNS.signingKeys()
+	_, secure := c.DNS.TLS.load()
+	for _, err := range []error{keys, secure, c.Access.validate(), c.Hardware.Validate()} {
+		if err != nil {
+			add("%w", err)
+		}
 	}
-	if _, err := c.DNS.TLS.load(); err != nil {
-		add("%w", err)
-	}
-	if err := c.Access.validate(); err != nil {
-		add("%w", err)
-	}
-	if err := c.Hardware.Validate(); err != nil {
-		add("%w", err)
-	}
-	transfer := c.DNS.Transfer.transfer()
-	if err := transfer.Validate(); err != nil {
+	if err := new(c.DNS.Transfer.transfer()).Validate(); err != nil {
 		add("dns.transfer: %w", err)
 	}
-	update := c.DNS.Update.Transfer()
-	if err := update.Validate(); err != nil {
+	if err := new(c.DNS.Update.Transfer()).Validate(); err != nil {
 		add("dns.update: %w", err)
 	}
 	return errors.Join(faults...)
@@ -245,10 +238,7 @@ func readable(err error) error {
 	for _, text := range found.Errors {
 		text = unknownKey.ReplaceAllString(text, "there is no setting $1 here")
 		if m := wrongType.FindStringSubmatch(text); m != nil {
-			want := typeWords[m[2]]
-			if want == "" {
-				want = "something else"
-			}
+			want := cmp.Or(typeWords[m[2]], "something else")
 			at, _, _ := strings.Cut(text, ": ")
 			text = fmt.Sprintf("%s: %q has to be %s", at, m[1], want)
 		}

@@ -63,16 +63,12 @@ type EtcdConfig struct {
 
 // load reads the files that the section names.
 func (e *EtcdConfig) load() error {
-	var faults []error
+	var secure, access error
 	if e.TLS != nil {
-		var err error
-		e.tls, err = e.TLS.load()
-		faults = append(faults, err)
+		e.tls, secure = e.TLS.load()
 	}
 	if e.Auth != "" {
-		var err error
-		e.access, err = etcdapi.LoadAccess(e.Auth)
-		faults = append(faults, err)
+		e.access, access = etcdapi.LoadAccess(e.Auth)
 	}
-	return errors.Join(faults...)
+	return errors.Join(secure, access)
 }

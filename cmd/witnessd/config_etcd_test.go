@@ -67,9 +67,8 @@ users:
 		"users.a.password: this is not a hash", "users.a: without rules", "users.b.rules[0].allow", "users.b.rules[0].prefix", "users.c.password: a cost of 14",
 	)
 	must.Write(t, filepath.Join(dir, "access.yaml"), "users: {}\nroles: {}\n")
-	if _, err := etcdapi.LoadAccess(filepath.Join(dir, "access.yaml")); err == nil || !strings.Contains(err.Error(), "roles") {
-		t.Error(err)
-	}
+	_, err = etcdapi.LoadAccess(filepath.Join(dir, "access.yaml"))
+	wantFaults(t, err, "roles")
 }
 
 // pemPair writes a self-signed certificate for a name.
@@ -91,9 +90,8 @@ func TestCertificateIsRenewed(t *testing.T) {
 	name := func() string { return must.Get(cfg.Etcd.tls.GetCertificate(nil))(t).Leaf.Subject.CommonName }
 	stamp := func(offset time.Duration) {
 		for _, f := range []string{"cert.pem", "key.pem"} {
-			if at := time.Now().Add(offset); os.Chtimes(filepath.Join(dir, f), at, at) != nil {
-				t.Fatal("chtimes")
-			}
+			at := time.Now().Add(offset)
+			must.NoError(t, os.Chtimes(filepath.Join(dir, f), at, at))
 		}
 	}
 	if name() != "first" {

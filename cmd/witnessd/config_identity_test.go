@@ -35,10 +35,8 @@ func TestNothingInClearByDefault(t *testing.T) {
 	if err != nil || cfg.HTTP.Advertise != "https://10.0.0.1:8080" || cfg.Etcd.Advertise != "https://10.0.0.1:2379" {
 		t.Errorf("with an identity: %v %+v", err, cfg)
 	}
-	if _, err := loadIn(t, dir, strings.Replace(securedText, "node: w1", "node: w2", 1)); err == nil || !strings.Contains(err.Error(), "quorate://quorate/witness/w2") {
-		t.Errorf("the identity of another witness is taken: %v", err)
-	}
-	if _, err := loadIn(t, dir, securedText+"tls: {ca: x.pem}\n"); err == nil || !strings.Contains(err.Error(), "belong together") {
-		t.Errorf("half an identity is taken: %v", err)
-	}
+	_, err = loadIn(t, dir, strings.Replace(securedText, "node: w1", "node: w2", 1)) // the identity of another witness
+	wantFaults(t, err, "quorate://quorate/witness/w2")
+	_, err = loadIn(t, dir, securedText+"tls: {ca: x.pem}\n")
+	wantFaults(t, err, "belong together")
 }

@@ -42,9 +42,7 @@ func TestConfigFaultsAllAtOnce(t *testing.T) {
 
 func TestConfigUnknownKeys(t *testing.T) {
 	_, err := load(t, "node: w1\nnodes: w2\npeer: {lisen: x}\n")
-	if err == nil || !strings.Contains(err.Error(), "line 2") || !strings.Contains(err.Error(), "line 3") {
-		t.Errorf("unknown keys: %v", err)
-	}
+	wantFaults(t, err, "line 2", "line 3")
 }
 
 func TestInstallPageExample(t *testing.T) {
@@ -74,9 +72,7 @@ func TestDNSTransferConfig(t *testing.T) {
 		t.Errorf("default: %v, %v", cfg, err)
 	}
 	_, err = load("  transfer:\n    keys: [{name: a, secret: xx}]\n    notify: [{address: \"10.0.0.1:53\", key: b}]\n")
-	if err == nil || !strings.Contains(err.Error(), "dns.transfer") || !strings.Contains(err.Error(), `"b"`) {
-		t.Errorf("faults: %v", err)
-	}
+	wantFaults(t, err, "dns.transfer", `"b"`)
 }
 
 // A mistyped address was told alone, without its line, and what Go calls its types helps nobody.
@@ -105,9 +101,7 @@ dns:
 
 // TestPackagedExample loads the example that the packages bring.
 func TestPackagedExample(t *testing.T) {
-	if _, err := LoadConfig("../../image/package/witnessd.yaml"); err != nil {
-		t.Error(err)
-	}
+	must.Get(LoadConfig("../../image/package/witnessd.yaml"))(t)
 }
 
 // TestTrustPublic reads every certificate of the list.
@@ -118,10 +112,6 @@ func TestTrustPublic(t *testing.T) {
 
 // TestRestoreNeedsNoCertificates: a machine that lost everything has none; its authority comes with the backup.
 func TestRestoreNeedsNoCertificates(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "witnessd.yaml")
 	text := "node: w1\ndata: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
-	must.Write(t, path, text)
-	if _, err := readConfig(path, &Config{restoring: true}); err != nil {
-		t.Error(err)
-	}
+	must.Get(readConfig(must.Write(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text), &Config{restoring: true}))(t)
 }

@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"quorate/cmd/witnessctl/cli"
 	"quorate/cmd/witnessd/demo"
 )
 
@@ -75,23 +74,15 @@ func TestTroublesOfTheDemo(t *testing.T) {
 		}
 	}
 	go func() { _, _ = io.Copy(io.Discard, r) }()
-	ctl := func(args string) string {
-		var out bytes.Buffer
-		cli.Run(ctx, append(strings.Fields(args), "--server", servers), strings.NewReader(""), &out, &out)
-		return out.String()
-	}
-	until := func(what string) string {
+	ctl := func(args string) string { return witnessctl(ctx, "", args+" --server "+servers) }
+	until := func(what string) {
 		t.Helper()
-		for {
-			text := ctl("status")
-			if strings.Contains(text, what) {
-				return text
-			}
-			select {
-			case <-ctx.Done():
+		var text string
+		for text = ctl("status"); !strings.Contains(text, what); text = ctl("status") {
+			if ctx.Err() != nil {
 				t.Fatalf("status never says %q:\n%s", what, text)
-			case <-time.After(200 * time.Millisecond):
 			}
+			time.Sleep(200 * time.Millisecond)
 		}
 	}
 	do := func(what string) {

@@ -5,7 +5,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -20,9 +19,7 @@ func TestIdleWritesNothing(t *testing.T) {
 	c := startTrio(t)
 	written := func() (n int64) {
 		t.Helper()
-		raw, err := os.ReadFile("/proc/self/io")
-		must.NoError(t, err)
-		_, after, _ := strings.Cut(string(raw), "\nwrite_bytes: ")
+		_, after, _ := strings.Cut(string(must.Read(t, "/proc/self/io")), "\nwrite_bytes: ")
 		must.Get(fmt.Sscan(after, &n))(t)
 		return n
 	}

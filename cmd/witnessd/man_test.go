@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -16,10 +17,7 @@ var manDir = flag.String("man", "", "write the manual pages to this folder")
 func TestManPages(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	t.Setenv("USER", "")
-	dir := *manDir
-	if dir == "" {
-		dir = t.TempDir()
-	}
+	dir := cmp.Or(*manDir, t.TempDir())
 	must.NoError(t, image.ManPages(command(), "8", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witnessd.8"))
 	if err != nil || len(page) < 500 {

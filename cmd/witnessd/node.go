@@ -111,10 +111,8 @@ func (b *backend) lamp() hw.State {
 	if leader, _ := b.Leader(); leader == "" || b.Behind() {
 		return hw.NoQuorum
 	}
-	for _, a := range b.State().PendingActions() {
-		if a.Kind == cluster.ActionFenceOff {
-			return hw.Fencing
-		}
+	if slices.ContainsFunc(b.State().PendingActions(), func(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }) {
+		return hw.Fencing
 	}
 	if b.IsLeader() {
 		return hw.Leading
@@ -149,8 +147,7 @@ func (c candidates) AddMember(ctx context.Context, name, peer string) error {
 func (c candidates) Answers(ctx context.Context, name, peer string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	dialer := &net.Dialer{}
-	conn, err := dialer.DialContext(ctx, "tcp", peer)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", peer)
 	if err == nil && !c.cfg.inClear(portPeer) {
 		secure := c.cfg.identity.Peer()
 		secure.ServerName = name

@@ -105,8 +105,7 @@ func (v *voter) receive() {
 	for {
 		m, err := v.conn.Receive()
 		v.mu.Lock()
-		switch m := m.(type) {
-		case wire.VoteInfo:
+		if m, is := m.(wire.VoteInfo); is {
 			if m.Ring == v.ring {
 				v.vote = m.Vote
 				v.seen = append(v.seen, m.Vote.String())
@@ -135,20 +134,14 @@ func (v *voter) wants(what wire.Vote) func() error {
 	return func() error {
 		v.mu.Lock()
 		defer v.mu.Unlock()
-		if v.vote != what {
-			return fmt.Errorf("node %d counts %v after %v (%v)", v.id, v.vote, v.seen, v.end)
-		}
-		return nil
+		return unless(v.vote == what, "node", v.id, "counts", v.vote, "after", v.seen, v.end)
 	}
 }
 
 func (v *voter) over() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.end == nil {
-		return fmt.Errorf("the session of node %d lives", v.id)
-	}
-	return nil
+	return unless(v.end != nil, "the session lives of node", v.id)
 }
 
 func TestQnetdSplit(t *testing.T) {

@@ -22,10 +22,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	node := func(name, more string) (string, *Config) {
 		path := filepath.Join(dir, name+".yaml")
 		text := fmt.Sprintf("node: %s\ndata: %s\nclear: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
-		must.Write(t, path, text)
-		cfg, err := LoadConfig(path)
-		must.NoError(t, err)
-		return path, cfg
+		return path, must.Get(LoadConfig(must.Write(t, path, text)))(t)
 	}
 	private, public, err := backup.NewKey("test")
 	must.NoError(t, err)

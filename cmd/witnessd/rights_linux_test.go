@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/cmd/witnessctl/cli"
 	"quorate/test/ports"
 	"quorate/witness/doctor"
 	"quorate/witness/escape"
@@ -20,11 +19,7 @@ func TestRightsAreListed(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("QUORATE_CONFIG", "")
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	ctl := func(line string) string {
-		var out strings.Builder
-		cli.Run(t.Context(), strings.Fields(line), strings.NewReader(""), &out, &out)
-		return out.String()
-	}
+	ctl := func(line string) string { return witnessctl(t.Context(), "", line) }
 	want := func(text string, rows ...string) {
 		t.Helper()
 		for _, row := range rows {

@@ -31,9 +31,9 @@ func dialProviders(allowLocal bool) provider.Dial {
 	dialer := fencing.Dialer(5 * time.Second)
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		trustPublic()
-		if allowLocal {
-			return dialer.DialContext(ctx, network, address)
+		if !allowLocal {
+			ctx = fencing.OnlyRemote(ctx)
 		}
-		return dialer.DialContext(fencing.OnlyRemote(ctx), network, address)
+		return dialer.DialContext(ctx, network, address)
 	}
 }

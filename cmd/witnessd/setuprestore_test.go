@@ -25,8 +25,7 @@ func initialised(t *testing.T) *Config {
 	if cli.Run(t.Context(), args, strings.NewReader(""), &said, &said) != cli.ExitOK {
 		t.Fatal(&said)
 	}
-	cfg := must.Get(LoadConfig(filepath.Join(dir, "witnessd.yaml")))(t)
-	return cfg
+	return must.Get(LoadConfig(filepath.Join(dir, "witnessd.yaml")))(t)
 }
 
 // TestRestoreKeepsTheAuthority: with another one, every certificate of people and databases would be void.

@@ -24,7 +24,6 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/cmd/witnessctl/cli"
 	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness/audit/archive"
@@ -67,9 +66,7 @@ func (d *doors) send(method, target string, body any) []byte {
 }
 
 func (d *doors) ctl(input, line string) string {
-	var out strings.Builder
-	cli.Run(d.Context(), append(strings.Fields(line), "--server", d.HTTP, "--token", d.token), strings.NewReader(input), &out, &out)
-	return out.String()
+	return witnessctl(d.Context(), input, line+" --server "+d.HTTP+" --token="+d.token)
 }
 
 // programs says a text as Patroni, corosync-qdevice and a DHCP server would.

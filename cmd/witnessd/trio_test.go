@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"quorate/cmd/witnessctl/cli"
 	"quorate/test/must"
 	"quorate/test/ports"
 )
@@ -79,6 +80,13 @@ func run(t *testing.T, input string, args ...string) (string, error) {
 	c.SetErr(&out)
 	err := c.ExecuteContext(t.Context())
 	return out.String(), err
+}
+
+// witnessctl runs a command line with an input, and returns all that it prints.
+func witnessctl(ctx context.Context, input, line string) string {
+	var out strings.Builder
+	cli.Run(ctx, strings.Fields(line), strings.NewReader(input), &out, &out)
+	return out.String()
 }
 
 // inClear returns the configuration of a witness on loopback that has no certificate. Without peers it is alone.

@@ -62,7 +62,7 @@ func (c *client) accepted(by string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.members {
-		if m.name != by && m.isPrimary() {
+		if m.name != by && m.primary.Load() {
 			c.double = by + " and " + m.name
 		}
 	}
@@ -99,9 +99,7 @@ func writeRow(ctx context.Context, web *http.Client, addr string) (by string, er
 
 // lookup asks one DNS server for the address of a name; "" when it has none.
 func lookup(ctx context.Context, server, name string) (string, error) {
-	msg := new(dns.Msg)
-	msg.SetQuestion(name, dns.TypeA)
-	res, _, err := (&dns.Client{Timeout: 500 * time.Millisecond}).ExchangeContext(ctx, msg, server)
+	res, _, err := (&dns.Client{Timeout: 500 * time.Millisecond}).ExchangeContext(ctx, new(dns.Msg).SetQuestion(name, dns.TypeA), server)
 	if err != nil {
 		return "", err
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,8 +31,7 @@ type member struct {
 	endpoints []string // etcd URLs of the witnesses
 	rows      *atomic.Int64
 
-	mu      sync.Mutex
-	primary bool
+	primary atomic.Bool
 	lease   clientv3.LeaseID
 }
 
@@ -56,24 +54,21 @@ func (m *member) run(ctx context.Context) error {
 		return err
 	}
 	defer stop()
-	defer m.setPrimary(false)
+	defer m.primary.Store(false)
 	watch := cli.Watch(ctx, scopePrefix+"leader")
 	for {
 		cctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		m.cycle(cctx, cli)
 		cancel()
-		timer := time.NewTimer(loopWait)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
 		case _, ok := <-watch:
 			if !ok {
 				watch = cli.Watch(ctx, scopePrefix+"leader")
 			}
-		case <-timer.C:
+		case <-time.After(loopWait):
 		}
-		timer.Stop()
 	}
 }
 
@@ -99,22 +94,22 @@ func (m *member) cycle(ctx context.Context, cli *clientv3.Client) {
 			_, _ = cli.Delete(ctx, scopePrefix+"failover") // done
 		}
 		if holds && wanted != "" && wanted != m.name {
-			m.setPrimary(false) // first read-only, then the key
+			m.primary.Store(false) // first read-only, then the key
 			_, _ = cli.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", res.Kvs[0].ModRevision)).
 				Then(clientv3.OpDelete(key)).Commit()
 			return
 		}
-		m.setPrimary(holds)
+		m.primary.Store(holds)
 		return
 	}
-	m.setPrimary(false)
+	m.primary.Store(false)
 	if wanted != "" && wanted != m.name {
 		return // it is somebody else's turn
 	}
 	txn, err := cli.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
 		Then(clientv3.OpPut(key, m.name, clientv3.WithLease(m.lease))).Commit()
 	if err == nil && txn.Succeeded {
-		m.setPrimary(true)
+		m.primary.Store(true)
 		m.report(ctx, cli)
 	}
 }
@@ -151,7 +146,7 @@ func (m *member) renew(ctx context.Context, cli *clientv3.Client) error {
 // report writes the member key, and as primary the position.
 func (m *member) report(ctx context.Context, cli *clientv3.Client) {
 	role := "replica"
-	if m.isPrimary() {
+	if m.primary.Load() {
 		role = "master"
 		_, _ = cli.Put(ctx, scopePrefix+"status", fmt.Sprintf(`{"optime":%d}`, m.rows.Load()))
 	}
@@ -170,7 +165,7 @@ func (m *member) report(ctx context.Context, cli *clientv3.Client) {
 func (m *member) serve(ctx context.Context) (stop func(), err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /row", func(w http.ResponseWriter, _ *http.Request) {
-		if !m.isPrimary() {
+		if !m.primary.Load() {
 			http.Error(w, "read-only: this member is a replica", http.StatusServiceUnavailable)
 			return
 		}
@@ -179,7 +174,7 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 	})
 	mux.HandleFunc("GET /primary", func(w http.ResponseWriter, _ *http.Request) {
 		role := "replica"
-		if m.isPrimary() {
+		if m.primary.Load() {
 			role = "master"
 		}
 		_, _ = fmt.Fprintf(w, `{"state":"running","role":%q,"xlog":{"location":%d}}`, role, m.rows.Load())
@@ -191,8 +186,7 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 		}
 	}
 	for _, port := range []string{apiPort, dbPort} {
-		var lc net.ListenConfig
-		l, err := lc.Listen(ctx, "tcp", net.JoinHostPort(m.addr, port))
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(m.addr, port))
 		if err != nil {
 			stop()
 			return nil, fmt.Errorf("%s cannot listen: %w", m.name, err)
@@ -206,16 +200,4 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 		}()
 	}
 	return stop, nil
-}
-
-func (m *member) isPrimary() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.primary
-}
-
-func (m *member) setPrimary(yes bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.primary = yes
 }

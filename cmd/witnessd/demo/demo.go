@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -159,13 +161,8 @@ func (d *demo) ready(ctx context.Context) error {
 
 // cluster returns what a quorum knows: a follower may not have heard yet of what the client has seen.
 func (d *demo) cluster(ctx context.Context) (*httpapi.ClusterView, error) {
-	var doc struct {
-		Cluster httpapi.ClusterView `json:"cluster"`
-	}
-	if err := d.api.do(ctx, "GET", "/v1/clusters/demo?consistent=true", nil, &doc); err != nil {
-		return nil, err
-	}
-	return &doc.Cluster, nil
+	var doc httpapi.ClusterBody
+	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/demo?consistent=true", nil, &doc)
 }
 
 // failover returns the newest failover that is over, once its outage is known.
@@ -176,9 +173,9 @@ func (d *demo) failover(ctx context.Context) (*cluster.Run, error) {
 	if err := d.api.do(ctx, "GET", "/v1/clusters/demo/history", nil, &doc); err != nil {
 		return nil, err
 	}
-	for i := len(doc.Runs) - 1; i >= 0; i-- {
-		if _, _, measured := doc.Runs[i].Outage(); measured && doc.Runs[i].Kind == cluster.RunFailover {
-			return doc.Runs[i], nil
+	for _, run := range slices.Backward(doc.Runs) {
+		if _, _, measured := run.Outage(); measured && run.Kind == cluster.RunFailover {
+			return run, nil
 		}
 	}
 	return nil, errors.New("the history has no failover whose outage is known")
@@ -216,12 +213,7 @@ func (d *demo) killPrimary(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var victim *machine
-	for _, h := range d.hosts {
-		if h.member.name == before.Holder {
-			victim = h
-		}
-	}
+	victim := d.hostOf(before.Holder)
 	if victim == nil {
 		return fmt.Errorf("holder %q is no member of the demo", before.Holder)
 	}
@@ -239,6 +231,14 @@ func (d *demo) killPrimary(ctx context.Context) error {
 	}
 	d.say("the client writes again")
 	return d.verdict(ctx, before, victim, cut)
+}
+
+// hostOf returns the host of a member, or nil.
+func (d *demo) hostOf(member string) *machine {
+	if i := slices.IndexFunc(d.hosts, func(h *machine) bool { return h.member.name == member }); i >= 0 {
+		return d.hosts[i]
+	}
+	return nil
 }
 
 // verdict prints the timeline and says whether the outcome is right.
@@ -261,10 +261,8 @@ func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim 
 	}
 	fmt.Fprintln(d.opts.Out)
 	addr := ""
-	for _, h := range d.hosts {
-		if h.member.name == after.Holder {
-			addr = h.member.addr
-		}
+	if h := d.hostOf(after.Holder); h != nil {
+		addr = h.member.addr
 	}
 	var faults []error
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
@@ -335,7 +333,7 @@ func (d *demo) stay(ctx context.Context, g *errgroup.Group) error {
 	}
 	d.say("running; stop it with Ctrl-C. In another terminal:")
 	server := "http://" + d.nodes[0].HTTP
-	host, port := splitAddr(d.nodes[0].DNS)
+	host, port, _ := net.SplitHostPort(d.nodes[0].DNS)
 	fmt.Fprintf(d.opts.Out, `
   export QUORATE_SERVER=%s
   bin/witnessctl status

@@ -45,9 +45,7 @@ func (d *demo) proveSpare(ctx context.Context) error {
 
 // proven says whether the BMC of a host was seen to follow it, and the host is back.
 func (d *demo) proven(ctx context.Context, h *machine) error {
-	var doc struct {
-		Hosts []httpapi.HostView `json:"hosts"`
-	}
+	var doc httpapi.FencesBody
 	if err := d.api.do(ctx, "GET", "/v1/fences", nil, &doc); err != nil {
 		return err
 	}

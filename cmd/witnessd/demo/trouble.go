@@ -21,8 +21,11 @@ type running struct {
 	done chan struct{}
 }
 
-// wake starts a witness.
+// wake starts a witness, unless it runs.
 func (d *demo) wake(ctx context.Context, g *errgroup.Group, w *running) {
+	if w.stop != nil {
+		return
+	}
 	own, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	w.stop, w.done = cancel, done
@@ -46,8 +49,7 @@ func (w *running) lose() {
 
 // troubles breaks things on demand, and undoes it: POST /kill/primary.
 func (d *demo) troubles(ctx context.Context, g *errgroup.Group) (url string, err error) {
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", "127.77.0.1:0")
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.77.0.1:0")
 	if err != nil {
 		return "", err
 	}
@@ -97,18 +99,14 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 			w.lose()
 			return w.Name + " is gone", nil
 		case what == "return" && name == w.Name:
-			if w.stop == nil {
-				d.wake(ctx, g, w)
-			}
+			d.wake(ctx, g, w)
 			return w.Name + " is back", nil
 		case what == "cut" && name == w.Site:
 			w.lose()
 			h.cut()
 			return fmt.Sprintf("nobody reaches %s any more: %s, %s and its BMC are silent", w.Site, w.Name, h.name), h.bmc.SetFault(simulated.StallConnect)
 		case what == "mend" && name == w.Site:
-			if w.stop == nil {
-				d.wake(ctx, g, w)
-			}
+			d.wake(ctx, g, w)
 			err := h.bmc.SetFault()
 			if h.bmc.Power("1") == "On" {
 				h.boot()

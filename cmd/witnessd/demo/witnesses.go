@@ -118,8 +118,3 @@ func config(hosts []*machine, nodes []Node) witness.Config {
 }
 
 const demoZone = "db.demo."
-
-func splitAddr(addr string) (host, port string) {
-	host, port, _ = net.SplitHostPort(addr)
-	return host, port
-}
