@@ -129,12 +129,10 @@ func TestHandshake(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				err := against(t, c.config, c.answers...)
-				switch {
-				case c.want == "" && err != nil, c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
+				if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 					t.Errorf("%v, want %q", err, c.want)
 				}
-				var refused *RefusedError
-				if errors.As(err, &refused) != strings.Contains(c.name, "refused") {
+				if errors.As(err, new(*RefusedError)) != strings.Contains(c.name, "refused") {
 					t.Errorf("%v is %T", err, err)
 				}
 			})

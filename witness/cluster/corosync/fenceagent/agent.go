@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"quorate/witness/escape"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -148,10 +149,8 @@ func state(h *httpapi.HostView) string {
 	if h.Fenced {
 		return "off"
 	}
-	for _, s := range h.Signals {
-		if !s.Down {
-			return "on"
-		}
+	if slices.ContainsFunc(h.Signals, func(s host.Signal) bool { return !s.Down }) {
+		return "on"
 	}
 	return "unknown"
 }

@@ -4,20 +4,18 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"flag"
 	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"quorate/test/golden"
 	"quorate/test/lab/memapi"
-	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -48,11 +46,6 @@ func newFixture(t *testing.T) *fixture {
 	t.Cleanup(w.server.Close)
 	t.Cleanup(w.mem.Beside(w.work))
 	return w
-}
-
-func (w *fixture) apply(cmd entry.Command) {
-	w.t.Helper()
-	w.mem.Do(w.t, cmd)
 }
 
 // work does what the leader and the BMCs do.
@@ -198,23 +191,14 @@ func TestPersonSaysNo(t *testing.T) {
 	cfg := *w.mem.State().Config
 	cfg.Clusters = slices.Clone(cfg.Clusters)
 	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
-	w.apply(witness.Configure{Config: cfg, By: "anna"})
-	go func() {
-		for {
-			changed := w.mem.Changed()
-			for id, r := range w.mem.State().Requests() {
-				if r.Status == cluster.StatusApproval {
-					w.apply(cluster.Approve{Request: id, By: "bert", Reason: "it is healthy", Deny: true})
-					return
-				}
-			}
-			select {
-			case <-changed:
-			case <-t.Context().Done():
-				return
+	w.mem.Do(t, witness.Configure{Config: cfg, By: "anna"})
+	t.Cleanup(w.mem.Beside(func() {
+		for id, r := range w.mem.State().Requests() {
+			if r.Status == cluster.StatusApproval {
+				w.mem.Do(t, cluster.Approve{Request: id, By: "bert", Reason: "it is healthy", Deny: true})
 			}
 		}
-	}()
+	}))
 	if code, _, errs := w.agent("action=off\nplug=pg2"); code != exitFail || !strings.Contains(errs, "it is healthy") {
 		t.Errorf("code %d: %s", code, errs)
 	}
@@ -238,20 +222,8 @@ func TestKilledAgentIsFollowedByAnother(t *testing.T) {
 	in := "action=off\nplug=pg2\nurl=" + w.server.URL
 	var out, errs bytes.Buffer
 	go func() { ended <- Run(ctx, "dev", nil, strings.NewReader(in), &out, &errs) }()
-	ordered := func() bool {
-		for range w.mem.State().Requests() {
-			return true
-		}
-		return false
-	}
-	for {
-		changed := w.mem.Changed() // before the state, or a change in between is missed
-		if ordered() {
-			break
-		}
-		select {
-		case <-changed:
-		case <-time.After(time.Minute):
+	for end := time.Now().Add(time.Minute); len(maps.Collect(w.mem.State().Requests())) == 0; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
 			t.Fatal("nothing was ordered")
 		}
 	}
@@ -269,20 +241,12 @@ func TestKilledAgentIsFollowedByAnother(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "rewrite the golden files")
-
 func TestMetadata(t *testing.T) {
 	code, out, errs := call(t, "action=metadata")
 	if code != exitOK || errs != "" {
 		t.Fatal(code, errs)
 	}
-	if *update {
-		must.NoError(t, os.WriteFile("testdata/metadata.xml", []byte(out), 0o644))
-	}
-	want, err := os.ReadFile("testdata/metadata.xml")
-	if err != nil || out != string(want) {
-		t.Errorf("the metadata changed: Pacemaker's users see that (%v)\n%s", err, out)
-	}
+	golden.Equal(t, "testdata/metadata.xml", out)
 	if code, out, _ := call(t, "action=manpage"); code != exitOK || !strings.Contains(out, "Example:") {
 		t.Errorf("manpage: %d, %q", code, out)
 	}

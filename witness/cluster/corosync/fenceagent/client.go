@@ -203,8 +203,7 @@ func (c *client) race(ctx context.Context, path string, wait time.Duration) ([]b
 //
 // It makes a new slice, as goroutines of a race may still read the old one.
 func (c *client) prefer(i int) {
-	urls := append([]string{c.urls[i]}, c.urls[:i]...)
-	c.urls = append(urls, c.urls[i+1:]...)
+	c.urls = slices.Concat(c.urls[i:i+1], c.urls[:i], c.urls[i+1:])
 }
 
 // final says whether an error is an answer that another witness would give too.
@@ -275,8 +274,7 @@ func (c *client) attempt(ctx context.Context, method, base, path string, body []
 
 // brief takes the method and the address out of an error of net/http.
 func brief(err error) error {
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		return u.Err
 	}
 	return err

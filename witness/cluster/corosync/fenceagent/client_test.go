@@ -2,16 +2,11 @@ package fenceagent
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
 	"log"
-	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -26,6 +21,7 @@ import (
 	"quorate/test/ports"
 	"quorate/witness/entry"
 	"quorate/witness/httpapi"
+	"quorate/witness/member/pki"
 )
 
 // cutOff is a witness without its quorum, until it has one.
@@ -127,35 +123,17 @@ func TestWaitsForALeader(t *testing.T) {
 	}
 }
 
-// pair makes a certificate for 127.0.0.1 that signs itself, as PEM files.
-func pair(t *testing.T, name string) (cert, key string, pool *x509.CertPool) {
-	t.Helper()
-	private := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
-	}
-	der := must.Get(x509.CreateCertificate(rand.Reader, template, template, private.Public(), private))(t)
-	raw := must.Get(x509.MarshalPKCS8PrivateKey(private))(t)
-	dir := t.TempDir()
-	cert, key = filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	must.Write(t, cert, text)
-	must.Write(t, key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw}))
-	pool = x509.NewCertPool()
-	pool.AppendCertsFromPEM(text)
-	return cert, key, pool
-}
-
 func TestTLS(t *testing.T) {
-	w := newFixture(t)
-	serverCert, serverKey, _ := pair(t, "witness")
-	cert, key, clients := pair(t, "cluster")
-	loaded := must.Get(tls.LoadX509KeyPair(serverCert, serverKey))(t)
+	w, dir := newFixture(t), t.TempDir()
+	own, clients := must.Get(pki.NewIssuer(pkix.Name{CommonName: "cluster"}, nil, time.Hour, time.Now()))(t), x509.NewCertPool()
+	clients.AddCert(own.Cert)
+	cert := must.Write(t, filepath.Join(dir, "cluster.crt"), own.PEM())
+	key := must.Write(t, filepath.Join(dir, "cluster.key"), must.Get(own.KeyPEM())(t))
 	server := httptest.NewUnstartedServer(w.server.Config.Handler)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it is meant to turn clients away
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{loaded}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}
 	server.StartTLS()
+	serverCert := must.Write(t, filepath.Join(dir, "witness.crt"), pki.EncodeCert(server.Certificate().Raw))
 	t.Cleanup(server.Close)
 	base := "action=list\ntimeout=2\nurl=" + server.URL
 	if code, out, errs := call(t, base+"\nca_file="+serverCert+"\ncert_file="+cert+"\nkey_file="+key); code != exitOK || out == "" {

@@ -1,6 +1,7 @@
 package fenceagent
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -14,10 +15,7 @@ var manDir = flag.String("man", "", "write the manual page to this folder")
 
 // TestManPage makes the manual page; `make release` keeps it.
 func TestManPage(t *testing.T) {
-	dir := *manDir
-	if dir == "" {
-		dir = t.TempDir()
-	}
+	dir := cmp.Or(*manDir, t.TempDir())
 	must.NoError(t, image.ManText("fence_witness", "8", help(), dir))
 	page, err := os.ReadFile(filepath.Join(dir, "fence_witness.8"))
 	if err != nil || len(page) < 500 {

@@ -66,12 +66,7 @@ func (c *Core) suspect(l *link) bool {
 // wanted says that a witness should be dialled. The suspected one is tried by
 // another connection as well: it may be only the old one that is broken.
 func (c *Core) wanted(w int, suspected *link) bool {
-	for _, l := range c.links {
-		if l.witness == w && l.state != draining && l != suspected {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.links, func(l *link) bool { return l.witness == w && l.state != draining && l != suspected })
 }
 
 // race tries all witnesses at once and asks the first that is ready for a

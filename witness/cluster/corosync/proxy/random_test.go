@@ -67,15 +67,12 @@ func schedule(t *testing.T, seed uint64) (ended bool) {
 	w.local(clientInit())
 	w.look(nil, false)
 	for range 150 {
-		if w.c.Done() {
-			return true
+		if w.c.Done() || t.Failed() {
+			break
 		}
 		w.random()
-		if t.Failed() {
-			return true
-		}
 	}
-	return w.c.Done()
+	return w.c.Done() || t.Failed()
 }
 
 func (w *watched) random() {

@@ -25,37 +25,37 @@ func newRig(t *testing.T, witnesses int) *rig {
 	return &rig{t: t, c: New(Config{Cluster: "lab", Witnesses: witnesses, Lease: DefaultLease}, 0)}
 }
 
-func (r *rig) step(e Event) []Action {
+func (r *rig) step(e Event) {
 	r.t.Helper()
 	r.out = r.c.Step(r.now, e)
 	if !r.c.Done() && r.c.Next() <= r.now {
 		r.t.Fatalf("at %v, after %T: nothing is left to do, but the next step is at %v", r.now, e, r.c.Next())
 	}
-	return r.out
 }
 
 // pass lets time pass, with the steps that the core wants.
-func (r *rig) pass(d time.Duration) []Action {
+func (r *rig) pass(d time.Duration) {
 	r.t.Helper()
 	var all []Action
 	for end := r.now + d; ; {
-		next := end
+		r.now = end
 		if !r.c.Done() {
-			next = min(next, r.c.Next())
+			r.now = min(end, r.c.Next())
 		}
-		r.now = next
-		all = append(all, r.step(nil)...)
+		r.step(nil)
+		all = append(all, r.out...)
 		if r.now >= end {
 			r.out = all
-			return all
+			return
 		}
 	}
 }
 
-func (r *rig) local(m wire.Message) []Action { r.t.Helper(); return r.step(LocalMessage{m}) }
-func (r *rig) up(id int, m wire.Message) []Action {
+func (r *rig) local(m wire.Message) { r.t.Helper(); r.step(LocalMessage{m}) }
+
+func (r *rig) up(id int, m wire.Message) {
 	r.t.Helper()
-	return r.step(UpMessage{id, m})
+	r.step(UpMessage{id, m})
 }
 
 // toLocal are the messages to qdevice of the last step or pass.

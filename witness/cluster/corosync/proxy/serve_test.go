@@ -127,7 +127,6 @@ func (s *scripted) serve(nc net.Conn) {
 type node struct {
 	device    *qdevice.Device
 	witnesses [3]*scripted
-	stop      func()
 }
 
 // setUp must be called in a bubble.
@@ -143,7 +142,7 @@ func setUp(t *testing.T, vote wire.Vote) *node {
 			return n.witnesses[slices.Index(names, address)].dial(ctx)
 		},
 	}
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx := t.Context()
 	var work sync.WaitGroup
 	n.device = qdevice.New("lab", 1, []uint32{1, 2}, "proxy")
 	n.device.Pause = func() time.Duration { return time.Second }
@@ -157,13 +156,12 @@ func setUp(t *testing.T, vote wire.Vote) *node {
 			t.Error(err)
 		}
 	})
-	n.stop = func() {
-		cancel()
+	t.Cleanup(func() { // the context has ended
 		for _, w := range n.witnesses {
 			w.set(refuses)
 		}
 		work.Wait()
-	}
+	})
 	return n
 }
 
@@ -186,7 +184,6 @@ func TestWitnessDies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := setUp(t, wire.ACK)
-				defer n.stop()
 				time.Sleep(20 * time.Second)
 				for range 20 { // each time the witness that has the session, at another moment
 					if got := n.device.Cast(); got.Vote != wire.ACK || n.device.Sessions() != 1 {
@@ -210,7 +207,6 @@ func TestAllWitnessesDie(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := setUp(t, wire.ACK)
-				defer n.stop()
 				time.Sleep(20 * time.Second)
 				for _, w := range n.witnesses {
 					w.set(how)
@@ -236,7 +232,6 @@ func TestAllWitnessesDie(t *testing.T) {
 func TestNACKReachesTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := setUp(t, wire.ACK)
-		defer n.stop()
 		time.Sleep(20 * time.Second)
 		lost := n.at()
 		for i, w := range n.witnesses {
@@ -283,14 +278,9 @@ func TestAbuse(t *testing.T) {
 					Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("not in this test") },
 				}
 				near, far := net.Pipe()
-				done := make(chan struct{})
-				go func() {
-					p.Serve(t.Context(), far)
-					close(done)
-				}()
 				go func() { _, _ = io.Copy(io.Discard, near) }()
-				_, _ = near.Write(raw)
-				<-done // within the time that a handshake may take, or the bubble is stuck
+				go func() { _, _ = near.Write(raw) }()
+				p.Serve(t.Context(), far) // it ends within the time that a handshake may take, or the bubble is stuck
 				_ = near.Close()
 			})
 		})

@@ -51,12 +51,10 @@ func (s *Server) report(ctx context.Context) error {
 		if !s.reportOnce(ctx, raw) {
 			wait = 50 * time.Millisecond
 		}
-		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return nil
-		case <-timer.C:
+		case <-time.After(wait):
 		}
 	}
 }

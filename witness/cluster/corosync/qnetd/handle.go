@@ -337,26 +337,21 @@ func ringOut(r vote.Ring) wire.RingID { return wire.RingID{NodeID: r.Node, Seq: 
 
 // seqOf returns the sequence number of a client's message, for the answer.
 func seqOf(m wire.Message) *uint32 {
-	var seq uint32
 	switch m := m.(type) {
 	case wire.SetOption:
-		seq = m.Seq
+		return &m.Seq
 	case wire.NodeList:
-		seq = m.Seq
+		return &m.Seq
 	case wire.AskForVote:
-		seq = m.Seq
+		return &m.Seq
 	case wire.VoteInfoReply:
-		seq = m.Seq
+		return &m.Seq
 	case wire.HeuristicsChange:
-		seq = m.Seq
+		return &m.Seq
 	case wire.EchoRequest:
-		n, ok := m.Seq()
-		if !ok {
-			return nil
+		if seq, ok := m.Seq(); ok {
+			return &seq
 		}
-		seq = n
-	default:
-		return nil
 	}
-	return &seq
+	return nil
 }

@@ -71,15 +71,7 @@ func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
 	}
 	must.NoError(t, s.Open())
 	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.Alive(ctx, "w1", req) })
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- s.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-	})
+	must.Run(t, s.Run)
 	until(t, "the port is open", func() bool { return knock(s) == nil })
 	return s, n
 }
@@ -127,8 +119,7 @@ func (p *peer) raw(b ...byte) *peer {
 func (p *peer) say(ms ...wire.Message) *peer {
 	p.t.Helper()
 	for _, m := range ms {
-		raw := must.Get(wire.Append(nil, m))(p.t)
-		p.raw(raw...)
+		p.raw(must.Get(wire.Append(nil, m))(p.t)...)
 	}
 	return p
 }
@@ -190,8 +181,7 @@ func initOf(node uint32) wire.Init {
 // join makes a whole session of a node.
 func join(t *testing.T, s *Server, node uint32) *peer {
 	t.Helper()
-	p := dial(t, s)
-	p.say(preinit(), initOf(node))
+	p := dial(t, s).say(preinit(), initOf(node))
 	hearUntil[wire.PreinitReply](p)
 	if r := hearUntil[wire.InitReply](p); r.Code != wire.NoError {
 		t.Fatalf("INIT of node %d: %v", node, r.Code)

@@ -1,7 +1,6 @@
 package qnetd
 
 import (
-	"context"
 	"log/slog"
 	"sync"
 	"testing"
@@ -19,10 +18,8 @@ import (
 // owners are the witnesses w1 and w2.
 type vigil struct {
 	*testing.T
-	n    *soleNode
-	k    *keeper
-	ctx  context.Context // until stop
-	stop func()
+	n *soleNode
+	k *keeper
 
 	others sync.WaitGroup
 }
@@ -42,13 +39,11 @@ func newVigil(t *testing.T) *vigil {
 			op.Cluster, op.Node, op.Conn, op.Op = "lab", node, 1, uint64(i)
 			ops = append(ops, op)
 		}
-		v.propose(corosync.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops})
+		must.Get(n.Propose(t.Context(), corosync.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops}))(t)
 	}
 	v.k = &keeper{node: n, log: slog.New(slog.DiscardHandler), Watch: expiry.Watch{Contact: 5 * time.Second}}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() { defer close(done); _ = v.k.run(ctx) }()
-	v.ctx, v.stop = ctx, func() { cancel(); <-done; v.others.Wait() }
+	must.Run(t, v.k.run)
+	t.Cleanup(v.others.Wait)
 	return v
 }
 
@@ -65,7 +60,7 @@ func (v *vigil) node(id uint32) *corosync.QuorumNode {
 
 // report has the owner of a node report every second for a while.
 func (v *vigil) report(node uint32, boot uint64, d time.Duration) {
-	for end := time.Now().Add(d); time.Now().Before(end) && v.ctx.Err() == nil; time.Sleep(time.Second) {
+	for end := time.Now().Add(d); time.Now().Before(end) && v.Context().Err() == nil; time.Sleep(time.Second) {
 		v.k.Heard(owner(node), boot, 5*time.Second, time.Now())
 	}
 }
@@ -75,7 +70,6 @@ func (v *vigil) report(node uint32, boot uint64, d time.Duration) {
 func TestSilentOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
-		defer v.stop()
 		v.others.Go(func() { v.report(2, 1, 200*time.Second) })
 		v.report(1, 1, 30*time.Second)
 		last := time.Now().Add(-time.Second)
@@ -98,7 +92,6 @@ func TestSilentOwner(t *testing.T) {
 func TestFormerLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
-		defer v.stop()
 		v.report(1, 2, 30*time.Second)
 		if v.node(1).Session != nil {
 			t.Error("a session lives on the reports of another life of its witness")
@@ -111,7 +104,6 @@ func TestFormerLife(t *testing.T) {
 func TestNewLeaderWaitsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
-		defer v.stop()
 		for range 5 {
 			time.Sleep(15 * time.Second)
 			v.n.lead(false)
@@ -133,7 +125,6 @@ func TestNewLeaderWaitsAnew(t *testing.T) {
 func TestBrokenConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
-		defer v.stop()
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
 		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.GoneBroken}}})
 		time.Sleep(8 * time.Second)
@@ -154,7 +145,6 @@ func TestBrokenConnection(t *testing.T) {
 func TestMissingVoteIsAnAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
-		defer v.stop()
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
 		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.GoneClosed}}})
 		time.Sleep(29 * time.Second)

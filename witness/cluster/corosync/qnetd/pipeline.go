@@ -37,10 +37,6 @@ type pipeline struct {
 	in chan *pending
 }
 
-func newPipeline(s *Server) *pipeline {
-	return &pipeline{s: s, in: make(chan *pending, queueMax)}
-}
-
 var errBusy = errors.New("too many messages wait for the log")
 
 // put queues a message. Messages of one session keep their order.

@@ -93,7 +93,7 @@ func (s *Server) Open() error {
 	// Never 0, and it fits an int64.
 	s.boot = binary.LittleEndian.Uint64(b[:])>>1 | 1
 	s.sessions.all = map[uint64]*session{}
-	s.pipe = newPipeline(s)
+	s.pipe = &pipeline{s: s, in: make(chan *pending, queueMax)}
 	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
 	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }

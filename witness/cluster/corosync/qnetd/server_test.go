@@ -48,9 +48,7 @@ func TestErrorCodes(t *testing.T) {
 		{name: "a message too long", raw: append([]byte{0, 0, 0, 0, 0x80, 0}, make([]byte, 0x8000)...), want: wire.MessageTooLong},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := dial(t, s)
-			p.say(c.say...)
-			p.raw(c.raw...)
+			p := dial(t, s).say(c.say...).raw(c.raw...)
 			var code wire.ErrorCode
 			if c.init {
 				code = hearUntil[wire.InitReply](p).Code
@@ -76,10 +74,7 @@ func TestCutOff(t *testing.T) {
 		"a second INIT":                  {preinit(), initOf(1), initOf(1)},
 		"PREINIT in a session":           {preinit(), initOf(1), preinit()},
 	} {
-		t.Run(name, func(t *testing.T) {
-			p := dial(t, s).say(say...)
-			p.cutOff()
-		})
+		t.Run(name, func(t *testing.T) { dial(t, s).say(say...).cutOff() })
 	}
 	// Its owner looks at the status, not into the log of one witness. The others had a session.
 	if got := <-told; !strings.HasPrefix(got, "nosuch: the cluster") || len(told) > 0 {
@@ -117,13 +112,11 @@ func TestAlgorithmErrors(t *testing.T) {
 			t.Errorf("%v, want %v", r.Code, want)
 		}
 	}
-	hb := uint32(1)
-	one.say(wire.SetOption{Seq: 7, HeartbeatMS: &hb})
+	one.say(wire.SetOption{Seq: 7, HeartbeatMS: new(uint32(1))})
 	if m := hearUntil[wire.ServerError](one); m.Code != wire.InvalidHeartbeatInterval {
 		t.Errorf("a heartbeat of 1 ms is answered %v", m.Code)
 	}
-	hb, kap := 9000, true
-	one.say(wire.SetOption{Seq: 8, HeartbeatMS: &hb, KeepActive: &kap})
+	one.say(wire.SetOption{Seq: 8, HeartbeatMS: new(uint32(9000)), KeepActive: new(true)})
 	if m := hearUntil[wire.SetOptionReply](one); m.Seq != 8 || *m.HeartbeatMS != 9000 || !*m.KeepActive {
 		t.Errorf("SET_OPTION is answered %+v", m)
 	}
@@ -134,8 +127,7 @@ func TestOneByteAtATime(t *testing.T) {
 	s, _ := serve(t, nil)
 	p := dial(t, s)
 	for _, m := range []wire.Message{preinit(), initOf(1), config(3), members(4, wire.RingID{NodeID: 1, Seq: 9}, 1)} {
-		raw := must.Get(wire.Append(nil, m))(t)
-		for _, b := range raw {
+		for _, b := range must.Get(wire.Append(nil, m))(t) {
 			p.raw(b)
 		}
 	}

@@ -36,8 +36,7 @@ func newCertificates(t *testing.T) *certificates {
 		key, request, err := authority.NewKey(name)
 		must.NoError(t, err)
 		cert := must.Get(ca.Sign(request, false, now))(t)
-		pair := must.Get(tls.X509KeyPair(pki.EncodeCert(cert.Raw), key))(t)
-		p.clusters[name] = pair
+		p.clusters[name] = must.Get(tls.X509KeyPair(pki.EncodeCert(cert.Raw), key))(t)
 	}
 	return p
 }

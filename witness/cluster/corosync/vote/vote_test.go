@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"quorate/test/must"
 )
 
 // client reads "id ring members [pass|fail] [kap] [ack|nack]", members as "1,2",
@@ -13,9 +15,7 @@ func client(t *testing.T, config []uint32, text string) Client {
 	t.Helper()
 	f := strings.Fields(text)
 	c := Client{Config: config, ID: nodes(f[0])[0], Members: nodes(f[2])}
-	if _, err := fmt.Sscanf(f[1], "%d.%d", &c.Ring.Node, &c.Ring.Seq); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(fmt.Sscanf(f[1], "%d.%d", &c.Ring.Node, &c.Ring.Seq))(t)
 	for _, w := range f[3:] {
 		switch w {
 		case "pass":

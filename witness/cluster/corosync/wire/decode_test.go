@@ -14,8 +14,7 @@ import (
 
 func body(t testing.TB, digits string) []byte {
 	t.Helper()
-	raw := must.Get(hex.DecodeString(strings.ReplaceAll(digits, " ", "")))(t)
-	return raw
+	return must.Get(hex.DecodeString(strings.ReplaceAll(digits, " ", "")))(t)
 }
 
 func TestStrictness(t *testing.T) {

@@ -100,20 +100,14 @@ func (e *TooLongError) Error() string {
 // false means that the error is one of the connection, and there is nothing to
 // answer.
 func CodeOf(err error) (ErrorCode, bool) {
-	var (
-		decode      *DecodeError
-		missing     *MissingError
-		unsupported *UnsupportedError
-		long        *TooLongError
-	)
 	switch {
-	case errors.As(err, &decode):
+	case errors.As(err, new(*DecodeError)):
 		return ErrorDecodingMessage, true
-	case errors.As(err, &missing):
+	case errors.As(err, new(*MissingError)):
 		return DoesntContainRequiredOption, true
-	case errors.As(err, &unsupported):
+	case errors.As(err, new(*UnsupportedError)):
 		return UnsupportedMessage, true
-	case errors.As(err, &long):
+	case errors.As(err, new(*TooLongError)):
 		return MessageTooLong, true
 	}
 	return NoError, false

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"bytes"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -13,9 +12,8 @@ import (
 // golden reads testdata/golden.txt.
 func golden(t testing.TB) map[string][]byte {
 	t.Helper()
-	text := must.Get(os.ReadFile("testdata/golden.txt"))(t)
 	out := map[string][]byte{}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(must.Read(t, "testdata/golden.txt"))) {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
