@@ -106,10 +106,8 @@ func TestRightsOfTransactions(t *testing.T) {
 	s, ctx := start(t, withAccess(guarded(t))), ctxOf(t)
 	c, viewer := s.client(as("patroni", "secret")), s.client(as("viewer", "look"))
 	mine, theirs := "/service/demo/x", "/service/other/x"
-	if _, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Version(mine), "=", 0)).
-		Then(clientv3.OpPut(mine, ""), clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet(mine)}, nil)).Commit(); err != nil {
-		t.Fatal(err)
-	}
+	must.Get(c.Txn(ctx).If(clientv3.Compare(clientv3.Version(mine), "=", 0)).
+		Then(clientv3.OpPut(mine, ""), clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet(mine)}, nil)).Commit())(t)
 	read, write, nest := clientv3.OpGet(theirs), clientv3.OpPut(theirs, ""), func(op clientv3.Op) clientv3.Op {
 		return clientv3.OpTxn(nil, nil, []clientv3.Op{op})
 	}

@@ -19,9 +19,7 @@ import (
 func progressOvertakesEvents(t *testing.T) {
 	s := start(t)
 	ctx, cancel := context.WithCancel(ctxOf(t))
-	w := s.rawWatch(ctx)
-	w.create(&pb.WatchCreateRequest{Key: []byte("a")})
-	w.recv()
+	w := s.watchKey(ctx, "a")
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
@@ -146,8 +144,6 @@ func cancelIsSilent(t *testing.T) {
 	}
 	json := s.watch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
 	json.next()
-	if o := json.next(); o["canceled"] != true {
-		t.Fatal(o)
-	}
+	json.nextIs("canceled")
 	json.wantEnd()
 }

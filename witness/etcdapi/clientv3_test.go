@@ -100,8 +100,7 @@ func TestRenewalsSideBySide(t *testing.T) {
 	var answers []<-chan *clientv3.LeaseKeepAliveResponse
 	for range leases {
 		l := must.Get(c.Grant(ctx, 600))(t)
-		alive := must.Get(c.KeepAlive(ctx, l.ID))(t)
-		answers = append(answers, alive)
+		answers = append(answers, must.Get(c.KeepAlive(ctx, l.ID))(t))
 	}
 	for i, alive := range answers {
 		if ka := <-alive; ka == nil || ka.TTL != 600 {
@@ -296,16 +295,15 @@ func TestMaintenanceAndCluster(t *testing.T) {
 		t.Fatal("a member was added over the etcd API")
 	}
 	// A password that nobody asked for does not keep a client out.
-	p := s.client(func(cfg *clientv3.Config) { cfg.Username, cfg.Password = "patroni", "secret" })
+	p := s.client(as("patroni", "secret"))
 	must.Get(p.Get(ctx, "a"))(t)
 }
 
 // A put that is wrong in two ways gets etcd's answer: outside of a transaction that is
 // about the lease, in one about the key.
 func TestUnknownLeaseComesFirst(t *testing.T) {
-	s, ctx := start(t), ctxOf(t)
+	s, c, ctx := open(t)
 	put := clientv3.OpPut("absent", "", clientv3.WithLease(99), clientv3.WithIgnoreValue())
-	c := s.client()
 	refused(c.Do(ctx, put))(t, rpctypes.ErrLeaseNotFound)
 	refused(c.Txn(ctx).Then(put).Commit())(t, rpctypes.ErrKeyNotFound)
 	// A new leader may count some time on top; a client is never told of it.

@@ -61,6 +61,14 @@ func (c *etcdctl) refused(args ...string) string {
 	return string(out)
 }
 
+// prints wants a call to print just this.
+func (c *etcdctl) prints(want string, args ...string) {
+	c.Helper()
+	if got := c.run("", args...); got != want {
+		c.Fatalf("etcdctl %v: got %q, want %q", args, got, want)
+	}
+}
+
 // says wants a text in what was printed.
 func says(t *testing.T, out, text string) {
 	t.Helper()
@@ -147,12 +155,8 @@ func TestEtcdctlDatascale(t *testing.T) {
 func TestEtcdctlWithPassword(t *testing.T) {
 	s := start(t, withAccess(guarded(t)))
 	ctl := newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:secret")
-	if out := ctl.run("", "put", "/service/demo/x", "1"); out != "OK" {
-		t.Fatal(out)
-	}
-	if out := ctl.run("", "get", "--prefix", "/service/demo/"); out != "/service/demo/x\n1" {
-		t.Fatal(out)
-	}
+	ctl.prints("OK", "put", "/service/demo/x", "1")
+	ctl.prints("/service/demo/x\n1", "get", "--prefix", "/service/demo/")
 	says(t, ctl.refused("get", "/service/other/x"), "permission denied")
 	says(t, ctl.refused("watch", "/service/other/x"), "permission denied")
 	says(t, ctl.refused("compaction", "1"), "permission denied")
@@ -178,9 +182,7 @@ func TestEtcdctlWithCertificate(t *testing.T) {
 		return newEtcdctl(t, "--endpoints", "https://"+s.addr, "--cacert", write("ca.pem", p.PEM()),
 			"--cert", write(name+".pem", pki.EncodeCert(cert.Certificate[0])), "--key", write(name+".key", must.Get(pki.EncodeKey(cert.PrivateKey))(t)))
 	}
-	if out := as("pg1").run("", "put", "/service/demo/x", "1"); out != "OK" {
-		t.Fatal(out)
-	}
+	as("pg1").prints("OK", "put", "/service/demo/x", "1")
 	says(t, as("pg1").refused("put", "/service/other/x", "1"), "permission denied")
 	says(t, as("stranger").refused("get", "/service/demo/x"), "permission denied")
 	says(t, as("stranger").run("", "member", "list"), "w1")
@@ -195,15 +197,11 @@ func TestEtcdctlAndTheQuota(t *testing.T) {
 		ctl.run("", "put", fmt.Sprint("k", i), value)
 	}
 	says(t, ctl.refused("put", "a", "b"), "database space exceeded")
-	if out := ctl.run("", "alarm", "list"); out != "memberID:7 alarm:NOSPACE" {
-		t.Fatal(out)
-	}
+	ctl.prints("memberID:7 alarm:NOSPACE", "alarm", "list")
 	ctl.run("", "del", "k", "--prefix")
 	ctl.run("", "compaction", "5")
 	ctl.run("", "alarm", "disarm")
-	if out := ctl.run("", "alarm", "list"); out != "" {
-		t.Fatal(out)
-	}
+	ctl.prints("", "alarm", "list")
 	ctl.run("", "put", "a", "b")
 }
 

@@ -44,6 +44,19 @@ func (w *jsonWatch) next() object {
 	return o.Result
 }
 
+// nextIs wants the next message to be "created" or "canceled", and to have these fields and values besides.
+func (w *jsonWatch) nextIs(what string, fields ...string) {
+	w.Helper()
+	o := w.next()
+	ok := o[what] == true
+	for f := range slices.Chunk(fields, 2) {
+		ok = ok && o[f[0]] == f[1]
+	}
+	if !ok {
+		w.Fatalf("%v, want it %s %q", o, what, fields)
+	}
+}
+
 func (w *jsonWatch) wantBroken() {
 	w.Helper()
 	var o object
@@ -98,18 +111,12 @@ func TestJSONWatchEndsWhenCancelled(t *testing.T) {
 	s.fill(4)
 	s.post("/v3/kv/compaction", `{"revision":"4"}`)
 	w := s.watch(`{"create_request":{"key":"YQ==","start_revision":"2"}}`)
-	if o := w.next(); o["created"] != true {
-		t.Fatal(o)
-	}
-	if o := w.next(); o["canceled"] != true || o["compact_revision"] != "4" {
-		t.Fatal(o)
-	}
+	w.nextIs("created")
+	w.nextIs("canceled", "compact_revision", "4")
 	w.wantEnd()
 
 	w = s.watch(`{"create_request":{"key":"Yg==","range_end":"YQ=="}}`)
-	if o := w.next(); o["canceled"] != true || o["cancel_reason"] != "mvcc: watcher range is empty" {
-		t.Fatal(o)
-	}
+	w.nextIs("canceled", "cancel_reason", "mvcc: watcher range is empty")
 	w.wantEnd()
 
 	// Another watch in the same request does not keep the stream open.

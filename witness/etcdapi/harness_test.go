@@ -14,7 +14,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -33,7 +32,7 @@ type server struct {
 	srv  *etcdapi.Server
 	b    *backend
 	addr string
-	stop func() error // ends Run and returns what it returned
+	stop func() // ends Run and waits for it
 }
 
 type option func(*etcdapi.Server)
@@ -49,19 +48,8 @@ func start(t testing.TB, opts ...option) *server {
 	for _, o := range opts {
 		o(s.srv)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- s.srv.Run(ctx) }()
-	go b.expire(ctx)
-	s.stop = sync.OnceValue(func() error {
-		cancel()
-		return <-done
-	})
-	t.Cleanup(func() {
-		if err := s.stop(); err != nil {
-			t.Errorf("server: %v", err)
-		}
-	})
+	s.stop = must.Run(t, s.srv.Run)
+	go b.expire(t.Context())
 	return s
 }
 

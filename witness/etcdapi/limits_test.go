@@ -78,9 +78,7 @@ func TestWatchesAreBounded(t *testing.T) {
 		t.Fatalf("the sixth watch: %v", r)
 	}
 	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
-	if o := w.next(); o["canceled"] != true {
-		t.Fatal(o)
-	}
+	w.nextIs("canceled")
 	w.wantEnd()
 	// What is cancelled, and what a stream leaves behind, is given back.
 	first.cancel(0)

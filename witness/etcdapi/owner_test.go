@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -223,9 +222,5 @@ func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
 	}
 	wild := s.client(as("wild", "wild"))
 	expect("127.0.0.1 wild: too many requests", func() { _, _ = wild.Put(ctx, "/service/wild/k", strings.Repeat("x", 1<<20)) })
-	expect("127.0.0.1 127.0.0.1: no place for its connection", func() {
-		if c, err := net.Dial("tcp", s.addr); err == nil {
-			t.Cleanup(func() { _ = c.Close() })
-		}
-	})
+	expect("127.0.0.1 127.0.0.1: no place for its connection", func() { s.connect() })
 }

@@ -32,6 +32,14 @@ func (s *server) rawWatch(ctx context.Context, opts ...grpc.CallOption) *rawWatc
 	return &rawWatch{s.TB, must.Get(pb.NewWatchClient(s.dial()).Watch(ctx, opts...))(s)}
 }
 
+// watchKey opens a stream with one watch, which is created when it returns.
+func (s *server) watchKey(ctx context.Context, key string) *rawWatch {
+	w := s.rawWatch(ctx)
+	w.create(&pb.WatchCreateRequest{Key: []byte(key)})
+	w.recv()
+	return w
+}
+
 func (w *rawWatch) create(r *pb.WatchCreateRequest) {
 	w.Helper()
 	must.NoError(w, w.s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}))
@@ -109,9 +117,7 @@ func TestProgressOnRequest(t *testing.T) {
 // The gateway half-closes after the body of its request; a client may do so too.
 func TestWatchGoesOnAfterHalfClose(t *testing.T) {
 	s := start(t)
-	w := s.rawWatch(ctxOf(t))
-	w.create(&pb.WatchCreateRequest{Key: []byte("a")})
-	w.recv()
+	w := s.watchKey(ctxOf(t), "a")
 	must.NoError(t, w.s.CloseSend())
 	for range 3 {
 		s.post("/v3/kv/put", `{"key":"YQ=="}`)

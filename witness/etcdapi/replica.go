@@ -163,8 +163,8 @@ func (e *Replica) propose(ctx context.Context, cmd entry.Command) (witness.Resul
 
 // logError puts an error of the log into the words of the etcd API.
 func logError(err error) error {
-	var we *entry.Error
-	if err == nil || !errors.As(err, &we) {
+	we, ok := errors.AsType[*entry.Error](err)
+	if !ok {
 		return err
 	}
 	switch we.Code {

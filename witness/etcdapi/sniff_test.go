@@ -12,9 +12,7 @@ import (
 func opened(settings []http2.Setting, more func(*http2.Framer)) []byte {
 	b := bytes.NewBufferString(http2.ClientPreface)
 	f := http2.NewFramer(b, nil)
-	if err := f.WriteSettings(settings...); err != nil {
-		panic(err)
-	}
+	_ = f.WriteSettings(settings...) // into a buffer
 	if more != nil {
 		more(f)
 	}
@@ -29,9 +27,7 @@ func headers(contentType string, flags http2.HeadersFrameParam) func(*http2.Fram
 		{Name: ":path", Value: "/x"},
 		{Name: "content-type", Value: contentType},
 	} {
-		if err := e.WriteField(f); err != nil {
-			panic(err)
-		}
+		_ = e.WriteField(f) // into a buffer
 	}
 	flags.StreamID, flags.BlockFragment = 1, b.Bytes()
 	return func(f *http2.Framer) {

@@ -157,11 +157,7 @@ func (s *splitter) secure(raw *countedConn) (net.Conn, *tls.ConnectionState, err
 }
 
 func speaksClearHTTP(head [5]byte) bool {
-	switch string(head[:]) {
-	case "GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "PRI *":
-		return true
-	}
-	return false
+	return slices.Contains([]string{"GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "PRI *"}, string(head[:]))
 }
 
 // grpcConn and webConn are connections whose protocol is known.

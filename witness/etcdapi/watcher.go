@@ -57,14 +57,8 @@ func newWatch(r *pb.WatchCreateRequest, rev int64) (*watch, error) {
 	if w.next == 0 {
 		w.next = rev + 1
 	}
-	for _, f := range r.Filters {
-		switch f {
-		case pb.WatchCreateRequest_NOPUT:
-			w.noPut = true
-		case pb.WatchCreateRequest_NODELETE:
-			w.noDelete = true
-		}
-	}
+	w.noPut = slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT)
+	w.noDelete = slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE)
 	return w, nil
 }
 

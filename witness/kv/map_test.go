@@ -1,7 +1,9 @@
 package kv
 
 import (
+	"cmp"
 	"flag"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -11,10 +13,7 @@ import (
 var seed = flag.Uint64("seed", 0, "seed of the random tests; 0 picks one and prints it")
 
 func newRand(t *testing.T) *rand.Rand {
-	n := *seed
-	if n == 0 {
-		n = rand.Uint64()
-	}
+	n := cmp.Or(*seed, rand.Uint64())
 	t.Logf("to repeat: -seed %d", n)
 	return rand.New(rand.NewPCG(n, 0))
 }
@@ -50,16 +49,7 @@ func TestMapAgainstGoMap(t *testing.T) {
 			t.Fatalf("map of %d entries has changed under a later write", len(keys))
 		}
 		lo, hi := r.IntN(300), r.IntN(300)
-		var inside, above, all []int
-		for k := range v.m.Range(lo, hi) {
-			inside = append(inside, k)
-		}
-		for k := range v.m.From(lo) {
-			above = append(above, k)
-		}
-		for k := range v.m.All() {
-			all = append(all, k)
-		}
+		inside, above, all := keysOf(v.m.Range(lo, hi)), keysOf(v.m.From(lo)), keysOf(v.m.All())
 		i, _ := slices.BinarySearch(keys, lo)
 		j, _ := slices.BinarySearch(keys, hi)
 		if !slices.Equal(all, keys) || !slices.Equal(above, keys[i:]) || !slices.Equal(inside, keys[i:max(i, j)]) {
@@ -69,6 +59,13 @@ func TestMapAgainstGoMap(t *testing.T) {
 			t.Fatalf("rank of %d is %d, want %d", lo, v.m.Rank(lo), i)
 		}
 	}
+}
+
+func keysOf(entries iter.Seq2[int, int]) (keys []int) {
+	for k := range entries {
+		keys = append(keys, k)
+	}
+	return keys
 }
 
 func TestMapStaysShallowOnSortedInput(t *testing.T) {
@@ -119,11 +116,7 @@ func TestEventLogAcrossChunks(t *testing.T) {
 		if want != 102 {
 			t.Fatalf("cut at %d: the log ends at %d", cut, want-1)
 		}
-		n := 0
-		for range before.from(50) {
-			n++
-		}
-		if n != 51 {
+		if n := len(maps.Collect(before.from(50))); n != 51 {
 			t.Fatalf("cut at %d changed the older log: %d revisions from 50 on", cut, n)
 		}
 	}

@@ -172,8 +172,7 @@ func TestDamagedSnapshots(t *testing.T) {
 // snapshot again after reading its own.
 func FuzzUnmarshalJSON(f *testing.F) {
 	for n := range uint64(4) {
-		b := must.Get(json.Marshal(randomStore(rand.New(rand.NewPCG(n, 2)), 30)))(f)
-		f.Add(b)
+		f.Add(must.Get(json.Marshal(randomStore(rand.New(rand.NewPCG(n, 2)), 30)))(f))
 	}
 	f.Add([]byte(`null`))
 	f.Fuzz(func(t *testing.T, data []byte) {
