@@ -55,7 +55,7 @@ func TestBugTable(t *testing.T) {
 		"etcd9395-ttl-reset-by-leader-changes": tested("../raft", "TestFlappingLeadersDoNotKeepALease"),
 		"etcd13294-ttl-reset-by-crashes":       tested("../raft", "TestUnrenewedLeaseEndsAfterLeaderCrash"),
 		"etcd13491-checkpoint-shortens":        tested("../raft", "TestLateRenewalsOutliveLeaderChanges"),
-		"etcd17132-checkpoint-wrong-lease":     tested("..", "TestCheckpoint"),
+		"etcd17132-checkpoint-wrong-lease":     tested("../cluster", "TestLeaseCheckpoint"),
 		"etcd17642-ttl-garbage":                tested("../../cmd/witnessd", "TestTimeToLiveDuringLeaderChanges"),
 		"etcd9496-cost-of-promotion":           tested("../../cmd/witnessd", "TestPromotionWithManyLeases"),
 		"patroni3420-inflated-term":            tested("../../cmd/witnessd", "TestTermOfAWitnessAlone"),
