@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // Config is what a Server needs. Addrs and Source are required.
@@ -72,10 +72,10 @@ type Server struct {
 	running   atomic.Bool
 	addrs     []netip.AddrPort // written before ready is closed
 	tlsAddrs  []netip.AddrPort // likewise
-	lobby     lobby.Lobby
-	pace      lobby.Pace // of updates and transfers
-	watching  lobby.Pace // of changed clusters: of a storm only maxSpreads would be kept
-	warnings  lobby.Pace // lines in the log about updates
+	lobby     connlimit.Lobby
+	pace      connlimit.Pace // of updates and transfers
+	watching  connlimit.Pace // of changed clusters: of a storm only maxSpreads would be kept
+	warnings  connlimit.Pace // lines in the log about updates
 }
 
 // published is an index and when it was put in place.
@@ -125,8 +125,8 @@ func NewServer(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		watching: lobby.Pace{Rate: 2, Burst: maxSpreads}, pace: lobby.Pace{Rate: updateRate}, warnings: lobby.Pace{Rate: 0.1, Burst: 10},
-		ready: make(chan struct{}), lobby: lobby.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
+		watching: connlimit.Pace{Rate: 2, Burst: maxSpreads}, pace: connlimit.Pace{Rate: updateRate}, warnings: connlimit.Pace{Rate: 0.1, Burst: 10},
+		ready: make(chan struct{}), lobby: connlimit.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 const (
@@ -127,4 +127,4 @@ func messageBuffered(in *bufio.Reader) bool {
 }
 
 // Uses says how many places for TCP are taken.
-func (s *Server) Uses() []lobby.Use { return s.lobby.Uses()[:2] }
+func (s *Server) Uses() []connlimit.Use { return s.lobby.Uses()[:2] }

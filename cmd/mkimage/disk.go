@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"quorate/image"
-	"quorate/image/appliance"
 	"quorate/image/secureboot"
+	"quorate/image/settings"
 	"quorate/image/update"
 )
 
@@ -86,7 +86,7 @@ func disk(args []string) error {
 		return err
 	}
 	if !slices.ContainsFunc(more, func(f image.File) bool { return strings.EqualFold(f.Path, "/appliance.yaml") }) {
-		more = append(more, image.File{Path: "/appliance.yaml", Data: appliance.Template})
+		more = append(more, image.File{Path: "/appliance.yaml", Data: settings.Template})
 	}
 	if *board != "" {
 		return card(a, *board, *out, signer, more)

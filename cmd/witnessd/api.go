@@ -10,23 +10,23 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"quorate/hw/supervise"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness"
-	"quorate/witness/access/gate"
+	"quorate/witness/access/authn"
 	"quorate/witness/backup"
+	"quorate/witness/connlimit"
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
-	"quorate/witness/lobby"
 	"quorate/witness/member/machine"
 	"quorate/witness/zone/view"
 )
 
 // httpAPI hands the parts to the HTTP API, which knows none of them.
-func (p *parts) httpAPI(places *lobby.Lobby) http.Handler {
+func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
 		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Log: p.log,
-		Access: gate.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed",
+		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed",
 		Identity: p.certs, Secrets: p.secrets,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups},
 		Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
@@ -39,7 +39,7 @@ func (p *parts) httpAPI(places *lobby.Lobby) http.Handler {
 		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
 	}
 	if supervise.OnAppliance() {
-		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: appliance.WitnessSocket}
+		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: settings.WitnessSocket}
 	}
 	return httpapi.New(o)
 }

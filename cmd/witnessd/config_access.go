@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"quorate/witness/access"
-	"quorate/witness/access/gate"
+	"quorate/witness/access/authn"
 )
 
 // AccessConfig is how this witness finds out who asks. What they may do stands in
@@ -30,11 +30,11 @@ type OIDCConfig struct {
 }
 
 // provider returns nil if there is none.
-func (c *AccessConfig) provider() (*gate.Provider, error) {
+func (c *AccessConfig) provider() (*authn.Provider, error) {
 	if c.OIDC == nil {
 		return nil, nil
 	}
-	cfg := gate.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
+	cfg := authn.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
 	var faults []error
 	for group, roles := range c.OIDC.Roles {
 		for _, text := range roles {
@@ -45,7 +45,7 @@ func (c *AccessConfig) provider() (*gate.Provider, error) {
 			cfg.Roles[group] = append(cfg.Roles[group], g)
 		}
 	}
-	p, err := gate.NewProvider(cfg, nil)
+	p, err := authn.NewProvider(cfg, nil)
 	if err != nil {
 		faults = append(faults, fmt.Errorf("access.%w", err))
 	}

@@ -15,10 +15,10 @@ import (
 	"quorate/hw"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/cluster/corosync/wire"
+	"quorate/witness/connlimit"
 	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
 	"quorate/witness/httpapi"
-	"quorate/witness/lobby"
 	"quorate/witness/member/pki"
 )
 
@@ -29,8 +29,8 @@ type fronts struct {
 	dns   *dnsfailover.Server
 	api   http.Handler
 
-	servers []worker                // of those that are on
-	lobbies map[string]*lobby.Lobby // by port
+	servers []worker                    // of those that are on
+	lobbies map[string]*connlimit.Lobby // by port
 
 	Etcd, HTTP, DNS, Qnetd string // addresses, with the ports that were chosen
 }
@@ -124,7 +124,7 @@ func (p *parts) openHTTP() error {
 	if err != nil {
 		return err
 	}
-	places := new(lobby.Lobby)
+	places := new(connlimit.Lobby)
 	p.openLobby(portHTTP, places)
 	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
 	l = places.Listen(p.life.Sockets.Listen(l))
@@ -159,7 +159,7 @@ func listenOn(addr, what string) (net.Listener, error) {
 }
 
 // openLobby tells the lobby of a port for clients who is expected.
-func (p *parts) openLobby(port string, l *lobby.Lobby) {
+func (p *parts) openLobby(port string, l *connlimit.Lobby) {
 	l.Closed = func() bool { return p.node.State().HasPrincipals() }
 	l.Expected = func(addr netip.Addr) bool {
 		_, declared := p.node.State().HostByAddress(addr.String())
@@ -173,8 +173,8 @@ func (p *parts) openLobby(port string, l *lobby.Lobby) {
 func placesFor(files, memory uint64) int { return int(min(files/4*3, memory/2/(96<<10))) }
 
 // uses says how full each port is, in the order of their names.
-func (p *parts) uses() (out []lobby.Use) {
-	add := func(port string, uses []lobby.Use) {
+func (p *parts) uses() (out []connlimit.Use) {
+	add := func(port string, uses []connlimit.Use) {
 		for _, u := range uses {
 			u.Port = port
 			out = append(out, u)

@@ -13,16 +13,16 @@ import (
 	"quorate/fencing"
 	"quorate/hw"
 	"quorate/hw/supervise"
-	"quorate/witness/access/gate"
+	"quorate/witness/access/authn"
 	"quorate/witness/access/rejected"
 	"quorate/witness/audit/trail"
 	"quorate/witness/backup"
+	"quorate/witness/connlimit"
 	"quorate/witness/drift"
 	"quorate/witness/entry"
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/host/probe"
-	"quorate/witness/lobby"
 	"quorate/witness/member/enrol"
 	"quorate/witness/metrics"
 	"quorate/witness/secret/seal"
@@ -39,7 +39,7 @@ type parts struct {
 	machine  *supervise.Machine
 	node     *backend
 	rejected *rejected.Connections
-	gate     *gate.Gate
+	gate     *authn.Gate
 	secrets  *seal.Keeper
 	certs    *enrol.Keeper
 	trail    *trail.Trail
@@ -62,7 +62,7 @@ var lines = hw.Root("/").Lines()
 
 // open takes the data directory and all ports. Nothing runs yet.
 func (p *parts) open() error {
-	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*lobby.Lobby{}
+	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*connlimit.Lobby{}
 	n, err := openNode(p.cfg, p.rejected.Note, p.log, p.reg)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (p *parts) openTrust() (err error) {
 	if oidc != nil {
 		trustPublic()
 	}
-	p.gate = gate.New(gate.Options{
+	p.gate = authn.New(authn.Options{
 		Node: node, Behind: node.Behind, Waits: func() string { return node.View().Witnesses().Why },
 		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
 	})

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"quorate/hw/supervise"
-	"quorate/image/appliance"
-	"quorate/witness/access/gate"
+	"quorate/image/settings"
+	"quorate/witness/access/authn"
 	"quorate/witness/doctor"
 	"quorate/witness/host/probe"
 	"quorate/witness/leader"
@@ -72,7 +72,7 @@ func (p *parts) workers() []worker {
 
 		// Trust.
 		p.gate.Run,
-		func(ctx context.Context) error { return gate.BootstrapAdmin(ctx, node, !cfg.inClear(portHTTP), log) },
+		func(ctx context.Context) error { return authn.BootstrapAdmin(ctx, node, !cfg.inClear(portHTTP), log) },
 		p.secrets.Run,
 		p.certs.Run,
 
@@ -91,7 +91,7 @@ func (p *parts) workers() []worker {
 	)
 	if supervise.OnAppliance() {
 		all = append(all, func(ctx context.Context) error {
-			return machine.Settle(ctx, node.Settled, appliance.WitnessSocket, machine.KeptTime)
+			return machine.Settle(ctx, node.Settled, settings.WitnessSocket, machine.KeptTime)
 		})
 	}
 	return all

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/cmd/witnessctl/cli"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/image/setup"
 	"quorate/witness/member/machine"
 )
@@ -34,24 +34,24 @@ nowhere else.`,
 			if err != nil {
 				return err
 			}
-			return (&setup.Page{Machine: machine.FirstProcess{Socket: appliance.SetupSocket}, Found: foundHere, Restoring: appliance.Restoring}).Serve(c.Context(), l)
+			return (&setup.Page{Machine: machine.FirstProcess{Socket: settings.SetupSocket}, Found: foundHere, Restoring: settings.Restoring}).Serve(c.Context(), l)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "where it listens")
-	c.AddCommand(withoutShell(restoreHereCommand(), "a file restore/"+appliance.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
+	c.AddCommand(withoutShell(restoreHereCommand(), "a file restore/"+settings.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
 	return c
 }
 
 // foundHere has `witnessctl init` make a cluster, leaves the folder of the witness to
 // the first process, and returns that of its owner packed.
-func foundHere(ctx context.Context, s *appliance.Settings, address string) ([]byte, error) {
-	owner := appliance.Founded + ".owner"
-	for _, dir := range []string{appliance.Founded, owner} {
+func foundHere(ctx context.Context, s *settings.Settings, address string) ([]byte, error) {
+	owner := settings.Founded + ".owner"
+	for _, dir := range []string{settings.Founded, owner} {
 		if err := os.RemoveAll(dir); err != nil {
 			return nil, err
 		}
 	}
-	args := []string{"init", "--name", s.Name, "--address", address, "--dir", appliance.Founded, "--client", owner, "--no-start"}
+	args := []string{"init", "--name", s.Name, "--address", address, "--dir", settings.Founded, "--client", owner, "--no-start"}
 	if s.Site != "" {
 		args = append(args, "--site", s.Site)
 	}

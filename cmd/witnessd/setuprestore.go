@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/cmd/witnessctl/cli"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/backup"
 )
 
@@ -28,18 +28,18 @@ func restoreHereCommand() *cobra.Command {
 	c.Flags().StringVar(&first.Name, "name", "", "name of the witness")
 	c.Flags().StringVar(&first.Address, "address", "", "its IP address")
 	c.Flags().StringVar(&first.Site, "site", "", "where it stands")
-	c.Flags().StringVar(&first.Dir, "dir", appliance.Founded, "new folder for its configuration")
+	c.Flags().StringVar(&first.Dir, "dir", settings.Founded, "new folder for its configuration")
 	c.Flags().StringVar(&first.Data, "data", "/var/lib/quorate", "folder of its log")
-	c.Flags().StringVar(&from, "from", appliance.Restoring, "folder with the backup and its key")
+	c.Flags().StringVar(&from, "from", settings.Restoring, "folder with the backup and its key")
 	return c
 }
 
 func restoreHere(w io.Writer, first cli.First, from string) error {
-	keys := filepath.Join(from, appliance.KeysFile)
+	keys := filepath.Join(from, settings.KeysFile)
 	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
 		keys = ""
 	}
-	b, c, err := backup.OpenFile(filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile), keys)
+	b, c, err := backup.OpenFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile), keys)
 	if err != nil {
 		return err
 	}

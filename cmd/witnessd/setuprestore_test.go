@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"quorate/cmd/witnessctl/cli"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/test/must"
 	"quorate/test/ports"
 	"quorate/witness"
@@ -43,7 +43,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	})
 	raw, err := s.backups.Make()
 	stop()
-	file, key := filepath.Join(from, appliance.BackupFile), filepath.Join(from, appliance.KeyFile)
+	file, key := filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile)
 	must.NoError(t, errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)))
 
 	for _, keyless := range []bool{false, true} {

@@ -66,7 +66,7 @@ func helpYourself(ctx context.Context) {
 				continue
 			}
 			own := ownPrefix(a.HardwareAddr)
-			if err = new(settings).acquire(ctx, l, own, nil); err == nil {
+			if err = new(machineSettings).acquire(ctx, l, own, nil); err == nil {
 				err = netlink.AddrReplace(l, &netlink.Addr{IPNet: ipNet(own)})
 			}
 			if lonely[a.Name] = 0; err != nil && ctx.Err() == nil {

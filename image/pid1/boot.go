@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/image/update"
 )
 
@@ -106,7 +106,7 @@ func run(ctx context.Context) (*guard, error) {
 	g.leave.Store(0) // the disk answers
 	context.AfterFunc(ctx, func() { g.leave.Store(g.now()) })
 	sayFirmware()
-	sayFault("no updates and no settings are taken", g.takeOrders(ctx, appliance.WitnessSocket, restart))
+	sayFault("no updates and no settings are taken", g.takeOrders(ctx, settings.WitnessSocket, restart))
 	return g, g.bringUp(ctx, drivers)
 }
 

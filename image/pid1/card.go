@@ -26,7 +26,7 @@ var errNoCard = errors.New("the network card is gone, and a new start may bring 
 
 // attend brings the network up, and again whenever cables or cards change; each time it calls up.
 // It returns when ctx ends, a new machine gives its fixed address up (*conflict), or with errNoCard.
-func (s *settings) attend(ctx context.Context, d *drivers, cutOff func() bool, up func(netip.Addr)) error {
+func (s *machineSettings) attend(ctx context.Context, d *drivers, cutOff func() bool, up func(netip.Addr)) error {
 	for {
 		round, end := context.WithCancelCause(ctx)
 		address, err := s.network(round, d)
@@ -54,7 +54,7 @@ func (s *settings) attend(ctx context.Context, d *drivers, cutOff func() bool, u
 }
 
 // watch returns why the network has to be set up again, or when ctx ends.
-func (s *settings) watch(ctx context.Context, cutOff func() bool) error {
+func (s *machineSettings) watch(ctx context.Context, cutOff func() bool) error {
 	defer resolve("cut off")
 	for first, alone := s.uplink.Load(), time.Duration(0); pause(ctx, cardEvery); {
 		now := s.uplink.Load()
@@ -101,7 +101,7 @@ func cabled(l netlink.Link) bool {
 
 // investigate finds out why the witness hears no majority. It takes nothing away that works: the
 // others may be off, and this one the last that answers for names.
-func (s *settings) investigate(ctx context.Context, link netlink.Link, spare []netlink.Link) error {
+func (s *machineSettings) investigate(ctx context.Context, link netlink.Link, spare []netlink.Link) error {
 	s.renewNow.Store(true) // DHCP may know of another gateway
 	now, name := s.uplink.Load(), link.Attrs().Name
 	own := now.Address[0].Addr()
@@ -137,7 +137,7 @@ func (s *settings) investigate(ctx context.Context, link netlink.Link, spare []n
 }
 
 // answersOn says whether the network of the machine is at a card that it does not use.
-func (s *settings) answersOn(ctx context.Context, card netlink.Link, own netip.Addr, near []netip.Addr) bool {
+func (s *machineSettings) answersOn(ctx context.Context, card netlink.Link, own netip.Addr, near []netip.Addr) bool {
 	if s.VLAN != 0 {
 		tagged, err := tag(card, "trial", s.VLAN)
 		if err != nil {

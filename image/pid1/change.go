@@ -19,7 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/image/update"
 )
 
@@ -36,7 +36,7 @@ const (
 // change is a trial, and what it takes to undo it.
 type change struct {
 	hw.Trial
-	Before, After appliance.Settings
+	Before, After settings.Settings
 	Was           netip.Addr // of the witness
 
 	used time.Time // when the machine took the settings
@@ -52,17 +52,17 @@ type changes struct {
 	tell    func(update.Note) error
 	machine interface {
 		// now returns what the network has given, and the address of the witness.
-		now() (*appliance.Settings, netip.Addr)
+		now() (*settings.Settings, netip.Addr)
 		// free refuses settings with an address that another machine has.
-		free(ctx context.Context, next *appliance.Settings) error
+		free(ctx context.Context, next *settings.Settings) error
 		// use takes settings, with which the witness has that address.
-		use(next *appliance.Settings, address netip.Addr)
+		use(next *settings.Settings, address netip.Addr)
 		// works says what does not, of all that is different from before.
-		works(ctx context.Context, before *appliance.Settings) error
+		works(ctx context.Context, before *settings.Settings) error
 	}
 
 	mu   sync.Mutex
-	kept appliance.Settings
+	kept settings.Settings
 	last *change
 }
 
@@ -87,7 +87,7 @@ func (c *changes) show() hw.Settings {
 }
 
 // revise returns the settings of a witness with what its owner names. given is what DHCP has told.
-func revise(s, given *appliance.Settings, named map[string]string) (*appliance.Settings, error) {
+func revise(s, given *settings.Settings, named map[string]string) (*settings.Settings, error) {
 	if _, both := named["address"]; !both && named["gateway"] != "" && len(s.Address) == 0 && given != nil {
 		named["address"] = given.Texts()["address"] // DHCP tells both, or none
 	}
@@ -95,10 +95,10 @@ func revise(s, given *appliance.Settings, named map[string]string) (*appliance.S
 	if next == nil {
 		return nil, err
 	}
-	faults := appliance.FaultsOf(err)
+	faults := settings.FaultsOf(err)
 	for _, name := range []string{"name", "site", "join"} {
 		if s.Differs(next, name) && faults.Of(name) == "" {
-			faults = append(faults, appliance.Fault{Setting: name, Text: "that is for a new machine, and this one is the witness " + s.Name + " already"})
+			faults = append(faults, settings.Fault{Setting: name, Text: "that is for a new machine, and this one is the witness " + s.Name + " already"})
 		}
 	}
 	if len(s.Address) == 0 {
@@ -125,7 +125,7 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 	limit := min(max(time.Duration(order.Limit)*time.Second, shortestTrial), longestTrial)
 	t := &change{Before: c.kept, After: *next, Was: was, Trial: hw.Trial{
 		ID: rand.Text(), State: hw.TrialPlanned, Change: c.kept.Diff(next), By: order.By, Limit: limit.Seconds(),
-		Risky: c.kept.Differs(next, appliance.Wiring...) || c.kept.Differs(next, "gateway"),
+		Risky: c.kept.Differs(next, settings.Wiring...) || c.kept.Differs(next, "gateway"),
 	}}
 	to := addressWith(next, was)
 	if to != was {
@@ -158,7 +158,7 @@ func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.State == hw.TrialTried {
-		t.Reason = appliance.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("nobody has reached the witness and found it well in time")))
+		t.Reason = settings.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("nobody has reached the witness and found it well in time")))
 		c.machine.use(&t.Before, t.Was)
 		c.end(t, hw.TrialReturned)
 	}
@@ -183,7 +183,7 @@ func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
 		err = save(filepath.Join(c.dir, settingsFile), &t.After)
 	}
 	if err != nil {
-		t.Reason = appliance.Line(err)
+		t.Reason = settings.Line(err)
 	} else {
 		c.kept, t.Reason = t.After, ""
 		c.end(t, hw.TrialKept)
@@ -225,7 +225,7 @@ func (c *changes) start() {
 }
 
 // addressWith returns the address that a witness has with these settings. Only its owner moves it, never DHCP.
-func addressWith(s *appliance.Settings, was netip.Addr) netip.Addr {
+func addressWith(s *settings.Settings, was netip.Addr) netip.Addr {
 	if !was.IsValid() || len(s.Address) == 0 || s.Has(was) {
 		return was
 	}

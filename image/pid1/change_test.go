@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/image/update"
 	"quorate/test/must"
 	"quorate/witness/member/pki"
@@ -29,20 +29,20 @@ type bench struct {
 	deeds   []string
 }
 
-func (b *bench) now() (*appliance.Settings, netip.Addr) {
-	given, _ := appliance.Parse([]byte("{address: 10.0.2.12/24, gateway: 10.0.2.1}"))
+func (b *bench) now() (*settings.Settings, netip.Addr) {
+	given, _ := settings.Parse([]byte("{address: 10.0.2.12/24, gateway: 10.0.2.1}"))
 	return given, b.address
 }
-func (b *bench) free(context.Context, *appliance.Settings) error  { return nil }
-func (b *bench) works(context.Context, *appliance.Settings) error { return b.fault }
-func (b *bench) use(s *appliance.Settings, address netip.Addr) {
+func (b *bench) free(context.Context, *settings.Settings) error  { return nil }
+func (b *bench) works(context.Context, *settings.Settings) error { return b.fault }
+func (b *bench) use(s *settings.Settings, address netip.Addr) {
 	b.address, b.deeds = address, append(b.deeds, fmt.Sprint(address, s.Gateway))
 }
 
 func (b *bench) start() *changes {
 	c := &changes{dir: b.dir, machine: b, tell: func(n update.Note) error { b.deeds = append(b.deeds, n.Step); return nil }}
 	raw, _ := os.ReadFile(filepath.Join(b.dir, settingsFile))
-	if s, err := appliance.Parse(raw); err == nil {
+	if s, err := settings.Parse(raw); err == nil {
 		c.kept = *s
 	}
 	c.start()
@@ -101,7 +101,7 @@ func TestReaddress(t *testing.T) {
 func TestSecondSeed(t *testing.T) {
 	dir := t.TempDir()
 	for i, join := range []string{"late", "late", "new"} {
-		if got, err := importSeed(&settings{Settings: appliance.Settings{Join: join}}, dir); err != nil || (got == nil) != (i == 1) {
+		if got, err := importSeed(&machineSettings{Settings: settings.Settings{Join: join}}, dir); err != nil || (got == nil) != (i == 1) {
 			t.Errorf("start %d: %v, %v", i+1, got, err)
 		}
 	}
@@ -119,7 +119,7 @@ func TestClockByToken(t *testing.T) {
 
 func TestGatewayInsteadOfDHCP(t *testing.T) {
 	given, _ := new(bench).now()
-	next, err := revise(&appliance.Settings{}, given, map[string]string{"gateway": "10.0.2.2"})
+	next, err := revise(&settings.Settings{}, given, map[string]string{"gateway": "10.0.2.2"})
 	if err != nil || given.Diff(next) != "gateway 10.0.2.2 instead of 10.0.2.1" {
 		t.Errorf("%+v, %v", next, err)
 	}

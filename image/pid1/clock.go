@@ -37,15 +37,15 @@ var pool = []string{"0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "3.poo
 
 // clock keeps the time of the machine right. No vote depends on it; certificates do.
 type clock struct {
-	*settings
+	*machineSettings
 	set    bool // it was right once
 	served bool // by a time server
 }
 
 // keepTime sets the clock, and corrects it until ctx ends.
-func (s *settings) keepTime(ctx context.Context) {
+func (s *machineSettings) keepTime(ctx context.Context) {
 	s.clock.Do(func() {
-		c := &clock{settings: s}
+		c := &clock{machineSettings: s}
 		c.first(ctx)
 		go c.run(ctx) // which may wait for names longer than anybody can
 	})

@@ -49,7 +49,7 @@ func (c *conflict) Error() string {
 
 // acquire asks the network before the machine takes an address. near are machines that would
 // answer if the port were open. The error is a *conflict if the address is taken.
-func (s *settings) acquire(ctx context.Context, link netlink.Link, p netip.Prefix, near []netip.Addr) error {
+func (s *machineSettings) acquire(ctx context.Context, link netlink.Link, p netip.Prefix, near []netip.Addr) error {
 	a := p.Addr()
 	if c := s.yielded.Load(); c != nil && c.address == a {
 		return c
@@ -111,7 +111,7 @@ func (n *neighbours) isProxy(ctx context.Context, p netip.Prefix, by net.Hardwar
 // defend announces an address, and listens for a double until ctx ends. A witness keeps the address
 // and tells its owner, RFC 5227, 2.4 (c). A new machine returns a *conflict: it gives way, also to
 // who only asks, since that may be a witness that comes back.
-func (s *settings) defend(ctx context.Context, n *neighbours, p netip.Prefix) error {
+func (s *machineSettings) defend(ctx context.Context, n *neighbours, p netip.Prefix) error {
 	a := p.Addr()
 	defer n.Close()
 	defer context.AfterFunc(ctx, func() { _ = n.Close() })()

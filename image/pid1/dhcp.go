@@ -17,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 // leaseFile has what DHCP gave last, for a start at which its server is silent: it may run
@@ -25,7 +25,7 @@ import (
 const leaseFile = dataDir + "/lease.yaml"
 
 // lease gets an address by DHCP, RFC 2131, and keeps it.
-func (s *settings) lease(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+func (s *machineSettings) lease(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	got, err := s.request(ctx, link, nil)
 	if err != nil {
 		return netip.Addr{}, err
@@ -39,7 +39,7 @@ func (s *settings) lease(ctx context.Context, link netlink.Link) (netip.Addr, er
 
 // request asks for more time with what we had, or for an address. It listens only for as
 // long as that takes, since it hears everything that reaches the card.
-func (s *settings) request(ctx context.Context, link netlink.Link, had *nclient4.Lease) (*nclient4.Lease, error) {
+func (s *machineSettings) request(ctx context.Context, link netlink.Link, had *nclient4.Lease) (*nclient4.Lease, error) {
 	name := link.Attrs().Name
 	client, err := nclient4.New(name, nclient4.WithTimeout(2*time.Second), nclient4.WithRetry(3))
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *settings) request(ctx context.Context, link netlink.Link, had *nclient4
 
 // introduce tells the server our name, which many of them show, and the address that we
 // would like to have again.
-func (s *settings) introduce(d *dhcpv4.DHCPv4) {
+func (s *machineSettings) introduce(d *dhcpv4.DHCPv4) {
 	d.UpdateOption(dhcpv4.OptHostName(s.hostname()))
 	dhcpv4.WithRequestedOptions(dhcpv4.OptionNTPServers)(d) // a server sends only what it is asked for
 	if s.known.Is4() && d.MessageType() == dhcpv4.MessageTypeDiscover {
@@ -69,13 +69,13 @@ func (s *settings) introduce(d *dhcpv4.DHCPv4) {
 }
 
 // given is what the server says, as an owner would write it.
-func given(ack *dhcpv4.DHCPv4) *appliance.Settings {
-	g := &appliance.Settings{}
+func given(ack *dhcpv4.DHCPv4) *settings.Settings {
+	g := &settings.Settings{}
 	bits, _ := ack.SubnetMask().Size() // 0 if there is none, or one with holes
 	if addr, ok := netip.AddrFromSlice(ack.YourIPAddr.To4()); ok && bits > 0 {
 		g.Address = append(g.Address, netip.PrefixFrom(addr, bits))
 	}
-	add := func(to *appliance.List[netip.Addr], from []net.IP) {
+	add := func(to *settings.List[netip.Addr], from []net.IP) {
 		for _, ip := range from {
 			if a, ok := netip.AddrFromSlice(ip.To4()); ok {
 				*to = append(*to, a)
@@ -93,7 +93,7 @@ func given(ack *dhcpv4.DHCPv4) *appliance.Settings {
 // use takes over what the server says. RFC 2131 wants the address given back when its time
 // is over; but a DHCP server that fails together with the databases must not take the votes
 // away, and the address is reserved for this witness.
-func (s *settings) use(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
+func (s *machineSettings) use(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
 	g := given(ack)
 	if len(g.Address) == 0 {
 		return netip.Addr{}, fmt.Errorf("DHCP on %s: the answer has no address, or no network", link.Attrs().Name)
@@ -136,7 +136,7 @@ func decline(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) {
 }
 
 // take sets the card up with what DHCP gave, and the name servers of the owner.
-func (s *settings) take(ctx context.Context, link netlink.Link, g appliance.Settings) (netip.Addr, error) {
+func (s *machineSettings) take(ctx context.Context, link netlink.Link, g settings.Settings) (netip.Addr, error) {
 	if len(s.DNS) > 0 {
 		g.DNS = s.DNS
 	}
@@ -144,9 +144,9 @@ func (s *settings) take(ctx context.Context, link netlink.Link, g appliance.Sett
 }
 
 // remembered returns what DHCP gave a witness with that address.
-func remembered(file string, known netip.Addr) (*appliance.Settings, error) {
+func remembered(file string, known netip.Addr) (*settings.Settings, error) {
 	raw, err := os.ReadFile(file)
-	g := &appliance.Settings{}
+	g := &settings.Settings{}
 	if err = errors.Join(err, yaml.Unmarshal(raw, g)); err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func remembered(file string, known netip.Addr) (*appliance.Settings, error) {
 }
 
 // renew follows the server until ctx ends; got is nil if it has not answered yet.
-func (s *settings) renew(ctx context.Context, link netlink.Link, got *nclient4.Lease) {
+func (s *machineSettings) renew(ctx context.Context, link netlink.Link, got *nclient4.Lease) {
 	defer resolve("dhcp")
 	for lost := got == nil; ; {
 		wait := time.Minute

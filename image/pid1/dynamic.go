@@ -19,7 +19,7 @@ import (
 // dynamic takes the address that the network gives. A witness has to get the one by which
 // the others know it. A new machine would rather have one of IPv4: where there is both, the
 // other witnesses may have that only.
-func (s *settings) dynamic(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+func (s *machineSettings) dynamic(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	raw, _ := readOwn(configDir, nodeName) // without it this is no witness yet
 	s.known = addressOf(raw)
 	if s.known.Is6() {
@@ -46,7 +46,7 @@ func (s *settings) dynamic(ctx context.Context, link netlink.Link) (netip.Addr, 
 }
 
 // goOn gives a witness the address that it had, while no DHCP server answers.
-func (s *settings) goOn(ctx context.Context, link netlink.Link, silent error) (netip.Addr, error) {
+func (s *machineSettings) goOn(ctx context.Context, link netlink.Link, silent error) (netip.Addr, error) {
 	g, err := remembered(leaseFile, s.known)
 	if err != nil {
 		return netip.Addr{}, errors.Join(silent, err)

@@ -80,7 +80,7 @@ func TestStartWithoutDHCP(t *testing.T) {
 	_, machine, card, server := lan4(t, 0, "peer: {listen: \""+want+":7400\"}", 0)
 	for _, start := range []string{"with the server", "without it"} {
 		machine.run(t, func() error {
-			got, err := (&settings{}).dynamic(t.Context(), card)
+			got, err := (&machineSettings{}).dynamic(t.Context(), card)
 			if err != nil || got.String() != want {
 				t.Errorf("%s: %s, %v", start, got, err)
 			}
@@ -122,7 +122,7 @@ func TestNewMachineBehindASlowSwitch(t *testing.T) {
 			}}})
 		})
 		machine.run(t, func() error {
-			got, err := (&settings{}).dynamic(t.Context(), card)
+			got, err := (&machineSettings{}).dynamic(t.Context(), card)
 			if err != nil || got.String() != c.want {
 				t.Errorf("%d questions are not heard: %s, %v", c.deaf, got, err)
 			}

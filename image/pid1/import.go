@@ -14,10 +14,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"quorate/image/appliance"
-	"quorate/image/update"
-
 	"golang.org/x/sys/unix"
+
+	"quorate/image/settings"
+	"quorate/image/update"
 )
 
 // What an owner puts on the boot partition. Each is taken once, and removed.
@@ -41,9 +41,9 @@ var (
 
 // importSettings finds what this machine is to be: what it was told before, or by NoCloud or the
 // kernel's command line, with what is new on the boot partition. There are always settings.
-func importSettings(d *drivers) (*settings, appliance.Known) {
-	s, told := &settings{}, appliance.Known{}
-	note := func(err error) { told.Faults = append(told.Faults, appliance.FaultsOf(err)...) }
+func importSettings(d *drivers) (*machineSettings, settings.Known) {
+	s, told := &machineSettings{}, settings.Known{}
+	note := func(err error) { told.Faults = append(told.Faults, settings.FaultsOf(err)...) }
 	note(importReset())
 	if raw, err := os.ReadFile(kept); err == nil {
 		before, err := parseSettings(raw)
@@ -53,7 +53,7 @@ func importSettings(d *drivers) (*settings, appliance.Known) {
 	witness := there(nodeFile)
 	note(importBoot())
 	if !there(nodeFile) || !there(kept) {
-		seed, err := firstOf(func() (*settings, error) { return readSeed(d) }, readKernel)
+		seed, err := firstOf(func() (*machineSettings, error) { return readSeed(d) }, readKernel)
 		if err == nil {
 			seed, err = importSeed(seed, dataDir)
 		} else if seed != nil {
@@ -74,7 +74,7 @@ func importSettings(d *drivers) (*settings, appliance.Known) {
 
 // importSeed keeps and returns settings that are not those of the last time: who came too late
 // for his token gets another try with a new one.
-func importSeed(s *settings, dir string) (*settings, error) {
+func importSeed(s *machineSettings, dir string) (*machineSettings, error) {
 	if s == nil {
 		return nil, nil
 	}
@@ -90,14 +90,14 @@ func importSeed(s *settings, dir string) (*settings, error) {
 
 // importFile merges the file on the boot partition into the settings, and returns what it names.
 // One with a fault changes nothing, and stays.
-func (s *settings) importFile(witness bool) (map[string]string, error) {
+func (s *machineSettings) importFile(witness bool) (map[string]string, error) {
 	file := filepath.Join(bootDir, settingsFile)
 	raw, _ := os.ReadFile(file) // none names nothing
-	named, unread := appliance.Read(raw)
+	named, unread := settings.Read(raw)
 	if len(named) == 0 {
 		return nil, unread
 	}
-	var next *appliance.Settings
+	var next *settings.Settings
 	var err error
 	if witness {
 		delete(named, "join") // as in the file with which it was set up
@@ -108,7 +108,7 @@ func (s *settings) importFile(witness bool) (map[string]string, error) {
 	} else {
 		next, err = s.Merge(named)
 	}
-	if err = append(appliance.FaultsOf(unread), appliance.FaultsOf(err)...).Err(); err != nil {
+	if err = append(settings.FaultsOf(unread), settings.FaultsOf(err)...).Err(); err != nil {
 		return named, err
 	}
 	if change := s.Diff(next); witness && change != "" {
@@ -137,7 +137,7 @@ func importReset() error {
 }
 
 // firstOf returns the first settings that there are, and what was wrong until then.
-func firstOf(sources ...func() (*settings, error)) (*settings, error) {
+func firstOf(sources ...func() (*machineSettings, error)) (*machineSettings, error) {
 	var faults []error
 	for _, source := range sources {
 		s, err := source()
@@ -148,7 +148,7 @@ func firstOf(sources ...func() (*settings, error)) (*settings, error) {
 	return nil, errors.Join(faults...)
 }
 
-func readKernel() (*settings, error) {
+func readKernel() (*machineSettings, error) {
 	line, err := os.ReadFile("/proc/cmdline")
 	if err != nil {
 		return nil, err
@@ -224,4 +224,4 @@ func forget() error {
 }
 
 // keep writes the settings to the data partition.
-func (s *settings) keep() error { return save(kept, s) }
+func (s *machineSettings) keep() error { return save(kept, s) }

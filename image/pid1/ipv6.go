@@ -11,13 +11,13 @@ import (
 	"slices"
 	"time"
 
-	"quorate/image/appliance"
-
 	"github.com/insomniacslk/dhcp/dhcpv6"
 	"github.com/insomniacslk/dhcp/dhcpv6/nclient6"
 	"github.com/insomniacslk/dhcp/iana"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"quorate/image/settings"
 )
 
 const (
@@ -36,7 +36,7 @@ type automatic struct {
 
 // configure6 lets IPv6 configure itself: the kernel takes address and gateway from what
 // routers say, RFC 4862; name servers, and what routers leave to DHCPv6, are left to us.
-func (s *settings) configure6(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+func (s *machineSettings) configure6(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	conn, err := listenToRouters(link)
 	if err != nil {
 		return netip.Addr{}, err
@@ -212,17 +212,17 @@ func last6(link netlink.Link, a netip.Prefix) error {
 	return netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(a)})
 }
 
-func (s *settings) use6(link netlink.Link, got automatic) error {
+func (s *machineSettings) use6(link netlink.Link, got automatic) error {
 	servers := s.DNS
 	if len(servers) == 0 {
 		servers = got.dns
 	}
-	s.uplink.Store(&uplink{appliance.Settings{Address: []netip.Prefix{got.address}, DNS: servers, NTP: got.ntp}, link})
+	s.uplink.Store(&uplink{settings.Settings{Address: []netip.Prefix{got.address}, DNS: servers, NTP: got.ntp}, link})
 	return errors.Join(last6(link, got.address), writeResolver(servers))
 }
 
 // hold6 keeps the address, and hears of other name servers, until ctx ends.
-func (s *settings) hold6(ctx context.Context, conn *routers, link netlink.Link, got automatic, dns []netip.Addr) {
+func (s *machineSettings) hold6(ctx context.Context, conn *routers, link netlink.Link, got automatic, dns []netip.Addr) {
 	for ctx.Err() == nil {
 		if err := last6(link, got.address); err != nil {
 			say("the address %s: %v", got.address.Addr(), err)

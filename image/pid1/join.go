@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/member/pki"
 )
 
@@ -40,8 +40,8 @@ func (n *newcomer) enroll() error {
 // giveUp puts a fault onto console and page. An address with one is left, and the page is where DHCP says.
 func (n *newcomer) giveUp(setting, why string) {
 	say("%s", why)
-	told, next := *n.told.Load(), &settings{Settings: n.known.Load().Settings}
-	told.Faults = append(slices.Clone(told.Faults), appliance.Fault{Setting: setting, Text: why})
+	told, next := *n.told.Load(), &machineSettings{Settings: n.known.Load().Settings}
+	told.Faults = append(slices.Clone(told.Faults), settings.Fault{Setting: setting, Text: why})
 	if setting == "address" {
 		next.Address, next.Gateway = nil, nil
 		sayFault("network", clearNetwork())
@@ -52,7 +52,7 @@ func (n *newcomer) giveUp(setting, why string) {
 
 // enroll lets this machine join by its token. It keeps trying until the cluster refuses it
 // for good, or another machine has its address.
-func (s *settings) enroll(ctx context.Context, d *drivers) error {
+func (s *machineSettings) enroll(ctx context.Context, d *drivers) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	up, isUp := context.WithCancel(ctx)
@@ -79,7 +79,7 @@ func (s *settings) enroll(ctx context.Context, d *drivers) error {
 func never() bool { return false }
 
 // join gets this machine its identity and its configuration.
-func (s *settings) join(ctx context.Context, address netip.Addr) error {
+func (s *machineSettings) join(ctx context.Context, address netip.Addr) error {
 	if err := forgetAttempt(configDir); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (s *settings) join(ctx context.Context, address netip.Addr) error {
 }
 
 // tryToJoin joins, or says in the end why that does not work.
-func (s *settings) tryToJoin(ctx context.Context, address netip.Addr) error {
+func (s *machineSettings) tryToJoin(ctx context.Context, address netip.Addr) error {
 	for last := error(nil); ; {
 		err := s.join(ctx, address)
 		var ended *exit
@@ -110,7 +110,7 @@ func (s *settings) tryToJoin(ctx context.Context, address netip.Addr) error {
 
 // reaches waits until a witness of the token answers to this address. The machine still has that of its
 // page, by which it could join, and be out of reach afterwards.
-func (s *settings) reaches(ctx context.Context, address netip.Addr) error {
+func (s *machineSettings) reaches(ctx context.Context, address netip.Addr) error {
 	t, err := pki.ParseToken(s.Join)
 	if err != nil {
 		return err

@@ -96,7 +96,7 @@ func (l *lan) dhcp(options string) (end func()) {
 }
 
 // start brings the network up, of a witness that is known by an address or of a new machine.
-func (l *lan) start(known, text string) *settings {
+func (l *lan) start(known, text string) *machineSettings {
 	if known != "" {
 		must.NoError(l.T, os.WriteFile(nodeFile, fmt.Appendf(nil, "peer: {listen: %q}", netip.AddrPortFrom(netip.MustParseAddr(known), 7400)), 0o600))
 	}

@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/hw"
-
 	"github.com/vishvananda/netlink"
+
+	"quorate/hw"
 )
 
 // link returns the interface to use: a bond, a VLAN, or a card.
-func (s *settings) link() (netlink.Link, error) {
+func (s *machineSettings) link() (netlink.Link, error) {
 	cards, err := wired()
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func nextPort(port string) string {
 }
 
 // lacksCard says whether the card that was used last is not there.
-func (s *settings) lacksCard() bool {
+func (s *machineSettings) lacksCard() bool {
 	cards, err := wired()
 	_, missed := pick(cards, s.uplink.Load().link.Attrs().HardwareAddr.String())
 	return err == nil && missed != nil
@@ -122,7 +122,7 @@ func pick(cards []netlink.Link, want string) (netlink.Link, error) {
 }
 
 // bond joins cards: one works, the others wait for it to fail. One that is missing is taken when it comes.
-func (s *settings) bond(cards []netlink.Link) (netlink.Link, error) {
+func (s *machineSettings) bond(cards []netlink.Link) (netlink.Link, error) {
 	const name = "bond0"
 	bond, err := netlink.LinkByName(name)
 	if err != nil {

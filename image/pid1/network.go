@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 // resolver is where /etc/resolv.conf points to.
@@ -32,7 +32,7 @@ const cableTime = time.Second
 // network brings the network up, waits until there is an address, and returns it.
 // A cable may be plugged in any time. A witness waits for an address that another machine has;
 // a new machine returns the *conflict.
-func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) {
+func (s *machineSettings) network(ctx context.Context, d *drivers) (netip.Addr, error) {
 	if lo, err := netlink.LinkByName("lo"); err == nil {
 		_ = netlink.LinkSetUp(lo) // it is always there, and allowed
 	}
@@ -82,7 +82,7 @@ func (s *settings) network(ctx context.Context, d *drivers) (netip.Addr, error) 
 }
 
 // address gives the interface its addresses and returns the first.
-func (s *settings) address(ctx context.Context, link netlink.Link) (netip.Addr, error) {
+func (s *machineSettings) address(ctx context.Context, link netlink.Link) (netip.Addr, error) {
 	if err := netlink.LinkSetUp(link); err != nil {
 		return netip.Addr{}, err
 	}
@@ -94,7 +94,7 @@ func (s *settings) address(ctx context.Context, link netlink.Link) (netip.Addr, 
 
 // configure gives the interface those of these addresses that it lacks, if all are free, and
 // returns the first. See acquire for near.
-func (s *settings) configure(ctx context.Context, link netlink.Link, with *appliance.Settings, near []netip.Addr) (netip.Addr, error) {
+func (s *machineSettings) configure(ctx context.Context, link netlink.Link, with *settings.Settings, near []netip.Addr) (netip.Addr, error) {
 	have, err := netlink.AddrList(link, netlink.FAMILY_ALL)
 	if err != nil {
 		return netip.Addr{}, err

@@ -25,7 +25,7 @@ type cloudConfig struct {
 
 // fromNoCloud reads the disk that a hypervisor makes for cloud-init: host name, time servers
 // and network as for any other guest, and above them what is below the key "quorate".
-func fromNoCloud(seed fs.FS) (*settings, error) {
+func fromNoCloud(seed fs.FS) (*machineSettings, error) {
 	var c cloudConfig
 	for _, name := range []string{"meta-data", "vendor-data", "user-data"} { // the later one wins
 		if err := readCloud(seed, name, &c); err != nil {

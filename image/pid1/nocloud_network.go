@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 // networkConfig is cloud-init's file network-config: https://cloudinit.readthedocs.io,
@@ -21,8 +21,8 @@ type networkConfig struct {
 
 	Config []struct { // version 1, as Proxmox writes it
 		Type, Name string
-		MAC        string                 `yaml:"mac_address"`
-		Address    appliance.List[string] // of name servers
+		MAC        string                `yaml:"mac_address"`
+		Address    settings.List[string] // of name servers
 		Subnets    []cloudSubnet
 	}
 
@@ -32,7 +32,7 @@ type networkConfig struct {
 
 type cloudSubnet struct {
 	Type, Address, Netmask, Gateway string
-	DNS                             appliance.List[string] `yaml:"dns_nameservers"`
+	DNS                             settings.List[string] `yaml:"dns_nameservers"`
 	Routes                          []struct{ Network, Destination, Gateway string }
 }
 

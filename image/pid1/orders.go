@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 // takeOrders answers the witness, one order at a time. It can only offer: what is installed, and
@@ -31,9 +31,9 @@ func (g *guard) takeOrders(ctx context.Context, socket string, restart func()) e
 			}
 			_ = c.SetDeadline(time.Now().Add(answerTime)) // the next one waits
 			installed := false
-			appliance.Answer(c, func(order, text string) (string, error) {
+			settings.Answer(c, func(order, text string) (string, error) {
 				answer, err := g.obey(ctx, order, text)
-				installed = order == appliance.OrderInstall && err == nil
+				installed = order == settings.OrderInstall && err == nil
 				_ = c.SetDeadline(time.Now().Add(answerTime))
 				return answer, err
 			})
@@ -50,19 +50,19 @@ func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
 	var answer any
 	var err error
 	switch c := g.changes.Load(); {
-	case order == appliance.OrderInstall:
+	case order == settings.OrderInstall:
 		return g.install(fmt.Sprintf("%.200s", text))
-	case g.onTrial() && (order == appliance.OrderKept || order == appliance.OrderChange):
+	case g.onTrial() && (order == settings.OrderKept || order == settings.OrderChange):
 		return "", errors.New("the version that runs is on trial: wait until it is well")
-	case order == appliance.OrderKept:
+	case order == settings.OrderKept:
 		return "", nil
 	case c == nil:
 		return "", errors.New("this machine is no witness yet")
-	case order == appliance.OrderSettings:
+	case order == settings.OrderSettings:
 		answer = c.show()
-	case order == appliance.OrderConfirm:
+	case order == settings.OrderConfirm:
 		answer, err = c.confirm(ctx, text)
-	case order == appliance.OrderChange && len(text) <= longestChange:
+	case order == settings.OrderChange && len(text) <= longestChange:
 		var change hw.Change
 		if err = yaml.Unmarshal([]byte(text), &change); err == nil {
 			answer, err = c.begin(ctx, change)

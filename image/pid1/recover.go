@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 const (
@@ -28,11 +28,11 @@ const (
 
 // recovery is the order to go on alone, since the other witnesses are lost for good.
 type recovery struct {
-	Witness string                 `yaml:"witness"`
-	Cluster string                 `yaml:"cluster"`
-	Lost    appliance.List[string] `yaml:"i_have_lost"`
-	By      string                 `yaml:"by"`
-	Clock   string                 `yaml:"clock"`
+	Witness string                `yaml:"witness"`
+	Cluster string                `yaml:"cluster"`
+	Lost    settings.List[string] `yaml:"i_have_lost"`
+	By      string                `yaml:"by"`
+	Clock   string                `yaml:"clock"`
 }
 
 // parseRecovery reads an order for the witness with this name. Whether it is right about the

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 const (
@@ -30,13 +30,13 @@ var errRestores = errors.New("the backup in the folder restore brings an identit
 
 // restoreFromBoot restores the backup on the boot partition. If that cannot be, the files stay, and the page says why.
 func (n *newcomer) restoreFromBoot() {
-	s := &settings{Settings: n.known.Load().Settings}
+	s := &machineSettings{Settings: n.known.Load().Settings}
 	files, err := restoreFiles(restoreDir)
 	if s.Name == "" || len(n.told.Load().Faults) > 0 {
 		err = errors.Join(err, fmt.Errorf("it needs a name for this witness in %s, and no fault on the partition", settingsFile))
 	}
 	for name, raw := range files {
-		err = errors.Join(err, export(filepath.Dir(appliance.Restoring), restoring(name), raw))
+		err = errors.Join(err, export(filepath.Dir(settings.Restoring), restoring(name), raw))
 	}
 	if err == nil {
 		ctx, cancel := context.WithCancel(n.ctx)
@@ -45,7 +45,7 @@ func (n *newcomer) restoreFromBoot() {
 		s.work.Wait()
 		sayFault("network", clearNetwork())
 	}
-	_ = os.RemoveAll(appliance.Restoring) // the page does it again
+	_ = os.RemoveAll(settings.Restoring) // the page does it again
 	if errors.As(err, new(*conflict)) {
 		n.giveUp("address", "nothing is restored: "+err.Error())
 	} else if err != nil {
@@ -54,25 +54,25 @@ func (n *newcomer) restoreFromBoot() {
 }
 
 // restoring names a file of a restore from the folder above, which is not the witness's.
-func restoring(name string) string { return filepath.Join(filepath.Base(appliance.Restoring), name) }
+func restoring(name string) string { return filepath.Join(filepath.Base(settings.Restoring), name) }
 
 // restoreFiles reads the files of a restore. Each is known by the end of its name.
 func restoreFiles(dir string) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	for _, name := range []string{appliance.BackupFile, appliance.KeyFile, appliance.KeysFile, appliance.ClockFile} {
+	for _, name := range []string{settings.BackupFile, settings.KeyFile, settings.KeysFile, settings.ClockFile} {
 		ext := filepath.Ext(name)
-		if name == appliance.ClockFile {
+		if name == settings.ClockFile {
 			ext = name // people leave notes
 		}
 		found := endingIn(dir, ext)
-		if len(found) == 0 && name != appliance.BackupFile && name != appliance.KeyFile {
+		if len(found) == 0 && name != settings.BackupFile && name != settings.KeyFile {
 			continue
 		}
 		if len(found) != 1 {
 			return nil, fmt.Errorf("it has %d files *%s, and needs one", len(found), ext)
 		}
 		info, err := os.Stat(found[0])
-		if limit := appliance.RestoreLimits[name]; err == nil && info.Size() > limit {
+		if limit := settings.RestoreLimits[name]; err == nil && info.Size() > limit {
 			return nil, fmt.Errorf("%s is longer than the %d bytes that an appliance takes", info.Name(), limit)
 		}
 		if files[name], err = os.ReadFile(found[0]); err != nil {
@@ -93,25 +93,25 @@ func endingIn(dir, end string) (found []string) {
 	return found
 }
 
-// restore makes this machine a witness from what is in appliance.Restoring, or leaves it as it was.
+// restore makes this machine a witness from what is in settings.Restoring, or leaves it as it was.
 // The backup is opened by witnessd, without the rights of this process.
-func (s *settings) restore(ctx context.Context, address netip.Addr) error {
-	defer os.RemoveAll(appliance.Restoring)
-	defer os.RemoveAll(appliance.Founded)
+func (s *machineSettings) restore(ctx context.Context, address netip.Addr) error {
+	defer os.RemoveAll(settings.Restoring)
+	defer os.RemoveAll(settings.Founded)
 	if there(logDir, "raft") {
 		return errors.New("this machine has the log of a witness; with a file factory-reset on its partition it forgets that")
 	}
-	now, _ := readOwn(filepath.Dir(appliance.Restoring), restoring(appliance.ClockFile)) // most need none
-	if err := trustClock(ctx, string(now), "a file restore/"+appliance.ClockFile); err != nil {
+	now, _ := readOwn(filepath.Dir(settings.Restoring), restoring(settings.ClockFile)) // most need none
+	if err := trustClock(ctx, string(now), "a file restore/"+settings.ClockFile); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(appliance.Founded), write(restoringFile, nil)); err != nil {
+	if err := errors.Join(os.RemoveAll(settings.Founded), write(restoringFile, nil)); err != nil {
 		return err
 	}
 	say("restores a backup as %s", s.Name)
 	err := call(ctx, "/bin/witnessd", "setup", "restore", "--name="+s.Name, "--address="+address.String(), "--site="+s.Site)
 	if unix.Sync(); err == nil {
-		err = copyNode(appliance.Founded, configDir)
+		err = copyNode(settings.Founded, configDir)
 	}
 	if unix.Sync(); err != nil {
 		return errors.Join(lastWords(err), undoRestore())
@@ -144,7 +144,7 @@ func undoRestore() error {
 // endRestore takes the key of a backup from the partition of a witness, however it became one: anybody
 // could read it there, and after a factory reset it would begin a second cluster.
 func endRestore() {
-	keys := endingIn(restoreDir, filepath.Ext(appliance.KeyFile))
+	keys := endingIn(restoreDir, filepath.Ext(settings.KeyFile))
 	gone := keys
 	if there(restoringFile) && there(restoreDir) {
 		gone = append(gone, restoreDir)
@@ -169,7 +169,7 @@ func shred(names []string) error {
 		}
 		info, err := f.Stat()
 		if err == nil {
-			_, err = f.Write(make([]byte, min(info.Size(), appliance.RestoreLimits[appliance.KeyFile])))
+			_, err = f.Write(make([]byte, min(info.Size(), settings.RestoreLimits[settings.KeyFile])))
 		}
 		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 // running is a machine that is a witness: its network, its clock and witnessd, with the
@@ -26,7 +26,7 @@ type running struct {
 	drivers *drivers
 	console *os.File // the kernel's log: who reads it next goes on where the last one ended
 
-	set                               *settings
+	set                               *machineSettings
 	up                                chan struct{} // closed when the witness can start
 	isUp                              func()
 	endNetwork, endSyslog, endWitness func()
@@ -41,7 +41,7 @@ func background(ctx context.Context, f func(context.Context)) func() {
 }
 
 // live runs the witness until the machine is to start again.
-func (g *guard) live(ctx context.Context, s *settings, d *drivers) error {
+func (g *guard) live(ctx context.Context, s *machineSettings, d *drivers) error {
 	r := &running{guard: g, drivers: d, endNetwork: func() {}, endSyslog: func() {}, endWitness: func() {}}
 	r.ctx, r.fail = context.WithCancelCause(ctx)
 	r.console, _ = os.Open("/dev/kmsg") // without it nothing can be said, either
@@ -60,12 +60,12 @@ func (g *guard) live(ctx context.Context, s *settings, d *drivers) error {
 	return context.Cause(r.ctx)
 }
 
-func (r *running) use(next *appliance.Settings, address netip.Addr) {
-	old, s := r.set, &settings{Settings: *next}
+func (r *running) use(next *settings.Settings, address netip.Addr) {
+	old, s := r.set, &machineSettings{Settings: *next}
 	r.set = s
 	r.guard.patience.Store(int64(s.Patience / time.Second))
 	r.endNetwork()
-	rewired := old == nil || old.Differs(next, appliance.Wiring...)
+	rewired := old == nil || old.Differs(next, settings.Wiring...)
 	if rewired {
 		r.rewire(old != nil, address)
 	} else {
@@ -134,9 +134,9 @@ func readdress(config []byte, from, to netip.Addr) []byte {
 	})
 }
 
-func (r *running) now() (*appliance.Settings, netip.Addr) {
+func (r *running) now() (*settings.Settings, netip.Addr) {
 	raw, _ := readOwn(configDir, nodeName) // then it has no address
-	given := &appliance.Settings{}
+	given := &settings.Settings{}
 	if r.set != nil {
 		if now := r.set.uplink.Load(); now != nil {
 			*given = now.Settings
@@ -146,7 +146,7 @@ func (r *running) now() (*appliance.Settings, netip.Addr) {
 	return given, listenOf(raw)
 }
 
-func (r *running) free(ctx context.Context, next *appliance.Settings) error {
+func (r *running) free(ctx context.Context, next *settings.Settings) error {
 	now := r.set.uplink.Load()
 	if now == nil || r.set.Differs(next, "interface", "bond", "vlan") {
 		return nil // the other network is asked when it is there
@@ -161,18 +161,18 @@ func (r *running) free(ctx context.Context, next *appliance.Settings) error {
 	return nil
 }
 
-func (r *running) works(ctx context.Context, before *appliance.Settings) error {
+func (r *running) works(ctx context.Context, before *settings.Settings) error {
 	s, now := r.set, r.set.uplink.Load()
 	if now == nil {
 		return errors.New("the network does not come up")
 	}
-	var faults appliance.Faults
+	var faults settings.Faults
 	check := func(setting string, try func() error) {
 		if !before.Differs(&s.Settings, setting) {
 			return
 		}
 		if err := try(); err != nil {
-			faults = append(faults, appliance.Fault{Setting: setting, Text: err.Error()})
+			faults = append(faults, settings.Fault{Setting: setting, Text: err.Error()})
 		}
 	}
 	for _, g := range s.Gateway {
@@ -184,7 +184,7 @@ func (r *running) works(ctx context.Context, before *appliance.Settings) error {
 	if len(s.DNS) > 0 {
 		check("dns", func() error { return resolves(s.DNS) })
 	}
-	if c, err := appliance.ParseCollector(s.Syslog); err == nil && c.Protocol != "udp" { // which never answers
+	if c, err := settings.ParseCollector(s.Syslog); err == nil && c.Protocol != "udp" { // which never answers
 		check("syslog", func() error {
 			conn, err := net.DialTimeout("tcp", c.Address, askTime)
 			if err != nil {

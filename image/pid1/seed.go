@@ -13,7 +13,7 @@ import (
 
 // readSeed reads a NoCloud volume: a disk with the label CIDATA,
 // https://cloudinit.readthedocs.io, "NoCloud".
-func readSeed(d *drivers) (*settings, error) {
+func readSeed(d *drivers) (*machineSettings, error) {
 	if !there(nodeFile) { // a witness knows who it is, and does not wait for the drivers of all disks
 		d.probe(all)
 	}

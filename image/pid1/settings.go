@@ -12,12 +12,12 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
-// settings is what the owner tells a new appliance.
-type settings struct {
-	appliance.Settings `yaml:",inline"`
+// machineSettings is what the owner tells a new appliance.
+type machineSettings struct {
+	settings.Settings `yaml:",inline"`
 
 	known    netip.Addr               // by which the others know this witness, if it is one
 	port     string                   // the card to take if several have a cable
@@ -30,12 +30,12 @@ type settings struct {
 
 // uplink is the network as it is set up, with what DHCP or routers have told.
 type uplink struct {
-	appliance.Settings
+	settings.Settings
 	link netlink.Link
 }
 
 // timeServers are those of the owner, or else of the network, or else everybody's.
-func (s *settings) timeServers() []string {
+func (s *machineSettings) timeServers() []string {
 	if len(s.NTP) > 0 {
 		return s.NTP
 	}
@@ -47,18 +47,18 @@ func (s *settings) timeServers() []string {
 
 // parseSettings reads the file of an owner, or finds every fault; the settings beside
 // an error are those that can be used.
-func parseSettings(raw []byte) (*settings, error) { return wrap(appliance.Parse(raw)) }
+func parseSettings(raw []byte) (*machineSettings, error) { return wrap(settings.Parse(raw)) }
 
-func wrap(s *appliance.Settings, err error) (*settings, error) {
+func wrap(s *settings.Settings, err error) (*machineSettings, error) {
 	if s == nil {
 		return nil, err
 	}
-	return &settings{Settings: *s}, err
+	return &machineSettings{Settings: *s}, err
 }
 
 // fromCloud takes the settings out of the user data of cloud-init's NoCloud: the
 // key "quorate" holds them. Everything else there is for others.
-func fromCloud(raw []byte) (*settings, error) {
+func fromCloud(raw []byte) (*machineSettings, error) {
 	var doc struct {
 		Quorate yaml.Node `yaml:"quorate"`
 	}
@@ -73,7 +73,7 @@ func fromCloud(raw []byte) (*settings, error) {
 }
 
 // fromKernel takes them from the kernel's command line: quorate.name=w2.
-func fromKernel(line string) (*settings, error) {
+func fromKernel(line string) (*machineSettings, error) {
 	values := map[string]string{}
 	for _, word := range strings.Fields(line) {
 		if key, value, ok := strings.Cut(strings.TrimPrefix(word, "quorate."), "="); ok && strings.HasPrefix(word, "quorate.") {
@@ -83,7 +83,7 @@ func fromKernel(line string) (*settings, error) {
 	if len(values) == 0 {
 		return nil, nil
 	}
-	return wrap(appliance.ParseTexts(values))
+	return wrap(settings.ParseTexts(values))
 }
 
-func (s *settings) hostname() string { return cmp.Or(s.Name, "quorate") }
+func (s *machineSettings) hostname() string { return cmp.Or(s.Name, "quorate") }

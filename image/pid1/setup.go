@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 const (
@@ -38,21 +38,21 @@ var errNoNetwork = fmt.Errorf("the network does not come up within %s with these
 type newcomer struct {
 	ctx     context.Context
 	drivers *drivers
-	known   atomic.Pointer[settings]        // with which the page is reached
-	told    atomic.Pointer[appliance.Known] // what it begins with
+	known   atomic.Pointer[machineSettings] // with which the page is reached
+	told    atomic.Pointer[settings.Known]  // what it begins with
 
 	turn  sync.Mutex
-	leave func()                   // the network that is up
-	taken atomic.Pointer[settings] // it is a witness now
-	over  func()                   // ends the page, if it does not end by itself
+	leave func()                          // the network that is up
+	taken atomic.Pointer[machineSettings] // it is a witness now
+	over  func()                          // ends the page, if it does not end by itself
 }
 
 // setUp serves the set-up page until this machine is a witness, and returns its
 // settings. A machine that is one, or knows how to become one, has no page.
-func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d *drivers) (*settings, error) {
+func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Known, d *drivers) (*machineSettings, error) {
 	if there(nodeFile) {
 		if len(told.Faults) > 0 {
-			report("file", hw.Trouble{Text: "what is on its partition QUORATE was not taken: " + appliance.Line(told.Faults), Do: "mend or remove it there"})
+			report("file", hw.Trouble{Text: "what is on its partition QUORATE was not taken: " + settings.Line(told.Faults), Do: "mend or remove it there"})
 		}
 		return s, nil
 	}
@@ -70,7 +70,7 @@ func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d 
 	}
 	say("this machine is no witness yet: its screen shows how to set it up with a browser. A file %s on its boot partition (QUORATE) does it, too", settingsFile)
 	g.proven.Store(true) // a new version can do no more here
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: appliance.SetupSocket, Net: "unix"})
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: settings.SetupSocket, Net: "unix"})
 	if err != nil {
 		return s, err
 	}
@@ -95,7 +95,7 @@ func (g *guard) setUp(ctx context.Context, s *settings, told appliance.Known, d 
 		}
 	}
 	sayFault("network", clearNetwork())
-	return s, errors.Join(os.RemoveAll(appliance.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
+	return s, errors.Join(os.RemoveAll(settings.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
 }
 
 // page serves the page until that ends. An order that is under way goes on without it.
@@ -117,18 +117,18 @@ func (n *newcomer) listen(l *net.UnixListener) {
 		if err != nil {
 			return
 		}
-		go appliance.Answer(c, n.order)
+		go settings.Answer(c, n.order)
 	}
 }
 
 func (n *newcomer) order(order, text string) (string, error) {
 	switch order {
-	case appliance.OrderNow:
+	case settings.OrderNow:
 		raw, err := yaml.Marshal(n.told.Load())
 		return string(raw), err
-	case appliance.OrderShow:
+	case settings.OrderShow:
 		return "", showOn(consoles(), text)
-	case appliance.OrderTake:
+	case settings.OrderTake:
 		n.turn.Lock()
 		defer n.turn.Unlock()
 		return "", n.take(text)
@@ -143,7 +143,7 @@ func (n *newcomer) connect() {
 	var done sync.WaitGroup
 	done.Go(func() {
 		for ctx.Err() == nil {
-			s := &settings{Settings: n.known.Load().Settings}
+			s := &machineSettings{Settings: n.known.Load().Settings}
 			n.known.Store(s)
 			err := s.attend(ctx, n.drivers, never, func(address netip.Addr) {
 				say("this machine has the address %s", address)
@@ -200,7 +200,7 @@ func (n *newcomer) take(text string) error {
 
 // become goes the way of a machine that finds these settings on its boot partition. They
 // are kept before it joins: after a power cut it goes on by itself.
-func (n *newcomer) become(ctx context.Context, s *settings) error {
+func (n *newcomer) become(ctx context.Context, s *machineSettings) error {
 	address, err := s.network(ctx, n.drivers)
 	if err != nil {
 		return err
@@ -209,11 +209,11 @@ func (n *newcomer) become(ctx context.Context, s *settings) error {
 	if err := s.keep(); err != nil {
 		return err
 	}
-	if s.Join == "" && there(appliance.Restoring) {
+	if s.Join == "" && there(settings.Restoring) {
 		return s.restore(n.ctx, address)
 	}
 	if s.Join == "" {
-		return copyNode(appliance.Founded, configDir)
+		return copyNode(settings.Founded, configDir)
 	}
 	if err := s.reaches(ctx, address); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/image/update"
 	"quorate/test/must"
 )
@@ -98,7 +98,7 @@ func TestKept(t *testing.T) {
 		t.Helper()
 		socket := filepath.Join(t.TempDir(), "orders")
 		must.NoError(t, g.takeOrders(t.Context(), socket, func() { t.Error("the machine starts again") }))
-		_, err := appliance.Ask(t.Context(), socket, appliance.OrderKept, "")
+		_, err := settings.Ask(t.Context(), socket, settings.OrderKept, "")
 		return err == nil
 	}
 	if !kept(&guard{loader: old}) {

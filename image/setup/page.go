@@ -18,19 +18,19 @@ import (
 	"sync"
 	"time"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/member/pki"
 )
 
 // Machine is the appliance as its first process lets the page have it.
 type Machine interface {
 	// Now returns what the machine was told already, and what is wrong in it.
-	Now(ctx context.Context) (*appliance.Known, error)
+	Now(ctx context.Context) (*settings.Known, error)
 	// Show writes a text to every console.
 	Show(ctx context.Context, text string) error
 	// Take gives the machine its settings and makes it a witness: one that joins, or
 	// the one that was founded. After an error it is as it was before.
-	Take(ctx context.Context, s *appliance.Settings) error
+	Take(ctx context.Context, s *settings.Settings) error
 }
 
 // Page serves the page.
@@ -38,7 +38,7 @@ type Page struct {
 	Machine Machine
 	// Found prepares a new cluster with this machine as its first witness at address,
 	// and returns the owner's identity as a ZIP file.
-	Found func(ctx context.Context, s *appliance.Settings, address string) ([]byte, error)
+	Found func(ctx context.Context, s *settings.Settings, address string) ([]byte, error)
 	// Restoring is the folder in which the machine looks for a backup when it takes its settings.
 	Restoring string
 
@@ -74,7 +74,7 @@ type order struct {
 
 // answer is what it gets.
 type answer struct {
-	Faults   appliance.Faults  `json:"faults,omitempty"`
+	Faults   settings.Faults   `json:"faults,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Cards    []card            `json:"cards,omitempty"`
 	Name     string            `json:"name,omitempty"`
@@ -110,7 +110,7 @@ func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.
 	return func(w http.ResponseWriter, r *http.Request) {
 		var o order
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, longest)).Decode(&o); err != nil {
-			reply(w, http.StatusBadRequest, answer{Faults: appliance.Faults{{Text: "that is no order of this page: " + err.Error()}}})
+			reply(w, http.StatusBadRequest, answer{Faults: settings.Faults{{Text: "that is no order of this page: " + err.Error()}}})
 			return
 		}
 		if p.admits(w, r, o.Code) {
@@ -124,9 +124,9 @@ func (p *Page) admits(w http.ResponseWriter, r *http.Request, code string) bool 
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
 	switch err := p.lock.try(from.Addr().Unmap(), code, time.Now()); {
 	case errors.Is(err, errWait):
-		reply(w, http.StatusTooManyRequests, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
+		reply(w, http.StatusTooManyRequests, answer{Faults: settings.Faults{{Setting: "code", Text: err.Error()}}})
 	case err != nil:
-		reply(w, http.StatusForbidden, answer{Faults: appliance.Faults{{Setting: "code", Text: err.Error()}}})
+		reply(w, http.StatusForbidden, answer{Faults: settings.Faults{{Setting: "code", Text: err.Error()}}})
 	default:
 		return true
 	}
@@ -140,7 +140,7 @@ func reply(w http.ResponseWriter, status int, a answer) {
 }
 
 func refuse(w http.ResponseWriter, err error) {
-	reply(w, http.StatusUnprocessableEntity, answer{Faults: appliance.FaultsOf(err)})
+	reply(w, http.StatusUnprocessableEntity, answer{Faults: settings.FaultsOf(err)})
 }
 
 // open returns what is known, to begin with.
@@ -155,31 +155,31 @@ func (p *Page) open(w http.ResponseWriter, r *http.Request, _ *order) {
 
 // check returns the settings of an order, or every fault. own is the address that the
 // machine has now.
-func (o *order) check(own netip.Addr) (*appliance.Settings, error) {
+func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	texts := maps.Clone(o.Settings)
 	if o.Found || o.Restore {
 		delete(texts, "join")
 	}
-	s, err := appliance.ParseTexts(texts)
+	s, err := settings.ParseTexts(texts)
 	if s == nil {
 		return nil, err
 	}
-	faults := appliance.FaultsOf(err)
+	faults := settings.FaultsOf(err)
 	if faults.Of("name") == "" && s.Name == "" {
-		faults = append(faults, appliance.Fault{Setting: "name", Text: "a witness has a name for life, one that no witness ever had"})
+		faults = append(faults, settings.Fault{Setting: "name", Text: "a witness has a name for life, one that no witness ever had"})
 	}
 	if !o.Found && !o.Restore && faults.Of("join") == "" {
 		if _, err := pki.ParseToken(s.Join); err != nil {
-			faults = append(faults, appliance.Fault{Setting: "join", Text: err.Error()})
+			faults = append(faults, settings.Fault{Setting: "join", Text: err.Error()})
 		}
 	}
 	if len(s.Address) == 0 && faults.Of("address") == "" {
 		moves := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
 		switch {
 		case moves && o.Found:
-			faults = append(faults, appliance.Fault{Setting: "address", Text: "the certificate of the first witness has its address, and behind another port it may be another one: write it here"})
+			faults = append(faults, settings.Fault{Setting: "address", Text: "the certificate of the first witness has its address, and behind another port it may be another one: write it here"})
 		case !moves && (!own.IsValid() || own.IsLinkLocalUnicast()):
-			faults = append(faults, appliance.Fault{Setting: "address", Text: "no DHCP server gives this machine an address: write one here"})
+			faults = append(faults, settings.Fault{Setting: "address", Text: "no DHCP server gives this machine an address: write one here"})
 		}
 	}
 	if len(faults) > 0 {

@@ -23,7 +23,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/test/must"
 	"quorate/witness/member/pki"
 )
@@ -35,14 +35,14 @@ type bench struct {
 
 	mu     sync.Mutex
 	refuse error
-	taken  []*appliance.Settings
+	taken  []*settings.Settings
 
 	restoring string
 	found     []string // in there, when it took them
 }
 
-func (b *bench) Now(context.Context) (*appliance.Known, error) {
-	return &appliance.Known{Texts: map[string]string{"site": "south"}}, nil
+func (b *bench) Now(context.Context) (*settings.Known, error) {
+	return &settings.Known{Texts: map[string]string{"site": "south"}}, nil
 }
 
 func (b *bench) Show(_ context.Context, text string) error {
@@ -50,7 +50,7 @@ func (b *bench) Show(_ context.Context, text string) error {
 	return nil
 }
 
-func (b *bench) Take(_ context.Context, s *appliance.Settings) error {
+func (b *bench) Take(_ context.Context, s *settings.Settings) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refuse != nil {
@@ -96,7 +96,7 @@ func serve(t *testing.T, m *bench) (*browser, <-chan error) {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	m.shown = make(chan string, 10)
-	p := &Page{Machine: m, address: func() netip.Addr { return m.address }, Found: func(_ context.Context, s *appliance.Settings, address string) ([]byte, error) {
+	p := &Page{Machine: m, address: func() netip.Addr { return m.address }, Found: func(_ context.Context, s *settings.Settings, address string) ([]byte, error) {
 		return []byte("keys of " + s.Name + " at " + address), nil
 	}}
 	m.restoring = filepath.Join(t.TempDir(), "restore")

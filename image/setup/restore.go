@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 )
 
 // codeHeader has the code of an upload, so that nothing is read of a stranger's.
@@ -20,7 +20,7 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	name := r.PathValue("file")
-	limit, known := appliance.RestoreLimits[name]
+	limit, known := settings.RestoreLimits[name]
 	if !known {
 		refuse(w, errors.New("a restore has no such file"))
 		return
@@ -31,14 +31,14 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 	if errors.As(err, new(*http.MaxBytesError)) {
 		err = fmt.Errorf("an appliance takes %d bytes of it at most: is it the right file?", limit)
 	}
-	if err == nil && name == appliance.BackupFile {
+	if err == nil && name == settings.BackupFile {
 		err = os.RemoveAll(p.Restoring)
 	}
 	if err == nil {
 		err = errors.Join(os.MkdirAll(p.Restoring, 0o700), os.WriteFile(filepath.Join(p.Restoring, name), raw, 0o600))
 	}
 	if err != nil {
-		refuse(w, appliance.Faults{{Setting: name, Text: err.Error()}})
+		refuse(w, settings.Faults{{Setting: name, Text: err.Error()}})
 		return
 	}
 	reply(w, http.StatusOK, answer{})
@@ -51,9 +51,9 @@ func (p *Page) stage(o *order) error {
 		return os.RemoveAll(p.Restoring)
 	}
 	p.founded = nil // the restored witness takes its folder
-	for _, name := range []string{appliance.BackupFile, appliance.KeyFile} {
+	for _, name := range []string{settings.BackupFile, settings.KeyFile} {
 		if _, err := os.Stat(filepath.Join(p.Restoring, name)); err != nil {
-			return appliance.Faults{{Setting: name, Text: "a restore needs this file: choose it"}}
+			return settings.Faults{{Setting: name, Text: "a restore needs this file: choose it"}}
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/test/must"
 )
 
@@ -27,15 +27,15 @@ func TestRestore(t *testing.T) {
 		m := &bench{address: netip.MustParseAddr("10.0.2.11")}
 		b, _ := serve(t, m)
 		o := order{Restore: true, Settings: map[string]string{"name": "w4", "join": token(t)}}
-		if _, a, raw := b.post("/take", o); a.Faults.Of(appliance.BackupFile) == "" {
+		if _, a, raw := b.post("/take", o); a.Faults.Of(settings.BackupFile) == "" {
 			t.Errorf("without a backup: %s", raw)
 		}
-		for _, name := range []string{appliance.KeysFile, appliance.BackupFile, appliance.KeyFile} { // the first is of an earlier attempt
+		for _, name := range []string{settings.KeysFile, settings.BackupFile, settings.KeyFile} { // the first is of an earlier attempt
 			if status := b.upload(b.code, name, "x"); status != http.StatusOK {
 				t.Fatalf("%s: %d", name, status)
 			}
 		}
-		for _, bad := range [][3]string{{b.code, "..%2Fx", ""}, {b.code, appliance.ClockFile, strings.Repeat("x", 101)}} {
+		for _, bad := range [][3]string{{b.code, "..%2Fx", ""}, {b.code, settings.ClockFile, strings.Repeat("x", 101)}} {
 			if b.upload(bad[0], bad[1], bad[2]) == http.StatusOK {
 				t.Errorf("%q is taken", bad)
 			}
@@ -45,7 +45,7 @@ func TestRestore(t *testing.T) {
 			t.Fatalf("%s", raw)
 		}
 		m.mu.Lock()
-		if want := map[bool][]string{true: {appliance.KeyFile, appliance.BackupFile}}[restore]; !slices.Equal(m.found, want) || (m.taken[0].Join == "") != restore {
+		if want := map[bool][]string{true: {settings.KeyFile, settings.BackupFile}}[restore]; !slices.Equal(m.found, want) || (m.taken[0].Join == "") != restore {
 			t.Errorf("restore %t: the machine finds %v, and %+v", restore, m.found, m.taken[0])
 		}
 		m.mu.Unlock()
@@ -58,7 +58,7 @@ func TestRestore(t *testing.T) {
 func TestAnUploadNeedsTheCode(t *testing.T) {
 	m := &bench{address: netip.MustParseAddr("10.0.2.11")}
 	b, _ := serve(t, m)
-	status := b.upload("WRONG", appliance.BackupFile, "x")
+	status := b.upload("WRONG", settings.BackupFile, "x")
 	if _, err := os.Stat(m.restoring); err == nil || status != http.StatusForbidden {
 		t.Errorf("%d, %v", status, err)
 	}

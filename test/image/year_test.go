@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"quorate/image"
-	settings "quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/ports"

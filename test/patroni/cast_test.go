@@ -20,7 +20,7 @@ import (
 	"quorate/test/lab"
 	"quorate/test/lab/etcdclient"
 	"quorate/test/must"
-	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/cluster/patroni/eligibility"
 )
 
 const (
@@ -36,7 +36,7 @@ type cast struct {
 	*stack
 	store   *clientv3.Client
 	config  map[string]any // Patroni's dynamic configuration where a row has nothing to say
-	version rules.Version
+	version eligibility.Version
 	roles   map[string]*Member
 	away    []*Member // without power at the moment
 	forked  *Member   // it asks for pg_rewind only when it starts
@@ -45,7 +45,7 @@ type cast struct {
 func newCast(t *testing.T, over *stack) *cast {
 	t.Helper()
 	out := must.Get(exec.CommandContext(t.Context(), "patroni", "--version").Output())(t)
-	c := &cast{stack: over, version: rules.ParseVersion(strings.TrimSpace(strings.TrimPrefix(string(out), "patroni ")))}
+	c := &cast{stack: over, version: eligibility.ParseVersion(strings.TrimSpace(strings.TrimPrefix(string(out), "patroni ")))}
 	c.store = etcdclient.New(t, c.client, c.endpoints...)
 	must.NoError(t, json.Unmarshal(c.key(t, "config"), &c.config))
 	return c
@@ -77,13 +77,13 @@ func (c *cast) put(t *testing.T, name string, value any) {
 }
 
 // keys reads the keys as witnesses do.
-func (c *cast) keys(ctx context.Context) (*rules.Cluster, error) {
+func (c *cast) keys(ctx context.Context) (*eligibility.Cluster, error) {
 	prefix := "/" + namespace + "/" + scope + "/"
 	answer, err := c.store.Get(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
 		return nil, err
 	}
-	now := &rules.Cluster{}
+	now := &eligibility.Cluster{}
 	for _, kv := range answer.Kvs {
 		now.Set(strings.TrimPrefix(string(kv.Key), prefix), kv.Value)
 	}
@@ -91,7 +91,7 @@ func (c *cast) keys(ctx context.Context) (*rules.Cluster, error) {
 }
 
 // until waits for what the keys must say.
-func (c *cast) until(t *testing.T, what string, check func(*rules.Cluster) error) {
+func (c *cast) until(t *testing.T, what string, check func(*eligibility.Cluster) error) {
 	t.Helper()
 	lab.Wait(t, settleBound, what, func(ctx context.Context) error {
 		now, err := c.keys(ctx)
@@ -156,9 +156,9 @@ func (c *cast) stage(t *testing.T, settings string, members map[string]string, s
 		name, text, _ := strings.Cut(word, "=")
 		config[name] = parsed(text)
 	}
-	tags := map[string]rules.Tags{}
+	tags := map[string]eligibility.Tags{}
 	for role, words := range members {
-		tags[role] = rules.Tags{}
+		tags[role] = eligibility.Tags{}
 		for word := range strings.FieldsSeq(words) {
 			if name, text, isTag := strings.Cut(word, "="); isTag {
 				tags[role][name] = parsed(text)
@@ -174,7 +174,7 @@ func (c *cast) stage(t *testing.T, settings string, members map[string]string, s
 			c.away = append(c.away, m)
 		}
 	}
-	c.until(t, "tags "+fmt.Sprint(members)+" and /sync "+syncs, func(now *rules.Cluster) error {
+	c.until(t, "tags "+fmt.Sprint(members)+" and /sync "+syncs, func(now *eligibility.Cluster) error {
 		for role, want := range tags {
 			if m := now.Member(c.roles[role].Name); m != nil && !maps.Equal(told(m.Tags), told(want)) {
 				return fmt.Errorf("%s has the tags %v", role, m.Tags)
@@ -192,14 +192,14 @@ func (c *cast) stage(t *testing.T, settings string, members map[string]string, s
 }
 
 // told is tags without those that Patroni 3.0 does not write into its key, because they are off.
-func told(tags rules.Tags) map[string]any {
+func told(tags eligibility.Tags) map[string]any {
 	tags = maps.Clone(tags)
 	maps.DeleteFunc(tags, func(_ string, v any) bool { return v == false })
 	return tags
 }
 
 // syncs is the key /sync in the words of the table.
-func (c *cast) syncs(now *rules.Cluster) string {
+func (c *cast) syncs(now *eligibility.Cluster) string {
 	if now.Sync.Leader == "" {
 		return "-"
 	}
@@ -243,7 +243,7 @@ func (c *cast) late(t *testing.T, members map[string]string) {
 	}
 	c.lab.Split(t, others, behind)
 	c.write(t, c.roles["pg1"], plentyWAL)
-	c.until(t, "members far behind", func(now *rules.Cluster) error {
+	c.until(t, "members far behind", func(now *eligibility.Cluster) error {
 		for _, m := range c.cluster.Members {
 			if lag := now.Optime - now.Member(m.Name).Position; isLate(m) != (lag > plentyWAL<<20/2) || !isLate(m) && lag > 1<<19 {
 				return fmt.Errorf("%s is %d bytes behind", m.Name, lag)
@@ -280,13 +280,13 @@ func (c *cast) fork(t *testing.T, role string, ahead bool) {
 	if !ahead {
 		c.write(t, leader, plentyWAL)
 	}
-	c.until(t, old.Name+" as a fork", func(now *rules.Cluster) error {
+	c.until(t, old.Name+" as a fork", func(now *eligibility.Cluster) error {
 		m, next := now.Member(old.Name), now.Member(third.Name)
 		if m == nil || m.State != "running" || m.Timeline == 0 || m.Timeline >= now.Member(leader.Name).Timeline {
 			return fmt.Errorf("it is %+v", m)
 		}
 		// The leader writes its history a turn after its promotion, and the fork replays its own WAL for a while.
-		if !slices.ContainsFunc(now.Forks, func(f rules.Fork) bool { return f.Timeline == m.Timeline && f.End < m.Position }) || ahead && m.Position <= next.Position {
+		if !slices.ContainsFunc(now.Forks, func(f eligibility.Fork) bool { return f.Timeline == m.Timeline && f.End < m.Position }) || ahead && m.Position <= next.Position {
 			return fmt.Errorf("it is at %d, %s at %d, and the history has %v", m.Position, next.Name, next.Position, now.Forks)
 		}
 		if now.Optime-next.Position > 1<<19 || next.Timeline <= m.Timeline {

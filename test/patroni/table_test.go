@@ -14,15 +14,15 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/must"
-	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/cluster/patroni/eligibility"
 )
 
 var (
 	rowsWanted = flag.String("rows", "^(plain|priority 0|forked ahead|quorum|leader|replica|replica, .*sync)$", "only the rows of the tables whose names match; . for all")
-	record     = flag.Bool("record", false, "write what real clusters did into the tables of witness/cluster/patroni/rules/testdata")
+	record     = flag.Bool("record", false, "write what real clusters did into the tables of witness/cluster/patroni/eligibility/testdata")
 )
 
-const tables = "../../witness/cluster/patroni/rules/testdata/"
+const tables = "../../witness/cluster/patroni/eligibility/testdata/"
 
 // TestWhoFollows plays each row of the table of followers with this machine's Patroni: the leader loses its power, and
 // somebody follows or nobody does. What our own rules say of the keys in the store is compared with both.
@@ -62,7 +62,7 @@ func TestAnswersOfMembers(t *testing.T) {
 		var got []string
 		err := lab.Until(t.Context(), settleBound/4, "the answers of the table", func(ctx context.Context) error {
 			got = nil
-			for _, path := range rules.Paths {
+			for _, path := range eligibility.Paths {
 				if status, _, _ := c.cluster.Get(ctx, c.roles[name], "/"+path, nil); status == 200 { // nobody answers: not 200
 					got = append(got, path)
 				}
@@ -102,7 +102,7 @@ func play(t *testing.T, file string, one func(t *testing.T, c *cast, table *rowT
 	}
 }
 
-// openTable reads a table of witness/cluster/patroni/rules/testdata: text whose columns are parted by "|".
+// openTable reads a table of witness/cluster/patroni/eligibility/testdata: text whose columns are parted by "|".
 func openTable(t *testing.T, path string) *rowTable {
 	t.Helper()
 

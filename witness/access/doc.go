@@ -1,5 +1,5 @@
 // Package access is who may do what: principals, roles with their scopes, tokens, break-glass codes. It does not find out who
-// asks; gate/ does. Apply does not repeat its decisions, or the table of roles could never change.
+// asks; authn/ does. Apply does not repeat its decisions, or the table of roles could never change.
 //
 // Start at [Directory.Authorize].
 package access

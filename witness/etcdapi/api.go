@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"quorate/witness"
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // api is what the services share.
@@ -27,13 +27,13 @@ type api struct {
 	progress  time.Duration // between progress notifications of a quiet watch
 
 	state      func() *witness.State // may be nil
-	lobby      *lobby.Lobby
+	lobby      *connlimit.Lobby
 	index      watchIndex
 	reports    reports
 	usages     usages
 	watchCount atomic.Int64 // of all who have no budget
 
-	strangers lobby.Pace
+	strangers connlimit.Pace
 	denied    func(who, reason, from string)
 	behind    func() bool                 // may be nil
 	replayed  func(context.Context) error // may be nil

@@ -16,10 +16,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
-// What a call makes this node hold counts against the memory of its client, see [lobby.Guest.Take].
+// What a call makes this node hold counts against the memory of its client, see [connlimit.Guest.Take].
 const (
 	// streamBytes is what an open call costs, with a request and an answer of up to smallBytes.
 	streamBytes = 12 << 10
@@ -31,7 +31,7 @@ const (
 // held is an answer for which room was taken. Until it is encoded it only points into the store.
 type held struct {
 	proto.Message
-	guest *lobby.Guest
+	guest *connlimit.Guest
 	size  int
 	back  sync.Once
 }
@@ -71,7 +71,7 @@ func (a *api) holdUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, n
 
 func (a *api) largestTxn(acc *account) int64 {
 	if acc != nil && acc.shares > 0 {
-		return min(2*int64(acc.shares)*lobby.ShareBytes, DefaultQuota)
+		return min(2*int64(acc.shares)*connlimit.ShareBytes, DefaultQuota)
 	}
 	return max(a.limits.QuotaBytes, DefaultQuota)
 }
@@ -129,7 +129,7 @@ func (m *inbound) feed(p []byte) {
 
 // welcome returns the connection of a call, and finds out whose it is before anything is read of the request. Who is
 // nobody hears that from the call.
-func (a *api) welcome(ctx context.Context) *lobby.Guest {
+func (a *api) welcome(ctx context.Context) *connlimit.Guest {
 	g := a.lobby.Guest(connOf(ctx))
 	if !g.Known() {
 		ctx, cancel := a.limit(ctx)

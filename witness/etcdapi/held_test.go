@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"quorate/test/must"
+	"quorate/witness/connlimit"
 	"quorate/witness/etcdapi"
-	"quorate/witness/lobby"
 )
 
 // What a client leaves unfinished or unread counts against its own memory, stops at the ceiling, and is given back.
@@ -63,9 +63,9 @@ func TestMemoryOfAnOwner(t *testing.T) {
 			s := start(t, limits(etcdapi.Limits{BodyTime: time.Minute}), directory(b))
 			calm := s.client(as("calm", "calm"))
 			must.Get(calm.Put(ctxOf(t), key, strings.Repeat("x", size)))(t)
-			memory := func() lobby.Use {
+			memory := func() connlimit.Use {
 				all := s.srv.Uses()
-				u := all[slices.IndexFunc(all, func(u lobby.Use) bool { return u.What == "memory" })]
+				u := all[slices.IndexFunc(all, func(u connlimit.Use) bool { return u.What == "memory" })]
 				if u.Used > u.Limit+4*size {
 					t.Fatalf("far beyond the ceiling: %+v", u)
 				}

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/lobby"
-
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -21,6 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"quorate/witness/connlimit"
 )
 
 // watchPath is the one request of the gateway that may take for ever.
@@ -151,7 +151,7 @@ func (a *api) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	switch {
 	case errors.As(err, &tooLarge):
 		return nil, rpctypes.ErrGRPCRequestTooLarge
-	case errors.Is(err, lobby.ErrFull):
+	case errors.Is(err, connlimit.ErrFull):
 		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		panic(http.ErrAbortHandler) // whoever sends this slowly waits for no answer

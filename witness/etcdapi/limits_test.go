@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc"
 
 	"quorate/test/must"
+	"quorate/witness/connlimit"
 	"quorate/witness/etcdapi"
 	"quorate/witness/kv"
-	"quorate/witness/lobby"
 )
 
 func limits(l etcdapi.Limits) option { return func(s *etcdapi.Server) { s.Limits = l } }
@@ -273,7 +273,7 @@ func TestOverloadRefusesReportsOnly(t *testing.T) {
 	put("status", 429)
 	put("leader", 200)
 	put("members/new", 200)
-	if !slices.ContainsFunc(s.srv.Uses(), func(u lobby.Use) bool { return u.What == "load" && u.Ratio() == 1 }) {
+	if !slices.ContainsFunc(s.srv.Uses(), func(u connlimit.Use) bool { return u.What == "load" && u.Ratio() == 1 }) {
 		t.Error("it does not say so")
 	}
 }

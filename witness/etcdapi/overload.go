@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/cluster/patroni/eligibility"
+	"quorate/witness/connlimit"
 	"quorate/witness/kv"
-	"quorate/witness/lobby"
 )
 
 // A witness that cannot keep up must not let calls run out of time: each breaks a connection, and the client comes back with
@@ -36,7 +36,7 @@ func isReport(store *kv.Store, r *pb.PutRequest) bool {
 		return false
 	}
 	old := store.Get(key)
-	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || rules.SameAnswers(old.Value, r.Value))
+	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || eligibility.SameAnswers(old.Value, r.Value))
 }
 
 func (q *reports) enter(ctx context.Context, patience time.Duration) error {
@@ -64,8 +64,8 @@ func (q *reports) renewed(began time.Time) {
 }
 
 // use is half full when all places are taken, and full when reports are refused.
-func (q *reports) use() lobby.Use {
-	u := lobby.Use{What: "load", Used: int64(len(q.door)), Limit: 2 * reportsAtOnce}
+func (q *reports) use() connlimit.Use {
+	u := connlimit.Use{What: "load", Used: int64(len(q.door)), Limit: 2 * reportsAtOnce}
 	if at := q.refused.Load(); at != nil && time.Since(*at) < overloadShown {
 		u.Used = u.Limit
 	}

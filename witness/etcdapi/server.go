@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"quorate/witness"
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 const (
@@ -58,7 +58,7 @@ type Server struct {
 	// State tells which keys have room of their own, outside the quota; nil = none.
 	State func() *witness.State
 	// Lobby has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
-	Lobby lobby.Lobby
+	Lobby connlimit.Lobby
 	// Limits bound what clients can make this node hold.
 	Limits Limits
 	// ProgressInterval is the time between progress notifications to quiet watches

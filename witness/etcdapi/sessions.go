@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // SessionInfo is what one client host has open. A host that holds a leader key and
@@ -100,7 +100,7 @@ const (
 type countingListener struct {
 	net.Listener
 	sessions *sessions
-	lobby    *lobby.Lobby
+	lobby    *connlimit.Lobby
 }
 
 // Accept returns the next connection.

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"quorate/witness/access"
+	"quorate/witness/connlimit"
 	"quorate/witness/kv"
-	"quorate/witness/lobby"
 )
 
 // One share, see [User.Shares]. Each member of a Patroni cluster has a lease and a watch, and makes a few calls in a turn.
@@ -134,13 +134,13 @@ func (a *api) usesQuota(t *kv.TxnRequest) bool {
 }
 
 // Uses says how full the key space is, and who has used most of their leases, watches, calls, connections and memory.
-func (s *Server) Uses() []lobby.Use {
+func (s *Server) Uses() []connlimit.Use {
 	a := s.running.Load()
 	if a == nil {
 		return nil
 	}
 	store := a.backend.Store()
-	leases, watches, calls := lobby.Use{What: "leases", Limit: shareLeases}, lobby.Use{What: "watches"}, lobby.Use{What: "calls", Limit: shareBurst}
+	leases, watches, calls := connlimit.Use{What: "leases", Limit: shareLeases}, connlimit.Use{What: "watches"}, connlimit.Use{What: "calls", Limit: shareBurst}
 	watches.Consider("", int(a.watchCount.Load()), a.limits.Watches)
 	for owner, has := range store.Owners() { // also of those who do not call here
 		if a.state == nil || owner == access.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
@@ -158,5 +158,5 @@ func (s *Server) Uses() []lobby.Use {
 		watches.Consider(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
 		calls.Consider(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
 	}
-	return append(s.Lobby.Uses(), lobby.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
+	return append(s.Lobby.Uses(), connlimit.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
 }

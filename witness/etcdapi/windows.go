@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/lobby"
-
 	"golang.org/x/net/http2"
+
+	"quorate/witness/connlimit"
 )
 
 // windows follows the flow control of a client's HTTP/2 connection from outside (RFC
@@ -22,7 +22,7 @@ type windows struct {
 	net.Conn
 	patience time.Duration
 	in, out  frames
-	guest    *lobby.Guest
+	guest    *connlimit.Guest
 	grew     bool // by more than a small request, with the last read
 
 	mu      sync.Mutex
@@ -47,7 +47,7 @@ type window struct {
 
 const initialWindow = 65535 // RFC 9113, 6.9.2
 
-func newWindows(conn net.Conn, patience time.Duration, guest *lobby.Guest) *windows {
+func newWindows(conn net.Conn, patience time.Duration, guest *connlimit.Guest) *windows {
 	w := &windows{
 		Conn: conn, guest: guest, patience: patience, in: frames{skip: len(http2.ClientPreface)},
 		initial: initialWindow, whole: window{room: initialWindow}, streams: map[uint32]*window{},

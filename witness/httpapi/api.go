@@ -19,9 +19,9 @@ import (
 	"quorate/hw"
 	"quorate/witness"
 	"quorate/witness/access"
+	"quorate/witness/connlimit"
 	"quorate/witness/entry"
 	"quorate/witness/host"
-	"quorate/witness/lobby"
 	"quorate/witness/manifest"
 	"quorate/witness/zone"
 )
@@ -68,7 +68,7 @@ type Options struct {
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
 	// Room says how full the ports of this witness are; may be nil.
-	Room func() []lobby.Use
+	Room func() []connlimit.Use
 	// Updates takes new versions of the machine; nil if it is no appliance.
 	Updates Updates
 	// Appliance has the settings of the machine; nil if it is none.
@@ -191,7 +191,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Body != nil && r.Body != http.NoBody {
 		// Nobody can make this witness hold more than the operation could use.
-		if err := dw.takeBody(r, cmp.Or(callerOf(r.Context()).op.maxBody, maxBody)); errors.Is(err, lobby.ErrFull) {
+		if err := dw.takeBody(r, cmp.Or(callerOf(r.Context()).op.maxBody, maxBody)); errors.Is(err, connlimit.ErrFull) {
 			a.refuse(dw, errorf(entry.CodeExhausted, "%s; send one at a time", err))
 			return
 		} else if err != nil {

@@ -8,9 +8,9 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/connlimit"
 	"quorate/witness/entry"
 	"quorate/witness/health"
-	"quorate/witness/lobby"
 	"quorate/witness/member"
 )
 
@@ -44,7 +44,7 @@ type StatusBody struct {
 	Members    []NodeMember      `json:"members"`
 	Clusters   map[string]int    `json:"clusters" doc:"how many clusters are in which state, for clients of version 0.1"`
 	Attention  []Attention       `json:"attention" doc:"what is not as it should be"`
-	Room       []lobby.Use       `json:"room,omitempty" doc:"how full the witness that answers is"`
+	Room       []connlimit.Use   `json:"room,omitempty" doc:"how full the witness that answers is"`
 	Pending    []*cluster.Action `json:"pending" doc:"actions that wait for an executor"`
 
 	Former []member.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
@@ -87,7 +87,9 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 	out.Health = health.Headline(out.Witnesses, clusters)
 	out.Attention = a.attention(s, n, healths, sees)
 	if a.opts.Room != nil {
-		out.Room = slices.DeleteFunc(a.opts.Room(), func(u lobby.Use) bool { return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name) })
+		out.Room = slices.DeleteFunc(a.opts.Room(), func(u connlimit.Use) bool {
+			return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name)
+		})
 		out.Attention = append(out.Attention, RoomAttention(out.Node, out.Room)...)
 	}
 	for i, at := range out.Attention {

@@ -7,9 +7,9 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/connlimit"
 	"quorate/witness/health"
 	"quorate/witness/host"
-	"quorate/witness/lobby"
 )
 
 // Attention is something that a person should know of, and what ends it.
@@ -133,7 +133,7 @@ func pathFaults(s *witness.State, host string) string {
 const nearlyFull = 0.75
 
 // RoomAttention names what is nearly full at one witness.
-func RoomAttention(node string, uses []lobby.Use) (out []Attention) {
+func RoomAttention(node string, uses []connlimit.Use) (out []Attention) {
 	for _, u := range uses {
 		if u.Ratio() < nearlyFull {
 			continue

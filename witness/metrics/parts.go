@@ -7,8 +7,8 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/backup"
+	"quorate/witness/connlimit"
 	"quorate/witness/drift"
-	"quorate/witness/lobby"
 )
 
 // Audit shows how far the history is archived, signed and forwarded.
@@ -56,7 +56,7 @@ func Backups(status func() backup.Status) prometheus.Collector {
 }
 
 // Ports shows how full the budgets of the ports are, and who is in the lobbies of those for clients.
-func Ports(uses func() []lobby.Use, lobbies map[string]*lobby.Lobby) prometheus.Collector {
+func Ports(uses func() []connlimit.Use, lobbies map[string]*connlimit.Lobby) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
 		"room_used_ratio":           gauge("How full the fullest budget of its kind is, of one owner or of all; 1 is full.", "port", "what"),
 		"connections_unknown":       gauge("Connections whose client has not said who it is.", "port"),

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // handshakeTimeout bounds TLS and the handshake together, and each write of an internal
@@ -49,7 +49,7 @@ type transport struct {
 
 	raft  chan net.Conn // accepted connections, for streamLayer.Accept
 	done  chan struct{}
-	lobby lobby.Lobby // bounds connections that have not shown a witness's name yet
+	lobby connlimit.Lobby // bounds connections that have not shown a witness's name yet
 	work  tasks
 
 	mu       sync.Mutex
@@ -201,7 +201,7 @@ func hostOf(a net.Addr) string {
 }
 
 // receive does the handshake. A witness needs its place only until then.
-func (p *transport) receive(raw net.Conn, guest *lobby.Guest) {
+func (p *transport) receive(raw net.Conn, guest *connlimit.Guest) {
 	defer guest.Leave()
 	c, err := p.track(raw)
 	if err != nil {
@@ -402,4 +402,4 @@ func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 }
 
 // Uses says how many places strangers have taken at the port between witnesses.
-func (n *Node) Uses() []lobby.Use { return n.transport.lobby.Uses()[:1] }
+func (n *Node) Uses() []connlimit.Use { return n.transport.lobby.Uses()[:1] }

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 )
@@ -75,7 +75,7 @@ func (a *app) showAppliance(ctx context.Context, args []string) error {
 		return err
 	}
 	return do(ctx, there, get("/v1/appliance", nil), func(w io.Writer, body *httpapi.ApplianceBody) {
-		for _, name := range appliance.Names {
+		for _, name := range settings.Names {
 			if text := body.Named[name]; text != "" {
 				fmt.Fprintf(w, "%-10s %s\n", name, text)
 			} else if text := body.Found[name]; text != "" {

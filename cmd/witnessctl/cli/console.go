@@ -20,7 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/escape"
 )
 
@@ -36,7 +36,7 @@ their number is sent. An appliance starts it for the setting "syslog".`,
 }
 
 func (a *app) consoleLog(ctx context.Context, args []string) error {
-	to, err := appliance.ParseCollector(args[0])
+	to, err := settings.ParseCollector(args[0])
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (a *app) consoleLog(ctx context.Context, args []string) error {
 
 // consoleLog sends the kernel's log to a collector.
 type consoleLog struct {
-	to     *appliance.Collector
+	to     *settings.Collector
 	host   string
 	uptime func() time.Duration
 	log    *slog.Logger

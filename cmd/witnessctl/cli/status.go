@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/witness/connlimit"
 	"quorate/witness/doctor"
 	"quorate/witness/health"
 	"quorate/witness/httpapi"
-	"quorate/witness/lobby"
 )
 
 func (a *app) statusCommand() command {
@@ -94,7 +94,7 @@ func writeStatus(w io.Writer, s *httpapi.StatusBody) {
 	}
 	t.write(w)
 	if len(s.Room) > 0 {
-		u := slices.MaxFunc(s.Room, func(x, y lobby.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
+		u := slices.MaxFunc(s.Room, func(x, y connlimit.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
 		fmt.Fprintf(w, "fullest at %s: %s at the %s port, %.0f %%\n", s.Node, u.What, u.Port, 100*u.Ratio())
 	}
 	if s.Machine != "" {

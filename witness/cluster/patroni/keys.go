@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/cluster/patroni/eligibility"
 	"quorate/witness/entry"
 	"quorate/witness/kv"
 	"quorate/witness/words"
@@ -66,7 +66,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 	if rest == "config" {
 		return !bytes.Equal(before, after)
 	}
-	return strings.HasPrefix(rest, "members/") && !rules.SameAnswers(before, after)
+	return strings.HasPrefix(rest, "members/") && !eligibility.SameAnswers(before, after)
 }
 
 // setOptime keeps the position before, too: see written.

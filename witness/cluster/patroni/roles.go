@@ -2,7 +2,7 @@ package patroni
 
 import (
 	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/rules"
+	"quorate/witness/cluster/patroni/eligibility"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 )
@@ -13,7 +13,7 @@ import (
 type race struct {
 	s *cluster.Registry
 	c *cluster.Cluster
-	p rules.Cluster
+	p eligibility.Cluster
 }
 
 // raceOf reads the keys of a cluster anew. That costs, so callers keep the result for all members.
@@ -48,7 +48,7 @@ func (r *race) unfit(m *cluster.Member) string { return r.judge(m, r.p.Unfit) }
 func (r *race) unfitNow(m *cluster.Member) string { return r.judge(m, r.p.UnfitNow) }
 
 // judge puts what only the witnesses know before a rule of Patroni.
-func (r *race) judge(m *cluster.Member, rule func(*rules.Member) string) string {
+func (r *race) judge(m *cluster.Member, rule func(*eligibility.Member) string) string {
 	p := r.p.Member(m.Name)
 	switch {
 	case m.Host == "":
@@ -129,7 +129,7 @@ func (Kind) Answers(s *cluster.Registry, c *cluster.Cluster, check string) func(
 			return false
 		}
 		if m == nil { // the holder counts from its grant on, even before its member key is there
-			m = &rules.Member{Name: member}
+			m = &eligibility.Member{Name: member}
 		}
 		return r.p.Answers(m, check)
 	}

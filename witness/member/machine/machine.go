@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/entry"
 )
 
@@ -20,7 +20,7 @@ type FirstProcess struct{ Socket string }
 
 // Settings implements httpapi.Appliance.
 func (p FirstProcess) Settings(ctx context.Context) (*hw.Settings, error) {
-	return ask[hw.Settings](ctx, p, appliance.OrderSettings, "")
+	return ask[hw.Settings](ctx, p, settings.OrderSettings, "")
 }
 
 // Change implements httpapi.Appliance.
@@ -29,16 +29,16 @@ func (p FirstProcess) Change(ctx context.Context, c hw.Change) (*hw.Trial, error
 	if err != nil {
 		return nil, err
 	}
-	return ask[hw.Trial](ctx, p, appliance.OrderChange, string(raw))
+	return ask[hw.Trial](ctx, p, settings.OrderChange, string(raw))
 }
 
 // Confirm implements httpapi.Appliance.
 func (p FirstProcess) Confirm(ctx context.Context, id string) (*hw.Trial, error) {
-	return ask[hw.Trial](ctx, p, appliance.OrderConfirm, id)
+	return ask[hw.Trial](ctx, p, settings.OrderConfirm, id)
 }
 
 func ask[T any](ctx context.Context, p FirstProcess, order, text string) (out *T, err error) {
-	if text, err = appliance.Ask(ctx, p.Socket, order, text); err == nil {
+	if text, err = settings.Ask(ctx, p.Socket, order, text); err == nil {
 		err = yaml.Unmarshal([]byte(text), &out)
 	}
 	return out, refusedBy("settings.check", err)
@@ -46,29 +46,29 @@ func ask[T any](ctx context.Context, p FirstProcess, order, text string) (out *T
 
 // refusedBy gives a refusal of the first process the rule under which the API tells it.
 func refusedBy(rule string, err error) error {
-	if errors.As(err, new(appliance.Refusal)) {
-		return &entry.Error{Code: entry.CodeRefused, Rule: rule, Msg: appliance.Line(err)}
+	if errors.As(err, new(settings.Refusal)) {
+		return &entry.Error{Code: entry.CodeRefused, Rule: rule, Msg: settings.Line(err)}
 	}
 	return err
 }
 
 // Now implements setup.Machine.
-func (p FirstProcess) Now(ctx context.Context) (*appliance.Known, error) {
-	return ask[appliance.Known](ctx, p, appliance.OrderNow, "")
+func (p FirstProcess) Now(ctx context.Context) (*settings.Known, error) {
+	return ask[settings.Known](ctx, p, settings.OrderNow, "")
 }
 
 // Show implements setup.Machine.
 func (p FirstProcess) Show(ctx context.Context, text string) error {
-	_, err := appliance.Ask(ctx, p.Socket, appliance.OrderShow, text)
+	_, err := settings.Ask(ctx, p.Socket, settings.OrderShow, text)
 	return err
 }
 
 // Take implements setup.Machine.
-func (p FirstProcess) Take(ctx context.Context, s *appliance.Settings) error {
+func (p FirstProcess) Take(ctx context.Context, s *settings.Settings) error {
 	raw, err := yaml.Marshal(s)
 	if err != nil {
 		return err
 	}
-	_, err = appliance.Ask(ctx, p.Socket, appliance.OrderTake, string(raw))
+	_, err = settings.Ask(ctx, p.Socket, settings.OrderTake, string(raw))
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"quorate/hw"
-	"quorate/image/appliance"
+	"quorate/image/settings"
 	"quorate/witness/agenda"
 	"quorate/witness/entry"
 )
@@ -50,7 +50,7 @@ func Settle(ctx context.Context, settled func(), socket string, every time.Durat
 func kept(ctx context.Context, socket string) bool {
 	ctx, cancel := context.WithTimeout(ctx, KeptTime)
 	defer cancel()
-	_, err := appliance.Ask(ctx, socket, appliance.OrderKept, "")
+	_, err := settings.Ask(ctx, socket, settings.OrderKept, "")
 	return err == nil
 }
 
@@ -85,6 +85,6 @@ func (u Updates) Take(offset int64, piece []byte) error {
 func (u Updates) Install(ctx context.Context, by string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	v, err := appliance.Ask(ctx, appliance.WitnessSocket, appliance.OrderInstall, by)
+	v, err := settings.Ask(ctx, settings.WitnessSocket, settings.OrderInstall, by)
 	return v, refusedBy("update.check", err)
 }

@@ -3,7 +3,7 @@ package qnetd
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // metrics of one witness's clients.
@@ -67,4 +67,4 @@ func (m *metrics) all() []prometheus.Collector {
 }
 
 // Uses says how many places are taken.
-func (s *Server) Uses() []lobby.Use { return s.lobby.Uses()[:2] }
+func (s *Server) Uses() []connlimit.Use { return s.lobby.Uses()[:2] }

@@ -18,7 +18,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster/corosync"
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // AliveMethod is the internal call by which an owner tells the leader that it
@@ -28,7 +28,7 @@ const AliveMethod = "qnetd.alive"
 // Limits bound what clients can make a witness hold; zero means the default.
 type Limits struct {
 	Clients   int // connections in all; default 20000
-	Strangers int // connections without a session, see lobby.Lobby; default 2048
+	Strangers int // connections without a session, see connlimit.Lobby; default 2048
 }
 
 // Server serves the clients of one witness. Fill in the exported fields, then
@@ -55,10 +55,10 @@ type Server struct {
 		Failed(error) bool
 	}
 
-	pace     lobby.Pace // by connection
-	entries  lobby.Pace // by cluster and host
-	boot     uint64     // random, of this process: tells its sessions from those of an earlier one
-	addr     string     // with the port that Open was given, so that each new listener has the same
+	pace     connlimit.Pace // by connection
+	entries  connlimit.Pace // by cluster and host
+	boot     uint64         // random, of this process: tells its sessions from those of an earlier one
+	addr     string         // with the port that Open was given, so that each new listener has the same
 	pipe     *pipeline
 	keeper   keeper
 	contact  contact
@@ -70,7 +70,7 @@ type Server struct {
 		over bool                // no more are taken
 		all  map[uint64]*session // every connection
 	}
-	lobby lobby.Lobby
+	lobby connlimit.Lobby
 	quiet quiet
 	work  sync.WaitGroup
 }

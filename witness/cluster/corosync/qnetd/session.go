@@ -16,7 +16,7 @@ import (
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/cluster/corosync/wire"
-	"quorate/witness/lobby"
+	"quorate/witness/connlimit"
 )
 
 // Bounds of one connection.
@@ -43,7 +43,7 @@ type session struct {
 	conn   uint64 // its number; with owner and boot, the session's name in the log
 	remote netip.Addr
 	addr   string
-	guest  *lobby.Guest
+	guest  *connlimit.Guest
 
 	// Of the goroutine that reads.
 	raw        net.Conn

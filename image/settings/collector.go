@@ -1,0 +1,47 @@
+package settings
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+)
+
+// Collector is a syslog server that gets the lines of the console.
+type Collector struct {
+	Protocol    string // udp, tcp or tls
+	Address     string // host:port
+	Certificate [sha256.Size]byte
+}
+
+// collectorPorts are those of RFC 5426, RFC 5425, and what everybody uses for TCP.
+var collectorPorts = map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}
+
+// ParseCollector reads "udp 10.0.1.5", "tcp siem.example.org:1514" or, with the
+// SHA-256 of the collector's certificate or of its authority's, "tls siem:6514 8F0A…".
+func ParseCollector(text string) (*Collector, error) {
+	words := strings.Fields(text)
+	if len(words) < 2 || collectorPorts[words[0]] == "" {
+		return nil, errors.New("write udp, tcp or tls, and the address: udp 10.0.1.5")
+	}
+	c := &Collector{Protocol: words[0], Address: words[1]}
+	if host, port, err := net.SplitHostPort(c.Address); err != nil {
+		c.Address = net.JoinHostPort(strings.Trim(c.Address, "[]"), collectorPorts[c.Protocol])
+	} else if host == "" || port == "" {
+		return nil, fmt.Errorf("%q is no address; write it as 10.0.1.5:514", words[1])
+	}
+	if c.Protocol != "tls" {
+		if len(words) > 2 {
+			return nil, fmt.Errorf("%q is too much: only tls knows a certificate", strings.Join(words[2:], " "))
+		}
+		return c, nil
+	}
+	sum, err := hex.DecodeString(strings.ReplaceAll(strings.Join(words[2:], ""), ":", ""))
+	if err != nil || len(sum) != sha256.Size {
+		return nil, errors.New("tls needs the SHA-256 of the collector's certificate behind the address; `openssl x509 -noout -fingerprint -sha256 -in FILE` prints it")
+	}
+	copy(c.Certificate[:], sum)
+	return c, nil
+}

@@ -1,0 +1,50 @@
+package settings
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+)
+
+// TestMerge: a file that named a time server took the fixed address away.
+func TestMerge(t *testing.T) {
+	before, err := Parse([]byte("{name: w2, address: 10.0.2.12/24, gateway: 10.0.2.1, vlan: 7, patience: 2m}"))
+	must.NoError(t, err)
+	for file, want := range map[string]string{
+		string(Template):          "",
+		"\ufeffntp: [a, b]\r\n":   "ntp a, b instead of the default",
+		"gateway: 10.0.2.2":       "gateway 10.0.2.2 instead of 10.0.2.1",
+		"vlan:":                   "vlan the default instead of 7",
+		"address:":                "address the default instead of 10.0.2.12/24; gateway the default instead of 10.0.2.1",
+		"address: 10.0.3.12/24":   "gateway: 10.0.2.1 lies in no network of address, so it cannot be reached",
+		"address: 10.0.2.255/24":  "address: 10.0.2.255 is no address of a single machine in a network",
+		"address: 10.0.2.1/24":    "gateway: 10.0.2.1 is the address of this machine; write that of the router",
+		"address: 10.0.2.21":      `address: "10.0.2.21" is not an address with its network, such as 10.0.2.11/24`,
+		"npt:":                    "npt: there is no such setting",
+		"ntp: a\nntp: b":          "ntp: it is there twice",
+		"address: {ip: 10.0.2.3}": "address: write one value behind it, or several with commas",
+	} {
+		named, err := Read([]byte(file))
+		next := before
+		if err == nil {
+			next, err = before.Merge(named)
+		}
+		if err != nil && err.Error() != want || err == nil && before.Diff(next) != want {
+			t.Errorf("%.30q: %s, %v", file, before.Diff(next), err)
+		}
+	}
+}
+
+// TestTemplate takes the # away, as the file says.
+func TestTemplate(t *testing.T) {
+	named, err := Read(regexp.MustCompile(`(?m)^#(\w)`).ReplaceAll(Template, []byte("$1")))
+	if err != nil || len(named) != len(Names) {
+		t.Fatalf("%v, %v", named, err)
+	}
+	_, err = new(Settings).Merge(named)
+	if f := FaultsOf(err); len(f) != 2 || f.Of("join") == "" || !strings.Contains(f.Of("bond"), "leave interface out") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,36 @@
+package settings
+
+import (
+	"errors"
+	"net"
+	"path/filepath"
+	"testing"
+
+	"quorate/test/must"
+)
+
+func TestOrders(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "orders")
+	l := must.Get(net.Listen("unix", socket))(t)
+	defer l.Close()
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go Answer(c, func(order, text string) (string, error) {
+				if order == OrderNow {
+					return "name: w2\nsite: south", nil
+				}
+				return "", errors.New("not now:\n" + text)
+			})
+		}
+	}()
+	if got, err := Ask(t.Context(), socket, OrderNow, ""); err != nil || got != "name: w2\nsite: south" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if got, err := Ask(t.Context(), socket, OrderTake, "a: b\nc: d"); err == nil || err.Error() != "not now:\na: b\nc: d" {
+		t.Errorf("%q, %v", got, err)
+	}
+}

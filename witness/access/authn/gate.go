@@ -1,0 +1,275 @@
+// Package authn finds out who asks: by a client certificate, a token, an
+// identity provider or a break-glass code. What they may do is decided by
+// [witness.Authorize] alone.
+//
+// Whoever guesses is slowed down, by address. That never touches a certificate, a
+// break-glass code or a right token, nor that of an identity provider which was good
+// from the same address lately, so nobody can lock out everybody.
+//
+// Start at [Gate.Identify].
+package authn
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/connlimit"
+	"quorate/witness/entry"
+	"quorate/witness/member/pki"
+)
+
+// Options says how a gate works. Node and Log are required.
+type Options struct {
+	Node witness.Node
+	Log  *slog.Logger
+	// Cluster is the name of the witness cluster, which certificates carry.
+	Cluster string
+	// OIDC is an identity provider; nil = none.
+	OIDC *Provider
+	// Rate is how many requests a second one principal may send, and Burst how
+	// many at once; default 200 and 2000.
+	Rate  float64
+	Burst int
+	// Behind says whether the others may know somebody whom this witness does not; nil = never.
+	Behind func() bool
+	// Waits says why this witness has no majority; may be nil.
+	Waits func() string
+}
+
+// Gate knows who asks. Its methods may be called from anywhere; Run has to run
+// for its events to get into the log.
+type Gate struct {
+	opts     Options
+	throttle *throttle
+	tally    *tally
+	pace     connlimit.Pace
+
+	mu         sync.Mutex
+	isolated   map[string]isolated    // sessions of codes that were used without a quorum, by hash
+	unrecorded []access.UseBreakGlass // that the log does not know of yet
+}
+
+// New returns a gate.
+func New(opts Options) *Gate {
+	if opts.Rate == 0 {
+		opts.Rate, opts.Burst = 200, 2000
+	}
+	if opts.Behind == nil {
+		opts.Behind = func() bool { return false }
+	}
+	return &Gate{opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.Pace{Rate: opts.Rate, Burst: opts.Burst}, isolated: map[string]isolated{}}
+}
+
+// Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
+// other counts for each machine apart, since the nodes of a cluster share a principal and the one that runs wild is the
+// one to be powered off. So do all budgets of those who have no name.
+func (g *Gate) Admit(who access.Who, address, budget string) error {
+	party := who.Name
+	if budget != "" || who.Name == "" || who.Name == access.AnonymousName {
+		party += " " + budget + " " + connlimit.Network(host(address))
+	}
+	if who.Open || g.pace.Allow(party) {
+		return nil
+	}
+	err := fail(entry.CodeExhausted, "access.rate", "%s sends more than %.0f requests a second to this witness: slow down", cmp.Or(who.Name, "somebody"), g.opts.Rate)
+	g.Refused(who, address, access.Permit{Rule: err.Rule, Text: err.Msg})
+	return err
+}
+
+// Identify returns who sends a request. Whoever shows a token is known by it
+// alone: a wrong one is refused, whatever else is shown. Errors are
+// *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
+// witness that is behind.
+func (g *Gate) Identify(r *http.Request) (access.Who, error) {
+	from := host(r.RemoteAddr)
+	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
+		kind, text, _ := strings.Cut(shown[0], " ")
+		if len(shown) > 1 || !strings.EqualFold(kind, "Bearer") {
+			return access.Who{}, g.unknown("access.header", from, "", "the header Authorization has to be one, with Bearer and a token")
+		}
+		return g.Bearer(r.Context(), strings.TrimSpace(text), from)
+	}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+		return g.Certificate(r.TLS.VerifiedChains[0][0], from)
+	}
+	if r.TLS == nil {
+		if who, ok := g.opts.Node.State().Anonymous(); ok {
+			return who, nil
+		}
+	}
+	return access.Who{}, fail(entry.CodeUnknown, "access.unknown", "this needs a principal: show a client certificate, or a token (--token, QUORATE_TOKEN)")
+}
+
+// Bearer returns who shows a token, of ours or of the identity provider.
+func (g *Gate) Bearer(ctx context.Context, text, from string) (access.Who, error) {
+	if strings.HasPrefix(text, access.TokenPrefix) {
+		return g.token(text, from)
+	}
+	if g.opts.OIDC == nil {
+		return access.Who{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
+	}
+	sum := sha256.Sum256([]byte(text))
+	shown := "oidc " + hex.EncodeToString(sum[:])
+	if wait := g.throttle.pause(from, shown); wait > 0 {
+		return access.Who{}, g.paused(from, "", wait)
+	}
+	behind := g.opts.Behind()
+	who, err := g.opts.OIDC.who(ctx, text, g.opts.Node.State())
+	if err != nil {
+		g.throttle.strike(from)
+		if behind {
+			return access.Who{}, g.cannotTell(from, "token of the identity provider", err.Error())
+		}
+		return access.Who{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
+	}
+	g.throttle.good(from, shown)
+	g.seen(who, "oidc", from)
+	return who, nil
+}
+
+// token looks a token up. What is wrong with one is not told: that would help
+// whoever guesses. A right one is taken however many guess beside it: nobody finds
+// 256 random bits, and Patroni must not lose its leader key to somebody who tries.
+func (g *Gate) token(text, from string) (access.Who, error) {
+	id, hash, _ := access.ParseSecret(access.TokenPrefix, text)
+	behind := g.opts.Behind()
+	p, t := g.opts.Node.State().PrincipalOfToken(id)
+	if t == nil {
+		if who, ok := g.isolatedSession(hash); ok {
+			return who, nil
+		}
+		id = "" // what somebody made up gets no entry of its own
+	}
+	if t == nil || !access.SameHash(t.Hash, hash) {
+		if behind {
+			return access.Who{}, g.cannotTell(from, "token", "")
+		}
+		if wait := g.throttle.pause(from, ""); wait > 0 {
+			return access.Who{}, g.paused(from, id, wait)
+		}
+		g.throttle.strike(from)
+		return access.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
+	}
+	if t.Expired(time.Now().UnixMilli()) {
+		return access.Who{}, g.unknown("access.expired", from, id, "the token has expired: ask an admin for another one")
+	}
+	who := access.Who{Name: p.Name, Kind: p.Kind, Token: id, Until: t.Expires}
+	if p.Name == access.BreakGlassName {
+		who.For = t.By
+	}
+	g.seen(who, "token", from)
+	return who, nil
+}
+
+// Certificate returns who a verified client certificate belongs to: by its URI,
+// or, from the user's own CA, by its common name.
+func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, error) {
+	kind, name, ours := g.named(cert)
+	if ours && kind == pki.KindWitness {
+		return access.Who{Name: access.Machine + ":" + name, Kind: access.Machine}, nil
+	}
+	behind := g.opts.Behind()
+	s := g.opts.Node.State()
+	p := s.PrincipalOfCertificate(name)
+	if ours {
+		p = s.Principal(name)
+	}
+	if p == nil && name != "" && behind {
+		why := ""
+		if ours && g.opts.Waits != nil {
+			why = g.opts.Waits()
+		}
+		return access.Who{}, g.cannotTell(from, "certificate", why)
+	}
+	if p == nil || name == access.BreakGlassName {
+		return access.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
+	}
+	who := access.Who{Name: p.Name, Kind: p.Kind}
+	g.seen(who, "certificate", from)
+	return who, nil
+}
+
+// named returns what a certificate says of its owner. One that has a URI of ours,
+// even of another cluster, is judged by that alone.
+func (g *Gate) named(cert *x509.Certificate) (kind, name string, ours bool) {
+	cluster, kind, name, ok := pki.PrincipalOf(cert)
+	switch {
+	case ok && cluster == g.opts.Cluster:
+		return kind, name, true
+	case slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return u.Scheme == pki.Scheme }):
+		return "", "", true
+	}
+	return "", cert.Subject.CommonName, false
+}
+
+// Rejected notes a connection that was not let in at a port, for one of a few
+// reasons.
+func (g *Gate) Rejected(port, reason, from string) {
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason}, host(from))
+}
+
+// Denied returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
+func (g *Gate) Denied(port string) func(who, reason, from string) {
+	return func(who, reason, from string) {
+		g.Refused(access.Who{Name: who}, from, access.Permit{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason})
+	}
+}
+
+// Refused notes that somebody was refused something.
+func (g *Gate) Refused(who access.Who, address string, why access.Permit) {
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedAccess, Who: cmp.Or(who.Name, access.AnonymousName), Rule: why.Rule, Text: why.Text}, host(address))
+}
+
+// seen notes the first login within an hour.
+func (g *Gate) seen(who access.Who, how, from string) {
+	g.tally.login(g.opts.Node.State(), access.AccessLogin{Principal: who.Name, Token: who.Token, How: how, Address: from})
+}
+
+func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
+	err := fail(entry.CodeUnknown, rule, format, args...)
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: err.Msg}, from)
+	return err
+}
+
+// cannotTell sends somebody who is not known on to the next witness. Ask Options.Behind before the
+// state is read: it may catch up between the two.
+func (g *Gate) cannotTell(from, what, why string) error {
+	err := fail(entry.CodeNoQuorum, "access.behind", "this witness has not caught up with the others, and cannot tell whose %s that is", what)
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: err.Rule, Text: err.Msg}, from)
+	if err.Msg += ": ask another one, try again, or start the witnesses that are away"; why != "" {
+		err.Msg += "; " + why
+	}
+	return err
+}
+
+func (g *Gate) paused(from, token string, wait time.Duration) error {
+	err := fail(entry.CodeExhausted, "access.paused", "too many wrong tokens: try again in %s; a right token, a client certificate or a break-glass code is taken at once", wait.Round(time.Second))
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: "too many wrong tokens"}, from)
+	return err
+}
+
+func fail(code entry.Code, rule, format string, args ...any) *entry.Error {
+	return &entry.Error{Code: code, Rule: rule, Msg: fmt.Sprintf(format, args...)}
+}
+
+// host returns an address without its port.
+func host(address string) string {
+	if h, _, err := net.SplitHostPort(address); err == nil {
+		return h
+	}
+	return address
+}

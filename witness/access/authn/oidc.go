@@ -1,0 +1,227 @@
+package authn
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
+
+	"quorate/witness"
+	"quorate/witness/access"
+)
+
+// ProviderConfig describes an identity provider. It is part of a node's own
+// configuration: whoever chooses it chooses who is an admin.
+type ProviderConfig struct {
+	Issuer   string // URL, as in the tokens
+	Audience string // our client id, which has to be in the tokens
+	// Name is the claim that names a person; default "email" if it is verified, else "sub".
+	Name string
+	// Groups is the claim with the groups of a person; default "groups".
+	Groups string
+	// Roles maps groups to roles, for people who are not declared as principals.
+	Roles map[string][]access.Grant
+}
+
+const (
+	refreshKeys = time.Hour      // after that the keys are fetched anew
+	keepKeys    = 24 * time.Hour // after that they are not believed, if the provider is down
+	retryKeys   = 10 * time.Second
+	keyTime     = 5 * time.Second
+	maxKeyBytes = 1 << 20
+)
+
+// Provider checks the tokens of an identity provider. Its keys are kept for a
+// day, so that it may be down.
+type Provider struct {
+	cfg      ProviderConfig
+	client   *http.Client
+	verifier *oidc.IDTokenVerifier
+
+	mu      sync.Mutex
+	keys    []jose.JSONWebKey
+	fetched time.Time
+	tried   time.Time
+}
+
+// algorithms are those that tokens may be signed with: none with a shared secret.
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+// NewProvider returns a provider. It asks it nothing yet. client may be nil.
+func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
+	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1") || cfg.Audience == "" {
+		return nil, errors.New("oidc: issuer has to be an https URL, and audience the client id that tokens are made for")
+	}
+	cfg.Groups = cmp.Or(cfg.Groups, "groups")
+	p := &Provider{cfg: cfg, client: cmp.Or(client, &http.Client{Timeout: keyTime})}
+	names := make([]string, len(algorithms))
+	for i, a := range algorithms {
+		names[i] = string(a)
+	}
+	p.verifier = oidc.NewVerifier(cfg.Issuer, p, &oidc.Config{ClientID: cfg.Audience, SupportedSigningAlgs: names})
+	return p, nil
+}
+
+// who returns the person behind a token: a declared principal with that login, or
+// somebody with the roles of their groups.
+func (p *Provider) who(ctx context.Context, raw string, s *witness.State) (access.Who, error) {
+	token, err := p.verifier.Verify(ctx, raw)
+	if err != nil {
+		return access.Who{}, err
+	}
+	claims := map[string]any{}
+	if err := token.Claims(&claims); err != nil {
+		return access.Who{}, err
+	}
+	name := p.name(claims)
+	if name == "" || len(name) > 200 {
+		return access.Who{}, errors.New("it names nobody")
+	}
+	if pr := s.PrincipalOfLogin(name); pr != nil {
+		return access.Who{Name: pr.Name, Kind: pr.Kind, Until: token.Expiry.UnixMilli()}, nil
+	}
+	who := access.Who{Name: access.LoginPrefix + name, Kind: access.Person, Until: token.Expiry.UnixMilli()}
+	groups, _ := claims[p.cfg.Groups].([]any)
+	for _, g := range groups {
+		if group, ok := g.(string); ok {
+			who.Roles = append(who.Roles, p.cfg.Roles[group]...)
+		}
+	}
+	if len(who.Roles) == 0 || !s.HasPrincipals() {
+		return access.Who{}, fmt.Errorf("%s is no login of a principal, and none of their groups has a role", name)
+	}
+	return who, nil
+}
+
+// name returns the claim that names a person. An address that the provider has
+// not verified is whatever somebody typed.
+func (p *Provider) name(claims map[string]any) string {
+	claim := p.cfg.Name
+	if claim == "" {
+		claim = "email"
+		if verified, _ := claims["email_verified"].(bool); !verified {
+			claim = "sub"
+		}
+	} else if verified, given := claims["email_verified"].(bool); claim == "email" && given && !verified {
+		return ""
+	}
+	name, _ := claims[claim].(string)
+	return name
+}
+
+// VerifySignature implements [oidc.KeySet] with keys that are kept for a while.
+func (p *Provider) VerifySignature(ctx context.Context, raw string) ([]byte, error) {
+	jws, err := jose.ParseSignedCompact(raw, algorithms)
+	if err != nil {
+		return nil, fmt.Errorf("it cannot be read: %w", err)
+	}
+	keys, err := p.current(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	if payload, ok := verify(jws, keys); ok {
+		return payload, nil
+	}
+	if keys, err = p.current(ctx, true); err != nil { // the provider may have a new key
+		return nil, err
+	}
+	if payload, ok := verify(jws, keys); ok {
+		return payload, nil
+	}
+	return nil, errors.New("its signature is by none of the provider's keys")
+}
+
+func verify(jws *jose.JSONWebSignature, keys []jose.JSONWebKey) ([]byte, bool) {
+	if len(jws.Signatures) != 1 {
+		return nil, false
+	}
+	id := jws.Signatures[0].Header.KeyID
+	for i := range keys {
+		if id != "" && keys[i].KeyID != id || keys[i].Use != "" && keys[i].Use != "sig" {
+			continue
+		}
+		if payload, err := jws.Verify(&keys[i]); err == nil {
+			return payload, true
+		}
+	}
+	return nil, false
+}
+
+// current returns the keys of the provider. They are fetched when they are old,
+// or when one is missing, and not more often than every few seconds. Nobody but
+// who fetches them waits for that.
+func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey, error) {
+	p.mu.Lock()
+	keys, age := p.keys, time.Since(p.fetched)
+	ask := (keys == nil || missing || age > refreshKeys) && time.Since(p.tried) > retryKeys
+	if ask {
+		p.tried = time.Now()
+	}
+	p.mu.Unlock()
+	err := errors.New("it was asked a moment ago")
+	if ask {
+		var fresh []jose.JSONWebKey
+		if fresh, err = p.fetch(ctx); err == nil {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.keys, p.fetched = fresh, time.Now()
+			return fresh, nil
+		}
+	}
+	if keys == nil || age > keepKeys {
+		return nil, fmt.Errorf("the keys of %s cannot be fetched, and none younger than %s are here: %w", p.cfg.Issuer, keepKeys, err)
+	}
+	return keys, nil
+}
+
+// fetch reads the discovery document (OpenID Connect Discovery 1.0, section 4)
+// and the key set that it names.
+func (p *Provider) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyTime) // others wait for it too
+	defer cancel()
+	var about struct {
+		Issuer string `json:"issuer"`
+		Keys   string `json:"jwks_uri"`
+	}
+	if err := p.get(ctx, strings.TrimSuffix(p.cfg.Issuer, "/")+"/.well-known/openid-configuration", &about); err != nil {
+		return nil, err
+	}
+	if about.Issuer != p.cfg.Issuer {
+		return nil, fmt.Errorf("it calls itself %q", about.Issuer)
+	}
+	var set jose.JSONWebKeySet
+	if err := p.get(ctx, about.Keys, &set); err != nil {
+		return nil, err
+	}
+	if len(set.Keys) == 0 {
+		return nil, errors.New("it has no keys")
+	}
+	return set.Keys, nil
+}
+
+func (p *Provider) get(ctx context.Context, url string, out any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	res, err := p.client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s answers %s", url, res.Status)
+	}
+	return json.NewDecoder(io.LimitReader(res.Body, maxKeyBytes)).Decode(out)
+}

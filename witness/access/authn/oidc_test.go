@@ -1,0 +1,147 @@
+package authn_test
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"quorate/test/must"
+	"quorate/witness/access"
+	"quorate/witness/access/authn"
+	"quorate/witness/entry"
+)
+
+// issuer is a small identity provider.
+type issuer struct {
+	t    *testing.T
+	srv  *httptest.Server
+	key  *ecdsa.PrivateKey
+	id   string
+	down atomic.Bool
+	asks atomic.Int32
+}
+
+func newIssuer(t *testing.T) *issuer {
+	t.Helper()
+	is := &issuer{t: t, id: "k1"}
+	is.key, _ = ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // never fails
+	mux := http.NewServeMux()
+	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(map[string]string{"issuer": is.srv.URL, "jwks_uri": is.srv.URL + "/keys"})
+	})
+	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
+		is.asks.Add(1)
+		_ = json.NewEncoder(w).Encode(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: is.key.Public(), KeyID: is.id, Algorithm: "ES256", Use: "sig"}}})
+	})
+	is.srv = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if is.down.Load() {
+			http.Error(w, "down", http.StatusServiceUnavailable)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	}))
+	t.Cleanup(is.srv.Close)
+	return is
+}
+
+func (is *issuer) token(edit func(claims map[string]any)) string {
+	is.t.Helper()
+	claims := map[string]any{
+		"iss": is.srv.URL, "aud": "quorate", "sub": "4711", "email": "anna@example.org", "email_verified": true,
+		"exp": time.Now().Add(time.Hour).Unix(), "iat": time.Now().Unix(), "groups": []string{"staff", "dba"},
+	}
+	if edit != nil {
+		edit(claims)
+	}
+	raw := must.Get(json.Marshal(claims))(is.t)
+	return is.sign(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: is.key, KeyID: is.id}}, raw)
+}
+
+func (is *issuer) sign(key jose.SigningKey, raw []byte) string {
+	is.t.Helper()
+	signer := must.Get(jose.NewSigner(key, nil))(is.t)
+	jws := must.Get(signer.Sign(raw))(is.t)
+	return must.Get(jws.CompactSerialize())(is.t)
+}
+
+func withProvider(t *testing.T) (*issuer, *rig) {
+	t.Helper()
+	is := newIssuer(t)
+	p, err := authn.NewProvider(authn.ProviderConfig{
+		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
+	}, is.srv.Client())
+	must.NoError(t, err)
+	r := newRig(t, authn.Options{OIDC: p})
+	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{
+		Name: "root", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
+	}, By: "test"})
+	return is, r
+}
+
+func TestIdentityProvider(t *testing.T) {
+	is, r := withProvider(t)
+	set := func(claim string, value any) func(map[string]any) {
+		return func(c map[string]any) { c[claim] = value }
+	}
+	public := must.Get(json.Marshal(is.key.Public()))(t)
+	claims, _, _ := strings.Cut(strings.SplitN(is.token(nil), ".", 2)[1], ".")
+	for name, tc := range map[string]struct{ token, want string }{
+		"by group":             {is.token(nil), "oidc:anna@example.org"},
+		"declared":             {is.token(set("email", "root@example.org")), "root"},
+		"unverified address":   {is.token(func(c map[string]any) { c["email"], c["email_verified"] = "root@example.org", false }), "oidc:4711"},
+		"no group with a role": {is.token(set("groups", []string{"staff"})), "unauthenticated"},
+		"for somebody else":    {is.token(set("aud", "another")), "unauthenticated"},
+		"by somebody else":     {is.token(set("iss", "https://evil.example")), "unauthenticated"},
+		"too old":              {is.token(set("exp", time.Now().Add(-time.Hour).Unix())), "unauthenticated"},
+		"not signed":           {"eyJhbGciOiJub25lIn0." + claims + ".", "unauthenticated"},
+		"signed with the public key as a password": {
+			is.sign(jose.SigningKey{Algorithm: jose.HS256, Key: public}, []byte(`{"iss":"x"}`)), "unauthenticated",
+		},
+	} {
+		// Each from an address of its own, or the wrong ones would slow down the others.
+		who, err := r.gate.Identify(from("10.1.0."+string(rune('0'+len(name)%10)), tc.token, nil))
+		if who.Name != tc.want && string(entry.ErrorCode(err)) != tc.want {
+			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
+		}
+	}
+}
+
+// The provider may be down: its keys are kept. A new key is fetched when somebody
+// shows a token that it signed.
+func TestIdentityProviderIsDown(t *testing.T) {
+	is, r := withProvider(t)
+	must.Get(r.gate.Identify(from("10.0.0.1", is.token(nil), nil)))(t)
+	is.down.Store(true)
+	for range 20 {
+		if _, err := r.gate.Identify(from("10.0.0.1", is.token(nil), nil)); err != nil {
+			t.Fatalf("the provider is down, and nobody gets in: %v", err)
+		}
+	}
+	if n := is.asks.Load(); n != 1 {
+		t.Errorf("the keys were fetched %d times", n)
+	}
+}
+
+// Somebody behind the same address shows wrong tokens all the time, perhaps an old
+// one in a script. Whoever was let in before stays in.
+func TestWrongTokensBesideAGoodOne(t *testing.T) {
+	is, r := withProvider(t)
+	good := is.token(nil)
+	must.Get(r.gate.Identify(from("10.0.0.1", good, nil)))(t)
+	old := is.token(func(c map[string]any) { c["exp"] = time.Now().Add(-time.Hour).Unix() })
+	for range 50 {
+		_, _ = r.gate.Identify(from("10.0.0.1", old, nil))
+	}
+	if _, err := r.gate.Identify(from("10.0.0.1", good, nil)); err != nil {
+		t.Errorf("a good token from that address: %v", err)
+	}
+}

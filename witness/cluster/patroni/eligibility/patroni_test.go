@@ -1,0 +1,177 @@
+package eligibility
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// versions are those of the two columns of each table.
+var versions = []string{"3.0.2", "4.1.4"}
+
+const fork, optime = 50 << 20, 60 << 20
+
+// TestFollowers compares who may follow with the table, and the table with what real
+// clusters did.
+func TestFollowers(t *testing.T) {
+	for _, row := range table(t, "testdata/followers.txt", 10) {
+		for i, version := range versions {
+			c := lab(version, row[1], row[4+i], map[string]string{"pg1": "", "pg2": row[2], "pg3": row[3]})
+			c.Lost = true
+			var may []string
+			for _, name := range []string{"pg2", "pg3"} {
+				if why := c.Unfit(c.Member(name)); why == "" && !c.Settings.Pause {
+					may = append(may, name)
+				} else {
+					t.Logf("%s, %s: %s: %s", row[0], version, name, why)
+				}
+			}
+			if got := orDash(may); got != row[6+i] {
+				t.Errorf("%s, Patroni %s: %s may follow, want %s", row[0], version, got, row[6+i])
+			}
+			led, _, _ := strings.Cut(row[8+i], " ") // a remark may follow
+			if led != "?" && led != "-" && !slices.Contains(may, led) && !strings.Contains(row[2], "forked") || led == "-" && len(may) > 0 {
+				t.Errorf("%s, Patroni %s: %s may follow, and really %s led", row[0], version, orDash(may), led)
+			}
+		}
+	}
+}
+
+// TestAnswers compares what members answer to load balancers with the table.
+func TestAnswers(t *testing.T) {
+	for _, row := range table(t, "testdata/answers.txt", 9) {
+		name, what, _ := strings.Cut(row[2], " ")
+		for i, version := range versions {
+			members := map[string]string{"pg1": "", "pg2": "", "pg3": ""}
+			members[name] = what
+			c := lab(version, row[1], row[3+i], members)
+			var yes []string
+			for _, path := range Paths {
+				if c.Answers(c.Member(name), path) {
+					yes = append(yes, path)
+				}
+			}
+			want := strings.Fields(row[5+i])
+			slices.Sort(yes)
+			slices.Sort(want)
+			if !slices.Equal(yes, want) {
+				t.Errorf("%s, Patroni %s: 200 for %v, want %v", row[0], version, yes, want)
+			}
+			if seen := row[7+i]; seen != "?" && seen != "yes" {
+				t.Errorf("%s, Patroni %s: really %s", row[0], version, seen)
+			}
+		}
+	}
+}
+
+func table(t *testing.T, file string, columns int) (rows [][]string) {
+	raw, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(raw)) {
+		if strings.HasPrefix(line, "#") || strings.TrimSpace(line) == "" {
+			continue
+		}
+		row := strings.Split(line, "|")
+		for i := range row {
+			row[i] = strings.TrimSpace(row[i])
+		}
+		if len(row) != columns {
+			t.Fatalf("%s: %d columns, not %d: %s", file, len(row), columns, line)
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func orDash(names []string) string {
+	if len(names) == 0 {
+		return "-"
+	}
+	return strings.Join(names, " ")
+}
+
+// lab makes a cluster of the keys that Patroni writes. members has the words of the table.
+func lab(version, words, syncs string, members map[string]string) *Cluster {
+	settings := map[string]any{"ttl": 30, "loop_wait": 10}
+	for _, word := range strings.Fields(words) {
+		name, v := value(word)
+		settings[name] = v
+	}
+	c := &Cluster{}
+	set := func(key string, v any) {
+		raw, err := json.Marshal(v)
+		if err != nil {
+			panic(err)
+		}
+		c.Set(key, raw)
+	}
+	set("config", settings)
+	c.Set("leader", []byte("pg1"))
+	set("status", map[string]any{"optime": optime})
+	set("history", []any{[]any{1, fork, "no recovery target specified"}})
+	if standbys, quorum, _ := strings.Cut(syncs, "/"); syncs != "-" {
+		doc := map[string]any{"leader": "pg1", "sync_standby": strings.TrimPrefix(standbys, "none")}
+		if quorum != "" {
+			doc["quorum"] = json.Number(quorum)
+		}
+		set("sync", doc)
+	}
+	failsafe := map[string]string{}
+	for _, name := range []string{"pg1", "pg2", "pg3"} {
+		doc := map[string]any{"role": "replica", "state": "running", "version": version, "xlog_location": optime, "timeline": 2}
+		if ParseVersion(version).since(3, 0, 4) {
+			doc["replication_state"] = "streaming"
+		}
+		if name == "pg1" {
+			delete(doc, "replication_state")
+			switch {
+			case c.Settings.Standby:
+				doc["role"] = "standby_leader"
+			case ParseVersion(version).since(4, 0, 0):
+				doc["role"] = "primary"
+			default:
+				doc["role"] = "master"
+			}
+		}
+		failsafe[name] = "http://" + name
+		tags := map[string]any{}
+		for _, word := range strings.Fields(members[name]) {
+			switch word {
+			case "stopped":
+				doc["state"] = "stopped"
+			case "forked":
+				doc["timeline"], doc["xlog_location"] = 1, fork+1000
+				delete(doc, "replication_state")
+			case "ahead":
+				doc["xlog_location"] = optime + 1000
+			case "late":
+				doc["xlog_location"] = optime - 16<<20
+			case "unlisted":
+				delete(failsafe, name)
+			default:
+				tag, v := value(word)
+				tags[tag] = v
+			}
+		}
+		if len(tags) > 0 {
+			doc["tags"] = tags
+		}
+		set("members/"+name, doc)
+	}
+	if c.Settings.Failsafe {
+		set("failsafe", failsafe)
+	}
+	return c
+}
+
+func value(word string) (name string, v any) {
+	name, text, _ := strings.Cut(word, "=")
+	if json.Unmarshal([]byte(text), &v) != nil {
+		v = text
+	}
+	return name, v
+}

@@ -1,0 +1,70 @@
+package connlimit
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+)
+
+// ErrFull ends a body for which its sender has no room.
+var ErrFull = errors.New("this client has too many unfinished requests or unread answers at this witness")
+
+// Bodies counts what a handler has read of a request until it returns.
+func (l *Lobby) Bodies(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Body != http.NoBody {
+			b := &body{ReadCloser: r.Body, ctx: r.Context(), guest: l.Guest(r.RemoteAddr), ahead: int(min(r.ContentLength, 3<<20))}
+			defer func() { b.guest.Hold(-b.held) }()
+			r = r.WithContext(r.Context()) // net/http looks at the body of its own
+			r.Body = b
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+type body struct {
+	io.ReadCloser
+	ctx               context.Context
+	guest             *Guest
+	read, held, ahead int
+}
+
+// Read takes room for what was announced at once, up to 3 MiB, so that two bodies do not wait for each other's half.
+func (b *body) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.read += n; b.read > max(b.held, Allowance/4) {
+		more := max(b.ahead, 2*b.read-b.held) - b.held
+		if !b.guest.Await(b.ctx, more, time.Second) {
+			return 0, ErrFull
+		}
+		b.held += more
+	}
+	return n, err
+}
+
+// Answers counts each piece of an answer until the client has taken it, and breaks off one for which there is no room.
+func (l *Lobby) Answers(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(answer{w, l.Guest(r.RemoteAddr)}, r)
+	})
+}
+
+type answer struct {
+	http.ResponseWriter
+	guest *Guest
+}
+
+func (a answer) Write(p []byte) (int, error) {
+	if len(p) > Allowance { // the outcome of an order is short, and always told
+		if !a.guest.Take(len(p)) {
+			panic(http.ErrAbortHandler) // to wait would be to keep it
+		}
+		defer a.guest.Hold(-len(p))
+	}
+	return a.ResponseWriter.Write(p)
+}
+
+// Unwrap is for http.ResponseController.
+func (a answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
