@@ -54,6 +54,14 @@ func Needs(c entry.Command) int {
 // needs returns the level of the newest part of the configuration that is used:
 // an older version would drop what it does not know, and hold another state.
 func (c *Config) needs() int {
+	need := c.needsOwn()
+	for i := range c.Clusters {
+		need = max(need, AllKinds.Of(&c.Clusters[i]).Level())
+	}
+	return need
+}
+
+func (c *Config) needsOwn() int {
 	if len(c.Collectors) > 0 || len(c.Tiers) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return s.Tier != "" }) {
 		return 2
 	}

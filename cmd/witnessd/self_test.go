@@ -11,6 +11,7 @@ import (
 	"quorate/hw"
 	"quorate/hw/supervise"
 	"quorate/test/must"
+	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 )
 
@@ -53,12 +54,14 @@ func TestHardware(t *testing.T) {
 func TestDrift(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t)
+	// The ports are those of the whole machine, where other tests open some between two reports.
+	elsewhere := func(d drift.Difference) bool { return d.ID == "drift.sockets" }
 	var body httpapi.DriftBody
 	c.eventually("three reports", func() error {
 		body = get[httpapi.DriftBody](t, c.nodes[1], "/v1/drift")
 		return unless(len(body.Reports) == 3, body.Findings)
 	})
-	if len(body.Findings) != 0 {
+	if len(slices.DeleteFunc(body.Findings, elsewhere)) != 0 {
 		t.Errorf("witnesses that are alike: %+v", body.Findings)
 	}
 	if got := body.Reports[0]; got.Node != "w1" || got.Settings["timing.heartbeat"] != "1s" || got.Wall == 0 {
@@ -67,7 +70,7 @@ func TestDrift(t *testing.T) {
 
 	c.stop[2]()
 	_, found := c.nodes[0].drift.Look(t.Context())
-	if len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Nodes, []string{"w3"}) {
+	if found = slices.DeleteFunc(slices.Clone(found), elsewhere); len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Nodes, []string{"w3"}) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := get[httpapi.StatusBody](t, c.nodes[0], "/v1/status")

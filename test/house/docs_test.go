@@ -4,9 +4,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"quorate/test/must"
 	"quorate/witness/manifest"
 )
 
@@ -81,5 +83,19 @@ func TestExampleConfiguration(t *testing.T) {
 	}
 	if seen == 0 {
 		t.Error("no page has an example configuration")
+	}
+}
+
+var testCall = regexp.MustCompile(`go test (?:-tags \w+ )?(\./[\w/-]+) -run ["']?(Test\w+)`)
+
+// TestNamedTests finds commands in the pages that would run no test, and say "ok".
+func TestNamedTests(t *testing.T) {
+	for page, text := range pages(t) {
+		for _, m := range testCall.FindAllStringSubmatch(text, -1) {
+			files := must.Get(filepath.Glob("../../" + m[1] + "/*_test.go"))(t)
+			if !slices.ContainsFunc(files, func(f string) bool { return strings.Contains(string(must.Read(t, f)), "func "+m[2]) }) {
+				t.Errorf("%s names %s, which is not in %s", page, m[2], m[1])
+			}
+		}
 	}
 }

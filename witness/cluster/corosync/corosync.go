@@ -47,6 +47,9 @@ func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
+// Level is none: the first release had it.
+func (Kind) Level() int { return 0 }
+
 // Commands are what clients said, and what the leader concludes from their silence.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
 	return []entry.Row[cluster.Tx]{entry.On(0, applyMessages), entry.On(0, qnetdExpire), entry.On(0, qnetdAlert)}

@@ -17,6 +17,9 @@ type Kind struct{ cluster.Leased }
 // Name is what `kind:` says.
 func (Kind) Name() string { return "example" }
 
+// Level is that of the release that brings it.
+func (Kind) Level() int { return 2 }
+
 // Validate wants keys of its own, and a fence device for each member.
 func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) {
 	v.OneOf(path+".fencing", spec.Fencing, "", cluster.FencingRequired)

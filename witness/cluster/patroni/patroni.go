@@ -18,6 +18,9 @@ type Kind struct{ cluster.Leased }
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
+// Level is none: the first release had it.
+func (Kind) Level() int { return 0 }
+
 // Validate checks the policies of fencing, and that the keys are those of no other cluster.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.Meaningless(v, p, c, map[string]string{"qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS})
