@@ -69,8 +69,8 @@ parts() {
 		sid./test/pacemaker) rank=2 ;;
 		*/test/moving) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
 		*/test/image | */test/trust) rank=4 ;;
-		*/test/patroni) rank=5 ;;
-		*/test/* | */witness-init | */etcdapi) rank=6 ;;
+		*/test/patroni | */test/fencing) rank=5 ;;
+		*/test/* | */pid1 | */etcdapi) rank=6 ;;
 		*) rank=7 ;;
 		esac
 		[ -z "$names" ] || echo "$rank $1 $package $names"
