@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,7 +60,11 @@ func TestAliveIsNotAble(t *testing.T) {
 	a.says("w3", health.ImpairedDiskFull)
 	value := strings.Repeat("x", 1<<20)
 	a.eventually("its log has no room left", func() error {
-		return cmp.Or(a.put("k", value), lab.Unless(strings.Contains(a.w3.Output(), "no space left"), "it has"))
+		// The archive of events shares the disk and runs out of room sooner, while the log still takes entries.
+		refused := slices.ContainsFunc(strings.Split(a.w3.Output(), "\n"), func(line string) bool {
+			return strings.Contains(line, "no space left") && !strings.Contains(line, "archive")
+		})
+		return cmp.Or(a.put("k", value), lab.Unless(refused, "it has"))
 	})
 	a.says("w3", health.ImpairedDiskFull)
 	a.w2.Kill()
