@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the Debian packages that the integration tests run against; "peers" leaves
-# out what only the fencing, image and moving laboratories need (test/root.sh).
+# out what only the fencing, image, moving and API laboratories need (test/root.sh).
 # QUORATE_PACKAGES names more of them, for benchmarks.
 # Idempotent: what is there already is neither upgraded nor touched, and no service is started.
 set -eu
@@ -20,7 +20,10 @@ packages="
 	rsyslog rsyslog-gnutls dnsmasq-base iputils-arping
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
+	haproxy ansible-core python3-urllib3
 "
+# Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
+[ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
 
 missing=""
 for p in $packages; do
@@ -56,7 +59,7 @@ fi
 
 # One line per running server of these packages.
 servers() {
-	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd; do
+	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy; do
 		pgrep -x "$name" || true
 	done | sort
 }
@@ -73,7 +76,7 @@ fi
 # Under systemd the packages enable their units; the tests start their own
 # processes, so units that this installation enabled are disabled again.
 if [ -d /run/systemd/system ]; then
-	for unit in etcd patroni postgresql nsd knot gdnsd unbound pdns snmpd openipmi ipmitool ipmievd corosync corosync-qdevice corosync-qnetd pacemaker rsyslog; do
+	for unit in etcd patroni postgresql nsd knot gdnsd unbound pdns snmpd openipmi ipmitool ipmievd corosync corosync-qdevice corosync-qnetd pacemaker rsyslog haproxy; do
 		case " $missing " in
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac

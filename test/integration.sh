@@ -53,6 +53,7 @@ fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync cmd/fence_witness) ;;
 neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_NEIGHBOURS=each GOFLAGS="${GOFLAGS:-} -v" ;;
+api) found=./test/api && export QUORATE_API=full GOFLAGS="${GOFLAGS:-} -v" ;;
 peers) found=$versioned ;;
 others) found=$others ;;
 *) found=$(packages "test/$suite") ;;
@@ -74,7 +75,7 @@ parts() {
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
 		*/test/moving) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
-		*/test/image | */test/trust) rank=4 ;;
+		*/test/image | */test/trust | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;
 		*) rank=7 ;;

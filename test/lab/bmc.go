@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/fencing/simulated"
 	"quorate/test/must"
 )
 
@@ -51,6 +52,18 @@ func (h *Host) ServeBMC(t testing.TB, of *Host, flags ...string) *BMC {
 	WaitFor(t, Bound, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
 	ready := b.Events()[0]
 	b.URL, b.Fingerprint = ready.URL, ready.Print
+	return b
+}
+
+// Simulate makes this process a BMC at a port of the host, until the test ends. Its machines are only states.
+func (h *Host) Simulate(t testing.TB, c simulated.Config) (b *simulated.BMC) {
+	t.Helper()
+	c.Listen, c.User, c.Password = h.IP()+":0", BMCUser, BMCPassword
+	must.NoError(t, h.inside(c.Listen, func() (err error) {
+		b, err = simulated.New(c)
+		return err
+	}))
+	must.Run(t, b.Run)
 	return b
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -40,7 +41,7 @@ func (s Status) Voters() (names []string) {
 
 // Get asks a witness from its own host, so that one that is cut off answers too.
 func (n *Node) Get(ctx context.Context, path string, into any) error {
-	return n.Host.API(askBound, nil).OK(ctx, "GET", n.URL()+path, "", into)
+	return n.Host.API(askBound, n.admin.TLS()).OK(ctx, "GET", n.URL()+path, "", into)
 }
 
 // Status asks a witness how it is.
@@ -82,10 +83,11 @@ func (tr *Trio) WaitLeader(t testing.TB) *Node {
 
 // ctl is witnessctl against all witnesses, or those that --server names, without the settings of whoever runs the tests.
 func (tr *Trio) ctl(args []string) Command {
-	return Command{
-		Env:  []string{"QUORATE_SERVER=" + tr.URLs(), "USER=anna", "HOME=" + tr.Lab.dataDir},
-		Argv: append([]string{tr.Control}, args...),
+	env := []string{"QUORATE_SERVER=" + tr.URLs(), "USER=anna", "HOME=" + tr.Lab.dataDir}
+	if tr.Admin != nil {
+		env = append(env, "QUORATE_CONFIG="+filepath.Join(tr.Admin.Dir, "client.yaml"))
 	}
+	return Command{Env: env, Argv: append([]string{tr.Control}, args...)}
 }
 
 // Try runs witnessctl in the client's host, and returns its standard output.

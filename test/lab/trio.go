@@ -18,8 +18,9 @@ import (
 type Trio struct {
 	Lab     *Lab
 	Nodes   []*Node
-	Client  *Host  // where people and programs ask from
-	Control string // path of witnessctl
+	Client  *Host     // where people and programs ask from
+	Control string    // path of witnessctl
+	Admin   *Identity // nil unless they come from Init
 
 	argv func(t testing.TB, n *Node) []string
 }
@@ -35,14 +36,20 @@ type Node struct {
 	Join     bool     // it belongs to no cluster yet, and waits to be added
 	First    bool     // the program is of the first release, which has all ports in clear and no word for that
 
-	site int
+	site  int
+	admin *Identity // of witnesses that witnessctl has set up
 }
 
 // Addr is the address of one of its ports.
 func (n *Node) Addr(port int) string { return fmt.Sprint(n.Host.IP(), ":", port) }
 
-// URL is that of its API in clear.
-func (n *Node) URL() string { return "http://" + n.Addr(HTTPPort) }
+// URL is that of its API: in clear, unless witnessctl has set it up.
+func (n *Node) URL() string {
+	if n.admin != nil {
+		return "https://" + n.Addr(HTTPPort)
+	}
+	return "http://" + n.Addr(HTTPPort)
+}
 
 // The ports of a witness. It has the first two always, and the others by the lines below.
 const (
@@ -102,7 +109,11 @@ func (tr *Trio) config(n *Node, s Setup) string {
 	if !s.TLS && !n.First {
 		text += "clear: [peer, http, etcd]\n"
 	}
-	return text + strings.NewReplacer("$IP", n.Host.IP(), "$N", strconv.Itoa(n.site)).Replace(s.Config)
+	return text + n.expand(s.Config)
+}
+
+func (n *Node) expand(config string) string {
+	return strings.NewReplacer("$IP", n.Host.IP(), "$N", strconv.Itoa(n.site)).Replace(config)
 }
 
 // Etcd starts a real etcd, with its default settings but for flags, on three new hosts, and waits until all are well.
