@@ -26,10 +26,15 @@ func (n *Node) trackFreshness(ctx context.Context) {
 	caught := false
 	for last := time.Now(); pause(ctx, every); last = time.Now() {
 		if n.IsLeader() {
-			caught = true // a leader has applied everything before it takes office
-			// The second case is a pause of this process: the last contact may be fresh again
-			// by now, and entries were missed all the same.
-		} else if n.heard() > n.opts.ElectionTimeout || time.Since(last) > n.opts.ElectionTimeout {
+			// A leader lacks nothing as of its last proof. That has to outlast the office: Raft
+			// counts it as a contact when a leader steps down, however long it was cut off or paused.
+			n.current.Store(n.verified.Load())
+			caught = false
+			continue
+		}
+		// The second case is a pause of this process: the last contact may be fresh again
+		// by now, and entries were missed all the same.
+		if n.heard() > n.opts.ElectionTimeout || time.Since(last) > n.opts.ElectionTimeout {
 			caught = false
 		}
 		// Taken before the barrier, which vouches for the moment of its call and no later

@@ -93,6 +93,53 @@ func TestContactMeansCurrent(t *testing.T) {
 	})
 }
 
+// A witness that calls itself behind refuses writes, and fails the role checks that have a max_age.
+func TestLeaderIsInTouchFromTheStart(t *testing.T) {
+	each(t, map[string]func(l *lab, r *running){
+		"it leads for the second time": func(l *lab, r *running) {
+			must.NoError(l.t, r.TransferLeadership(l.t.Context(), l.follower().name))
+			time.Sleep(time.Minute)
+			go func() { _ = l.leader().TransferLeadership(l.t.Context(), r.name) }() // the test sees the outcome
+		},
+		"there was no majority before": func(l *lab, _ *running) { l.partition(time.Minute, abc...) },
+	}, func(t *testing.T, before func(*lab, *running)) {
+		l := newLab(t, nil, abc...)
+		l.net.Delay(jitter(7, 5*time.Millisecond, 5*time.Millisecond, 0, 1))
+		before(l, l.upgraded())
+		term, seen := l.live["a"].rt().CurrentTerm(), false
+		for range 3000 {
+			for _, r := range l.live {
+				if lead := r.inOffice(); lead != nil {
+					seen = seen || lead.term > term
+					if age := r.Contact(); age > 0 {
+						t.Fatalf("%s leads since %s, and is %s old", r.name, time.Since(lead.began), age)
+					}
+				}
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if !seen {
+			t.Error("nobody took office")
+		}
+	})
+}
+
+// Raft counts it as a contact when a leader steps down.
+func TestSteppingDownIsNoContact(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		old := l.upgraded()
+		l.isolate(old.name)
+		cut := time.Now()
+		time.Sleep(old.opts.ElectionTimeout) // less is shown as 0
+		for range 3000 {
+			time.Sleep(time.Millisecond)
+			if age := old.Contact(); age < time.Since(cut) {
+				t.Fatalf("cut off for %s, it says %s", time.Since(cut), age)
+			}
+		}
+	})
+}
+
 func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
 	anna := access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}}, By: "test"}
 	synctest.Test(t, func(t *testing.T) {

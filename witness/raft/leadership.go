@@ -168,8 +168,12 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 		first = entry.Bootstrap{ClusterID: randomID(), Level: *n.opts.level}
 	}
 	for {
+		sent := time.Now()
 		_, err := n.append(l.ctx, l, r, first)
 		if err == nil {
+			// A majority has taken it in this term, which proves as much as a round. Until the
+			// first of those the age would else be that of an earlier office.
+			n.verified.Store(&sent)
 			break
 		}
 		n.opts.Log.Warn("first entry of the term was not committed", "term", l.term, "err", err)

@@ -83,7 +83,7 @@ func (n *Node) longestGap() time.Duration { return max(3*lease.Tick, n.opts.Hear
 
 // keepContact has leadership proven often enough for [Node.Contact].
 func (n *Node) keepContact(l *leadership) {
-	if t := n.verified.Load(); t != nil && time.Since(*t) < n.opts.ElectionTimeout/2 {
+	if time.Since(*n.verified.Load()) < n.opts.ElectionTimeout/2 {
 		return
 	}
 	n.background.start(func() { _, _ = n.verify(l.ctx, l) }) // a failure shows as age

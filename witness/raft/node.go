@@ -53,7 +53,7 @@ type Node struct {
 	raftEnded  chan struct{}              // closed when no goroutine of Raft runs any more
 	lead       atomic.Pointer[leadership] // not nil from the election on, before it has taken office
 	followed   atomic.Pointer[following]
-	verified   atomic.Pointer[time.Time] // start of the last successful round
+	verified   atomic.Pointer[time.Time] // start of the last proof that it leads; not nil once it has taken office
 	current    atomic.Pointer[time.Time] // when the state was last known to be the present one
 	declares   func() bool               // logDeclares, once
 	handedOver time.Time                 // when it last gave up a leadership that it could not exercise; of trackAttendance
