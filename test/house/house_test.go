@@ -56,7 +56,7 @@ var uses = map[string][]string{
 	"witness/sim":             {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry"},
 	"witness/zone":            {"dnsfailover"},
 	"witness/drift":           {"image/update", "hw"},
-	"witness/httpapi":         {"witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/drift", "hw"},
+	"witness/httpapi":         {"witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/drift", "hw", "fencing"},
 	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
 	"witness/metrics":         {"witness/backup", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},

@@ -64,6 +64,15 @@ func Of(t testing.TB, commit string) func(*Node) {
 	return func(n *Node) { n.Program = program }
 }
 
+// Previous prepares witnesses to be of the release that test/previous-release names. The
+// commit stands beside the tag, since a clone need not have tags.
+func Previous(t testing.TB) func(*Node) {
+	t.Helper()
+	tag, commit, _ := strings.Cut(strings.TrimSpace(Read(t, Top(t), "test", "previous-release")), " ")
+	program := BuildAt(t, commit, tag, "cmd/witnessd")
+	return func(n *Node) { n.Program, n.First = program, true }
+}
+
 // lock has a folder until the file is closed: suites run side by side, and a binary that another one is writing cannot be started.
 func lock(t testing.TB, dir string) *os.File {
 	t.Helper()

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -24,7 +23,7 @@ import (
 // is connected and a client writes keys. Nobody may notice. It runs alone: while one
 // witness is down, another that waits half a second for a processor costs the quorum.
 func TestRollingUpgrade(t *testing.T) {
-	s := witnessStack(t, variant{prepare: previous(t), quorum: true})
+	s := witnessStack(t, variant{prepare: lab.Previous(t), quorum: true})
 	var devices []*qdevice.Device
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -125,13 +124,4 @@ func (k *keyWrites) run(ctx context.Context) {
 		k.count++
 		time.Sleep(10 * time.Millisecond)
 	}
-}
-
-// previous prepares witnesses to be of the release that test/previous-release names. The
-// commit stands beside the tag, since a clone need not have tags.
-func previous(t *testing.T) func(*lab.Node) {
-	t.Helper()
-	tag, commit, _ := strings.Cut(strings.TrimSpace(lab.Read(t, "../previous-release")), " ")
-	program := lab.BuildAt(t, commit, tag, "cmd/witnessd")
-	return func(n *lab.Node) { n.Program, n.First = program, true }
 }

@@ -75,7 +75,7 @@ type RequestJudge struct {
 // Gate lets the request pass a rule, refuses it, or notes the override.
 func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
 	if !ok && q.Request.Overrides(f.Rule) {
-		f.Verdict = "overridden"
+		f.Verdict = health.Overridden
 		f.Text += "; overridden by " + q.Request.By + ": " + q.Request.Reason
 		if !slices.Contains(q.overrode, f.Rule) {
 			q.overrode = append(q.overrode, f.Rule)

@@ -5,7 +5,7 @@ package health
 type Finding struct {
 	Rule    string `json:"rule"`
 	Inputs  string `json:"inputs,omitempty"`
-	Verdict string `json:"verdict"` // yes, no, wait
+	Verdict string `json:"verdict"` // one of those below
 	Text    string `json:"text"`
 }
 
@@ -14,6 +14,8 @@ const (
 	Yes  = "yes"
 	No   = "no"
 	Wait = "wait"
+
+	Overridden = "overridden" // no, and the order names the rule
 )
 
 // YesOrNo returns the verdict of a rule that does not wait.

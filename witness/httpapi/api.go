@@ -18,7 +18,6 @@ import (
 
 	"quorate/hw"
 	"quorate/witness"
-	"quorate/witness/access"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -144,12 +143,13 @@ func New(opts Options) *API {
 // describe registers all operations.
 func (a *API) describe() {
 	cfg := huma.DefaultConfig("Quorate witness", a.b.Node().Version)
-	cfg.Info.Description = "One replicated decision: who may run a service, what was powered off, what DNS says, and why."
 	cfg.DocsPath, cfg.SchemasPath = "", "" // a documentation page would need a CDN
 	cfg.CreateHooks = nil                  // no $schema links in answers
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{a.ownErrors}
+	cfg.OpenAPIPath = "" // see publish
 	h := humago.New(a.mux, cfg)
+	a.publish(h)
 	h.UseMiddleware(plainErrors)
 	for tag, rows := range a.operations() {
 		for _, op := range rows {
@@ -171,9 +171,6 @@ func (a *API) describe() {
 	schemas := h.OpenAPI().Components.Schemas.Map()
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")
-	for _, form := range []string{".json", ".yaml", "-3.0.json", "-3.0.yaml"} {
-		a.routes["GET /openapi"+form] = operation{id: "openapi", may: access.MayRead, part: true} // the framework answers whoever is known
-	}
 }
 
 // ServeHTTP answers one request. Every answer says which witness gave it, at

@@ -21,7 +21,7 @@ type BackupStatus struct {
 	Dir        string  `json:"dir,omitempty" doc:"on the disk of this witness"`
 	Copies     int     `json:"copies"`
 	Last       int64   `json:"last,omitempty" doc:"Unix milliseconds when the newest copy was last known to hold everything"`
-	Age        float64 `json:"last_age,omitempty" doc:"seconds since then"`
+	LastAge    float64 `json:"last_age,omitempty" doc:"seconds since then"`
 	Late       bool    `json:"late" doc:"it is older than the configuration allows"`
 	Fault      string  `json:"fault,omitempty" doc:"why the last attempt failed"`
 }

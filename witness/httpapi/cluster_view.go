@@ -34,18 +34,18 @@ type ClusterView struct {
 	Name         string                `json:"name"`
 	Kind         string                `json:"kind"`
 	Health       health.Health         `json:"health" doc:"how protected it is now: the word that everything shows"`
-	State        string                `json:"state" enum:"ok,guarded,held,vacant" doc:"for clients of version 0.1; health says more"`
+	State        string                `json:"state" enum:"ok,guarded,held,vacant" deprecated:"true" doc:"for clients of version 0.1; health says more"`
 	Text         string                `json:"text" doc:"as health.why"`
 	Epoch        uint64                `json:"epoch" doc:"rises with every grant; the fencing token"`
 	Holder       string                `json:"holder,omitempty" doc:"member that holds the leader key"`
 	HolderHost   string                `json:"holder_host,omitempty"`
 	HeldFor      float64               `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
 	Last         string                `json:"last,omitempty" doc:"the holder before, while vacant"`
-	Protection   string                `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" doc:"for clients of version 0.1; health says more"`
+	Protection   string                `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" deprecated:"true" doc:"for clients of version 0.1; health says more"`
 	Zone         string                `json:"zone,omitempty"`
 	Members      []MemberView          `json:"members"`
 	PendingFence *cluster.PendingFence `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
-	Guard        *cluster.PendingFence `json:"guard,omitempty" doc:"as pending_fence, for clients of version 0.1"`
+	Guard        *cluster.PendingFence `json:"guard,omitempty" deprecated:"true" doc:"as pending_fence, for clients of version 0.1"`
 	Release      *cluster.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
 	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`

@@ -123,7 +123,10 @@ func has(t testing.TB, text string, parts ...string) {
 func (d *demo) described() map[[2]string]string {
 	d.t.Helper()
 	doc := want[struct {
-		Paths map[string]map[string]struct{ OperationID string }
+		Paths map[string]map[string]struct {
+			OperationID string
+			Deprecated  bool
+		}
 	}](d, http.StatusOK, "GET", "/openapi.json", "", "Who", "viewer")
 	if len(doc.Paths) < 30 {
 		d.t.Fatalf("only %d paths", len(doc.Paths))
@@ -131,7 +134,9 @@ func (d *demo) described() map[[2]string]string {
 	ids := map[[2]string]string{}
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
-			ids[[2]string{strings.ToUpper(method), path}] = op.OperationID
+			if !op.Deprecated {
+				ids[[2]string{strings.ToUpper(method), path}] = op.OperationID
+			}
 		}
 	}
 	return ids

@@ -17,7 +17,7 @@ import (
 type MemberCheck struct {
 	Meta
 	Quorum   member.QuorumStatus           `json:"quorum"`
-	Strength member.QuorumStatus           `json:"strength" doc:"as quorum; the next release drops it"`
+	Strength member.QuorumStatus           `json:"strength" deprecated:"true" doc:"as quorum, under its former name"`
 	Trips    map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
 	Risks    []member.PlacementRisk        `json:"risks"`
 }

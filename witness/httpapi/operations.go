@@ -10,7 +10,7 @@ import (
 type operation struct {
 	id, summary string // as the OpenAPI document has them
 	route       string // method and path
-	formerly    string // a route that answers too until the next release, and is described nowhere
+	formerly    string // a route that answers too, and is deprecated: see docs/api-stability.md
 	// may is what a caller needs: for what the input is about if that is [targeted], else for everything there is.
 	may  access.Permission
 	part bool // may is needed for anything only: the answer leaves out what its reader may not see

@@ -83,6 +83,9 @@ var calls = map[string]struct {
 	path, body string
 	pass       []string // nobody's name is needed if it is nil
 }{
+	"healthz":               {"/healthz", "", nil},
+	"readyz":                {"/readyz", "", nil},
+	"metrics":               {"/metrics", "", nil}, // in clear
 	"status":                {"/v1/status", "", everybody},
 	"list-members":          {"/v1/members", "", everybody},
 	"drift":                 {"/v1/drift", "", readers},

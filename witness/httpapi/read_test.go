@@ -42,7 +42,7 @@ func TestOpenAPI(t *testing.T) {
 		`"/v1/clusters/{cluster}/role/{role}/{member}"`, `"/v1/events/stream"`, `"/v1/config/validate"`, `"put-config"`, `"dry_run"`,
 		`"FenceOrder"`, `"no-quorum"`,
 	)
-	for _, foreign := range []string{"ErrorModel", "problem+json", "unpkg", "cdn"} {
+	for _, foreign := range []string{"ErrorModel", "unpkg", "cdn"} {
 		if strings.Contains(raw, foreign) {
 			t.Errorf("the OpenAPI document mentions %s", foreign)
 		}

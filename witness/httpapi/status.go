@@ -27,8 +27,8 @@ type StatusBody struct {
 	Health     health.Health     `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
 	Witnesses  health.Health     `json:"witnesses" doc:"how protected the witnesses themselves are"`
 	Words      map[string]int    `json:"words" doc:"how many clusters are how protected"`
-	Protection string            `json:"protection" enum:"protected,one more failure,unprotected" doc:"of the witnesses, for clients of version 0.1"`
-	Text       string            `json:"text" doc:"protection in one sentence, for clients of version 0.1"`
+	Protection string            `json:"protection" enum:"protected,one more failure,unprotected" deprecated:"true" doc:"of the witnesses, for clients of version 0.1"`
+	Text       string            `json:"text" deprecated:"true" doc:"protection in one sentence, for clients of version 0.1"`
 	Site       string            `json:"site,omitempty"`
 	Version    string            `json:"version"`
 	Role       string            `json:"role" doc:"of the witness that answers"`
@@ -42,7 +42,7 @@ type StatusBody struct {
 	Head       string            `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
 	Machine    string            `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
 	Members    []NodeMember      `json:"members"`
-	Clusters   map[string]int    `json:"clusters" doc:"how many clusters are in which state, for clients of version 0.1"`
+	Clusters   map[string]int    `json:"clusters" deprecated:"true" doc:"how many clusters are in which state, for clients of version 0.1"`
 	Attention  []Attention       `json:"attention" doc:"what is not as it should be"`
 	Room       []connlimit.Use   `json:"room,omitempty" doc:"how full the witness that answers is"`
 	Pending    []*cluster.Action `json:"pending" doc:"actions that wait for an executor"`

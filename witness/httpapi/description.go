@@ -1,0 +1,255 @@
+package httpapi
+
+import (
+	"bytes"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	asyaml "github.com/danielgtaylor/huma/v2/yaml"
+	"go.yaml.in/yaml/v3"
+
+	"quorate/witness/access"
+)
+
+// The framework describes what it can see in the Go types, and checks requests by that. The rest of the truth is added here, to a
+// copy, when somebody first asks for it: from the table of operations, and from description.yaml.
+
+//go:embed description.yaml
+var notesText []byte
+
+// notes is description.yaml.
+type notes struct {
+	Sunset, Deprecated string
+	Document           object
+	Errors             map[string]struct{ Name, Description, Header string }
+	Operations         map[string]object
+	Words              []struct {
+		Of, Are []string
+		Open    bool
+	}
+	Units map[string][]string
+
+	asked map[string]bool // the schemas of requests
+}
+
+// object is a part of the document.
+type object = map[string]any
+
+func readNotes() (n notes) {
+	sure(yaml.Unmarshal(notesText, &n))
+	return n
+}
+
+// sure is for what depends on the source code alone, so that any test finds it.
+func sure(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+// publish serves the description in its four forms, and lets former routes say when they go. It comes before the operations.
+func (a *API) publish(h huma.API) {
+	for version, name := range map[string]string{"3.1.0": "GET /openapi", "3.0.3": "GET /openapi-3.0"} {
+		text := sync.OnceValue(func() []byte {
+			raw, err := json.Marshal(a.description(h.OpenAPI(), version))
+			sure(err)
+			return raw
+		})
+		forms := map[string]func() []byte{"json": text, "yaml": sync.OnceValue(func() []byte {
+			var out bytes.Buffer
+			sure(asyaml.Convert(&out, bytes.NewReader(text())))
+			return out.Bytes()
+		})}
+		for form, text := range forms {
+			a.routes[name+"."+form] = operation{id: "openapi", may: access.MayRead, part: true} // for whoever is known
+			a.mux.HandleFunc(name+"."+form, func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "application/openapi+"+form)
+				_, _ = w.Write(text()) // a client that is gone needs no answer
+			})
+		}
+	}
+	dates := sync.OnceValues(func() (since, until time.Time) {
+		n := readNotes()
+		return day(n.Deprecated), day(n.Sunset)
+	})
+	h.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) {
+		if op := callerOf(ctx.Context()).op; op.formerly != "" && op.route == op.formerly {
+			since, until := dates()
+			ctx.SetHeader("Deprecation", fmt.Sprint("@", since.Unix()))
+			ctx.SetHeader("Sunset", until.Format(http.TimeFormat))
+		}
+		next(ctx)
+	})
+}
+
+func day(text string) time.Time {
+	t, err := time.Parse(time.DateOnly, text)
+	sure(err)
+	return t
+}
+
+// description returns the whole document in a version of OpenAPI.
+func (a *API) description(of *huma.OpenAPI, version string) object {
+	n, doc := readNotes(), copyOf(of)
+	schemas := at(doc, "components", "schemas")
+	n.asked = reached(doc, "requestBody")
+	n.types(schemas, of.Components.Schemas)
+	overlay(doc, copyOf(n.Document))
+	problem := at(doc, "paths", "/v1/status", "get", "responses", "default")["content"]
+	for _, e := range n.Errors {
+		answer := at(doc, "components", "responses", e.Name)
+		answer["description"], answer["content"] = e.Description, problem
+		if e.Header != "" {
+			withHeaders(answer, e.Header)
+		}
+	}
+	for _, rows := range a.operations() {
+		for _, op := range rows {
+			described := operationAt(doc, op.route)
+			n.complete(described, &op)
+			if op.formerly != "" {
+				old := operationAt(doc, op.formerly)
+				overlay(old, copyOf(described))
+				overlay(old, object{"operationId": op.id + "-formerly", "summary": "The former name of " + op.route, "deprecated": true, "x-sunset": n.Sunset})
+				withHeaders(at(old, "responses", "200"), "Deprecation", "Sunset")
+			}
+		}
+	}
+	letAnswersGrow(doc)
+	if doc["openapi"] = version; version < "3.1" {
+		doc = copyOf(doc)
+		downgrade(doc)
+	}
+	return doc
+}
+
+func operationAt(doc object, route string) object {
+	method, path, _ := strings.Cut(route, " ")
+	return at(doc, "paths", path, strings.ToLower(method))
+}
+
+// complete adds to an operation who may ask, the headers, and every answer.
+func (n *notes) complete(o object, op *operation) {
+	params, _ := o["parameters"].([]any)
+	takes := map[any]bool{}
+	for _, p := range params {
+		p := p.(object)
+		takes[p["name"]] = true
+		n.unit(at(p, "schema"), p["name"].(string))
+		notNull(at(p, "schema"))
+		delete(at(p, "schema"), "description") // the parameter has it
+	}
+	errors, headers := []string{"default", "400", "500"}, []string{"X-Request-Id", "traceparent"}
+	if !op.free || !strings.HasPrefix(op.route, "GET") {
+		errors = append(errors, "401", "403", "404", "429", "503")
+	}
+	if !strings.HasPrefix(op.route, "GET") {
+		errors, headers = append(errors, "409", "413", "422"), append(headers, HeaderBy, HeaderReason, HeaderTicket)
+	}
+	if o["requestBody"] != nil {
+		errors = append(errors, "415")
+	}
+	if takes["If-Match"] {
+		errors = append(errors, "412")
+	}
+	for _, name := range headers {
+		if !takes[name] {
+			params = append(params, ref("parameters", name))
+		}
+	}
+	o["parameters"] = params
+	answers := at(o, "responses")
+	for _, status := range errors {
+		if answers[status] == nil || status == "default" {
+			answers[status] = ref("responses", n.Errors[status].Name)
+		}
+	}
+	if takes["If-None-Match"] {
+		withHeaders(at(answers, "200"), "ETag")
+		withHeaders(at(answers, "304"), "ETag")
+		at(answers, "304")["description"] = "It is as the ETag of If-None-Match has it."
+	}
+	overlay(o, copyOf(n.Operations[op.id]))
+	for status := range answers {
+		if answer := at(answers, status); answer["$ref"] == nil {
+			withHeaders(answer, "Quorate-Node", "Quorate-Index", "Quorate-Age", "X-Request-Id", "traceparent")
+		}
+	}
+	op.whoMay(o)
+}
+
+func (op *operation) whoMay(o object) {
+	known := []any{object{"token": []any{}}, object{"certificate": []any{}}}
+	switch {
+	case op.open:
+		o["security"], o["description"] = []any{}, "Nobody needs to be known."
+	case op.probe:
+		o["security"], o["description"] = append(known, object{}), "Nobody needs to be known, unless the configuration of the witness says so."
+	default:
+		roles := access.RolesWith(op.may)
+		if (access.Grant{Role: "cluster:NAME"}).Allows(op.may) {
+			roles = append(roles, "cluster:NAME")
+		}
+		o["security"], o["x-permission"], o["x-roles"] = known, op.may, roles
+		o["description"] = fmt.Sprintf("Needs the permission %s, which these roles have: %s.", op.may, strings.Join(roles, ", "))
+	}
+}
+
+func withHeaders(answer object, names ...string) {
+	for _, name := range names {
+		at(answer, "headers")[name] = ref("headers", name)
+	}
+}
+
+func ref(kind, name string) object { return object{"$ref": "#/components/" + kind + "/" + name} }
+
+// at returns the object at a path, which it makes if it is not there.
+func at(o object, path ...string) object {
+	for _, name := range path {
+		if o[name] == nil {
+			o[name] = object{}
+		}
+		o = o[name].(object)
+	}
+	return o
+}
+
+// copyOf returns the JSON of a value, which shares nothing with it.
+func copyOf(v any) (out object) {
+	raw, err := json.Marshal(v)
+	sure(err)
+	sure(json.Unmarshal(raw, &out))
+	return out
+}
+
+// overlay is a merge patch, RFC 7396.
+func overlay(o, patch object) {
+	for name, v := range patch {
+		if sub, ok := v.(object); ok {
+			overlay(at(o, name), sub)
+		} else if o[name] = v; v == nil {
+			delete(o, name)
+		}
+	}
+}
+
+// walk visits every object in a value, the inner ones first.
+func walk(v any, visit func(object)) {
+	switch v := v.(type) {
+	case []any:
+		for _, item := range v {
+			walk(item, visit)
+		}
+	case object:
+		walk(slices.Collect(maps.Values(v)), visit)
+		visit(v)
+	}
+}

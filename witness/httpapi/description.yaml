@@ -1,0 +1,221 @@
+# What the description of the API says beside the table of operations and the Go types: see description.go.
+# docs/api-stability.md says what may change here.
+
+sunset: "2027-12-31" # before which nothing goes that is deprecated now
+deprecated: "2026-12-25"
+
+# Laid over the document.
+document:
+  info:
+    description: |
+      One replicated decision: who may run a service, what was powered off, what DNS says, and why.
+
+      - Every answer has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id, errors too. Errors are those of RFC 9457.
+      - An `enum` stays as it is within /v1. An `x-extensible-enum` names the words of today: expect others. Answers may get more fields.
+      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. Numbers that are times say in `x-unit` what they count.
+      - `x-permission` and `x-roles` say who may ask. A role may be limited to a cluster, a site or a tier. An admin may do everything.
+      - This document is at /openapi.json and /openapi.yaml, and as OpenAPI 3.0 at /openapi-3.0.json and /openapi-3.0.yaml.
+    license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}
+  servers: [{url: /, description: Any witness}]
+  tags:
+    - {name: access, description: Who may do what}
+    - {name: audit, description: The history that proves itself}
+    - {name: certificates, description: The certificates of witnesses and clients}
+    - {name: clusters, description: "Who holds a service, and why"}
+    - {name: configuration, description: What is declared}
+    - {name: dns, description: "Zones, their keys, and pools"}
+    - {name: events, description: What happens}
+    - {name: fencing, description: "Powering hosts off and on, with proof"}
+    - {name: load balancers, description: "Checks that answer by their status, also to HEAD and OPTIONS"}
+    - {name: requests, description: "Orders, from when they are given until they are over"}
+    - {name: witnesses, description: The witnesses themselves}
+  paths:
+    /healthz:
+      get:
+        operationId: healthz
+        tags: [load balancers]
+        summary: 200 while the process is alive
+        responses:
+          "200": {description: It is alive., content: &text {text/plain: {schema: {type: string}}}}
+    /readyz:
+      get:
+        operationId: readyz
+        tags: [load balancers]
+        summary: 200 with contact to a quorum and a state, else 503
+        responses:
+          "200": {description: It is ready., content: *text}
+          "503": {description: It is not; the text says why., content: *text}
+    /metrics:
+      get:
+        operationId: metrics
+        tags: [witnesses]
+        summary: Metrics for Prometheus; on a port in clear they are open to all
+        responses:
+          "200": {description: The text format of Prometheus., content: *text}
+  components:
+    securitySchemes:
+      token: {type: http, scheme: bearer, description: "A token of the witnesses (qt_…), or one of your identity provider."}
+      certificate: {type: mutualTLS, description: "A client certificate, such as `witnessctl cert issue` makes."}
+    parameters:
+      Quorate-By: {name: Quorate-By, in: header, schema: &string {type: string}, description: "The person for whom a program asks."}
+      Quorate-Reason: {name: Quorate-Reason, in: header, schema: *string, description: "Why, for the record."}
+      Quorate-Ticket: {name: Quorate-Ticket, in: header, schema: *string, description: "The ticket that it belongs to."}
+      X-Request-Id: {name: X-Request-Id, in: header, schema: *string, description: "Comes back, and stands in the log."}
+      traceparent: {name: traceparent, in: header, schema: *string, description: "W3C Trace Context. A valid one comes back, and stands in the log."}
+    headers:
+      Quorate-Node: {schema: *string, description: The witness that answers.}
+      Quorate-Index: {schema: {type: integer, format: int64, minimum: 0}, description: The log index of its state.}
+      Quorate-Age: {schema: {type: number, format: double, x-unit: seconds}, description: Seconds since it had contact with a quorum.}
+      X-Request-Id: {schema: *string, description: "That of the request, or a new one."}
+      traceparent: {schema: *string, description: "That of the request, if it had a valid one."}
+      ETag: {schema: *string, description: "For If-None-Match, and for If-Match where a change takes it."}
+      Location: {schema: *string, description: Where the order can be asked for.}
+      Idempotent-Replayed: {schema: {type: boolean}, description: "The key was known: this is the first order as it is now, and nothing new was ordered."}
+      Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds after which to ask again.}
+      WWW-Authenticate: {schema: *string, description: "Bearer"}
+      Deprecation: {schema: *string, description: "Since when it is deprecated (RFC 9745)."}
+      Sunset: {schema: *string, description: "From when on it may be gone (RFC 8594)."}
+    schemas:
+      Action:
+        properties:
+          evidence: {$ref: "#/components/schemas/Evidence", description: "what the devices were told and said; absent until it has ended"}
+          executor: {description: "the witness that does it; without it, whoever leads"}
+          outcome: {description: "only confirmed is a proof. refused: no device was told; unknown: take the host for running"}
+          grade: {description: what kind of proof it is}
+      Event:
+        properties:
+          seq: {description: "its number, the same on all witnesses"}
+          kind: {description: "what happened, as a stable word; new ones come with new versions"}
+      Request:
+        properties:
+          status: {description: "approval: it waits for a second person. done, refused and failed are final"}
+          rule: {description: id of the rule that refused it}
+          action: {description: id of the action that is done for it; several requests may share one}
+
+# The answers that are errors, by status.
+errors:
+  "400": {name: Invalid, description: "The request is wrong, and nothing was done."}
+  "401": {name: Unauthenticated, description: "Nobody knows who asks.", header: WWW-Authenticate}
+  "403": {name: Forbidden, description: "Whoever asks may not do that; rule says why."}
+  "404": {name: NotFound, description: "What it names is not there, or this witness has no such thing."}
+  "409": {name: Conflict, description: "The state is another one than the request needs: look again."}
+  "412": {name: Outdated, description: "It has changed since the ETag of If-Match, and nothing was done."}
+  "413": {name: TooLarge, description: "The body is above the limit."}
+  "415": {name: WrongType, description: "The body is of a type that is not taken here."}
+  "422": {name: Refused, description: "A rule forbids it; rule names it."}
+  "424": {name: NotKnown, description: "unproven: it ended without proof. in-doubt: it may have been taken; look it up by its key. Do not just repeat it."}
+  "429": {name: Exhausted, description: "Too many requests.", header: Retry-After}
+  "500": {name: Internal, description: "A fault of the witness; its log says more."}
+  "503": {name: NoQuorum, description: "No majority of the witnesses answers.", header: Retry-After}
+  default: {name: Other, description: "Any other failure; code says of what kind."}
+
+# Laid over the operations, by their ids. A null takes something away.
+operations:
+  fence: &order
+    responses:
+      "200":
+        description: It is done; or it was a dry run.
+        content: &request {application/json: {schema: {$ref: "#/components/schemas/RequestBody"}}}
+        headers: &taken {Location: {$ref: "#/components/headers/Location"}, Idempotent-Replayed: {$ref: "#/components/headers/Idempotent-Replayed"}}
+      "202": {description: "It goes on, or waits for a second person. This is no failure: effect says what may still happen.", content: *request, headers: *taken}
+      "424": {$ref: "#/components/responses/NotKnown"}
+  switchover: *order
+  confirm-off: *order
+  approve: *order
+  cluster-role: &role
+    responses:
+      "200": {description: "Yes."}
+      "503":
+        $ref: null
+        description: "No, and the text says why. An error only if this witness cannot tell."
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/RoleAnswer"}}
+          application/problem+json: {schema: {$ref: "#/components/schemas/Error"}}
+  member-role: *role
+  epoch-token:
+    responses:
+      "409": {$ref: "#/components/responses/Conflict"}
+      "422": {$ref: "#/components/responses/Refused"}
+  list-events:
+    responses:
+      "200": {content: &stream {text/event-stream: {schema: {$ref: "#/components/schemas/Event"}}}}
+  follow-events:
+    responses:
+      "200": &events {description: "Server-sent events without a name. The id of each is its seq, its data an Event; one of kind gap says that some are lost.", content: *stream}
+  follow-fence:
+    responses:
+      "200": *events
+      "204": {description: "It is over, and nothing is left to send."}
+  show-zone:
+    responses:
+      "200": {description: "The zone as RFC 1035 text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
+  make-backup:
+    responses:
+      "200":
+        description: The backup.
+        content: {application/json: null, application/x-tar: &bytes {schema: {type: string, format: binary}}}
+        headers: {Content-Type: null}
+  audit-export:
+    responses:
+      "200": {description: "One JSON object in each line, or with format=cef one line of CEF.", content: {application/jsonl: *bytes, <<: *text}}
+  put-config: &config
+    requestBody:
+      description: "A configuration, as YAML or JSON. A masked secret of an unchanged device keeps its value."
+      content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
+  patch-config: *config
+  validate-config: *config
+
+# Sets of words, and the fields that have one of them. Those that are open may grow.
+# TestWords keeps each equal to the constants of a package whose name or type matches a pattern.
+words:
+  - {go: witness/cluster ^Status, of: [Request.status], are: [pending, approval, running, done, refused, failed]}
+  - {go: witness/cluster ^Request, of: [Request.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
+  - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, switchover]}
+  - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
+  - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Record.kind], are: [failover, switchover, handover]}
+  - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Record.state], are: [running, completed, held, failed]}
+  - go: witness/host ^Grade$
+    of: [Action.grade, HostView.grade, Release.grade]
+    are: [unknown, clean, observed-off, feeds-off, self-fenced, confirmed-by-person, unguarded, restored, withdrawn]
+  - {go: fencing ^Grade$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-person, unknown]}
+  - {go: fencing ^PowerState$, of: [Reading.state, Part.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
+  - {go: witness/entry ^Level(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}
+  - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
+  - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
+  - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind], open: true, are: [person, program, witness]}
+  - {of: [StatusBody.role], are: [leader, follower, candidate]}
+  - {of: [ClusterView.kind, ClusterSpec.kind], open: true, are: [patroni, corosync]}
+  - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, turned-away, deaf]}
+  - go: witness/health ^Cause
+    of: [Health.cause]
+    open: true
+    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, switchover, cut-off,
+      silent, unwell, unstable, fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum]
+  - go: witness/health ^Impaired
+    of: [Impairment.cause]
+    open: true
+    are: [disk-full, disk, move, address, unreachable, certificate, refused, wiped, stopped, rolled-back, behind]
+  # These have their words in their struct tags.
+  - {of: [PlacementRisk.kind, Loss.kind], open: true}
+  - {go: witness/entry ^Code$, of: [Error.code]}
+  - {go: witness/health ^Word$, of: [Health.word]}
+  - {go: witness/host ^Loss, of: [Loss.what], open: true}
+  - {go: witness/host ^Ready, of: [HostView.fenceable]}
+  - {go: witness/httpapi ^Role(Primary|Replica|Absent), of: [MemberView.role]}
+  - {go: witness/manifest ^(Added|Removed|Changed)$, of: [Change.op]}
+  - {go: witness/member ^Has, of: [Entrant.has]}
+  - {go: hw ^Ending$, of: [HardwareBody.last_end]}
+  - {go: hw ^SecureBoot$, of: [HardwareBody.secure_boot]}
+  - {go: hw ^Trial, of: [Trial.state]}
+
+# What numbers count, and which texts are durations: by the name of a field or parameter, or by Schema.field. The Go type
+# says it of time.Duration and entry.Duration.
+units:
+  unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
+    BackupBody.last, Who.until, Entrant.until, FormerAddress.left]
+  unix-seconds: [Certificate.from, Certificate.until]
+  milliseconds: [EpochBody.valid, heartbeat_ms]
+  seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
+    owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
+    ttl, degraded_ttl, negative_ttl]
+  go-duration: [wait, max_age, FenceOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

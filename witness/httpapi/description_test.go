@@ -1,0 +1,104 @@
+package httpapi_test
+
+import (
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/test/must"
+)
+
+type field struct {
+	Type                any
+	Description, Format string
+	Enum                []any
+	Open                []any  `json:"x-extensible-enum"`
+	Unit                string `json:"x-unit"`
+}
+
+// fields returns those of all schemas in the description, by Schema.field.
+func fields(t *testing.T) map[string]field {
+	out := map[string]field{}
+	for schema, s := range want[struct {
+		Components struct {
+			Schemas map[string]struct{ Properties map[string]field }
+		}
+	}](newDemo(t), http.StatusOK, "GET", "/openapi.json", "").Components.Schemas {
+		for name, f := range s.Properties {
+			out[schema+"."+name] = f
+		}
+	}
+	return out
+}
+
+var constant = regexp.MustCompile(`(?m)^(?:\t|const )([A-Z]\w*) +(\w*) *= "([^"]*)"`)
+
+// A new constant has to be in the description, where it is held against the promise of docs/api-stability.md.
+func TestWords(t *testing.T) {
+	var notes struct {
+		Words []struct {
+			Go string
+			Of []string
+		}
+	}
+	must.NoError(t, yaml.Unmarshal(must.Read(t, "description.yaml"), &notes))
+	described := fields(t)
+	for _, w := range notes.Words {
+		folder, pattern, ok := strings.Cut(w.Go, " ")
+		if !ok {
+			continue
+		}
+		var consts []string
+		for _, file := range must.Get(filepath.Glob("../../" + folder + "/*.go"))(t) {
+			for _, c := range constant.FindAllStringSubmatch(string(must.Read(t, file)), -1) {
+				if slices.ContainsFunc(c[1:3], regexp.MustCompile(pattern).MatchString) {
+					consts = append(consts, c[3])
+				}
+			}
+		}
+		slices.Sort(consts)
+		for _, name := range w.Of {
+			var words []string
+			for _, word := range append(described[name].Enum, described[name].Open...) {
+				words = append(words, word.(string))
+			}
+			if slices.Sort(words); len(words) == 0 || !slices.Equal(words, consts) {
+				t.Errorf("%s has %q, and the code has %q", name, words, consts)
+			}
+		}
+	}
+}
+
+// Whatever says in words that it is a time says so to programs, too.
+func TestTimesHaveUnits(t *testing.T) {
+	number, text := regexp.MustCompile(`(Unix milli|Unix |nano|milli|\b)seconds`), regexp.MustCompile(`(such as|default) \d+[smh]\b`)
+	for name, f := range fields(t) {
+		said := strings.ToLower(strings.ReplaceAll(number.FindString(f.Description), " ", "-"))
+		if (f.Type == "integer" || f.Type == "number") && said != "" && f.Unit != said {
+			t.Errorf("%s is %q, and has the unit %q", name, f.Description, f.Unit)
+		}
+		if f.Type == "string" && text.MatchString(f.Description) && f.Format != "go-duration" {
+			t.Errorf("%s is %q, and has no format", name, f.Description)
+		}
+	}
+}
+
+// A program learns from the answer itself that a route will go, at least a year ahead.
+func TestFormerRouteSaysWhenItGoes(t *testing.T) {
+	d := newDemo(t)
+	old, _ := d.call("GET", "/v1/foreign", "")
+	since, until := old.Header.Get("Deprecation"), old.Header.Get("Sunset")
+	seconds := must.Get(time.ParseDuration(strings.TrimPrefix(since, "@") + "s"))(t)
+	if since[0] != '@' || must.Get(http.ParseTime(until))(t).Before(time.Unix(0, 0).Add(seconds).AddDate(1, 0, 0)) {
+		t.Errorf("deprecated %s, gone %s", since, until)
+	}
+	if now, _ := d.call("GET", "/v1/external-records", ""); now.Header.Get("Deprecation") != "" {
+		t.Error("the present name is deprecated too")
+	}
+}
