@@ -22,6 +22,7 @@ type attempt struct {
 	want  PowerState
 	limit time.Duration // for the whole attempt, without Linger
 	log   *DeviceEvidence
+	begin func() error // Host.Begin; nil once it has agreed
 
 	proves   Grade     // of the reading that completed the proof
 	last     Reading   // the latest one
@@ -178,6 +179,16 @@ func (a *attempt) pause(interval time.Duration) time.Duration {
 // command sends the command if it is due, and says how long to wait before the next reading. A device that does not answer
 // is read until it does: the command before may have been carried out, and one more keeps a slow device from answering.
 func (a *attempt) command(ctx context.Context) (time.Duration, error) {
+	if begin := a.begin; begin != nil {
+		asked := time.Now()
+		if err := begin(); err != nil {
+			return 0, err
+		}
+		a.begin, a.contact = nil, time.Now()
+		if time.Since(asked) > a.t.Poll { // a proof rests on the reading just before the command
+			return 0, nil
+		}
+	}
 	if a.commands < maxCommands && !a.silent && !time.Now().Before(a.next) {
 		return 0, a.send(ctx)
 	}

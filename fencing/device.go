@@ -184,6 +184,9 @@ type Level []Device
 type Host struct {
 	Name   string
 	Levels []Level
+	// Begin is called by each device after its first answer and before its first command, which is not given if it
+	// returns an error. Nil agrees.
+	Begin func() error
 }
 
 // Limits on a host: they bound the work and the size of the evidence.

@@ -45,7 +45,7 @@ func (op *operation) level(ctx context.Context, n int, devices Level, want Power
 		if want == PowerOn {
 			limit = t.AttemptOn
 		}
-		runs[i] = &run{attempt: attempt{dev: dev, t: t, want: want, limit: limit, log: log}}
+		runs[i] = &run{attempt: attempt{dev: dev, t: t, want: want, limit: limit, log: log, begin: op.begin}}
 		if end := runs[i].end().Add(t.Linger); end.After(until) {
 			until = end
 		}

@@ -47,6 +47,7 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 // operation collects what all levels of one operation did.
 type operation struct {
 	t        Timing
+	begin    func() error
 	sent     bool     // some device may have carried out a command
 	failed   []string // why devices proved nothing, in the operator's words
 	evidence Evidence
@@ -56,6 +57,7 @@ type operation struct {
 func newOperation(host Host, t Timing) *operation {
 	return &operation{
 		t:        t.withDefaults(),
+		begin:    host.Begin,
 		evidence: Evidence{Host: clip(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
 	}
 }

@@ -323,3 +323,21 @@ func TestNoCommandAfterTheTimeIsOver(t *testing.T) {
 		t.Errorf("on: %d commands, %s: %s", len(f.orders), res.Outcome, res.Reason)
 	}
 }
+
+func TestBeginComesBeforeEveryCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second := &machine{}, &machine{}
+		h := host(fencing.Level{first}, fencing.Level{second})
+		h.Begin = func() error { return errors.New("taken back") }
+		if r := fencing.Off(t.Context(), h, fencing.Timing{}); r.Outcome != fencing.Refused || len(first.commands)+len(second.commands) > 0 {
+			t.Errorf("%s after %v and %v", r.Outcome, first.commands, second.commands)
+		}
+
+		slow := &machine{}
+		h = host(fencing.Level{slow})
+		h.Begin = func() error { time.Sleep(6 * time.Second); return nil }
+		if r := fencing.Off(t.Context(), h, fencing.Timing{}); r.Outcome != fencing.Confirmed || slow.reads[1] != slow.commands[0] || slow.commands[0] < 6*time.Second || slow.reads[2] != slow.commands[0] {
+			t.Errorf("%s; the command at %v needs a fresh reading before it: %v", r.Outcome, slow.commands, slow.reads)
+		}
+	})
+}

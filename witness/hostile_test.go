@@ -160,6 +160,7 @@ func orders() []entry.Entry {
 		access.CloseCluster{Cluster: "pg", By: "anna"},
 		member.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		member.MachineVersion{Node: "w1", Step: member.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},
+		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", Key: "k", OwnKey: true}, Arrived: 30 * time.Second},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
 	}

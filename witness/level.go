@@ -40,8 +40,8 @@ func Needs(c entry.Command) int {
 			need = entry.DurationLevel
 		}
 	case cluster.RequestCmd:
-		if c.Request.Principal != "" || c.Request.For != "" {
-			need = max(need, 2)
+		if c.Request.Principal != "" || c.Request.For != "" || c.Request.OwnKey || c.Arrived != 0 {
+			need = max(need, entry.OrderLevel)
 		}
 	case cluster.Approve:
 		if c.Principal != "" {

@@ -50,6 +50,7 @@ type Action struct {
 	Limit    entry.Time      `json:"limit,omitempty"` // how long it may take, if the order said so
 
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was planned
+	Revocable  bool       `json:"revocable,omitempty"`  // no device was told, and none is before the entry Begin
 }
 
 // Plan is a decision: what shall happen, why, and on which state it rests.

@@ -68,12 +68,21 @@ func (s *Registry) byVote(r *Request) bool {
 	return r.Requester != "" && s.People.SpeaksForMember(r.Principal)
 }
 
+// approvalTime is how long a request waits for a second person.
+func (s *Registry) approvalTime(r *Request) entry.Time {
+	wait := ApprovalTime
+	if ref, ok := s.Placed[r.Host]; ok {
+		_, wait = s.Config.ApprovalOf(s.Cluster(ref.Cluster).Spec)
+	}
+	return wait
+}
+
 // awaitApproval lets a request wait for a second person.
 func (tx Tx) awaitApproval(id uint64) {
 	r := tx.State.Request(id)
-	wait := ApprovalTime
-	if ref, ok := tx.State.Placed[r.Host]; ok {
-		_, wait = tx.State.Config.ApprovalOf(tx.State.Cluster(ref.Cluster).Spec)
+	wait := tx.State.approvalTime(r)
+	if r.Deadline != 0 { // nobody is asked to agree to what could not be begun any more
+		wait = min(wait, max(r.Deadline-tx.State.Elapsed(), 0).Round(time.Second))
 	}
 	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now+wait })
 	tx.Event(entry.Event{
@@ -118,6 +127,9 @@ func (tx Tx) approve(c Approve) {
 func (tx Tx) agree(id uint64, c Approve) {
 	tx.editRequest(id, func(r *Request) {
 		r.Status, r.Leaderless = StatusPending, tx.State.Leaderless // and its rules are looked at again
+		if r.Timeout == 0 {
+			r.Deadline = min(r.Deadline, tx.State.Elapsed()+DefaultLimit)
+		}
 		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index})
 	})
 	r := tx.State.Request(id)

@@ -78,16 +78,13 @@ func (s *Registry) Obsolete(a *Action) string {
 	}
 	// Several requests may share one action. It goes on as long as one of them could still ask for it.
 	why := ""
-	for id := range s.openRequests.All() {
-		if r := s.Request(id); r.Action == a.ID {
-			ok, text := true, ""
-			if r.Requester != "" {
-				ok, text = judgeVote(s, r)
-			}
-			if ok {
-				return ""
-			}
-			why = text
+	for _, r := range s.waitingFor(a.ID) {
+		ok := r.Requester == ""
+		if !ok {
+			ok, why = judgeVote(s, r)
+		}
+		if ok {
+			return ""
 		}
 	}
 	return why
@@ -99,7 +96,10 @@ func (s *Registry) late(a *Action) string {
 	if c := s.Cluster(a.Cluster); a.Request == 0 || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
 		return ""
 	}
-	if absence, yes := s.Forsaken(a.Leaderless); yes {
+	// A device that was told has probably obeyed. While the order has time it gets its proof, or its author could not know.
+	r := s.Request(a.Request)
+	proving := r != nil && r.Begun && !r.overdue(s.Elapsed()) && !s.BlackoutSince(a.Leaderless)
+	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
 		return absence + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
 	}
 	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now-a.Planned+gap > a.Limit {

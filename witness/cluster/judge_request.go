@@ -53,8 +53,8 @@ func (q *RequestJudge) expired() bool {
 		return false
 	case r.Status == StatusPending && forsaken:
 		q.Plan("request.late", absence+" before it could be begun, so nobody waits for it any more; ask again if it is still wanted").Refuse = true
-	case r.Timeout > 0 && q.View.Now-r.At+q.State.Leaderless-r.Leaderless > r.Timeout:
-		q.Plan("request.timeout", fmt.Sprintf("it could not be begun within its %s; ask again if it is still wanted", r.Timeout)).Refuse = true
+	case r.overdue(q.View.Now + q.State.Leaderless), r.Timeout > 0 && q.View.Now-r.At+q.State.Leaderless-r.Leaderless > r.Timeout:
+		q.Plan("request.timeout", r.whyOverdue()).Refuse = true
 	default:
 		return false
 	}
@@ -233,7 +233,7 @@ func (v View) Preview(r Request) (Verdict, *entry.Error) {
 	if err := r.validate(v.State); err != nil {
 		return Verdict{}, err
 	}
-	r.ID, r.Status, r.At = 0, StatusPending, v.Now
+	r.ID, r.Status, r.At, r.Leaderless = 0, StatusPending, v.Now, v.State.Leaderless
 	r.Approvals, r.Off = nil, ""
 	return v.JudgeRequest(&r), nil
 }

@@ -29,6 +29,9 @@ func (tx Tx) plan(c PlanCmd) {
 		tx.awaitApproval(p.Request)
 	case p.Join != "":
 		tx.editRequest(p.Request, func(r *Request) { r.Status, r.Action = StatusRunning, p.Join })
+		if !tx.State.Action(p.Join).Revocable {
+			tx.markBegun(p.Request)
+		}
 	case len(p.Actions) == 0:
 		tx.note(&p)
 	}
@@ -85,16 +88,19 @@ func (tx Tx) planItem(p *Plan, i int) {
 // planFence makes a pending action. The executor learns of it as every witness does, by applying this entry, so nothing is
 // switched that the log does not have.
 func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
+	r := tx.State.Request(p.Request)
+	revocable := r != nil && r.Deadline != 0 && !r.Begun
 	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == Pending {
+		revocable = old.Revocable
 		tx.followAction(old.ID, id) // before it is closed, or the requests would end with it
 		tx.closeAction(old, Finished{Action: old.ID, Outcome: Unknown, Grade: host.GradeUnknown, Reason: p.Why})
 	}
 	act := &Action{
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
-		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
+		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless, Revocable: revocable,
 	}
 	// What is left of the time of the order; a second at least, or it would fail without having been tried.
-	if r := tx.State.Request(p.Request); r != nil && r.Timeout > 0 {
+	if r != nil && r.Timeout > 0 {
 		act.Limit = max(r.At+r.Timeout-tx.State.Now, time.Second)
 	}
 	tx.countOff(item)
@@ -134,6 +140,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	tx.Event(entry.Event{Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
 	tx.Put(c, true)
 	tx.editRequest(p.Request, func(r *Request) { r.Status = StatusRunning })
+	tx.markBegun(p.Request)
 	value, err := json.Marshal(map[string]string{"leader": item.Member, "member": item.To})
 	if err != nil {
 		panic(fmt.Sprintf("witness: encode failover key: %v", err))
@@ -187,22 +194,21 @@ func (tx Tx) seenSince(act *Action) bool {
 
 // followAction lets the requests that wait for one action wait for another.
 func (tx Tx) followAction(from, to string) {
-	for id := range tx.State.openRequests.All() {
-		if tx.State.Request(id).Action == from {
-			tx.editRequest(id, func(r *Request) { r.Action = to })
-		}
+	for _, r := range tx.State.waitingFor(from) {
+		tx.editRequest(r.ID, func(r *Request) { r.Action = to })
 	}
 }
 
-// closeAction records the outcome, answers every request that waited for it, and lets it take effect.
-func (tx Tx) closeAction(old *Action, f Finished) {
+// recordOutcome ends an action.
+func (tx Tx) recordOutcome(old *Action, f Finished) *Action {
 	act := *old
+	act.Revocable = false
 	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, f.Reason, f.Evidence
 	act.Ended, act.By = tx.State.Now, f.Executor
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)
 	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
 	level := entry.LevelInfo
-	if act.Outcome != Confirmed {
+	if withdrawn := old.Revocable && act.Outcome == Refused && act.By == ""; act.Outcome != Confirmed && !withdrawn {
 		level = entry.LevelAlert
 	}
 	tx.Event(entry.Event{
@@ -210,18 +216,25 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 		Request: act.Request, Action: act.ID,
 		Text: fmt.Sprintf("%s of %s: %s; %s", act.Kind, act.Host, act.Outcome, act.Reason),
 	})
-	for id := range tx.State.openRequests.All() {
-		if r := tx.State.Request(id); r.Action == act.ID {
-			tx.actionOver(r, &act)
+	return &act
+}
+
+// closeAction records the outcome, answers every request that waited for it, and lets it take effect.
+func (tx Tx) closeAction(old *Action, f Finished) {
+	act := tx.recordOutcome(old, f)
+	for _, r := range tx.State.waitingFor(act.ID) {
+		if act.Outcome == Confirmed { // also if no command was needed: the second half of a reboot is not taken back
+			tx.markBegun(r.ID)
 		}
+		tx.actionOver(r, act)
 	}
 	switch {
 	case act.Kind == ActionFenceOff && act.Outcome == Confirmed:
 		tx.TookTime(act.Host, act.Ended-act.Planned)
 		tx.provenOff(act.Host, Release{Grade: act.Grade, Reason: act.Reason, By: act.By})
 	case act.Kind == ActionFenceOff:
-		tx.uncountOff(&act)
-		tx.unproven(&act)
+		tx.uncountOff(act)
+		tx.unproven(act)
 		if c, member := tx.State.clusterOn(act.Host); c != nil {
 			c.kind.Unproven(tx, c, member)
 		}

@@ -81,6 +81,8 @@ var Commands = []entry.Row[Tx]{
 	entry.On(0, Tx.approve),
 	entry.On(0, Tx.plan),
 	entry.On(0, Tx.finished),
+	entry.On(2, Tx.begin),
+	entry.On(2, Tx.cancel),
 	entry.On(2, Tx.writesSeen),
 	entry.On(2, Tx.prepareCluster),
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,7 +32,7 @@ type Request struct {
 	Ended    entry.Time `json:"ended,omitempty"`
 
 	Requester string     `json:"requester,omitempty"` // host or member on whose behalf a program asks
-	Timeout   entry.Time `json:"timeout,omitempty"`   // cluster time after which it is given up; 0 = never
+	Timeout   entry.Time `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
 	Expires   entry.Time `json:"expires,omitempty"`   // of the wait for a second person
 	Approvals []Approval `json:"approvals,omitempty"` // one is enough
 	Off       string     `json:"off,omitempty"`       // of a reboot: the action that proved the host off
@@ -42,6 +41,10 @@ type Request struct {
 	For       string `json:"for,omitempty"`       // the person for whom a program says that it asks
 
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
+
+	Deadline entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
+	Begun    bool       `json:"begun,omitempty"`    // see Begin
+	OwnKey   bool       `json:"own_key,omitempty"`  // Key is one of Principal, and not of the cluster
 }
 
 // The kinds of request, and their states.
@@ -73,6 +76,8 @@ func (r *Request) Overrides(rule string) bool {
 // RequestCmd asks for something on behalf of a person or a program.
 type RequestCmd struct {
 	Request Request `json:"request"`
+	// Arrived is State.Elapsed when it came to a witness, by the clock of that one: from then on its time runs. 0 gives it no deadline.
+	Arrived entry.Time `json:"arrived,omitempty"`
 }
 
 func (RequestCmd) CommandName() string { return "request" }
@@ -92,17 +97,27 @@ func (tx Tx) request(c RequestCmd) {
 	if tx.Err = tx.State.People.StillThere(r.Principal); tx.Err != nil {
 		return
 	}
-	if old := tx.State.sameKey(&r); old != nil {
+	if old := tx.State.Keyed(&r); old != nil {
 		tx.ID = old.ID // the same wish again
-		if old.Kind != r.Kind || old.Host != r.Host || old.Cluster != r.Cluster || old.To != r.To {
+		if !r.repeats(old) {
 			tx.Err = entry.Errorf(entry.CodeConflict, "the key %q belongs to request %d, %s of %s%s: another order needs another key", r.Key, old.ID, old.Kind, old.Host, old.Cluster)
 		}
 		return
 	}
+	if r.OwnKey {
+		if tx.Err = tx.roomForKey(r.Principal); tx.Err != nil {
+			return
+		}
+	}
 	// Whatever the author wrote into the fields that are ours, such as approvals, is dropped.
 	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, "", "", ""
 	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
-	r.Ticket = ""
+	r.Ticket, r.Deadline, r.Begun = "", 0, false
+	var underWay entry.Time
+	if c.Arrived > 0 {
+		underWay = max(tx.State.Elapsed()-c.Arrived, 0)
+		r.Deadline = tx.State.Elapsed() - underWay + tx.State.Limit(&r)
+	}
 	if tx.Who != nil {
 		r.Ticket = tx.Who.Ticket
 	}
@@ -115,26 +130,13 @@ func (tx Tx) request(c RequestCmd) {
 		Text: fmt.Sprintf("%s asks for %s of %s: %s", r.By, r.Kind, r.Host+r.Cluster, r.Reason),
 	})
 	switch {
+	case underWay > entry.MaxForsaken: // it hung in a connection or in a stopped process, and its author was answered long ago
+		tx.endRequest(r.ID, StatusRefused, "request.late", fmt.Sprintf("it took %s to reach the leader, so nobody waits for it any more; ask again if it is still wanted", words.Span(underWay)))
 	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
 		tx.awaitApproval(r.ID)
 	case r.Kind == RequestConfirmOff && tx.State.Level < entry.ConfirmLevel:
 		tx.confirmOff(&r)
 	}
-}
-
-// sameKey returns the request that has the idempotency key of r, or nil. Each cluster has keys of its own: those of the fence
-// agent can be foreseen, and a neighbour who used them first would have its orders refused.
-func (s *Registry) sameKey(r *Request) *Request {
-	if r.Key == "" {
-		return nil
-	}
-	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placed[r.Host].Cluster) }
-	for _, old := range s.requests.All() {
-		if old.Key == r.Key && (s.Level < entry.RoomLevel || cluster(old) == cluster(r)) {
-			return old
-		}
-	}
-	return nil
 }
 
 // maxTimeout is how long a request may say that it is of interest.
@@ -252,20 +254,4 @@ func (tx Tx) endRequest(id uint64, status, rule, msg string) {
 		level = entry.LevelWarn
 	}
 	tx.Event(entry.Event{Kind: "request-" + status, Level: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id, Action: r.Action, Text: r.Kind + " " + status + ": " + msg})
-}
-
-// pruneRequests forgets a finished request when there are too many: the oldest of the principal who has most.
-func (tx Tx) pruneRequests() {
-	if tx.State.requests.Len() <= keepRequests {
-		return
-	}
-	over := slices.DeleteFunc(words.Values(tx.State.requests.All()), (*Request).Open)
-	most := words.Crowding(over, func(r *Request) string { return r.Principal })
-	for _, r := range over {
-		if r.Principal != most {
-			continue
-		}
-		tx.State.requests = tx.State.requests.Delete(r.ID)
-		return
-	}
 }

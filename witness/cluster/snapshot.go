@@ -94,11 +94,12 @@ func (tx Tx) forgetOrders() {
 	const why = "the witnesses were restored: whether it was done is not known, and nobody goes on with it; ask again if it is still wanted"
 	for _, act := range tx.State.PendingActions() {
 		next := *act
-		next.Outcome, next.Grade, next.Reason, next.Ended = Unknown, host.GradeUnknown, why, tx.State.Now
+		next.Outcome, next.Grade, next.Reason, next.Ended, next.Revocable = Unknown, host.GradeUnknown, why, tx.State.Now, false
 		tx.State.actions = tx.State.actions.Set(next.ID, &next)
 		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)
 	}
 	for id := range tx.State.openRequests.All() {
+		tx.markBegun(id) // perhaps, after the backup was made
 		tx.endRequest(id, StatusFailed, "", why)
 	}
 }

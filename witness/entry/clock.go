@@ -54,20 +54,25 @@ type Blackout struct {
 // Spans says whether the time between two moments contains a blackout.
 func (b *Blackout) Spans(from, to Time) bool { return b != nil && from < b.To && b.To <= to }
 
-// maxForsaken is how long the witnesses may be without a leader between an order and
+// MaxForsaken is how long the witnesses may be without a leader between an order and
 // its beginning. Whoever gave it was answered that nobody can say what becomes of it,
 // at the latest after a few seconds; an order that is carried out later hits another
 // situation than the one that it was meant for. Cluster time stands still meanwhile,
 // so the time without a leader is what counts.
-const maxForsaken = 5 * time.Second
+const MaxForsaken = 5 * time.Second
 
 // Forsaken says whether nobody waits any more for what was ordered when the time without
 // a leader was before. A new leader knows that time from its first entry on.
 // After a blackout nobody waits, and no clock has to say so.
 func (s *Log) Forsaken(before Time) (absence string, yes bool) {
-	if s.Blackout != nil && before < s.Blackout.Leaderless {
+	if s.BlackoutSince(before) {
 		return "all witnesses were off at once", true
 	}
 	gap := s.Leaderless - before
-	return fmt.Sprintf("the witnesses had no majority for %s", words.Span(gap)), gap > maxForsaken
+	return fmt.Sprintf("the witnesses had no majority for %s", words.Span(gap)), gap > MaxForsaken
+}
+
+// BlackoutSince says whether all witnesses were off at once since the time without a leader was before.
+func (s *Log) BlackoutSince(before Time) bool {
+	return s.Blackout != nil && before < s.Blackout.Leaderless
 }

@@ -33,6 +33,9 @@ const PatroniLevel = 2
 // plan, as other orders do: the host may be on again when a majority comes back.
 const ConfirmLevel = 2
 
+// OrderLevel is the feature level from which on orders have a deadline, can be taken back, and have keys of their principal's own.
+const OrderLevel = 2
+
 // MustKnow stops a witness that was replaced by an older version.
 func MustKnow(level int) {
 	if level > Level {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"time"
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
@@ -27,13 +28,18 @@ func run(t *testing.T, n witness.Node, e Executor) (stop func()) {
 
 // fakeExecutor is an executor that counts what it does and answers as told.
 type fakeExecutor struct {
-	mu     sync.Mutex
-	done   []string
-	answer cluster.Finished
-	hold   chan struct{} // if not nil, an action lasts until it is closed
+	mu      sync.Mutex
+	done    []string
+	answer  cluster.Finished
+	contact time.Duration // until the device first answers
+	hold    chan struct{} // if not nil, an action lasts until it is closed
 }
 
-func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *cluster.Action) cluster.Finished {
+func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
+	time.Sleep(h.contact)
+	if begin != nil && begin() != nil {
+		return cluster.Finished{Outcome: cluster.Refused, Reason: "no device took a command"}
+	}
 	h.mu.Lock()
 	h.done = append(h.done, a.Kind+" "+a.Host)
 	h.mu.Unlock()

@@ -89,7 +89,7 @@ func TestPowerOnOutlivesItsLeadership(t *testing.T) {
 // limits records how long each action was given.
 type limits struct{ given chan time.Duration }
 
-func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *cluster.Action) cluster.Finished {
+func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *cluster.Action, _ func() error) cluster.Finished {
 	end, _ := ctx.Deadline()
 	l.given <- time.Until(end)
 	return proven

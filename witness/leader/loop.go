@@ -14,9 +14,10 @@ import (
 )
 
 // Executor does one action on real devices and says how it ended. It returns
-// within the deadline of ctx; what it could not prove is witness.Unknown.
+// within the deadline of ctx; what it could not prove is witness.Unknown. Unless begin
+// is nil, it gives no command to a device before that has returned nil; it may call it more than once, and at the same time.
 type Executor interface {
-	Execute(ctx context.Context, s *witness.State, a *cluster.Action) cluster.Finished
+	Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished
 }
 
 // Row is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
@@ -188,15 +189,43 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	s := l.Node.State()
 	if execute, instead := l.core.Admit(s, a); !execute {
 		if instead != nil {
+			if r := s.Request(a.Request); r != nil && r.Begun { // whoever told the device may be back too, and knows more
+				pause(ctx, proposeMax)
+			}
 			l.report(ctx, *instead)
 		}
 		return true
 	}
 	l.Log.Info("action starts", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
-	f := l.Executor.Execute(actx, s, a)
+	var begin func() error
+	if s.Action(a.ID).Revocable {
+		begin = sync.OnceValue(func() error {
+			if err = l.begin(actx, a); err != nil {
+				cancel()
+			}
+			return err
+		})
+	}
+	f := l.Executor.Execute(actx, s, a, begin)
+	if err != nil { // no outcome: it was taken back, or is begun anew when there is a majority
+		l.Log.Info("action not begun", "action", a.ID, "kind", a.Kind, "host", a.Host, "err", err)
+		return false
+	}
 	f.Action, f.Executor = a.ID, l.Node.Name()
 	l.report(ctx, f)
 	return true
+}
+
+// begin commits that a device is told now.
+func (l *Loop) begin(ctx context.Context, a *cluster.Action) error {
+	asked := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, proposeMax)
+	defer cancel()
+	_, err := l.Node.Propose(ctx, cluster.Begin{Action: a.ID})
+	if err == nil && time.Since(asked) > proposeMax { // this process was stopped: the answer says nothing about now
+		return context.DeadlineExceeded
+	}
+	return err
 }
 
 // left returns how much of the time for a power-on is left. It is not begun, and

@@ -32,6 +32,7 @@ func (w *world) commit(index int, e *logEntry) {
 		w.violation("%s", v)
 	}
 	w.checkNeighbours(prev, next, e)
+	w.checkEffects(next)
 	switch cmd := e.cmd.(type) {
 	case cluster.LeaseExpire:
 		w.checkExpiry(prev, e, cmd)

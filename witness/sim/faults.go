@@ -6,6 +6,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/entry"
 )
 
 // scheduleFault lets something go wrong every few seconds.
@@ -222,7 +223,14 @@ func (w *world) ask(r cluster.Request) {
 	if l := w.leader(); l != nil {
 		r.By, r.Reason = "anna", "simulated"
 		w.trace("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
-		l.propose(cluster.RequestCmd{Request: r}, nil)
+		cmd := cluster.RequestCmd{Request: r}
+		if l.st.Level >= entry.OrderLevel {
+			cmd.Arrived = l.view().Now + l.st.Leaderless
+			if w.chance(3) {
+				w.after(w.between(0, 100*time.Millisecond), nil, w.cancel)
+			}
+		}
+		l.propose(cmd, nil)
 	}
 }
 

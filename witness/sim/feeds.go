@@ -194,6 +194,26 @@ func (w *world) approve() {
 	}
 }
 
+// cancel is somebody who takes back all orders that are not over.
+func (w *world) cancel() {
+	if l := w.leader(); l != nil {
+		for id, r := range l.st.Requests() {
+			if r.Open() {
+				l.propose(cluster.Cancel{Request: id, By: "anna", Reason: "simulated"}, nil)
+			}
+		}
+	}
+}
+
+// checkEffects compares what orders say of themselves with what the devices were told.
+func (w *world) checkEffects(s *witness.State) {
+	for id, action := range w.told {
+		if r := s.Request(id); r != nil && r.Deadline != 0 && (r.Effect() == cluster.EffectNone || r.Effect() == cluster.EffectPending) {
+			w.violation("request %d says that its effect is %s, and a device was told by action %s", id, r.Effect(), action)
+		}
+	}
+}
+
 // checkPlan compares a plan that was taken with who may ask for what.
 func (w *world) checkPlan(prev *witness.State, p *cluster.Plan) {
 	r := prev.Request(p.Request)

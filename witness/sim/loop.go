@@ -93,6 +93,12 @@ func (n *node) execute(a *cluster.Action) {
 			n.core.Ended(a.ID)
 			return
 		}
+		if a = n.st.Action(a.ID); a.Revocable && !n.w.opt.Break.TellFirst { // it looks again when that may be committed
+			n.forward(cluster.Begin{Action: a.ID})
+			n.w.after(50*time.Millisecond, &n.actor, func() { n.execute(a) })
+			return
+		}
+		n.w.told[a.Request] = a.ID
 		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
 		heard := n.heard(h)
 		h.fence(n, a.Kind == cluster.ActionFenceOn, func(f cluster.Finished) {

@@ -38,6 +38,7 @@ type Break struct {
 	InheritDeadlines  bool // a new leader gives leases only the rest that it guesses
 	IgnorePauses      bool // a leader that was paused goes on as if it had not been
 	ExecuteBlindly    bool // actions are executed without verified leadership
+	TellFirst         bool // devices are told before the entry that says so
 	CommitAlone       bool // the leader commits without a majority
 	NoGuard           bool // clusters behave as with fencing: none
 	ConfirmBlindly    bool // operators confirm "off" without looking
@@ -122,6 +123,7 @@ type world struct {
 	prev      *witness.State
 	leaseID   int64
 	acked     map[lifeOfLease]time.Duration // when a lease was last granted or renewed
+	told      map[uint64]string             // requests for which a device was told, and by which action
 	expired   map[lifeOfLease]bool
 	calm      bool // no new faults
 	slip      slip

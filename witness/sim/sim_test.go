@@ -151,19 +151,20 @@ func noticed(t *testing.T, first, seeds uint64, opt Options) {
 // prove nothing by being content with the program.
 func TestTeeth(t *testing.T) {
 	for _, c := range []tooth{
-		{"believe timeouts", Break{BelieveTimeouts: true}, 28, 300},
+		{"believe timeouts", Break{BelieveTimeouts: true}, 118, 300},
 		{"expire early", Break{ExpireEarly: true}, 1, 300},
 		{"expire without mark", Break{ExpireWithoutMark: true}, 44, 3000},
-		{"renew blindly", Break{RenewBlindly: true}, 24, 1000},
-		{"renew marked", Break{RenewMarked: true}, 140, 3000},
+		{"renew blindly", Break{RenewBlindly: true}, 25, 1000},
+		{"renew marked", Break{RenewMarked: true}, 373, 3000},
 		{"inherit deadlines", Break{InheritDeadlines: true}, 7, 300},
-		{"ignore pauses", Break{IgnorePauses: true}, 1, 3000},
-		{"execute blindly", Break{ExecuteBlindly: true}, 861, 3000},
+		{"ignore pauses", Break{IgnorePauses: true}, 35, 3000},
+		{"execute blindly", Break{ExecuteBlindly: true}, 976, 3000},
+		{"tell first", Break{TellFirst: true}, 2, 300},
 		{"commit alone", Break{CommitAlone: true}, 19, 300},
-		{"no guard", Break{NoGuard: true}, 6, 300},
-		{"confirm blindly", Break{ConfirmBlindly: true}, 171, 1000},
+		{"no guard", Break{NoGuard: true}, 8, 300},
+		{"confirm blindly", Break{ConfirmBlindly: true}, 967, 1000},
 		{"never fence", Break{NeverFence: true}, 1, 300},
-		{"believe one feed", Break{BelieveOneFeed: true}, 740, 3000},
+		{"believe one feed", Break{BelieveOneFeed: true}, 869, 3000},
 	} {
 		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Break: c.br}) })
 	}
@@ -171,7 +172,7 @@ func TestTeeth(t *testing.T) {
 
 // TestTeethSlips: without signs of life a wrong device makes two writers.
 func TestTeethSlips(t *testing.T) {
-	noticed(t, 27, 200, Options{Slips: true, Break: Break{IgnoreLife: true}})
+	noticed(t, 35, 200, Options{Slips: true, Break: Break{IgnoreLife: true}})
 }
 
 // TestTeethProven: if devices that were never seen to follow their hosts counted as proven, a wrong one would make two writers.

@@ -34,7 +34,7 @@ const (
 )
 
 func newWorld(seed uint64, opt Options) *world {
-	w := &world{opt: opt, rng: rand.New(rand.NewPCG(seed, 0x51)), prev: witness.New(), acked: map[lifeOfLease]time.Duration{}, expired: map[lifeOfLease]bool{}}
+	w := &world{opt: opt, rng: rand.New(rand.NewPCG(seed, 0x51)), prev: witness.New(), acked: map[lifeOfLease]time.Duration{}, expired: map[lifeOfLease]bool{}, told: map[uint64]string{}}
 	w.report.Seed = seed
 	nodes := 3
 	if w.chance(6) {

@@ -38,7 +38,7 @@ func Start(t testing.TB) *Log {
 }
 
 // Now is the cluster time of the next entry.
-func (l *Log) Now() entry.Time { return l.ElapsedAt(time.Time{}) }
+func (l *Log) Now() entry.Time { return l.ElapsedAt(time.Time{}) - l.State().Leaderless }
 
 // At sets it.
 func (l *Log) At(now entry.Time) *Log {

@@ -179,7 +179,7 @@ func (s *shared) Leader() (string, uint64) {
 func (s *shared) ElapsedAt(t time.Time) entry.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.at(t)
+	return s.at(t) + s.state.Leaderless
 }
 
 func (s *shared) SinceRenewal(lease int64) (time.Duration, bool) {

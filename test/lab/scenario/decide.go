@@ -25,7 +25,36 @@ func inObserve(sc *Scenario, in input) {
 	sc.apply(host.Observe{Witness: in.at(0), Items: []host.Observation{o}})
 }
 
-func inRequest(sc *Scenario, in input) { sc.apply(cluster.RequestCmd{Request: sc.request(in)}) }
+// inRequest gives an order; with `age=2s` one that came to a witness so long ago, and has a deadline.
+func inRequest(sc *Scenario, in input) {
+	cmd := cluster.RequestCmd{Request: sc.request(in)}
+	if age := in.get("age", ""); age != "" {
+		cmd.Arrived = sc.Now() + sc.State().Leaderless - sc.duration(age)
+	}
+	sc.apply(cmd)
+}
+
+// newest returns the last request of somebody, anna without `by=`.
+func (sc *Scenario) newest(in input) (last *cluster.Request) {
+	for _, r := range sc.State().Requests() {
+		if r.By == in.get("by", "anna") {
+			last = r
+		}
+	}
+	return last
+}
+
+func inCancel(sc *Scenario, in input) {
+	r := sc.newest(in)
+	sc.apply(cluster.Cancel{Request: r.ID, By: r.By, Reason: "a mistake"})
+}
+
+func inBegin(sc *Scenario, in input) { sc.apply(cluster.Begin{Action: sc.newest(in).Action}) }
+
+func inEffect(sc *Scenario, in input) {
+	r := sc.newest(in)
+	sc.say("%s, effect %s", r.Status, r.Effect())
+}
 
 func (sc *Scenario) request(in input) cluster.Request {
 	r := cluster.Request{

@@ -25,7 +25,7 @@ func init() { witness.AllKinds = append(witness.AllKinds, example.Kind{}) }
 // bmc proves a host off when it is told to.
 type bmc chan struct{}
 
-func (b bmc) Execute(context.Context, *witness.State, *cluster.Action) cluster.Finished {
+func (b bmc) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.Finished {
 	<-b
 	return cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeObserved}
 }

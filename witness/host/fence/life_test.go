@@ -47,7 +47,7 @@ func (b *bmc) runs() bool {
 }
 
 func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.Finished {
-	return f.Execute(t.Context(), s, &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1"})
+	return f.Execute(t.Context(), s, &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1"}, nil)
 }
 
 // A device that says off of a host that is alive stands in the state long before it is

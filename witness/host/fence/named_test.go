@@ -13,7 +13,7 @@ func TestAnotherHostsBMCGetsNoOrder(t *testing.T) {
 	s := &slipped{T: t, c: newCluster(), rack: rackOfBMCs(t, bmcs{at: [3]int{1, 0, 2}, named: true})}
 	s.find()
 	do := func(kind string) cluster.Finished {
-		return s.checker.Fencer.Execute(t.Context(), s.c.State(), &cluster.Action{Kind: kind, Host: "h1"})
+		return s.checker.Fencer.Execute(t.Context(), s.c.State(), &cluster.Action{Kind: kind, Host: "h1"}, nil)
 	}
 	s.cutOff.Store(true)
 	for _, kind := range []string{cluster.ActionFenceOff, cluster.ActionFenceOff, cluster.ActionFenceOn} {

@@ -42,8 +42,8 @@ func (f *Fencer) reach(ctx context.Context) context.Context {
 	return fencing.OnlyRemote(ctx)
 }
 
-// Execute powers the host of an action off or on, as the state declares it.
-func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action) cluster.Finished {
+// Execute powers the host of an action off or on, as the state declares it. begin is [fencing.Host.Begin].
+func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
 	spec := s.Config.Host(a.Host)
 	if spec == nil {
 		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "host " + a.Host + " is declared no more"}
@@ -55,6 +55,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 		life = f.watch(ctx, s, spec)
 	}
 	h := f.host(s.Config, spec)
+	h.Begin = begin
 	f.spareOthers(ctx, s, spec, h)
 	var res fencing.Result
 	switch a.Kind {

@@ -21,12 +21,12 @@ type dying struct {
 	dead          chan struct{}
 }
 
-func (d *dying) Execute(ctx context.Context, s *witness.State, a *cluster.Action) cluster.Finished {
+func (d *dying) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
 	if d.before != nil && d.before(a) {
 		close(d.dead)
 		<-ctx.Done()
 	}
-	f := d.Executor.Execute(ctx, s, a)
+	f := d.Executor.Execute(ctx, s, a, begin)
 	if d.after != nil && d.after(a) {
 		close(d.dead)
 		<-ctx.Done()

@@ -151,7 +151,7 @@ func (s *slipped) turn(writes bool) {
 		r.Taken = true
 	}
 	for _, a := range core.Start(s.c.State(), true) {
-		f := s.checker.Fencer.Execute(s.Context(), s.c.State(), a)
+		f := s.checker.Fencer.Execute(s.Context(), s.c.State(), a, nil)
 		f.Action, f.Executor = a.ID, "w1"
 		s.c.Must(s.T, f)
 	}

@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// An order has one moment from which on there is no way back: the entry [Begin], which its executor commits before the first
+// command to a device. The log puts it before or after a [Cancel], and before or after the deadline, so all witnesses and
+// whoever gave the order agree on which came first.
+
+// Effect is what an order has done to the world, and what it may still do.
+type Effect string
+
+// The effects.
+const (
+	EffectNone    Effect = "none"    // nothing was done, and nothing will be
+	EffectPending Effect = "pending" // nothing was done yet; it may be begun until its deadline, and can be taken back
+	EffectBegun   Effect = "begun"   // a device was told; the outcome follows
+	EffectDone    Effect = "done"
+	EffectUnknown Effect = "unknown" // something may have been done, and there is no proof of all of it
+)
+
+// DefaultLimit is how long an order without a timeout may take to be begun, beside the wait for a second person.
+const DefaultLimit = 30 * time.Second
+
+// RuleCancelled ends a request that was taken back.
+const RuleCancelled = "request.cancelled"
+
+// Effect says what the request has done so far.
+func (r *Request) Effect() Effect {
+	// Without a deadline no entry says when a device is told: any plan may have.
+	begun := r.Begun || r.Deadline == 0 && (r.Status == StatusRunning || r.Status == StatusFailed || r.Off != "")
+	switch {
+	case r.Status == StatusDone:
+		return EffectDone
+	case r.Open() && begun:
+		return EffectBegun
+	case r.Open():
+		return EffectPending
+	case begun:
+		return EffectUnknown
+	}
+	return EffectNone
+}
+
+// Limit returns for how long after its arrival at a witness a request may be begun.
+func (s *Registry) Limit(r *Request) entry.Time {
+	if r.Timeout == 0 && s.wantsApproval(r) {
+		return s.approvalTime(r) + DefaultLimit
+	}
+	return cmp.Or(r.Timeout, DefaultLimit)
+}
+
+// overdue says whether the deadline of a request has passed at an [entry.Log.Elapsed] time.
+func (r *Request) overdue(elapsed entry.Time) bool { return r.Deadline != 0 && elapsed > r.Deadline }
+
+func (r *Request) whyOverdue() string {
+	return fmt.Sprintf("it could not be begun within its %s; ask again if it is still wanted", cmp.Or(r.Timeout, DefaultLimit))
+}
+
+// waitingFor returns the open requests that share an action.
+func (s *Registry) waitingFor(action string) (out []*Request) {
+	for id := range s.openRequests.All() {
+		if r := s.Request(id); r.Action == action {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// markBegun takes the way back from a request.
+func (tx Tx) markBegun(id uint64) {
+	tx.editRequest(id, func(r *Request) { r.Begun = r.Deadline != 0 })
+}
+
+// Begin says that the executor of a revocable action gives the first command to a device now. It gives none unless this
+// entry is taken.
+type Begin struct {
+	Action string `json:"action"`
+}
+
+func (Begin) CommandName() string { return "begin" }
+
+func (tx Tx) begin(c Begin) {
+	if act := tx.State.Action(c.Action); act != nil && act.Revocable {
+		for _, r := range tx.State.waitingFor(act.ID) {
+			if !r.Begun && r.overdue(tx.State.Elapsed()) {
+				tx.withdraw(r, "request.timeout", r.whyOverdue())
+			}
+		}
+	}
+	act := tx.State.Action(c.Action)
+	if act == nil || act.Outcome != Pending {
+		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", c.Action)
+		return
+	}
+	begun := *act
+	begun.Revocable = false
+	tx.State.actions = tx.State.actions.Set(act.ID, &begun)
+	for _, r := range tx.State.waitingFor(act.ID) {
+		tx.markBegun(r.ID)
+	}
+}
+
+// Cancel takes a request back. One that has ended without effect stays as it is; one that is begun answers a conflict.
+type Cancel struct {
+	Request   uint64 `json:"request"`
+	By        string `json:"by"`
+	Reason    string `json:"reason"`
+	Principal string `json:"principal,omitempty"` // whose identity was checked
+}
+
+func (Cancel) CommandName() string { return "cancel" }
+
+func (c Cancel) Requester() (by, what string) {
+	return c.By, fmt.Sprintf("taking request %d back", c.Request)
+}
+
+func (tx Tx) cancel(c Cancel) {
+	r := tx.State.Request(c.Request)
+	tx.ID = c.Request
+	switch gone := tx.State.People.StillThere(c.Principal); {
+	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > words.MaxNote:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "say who takes it back (--by) and why (--reason), in at most %d characters each", words.MaxNote)
+	case gone != nil:
+		tx.Err = gone
+	case r == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no request %d, or not any more", c.Request)
+	case r.Effect() == EffectPending:
+		tx.withdraw(r, RuleCancelled, fmt.Sprintf("%s takes it back: %s", c.By, c.Reason))
+	case r.Effect() != EffectNone:
+		tx.Err = entry.Errorf(entry.CodeConflict, "request %d was begun, so it cannot be taken back: wait for its end, and give another order if need be", r.ID)
+	}
+}
+
+// withdraw ends a request for which no device was told, and its action unless somebody else wants that too.
+func (tx Tx) withdraw(r *Request, rule, why string) {
+	tx.endRequest(r.ID, StatusRefused, rule, why)
+	old := tx.State.Action(r.Action)
+	if old == nil || !old.Revocable {
+		return
+	}
+	act := *old
+	if others := tx.State.waitingFor(act.ID); len(others) > 0 {
+		act.Request = others[0].ID // a plan that hands it to another executor needs one that is open
+		tx.State.actions = tx.State.actions.Set(act.ID, &act)
+		return
+	}
+	ended := tx.recordOutcome(&act, Finished{Outcome: Refused, Grade: host.GradeUnknown, Reason: "no device was told: " + why})
+	tx.uncountOff(ended)
+	// A failover that waited for it decides anew. Nothing was tried, so this counts as no attempt: release-after asks for one.
+	if c := tx.State.Cluster(act.Cluster); c != nil && c.PendingFence != nil && c.PendingFence.Action == act.ID {
+		c = tx.CopyOf(c.Name)
+		g := *c.PendingFence
+		g.Action = ""
+		c.PendingFence = &g
+		tx.Put(c, true)
+	}
+}

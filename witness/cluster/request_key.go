@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// A request with a key of its principal's own is kept for KeyTime, whatever others send. Each principal has room for KeyRoom.
+const (
+	KeyTime = 24 * time.Hour
+	KeyRoom = 2000
+)
+
+// Keyed returns the request that has the idempotency key of r, or nil. A key that is not a principal's own belongs to a
+// cluster, so that the fence agents of all its nodes give one order; these keys can be foreseen, and a neighbour who
+// could use them first would have the orders of that cluster refused.
+func (s *Registry) Keyed(r *Request) *Request {
+	if r.Key == "" {
+		return nil
+	}
+	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placed[r.Host].Cluster) }
+	for _, old := range s.requests.All() {
+		switch {
+		case old.Key != r.Key || old.OwnKey != r.OwnKey:
+		case r.OwnKey && old.Principal == r.Principal, !r.OwnKey && (s.Level < entry.RoomLevel || cluster(old) == cluster(r)):
+			return old
+		}
+	}
+	return nil
+}
+
+// repeats says whether r asks for the same as old. The time may differ: a client may send what is left of its own.
+func (r *Request) repeats(old *Request) bool {
+	same := old.Kind == r.Kind && old.Host == r.Host && old.Cluster == r.Cluster && old.To == r.To
+	return same && (!r.OwnKey || old.Requester == r.Requester && old.Reason == r.Reason && slices.Equal(old.Override, r.Override))
+}
+
+// kept says whether a request has to stay for its key.
+func (s *Registry) kept(r *Request) bool {
+	return r.OwnKey && s.Elapsed()-r.At-r.Leaderless < KeyTime
+}
+
+// roomForKey makes room for one more key of a principal, or says that there is none. Only an order that did nothing is
+// forgotten early: to repeat it cannot do anything twice, and a program that was refused in a loop is not shut out for a day.
+func (tx Tx) roomForKey(principal string) *entry.Error {
+	own := slices.DeleteFunc(words.Values(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
+	if len(own) < KeyRoom {
+		return nil
+	}
+	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == EffectNone })
+	if i < 0 {
+		return &entry.Error{Code: entry.CodeExhausted, Rule: "request.keys", Msg: "too many orders with an Idempotency-Key within a day, and none of them may be forgotten yet: nothing is done; ask later, or with the field key instead"}
+	}
+	tx.State.requests = tx.State.requests.Delete(own[i].ID)
+	return nil
+}
+
+// pruneRequests forgets finished requests when there are too many: those whose key has had its time, and the oldest of the
+// principal who has most.
+func (tx Tx) pruneRequests() {
+	if tx.State.requests.Len() <= keepRequests {
+		return
+	}
+	var over []*Request
+	others := 0
+	for id, r := range tx.State.requests.All() {
+		switch {
+		case tx.State.kept(r):
+		case r.Open():
+			others++
+		case r.OwnKey:
+			tx.State.requests = tx.State.requests.Delete(id)
+		default:
+			over = append(over, r)
+		}
+	}
+	most := words.Crowding(over, func(r *Request) string { return r.Principal })
+	if i := slices.IndexFunc(over, func(r *Request) bool { return r.Principal == most }); i >= 0 && others+len(over) > keepRequests {
+		tx.State.requests = tx.State.requests.Delete(over[i].ID)
+	}
+}
