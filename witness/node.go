@@ -35,7 +35,7 @@ type Node interface {
 	SinceRenewal(lease int64) (time.Duration, bool)
 
 	// Propose commits a command through whoever leads. It is never sent twice, so after
-	// [ErrNoQuorum] it may have been applied or not. An error in the result is returned as error, too.
+	// a no-quorum error other than [entry.ErrNoQuorum] itself it may have been applied or not. An error in the result is returned as error, too.
 	Propose(ctx context.Context, c entry.Command) (Result, error)
 	// ProposeLocal is Propose for what only a leader may say: it fails on a node that does not lead.
 	ProposeLocal(ctx context.Context, c entry.Command) (Result, error)

@@ -26,7 +26,7 @@ import (
 func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
 		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Log: p.log,
-		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed",
+		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed", Origins: p.cfg.HTTP.Origins,
 		Identity: p.certs, Secrets: p.secrets,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups},
 		Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),

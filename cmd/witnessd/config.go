@@ -36,7 +36,7 @@ type Config struct {
 	Peer    PeerConfig        `yaml:"peer"`
 	Etcd    EtcdConfig        `yaml:"etcd"`
 	DNS     DNSConfig         `yaml:"dns"`
-	HTTP    ListenConfig      `yaml:"http"`
+	HTTP    HTTPConfig        `yaml:"http"`
 	Qnetd   QnetdConfig       `yaml:"qnetd"`
 	Probe   probe.Timing      `yaml:"probe"`
 	Fencing FencingConfig     `yaml:"fencing"`
@@ -69,6 +69,14 @@ type PeerConfig struct {
 type ListenConfig struct {
 	Listen    string `yaml:"listen"`    // host:port; empty turns the service off
 	Advertise string `yaml:"advertise"` // URL that clients are told; default https://listen, http:// in clear
+}
+
+var originForm = regexp.MustCompile(`^https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]+)?$`)
+
+// HTTPConfig is the port of the HTTP API.
+type HTTPConfig struct {
+	ListenConfig `yaml:",inline"`
+	Origins      []string `yaml:"origins"` // whose pages may read, such as https://status.example.org
 }
 
 // FencingConfig is how this witness looks after the fence devices.
@@ -184,6 +192,11 @@ func (c *Config) Validate() error {
 	}
 	if c.HTTP.Listen == "" {
 		add("http.listen: without it nobody can configure or ask this witness")
+	}
+	for _, origin := range c.HTTP.Origins {
+		if !originForm.MatchString(origin) {
+			add("http.origins: %q is not an origin as browsers send it: scheme, host in lower case and perhaps a port, such as https://status.example.org", origin)
+		}
 	}
 	if c.Etcd.Connections < 0 || c.Probe.Rate < 0 {
 		add("etcd.connections and probe.rate cannot be negative; leave them out for their defaults")

@@ -46,7 +46,7 @@ func demoConfig(n demo.Node) Config {
 		Clear: []string{portPeer, portHTTP, portEtcd}, // all of it is on loopback
 		Node:  n.Name, Site: n.Site, Data: n.Data, Peers: n.Peers,
 		Peer: PeerConfig{Listen: n.Peer}, Etcd: EtcdConfig{ListenConfig: ListenConfig{Listen: n.Etcd}},
-		HTTP: ListenConfig{Listen: n.HTTP}, DNS: DNSConfig{ListenConfig: ListenConfig{Listen: n.DNS}},
+		HTTP: HTTPConfig{ListenConfig: ListenConfig{Listen: n.HTTP}}, DNS: DNSConfig{ListenConfig: ListenConfig{Listen: n.DNS}},
 		Fencing: FencingConfig{AllowLocal: true, Check: 10 * time.Second}, // its BMCs are on loopback too, and whoever freezes one looks at status next
 		Timing:  TimingConfig{Heartbeat: 300 * time.Millisecond},
 	}

@@ -129,7 +129,7 @@ func (p *parts) openHTTP() error {
 	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
 	l = places.Listen(p.life.Sockets.Listen(l))
 	if !p.cfg.inClear(portHTTP) {
-		l = pki.Listen(l, p.cfg.identity.Server("http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
+		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
 	}
 	p.servers = append(p.servers, func(ctx context.Context) error {
 		web, ended := httpapi.NewServer(ctx, places.Bodies(places.Answers(p.api)), p.log), make(chan error, 1)

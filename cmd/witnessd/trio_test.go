@@ -96,7 +96,7 @@ func inClear(t *testing.T, name string, peers map[string]string) *Config {
 	}
 	return &Config{
 		Node: name, Data: filepath.Join(t.TempDir(), name), Peers: peers, Peer: PeerConfig{Listen: peers[name]},
-		HTTP: ListenConfig{Listen: "127.0.0.1:0"}, Clear: []string{portPeer, portHTTP, portEtcd}, Fencing: FencingConfig{AllowLocal: true},
+		HTTP: HTTPConfig{ListenConfig: ListenConfig{Listen: "127.0.0.1:0"}}, Clear: []string{portPeer, portHTTP, portEtcd}, Fencing: FencingConfig{AllowLocal: true},
 	}
 }
 

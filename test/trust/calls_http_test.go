@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"quorate/test/lab/memapi"
@@ -37,14 +38,14 @@ func (r *callsRig) httpDoor() door {
 		}
 	}
 	fill := strings.NewReplacer("{cluster}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
-		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch")
+		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{code}", "refused")
 	d := door{}
 	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {
 		method, path, _ := strings.Cut(fill.Replace(pattern), " ")
 		body := httpInputs[id]
 		if strings.HasPrefix(body, "?") {
 			path, body = path+body, ""
-		} else if method[0] == 'P' {
+		} else if method[0] == 'P' && !slices.Contains([]string{"fence-test", "install-update", "make-backup"}, id) {
 			body = cmp.Or(body, `{"reason":"test"}`)
 		}
 		d[pattern] = func(who string) bool {

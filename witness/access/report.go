@@ -63,7 +63,15 @@ func (tx Tx) logins(c *AccessReport) {
 	}
 }
 
+// RulePanic marks requests that a witness could not answer for a fault of its own. They are counted and reported like refusals.
+const RulePanic = "http.panic"
+
 func (tx Tx) turnedAway(at string, r *AccessRefusal) {
+	if r.Rule == RulePanic {
+		tx.Event(entry.Event{Kind: "api-panic", Level: entry.LevelAlert, Rule: r.Rule, Text: fmt.Sprintf(
+			"%s failed at %s of %s (%s): its log says where; report this as a fault of Quorate", at, words.Count(r.Count, "request"), words.OrUnknown(r.Who), r.Text)})
+		return
+	}
 	var from []string
 	for _, f := range r.Addresses {
 		from = append(from, fmt.Sprintf("%s (%d)", f.Address, f.Count))

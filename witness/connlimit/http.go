@@ -44,10 +44,27 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Answers counts each piece of an answer until the client has taken it, and breaks off one for which there is no room.
+// streamBytes is what a request of HTTP/2 is counted as, beside its header: its goroutine and buffers.
+const streamBytes = 16 << 10
+
+// Answers counts each piece of an answer until the client has taken it, and breaks off one for which there is no room. With
+// HTTP/2 one connection has many requests, so each of them counts too.
 func (l *Lobby) Answers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(answer{w, l.Guest(r.RemoteAddr)}, r)
+		guest := l.Guest(r.RemoteAddr)
+		if r.ProtoMajor > 1 {
+			size := streamBytes + len(r.RequestURI)
+			for name, values := range r.Header {
+				for _, v := range values {
+					size += len(name) + len(v)
+				}
+			}
+			if !guest.Take(size) {
+				panic(http.ErrAbortHandler)
+			}
+			defer guest.Hold(-size)
+		}
+		next.ServeHTTP(answer{w, guest}, r)
 	})
 }
 
@@ -57,12 +74,12 @@ type answer struct {
 }
 
 func (a answer) Write(p []byte) (int, error) {
-	if len(p) > Allowance { // the outcome of an order is short, and always told
-		if !a.guest.Take(len(p)) {
-			panic(http.ErrAbortHandler) // to wait would be to keep it
-		}
-		defer a.guest.Hold(-len(p))
+	if len(p) <= Allowance { // the outcome of an order is short, and always told
+		a.guest.Hold(len(p))
+	} else if !a.guest.Take(len(p)) {
+		panic(http.ErrAbortHandler) // to wait would be to keep it
 	}
+	defer a.guest.Hold(-len(p))
 	return a.ResponseWriter.Write(p)
 }
 

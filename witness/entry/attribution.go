@@ -14,6 +14,8 @@ type Attribution struct {
 	By        string `json:"by,omitempty" doc:"the person, as named"`
 	Reason    string `json:"reason,omitempty"`
 	Ticket    string `json:"ticket,omitempty" doc:"number of the change or incident elsewhere"`
+	RequestID string `json:"request_id,omitempty" doc:"X-Request-Id, if its sender gave one"`
+	Trace     string `json:"traceparent,omitempty" doc:"W3C trace context, if its sender gave one"`
 }
 
 // String names both, where they differ, and first whom others can rely on.
@@ -29,7 +31,7 @@ func (w Attribution) String() string {
 
 // Clipped bounds what nobody has checked.
 func (w Attribution) Clipped() Attribution {
-	return Attribution{words.Short(w.Principal), words.Short(w.By), words.Short(w.Reason), words.Short(w.Ticket)}
+	return Attribution{words.Short(w.Principal), words.Short(w.By), words.Short(w.Reason), words.Short(w.Ticket), words.Short(w.RequestID), words.Short(w.Trace)}
 }
 
 type attributionKey struct{}

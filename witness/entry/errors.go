@@ -20,6 +20,7 @@ const (
 	CodeGuarded   Code = "guarded"         // the key belongs to a holder that is not released
 	CodeNoQuorum  Code = "no-quorum"       // there is no leader, or it cannot be reached
 	CodeUnproven  Code = "unproven"        // a fence ended without proof
+	CodeInDoubt   Code = "in-doubt"        // an order may have been taken, and has no key by which it could be repeated
 	CodeKV        Code = "kv"              // an etcd error; Msg is etcd's own text
 	CodeExhausted Code = "exhausted"       // a limit is reached
 	CodeInternal  Code = "internal"        // a fault of ours
@@ -59,7 +60,7 @@ func ErrorCode(err error) Code {
 	return CodeInternal
 }
 
-// ErrNoQuorum says that this witness has no leader to ask.
+// ErrNoQuorum says that this witness has no leader to ask. Where a proposal returns this very value, it reached none.
 var ErrNoQuorum = &Error{Code: CodeNoQuorum, Msg: "no leader: fewer than a majority of the witnesses can talk to each other; see `witnessctl status` on each of them"}
 
 // KVError returns an error of the key space as it travels in a result; nil for nil.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -226,29 +224,4 @@ func (a *API) newBreakGlassCodes(ctx context.Context, in *body[BreakGlassCodesOr
 func (a *API) breakGlass(ctx context.Context, in *body[BreakGlassOrder]) (BreakGlassSession, error) {
 	token, expires, readOnly, err := a.opts.Access.BreakGlass(ctx, in.Body.Code, in.Body.By, in.Body.Reason, callerOf(ctx).address)
 	return BreakGlassSession{token, expires.UnixMilli(), readOnly}, err
-}
-
-// setPrincipal declares a principal. The first of all gets a token with it: on a
-// port in clear nobody could come in otherwise, not even to undo it.
-func (a *API) setPrincipal(ctx context.Context, in *namedInput[PrincipalOrder]) (TokenBody, error) {
-	s, name, o := a.b.State(), in.Name, in.Body
-	cmd := access.SetPrincipal{
-		Principal: access.Principal{
-			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: o.Roles, Disabled: o.Disabled,
-			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
-		},
-		Base: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
-	}
-	out := TokenBody{Principal: name}
-	if !s.HasPrincipals() {
-		text, t, err := (&TokenOrder{Text: "the first one"}).token(cmd.By)
-		if err != nil {
-			return out, err
-		}
-		cmd.Token, out.Token, out.Info = &t, text, viewToken(&t)
-	}
-	if _, err := a.propose(ctx, cmd); err != nil {
-		return out, fmt.Errorf("principal %s: %w", name, err)
-	}
-	return out, nil
 }

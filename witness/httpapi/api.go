@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"hash/maphash"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"strconv"
+	"path"
 	"strings"
 	"sync"
 	"time"
@@ -40,6 +41,8 @@ type Backend interface {
 	View() witness.View
 	// Node returns what this witness knows of itself and of the others.
 	Node() NodeInfo
+	// ElapsedAt is that of [witness.Node].
+	ElapsedAt(t time.Time) entry.Time
 }
 
 // Options says what an API serves. Only Backend is required.
@@ -98,6 +101,8 @@ type Options struct {
 	ClosedRoles bool
 	// Backups makes backups; nil makes none.
 	Backups Backups
+	// Origins are those whose pages may read, such as https://status.example.org.
+	Origins []string
 	Log     *slog.Logger // default: discard
 }
 
@@ -120,10 +125,14 @@ type API struct {
 	log    *slog.Logger
 	mux    *http.ServeMux
 	places places
+	told   told
+	kept   kept
+
+	schemas huma.Registry
 
 	routes map[string]operation // by method and path
 
-	// route makes all of the above but log and places, once. The description of a hundred
+	// route makes mux, schemas and routes, once. The description of a hundred
 	// operations takes a while on a small machine, and a vote need not wait for it.
 	route func()
 }
@@ -136,6 +145,7 @@ func New(opts Options) *API {
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
 	}
+	a.told.seed = maphash.MakeSeed()
 	a.route = sync.OnceFunc(a.describe)
 	return a
 }
@@ -145,12 +155,12 @@ func (a *API) describe() {
 	cfg := huma.DefaultConfig("Quorate witness", a.b.Node().Version)
 	cfg.DocsPath, cfg.SchemasPath = "", "" // a documentation page would need a CDN
 	cfg.CreateHooks = nil                  // no $schema links in answers
-	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{a.ownErrors}
 	cfg.OpenAPIPath = "" // see publish
 	h := humago.New(a.mux, cfg)
 	a.publish(h)
-	h.UseMiddleware(plainErrors)
+	h.UseMiddleware(a.around)
+	a.schemas = h.OpenAPI().Components.Schemas
 	for tag, rows := range a.operations() {
 		for _, op := range rows {
 			a.routes[op.route] = op
@@ -168,7 +178,7 @@ func (a *API) describe() {
 		}
 	}
 	a.mux.HandleFunc("/", a.notFound)
-	schemas := h.OpenAPI().Components.Schemas.Map()
+	schemas := a.schemas.Map()
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")
 }
@@ -177,23 +187,31 @@ func (a *API) describe() {
 // which log index, and how many seconds ago it had contact with a quorum.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.route()
-	m := a.meta(a.b.State())
-	w.Header().Set("Quorate-Node", m.Node)
-	w.Header().Set("Quorate-Index", strconv.FormatUint(m.Index, 10))
-	w.Header().Set("Quorate-Age", strconv.FormatFloat(m.Age, 'f', 3, 64))
+	a.meta(a.b.State()).toHeader(w.Header())
 	w.Header().Set("Cache-Control", "no-store")
-	dw := &deadlineWriter{w, http.NewResponseController(w)}
-	if r = a.identify(dw, followEvents(r)); r == nil {
-		return // before its body was read
+	dw := &deadlineWriter{ResponseWriter: w, ctl: http.NewResponseController(w)}
+	r, c := withCaller(w, followEvents(r))
+	defer func() { a.journal(r, dw.status) }()
+	defer a.survive(dw, r)
+	if a.shareWith(dw, r) {
+		return
+	}
+	if err := a.admit(c, r); err != nil {
+		a.refuse(dw, r, err) // before its body was read
+		return
 	}
 	if r.Body != nil && r.Body != http.NoBody {
 		// Nobody can make this witness hold more than the operation could use.
-		if err := dw.takeBody(r, cmp.Or(callerOf(r.Context()).op.maxBody, maxBody)); errors.Is(err, connlimit.ErrFull) {
-			a.refuse(dw, errorf(entry.CodeExhausted, "%s; send one at a time", err))
+		if err := dw.takeBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrFull) {
+			a.refuse(dw, r, errorf(entry.CodeExhausted, "%s; send one at a time", err))
 			return
 		} else if err != nil {
 			panic(http.ErrAbortHandler) // the client is too slow or gone: nobody is there to answer
 		}
+	}
+	if p := r.URL.EscapedPath(); p != path.Clean(p) { // the router would redirect, and an empty name would turn it into another operation
+		a.refuse(dw, r, errorf(entry.CodeNotFound, "there is no %s: a part of the path is empty or a dot", p))
+		return
 	}
 	a.mux.ServeHTTP(dw, r)
 }
@@ -208,6 +226,8 @@ func NewServer(ctx context.Context, h http.Handler, log *slog.Logger) *http.Serv
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		// What a connection can make a witness hold before any handler has read it.
+		HTTP2:    &http.HTTP2Config{MaxConcurrentStreams: 2 * maxOwn, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10, MaxReceiveBufferPerStream: 64 << 10, WriteByteTimeout: writeTime},
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
 }

@@ -102,7 +102,7 @@ func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (Keys
 }
 
 func (a *API) auditExport(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
-	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) { a.export(ctx, w, in.Since, in.Until, in.Format) })
+	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) { a.export(w, r, in.Since, in.Until, in.Format) })
 }
 
 func (a *API) auditWarnings(s *witness.State) []string {
@@ -120,8 +120,8 @@ func (a *API) auditWarnings(s *witness.State) []string {
 
 // export writes the file. An error in the middle breaks the connection, so that
 // nobody takes the half for the whole.
-func (a *API) export(ctx context.Context, w http.ResponseWriter, since, until time.Time, format string) {
-	out := &begun{ResponseWriter: w}
+func (a *API) export(w http.ResponseWriter, r *http.Request, since, until time.Time, format string) {
+	ctx, out := r.Context(), &begun{ResponseWriter: w}
 	w.Header().Set("Content-Type", "application/jsonl")
 	if format != "jsonl" {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -140,7 +140,7 @@ func (a *API) export(ctx context.Context, w http.ResponseWriter, since, until ti
 			a.log.Error("the history cannot be exported", "err", err)
 			err = errorf(entry.CodeInternal, "%v; ask another witness, and look at the disk of this one", err)
 		}
-		a.refuse(w, err)
+		a.refuse(w, r, err)
 	}
 }
 

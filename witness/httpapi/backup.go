@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 
+	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 )
@@ -32,7 +33,7 @@ type BackupBody struct {
 	BackupStatus
 }
 
-func (a *API) backupStatus(context.Context, *ReadInput) (BackupBody, error) {
+func (a *API) backupStatus(context.Context, *witness.State, *ReadInput) (BackupBody, error) {
 	return BackupBody{BackupStatus: a.opts.Backups.Status()}, nil
 }
 

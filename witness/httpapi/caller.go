@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,31 +33,25 @@ type caller struct {
 	who     access.Who
 	address string
 	op      operation // zero for a path that there is not
+
+	arrived time.Time
+	id      string // of the request
+	named   entry.Attribution
+	keyed   bool        // it has an Idempotency-Key
+	faults  []string    // of its form; see API.faults
+	header  http.Header // of the answer
 }
+
+// known says whether it is somebody, or nobody has to be.
+func (c *caller) known() bool { return c.who.Open || c.who.Name != "" }
 
 type callerKey struct{}
 
 // callerOf returns who sent the request of a context. Without one, nobody did,
 // and nobody may do anything.
-func callerOf(ctx context.Context) caller {
-	c, _ := ctx.Value(callerKey{}).(caller)
-	return c
-}
-
-// identify finds out who asks before anything of the body is read. It answers
-// the request itself if it returns nil.
-func (a *API) identify(w http.ResponseWriter, r *http.Request) *http.Request {
-	c, err := a.admit(r)
-	if err != nil {
-		a.refuse(w, err)
-		return nil
-	}
-	named := &entry.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
-	if !c.who.Open {
-		named.Principal = c.who.Name
-	}
-	ctx := entry.WithAttribution(r.Context(), named)
-	return r.WithContext(context.WithValue(ctx, callerKey{}, c))
+func callerOf(ctx context.Context) *caller {
+	c, _ := ctx.Value(callerKey{}).(*caller)
+	return cmp.Or(c, &caller{})
 }
 
 // The headers by which every command says in whose name it is, and why. What an
@@ -74,17 +67,6 @@ func header(r *http.Request, name string) string {
 	return strings.TrimSpace(strings.ToValidUTF8(r.Header.Get(name), "?"))
 }
 
-// refuse answers outside of the framework.
-func (a *API) refuse(w http.ResponseWriter, err error) {
-	e := a.fail(err, "")
-	if e.Code == entry.CodeUnknown {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(e.GetStatus())
-	_ = json.NewEncoder(w).Encode(e) // a client that is gone needs no answer
-}
-
 // isOpen says whether an operation needs nobody to be known.
 func (a *API) isOpen(op *operation) bool { return op.open || op.probe && !a.opts.ClosedRoles }
 
@@ -98,6 +80,11 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 		may = access.MayRead
 	}
 	s := a.b.State()
+	if in, ok := in.(interface {
+		needs(*witness.State) access.Permission
+	}); ok {
+		may = in.needs(s)
+	}
 	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != access.MayRead {
 		return entry.ErrNoQuorum
 	}
@@ -209,40 +196,43 @@ func (a *API) Calls() map[string]string {
 	return ids
 }
 
-// admit returns who sends a request, unless it comes from a page of another site, is of a kind that nobody has decided on,
+// admit finds out who sends a request, before anything of its body is read. It refuses one that comes from a page of another site, is of a kind that nobody has decided on,
 // needs somebody who is known, or is one too many.
-func (a *API) admit(r *http.Request) (caller, error) {
+func (a *API) admit(c *caller, r *http.Request) error {
 	_, pattern := a.mux.Handler(r)
 	op := a.routes[pattern]
 	decided := op.may != "" || op.open || op.probe
-	c := caller{who: access.Who{Open: true}, address: r.RemoteAddr, op: op}
+	c.who, c.op = access.Who{Open: true}, op
 	switch {
 	case new(http.CrossOriginProtection).Check(r) != nil:
-		return c, a.forbid(c, access.Permit{Rule: "http.cross-site-request", Text: "a browser sent this for a page of another site, and nothing was done: use witnessctl"})
+		return a.forbid(c, access.Permit{Rule: "http.cross-site-request", Text: "a browser sent this for a page of another site, and nothing was done: use witnessctl"})
 	case !decided && pattern != "/": // that one says that there is no such thing
-		return c, a.forbid(c, access.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
+		return a.forbid(c, access.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
 	case a.opts.Access == nil:
-		return c, nil
+		return nil
 	}
 	var err error
 	c.who, err = a.opts.Access.Identify(r)
+	if !c.who.Open {
+		c.named.Principal = c.who.Name
+	}
 	open := a.isOpen(&op) || op.readInClear(r)
 	if c.who.Open && !open && a.opts.Replayed != nil {
 		err = a.opts.Replayed(r.Context())
 	}
 	switch {
 	case err != nil && !open:
-		return c, err
+		return err
 	case op.probe || op.free:
-		return c, nil
+		return nil
 	case op.urgent:
-		return c, a.opts.Access.Admit(c.who, c.address, op.id)
+		return a.opts.Access.Admit(c.who, c.address, op.id)
 	}
-	return c, a.opts.Access.Admit(c.who, c.address, "")
+	return a.opts.Access.Admit(c.who, c.address, "")
 }
 
 // forbid counts a refusal, and returns it as an error.
-func (a *API) forbid(c caller, why access.Permit) error {
+func (a *API) forbid(c *caller, why access.Permit) error {
 	if a.opts.Access != nil {
 		a.opts.Access.Refused(c.who, c.address, why)
 	}

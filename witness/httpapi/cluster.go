@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"slices"
 	"time"
 
 	"quorate/witness"
@@ -27,6 +28,7 @@ func (in *clusterInput) target(*witness.State) access.Target {
 // ClusterList has the clusters that its reader may see.
 type ClusterList struct {
 	Meta
+	More
 	Clusters []ClusterView `json:"clusters"`
 }
 
@@ -71,13 +73,29 @@ func noCluster(s *witness.State, name string) error {
 	return errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", name)
 }
 
+type clustersInput struct {
+	Host    string   `query:"host" maxLength:"63" doc:"only the cluster that has a member on this host"`
+	Cluster []string `query:"cluster" doc:"only those with these names"`
+	Kind    []string `query:"kind" doc:"only of these kinds, such as patroni or corosync"`
+	State   []string `query:"state" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
+	Page
+	ReadInput
+}
+
 // listClusters leaves out those that the caller may not see.
-func (a *API) listClusters(ctx context.Context, s *witness.State, _ *ReadInput) (ClusterList, error) {
-	out, v, sees := ClusterList{Clusters: []ClusterView{}}, a.view(s), a.sees(ctx, s)
+func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersInput) (out ClusterList, _ error) {
+	v, sees := a.view(s), a.sees(ctx, s)
+	var all []*cluster.Cluster
 	for name, c := range s.Clusters() {
-		if sees(name, "") {
-			out.Clusters = append(out.Clusters, viewCluster(v, c))
+		if among(in.Cluster, name) && among(in.Kind, c.Spec.Kind) && (in.Host == "" || s.Placed[in.Host].Cluster == name) && sees(name, "") &&
+			(len(in.State) == 0 || slices.Contains(in.State, string(v.Health(name).Word))) {
+			all = append(all, c)
 		}
+	}
+	all, out.More = paged(all, in.Page, 0, func(c *cluster.Cluster) string { return c.Name })
+	out.Clusters = make([]ClusterView, len(all))
+	for i, c := range all {
+		out.Clusters[i] = viewCluster(v, c)
 	}
 	return out, nil
 }

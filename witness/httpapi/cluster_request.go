@@ -17,6 +17,7 @@ import (
 // RequestBody is what somebody asked for, and how far it is.
 type RequestBody struct {
 	Meta
+	Fate
 	Request *cluster.Request `json:"request"`
 	Action  *cluster.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
@@ -34,14 +35,16 @@ type SwitchoverOrder struct {
 	To       string   `json:"to,omitempty" maxLength:"63" doc:"the member that shall take over; without it, the one with the least lag"`
 	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
 	Reason   string   `json:"reason" doc:"why, for the record"`
-	Key      string   `json:"key,omitempty" maxLength:"500" doc:"idempotency key"`
+	Key      string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
 	Override []string `json:"override,omitempty" doc:"ids of the rules to override; each must be named"`
 	Wait     string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 60s; at most 5m"`
+	Timeout  string   `json:"timeout,omitempty" doc:"give the order up if it is not begun this long after it came; 30s without it, at most 24h"`
 }
 
 type switchoverInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
-	Body    SwitchoverOrder
+	Repeatable
+	Body SwitchoverOrder
 }
 
 func (in *switchoverInput) target(*witness.State) access.Target {
@@ -50,7 +53,7 @@ func (in *switchoverInput) target(*witness.State) access.Target {
 
 type requestInput struct {
 	ID   uint64 `path:"id"`
-	Wait string `query:"wait" doc:"answer when it is over, or after this time, such as 30s; at most 5m"`
+	Wait string `query:"wait" doc:"answer when it is over, or after this time, such as 30s; at most 5m. With index or If-None-Match: when it has changed"`
 	ReadInput
 }
 
@@ -60,8 +63,12 @@ func (in *requestInput) target(s *witness.State) access.Target {
 
 func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {
 	o := in.Body
-	return a.order(ctx, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
-		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, Key: o.Key, Override: o.Override,
+	timeout, err := parseTimeout(o.Timeout)
+	if err != nil {
+		return nil, err
+	}
+	return a.order(ctx, in.Repeatable, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
+		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, Key: o.Key, Override: o.Override, Timeout: timeout,
 	}))
 }
 
@@ -74,9 +81,9 @@ func (a *API) getRequest(ctx context.Context, in *requestInput) (RequestBody, er
 
 // waitFor awaits the request that begin names. Who waits takes a place first: who is refused one has ordered nothing.
 func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (RequestBody, error) {
-	d, err := time.ParseDuration(cmp.Or(wait, "0s"))
-	if err != nil || d < 0 || d > maxWait {
-		return RequestBody{}, errorf(entry.CodeInvalid, "wait: %q is not a time from 0s to %s", wait, maxWait)
+	d, err := parseWait(wait)
+	if err != nil {
+		return RequestBody{}, err
 	}
 	if d > 0 {
 		release, err := a.slot(ctx)
@@ -90,45 +97,6 @@ func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64,
 		return RequestBody{}, err
 	}
 	return a.await(ctx, id, d)
-}
-
-// order proposes a request and waits for its end if asked to. It answers 200
-// when the request is done and 202 while it goes on. One that is over without
-// success is an error: refused by a rule, or unproven.
-func (a *API) order(ctx context.Context, wait string, req cluster.Request) (*requestOutput, error) {
-	return a.outcome(a.waitFor(ctx, wait, func() (uint64, error) {
-		res, err := a.propose(ctx, cluster.RequestCmd{Request: req})
-		return res.ID, err
-	}))
-}
-
-// outcome answers how far a request is: 202 as long as it goes on or waits for
-// a second person.
-func (a *API) outcome(body RequestBody, err error) (*requestOutput, error) {
-	if err != nil {
-		return nil, err
-	}
-	out := &requestOutput{Status: http.StatusAccepted, Body: body}
-	switch r := body.Request; r.Status {
-	case cluster.StatusDone:
-		out.Status = http.StatusOK
-	case cluster.StatusRefused:
-		return nil, a.ended(r, &entry.Error{Code: entry.CodeRefused, Rule: r.Rule, Msg: r.Msg})
-	case cluster.StatusFailed:
-		code := entry.CodeUnproven
-		if r.Kind == cluster.RequestSwitchover {
-			code = entry.CodeConflict
-		}
-		return nil, a.ended(r, &entry.Error{Code: code, Msg: r.Msg})
-	}
-	return out, nil
-}
-
-// ended words the end of a request without success.
-func (a *API) ended(r *cluster.Request, err error) error {
-	out := a.fail(err, "")
-	out.Request, out.Explain = r.ID, a.explain(r)
-	return out
 }
 
 // explain returns the command that shows why a request ended without success,
@@ -160,7 +128,8 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (Request
 	if r == nil {
 		return RequestBody{}, errorf(entry.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
 	}
-	return RequestBody{Meta: a.meta(s), Request: toAgreeTo(*r), Action: s.Action(r.Action), Explain: a.explain(r)}, nil
+	m := a.meta(s)
+	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: s.Action(r.Action), Explain: a.explain(r)}, nil
 }
 
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The

@@ -17,18 +17,24 @@ import (
 type RoleInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
 	Role    string `path:"role" enum:"primary,replica,leader,standby-leader,read-write,read-only,synchronous,asynchronous,quorum,read-only-sync,read-only-quorum" doc:"as the health check of Patroni's REST API; a corosync cluster has primary and replica"`
-	Member  string `query:"member" doc:"ask about this member; without it, about any"`
 	Lag     int64  `query:"lag" minimum:"0" doc:"most bytes of WAL that a replica may be behind; 0 for any"`
 	MaxAge  string `query:"max_age" doc:"answer 503 when the state may be older, such as 30s; without it the cluster's max_stale holds"`
+
+	member string // "" = any
 }
 
 func (in *RoleInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
+type roleAnyInput struct {
+	RoleInput
+	Member string `query:"member" doc:"ask about this member; without it, about any"`
+}
+
 type roleMemberInput struct {
 	RoleInput
-	Path string `path:"member" maxLength:"63"`
+	Member string `path:"member" maxLength:"63"`
 }
 
 // RoleAnswer says who has a role. Its HTTP status is what load balancers look
@@ -58,8 +64,12 @@ func (a *API) asGet(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, get)
 }
 
+func (a *API) anyRole(ctx context.Context, in *roleAnyInput) (*roleOutput, error) {
+	return a.memberRole(ctx, &roleMemberInput{in.RoleInput, in.Member})
+}
+
 func (a *API) memberRole(ctx context.Context, in *roleMemberInput) (*roleOutput, error) {
-	in.Member = in.Path
+	in.member = in.Member
 	return a.role(ctx, &in.RoleInput)
 }
 
@@ -86,7 +96,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	for _, m := range members(s, c) {
 		if has(&m) {
 			out.Members = append(out.Members, m.Name)
-			out.Yes = out.Yes || in.Member == "" || in.Member == m.Name
+			out.Yes = out.Yes || in.member == "" || in.member == m.Name
 		}
 	}
 	out.Text = roleText(c, in, &out)
@@ -122,14 +132,14 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 
 func roleText(c *cluster.Cluster, in *RoleInput, out *RoleAnswer) string {
 	switch {
-	case out.Yes && in.Member != "":
-		return fmt.Sprintf("%s is %s of %s", in.Member, in.Role, c.Name)
+	case out.Yes && in.member != "":
+		return fmt.Sprintf("%s is %s of %s", in.member, in.Role, c.Name)
 	case out.Yes:
 		return fmt.Sprintf("%s has a %s", c.Name, in.Role)
 	case in.Role == RolePrimary && len(out.Members) == 0:
 		return fmt.Sprintf("%s: %s", out.Health.Word, out.Health.Why)
-	case in.Member != "":
-		return fmt.Sprintf("%s is not a %s of %s that may be used", in.Member, in.Role, c.Name)
+	case in.member != "":
+		return fmt.Sprintf("%s is not a %s of %s that may be used", in.member, in.Role, c.Name)
 	}
 	return fmt.Sprintf("%s has no %s that may be used", c.Name, in.Role)
 }

@@ -54,6 +54,7 @@ type ChangeInput struct {
 	By      string   `query:"by" maxLength:"200" doc:"who applies it; a principal stands by its own name"`
 	Confirm []string `query:"confirm" doc:"names of what runs and loses something by it, separated by commas; one that is missing is a refusal by rule config.confirm, with all losses"`
 	DryRun  bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
+	Precondition
 }
 
 type writeConfigInput struct {
@@ -72,7 +73,8 @@ type validateInput struct {
 	Devices bool `query:"devices" doc:"ask the fence devices in it as well, from the witness that answers: one that can only be wrong is a fault. It takes whoever may apply it"`
 }
 
-func (a *API) getConfig(_ context.Context, s *witness.State, _ *ReadInput) (ConfigBody, error) {
+func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (ConfigBody, error) {
+	version(ctx, s.ConfigVersion)
 	return ConfigBody{Version: s.ConfigVersion, Config: s.Config.Redacted()}, nil
 }
 

@@ -43,6 +43,9 @@ func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (Applied
 // lost at the first try, or at the version in Base, and not what somebody else has added since.
 func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (Applied, error) {
 	s := a.b.State()
+	if err := in.check(s.ConfigVersion, true); err != nil { // also at the next try, if somebody else was faster
+		return Applied{}, err
+	}
 	cfg, faults := edit(s.Config, a.opts.Checks)
 	if cfg == nil {
 		return Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
@@ -78,11 +81,11 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	if s.Level >= 2 && len(out.Losses) > 0 {
 		cmd.Confirmed = in.Confirm
 	}
-	version, err := a.commit(ctx, s, cmd)
+	made, err := a.commit(ctx, s, cmd)
 	if err != nil {
 		return Applied{}, err
 	}
-	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, version
+	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, made
 	return out, nil
 }
 

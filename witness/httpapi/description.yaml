@@ -45,6 +45,15 @@ document:
         responses:
           "200": {description: It is ready., content: *text}
           "503": {description: It is not; the text says why., content: *text}
+    /problems/{code}:
+      get:
+        operationId: problem
+        tags: [witnesses]
+        summary: What the type of an error means, and what to do
+        parameters: [{name: code, in: path, required: true, schema: {type: string}, description: The code of an error.}]
+        responses:
+          "200": {description: One line for people., content: *text}
+          "404": {$ref: "#/components/responses/NotFound"}
     /metrics:
       get:
         operationId: metrics
@@ -130,7 +139,7 @@ operations:
         description: "No, and the text says why. An error only if this witness cannot tell."
         content:
           application/json: {schema: {$ref: "#/components/schemas/RoleAnswer"}}
-          application/problem+json: {schema: {$ref: "#/components/schemas/Error"}}
+          application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
   member-role: *role
   epoch-token:
     responses:
@@ -168,8 +177,8 @@ operations:
 # Sets of words, and the fields that have one of them. Those that are open may grow.
 # TestWords keeps each equal to the constants of a package whose name or type matches a pattern.
 words:
-  - {go: witness/cluster ^Status, of: [Request.status], are: [pending, approval, running, done, refused, failed]}
-  - {go: witness/cluster ^Request, of: [Request.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
+  - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
+  - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
   - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, switchover]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
   - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Record.kind], are: [failover, switchover, handover]}
@@ -197,7 +206,8 @@ words:
     are: [disk-full, disk, move, address, unreachable, certificate, refused, wiped, stopped, rolled-back, behind]
   # These have their words in their struct tags.
   - {of: [PlacementRisk.kind, Loss.kind], open: true}
-  - {go: witness/entry ^Code$, of: [Error.code]}
+  - {go: witness/entry ^Code$, of: [Problem.code]}
+  - {go: witness/cluster ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
   - {go: witness/health ^Word$, of: [Health.word]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
@@ -218,4 +228,4 @@ units:
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
     ttl, degraded_ttl, negative_ttl]
-  go-duration: [wait, max_age, FenceOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]
+  go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

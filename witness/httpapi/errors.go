@@ -3,49 +3,74 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/host"
 	"quorate/witness/manifest"
 )
 
-// status is the one table from the code of an error to the status of HTTP.
-var status = map[entry.Code]int{
-	entry.CodeInvalid:   http.StatusBadRequest,
-	entry.CodeKV:        http.StatusBadRequest,
-	entry.CodeNotFound:  http.StatusNotFound,
-	entry.CodeConflict:  http.StatusConflict,
-	entry.CodeRefused:   http.StatusUnprocessableEntity, // 403 is for who asks, not for what
-	entry.CodeForbidden: http.StatusForbidden,
-	entry.CodeUnknown:   http.StatusUnauthorized,
-	entry.CodeGuarded:   http.StatusLocked,
-	entry.CodeExhausted: http.StatusTooManyRequests,
-	entry.CodeInternal:  http.StatusInternalServerError,
-	entry.CodeUnproven:  http.StatusBadGateway, // the device behind us gave no proof
-	entry.CodeNoQuorum:  http.StatusServiceUnavailable,
+// problems is the one table of codes: the status of HTTP, the title, and what to do.
+var problems = map[entry.Code]struct {
+	status    int
+	title, do string
+}{
+	entry.CodeInvalid:   {http.StatusBadRequest, "The request is wrong", "Nothing has changed. Mend the faults that it names; do not repeat it as it is."},
+	entry.CodeKV:        {http.StatusBadRequest, "The key space refuses it", "Nothing has changed. The detail is an error of etcd."},
+	entry.CodeNotFound:  {http.StatusNotFound, "There is no such thing", "Nothing has changed. Look at the name, or ask with consistent=1 if it is new."},
+	entry.CodeConflict:  {http.StatusConflict, "The state is another one", "Read it anew, and decide again."},
+	entry.CodeRefused:   {http.StatusUnprocessableEntity, "A rule forbids it", "The field rule names it, and explain has the command that shows why."}, // 403 is for who asks, not for what
+	entry.CodeForbidden: {http.StatusForbidden, "You may not do that", "Nothing has changed. An admin can give the role that the detail names."},
+	entry.CodeUnknown:   {http.StatusUnauthorized, "Nobody knows who asks", "Show a client certificate, or a token as Authorization: Bearer."},
+	entry.CodeGuarded:   {http.StatusLocked, "The holder is not released", "Wait until its host is proven off."},
+	entry.CodeExhausted: {http.StatusTooManyRequests, "A limit is reached", "Ask again after Retry-After, or ask another witness."},
+	entry.CodeInternal:  {http.StatusInternalServerError, "A fault of Quorate", "Ask another witness, and report the fault with the log of this one."},
+	entry.CodeNoQuorum:  {http.StatusServiceUnavailable, "No majority of the witnesses", "Ask another witness, or again after Retry-After; an order with the same Idempotency-Key."},
+	// Libraries repeat 408, 409, 429 and 5xx by themselves, and proxies take 502 for a broken server.
+	entry.CodeUnproven: {http.StatusFailedDependency, "It is not proven", "Treat the host as running. Look at the machine before another order."},
+	entry.CodeInDoubt:  {http.StatusFailedDependency, "The order may have been taken", "Do not repeat it. Look for it by its key: GET /v1/requests?consistent=1&key=KEY."},
 }
 
 // Status returns the HTTP status for a code; 500 for one that it does not know.
-func Status(c entry.Code) int { return cmp.Or(status[c], http.StatusInternalServerError) }
+func Status(c entry.Code) int { return cmp.Or(problems[c].status, http.StatusInternalServerError) }
 
-// Error is the body of every answer that is not a success.
+const problemType = "application/problem+json"
+
+// Problem is the body of every answer that is not a success, by RFC 9457.
+type Problem struct {
+	Error
+	Type     string `json:"type" format:"uri-reference" doc:"/problems/ and the code; GET says what to do"`
+	Title    string `json:"title" doc:"the code in words"`
+	Status   int    `json:"status" doc:"of HTTP"`
+	Detail   string `json:"detail" doc:"as message"`
+	Instance string `json:"instance" format:"uri-reference" doc:"the type, and after # the X-Request-Id"`
+}
+
+// Error is what a [Problem] says beyond the standard.
 type Error struct {
 	Meta
-	Code    entry.Code      `json:"code" doc:"kind of failure; the HTTP status follows from it" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,no-quorum"`
+	Fate
+	Code    entry.Code      `json:"code" doc:"kind of failure; the HTTP status follows from it, but for 405, 412, 413 and 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,in-doubt,no-quorum"`
 	Rule    string          `json:"rule,omitempty" doc:"id of the rule that refused; a request may override it by name"`
 	Message string          `json:"message" doc:"what happened, what it means, what to do next"`
 	Explain string          `json:"explain,omitempty" doc:"command that shows the whole reason"`
 	Request uint64          `json:"request,omitempty" doc:"id of the request that ended so"`
 	Faults  manifest.Faults `json:"faults,omitempty" doc:"all faults of a configuration"`
 	Losses  []host.Loss     `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
+	Key     string          `json:"key,omitempty" doc:"of an order whose effect is unknown: GET /v1/requests?key= finds it"`
+
+	status int // if it is not that of the code
 }
 
 // Error returns the message.
@@ -57,7 +82,12 @@ func (e *Error) Error() string {
 }
 
 // GetStatus returns the HTTP status.
-func (e *Error) GetStatus() int { return Status(e.Code) }
+func (e *Error) GetStatus() int { return cmp.Or(e.status, Status(e.Code)) }
+
+// passing says whether it speaks of the witness that answers and of the moment, not of the request.
+func (e *Error) passing() bool {
+	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal || e.Code == entry.CodeExhausted && e.Rule != cluster.RuleKeys
+}
 
 // fail turns any error into the body that answers it. subject is the cluster
 // that it is about, or "".
@@ -67,6 +97,7 @@ func (a *API) fail(err error, subject string) *Error {
 	var domain *entry.Error
 	switch {
 	case errors.As(err, &own):
+		own.Meta = cmp.Or(own.Meta, out.Meta)
 		return own
 	case errors.As(err, &domain):
 		out.Rule, out.Message = domain.Rule, domain.Msg
@@ -92,56 +123,88 @@ func errorf(code entry.Code, format string, args ...any) error {
 	return &entry.Error{Code: code, Msg: fmt.Sprintf(format, args...)}
 }
 
+// problem completes an error, and the header of its answer.
+func (c *caller) problem(e *Error) *Problem {
+	switch {
+	case e.Effect != "":
+	case c.op.order && !(e.passing() && c.keyed) && e.Code != entry.CodeInternal:
+		e.Effect = cluster.EffectNone
+	case c.op.order, c.op.changes() && e.GetStatus() >= http.StatusInternalServerError:
+		e.Effect = cluster.EffectUnknown
+	}
+	switch {
+	case e.Code == entry.CodeUnknown:
+		c.header.Set("WWW-Authenticate", "Bearer")
+	case e.passing() && e.Code != entry.CodeInternal:
+		c.header.Set("Retry-After", "1") // an election takes about as long
+	}
+	c.header.Set("Content-Type", problemType)
+	kind := "/problems/" + string(e.Code)
+	return &Problem{Error: *e, Type: kind, Title: problems[e.Code].title, Status: e.GetStatus(), Detail: e.Message, Instance: kind + "#" + url.PathEscape(c.id)}
+}
+
+// explainProblem is the page behind the type of a problem.
+func (a *API) explainProblem(w http.ResponseWriter, r *http.Request) {
+	if p, ok := problems[entry.Code(r.PathValue("code"))]; ok {
+		fmt.Fprintf(w, "%s (%d). %s\n", p.title, p.status, p.do)
+	} else {
+		a.notFound(w, r)
+	}
+}
+
+// refuse answers outside of the framework.
+func (a *API) refuse(w http.ResponseWriter, r *http.Request, err error) {
+	p := callerOf(r.Context()).problem(a.fail(err, ""))
+	w.WriteHeader(p.Status)
+	_ = json.NewEncoder(w).Encode(p) // a client that is gone needs no answer
+}
+
 // humaContext is huma.Context under a name that leaves its method Context alone.
 type humaContext = huma.Context
 
-// plainContext is a request whose malformed parameters and bodies are answered
-// with 400 and our own body: 422 is for refusals by a rule.
-type plainContext struct {
+// ownStatus is a request whose status ownErrors may choose: the framework's 422 is ours for refusals by a rule.
+type ownStatus struct {
 	humaContext
-	invalid bool
+	status int
 }
 
-func (c *plainContext) SetStatus(code int) {
-	if c.invalid && code == http.StatusUnprocessableEntity {
-		code = http.StatusBadRequest
-	}
-	c.humaContext.SetStatus(code)
-}
-
-func (c *plainContext) SetHeader(name, value string) {
-	if value == "application/problem+json" {
-		value = "application/json"
-	}
-	c.humaContext.SetHeader(name, value)
-}
+func (c *ownStatus) SetStatus(code int) { c.humaContext.SetStatus(cmp.Or(c.status, code)) }
 
 // Unwrap gives the adapter its own context back.
-func (c *plainContext) Unwrap() huma.Context { return c.humaContext }
+func (c *ownStatus) Unwrap() huma.Context { return c.humaContext }
 
-func plainErrors(ctx huma.Context, next func(huma.Context)) {
-	next(&plainContext{humaContext: ctx})
-}
-
-// ownErrors turns the framework's own errors into ours.
+// ownErrors turns each error that the framework is about to write into a [Problem].
 func (a *API) ownErrors(ctx huma.Context, _ string, v any) (any, error) {
-	model, ok := v.(*huma.ErrorModel)
-	if !ok {
+	c := callerOf(ctx.Context())
+	e, ours := v.(*Error)
+	if model, ok := v.(*huma.ErrorModel); ok {
+		e = a.malformed(model, c.faults)
+	} else if !ours {
 		return v, nil
 	}
-	if c, ok := ctx.(*plainContext); ok {
-		c.invalid = true
+	p := c.problem(e)
+	if ctx, ok := ctx.(*ownStatus); ok {
+		ctx.status = p.Status
 	}
-	out := &Error{Meta: a.meta(a.b.State()), Code: entry.CodeInvalid, Message: model.Detail}
-	if model.Status >= 500 {
+	return p, nil
+}
+
+// malformed tells what the framework has found in a request, and the other faults of its form.
+func (a *API) malformed(model *huma.ErrorModel, faults []string) *Error {
+	for _, d := range model.Errors {
+		if fault := strings.TrimPrefix(d.Location+": "+d.Message, ": "); !slices.Contains(faults, fault) {
+			faults = append(faults, fault)
+		}
+	}
+	out := &Error{Meta: a.meta(a.b.State()), Code: entry.CodeInvalid, Message: cmp.Or(strings.Join(faults, "; "), model.Detail)}
+	switch model.Status {
+	case http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType:
+		out.status, out.Message = model.Status, cmp.Or(model.Detail, out.Message)
+		if model.Status == http.StatusUnsupportedMediaType {
+			out.Message = "the body has to be JSON, with Content-Type: application/json"
+		}
+	case http.StatusInternalServerError:
 		out.Code = entry.CodeInternal
 	}
-	var details []string
-	for _, d := range model.Errors {
-		details = append(details, strings.TrimPrefix(d.Location+": "+d.Message, ": "))
-	}
-	if len(details) > 0 {
-		out.Message = strings.Join(details, "; ")
-	}
-	return out, nil
+	return out
 }

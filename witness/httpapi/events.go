@@ -1,15 +1,13 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
-
-	"github.com/danielgtaylor/huma/v2"
 
 	"quorate/witness"
 	"quorate/witness/entry"
@@ -18,40 +16,69 @@ import (
 // EventsBody is a part of the history.
 type EventsBody struct {
 	Meta
+	More
 	Last   uint64         `json:"last" doc:"sequence number of the newest event"`
 	Gap    bool           `json:"gap" doc:"events after since are no longer kept"`
-	Events []*entry.Event `json:"events" doc:"oldest first"`
+	Events []*entry.Event `json:"events" doc:"oldest first; 1000 without a limit"`
+}
+
+// EventFilter narrows the history.
+type EventFilter struct {
+	Kind  []string `query:"kind" doc:"only of these kinds, such as granted or fence-off-confirmed"`
+	Level []string `query:"level" enum:"info,warn,alert" doc:"only of these levels"`
+	Place
+	Period
+}
+
+func (f *EventFilter) has(s *witness.State, ev *entry.Event) bool {
+	return among(f.Kind, ev.Kind) && among(f.Level, ev.Level) && f.Place.has(s, ev.Cluster, ev.Host) && f.Period.has(time.UnixMilli(ev.Wall))
 }
 
 type eventsInput struct {
 	Since  int64 `query:"since" default:"-100" doc:"events after this sequence number; a negative number asks for so many of the newest"`
-	Limit  int   `query:"limit" default:"1000" minimum:"1" maximum:"1000" doc:"most events in the answer"`
 	Follow bool  `query:"follow" doc:"answer with the stream of /v1/events/stream instead"`
+	EventFilter
+	Page
 	ReadInput
 }
 
-type streamInput struct {
-	Since  int64  `query:"since" default:"-10" doc:"as for the list; the header Last-Event-ID goes before it"`
-	Follow string `query:"follow" doc:"ignored here"`
-	LastID string `header:"Last-Event-ID"`
-}
-
-// heartbeat is the pause after which a silent stream shows that it is alive.
-const heartbeat = 15 * time.Second
-
 func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (EventsBody, error) {
-	sees := a.sees(ctx, s)
-	from, gap := start(s, in.Since)
-	out := EventsBody{Last: s.LastEvent(), Gap: gap, Events: []*entry.Event{}}
+	since, err := resume("query.cursor", in.Cursor, in.Since)
+	if err != nil {
+		return EventsBody{}, err
+	}
+	wanted := a.wanted(ctx, s, in.EventFilter.has)
+	from := start(s, since, wanted)
+	out := EventsBody{Last: s.LastEvent(), Gap: from < oldest(s), Events: []*entry.Event{}}
 	for _, ev := range s.Events(from) {
-		if len(out.Events) == in.Limit {
+		if !wanted(ev) {
+			continue
+		}
+		if n := len(out.Events); n == cmp.Or(in.Limit, 1000) {
+			out.Next = strconv.FormatUint(out.Events[n-1].Seq, 10)
 			break
 		}
-		if sees(ev.Cluster, ev.Host) {
-			out.Events = append(out.Events, ev)
-		}
+		out.Events = append(out.Events, ev)
 	}
 	return out, nil
+}
+
+// wanted returns whether an event is one that the caller asks for, and may see.
+func (a *API) wanted(ctx context.Context, s *witness.State, keep func(*witness.State, *entry.Event) bool) func(*entry.Event) bool {
+	sees := a.sees(ctx, s)
+	return func(ev *entry.Event) bool { return keep(s, ev) && sees(ev.Cluster, ev.Host) }
+}
+
+// resume returns the number of the last event that a client says it has, or otherwise.
+func resume(where, last string, otherwise int64) (int64, error) {
+	if last == "" {
+		return otherwise, nil
+	}
+	seq, err := strconv.ParseUint(last, 10, 63)
+	if err != nil {
+		return 0, errorf(entry.CodeInvalid, "%s: %q is not a sequence number", where, last)
+	}
+	return int64(seq), nil
 }
 
 // followEvents sends a request for the list with follow=1 to the stream.
@@ -59,94 +86,36 @@ func followEvents(r *http.Request) *http.Request {
 	if r.URL.Path != "/v1/events" || !r.URL.Query().Has("follow") {
 		return r
 	}
-	if follow, err := strconv.ParseBool(r.URL.Query().Get("follow")); err == nil && !follow {
+	query := r.URL.Query()
+	if follow, _ := strconv.ParseBool(query.Get("follow")); !follow || len(query["follow"]) > 1 {
 		return r
 	}
 	to := r.Clone(r.Context())
-	to.URL.Path = "/v1/events/stream"
+	to.URL.Path, to.URL.RawQuery = "/v1/events/stream", strings.Join(slices.DeleteFunc(strings.Split(r.URL.RawQuery, "&"), func(pair string) bool { return strings.HasPrefix(pair, "follow=") }), "&")
 	return to
 }
 
-// start returns the sequence number of the first event to show, and whether
-// some before it are lost.
-func start(s *witness.State, since int64) (from uint64, gap bool) {
-	last := s.LastEvent()
-	if since < 0 {
-		if n := uint64(-since); n < last {
-			return last - n + 1, false
-		}
-		return 1, false
+// start returns the sequence number from which on events are shown.
+func start(s *witness.State, since int64, wanted func(*entry.Event) bool) uint64 {
+	if since >= 0 {
+		return uint64(since) + 1
 	}
-	from = uint64(since) + 1
+	var kept []uint64
+	for seq, ev := range s.Events(0) {
+		if wanted(ev) {
+			kept = append(kept, seq)
+		}
+	}
+	if at := int64(len(kept)) + since; at > 0 {
+		return kept[at]
+	}
+	return oldest(s)
+}
+
+// oldest returns the sequence number of the first event that is kept, or of the one to come.
+func oldest(s *witness.State) uint64 {
 	for seq := range s.Events(0) {
-		return from, seq > from
+		return seq
 	}
-	return from, false
-}
-
-// eventStream sends events until the client or the server goes. It keeps nothing
-// for the client but a number, so a slow one costs no memory.
-func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
-	since := in.Since
-	if in.LastID != "" {
-		var err error
-		if since, err = strconv.ParseInt(in.LastID, 10, 64); err != nil || since < 0 {
-			return nil, errorf(entry.CodeInvalid, "Last-Event-ID: %q is not a sequence number", in.LastID)
-		}
-	}
-	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) {
-		next, gap := start(a.b.State(), since)
-		a.streamWhere(ctx, w, next, gap, nil, nil)
-	})
-}
-
-// streamWhere sends the events that keep wants, all without it, and ends when
-// over says so.
-func (a *API) streamWhere(ctx context.Context, w http.ResponseWriter, next uint64, gap bool, keep func(*witness.State, *entry.Event) bool, over func(*witness.State) bool) {
-	h := w.Header()
-	h.Set("Content-Type", "text/event-stream")
-	h.Set("X-Accel-Buffering", "no") // proxies must not collect it
-	w.WriteHeader(http.StatusOK)
-	if gap {
-		_, _ = io.WriteString(w, ": events before the next one are no longer kept\n\n") // a client that is gone is noticed at the next event
-	}
-	ctl := http.NewResponseController(w)
-	beat := time.NewTicker(heartbeat)
-	defer beat.Stop()
-	for {
-		changed := a.b.Changed()
-		s := a.b.State()
-		sees := a.sees(ctx, s) // by what they may do now, not when they came
-		for seq, ev := range s.Events(next) {
-			next = seq + 1
-			if !sees(ev.Cluster, ev.Host) || keep != nil && !keep(s, ev) {
-				continue
-			}
-			if sendEvent(w, ev) != nil {
-				return
-			}
-		}
-		if ctl.Flush() != nil || over != nil && over(s) || a.over(ctx, s) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-beat.C:
-			n := a.b.Node()
-			if _, err := fmt.Fprintf(w, ": %s, age %s\n\n", n.Name, ago(n.Contact)); err != nil {
-				return
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func sendEvent(w http.ResponseWriter, ev *entry.Event) error {
-	raw, err := json.Marshal(ev)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(w, "id: %d\ndata: %s\n\n", ev.Seq, raw)
-	return err
+	return s.LastEvent() + 1
 }

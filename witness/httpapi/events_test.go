@@ -11,9 +11,11 @@ import (
 	"testing"
 
 	"quorate/test/must"
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
+	"quorate/witness/member"
 )
 
 // open asks for a stream over a real connection, which ends with the test at the latest.
@@ -142,5 +144,32 @@ func TestEventList(t *testing.T) {
 		if got.Last != last || got.Gap != tc.gap || len(got.Events) != tc.n || tc.n > 0 && got.Events[0].Seq != tc.first {
 			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.Last, got.Gap, len(got.Events))
 		}
+	}
+}
+
+func TestGapsAreEvents(t *testing.T) {
+	d := newDemo(t)
+	url := d.listen()
+	order := want[httpapi.RequestBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	last, ofOrder := d.mem.State().LastEvent(), fmt.Sprint("/v1/fences/", order, "/events")
+	if rest := d.expect(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1)); strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {
+		t.Errorf("the rest of an order: %s", rest)
+	}
+	d.expect(204, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last))
+
+	next, stop := follow(t, url+"/v1/events/stream", "Last-Event-ID", "999999") // of before a restore
+	if ev := next(); ev.Kind != httpapi.KindGap || ev.Seq != last {
+		t.Errorf("%+v", ev)
+	}
+	stop()
+	for range 2001 {
+		d.apply(member.MemberCmd{Op: member.MemberAdd, Name: "w2"})
+	}
+	has(t, d.expect(200, "GET", ofOrder, ""), `"kind":"gap"`)
+	next, stop = follow(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))
+	defer stop()
+	if gap, ev := next(), next(); gap.Kind != httpapi.KindGap || gap.Seq != last+1 || ev.Seq != last+2 {
+		t.Errorf("%+v, then %+v", gap, ev)
 	}
 }

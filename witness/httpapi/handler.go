@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"quorate/witness"
 	"quorate/witness/access"
@@ -67,6 +68,9 @@ func answers[I, O any](f func(context.Context, *I) (O, error)) handler {
 func raw[I, O any](f func(context.Context, *I) (*O, error)) handler {
 	return func(a *API, h huma.API, op *operation, tag string) {
 		huma.Register(h, op.describe(h, tag), func(ctx context.Context, in *I) (out *O, err error) {
+			if len(callerOf(ctx).faults) > 0 {
+				return nil, huma.Error400BadRequest("") // ownErrors adds them
+			}
 			if err = cmp.Or(a.authorize(ctx, op, in), op.absent); err == nil {
 				out, err = f(ctx, in)
 			}
@@ -78,13 +82,27 @@ func raw[I, O any](f func(context.Context, *I) (*O, error)) handler {
 	}
 }
 
+// around stands between the router and the framework, for every operation but pages.
+func (a *API) around(ctx huma.Context, next func(huma.Context)) {
+	r, w := humago.Unwrap(ctx)
+	c := callerOf(r.Context())
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		next(&ownStatus{humaContext: humago.NewContext(ctx.Operation(), r, w)})
+	}
+	if c.faults = a.faults(ctx.Operation(), r); len(c.faults) == 0 && c.op.watchable() {
+		a.watch(w, r, serve)
+	} else {
+		serve(w, r)
+	}
+}
+
 // page serves what is no JSON.
 func page(f http.HandlerFunc) handler {
 	return func(a *API, _ huma.API, op *operation, _ string) {
 		a.mux.HandleFunc(op.route, func(w http.ResponseWriter, r *http.Request) {
 			if !op.readInClear(r) {
 				if err := a.authorize(r.Context(), op, nil); err != nil {
-					a.refuse(w, err)
+					a.refuse(w, r, err)
 					return
 				}
 			}
@@ -98,14 +116,18 @@ func (op *operation) readInClear(r *http.Request) bool { return op.id == "metric
 
 func (op *operation) describe(h huma.API, tag string) huma.Operation {
 	method, path, _ := strings.Cut(op.route, " ")
-	schema := h.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Error](), true, "Error")
+	schema := h.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[Problem](), true, "")
+	var params []*huma.Param
+	if op.watchable() {
+		params = watchParams(op)
+	}
 	return huma.Operation{
-		OperationID: op.id, Method: method, Path: path, Summary: op.summary, Tags: []string{tag}, MaxBodyBytes: cmp.Or(op.maxBody, maxBody),
+		OperationID: op.id, Method: method, Path: path, Summary: op.summary, Tags: []string{tag}, Parameters: params, MaxBodyBytes: cmp.Or(op.maxBody, maxBody),
 		Hidden:          op.route == op.formerly,
 		BodyReadTimeout: -1, // the body is here; a deadline would end the waiting requests
 		Responses: map[string]*huma.Response{"default": {
 			Description: "The code says what kind of failure it is.",
-			Content:     map[string]*huma.MediaType{"application/json": {Schema: schema}},
+			Content:     map[string]*huma.MediaType{problemType: {Schema: schema}},
 		}},
 	}
 }

@@ -42,6 +42,7 @@ type DeviceView struct {
 // FencesBody has the hosts, and what was done to their power.
 type FencesBody struct {
 	Meta
+	More
 	Hosts   []HostView        `json:"hosts"`
 	Actions []*cluster.Action `json:"actions" doc:"the latest, newest last"`
 }
@@ -64,10 +65,11 @@ func (in *fenceInput) target(s *witness.State) access.Target { return ofOrder(s,
 
 type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
+	Repeatable
 	Body struct {
 		By     string `json:"by,omitempty" doc:"the person who has seen that it is off; a principal stands by its own name"`
 		Reason string `json:"reason" doc:"how they know"`
-		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key"`
+		Key    string `json:"key,omitempty" maxLength:"500" doc:"as for a fence order"`
 	}
 }
 
@@ -76,10 +78,22 @@ func (in *confirmInput) target(*witness.State) access.Target { return access.Tar
 // confirmWait is for the leader's plan, which follows at once.
 const confirmWait = "5s"
 
-func (a *API) listFences(ctx context.Context, s *witness.State, _ *ReadInput) (FencesBody, error) {
+type fencesInput struct {
+	State string `query:"state" enum:"fenced,unfenced" doc:"only hosts that are proven or confirmed off, or only the others"`
+	Place
+	Page
+	ReadInput
+}
+
+func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput) (FencesBody, error) {
 	sees := a.sees(ctx, s)
-	all := actions(s, sees)
-	return FencesBody{Hosts: a.hosts(s, sees), Actions: all[max(0, len(all)-maxActions):]}, nil
+	wanted := func(_, host string) bool {
+		return in.has(s, "", host) && (in.State == "" || s.Host(host).Fenced == (in.State == "fenced")) && sees("", host)
+	}
+	all := actions(s, wanted)
+	out := FencesBody{Actions: all[max(0, len(all)-maxActions):]}
+	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Page, 0, func(h HostView) string { return h.Name })
+	return out, nil
 }
 
 func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (actionBody, error) {
@@ -91,7 +105,7 @@ func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (act
 }
 
 func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
-	return a.order(ctx, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
+	return a.order(ctx, in.Repeatable, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
 		Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
 	}))
 }

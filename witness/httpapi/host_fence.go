@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/cluster"
@@ -23,16 +21,16 @@ type FenceOrder struct {
 	By        string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name, and a program may add for whom it works"`
 	Reason    string   `json:"reason" doc:"why, for the record"`
 	Requester string   `json:"requester,omitempty" maxLength:"200" doc:"host, address or member on whose behalf a program asks; refused if it does not hold the vote of its cluster"`
-	Key       string   `json:"key,omitempty" maxLength:"500" doc:"idempotency key: the same key is the same order, however often it is sent"`
+	Key       string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
 	Override  []string `json:"override,omitempty" maxItems:"20" doc:"ids of the rules to override; each must be named"`
 	Wait      string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
-	Timeout   string   `json:"timeout,omitempty" doc:"give the order up if it is not over after this time, such as 60s; at most 24h"`
+	Timeout   string   `json:"timeout,omitempty" doc:"give the order up if it is not over this long after it came, such as 60s; at most 24h. Without it, it has 30s to be begun"`
 	DryRun    bool     `json:"dry_run,omitempty" doc:"say what would happen, rule by rule, and change nothing"`
 }
 
 // request returns the order as the state machine takes it.
-func (o *FenceOrder) request() (cluster.Request, error) {
-	r := cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
+func (o *FenceOrder) request() (r cluster.Request, err error) {
+	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
 	}
@@ -41,14 +39,8 @@ func (o *FenceOrder) request() (cluster.Request, error) {
 			return r, errorf(entry.CodeInvalid, "override: %q is no rule that an order may override; those are %s", rule, strings.Join(cluster.Overridable, ", "))
 		}
 	}
-	if o.Timeout != "" {
-		d, err := time.ParseDuration(o.Timeout)
-		if err != nil || d <= 0 || d > 24*time.Hour {
-			return r, errorf(entry.CodeInvalid, "timeout: %q is not a time above 0s and up to 24h", o.Timeout)
-		}
-		r.Timeout = d
-	}
-	return r, nil
+	r.Timeout, err = parseTimeout(o.Timeout)
+	return r, err
 }
 
 // FenceRecord is one power action with the request that led to it, if any did.
@@ -60,7 +52,8 @@ type FenceRecord struct {
 // FenceHistoryBody has the power actions that are kept.
 type FenceHistoryBody struct {
 	Meta
-	Records []FenceRecord `json:"records" doc:"newest first"`
+	More
+	Records []FenceRecord `json:"records" doc:"newest first; 100 without a limit"`
 }
 
 // FenceTest is what one witness found out about the fence devices of a host.
@@ -92,7 +85,10 @@ type fenceTestBody struct {
 // fenceTestTime bounds one test: it is longer than what a device is given.
 const fenceTestTime = 15 * time.Second
 
-type fenceOrderInput struct{ Body FenceOrder }
+type fenceOrderInput struct {
+	Repeatable
+	Body FenceOrder
+}
 
 func (in *fenceOrderInput) target(*witness.State) access.Target {
 	return access.Target{Host: in.Body.Host, Requester: in.Body.Requester}
@@ -103,12 +99,6 @@ type testInput struct {
 }
 
 func (in *testInput) target(*witness.State) access.Target { return access.Target{Host: in.Host} }
-
-type followInput struct {
-	ID string `path:"id" maxLength:"40" doc:"number of a request, or id of an action"`
-}
-
-func (in *followInput) target(s *witness.State) access.Target { return ofOrder(s, in.ID) }
 
 // fenceTest asks the devices from this witness.
 func (a *API) fenceTest(ctx context.Context, in *testInput) (fenceTestBody, error) {
@@ -130,73 +120,39 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	}
 	r = sign(ctx, r.By, r.Reason).request(r)
 	if !in.Body.DryRun {
-		return a.order(ctx, in.Body.Wait, r)
+		return a.order(ctx, in.Repeatable, in.Body.Wait, r)
 	}
 	v := a.b.View()
 	ver, refused := witness.Preview(v, r)
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Request: &r, Preview: &ver, Would: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Fate: Fate{Effect: cluster.EffectNone}, Request: &r, Preview: &ver, Would: describe(&v, &ver)}}, nil
 }
 
 type fenceHistoryInput struct {
-	Host  string `query:"host" maxLength:"63" doc:"of this host only"`
-	Limit int    `query:"limit" default:"100" minimum:"1" maximum:"1000"`
+	Kind  []string `query:"kind" enum:"fence-off,fence-on" doc:"only of these kinds"`
+	State []string `query:"state" enum:"pending,confirmed,refused,unknown" doc:"only with such an outcome"`
+	Place
+	Period
+	Page
 	ReadInput
 }
 
 // fenceHistory joins the kept power actions with the requests behind them.
-func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (FenceHistoryBody, error) {
-	out := FenceHistoryBody{Records: []FenceRecord{}}
-	for _, act := range slices.Backward(actions(s, a.sees(ctx, s))) {
-		if len(out.Records) < in.Limit && (in.Host == "" || act.Host == in.Host) {
-			out.Records = append(out.Records, FenceRecord{Action: act, Request: s.Request(act.Request)})
+func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out FenceHistoryBody, _ error) {
+	all := []FenceRecord{}
+	for _, act := range actions(s, a.sees(ctx, s)) {
+		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.Planned+act.Leaderless)) {
+			all = append(all, FenceRecord{Action: act, Request: s.Request(act.Request)})
 		}
 	}
+	out.Records, out.More = paged(all, in.Page, 100, func(r FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
 	return out, nil
-}
-
-func (a *API) followFence(ctx context.Context, in *followInput) (*huma.StreamResponse, error) {
-	request, action := find(a.b.State(), in.ID)
-	if request == nil && action == nil {
-		return nil, noFence(in.ID)
-	}
-	f := follow{in.ID, request}
-	return a.streaming(ctx, func(ctx context.Context, w http.ResponseWriter) { a.streamWhere(ctx, w, 1, false, f.concerns, f.over) })
 }
 
 func noFence(id string) error {
 	return errorf(entry.CodeNotFound, "there is no action and no request %q, or not any more: the latest are kept", id)
-}
-
-// follow is one order whose events are sent.
-type follow struct {
-	id      string
-	request *cluster.Request // nil: id is that of an action that nobody asked for
-}
-
-func (f *follow) concerns(s *witness.State, ev *entry.Event) bool {
-	if f.request != nil && ev.Request == f.request.ID {
-		return true
-	}
-	if ev.Action == "" {
-		return false
-	}
-	if f.request != nil { // an action that this request shares with another one
-		r := s.Request(f.request.ID)
-		return r != nil && (ev.Action == r.Action || ev.Action == r.Off)
-	}
-	return ev.Action == f.id
-}
-
-func (f *follow) over(s *witness.State) bool {
-	if f.request != nil {
-		r := s.Request(f.request.ID)
-		return r == nil || !r.Open()
-	}
-	act := s.Action(f.id)
-	return act == nil || act.Outcome != cluster.Pending
 }
 
 // describe says in one line how a dry run would end.

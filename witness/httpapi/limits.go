@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,6 +22,12 @@ type places struct {
 	mu    sync.Mutex
 	taken int
 	of    map[string]int // by principal
+}
+
+func (p *places) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.taken, 1)
 }
 
 // slot takes one of the places. Nobody has most of them: a reader who opens one
@@ -53,12 +60,12 @@ func (a *API) slot(ctx context.Context) (release func(), err error) {
 
 // awaitsOrder says whether a request is about an order, by somebody who gives some: operators, fencers and admins, who are
 // those that may test fence devices.
-func (a *API) awaitsOrder(c caller) bool {
+func (a *API) awaitsOrder(c *caller) bool {
 	return !c.who.Open && c.op.urgent && a.b.State().Authorize(c.who, access.MayTest, access.Target{Part: true}).OK
 }
 
 // streaming answers with what send writes, in a place of its own.
-func (a *API) streaming(ctx context.Context, send func(context.Context, http.ResponseWriter)) (*huma.StreamResponse, error) {
+func (a *API) streaming(ctx context.Context, send http.HandlerFunc) (*huma.StreamResponse, error) {
 	release, err := a.slot(ctx)
 	if err != nil {
 		return nil, err
@@ -66,7 +73,7 @@ func (a *API) streaming(ctx context.Context, send func(context.Context, http.Res
 	return &huma.StreamResponse{Body: func(ctx huma.Context) {
 		defer release()
 		r, w := humago.Unwrap(ctx)
-		send(r.Context(), w)
+		send(w, r)
 	}}, nil
 }
 
@@ -76,13 +83,23 @@ func (a *API) streaming(ctx context.Context, send func(context.Context, http.Res
 type deadlineWriter struct {
 	http.ResponseWriter
 	ctl *http.ResponseController
+
+	status int  // 0 until the answer has begun
+	gone   bool // a write has failed
 }
 
-func (w *deadlineWriter) Write(p []byte) (int, error) {
-	if err := w.ctl.SetWriteDeadline(time.Now().Add(writeTime)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return 0, err
+func (w *deadlineWriter) WriteHeader(status int) {
+	w.status = cmp.Or(w.status, status)
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *deadlineWriter) Write(p []byte) (n int, err error) {
+	w.status = cmp.Or(w.status, http.StatusOK)
+	if err = w.ctl.SetWriteDeadline(time.Now().Add(writeTime)); err == nil || errors.Is(err, http.ErrNotSupported) {
+		n, err = w.ResponseWriter.Write(p)
 	}
-	return w.ResponseWriter.Write(p)
+	w.gone = w.gone || err != nil
+	return n, err
 }
 
 // Unwrap lets a response controller find what is underneath.

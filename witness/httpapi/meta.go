@@ -2,6 +2,9 @@ package httpapi
 
 import (
 	"context"
+	"errors"
+	"net/http"
+	"strconv"
 	"time"
 
 	"quorate/witness"
@@ -19,6 +22,12 @@ type Meta struct {
 func (a *API) meta(s *witness.State) Meta {
 	n := a.b.Node()
 	return Meta{Node: n.Name, Index: s.Index, Age: seconds(n.Contact), ReadOnly: !n.Quorum}
+}
+
+func (m Meta) toHeader(h http.Header) {
+	h.Set("Quorate-Node", m.Node)
+	h.Set("Quorate-Index", strconv.FormatUint(m.Index, 10))
+	h.Set("Quorate-Age", strconv.FormatFloat(m.Age, 'f', 3, 64))
 }
 
 func (m *Meta) meta() *Meta { return m }
@@ -63,8 +72,8 @@ func (a *API) read(ctx context.Context, consistent bool) (*witness.State, error)
 // is in the local state too.
 func (a *API) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if n := a.b.Node(); !n.Quorum {
-		return witness.Result{}, errorf(entry.CodeNoQuorum,
-			"this witness is read-only: its last contact with a quorum was %s ago; ask another witness, or see `witnessctl status` on each of them", ago(n.Contact))
+		return witness.Result{}, errors.Join(errReadOnly, errorf(entry.CodeNoQuorum,
+			"this witness is read-only: its last contact with a quorum was %s ago; ask another witness, or see `witnessctl status` on each of them", ago(n.Contact)))
 	}
 	// The quorum may have come since the caller was let in. Who declares the first principal has asked one, and goes on to its token.
 	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op.id != "set-principal" {

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"strings"
+
 	"quorate/witness/access"
 	"quorate/witness/entry"
 	"quorate/witness/manifest"
@@ -22,9 +24,16 @@ type operation struct {
 	free bool
 	// urgent are the orders that end an outage, and what the fence agent reads for them. Each has a budget of its own.
 	urgent  bool
+	order   bool  // it makes a request, and each of its errors says what effect that has
+	live    bool  // a read that is a stream, or never the same twice: it is not watchable
 	maxBody int64 // bytes of the body, where it may have more than usual
 	absent  error // the answer of a witness that does not have what it takes
 	serve   handler
+}
+
+// changes says whether an operation may change something.
+func (op *operation) changes() bool {
+	return op.may != "" && op.may != access.MayRead && !strings.HasPrefix(op.route, "GET ")
 }
 
 // operations is the one table of the API, by the tags of the OpenAPI document; docs/calls.md has what comes of it.
@@ -53,7 +62,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-appliance", route: "GET /v1/appliance", may: access.MayRead, serve: answers(a.settings), absent: noSettings, summary: "The settings of this appliance"},
 			{id: "set-appliance", route: "POST /v1/appliance", may: access.MayWitnesses, serve: answers(trial(a.changeSettings)), absent: noSettings, summary: "Try other settings on this appliance"},
 			{id: "confirm-appliance", route: "POST /v1/appliance/confirm", may: access.MayWitnesses, serve: answers(trial(a.confirmSettings)), absent: noSettings, summary: "Keep the settings on trial, if the witness is well"},
-			{id: "backup-status", route: "GET /v1/backup", may: access.MayRead, serve: answers(a.backupStatus), absent: noBackups, summary: "The backups that this witness keeps"},
+			{id: "backup-status", route: "GET /v1/backup", may: access.MayRead, serve: reads(a.backupStatus), absent: noBackups, summary: "The backups that this witness keeps"},
 			{id: "make-backup", route: "POST /v1/backup", may: access.MayConfigure, serve: raw(a.makeBackup), absent: noBackups, summary: "A backup of now, encrypted to the declared recipients"},
 		},
 		"clusters": {
@@ -61,25 +70,28 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-cluster", route: "GET /v1/clusters/{cluster}", may: access.MayRead, urgent: true, serve: reads(a.getCluster), summary: "One cluster"},
 			{id: "explain-cluster", route: "GET /v1/clusters/{cluster}/explain", may: access.MayRead, serve: reads(a.explainCluster), summary: "Why a cluster is as it is: every rule with its inputs"},
 			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: access.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
-			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
-			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
+			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, order: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
+			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, live: true, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
 			{id: "qnetd", route: "GET /v1/qnetd", may: access.MayRead, part: true, serve: reads(a.qnetd), summary: "The quorum device for corosync: its clients and where the votes are"},
 		},
 		"load balancers": {
-			{id: "cluster-role", route: "GET /v1/clusters/{cluster}/role/{role}", probe: true, serve: raw(a.role), summary: roleSummary},
+			{id: "cluster-role", route: "GET /v1/clusters/{cluster}/role/{role}", probe: true, serve: raw(a.anyRole), summary: roleSummary},
 			{id: "member-role", route: "GET /v1/clusters/{cluster}/role/{role}/{member}", probe: true, serve: raw(a.memberRole), summary: roleSummary},
 		},
 		"fencing": {
 			{id: "list-fences", route: "GET /v1/fences", may: access.MayRead, part: true, urgent: true, serve: reads(a.listFences), summary: "All hosts: what is fenced, by what, and why"},
 			{id: "get-fence", route: "GET /v1/fences/{id}", may: access.MayRead, urgent: true, serve: reads(a.getFence), summary: "One action with its evidence, by its id or by the number of the request"},
-			{id: "follow-fence", route: "GET /v1/fences/{id}/events", may: access.MayRead, urgent: true, serve: raw(a.followFence), summary: "What happens about one order or action, as server-sent events until it is over"},
+			{id: "follow-fence", route: "GET /v1/fences/{id}/events", may: access.MayRead, urgent: true, live: true, serve: raw(a.followFence), summary: "What happens about one order or action, as server-sent events until it is over"},
 			{id: "fence-history", route: "GET /v1/fences/history", may: access.MayRead, part: true, serve: reads(a.fenceHistory), summary: "Power actions of the past: who asked, why, by which rule, with what proof"},
 			{id: "fence-test", route: "POST /v1/hosts/{host}/fence-test", may: access.MayTest, serve: answers(a.fenceTest), absent: lacks(o.FenceTest == nil, entry.CodeInvalid, "this witness has no fence drivers"), summary: "Ask the fence devices of a host, from this witness, whether they could power it off now; changes nothing"},
-			{id: "fence", route: "POST /v1/fences", may: access.MayFence, urgent: true, serve: raw(a.fence), summary: "Power a host off or on, with proof"},
-			{id: "confirm-off", route: "POST /v1/hosts/{host}/confirm-off", may: access.MayConfirm, urgent: true, serve: raw(a.confirmOff), summary: "A named person confirms that a host is off"},
+			{id: "fence", route: "POST /v1/fences", may: access.MayFence, urgent: true, order: true, serve: raw(a.fence), summary: "Power a host off or on, with proof"},
+			{id: "confirm-off", route: "POST /v1/hosts/{host}/confirm-off", may: access.MayConfirm, urgent: true, order: true, serve: raw(a.confirmOff), summary: "A named person confirms that a host is off"},
 		},
 		"requests": {
+			{id: "list-requests", route: "GET /v1/requests", may: access.MayRead, part: true, urgent: true, serve: reads(a.listRequests), summary: "The orders that are kept, or the one with a key"},
 			{id: "get-request", route: "GET /v1/requests/{id}", may: access.MayRead, urgent: true, serve: answers(a.getRequest), summary: "How far a request is"},
+			// Or what else its order took: see cancelInput.needs.
+			{id: "cancel", route: "POST /v1/requests/{id}/cancel", may: access.MayFence, urgent: true, serve: answers(a.cancel), summary: "Take an order back, as long as no device was told"},
 			{id: "approve", route: "POST /v1/requests/{id}/approve", may: access.MayApprove, urgent: true, serve: raw(a.approve), summary: "Agree to a request as a second person"},
 			{id: "deny", route: "POST /v1/requests/{id}/deny", may: access.MayApprove, urgent: true, serve: raw(a.deny), summary: "Refuse a request that waits for a second person"},
 		},
@@ -94,12 +106,12 @@ func (a *API) operations() map[string][]operation {
 		},
 		"events": {
 			{id: "list-events", route: "GET /v1/events", may: access.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},
-			{id: "follow-events", route: "GET /v1/events/stream", may: access.MayRead, part: true, serve: raw(a.eventStream), summary: "Events as they happen, as server-sent events: id is the sequence number, data the event"},
+			{id: "follow-events", route: "GET /v1/events/stream", may: access.MayRead, part: true, live: true, serve: raw(a.eventStream), summary: "Events as they happen, as server-sent events: id is the sequence number, data the event"},
 		},
 		"audit": {
 			{id: "audit", route: "GET /v1/audit", may: access.MayRead, part: true, serve: reads(a.audit), summary: "How far the history is archived and signed"},
 			{id: "audit-keys", route: "GET /v1/audit/keys", may: access.MayRead, part: true, serve: reads(a.auditKeys), summary: "The public keys of the witnesses, old ones too"},
-			{id: "audit-export", route: "GET /v1/audit/export", may: access.MayRead, serve: raw(a.auditExport), absent: lacks(o.Audit == nil, entry.CodeInvalid, "this witness keeps no archive"), summary: "The history as a file that proves itself; see docs/audit.md"},
+			{id: "audit-export", route: "GET /v1/audit/export", may: access.MayRead, live: true, serve: raw(a.auditExport), absent: lacks(o.Audit == nil, entry.CodeInvalid, "this witness keeps no archive"), summary: "The history as a file that proves itself; see docs/audit.md"},
 		},
 		"dns": {
 			{id: "list-zones", route: "GET /v1/dns", may: access.MayRead, part: true, serve: reads(a.listZones), summary: "The zones that the witnesses serve"},
@@ -124,6 +136,7 @@ func (a *API) operations() map[string][]operation {
 		"access": {
 			{id: "list-access", route: "GET /v1/access", may: access.MayRead, serve: reads(a.listAccess), summary: "Who may do what, and when they last came"},
 			{id: "whoami", route: "GET /v1/access/me", may: access.MayRead, part: true, serve: answers(whoami), summary: "Who asks, as this witness sees it"},
+			{id: "get-principal", route: "GET /v1/access/principals/{name}", may: access.MayRead, serve: reads(getPrincipal), summary: "One principal, with the ETag for a change of it"},
 			{id: "set-principal", route: "PUT /v1/access/principals/{name}", may: access.MayGiveAccess, serve: answers(a.setPrincipal), summary: "Declare a principal, or change what it may do"},
 			{id: "drop-principal", route: "DELETE /v1/access/principals/{name}", may: access.MayGiveAccess, serve: answers(a.dropPrincipal), summary: "Forget a principal with its tokens"},
 			{id: "new-token", route: "POST /v1/access/principals/{name}/tokens", may: access.MayGiveAccess, serve: answers(a.newToken), summary: "Make a token; its secret is shown once"},
@@ -137,6 +150,7 @@ func (a *API) operations() map[string][]operation {
 		"": { // not in the OpenAPI document
 			{id: "healthz", route: "GET /healthz", open: true, free: true, serve: page(healthz)},
 			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: page(a.readyz)},
+			{id: "problem", route: "GET /problems/{code}", open: true, free: true, serve: page(a.explainProblem)},
 			{id: "metrics", route: "GET /metrics", may: access.MayRead, serve: page(a.metrics)},
 		},
 	}

@@ -120,6 +120,10 @@ var calls = map[string]struct {
 	"fence":                 {"/v1/fences", `{"op":"off","host":"db3","reason":"r"}`, []string{"admin", "fencer"}},
 	"confirm-off":           {"/v1/hosts/db2/confirm-off", `{"reason":"r"}`, []string{"admin", "fencer"}},
 	"get-request":           {"/v1/requests/99999", "", readers},
+	"list-requests":         {"/v1/requests", "", everybody},
+	"cancel":                {"/v1/requests/99999/cancel", `{"reason":"r"}`, []string{"admin", "fencer"}},
+	"problem": {"/problems/refused", "", nil},
+	"get-principal":         {"/v1/access/principals/viewer", "", readers},
 	"approve":               {"/v1/requests/99999/approve", `{"reason":"r"}`, []string{"admin", "approver"}},
 	"deny":                  {"/v1/requests/99999/deny", `{"reason":"r"}`, []string{"admin", "approver"}},
 	"get-config":            {"/v1/config", "", readers},
@@ -240,7 +244,7 @@ func TestDocumentation(t *testing.T) {
 	}
 	for _, code := range []entry.Code{
 		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded, entry.CodeNoQuorum,
-		entry.CodeUnproven, entry.CodeExhausted, entry.CodeInternal,
+		entry.CodeUnproven, entry.CodeInDoubt, entry.CodeExhausted, entry.CodeInternal,
 	} {
 		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.Status(code)))
 	}

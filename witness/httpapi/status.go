@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"quorate/witness"
 	"quorate/witness/cluster"
@@ -122,8 +123,22 @@ func (a *API) metrics(w http.ResponseWriter, r *http.Request) {
 	a.opts.Metrics.ServeHTTP(w, r)
 }
 
+// notFound answers what no operation does: 405 if the path has others.
 func (a *API) notFound(w http.ResponseWriter, r *http.Request) {
-	a.refuse(w, errorf(entry.CodeNotFound, "there is no %s %s; GET /openapi.json lists what there is", r.Method, r.URL.Path))
+	var allow []string
+	for _, method := range []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"} {
+		other := *r
+		other.Method = method
+		if _, pattern := a.mux.Handler(&other); pattern != "/" {
+			allow = append(allow, method)
+		}
+	}
+	err := errorf(entry.CodeNotFound, "there is no %s %s; GET /openapi.json lists what there is", r.Method, r.URL.Path)
+	if len(allow) > 0 && !slices.Contains(allow, r.Method) {
+		w.Header().Set("Allow", strings.Join(allow, ", "))
+		err = &Error{Code: entry.CodeInvalid, status: http.StatusMethodNotAllowed, Message: fmt.Sprintf("%s takes %s, and no %s", r.URL.Path, strings.Join(allow, ", "), r.Method)}
+	}
+	a.refuse(w, r, err)
 }
 
 // readyz says whether this witness can take part in decisions.

@@ -86,7 +86,7 @@ func TestErrors(t *testing.T) {
 		},
 		"unproven": {
 			method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", "30s"),
-			status: 502, code: entry.CodeUnproven, explain: "witnessctl fence status db3",
+			status: 424, code: entry.CodeUnproven, explain: "witnessctl fence status db3",
 		},
 		"confirmed while alive": {
 			method: "POST", path: "/v1/hosts/db1/confirm-off", body: `{"by":"anna","reason":"I think so"}`,
@@ -115,7 +115,7 @@ func TestErrors(t *testing.T) {
 		"no request":    {method: "GET", path: "/v1/requests/9999", status: 404, code: entry.CodeNotFound},
 		"no action":     {method: "GET", path: "/v1/fences/x", status: 404, code: entry.CodeNotFound},
 		"no path":       {method: "GET", path: "/v1/nope", status: 404, code: entry.CodeNotFound},
-		"other method":  {method: "DELETE", path: "/v1/status", status: 404, code: entry.CodeNotFound},
+		"other method":  {method: "DELETE", path: "/v1/status", status: 405, code: entry.CodeInvalid},
 		"unknown query": {method: "PUT", path: "/v1/config?dryrun=1", body: "sites: []", status: 400, code: entry.CodeInvalid},
 		"stale base":    {method: "PUT", path: "/v1/config?base=1", body: "sites: []", status: 409, code: entry.CodeConflict},
 		"taken away": {

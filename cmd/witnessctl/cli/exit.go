@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/health"
@@ -102,6 +103,9 @@ func (a *app) reportAPI(e *httpapi.Error) {
 		fmt.Fprintf(a.err, "witnessctl: unproven: %s\n", e)
 	default:
 		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
+	}
+	if e.Effect == cluster.EffectUnknown && !e.Deadline.IsZero() {
+		fmt.Fprintf(a.err, "  the order may have been taken, and may be begun until %s; with --key %s it is given again, but not done twice\n", when(e.Deadline.UnixMilli()), escape.Line(e.Key))
 	}
 	if e.Explain != "" {
 		fmt.Fprintf(a.err, "  why: %s\n", escape.Line(e.Explain))

@@ -26,7 +26,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 		o, order := orderFlags(c, 3*time.Minute), httpapi.FenceOrder{Op: op}
 		c.Flags().BoolVar(&order.DryRun, "dry-run", false, "say what would happen, rule by rule, and change nothing")
 		c.Flags().StringVar(&order.Requester, "requester", "", "host or member on whose behalf a program asks; refused if it does not hold the vote")
-		within := c.Flags().Duration("within", 0, "give the order up if it is not over by then (default: never)")
+		within := c.Flags().Duration("within", 0, "give the order up if it is not over by then (default: it has 30s to be begun)")
 		var yes bool
 		cuts := op != "on" // the power of a running machine
 		if cuts {
@@ -55,7 +55,7 @@ func writePreview(w io.Writer, body *httpapi.RequestBody) {
 	t.write(w)
 }
 
-// answer is the word of a second person: approve or deny.
+// answer is a word about a request: approve, deny or cancel.
 func (a *app) answer(ctx context.Context, request, verb string) (*httpapi.RequestBody, error) {
 	if _, err := strconv.ParseUint(request, 10, 64); err != nil {
 		return nil, errors.New("name a request by its number: the order that waits has printed it, and `witnessctl events` shows it")
@@ -79,12 +79,17 @@ func (a *app) approve(c *cobra.Command) action {
 	}
 }
 
-func (a *app) deny(ctx context.Context, args []string) error {
-	body, err := a.answer(ctx, args[0], "deny")
-	if err != nil {
-		return err
+// end ends a request that waits: deny or cancel.
+func (a *app) end(verb string) action {
+	return func(ctx context.Context, args []string) error {
+		body, err := a.answer(ctx, args[0], verb)
+		if err != nil {
+			return err
+		}
+		return a.print(body, func(w io.Writer) {
+			fmt.Fprintf(w, "request %d is %s: %s\n", body.Request.ID, body.Request.Status, body.Request.Msg)
+		})
 	}
-	return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "request %d is refused: %s\n", body.Request.ID, body.Request.Msg) })
 }
 
 // askForHost shows what a power-off means and asks for the name of the host.
@@ -203,7 +208,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.R
 		case err == nil:
 			*body = next
 		case ctx.Err() != nil:
-			return fmt.Errorf("interrupted; request %d goes on without you, and `witnessctl events` tells how", id)
+			return fmt.Errorf("interrupted; request %d goes on without you: `witnessctl fence cancel %[1]d` takes it back if it is not begun, and `witnessctl events` tells how it ends", id)
 		default: // perhaps the leader is changing: look again soon
 			pause(ctx, min(left, time.Second))
 		}
@@ -214,7 +219,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.R
 // verdict turns the end of a request into an exit code.
 func verdict(body *httpapi.RequestBody, timeout time.Duration) error {
 	r := body.Request
-	fail := &httpapi.Error{Meta: body.Meta, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	fail := &httpapi.Error{Meta: body.Meta, Fate: body.Fate, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
 	switch {
 	case r.Status == cluster.StatusDone:
 		return nil

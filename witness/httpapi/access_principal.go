@@ -1,0 +1,70 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
+)
+
+// PrincipalBody is one principal.
+type PrincipalBody struct {
+	Meta
+	Principal PrincipalView `json:"principal"`
+}
+
+type principalInput struct {
+	Name string `path:"name" maxLength:"63"`
+	ReadInput
+}
+
+func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (PrincipalBody, error) {
+	p := s.Principal(in.Name)
+	if p == nil {
+		return PrincipalBody{}, errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", in.Name)
+	}
+	version(ctx, p.Version)
+	return PrincipalBody{Principal: viewPrincipal(p)}, nil
+}
+
+type setPrincipalInput struct {
+	Name string `path:"name" maxLength:"63"`
+	Precondition
+	Body PrincipalOrder
+}
+
+// setPrincipal declares a principal. The first of all gets a token with it: on a
+// port in clear nobody could come in otherwise, not even to undo it.
+func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (TokenBody, error) {
+	s, name, o := a.b.State(), in.Name, in.Body
+	if in.IfMatch != "" {
+		old := cmp.Or(s.Principal(name), &access.Principal{})
+		if err := in.check(old.Version, old.Name != ""); err != nil {
+			return TokenBody{}, err
+		}
+		o.Base = cmp.Or(o.Base, old.Version)
+	}
+	cmd := access.SetPrincipal{
+		Principal: access.Principal{
+			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: o.Roles, Disabled: o.Disabled,
+			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
+		},
+		Base: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
+	}
+	out := TokenBody{Principal: name}
+	if !s.HasPrincipals() {
+		text, t, err := (&TokenOrder{Text: "the first one"}).token(cmd.By)
+		if err != nil {
+			return out, err
+		}
+		cmd.Token, out.Token, out.Info = &t, text, viewToken(&t)
+	}
+	if _, err := a.propose(ctx, cmd); err != nil {
+		return out, fmt.Errorf("principal %s: %w", name, err)
+	}
+	return out, nil
+}

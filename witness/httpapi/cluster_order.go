@@ -1,0 +1,211 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// The headers that make an order safe to repeat (draft-ietf-httpapi-idempotency-key-header), and say that it was.
+const (
+	HeaderKey      = "Idempotency-Key"
+	HeaderReplayed = "Idempotent-Replayed"
+)
+
+// Repeatable is part of every order.
+type Repeatable struct {
+	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"a new random text for each order, and the same one for each repetition, at any witness; kept for a day"`
+}
+
+// Fate is what an order has done, and may still do.
+type Fate struct {
+	Effect   cluster.Effect `json:"effect,omitempty" enum:"none,pending,begun,done,unknown" doc:"none: nothing was done, and nothing will be; pending: no device was told yet, and it can be taken back; begun: the outcome follows; unknown: something may have been done, or may be until the deadline"`
+	Deadline time.Time      `json:"deadline,omitzero" doc:"it is not begun after this time; absent if it cannot be begun any more"`
+}
+
+// fate says what a request has done in a state. That nothing is done yet only a witness with a quorum can know.
+func fate(s *witness.State, r *cluster.Request, readOnly bool) Fate {
+	out := Fate{Effect: r.Effect()}
+	if out.Effect == cluster.EffectPending && r.Deadline != 0 {
+		out.Deadline = wallAt(s, r.Deadline)
+	}
+	if out.Effect == cluster.EffectPending && readOnly {
+		out.Effect = cluster.EffectUnknown
+	}
+	return out
+}
+
+// parseTimeout reads how long an order may take.
+func parseTimeout(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if text != "" && (err != nil || d <= 0 || d > 24*time.Hour) {
+		return 0, errorf(entry.CodeInvalid, "timeout: %q is not a time above 0s and up to 24h", text)
+	}
+	return d, nil
+}
+
+// order proposes a request and waits for its end if asked to. It answers 200
+// when the request is done and 202 while it goes on. One that is over without
+// success is an error: refused by a rule, or unproven.
+func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster.Request) (*requestOutput, error) {
+	if in.IdempotencyKey != "" && req.Key != "" {
+		return nil, errorf(entry.CodeInvalid, "an order has the header %s or the field key, not both", HeaderKey)
+	}
+	c, s := callerOf(ctx), a.b.State()
+	req.Key = cmp.Or(in.IdempotencyKey, req.Key)
+	keyed, cmd := req.Key != "", cluster.RequestCmd{Request: req}
+	if s.Level >= entry.OrderLevel {
+		cmd.Arrived, cmd.Request.OwnKey = max(a.b.ElapsedAt(c.arrived), 1), in.IdempotencyKey != ""
+		cmd.Request.Key = cmp.Or(req.Key, rand.Text()) // by which it is found if its answer is lost
+	}
+	proposed := false
+	got, err := a.waitFor(ctx, wait, func() (uint64, error) {
+		res, err := a.propose(ctx, cmd)
+		if proposed = !notProposed(err); err == nil {
+			c.header.Set("Location", fmt.Sprint("/v1/requests/", res.ID))
+			if res.ID != res.Index { // the id of a request is the index of its entry
+				c.header.Set(HeaderReplayed, "true")
+			}
+		}
+		return res.ID, err
+	})
+	if err == nil {
+		return a.outcome(got, nil)
+	}
+	out := a.fail(err, cmp.Or(req.Cluster, a.clusterOn(req.Host)))
+	// With a key this may be a repetition, and its sender sees only the last answer: it has to speak for all of them.
+	if out.Effect = cluster.EffectNone; out.passing() && (keyed || proposed) {
+		out.Effect, out.Key = cluster.EffectUnknown, cmd.Request.Key
+		if cmd.Arrived != 0 {
+			out.Deadline = c.arrived.Add(s.Limit(&req)).UTC().Round(time.Millisecond)
+		}
+		if !keyed && out.Key != "" { // libraries repeat a 503 by themselves
+			out.Code = entry.CodeInDoubt
+			out.Message = "the order may have been taken, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/requests?consistent=1&key=" + out.Key + "; with an " + HeaderKey + " it could simply be repeated"
+		}
+	}
+	return nil, out
+}
+
+// errReadOnly marks a command that this witness has not sent anywhere.
+var errReadOnly = errors.New("read-only")
+
+// notProposed says whether an error of propose leaves no doubt that the command is in no log.
+func notProposed(err error) bool { return err == entry.ErrNoQuorum || errors.Is(err, errReadOnly) }
+
+// outcome answers how far a request is: 202 as long as it goes on or waits for
+// a second person.
+func (a *API) outcome(body RequestBody, err error) (*requestOutput, error) {
+	if err != nil {
+		return nil, err
+	}
+	r := body.Request
+	ended := &Error{Meta: body.Meta, Fate: body.Fate, Code: entry.CodeUnproven, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	switch {
+	case r.Open():
+		return &requestOutput{Status: http.StatusAccepted, Body: body}, nil
+	case r.Status == cluster.StatusDone:
+		return &requestOutput{Status: http.StatusOK, Body: body}, nil
+	case r.Status == cluster.StatusRefused:
+		ended.Code = entry.CodeRefused
+	case r.Kind == cluster.RequestSwitchover:
+		ended.Code = entry.CodeConflict
+	}
+	return nil, ended
+}
+
+type cancelInput struct {
+	ID   uint64 `path:"id" doc:"number of the request"`
+	Body ReasonOrder
+}
+
+// target is that of the order itself: whoever could have given it may take it back.
+func (in *cancelInput) target(s *witness.State) access.Target {
+	t := ofOrder(s, fmt.Sprint(in.ID))
+	if r := s.Request(in.ID); r != nil {
+		t.Requester = r.Requester
+	}
+	return t
+}
+
+func (in *cancelInput) needs(s *witness.State) access.Permission {
+	switch r := cmp.Or(s.Request(in.ID), &cluster.Request{}); r.Kind {
+	case cluster.RequestSwitchover:
+		return access.MaySwitch
+	case cluster.RequestConfirmOff:
+		return access.MayConfirm
+	}
+	return access.MayFence
+}
+
+// cancel answers 200 if the request has had no effect and will have none, whyever.
+func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) {
+	s, err := a.read(ctx, true) // another witness may have taken the order a moment ago
+	if err == nil {
+		err = a.authorize(ctx, new(callerOf(ctx).op), in)
+	}
+	if err != nil {
+		return RequestBody{}, err
+	}
+	c, sig := callerOf(ctx), sign(ctx, in.Body.By, in.Body.Reason)
+	// Or a node that is to be powered off could take that back in the name of its neighbour.
+	if r := s.Request(in.ID); r != nil && !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
+		return RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-order", Text: c.who.Name + " is a program, and takes back only its own orders"})
+	}
+	_, err = a.propose(ctx, cluster.Cancel{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
+	if entry.ErrorCode(err) == entry.CodeConflict {
+		late := a.fail(err, "")
+		late.Request, late.Effect = in.ID, cluster.EffectBegun
+		if r := a.b.State().Request(in.ID); r != nil && !r.Open() {
+			late.Effect = r.Effect()
+		}
+		return RequestBody{}, late
+	} else if err != nil {
+		return RequestBody{}, err
+	}
+	return a.await(ctx, in.ID, 0)
+}
+
+// RequestView is a request in a list.
+type RequestView struct {
+	*cluster.Request
+	Effect cluster.Effect `json:"effect" enum:"none,pending,begun,done,unknown" doc:"as in the answer to an order"`
+}
+
+// RequestsBody has the requests that are kept.
+type RequestsBody struct {
+	Meta
+	More
+	Requests []RequestView `json:"requests" doc:"newest first; 100 without a limit"`
+}
+
+type requestsInput struct {
+	Key   string   `query:"key" maxLength:"500" doc:"only the order that you gave with this key; with consistent=1 and after its deadline, none means that it is never carried out"`
+	Kind  []string `query:"kind" enum:"fence-off,fence-on,reboot,switchover,confirm-off" doc:"only of these kinds"`
+	State []string `query:"state" enum:"pending,approval,running,done,refused,failed" doc:"only with such a status"`
+	Place
+	Period
+	Page
+	ReadInput
+}
+
+func (a *API) listRequests(ctx context.Context, s *witness.State, in *requestsInput) (out RequestsBody, _ error) {
+	all, sees, me, readOnly := []RequestView{}, a.sees(ctx, s), callerOf(ctx).named.Principal, !a.b.Node().Quorum
+	for _, r := range s.Requests() {
+		keyed := in.Key == "" || r.Key == in.Key && (!r.OwnKey || r.Principal == me)
+		if keyed && among(in.Kind, r.Kind) && among(in.State, r.Status) && in.Place.has(s, r.Cluster, r.Host) && in.Period.has(time.UnixMilli(r.Wall)) && sees(r.Cluster, r.Host) {
+			all = append(all, RequestView{toAgreeTo(*r), fate(s, r, readOnly).Effect})
+		}
+	}
+	out.Requests, out.More = paged(all, in.Page, 100, func(r RequestView) string { return newestFirst(r.ID) })
+	return out, nil
+}

@@ -1,0 +1,107 @@
+package httpapi_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memapi"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+)
+
+const reboot = `{"op":"reboot","host":"db3","reason":"hangs"}`
+
+func TestRepeatedOrder(t *testing.T) {
+	d, _ := guarded(t)
+	send := func(who, body string, status int, replayed string) {
+		t.Helper()
+		res, raw := d.call("POST", "/v1/fences", body, "Who", who, httpapi.HeaderKey, "k")
+		if res.StatusCode != status || res.Header.Get(httpapi.HeaderReplayed) != replayed {
+			t.Errorf("%s: %d %v %s", who, res.StatusCode, res.Header, raw)
+		}
+	}
+	send("fencer", reboot, 202, "")
+	send("fencer", reboot, 202, "true")
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	send("fencer", reboot, 200, "true")
+	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
+	send("fencer", `{"op":"off","host":"db3","reason":"hangs","key":"k"}`, 400, "")
+	send("admin", reboot, 202, "") // another one's key
+	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
+	send("admin", reboot, 424, "true")
+	if got := want[httpapi.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != cluster.EffectDone {
+		t.Errorf("%+v", got)
+	}
+}
+
+// deaf is a witness that hears nothing of what it has sent to the leader.
+type deaf struct{ *memapi.Backend }
+
+func (b deaf) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
+	_, err := b.Backend.Propose(ctx, c)
+	return witness.Result{}, cmp.Or(err, error(entry.Errorf(entry.CodeNoQuorum, "no answer came")))
+}
+
+func TestOrderWithoutMajority(t *testing.T) {
+	for _, tc := range []struct {
+		sent   bool
+		key    string
+		status int
+		effect cluster.Effect
+	}{
+		{false, "", 503, cluster.EffectNone},
+		{false, "k", 503, cluster.EffectUnknown}, // an attempt before this one may have got through
+		{true, "k", 503, cluster.EffectUnknown},
+		{true, "", 424, cluster.EffectUnknown}, // to repeat it would reboot twice
+	} {
+		d, door := guarded(t)
+		if d.serve(httpapi.Options{Backend: deaf{d.mem}, Access: door}); !tc.sent {
+			cutOff(d)
+		}
+		header := []string{"Who", "fencer", httpapi.HeaderKey, tc.key}
+		if tc.key == "" {
+			header = header[:2]
+		}
+		got := want[httpapi.Problem](d, tc.status, "POST", "/v1/fences", reboot, header...)
+		if got.Effect != tc.effect || got.Deadline.IsZero() != (tc.effect == cluster.EffectNone) {
+			t.Errorf("%+v: %+v", tc, got)
+		}
+		if tc.sent {
+			has(t, d.expect(200, "GET", "/v1/requests?key="+got.Key, "", "Who", "fencer"), `"effect":"pending"`)
+		}
+	}
+}
+
+func TestCancel(t *testing.T) {
+	d, _ := guarded(t)
+	order := func(who, path, body string) string {
+		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
+		if got.Effect != cluster.EffectPending || got.Deadline.Sub(time.UnixMilli(got.Request.Wall)) != cluster.DefaultLimit {
+			t.Errorf("%+v", got)
+		}
+		return fmt.Sprint("/v1/requests/", got.Request.ID, "/cancel")
+	}
+	cancel := func(who, path string, status int, parts ...string) {
+		t.Helper()
+		has(t, d.expect(status, "POST", path, `{"reason":"a mistake"}`, "Who", who), parts...)
+	}
+	const onBehalf = `{"op":"off","host":"db3","requester":"db1","reason":"x"}`
+	path := order("fencer", "/v1/fences", onBehalf)
+	cancel("operator", path, 403)
+	cancel("bot", path, 403, "access.own-order")
+	cancel("fencer", path, 200, `"effect":"none"`, cluster.RuleCancelled)
+	cancel("admin", path, 200, "fencer takes it back")
+	cancel("bot", order("bot", "/v1/fences", onBehalf), 200)
+
+	path = order("admin", "/v1/clusters/demo/switchover", `{"reason":"x"}`)
+	cancel("fencer", path, 403)
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	cancel("operator", path, 409, `"effect":"begun"`)
+}

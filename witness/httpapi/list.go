@@ -1,0 +1,70 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/entry"
+)
+
+// Place narrows a list to one host or cluster.
+type Place struct {
+	Host    string `query:"host" maxLength:"63" doc:"only what is about this host"`
+	Cluster string `query:"cluster" maxLength:"63" doc:"only what is about this cluster, or about one of its hosts"`
+}
+
+// has says whether something about a cluster or a host lies in the place.
+func (p Place) has(s *witness.State, cluster, host string) bool {
+	return (p.Host == "" || p.Host == host) && (p.Cluster == "" || p.Cluster == cmp.Or(cluster, s.Placed[host].Cluster))
+}
+
+// Period narrows a list by the wall clock of the witness that led.
+type Period struct {
+	From time.Time `query:"from" doc:"only from this time on, RFC 3339"`
+	To   time.Time `query:"to" doc:"only before this time, RFC 3339"`
+}
+
+func (p Period) has(wall time.Time) bool {
+	return !wall.Before(p.From) && (p.To.IsZero() || wall.Before(p.To))
+}
+
+// wallAt returns the wall time of an [entry.Log.Elapsed] time, the same on every witness.
+func wallAt(s *witness.State, elapsed entry.Time) time.Time {
+	return time.UnixMilli(s.Wall).Add(elapsed - s.Elapsed()).UTC().Round(time.Millisecond)
+}
+
+// among says whether a word is one of those that were asked for, if any were.
+func among[W ~string](asked []string, word W) bool {
+	return len(asked) == 0 || slices.Contains(asked, string(word))
+}
+
+// Page asks for a part of a list.
+type Page struct {
+	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"most items in the answer"`
+	Cursor string `query:"cursor" maxLength:"200" doc:"next of the page before"`
+}
+
+// More is part of a list that has pages.
+type More struct {
+	Next string `json:"next,omitempty" doc:"there is more: ask again with this as cursor"`
+}
+
+// paged cuts a page out of a list, in the order of keys; most is its size unless one is asked for, 0 for all. The cursor is
+// the key of the last item, so what comes or goes between two pages shifts nothing.
+func paged[T any](all []T, p Page, most int, key func(T) string) ([]T, More) {
+	if most = cmp.Or(p.Limit, most); most == 0 && p.Cursor == "" {
+		return all, More{}
+	}
+	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.Cursor })
+	slices.SortFunc(all, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
+	if most == 0 || len(all) <= most {
+		return all, More{}
+	}
+	return all[:most], More{key(all[most-1])}
+}
+
+// newestFirst is a key by which log indexes fall.
+func newestFirst(index uint64) string { return fmt.Sprintf("%016x", ^index) }

@@ -1,0 +1,132 @@
+package httpapi
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// The framework, like net/http and encoding/json below it, takes the first or the last of two, folds case, and passes over
+// what it cannot read. Here that could turn a dry run into a power-off, so all of it is refused.
+
+// promising are the headers by which a sender believes itself safe from something. An operation that does not have one refuses it.
+var promising = []string{HeaderKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID", "X-HTTP-Method-Override", "Content-Encoding"}
+
+// maxFaults is how many faults of a request's form are told.
+const maxFaults = 20
+
+// faults returns what is wrong with the form of a request, beside what the framework finds.
+func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
+	add := func(where, what string) {
+		if len(out) < maxFaults {
+			out = append(out, where+": "+what)
+		}
+	}
+	has := func(in, name string) bool {
+		return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.In == in && p.Name == name })
+	}
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		add("query", err.Error())
+	}
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if !has("query", name) {
+			add("query."+name, "unknown query parameter")
+		} else if why := notOnce(query[name]); why != "" {
+			add("query."+name, why)
+		}
+	}
+	safe := op.Method == http.MethodGet
+	for _, name := range promising {
+		switch values := r.Header.Values(name); {
+		case len(values) == 0, safe && name == HeaderKey: // a read may be repeated anyway
+		case !has("header", name):
+			add("header."+name, "this operation does not support it, and is not done without it")
+		case notOnce(values) != "":
+			add("header."+name, notOnce(values))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
+		if name == HeaderBy || name == HeaderReason || name == HeaderTicket {
+			if len(r.Header[name]) > 1 {
+				add("header."+name, notOnce(r.Header[name]))
+			}
+		} else if strings.HasPrefix(name, "Quorate-") {
+			add("header."+name, "unknown header")
+		}
+	}
+	switch {
+	case op.RequestBody == nil:
+		if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
+			add("body", "this operation takes none")
+		}
+	case callerOf(r.Context()).op.maxBody == 0: // the others are files, with a reader of their own
+		raw, _ := io.ReadAll(r.Body) // it is in memory
+		r.Body = io.NopCloser(bytes.NewReader(raw))
+		if json.Valid(raw) {
+			a.inspect(json.NewDecoder(bytes.NewReader(raw)), op.RequestBody.Content["application/json"].Schema, "body", add)
+		}
+	}
+	return out
+}
+
+func notOnce(values []string) string {
+	switch {
+	case len(values) > 1:
+		return "it is there more than once; a list is separated by commas"
+	case values[0] == "":
+		return "it has no value"
+	}
+	return ""
+}
+
+// inspect reads one value of valid JSON beside its schema.
+func (a *API) inspect(d *json.Decoder, s *huma.Schema, where string, add func(where, what string)) {
+	if s != nil && s.Ref != "" {
+		s = a.schemas.SchemaFromRef(s.Ref)
+	}
+	if s == nil {
+		_ = d.Decode(new(json.RawMessage))
+		return
+	}
+	switch token, _ := d.Token(); token {
+	case nil:
+		if !s.Nullable {
+			add(where, "null is no value: leave it out")
+		}
+	case true, false:
+		if word := map[any]string{true: "on", false: "off"}[token]; slices.Contains(s.Enum, any(word)) {
+			add(where, fmt.Sprintf("YAML 1.1, as of Ansible, reads %s without quotes as %v: write %q", word, token, word))
+		}
+	case json.Delim('['):
+		for i := 0; d.More(); i++ {
+			a.inspect(d, s.Items, fmt.Sprintf("%s[%d]", where, i), add)
+		}
+		_, _ = d.Token()
+	case json.Delim('{'):
+		for seen := map[string]bool{}; d.More(); {
+			token, _ := d.Token()
+			name, _ := token.(string)
+			field, isMap := s.AdditionalProperties.(*huma.Schema)
+			if !isMap {
+				field = s.Properties[name]
+			}
+			if seen[name] {
+				add(where+"."+name, "it is there more than once")
+			} else if field == nil && s.Type == huma.TypeObject {
+				add(where+"."+name, "unexpected property")
+			}
+			seen[name] = true
+			a.inspect(d, field, where+"."+name, add)
+		}
+		_, _ = d.Token()
+	}
+}

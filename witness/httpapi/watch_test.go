@@ -1,0 +1,160 @@
+package httpapi_test
+
+import (
+	"compress/gzip"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+)
+
+// noise moves the log and its clock, and nothing that an answer shows.
+func (d *demo) noise() {
+	d.mem.Advance(time.Second)
+	d.apply(cluster.LeaseGrant{ID: int64(d.mem.State().Index) + 100, TTL: 20})
+}
+
+func TestEveryReadCanWait(t *testing.T) {
+	for path, after := range map[string]int{
+		"/v1/clusters": 200, "/v1/clusters/demo": 200, "/v1/status": 200, "/v1/events": 200, "/v1/clusters/demo/role/primary/pg1": 503, "/v1/config": 0, "/v1/dns/db.example.org": 0,
+	} {
+		for _, by := range []string{"index", "ETag"} {
+			synctest.Test(t, func(t *testing.T) {
+				d := newDemo(t)
+				res, _ := d.call("GET", path, "")
+				query, header, status, took := "?wait=1m&index="+res.Header.Get("Quorate-Index"), []string(nil), 200, time.Minute
+				if by == "ETag" {
+					query, header, status = "?wait=1m", []string{"If-None-Match", res.Header.Get("ETag")}, 304
+				}
+				if after != 0 {
+					status, took = after, 20*time.Second
+				}
+				d.noise()
+				time.AfterFunc(10*time.Second, d.noise)
+				time.AfterFunc(20*time.Second, d.loseHolder)
+				began := time.Now()
+				if d.expect(status, "GET", path+query, "", header...); time.Since(began) != took {
+					t.Errorf("%s by %s: after %s", path, by, time.Since(began))
+				}
+			})
+		}
+	}
+}
+
+// A change between two calls is not waited for, and neither is what a witness cannot know.
+func TestWaitMissesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDemo(t)
+		index, began := want[httpapi.Meta](d, 200, "GET", "/v1/clusters", "").Index, time.Now()
+		d.loseHolder()
+		has(t, d.expect(200, "GET", fmt.Sprint("/v1/clusters?index=", index), ""), "pending_fence")
+		index = want[httpapi.Meta](d, 200, "GET", "/v1/fences?index=0", "").Index
+		time.AfterFunc(time.Second/2, func() { cutOff(d) })
+		if !want[httpapi.Meta](d, 200, "GET", fmt.Sprint("/v1/fences?index=", index), "").ReadOnly || time.Since(began) != time.Second {
+			t.Errorf("after %s", time.Since(began))
+		}
+	})
+}
+
+func TestStrangersDoNotWait(t *testing.T) {
+	d, _ := guarded(t)
+	d.expect(401, "GET", "/v1/clusters/demo/role/primary?index=999", "")
+}
+
+func TestIfMatch(t *testing.T) {
+	d, _ := guarded(t)
+	for path, change := range map[string][2]string{
+		"/v1/config":                   {"PATCH", "sites: [{name: new}]"},
+		"/v1/access/principals/viewer": {"PUT", `{"kind":"person","roles":[{"role":"operator"}]}`},
+	} {
+		res, _ := d.call("GET", path, "", "Who", "admin")
+		tag := res.Header.Get("ETag")
+		d.expect(412, change[0], path, change[1], "Who", "admin", "If-Match", "W/"+tag)
+		d.expect(200, change[0], path, change[1], "Who", "admin", "If-Match", tag)
+		d.expect(412, change[0], path, change[1], "Who", "admin", "If-Match", tag)
+		d.expect(200, "GET", path, "", "Who", "admin", "If-None-Match", tag)
+	}
+	d.expect(412, "PUT", "/v1/access/principals/nobody", `{"kind":"person","roles":[]}`, "Who", "admin", "If-Match", "*")
+}
+
+// crowd declares 200 more clusters, c000 and so on, each with one host.
+func (d *demo) crowd() {
+	d.mem.Configure(d.t, func(cfg *witness.Config) {
+		for i := range 200 {
+			name := fmt.Sprintf("c%03d", 199-i)
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprint("10.7.0.", i+1)}})
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: name, Kind: "patroni", Fencing: "none", Members: []cluster.MemberSpec{{Name: "m", Host: name}}})
+		}
+	})
+}
+
+// A long list is made once for all who may see everything, and packed once; each gets it as of now.
+func TestLongListIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := guarded(t)
+		d.crowd()
+		get := func(who string) string {
+			plain := d.expect(200, "GET", "/v1/clusters", "", "Who", who, "Accept-Encoding", "gzip;q=0")
+			if res, raw := d.call("GET", "/v1/clusters", "", "Who", who, "Accept-Encoding", "br, gzip"); who != "half" {
+				r := must.Get(gzip.NewReader(strings.NewReader(raw)))(t)
+				if r.Multistream(false); string(must.Get(io.ReadAll(r))(t)) != plain || res.Header.Get("Content-Encoding") != "gzip" {
+					t.Error("packed, it is another answer")
+				}
+			}
+			has(t, plain, fmt.Sprintf(`{"node":"w1","index":%d,`, d.mem.State().Index))
+			return plain
+		}
+		has(t, get("viewer"), `"held_for":90,`)
+		d.noise()
+		has(t, get("admin"), `"held_for":90,`)
+		has(t, get("half"), `"clusters":[]`)
+		time.Sleep(5 * time.Second)
+		has(t, get("admin"), `"held_for":91,`)
+		d.mem.Put(t, "status", `{"optime":50777}`, 0)
+		has(t, get("admin"), `"lag":877`)
+		cutOff(d)
+		has(t, get("admin"), `"read_only":true`)
+		d.expect(503, "GET", "/v1/clusters?consistent=1", "", "Who", "admin")
+	})
+}
+
+func TestFiltersAndPages(t *testing.T) {
+	d := newDemo(t)
+	d.crowd()
+	for _, order := range []string{`"op":"off","host":"db3"`, `"op":"on","host":"db3"`, `"op":"off","host":"c001"`} {
+		d.expect(202, "POST", "/v1/fences", `{"by":"a","reason":"b",`+order+`}`)
+		d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	}
+	second := time.UnixMilli(d.mem.State().Wall - 1500).UTC().Format(time.RFC3339Nano)
+	for path, n := range map[string]int{
+		"/v1/clusters?": 201, "/v1/clusters?host=db2": 1, "/v1/clusters?cluster=demo,c007": 2, "/v1/clusters?kind=corosync": 0, "/v1/clusters?state=protected": 1,
+		"/v1/fences?": 203, "/v1/fences?cluster=demo": 3, "/v1/fences?state=fenced": 0,
+		"/v1/fences/history?": 2, "/v1/fences/history?kind=fence-on&state=confirmed": 1, "/v1/fences/history?from=" + second: 1, "/v1/fences/history?host=db1": 0,
+		"/v1/requests?": 3, "/v1/requests?cluster=demo": 2, "/v1/requests?state=refused": 1, "/v1/requests?to=" + second: 1,
+		"/v1/events?since=0&cluster=demo&kind=requested-fence-off,requested-fence-on": 2, "/v1/events?since=-1&kind=granted": 1,
+	} {
+		var got []string
+		for next, pages := "", 0; pages == 0 || next != "" && pages < 300; pages++ {
+			page := want[struct {
+				httpapi.More
+				Clusters, Hosts, Records, Requests, Events []any
+			}](d, 200, "GET", path+"&limit=1"+strings.TrimSuffix("&cursor="+next, "&cursor="), "")
+			for _, item := range slices.Concat(page.Clusters, page.Hosts, page.Records, page.Requests, page.Events) {
+				got = append(got, fmt.Sprint(item))
+			}
+			next = page.Next
+		}
+		if slices.Sort(got); len(got) != n || len(slices.Compact(got)) != n {
+			t.Errorf("%s: %d items, want %d", path, len(got), n)
+		}
+	}
+}
