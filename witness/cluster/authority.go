@@ -91,14 +91,14 @@ func (s *Registry) Obsolete(a *Action) string {
 }
 
 // late says why a power action must not be begun any more because nobody waits for it, or
-// "". What a failover needs, or the second half of a reboot, goes on whenever it can.
+// "". What a failover needs, or the second half of a reboot, goes on whenever it can; for one that is revocable [Begin] decides.
 func (s *Registry) late(a *Action) string {
-	if c := s.Cluster(a.Cluster); a.Request == 0 || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
+	if c := s.Cluster(a.Cluster); a.Request == 0 || a.Revocable || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
 		return ""
 	}
 	// A device that was told has probably obeyed. While the order has time it gets its proof, or its author could not know.
 	r := s.Request(a.Request)
-	proving := r != nil && r.Begun && !r.overdue(s.Elapsed()) && !s.BlackoutSince(a.Leaderless)
+	proving := r != nil && r.Begun && s.Elapsed() <= r.Deadline && !s.BlackoutSince(a.Leaderless)
 	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
 		return absence + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
 	}

@@ -69,8 +69,12 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	// An action that only changes hands was judged when it was planned, and its request is running already.
 	replaces := len(p.Actions) > 0 && p.Actions[0].Replaces != ""
 	r := s.Request(p.Request)
-	expired := r.Status == StatusApproval && p.Refuse && s.Now >= r.Expires
+	rule, why := s.tooLate(r, s.Now)
+	late := rule != "" && r.Deadline != 0
+	expired := p.Refuse && (late || r.Status == StatusApproval && s.Now >= r.Expires)
 	switch {
+	case late && !p.Refuse && !replaces: // the leader has stalled since it decided
+		return entry.Errorf(entry.CodeConflict, "request %d: %s", r.ID, why)
 	case r.Status != StatusPending && !replaces && !expired:
 		return entry.Errorf(entry.CodeConflict, "request %d is already planned", p.Request)
 	case p.Await && !s.wantsApproval(r):

@@ -66,7 +66,8 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 	possible := func(p *Plan) bool { return p != nil && soon.Check(p) == nil }
 	// Orders first: somebody waits for them, and a plan for the same cluster would make theirs stale.
 	for id := range v.State.openRequests.All() {
-		if r := v.State.Request(id); r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
+		r := v.State.Request(id)
+		if late, _ := v.State.tooLate(r, v.Now); late != "" || r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
 			if ver := v.JudgeRequest(r); possible(ver.Plan) {
 				return []*Plan{ver.Plan}
 			}

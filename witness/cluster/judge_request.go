@@ -42,23 +42,16 @@ func (q *RequestJudge) confirmOff() {
 	q.Plan("confirm.person", fmt.Sprintf("%s confirms that %s is off: %s", q.Request.By, q.Request.Host, q.Request.Reason), PlanItem{Kind: q.Request.Kind, Host: q.Request.Host})
 }
 
-// expired refuses what nobody waits for any more: an order that is carried out
-// late hits another situation than the one that it was meant for.
+// expired refuses what nobody waits for any more.
 func (q *RequestJudge) expired() bool {
-	absence, forsaken := q.State.Forsaken(q.Request.Leaderless)
-	switch r := q.Request; {
-	case r.Status == StatusApproval && q.View.Now >= r.Expires:
-		q.Plan("approval.expired", "no second person agreed in time").Refuse = true
-	case r.Off != "": // the second half of a reboot: the host is off, and was not meant to stay so
-		return false
-	case r.Status == StatusPending && forsaken:
-		q.Plan("request.late", absence+" before it could be begun, so nobody waits for it any more; ask again if it is still wanted").Refuse = true
-	case r.overdue(q.View.Now + q.State.Leaderless), r.Timeout > 0 && q.View.Now-r.At+q.State.Leaderless-r.Leaderless > r.Timeout:
-		q.Plan("request.timeout", r.whyOverdue()).Refuse = true
-	default:
-		return false
+	rule, why := q.State.tooLate(q.Request, q.View.Now)
+	if q.Request.Status == StatusApproval && q.View.Now >= q.Request.Expires {
+		rule, why = "approval.expired", "no second person agreed in time"
 	}
-	return true
+	if rule != "" {
+		q.Plan(rule, why).Refuse = true
+	}
+	return rule != ""
 }
 
 // RequestJudge collects the findings for one request. Unlike a [Judge] it refuses at the first no, unless the request

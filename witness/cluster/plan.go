@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -24,7 +23,7 @@ func (tx Tx) plan(c PlanCmd) {
 	tx.ID = p.ID
 	switch {
 	case p.Refuse:
-		tx.endRequest(p.Request, StatusRefused, p.Rule, p.Why)
+		tx.withdraw(tx.State.Request(p.Request), p.Rule, p.Why)
 	case p.Await:
 		tx.awaitApproval(p.Request)
 	case p.Join != "":
@@ -97,11 +96,8 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	}
 	act := &Action{
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
-		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless, Revocable: revocable,
-	}
-	// What is left of the time of the order; a second at least, or it would fail without having been tried.
-	if r != nil && r.Timeout > 0 {
-		act.Limit = max(r.At+r.Timeout-tx.State.Now, time.Second)
+		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
+		Limit: tx.State.timeLeft(r), Revocable: revocable,
 	}
 	tx.countOff(item)
 	tx.State.actions = tx.State.actions.Set(id, act)

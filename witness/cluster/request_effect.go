@@ -58,11 +58,29 @@ func (s *Registry) Limit(r *Request) entry.Time {
 	return cmp.Or(r.Timeout, DefaultLimit)
 }
 
-// overdue says whether the deadline of a request has passed at an [entry.Log.Elapsed] time.
-func (r *Request) overdue(elapsed entry.Time) bool { return r.Deadline != 0 && elapsed > r.Deadline }
+// tooLate names the rule by which a request may not be begun any more at a cluster time, or none. An order that is carried out
+// late hits another situation than the one that it was meant for. For those with a deadline Apply asks this too, so it may not change.
+func (s *Registry) tooLate(r *Request, now entry.Time) (rule, why string) {
+	deadline := r.Deadline
+	if deadline == 0 && r.Timeout > 0 {
+		deadline = r.At + r.Leaderless + r.Timeout
+	}
+	switch absence, forsaken := s.Forsaken(r.Leaderless); {
+	case r.Effect() != EffectPending || r.Status == StatusApproval: // the second half of a reboot, too: the host was not meant to stay off
+	case forsaken:
+		return "request.late", absence + " before it could be begun, so nobody waits for it any more; ask again if it is still wanted"
+	case deadline != 0 && now+s.Leaderless > deadline:
+		return "request.timeout", fmt.Sprintf("it could not be begun within its %s; ask again if it is still wanted", cmp.Or(r.Timeout, DefaultLimit))
+	}
+	return "", ""
+}
 
-func (r *Request) whyOverdue() string {
-	return fmt.Sprintf("it could not be begun within its %s; ask again if it is still wanted", cmp.Or(r.Timeout, DefaultLimit))
+// timeLeft is the Limit of an action for a request; a second at least, or it would fail without having been tried.
+func (s *Registry) timeLeft(r *Request) entry.Time {
+	if r == nil || r.Timeout == 0 {
+		return 0
+	}
+	return max(r.At+r.Timeout-s.Now, time.Second)
 }
 
 // waitingFor returns the open requests that share an action.
@@ -91,8 +109,8 @@ func (Begin) CommandName() string { return "begin" }
 func (tx Tx) begin(c Begin) {
 	if act := tx.State.Action(c.Action); act != nil && act.Revocable {
 		for _, r := range tx.State.waitingFor(act.ID) {
-			if !r.Begun && r.overdue(tx.State.Elapsed()) {
-				tx.withdraw(r, "request.timeout", r.whyOverdue())
+			if rule, why := tx.State.tooLate(r, tx.State.Now); rule != "" {
+				tx.withdraw(r, rule, why)
 			}
 		}
 	}
@@ -149,7 +167,7 @@ func (tx Tx) withdraw(r *Request, rule, why string) {
 	}
 	act := *old
 	if others := tx.State.waitingFor(act.ID); len(others) > 0 {
-		act.Request = others[0].ID // a plan that hands it to another executor needs one that is open
+		act.Request, act.Limit = others[0].ID, tx.State.timeLeft(others[0]) // a plan that hands it to another executor needs one that is open
 		tx.State.actions = tx.State.actions.Set(act.ID, &act)
 		return
 	}

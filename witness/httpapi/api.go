@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -120,13 +121,14 @@ const (
 // API is the handler for all paths. It starts nothing; close its connections
 // by ending the base context of the server.
 type API struct {
-	b      Backend
-	opts   Options
-	log    *slog.Logger
-	mux    *http.ServeMux
-	places places
-	told   told
-	kept   kept
+	b        Backend
+	opts     Options
+	log      *slog.Logger
+	mux      *http.ServeMux
+	places   places
+	watchers atomic.Int64 // reads that wait for a change
+	told     told
+	kept     kept
 
 	schemas huma.Registry
 

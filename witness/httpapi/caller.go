@@ -37,7 +37,7 @@ type caller struct {
 	arrived time.Time
 	id      string // of the request
 	named   entry.Attribution
-	keyed   bool        // it has an Idempotency-Key
+	keyless bool        // it is an order, and is known to have no idempotency key
 	faults  []string    // of its form; see API.faults
 	header  http.Header // of the answer
 }

@@ -28,7 +28,7 @@ type Repeatable struct {
 
 // Fate is what an order has done, and may still do.
 type Fate struct {
-	Effect   cluster.Effect `json:"effect,omitempty" enum:"none,pending,begun,done,unknown" doc:"none: nothing was done, and nothing will be; pending: no device was told yet, and it can be taken back; begun: the outcome follows; unknown: something may have been done, or may be until the deadline"`
+	Effect   cluster.Effect `json:"effect,omitempty" enum:"none,pending,begun,done,unknown" doc:"none: nothing was done, and nothing will be; pending: no device was told yet, and it can be taken back; begun: the outcome follows; unknown: something may have been done, or may be until the deadline. Absent: the order was not looked at"`
 	Deadline time.Time      `json:"deadline,omitzero" doc:"it is not begun after this time; absent if it cannot be begun any more"`
 }
 
@@ -62,9 +62,10 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	}
 	c, s := callerOf(ctx), a.b.State()
 	req.Key = cmp.Or(in.IdempotencyKey, req.Key)
-	keyed, cmd := req.Key != "", cluster.RequestCmd{Request: req}
+	c.keyless, req.OwnKey = req.Key == "", in.IdempotencyKey != "" // which the log refuses below its level
+	cmd := cluster.RequestCmd{Request: req}
 	if s.Level >= entry.OrderLevel {
-		cmd.Arrived, cmd.Request.OwnKey = max(a.b.ElapsedAt(c.arrived), 1), in.IdempotencyKey != ""
+		cmd.Arrived = max(a.b.ElapsedAt(c.arrived), 1)
 		cmd.Request.Key = cmp.Or(req.Key, rand.Text()) // by which it is found if its answer is lost
 	}
 	proposed := false
@@ -82,13 +83,15 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 		return a.outcome(got, nil)
 	}
 	out := a.fail(err, cmp.Or(req.Cluster, a.clusterOn(req.Host)))
-	// With a key this may be a repetition, and its sender sees only the last answer: it has to speak for all of them.
-	if out.Effect = cluster.EffectNone; out.passing() && (keyed || proposed) {
+	switch {
+	case out.Code == entry.CodeConflict || out.Rule == cluster.RuleKeys: // the log has looked for the key
+		out.Effect = cluster.EffectNone
+	case out.passing() && (proposed || !c.keyless):
 		out.Effect, out.Key = cluster.EffectUnknown, cmd.Request.Key
 		if cmd.Arrived != 0 {
 			out.Deadline = c.arrived.Add(s.Limit(&req)).UTC().Round(time.Millisecond)
 		}
-		if !keyed && out.Key != "" { // libraries repeat a 503 by themselves
+		if c.keyless && out.Key != "" { // libraries repeat a 503 by themselves
 			out.Code = entry.CodeInDoubt
 			out.Message = "the order may have been taken, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/requests?consistent=1&key=" + out.Key + "; with an " + HeaderKey + " it could simply be repeated"
 		}
@@ -157,8 +160,12 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) 
 		return RequestBody{}, err
 	}
 	c, sig := callerOf(ctx), sign(ctx, in.Body.By, in.Body.Reason)
+	r := s.Request(in.ID)
+	if r == nil { // it may be there in a moment, and nobody has looked at who may take it back
+		return RequestBody{}, noRequest(in.ID)
+	}
 	// Or a node that is to be powered off could take that back in the name of its neighbour.
-	if r := s.Request(in.ID); r != nil && !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
+	if !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
 		return RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-order", Text: c.who.Name + " is a program, and takes back only its own orders"})
 	}
 	_, err = a.propose(ctx, cluster.Cancel{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,6 +37,9 @@ func TestRepeatedOrder(t *testing.T) {
 	send("admin", reboot, 202, "") // another one's key
 	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
 	send("admin", reboot, 424, "true")
+	if raw := d.expect(401, "POST", "/v1/fences", reboot, httpapi.HeaderKey, "k"); strings.Contains(raw, "effect") {
+		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
+	}
 	if got := want[httpapi.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != cluster.EffectDone {
 		t.Errorf("%+v", got)
 	}
@@ -99,6 +103,10 @@ func TestCancel(t *testing.T) {
 	cancel("fencer", path, 200, `"effect":"none"`, cluster.RuleCancelled)
 	cancel("admin", path, 200, "fencer takes it back")
 	cancel("bot", order("bot", "/v1/fences", onBehalf), 200)
+	next := d.mem.State().Index + 1
+	if cancel("fencer", fmt.Sprint("/v1/requests/", next, "/cancel"), 404); d.mem.State().Index == next {
+		t.Error("it was proposed, and could meet an order that nobody has looked at")
+	}
 
 	path = order("admin", "/v1/clusters/demo/switchover", `{"reason":"x"}`)
 	cancel("fencer", path, 403)

@@ -126,10 +126,14 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (Request
 		return r == nil || wait == 0 || !r.Open() || r.Status == cluster.StatusApproval // for a person: that may take long
 	})
 	if r == nil {
-		return RequestBody{}, errorf(entry.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
+		return RequestBody{}, noRequest(id)
 	}
 	m := a.meta(s)
 	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: s.Action(r.Action), Explain: a.explain(r)}, nil
+}
+
+func noRequest(id uint64) error {
+	return errorf(entry.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
 }
 
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The

@@ -127,9 +127,10 @@ func errorf(code entry.Code, format string, args ...any) error {
 func (c *caller) problem(e *Error) *Problem {
 	switch {
 	case e.Effect != "":
-	case c.op.order && !(e.passing() && c.keyed) && e.Code != entry.CodeInternal:
+	// With a key this may be a repetition, and its sender sees only the last answer: that has to speak for all of them, or for none.
+	case c.op.order && (e.Code == entry.CodeInvalid || c.keyless && e.Code != entry.CodeInternal):
 		e.Effect = cluster.EffectNone
-	case c.op.order, c.op.changes() && e.GetStatus() >= http.StatusInternalServerError:
+	case c.op.order && e.passing(), c.op.changes() && e.GetStatus() >= http.StatusInternalServerError:
 		e.Effect = cluster.EffectUnknown
 	}
 	switch {

@@ -24,18 +24,16 @@ type places struct {
 	of    map[string]int // by principal
 }
 
-func (p *places) count() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return max(p.taken, 1)
-}
-
 // slot takes one of the places. Nobody has most of them: a reader who opens one
 // event stream after the other would keep others out. Those who give orders wait for them in places of their own.
 func (a *API) slot(ctx context.Context) (release func(), err error) {
+	return a.place(ctx, a.awaitsOrder(callerOf(ctx)))
+}
+
+func (a *API) place(ctx context.Context, forOrder bool) (release func(), err error) {
 	p, name := &a.places, callerOf(ctx).who.Name
 	known, shared := name != "" && name != access.AnonymousName, 1
-	if a.awaitsOrder(callerOf(ctx)) {
+	if forOrder {
 		name, known, shared = name+" about orders", true, 0
 	}
 	p.mu.Lock()

@@ -26,6 +26,8 @@ type operation struct {
 	urgent  bool
 	order   bool  // it makes a request, and each of its errors says what effect that has
 	live    bool  // a read that is a stream, or never the same twice: it is not watchable
+	waits   bool  // a read that has a wait of its own, which holds unless a change is waited for
+	kept    bool  // a read whose answer is long, and follows from clusters and hosts: see API.render
 	maxBody int64 // bytes of the body, where it may have more than usual
 	absent  error // the answer of a witness that does not have what it takes
 	serve   handler
@@ -66,7 +68,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "make-backup", route: "POST /v1/backup", may: access.MayConfigure, serve: raw(a.makeBackup), absent: noBackups, summary: "A backup of now, encrypted to the declared recipients"},
 		},
 		"clusters": {
-			{id: "list-clusters", route: "GET /v1/clusters", may: access.MayRead, part: true, serve: reads(a.listClusters), summary: "All clusters with their holders"},
+			{id: "list-clusters", route: "GET /v1/clusters", may: access.MayRead, part: true, kept: true, serve: reads(a.listClusters), summary: "All clusters with their holders"},
 			{id: "get-cluster", route: "GET /v1/clusters/{cluster}", may: access.MayRead, urgent: true, serve: reads(a.getCluster), summary: "One cluster"},
 			{id: "explain-cluster", route: "GET /v1/clusters/{cluster}/explain", may: access.MayRead, serve: reads(a.explainCluster), summary: "Why a cluster is as it is: every rule with its inputs"},
 			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: access.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
@@ -89,7 +91,7 @@ func (a *API) operations() map[string][]operation {
 		},
 		"requests": {
 			{id: "list-requests", route: "GET /v1/requests", may: access.MayRead, part: true, urgent: true, serve: reads(a.listRequests), summary: "The orders that are kept, or the one with a key"},
-			{id: "get-request", route: "GET /v1/requests/{id}", may: access.MayRead, urgent: true, serve: answers(a.getRequest), summary: "How far a request is"},
+			{id: "get-request", route: "GET /v1/requests/{id}", may: access.MayRead, urgent: true, waits: true, serve: answers(a.getRequest), summary: "How far a request is"},
 			// Or what else its order took: see cancelInput.needs.
 			{id: "cancel", route: "POST /v1/requests/{id}/cancel", may: access.MayFence, urgent: true, serve: answers(a.cancel), summary: "Take an order back, as long as no device was told"},
 			{id: "approve", route: "POST /v1/requests/{id}/approve", may: access.MayApprove, urgent: true, serve: raw(a.approve), summary: "Agree to a request as a second person"},

@@ -122,7 +122,7 @@ var calls = map[string]struct {
 	"get-request":           {"/v1/requests/99999", "", readers},
 	"list-requests":         {"/v1/requests", "", everybody},
 	"cancel":                {"/v1/requests/99999/cancel", `{"reason":"r"}`, []string{"admin", "fencer"}},
-	"problem": {"/problems/refused", "", nil},
+	"problem":               {"/problems/refused", "", nil},
 	"get-principal":         {"/v1/access/principals/viewer", "", readers},
 	"approve":               {"/v1/requests/99999/approve", `{"reason":"r"}`, []string{"admin", "approver"}},
 	"deny":                  {"/v1/requests/99999/deny", `{"reason":"r"}`, []string{"admin", "approver"}},
@@ -219,6 +219,10 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		}
 		fresh, _ := guarded(t)
 		l.Backend, l.seen = fresh.mem, nil
+		if id == "cancel" { // which is proposed only for an order that there is
+			order, _ := fresh.call("POST", "/v1/fences", reboot, "Who", "admin")
+			tc.path = order.Header.Get("Location") + "/cancel"
+		}
 		last := l.State().LastEvent()
 		res, raw := d.call(route[0], tc.path, tc.body, "Who", "admin",
 			httpapi.HeaderBy, want.By, httpapi.HeaderReason, want.Reason, httpapi.HeaderTicket, want.Ticket)

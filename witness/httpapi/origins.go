@@ -17,7 +17,8 @@ func (a *API) shareWith(w http.ResponseWriter, r *http.Request) (answered bool) 
 	if r.Method == http.MethodOptions {
 		method = r.Header.Get("Access-Control-Request-Method")
 	}
-	if !slices.Contains(a.opts.Origins, origin) || method != http.MethodGet && method != http.MethodHead {
+	byCertificate := r.Method != http.MethodOptions && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && r.Header.Get("Authorization") == ""
+	if byCertificate || !slices.Contains(a.opts.Origins, origin) || method != http.MethodGet && method != http.MethodHead {
 		return false
 	}
 	h.Set("Access-Control-Allow-Origin", origin)

@@ -34,7 +34,7 @@ func watchParams(op *operation) []*huma.Param {
 		{Name: "If-None-Match", In: "header", Schema: &huma.Schema{Type: huma.TypeString}, Description: "ETag of an earlier answer: 304 if nothing but clocks has changed"},
 		{Name: "index", In: "query", Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)}, Description: "index of an earlier answer: wait until there is another one. It may come early, and 0 comes at once"},
 	}
-	if op.id == "get-request" {
+	if op.waits {
 		return params
 	}
 	return append(params, &huma.Param{Name: "wait", In: "query", Schema: &huma.Schema{Type: huma.TypeString}, Description: "with index or If-None-Match: how long to wait for a change, such as 30s; at most 5m, and 1m for index alone"})
@@ -62,7 +62,7 @@ func newWatcher(r *http.Request, query url.Values, op *operation) (w watcher, er
 	case w.indexed || w.tags != "":
 		w.wait, err = parseWait(query.Get("wait"))
 		query.Del("wait")
-	case op.id != "get-request": // which waits for the end by itself
+	case !op.waits:
 		err = errorf(entry.CodeInvalid, "query.wait: say what to wait for: a change since the index of your last answer (index=0 for the first), or since its ETag in If-None-Match")
 	}
 	query.Del("index")
@@ -90,7 +90,9 @@ func (a *API) watch(w http.ResponseWriter, r *http.Request, serve http.HandlerFu
 		var release func()
 		if !c.known() { // a role check; strangers must not take the places of others
 			err = errorf(entry.CodeUnknown, "to wait for a change needs a principal: show a client certificate or a token, or ask without index and wait")
-		} else if release, err = a.slot(r.Context()); err == nil {
+		} else if release, err = a.place(r.Context(), false); err == nil { // nor watchers those of their own orders
+			a.watchers.Add(1)
+			defer a.watchers.Add(-1)
 			defer release()
 		}
 	}
@@ -125,7 +127,7 @@ func (a *API) watch(w http.ResponseWriter, r *http.Request, serve http.HandlerFu
 			ans.send(w, r, ans.status == http.StatusOK && asks.has(ans))
 			return
 		}
-		rest := time.After(min(time.Since(began)*leisure*time.Duration(a.places.count()), 5*lookEvery))
+		rest := time.After(min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 5*lookEvery))
 		select {
 		case <-changed:
 		case <-time.After(lookEvery):

@@ -64,16 +64,23 @@ func record(r *http.Request, index uint64, serve http.HandlerFunc) *answer {
 	return ans
 }
 
-// clocks are the fields that move while nothing happens.
-var clocks = []string{"age", "held_for", "fenced_for", "last_age", "left", "rest", "now", "digest", "machine", "used"}
+// clocks are the fields that move while nothing happens. Without a quorum sentences do too: they say for how long.
+var (
+	clocks    = []string{"age", "held_for", "fenced_for", "last_age", "left", "rest", "now", "used", "deadline", "digest", "machine"}
+	sentences = []string{"why", "text", "sentence"}
+)
 
-// fingerprint is a hash of JSON without its clocks, the same on every witness.
-func fingerprint(raw []byte) string {
-	h := sha256.New()
-	for field := range bytes.SplitSeq(raw, []byte(`,"`)) {
-		if name, _, ok := bytes.Cut(field, []byte(`":`)); !ok || !slices.Contains(clocks, string(name)) {
-			_, _ = h.Write(field) // a hash takes everything
+// fingerprint is a hash of the rest of an answer without its clocks, the same on every witness.
+func fingerprint(rest []byte) string {
+	h, moving := sha256.New(), clocks
+	if bytes.HasPrefix(rest, []byte(restBegins+"true")) {
+		moving = slices.Concat(clocks, sentences)
+	}
+	for field := range bytes.SplitSeq(rest, []byte(`,"`)) { // name":value, or name":{"first":value
+		if end := bytes.LastIndex(field, []byte(`":`)); end > 0 && slices.Contains(moving, string(field[bytes.LastIndexByte(field[:end], '"')+1:end])) {
+			field = field[:end]
 		}
+		_, _ = h.Write(field) // a hash takes everything
 	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:12])
 }
@@ -103,7 +110,7 @@ func (a *API) render(r *http.Request, serve http.HandlerFunc) *answer {
 	ctx, query, s := r.Context(), r.URL.Query(), a.b.State()
 	c := callerOf(ctx)
 	consistent, err := strconv.ParseBool(query.Get("consistent"))
-	if c.op.id != "list-clusters" || err != nil && query.Has("consistent") || !s.Authorize(c.who, access.MayRead, access.Target{}).OK {
+	if !c.op.kept || err != nil && query.Has("consistent") || !s.Authorize(c.who, access.MayRead, access.Target{}).OK {
 		return record(r, s.Index, serve)
 	}
 	if s, err = a.read(ctx, consistent); err != nil {
@@ -141,7 +148,7 @@ func sameClusters(old, now witness.View) bool {
 	for range now.State.ChangedHosts(old.State) {
 		return false
 	}
-	old.Now = now.Now
+	old.Now, old.Lost, now.Lost = now.Now, min(old.Lost, 1), min(now.Lost, 1)
 	return old.State.Config == now.State.Config && old.State.LastEvent() == now.State.LastEvent() && reflect.DeepEqual(old.Presence, now.Presence)
 }
 
@@ -149,7 +156,7 @@ func sameClusters(old, now witness.View) bool {
 func (ans *answer) send(w http.ResponseWriter, r *http.Request, known bool) {
 	h := w.Header()
 	h.Add("Vary", "Accept-Encoding")
-	if h.Del("ETag"); ans.status == http.StatusOK {
+	if h.Del("ETag"); ans.tag != "" { // the no of a role check can be waited on, too
 		h.Set("ETag", ans.tag)
 	}
 	if known {

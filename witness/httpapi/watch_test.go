@@ -65,6 +65,31 @@ func TestWaitMissesNothing(t *testing.T) {
 	})
 }
 
+// Who waits during an outage is not woken by its growing age, nor by a no that stays.
+func TestWaitDuringAnOutage(t *testing.T) {
+	d := newDemo(t)
+	d.loseHolder()
+	for _, path := range []string{"/v1/status", "/v1/clusters", "/v1/clusters/demo/explain", "/v1/clusters/demo/role/primary"} {
+		cutOff(d)
+		before, _ := d.call("GET", path, "")
+		d.mem.Describe(func(n *httpapi.NodeInfo) { n.Contact += time.Minute })
+		if after, _ := d.call("GET", path, ""); before.Header.Get("ETag") == "" || before.Header.Get("ETag") != after.Header.Get("ETag") {
+			t.Errorf("%s: %v, then %v", path, before.Header, after.Header)
+		}
+	}
+}
+
+func TestWatchersLeaveThePlacesOfOrders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := guarded(t)
+		for range 64 {
+			go d.call("GET", "/v1/fences?wait=5s", "", "Who", "fencer", "If-None-Match", "*")
+		}
+		synctest.Wait()
+		d.expect(202, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"x","wait":"10s"}`, "Who", "fencer")
+	})
+}
+
 func TestStrangersDoNotWait(t *testing.T) {
 	d, _ := guarded(t)
 	d.expect(401, "GET", "/v1/clusters/demo/role/primary?index=999", "")

@@ -167,7 +167,7 @@ func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead
 	if !Pending(s, a.ID) {
 		return false, nil
 	}
-	if why := s.Obsolete(a); why != "" {
+	if why := s.Obsolete(s.Action(a.ID)); why != "" {
 		f := c.undone(a, "not done: "+why)
 		return false, &f
 	}

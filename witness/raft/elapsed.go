@@ -14,7 +14,7 @@ const maxDrift = 200 * time.Microsecond
 // elapsedClock estimates witness.State.Elapsed of this moment, also while nobody
 // leads. What it hears, by an entry or from another witness, was true a little
 // earlier, so it keeps the highest estimate and measures on from there by its own
-// monotonic clock. Reports use it; no decision does.
+// monotonic clock. Reports use it, and orders for their arrival: one that is too low only ends them early.
 type elapsedClock struct {
 	mu   sync.Mutex
 	read entry.Time // at the time set
