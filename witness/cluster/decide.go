@@ -182,14 +182,11 @@ func (s *Registry) triedBy(host string, n int) map[string]int {
 }
 
 // reassign gives an action to somebody else when its executor is silent.
-// The old executor is not stopped, and may still act. That is harmless for an off, since off is idempotent.
+// The old executor stops only when it learns of that, and may still act. Off is idempotent.
 func reassign(v View, a *Action) *Plan {
 	late := v.Now-a.Planned > actionTimeout
-	// A witness that gets nothing of the log never learns of its action.
-	// Off may be done twice. On may not come after a later off: nobody else begins
-	// before the time of the first executor is surely over.
-	gone := a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Able(), a.Executor)
-	if !late && !gone {
+	// A new action would know nothing of the time without a majority, and be done though nobody waits for it.
+	if !late && !v.executorGone(a) || v.State.late(a) != "" {
 		return nil
 	}
 	p := &Plan{
@@ -210,12 +207,18 @@ func reassign(v View, a *Action) *Plan {
 	return p
 }
 
-// Abandoned returns the actions that are overdue and were given to nobody else,
-// because Check does not let them be planned anew.
+// executorGone says whether an action need not wait for its executor: a witness that gets nothing of the log never learns of it.
+// Off may be done twice. On may not come after a later off: nobody else begins before the time of the first executor is surely over.
+func (v View) executorGone(a *Action) bool {
+	return a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Able(), a.Executor)
+}
+
+// Abandoned returns the actions that are overdue and were given to nobody else, because Check does not let them be
+// planned anew or nobody waits for them. An executor that comes back with the majority has time to bring its proof.
 func (v View) Abandoned() []*Action {
 	var out []*Action
 	for _, a := range v.State.PendingActions() {
-		if v.Now-a.Planned > actionTimeout+abandonTime {
+		if age := v.Now - a.Planned; age > actionTimeout+abandonTime || age > abandonTime && v.executorGone(a) && v.State.late(a) != "" {
 			out = append(out, a)
 		}
 	}

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"quorate/test/lab/memlog"
@@ -42,6 +43,49 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 			time.Sleep(3 * time.Minute)
 			if r := c.State().Request(res.ID); h.count() != tc.commands || r.Effect() != tc.effect {
 				t.Errorf("%s: %d commands, %+v", name, h.count(), r)
+			}
+		})
+	}
+}
+
+// The leader before has the proof, and the host is powered on again. Who still tries to power it off would take that for a
+// device that has not obeyed, and tell it once more.
+func TestExecutorStopsWhenAnotherHasReported(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
+		run(t, c, h)
+		c.Must(t, order(cluster.RequestFenceOff))
+		time.Sleep(time.Second)
+		report := proven
+		report.Action, report.Executor = c.State().PendingActions()[0].ID, "w2"
+		c.Must(t, report)
+		synctest.Wait()
+		select {
+		case h.hold <- struct{}{}:
+			t.Error("it is still at the device")
+		default:
+		}
+	})
+}
+
+// Its executor may have died before it told the device: the next one would be the first.
+func TestLateOrderIsNotHandedOver(t *testing.T) {
+	for away, commands := range map[time.Duration]int{10 * time.Second: 1, 10 * time.Minute: 0} {
+		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+			time.Sleep(time.Second)
+			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
+			cmd.Arrived = c.ElapsedAt(time.Now())
+			c.Must(t, entry.LevelCmd{Level: entry.OrderLevel})
+			res, _ := c.Apply(cmd)
+			assign(t, c, "w2")
+			c.Must(t, cluster.Begin{Action: c.State().Request(res.ID).Action})
+			c.Must(t, entry.Touch{Leaderless: away})
+			c.SetAlive()
+			h := &fakeExecutor{answer: proven}
+			run(t, c, h)
+			time.Sleep(20 * time.Second)
+			if r := c.State().Request(res.ID); h.count() != commands || r.Open() {
+				t.Errorf("after %s without a majority: %d commands, %+v", away, h.count(), r)
 			}
 		})
 	}

@@ -197,6 +197,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 		return true
 	}
 	l.Log.Info("action starts", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
+	l.wg.Go(func() { l.stopWhenOver(actx, a.ID, cancel) })
 	var begin func() error
 	if s.Action(a.ID).Revocable {
 		begin = sync.OnceValue(func() error {
@@ -214,6 +215,19 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	f.Action, f.Executor = a.ID, l.Node.Name()
 	l.report(ctx, f)
 	return true
+}
+
+// stopWhenOver takes this witness off the devices when an action has its outcome from somebody else, such as the leader before.
+// A power-on may follow at once, and a power-off that went on would undo it.
+func (l *Loop) stopWhenOver(ctx context.Context, id string, stop func()) {
+	defer stop()
+	for changed := l.Node.Changed(); Pending(l.Node.State(), id); changed = l.Node.Changed() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
 }
 
 // begin commits that a device is told now.
