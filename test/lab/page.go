@@ -5,18 +5,23 @@ import (
 	"testing"
 )
 
-// PageCommands returns the commands that a page of docs has in its first block of
-// shell below a heading, without comments: what a reader would type.
-func PageCommands(t testing.TB, page, heading string) []string {
+// PageBlock returns the first block of code in a language that a page of docs has below a heading.
+func PageBlock(t testing.TB, page, heading, language string) string {
 	t.Helper()
 	_, rest, found := strings.Cut("\n"+Read(t, Top(t), "docs", page), "\n"+heading+"\n")
-	_, rest, open := strings.Cut(rest, "```sh\n")
+	_, rest, open := strings.Cut(rest, "```"+language+"\n")
 	text, _, closed := strings.Cut(rest, "```")
 	if !found || !open || !closed {
-		t.Fatalf("%s has no commands below %q", page, heading)
+		t.Fatalf("%s has no %s below %q", page, language, heading)
 	}
+	return text
+}
+
+// PageCommands returns the commands of such a block of shell, without comments: what a reader would type.
+func PageCommands(t testing.TB, page, heading string) []string {
+	t.Helper()
 	var out []string
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(PageBlock(t, page, heading, "sh")) {
 		line, _, _ = strings.Cut(line, "#")
 		if line = strings.TrimSpace(line); line != "" {
 			out = append(out, line)

@@ -99,7 +99,7 @@ fence status shows what they found.
 It ends with 5 if no witness could power the host off.
 
 ` + exitHelp,
-				example: "  witnessctl fence test db1\n  witnessctl --server http://w1:8080,http://w2:8080,http://w3:8080 fence test db1",
+				example: "  witnessctl fence test db1\n  witnessctl --server https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080 fence test db1",
 			},
 		},
 	}

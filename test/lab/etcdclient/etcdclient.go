@@ -3,6 +3,7 @@
 package etcdclient
 
 import (
+	"crypto/tls"
 	"testing"
 	"time"
 
@@ -17,8 +18,14 @@ import (
 // New returns a client that connects from inside a host, notices servers that have fallen silent, and ends with the test.
 func New(t testing.TB, from *lab.Host, endpoints ...string) *clientv3.Client {
 	t.Helper()
+	return NewTLS(t, from, nil, endpoints...)
+}
+
+// NewTLS is New for ports with TLS.
+func NewTLS(t testing.TB, from *lab.Host, secure *tls.Config, endpoints ...string) *clientv3.Client {
+	t.Helper()
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
+		Endpoints: endpoints, TLS: secure, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
 		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(from.DialTCP)},
 	})

@@ -1,0 +1,152 @@
+//go:build integration
+
+package api
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/access"
+)
+
+const (
+	polledClusters = 1000
+	pollers        = 10
+	pollTime       = 10 * time.Second
+	pollRounds     = 5
+)
+
+// polled is a follower with a thousand held clusters, and the programs that ask it, each over a connection that stays.
+type polled struct {
+	*rig
+	witness *lab.Node
+	clients []lab.API
+	tags    [pollers]string // of the list that each has
+}
+
+func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
+	p := &polled{rig: &rig{Trio: l.Init(t, s), t: t}}
+	// One host answers the probes for all: so many neighbours would not fit into the kernel's table.
+	farm := l.AddRouted(t, "farm", "10.0.9.40")
+	farm.Run(t, "ip", "route", "add", "local", "10.1.0.0/16", "dev", "lo")
+	for _, h := range p.Hosts() {
+		h.Run(t, "ip", "route", "add", "10.1.0.0/16", "via", farm.IP(), "dev", "eth0", "onlink")
+	}
+	patroni := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"state":"running","role":"primary","xlog":{"location":1}}`)
+	})}
+	listener := must.Get(farm.Listen(t.Context(), "0.0.0.0:8008"))(t)
+	go func() { _ = patroni.Serve(listener) }()
+	t.Cleanup(func() { _ = patroni.Close() })
+
+	var all []*held
+	keys := p.keys(p.Nodes[0])
+	for i, name := range names("c", polledClusters) {
+		all = append(all, &held{keys: keys, name: name, addresses: [2]string{fmt.Sprintf("10.1.%d.%d", i/250, 1+i%250), fmt.Sprintf("10.1.%d.%d", 100+i/250, 1+i%250)}})
+	}
+	p.declareHeld(all...)
+	var fill errgroup.Group
+	fill.SetLimit(16)
+	for _, h := range all {
+		fill.Go(func() error { return lab.Until(t.Context(), lab.Bound, h.name, h.begin) })
+	}
+	must.NoError(t, fill.Wait())
+
+	for _, name := range names("program", pollers) {
+		transport := &http.Transport{DialContext: p.Client.DialContext, TLSClientConfig: p.trust(), DisableCompression: true}
+		t.Cleanup(transport.CloseIdleConnections)
+		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.Program, access.Grant{Role: "viewer"})})
+	}
+	p.witness = p.Others(p.WaitLeader(t))[0]
+	var list struct{ Clusters []struct{ Holder string } }
+	must.NoError(t, p.clients[0].OK(t.Context(), "GET", p.witness.URL()+"/v1/clusters", "", &list))
+	if len(list.Clusters) != polledClusters || list.Clusters[polledClusters-1].Holder != "pg1" {
+		t.Fatalf("%d clusters, not all held", len(list.Clusters))
+	}
+	return p
+}
+
+// ask returns the ETag of the list and the bytes of its body.
+func (p *polled) ask(ctx context.Context, c lab.API, header, value string) (string, int64) {
+	req, _ := http.NewRequestWithContext(ctx, "GET", p.witness.URL()+"/v1/clusters", nil) // the URL is ours
+	req.Header.Set("Authorization", "Bearer "+c.Token)
+	if value != "" {
+		req.Header.Set(header, value)
+	}
+	res, err := c.Client.Do(req)
+	if err != nil {
+		p.t.Error(err)
+		return "", 0
+	}
+	defer res.Body.Close()
+	n, err := io.Copy(io.Discard, res.Body)
+	if err != nil || res.StatusCode != http.StatusOK && res.StatusCode != http.StatusNotModified {
+		p.t.Error(res.Status, err)
+	}
+	return res.Header.Get("ETag"), n
+}
+
+// measure returns the percent of a core that the witness takes while programs of a kind ask, and the mean size of an answer.
+func (p *polled) measure(kind string) (percent float64, size int64) {
+	var programs sync.WaitGroup
+	var bytes atomic.Int64
+	began, before := time.Now(), p.witness.Processor(p.t)
+	for i, c := range p.clients {
+		programs.Go(func() {
+			for at := time.Duration(i) * time.Second / pollers; at < pollTime && kind != "idle"; at += time.Second {
+				lab.Sleep(p.t, time.Until(began.Add(at)))
+				header := map[string][2]string{"gzip": {"Accept-Encoding", "gzip"}, "etag": {"If-None-Match", p.tags[i]}}[kind]
+				tag, n := p.ask(p.t.Context(), c, header[0], header[1])
+				if bytes.Add(n); kind != "gzip" {
+					p.tags[i] = tag
+				}
+			}
+		})
+	}
+	programs.Wait()
+	lab.Sleep(p.t, time.Until(began.Add(pollTime)))
+	// By the time that was meant: one that cannot keep up would else look better.
+	return 100 * (p.witness.Processor(p.t) - before) / pollTime.Seconds(), bytes.Load() / int64(pollers*pollTime/time.Second)
+}
+
+// What it costs a witness that ten programs ask for all clusters every second, beyond what it takes when nobody asks.
+// With QUORATE_BENCH_AGAINST the witnesses of that commit are measured in turns.
+func TestBenchPolling(t *testing.T) {
+	if !full() {
+		t.Skip("a benchmark: make integration RUN=api")
+	}
+	sides := []*polled{newPolled(t, lab.Open(t), lab.Setup{})}
+	if commit := lab.Against(); commit != "" {
+		sides = append(sides, newPolled(t, lab.Open(t, "against"), lab.Setup{Prepare: lab.Of(t, commit)}))
+	}
+	kinds := []string{"idle", "plain", "gzip", "etag"}
+	percents, sizes := [2]map[string][]float64{{}, {}}, [2]map[string]int64{{}, {}}
+	for round := range 1 + pollRounds {
+		for side, p := range sides {
+			idle := 0.0
+			for _, kind := range kinds {
+				percent, size := p.measure(kind)
+				if round > 0 { // in the first one the probes begin
+					percents[side][kind], sizes[side][kind] = append(percents[side][kind], percent-idle), size
+				}
+				if kind == "idle" {
+					idle = percent
+				}
+			}
+		}
+	}
+	for _, kind := range kinds {
+		note := fmt.Sprintf("of a core; %d clusters, %d programs, answers of %d and %d bytes", polledClusters, pollers, sizes[0][kind], sizes[1][kind])
+		lab.Medians("api-clusters-"+kind, "%", note, percents[0][kind], percents[1][kind]).Publish(t)
+	}
+}
