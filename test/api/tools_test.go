@@ -28,7 +28,7 @@ func inTools(t *testing.T, script string, args ...string) string {
 	tools.Lock()
 	defer tools.Unlock()
 	if tools.dir == "" {
-		dir := filepath.Join(lab.Top(t), "out", "lab", "api")
+		dir := filepath.Join(lab.Top(t), "out", "lab", "tools")
 		must.NoError(t, os.RemoveAll(dir))
 		must.NoError(t, os.CopyFS(dir, os.DirFS("testdata/tools")))
 		tools.dir = dir

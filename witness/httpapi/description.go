@@ -5,9 +5,7 @@ import (
 	_ "embed"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,9 +27,12 @@ var notesText []byte
 type notes struct {
 	Sunset, Deprecated string
 	Document           object
-	Errors             map[string]struct{ Name, Description, Header string }
-	Operations         map[string]object
-	Words              []struct {
+	Errors             map[string]struct {
+		Name, Description string
+		Headers           []string
+	}
+	Operations map[string]object
+	Words      []struct {
 		Of, Are []string
 		Open    bool
 	}
@@ -39,9 +40,6 @@ type notes struct {
 
 	asked map[string]bool // the schemas of requests
 }
-
-// object is a part of the document.
-type object = map[string]any
 
 func readNotes() (n notes) {
 	sure(yaml.Unmarshal(notesText, &n))
@@ -107,9 +105,7 @@ func (a *API) description(of *huma.OpenAPI, version string) object {
 	for _, e := range n.Errors {
 		answer := at(doc, "components", "responses", e.Name)
 		answer["description"], answer["content"] = e.Description, problem
-		if e.Header != "" {
-			withHeaders(answer, e.Header)
-		}
+		withHeaders(answer, e.Headers...)
 	}
 	for _, rows := range a.operations() {
 		for _, op := range rows {
@@ -147,14 +143,14 @@ func (n *notes) complete(o object, op *operation) {
 		notNull(at(p, "schema"))
 		delete(at(p, "schema"), "description") // the parameter has it
 	}
-	errors, headers := []string{"default", "400", "500"}, []string{"X-Request-Id", "traceparent"}
+	errors, headers := []string{"default", "429", "500"}, []string{"X-Request-Id", "Traceparent"}
 	if !op.free || !strings.HasPrefix(op.route, "GET") {
-		errors = append(errors, "401", "403", "404", "429", "503")
+		errors = append(errors, "400", "401", "403", "404", "503")
 	}
 	if !strings.HasPrefix(op.route, "GET") {
 		errors, headers = append(errors, "409", "413", "422"), append(headers, HeaderBy, HeaderReason, HeaderTicket)
 	}
-	if o["requestBody"] != nil {
+	if o["requestBody"] != nil && op.maxBody == 0 { // the others are files
 		errors = append(errors, "415")
 	}
 	if takes["If-Match"] {
@@ -177,13 +173,16 @@ func (n *notes) complete(o object, op *operation) {
 		withHeaders(at(answers, "304"), "ETag")
 		at(answers, "304")["description"] = "It is as the ETag of If-None-Match has it."
 	}
+	op.whoMay(o)
 	overlay(o, copyOf(n.Operations[op.id]))
 	for status := range answers {
-		if answer := at(answers, status); answer["$ref"] == nil {
-			withHeaders(answer, "Quorate-Node", "Quorate-Index", "Quorate-Age", "X-Request-Id", "traceparent")
+		answer := at(answers, status)
+		if content, _ := answer["content"].(object); content["text/event-stream"] != nil {
+			delete(answer, "headers") // findings/ogen-events-with-headers.sh
+		} else if answer["$ref"] == nil {
+			withHeaders(answer, "Quorate-Node", "Quorate-Index", "Quorate-Age", "X-Request-Id", "Traceparent")
 		}
 	}
-	op.whoMay(o)
 }
 
 func (op *operation) whoMay(o object) {
@@ -210,46 +209,3 @@ func withHeaders(answer object, names ...string) {
 }
 
 func ref(kind, name string) object { return object{"$ref": "#/components/" + kind + "/" + name} }
-
-// at returns the object at a path, which it makes if it is not there.
-func at(o object, path ...string) object {
-	for _, name := range path {
-		if o[name] == nil {
-			o[name] = object{}
-		}
-		o = o[name].(object)
-	}
-	return o
-}
-
-// copyOf returns the JSON of a value, which shares nothing with it.
-func copyOf(v any) (out object) {
-	raw, err := json.Marshal(v)
-	sure(err)
-	sure(json.Unmarshal(raw, &out))
-	return out
-}
-
-// overlay is a merge patch, RFC 7396.
-func overlay(o, patch object) {
-	for name, v := range patch {
-		if sub, ok := v.(object); ok {
-			overlay(at(o, name), sub)
-		} else if o[name] = v; v == nil {
-			delete(o, name)
-		}
-	}
-}
-
-// walk visits every object in a value, the inner ones first.
-func walk(v any, visit func(object)) {
-	switch v := v.(type) {
-	case []any:
-		for _, item := range v {
-			walk(item, visit)
-		}
-	case object:
-		walk(slices.Collect(maps.Values(v)), visit)
-		visit(v)
-	}
-}

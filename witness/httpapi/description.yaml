@@ -10,7 +10,9 @@ document:
     description: |
       One replicated decision: who may run a service, what was powered off, what DNS says, and why.
 
-      - Every answer has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id, errors too. Errors are those of RFC 9457.
+      - Every answer has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id, errors too, and Traceparent if the request had one.
+        An operation that takes If-None-Match answers with an ETag, a deprecated one with Deprecation and Sunset. Errors are those of RFC 9457.
+      - Below /v1 an unknown name in a query or a body is refused, and so is the same name twice.
       - An `enum` stays as it is within /v1. An `x-extensible-enum` names the words of today: expect others. Answers may get more fields.
       - The format `go-duration` is a number with a unit, such as 90s or 1h30m. Numbers that are times say in `x-unit` what they count.
       - `x-permission` and `x-roles` say who may ask. A role may be limited to a cluster, a site or a tier. An admin may do everything.
@@ -70,13 +72,13 @@ document:
       Quorate-Reason: {name: Quorate-Reason, in: header, schema: *string, description: "Why, for the record."}
       Quorate-Ticket: {name: Quorate-Ticket, in: header, schema: *string, description: "The ticket that it belongs to."}
       X-Request-Id: {name: X-Request-Id, in: header, schema: *string, description: "Comes back, and stands in the log."}
-      traceparent: {name: traceparent, in: header, schema: *string, description: "W3C Trace Context. A valid one comes back, and stands in the log."}
+      Traceparent: {name: Traceparent, in: header, schema: *string, description: "W3C Trace Context. A valid one comes back, and stands in the log."}
     headers:
       Quorate-Node: {schema: *string, description: The witness that answers.}
       Quorate-Index: {schema: {type: integer, format: int64, minimum: 0}, description: The log index of its state.}
       Quorate-Age: {schema: {type: number, format: double, x-unit: seconds}, description: Seconds since it had contact with a quorum.}
       X-Request-Id: {schema: *string, description: "That of the request, or a new one."}
-      traceparent: {schema: *string, description: "That of the request, if it had a valid one."}
+      Traceparent: {schema: *string, description: "That of the request, if it had a valid one."}
       ETag: {schema: *string, description: "For If-None-Match, and for If-Match where a change takes it."}
       Location: {schema: *string, description: Where the order can be asked for.}
       Idempotent-Replayed: {schema: {type: boolean}, description: "The key was known: this is the first order as it is now, and nothing new was ordered."}
@@ -95,6 +97,9 @@ document:
         properties:
           seq: {description: "its number, the same on all witnesses"}
           kind: {description: "what happened, as a stable word; new ones come with new versions"}
+      Health:
+        properties:
+          cause: {description: "stable id of the reason; witnessctl explain says more. In a role check it is empty for whoever may not read about the cluster"}
       Request:
         properties:
           status: {description: "approval: it waits for a second person. done, refused and failed are final"}
@@ -104,18 +109,18 @@ document:
 # The answers that are errors, by status.
 errors:
   "400": {name: Invalid, description: "The request is wrong, and nothing was done."}
-  "401": {name: Unauthenticated, description: "Nobody knows who asks.", header: WWW-Authenticate}
+  "401": {name: Unauthenticated, description: "Nobody knows who asks.", headers: [WWW-Authenticate]}
   "403": {name: Forbidden, description: "Whoever asks may not do that; rule says why."}
   "404": {name: NotFound, description: "What it names is not there, or this witness has no such thing."}
-  "409": {name: Conflict, description: "The state is another one than the request needs: look again."}
+  "409": {name: Conflict, description: "The state is another one than the request needs: look again.", headers: &ended [Location, Idempotent-Replayed]}
   "412": {name: Outdated, description: "It has changed since the ETag of If-Match, and nothing was done."}
   "413": {name: TooLarge, description: "The body is above the limit."}
   "415": {name: WrongType, description: "The body is of a type that is not taken here."}
-  "422": {name: Refused, description: "A rule forbids it; rule names it."}
-  "424": {name: NotKnown, description: "unproven: it ended without proof. in-doubt: it may have been taken; look it up by its key. Do not just repeat it."}
-  "429": {name: Exhausted, description: "Too many requests.", header: Retry-After}
+  "422": {name: Refused, description: "A rule forbids it; rule names it.", headers: *ended}
+  "424": {name: NotKnown, description: "unproven: it ended without proof. in-doubt: it may have been taken; look it up by its key. Do not just repeat it.", headers: *ended}
+  "429": {name: Exhausted, description: "Too many requests.", headers: [Retry-After]}
   "500": {name: Internal, description: "A fault of the witness; its log says more."}
-  "503": {name: NoQuorum, description: "No majority of the witnesses answers.", header: Retry-After}
+  "503": {name: NoQuorum, description: "No majority of the witnesses answers.", headers: [Retry-After]}
   default: {name: Other, description: "Any other failure; code says of what kind."}
 
 # Laid over the operations, by their ids. A null takes something away.
@@ -131,6 +136,10 @@ operations:
   switchover: *order
   confirm-off: *order
   approve: *order
+  cancel:
+    description: Needs the permission that the order needed. A program takes back only its own.
+    x-permission: null
+    x-roles: [admin, fencer, operator]
   cluster-role: &role
     responses:
       "200": {description: "Yes."}
@@ -169,7 +178,7 @@ operations:
       "200": {description: "One JSON object in each line, or with format=cef one line of CEF.", content: {application/jsonl: *bytes, <<: *text}}
   put-config: &config
     requestBody:
-      description: "A configuration, as YAML or JSON. A masked secret of an unchanged device keeps its value."
+      description: "A configuration. Whatever the Content-Type says it is read as YAML, of which JSON is a part: a number counts as a text, and null as nothing. A masked secret of an unchanged device keeps its value."
       content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
   patch-config: *config
   validate-config: *config

@@ -1,0 +1,61 @@
+#!/usr/bin/env bash
+# A client of server-sent events by ogen v1.25.0 goes on reconnecting after a 204, which tells it to stop.
+#
+# github.com/ogen-go/ogen. The HTML standard, 9.2.1: "a client can be told to stop reconnecting using the HTTP 204 No Content
+# response code". The generated client knows that, and makes sse.ErrNoReconnect of a 204; but its loop, reconnectSSE, takes that
+# for any other failure. A server that sends one event, ends, and answers 204 from then on:
+#
+#   expected                    2 requests
+#   with WithSSEMaxRetries(5)   6 requests; by default there is no limit
+#
+# Whoever follows a stream that has an end sets WithSSEMaxRetries(1), or stops at its last event.
+#
+# Needs Go 1.26 or later and ca-certificates. Works in a temporary folder and on loopback.
+set -euo pipefail
+t=$(mktemp -d)
+trap 'rm -rf "$t"' EXIT
+cd "$t"
+go mod init example 2>/dev/null
+go get -tool github.com/ogen-go/ogen/cmd/ogen@v1.25.0 2>/dev/null
+echo 'generator: {features: {disable_all: true, enable: [paths/client]}}' >ogen.yml
+cat >api.yaml <<'END'
+{openapi: 3.0.3, info: {title: t, version: "1"}, paths: {/events: {get: {operationId: events, responses: {
+  "200": {description: events, content: {text/event-stream: {schema: {type: object, properties: {text: {type: string}}}}}}}}}}}
+END
+cat >main.go <<'END'
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+
+	"example/api"
+)
+
+func main() {
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) > 1 {
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, "retry: 10\nid: 1\ndata: {}\n\n")
+	}))
+	client, _ := api.NewClient(server.URL, api.WithSSEClientOptions(api.WithSSEMaxRetries(5)))
+	stream, err := client.Events(context.Background())
+	if err != nil {
+		panic(err)
+	}
+	for range stream.All(context.Background()) {
+	}
+	fmt.Println(requests.Load(), "requests")
+}
+END
+go tool ogen -loglevel error -config ogen.yml -target api api.yaml
+said=$(timeout 300 go run -mod=mod .)
+echo "$said"
+[ "$said" = "6 requests" ] || { echo "this has changed" >&2 && exit 1; }

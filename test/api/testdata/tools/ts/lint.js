@@ -1,0 +1,7 @@
+// Prints what Redocly's strictest rules say of the descriptions that the arguments name.
+import { createConfig, lint } from "@redocly/openapi-core";
+
+const config = await createConfig({ extends: ["recommended-strict"] });
+for (const ref of process.argv.slice(2)) {
+  for (const p of await lint({ ref, config })) console.log(ref, p.location[0].pointer, p.ruleId, p.message);
+}
