@@ -147,7 +147,11 @@ func (k SigningKey) DS(zone string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return loaded.record.ToDS(dns.SHA256).String(), nil
+	ds := loaded.record.ToDS(dns.SHA256)
+	if ds == nil {
+		return "", fmt.Errorf("%q is no name of a zone", zone)
+	}
+	return ds.String(), nil
 }
 
 // NamedBy says whether a DS record of the parent zone names a key, by SHA-256 or SHA-384: others do

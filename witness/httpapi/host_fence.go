@@ -122,6 +122,9 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if !in.Body.DryRun {
 		return a.order(ctx, in.Repeatable, in.Body.Wait, r)
 	}
+	if _, err := parseWait(in.Body.Wait); err != nil {
+		return nil, err
+	}
 	v := a.b.View()
 	ver, refused := witness.Preview(v, r)
 	if refused != nil {

@@ -53,6 +53,13 @@ func (a *API) orderZoneKey(ctx context.Context, in *zoneKeyInput) (ZoneKeysBody,
 
 func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command, error) {
 	by := sign(ctx, in.Body.By, "").by
+	wait := 24 * time.Hour
+	if in.Body.DSTime != "" {
+		var err error
+		if wait, err = time.ParseDuration(in.Body.DSTime); err != nil || wait < 0 {
+			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q is not a time such as 24h", in.Body.DSTime)
+		}
+	}
 	if !in.Body.Seen && in.Body.Leave == "" {
 		if a.opts.NewZoneKey == nil {
 			return nil, errorf(entry.CodeNotFound, noDNS)
@@ -60,13 +67,6 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 		order, err := a.opts.NewZoneKey(in.Zone, in.Body.ZSK)
 		order.By = by
 		return order, err
-	}
-	wait := 24 * time.Hour
-	if in.Body.DSTime != "" {
-		var err error
-		if wait, err = time.ParseDuration(in.Body.DSTime); err != nil || wait < 0 {
-			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q is not a time such as 24h", in.Body.DSTime)
-		}
 	}
 	keys := a.b.State().ZoneKeys()
 	at := slices.IndexFunc(keys, func(k zone.ZoneKey) bool {

@@ -49,8 +49,8 @@ func (z *Keys) create(name string, zsk bool) (zone.ZoneKey, error) {
 		return zone.ZoneKey{}, err
 	}
 	ds, err := key.DS(name)
-	if err != nil {
-		return zone.ZoneKey{}, err
+	if err != nil { // the key is new, so it is the name
+		return zone.ZoneKey{}, entry.Errorf(entry.CodeInvalid, "%v", err)
 	}
 	fields := strings.Fields(ds) // name ttl class DS tag …
 	sealed, err := z.Sealer.SealText(keyPlace(name), key.Private)

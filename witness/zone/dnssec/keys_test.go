@@ -205,4 +205,7 @@ func TestKeyOfAZoneWithLongTTLs(t *testing.T) {
 			t.Errorf("%s: kept for %s, %v", name, order.Keep, err)
 		}
 	}
+	if _, err := z.keys.Order(strings.Repeat("a", 64), false); entry.ErrorCode(err) != entry.CodeInvalid {
+		t.Errorf("a label that is too long: %v", err)
+	}
 }
