@@ -152,6 +152,9 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 // finished takes the result of an action into the state. A confirmed power-off
 // unlocks, in this same entry, everything that waited for it.
 func (tx Tx) finished(f Finished) {
+	if f.Outcome != Confirmed { // its time ran out before a device answered: that is the news, and no fault of the device
+		tx.withdrawLate(f.Action)
+	}
 	act := tx.State.Action(f.Action)
 	if act == nil || act.Outcome != Pending { // so an outcome may be proposed until it is surely there
 		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", f.Action)

@@ -106,14 +106,19 @@ type Begin struct {
 
 func (Begin) CommandName() string { return "begin" }
 
-func (tx Tx) begin(c Begin) {
-	if act := tx.State.Action(c.Action); act != nil && act.Revocable {
+// withdrawLate ends the requests of a revocable action whose time is over.
+func (tx Tx) withdrawLate(action string) {
+	if act := tx.State.Action(action); act != nil && act.Revocable {
 		for _, r := range tx.State.waitingFor(act.ID) {
 			if rule, why := tx.State.tooLate(r, tx.State.Now); rule != "" {
 				tx.withdraw(r, rule, why)
 			}
 		}
 	}
+}
+
+func (tx Tx) begin(c Begin) {
+	tx.withdrawLate(c.Action)
 	act := tx.State.Action(c.Action)
 	if act == nil || act.Outcome != Pending {
 		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", c.Action)
@@ -154,7 +159,7 @@ func (tx Tx) cancel(c Cancel) {
 	case r.Effect() == EffectPending:
 		tx.withdraw(r, RuleCancelled, fmt.Sprintf("%s takes it back: %s", c.By, c.Reason))
 	case r.Effect() != EffectNone:
-		tx.Err = entry.Errorf(entry.CodeConflict, "request %d was begun, so it cannot be taken back: wait for its end, and give another order if need be", r.ID)
+		tx.Err = entry.Errorf(entry.CodeConflict, "request %d was begun, so it cannot be taken back: what it does or did can only be undone by another order", r.ID)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"slices"
 	"time"
 
 	"quorate/witness"
@@ -77,7 +76,8 @@ type clustersInput struct {
 	Host    string   `query:"host" maxLength:"63" doc:"only the cluster that has a member on this host"`
 	Cluster []string `query:"cluster" doc:"only those with these names"`
 	Kind    []string `query:"kind" doc:"only of these kinds, such as patroni or corosync"`
-	State   []string `query:"state" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
+	State   []string `query:"state" enum:"ok,guarded,held,vacant" doc:"only in such a state"`
+	Health  []string `query:"health" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
 	Page
 	ReadInput
 }
@@ -85,10 +85,16 @@ type clustersInput struct {
 // listClusters leaves out those that the caller may not see.
 func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersInput) (out ClusterList, _ error) {
 	v, sees := a.view(s), a.sees(ctx, s)
+	fares := func(c *cluster.Cluster) bool {
+		if len(in.State)+len(in.Health) == 0 {
+			return true
+		}
+		h := v.Health(c.Name)
+		return among(in.State, clusterState(c, h)) && among(in.Health, h.Word)
+	}
 	var all []*cluster.Cluster
 	for name, c := range s.Clusters() {
-		if among(in.Cluster, name) && among(in.Kind, c.Spec.Kind) && (in.Host == "" || s.Placed[in.Host].Cluster == name) && sees(name, "") &&
-			(len(in.State) == 0 || slices.Contains(in.State, string(v.Health(name).Word))) {
+		if among(in.Cluster, name) && among(in.Kind, c.Spec.Kind) && (in.Host == "" || s.Placed[in.Host].Cluster == name) && sees(name, "") && fares(c) {
 			all = append(all, c)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"quorate/witness"
@@ -62,6 +63,9 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	}
 	c, s := callerOf(ctx), a.b.State()
 	req.Key = cmp.Or(in.IdempotencyKey, req.Key)
+	if bare, err := strconv.Unquote(in.IdempotencyKey); err == nil && bare != "" { // the draft has it in quotes, most clients do not
+		req.Key = bare
+	}
 	c.keyless, req.OwnKey = req.Key == "", in.IdempotencyKey != "" // which the log refuses below its level
 	cmd := cluster.RequestCmd{Request: req}
 	if s.Level >= entry.OrderLevel {

@@ -32,6 +32,9 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", reboot, 202, "true")
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	send("fencer", reboot, 200, "true")
+	if got := want[httpapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", httpapi.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != host.GradeObserved {
+		t.Errorf("a reboot without its proof: %+v", got)
+	}
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs","key":"k"}`, 400, "")
 	send("admin", reboot, 202, "") // another one's key

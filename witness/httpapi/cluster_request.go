@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"quorate/witness"
@@ -20,6 +21,7 @@ type RequestBody struct {
 	Fate
 	Request *cluster.Request `json:"request"`
 	Action  *cluster.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
+	Off     *cluster.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
 	Preview *cluster.Verdict `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
 	Would   string           `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
@@ -108,7 +110,7 @@ func (a *API) explain(r *cluster.Request) string {
 		return "witnessctl cluster history " + name + " --run last"
 	case r.Status == cluster.StatusFailed:
 		return "witnessctl fence status " + r.Host
-	case r.Status == cluster.StatusRefused && name != "":
+	case r.Status == cluster.StatusRefused && name != "" && !strings.HasPrefix(r.Rule, "request."): // those are not about the cluster
 		return "witnessctl cluster explain " + name
 	}
 	return ""
@@ -129,7 +131,7 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (Request
 		return RequestBody{}, noRequest(id)
 	}
 	m := a.meta(s)
-	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: s.Action(r.Action), Explain: a.explain(r)}, nil
+	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: s.Action(r.Action), Off: s.Action(r.Off), Explain: a.explain(r)}, nil
 }
 
 func noRequest(id uint64) error {

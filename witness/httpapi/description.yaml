@@ -104,6 +104,8 @@ document:
         properties:
           status: {description: "approval: it waits for a second person. done, refused and failed are final"}
           rule: {description: id of the rule that refused it}
+          "off": {description: "of a reboot: id of the action that proved the host off"}
+          deadline: {description: "by a clock of the witnesses that programs need not know: take the deadline beside the request"}
           action: {description: id of the action that is done for it; several requests may share one}
 
 # The answers that are errors, by status.

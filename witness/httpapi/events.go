@@ -18,7 +18,7 @@ type EventsBody struct {
 	Meta
 	More
 	Last   uint64         `json:"last" doc:"sequence number of the newest event"`
-	Gap    bool           `json:"gap" doc:"events after since are no longer kept"`
+	Gap    bool           `json:"gap" doc:"events after since are no longer kept, or there is no such event"`
 	Events []*entry.Event `json:"events" doc:"oldest first; 1000 without a limit"`
 }
 
@@ -43,19 +43,22 @@ type eventsInput struct {
 }
 
 func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (EventsBody, error) {
-	since, err := resume("query.cursor", in.Cursor, in.Since)
+	since, err := resume("query.cursor", in.after(), in.Since)
+	if err == nil && since > int64(s.LastEvent()) { // the client comes from a witness that is ahead, or from before a restore
+		s, err = a.read(ctx, true)
+	}
 	if err != nil {
 		return EventsBody{}, err
 	}
 	wanted := a.wanted(ctx, s, in.EventFilter.has)
 	from := start(s, since, wanted)
-	out := EventsBody{Last: s.LastEvent(), Gap: from < oldest(s), Events: []*entry.Event{}}
+	out := EventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: from < oldest(s) || from > s.LastEvent()+1, Events: []*entry.Event{}}
 	for _, ev := range s.Events(from) {
 		if !wanted(ev) {
 			continue
 		}
 		if n := len(out.Events); n == cmp.Or(in.Limit, 1000) {
-			out.Next = strconv.FormatUint(out.Events[n-1].Seq, 10)
+			out.More = more(strconv.FormatUint(out.Events[n-1].Seq, 10))
 			break
 		}
 		out.Events = append(out.Events, ev)

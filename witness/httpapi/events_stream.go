@@ -28,9 +28,17 @@ type Resumable struct {
 }
 
 type streamInput struct {
-	Since int64 `query:"since" default:"-10" doc:"as for the list; the header Last-Event-ID goes before it"`
+	Since int64 `query:"since" doc:"as for the list; without it, only what happens from now on. The header Last-Event-ID goes before it"`
 	EventFilter
 	Resumable
+
+	fromNow bool
+}
+
+// Resolve tells no since from since=0. An old proof that a host is off must not look like news.
+func (in *streamInput) Resolve(ctx huma.Context) []error {
+	in.fromNow = ctx.Query("since") == ""
+	return nil
 }
 
 // stream is which events are sent. It keeps nothing for the client but a number, so a slow one costs no memory.
@@ -42,11 +50,14 @@ type stream struct {
 
 // eventStream sends events until the client or the server goes.
 func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
+	s := a.b.State()
+	if in.fromNow {
+		in.Since = int64(s.LastEvent())
+	}
 	since, err := resume("header.Last-Event-ID", in.LastID, in.Since)
 	if err != nil {
 		return nil, err
 	}
-	s := a.b.State()
 	return a.send(ctx, &stream{start(s, since, a.wanted(ctx, s, in.EventFilter.has)), in.EventFilter.has, func(*witness.State) bool { return false }})
 }
 

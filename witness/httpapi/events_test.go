@@ -69,8 +69,10 @@ func TestEventStream(t *testing.T) {
 			t.Errorf("event %d in place %d", ev.Seq, seq)
 		}
 	}
+	fromNow, stopToo := follow(t, url+"/v1/events/stream")
+	defer stopToo()
 	d.loseHolder() // while the stream is open
-	if ev := next(); ev.Kind != "lease-dead" || ev.Seq != last+1 {
+	if ev := next(); ev.Kind != "lease-dead" || ev.Seq != last+1 || fromNow().Seq != ev.Seq {
 		t.Errorf("got %+v", ev)
 	}
 	stop()
@@ -158,6 +160,7 @@ func TestGapsAreEvents(t *testing.T) {
 	}
 	d.expect(204, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last))
 
+	has(t, d.expect(200, "GET", "/v1/events?since=999999", ""), `"gap":true`)
 	next, stop := follow(t, url+"/v1/events/stream", "Last-Event-ID", "999999") // of before a restore
 	if ev := next(); ev.Kind != httpapi.KindGap || ev.Seq != last {
 		t.Errorf("%+v", ev)

@@ -155,7 +155,7 @@ func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHisto
 }
 
 func noFence(id string) error {
-	return errorf(entry.CodeNotFound, "there is no action and no request %q, or not any more: the latest are kept", id)
+	return errorf(entry.CodeNotFound, "there is no action and no request %q, or not any more: the latest are kept; for a host ask GET /v1/fences?host=NAME", id)
 }
 
 // describe says in one line how a dry run would end.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"quorate/witness"
@@ -44,8 +45,13 @@ func among[W ~string](asked []string, word W) bool {
 // Page asks for a part of a list.
 type Page struct {
 	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"most items in the answer"`
-	Cursor string `query:"cursor" maxLength:"200" doc:"next of the page before"`
+	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the next of an answer" doc:"next of the page before"`
 }
+
+// after is the key of the last item that the client has.
+func (p Page) after() string { return strings.TrimPrefix(p.Cursor, "after:") }
+
+func more(after string) More { return More{"after:" + after} }
 
 // More is part of a list that has pages.
 type More struct {
@@ -58,12 +64,12 @@ func paged[T any](all []T, p Page, most int, key func(T) string) ([]T, More) {
 	if most = cmp.Or(p.Limit, most); most == 0 && p.Cursor == "" {
 		return all, More{}
 	}
-	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.Cursor })
+	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.after() })
 	slices.SortFunc(all, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
 	if most == 0 || len(all) <= most {
 		return all, More{}
 	}
-	return all[:most], More{key(all[most-1])}
+	return all[:most], more(key(all[most-1]))
 }
 
 // newestFirst is a key by which log indexes fall.

@@ -49,7 +49,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 		switch values := r.Header.Values(name); {
 		case len(values) == 0, safe && name == HeaderKey: // a read may be repeated anyway
 		case !has("header", name):
-			add("header."+name, "this operation does not support it, and is not done without it")
+			add("header."+name, "this operation does not support it; leave it out if you can do without what it promises")
 		case notOnce(values) != "":
 			add("header."+name, notOnce(values))
 		}

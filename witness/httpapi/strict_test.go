@@ -31,6 +31,7 @@ func TestNothingIsIgnored(t *testing.T) {
 		{"body: this operation takes none", "DELETE", "/v1/config?name=cluster/demo&confirm=demo", `{"dry_run":true}`},
 		{`wait: "90" is not a time`, "POST", "/v1/fences", off + `,"dry_run":true,"wait":"90"}`},
 		{`ds_ttl: "90" is not a time`, "POST", "/v1/zone-keys/db.example.org", `{"ds_ttl":"90"}`},
+		{"query.cursor: expected string to be the next of an answer", "GET", "/v1/requests?cursor=zz", ""},
 		{"query.member: unknown", "GET", "/v1/clusters/demo/role/primary/pg1?member=pg2", ""},
 		{"query.wait: say what to wait for", "GET", "/v1/clusters?wait=1s", ""},
 		{"header.If-Match: this operation does not", "POST", "/v1/fences", off + "}", "If-Match", `"1"`},

@@ -187,5 +187,5 @@ func (p Precondition) check(v uint64, exists bool) error {
 			return nil
 		}
 	}
-	return &Error{Code: entry.CodeConflict, status: http.StatusPreconditionFailed, Message: "nothing is changed: If-Match does not name the version that holds, " + quoted + `"; read it anew`}
+	return &Error{Code: entry.CodeConflict, status: http.StatusPreconditionFailed, Message: "nothing is changed: If-Match does not name the version that holds, which with its quotes is " + quoted + `"; read it anew`}
 }

@@ -71,12 +71,12 @@ agrees to in time is refused by itself.
 				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
 			},
 			{
-				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny"), short: "Refuse a request that waits for a second person",
+				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny", "is refused"), short: "Refuse a request that waits for a second person",
 				long:    "deny ends a request that waits for a second person. Whoever asked takes it back with cancel.\n\n" + exitHelp,
 				example: "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'",
 			},
 			{
-				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel"), short: "Take an order back, as long as no device was told",
+				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel", "is not carried out"), short: "Take an order back, as long as no device was told",
 				long: `cancel ends an order that waits: for a second person, for another action, or for
 the first answer of a device. It also takes back a switchover that is not begun.
 It ends with 0 only if the order has done nothing and will do nothing.

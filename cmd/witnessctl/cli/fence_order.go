@@ -80,14 +80,14 @@ func (a *app) approve(c *cobra.Command) action {
 }
 
 // end ends a request that waits: deny or cancel.
-func (a *app) end(verb string) action {
+func (a *app) end(verb, outcome string) action {
 	return func(ctx context.Context, args []string) error {
 		body, err := a.answer(ctx, args[0], verb)
 		if err != nil {
 			return err
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "request %d is %s: %s\n", body.Request.ID, body.Request.Status, body.Request.Msg)
+			fmt.Fprintf(w, "request %d %s: %s\n", body.Request.ID, outcome, body.Request.Msg)
 		})
 	}
 }
