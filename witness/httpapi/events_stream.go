@@ -46,6 +46,7 @@ type stream struct {
 	next uint64
 	keep func(*witness.State, *entry.Event) bool
 	over func(*witness.State) bool
+	tell bool // where it begins: a client that loses it before the first event can come back there
 }
 
 // eventStream sends events until the client or the server goes.
@@ -58,7 +59,7 @@ func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamRes
 	if err != nil {
 		return nil, err
 	}
-	return a.send(ctx, &stream{start(s, since, a.wanted(ctx, s, in.EventFilter.has)), in.EventFilter.has, func(*witness.State) bool { return false }})
+	return a.send(ctx, &stream{start(s, since, a.wanted(ctx, s, in.EventFilter.has)), in.EventFilter.has, func(*witness.State) bool { return false }, in.fromNow && in.LastID == ""})
 }
 
 type followInput struct {
@@ -130,6 +131,9 @@ func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error
 		w.Header().Set("Content-Type", "text/event-stream")
 		w.Header().Set("X-Accel-Buffering", "no") // proxies must not collect it
 		w.WriteHeader(http.StatusOK)
+		if st.tell {
+			fmt.Fprintf(w, "id: %d\n\n", st.next-1) // a client that is gone is noticed below
+		}
 		ctx, ctl, beat := r.Context(), http.NewResponseController(w), time.NewTicker(heartbeat)
 		defer beat.Stop()
 		for r.Method != http.MethodHead {
