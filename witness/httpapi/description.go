@@ -120,6 +120,7 @@ func (a *API) description(of *huma.OpenAPI, version string) object {
 		}
 	}
 	letAnswersGrow(doc)
+	walk(doc, func(o object) { delete(o, "patternDescription") }) // the framework's own word, for its errors
 	if doc["openapi"] = version; version < "3.1" {
 		doc = copyOf(doc)
 		downgrade(doc)

@@ -42,10 +42,10 @@ func (m *maker) request() *request {
 	sparse := 2 + m.IntN(8)
 	for _, p := range m.op.Parameters {
 		if p := p.Value; p.Required || m.oneIn(sparse) {
-			if text := m.text(p); p.In != "path" {
-				r.set(p, text)
-			} else {
+			if text := m.text(p); p.In == "path" {
 				r.header.Set(":"+p.Name, text) // until it is sure not to be broken
+			} else if text != "" {
+				r.set(p, text)
 			}
 		}
 	}
@@ -104,9 +104,9 @@ func (m *maker) spare(r *request, body any) {
 	}
 }
 
-// text returns a valid value of a parameter, as far as HTTP can carry it there.
+// text returns a valid value of a parameter, as far as HTTP can carry it there; "" if none is known that has its pattern.
 func (m *maker) text(p *openapi3.Parameter) string {
-	for {
+	for range 100 {
 		text := plain(m.value(p.Schema.Value, p.Name, 2))
 		if p.In == "header" {
 			text = strings.TrimSpace(strings.Map(func(r rune) rune { return max(r, ' ') }, text))
@@ -115,6 +115,7 @@ func (m *maker) text(p *openapi3.Parameter) string {
 			return text
 		}
 	}
+	return ""
 }
 
 func plain(v any) string {
