@@ -71,7 +71,7 @@ func (r *reader) ends(p *lab.Process, host, effect string) {
 func goBuild(t *testing.T, dir, what string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "program")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-gcflags=k8s.io/...=-N -l -dwarf=false", "-o", program, what)
+	cmd := exec.CommandContext(t.Context(), "nice", "go", "build", "-buildvcs=false", "-gcflags=k8s.io/...=-N -l -dwarf=false", "-o", program, what)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", what, err, out)

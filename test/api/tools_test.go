@@ -38,7 +38,8 @@ func inTools(t *testing.T, script string, args ...string) string {
 		packages() { [ -d node_modules ] || npm ci --ignore-scripts --no-audit --no-fund >&2; }
 	`
 	var said strings.Builder
-	cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", prelude + script, "sh"}, args...)...)
+	// Other laboratories run beside it, and must not wait for compilers.
+	cmd := exec.CommandContext(t.Context(), "nice", append([]string{"sh", "-c", prelude + script, "sh"}, args...)...)
 	cmd.Dir, cmd.Env, cmd.Stderr = tools.dir, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="), &said
 	out, err := cmd.Output()
 	if err != nil {

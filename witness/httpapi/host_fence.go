@@ -24,7 +24,7 @@ type FenceOrder struct {
 	Key       string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
 	Override  []string `json:"override,omitempty" maxItems:"20" doc:"ids of the rules to override; each must be named"`
 	Wait      string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
-	Timeout   string   `json:"timeout,omitempty" doc:"give the order up if it is not over this long after it came, such as 60s; at most 24h. Without it, it has 30s to be begun"`
+	Timeout   string   `json:"timeout,omitempty" doc:"give the order up if it is not begun this long after it came; 30s without it, at most 24h"`
 	DryRun    bool     `json:"dry_run,omitempty" doc:"say what would happen, rule by rule, and change nothing"`
 }
 

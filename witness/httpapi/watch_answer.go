@@ -85,11 +85,13 @@ func fingerprint(rest []byte) string {
 	return fmt.Sprintf("%x", h.Sum(nil)[:12])
 }
 
-// An answer of minPacked bytes is worth packing, one of minKept worth keeping. What time alone changes in that is at most keepTime old.
+// An answer of minPacked bytes is worth packing, one of minKept worth keeping. What time alone changes in that is at most keepTime old,
+// or keepBusy while time can lead to a decision.
 const (
 	minPacked = 2 << 10
 	minKept   = 64 << 10
-	keepTime  = 5 * time.Second
+	keepTime  = 30 * time.Second
+	keepBusy  = 5 * time.Second
 	maxKept   = 4
 )
 
@@ -123,7 +125,11 @@ func (a *API) render(r *http.Request, serve http.HandlerFunc) *answer {
 	a.kept.mu.Lock()
 	defer a.kept.mu.Unlock()
 	v := a.view(a.b.State())
-	if old, ok := a.kept.lists[r.URL.RawQuery]; ok && time.Since(old.at) < keepTime && sameClusters(old.of, v) {
+	keep := keepTime
+	if v.State.Busy() {
+		keep = keepBusy
+	}
+	if old, ok := a.kept.lists[r.URL.RawQuery]; ok && time.Since(old.at) < keep && sameClusters(old.of, v) {
 		ans := *old.answer
 		head, _ := json.Marshal(a.meta(v.State))
 		ans.index = v.State.Index

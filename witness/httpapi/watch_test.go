@@ -142,7 +142,7 @@ func TestLongListIsKept(t *testing.T) {
 		d.noise()
 		has(t, get("admin"), `"held_for":90,`)
 		has(t, get("half"), `"clusters":[]`)
-		time.Sleep(5 * time.Second)
+		time.Sleep(30 * time.Second)
 		has(t, get("admin"), `"held_for":91,`)
 		d.mem.Put(t, "status", `{"optime":50777}`, 0)
 		has(t, get("admin"), `"lag":877`)

@@ -48,6 +48,24 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 	}
 }
 
+// To prove a host off that a leader before has switched off takes longer than a short timeout.
+func TestBegunOrderGetsItsProof(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
+		run(t, c, h)
+		time.Sleep(time.Second)
+		cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
+		cmd.Arrived, cmd.Request.Timeout = c.ElapsedAt(time.Now()), 8*time.Second
+		c.Must(t, entry.LevelCmd{Level: entry.OrderLevel})
+		res, _ := c.Apply(cmd)
+		time.Sleep(21 * time.Second)
+		close(h.hold)
+		if synctest.Wait(); c.State().Request(res.ID).Effect() != cluster.EffectDone {
+			t.Errorf("%+v", c.State().Request(res.ID))
+		}
+	})
+}
+
 // The leader before has the proof, and the host is powered on again. Who still tries to power it off would take that for a
 // device that has not obeyed, and tell it once more.
 func TestExecutorStopsWhenAnotherHasReported(t *testing.T) {

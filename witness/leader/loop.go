@@ -167,7 +167,8 @@ func (l *Loop) start(ctx context.Context) {
 // execute does an action if this witness may, and says whether it could.
 func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	limit := actionMax
-	if a.Limit > 0 {
+	// An order with a deadline is ended by that, or gets its proof: to stop in between would leave its author in doubt, and a rebooted host off.
+	if r := l.Node.State().Request(a.Request); a.Limit > 0 && (r == nil || r.Deadline == 0) {
 		limit = min(limit, a.Limit)
 	}
 	actx, cancel := context.WithTimeout(ctx, limit)

@@ -26,7 +26,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 		o, order := orderFlags(c, 3*time.Minute), httpapi.FenceOrder{Op: op}
 		c.Flags().BoolVar(&order.DryRun, "dry-run", false, "say what would happen, rule by rule, and change nothing")
 		c.Flags().StringVar(&order.Requester, "requester", "", "host or member on whose behalf a program asks; refused if it does not hold the vote")
-		within := c.Flags().Duration("within", 0, "give the order up if it is not over by then (default: it has 30s to be begun)")
+		within := c.Flags().Duration("within", 0, "give the order up if it is not begun by then (default 30s)")
 		var yes bool
 		cuts := op != "on" // the power of a running machine
 		if cuts {
