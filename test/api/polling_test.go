@@ -4,6 +4,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -68,6 +69,14 @@ func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
 		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.Program, access.Grant{Role: "viewer"})})
 	}
 	p.witness = p.Others(p.WaitLeader(t))[0]
+	// The first check of all fence devices takes four minutes, and is written to the log.
+	var index uint64
+	must.NoError(t, lab.UntilEvery(t.Context(), 5*lab.Bound, 5*time.Second, "a log that rests", func(ctx context.Context) error {
+		s, err := p.witness.Status(ctx)
+		rests := s.Index == index
+		index = s.Index
+		return errors.Join(err, lab.Unless(rests, index))
+	}))
 	var list struct{ Clusters []struct{ Holder string } }
 	must.NoError(t, p.clients[0].OK(t.Context(), "GET", p.witness.URL()+"/v1/clusters", "", &list))
 	if len(list.Clusters) != polledClusters || list.Clusters[polledClusters-1].Holder != "pg1" {
@@ -136,7 +145,7 @@ func TestBenchPolling(t *testing.T) {
 			idle := 0.0
 			for _, kind := range kinds {
 				percent, size := p.measure(kind)
-				if round > 0 { // in the first one the probes begin
+				if round > 0 { // the first one warms up
 					percents[side][kind], sizes[side][kind] = append(percents[side][kind], percent-idle), size
 				}
 				if kind == "idle" {
