@@ -135,7 +135,7 @@ func (c *caller) judge(lost time.Time) {
 	case c.failed != nil:
 		c.t.Errorf("%s: the caller cannot find out: %v", c.host, c.failed)
 	// The one case in which the witnesses do not know either: the majority went between the entry that begins an order and
-	// its proof, and its time was over before there could be another proof (docs/benchmarks.md).
+	// its proof, and came back after its deadline (docs/benchmarks.md).
 	case c.effect == "unknown" && c.timeout != 0 && c.at.Before(lost):
 	case c.effect != truth:
 		c.t.Errorf("%s: the caller believes %q; the truth is %q", c.host, c.effect, truth)
