@@ -35,8 +35,8 @@ func (s *suite) judge(op *operation, role string, r *request, res *http.Response
 	}
 	var problem struct {
 		Code, Rule string
-		Alone bool `json:"read_only"`
-		Valid any
+		Alone      bool `json:"read_only"`
+		Valid      any
 	}
 	_ = json.Unmarshal(body, &problem) // a success has none
 	refused := strings.Contains(res.Header.Get("Content-Type"), "problem")

@@ -26,8 +26,8 @@ type plan struct {
 	Description string // path of the document
 	URLs        []string
 	Seed        uint64
-	Requests    int               // of each role
-	AtATime int
+	Requests    int // of each role
+	AtATime     int
 	Tokens      map[string]string // by role; "nobody" has none
 	Known       map[string][]any  // values that are worth a try, by "operation.name" or by name
 	Config      string            // what is declared again after a change
