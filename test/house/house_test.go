@@ -30,6 +30,7 @@ var doors = map[string][]string{
 	"witness/cluster/corosync":            {"witness/cluster", "witness/cluster/corosync/vote"},
 	"witness/cluster/corosync/vote":       nil,
 	"witness/cluster/example":             {"witness/cluster"},
+	"witness/cluster/lease":               {"witness/cluster"},
 	"witness/pool":                        {"witness/host"},
 	"witness/zone":                        {"witness/host"},
 	"witness/access":                      {"witness/host"},

@@ -1,0 +1,90 @@
+package lease
+
+// Call is the body of acquire, renew and release.
+type Call struct {
+	Member  string `json:"member" minLength:"1" maxLength:"63" doc:"as it is declared"`
+	Session string `json:"session" minLength:"8" maxLength:"128" doc:"a random text that names one life of the caller. Keep it secret, and on disk: only who knows it can release"`
+	Report  Report `json:"report"`
+}
+
+// ReleaseCall says that the service has stopped taking writes, and will never again in this epoch. It is taken after the end of
+// the session, too, which spares the host its power-off; and it may be repeated.
+type ReleaseCall struct {
+	Call
+	Epoch  uint64 `json:"epoch,omitempty" doc:"that is given up; without it whichever the session holds, which needs leave"`
+	Unused bool   `json:"unused,omitempty" doc:"the service never took a write in this epoch: the other copies are as good as before"`
+	Leave  bool   `json:"leave,omitempty" doc:"the session ends, too"`
+}
+
+// Report is what a member says of itself.
+type Report struct {
+	Ready   bool   `json:"ready,omitempty" doc:"it could take over, or as the holder it is well"`
+	Primary bool   `json:"primary,omitempty" doc:"the service takes writes. DNS names a holder from then on"`
+	Why     string `json:"why,omitempty" maxLength:"500" doc:"why it is not ready"`
+
+	Position Position `json:"position,omitempty" maxProperties:"32" doc:"what it has received, applied or not: a number for each history. None for a service without data"`
+	Follows  uint64   `json:"follows,omitempty" doc:"the epoch whose holder it is connected to now, as a true copy"`
+	After    uint64   `json:"after,omitempty" doc:"the epoch of which it had heard that it is over, before it read its position"`
+	Lost     string   `json:"lost,omitempty" maxLength:"500" doc:"what it had as a former holder that its successor has not; this becomes an event"`
+
+	Mode Mode   `json:"mode,omitempty" enum:"sync,alone" doc:"of the holder. sync: each acknowledged write is on another member. alone: not so, and no other member may take over; say it, and wait for the answer, before you stop waiting for them. None: asynchronous"`
+	Seq  uint64 `json:"seq,omitempty" doc:"rises within a session whenever mode changes, and may at any time: a report with a lower one is late, and ignored"`
+
+	Guard  Guard `json:"guard,omitempty" enum:"watchdog,software" doc:"what ends the service if the caller hangs: a hardware watchdog, or a process, a kernel timer or softdog"`
+	Within int64 `json:"within,omitempty" minimum:"0" maximum:"3600" doc:"seconds after the end of the lease by which the guard has surely done so"`
+}
+
+// Mode is what a holder promises of the writes that it acknowledges.
+type Mode string
+
+// The modes; "" is asynchronous.
+const (
+	Sync  Mode = "sync"
+	Alone Mode = "alone"
+)
+
+// Guard is what ends a service whose agent cannot.
+type Guard string
+
+// The guards; "" is none.
+const (
+	Watchdog Guard = "watchdog"
+	Software Guard = "software"
+)
+
+// Answer is what a member is told.
+type Answer struct {
+	Lease string  `json:"lease"`
+	Epoch uint64  `json:"epoch" doc:"of the holder, or the last one"`
+	Holds bool    `json:"holds" doc:"this session holds the lease, until ttl after the moment before the call was sent"`
+	TTL   int64   `json:"ttl" doc:"seconds for which the session lives; 0 if it has ended"`
+	Do    Advice  `json:"do" enum:"serve,release,follow,acquire,wait" doc:"serve: be the primary. release: stop that, then release. follow: be a replica of the holder. acquire: nobody holds it, so ask. wait: change nothing"`
+	Why   string  `json:"why"`
+	Again float64 `json:"again" doc:"seconds from the sending of this call to that of the next: a third of ttl, and less while the holder may change"`
+
+	Holder    string   `json:"holder,omitempty"`
+	Addresses []string `json:"addresses,omitempty" doc:"of the holder's host"`
+	Port      uint16   `json:"port,omitempty" doc:"of the holder's service, if declared"`
+	Base      Position `json:"base,omitempty" doc:"what the holder had when it was granted: what a former one has beyond that is lost"`
+	Mode      Mode     `json:"mode,omitempty" enum:"sync,alone" doc:"as the log has it"`
+}
+
+// Advice is what a member has to do next.
+type Advice string
+
+// All advice.
+const (
+	Serve   Advice = "serve"
+	Release Advice = "release"
+	Follow  Advice = "follow"
+	Acquire Advice = "acquire"
+	Wait    Advice = "wait"
+)
+
+// The rules of refusals that a caller has to tell apart.
+const (
+	// RuleEnded: the session is over. Stop the service, release with this session, and acquire with a new one.
+	RuleEnded = "lease.ended"
+	// RuleTaken: the member has another session, which lives or still holds the lease. Ask again later.
+	RuleTaken = "lease.taken"
+)
