@@ -11,8 +11,10 @@ packages="
 	etcd-server etcd-client
 	bind9-dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
+	redis-server redis-sentinel libfaketime
 	${QUORATE_PACKAGES:-}
 "
+grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey
 [ "${1:-all}" = peers ] || packages="$packages
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
@@ -79,6 +81,11 @@ if [ -d /run/systemd/system ]; then
 	for unit in etcd patroni postgresql nsd knot gdnsd unbound pdns snmpd openipmi ipmitool ipmievd corosync corosync-qdevice corosync-qnetd pacemaker rsyslog haproxy; do
 		case " $missing " in
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
+		esac
+	done
+	for unit in redis-server redis-sentinel valkey-server valkey-sentinel; do
+		case " $missing " in
+		*" $unit "*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
 	case " $missing " in

@@ -107,6 +107,14 @@ func (b *BMC) Press(t testing.TB, power string) {
 	b.post(t, "power", map[string]any{"system": "1", "power": power})
 }
 
+// Power is "On" or "Off", or what is between them.
+func (b *BMC) Power(t testing.TB) string {
+	t.Helper()
+	var body struct{ Systems map[string]string }
+	must.NoError(t, b.Host.API(Bound, nil).OK(t.Context(), "GET", "http://"+bmcControl+"/control/power", "", &body))
+	return body.Systems["1"]
+}
+
 // SetFaults replaces the BMC's faults (package simulated names them).
 func (b *BMC) SetFaults(t testing.TB, faults ...string) {
 	b.post(t, "fault", map[string]any{"faults": append([]string{}, faults...)})

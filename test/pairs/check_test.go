@@ -1,0 +1,30 @@
+package pairs
+
+import (
+	"testing"
+	"time"
+
+	"quorate/witness/entry"
+)
+
+func TestUsurpers(t *testing.T) {
+	grants := []*entry.Event{{Kind: "granted", Host: "h1", Wall: 100}, {Kind: "lease-loss", Host: "h1", Wall: 150}, {Kind: "granted", Host: "h2", Wall: 200}}
+	for _, c := range []struct {
+		member     string
+		start, end int64
+		usurps     bool
+	}{
+		{"a", 10, 20, true},
+		{"a", 90, 110, false},
+		{"a", 190, 900, false},
+		{"a", 210, 220, true},
+		{"b", 160, 170, true},
+		{"b", 190, 210, false},
+		{"b", 800, 900, false},
+	} {
+		w := Write{Member: c.member, Start: time.UnixMilli(c.start), End: time.UnixMilli(c.end), Acked: true}
+		if got := len(Usurpers([]Write{w}, grants)) > 0; got != c.usurps {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}

@@ -1,0 +1,169 @@
+package pairs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/witness/entry"
+)
+
+// Lease is the name of the pair's lease.
+const Lease = "pair"
+
+// Pair is a service on two hosts, with its witnesses and its client.
+type Pair struct {
+	Options
+	Lab       *lab.Lab
+	Witnesses *lab.Trio
+	Members   []*Member
+	Client    *Client
+
+	events  []*entry.Event // all of the lease so far
+	printed int            // how many of them the last check has seen
+	judged  map[int64]bool // rows that a check has found missing
+	kept    []int64        // see Loss
+}
+
+// Open returns a pair that is whole, and takes writes.
+func Open(t testing.TB, o Options) *Pair {
+	t.Helper()
+	p := Prepare(t, o)
+	p.Heal(t)
+	return p
+}
+
+// Prepare is [Open] up to the start of the agents, which is left to [Pair.Heal].
+func Prepare(t testing.TB, o Options) *Pair {
+	t.Helper()
+	o.TTL, o.Every = cmp.Or(o.TTL, 4*time.Second), cmp.Or(o.Every, 50*time.Millisecond)
+	l := lab.Open(t)
+	p := &Pair{Options: o, Lab: l, Witnesses: l.Witnesses(t, lab.Setup{Config: lab.OwnSites}), Members: Members(t, l), judged: map[int64]bool{}}
+	hosts, devices := "", ""
+	for i, m := range p.Members {
+		m.BMC = l.BMC(t, i+1, m.Host)
+		hosts += fmt.Sprintf("- {name: h%d, site: site%[1]d, addresses: [%s], fence: [{level: 1, device: bmc%[1]d}]}\n", i+1, m.Host.IP())
+		devices += m.BMC.Device(fmt.Sprint("bmc", i+1)) + "\n"
+		if !o.TrueTime {
+			m.fakeTime(t)
+		}
+		lab.Write(t, m.Dir, "agent.yaml", fmt.Sprintf("witnesses: [%s]\nstate_dir: %s/agent\nreset: none\nleases:\n- name: %s\n  member: %s\n  %s\n",
+			p.Witnesses.URLs(), m.Dir, Lease, m.Name, o.Service.SetUp(t, m)))
+	}
+	// A campaign powers a host off more often than the witnesses would allow by default.
+	p.Witnesses.Apply(t, fmt.Sprintf(`sites: [{name: site1}, {name: site2}, {name: site3}]
+hosts:
+%sdevices:
+%sclusters:
+- {name: %s, kind: lease, ttl: %s, fence_window: 1s, members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[5]d}], %s}
+`, hosts, devices, Lease, o.TTL, o.Port, o.Lease))
+	p.Client = NewClient(t, o.Service, o.Every, p.Members)
+	return p
+}
+
+// View is what the cases look at of the lease.
+type View struct {
+	State, Holder string
+	Epoch         uint64
+	Members       []struct {
+		Name, Unfit   string
+		Fenced, Ready bool
+	}
+}
+
+// View asks a quorum of the witnesses.
+func (p *Pair) View(ctx context.Context) (View, error) {
+	var body struct{ Cluster View }
+	err := p.Witnesses.Get(ctx, "/v1/clusters/"+Lease+"?consistent=true", &body)
+	return body.Cluster, err
+}
+
+// Member returns the one of that name, or nil.
+func (p *Pair) Member(name string) *Member {
+	for _, m := range p.Members {
+		if m.Name == name {
+			return m
+		}
+	}
+	return nil
+}
+
+// PowerLoss is silent: nobody sees the host's connections being closed. Its BMC lives on.
+func (p *Pair) PowerLoss(t testing.TB, m *Member) {
+	t.Helper()
+	p.Lab.Isolate(t, m.Host)
+	m.Host.KillAll(t)
+	m.BMC.Press(t, "Off")
+}
+
+// Heal ends all faults and does what an operator would, until the pair is whole: a holder takes writes, and the other member
+// could take over. It returns the holder. It mends what it finds, since on a loaded machine a lease may end without a fault.
+func (p *Pair) Heal(t testing.TB) *Member {
+	t.Helper()
+	for _, h := range p.Lab.Hosts() {
+		if h.Name()[0] == 'h' || h.Name()[0] == 'w' {
+			p.Lab.Heal(t, h)
+		}
+	}
+	for _, n := range p.Witnesses.Nodes {
+		if n.Ended() {
+			p.Witnesses.Start(t, n)
+		}
+	}
+	for _, m := range p.Members {
+		m.Signal(t, syscall.SIGCONT)
+	}
+	var whole View
+	var since time.Time
+	return lab.Await(t, lab.Bound, "the pair to be whole", func(ctx context.Context) (*Member, error) {
+		v, err := p.View(ctx)
+		if err != nil {
+			return nil, err
+		}
+		holder := p.Member(v.Holder)
+		for _, seen := range v.Members {
+			err = errors.Join(err, p.mend(ctx, t, p.Member(seen.Name), holder, seen.Fenced, seen.Unfit), lab.Unless(seen.Ready && holder != nil, v))
+		}
+		if err != nil || whole.Epoch != v.Epoch {
+			whole, since = v, time.Now()
+		}
+		return holder, cmp.Or(err, p.Client.AckedSince(since, v.Holder))
+	})
+}
+
+// mend takes one step to bring a member back, and says which.
+func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced bool, why string) error {
+	forking, forks := p.Service.(Forking)
+	switch {
+	case fenced || m.BMC.Power(t) == "Off":
+		m.Host.KillAll(t) // an agent that was started as the power went
+		if !fenced {
+			m.BMC.Press(t, "On")
+		} else if _, err := p.Witnesses.Try(ctx, "fence", "on", m.Host.Name(), "--by", "anna", "--reason", "repaired"); err != nil {
+			return err
+		}
+		m.reboot(t)
+	case m.Agent == nil || m.Agent.Ended():
+	case forks && holder == m.Peer && forking.Forked(why):
+		had, err := m.rows(ctx, p.Service)
+		has, herr := holder.rows(ctx, p.Service)
+		if err != nil || herr != nil || len(missing(had, has)) == 0 && time.Since(m.rebuilt) < 3*p.TTL { // or its last word before a rebuild
+			return errors.Join(err, herr, errors.New(why))
+		}
+		p.kept = append(p.kept, missing(had, has)...)
+		m.Agent.Stop(t)
+		m.Host.KillAll(t)
+		forking.Rebuild(t, m, holder)
+		m.Host.KillAll(t)
+		m.rebuilt = time.Now()
+	default:
+		return nil
+	}
+	m.StartAgent(t)
+	return errors.New("the agent of " + m.Name + " has just been started")
+}
