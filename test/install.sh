@@ -12,6 +12,7 @@ packages="
 	bind9-dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
 	redis-server redis-sentinel libfaketime
+	mariadb-server mariadb-client mariadb-backup
 	${QUORATE_PACKAGES:-}
 "
 grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey
@@ -83,7 +84,7 @@ if [ -d /run/systemd/system ]; then
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
-	for unit in redis-server redis-sentinel valkey-server valkey-sentinel; do
+	for unit in mariadb redis-server redis-sentinel valkey-server valkey-sentinel; do
 		case " $missing " in
 		*" $unit "*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
