@@ -34,6 +34,9 @@ type Node interface {
 	// SinceRenewal returns how long ago a lease was renewed or armed. Only a leader knows.
 	SinceRenewal(lease int64) (time.Duration, bool)
 
+	// Renew renews a lease and returns its TTL in seconds, or 0 if it is over. By then State is as new as after a Barrier.
+	Renew(ctx context.Context, lease int64) (ttl int64, err error)
+
 	// Propose commits a command through whoever leads. It is never sent twice, so after
 	// a no-quorum error other than [entry.ErrNoQuorum] itself it may have been applied or not. An error in the result is returned as error, too.
 	Propose(ctx context.Context, c entry.Command) (Result, error)

@@ -7,6 +7,7 @@ import (
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/patroni"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -20,6 +21,7 @@ import (
 var AllKinds = cluster.Kinds{
 	patroni.Kind{},
 	corosync.Kind{},
+	lease.Kind{},
 }
 
 // subject is one room, as far as something happens to all of them. Each part may be missing.

@@ -38,7 +38,7 @@ var doors = map[string][]string{
 	"witness/secret":                      {"witness/host"},
 	"witness/audit":                       {"witness/host"},
 	"witness": {
-		"witness/cluster/patroni", "witness/cluster/corosync",
+		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
 		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit",
 	},
 }

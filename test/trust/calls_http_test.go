@@ -27,8 +27,11 @@ var httpInputs = map[string]string{
 	"invite": `{}`, "new-token": `{}`, "new-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
+	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall,
 	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,
 }
+
+const leaseCall = `{"member":"c1","session":"0123456789","report":{}}`
 
 func (r *callsRig) httpDoor() door {
 	var order httpapi.RequestBody
@@ -37,7 +40,7 @@ func (r *callsRig) httpDoor() door {
 			r.t.Fatal(text)
 		}
 	}
-	fill := strings.NewReplacer("{cluster}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
+	fill := strings.NewReplacer("{cluster}", "crm", "{lease}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
 		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{code}", "refused")
 	d := door{}
 	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {

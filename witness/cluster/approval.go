@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
 // The policies of approval by a second person.
@@ -46,7 +47,7 @@ type Approval struct {
 // person, and nobody has agreed yet. A program that asks for a member which
 // holds the vote is authorised by that vote, as long as it overrides nothing.
 func (s *Registry) wantsApproval(r *Request) bool {
-	ref, ok := s.Placed[r.Host]
+	ref, ok := s.about(r)
 	if !ok || len(r.Approvals) > 0 {
 		return false
 	}
@@ -61,6 +62,15 @@ func (s *Registry) wantsApproval(r *Request) bool {
 	return false
 }
 
+// about returns whose policy of approval holds for a request. Of switchovers only one that accepts a loss has any.
+func (s *Registry) about(r *Request) (host.Placement, bool) {
+	if c := s.Cluster(r.Cluster); c != nil && r.acceptsLoss(c) {
+		return host.Placement{Cluster: c.Name}, true
+	}
+	ref, ok := s.Placed[r.Host]
+	return ref, ok
+}
+
 // byVote says whether a request stands on the vote of a member. Anybody could
 // name the holder as requester; of a person whose identity was checked it takes
 // nothing away.
@@ -71,7 +81,7 @@ func (s *Registry) byVote(r *Request) bool {
 // approvalTime is how long a request waits for a second person.
 func (s *Registry) approvalTime(r *Request) entry.Time {
 	wait := ApprovalTime
-	if ref, ok := s.Placed[r.Host]; ok {
+	if ref, ok := s.about(r); ok {
 		_, wait = s.Config.ApprovalOf(s.Cluster(ref.Cluster).Spec)
 	}
 	return wait
@@ -87,7 +97,7 @@ func (tx Tx) awaitApproval(id uint64) {
 	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now+wait })
 	tx.Event(entry.Event{
 		Kind: "approval-wanted", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
-		Text: fmt.Sprintf("request %d of %s, %s of %s, waits for a second person: `witnessctl fence approve %d` within %s", id, r.By, r.Kind, r.Host, id, wait),
+		Text: fmt.Sprintf("request %d of %s, %s of %s, waits for a second person: `witnessctl fence approve %d` within %s", id, r.By, r.Kind, cmp.Or(r.Host, r.Cluster), id, wait),
 	})
 }
 

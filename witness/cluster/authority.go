@@ -17,8 +17,8 @@ func (s *Registry) RequesterHost(name, target string) (string, bool) {
 	if h, ok := s.HostAddr[name]; ok {
 		return h, true
 	}
-	if ref, ok := s.Placed[target]; ok {
-		if m := s.Cluster(ref.Cluster).Spec.Member(name); m != nil {
+	for c := range s.On(target) {
+		if m := c.Spec.Member(name); m != nil {
 			return m.Host, true
 		}
 	}
@@ -42,20 +42,21 @@ func judgeVote(s *Registry, r *Request) (bool, string) {
 	case s.Host(host).Fenced:
 		return false, fmt.Sprintf("%s is fenced itself, so it asks for nothing", host)
 	}
-	own, isMember := s.Placed[host]
-	target, aims := s.Placed[r.Host]
-	switch {
-	case aims && (!isMember || own.Cluster != target.Cluster):
-		return false, fmt.Sprintf("%s is no member of %s, to which %s belongs, and has no say in it", host, target.Cluster, r.Host)
-	case !isMember:
-		return true, fmt.Sprintf("neither %s nor %s belongs to a cluster: there is no vote to hold", host, r.Host)
+	about := r.Host // each cluster that the power-off would hit; without any, those of whoever asks
+	if _, aims := s.Placed[about]; !aims {
+		about = host
 	}
-	c := s.Cluster(own.Cluster)
-	ok, text := c.kind.Votes(s, c, host)
-	if !ok {
-		text = fmt.Sprintf("%s does not hold the vote of %s (%s): the side without the vote powers nobody off", host, c.Name, text)
+	text := fmt.Sprintf("neither %s nor %s belongs to a cluster: there is no vote to hold", host, r.Host)
+	for c := range s.On(about) {
+		if c.Spec.MemberOn(host) == nil {
+			return false, fmt.Sprintf("%s is no member of %s, to which %s belongs, and has no say in it", host, c.Name, r.Host)
+		}
+		var ok bool
+		if ok, text = c.kind.Votes(s, c, host); !ok {
+			return false, fmt.Sprintf("%s does not hold the vote of %s (%s): the side without the vote powers nobody off", host, c.Name, text)
+		}
 	}
-	return ok, text
+	return true, text
 }
 
 // Obsolete says why a power action that is pending must not be begun any more, or "".

@@ -102,28 +102,25 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 			return entry.Unsafe("a power-on ends nobody's lease")
 		}
 		// An on that overtakes the off would make the proof one about a machine that is running again.
-		if c != nil && c.PendingFence != nil && c.PendingFence.Host == item.Host {
+		if s.pendingFenceOf(item.Host) != nil {
 			return entry.Unsafe("%s must be proven off before it is powered on", item.Host)
 		}
 		return checkAction(s, item)
 	case ActionRelease:
 		switch {
 		// The one way to end an epoch without a proof: all that it rests on is checked again.
-		case c == nil || c.PendingFence == nil || c.PendingFence.Action != "":
+		case c == nil || c.PendingFence == nil || c.PendingFence.Action != "" && c.SpeaksEtcd():
 			return entry.Unsafe("there is no held guard to release")
-		case c.Spec.OnUnproven != UnprovenReleaseAfter:
+		case !c.Spec.TrustsTime():
 			return entry.Unsafe("the policy of %s is to hold without proof", c.Name)
 		case !c.Spec.Unlocks(host.GradeSelf):
 			return entry.Unsafe("the policy of %s does not take %s", c.Name, host.GradeSelf)
-		case c.Settings.Pause || c.Settings.Failsafe:
-			return entry.Unsafe("the watchdog of %s proves nothing: in maintenance mode Patroni does not arm it, in failsafe_mode a holder without witnesses feeds it", c.Name)
-		case c.PendingFence.Attempts == 0: // a proof is better than a time, so it is asked for first
-			return entry.Unsafe("no power-off of %s was tried yet", c.PendingFence.Host)
-		case s.Now < SelfFenced(s, c):
-			return entry.Unsafe("the watchdog's time of %s is not over", c.Name)
 		}
-		return nil
+		return c.kind.(Keyed).MayRelease(s, c)
 	case ActionSwitchover:
+		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.Lost() && (c.Current() == nil || c.Current().Request == 0) {
+			return nil
+		}
 		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Holder != item.Member || c.Current() != nil {
 			return entry.Unsafe("a switchover needs a request, a living holder and no other change under way")
 		}

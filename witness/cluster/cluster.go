@@ -134,6 +134,9 @@ func (c *Cluster) MemberNamed(name string) *Member {
 	return nil
 }
 
+// Lost says whether nobody holds a cluster with a live lease.
+func (c *Cluster) Lost() bool { return c.Holder == "" || c.PendingFence != nil }
+
 // Lag returns how many bytes of WAL a member is behind the leader's last known
 // position; never negative.
 func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Optime-m.Position) }

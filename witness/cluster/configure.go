@@ -16,11 +16,10 @@ import (
 func (s *Registry) Declare(specs []ClusterSpec) {
 	s.Placed, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
 	s.above, s.qnetd = map[string]bool{}, map[string]string{}
+	s.shared, s.groups = map[string][]host.Placement{}, map[string][]string{}
 	for i := range specs {
 		c := &specs[i]
-		for _, m := range c.Members {
-			s.Placed[m.Host] = host.Placement{Cluster: c.Name, Member: m.Name}
-		}
+		s.place(c)
 		prefix := s.Kinds.Prefix(c)
 		if prefix == "" {
 			s.qnetd[c.QnetdName()] = c.Name

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"quorate/witness/health"
+	"quorate/witness/host"
 	"quorate/witness/words"
 )
 
@@ -35,6 +36,31 @@ func (v View) Health(cluster string) health.Health {
 		}
 	}
 	return h
+}
+
+// NextPowerOff asks the gates of an automatic power-off beforehand, for a holder that is well and has a successor.
+func (v View) NextPowerOff(c *Cluster) health.Health {
+	s, name := v.State, c.HolderHost
+	device, noDevice := s.RuleDevice(name)
+	blast, tooMany := RuleBlast(s, c, name, true)
+	rate, tooOften := RuleRate(s, v.Now, name, false)
+	switch {
+	case !device:
+		return health.Of(c.Name, health.CauseNoDevice, "declare a fence device for "+words.OrName(name, c.Holder), "%s", noDevice.Text)
+	case len(s.PathWitnesses(name)) == 0:
+		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name, "no witness has looked at the fence devices of %s yet", name)
+	case len(v.Hosts().AbleToFence(name)) == 0 && len(s.Misled(name)) > 0:
+		h := health.Of(c.Name, health.CauseWrongDevice, "", "%s, on which %s holds %s, could not be proven off: %s", name, c.Holder, c.Name, v.Hosts().BrokenPaths(name))
+		h.Do = host.RightDevice(name, s.Misled(name)...)
+		return h
+	case len(v.Hosts().AbleToFence(name)) == 0:
+		return health.Of(c.Name, health.CauseNoPath, "witnessctl fence test "+name, "no living witness could power %s off, on which %s holds %s: %s", name, c.Holder, c.Name, v.Hosts().BrokenPaths(name))
+	case !blast:
+		return health.Of(c.Name, health.CauseFenceLimit, "", "%s would not be powered off: %s", name, tooMany.Text)
+	case !rate:
+		return health.Of(c.Name, health.CauseFenceLimit, "wait, or raise fence_limit", "%s would not be powered off: %s", name, tooOften.Text)
+	}
+	return health.Of(c.Name, health.CauseReady, "", "%s holds %s; if it is lost, %s is powered off and another member takes over", c.Holder, c.Name, name)
 }
 
 // Way is what keeps a cluster from being whole, and the steps that end it.

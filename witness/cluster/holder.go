@@ -86,7 +86,7 @@ func (tx Tx) provenOff(host string, how Release) {
 	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Grade
 	tx.SetHost(&h)
 	tx.State.DNSIndex = tx.Entry.Index
-	if c, member := tx.State.clusterOn(host); c != nil {
+	for c, member := range tx.State.On(host) {
 		c.kind.ProvenOff(tx, c, member, how)
 	}
 }
@@ -117,11 +117,7 @@ func (tx Tx) release(name string, how Release) {
 		if tx.State.KV.Get(string(key)) == nil {
 			continue
 		}
-		next, _, evs, err := tx.State.KV.Txn(kv.DeleteTxn(kv.DeleteRequest{Key: key}))
-		if err != nil {
-			panic(fmt.Sprintf("witness: delete %s: %v", key, err))
-		}
-		tx.commit(next, evs, how)
+		tx.write(kv.DeleteTxn(kv.DeleteRequest{Key: key}), how)
 	}
 }
 

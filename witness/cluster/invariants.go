@@ -51,10 +51,12 @@ func stepFault(old, next *Cluster) string {
 	if old.Holder != "" && next.Holder == "" && (next.Release == nil || next.Release.Epoch != old.Epoch) {
 		return fmt.Sprintf("%s loses its holder %s without a recorded release", next.Name, old.Holder)
 	}
-	if old.PendingFence != nil && next.Holder == "" && next.Release.Grade == host.GradeClean {
+	// Anybody can delete a key, but only the holder knows its session: see Tx.GiveUp.
+	stoodDown := next.Release != nil && next.Release.Grade == host.GradeClean && next.Release.By == old.Holder
+	if old.PendingFence != nil && next.Holder == "" && next.Release.Grade == host.GradeClean && !stoodDown {
 		return fmt.Sprintf("%s is released from %s as clean while it is guarded", old.Holder, next.Name)
 	}
-	if old.PendingFence != nil && next.Holder == "" && !next.Spec.Unlocks(next.Release.Grade) {
+	if old.PendingFence != nil && next.Holder == "" && !stoodDown && !next.Spec.Unlocks(next.Release.Grade) {
 		return fmt.Sprintf("%s is released from %s as %s, which its policy does not take", old.Holder, next.Name, next.Release.Grade)
 	}
 	return ""

@@ -148,19 +148,21 @@ func (q *RequestJudge) mayOff(host string) bool {
 	if !q.Gate(q.State.RuleDevice(host)) {
 		return false
 	}
-	if ref, ok := q.State.Placed[host]; ok {
-		c := q.State.Cluster(ref.Cluster)
-		if !c.kind.MayOff(q, c, ref.Member) || !q.Gate(ruleSpread(q.State, c, q.View.Now, host)) {
+	own := len(q.Verdict.Findings)
+	for c, member := range q.State.On(host) {
+		// Of many shards the plan keeps what was overridden, and the findings of the last.
+		q.Verdict.Findings = append(q.Verdict.Findings[:own], slices.DeleteFunc(q.Verdict.Findings[own:], func(f health.Finding) bool { return f.Verdict != health.Overridden })...)
+		if !c.kind.MayOff(q, c, member) || !q.Gate(ruleSpread(q.State, c, q.View.Now, host)) {
 			return false
 		}
 	}
-	return q.Gate(RuleRate(q.State, q.View.Now, host, true)) && q.approved()
+	return q.Gate(RuleRate(q.State, q.View.Now, host, true)) && q.Approved()
 }
 
-// approved lets a request that passed every rule wait for a second person, if
+// Approved lets a request that passed every rule wait for a second person, if
 // the policy asks for one.
 // It comes last, so that nobody is woken for an order that a rule refuses anyway.
-func (q *RequestJudge) approved() bool {
+func (q *RequestJudge) Approved() bool {
 	if !q.State.wantsApproval(q.Request) {
 		return true
 	}

@@ -85,11 +85,14 @@ type change struct {
 func (tx Tx) guard(ch *change) *entry.Error {
 	for i := range ch.evs {
 		name, rest := tx.State.Bound(string(ch.evs[i].KV.Key))
-		if name == "" || rest != "leader" {
+		if name == "" {
 			continue
 		}
 		c := tx.State.Cluster(name)
-		if !c.Guarded() {
+		if !c.SpeaksEtcd() {
+			return &entry.Error{Code: entry.CodeGuarded, Rule: "guard.kind", Msg: fmt.Sprintf("the keys of %s can be read, not written: its members acquire and release it by /v1/leases/%[1]s", name)}
+		}
+		if rest != "leader" || !c.Guarded() {
 			continue
 		}
 		err := tx.guardKey(c, ch, &ch.evs[i])

@@ -91,6 +91,10 @@ type Keyed interface {
 	KeyChanged(tx Tx, name, rest string, ev *kv.Event)
 	// MayGrant says why a declared member whose host is not fenced may not take the vacant leader key, or returns nil.
 	MayGrant(s *Registry, c *Cluster, member string) *entry.Error
+	// MayRelease says why a holder whose lease is dead cannot be taken for fenced by itself yet, or returns nil.
+	MayRelease(s *Registry, c *Cluster) *entry.Error
+	// SpeaksEtcd says whether members write the keys themselves. If not, nobody may, and its clusters may share hosts.
+	SpeaksEtcd() bool
 }
 
 // Roles says which member clients are sent to. The methods of [Registry] with these names say what each means.
@@ -151,14 +155,6 @@ func (all Kinds) Prefix(spec *ClusterSpec) string {
 
 func (s *Registry) guarded(spec *ClusterSpec) bool { return s.Kinds.Of(spec).Guarded(spec) }
 
-// clusterOn returns the cluster and the member that run on a host, or nil.
-func (s *Registry) clusterOn(host string) (*Cluster, string) {
-	if ref, ok := s.Placed[host]; ok {
-		return s.Cluster(ref.Cluster), ref.Member
-	}
-	return nil, ""
-}
-
 // Guarded says whether the leader key is kept until its holder is proven off.
 func (c *Cluster) Guarded() bool { return c.kind.Guarded(c.Spec) }
 
@@ -167,6 +163,9 @@ func (c *Cluster) Leased() bool {
 	_, ok := c.kind.(Keyed)
 	return ok
 }
+
+// SpeaksEtcd says whether its members are clients of the etcd API.
+func (c *Cluster) SpeaksEtcd() bool { return c.Leased() && c.kind.(Keyed).SpeaksEtcd() }
 
 // Moving says whether the vote is being withdrawn from the holder.
 func (c *Cluster) Moving() bool { return !c.Leased() && c.kind.Status(c).Moving }

@@ -75,6 +75,22 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 	return nil
 }
 
+// MayRelease wants a power-off tried, and the time of the watchdog over.
+func (Leased) MayRelease(s *Registry, c *Cluster) *entry.Error {
+	switch {
+	case c.Settings.Pause || c.Settings.Failsafe:
+		return entry.Unsafe("the watchdog of %s proves nothing: in maintenance mode Patroni does not arm it, in failsafe_mode a holder without witnesses feeds it", c.Name)
+	case c.PendingFence.Attempts == 0: // a proof is better than a time, so it is asked for first
+		return entry.Unsafe("no power-off of %s was tried yet", c.PendingFence.Host)
+	case s.Now < SelfFenced(s, c):
+		return entry.Unsafe("the watchdog's time of %s is not over", c.Name)
+	}
+	return nil
+}
+
+// SpeaksEtcd is so.
+func (Leased) SpeaksEtcd() bool { return true }
+
 // Obsolete is never so: the holder cannot return while it is being powered off.
 func (Leased) Obsolete(*Cluster, string) string { return "" }
 

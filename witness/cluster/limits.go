@@ -79,10 +79,9 @@ func (tx Tx) countOff(item *PlanItem) {
 	if item.Kind != ActionFenceOff || item.Replaces != "" {
 		return
 	}
-	if c := tx.State.pendingFenceOf(item.Host); c != nil && c.PendingFence.Attempts > 0 {
-		return
-	}
-	if c, member := tx.State.clusterOn(item.Host); c != nil && c.kind.Standing(tx.State, c, member).Attempts > 0 {
+	if tx.State.firstOn(item.Host, func(c *Cluster, member string) bool {
+		return c.fences(item.Host) && c.PendingFence.Attempts > 0 || c.kind.Standing(tx.State, c, member).Attempts > 0
+	}) != nil {
 		return
 	}
 	h := *tx.State.Host(item.Host)
@@ -108,7 +107,7 @@ func offPending(s *Registry, c *Cluster, host string) int {
 	n := 0
 	for id := range s.pendingActions.All() {
 		a := s.Action(id)
-		if ref, ok := s.Placed[a.Host]; ok && ref.Cluster == c.Name && a.Kind == ActionFenceOff && a.Host != host && !s.Host(a.Host).Fenced {
+		if c.Spec.MemberOn(a.Host) != nil && a.Kind == ActionFenceOff && a.Host != host && !s.Host(a.Host).Fenced {
 			n++
 		}
 	}

@@ -60,6 +60,8 @@ func (l clusterLosses) removed(c *Cluster) {
 	switch {
 	case !c.Leased():
 		l.Add(host.LossVote, "its nodes are refused, and lose the vote of the quorum device")
+	case !c.SpeaksEtcd():
+		l.Add(host.LossVote, "its members are refused, and none of them can hold it")
 	case l.s.People.HasPrincipals() && c.Spec.Prefix() != (&ClusterSpec{Name: c.Name}).Prefix(): // others stay open: see KeysOf
 		l.Add(host.LossVote, "Patroni may not use its keys any more, and stops the primary within seconds: point it elsewhere first")
 	default:

@@ -131,7 +131,10 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	c := tx.CopyOf(p.Cluster)
 	req := tx.State.Request(p.Request)
-	tx.StartRun(c, Run{Kind: RunSwitchover, From: c.Holder, To: item.To, By: req.By, Reason: req.Reason, Ticket: req.Ticket, Request: p.Request})
+	tx.StartRun(c, Run{Kind: RunSwitchover, From: c.Holder})
+	tx.editRun(c, func(r *Run) { // a new one, or the failover whose loss somebody accepts
+		r.To, r.By, r.Reason, r.Ticket, r.Request = item.To, req.By, req.Reason, req.Ticket, p.Request
+	})
 	tx.Phase(c, "decided", p.Why)
 	tx.Event(entry.Event{Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
 	tx.Put(c, true)
@@ -141,12 +144,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	if err != nil {
 		panic(fmt.Sprintf("witness: encode failover key: %v", err))
 	}
-	key := []byte(c.Spec.Prefix() + "failover")
-	next, _, evs, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: key, Value: value}))
-	if err != nil {
-		panic(fmt.Sprintf("witness: put %s: %v", key, err))
-	}
-	tx.commit(next, evs, Release{Grade: host.GradeClean})
+	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Grade: host.GradeClean})
 }
 
 // finished takes the result of an action into the state. A confirmed power-off
@@ -187,8 +185,9 @@ func (tx Tx) finished(f Finished) {
 // the power-off belongs to a guard only a renewed leader key would count, and
 // that is refused.
 func (tx Tx) seenSince(act *Action) bool {
-	c, member := tx.State.clusterOn(act.Host)
-	return c != nil && (c.PendingFence == nil || c.PendingFence.Action != act.ID) && c.kind.Standing(tx.State, c, member).Since > act.Index
+	return tx.State.firstOn(act.Host, func(c *Cluster, member string) bool {
+		return (c.PendingFence == nil || c.PendingFence.Action != act.ID) && c.kind.Standing(tx.State, c, member).Since > act.Index
+	}) != nil
 }
 
 // followAction lets the requests that wait for one action wait for another.
@@ -234,7 +233,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 	case act.Kind == ActionFenceOff:
 		tx.uncountOff(act)
 		tx.unproven(act)
-		if c, member := tx.State.clusterOn(act.Host); c != nil {
+		for c, member := range tx.State.On(act.Host) {
 			c.kind.Unproven(tx, c, member)
 		}
 	case act.Outcome == Confirmed:

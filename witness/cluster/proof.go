@@ -24,10 +24,15 @@ func (c *ClusterSpec) Unlocking() []host.Grade {
 		return c.Unlock
 	}
 	grades := []host.Grade{host.GradeObserved, host.GradeFeeds}
-	if c.OnUnproven == UnprovenReleaseAfter {
+	if c.TrustsTime() {
 		grades = append(grades, host.GradeSelf)
 	}
 	return append(grades, host.GradePerson)
+}
+
+// TrustsTime says whether a holder may be released because it must have fenced itself.
+func (c *ClusterSpec) TrustsTime() bool {
+	return c.OnUnproven == UnprovenReleaseAfter || c.Fencing == FencingSelf
 }
 
 // Unlocks says whether evidence of this grade may end the epoch of a guarded
@@ -51,42 +56,27 @@ func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
 // pendingFenceOf returns the cluster whose dead holder a host has to be proven off
 // for, or nil.
 func (s *Registry) pendingFenceOf(host string) *Cluster {
-	ref, ok := s.Placed[host]
-	if !ok {
-		return nil
-	}
-	if c := s.Cluster(ref.Cluster); c.PendingFence != nil && c.PendingFence.Host == host {
-		return c
-	}
-	return nil
+	return s.firstOn(host, func(c *Cluster, _ string) bool { return c.fences(host) })
 }
 
-// holderOn returns the guarded cluster that a member on the host holds, with a
-// live lease or a dead one, or nil.
-// Its policy says which evidence counts for that host.
-func (s *Registry) holderOn(host string) *Cluster {
-	ref, ok := s.Placed[host]
-	if !ok {
-		return nil
-	}
-	if c := s.Cluster(ref.Cluster); c.Holder == ref.Member && c.Guarded() {
-		return c
-	}
-	return nil
+// fences says whether a cluster waits for the proof that a host is off.
+func (c *Cluster) fences(host string) bool {
+	return c.PendingFence != nil && c.PendingFence.Host == host
 }
 
 // notProof says why the evidence of a finished power-off does not count, or "".
 // A grade that a device cannot give never counts; one that needs trust, because
 // nobody has read a power state, counts only where the policy says so.
 func (s *Registry) notProof(name string, g host.Grade) string {
-	switch c := s.holderOn(name); {
-	case !g.Proves() && g != host.GradeSelf:
+	if !g.Proves() && g != host.GradeSelf {
 		return fmt.Sprintf("evidence of grade %q is no proof", g)
-	case c != nil:
-		if ok, f := ruleUnlock(c.Spec, g); !ok {
+	}
+	for c, member := range s.On(name) { // each that is held there, with a live lease or a dead one
+		if ok, f := ruleUnlock(c.Spec, g); !ok && c.Holder == member && c.Guarded() {
 			return f.Text
 		}
-	case g == host.GradeSelf:
+	}
+	if g == host.GradeSelf {
 		ref, member := s.Placed[name]
 		if !member || !s.Cluster(ref.Cluster).Spec.Unlocks(g) {
 			return fmt.Sprintf("evidence of grade %q is an assumption by time, and no policy takes it for %s", g, name)
@@ -104,11 +94,13 @@ const provenRule = "fence.proven"
 // lease is over; while the lease is alive nobody knows the end, and it is for ever. So it is
 // for a node of a corosync cluster that may still count the vote of the quorum device.
 func (s *Registry) Leading(host string, now entry.Time) time.Duration {
-	c, member := s.clusterOn(host)
-	if c == nil || s.Level < entry.PowerLevel {
-		return 0
+	var longest time.Duration
+	for c, member := range s.On(host) {
+		if s.Level >= entry.PowerLevel {
+			longest = max(longest, c.kind.Leading(s, c, member, now))
+		}
 	}
-	return c.kind.Leading(s, c, member, now)
+	return longest
 }
 
 // leaseOver returns the time from which the lease of a guarded holder is over for the

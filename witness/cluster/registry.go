@@ -34,6 +34,9 @@ type Registry struct {
 	bind  map[string]string // key prefix → cluster
 	above map[string]bool   // the prefixes that those lie below
 	qnetd map[string]string // what a cluster without keys calls itself → cluster
+
+	shared map[string][]host.Placement // host → the members on it beside that of Placed
+	groups map[string][]string         // group → its clusters
 }
 
 // Config is what clusters have to know of the configuration.

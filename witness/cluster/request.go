@@ -73,6 +73,13 @@ func (r *Request) Overrides(rule string) bool {
 	return false
 }
 
+// BehindRule keeps a lease from a member that may lack data. A switchover that overrides it accepts the loss.
+const BehindRule = "lease.behind"
+
+func (r *Request) acceptsLoss(c *Cluster) bool {
+	return r.Kind == RequestSwitchover && c.Leased() && !c.SpeaksEtcd() && r.Overrides(BehindRule)
+}
+
 // RequestCmd asks for something on behalf of a person or a program.
 type RequestCmd struct {
 	Request Request `json:"request"`
@@ -191,26 +198,26 @@ func (r *Request) validate(s *Registry) *entry.Error {
 // confirmOff takes a named person's word that a host is off.
 // It is refused while the state shows the contrary: a person may have looked at the wrong machine.
 func (tx Tx) confirmOff(r *Request) {
-	ref, ok := tx.State.Placed[r.Host]
-	if ok {
-		c := tx.State.Cluster(ref.Cluster)
-		if msg := c.kind.Link(c, ref.Member).Alive; msg != "" {
+	for c, member := range tx.State.On(r.Host) {
+		if msg := c.kind.Link(c, member).Alive; msg != "" {
 			tx.endRequest(r.ID, StatusRefused, "confirm.live-session", msg)
 			tx.Err = entry.Refusedf("confirm.live-session", "%s", msg)
 			return
 		}
-		if c.Holder == ref.Member && c.Guarded() && c.PendingFence == nil {
+		if c.Holder == member && c.Guarded() && c.PendingFence == nil {
 			tx.endRequest(r.ID, StatusRefused, "confirm.live-lease", fmt.Sprintf(
 				"%s runs %s, which holds %s with a live lease: it is on and talks to the witnesses; stop it first", r.Host, c.Holder, c.Name))
 			tx.Err = entry.Refusedf("confirm.live-lease", "%s", tx.State.Request(r.ID).Msg)
 			return
 		}
-		if takes, f := ruleUnlock(c.Spec, host.GradePerson); c.Holder == ref.Member && c.PendingFence != nil && !takes {
+		if takes, f := ruleUnlock(c.Spec, host.GradePerson); c.Holder == member && c.PendingFence != nil && !takes {
 			msg := f.Text + "; power the host off by its devices, or apply a policy that takes it"
 			tx.endRequest(r.ID, StatusRefused, f.Rule, msg)
 			tx.Err = entry.Refusedf(f.Rule, "%s", msg)
 			return
 		}
+	}
+	for c := range tx.State.On(r.Host) {
 		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
 			tx.closeAction(tx.State.Action(g.Action), Finished{
 				Action: g.Action, Outcome: Unknown, Grade: host.GradeUnknown,

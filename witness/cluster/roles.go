@@ -134,8 +134,8 @@ func (s *Registry) ChangedAnswers(since AnswerMark) (clusters []string, hosts []
 		if h := s.HostSpec(name); h != nil {
 			hosts = append(hosts, h)
 		}
-		if ref, ok := s.Placed[name]; ok {
-			clusters = append(clusters, ref.Cluster)
+		for c := range s.On(name) {
+			clusters = append(clusters, c.Name)
 		}
 	}
 	return clusters, hosts, false

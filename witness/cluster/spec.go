@@ -5,12 +5,16 @@ import (
 
 	"quorate/witness/entry"
 	"quorate/witness/host"
+	"quorate/witness/words"
 )
 
 // The values of the policies of a cluster.
 const (
 	FencingRequired = "required" // no release without proof; the default
 	FencingNone     = "none"     // leases behave as in etcd
+
+	// Of leases:
+	FencingSelf = "self" // no device: the holder's own guard, and time
 
 	// Of corosync clusters:
 	FencingOff       = "off"        // the witnesses power nothing off
@@ -53,6 +57,24 @@ type ClusterSpec struct {
 	// What its names answer on a bad day; what is not said follows NoHolder and MaxStale.
 	PrimaryAnswers host.AnswerPolicy `json:"primary_answers,omitzero" yaml:"primary_answers,omitempty"`
 	ReplicaAnswers host.AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
+
+	// Of leases only; from feature level 2 on.
+	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`         // of a member's session; default 10s
+	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty"`     // from the end of the lease to the power-off
+	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`     // the least that is trusted without a proof: watchdog, software
+	Prefer  string         `json:"prefer,omitempty" yaml:"prefer,omitempty"`   // site whose members have a head start
+	Group   string         `json:"group,omitempty" yaml:"group,omitempty"`     // leases of one group are never held on different hosts
+	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"` // that a successor may have, in the unit of positions; 0 = any
+	Service string         `json:"service,omitempty" yaml:"service,omitempty"` // in the names of its SRV records
+}
+
+// OfLeases returns the settings that only leases have, for [Meaningless].
+func (c *ClusterSpec) OfLeases() map[string]string {
+	set := func(is bool) string { return words.Either(is, "set", "") }
+	return map[string]string{
+		"ttl": set(c.TTL != 0), "grace": set(c.Grace != 0), "max_lag": set(c.MaxLag != 0),
+		"guard": c.Guard, "prefer": c.Prefer, "group": c.Group, "service": c.Service,
+	}
 }
 
 // MemberSpec says on which host a member of a cluster runs.
@@ -99,6 +121,14 @@ func (c *ClusterSpec) Member(name string) *MemberSpec {
 		if c.Members[i].Name == name {
 			return &c.Members[i]
 		}
+	}
+	return nil
+}
+
+// MemberOn returns the declared member on a host, or nil.
+func (c *ClusterSpec) MemberOn(host string) *MemberSpec {
+	if i := slices.IndexFunc(c.Members, func(m MemberSpec) bool { return m.Host == host }); i >= 0 {
+		return &c.Members[i]
 	}
 	return nil
 }

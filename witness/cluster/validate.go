@@ -38,6 +38,7 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		}
 		kind.Validate(v, p, c)
 	}
+	validateSharing(v, list, kinds)
 }
 
 // ValidateOrders checks the policies of fence orders.
@@ -93,7 +94,6 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 
 // ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
 func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
-	placed := v.Taken("host")
 	if c.Zone != "" && !v.Declared("zone")[words.FQDN(c.Zone)] {
 		v.Missing("zone", words.FQDN(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, words.FQDN(c.Zone))
 	}
@@ -111,10 +111,6 @@ func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) 
 			v.Missing("host", m.Host, mp+".host", "member %q runs on host %q, which is not declared", m.Name, m.Host)
 			continue
 		}
-		if other, taken := placed[m.Host]; taken {
-			v.Add(mp+".host", "host %q is already in cluster %q: powering it off for one cluster would hit the other", m.Host, other)
-		}
-		placed[m.Host] = c.Name
 		if h := v.Config.Host(m.Host); guarded && len(h.Fence) == 0 {
 			v.Add(mp+".host", "cluster %q has fencing: required, but host %q has no fence device", c.Name, m.Host)
 		}
@@ -152,7 +148,7 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec) {
 	if !seen[host.GradeObserved] && !seen[host.GradeFeeds] && !seen[host.GradeSelf] {
 		v.Add(p+".unlock", "cluster %q would fail over only by a person's word: name %s or %s too", c.Name, host.GradeObserved, host.GradeFeeds)
 	}
-	if c.OnUnproven == UnprovenReleaseAfter && !seen[host.GradeSelf] {
+	if c.TrustsTime() && !seen[host.GradeSelf] {
 		v.Add(p+".unlock", "cluster %q has on_unproven: release-after, which releases as %s: name it in unlock, or hold", c.Name, host.GradeSelf)
 	}
 }

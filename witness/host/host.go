@@ -95,7 +95,7 @@ type Inventory struct {
 	*entry.Log
 	Config Config
 
-	// Placed has the member of a cluster that runs on each host: at most one, or a power-off for one cluster would hit
+	// Placed has the member of a cluster that runs on each host: the first, where leases share it. Else a power-off for one cluster would hit
 	// another. The room of the clusters replaces it with each configuration; it is never changed.
 	Placed map[string]Placement
 

@@ -38,6 +38,8 @@ type Backend interface {
 	Propose(ctx context.Context, cmd entry.Command) (witness.Result, error)
 	// Barrier waits until State is linearizable; it returns a no-quorum error.
 	Barrier(ctx context.Context) error
+	// Renew is that of [witness.Node].
+	Renew(ctx context.Context, lease int64) (ttl int64, err error)
 	// View returns what a decision would be made from now.
 	View() witness.View
 	// Node returns what this witness knows of itself and of the others.
@@ -129,6 +131,8 @@ type API struct {
 	watchers atomic.Int64 // reads that wait for a change
 	told     told
 	kept     kept
+
+	positions positions
 
 	schemas huma.Registry
 

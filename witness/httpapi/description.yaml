@@ -28,6 +28,7 @@ document:
     - {name: dns, description: "Zones, their keys, and pools"}
     - {name: events, description: What happens}
     - {name: fencing, description: "Powering hosts off and on, with proof"}
+    - {name: leases, description: "For what runs in pairs, or only once: acquire, renew, release"}
     - {name: load balancers, description: "Checks that answer by their status, also to HEAD and OPTIONS"}
     - {name: requests, description: "Orders, from when they are given until they are over"}
     - {name: witnesses, description: The witnesses themselves}
@@ -156,6 +157,10 @@ operations:
     responses:
       "409": {$ref: "#/components/responses/Conflict"}
       "422": {$ref: "#/components/responses/Refused"}
+  acquire: &lease
+    responses:
+      "422": {$ref: "#/components/responses/Refused"}
+  renew: *lease
   list-events:
     responses:
       "200": {content: &stream {text/event-stream: {schema: {$ref: "#/components/schemas/Event"}}}}
@@ -204,7 +209,7 @@ words:
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
   - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind], open: true, are: [person, program, witness]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
-  - {of: [ClusterView.kind, ClusterSpec.kind], open: true, are: [patroni, corosync]}
+  - {of: [ClusterView.kind, ClusterSpec.kind], open: true, are: [patroni, corosync, lease]}
   - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, turned-away, deaf]}
   - go: witness/health ^Cause
     of: [Health.cause]
@@ -238,5 +243,5 @@ units:
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
-    ttl, degraded_ttl, negative_ttl]
+    LeaseAnswer.again, Report.within, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

@@ -68,7 +68,7 @@ func (a *API) survive(w *deadlineWriter, r *http.Request) {
 func (a *API) journal(r *http.Request, status int) {
 	c, level := callerOf(r.Context()), slog.LevelDebug
 	turnedAway := status == http.StatusBadRequest || status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusTooManyRequests
-	if c.op.changes() && c.known() && !turnedAway {
+	if c.op.changes() && !c.op.routine && c.known() && !turnedAway {
 		level = slog.LevelInfo
 	}
 	if a.log.Enabled(r.Context(), level) {

@@ -24,6 +24,7 @@ type operation struct {
 	free bool
 	// urgent are the orders that end an outage, and what the fence agent reads for them. Each has a budget of its own.
 	urgent  bool
+	routine bool  // it comes every few seconds, and is not worth a line in the log
 	order   bool  // it makes a request, and each of its errors says what effect that has
 	live    bool  // a read that is a stream, or never the same twice: it is not watchable
 	waits   bool  // a read that has a wait of its own, which holds unless a change is waited for
@@ -75,6 +76,11 @@ func (a *API) operations() map[string][]operation {
 			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, order: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
 			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, live: true, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
 			{id: "qnetd", route: "GET /v1/qnetd", may: access.MayRead, part: true, serve: reads(a.qnetd), summary: "The quorum device for corosync: its clients and where the votes are"},
+		},
+		"leases": {
+			{id: "acquire", route: "POST /v1/leases/{lease}/acquire", may: access.MayUseKeys, urgent: true, routine: true, serve: answers(a.acquire), summary: "Begin or renew a session, and take the lease if it is vacant and the rules allow it"},
+			{id: "renew", route: "POST /v1/leases/{lease}/renew", may: access.MayUseKeys, urgent: true, routine: true, serve: answers(a.renew), summary: "Renew a session, report, and hear what to do"},
+			{id: "release", route: "POST /v1/leases/{lease}/release", may: access.MayUseKeys, urgent: true, serve: answers(a.release), summary: "Give a lease up after the service has stopped"},
 		},
 		"load balancers": {
 			{id: "cluster-role", route: "GET /v1/clusters/{cluster}/role/{role}", probe: true, serve: raw(a.anyRole), summary: roleSummary},

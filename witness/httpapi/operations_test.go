@@ -138,6 +138,9 @@ var calls = map[string]struct {
 	"audit":                 {"/v1/audit", "", everybody},
 	"audit-keys":            {"/v1/audit/keys", "", everybody},
 	"audit-export":          {"/v1/audit/export", "", readers},
+	"acquire":               {"/v1/leases/demo/acquire", leaseCall, admins},
+	"renew":                 {"/v1/leases/demo/renew", leaseCall, admins},
+	"release":               {"/v1/leases/demo/release", leaseCall, admins},
 	"epoch-token":           {"/v1/clusters/demo/token?member=pg1&nonce=0123456789abcdef", "", admins},
 	"list-zones":            {"/v1/dns", "", everybody},
 	"show-zone":             {"/v1/dns/example.org", "", readers},
@@ -164,6 +167,8 @@ var calls = map[string]struct {
 	"review-access":         {"/v1/access/review", `{"principals":["viewer"],"reason":"r"}`, admins},
 	"close-cluster":         {"/v1/access/close/none", `{"reason":"r"}`, admins},
 }
+
+const leaseCall = `{"member":"pg1","session":"0123456789","report":{}}`
 
 // For every operation of the OpenAPI document: which roles pass. One that is not in calls fails.
 func TestEveryOperation(t *testing.T) {
@@ -197,6 +202,9 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"validate-config":   "it only looks",
 		"fence-test":        "it only looks",
 		"epoch-token":       "it signs what is so",
+		"acquire":           "the member is who",
+		"renew":             "the member is who",
+		"release":           "the member is who",
 		"make-backup":       "it is a copy for whoever asks",
 		"confirm-appliance": "set-appliance is what counts",
 		"put-update":        "install-update is what counts",

@@ -12,6 +12,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 )
 
@@ -78,7 +79,7 @@ const quietTime = 20 * time.Millisecond
 // wait for [Node.News], or the leader's loop would run for every write.
 func routine(cmd entry.Command) bool {
 	switch cmd.(type) {
-	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint:
+	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint, lease.Positions:
 		return true
 	}
 	return false

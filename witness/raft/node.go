@@ -58,6 +58,7 @@ type Node struct {
 	declares   func() bool               // logDeclares, once
 	handedOver time.Time                 // when it last gave up a leadership that it could not exercise; of trackAttendance
 	verifier   verifier
+	renewer    renewer
 	background tasks // goroutines that Run waits for before it closes the log
 	health     liveness
 	metrics    *metrics

@@ -32,6 +32,7 @@ const (
 	methodPropose    = "node.propose"
 	methodReadIndex  = "node.read-index"
 	methodKeepAlive  = "node.keep-alive"
+	methodRenew      = "node.renew"
 	methodTimeToLive = "node.time-to-live"
 	methodMember     = "node.member"
 )
@@ -44,6 +45,7 @@ func (n *Node) ownHandlers() map[string]Handler {
 		methodPropose:    n.answerPropose,
 		methodReadIndex:  n.answerReadIndex,
 		methodKeepAlive:  n.answerKeepAlive,
+		methodRenew:      n.answerRenew,
 		methodTimeToLive: n.answerTimeToLive,
 		methodMember:     n.answerMember,
 	}

@@ -36,7 +36,7 @@ func Is(n int) string {
 }
 
 // Either returns a if first, else b.
-func Either(first bool, a, b string) string {
+func Either[T any](first bool, a, b T) T {
 	if first {
 		return a
 	}

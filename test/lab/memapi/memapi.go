@@ -78,6 +78,14 @@ func (b *Backend) Barrier(context.Context) error {
 	return nil
 }
 
+// Renew does so too.
+func (b *Backend) Renew(ctx context.Context, lease int64) (int64, error) {
+	if err := b.Barrier(ctx); err != nil {
+		return 0, err
+	}
+	return b.log.Renew(ctx, lease)
+}
+
 // Propose does so too, and for a client that has gone.
 func (b *Backend) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if err := cmp.Or(ctx.Err(), b.Barrier(ctx)); err != nil {

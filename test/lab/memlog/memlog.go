@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 )
 
@@ -43,6 +44,7 @@ type shared struct {
 	leader  string
 	term    uint64
 	since   map[int64]time.Duration
+	renewed map[int64]time.Time
 
 	began  time.Time
 	frozen bool
@@ -56,7 +58,7 @@ func New(voters ...string) *Node {
 		voters = []string{"w1"}
 	}
 	s := &shared{
-		state: witness.New(), changed: make(chan struct{}), nodes: map[string]*Node{}, since: map[int64]time.Duration{},
+		state: witness.New(), changed: make(chan struct{}), nodes: map[string]*Node{}, since: map[int64]time.Duration{}, renewed: map[int64]time.Time{},
 		voters: voters, alive: voters, leader: voters[0], term: 1, began: time.Now(),
 	}
 	return s.Witness(voters[0])
@@ -206,6 +208,34 @@ func (n *Node) Barrier(context.Context) error {
 		return entry.ErrNoQuorum
 	}
 	return nil
+}
+
+// Renew answers as a leader does. No lease ends by itself: see SinceRenewal and Expire.
+func (n *Node) Renew(ctx context.Context, lease int64) (ttl int64, err error) {
+	if err = n.Barrier(ctx); err != nil {
+		return 0, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if l, ok := n.state.KV.Lease(lease); ok && !l.Dead {
+		ttl, n.renewed[lease] = l.TTL, time.Now()
+	}
+	return ttl, nil
+}
+
+// ExpireDue ends the leases that Renew has met, and not for their whole TTL since.
+func (s *shared) ExpireDue() {
+	s.mu.Lock()
+	due := cluster.LeaseExpire{Term: s.term}
+	for id, at := range s.renewed {
+		if l, ok := s.state.KV.Lease(id); ok && !l.Dead && time.Since(at) >= time.Duration(l.TTL)*time.Second {
+			due.IDs = append(due.IDs, id)
+		}
+	}
+	s.mu.Unlock()
+	if slices.Sort(due.IDs); len(due.IDs) > 0 {
+		_, _ = s.Apply(due)
+	}
 }
 
 func (n *Node) VerifyLeader(ctx context.Context) error {

@@ -170,6 +170,7 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		foreign["release_after"] = "set"
 	}
 	cluster.Meaningless(v, p, c, foreign)
+	cluster.Meaningless(v, p, c, c.OfLeases())
 	if c.Qnetd != "" && !words.GoodName(c.Qnetd) {
 		v.Add(p+".qnetd", "the cluster_name %q may only have letters, digits, '-', '_' and '.', at most 63", c.Qnetd)
 	} else if other, dup := names[c.QnetdName()]; dup {

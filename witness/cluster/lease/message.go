@@ -1,5 +1,7 @@
 package lease
 
+import "quorate/witness/entry"
+
 // Call is the body of acquire, renew and release.
 type Call struct {
 	Member  string `json:"member" minLength:"1" maxLength:"63" doc:"as it is declared"`
@@ -32,6 +34,18 @@ type Report struct {
 
 	Guard  Guard `json:"guard,omitempty" enum:"watchdog,software" doc:"what ends the service if the caller hangs: a hardware watchdog, or a process, a kernel timer or softdog"`
 	Within int64 `json:"within,omitempty" minimum:"0" maximum:"3600" doc:"seconds after the end of the lease by which the guard has surely done so"`
+}
+
+const maxHistory = 128
+
+// Validate refuses what the bounds in the tags cannot.
+func (r *Report) Validate() *entry.Error {
+	for history := range r.Position {
+		if len(history) > maxHistory {
+			return entry.Errorf(entry.CodeInvalid, "a history in the position has %d bytes; the limit is %d", len(history), maxHistory)
+		}
+	}
+	return nil
 }
 
 // Mode is what a holder promises of the writes that it acknowledges.

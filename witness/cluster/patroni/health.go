@@ -127,11 +127,7 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 // nextFailure asks what would happen if a healthy holder were lost now.
 // It asks the gates of an automatic power-off beforehand, so that a hold is known while there is time to mend it.
 func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
-	s, name := v.State, c.HolderHost
-	device, noDevice := s.RuleDevice(name)
-	blast, tooMany := cluster.RuleBlast(s, c, name, true)
-	rate, tooOften := cluster.RuleRate(s, v.Now, name, false)
-	candidate, _ := ruleCandidate(s, c)
+	candidate, _ := ruleCandidate(v.State, c)
 	switch {
 	case c.Settings.Pause:
 		return health.Of(c.Name, health.CausePaused, "", "%s is in Patroni's maintenance mode (pause): it does not fail over", c.Name)
@@ -139,22 +135,8 @@ func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
 		return health.Of(c.Name, health.CauseNoCandidate, "", "no member could take over from %s: %s", c.Holder, whyUnfit(v, c))
 	case !c.Guarded():
 		return health.Of(c.Name, health.CauseUnfenced, "", "%s holds %s; fencing is none, so its lease ends as in etcd and nothing is powered off", c.Holder, c.Name)
-	case !device:
-		return health.Of(c.Name, health.CauseNoDevice, "declare a fence device for "+words.OrName(name, c.Holder), "%s", noDevice.Text)
-	case len(s.PathWitnesses(name)) == 0:
-		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name, "no witness has looked at the fence devices of %s yet", name)
-	case len(v.Hosts().AbleToFence(name)) == 0 && len(s.Misled(name)) > 0:
-		h := health.Of(c.Name, health.CauseWrongDevice, "", "%s, on which %s holds %s, could not be proven off: %s", name, c.Holder, c.Name, v.Hosts().BrokenPaths(name))
-		h.Do = host.RightDevice(name, s.Misled(name)...)
-		return h
-	case len(v.Hosts().AbleToFence(name)) == 0:
-		return health.Of(c.Name, health.CauseNoPath, "witnessctl fence test "+name, "no living witness could power %s off, on which %s holds %s: %s", name, c.Holder, c.Name, v.Hosts().BrokenPaths(name))
-	case !blast:
-		return health.Of(c.Name, health.CauseFenceLimit, "", "%s would not be powered off: %s", name, tooMany.Text)
-	case !rate:
-		return health.Of(c.Name, health.CauseFenceLimit, "wait, or raise fence_limit", "%s would not be powered off: %s", name, tooOften.Text)
 	}
-	return health.Of(c.Name, health.CauseReady, "", "%s holds %s; if it is lost, %s is powered off and another member takes over", c.Holder, c.Name, name)
+	return v.NextPowerOff(c)
 }
 
 // whyUnfit says why nobody but the holder could take over.

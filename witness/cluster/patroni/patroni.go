@@ -24,6 +24,7 @@ func (Kind) Level() int { return 0 }
 // Validate checks the policies of fencing, and that the keys are those of no other cluster.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.Meaningless(v, p, c, map[string]string{"qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS})
+	cluster.Meaningless(v, p, c, c.OfLeases())
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingNone)
 	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
 	v.OneOf(p+".on_unproven", c.OnUnproven, "", cluster.UnprovenHold, cluster.UnprovenReleaseAfter)

@@ -36,6 +36,11 @@ func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 		ports["22"] = toSSH
 	case !c.Leased():
 		ports["22"], ports["2224"] = toSSH, toHTTP // pcsd; corosync itself speaks UDP
+	case !c.SpeaksEtcd():
+		if port := c.Spec.Member(member).Port; port != 0 {
+			ports[strconv.Itoa(int(port))] = toHTTP // what it speaks is not known
+		}
+		ports["22"] = toSSH
 	default:
 		if m := c.MemberNamed(member); m != nil {
 			ports[portOf(m.APIURL)], ports[portOf(m.ConnURL)] = toHTTP, gssRequest

@@ -103,7 +103,7 @@ func (r *rota) run(ctx context.Context) {
 func (r *rota) follow(s *witness.State, now time.Time) {
 	for name := range s.ChangedClusters(r.seen) {
 		c, st := s.Cluster(name), r.stops[name]
-		if c == nil || !c.Leased() {
+		if c == nil || !c.SpeaksEtcd() {
 			if st != nil {
 				r.count(st, false)
 			}

@@ -1,0 +1,119 @@
+package lease
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// Nothing here is part of the log: it says which calls need an entry, and what members are told.
+
+// Urgency is what a call needs of the log.
+type Urgency int
+
+// The urgencies.
+const (
+	Nothing Urgency = iota // the log knows it, or nearly
+	Later                  // a position, for [Positions]
+	Now                    // an entry, before the answer
+)
+
+// Needs says what a call needs in a state that is up to date.
+func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Urgency {
+	own := Of(c).Copy(m.Member)
+	moved := !maps.Equal(own.Report.Position, m.Report.Position)
+	switch {
+	case m.Release || own.Session != m.Session || m.holds(c) && ignored(c, now):
+		return Now
+	case m.Report.Seq < own.Report.Seq:
+		return Nothing
+	case !same(own.Report, m.Report), moved && (c.Lost() || !m.Report.Position.Covers(own.Report.Position)):
+		return Now
+	case m.Acquire && c.Holder == "" && mayGrant(s, c, m.Member, now) == nil:
+		return Now
+	case moved && now-own.At >= ttl(c.Spec):
+		return Later
+	}
+	return Nothing
+}
+
+// hurry is the pause between calls while the holder may change at any moment.
+const hurry = 100 * time.Millisecond
+
+// Answer tells a member how things are; seconds is what its session was renewed for, or 0.
+func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, seconds int64) Answer {
+	r := Of(c)
+	if r.Copy(m.Member).Session != m.Session || m.holds(c) && c.PendingFence != nil {
+		seconds = 0
+	}
+	out := Answer{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Holder, Do: Wait, Mode: r.Data.Mode}
+	if spec := c.Spec.Member(c.Holder); spec != nil {
+		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
+	}
+	since, changing := changing(s, c, now)
+	pause := min(ttl(c.Spec), time.Duration(max(seconds, 2))*time.Second) / 3
+	switch {
+	case out.Holds:
+		out.Do, out.Why, changing = Serve, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false
+		if why := mustMove(s, c, now); why != "" {
+			out.Do, out.Why = Release, why
+		} else if to, asked := wished(s, c); to != "" {
+			pause = min(pause, max(asked+ttl(c.Spec)/3-now, hurry))
+		}
+	case c.Holder == "":
+		out.Do, out.Why = Acquire, "nobody holds "+c.Name
+		if err := mayGrant(s, c, m.Member, now); err != nil {
+			out.Why += ", and " + m.Member + " cannot: " + err.Msg
+		}
+	case c.PendingFence != nil:
+		out.Why = fmt.Sprintf("the lease of %s is dead, and it is not sure yet that it has stopped", c.Holder)
+	case s.Leads(c) == "":
+		out.Why = fmt.Sprintf("%s holds %s with epoch %d, and takes no writes yet", c.Holder, c.Name, c.Epoch)
+	default:
+		out.Do, out.Why = Follow, fmt.Sprintf("%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
+	}
+	if changing { // a change that lasts is asked about less and less
+		pause = min(pause, max(hurry, (now-since)/20))
+	}
+	out.Again = pause.Seconds()
+	return out
+}
+
+// changing says whether the holder of a lease may be another one soon, and since when nothing has happened about that.
+func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Time, bool) {
+	to, asked := wished(s, c)
+	rest, late := s.RemainingTTL(c.HolderLease)
+	switch {
+	case c.Holder == "":
+		return max(now-vacantFor(s, c, now), asked), true
+	case c.PendingFence != nil:
+		return c.PendingFence.Since, true
+	case late: // the nearer its end, the more often
+		return now - 10*rest, true
+	case to != "":
+		return asked + ttl(c.Spec)/3, true
+	}
+	return c.HolderSince, s.Leads(c) == ""
+}
+
+// mustMove says why a holder has to release, or "".
+func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
+	// Not before the target has called once: from then on it calls often, and clients wait no longer than they must.
+	if to, since := wished(s, c); to != "" && to != c.HolderHost && now-since >= ttl(c.Spec)/3 {
+		return fmt.Sprintf("%s is to move to %s", c.Name, to)
+	}
+	for _, o := range s.Group(c) {
+		if o.Holder != "" {
+			continue
+		}
+		takes := func(m cluster.MemberSpec) bool { return m.Host != c.HolderHost && unfitForAll(s, c, m.Host) == "" }
+		if why := unfit(s, o, o.Spec.MemberOn(c.HolderHost).Name); why != "" && slices.ContainsFunc(c.Spec.Members, takes) {
+			return fmt.Sprintf("%s, of the same group, cannot run on %s: %s", o.Name, c.HolderHost, why)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,254 @@
+package lease
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"reflect"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Said is a call of a member that changes something. A renewal by itself is no entry.
+type Said struct {
+	Lease   string `json:"lease"`
+	Member  string `json:"member"`
+	Session int64  `json:"session"` // see SessionID
+	Report  Report `json:"report"`
+
+	Acquire bool `json:"acquire,omitempty"`
+
+	// As in ReleaseCall:
+	Release bool   `json:"release,omitempty"`
+	Epoch   uint64 `json:"epoch,omitempty"`
+	Unused  bool   `json:"unused,omitempty"`
+	Leave   bool   `json:"leave,omitempty"`
+}
+
+// Positions are renewals in which nothing else is new, of many leases. Nobody waits for them.
+type Positions struct {
+	Items []Said `json:"items"`
+}
+
+func (Said) CommandName() string      { return "lease-said" }
+func (Positions) CommandName() string { return "lease-positions" }
+
+// Commands are these two.
+func (Kind) Commands() []entry.Row[cluster.Tx] {
+	return []entry.Row[cluster.Tx]{entry.On(2, said), entry.On(2, positions)}
+}
+
+// SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.
+func SessionID(name string, c *Call) int64 {
+	sum := sha256.Sum256([]byte(name + "\x00" + c.Member + "\x00" + c.Session))
+	return int64(binary.BigEndian.Uint64(sum[:])>>2 | 1<<62)
+}
+
+// Find returns the lease that a call is about, or a not-found error.
+func (m *Said) Find(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
+	c := s.Cluster(m.Lease)
+	switch {
+	case c == nil || c.Spec.Kind != Name:
+		return nil, entry.Errorf(entry.CodeNotFound, "there is no lease %q: declare a cluster of that name with `kind: lease`", m.Lease)
+	case c.Spec.Member(m.Member) == nil:
+		return nil, entry.Errorf(entry.CodeNotFound, "%q is no declared member of %s; `witnessctl cluster show %[2]s` lists them", m.Member, c.Name)
+	}
+	return c, nil
+}
+
+// Ended is the refusal of a session that is over.
+func (m *Said) Ended() *entry.Error {
+	return entry.Refusedf(RuleEnded, "the session of %s on %s has ended: stop the service, release with this session, and acquire with a new one", m.Member, m.Lease)
+}
+
+func (m *Said) holds(c *cluster.Cluster) bool {
+	return c.Holder == m.Member && c.HolderLease == m.Session
+}
+
+// Refusal says why a call that is no release cannot be taken, or returns nil.
+func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
+	switch session := Of(c).Copy(m.Member).Session; {
+	case m.holds(c) && c.PendingFence != nil, session != m.Session && !m.Acquire:
+		return m.Ended()
+	case session != m.Session && session != 0, c.Holder == m.Member && !m.holds(c):
+		return entry.Refusedf(RuleTaken, "%s has another session on %s, which lives or is not released yet: see that only one agent runs as this member, and ask again", m.Member, c.Name)
+	}
+	return nil
+}
+
+func said(tx cluster.Tx, m Said) {
+	c, err := m.Find(tx.State)
+	if tx.Err = err; err != nil {
+		return
+	}
+	if m.Release {
+		release(tx, c, &m)
+		return
+	}
+	if tx.Err = m.Refusal(c); tx.Err != nil {
+		return
+	}
+	if Of(c).Copy(m.Member).Session == 0 {
+		if tx.BeginSession(c, m.Member, m.Session, int64(ttl(c.Spec)/time.Second)); tx.Err != nil {
+			return
+		}
+	}
+	report(tx, &m)
+	if c = tx.State.Cluster(m.Lease); m.Acquire && c.Holder == "" && tx.State.MayGrant(c, m.Member) == nil {
+		grant(tx, c, &m)
+	}
+}
+
+// positions takes those that have not been overtaken by anything new.
+func positions(tx cluster.Tx, all Positions) {
+	for _, m := range all.Items {
+		if c, err := m.Find(tx.State); err == nil && !c.Lost() && m.Refusal(c) == nil && !m.Acquire {
+			if known := Of(c).Copy(m.Member).Report; same(known, m.Report) && !(known.Position.Covers(m.Report.Position) && len(known.Position) > 0) {
+				report(tx, &m)
+			}
+		}
+	}
+}
+
+// same says whether two reports differ by the numbers of their position at most.
+func same(a, b Report) bool {
+	histories := maps.EqualFunc(a.Position, b.Position, func(_, _ uint64) bool { return true })
+	a.Position, b.Position = nil, nil
+	return histories && reflect.DeepEqual(a, b)
+}
+
+// report keeps what a member says in its session.
+func report(tx cluster.Tx, m *Said) {
+	c := tx.CopyOf(m.Lease)
+	r, now := edit(c), m.Report
+	own := r.note(m.Member)
+	was, holds := own.Report, m.holds(c)
+	if now.Seq < was.Seq {
+		return
+	}
+	own.Report, own.At = now, tx.State.Now
+	follows := !holds && now.Follows != 0 && now.Follows == r.Data.Epoch
+	if follows && own.Line < now.Follows {
+		own.Line, own.High = now.Follows, nil
+	}
+	own.reach(now.Position, !c.Lost() && (holds || follows))
+	switch {
+	case holds:
+		holderSays(tx, c, was)
+	case c.Holder == "" && m.Member == r.Data.Member && now.Ready && now.After == c.Epoch && now.Position.Covers(own.High):
+		r.Data.Final = now.Position
+	}
+	if now.Lost != "" && now.Lost != was.Lost {
+		tx.Event(entry.Event{
+			Kind: "lease-loss", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host, Epoch: c.Epoch,
+			Text: fmt.Sprintf("%s had what the holder of %s has not: %s", m.Member, c.Name, now.Lost),
+		})
+	}
+	show(c)
+	tx.Put(c, now.Ready != was.Ready || r.Data.Mode != Of(tx.State.Cluster(c.Name)).Data.Mode)
+}
+
+// holderSays follows the report of a holder, in a copied cluster with an edited record.
+func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
+	r := Of(c)
+	own := r.Copy(c.Holder)
+	now, mode := own.Report, r.Data.Mode
+	if len(now.Position) > 0 {
+		r.Data.Epoch, own.Line = c.Epoch, c.Epoch
+	}
+	if now.Mode != "" || now.Primary && !r.Data.Promised { // a promise does not end by silence
+		r.Data.Mode, r.Data.Promised = now.Mode, now.Mode != ""
+	}
+	if r.Data.Mode != mode && r.Data.Mode != "" {
+		tx.Event(entry.Event{
+			Kind: "lease-" + string(now.Mode), Level: words.Either(now.Mode == Alone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+			Text: c.Holder + words.Either(now.Mode == Alone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
+		})
+	}
+	if now.Primary && now.Guard.rank() < r.Guard.rank() {
+		r.Guard = now.Guard
+	}
+	r.Within = max(r.Within, now.Within)
+	if now.Primary && !was.Primary {
+		tx.Writable(c)
+	}
+	if ignored(c, tx.State.Now) {
+		tx.Phase(c, "given-up", c.Holder+" was told to release, and has not: its log says why")
+		tx.EndRun(c, cluster.RunFailed, "")
+		r.Move = nil
+	}
+}
+
+// ignored says whether a holder goes on long after it was asked to move.
+func ignored(c *cluster.Cluster, now entry.Time) bool {
+	move := Of(c).Move
+	return move != nil && !c.Lost() && now-move.Since > 6*ttl(c.Spec)
+}
+
+// grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.
+func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+	tx.Grant(c, m.Member, m.Session)
+	c = tx.CopyOf(c.Name)
+	r := edit(c)
+	own := r.note(m.Member)
+	if r.Move != nil && r.Move.Accept { // what others had is lost, also if this epoch stays unused
+		r.Data = Data{Epoch: min(r.Data.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Data.Mode}
+	}
+	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: words.Either(r.Data.Mode == "", "", Alone)}
+	if r.Before.Epoch > 0 || len(own.Report.Position) > 0 {
+		r.Data.Epoch, own.Line, own.High = c.Epoch, c.Epoch, own.Report.Position
+	}
+	r.Base, r.Guard, r.Within, r.Move = own.Report.Position, own.Report.Guard, own.Report.Within, nil
+	show(c)
+	tx.Put(c, true)
+}
+
+// release is never refused: the caller has to be able to repeat it until it knows that it holds nothing.
+func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+	holds := m.holds(c) && (m.Epoch == c.Epoch || m.Epoch == 0 && m.Leave)
+	if holds {
+		unused := m.Unused && !Of(c).Copy(m.Member).Report.Primary
+		m.Report.After, m.Report.Primary = c.Epoch, false
+		report(tx, m) // its last promise
+		tx.GiveUp(tx.State.Cluster(c.Name), m.Report.Why)
+		if c = tx.CopyOf(c.Name); unused {
+			r := edit(c)
+			r.Data = r.Before
+			tx.Put(c, true)
+		}
+		report(tx, m) // and all that it wrote
+	}
+	if m.Leave && !m.holds(tx.State.Cluster(c.Name)) && Of(c).Copy(m.Member).Session == m.Session {
+		tx.EndSession(m.Session)
+	}
+}
+
+// KeyChanged follows the sessions, which end with their keys, and the key by which a plan asks for a switchover.
+func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
+	c := tx.CopyOf(name)
+	r, run := edit(c), c.Current()
+	member, isMember := strings.CutPrefix(rest, "members/")
+	switch spec := c.Spec.Member(member); {
+	case rest == "failover" && ev.Type == kv.Put && run != nil && tx.State.Request(run.Request) != nil:
+		r.Move = &Move{To: run.To, Since: tx.State.Now, Accept: tx.State.Request(run.Request).Overrides(cluster.BehindRule)}
+	case !isMember || spec == nil:
+		return
+	case ev.Type == kv.Put:
+		if len(r.Copies) == 0 {
+			r.Open = tx.State.Now
+		}
+		own := r.note(member)
+		own.Session, own.Report = ev.KV.Lease, Report{Lost: own.Report.Lost}
+		tx.SeenOn(spec.Host, ev.KV.Lease)
+	default:
+		r.note(member).Session = 0
+	}
+	show(c)
+	tx.Put(c, true)
+}

@@ -1,0 +1,238 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// All here runs inside Apply, and changes with a feature level only.
+
+// MayGrant has three questions: is the member fit, does it have the data, and is it its turn.
+func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	return mayGrant(s, c, member, s.Now)
+}
+
+func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) *entry.Error {
+	for _, rule := range []struct {
+		id  string
+		why func() string
+	}{
+		{"lease.ready", func() string { return unready(s, c, member) }},
+		{"grant.arriving", func() string { return unheard(s, c, member) }},
+		{cluster.BehindRule, func() string { return cmp.Or(behind(c, member), unsettled(s, c, member, now)) }},
+		{"lease.group", func() string { return apart(s, c, member) }},
+		{"lease.turn", func() string { return headStart(s, c, member, now) }},
+	} {
+		if why := rule.why(); why != "" {
+			return entry.Refusedf(rule.id, "%s", why)
+		}
+	}
+	return nil
+}
+
+// Unfit says why a member could not take over if the holder were lost, or "".
+func (Kind) Unfit(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
+	return unfit(s, c, m.Name)
+}
+
+func unfit(s *cluster.Registry, c *cluster.Cluster, member string) string {
+	return cmp.Or(unready(s, c, member), behind(c, member))
+}
+
+func (g Guard) rank() int { return slices.Index([]Guard{Software, Watchdog}, g) + 1 }
+
+// trusted says whether the policy of a lease takes a guard for enough.
+func (g Guard) trusted(spec *cluster.ClusterSpec) bool {
+	return g.rank() >= cmp.Or(Guard(spec.Guard), Watchdog).rank()
+}
+
+// unready says why a member could not serve, whatever data it has.
+func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
+	m, spec := Of(c).Copy(member), c.Spec.Member(member)
+	switch {
+	case spec == nil:
+		return "it is not declared"
+	case s.Host(spec.Host).Fenced:
+		return "its host is fenced"
+	case m.Session == 0:
+		return "it does not report"
+	case s.PoweringOff(spec.Host) != nil:
+		return "its host is being powered off"
+	case !m.Report.Ready:
+		return words.OrName(m.Report.Why, "it does not say that it is ready")
+	case c.Spec.TrustsTime() && !m.Report.Guard.trusted(c.Spec):
+		return fmt.Sprintf("it has %s guard, and %s trusts %s only: give its agent a watchdog, or declare `guard: software`",
+			words.Either(m.Report.Guard == "", "no", "a software"), c.Name, words.Either(c.Spec.Guard == string(Software), "one that has", "a hardware watchdog"))
+	}
+	return ""
+}
+
+func (r *Record) accepts(member string) bool {
+	return r.Move != nil && r.Move.Accept && r.Move.To == member
+}
+
+// complete says whether a copy is known to have all that the last holder wrote.
+func (r *Record) complete(m *Copy) bool {
+	return len(r.Data.Final) > 0 && m.Report.Position.Covers(r.Data.Final)
+}
+
+// behind says why a member may lack what was acknowledged.
+func behind(c *cluster.Cluster, member string) string {
+	r := Of(c)
+	m, d := r.Copy(member), r.Data
+	at, last := m.Report.Position, r.Copy(d.Member)
+	switch {
+	case r.accepts(member):
+		return ""
+	case m.Line < d.Epoch:
+		return fmt.Sprintf("its copy is older: it has not followed %s, who wrote in epoch %d", d.Member, d.Epoch)
+	case d.Mode == Alone && member != d.Member && !r.complete(m):
+		return d.Member + " has acknowledged writes by itself"
+	case c.Spec.MaxLag > 0 && at.Lag(last.High) > c.Spec.MaxLag:
+		return fmt.Sprintf("it is %d behind %s, and max_lag is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
+	}
+	for i := range r.Copies {
+		switch o := &r.Copies[i]; {
+		case d.Epoch == 0 || o.Line < d.Epoch || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
+		case (o == m || c.Lost()) && !at.Covers(o.High):
+			return fmt.Sprintf("it has %s, and %s had %s", at, words.Either(o == m, "itself", o.Member), o.High)
+		case d.Mode == Sync && o != m && member != d.Member && o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch) && !r.complete(m):
+			return o.Member + " does not report, and may be the only other one with a write that was acknowledged"
+		}
+	}
+	return ""
+}
+
+// unheard says whose word is missing while the witnesses do not know who wrote last: before the first grant, and after a restore.
+func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
+	r := Of(c)
+	own := r.Copy(member).Report
+	if c.Settle == 0 && (r.Data.Epoch > 0 || len(own.Position) == 0 && c.Epoch > 0) {
+		return ""
+	}
+	for _, spec := range c.Spec.Members {
+		switch o := r.Copy(spec.Name); {
+		case spec.Name == member || s.Host(spec.Host).Fenced:
+		case o.Session == 0 && (c.Settle != 0 || len(own.Position) > 0 && !r.accepts(member)):
+			return fmt.Sprintf("%s has not reported, and may run or have newer data: start its agent, or have it off (`witnessctl fence off %s`, or `fence confirm-off %[2]s` if you know that it is)", spec.Name, spec.Host)
+		case o.Session != 0 && o.Report.Primary:
+			return spec.Name + " runs as the primary"
+		case r.accepts(member):
+		case len(own.Position) > 0 && len(o.Report.Position) == 0:
+			return spec.Name + " has not said what data it has" + words.Either(o.Report.Why == "", "", ": "+o.Report.Why)
+		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
+			return fmt.Sprintf("it has %s, and %s has %s", own.Position, spec.Name, o.Report.Position)
+		}
+	}
+	return ""
+}
+
+// sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.
+func sameHistories(primary, replica Position) bool {
+	return !slices.ContainsFunc(words.SortedKeys(replica), func(history string) bool { return replica[history] > 0 && primary[history] == 0 })
+}
+
+// vacantFor returns how long ago the last lease of a group became free.
+func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) entry.Time {
+	var since entry.Time
+	for _, o := range s.Group(c) {
+		if since = max(since, Of(o).Open); o.Release != nil {
+			since = max(since, o.Release.At)
+		}
+	}
+	return now - since
+}
+
+// unsettled says why it is too early to know that a member is as far as any: replicas receive until the holder has stopped.
+func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
+	r := Of(c)
+	m, d, patient := r.Copy(member), r.Data, vacantFor(s, c, now) < ttl(c.Spec)
+	switch {
+	case d.Epoch == 0 || r.accepts(member) || r.complete(m):
+		return ""
+	case m.Report.After != c.Epoch:
+		return fmt.Sprintf("its position is from before the end of epoch %d: read it anew, and say after: %[1]d", c.Epoch)
+	case len(d.Final) > 0 && (patient || unfit(s, c, d.Member) == ""):
+		return fmt.Sprintf("it has %s, and %s wrote %s", m.Report.Position, d.Member, d.Final)
+	}
+	for i := range r.Copies {
+		if o := &r.Copies[i]; o.Session != 0 && o.Line >= d.Epoch && o.Member != d.Member && o.Report.After != c.Epoch && (patient || d.Mode == Sync) {
+			return o.Member + " has not said yet how far it is"
+		}
+	}
+	return ""
+}
+
+// apart says why a grant would tear a group apart, or would begin one that cannot become whole.
+func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
+	group, host := s.Group(c), c.Spec.Member(member).Host
+	for _, o := range group {
+		if o.Holder != "" && o.HolderHost != host {
+			return fmt.Sprintf("%s, of the same group, is held on %s", o.Name, o.HolderHost)
+		}
+	}
+	if slices.ContainsFunc(group, func(o *cluster.Cluster) bool { return o.Holder != "" }) {
+		return ""
+	}
+	return unfitForAll(s, c, host)
+}
+
+// unfitForAll says why a host could not take over a lease together with its group.
+func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
+	for _, o := range s.Group(c) {
+		if why := unfit(s, o, o.Spec.MemberOn(host).Name); why != "" {
+			return words.Either(o == c, why, "it could not take "+o.Name+", of the same group: "+why)
+		}
+	}
+	return ""
+}
+
+// wished returns the host to which somebody wants a lease or its group, and since when; or "".
+func wished(s *cluster.Registry, c *cluster.Cluster) (host string, since entry.Time) {
+	for _, o := range s.Group(c) {
+		if move := Of(o).Move; move != nil && o.Spec.Member(move.To) != nil {
+			return o.Spec.Member(move.To).Host, move.Since
+		}
+	}
+	return "", 0
+}
+
+// headStart says who may ask first, for one ttl: the target of a switchover, else those at the preferred site.
+func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
+	own := c.Spec.Member(member).Host
+	to, _ := wished(s, c)
+	first := func(host string) bool {
+		return words.Either(to != "", host == to, c.Spec.Prefer != "" && s.HostSpec(host).Site == c.Spec.Prefer)
+	}
+	placed := to == "" && slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return o.Holder != "" })
+	if first(own) || placed || Of(c).Copy(member).Report.Primary || vacantFor(s, c, now) >= ttl(c.Spec) {
+		return ""
+	}
+	for _, m := range c.Spec.Members {
+		starting := Of(c).Data.Member == "" && !s.Host(m.Host).Fenced // all come at about the same time
+		if first(m.Host) && (starting || unready(s, c, m.Name) == "" && to != "" || unfitForAll(s, c, m.Host) == "") {
+			return fmt.Sprintf("%s may ask first, for %s", m.Name, ttl(c.Spec))
+		}
+	}
+	return ""
+}
+
+// selfFenced returns the time from which the guard of a holder whose lease is dead has surely struck; false if nothing is trusted to.
+func selfFenced(s *cluster.Registry, c *cluster.Cluster) (entry.Time, bool) {
+	r := Of(c)
+	at := cluster.SelfFenced(s, c) + entry.Time(min(max(r.Within, 0), 3600))*1e9 + words.Either(c.Spec.ReleaseAfter == 0, defaultMargin, 0)
+	return at, c.Spec.TrustsTime() && r.Guard.trusted(c.Spec)
+}
+
+// MayRelease goes by the guard that the holder has reported, and its time.
+func (Kind) MayRelease(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
+	if at, ok := selfFenced(s, c); !ok || s.Now < at {
+		return entry.Unsafe("no guard of %s has surely ended %s yet", c.Holder, c.Name)
+	}
+	return nil
+}

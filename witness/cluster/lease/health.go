@@ -1,0 +1,119 @@
+package lease
+
+import (
+	"fmt"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Health judges a lease by the state, as if that were the present one.
+func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
+	s, r := v.State, Of(c)
+	of := func(cause, format string, args ...any) health.Health {
+		return health.Of(c.Name, cause, "", format, args...)
+	}
+	if c.Holder == "" {
+		return vacantHealth(v, c)
+	}
+	if c.PendingFence != nil {
+		ver := v.Judge(c.Name)
+		return of(heldCause(v, c, ver.Decisive), "%s", ver.Sentence)
+	}
+	own := r.Copy(c.Holder).Report
+	candidate, nobody := ruleCandidate(s, c)
+	switch to, _ := wished(s, c); {
+	case s.PoweringOff(c.HolderHost) != nil:
+		return of(health.CauseFencing, "%s, on which %s holds %s, is being powered off", c.HolderHost, c.Holder, c.Name)
+	case to != "":
+		return of(health.CauseSwitchover, "%s moves from %s to %s", c.Name, c.HolderHost, to)
+	case c.Overdue != nil:
+		return of(health.CauseSilent, "%s holds %s with a live lease and may be gone: it misses its renewal (%s)", c.Holder, c.Name, c.Overdue.Detail)
+	case !own.Primary || !own.Ready:
+		return of(health.CauseUnwell, "%s holds %s, and says: %s", c.Holder, c.Name, words.OrName(own.Why, "it takes no writes yet"))
+	case !candidate:
+		return of(health.CauseNoCandidate, "%s", nobody.Text)
+	case !c.Guarded():
+		return of(health.CauseUnfenced, "%s holds %s; fencing is none, so another member is granted as soon as its lease ends", c.Holder, c.Name)
+	case c.Spec.TrustsTime() && r.Guard.trusted(c.Spec):
+		return of(health.CauseReady, "%s holds %s; if it is lost, %sits %s guard ends the service and another member takes over", c.Holder, c.Name,
+			words.Either(k.Fences(c.Spec), c.HolderHost+" is powered off or ", ""), r.Guard)
+	case !k.Fences(c.Spec):
+		return of(health.CauseNoDevice, "%s has no guard that %s trusts: only a person could say that it has stopped", c.Holder, c.Name)
+	}
+	return v.NextPowerOff(c)
+}
+
+func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
+	if len(Of(c).Copies) == 0 && c.Epoch == 0 {
+		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on its members", "nobody has asked for %s yet", c.Name)
+	}
+	var may, not []string
+	for _, m := range c.Spec.Members {
+		if err := mayGrant(v.State, c, m.Name, v.Now); err != nil {
+			not = append(not, m.Name+": "+err.Msg)
+		} else {
+			may = append(may, m.Name)
+		}
+	}
+	fit, _ := candidates(v.State, c)
+	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*ttl(c.Spec) {
+		return health.Of(c.Name, health.CauseElecting, "", "nobody holds %s; %s can take over", c.Name, strings.Join(words.Either(len(may) > 0, may, fit), " or "))
+	}
+	return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over (%s)", c.Name, words.Some(not, 5))
+}
+
+// heldCause says whether what a dead lease waits for comes by itself.
+func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
+	if _, byTime := selfFenced(v.State, c); byTime {
+		return health.CauseFencing
+	}
+	switch rule {
+	case "fence.pending", "guard.fence", "fence.unproven":
+		return words.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
+	case cluster.SettleRule, "lease.grace", "fence.proven":
+		return health.CauseFencing
+	case "fence.device", "lease.guard":
+		return health.CauseUnproven
+	case "candidate.exists":
+		return health.CauseNoSuccessor
+	}
+	return health.CauseHeld
+}
+
+// WayOut has the members back that are missing, and says how a person ends a hold.
+func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
+	s, c := v.State, w.Cluster
+	stuck := c.Lost() && k.Health(v, c).Word == health.Down
+	if name := c.HolderHost; stuck && c.PendingFence != nil {
+		w.Add(fmt.Sprintf("if %s is on, start its agent, which stops the service and says so:", name), name, restartAgent)
+		w.Do = append(w.Do, host.RightDevice(name, s.Misled(name)...)...)
+		if c.Spec.Unlocks(host.GradePerson) {
+			w.Add("or see for yourself that it is off, by its lamps or its power cords, and say so:", "", "witnessctl fence confirm-off "+name+" --reason 'I saw that it is off'")
+		}
+	}
+	var lacking []string
+	for i := range c.Spec.Members {
+		spec := &c.Spec.Members[i]
+		switch why := unready(s, c, spec.Name); {
+		case spec.Name == c.Holder || w.Off(spec):
+		case Of(c).Copy(spec.Name).Session == 0:
+			w.Miss(spec, "does not report")
+			w.Add("if "+spec.Name+" does not come by itself, start its agent:", spec.Host, restartAgent)
+		case why != "":
+			w.Miss(spec, "is not ready: "+why)
+			w.Add("mend what "+spec.Name+" says; its log has more:", spec.Host, "journalctl -u witness-agent -e")
+		case behind(c, spec.Name) != "" || c.Holder == "" && unheard(s, c, spec.Name) != "":
+			lacking = append(lacking, spec.Name)
+		}
+	}
+	if stuck && len(lacking) > 0 {
+		w.Add(fmt.Sprintf("only if the newest data is lost for good, go on with what %s has:", lacking[0]), "",
+			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'", c.Name, lacking[0], cluster.BehindRule))
+	}
+}
+
+const restartAgent = "systemctl restart witness-agent"

@@ -1,0 +1,208 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Dirty is never so: only a dead lease is a reason to act.
+func (Kind) Dirty(*cluster.Registry, *cluster.Cluster) bool { return false }
+
+// Resting is so unless the lease is dead, and while only a power-off that is under way can end that.
+func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
+	return c.PendingFence == nil || !c.Spec.TrustsTime() && v.State.PoweringOff(c.HolderHost) != nil
+}
+
+// Judge acts only on a dead lease. Of a vacant one it says what each member would be told.
+func (k Kind) Judge(j *cluster.Judge) {
+	s, c := j.View.State, j.Cluster
+	switch {
+	case c.PendingFence != nil:
+		j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d", c.Holder, c.Epoch), "the lease of "+c.Holder+" is dead, and nobody else is granted until it has surely stopped")
+		if !byGuard(j) && k.Fences(c.Spec) {
+			byPower(j)
+		}
+	case c.Holder != "":
+		j.Find("lease.alive", health.Yes, fmt.Sprintf("holder=%s epoch=%d mode=%s", c.Holder, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")), c.Holder+" holds "+c.Name+" and its lease is alive")
+		_, f := ruleCandidate(s, c)
+		j.Verdict.Findings = append(j.Verdict.Findings, f)
+		j.Settle("lease.alive", "%s holds %s with a live lease: nothing to do", c.Holder, c.Name)
+	default:
+		for _, m := range c.Spec.Members {
+			inputs := fmt.Sprintf("member=%s position=%s", m.Name, Of(c).Copy(m.Name).Report.Position)
+			if err := mayGrant(s, c, m.Name, j.View.Now); err != nil {
+				j.Find(err.Rule, health.No, inputs, m.Name+": "+err.Msg)
+			} else {
+				j.Find("lease.turn", health.Yes, inputs, m.Name+" is granted when it asks")
+			}
+		}
+		j.Settle("holder.present", "%s", k.Health(j.View, c).Why)
+	}
+}
+
+// byGuard releases a holder whose guard must have struck, and says whether it did.
+func byGuard(j *cluster.Judge) bool {
+	c, r := j.Cluster, Of(j.Cluster)
+	at, trusted := selfFenced(j.View.State, c)
+	inputs := fmt.Sprintf("guard=%s within=%ds left=%s", cmp.Or(r.Guard, "none"), r.Within, words.Span(max(at-j.View.Now, 0)))
+	switch {
+	case !c.Spec.TrustsTime():
+		j.Find("unproven.policy", health.No, "on_unproven=hold", "without proof "+c.Name+" is held")
+	case !trusted:
+		j.Gate(false, health.Finding{Rule: "lease.guard", Verdict: health.No, Inputs: inputs, Text: c.Holder + " had no guard that " + c.Name + " trusts: time proves nothing"})
+		if c.Spec.Fencing == cluster.FencingSelf {
+			hold(j)
+		}
+	case j.View.Now < at:
+		j.Gate(false, health.Finding{Rule: "unproven.policy", Verdict: health.Wait, Inputs: inputs, Text: c.Name + " is released when the guard of " + c.Holder + " has surely ended the service"})
+	default:
+		j.Find("unproven.policy", health.Yes, inputs, "the time of its guard is over")
+		j.Settle("unproven.policy", "the %s guard of %s must have ended the service within %d s after its lease: %s is released", r.Guard, c.Holder, r.Within, c.Name)
+		j.Propose("unproven.policy", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionRelease, Host: c.HolderHost, Member: c.Holder})
+		return true
+	}
+	return false
+}
+
+// byPower has the host of the holder powered off, if that helps somebody and is not too much.
+func byPower(j *cluster.Judge) {
+	s, c, g, now := j.View.State, j.Cluster, j.Cluster.PendingFence, j.View.Now
+	wait := func(rule, format string, args ...any) {
+		j.Gate(false, health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf(format, args...)})
+	}
+	if s.PoweringOff(g.Host) != nil {
+		wait("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
+		return
+	}
+	if !j.Gate(s.RuleDevice(g.Host)) || !j.Gate(ruleCandidate(s, c)) || !j.Veto(ruleNeighbours(s, c)) || !j.Gate(cluster.RuleBlast(s, c, g.Host, true)) ||
+		g.Attempts == 0 && !j.Gate(cluster.RuleRate(s, now, g.Host, false)) || !j.Veto(host.RuleHeard(j.View.Hosts(), g.Host)) {
+		hold(j)
+		return
+	}
+	proven, f := s.RuleProven(g.Host)
+	switch tries := attempts(s, g.Host); {
+	// Members that were all cut off come back one by one.
+	case g.Held == "candidate.exists" || g.Held == cluster.SettleRule && now < g.RetryAt:
+		wait(cluster.SettleRule, "what held the failover of %s is over; %s has %s to say that it has stopped before %s is powered off", c.Name, c.Holder, cluster.SettleTime(c.Settings), g.Host)
+		hold(j)
+	case now < g.Since+time.Duration(c.Spec.Grace):
+		wait("lease.grace", "%s has a grace of %s to say that it has stopped before %s is powered off", c.Holder, time.Duration(c.Spec.Grace), g.Host)
+	case !proven && c.Kind().Leading(s, c, c.Holder, now) > 0:
+		wait(f.Rule, "%s is powered off when the time of its lease is over: %s", g.Host, f.Text)
+	case tries.Attempts > 0 && (tries != g || now < g.RetryAt):
+		wait("fence.unproven", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, words.Count(tries.Attempts, "attempt"), c.Name, tries.LastWhy)
+		hold(j)
+	default:
+		j.Settle("guard.fence", "the lease of %s is dead (%s): its host %s is powered off before %s is released", c.Holder, g.Cause, g.Host, c.Name)
+		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: g.Host, Member: c.Holder, Executor: cluster.ExecutorFor(j.View, g.Host, g.Attempts)})
+	}
+}
+
+// attempts returns the pending fence that has tried most to power a host off and goes on: one tries for all leases on it, with its pauses.
+func attempts(s *cluster.Registry, name string) *cluster.PendingFence {
+	most := &cluster.PendingFence{}
+	for c := range s.On(name) {
+		if g := c.PendingFence; g != nil && g.Host == name && g.Attempts > most.Attempts {
+			if ok, _ := ruleCandidate(s, c); ok {
+				most = g
+			}
+		}
+	}
+	return most
+}
+
+// hold records the rule that has settled the verdict, once.
+func hold(j *cluster.Judge) {
+	if j.Cluster.PendingFence.Held != j.Verdict.Decisive {
+		j.Propose(j.Verdict.Decisive, j.Verdict.Sentence)
+	}
+}
+
+// candidates returns who could take over, and why the others could not. One whose renewal is late is none: when the
+// witnesses' own network fails, the session of the holder may be the first of all that end.
+func candidates(s *cluster.Registry, c *cluster.Cluster) (fit, others []string) {
+	for _, m := range c.Spec.Members {
+		why := unfitForAll(s, c, m.Host)
+		if _, late := s.RemainingTTL(Of(c).Copy(m.Name).Session); late && c.PendingFence != nil {
+			why = cmp.Or(why, "its renewal is late, too")
+		}
+		switch {
+		case m.Name == c.Holder:
+		case why == "":
+			fit = append(fit, m.Name)
+		default:
+			others = append(others, m.Name+": "+why)
+		}
+	}
+	return fit, others
+}
+
+// ruleCandidate: could anybody take over?
+func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
+	fit, others := candidates(s, c)
+	text := fmt.Sprintf("%s can take over from %s", strings.Join(fit, " and "), c.Holder)
+	if len(fit) == 0 {
+		text = fmt.Sprintf("no member of %s could take over from %s (%s)", c.Name, c.Holder, words.OrName(words.Some(others, 5), "it has no other"))
+	}
+	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.YesOrNo(len(fit) > 0), Text: text}
+}
+
+// ruleNeighbours: could the other leases that are held on the host move, too?
+func ruleNeighbours(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
+	for o, member := range s.On(c.HolderHost) {
+		if o.Holder != member || o.Lost() {
+			continue
+		}
+		if _, late := s.RemainingTTL(o.HolderLease); late {
+			continue
+		}
+		if ok, f := ruleCandidate(s, o); !ok {
+			return false, health.Finding{Rule: "lease.neighbours", Verdict: health.No, Text: fmt.Sprintf("%s also holds %s, which is well, and %s", c.HolderHost, o.Name, f.Text)}
+		}
+	}
+	return true, health.Finding{}
+}
+
+// Switchover moves a lease in good order. Overriding [cluster.BehindRule] it also names the successor of a holder that is lost.
+func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
+	s, to, run := q.State, q.Request.To, c.Current()
+	refuse := func(rule, format string, args ...any) { q.Plan(rule, fmt.Sprintf(format, args...)).Refuse = true }
+	fit, others := candidates(s, c)
+	if to == "" && len(fit) > 0 {
+		to = fit[0]
+	}
+	accepts := q.Request.Overrides(cluster.BehindRule)
+	moving, _ := wished(s, c)
+	switch {
+	case accepts && q.Request.To == "":
+		refuse("switchover.target", "say with --to whose data is to count")
+	case c.Lost() && !accepts:
+		refuse("switchover.holder", "a switchover needs a living holder of %s; a lost one is replaced by itself, and `witnessctl cluster explain %[1]s` says what that waits for", c.Name)
+	case run != nil && (run.Request != 0 || !c.Lost()) || moving != "" && !c.Lost():
+		refuse("switchover.idle", "another change of the holder of %s is under way: wait for its end, `witnessctl cluster history %[1]s` shows it", c.Name)
+	case to == "":
+		refuse("candidate.exists", "%s can hand %s over to nobody: %s", c.Holder, c.Name, words.OrName(words.Some(others, 5), "it has no other member"))
+	case to == c.Holder:
+		refuse("switchover.target", "%s holds %s already", to, c.Name)
+	case unready(s, c, to) != "":
+		refuse("switchover.target", "%s cannot take over: %s", to, unready(s, c, to))
+	case !accepts && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
+		refuse("lease.group", "%s cannot take over: %s", to, unfitForAll(s, c, c.Spec.Member(to).Host))
+	default:
+		why := behind(c, to)
+		if c.Holder == "" {
+			why = cmp.Or(why, unheard(s, c, to), unsettled(s, c, to, q.View.Now))
+		}
+		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: words.Either(why == "", to+" has the data", to+" may lack writes: "+why)}) && q.Approved() {
+			q.Plan("switchover.request", fmt.Sprintf("%s asks to move %s to %s: %s", q.Request.By, c.Name, to, q.Request.Reason),
+				cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
+		}
+	}
+}

@@ -1,0 +1,158 @@
+package lease
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// Name is what `kind:` says in the configuration.
+const Name = "lease"
+
+// Kind is anything that may run only once, or write only in one place.
+type Kind struct{ cluster.Leased }
+
+// Defaults and limits of a declaration.
+const (
+	defaultTTL    = 10 * time.Second
+	minTTL        = 2 * time.Second // it has to outlive an election of the witnesses
+	maxTTL        = 10 * time.Minute
+	defaultMargin = time.Second
+	maxGroup      = 16
+)
+
+// Name returns [Name].
+func (Kind) Name() string { return Name }
+
+// Level is that of the release that brought it.
+func (Kind) Level() int { return 2 }
+
+// SpeaksEtcd is not so.
+func (Kind) SpeaksEtcd() bool { return false }
+
+// Fences is so unless the holder is left to its guard.
+func (Kind) Fences(spec *cluster.ClusterSpec) bool {
+	return spec.Fencing != cluster.FencingNone && spec.Fencing != cluster.FencingSelf
+}
+
+func ttl(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(spec.TTL), defaultTTL) }
+
+// Validate checks the times, the policy of fencing, and that a group can be held in one place.
+func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
+	cluster.Meaningless(v, p, c, map[string]string{
+		"namespace": c.Namespace, "scope": c.Scope, "fast": c.Fast, "qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS,
+	})
+	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
+	v.OneOf(p+".on_unproven", c.OnUnproven, "", cluster.UnprovenHold, cluster.UnprovenReleaseAfter)
+	v.OneOf(p+".guard", c.Guard, "", string(Watchdog), string(Software))
+	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
+	if d := ttl(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
+		v.Add(p+".ttl", "the ttl of %q is %s; it has to be whole seconds, from %s to %s", c.Name, d, minTTL, maxTTL)
+	}
+	if min(c.Grace, c.ReleaseAfter) < 0 || time.Duration(max(c.Grace, c.ReleaseAfter)) > time.Hour {
+		v.Add(p, "grace and release_after of %q have to be from 0s to 1h", c.Name)
+	}
+	if !k.Fences(c) && (c.OnUnproven != "" || c.Grace != 0) {
+		v.Add(p+".fencing", "%q has fencing: %s, so no host is powered off: remove on_unproven and grace", c.Name, c.Fencing)
+	}
+	if !c.TrustsTime() && (c.Guard != "" || c.ReleaseAfter != 0) {
+		v.Add(p+".guard", "%q trusts no guard: remove guard and release_after, or say fencing: self or on_unproven: release-after", c.Name)
+	}
+	if c.Service != "" {
+		v.Name(map[string]bool{}, p+".service", c.Service, "service")
+	}
+	cluster.ValidateUnlock(v, p, c)
+	cluster.ValidateOrders(v, p, c)
+	cluster.ValidatePrefix(v, p, c)
+	cluster.ValidateMembers(v, p, c, k.Fences(c))
+	validatePlaces(v, p, c)
+}
+
+func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
+	var hosts, sites []string
+	for _, m := range c.Members {
+		if h := v.Config.Host(m.Host); h != nil {
+			hosts, sites = append(hosts, m.Host), append(sites, h.Site)
+		}
+	}
+	if c.Prefer != "" && !slices.Contains(sites, c.Prefer) {
+		v.Add(p+".prefer", "%q prefers site %q, where it has no member", c.Name, c.Prefer)
+	}
+	if c.Group == "" {
+		return
+	}
+	v.Name(map[string]bool{}, p+".group", c.Group, "group")
+	slices.Sort(hosts)
+	places, size, own := v.Taken("group places"), v.Taken("group size"), words.Some(hosts, len(hosts))+" prefer: "+c.Prefer
+	if other, ok := places[c.Group]; ok && other != own {
+		v.Add(p+".group", "the leases of group %q are held in one place, so all need the same hosts and the same prefer", c.Group)
+	}
+	places[c.Group] = own
+	if size[c.Group] += "."; len(size[c.Group]) == maxGroup+1 {
+		v.Add(p+".group", "group %q has more than %d leases", c.Group, maxGroup)
+	}
+}
+
+// Adopt begins with an empty record.
+func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
+	c.Own, c.Settings = &Record{}, settings(c.Spec)
+	k.Leased.Adopt(tx, c)
+}
+
+// Redeclare forgets members that are declared no more, or on another host: their copy is not that of before.
+func (k Kind) Redeclare(tx cluster.Tx, c *cluster.Cluster) {
+	k.Leased.Redeclare(tx, c)
+	before, r := tx.State.Cluster(c.Name).Spec, edit(c)
+	r.Copies = slices.DeleteFunc(r.Copies, func(m Copy) bool {
+		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
+		return old == nil || next == nil || old.Host != next.Host
+	})
+	c.Settings = settings(c.Spec)
+	show(c)
+}
+
+// settings tell the leader when a renewal is late.
+func settings(spec *cluster.ClusterSpec) cluster.PatroniSetting {
+	seconds := int64(ttl(spec) / time.Second)
+	return cluster.PatroniSetting{TTL: seconds, LoopWait: (seconds + 2) / 3}
+}
+
+// MayDrop refuses while somebody holds it: declared again, nobody would know.
+func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
+	if c.Holder == "" {
+		return nil
+	}
+	return entry.Refusedf("config.holder", "%s holds %s: stop the agents of its members first", c.Holder, c.Name)
+}
+
+// Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.
+func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Own, c.Settle = &Record{}, entry.Forever }
+
+// Load reads the record.
+func (Kind) Load(c *cluster.Cluster, own []byte) bool {
+	r := new(Record)
+	c.Own = r
+	return json.Unmarshal(own, r) == nil
+}
+
+// Leads returns the holder once it says that it takes writes.
+func (Kind) Leads(_ *cluster.Registry, c *cluster.Cluster) string {
+	return words.Either(!c.Lost() && Of(c).Copy(c.Holder).Report.Primary, c.Holder, "")
+}
+
+// Answers knows the primary, and the replicas that follow it.
+func (k Kind) Answers(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
+	return func(member string) bool {
+		m := c.MemberNamed(member)
+		if member == c.Holder {
+			return member == k.Leads(s, c) && slices.Contains([]string{"primary", "leader", "read-write", "read-only"}, check)
+		}
+		return m != nil && m.Role == "replica" && m.Healthy() && !s.Host(m.Host).Fenced && (check == "replica" || check == "read-only")
+	}
+}

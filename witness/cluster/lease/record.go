@@ -1,0 +1,116 @@
+package lease
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Record is what the witnesses keep of a lease beside its holder: Cluster.Own. It is immutable.
+type Record struct {
+	Copies []Copy `json:"copies,omitempty"` // by member
+	Data   Data   `json:"data,omitzero"`
+	Before Data   `json:"before,omitzero"` // the last grant; it holds again if that was unused
+
+	Base   Position `json:"base,omitempty"`   // of the holder at its grant
+	Guard  Guard    `json:"guard,omitempty"`  // the weakest that the holder has said since then
+	Within int64    `json:"within,omitempty"` // and the longest
+
+	Move *Move      `json:"move,omitempty"`
+	Open entry.Time `json:"open,omitempty"` // when the first member came; head starts before the first grant count from it
+}
+
+// Data says where the newest data is.
+type Data struct {
+	Epoch    uint64   `json:"epoch,omitempty"`  // whose holder wrote last; 0 for a service without data, or before the first grant
+	Member   string   `json:"member,omitempty"` // who held it last
+	Mode     Mode     `json:"mode,omitempty"`
+	Promised bool     `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
+	Final    Position `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
+}
+
+// Copy is what is known of one member. It outlives its sessions.
+type Copy struct {
+	Member  string     `json:"member"`
+	Session int64      `json:"session,omitempty"` // its lease in the key space; 0 = none
+	Report  Report     `json:"report,omitzero"`
+	At      entry.Time `json:"at,omitempty"`   // of that report
+	Line    uint64     `json:"line,omitempty"` // the last epoch that it has followed or held
+	High    Position   `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
+}
+
+// Move is a person's wish for the next holder. It ends with the next grant.
+type Move struct {
+	To     string     `json:"to"`
+	Since  entry.Time `json:"since"`
+	Accept bool       `json:"accept,omitempty"` // whatever it lacks
+}
+
+// Of returns the record of a lease.
+func Of(c *cluster.Cluster) *Record { return c.Own.(*Record) }
+
+// Copy returns what is known of a member; never nil.
+func (r *Record) Copy(member string) *Copy {
+	if i, ok := r.find(member); ok {
+		return &r.Copies[i]
+	}
+	return &Copy{Member: member}
+}
+
+func (r *Record) find(member string) (int, bool) {
+	return slices.BinarySearchFunc(r.Copies, member, func(m Copy, name string) int { return cmp.Compare(m.Member, name) })
+}
+
+// edit gives a copied cluster a record that may be changed; positions are replaced, never written to.
+func edit(c *cluster.Cluster) *Record {
+	r := *Of(c)
+	r.Copies, c.Own = slices.Clone(r.Copies), &r
+	return &r
+}
+
+// note returns the copy of a member in an edited record, which has one then.
+func (r *Record) note(member string) *Copy {
+	i, ok := r.find(member)
+	if !ok {
+		r.Copies = slices.Insert(r.Copies, i, Copy{Member: member})
+	}
+	return &r.Copies[i]
+}
+
+// reach raises the most that a copy had. Under a living holder it may change its histories; by itself it may not.
+func (m *Copy) reach(p Position, led bool) {
+	high := maps.Clone(m.High)
+	if led && len(p) > 0 {
+		high = maps.Clone(p)
+	}
+	for history := range high {
+		high[history] = max(m.High[history], p[history])
+	}
+	m.High = high
+}
+
+// show puts the sessions into the terms that all kinds share, for DNS and for lists.
+func show(c *cluster.Cluster) {
+	r, sum := Of(c), func(p Position) int64 { return int64(min(Position{}.Lag(p), math.MaxInt64)) }
+	c.Members, c.Optime = nil, sum(r.Copy(r.Data.Member).High)
+	for _, m := range r.Copies {
+		if m.Session == 0 {
+			continue
+		}
+		out := cluster.Member{
+			Name: m.Member, Host: c.Spec.Member(m.Member).Host, Lease: m.Session, Role: "standby", State: words.Either(m.Report.Ready, "running", "not ready"),
+		}
+		if m.Line >= r.Data.Epoch && r.Data.Epoch > 0 {
+			out.Role, out.Position = "replica", c.Optime-int64(min(m.Report.Position.Lag(r.Copy(r.Data.Member).High), uint64(c.Optime)))
+		}
+		if m.Report.Primary {
+			out.Role = "primary"
+		}
+		c.Members = append(c.Members, out)
+	}
+}

@@ -1,0 +1,54 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/host"
+	"quorate/witness/kv"
+)
+
+// What follows writes the keys for members that do not speak etcd. Their kind has judged it: the guard is not asked.
+
+// BeginSession makes a lease of ttl seconds, and the key of a member with it. It sets Err if the id is taken.
+func (tx Tx) BeginSession(c *Cluster, member string, id, ttl int64) {
+	if tx.leaseGrant(LeaseGrant{ID: id, TTL: ttl, Owner: "lease " + c.Name}); tx.Err == nil {
+		tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "members/" + member), Lease: id}), Release{})
+	}
+}
+
+// EndSession ends a lease that holds nothing, if it is there.
+func (tx Tx) EndSession(id int64) {
+	if lease, ok := tx.State.KV.Lease(id); ok {
+		tx.endLease(lease, "lease-revoked")
+	}
+}
+
+// Grant begins the next epoch of a vacant cluster.
+func (tx Tx) Grant(c *Cluster, member string, id int64) {
+	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "leader"), Value: []byte(member), Lease: id}), Release{})
+}
+
+// GiveUp ends an epoch on the word of its holder, which is as good after the death of its lease as before.
+func (tx Tx) GiveUp(c *Cluster, why string) {
+	how := Release{Grade: host.GradeClean, By: c.Holder, Reason: why}
+	if c.PendingFence != nil {
+		tx.release(c.Name, how)
+	} else {
+		tx.write(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(c.Spec.Prefix() + "leader")}), how)
+	}
+}
+
+// Writable notes in the last run of a copied cluster that its holder says that it takes writes.
+func (tx Tx) Writable(c *Cluster) {
+	now := tx.State.Elapsed()
+	tx.writable(c, WritesSeen{Epoch: c.Epoch, Member: c.Holder, After: now, Before: now})
+}
+
+// write changes keys in the witnesses' own name.
+func (tx Tx) write(req kv.TxnRequest, how Release) {
+	next, _, evs, err := tx.State.KV.Txn(req)
+	if err != nil {
+		panic(fmt.Sprintf("witness: write of our own: %v", err))
+	}
+	tx.commit(next, evs, how)
+}

@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"quorate/witness/host"
+)
+
+// A host is in one cluster: a power-off for it would hit any other. Only leases share hosts, as the shards of one system do.
+// Then a proof releases all that were held there, and a rule about the host asks each of them.
+
+// maxShared bounds the clusters on one host: when it is lost, each looks at all others.
+const maxShared = 500
+
+// place enters a cluster in the tables of hosts and groups.
+func (s *Registry) place(c *ClusterSpec) {
+	for _, m := range c.Members {
+		ref := host.Placement{Cluster: c.Name, Member: m.Name}
+		if _, taken := s.Placed[m.Host]; taken {
+			s.shared[m.Host] = append(s.shared[m.Host], ref)
+		} else {
+			s.Placed[m.Host] = ref
+		}
+	}
+	if c.Group != "" {
+		s.groups[c.Group] = append(s.groups[c.Group], c.Name)
+	}
+}
+
+// On returns each cluster that has a member on a host, as it is when its turn comes, and that member.
+func (s *Registry) On(name string) iter.Seq2[*Cluster, string] {
+	return func(yield func(*Cluster, string) bool) {
+		if first, ok := s.Placed[name]; !ok || !yield(s.Cluster(first.Cluster), first.Member) {
+			return
+		}
+		for _, ref := range s.shared[name] {
+			if !yield(s.Cluster(ref.Cluster), ref.Member) {
+				return
+			}
+		}
+	}
+}
+
+// firstOn returns the first cluster on a host of which something is so, or nil.
+func (s *Registry) firstOn(host string, is func(c *Cluster, member string) bool) *Cluster {
+	for c, member := range s.On(host) {
+		if is(c, member) {
+			return c
+		}
+	}
+	return nil
+}
+
+// Group returns the clusters that belong together with one, itself among them.
+func (s *Registry) Group(c *Cluster) []*Cluster {
+	all := []*Cluster{c}
+	for _, name := range s.groups[c.Spec.Group] {
+		if other := s.Cluster(name); name != c.Name && other != nil {
+			all = append(all, other)
+		}
+	}
+	return all
+}
+
+// PoweringOff returns the pending power-off of a host, or nil.
+func (s *Registry) PoweringOff(host string) *Action {
+	for id := range s.pendingActions.All() {
+		if a := s.Action(id); a.Host == host && a.Kind == ActionFenceOff {
+			return a
+		}
+	}
+	return nil
+}
+
+// validateSharing lets only leases share a host, and only those that agree on what may be done to it.
+func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
+	shares := func(c *ClusterSpec) bool { k, ok := kinds.Of(c).(Keyed); return ok && !k.SpeaksEtcd() }
+	on := map[string][]*ClusterSpec{}
+	for i := range list {
+		c := &list[i]
+		for j, m := range c.Members {
+			before := on[m.Host]
+			if on[m.Host] = append(before, c); len(before) == 0 || !v.Declared("host")[m.Host] {
+				continue
+			}
+			at := fmt.Sprintf("clusters[%d].members[%d].host", i, j)
+			switch o := before[len(before)-1]; {
+			case o == c || !shares(o) || !shares(c):
+				v.Add(at, "host %q is already in cluster %q: powering it off for one cluster would hit the other", m.Host, o.Name)
+			case o.Tier != c.Tier || o.Approval != c.Approval || o.ApprovalTime != c.ApprovalTime || o.FenceLimit != c.FenceLimit || o.FenceWindow != c.FenceWindow || !slices.Equal(o.Unlock, c.Unlock):
+				v.Add(at, "%q and %q share host %q, which can be powered off by one policy only: give them the same tier, approval, approval_time, fence_limit, fence_window and unlock", o.Name, c.Name, m.Host)
+			case len(before) == maxShared:
+				v.Add(at, "host %q has more than %d leases", m.Host, maxShared)
+			}
+		}
+	}
+}
