@@ -1,0 +1,240 @@
+//go:build integration
+
+package valkey
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/cluster/lease/driver/valkey"
+)
+
+// node is a real server with its driver, and no agent: the test is that.
+type node struct {
+	driver.Driver
+	t             *testing.T
+	config        valkey.Config
+	name, dir, ip string
+}
+
+func nodes(t *testing.T, settings string, c valkey.Config) (a, b *node) {
+	l := lab.Loopback(t)
+	both := lab.Map([]int{1, 2}, func(i int) *node {
+		n := &node{t: t, config: c, name: fmt.Sprint("n", i), dir: must.Get(os.MkdirTemp("", "valkey"))(t)} // a socket's path must be short
+		n.ip = l.Add(t, n.name, i).IP()
+		n.config.Socket, n.config.Start = n.dir+"/s", append(configure(t, n.dir, n.ip, settings), parked...)
+		n.Driver = must.Get(valkey.New(n.config))(t)
+		t.Cleanup(func() { must.NoError(t, cmp.Or(n.Stop(context.Background()), os.RemoveAll(n.dir))) })
+		must.NoError(t, n.Start(t.Context()))
+		return n
+	})
+	return both[0], both[1]
+}
+
+// pair is a primary with the key "k", and its replica.
+func pair(t *testing.T, settings string) (a, b *node) {
+	a, b = nodes(t, settings, valkey.Config{})
+	b.follow(a.promote(1))
+	a.do("SET", "k", "v")
+	b.waitFor(a)
+	return a, b
+}
+
+func (n *node) do(name string, args ...any) any {
+	n.t.Helper()
+	return must.Get(ask(n.t.Context(), n.dir, name, args...))(n.t)
+}
+
+func (n *node) status(want func(driver.Status) bool) driver.Status {
+	n.t.Helper()
+	return lab.Await(n.t, lab.Bound, "the status of "+n.name, func(ctx context.Context) (driver.Status, error) {
+		s, err := n.Status(ctx)
+		return s, cmp.Or(err, lab.Unless(want(s), s))
+	})
+}
+
+func fit(s driver.Status) bool { return s.Unfit == "" && s.Role != driver.Stopped }
+
+func (n *node) promote(epoch uint64) driver.Holder {
+	h := driver.Holder{Member: n.name, Epoch: epoch, Address: n.ip, Base: n.status(fit).Position}
+	must.NoError(n.t, n.Promote(n.t.Context(), h))
+	if at := n.status(fit).Position; !at.Covers(h.Base) {
+		n.t.Errorf("promoted at %s, it has %s", h.Base, at)
+	}
+	return h
+}
+
+func (n *node) follow(h driver.Holder) string {
+	n.status(fit)
+	lost := must.Get(n.Follow(n.t.Context(), h))(n.t)
+	n.status(func(s driver.Status) bool { return s.Source == h.Address })
+	return lost
+}
+
+// waitFor waits until it has all that the other has.
+func (n *node) waitFor(other *node) {
+	n.t.Helper()
+	lab.Wait(n.t, lab.Bound, n.name+" to catch up", func(ctx context.Context) error {
+		other.status(fit) // a primary may write its mark
+		theirs, own := other.status(fit).Position, n.status(fit).Position
+		return lab.Unless(own.Covers(theirs), fmt.Sprint(own, " and ", theirs))
+	})
+}
+
+func (n *node) signal(s syscall.Signal) {
+	must.NoError(n.t, lab.Unless(pidOf(n.dir) > 0, "it has no pidfile"))
+	must.NoError(n.t, syscall.Kill(pidOf(n.dir), s))
+}
+
+func (n *node) crash() {
+	n.signal(syscall.SIGKILL)
+	n.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+}
+
+func TestPlannedMove(t *testing.T) {
+	a, b := pair(t, "")
+	client := must.Get(connect(t.Context(), a.dir))(t)
+	defer client.Close()
+	b.signal(syscall.SIGSTOP)
+	must.Get(client.Do("SET", "big", strings.Repeat("x", 30<<20)))(t) // more than the sockets take
+	must.NoError(t, a.Demote(t.Context()))
+	if _, err := client.Do("GET", "k"); err == nil {
+		t.Error("a client stays with the demoted server")
+	}
+	b.signal(syscall.SIGCONT)
+	b.waitFor(a)
+	if lost := a.follow(b.promote(2)); lost != "" || b.do("STRLEN", "big") != int64(30<<20) {
+		t.Errorf("something is lost: %q", lost)
+	}
+}
+
+func TestEmptyPrimaryLeavesItsReplicaAlone(t *testing.T) {
+	a, b := pair(t, "")
+	a.crash()
+	must.NoError(t, a.Start(t.Context()))
+	lab.WaitFor(t, lab.Bound, "the replica to be turned away", func() bool { return strings.Contains(lab.Read(t, b.dir, "log"), "NOMASTERLINK") })
+	if empty, full := a.status(fit).Position, b.status(fit).Position; b.do("GET", "k") == nil || empty.Covers(full) || !full.Covers(empty) {
+		t.Errorf("the empty one has %s, the replica %s", empty, full)
+	}
+}
+
+func TestServerThatStartsAsAPrimary(t *testing.T) {
+	a, _ := nodes(t, "", valkey.Config{})
+	a.promote(1)
+	a.crash()
+	a.config.Start = a.config.Start[:2]
+	lab.Local(t).Run(t, a.config.Start...) // as by Restart=always
+	a.status(func(s driver.Status) bool { return strings.Contains(s.Unfit, "restarted as a primary") })
+	a.status(func(s driver.Status) bool { return s.Role == driver.Replica })
+	a.crash()
+	must.NoError(t, lab.Has(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "starts as a primary"))
+	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+}
+
+func TestLoss(t *testing.T) {
+	for name, c := range map[string]struct{ settings, says string }{
+		"running":     {"", "exactly 31 bytes"}, // SET lost v, as it is sent
+		"snapshot":    {"", "at least 31 bytes"},
+		"append-only": {"appendonly yes\nappendfsync always", "at least"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := pair(t, "repl-ping-replica-period 3600\n"+c.settings)
+			a.do("SET", "k", "w")
+			a.do("WAIT", 1, 0)
+			lab.WaitFor(t, lab.Bound, "the same offset", func() bool { return offset(a) == offset(b) })
+			cut := offset(b)
+			b.do("REPLICAOF", "127.0.0.1", 0)
+			a.do("SET", "lost", "vv")
+			before := a.status(fit).Position
+			switch name {
+			case "running":
+				must.NoError(t, a.Demote(t.Context()))
+			case "snapshot":
+				a.do("SAVE")
+				fallthrough
+			default:
+				a.crash()
+				must.NoError(t, a.Start(t.Context()))
+			}
+			if after := a.status(fit).Position; !after.Covers(before) || b.status(fit).Position.Covers(after) {
+				t.Errorf("it had %s, and has %s", before, after)
+			}
+			must.NoError(t, lab.Has(a.follow(b.promote(2)), "after byte "+cut+" ", c.says, "lost-before-epoch-2.rdb"))
+			if a.do("GET", "lost") != nil || !strings.Contains(lab.Read(t, a.dir, "lost-before-epoch-2.rdb"), "lost") {
+				t.Error("the lost key is still in the server, or not in the file")
+			}
+		})
+	}
+}
+
+func offset(n *node) string {
+	return field(must.Get(redis.String(n.do("INFO", "replication"), nil))(n.t), "master_repl_offset")
+}
+
+func TestSynchronous(t *testing.T) {
+	a, b := nodes(t, "", valkey.Config{Synchronous: true})
+	is := func(want driver.Sync) { a.status(func(s driver.Status) bool { return s.Sync == want }) }
+	h := a.promote(1)
+	is(driver.Lonely)
+	b.follow(h)
+	a.do("SET", "k", "v")
+	is(driver.Joined)
+	b.signal(syscall.SIGSTOP)
+	a.do("SET", "k", "alone")
+	must.NoError(t, a.Driver.(driver.Synchronous).SetAlone(t.Context(), false))
+	if s := a.status(fit); s.Sync == driver.InSync {
+		t.Error("in sync with a replica that lacks a write")
+	}
+	is(driver.Stuck)
+	b.signal(syscall.SIGCONT)
+	is(driver.InSync)
+}
+
+func TestFullDiskIsAliveAndStops(t *testing.T) {
+	a, _ := nodes(t, "save 3600 1", valkey.Config{})
+	a.promote(1)
+	must.NoError(t, os.MkdirAll(filepath.Join(a.dir, "dump.rdb", "in the way"), 0o755))
+	a.do("BGSAVE")
+	a.status(func(s driver.Status) bool { return s.Role == driver.Primary && strings.Contains(s.Unfit, "MISCONF") })
+	must.NoError(t, a.Stop(t.Context()))
+	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+}
+
+func TestHungServerWithoutItsSocketStops(t *testing.T) {
+	a, _ := nodes(t, "", valkey.Config{})
+	a.signal(syscall.SIGSTOP)
+	for range 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		if s, err := a.Status(ctx); err == nil {
+			t.Errorf("a server that hangs is %+v", s)
+		}
+		cancel()
+		_ = os.Remove(a.config.Socket) // gone the second time
+	}
+	must.NoError(t, must.Get(valkey.New(a.config))(t).Stop(t.Context()))
+	if lab.Local(t).Reach(t.Context(), fmt.Sprint(a.ip, ":", port)) == nil {
+		t.Error("it still listens")
+	}
+}
+
+// TestUserOfThePage shows that the rights which docs/valkey.md gives the agent are enough.
+func TestUserOfThePage(t *testing.T) {
+	settings := lab.PageBlock(t, "valkey.md", "## Passwords", "text")
+	a, b := nodes(t, settings, valkey.Config{User: "quorate", PasswordFile: lab.Write(t, t.TempDir(), "password", "SECRET\n"), Synchronous: true})
+	b.follow(a.promote(1))
+	must.NoError(t, a.Demote(t.Context()))
+	a.follow(b.promote(2))
+	must.NoError(t, b.Driver.(driver.Synchronous).SetAlone(t.Context(), false))
+}
