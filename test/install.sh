@@ -11,7 +11,7 @@ packages="
 	etcd-server etcd-client
 	bind9-dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
-	redis-server redis-sentinel libfaketime
+	redis-server redis-sentinel libfaketime tcc
 	mariadb-server mariadb-client mariadb-backup
 	${QUORATE_PACKAGES:-}
 "

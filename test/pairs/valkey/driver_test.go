@@ -78,7 +78,7 @@ func (n *node) promote(epoch uint64) driver.Holder {
 
 func (n *node) follow(h driver.Holder) string {
 	n.status(fit)
-	lost := must.Get(n.Follow(n.t.Context(), h))(n.t)
+	lost := lab.Await(n.t, lab.Bound, n.name+" to follow", func(ctx context.Context) (string, error) { return n.Follow(ctx, h) }) // as the agent tries again
 	n.status(func(s driver.Status) bool { return s.Source == h.Address })
 	return lost
 }
@@ -162,7 +162,7 @@ func TestLoss(t *testing.T) {
 			case "running":
 				must.NoError(t, a.Demote(t.Context()))
 			case "snapshot":
-				a.do("SAVE")
+				lab.Await(t, lab.Bound, "a save", func(ctx context.Context) (any, error) { return ask(ctx, a.dir, "SAVE") })
 				fallthrough
 			default:
 				a.crash()

@@ -92,6 +92,10 @@ type end struct {
 
 func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 	start := append(configure(t, m.Dir, m.Host.IP(), s.settings), parked...)
+	// Under libfaketime the C library gives out the memory (pairs.Member), and Valkey would hand it back to jemalloc.
+	shim := filepath.Join(m.Dir, "free.so")
+	m.Host.Run(t, "tcc", "-shared", "-nostdlib", "-o", shim, lab.Write(t, m.Dir, "free.c", "void free(void *); void sdallocx(void *p) { free(p); }"))
+	start = append([]string{"sh", lab.Write(t, m.Dir, "start", `LD_PRELOAD=${LD_PRELOAD:+$LD_PRELOAD `+shim+`} exec "$@"`)}, start...)
 	t.Cleanup(func() { // before the lab goes
 		log, _ := os.ReadFile(filepath.Join(m.Dir, "log"))
 		lab.Write(t, filepath.Dir(m.Agent.Log), m.Host.Name()+"-server.log", string(log))
