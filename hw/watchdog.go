@@ -1,6 +1,7 @@
 package hw
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -25,6 +26,9 @@ var ErrNoWatchdog = errors.New("this machine has no watchdog")
 // ErrFed means that another program has armed the watchdog, and feeds it.
 var ErrFed = errors.New("the watchdog is fed by another program")
 
+// softdog is how the kernel's own timer calls itself.
+const softdog = "Software Watchdog"
+
 // cardReset is WDIOF_CARDRESET: the last start was the watchdog's doing.
 const cardReset = 0x20
 
@@ -35,7 +39,7 @@ func (r Root) Watchdogs() []Watchdog {
 	var out []Watchdog
 	for _, dir := range r.list(class + "/watchdog*") {
 		w := Watchdog{Name: filepath.Base(dir), Identity: r.text(dir, "identity"), Active: r.text(dir, "state") == "active"}
-		w.Soft = strings.HasPrefix(w.Identity, "Software Watchdog")
+		w.Soft = strings.HasPrefix(w.Identity, softdog)
 		if n, ok := r.number(dir, "timeout"); ok {
 			w.Timeout = int(n)
 		}
@@ -85,6 +89,15 @@ func (r Root) Arm(want time.Duration) (*Dog, error) {
 		faults = append(faults, err)
 	}
 	return nil, errors.Join(append([]error{ErrNoWatchdog}, faults...)...)
+}
+
+// ArmNamed is Arm for one watchdog, by its name in /dev, such as watchdog0.
+func (r Root) ArmNamed(name string, want time.Duration) (*Dog, error) {
+	dog, err := r.arm(Watchdog{Name: name, Identity: cmp.Or(r.text("sys/class/watchdog", name, "identity"), name)}, want)
+	if err == nil {
+		dog.Soft = strings.HasPrefix(dog.Identity, softdog)
+	}
+	return dog, err
 }
 
 // Feed gives the machine another Timeout.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
@@ -30,7 +31,7 @@ func main() {
 const (
 	ExitOK    = 0
 	ExitError = 1 // wrong usage, bad input, an address that is taken
-	ExitNo    = 2 // can-take-over: this node could not
+	ExitNo    = 2 // can-take-over: this node could not; status: it does not hold the lease
 )
 
 const exitHelp = `Exit codes:
@@ -45,7 +46,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetErr(stderr)
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(stderr, "witness-agent:", escape.Lines(err.Error()))
-		if errors.Is(err, errStranded) {
+		if errors.Is(err, errStranded) || errors.Is(err, errNotHeld) {
 			return ExitNo
 		}
 		return ExitError
@@ -64,6 +65,13 @@ func newRoot() *cobra.Command {
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(proxyCommand(), takeOverCommand())
+	root.AddCommand(runCommand(), statusCommand(), guardCommand(), proxyCommand(), takeOverCommand())
 	return root
+}
+
+func logger(c *cobra.Command, output string) (*slog.Logger, error) {
+	if output != "text" && output != "json" {
+		return nil, fmt.Errorf("--output %q: choose text or json", output)
+	}
+	return escape.Logger(c.ErrOrStderr(), slog.LevelInfo, output == "json"), nil
 }

@@ -15,7 +15,6 @@ import (
 	"quorate/witness/cluster/corosync/authority"
 	"quorate/witness/cluster/corosync/client"
 	"quorate/witness/cluster/corosync/proxy"
-	"quorate/witness/escape"
 )
 
 // proxyOptions are the flags of qdevice-proxy.
@@ -68,13 +67,12 @@ The certificate's common name is the cluster_name of corosync.conf; make one wit
 }
 
 func (o *proxyOptions) run(c *cobra.Command) error {
-	if o.output != "text" && o.output != "json" {
-		return fmt.Errorf("--output %q: choose text or json", o.output)
+	log, err := logger(c, o.output)
+	if err != nil {
+		return err
 	}
-	log := escape.Logger(c.ErrOrStderr(), slog.LevelInfo, o.output == "json")
 	p := &proxy.Proxy{Listen: o.listen, Witnesses: o.witnesses, Cluster: o.cluster, Lease: o.lease, Log: log}
-	err := o.identify(p)
-	if err = errors.Join(err, p.Open()); err != nil {
+	if err = errors.Join(o.identify(p), p.Open()); err != nil {
 		return err
 	}
 	log.Info("waiting for corosync-qdevice", "listen", p.Addr(), "cluster", p.Cluster, "witnesses", p.Witnesses, "lease", p.Lease)

@@ -76,6 +76,9 @@ var uses = map[string][]string{
 	"test":                    {"witness", "fencing", "dnsfailover", "test", "cmd"},
 
 	"witness/cluster/corosync/fenceagent": {"witness/httpapi"}, // it runs on the nodes, as a client of the API
+	"witness/cluster/ask":                 {"witness/httpapi"},
+	"witness/cluster/lease/client":        {"witness/httpapi"},
+	"witness/cluster/lease/guard":         {"hw"},
 }
 
 func TestImports(t *testing.T) {

@@ -248,6 +248,7 @@ func (h *Host) command(ctx context.Context, c Command) *exec.Cmd {
 	}
 	cmd.Env = append([]string{
 		"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=" + home, "LANG=C.UTF-8",
+		"QUORATE_NEVER_RESET=1", // hosts share this machine's kernel: no agent may touch its watchdog or sysrq
 	}, c.Env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if h.namespace == "" { // the next run could not find what a killed test has left

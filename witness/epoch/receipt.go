@@ -19,6 +19,9 @@ type Receipt struct {
 	Asked time.Duration `json:"asked"` // since that boot, suspended time included
 }
 
+// Clock returns the id of the present boot, and CLOCK_BOOTTIME: the time since, suspended time included.
+func Clock() (boot string, now time.Duration, err error) { return clock() }
+
 // Ask returns a receipt without a token: take it before the question is sent.
 func Ask() (*Receipt, error) {
 	boot, now, err := clock()

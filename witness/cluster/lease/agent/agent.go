@@ -1,0 +1,119 @@
+// Package agent holds leases for services on this machine, and sees to it that they take writes only meanwhile. What to do is
+// decided in core; this is its shell. docs/agent.md is the manual.
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"sync"
+	"time"
+
+	"quorate/witness/cluster/lease/client"
+	"quorate/witness/cluster/lease/guard"
+	"quorate/witness/cluster/lease/hook"
+)
+
+// Agent is the leases of one configuration, with their guard.
+type Agent struct {
+	config  *Config
+	guard   *guard.Guard
+	lock    *os.File // open as long as the process lives
+	holders []*holder
+}
+
+// Open waits until the state's folder is free, and starts the guard by a command that calls [ServeGuard].
+func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exec.Cmd, log *slog.Logger) (*Agent, error) {
+	locked, err := lock(ctx, c.StateDir, log)
+	if err != nil {
+		return nil, err
+	}
+	a := &Agent{config: c, lock: locked}
+	if a.guard, err = guard.Start(command, locked, c.raw); err != nil {
+		return nil, err
+	}
+	log.Info("the guard runs", "guard", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
+	for _, lack := range a.guard.Lacks {
+		log.Warn("on a starved machine the guard may be late, since it has no " + lack)
+	}
+	for _, l := range c.Leases {
+		h := &holder{Lease: l, witnesses: witnesses, guard: a.guard, stopLimit: c.Guard.StopTimeout, log: log.With("lease", l.Name)}
+		if err := h.open(a.guard.Promise, &disk{dir: c.StateDir, state: State{Lease: l.Name, Member: l.Member}}); err != nil {
+			return nil, err
+		}
+		a.holders = append(a.holders, h)
+	}
+	return a, nil
+}
+
+// Run works until the context or the guard ends. Then it demotes, releases and leaves.
+func (a *Agent) Run(ctx context.Context) error {
+	ctx, leave := context.WithCancelCause(ctx)
+	defer leave(nil)
+	go func() {
+		<-a.guard.Gone()
+		leave(guard.ErrGone)
+	}()
+	faults := make([]error, len(a.holders))
+	var all sync.WaitGroup
+	for i, h := range a.holders {
+		all.Go(func() { faults[i] = h.run(ctx) })
+	}
+	all.Wait()
+	if errors.Is(context.Cause(ctx), guard.ErrGone) {
+		if errors.Join(faults...) != nil {
+			faults = append(faults, guard.Reset(a.config.Guard))
+		}
+		faults = append(faults, fmt.Errorf("%w, so the agent has stepped down; start it again", guard.ErrGone))
+	}
+	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
+	defer cancel()
+	a.guard.Close(wait)
+	return errors.Join(faults...)
+}
+
+// Healthy fails if the loop of a lease hangs.
+func (a *Agent) Healthy(ctx context.Context) error {
+	for _, h := range a.holders {
+		select {
+		case h.events <- func(time.Duration) {}:
+		case <-h.ended:
+		case <-ctx.Done():
+			return fmt.Errorf("the loop of %s hangs, perhaps on the disk of %s", h.Name, a.config.StateDir)
+		}
+	}
+	return nil
+}
+
+// ServeGuard is the life of the guard's process.
+func ServeGuard(log *slog.Logger) error {
+	return guard.Serve(func(raw []byte) (guard.Config, guard.Stop, error) {
+		c, err := Parse(raw)
+		leases := map[string]*Lease{}
+		for _, l := range c.Leases {
+			leases[l.Name] = l
+		}
+		return c.Guard, func(ctx context.Context, name string) error {
+			if err := leases[name].Driver.Stop(ctx); err != nil {
+				return err
+			}
+			leases[name].demoted(ctx, log.With("lease", name))
+			return nil
+		}, err
+	}, log)
+}
+
+// demoted runs the hook, whose failure changes nothing: it also runs when there is nothing to undo.
+func (l *Lease) demoted(ctx context.Context, log *slog.Logger) {
+	if deadline, ok := ctx.Deadline(); ok { // the service is down: a hook that hangs must not get the machine reset
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*3/4)
+		defer cancel()
+	}
+	if err := hook.Shell(ctx, l.Hooks.Demoted); err != nil {
+		go log.Warn("the hook `demoted` has failed", "err", err)
+	}
+}

@@ -1,0 +1,138 @@
+package agent
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/witness/cluster/lease/client"
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/cluster/lease/guard"
+	"quorate/witness/words"
+)
+
+// Config is agent.yaml. docs/agent.md describes it.
+type Config struct {
+	Client   client.Config `yaml:",inline"`
+	Guard    guard.Config  `yaml:",inline"`
+	StateDir string        `yaml:"state_dir"`
+	Leases   []*Lease      `yaml:"leases"`
+
+	raw []byte
+}
+
+// Lease is one service, and the lease under which it takes writes.
+type Lease struct {
+	Name    string        `yaml:"name"`
+	Member  string        `yaml:"member"`
+	Timeout time.Duration `yaml:"timeout"` // of start, promote and follow
+	Hooks   struct {
+		Promoted string `yaml:"promoted"`
+		Demoted  string `yaml:"demoted"`
+	} `yaml:"hooks"`
+	Sections map[string]yaml.Node `yaml:",inline"` // one, with the name of a driver
+
+	Driver driver.Driver `yaml:"-"`
+}
+
+// maker makes a driver of its section.
+type maker func(section *yaml.Node) (driver.Driver, error)
+
+func row[C any](open func(C) (driver.Driver, error)) maker {
+	return func(section *yaml.Node) (driver.Driver, error) {
+		var c C
+		raw, err := yaml.Marshal(expand(section)) // a node by itself is not decoded strictly
+		if err != nil {
+			return nil, err
+		}
+		if err := decode(raw, &c); err != nil {
+			return nil, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
+		}
+		return open(c)
+	}
+}
+
+// expand returns a node that needs no anchor outside of it.
+func expand(n *yaml.Node) any {
+	var v any
+	if err := n.Decode(&v); err != nil {
+		return n
+	}
+	return v
+}
+
+var (
+	lineNumber = regexp.MustCompile(`(?m)^line \d+: `)
+	unknown    = regexp.MustCompile(`field (\S+) not found in type .*`)
+	fileName   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+)
+
+func decode(raw []byte, into any) error {
+	d := yaml.NewDecoder(bytes.NewReader(raw))
+	d.KnownFields(true)
+	err := d.Decode(into)
+	if e, ok := errors.AsType[*yaml.TypeError](err); ok {
+		return errors.New(unknown.ReplaceAllString(strings.Join(e.Errors, "\n"), "there is no setting $1"))
+	} else if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// Parse reads a configuration and makes its drivers. It touches nothing, and returns all faults at once.
+func Parse(raw []byte) (*Config, error) {
+	c := &Config{raw: raw}
+	err := decode(raw, c)
+	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") {
+		return c, err
+	}
+	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
+	faults, seen := []error{err, c.Guard.Check()}, map[string]bool{}
+	if len(c.Leases) == 0 {
+		faults = append(faults, errors.New("leases: there is none, so there is nothing to do"))
+	}
+	for i, l := range c.Leases {
+		l = cmp.Or(l, &Lease{})
+		for _, fault := range l.check(seen) {
+			faults = append(faults, fmt.Errorf("lease %s: %s", cmp.Or(l.Name, fmt.Sprint(i+1)), fault))
+		}
+	}
+	return c, errors.Join(faults...)
+}
+
+func (l *Lease) check(seen map[string]bool) (faults []string) {
+	if !fileName.MatchString(l.Name) || seen[l.Name] {
+		faults = append(faults, "name: needs that of a declared cluster, once")
+	}
+	if seen[l.Name] = true; l.Member == "" {
+		faults = append(faults, "member: needs the name of this machine's member, as it is declared")
+	}
+	if l.Timeout = cmp.Or(l.Timeout, 10*time.Minute); l.Timeout < time.Second {
+		faults = append(faults, "timeout: has to be 1s at least")
+	}
+	found := 0
+	for _, name := range words.SortedKeys(l.Sections) {
+		var err error
+		if drivers[name] == nil {
+			faults = append(faults, "there is no setting or driver "+name)
+			continue
+		}
+		found++
+		if l.Driver, err = drivers[name](new(l.Sections[name])); err != nil {
+			for line := range strings.SplitSeq(err.Error(), "\n") {
+				faults = append(faults, name+": "+line)
+			}
+		}
+	}
+	if found != 1 {
+		faults = append(faults, "needs exactly one of "+strings.Join(words.SortedKeys(drivers), ", "))
+	}
+	return faults
+}

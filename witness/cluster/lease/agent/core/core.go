@@ -1,0 +1,266 @@
+// Package core decides what the agent of one lease does next. It has no clock, no socket and no file: its shell tells it what
+// happened, and asks for the next [Step]. All times are those of CLOCK_BOOTTIME.
+//
+// Three things go on side by side, one of each at a time: a call to the witnesses, a job for the service, an order to the guard.
+package core
+
+import (
+	"time"
+
+	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/lease/driver"
+)
+
+const (
+	assumedTTL = 10 * time.Second // until the witnesses have said theirs
+	patience   = 3                // bad looks in a row after which a holder steps down
+)
+
+// Setup is what a [Core] begins with.
+type Setup struct {
+	Lease, Member string
+	Guard         lease.Guard
+	Within        int64         // seconds, as in [lease.Report]
+	Timeout       time.Duration // of start, promote and follow
+	NewSession    func() string
+	Before        Record // as the last agent left it
+}
+
+// Record is what has to be on disk before a step is taken.
+type Record struct {
+	Session string        // "" until the witnesses know it, and after it was left
+	Epoch   uint64        // the last that was heard of
+	Open    bool          // the service may have taken writes in an epoch that is not released
+	Holds   bool          // until End
+	End     time.Duration // of the lease
+}
+
+// Core is the state of the agent of one lease.
+type Core struct {
+	Setup
+	session string
+	joined  bool // the witnesses know the session
+	ttl     time.Duration
+	answer  lease.Answer // the last one
+	over    uint64       // the highest epoch that is known to be over
+	term    *term
+	terms   uint64
+	leaving bool
+	giveUp  time.Duration // when a leaving agent goes without an answer
+	left    bool
+
+	call     *Call // on its way
+	told     lease.Report
+	nextCall time.Duration
+	refused  bool // the last call failed: news wait for the next turn
+
+	job      *Job // running
+	nextLook time.Duration
+	nextJob  time.Duration // after one that failed
+	status   driver.Status
+	fresh    bool   // status is from after the last job that changed something
+	after    uint64 // over, when status was asked for
+	trouble  string // of the last look or start
+	bad      int    // looks in a row
+	cool     time.Duration
+	cooling  string // why
+
+	followed  uint64        // the epoch for which Follow has succeeded
+	connected time.Duration // when that was last seen to be of use
+	cannot    string        // why Follow fails
+	lost      string
+}
+
+// term is a time in which the service may take writes, with what follows on it.
+type term struct {
+	id, epoch uint64 // epoch is 0 for a primary that moves in, or whose epoch is not known
+	phase     phase
+	why       string        // it ends
+	end       time.Duration // of the lease
+	armed     time.Duration // the end that the guard has confirmed
+	arming    bool
+	lapsed    bool  // end moves no more
+	stuck     error // why the service could not be stopped
+	used      bool
+	release   bool // the witnesses have to be told of its end
+	leave     bool // and the session ends with it
+	released  bool // that was sent
+	mode      lease.Mode
+	alone     bool // the witnesses have logged mode alone
+}
+
+type phase int
+
+const (
+	granted  phase = iota // the service is yet to be promoted
+	promoted              // and yet to be seen so
+	serving
+	closing // it has to be demoted
+	closed
+)
+
+// New returns the core of an agent that starts now.
+func New(now time.Duration, s Setup) *Core {
+	c := &Core{Setup: s, session: s.Before.Session, joined: s.Before.Session != "", ttl: assumedTTL}
+	c.answer.Epoch = s.Before.Epoch
+	if s.Before.Open {
+		c.stray(now, "an earlier agent may have left it open")
+	} else if c.joined {
+		c.begin(term{phase: closed})
+	}
+	if c.joined {
+		c.term.release, c.term.leave = true, true
+	} else {
+		c.session = s.NewSession()
+	}
+	return c
+}
+
+// Leave begins a planned end: demote, release, leave.
+func (c *Core) Leave(now time.Duration) {
+	if c.leaving {
+		return
+	}
+	c.leaving, c.giveUp = true, now+c.ttl
+	if c.term == nil {
+		c.begin(term{phase: closed})
+		c.nextCall = now
+	}
+	c.close(now, "the agent ends")
+	c.term.release, c.term.leave = c.joined, true
+}
+
+// Record returns what has to be on disk.
+func (c *Core) Record() Record {
+	r := Record{Epoch: c.answer.Epoch}
+	if c.joined {
+		r.Session = c.session
+	}
+	if t := c.term; t != nil {
+		r.Open = t.used
+		if t.epoch != 0 && t.phase < closed && !t.lapsed {
+			r.Holds, r.End = true, t.end
+		}
+	}
+	return r
+}
+
+func (c *Core) begin(t term) {
+	c.terms++
+	t.id = c.terms
+	c.term = &t
+}
+
+// stray takes down a service that may write without a lease. The guard sees to it that this does not take for ever.
+func (c *Core) stray(now time.Duration, why string) {
+	c.begin(term{phase: closing, why: why, end: now + c.ttl, lapsed: true, used: true})
+}
+
+// close ends the term: there is no way back into it.
+func (c *Core) close(now time.Duration, why string) {
+	t := c.term
+	if t == nil || t.phase >= closing {
+		return
+	}
+	t.phase, t.why, c.nextJob = closing, why, now
+}
+
+// fail is close for a fault of this machine, after which others get their turn first.
+func (c *Core) fail(now time.Duration, why string) {
+	if c.term != nil && c.term.phase < closing {
+		c.cool, c.cooling = now+2*c.ttl, why
+		c.close(now, why)
+	}
+}
+
+// lapse is close for a lease that cannot be counted on.
+func (c *Core) lapse(now time.Duration, why string) {
+	c.close(now, why)
+	c.term.lapsed = true
+}
+
+// demoteAt and strikeAt are 0.8 and 0.95 of a lease. The rest is the margin for clocks that run at different rates.
+func (c *Core) demoteAt(end time.Duration) time.Duration { return end - c.ttl/5 }
+func (c *Core) strikeAt(end time.Duration) time.Duration { return end - c.ttl/20 }
+
+// OpenUntil is when the service must begin to stop taking writes; 0 if it may take none. A renewal counts once the guard knows it.
+func (c *Core) OpenUntil() time.Duration {
+	t := c.term
+	if t == nil || t.phase >= closing {
+		return 0
+	}
+	if t.armed == 0 {
+		return c.demoteAt(t.end)
+	}
+	return c.demoteAt(t.armed)
+}
+
+func (c *Core) expire(now time.Duration) {
+	if until := c.OpenUntil(); until != 0 && now >= until {
+		c.lapse(now, "the lease could not be renewed in time")
+	}
+}
+
+// Step is what to begin now. Each thing that is begun is answered once: by Answered, Done or Armed.
+type Step struct {
+	Call   *Call
+	Job    *Job
+	Arm    *Arm
+	Cancel bool          // the running job has to end
+	Exit   bool          // the agent has left
+	Wake   time.Duration // ask again then, if nothing happens before
+}
+
+// Arm tells the guard when to stop the service.
+type Arm struct {
+	Term, Epoch uint64
+	Strike      time.Duration
+	First       bool // of its term
+	end         time.Duration
+}
+
+// Next returns the next step. Write [Core.Record] to disk before it is taken.
+func (c *Core) Next(now time.Duration) (s Step) {
+	c.expire(now)
+	if t := c.term; t != nil && t.phase == closed && !t.release {
+		c.term, c.left = nil, c.leaving
+	}
+	t := c.term
+	if c.left || c.leaving && (t.stuck != nil || t.phase == closed && now >= c.giveUp) {
+		return Step{Exit: true}
+	}
+	if t != nil && t.phase < closed && !t.arming && t.armed < t.end {
+		t.arming, s.Arm = true, &Arm{t.id, t.epoch, c.strikeAt(t.end), t.armed == 0, t.end}
+	}
+	if c.job != nil {
+		s.Cancel = c.needless(c.job)
+	} else if s.Job = c.nextWork(now); s.Job != nil {
+		c.job = s.Job
+	}
+	if c.call == nil {
+		s.Call = c.nextWord(now)
+		c.call = s.Call
+	}
+	s.Wake = now + time.Second // timers stand still while the machine sleeps
+	for _, at := range []time.Duration{c.nextCall, c.nextLook, c.nextJob, c.cool, c.giveUp, c.OpenUntil()} {
+		if at > now {
+			s.Wake = min(s.Wake, at)
+		}
+	}
+	return s
+}
+
+// Armed takes the guard's answer.
+func (c *Core) Armed(now time.Duration, a *Arm, err error) {
+	c.expire(now)
+	t := c.term
+	if t == nil || t.id != a.Term {
+		return
+	}
+	if err != nil { // arming stays set: it is not asked again in this term
+		c.fail(now, "the guard does not answer for it: "+err.Error())
+		t.lapsed = true
+		return
+	}
+	t.arming, t.armed = false, a.end
+}

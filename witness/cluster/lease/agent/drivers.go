@@ -1,0 +1,10 @@
+package agent
+
+import (
+	"quorate/witness/cluster/lease/driver/script"
+)
+
+// drivers has a row for each section by which a lease can name its service.
+var drivers = map[string]maker{
+	"script": row(script.New),
+}

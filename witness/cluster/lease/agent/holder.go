@@ -1,0 +1,179 @@
+package agent
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/lease/agent/core"
+	"quorate/witness/cluster/lease/client"
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/cluster/lease/guard"
+	"quorate/witness/cluster/lease/hook"
+)
+
+// holder is the loop of one lease. It alone touches the core: what it has begun comes back as an event.
+type holder struct {
+	*Lease
+	witnesses *client.Client
+	guard     interface {
+		Tell(context.Context, guard.Order) error
+	}
+	stopLimit time.Duration
+	log       *slog.Logger
+	heard     func(lease.Answer, error) // may be nil
+
+	core      *core.Core
+	disk      *disk // may be nil
+	events    chan func(now time.Duration)
+	ended     chan struct{}
+	openUntil atomic.Int64
+	token     atomic.Pointer[driver.Holder] // of the last promotion
+	said      map[string]string             // the last line of the log, by its subject
+}
+
+func (h *holder) open(p guard.Promise, d *disk) (err error) {
+	s := core.Setup{Lease: h.Name, Member: h.Member, Guard: p.Guard, Within: p.Within, Timeout: h.Timeout, NewSession: rand.Text}
+	if h.disk = d; d != nil {
+		s.Before, err = d.load()
+	}
+	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
+	h.events, h.ended = make(chan func(time.Duration)), make(chan struct{})
+	return err
+}
+
+// run returns an error if it has to leave a service that may still write.
+func (h *holder) run(ctx context.Context) error {
+	defer close(h.ended)
+	leave, cancel := ctx.Done(), func() {}
+	defer func() { cancel() }()
+	for {
+		now := guard.Now()
+		step := h.core.Next(now)
+		h.openUntil.Store(int64(h.core.OpenUntil()))
+		unsaved := h.save()
+		if step.Exit {
+			return h.core.Stuck()
+		}
+		if step.Cancel {
+			cancel()
+		}
+		if a := step.Arm; a != nil {
+			h.begin(func() func(time.Duration) {
+				err := h.arm(a)
+				return func(now time.Duration) { h.core.Armed(now, a, err) }
+			})
+		}
+		if j := step.Job; j != nil {
+			job, stop := context.WithCancel(context.Background())
+			cancel = stop
+			h.begin(func() func(time.Duration) {
+				defer stop()
+				r := core.Result{Err: unsaved}
+				if j.Verb != core.Promote || unsaved == nil {
+					r = h.work(job, j)
+				}
+				return func(now time.Duration) { h.done(now, j, r) }
+			})
+		}
+		if c := step.Call; c != nil {
+			h.begin(func() func(time.Duration) {
+				ctx, cancel := context.WithTimeout(context.Background(), c.Limit)
+				defer cancel()
+				a, err := h.witnesses.Call(ctx, h.Name, c.Verb, c.Body)
+				return func(now time.Duration) { h.answered(now, c, a, err) }
+			})
+		}
+		select {
+		case event := <-h.events:
+			event(guard.Now())
+		case <-leave:
+			leave = nil
+			h.core.Leave(guard.Now())
+		case <-time.After(step.Wake - guard.Now()):
+		}
+	}
+}
+
+func (h *holder) begin(do func() func(time.Duration)) {
+	go func() {
+		select {
+		case h.events <- do():
+		case <-h.ended:
+		}
+	}()
+}
+
+// save fails on a full disk. A holder goes on then, but nothing is promoted.
+func (h *holder) save() error {
+	if h.disk == nil {
+		return nil
+	}
+	err := h.disk.save(h.core.Record())
+	if err != nil {
+		err = fmt.Errorf("the agent cannot write its state: %w", err)
+	}
+	h.fault("disk", "no lease is taken up", err)
+	return err
+}
+
+func (h *holder) scope(of driver.Holder) hook.Scope {
+	if last := h.token.Load(); last != nil && last.Epoch == of.Epoch && last.Member == of.Member {
+		of.Token = last.Token
+	}
+	return hook.Scope{Member: h.Member, Holder: of}
+}
+
+func (h *holder) arm(a *core.Arm) error {
+	ctx, cancel := context.WithTimeout(context.Background(), a.Strike-guard.Now())
+	defer cancel()
+	scope := h.scope(driver.Holder{Lease: h.Name, Member: h.Member, Epoch: a.Epoch})
+	o := guard.Order{Lease: h.Name, Term: a.Term, Strike: a.Strike}
+	if a.First {
+		o.Scope = &scope
+	}
+	return h.guard.Tell(ctx, o)
+}
+
+func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err error) {
+	if h.fault("call", "the witnesses do not take "+c.Verb, err); err != nil {
+		h.core.Failed(now, client.Rule(err))
+	} else {
+		h.core.Answered(now, a)
+		h.say("answer", slog.LevelInfo, a.Why)
+	}
+	if h.heard != nil {
+		h.heard(a, err)
+	}
+}
+
+func (h *holder) done(now time.Duration, j *core.Job, r core.Result) {
+	if j.Verb != core.Look || !h.core.Cancelled() {
+		h.fault(string(j.Verb), string(j.Verb)+" has failed", r.Err)
+	}
+	if r.Lost != "" {
+		h.say("lost", slog.LevelError, "this copy had what the holder has not: "+r.Lost)
+	}
+	h.core.Done(now, r)
+}
+
+// fault logs an error when it begins, and not every time.
+func (h *holder) fault(subject, what string, err error) {
+	if err == nil {
+		delete(h.said, subject)
+	} else if h.said[subject] != what+client.Rule(err) {
+		h.said[subject] = what + client.Rule(err)
+		h.log.Warn(what, "err", err)
+	}
+}
+
+func (h *holder) say(subject string, level slog.Level, text string) {
+	if h.said[subject] != text {
+		h.said[subject] = text
+		h.log.Log(context.Background(), level, text)
+	}
+}

@@ -1,0 +1,93 @@
+// Package client calls the lease API. One [Client] serves all leases of a program.
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"quorate/witness/cluster/ask"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/escape"
+	"quorate/witness/httpapi"
+)
+
+// hedge is how long a witness may think before the next one is asked too: a small part of the shortest lease.
+const hedge = 200 * time.Millisecond
+
+// Config says where the witnesses are, and who asks.
+type Config struct {
+	Witnesses    []string `yaml:"witnesses"` // URLs
+	ask.Identity `yaml:",inline"`
+}
+
+// Client asks the witness that answered last, and the others if that one is slow. It may be used by many at once.
+type Client struct{ witnesses *ask.Witnesses }
+
+// New reads the files of the configuration, and returns all its faults at once. It calls nobody.
+func New(c Config) (*Client, error) {
+	var faults []error
+	if len(c.Witnesses) == 0 {
+		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8443"))
+	}
+	for _, w := range c.Witnesses {
+		if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8443", w))
+		}
+	}
+	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Keep: true})
+	if err := errors.Join(append(faults, err)...); err != nil {
+		return nil, err
+	}
+	return &Client{w}, nil
+}
+
+// Call sends acquire, renew or release, to each witness once at most. [Rule] tells refusals apart.
+func (c *Client) Call(ctx context.Context, name, verb string, call lease.ReleaseCall) (a lease.Answer, err error) {
+	var body any = call.Call
+	if verb == "release" {
+		body = call
+	}
+	raw, err := json.Marshal(body)
+	if err == nil {
+		err = c.do(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &a)
+	}
+	if err == nil && a.Lease != name {
+		return lease.Answer{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", name)
+	}
+	return a, err
+}
+
+// Token returns the signed token of the member, if that holds the lease in this epoch.
+func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (string, error) {
+	var body httpapi.EpochBody
+	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
+	if err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"/token?"+query.Encode(), nil, &body); err != nil {
+		return "", err
+	}
+	if body.Epoch != epoch {
+		return "", fmt.Errorf("the token is of epoch %d, not %d", body.Epoch, epoch)
+	}
+	return body.Token, nil
+}
+
+func (c *Client) do(ctx context.Context, method, path string, body []byte, out any) error {
+	raw, err := c.witnesses.Race(ctx, method, path, body, 0)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(escape.Strings(raw), out)
+}
+
+// Rule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
+func Rule(err error) string {
+	if e, ok := errors.AsType[*httpapi.Error](err); ok && ask.Final(err) {
+		return e.Rule
+	}
+	return ""
+}
