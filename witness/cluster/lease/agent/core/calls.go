@@ -60,6 +60,8 @@ func (c *Core) report(now time.Duration) lease.Report {
 	r.Ready = r.Why == ""
 	if t := c.term; t != nil {
 		r.Primary, r.Mode = t.phase == serving, t.mode
+		// In a release, ready says that the position is all that was written.
+		r.Ready = r.Ready || t.phase == closed && t.used && t.epoch != 0 && c.fresh && c.status.Role == driver.Replica
 	} else if c.follows() {
 		r.Follows = c.followed
 	}
