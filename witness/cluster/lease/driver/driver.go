@@ -33,6 +33,13 @@ type Synchronous interface {
 	SetAlone(ctx context.Context, alone bool) error
 }
 
+// Tender is a driver with chores that belong to no change of role.
+type Tender interface {
+	Driver
+	// Tend is called about once a second, beside the other methods. Its error is logged, and changes nothing.
+	Tend(ctx context.Context) error
+}
+
 // Status is how a service is.
 type Status struct {
 	Role     Role

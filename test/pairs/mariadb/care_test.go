@@ -1,0 +1,146 @@
+//go:build integration
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pairs"
+	"quorate/witness/cluster/lease/driver"
+)
+
+func (n *node) tend() {
+	n.t.Helper()
+	n.do(n.Synchronous.(driver.Tender).Tend)
+}
+
+func TestDemotionEndsWhatIsInItsWay(t *testing.T) {
+	a, b := duo(t, "", synchronous)
+	a.waits()
+	a.sql("CREATE TABLE other (n INT)")
+	sessions := []func(string) error{a.hold("app", "LOCK TABLES other WRITE"), a.hold("app", "BEGIN; INSERT INTO t VALUES (2)"), a.hold("app", "DO 1"), a.hold("root", "DO 1")}
+	slow := make(chan error, 1)
+	go func() { slow <- a.hold("app", "DO 1")("INSERT INTO t SELECT 3 + SLEEP(3600)") }()
+	a.says("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'", "1")
+	a.do(a.Demote)
+	for i, next := range sessions {
+		if next("COMMIT") == nil {
+			t.Errorf("session %d lives on", i)
+		}
+	}
+	if err := a.s.Write(t.Context(), a.Member, 4); <-slow == nil || !errors.Is(err, pairs.ErrRefused) {
+		t.Errorf("it takes writes: %v", err)
+	}
+	a.follows(b.promote(2))
+	b.waits()
+	b.write(5)
+	a.has(1, 5)
+}
+
+func TestStopLooksAtTheProcess(t *testing.T) {
+	a, b := two(t, "", "")
+	a.do(a.Start)
+	a.promote(1)
+	b.config.Socket = a.config.Socket // with a datadir that is not its own
+	b.forget()
+	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "could not be ended: set datadir to "+a.Dir))
+	b.config.Socket += "-none"
+	b.forget()
+
+	a.signal(syscall.SIGSTOP)
+	if _, err := a.Status(briefly(t)); err == nil || a.Demote(briefly(t)) == nil {
+		t.Error("a frozen server answers")
+	}
+	bystander := a.Host.Spawn(t, lab.Command{Argv: []string{"sleep", "3600"}})
+	lab.Write(t, a.Dir, "pid", fmt.Sprintln(bystander.PID))
+	a.do(a.Stop)
+	if st := a.status(); st.Role != driver.Stopped || bystander.Ended() {
+		t.Errorf("%+v; the process of the pid file has ended: %t", st, bystander.Ended())
+	}
+	a.do(a.Start)
+	a.becomes("Role:replica")
+}
+
+func TestEventsMove(t *testing.T) {
+	a, b := duo(t, "", "events: true")
+	a.sql("CREATE TABLE ran (who INT, what TEXT)")
+	a.hold("app", "CREATE EVENT `o``n` ON SCHEDULE EVERY 1 SECOND DO INSERT INTO ran VALUES (@@server_id, 'on')")
+	a.hold("app", "CREATE EVENT off ON SCHEDULE EVERY 1 SECOND DISABLE DO INSERT INTO ran VALUES (@@server_id, 'off')")
+	const events = "SELECT GROUP_CONCAT(name, ' ', definer, ' ', status ORDER BY name) FROM mysql.event"
+	b.says(events, "off app@localhost SLAVESIDE_DISABLED,o`n app@localhost SLAVESIDE_DISABLED")
+	b.tend()
+	a.do(a.Demote)
+	b.becomes(a.status().Position.String())
+	a.follows(b.promote(2))
+	a.tend()
+	b.says(events, "off app@localhost DISABLED,o`n app@localhost ENABLED")
+	a.says("SELECT GROUP_CONCAT(DISTINCT what, ' ', @@event_scheduler) FROM ran WHERE who = 2", "on OFF")
+}
+
+func TestLogsExpireWithoutAReplica(t *testing.T) {
+	a, b := duo(t, "", "")
+	const needed = "SELECT IFNULL(MAX(VARIABLE_VALUE), %s) FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'slave_connections_needed_for_purge'"
+	a.tend()
+	a.says(fmt.Sprintf(needed, "1"), "1") // 10.11 has no such setting
+	b.do(b.Stop)
+	a.sql("SET GLOBAL binlog_expire_logs_seconds = 1")
+	row := int64(1)
+	lab.Wait(t, lab.Bound, "the first two logs to expire", func(ctx context.Context) error {
+		row++
+		a.write(row)
+		a.tend()
+		a.sql("FLUSH BINARY LOGS")
+		index := lab.Read(t, a.Dir, "data/binlog.index")
+		return lab.Unless(lab.Has(index, "binlog.000002") != nil, index)
+	})
+	b.do(b.Start)
+	_, err := b.Follow(t.Context(), driver.Holder{Epoch: 1, Address: a.Host.IP()})
+	must.NoError(t, lab.Has(fmt.Sprint(err), "the holder refuses it; rebuild it"))
+	b.becomes("rebuild it")
+}
+
+func TestUnsafeSettingsAreNamed(t *testing.T) {
+	a, b := duo(t, "", "")
+	b.sql("INSERT INTO t VALUES (7)")
+	b.becomes("somebody has written 0-2-")
+	a.sql("SET GLOBAL sync_binlog = 0, GLOBAL innodb_flush_log_at_trx_commit = 1; GRANT ALL ON *.* TO dba@'10.%' IDENTIFIED BY 'x'")
+	a.becomes("set sync_binlog=1", "set innodb_flush_log_at_trx_commit=3", "REVOKE READ_ONLY ADMIN ON *.* FROM 'dba'@'10.%'")
+	a.sql("SET GLOBAL sync_binlog = 1, GLOBAL innodb_flush_log_at_trx_commit = 3; REVOKE READ_ONLY ADMIN ON *.* FROM 'dba'@'10.%'")
+	a.becomes("Unfit: Source")
+	a.s.configure(t, a.Member, "read-only = 0")
+	a.forget()
+	a.becomes("put read_only=ON into its option file")
+	a.do(a.Stop)
+	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "not started", "read_only=ON"))
+}
+
+func TestReplicationByTLS(t *testing.T) {
+	a, b := two(t, "", synchronous)
+	lab.Local(t).Run(t, "sh", "-ec", `cd "$0"; for n in stranger pair; do
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$n -keyout $n-ca.key -out $n.ca; done
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout db.key -out db.crt -CA pair.ca -CAkey pair-ca.key \
+		-addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$1,IP:$2"`, a.Dir, a.Host.IP(), b.Host.IP())
+	for _, n := range []*node{a, b} {
+		n.s.configure(t, n.Member, fmt.Sprintf("ssl_ca = %s/pair.ca\nssl_cert = %[1]s/db.crt\nssl_key = %[1]s/db.key\nreport_host = %s", a.Dir, n.Host.IP()))
+		r := &n.config.Replication
+		r.CA, r.Cert, r.Key = a.Dir+"/pair.ca", a.Dir+"/db.crt", a.Dir+"/db.key"
+		n.forget()
+		n.do(n.Start)
+		n.sql("SET STATEMENT sql_log_bin = 0 FOR ALTER USER replica@'%' REQUIRE X509")
+	}
+	h := a.promote(1)
+	b.follows(h)
+	a.waits()
+	a.write(1)
+	b.has(1)
+	b.config.Replication.CA, h.Epoch = a.Dir+"/stranger.ca", 2
+	b.forget()
+	_, err := b.Follow(t.Context(), h)
+	must.NoError(t, lab.Has(fmt.Sprint(err), "unknown authority"))
+}

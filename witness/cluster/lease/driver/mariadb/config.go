@@ -1,0 +1,72 @@
+// Package mariadb is the driver of witness-agent for MariaDB 10.11 and later, with replication by GTID. Start at [New];
+// docs/mariadb.md says how a pair is set up, and what was measured of the server.
+package mariadb
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"quorate/witness/cluster/lease/driver"
+)
+
+// Config is the entry mariadb: of a lease in the agent's configuration. The defaults are those of Debian's package.
+type Config struct {
+	Socket       string   `yaml:"socket"`        // /run/mysqld/mysqld.sock
+	User         string   `yaml:"user"`          // root; it needs all privileges
+	PasswordFile string   `yaml:"password_file"` // none: the server knows the user by the socket
+	DataDir      string   `yaml:"datadir"`       // /var/lib/mysql
+	DefaultsFile string   `yaml:"defaults_file"` // if the server is started with --defaults-file
+	Start        []string `yaml:"start"`         // systemctl start mariadb; it must not stay in the foreground
+
+	Replication Replication `yaml:"replication"`
+	// Synchronous has the primary wait for a replica before it acknowledges a commit.
+	Synchronous bool `yaml:"synchronous"`
+	// Patience is how long commits wait for a silent replica before the primary asks to go on alone; 3s.
+	Patience time.Duration `yaml:"patience"`
+	// Events runs the event scheduler on the primary.
+	Events bool `yaml:"events"`
+	// Administrators are accounts of other machines, as user@host, that may write in spite of read_only.
+	Administrators []string `yaml:"administrators"`
+}
+
+// Replication is how one member logs in at another: the server to replicate, and the agent to ask how far that one is.
+type Replication struct {
+	User         string `yaml:"user"`
+	PasswordFile string `yaml:"password_file"`
+	// CA switches TLS on; the other member's certificate has to name its address. Cert and Key are for REQUIRE X509.
+	CA   string `yaml:"ca"`
+	Cert string `yaml:"cert"`
+	Key  string `yaml:"key"`
+}
+
+// New checks a configuration, and touches nothing. The error has all its faults.
+func New(c Config) (driver.Driver, error) {
+	c.Socket, c.User = cmp.Or(c.Socket, "/run/mysqld/mysqld.sock"), cmp.Or(c.User, "root")
+	c.DataDir, c.Patience = cmp.Or(c.DataDir, "/var/lib/mysql"), cmp.Or(c.Patience, 3*time.Second)
+	if len(c.Start) == 0 {
+		c.Start = []string{"systemctl", "start", "mariadb"}
+	}
+	var faults []error
+	need := func(ok bool, format string, args ...any) {
+		if !ok {
+			faults = append(faults, fmt.Errorf(format, args...))
+		}
+	}
+	r := c.Replication
+	need(r.User != "" && r.PasswordFile != "", "replication needs user and password_file: the account by which one member follows the other")
+	need((r.Cert == "") == (r.Key == ""), "replication has only one of cert and key: give both, or none")
+	need(r.Cert == "" || r.CA != "", "replication has a cert but no ca, and so no TLS: add ca")
+	need(c.Patience >= 100*time.Millisecond, "patience is %s, which any commit may take: give at least 100ms", c.Patience)
+	for _, path := range []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key} {
+		need(path == "" || filepath.IsAbs(path), "%s is relative, and agent and server work in different folders: give the whole path", path)
+	}
+	if len(faults) > 0 {
+		return nil, errors.Join(faults...)
+	}
+	s := &server{Config: c}
+	s.db = s.openLocal()
+	return s, nil
+}

@@ -1,0 +1,75 @@
+package mariadb
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"quorate/witness/cluster/lease"
+)
+
+// noteFile lies among the data that it is about: it goes when they are rebuilt.
+const noteFile = "quorate.json"
+
+// note is what the driver has learnt of this copy, and the server does not keep.
+type note struct {
+	Epoch     uint64         `json:"epoch,omitempty"`     // whose holder it was told to follow
+	Owes      lease.Position `json:"owes,omitempty"`      // what that one had then
+	Inherited lease.Position `json:"inherited,omitempty"` // see [inherited]
+	Led       bool           `json:"led,omitempty"`       // it was promoted since: a source that it still names counts for nothing
+	Broken    string         `json:"broken,omitempty"`    // why it cannot follow
+}
+
+func (s *server) readNote() (n note, err error) {
+	raw, err := os.ReadFile(filepath.Join(s.DataDir, noteFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return n, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(raw, &n)
+	}
+	if err != nil {
+		return n, fmt.Errorf("%s in %s cannot be read: %w; without it the copy is checked anew", noteFile, s.DataDir, err)
+	}
+	return n, nil
+}
+
+// writeNote follows no link: the folder belongs to the server's user, and the agent is root.
+func (s *server) writeNote(n note) error {
+	next := filepath.Join(s.DataDir, noteFile+"."+rand.Text())
+	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(next)
+	if err := cmp.Or(json.NewEncoder(f).Encode(n), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(next, filepath.Join(s.DataDir, noteFile)); err != nil {
+		return err
+	}
+	dir, err := os.Open(s.DataDir)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(dir.Sync(), dir.Close())
+}
+
+var lastChange = regexp.MustCompile(`GTID of the last change '([-,0-9]+)'`)
+
+// backupPosition is where the backup ends from which the data were restored, or "". Its file was renamed in 11.1.
+func (s *server) backupPosition() string {
+	for _, name := range []string{"mariadb_backup_info", "xtrabackup_info"} {
+		raw, _ := os.ReadFile(filepath.Join(s.DataDir, name)) // most copies have none
+		if m := lastChange.FindSubmatch(raw); m != nil {
+			return string(m[1])
+		}
+	}
+	return ""
+}
