@@ -1,10 +1,12 @@
 package agent
 
 import (
+	"quorate/witness/cluster/lease/driver/mariadb"
 	"quorate/witness/cluster/lease/driver/script"
 )
 
 // drivers has a row for each section by which a lease can name its service.
 var drivers = map[string]maker{
-	"script": row(script.New),
+	"mariadb": row(mariadb.New),
+	"script":  row(script.New),
 }

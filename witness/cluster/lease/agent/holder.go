@@ -49,6 +49,7 @@ func (h *holder) open(p guard.Promise, d *disk) (err error) {
 // run returns an error if it has to leave a service that may still write.
 func (h *holder) run(ctx context.Context) error {
 	defer close(h.ended)
+	go h.tend(ctx)
 	leave, cancel := ctx.Done(), func() {}
 	defer func() { cancel() }()
 	for {
