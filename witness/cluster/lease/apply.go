@@ -137,7 +137,12 @@ func report(tx cluster.Tx, m *Said) {
 	if follows && own.Line < now.Follows {
 		own.Line, own.High = now.Follows, nil
 	}
-	own.reach(now.Position, !c.Lost() && (holds || follows))
+	// Only under a living holder may it leave a history, and enter one only if the report is surely not late: else that may be
+	// the copy that it had before it was made anew.
+	goesOn := now.Position.Covers(own.High) && (len(now.Position) == len(own.High) || now.After == c.Epoch)
+	if len(now.Position) > 0 && (!c.Lost() && (holds || follows) || own.Line > 0 && goesOn) {
+		own.reach(now.Position)
+	}
 	switch {
 	case holds:
 		holderSays(tx, c, was)
@@ -204,6 +209,11 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	if r.Before.Epoch > 0 || len(own.Report.Position) > 0 {
 		r.Data.Epoch, own.Line, own.High = c.Epoch, c.Epoch, own.Report.Position
 	}
+	for i := range r.Copies {
+		if r.Copies[i].Session != 0 {
+			r.Copies[i].Met = c.Epoch
+		}
+	}
 	r.Base, r.Guard, r.Within, r.Move = own.Report.Position, own.Report.Guard, own.Report.Within, nil
 	show(c)
 	tx.Put(c, true)
@@ -215,6 +225,9 @@ func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	if holds {
 		unused := m.Unused && !Of(c).Copy(m.Member).Report.Primary
 		m.Report.After, m.Report.Primary = c.Epoch, false
+		if seq := Of(c).Copy(m.Member).Report.Seq; m.Report.Seq < seq { // this is its last word all the same
+			m.Report.Seq, m.Report.Mode = seq, ""
+		}
 		report(tx, m) // its last promise
 		tx.GiveUp(tx.State.Cluster(c.Name), m.Report.Why)
 		if c = tx.CopyOf(c.Name); unused {
@@ -245,6 +258,9 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		}
 		own := r.note(member)
 		own.Session, own.Report = ev.KV.Lease, Report{Lost: own.Report.Lost}
+		if !c.Lost() {
+			own.Met = c.Epoch
+		}
 		tx.SeenOn(spec.Host, ev.KV.Lease)
 	default:
 		r.note(member).Session = 0

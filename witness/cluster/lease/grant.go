@@ -97,12 +97,17 @@ func behind(c *cluster.Cluster, member string) string {
 		return fmt.Sprintf("it is %d behind %s, and max_lag is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
 	}
 	for i := range r.Copies {
-		switch o := &r.Copies[i]; {
-		case d.Epoch == 0 || o.Line < d.Epoch || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
-		case (o == m || c.Lost()) && !at.Covers(o.High):
+		o := &r.Copies[i]
+		// Any replica may be the one that has confirmed a write, even before its word that it follows has come.
+		confirms := d.Mode == Sync && o != m && member != d.Member && o.Met >= d.Epoch && !r.complete(m)
+		switch has := o.Report.Position; {
+		case d.Epoch == 0 || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
+		case o.Line >= d.Epoch && (o == m || c.Lost()) && !at.Covers(o.High):
 			return fmt.Sprintf("it has %s, and %s had %s", at, words.Either(o == m, "itself", o.Member), o.High)
-		case d.Mode == Sync && o != m && member != d.Member && o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch) && !r.complete(m):
-			return o.Member + " does not report, and may be the only other one with a write that was acknowledged"
+		case confirms && (len(has) == 0 || o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch)):
+			return o.Member + " does not say how far it is, and may be the only other one with a write that was acknowledged"
+		case confirms && c.Lost() && has.Covers(at) && !at.Covers(has):
+			return fmt.Sprintf("it has %s, and %s has %s", at, o.Member, has)
 		}
 	}
 	return ""
@@ -161,7 +166,7 @@ func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 		return fmt.Sprintf("it has %s, and %s wrote %s", m.Report.Position, d.Member, d.Final)
 	}
 	for i := range r.Copies {
-		if o := &r.Copies[i]; o.Session != 0 && o.Line >= d.Epoch && o.Member != d.Member && o.Report.After != c.Epoch && (patient || d.Mode == Sync) {
+		if o := &r.Copies[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.Line >= d.Epoch || d.Mode == Sync && o.Met >= d.Epoch) {
 			return o.Member + " has not said yet how far it is"
 		}
 	}

@@ -40,6 +40,7 @@ type Copy struct {
 	Session int64      `json:"session,omitempty"` // its lease in the key space; 0 = none
 	Report  Report     `json:"report,omitzero"`
 	At      entry.Time `json:"at,omitempty"`   // of that report
+	Met     uint64     `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
 	Line    uint64     `json:"line,omitempty"` // the last epoch that it has followed or held
 	High    Position   `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
 }
@@ -82,12 +83,9 @@ func (r *Record) note(member string) *Copy {
 	return &r.Copies[i]
 }
 
-// reach raises the most that a copy had. Under a living holder it may change its histories; by itself it may not.
-func (m *Copy) reach(p Position, led bool) {
-	high := maps.Clone(m.High)
-	if led && len(p) > 0 {
-		high = maps.Clone(p)
-	}
+// reach raises the most that a copy had to a position that is surely of its line.
+func (m *Copy) reach(p Position) {
+	high := maps.Clone(p)
 	for history := range high {
 		high[history] = max(m.High[history], p[history])
 	}

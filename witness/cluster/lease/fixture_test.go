@@ -1,0 +1,165 @@
+package lease_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+const ttl = 10 * time.Second
+
+// world is a log with leases whose members a, b, c run on hosts of the same names, at the sites site-a and so on.
+type world struct {
+	*memlog.Log
+	lives map[string]int // by lease/member: which session
+}
+
+// spec declares a lease on the members that are the letters of a text.
+func spec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.ClusterSpec {
+	c := cluster.ClusterSpec{Name: name, Kind: lease.Name}
+	for _, m := range strings.Split(members, "") {
+		c.Members = append(c.Members, cluster.MemberSpec{Name: m, Host: m})
+	}
+	for _, edit := range edits {
+		edit(&c)
+	}
+	return c
+}
+
+func config(specs ...cluster.ClusterSpec) witness.Config {
+	cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "redfish"}}, Clusters: specs}
+	for i, name := range []string{"a", "b", "c"} {
+		cfg.Sites = append(cfg.Sites, host.Site{Name: "site-" + name})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: "site-" + name, Addresses: []string{fmt.Sprint("10.0.0.", i+1)}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
+	}
+	return cfg
+}
+
+// open begins a story, in which each entry is followed by a restart from a snapshot.
+func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
+	w := &world{Log: memlog.Start(t), lives: map[string]int{}}
+	w.Restarts = true
+	w.Must(witness.Configure{Config: config(specs...)})
+	return w
+}
+
+// said makes a call of lease/member in its present session.
+func (w *world) said(who string, r lease.Report) lease.Said {
+	name, member, _ := strings.Cut(who, "/")
+	return lease.Said{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &lease.Call{Member: member, Session: fmt.Sprint(w.lives[who])})}
+}
+
+func (w *world) answer(m lease.Said) lease.Answer {
+	return m.Answer(&w.State().Registry, w.State().Cluster(m.Lease), w.Now(), 10)
+}
+
+// asks acquires, and wants "holds" or a part of why not.
+func (w *world) asks(who string, r lease.Report, want string) {
+	w.T.Helper()
+	m := w.said(who, r)
+	m.Acquire = true
+	w.Must(m)
+	if a := w.answer(m); a.Holds != (want == "holds") || !strings.Contains(a.Why, want) {
+		w.T.Fatalf("%s: want %q, got %+v", who, want, a)
+	}
+}
+
+// renews wants advice.
+func (w *world) renews(who string, r lease.Report, want lease.Advice) {
+	w.T.Helper()
+	m := w.said(who, r)
+	if w.Must(m); w.answer(m).Do != want {
+		w.T.Fatalf("%s: want %s, got %+v", who, want, w.answer(m))
+	}
+}
+
+func (w *world) release(who string, r lease.Report) lease.Said {
+	m := w.said(who, r)
+	m.Release, m.Epoch = true, w.State().Cluster(m.Lease).Epoch
+	return m
+}
+
+// silent ends sessions, and the next calls are of new ones.
+func (w *world) silent(all ...string) {
+	for _, who := range all {
+		w.Expire(w.T, w.said(who, lease.Report{}).Session)
+		w.lives[who]++
+	}
+}
+
+// decide takes all plans that are due; devices answer with an outcome, or with "" not yet.
+func (w *world) decide(outcome cluster.Outcome) {
+	w.T.Helper()
+	for range 20 {
+		if plan := witness.Decide(w.View()); plan != nil {
+			w.Must(cluster.PlanCmd{Plan: *plan})
+		} else if pending := w.State().PendingActions(); len(pending) > 0 && outcome != "" {
+			w.Must(cluster.Finished{Action: pending[0].ID, Executor: "w1", Outcome: outcome, Grade: host.GradeObserved})
+		} else {
+			return
+		}
+	}
+	w.T.Fatal("the decisions do not end")
+}
+
+// stands wants a holder, or none, and a part of what people are told.
+func (w *world) stands(name, holder, says string) {
+	w.T.Helper()
+	h := w.View().Health(name)
+	if got := fmt.Sprint(h); w.State().Cluster(name).Holder != holder || !strings.Contains(got, says) {
+		w.T.Fatalf("%s is held by %q, want %q and %q: %s", name, w.State().Cluster(name).Holder, holder, says, got)
+	}
+}
+
+func (w *world) order(r cluster.Request) *cluster.Request {
+	w.T.Helper()
+	r.By, r.Reason = "anna", "a test"
+	id := w.Do(cluster.RequestCmd{Request: r}).ID
+	w.decide(cluster.Confirmed)
+	return w.State().Request(id)
+}
+
+func (w *world) wait(d entry.Time) { w.At(w.Now() + d) }
+
+var (
+	ready   = lease.Report{Ready: true, Guard: lease.Watchdog, Within: 4}
+	serving = lease.Report{Ready: true, Primary: true, Guard: lease.Watchdog, Within: 4}
+)
+
+// at is the report of a member that has n of one history.
+func at(n, follows, after uint64) lease.Report {
+	return lease.Report{Ready: true, Position: lease.Position{"h": n}, Follows: follows, After: after, Seq: 1}
+}
+
+func writing(n uint64, mode lease.Mode, seq uint64) lease.Report {
+	return lease.Report{Ready: true, Primary: true, Position: lease.Position{"h": n}, Mode: mode, Seq: seq}
+}
+
+// database has a write in epoch 1 of db, which the others follow at 10.
+func database(t *testing.T, members string, mode lease.Mode, edits ...func(*cluster.ClusterSpec)) *world {
+	w := open(t, spec("db", members, edits...))
+	for _, m := range members[1:] {
+		w.asks("db/"+string(m), at(0, 0, 0), "has not reported")
+	}
+	w.asks("db/a", at(0, 0, 0), "holds")
+	w.renews("db/a", writing(10, mode, 1), lease.Serve)
+	for _, m := range members[1:] {
+		w.renews("db/"+string(m), at(10, 1, 0), lease.Follow)
+	}
+	return w
+}
+
+// loses ends the session of a holder, and its host is proven off.
+func (w *world) loses(who string) {
+	w.T.Helper()
+	w.silent(who)
+	w.decide(cluster.Confirmed)
+}

@@ -1,0 +1,239 @@
+package lease_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+)
+
+func single(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
+	w := open(t, spec("job", "ab", edits...))
+	w.asks("job/a", ready, "holds")
+	w.asks("job/b", ready, "takes no writes yet")
+	w.renews("job/a", serving, lease.Serve)
+	return w
+}
+
+func TestNobodyBeforeTheProof(t *testing.T) {
+	w := single(t)
+	old := w.said("job/a", serving)
+	w.silent("job/a")
+	w.RefusedAs(entry.CodeRefused, lease.RuleEnded, old)
+	anew := w.said("job/a", ready)
+	anew.Acquire = true
+	w.RefusedAs(entry.CodeRefused, lease.RuleTaken, anew)
+	w.Must(w.release("job/a", ready)) // of a session that never held it
+	w.decide(cluster.Unknown)
+	w.asks("job/b", ready, "not sure yet")
+	w.stands("job", "a", "fence confirm-off a")
+	w.wait(time.Minute)
+	w.decide(cluster.Confirmed)
+	w.asks("job/b", ready, "holds")
+	w.Says("granted", "epoch 2")
+}
+
+func TestTheHoldersWordSparesItsHost(t *testing.T) {
+	w := single(t, func(c *cluster.ClusterSpec) { c.Grace = entry.Duration(5 * time.Second) })
+	late := w.release("job/a", ready)
+	w.silent("job/a")
+	w.decide(cluster.Confirmed)
+	w.stands("job", "a", "grace")
+	w.Must(late)
+	w.asks("job/a", ready, "holds")
+	w.Must(late)
+	w.stands("job", "a", "")
+}
+
+func TestNoPowerOffThatHelpsNobody(t *testing.T) {
+	w := single(t)
+	b := w.said("job/b", ready).Session
+	l, _ := w.State().KV.Lease(b)
+	w.Must(cluster.LeaseCheckpoint{Term: w.Term(), Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, Rest: 2000}}})
+	w.loses("job/a")
+	w.stands("job", "a", "its renewal is late, too")
+	w.silent("job/b")
+	w.asks("job/b", ready, "not sure yet")
+	w.decide(cluster.Confirmed)
+	w.stands("job", "a", "to say that it has stopped")
+	w.wait(ttl)
+	w.decide(cluster.Confirmed)
+	w.stands("job", "", "b can take over")
+}
+
+func TestByItsGuard(t *testing.T) {
+	self := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
+	for name, policy := range map[string]func(*cluster.ClusterSpec){"self": self, "a device that hangs": func(c *cluster.ClusterSpec) { c.OnUnproven = cluster.UnprovenReleaseAfter }} {
+		t.Run(name, func(t *testing.T) {
+			w := single(t, policy)
+			w.silent("job/a")
+			w.wait(5*time.Second - time.Millisecond)
+			w.decide("")
+			c := w.State().Cluster("job")
+			w.Refused(cluster.PlanCmd{Plan: cluster.Plan{Cluster: "job", Parent: c.Version, Epoch: 1, Actions: []cluster.PlanItem{{Kind: cluster.ActionRelease}}}}, "no guard of a has surely ended")
+			w.wait(time.Millisecond)
+			w.decide("")
+			w.asks("job/b", lease.Report{Ready: true, Guard: lease.Software}, "trusts a hardware watchdog only")
+			w.asks("job/b", ready, "holds")
+		})
+	}
+	w := single(t, self)
+	w.renews("job/a", lease.Report{Ready: true, Primary: true}, lease.Serve)
+	w.silent("job/a")
+	w.wait(time.Hour)
+	w.decide("")
+	w.stands("job", "a", "time proves nothing")
+}
+
+func TestWhoHasReceivedMost(t *testing.T) {
+	w := database(t, "abc", "")
+	w.loses("db/a")
+	w.asks("db/b", at(11, 0, 0), "from before the end of epoch 1")
+	w.asks("db/b", at(11, 0, 1), "c has not said yet")
+	w.renews("db/c", at(12, 0, 1), lease.Acquire)
+	w.asks("db/b", at(11, 0, 1), "it has h:11, and c had h:12")
+	w.silent("db/c") // its server starts again, and has forgotten what it had not applied
+	w.asks("db/c", at(11, 0, 1), "had h:12")
+	w.wait(time.Hour)
+	w.stands("db", "", "--override lease.behind")
+	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"}); r.Status != cluster.StatusRefused {
+		t.Errorf("without the override: %+v", r)
+	}
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
+	w.asks("db/b", at(11, 0, 1), "holds")
+	if r = w.State().Request(r.ID); r.Status != cluster.StatusDone {
+		t.Errorf("with it: %+v", r)
+	}
+}
+
+func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
+	w := database(t, "ab", "")
+	w.loses("db/a")
+	w.asks("db/b", at(10, 0, 1), "holds")
+	gone := w.release("db/b", lease.Report{})
+	gone.Leave = true
+	w.Must(gone)
+	forked := at(99, 0, 2)
+	forked.Lost = "rows 11 to 99"
+	w.asks("db/a", forked, "it has not followed b, who wrote in epoch 2")
+	w.Says("lease-loss", "rows 11 to 99")
+}
+
+func TestAnEpochThatWasNotUsed(t *testing.T) {
+	w := database(t, "abc", "")
+	w.loses("db/a")
+	w.renews("db/c", at(10, 0, 1), lease.Acquire)
+	w.asks("db/b", at(10, 0, 1), "holds")
+	failed := w.release("db/b", lease.Report{Why: "it cannot be promoted"})
+	failed.Unused = true
+	w.Must(failed)
+	w.asks("db/c", at(10, 0, 2), "holds")
+}
+
+func TestAlone(t *testing.T) {
+	w := database(t, "ab", lease.Sync, func(c *cluster.ClusterSpec) { c.Approval = cluster.ApprovalOverrides })
+	w.renews("db/a", writing(10, lease.Alone, 2), lease.Serve)
+	w.renews("db/a", writing(10, lease.Sync, 1), lease.Serve) // late
+	w.renews("db/a", writing(10, "", 3), lease.Serve)
+	w.loses("db/a")
+	w.stands("db", "a", "a has acknowledged writes by itself")
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
+	w.stands("db", "a", "")
+	w.Must(cluster.Approve{Request: r.ID, By: "bob", Reason: "agreed"})
+	w.decide(cluster.Confirmed)
+	w.wait(ttl)
+	w.decide(cluster.Confirmed)
+	w.asks("db/b", at(10, 0, 1), "holds")
+}
+
+// Found by TestSchedules.
+func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
+	w := open(t, spec("db", "abc"))
+	w.asks("db/b", at(0, 0, 0), "")
+	w.asks("db/c", at(0, 0, 0), "")
+	w.asks("db/a", at(0, 0, 0), "holds")
+	w.renews("db/a", writing(10, lease.Sync, 1), lease.Serve)
+	w.renews("db/b", at(10, 1, 0), lease.Follow)
+	w.silent("db/c")
+	w.loses("db/a")
+	w.stands("db", "a", "c does not say how far it is")
+	w.asks("db/c", at(11, 0, 0), "")
+	w.stands("db", "a", "it has h:10, and c has h:11")
+}
+
+func TestMaxLag(t *testing.T) {
+	w := database(t, "ab", "", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })
+	w.Must(lease.Positions{Items: []lease.Said{w.said("db/a", writing(16, "", 1))}})
+	w.stands("db", "a", "it is 6 behind a")
+}
+
+func TestSwitchoverLosesNothing(t *testing.T) {
+	w := database(t, "abc", "")
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "c"})
+	w.renews("db/a", writing(12, "", 1), lease.Serve) // c has not heard of it yet
+	w.wait(ttl / 3)
+	w.renews("db/a", writing(12, "", 1), lease.Release)
+	w.Must(w.release("db/a", at(13, 0, 0)))
+	w.asks("db/a", at(13, 0, 1), "c may ask first")
+	w.asks("db/c", at(12, 0, 1), "a wrote h:13")
+	w.wait(ttl)
+	w.asks("db/c", at(12, 0, 1), "a wrote h:13")
+	w.asks("db/c", at(13, 0, 1), "holds")
+	if r = w.State().Request(r.ID); r.Status != cluster.StatusDone {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestSwitchoverThatIsIgnored(t *testing.T) {
+	w := single(t)
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "job"})
+	w.wait(7 * ttl)
+	if w.renews("job/a", serving, lease.Serve); w.State().Request(r.ID).Status != cluster.StatusFailed {
+		t.Errorf("%+v", w.State().Request(r.ID))
+	}
+}
+
+func TestARunningPairMovesIn(t *testing.T) {
+	w := open(t, spec("db", "ab"))
+	w.asks("db/b", at(20, 0, 0), "a has not reported")
+	w.asks("db/a", lease.Report{Ready: true, Primary: true, Position: lease.Position{"empty": 0}, Seq: 1}, "b has h:20")
+	w.asks("db/b", at(20, 0, 0), "a runs as the primary")
+	w.asks("db/a", writing(19, "", 1), "holds")
+}
+
+func TestAfterARestore(t *testing.T) {
+	w := single(t)
+	w.DoAt(1<<40, w.Restore("w1"))
+	w.lives["job/a"], w.lives["job/b"] = 1, 1
+	w.asks("job/b", ready, "a has not reported")
+	w.asks("job/a", lease.Report{}, "does not say that it is ready")
+	w.asks("job/b", ready, "holds")
+}
+
+func TestPreferredSite(t *testing.T) {
+	w := open(t, spec("one", "ab", func(c *cluster.ClusterSpec) { c.Prefer = "site-a" }), spec("two", "ab", func(c *cluster.ClusterSpec) { c.Prefer = "site-b" }))
+	w.asks("one/b", ready, "a may ask first")
+	w.asks("two/b", ready, "holds")
+	w.wait(ttl)
+	w.asks("one/b", ready, "holds")
+}
+
+func TestKeysAreNotForEtcd(t *testing.T) {
+	w := single(t)
+	w.RefusedAs(entry.CodeGuarded, "guard.kind", memlog.Write("/service/job/members/b", "", 0))
+	w.Refused(witness.Configure{Config: config(), Confirmed: []string{"job"}}, "stop the agents")
+}
+
+func TestFaultsOfADeclaration(t *testing.T) {
+	memlog.Faults(t, config(
+		spec("one", "ab", func(c *cluster.ClusterSpec) {
+			c.TTL, c.Fast, c.Prefer, c.Guard, c.Group = entry.Duration(time.Second), "on", "site-c", "software", "g"
+		}),
+		spec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.Group = 1, "g" }),
+		spec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
+	), "whole seconds", "fast means nothing", "no member", "trusts no guard", "same hosts", "one policy only", "max_lag means nothing", "would hit the other")
+}

@@ -1,0 +1,238 @@
+package lease_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+var (
+	seed      = flag.Uint64("seed", 0, "the one schedule to play")
+	schedules = flag.Uint64("schedules", 60, "how many to play")
+)
+
+// server is a database with an agent that keeps the rules of docs/leases.md. Its position is its data: rows of each epoch.
+type server struct {
+	who, host    string
+	rows         lease.Position
+	epoch, spent uint64     // that it serves or has to release; the last one that it has given up
+	writes       bool       // it is the primary
+	until        entry.Time // of its lease
+	alone        bool       // it does not wait for a replica
+	hung         bool       // the agent, not the database
+	report       lease.Report
+}
+
+type schedule struct {
+	*world
+	*rand.Rand
+	spec    cluster.ClusterSpec
+	sync    bool
+	servers []*server
+	down    map[string]string // by host: off, cut (from the witnesses), apart (from the other hosts)
+	renewed map[int64]entry.Time
+	late    []lease.Said              // entries on their way
+	acked   map[string]lease.Position // by lease
+}
+
+// TestSchedules plays shards with late and lost calls, cuts, agents that hang and devices that fail. There are never two writers,
+// a synchronous holder has all that was acknowledged, and when all is well again somebody writes.
+func TestSchedules(t *testing.T) {
+	moves := uint64(0)
+	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
+		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]lease.Position{"one": {}, "two": {}}}
+		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
+		s.spec.Fencing, s.spec.Group = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
+		s.spec.FenceLimit = 1000
+		two := s.spec
+		two.Name = "two"
+		s.world = open(t, s.spec, two)
+		s.Restarts = false
+		for _, m := range s.spec.Members {
+			s.servers = append(s.servers, &server{who: "one/" + m.Name, host: m.Host, rows: lease.Position{"0": 0}}, &server{who: "two/" + m.Name, host: m.Host, rows: lease.Position{"0": 0}})
+		}
+		for range 400 {
+			s.fault()
+			s.step(true)
+		}
+		for _, m := range s.servers {
+			m.hung = false
+		}
+		for range 100 {
+			clear(s.down)
+			s.step(false)
+		}
+		for _, name := range []string{"one", "two"} {
+			c := s.State().Cluster(name)
+			if moves += c.Epoch; s.State().Leads(c) == "" && s.spec.Group == "" { // the newest data of a group may be in two places
+				t.Errorf("seed %d ends with %s", seed, s.View().Health(name).Why)
+			}
+		}
+	})
+	if moves < 3**schedules && *seed == 0 {
+		t.Errorf("only %d grants", moves)
+	}
+}
+
+func (s *schedule) fault() {
+	m := s.servers[s.IntN(len(s.servers))]
+	switch n := s.IntN(120); {
+	case n < 3 && s.down[m.host] == "":
+		s.down[m.host] = []string{"off", "cut", "apart"}[n]
+	case n < 4:
+		m.hung = true
+	case n < 5:
+		s.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: m.who[:3], By: "anna", Reason: "x"}})
+	case n < 6:
+		s.Restart()
+	case n < 14:
+		delete(s.down, m.host)
+	case n < 24:
+		m.hung = false
+	}
+}
+
+func (s *schedule) step(hostile bool) {
+	s.wait(time.Second)
+	for _, id := range slices.Sorted(maps.Keys(s.renewed)) {
+		if s.Now()-s.renewed[id] >= ttl {
+			s.Expire(s.T, id)
+			delete(s.renewed, id)
+		}
+	}
+	s.late = slices.DeleteFunc(s.late, func(m lease.Said) bool { return s.IntN(6) == 0 && s.propose(m) })
+	if plan := witness.Decide(s.View()); plan != nil {
+		s.Must(cluster.PlanCmd{Plan: *plan})
+	}
+	for _, a := range s.State().PendingActions() {
+		outcome := []cluster.Outcome{cluster.Confirmed, cluster.Unknown}[s.IntN(3)/2]
+		if outcome == cluster.Confirmed {
+			s.down[a.Host] = "off"
+		}
+		s.Must(cluster.Finished{Action: a.ID, Outcome: outcome, Grade: host.GradeObserved})
+	}
+	for _, m := range s.servers {
+		if s.down[m.host] == "off" || !m.hung && s.Now() >= m.until || s.spec.Fencing != "" && s.Now() >= m.until+4*time.Second {
+			m.writes, m.spent = false, m.epoch
+		}
+	}
+	for _, i := range s.Perm(len(s.servers)) {
+		if m := s.servers[i]; s.down[m.host] != "off" && !m.hung {
+			s.call(m, hostile)
+		}
+		s.write(s.servers[i])
+	}
+}
+
+// propose also begins the time of a new session, as the leader does.
+func (s *schedule) propose(m lease.Said) bool {
+	s.Do(m)
+	if l, ok := s.State().KV.Lease(m.Session); ok && !l.Dead && s.renewed[m.Session] == 0 {
+		s.renewed[m.Session] = s.Now()
+	}
+	return true
+}
+
+// replicas are those that a primary reaches, and that have nothing of their own.
+func (s *schedule) replicas(of *server) []*server {
+	near := func(m *server) bool { return s.down[m.host] == "" || s.down[m.host] == "cut" }
+	return slices.DeleteFunc(slices.Clone(s.servers), func(m *server) bool {
+		return m == of || m.who[:3] != of.who[:3] || !near(m) || !near(of) || m.report.Follows != of.epoch || !of.rows.Covers(m.rows)
+	})
+}
+
+func (s *schedule) write(m *server) {
+	if !m.writes {
+		return
+	}
+	for _, o := range s.servers {
+		if o != m && o.writes && (o.who[:3] == m.who[:3] || s.spec.Group != "" && o.host != m.host) {
+			s.T.Fatalf("%s and %s write", m.who, o.who)
+		}
+	}
+	if s.sync && !m.rows.Covers(s.acked[m.who[:3]]) {
+		s.T.Fatalf("%s writes with %s, and %s was acknowledged: %+v", m.who, m.rows, s.acked[m.who[:3]], lease.Of(s.State().Cluster(m.who[:3])))
+	}
+	m.rows[fmt.Sprint(m.epoch)]++
+	replicas := s.replicas(m)
+	if len(replicas) > 0 && (s.sync || s.IntN(2) == 0) {
+		replicas[s.IntN(len(replicas))].rows = maps.Clone(m.rows)
+	}
+	if m.alone || len(replicas) > 0 {
+		s.acked[m.who[:3]] = maps.Clone(m.rows)
+	}
+}
+
+func (s *schedule) call(m *server, hostile bool) {
+	r := &m.report
+	r.Ready, r.Guard, r.Within, r.Primary, r.Position = true, lease.Watchdog, 4, m.writes, maps.Clone(m.rows)
+	if synced := slices.ContainsFunc(s.replicas(m), func(o *server) bool { return o.rows.Covers(m.rows) }); s.sync && m.writes && synced != (r.Mode == lease.Sync) {
+		r.Mode, r.Seq, m.alone = map[bool]lease.Mode{true: lease.Sync, false: lease.Alone}[synced], r.Seq+1, m.alone && !synced
+	}
+	call := s.said(m.who, *r)
+	call.Release, call.Epoch = m.epoch != 0 && m.spent == m.epoch, m.epoch
+	call.Acquire = !call.Release && !m.writes
+	fate := s.IntN(12)
+	if s.down[m.host] == "cut" || hostile && fate == 0 {
+		return
+	}
+	c, left := s.State().Cluster(call.Lease), int64(0)
+	if s.renewed[call.Session] != 0 {
+		s.renewed[call.Session], left = s.Now(), 10
+	}
+	if err := call.Refusal(c); err != nil && !call.Release {
+		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == lease.RuleEnded {
+			call.Release, call.Leave, call.Report.Primary = true, true, false
+			s.propose(call)
+			s.lives[m.who]++
+		}
+		return
+	}
+	if need := call.Needs(&s.State().Registry, c, s.Now()); need == lease.Later {
+		s.Must(lease.Positions{Items: []lease.Said{call}})
+	} else if need == lease.Now && hostile && fate < 3 {
+		s.late = append(s.late, call)
+		return
+	} else if need == lease.Now {
+		s.propose(call)
+	}
+	if !hostile || fate != 3 {
+		s.obey(m, &call, call.Answer(&s.State().Registry, s.State().Cluster(call.Lease), s.Now(), left))
+	}
+}
+
+func (s *schedule) obey(m *server, call *lease.Said, a lease.Answer) {
+	r := &m.report
+	if r.Follows = 0; a.Holder == "" {
+		r.After = a.Epoch
+	}
+	switch {
+	case call.Release:
+		m.epoch, r.Mode, r.Seq = 0, "", r.Seq+1
+	case a.Do == lease.Release:
+		m.writes, m.epoch, m.spent = false, a.Epoch, a.Epoch
+	case a.Holds && !m.writes:
+		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now()+ttl, true
+		if s.sync {
+			r.Mode, r.Seq = lease.Alone, r.Seq+1
+		}
+	case a.Holds:
+		m.until, m.alone = s.Now()+ttl, m.alone || r.Mode == lease.Alone && a.Mode == lease.Alone
+	case a.Do == lease.Follow && s.down[m.host] == "":
+		holder := s.servers[slices.IndexFunc(s.servers, func(o *server) bool { return o.who == a.Lease+"/"+a.Holder })]
+		if r.Follows = a.Epoch; !holder.rows.Covers(m.rows) { // it is made anew
+			m.rows = lease.Position{"0": 0}
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package lease_test
+
+import (
+	"testing"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/host"
+)
+
+// shards has one and two held on a, and standing by on b.
+func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
+	w := open(t, spec("one", "ab", edits...), spec("two", "ab", edits...))
+	w.asks("one/b", lease.Report{}, "")
+	w.asks("two/a", lease.Report{}, "")
+	w.renews("two/a", ready, lease.Acquire)
+	for _, name := range []string{"one", "two"} {
+		w.asks(name+"/a", ready, "holds")
+		w.renews(name+"/a", serving, lease.Serve)
+		w.asks(name+"/b", ready, "a holds")
+	}
+	return w
+}
+
+func TestOneProofForAllShards(t *testing.T) {
+	w := shards(t)
+	w.renews("one/b", lease.Report{}, lease.Follow)
+	w.loses("two/a")
+	w.stands("two", "a", "a also holds one, which is well")
+	w.renews("one/b", ready, lease.Follow)
+	w.decide(cluster.Confirmed)
+	w.stands("two", "a", "no device that said so was ever seen to follow a") // and one may go on, if it was that of another machine
+	w.wait(ttl)
+	w.decide("")
+	w.Must(cluster.Finished{
+		Action: w.State().PendingActions()[0].ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved,
+		Paths: []host.Observation{{Kind: host.SignalFence, Host: "a", Device: "bmc"}, {Kind: host.SignalPower, Host: "a", Device: "bmc", Follows: true}},
+	})
+	w.stands("two", "", "")
+	w.asks("one/b", ready, "holds")
+	w.asks("two/b", ready, "holds")
+}
+
+func TestShardsShareTheirAttempts(t *testing.T) {
+	w := shards(t)
+	w.silent("one/a", "two/a")
+	w.decide(cluster.Unknown)
+	if offs, one, two := w.State().Host("a").Offs, w.State().Cluster("one").PendingFence, w.State().Cluster("two").PendingFence; len(offs) != 1 || one.Attempts+two.Attempts != 1 {
+		t.Errorf("%v, %+v, %+v", offs, one, two)
+	}
+}
+
+// The first lease on the host would let each of these through.
+func TestOrdersAskEachShard(t *testing.T) {
+	w := shards(t)
+	w.Must(w.release("one/a", ready))
+	w.asks("one/b", ready, "holds")
+	for rule, r := range map[string]cluster.Request{
+		"fence.holder":       {Kind: cluster.RequestFenceOff, Host: "a"},
+		"confirm.live-lease": {Kind: cluster.RequestConfirmOff, Host: "a"},
+		"fence.vote":         {Kind: cluster.RequestFenceOff, Host: "a", Requester: "b", Override: []string{"fence.holder"}},
+	} {
+		if got := w.order(r); got.Rule != rule {
+			t.Errorf("want %s, got %+v", rule, got)
+		}
+	}
+}
+
+func TestAProofFromBeforeANewSession(t *testing.T) {
+	w := shards(t)
+	stopped := w.release("two/a", ready)
+	w.silent("one/a", "two/a")
+	w.decide("")
+	w.Must(stopped)
+	w.asks("two/a", ready, "being powered off") // somebody has pressed its button
+	w.decide(cluster.Confirmed)
+	w.stands("one", "a", "reported with a new lease")
+}
+
+func TestAGroupStaysTogether(t *testing.T) {
+	w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "web" })
+	w.Must(w.release("one/a", lease.Report{Why: "it has crashed"}))
+	w.asks("one/b", ready, "two, of the same group, is held on a")
+	w.renews("two/a", serving, lease.Release)
+	w.Must(w.release("two/a", ready))
+	w.asks("two/a", ready, "it could not take one, of the same group: it has crashed")
+	w.asks("two/b", ready, "holds")
+	w.asks("one/a", ready, "is held on b")
+	w.asks("one/b", ready, "holds")
+
+	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
+	w.wait(ttl / 3)
+	w.renews("one/b", serving, lease.Release)
+	w.Must(w.release("one/b", ready))
+	w.asks("one/b", ready, "a may ask first")
+	w.Must(w.release("two/b", ready))
+	w.asks("one/a", ready, "holds")
+	w.asks("two/a", ready, "holds")
+}
