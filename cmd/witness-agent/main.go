@@ -38,13 +38,27 @@ const exitHelp = `Exit codes:
   0  ended by a signal
   1  could not start: wrong usage, bad input, an address that is taken`
 
+// exitError is an end with a code of its own. Without err nothing is printed.
+type exitError struct {
+	code int
+	err  error
+}
+
+func (e *exitError) Error() string { return fmt.Sprint(e.err) }
+
 // Run runs one command line and returns its exit code.
 func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := newRoot()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	if err := root.ExecuteContext(ctx); err != nil {
+	err := root.ExecuteContext(ctx)
+	if e, ok := errors.AsType[*exitError](err); ok {
+		if e.err != nil {
+			fmt.Fprintln(stderr, "witness-agent:", escape.Lines(e.Error()))
+		}
+		return e.code
+	} else if err != nil {
 		fmt.Fprintln(stderr, "witness-agent:", escape.Lines(err.Error()))
 		if errors.Is(err, errStranded) || errors.Is(err, errNotHeld) {
 			return ExitNo
@@ -58,14 +72,14 @@ func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:               "witness-agent",
 		Short:             "The part of Quorate that runs on cluster nodes",
-		Long:              "witness-agent is the part of Quorate that runs on cluster nodes. No cluster needs it.\n\n" + exitHelp,
-		Example:           "  witness-agent qdevice-proxy --witness 10.0.1.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key",
+		Long:              "witness-agent is the part of Quorate that runs on cluster nodes. It holds leases for services and commands.\nPatroni and Pacemaker do not need it.\n\n" + exitHelp,
+		Example:           "  witness-agent run\n  witness-agent exec --lease backup -- /usr/local/bin/backup\n  witness-agent qdevice-proxy --witness 10.0.1.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key",
 		Version:           version,
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(runCommand(), statusCommand(), guardCommand(), proxyCommand(), takeOverCommand())
+	root.AddCommand(runCommand(), execCommand(), statusCommand(), guardCommand(), keepCommand(), proxyCommand(), takeOverCommand())
 	return root
 }
 

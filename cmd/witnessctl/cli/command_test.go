@@ -22,7 +22,7 @@ var looking = []string{
 	"backup key", "backup key new", "backup show", "backup status", "backup verify", "break-glass", "cert", "cert list", "cluster",
 	"cluster explain", "cluster history", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
 	"dns external", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
-	"doctor", "epoch", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
+	"doctor", "epoch", "epoch admit", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
 	"init", "join", "member", "member check", "member list", "qdevice", "qdevice ca", "qdevice issue", "qdevice list", "qdevice server",
 	"qdevice sign", "qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
 }

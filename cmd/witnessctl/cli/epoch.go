@@ -23,9 +23,13 @@ type epochFlags struct{ member, file, keys, seen string }
 func (f *epochFlags) flags(c *cobra.Command) {
 	c.Flags().StringVar(&f.member, "member", "", "member on this machine (required)")
 	c.Flags().StringVar(&f.file, "file", "", "where the token is (default: /run/quorate/CLUSTER.token)")
+	_ = c.MarkFlagRequired("member")
+	f.memory(c)
+}
+
+func (f *epochFlags) memory(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "public keys of the witnesses, from `witnessctl audit keys -o json`")
 	c.Flags().StringVar(&f.seen, "seen", "/var/lib/quorate/epochs.json", "where the highest epoch of each cluster is remembered")
-	_ = c.MarkFlagRequired("member")
 }
 
 func (f *epochFlags) path(cluster string) string {
@@ -33,7 +37,7 @@ func (f *epochFlags) path(cluster string) string {
 }
 
 // check checks a token, and that no higher epoch has been seen.
-func (f *epochFlags) check(cluster string, r *epoch.Receipt) (*epoch.Token, error) {
+func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Want) (*epoch.Token, error)) (*epoch.Token, error) {
 	raw, err := os.ReadFile(f.keys)
 	if err != nil {
 		return nil, fmt.Errorf("without the keys of the witnesses nothing can be checked: %w", err)
@@ -42,7 +46,7 @@ func (f *epochFlags) check(cluster string, r *epoch.Receipt) (*epoch.Token, erro
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.keys, err)
 	}
-	t, err := r.Check(keys, epoch.Want{Cluster: cluster, Holder: f.member})
+	t, err := verify(keys, epoch.Want{Cluster: cluster, Holder: f.member})
 	if err == nil {
 		err = epoch.Seen(f.seen).Raise(cluster, t.Epoch)
 	}
@@ -66,6 +70,18 @@ some seconds, on this machine, until its next start.`,
 				example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
 			},
 			a.verifyEpochCommand(),
+			{
+				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Refuse a writer whose epoch is over, without any witness",
+				long: `admit is for the machine that is written to. It succeeds if the token that a writer shows was
+signed by a witness for this cluster, and no higher epoch has been seen here. It remembers the
+epoch. witness-agent gives its hooks and commands the token as QUORATE_EPOCH_TOKEN.
+
+Exit codes of its own:
+  0  no later holder has been here
+  1  the files cannot be read
+  2  the token is of an earlier epoch, forged, or for another cluster`,
+				example: "  witnessctl epoch admit backup \"$QUORATE_EPOCH_TOKEN\"",
+			},
 		},
 	}
 }
@@ -95,7 +111,7 @@ func (a *app) getEpoch(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		t, err := f.check(args[0], r)
+		t, err := f.check(args[0], r.Check)
 		if err != nil {
 			return err
 		}
@@ -140,11 +156,27 @@ func (a *app) verifyEpoch(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		t, err := f.check(args[0], r)
+		t, err := f.check(args[0], r.Check)
 		if err != nil {
 			return err
 		}
 		return a.printToken(t)
+	}
+}
+
+func (a *app) admitEpoch(c *cobra.Command) action {
+	var f epochFlags
+	f.memory(c)
+	return func(_ context.Context, args []string) error {
+		t, err := f.check(args[0], func(keys []epoch.Key, want epoch.Want) (*epoch.Token, error) {
+			return epoch.Verify(args[1], keys, want)
+		})
+		if err != nil {
+			return err
+		}
+		return a.print(t, func(w io.Writer) {
+			fmt.Fprintf(w, "%s is admitted: no later epoch of %s than %d has been seen here\n", t.Holder, t.Cluster, t.Epoch)
+		})
 	}
 }
 

@@ -102,6 +102,15 @@ func Rejected(err error) bool {
 	return errors.As(err, &api) && (api.Code == entry.CodeUnknown || api.Code == entry.CodeForbidden)
 }
 
+// Everywhere says whether all errors that are joined in err are so.
+func Everywhere(err error, so func(error) bool) bool {
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		return so(err)
+	}
+	return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool { return !so(e) })
+}
+
 // attempt asks one witness once. A success without a quorum behind it is an error.
 func (w *Witnesses) attempt(ctx context.Context, method, base, path string, body []byte, wait time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTime+wait)

@@ -22,6 +22,7 @@ type Identity struct {
 	Cert      string `yaml:"cert"`
 	Key       string `yaml:"key"`
 	TokenFile string `yaml:"token_file"`
+	Token     string `yaml:"-"` // if there is no file
 }
 
 // Manner is how the witnesses are asked.
@@ -41,7 +42,7 @@ type Witnesses struct {
 // New reads the files, and returns all their faults at once.
 func New(urls []string, id Identity, m Manner) (*Witnesses, error) {
 	var faults []error
-	w, config := &Witnesses{hedge: m.Hedge}, &tls.Config{MinVersion: tls.VersionTLS12}
+	w, config := &Witnesses{hedge: m.Hedge, token: id.Token}, &tls.Config{MinVersion: tls.VersionTLS12}
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()
 		if pem, err := os.ReadFile(id.CA); err != nil {

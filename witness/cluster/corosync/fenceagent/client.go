@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"quorate/witness/cluster/ask"
@@ -75,7 +74,7 @@ func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, e
 			}
 			return nil
 		}
-		if ask.Final(err) || everywhere(err, ask.Rejected) {
+		if ask.Final(err) || ask.Everywhere(err, ask.Rejected) {
 			return err
 		}
 		select {
@@ -87,13 +86,4 @@ func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, e
 		case <-time.After(pause):
 		}
 	}
-}
-
-// everywhere says whether all errors that are joined in err are so.
-func everywhere(err error, so func(error) bool) bool {
-	joined, ok := err.(interface{ Unwrap() []error })
-	if !ok {
-		return so(err)
-	}
-	return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool { return !so(e) })
 }

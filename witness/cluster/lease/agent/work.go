@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"quorate/witness/cluster/ask"
@@ -11,6 +12,7 @@ import (
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/guard"
 	"quorate/witness/cluster/lease/hook"
+	"quorate/witness/words"
 )
 
 // work does a job, beside the loop.
@@ -33,7 +35,8 @@ func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 			r.Err = d.SetAlone(ctx, j.Verb == core.Alone)
 		}
 	case core.Down:
-		h.log.Warn("stepping down: " + j.Why)
+		// Beside the work: a log that blocks must not keep the service open.
+		go h.log.Log(ctx, words.Either(j.Why == core.Ends, slog.LevelInfo, slog.LevelWarn), "stepping down: "+j.Why)
 		if r.Err = h.down(parent, ctx); r.Err == nil {
 			h.disarm(j)
 		}

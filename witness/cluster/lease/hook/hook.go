@@ -40,7 +40,7 @@ func (s Scope) Env() []string {
 		port = strconv.Itoa(int(h.Port))
 	}
 	return []string{
-		"QUORATE_LEASE=" + h.Lease, "QUORATE_MEMBER=" + s.Member, "QUORATE_EPOCH=" + strconv.FormatUint(h.Epoch, 10), "QUORATE_TOKEN=" + h.Token,
+		"QUORATE_LEASE=" + h.Lease, "QUORATE_MEMBER=" + s.Member, "QUORATE_EPOCH=" + strconv.FormatUint(h.Epoch, 10), "QUORATE_EPOCH_TOKEN=" + h.Token,
 		"QUORATE_HOLDER=" + h.Member, "QUORATE_HOLDER_ADDRESS=" + h.Address, "QUORATE_HOLDER_PORT=" + port,
 	}
 }

@@ -16,6 +16,9 @@ const (
 	patience   = 3                // bad looks in a row after which a holder steps down
 )
 
+// Ends is why an agent steps down after [Core.Leave].
+const Ends = "the agent ends"
+
 // Setup is what a [Core] begins with.
 type Setup struct {
 	Lease, Member string
@@ -126,7 +129,7 @@ func (c *Core) Leave(now time.Duration) {
 		c.begin(term{phase: closed})
 		c.nextCall = now
 	}
-	c.close(now, "the agent ends")
+	c.close(now, Ends)
 	c.term.release, c.term.leave = c.joined, true
 }
 
@@ -226,7 +229,7 @@ func (c *Core) Next(now time.Duration) (s Step) {
 		c.term, c.left = nil, c.leaving
 	}
 	t := c.term
-	if c.left || c.leaving && (t.stuck != nil || t.phase == closed && now >= c.giveUp) {
+	if c.left || c.leaving && t != nil && (t.stuck != nil || t.phase == closed && now >= c.giveUp) {
 		return Step{Exit: true}
 	}
 	if t != nil && t.phase < closed && !t.arming && t.armed < t.end {

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/cluster/lease/agent"
+	"quorate/witness/cluster/lease/client"
+	"quorate/witness/cluster/lease/guard"
+	"quorate/witness/escape"
+)
+
+// The exit codes of exec, which has to leave the low ones to its command: as those of timeout(1), and EX_TEMPFAIL.
+const (
+	ExitNotGranted = 75
+	ExitLost       = 124
+	ExitExec       = 125
+	ExitNotFound   = 127
+)
+
+func execCommand() *cobra.Command {
+	var e agent.Exec
+	var config client.Config
+	var plain, verbose bool
+	c := &cobra.Command{
+		Use: "exec --lease NAME -- COMMAND [ARGUMENT...]", Short: "Run a command that may run only once, on whichever machine gets the lease",
+		Long: `Takes the lease, runs the command, and releases the lease when that has ended with all that it has started.
+The command has QUORATE_EPOCH and QUORATE_EPOCH_TOKEN in its environment.
+
+If the lease cannot be renewed, the command gets SIGTERM at 0.8 of its ttl and SIGKILL at 0.95. If the agent
+is stopped or killed, the kernel ends the command. SIGTERM and SIGINT are passed on as SIGTERM; SIGHUP,
+SIGUSR1 and SIGUSR2 as they are.
+
+Exit codes: that of the command, 128 + N if it died of signal N, or
+   75  the lease was not granted, and the command was not run
+  124  the command was ended, since the lease was lost or is moved
+  125  wrong usage, or refused by the witnesses
+  126  the command cannot be run
+  127  it is not found`,
+		Example: "  witness-agent exec --lease backup --member a --witness https://10.0.1.11:8443,https://10.0.2.11:8443 --ca ca.crt --token-file token -- /usr/local/bin/backup\n" +
+			"  QUORATE_SERVER=https://10.0.1.11:8443 witness-agent exec --lease mailer --wait -- mailer --foreground",
+		RunE: func(c *cobra.Command, argv []string) error {
+			if env := os.Getenv("QUORATE_SERVER"); len(config.Witnesses) == 0 && env != "" {
+				config.Witnesses = strings.Split(env, ",")
+			}
+			host, _ := os.Hostname()
+			e.Member, e.Namespace = cmp.Or(e.Member, strings.Split(host, ".")[0]), !plain
+			config.CA, config.Cert, config.Key = cmp.Or(config.CA, os.Getenv("QUORATE_CA")), cmp.Or(config.Cert, os.Getenv("QUORATE_CERT")), cmp.Or(config.Key, os.Getenv("QUORATE_KEY"))
+			config.Token = os.Getenv("QUORATE_TOKEN")
+			witnesses, err := client.New(config)
+			if e.Lease == "" || len(argv) == 0 {
+				err = errors.Join(err, errors.New("name a lease and a command: witness-agent exec --lease NAME -- COMMAND"))
+			}
+			if err != nil {
+				return &exitError{ExitExec, err}
+			}
+			if _, err := exec.LookPath(argv[0]); errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+				return &exitError{ExitNotFound, err}
+			}
+			e.Keeper = func() *exec.Cmd {
+				cmd := self(c, append([]string{"keep"}, argv...)...)
+				cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+				return cmd
+			}
+			level := slog.LevelWarn
+			if verbose {
+				level = slog.LevelInfo
+			}
+			code, err := e.Run(c.Context(), witnesses, escape.Logger(c.ErrOrStderr(), level, false))
+			switch {
+			case errors.Is(err, agent.ErrNotGranted):
+				code = ExitNotGranted
+			case errors.Is(err, agent.ErrLost):
+				code = ExitLost
+			case err != nil:
+				code = ExitExec
+			}
+			return &exitError{code, err}
+		},
+	}
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &exitError{ExitExec, err} })
+	f := c.Flags()
+	f.SetInterspersed(false)
+	f.StringVar(&e.Lease, "lease", "", "its name")
+	f.StringVar(&e.Member, "member", "", "as which this machine is declared (default: its host name)")
+	f.DurationVar(&e.Wait, "wait", 0, "wait while another member holds the lease: for good, or as long as --wait=10m says")
+	f.Lookup("wait").NoOptDefVal = "876000h"
+	f.StringSliceVar(&config.Witnesses, "witness", nil, "URL of each witness (environment: QUORATE_SERVER)")
+	f.StringVar(&config.CA, "ca", "", "authority of the witnesses, PEM (environment: QUORATE_CA)")
+	f.StringVar(&config.Cert, "cert", "", "this machine's certificate, PEM (environment: QUORATE_CERT)")
+	f.StringVar(&config.Key, "key", "", "its key, PEM (environment: QUORATE_KEY)")
+	f.StringVar(&config.TokenFile, "token-file", "", "a token instead (environment: QUORATE_TOKEN, the token itself)")
+	f.BoolVar(&plain, "no-namespace", false, "let the command see and signal other processes, and mount for them")
+	f.BoolVarP(&verbose, "verbose", "v", false, "say what the witnesses answer")
+	return c
+}
+
+func keepCommand() *cobra.Command {
+	return &cobra.Command{Use: "keep", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1), RunE: func(_ *cobra.Command, argv []string) error {
+		code, err := guard.Keep(argv)
+		return &exitError{code, err}
+	}}
+}
