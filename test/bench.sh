@@ -4,7 +4,7 @@
 #   AGAINST=rev                 the witnesses of that commit are the peer: the etcd API, memory, and Patroni's failover
 #   SHORT=1                     the same suites with three runs, and of Patroni's faults only the power loss
 #   QUORATE_BENCH_RUNS=5        how often each fault is brought about on each side
-#   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, watch, leases, failover; of test/patroni: power-loss, silent-loss, switchover
+#   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, watch, leases, failover; of test/patroni: power-loss, silent-loss, switchover; of test/pairs: sentinel
 #   QUORATE_BENCH_PEER=only     Patroni over the peer alone
 set -eu
 cd "$(dirname "$0")/.."
@@ -14,7 +14,7 @@ if [ "$(id -u)" -ne 0 ]; then
 	exit 1
 fi
 test/install.sh
-suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni"
+suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni test/pairs/valkey"
 [ -z "${AGAINST:-}${SHORT:-}" ] || suites="test/etcd test/patroni"
 [ -z "${SHORT:-}" ] || : "${QUORATE_BENCH_RUNS:=3}" "${QUORATE_BENCH_PARTS:=idle,load,watch,leases,failover,power-loss}"
 export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}" QUORATE_BENCH_PARTS="${QUORATE_BENCH_PARTS:-}" QUORATE_BENCH_AGAINST="${AGAINST:-}"

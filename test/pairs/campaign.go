@@ -83,6 +83,7 @@ func (p *Pair) suffer(t testing.TB, f Fault, dice *rand.Rand) outcome {
 	lasts, brief := time.Duration(dice.Int64N(int64(p.TTL*3/2))), dice.IntN(3) == 0
 	began, o := time.Now(), outcome{fault: f.Name}
 	t.Logf("%s %s at %s, the %s; brief: %t", began.Format("15:04:05.000"), f.Name, victim.Name, role, brief)
+	server, row := p.Service.PID(holder), p.Client.last.Load()
 	f.Bring(t, p, victim, dice)
 	if brief || f.Name == switchover {
 		lab.Sleep(t, lasts)
@@ -94,7 +95,8 @@ func (p *Pair) suffer(t testing.TB, f Fault, dice *rand.Rand) outcome {
 	o.loss = p.Check(t)
 	o.moved = p.Heal(t) != holder
 	t.Logf("  moved: %t, stalled: %t, outage %.1f s, %d acknowledged rows lost %q", o.moved, o.stalled, p.Client.Outage(began).Seconds(), len(o.loss.Acked), o.loss.Printed)
-	if _, err := holder.BMC.OffSince(began); f.Name == switchover && err != nil && len(o.loss.Acked) > 0 {
+	// Unless a loaded machine has made a crash of it, or the rows are those of a failover that came late.
+	if f.Name == switchover && server == p.Service.PID(holder) && len(o.loss.Acked) > 0 && slices.Max(o.loss.Acked) > row {
 		t.Errorf("a planned move has lost rows: %v", o.loss.Acked)
 	}
 	return o

@@ -1,12 +1,15 @@
 package pairs
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"os"
 	"syscall"
 	"testing"
 	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // Fault is something that happens to one member of a pair, or to its witnesses, and lasts until [Pair.Heal].
@@ -27,7 +30,14 @@ var Faults = []Fault{
 	{"kill-agent", func(_ testing.TB, _ *Pair, m *Member, _ *rand.Rand) { m.Agent.Signal(syscall.SIGKILL) }},
 	{"pause-server", func(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { m.Signal(t, syscall.SIGSTOP, p.Service.PID(m)) }},
 	{"pause-agent", func(_ testing.TB, _ *Pair, m *Member, _ *rand.Rand) { m.Agent.Signal(syscall.SIGSTOP) }},
-	{"pause-host", func(t testing.TB, _ *Pair, m *Member, _ *rand.Rand) { m.Signal(t, syscall.SIGSTOP) }},
+	{"pause-host", func(t testing.TB, _ *Pair, m *Member, _ *rand.Rand) {
+		m.Signal(t, syscall.SIGSTOP)
+		for _, pid := range must.Get(m.Host.Pids())(t) { // the kernel would wake the guard, as that of a paused machine cannot
+			if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); string(name) == "witness-guard\n" {
+				m.Signal(t, syscall.SIGKILL, pid)
+			}
+		}
+	}},
 	{"cut-witnesses", func(t testing.TB, p *Pair, m *Member, _ *rand.Rand) {
 		p.Lab.Split(t, []*lab.Host{m.Host}, p.Witnesses.Hosts())
 	}},

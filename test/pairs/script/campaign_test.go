@@ -1,0 +1,62 @@
+//go:build integration
+
+package script
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pairs"
+)
+
+// TestCampaign has a service that knows nothing of its peer: only the lease keeps two of it from writing to one disk.
+func TestCampaign(t *testing.T) {
+	pairs.Campaign(t, func() pairs.Options { return pairs.Options{Service: head{}, Port: 7000} })
+}
+
+// head is testdata/head.py.
+type head struct{}
+
+func (head) SetUp(t testing.TB, m *pairs.Member) string {
+	lab.Write(t, m.Dir, "../disk", "")
+	return fmt.Sprintf("script: {command: [%s, %s]}", must.Get(filepath.Abs("testdata/head.sh"))(t), m.Dir)
+}
+
+func (head) Write(ctx context.Context, m *pairs.Member, row int64) error {
+	conn, err := m.Host.DialTCP(ctx, "127.0.0.1:7000")
+	if err != nil {
+		return errors.Join(pairs.ErrRefused, err)
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_, _ = fmt.Fprintln(conn, row) // no answer tells
+	answer, _ := io.ReadAll(conn)
+	if string(answer) == "closed\n" {
+		return pairs.ErrRefused
+	}
+	return lab.Unless(string(answer) == "open\n", "no answer")
+}
+
+func (head) Rows(_ context.Context, m *pairs.Member) ([]int64, error) {
+	disk, err := os.ReadFile(filepath.Join(m.Dir, "../disk"))
+	return lab.Map(strings.Fields(string(disk)), digits), err
+}
+
+func (head) PID(m *pairs.Member) int {
+	pid, _ := os.ReadFile(filepath.Join(m.Dir, "pid")) // none is 0
+	return int(digits(string(pid)))
+}
+
+func digits(text string) int64 {
+	n, _ := strconv.ParseInt(strings.TrimSpace(text), 10, 64) // none is 0
+	return n
+}
