@@ -88,7 +88,7 @@ func (p *Pair) suffer(t testing.TB, f Fault, dice *rand.Rand) outcome {
 	if brief || f.Name == switchover {
 		lab.Sleep(t, lasts)
 	} else {
-		o.stalled = nil != lab.Until(t.Context(), 10*p.TTL, "writes", func(context.Context) error {
+		o.stalled = nil != lab.Until(t.Context(), 30*time.Second+5*p.TTL, "writes", func(context.Context) error {
 			return p.Client.AckedSince(began.Add(p.TTL*5/4), "")
 		})
 	}

@@ -25,7 +25,16 @@ const (
 
 // Faults are all that a campaign draws from.
 var Faults = []Fault{
-	{"power-loss", func(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.PowerLoss(t, m) }},
+	{"power-loss", func(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
+		if p.PowerLoss(t, m); dice.IntN(3) == 0 {
+			m.BMC.Press(t, "Off")
+		}
+	}},
+	{"lag-and-loss", func(t testing.TB, p *Pair, m *Member, dice *rand.Rand) { // else a replica is hardly ever behind
+		p.Lab.Cut(t, m.Host, m.Peer.Host)
+		lab.Sleep(t, time.Duration(dice.Int64N(int64(p.TTL/4))))
+		p.PowerLoss(t, m)
+	}},
 	{"kill-server", func(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { m.Signal(t, syscall.SIGKILL, p.Service.PID(m)) }},
 	{"kill-agent", func(_ testing.TB, _ *Pair, m *Member, _ *rand.Rand) { m.Agent.Signal(syscall.SIGKILL) }},
 	{"pause-server", func(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { m.Signal(t, syscall.SIGSTOP, p.Service.PID(m)) }},

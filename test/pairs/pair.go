@@ -93,12 +93,13 @@ func (p *Pair) Member(name string) *Member {
 	return nil
 }
 
-// PowerLoss is silent: nobody sees the host's connections being closed. Its BMC lives on.
+// PowerLoss is silent: nobody sees the host's connections being closed. Its BMC says "On" until it is told otherwise, as in the
+// other laboratories. After m.BMC.Press(t, "Off") the proof takes 20 s more (docs/fencing.md).
 func (p *Pair) PowerLoss(t testing.TB, m *Member) {
 	t.Helper()
 	p.Lab.Isolate(t, m.Host)
 	m.Host.KillAll(t)
-	m.BMC.Press(t, "Off")
+	m.reboot(t)
 }
 
 // Heal ends all faults and does what an operator would, until the pair is whole: a holder takes writes, and the other member

@@ -28,7 +28,10 @@ func TestBenchSentinel(t *testing.T) {
 	}
 	// A lease ends 2/3 to 1 ttl after the loss; Sentinel counts from its first ping without an answer, 0 to 1 s after it.
 	// So 2800 ms notice as early as a ttl of 4 s, on average.
-	sides := []func(*testing.T) time.Duration{ours(10 * time.Second), sentinel(30000), ours(4 * time.Second), sentinel(4000), sentinel(2800)}
+	sides := []func(*testing.T) time.Duration{
+		ours(10, "", false), sentinel(30000), ours(4, "", false), sentinel(4000), sentinel(2800),
+		ours(10, "", true), ours(10, "on_unproven: release-after, guard: software", true),
+	}
 	seconds := make([][]float64, len(sides))
 	for round := range runs {
 		for k := range sides {
@@ -40,6 +43,8 @@ func TestBenchSentinel(t *testing.T) {
 	lab.Medians("sentinel-defaults", "s", version+"; ttl 10 s, down-after 30 s", seconds[0], seconds[1]).Publish(t)
 	lab.Medians("sentinel-same-setting", "s", version+"; ttl 4 s, down-after 4 s", seconds[2], seconds[3]).Publish(t)
 	lab.Medians("sentinel-same-detection", "s", version+"; ttl 4 s, down-after 2.8 s", seconds[2], seconds[4]).Publish(t)
+	lab.Medians("sentinel-found-off", "s", version+"; defaults, the BMC says off already", seconds[5], seconds[1]).Publish(t)
+	lab.Medians("sentinel-found-off-guard", "s", version+"; the same with release-after", seconds[6], seconds[1]).Publish(t)
 }
 
 // outage takes the power at any moment of both sides' loops.
@@ -51,11 +56,15 @@ func outage(t *testing.T, c *pairs.Client, primary *pairs.Member, loop time.Dura
 	return c.Outage(began)
 }
 
-func ours(ttl time.Duration) func(*testing.T) time.Duration {
+func ours(ttl int, lease string, foundOff bool) func(*testing.T) time.Duration {
 	return func(t *testing.T) time.Duration {
-		p := pairs.Open(t, pairs.Options{Service: &service{}, Port: port, TTL: ttl, Every: every, TrueTime: true})
+		p := pairs.Open(t, pairs.Options{Service: &service{}, Port: port, TTL: time.Duration(ttl) * time.Second, Lease: lease, Every: every, TrueTime: true})
 		holder := p.Heal(t)
-		return outage(t, p.Client, holder, ttl/3, func() { p.PowerLoss(t, holder) })
+		return outage(t, p.Client, holder, p.TTL/3, func() {
+			if p.PowerLoss(t, holder); foundOff {
+				holder.BMC.Press(t, "Off")
+			}
+		})
 	}
 }
 

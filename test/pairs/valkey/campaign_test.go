@@ -3,8 +3,11 @@
 package valkey
 
 import (
+	"context"
 	"testing"
+	"time"
 
+	"quorate/test/lab"
 	"quorate/test/pairs"
 )
 
@@ -21,6 +24,23 @@ func TestCampaignAsynchronous(t *testing.T) {
 		s := &service{settings: "appendonly yes"}
 		return pairs.Options{Service: s, Port: port, Exact: func(l pairs.Loss) error { return s.exact(t, l) }}
 	})
+}
+
+// TestCutOffPrimaryTellsItsLoss has no power-off, so that the former primary has counted all that it took.
+func TestCutOffPrimaryTellsItsLoss(t *testing.T) {
+	t.Parallel()
+	s := &service{settings: "appendonly yes"}
+	p := pairs.Open(t, pairs.Options{
+		Service: s, Port: port, TTL: 6 * time.Second, Lease: "fencing: self, guard: software", Exact: func(l pairs.Loss) error { return s.exact(t, l) },
+	})
+	holder, began := p.Heal(t), time.Now()
+	p.Lab.Isolate(t, holder.Host)
+	lab.Wait(t, lab.Bound, "the failover", func(context.Context) error { return p.Client.AckedSince(began, holder.Peer.Name) })
+	loss := p.Check(t)
+	t.Logf("%d rows: %q", len(loss.Acked), loss.Printed)
+	if len(loss.Acked) > 0 && s.exact(t, pairs.Loss{Acked: loss.Acked[1:], Printed: loss.Printed}) == nil {
+		t.Error("the check does not see a loss that is printed one row too large")
+	}
 }
 
 // sample lets the small campaigns run side by side.
