@@ -16,6 +16,7 @@ import (
 	"quorate/witness/access"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/patroni"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -122,12 +123,22 @@ func orders() []entry.Entry {
 	grant := []access.Grant{{Role: "admin"}, {Role: "fencer", Cluster: "pg", As: "h1"}}
 	bmc := []host.FenceStep{{Level: 1, Device: "bmc"}}
 	public := base64.StdEncoding.EncodeToString(make([]byte, ed25519.PublicKeySize))
+	pair, copied := []cluster.MemberSpec{{Name: "a", Host: "h3"}, {Name: "b", Host: "h4"}}, lease.Position{"h": 1}
 	var log []entry.Entry
 	for i, cmd := range []entry.Command{
 		witness.Configure{Config: witness.Config{
 			Sites: []host.Site{{Name: "north"}}, Devices: []host.Device{{Name: "bmc", Driver: "redfish", Settings: map[string]string{"password": "x"}}}, Tiers: []witness.Tier{{Name: "gold", Approval: cluster.ApprovalTwoPerson}},
-			Hosts:      []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: bmc}, {Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: bmc}},
-			Clusters:   []cluster.ClusterSpec{{Name: "pg", Kind: patroni.Name, Tier: "gold", Zone: "example.org", Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: "h2"}}}},
+			Hosts: []host.Host{
+				{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: bmc},
+				{Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: bmc},
+				{Name: "h3", Addresses: []string{"10.0.0.3"}, Fence: bmc},
+				{Name: "h4", Addresses: []string{"10.0.0.4"}, Fence: bmc},
+			},
+			Clusters: []cluster.ClusterSpec{
+				{Name: "pg", Kind: patroni.Name, Tier: "gold", Zone: "example.org", Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: "h2"}}},
+				{Name: "db", Kind: lease.Name, Fencing: cluster.FencingSelf, Zone: "example.org", Members: pair},
+				{Name: "db2", Kind: lease.Name, Group: "g", Members: pair},
+			},
 			Zones:      []zone.ZoneSpec{{Name: "example.org", NS: []zone.NameServer{{Name: "ns1", Address: "10.0.0.9"}}}},
 			Pools:      []pool.PoolSpec{{Name: "web", Zone: "example.org", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{{Name: "a", Host: "h1"}, {Name: "b", Addresses: []string{"10.0.0.8"}}}}},
 			Collectors: []audit.Collector{{Name: "siem", Address: "10.0.0.7:6514"}},
@@ -161,6 +172,12 @@ func orders() []entry.Entry {
 		member.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		member.MachineVersion{Node: "w1", Step: member.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", Key: "k", OwnKey: true}, Arrived: 30 * time.Second},
+		lease.Said{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.Report{Position: copied}},
+		lease.Said{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.Report{Ready: true, Position: copied, Guard: lease.Watchdog, Within: 2}},
+		lease.Said{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.Report{Ready: true, Primary: true, Mode: lease.Sync, Seq: 1, Lost: "x"}},
+		lease.Positions{Items: []lease.Said{{Lease: "db", Member: "b", Session: 8, Report: lease.Report{Position: lease.Position{"h": 2}, Follows: 1}}}},
+		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}, By: "anna", Reason: "x", Principal: "anna"}},
+		lease.Said{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: lease.Report{Ready: true, Position: copied, After: 1}},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
 	}

@@ -34,6 +34,7 @@ clusters:
 - {name: demo, kind: patroni, zone: db.example.org, fence_limit: 1000, members: [{name: a, host: db1}, {name: b, host: db2}]}
 - {name: held, kind: patroni, zone: db.example.org, members: [{name: a, host: db6}, {name: b, host: db7}]}
 - {name: ring, kind: corosync, members: [{name: a, host: db3, node: 1}, {name: b, host: db4, node: 2}]}
+- {name: job, kind: lease, fencing: none, ttl: 2s, members: [{name: a, host: db8}, {name: b, host: db9}]}
 `
 
 // known are values that lead somewhere, by the name of a parameter or field, or by operation.name.
@@ -43,7 +44,7 @@ func known(t *testing.T) map[string][]string {
 	people, witnesses := names("eve", 4), []string{"w2", "w4"}
 	return map[string][]string{
 		"host": {"db1", "db2", "db3", "db5", "pay", "pay"}, "cluster": {"demo", "held", "ring", "pay-cluster"}, "member": {"a", "b"}, "to": {"a", "b"},
-		"zone": {"db.example.org"}, "pool": {"web"}, "target": {"a", "b"}, "role": {"viewer", "fencer", "cluster:demo"}, "reason": {"a test"},
+		"lease": {"job"}, "session": names("session-", 20), "zone": {"db.example.org"}, "pool": {"web"}, "target": {"a", "b"}, "role": {"viewer", "fencer", "cluster:demo"}, "reason": {"a test"},
 		"override": {"fence.holder", "fence.rate", "fence.blast-radius"}, "nonce": {"0123456789abcdef"}, "peer": {"10.0.2.11:7400", "10.0.9.30:7400"},
 		"name": people, "drop-principal.name": people[1:], "principals": people, "owner": people, "by": people, "close-cluster.name": {"demo"}, "trace-name.name": {"web.db.example.org", "demo.db.example.org"},
 		"add-member.name": witnesses, "remove-member.name": witnesses, "replace-member.name": witnesses, "update-member.name": witnesses, "set-vote.name": witnesses,
@@ -79,7 +80,7 @@ func TestSuite(t *testing.T) {
 	t.Parallel()
 	program := strings.TrimSpace(inTools(t, `go build -buildvcs=false -o bin/ ./suite; echo "$PWD/bin/suite"`))
 	r := newRig(t, "access: {rate: 100000}", "timing: {heartbeat: 2s}")
-	r.hosts(names("db", 7)...)
+	r.hosts(names("db", 9)...)
 	r.declare(suiteConfig)
 	r.guarded("pay")
 	r.holds("held")

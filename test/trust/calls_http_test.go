@@ -27,7 +27,7 @@ var httpInputs = map[string]string{
 	"invite": `{}`, "new-token": `{}`, "new-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
-	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall,
+	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall, "renew-all": `{"calls":[{"lease":"crm",` + leaseCall[1:] + `]}`,
 	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,
 }
 

@@ -35,11 +35,11 @@ func said(name string, c *lease.Call) lease.Said {
 func (a *API) acquire(ctx context.Context, in *leaseInput[lease.Call]) (LeaseAnswer, error) {
 	m := said(in.Lease, &in.Body)
 	m.Acquire = true
-	return a.hear(ctx, m)
+	return a.answer(ctx, m)
 }
 
 func (a *API) renew(ctx context.Context, in *leaseInput[lease.Call]) (LeaseAnswer, error) {
-	return a.hear(ctx, said(in.Lease, &in.Body))
+	return a.answer(ctx, said(in.Lease, &in.Body))
 }
 
 func (a *API) release(ctx context.Context, in *leaseInput[lease.ReleaseCall]) (LeaseAnswer, error) {
@@ -48,17 +48,22 @@ func (a *API) release(ctx context.Context, in *leaseInput[lease.ReleaseCall]) (L
 		return LeaseAnswer{}, errorf(entry.CodeInvalid, "say which epoch is given up, or leave: a release that comes late must not end a later one")
 	}
 	m.Release, m.Epoch, m.Unused, m.Leave = true, b.Epoch, b.Unused, b.Leave
-	return a.hear(ctx, m)
+	return a.answer(ctx, m)
+}
+
+func (a *API) answer(ctx context.Context, m lease.Said) (LeaseAnswer, error) {
+	answer, err := a.hear(ctx, m)
+	return LeaseAnswer{Answer: answer}, err
 }
 
 // hear renews a session first, so that a slow disk does not cost it; then the log gets what is new.
-func (a *API) hear(ctx context.Context, m lease.Said) (LeaseAnswer, error) {
+func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	if err := m.Report.Validate(); err != nil {
-		return LeaseAnswer{}, err
+		return lease.Answer{}, err
 	}
 	ttl, err := a.b.Renew(ctx, m.Session)
 	if err != nil {
-		return LeaseAnswer{}, err
+		return lease.Answer{}, err
 	}
 	s := a.b.State()
 	c, refusal := m.Find(&s.Registry)
@@ -66,7 +71,7 @@ func (a *API) hear(ctx context.Context, m lease.Said) (LeaseAnswer, error) {
 		refusal = m.Refusal(c)
 	}
 	if refusal != nil {
-		return LeaseAnswer{}, refusal
+		return lease.Answer{}, refusal
 	}
 	now := a.b.ElapsedAt(time.Now()) - s.Leaderless
 	switch m.Needs(&s.Registry, c, now) {
@@ -77,18 +82,18 @@ func (a *API) hear(ctx context.Context, m lease.Said) (LeaseAnswer, error) {
 			ttl, err = a.b.Renew(ctx, m.Session)
 		}
 		if err != nil {
-			return LeaseAnswer{}, err
+			return lease.Answer{}, err
 		}
 		s = a.b.State()
 		if c, refusal = m.Find(&s.Registry); refusal != nil {
-			return LeaseAnswer{}, refusal
+			return lease.Answer{}, refusal
 		}
 	}
 	out := m.Answer(&s.Registry, c, max(now, s.Now), ttl)
 	if out.TTL == 0 && !m.Release {
-		return LeaseAnswer{}, m.Ended()
+		return lease.Answer{}, m.Ended()
 	}
-	return LeaseAnswer{a.meta(s), out}, nil
+	return out, nil
 }
 
 // positions gathers what nobody waits for into few entries. One that is lost comes again with the next renewal.

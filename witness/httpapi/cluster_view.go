@@ -7,7 +7,9 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/health"
+	"quorate/witness/words"
 )
 
 // The states of a cluster.
@@ -49,6 +51,7 @@ type ClusterView struct {
 	Release      *cluster.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
 	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
+	Mode         lease.Mode            `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
 	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
 }
 
@@ -61,16 +64,17 @@ const (
 
 // MemberView is a member as the API shows it.
 type MemberView struct {
-	Name     string `json:"name"`
-	Host     string `json:"host,omitempty"`
-	Role     string `json:"role" enum:"primary,replica,absent"`
-	State    string `json:"state,omitempty" doc:"as Patroni says"`
-	Lag      *int64 `json:"lag,omitempty" doc:"bytes of WAL behind the primary's last known position; nothing when unknown"`
-	Timeline int64  `json:"timeline,omitempty"`
-	Version  string `json:"version,omitempty" doc:"of Patroni"`
-	Fenced   bool   `json:"fenced,omitempty" doc:"its host is proven or confirmed off"`
-	Ready    bool   `json:"ready" doc:"it serves, or could take over"`
-	Unfit    string `json:"unfit,omitempty" doc:"why it could not take over"`
+	Name     string         `json:"name"`
+	Host     string         `json:"host,omitempty"`
+	Role     string         `json:"role" enum:"primary,replica,absent"`
+	State    string         `json:"state,omitempty" doc:"as Patroni says"`
+	Lag      *int64         `json:"lag,omitempty" doc:"bytes of WAL behind the primary's last known position; nothing when unknown"`
+	Position lease.Position `json:"position,omitempty" doc:"of a member of a lease, as it said last; its lag is in the same unit"`
+	Timeline int64          `json:"timeline,omitempty"`
+	Version  string         `json:"version,omitempty" doc:"of Patroni"`
+	Fenced   bool           `json:"fenced,omitempty" doc:"its host is proven or confirmed off"`
+	Ready    bool           `json:"ready" doc:"it serves, or could take over"`
+	Unfit    string         `json:"unfit,omitempty" doc:"why it could not take over"`
 }
 
 // clusterState words a health as version 0.1 did.
@@ -110,6 +114,12 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	}
 	if c.Holder != "" {
 		out.HeldFor = seconds(s.Now - c.HolderSince)
+	}
+	if c.Spec.Kind == lease.Name {
+		out.Mode = lease.Of(c).Data.Mode
+		for i := range out.Members {
+			out.Members[i].Position = lease.Of(c).Copy(out.Members[i].Name).Report.Position
+		}
 	}
 	out.Protection, out.Prepared = cmp.Or(protections[h.Cause], ProtectionNone), preparation(v, c)
 	return out
@@ -166,7 +176,7 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	case s.Host(m.Host).Fenced:
 		return "its host is fenced"
 	case !m.Healthy():
-		return "state " + m.State
+		return cmp.Or(words.Either(c.SpeaksEtcd(), "", s.Unfit(c, m)), "state "+m.State)
 	}
 	return ""
 }

@@ -223,6 +223,7 @@ words:
   # These have their words in their struct tags.
   - {of: [PlacementRisk.kind, Loss.kind], open: true}
   - {go: witness/entry ^Code$, of: [Problem.code]}
+  - {of: [BatchError.code], open: true, are: [invalid, not-found, forbidden, refused]}
   - {go: witness/cluster ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
   - {go: witness/health ^Word$, of: [Health.word]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
@@ -243,5 +244,5 @@ units:
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
-    LeaseAnswer.again, Report.within, ttl, degraded_ttl, negative_ttl]
+    again, Report.within, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

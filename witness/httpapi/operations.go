@@ -80,6 +80,7 @@ func (a *API) operations() map[string][]operation {
 		"leases": {
 			{id: "acquire", route: "POST /v1/leases/{lease}/acquire", may: access.MayUseKeys, urgent: true, routine: true, serve: answers(a.acquire), summary: "Begin or renew a session, and take the lease if it is vacant and the rules allow it"},
 			{id: "renew", route: "POST /v1/leases/{lease}/renew", may: access.MayUseKeys, urgent: true, routine: true, serve: answers(a.renew), summary: "Renew a session, report, and hear what to do"},
+			{id: "renew-all", route: "POST /v1/leases/renew", may: access.MayUseKeys, part: true, urgent: true, routine: true, serve: answers(a.renewAll), summary: "Renew or acquire many leases in one request"},
 			{id: "release", route: "POST /v1/leases/{lease}/release", may: access.MayUseKeys, urgent: true, serve: answers(a.release), summary: "Give a lease up after the service has stopped"},
 		},
 		"load balancers": {

@@ -12,10 +12,12 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/pool"
+	"quorate/witness/words"
 )
 
 func (a *app) clusterCommand() command {
@@ -123,14 +125,20 @@ func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
 	c := &body.Cluster
 	writeHealth(w, &c.Health)
 	t := &table{head: []string{"Member", "Host", "Role", "State", "TL", "Lag", "Ready"}}
+	leased := c.Kind == lease.Name
+	if leased {
+		t.head[4] = "Position"
+	}
 	for i := range c.Members {
 		m := &c.Members[i]
 		lag, tl, ready := "-", "-", yesNo(m.Ready)
 		if m.Lag != nil {
-			lag = size(*m.Lag)
+			lag = words.Either(leased, fmt.Sprint(*m.Lag), size(*m.Lag))
 		}
 		if m.Timeline > 0 {
 			tl = fmt.Sprint(m.Timeline)
+		} else if len(m.Position) > 0 {
+			tl = m.Position.String()
 		}
 		if m.Unfit != "" {
 			ready += ": " + m.Unfit
@@ -144,7 +152,14 @@ func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
 	}
 	p := c.Policy
 	fmt.Fprintf(w, "holder      %s, epoch %d\n", holder, c.Epoch)
-	fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "off"), cmp.Or(p.OnUnproven, "hold"))
+	if leased {
+		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), words.Either(p.Group == "", "", ", group "+p.Group))
+	} else {
+		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "off"), cmp.Or(p.OnUnproven, "hold"))
+	}
+	if c.Mode != "" {
+		fmt.Fprintf(w, "writes      %s\n", words.Either(c.Mode == lease.Sync, "each is on another member before it is acknowledged", "acknowledged by the holder alone: no other member can take over"))
+	}
 	if witness.AllKinds.Of(&p).Guarded(&p) {
 		grades := each(p.Unlocking(), func(g host.Grade) string { return string(g) })
 		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))

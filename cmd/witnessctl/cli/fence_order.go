@@ -250,9 +250,10 @@ func (r *reported) Unwrap() error { return r.err }
 func (a *app) switchoverCommand() command {
 	return command{
 		use: "switchover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: needsReason, flags: a.switchover, short: "Move a cluster to another member in good order",
-		long: `switchover asks Patroni to move the cluster while its holder is alive, and waits
+		long: `switchover asks Patroni, or the holder of a lease, to hand over, and waits
 until the new holder is granted. For a lost holder the witnesses fail over by
-themselves: see cluster explain.
+themselves: see cluster explain. If no member of a lease has all data,
+--to MEMBER --override lease.behind accepts the loss.
 
 ` + exitHelp,
 		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover demo --to pg2 --by anna --reason 'ticket 4711'",

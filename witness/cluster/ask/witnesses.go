@@ -1,6 +1,7 @@
 package ask
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"quorate/witness/words"
 )
 
 // connectTime bounds a connection, so that a witness that swallows packets does not eat the budget.
@@ -27,8 +30,9 @@ type Identity struct {
 
 // Manner is how the witnesses are asked.
 type Manner struct {
-	Hedge time.Duration // for which one may think before the next one is asked too
-	Keep  bool          // connections stay open
+	Hedge time.Duration                                                        // for which one may think before the next one is asked too
+	Keep  bool                                                                 // connections stay open
+	Dial  func(ctx context.Context, network, address string) (net.Conn, error) // nil = from this machine
 }
 
 // Witnesses are those that a program asks. Many may do so at once.
@@ -78,11 +82,12 @@ func New(urls []string, id Identity, m Manner) (*Witnesses, error) {
 	w.urls.Store(&bases)
 	// No proxy from the environment. HTTP/1.1 closes the connection of a call that is given up, so a dead one is not used twice.
 	w.http = &http.Client{Transport: &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: connectTime}).DialContext,
+		DialContext:         words.Either(m.Dial != nil, m.Dial, (&net.Dialer{Timeout: connectTime}).DialContext),
 		TLSHandshakeTimeout: connectTime,
 		TLSClientConfig:     config,
 		DisableKeepAlives:   !m.Keep,
 		MaxIdleConnsPerHost: 32,
+		MaxConnsPerHost:     32, // a witness closes the oldest of more than 64 that have not said who they are
 		IdleConnTimeout:     time.Minute,
 	}}
 	return w, errors.Join(faults...)

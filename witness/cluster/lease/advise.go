@@ -35,7 +35,7 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 		return Now
 	case m.Acquire && c.Holder == "" && mayGrant(s, c, m.Member, now) == nil:
 		return Now
-	case moved && now-own.At >= ttl(c.Spec):
+	case moved && now-own.At >= TTL(c.Spec):
 		return Later
 	}
 	return Nothing
@@ -55,14 +55,14 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
 	}
 	since, changing := changing(s, c, now)
-	pause := min(ttl(c.Spec), time.Duration(max(seconds, 2))*time.Second) / 3
+	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second) / 3
 	switch {
 	case out.Holds:
 		out.Do, out.Why, changing = Serve, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false
 		if why := mustMove(s, c, now); why != "" {
 			out.Do, out.Why = Release, why
 		} else if to, asked := wished(s, c); to != "" {
-			pause = min(pause, max(asked+ttl(c.Spec)/3-now, hurry))
+			pause = min(pause, max(asked+TTL(c.Spec)/3-now, hurry))
 		}
 	case c.Holder == "":
 		out.Do, out.Why = Acquire, "nobody holds "+c.Name
@@ -95,7 +95,7 @@ func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Ti
 	case late: // the nearer its end, the more often
 		return now - 10*rest, true
 	case to != "":
-		return asked + ttl(c.Spec)/3, true
+		return asked + TTL(c.Spec)/3, true
 	}
 	return c.HolderSince, s.Leads(c) == ""
 }
@@ -103,8 +103,13 @@ func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Ti
 // mustMove says why a holder has to release, or "".
 func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	// Not before the target has called once: from then on it calls often, and clients wait no longer than they must.
-	if to, since := wished(s, c); to != "" && to != c.HolderHost && now-since >= ttl(c.Spec)/3 {
+	if to, since := wished(s, c); to != "" && to != c.HolderHost && now-since >= TTL(c.Spec)/3 {
 		return fmt.Sprintf("%s is to move to %s", c.Name, to)
+	}
+	if own := Of(c).Copy(c.Holder).Report; own.Primary && !own.Ready {
+		if fit, _ := candidates(s, c); len(fit) > 0 {
+			return fmt.Sprintf("%s is not well, and %s can take over", c.Holder, fit[0])
+		}
 	}
 	for _, o := range s.Group(c) {
 		if o.Holder != "" {

@@ -74,7 +74,7 @@ func (m *Said) holds(c *cluster.Cluster) bool {
 // Refusal says why a call that is no release cannot be taken, or returns nil.
 func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
 	switch session := Of(c).Copy(m.Member).Session; {
-	case m.holds(c) && c.PendingFence != nil, session != m.Session && !m.Acquire:
+	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == Of(c).Copy(m.Member).Ended):
 		return m.Ended()
 	case session != m.Session && session != 0, c.Holder == m.Member && !m.holds(c):
 		return entry.Refusedf(RuleTaken, "%s has another session on %s, which lives or is not released yet: see that only one agent runs as this member, and ask again", m.Member, c.Name)
@@ -95,7 +95,7 @@ func said(tx cluster.Tx, m Said) {
 		return
 	}
 	if Of(c).Copy(m.Member).Session == 0 {
-		if tx.BeginSession(c, m.Member, m.Session, int64(ttl(c.Spec)/time.Second)); tx.Err != nil {
+		if tx.BeginSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
 			return
 		}
 	}
@@ -193,7 +193,7 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 // ignored says whether a holder goes on long after it was asked to move.
 func ignored(c *cluster.Cluster, now entry.Time) bool {
 	move := Of(c).Move
-	return move != nil && !c.Lost() && now-move.Since > 6*ttl(c.Spec)
+	return move != nil && !c.Lost() && now-move.Since > 6*TTL(c.Spec)
 }
 
 // grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.
@@ -263,7 +263,8 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		}
 		tx.SeenOn(spec.Host, ev.KV.Lease)
 	default:
-		r.note(member).Session = 0
+		own := r.note(member)
+		own.Session, own.Ended = 0, own.Session
 	}
 	show(c)
 	tx.Put(c, true)

@@ -76,9 +76,9 @@ func (r *Record) accepts(member string) bool {
 	return r.Move != nil && r.Move.Accept && r.Move.To == member
 }
 
-// complete says whether a copy is known to have all that the last holder wrote.
+// complete says whether a copy is known to have all that the last holder wrote. A position that counts nothing shows nothing.
 func (r *Record) complete(m *Copy) bool {
-	return len(r.Data.Final) > 0 && m.Report.Position.Covers(r.Data.Final)
+	return Position{}.Lag(r.Data.Final) > 0 && m.Report.Position.Covers(r.Data.Final)
 }
 
 // behind says why a member may lack what was acknowledged.
@@ -156,13 +156,13 @@ func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) entry.Ti
 // unsettled says why it is too early to know that a member is as far as any: replicas receive until the holder has stopped.
 func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
 	r := Of(c)
-	m, d, patient := r.Copy(member), r.Data, vacantFor(s, c, now) < ttl(c.Spec)
+	m, d, patient := r.Copy(member), r.Data, vacantFor(s, c, now) < TTL(c.Spec)
 	switch {
 	case d.Epoch == 0 || r.accepts(member) || r.complete(m):
 		return ""
 	case m.Report.After != c.Epoch:
 		return fmt.Sprintf("its position is from before the end of epoch %d: read it anew, and say after: %[1]d", c.Epoch)
-	case len(d.Final) > 0 && (patient || unfit(s, c, d.Member) == ""):
+	case !m.Report.Position.Covers(d.Final) && (patient || unfit(s, c, d.Member) == ""):
 		return fmt.Sprintf("it has %s, and %s wrote %s", m.Report.Position, d.Member, d.Final)
 	}
 	for i := range r.Copies {
@@ -215,13 +215,13 @@ func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 		return words.Either(to != "", host == to, c.Spec.Prefer != "" && s.HostSpec(host).Site == c.Spec.Prefer)
 	}
 	placed := to == "" && slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return o.Holder != "" })
-	if first(own) || placed || Of(c).Copy(member).Report.Primary || vacantFor(s, c, now) >= ttl(c.Spec) {
+	if first(own) || placed || Of(c).Copy(member).Report.Primary || vacantFor(s, c, now) >= TTL(c.Spec) {
 		return ""
 	}
 	for _, m := range c.Spec.Members {
 		starting := Of(c).Data.Member == "" && !s.Host(m.Host).Fenced // all come at about the same time
 		if first(m.Host) && (starting || unready(s, c, m.Name) == "" && to != "" || unfitForAll(s, c, m.Host) == "") {
-			return fmt.Sprintf("%s may ask first, for %s", m.Name, ttl(c.Spec))
+			return fmt.Sprintf("%s may ask first, for %s", m.Name, TTL(c.Spec))
 		}
 	}
 	return ""

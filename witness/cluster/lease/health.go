@@ -60,7 +60,7 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		}
 	}
 	fit, _ := candidates(v.State, c)
-	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*ttl(c.Spec) {
+	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*TTL(c.Spec) {
 		return health.Of(c.Name, health.CauseElecting, "", "nobody holds %s; %s can take over", c.Name, strings.Join(words.Either(len(may) > 0, may, fit), " or "))
 	}
 	return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over (%s)", c.Name, words.Some(not, 5))

@@ -41,7 +41,8 @@ func (Kind) Fences(spec *cluster.ClusterSpec) bool {
 	return spec.Fencing != cluster.FencingNone && spec.Fencing != cluster.FencingSelf
 }
 
-func ttl(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(spec.TTL), defaultTTL) }
+// TTL returns how long a session lives after its last renewal.
+func TTL(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(spec.TTL), defaultTTL) }
 
 // Validate checks the times, the policy of fencing, and that a group can be held in one place.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
@@ -52,7 +53,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	v.OneOf(p+".on_unproven", c.OnUnproven, "", cluster.UnprovenHold, cluster.UnprovenReleaseAfter)
 	v.OneOf(p+".guard", c.Guard, "", string(Watchdog), string(Software))
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
-	if d := ttl(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
+	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
 		v.Add(p+".ttl", "the ttl of %q is %s; it has to be whole seconds, from %s to %s", c.Name, d, minTTL, maxTTL)
 	}
 	if min(c.Grace, c.ReleaseAfter) < 0 || time.Duration(max(c.Grace, c.ReleaseAfter)) > time.Hour {
@@ -119,7 +120,7 @@ func (k Kind) Redeclare(tx cluster.Tx, c *cluster.Cluster) {
 
 // settings tell the leader when a renewal is late.
 func settings(spec *cluster.ClusterSpec) cluster.PatroniSetting {
-	seconds := int64(ttl(spec) / time.Second)
+	seconds := int64(TTL(spec) / time.Second)
 	return cluster.PatroniSetting{TTL: seconds, LoopWait: (seconds + 2) / 3}
 }
 

@@ -49,6 +49,17 @@ func TestTheHoldersWordSparesItsHost(t *testing.T) {
 	w.stands("job", "a", "")
 }
 
+func TestAHolderThatIsNotWell(t *testing.T) {
+	w, unwell := single(t), lease.Report{Primary: true, Why: "its disk is full"}
+	w.renews("job/a", unwell, lease.Release)
+	late := w.said("job/b", ready)
+	late.Acquire = true
+	w.silent("job/b")
+	w.RefusedAs(entry.CodeRefused, lease.RuleEnded, late)
+	w.renews("job/a", unwell, lease.Serve)
+	w.stands("job", "a", "its disk is full")
+}
+
 func TestNoPowerOffThatHelpsNobody(t *testing.T) {
 	w := single(t)
 	b := w.said("job/b", ready).Session

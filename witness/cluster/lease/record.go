@@ -38,6 +38,7 @@ type Data struct {
 type Copy struct {
 	Member  string     `json:"member"`
 	Session int64      `json:"session,omitempty"` // its lease in the key space; 0 = none
+	Ended   int64      `json:"ended,omitempty"`   // the one before, which a late call must not begin again
 	Report  Report     `json:"report,omitzero"`
 	At      entry.Time `json:"at,omitempty"`   // of that report
 	Met     uint64     `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -24,10 +25,15 @@ const hedge = 200 * time.Millisecond
 type Config struct {
 	Witnesses    []string `yaml:"witnesses"` // URLs
 	ask.Identity `yaml:",inline"`
+
+	Dial func(ctx context.Context, network, address string) (net.Conn, error) `yaml:"-" json:"-"` // nil = from this machine
 }
 
 // Client asks the witness that answered last, and the others if that one is slow. It may be used by many at once.
-type Client struct{ witnesses *ask.Witnesses }
+type Client struct {
+	witnesses *ask.Witnesses
+	batcher   batcher
+}
 
 // New reads the files of the configuration, and returns all its faults at once. It calls nobody.
 func New(c Config) (*Client, error) {
@@ -40,15 +46,18 @@ func New(c Config) (*Client, error) {
 			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8443", w))
 		}
 	}
-	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Keep: true})
+	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Keep: true, Dial: c.Dial})
 	if err := errors.Join(append(faults, err)...); err != nil {
 		return nil, err
 	}
-	return &Client{w}, nil
+	return &Client{witnesses: w}, nil
 }
 
 // Call sends acquire, renew or release, to each witness once at most. [Rule] tells refusals apart.
 func (c *Client) Call(ctx context.Context, name, verb string, call lease.ReleaseCall) (a lease.Answer, err error) {
+	if since, many := c.batcher.many(name); many && verb != "release" {
+		return c.together(ctx, since, httpapi.BatchCall{Lease: name, Acquire: verb == "acquire", Call: call.Call})
+	}
 	var body any = call.Call
 	if verb == "release" {
 		body = call

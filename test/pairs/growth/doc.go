@@ -1,0 +1,2 @@
+// Package growth measures what many leases cost the witnesses.
+package growth
