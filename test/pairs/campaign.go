@@ -28,13 +28,13 @@ type outcome struct {
 
 // Campaign brings random faults on pairs that run side by side, with a [Pair.Check] after each: 100 on four pairs if [Full], else
 // two on one. options is called for each pair. In the environment, SEED repeats the faults of a run (not its timing),
-// QUORATE_FAULTS is another number of them, and QUORATE_FAULT has the names of those that are wanted.
+// QUORATE_FAULTS is another number of them, QUORATE_SIDE one of pairs, and QUORATE_FAULT has the names of those that are wanted.
 func Campaign(t *testing.T, options func() Options) {
 	faults, side := 2, 1
 	if Full() {
 		faults, side = 100, 4
 	}
-	faults = cmp.Or(number("QUORATE_FAULTS"), faults)
+	faults, side = cmp.Or(number("QUORATE_FAULTS"), faults), cmp.Or(number("QUORATE_SIDE"), side)
 	seed := cmp.Or(number("SEED"), 1+rand.N(1_000_000))
 	t.Logf("SEED=%d", seed)
 	outcomes := make([][]outcome, side)
