@@ -78,16 +78,17 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	case lease.Later:
 		a.positions.add(a.b, m)
 	case lease.Now:
-		if _, err = a.propose(ctx, m); err == nil && ttl == 0 && !m.Release { // it has just begun
-			ttl, err = a.b.Renew(ctx, m.Session)
-		}
-		if err != nil {
-			return lease.Answer{}, err
-		}
-		s = a.b.State()
-		if c, refusal = m.Find(&s.Registry); refusal != nil {
-			return lease.Answer{}, refusal
-		}
+		_, err = a.propose(ctx, m)
+	}
+	if err == nil && ttl == 0 && !m.Release { // it has just begun, by this call or by its twin at another witness
+		ttl, err = a.b.Renew(ctx, m.Session)
+	}
+	if err != nil {
+		return lease.Answer{}, err
+	}
+	s = a.b.State()
+	if c, refusal = m.Find(&s.Registry); refusal != nil {
+		return lease.Answer{}, refusal
 	}
 	out := m.Answer(&s.Registry, c, max(now, s.Now), ttl)
 	if out.TTL == 0 && !m.Release {

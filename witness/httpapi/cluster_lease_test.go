@@ -1,0 +1,59 @@
+package httpapi_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memapi"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+)
+
+func declareLeases(t *testing.T, mem *memapi.Backend, names ...string) {
+	mem.Configure(t, func(cfg *witness.Config) {
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: "app", Addresses: []string{"10.9.9.9"}})
+		for _, name := range names {
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: name, Kind: lease.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "a", Host: "app"}}})
+		}
+	})
+}
+
+const readyCall = `"member":"a","session":"0123456789","report":{"ready":true}`
+
+// twin lets the same call arrive at another witness, right after the first renewal.
+type twin struct {
+	*memapi.Backend
+	call lease.Said
+}
+
+func (b twin) Renew(ctx context.Context, id int64) (int64, error) {
+	defer b.Apply(b.call)
+	return b.Backend.Renew(ctx, id)
+}
+
+func TestAcquireAtTwoWitnesses(t *testing.T) {
+	d, door := guarded(t)
+	declareLeases(t, d.mem, "job")
+	session := lease.SessionID("job", &lease.Call{Member: "a", Session: "0123456789"})
+	d.serve(httpapi.Options{Access: door, Backend: twin{d.mem, lease.Said{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.Report{Ready: true}}}})
+	if _, body := d.call("POST", "/v1/leases/job/acquire", "{"+readyCall+"}", "Who", "admin"); !strings.Contains(string(body), `"holds":true`) {
+		t.Errorf("%s", body)
+	}
+}
+
+func TestEachCallOfABatchIsJudged(t *testing.T) {
+	d, door := guarded(t)
+	declareLeases(t, d.mem, "mine", "theirs")
+	d.mem.Do(t, access.SetPrincipal{Principal: access.Principal{Name: "agent", Kind: access.Program, Roles: []access.Grant{{Role: "cluster:mine"}}}, By: "admin"})
+	d.serve(httpapi.Options{Access: door, Backend: d.mem})
+	call := func(name string) string { return `{"lease":"` + name + `","acquire":true,` + readyCall + "}" }
+	_, body := d.call("POST", "/v1/leases/renew", `{"calls":[`+call("theirs")+","+call("mine")+"]}", "Who", "agent")
+	if s := d.mem.State(); !strings.Contains(string(body), `"answers":[{"error":{"code":"forbidden"`) || s.Cluster("theirs").Holder != "" || s.Cluster("mine").Holder != "a" {
+		t.Errorf("%s", body)
+	}
+}
