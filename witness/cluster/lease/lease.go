@@ -67,6 +67,9 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	}
 	if c.Service != "" {
 		v.Name(map[string]bool{}, p+".service", c.Service, "service")
+		if c.Zone == "" || slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 }) {
+			v.Add(p+".service", "%q has a service for its SRV records: give it a zone, and each member a port", c.Name)
+		}
 	}
 	cluster.ValidateUnlock(v, p, c)
 	cluster.ValidateOrders(v, p, c)

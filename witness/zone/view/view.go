@@ -13,6 +13,7 @@ import (
 	"quorate/dnsfailover"
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/zone"
 )
 
@@ -116,10 +117,13 @@ func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zo
 
 func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
-		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: !c.Leased(),
+		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: !c.Leased() || c.Spec.Kind == lease.Name,
 		First:         s.Level < 2, // witnesses of version 0.1.0 may answer beside this one: equal serials are equal answers
 		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
 		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
+	}
+	if c.Spec.Service != "" { // the port is that of a fallback, which is no member
+		view.NoService, view.Service, view.Port = false, "_"+c.Spec.Service+"._tcp", c.Spec.Members[0].Port
 	}
 	writes, reads := s.Writes(c), s.Reads(c)
 	if s.Level >= 2 && view.PrimaryPolicy.WhenEmpty == "" {

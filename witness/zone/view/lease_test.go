@@ -1,0 +1,27 @@
+package view
+
+import (
+	"strings"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/cluster/lease"
+)
+
+// TestServiceOfALease: SRV records are there only if somebody says what runs, and have the port of the holder.
+func TestServiceOfALease(t *testing.T) {
+	cfg := config("")
+	spec := &cfg.Clusters[0]
+	spec.Kind, spec.Members[0].Port = lease.Name, 3307
+	f := newFixture(t, cfg)
+	f.Must(lease.Said{Lease: "demo", Member: "pg1", Session: lease.SessionID("demo", &lease.Call{Member: "pg1", Session: "one life"}), Acquire: true, Report: lease.Report{Ready: true, Primary: true}})
+	zone := func() string { return strings.Join(strings.Fields(zoneText(t, &f.builder, f.State(), "db.test.")), " ") }
+	if wantAll(t, zone(), "primary.demo.db.test. 5 IN A 10.0.1.1"); strings.Contains(zone(), "SRV") {
+		t.Errorf("SRV records without a service: %s", zone())
+	}
+	cfg = config("")
+	cfg.Clusters[0] = *spec
+	cfg.Clusters[0].Service = "mysql"
+	f.Must(witness.Configure{Config: cfg, By: "anna"})
+	wantAll(t, zone(), "_mysql._tcp.primary.demo.db.test. 5 IN SRV 0 1 3307 pg1.demo.db.test.")
+}
