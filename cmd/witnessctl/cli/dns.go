@@ -67,11 +67,19 @@ with --server to compare.`,
 				example: "  witnessctl dns trace primary.pg.db.example.org\n  witnessctl dns trace www.example.org AAAA --client 10.1.2.3",
 			},
 			{
-				use: "test NAME --resolver ADDRESS,…", args: cobra.ExactArgs(1), flags: a.testResolvers, short: "Whether resolvers honour the TTL of a name",
+				use: "test NAME [--resolver ADDRESS,…] [--here]", args: cobra.ExactArgs(1), flags: a.testResolvers, short: "Who has not followed a name, or would not: resolvers, and the programs of this machine",
 				long: `test asks each resolver for a name again and again, for twice the TTL that the witnesses
 give, and compares: a resolver that raises the TTL, or goes on answering when it is over,
-keeps clients at the old address after a failover.`,
-				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9",
+keeps clients at the old address after a failover. For the name of a primary it also says
+who still gives another address at the end.
+
+--here looks the name up as programs do (getent: nscd and /etc/hosts count), and lists the
+connections of this machine to any other member that lasted through the test (ss; as root
+with their programs). On the former primary these are all clients that have stayed; on a
+client or a proxy, its own. Who reads from a replica on purpose is listed too.
+
+It ends with 1 unless all have followed.`,
+				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n  witnessctl dns test primary.pg.db.example.org --here",
 			},
 			{
 				use: "propagation [NAME]", args: cobra.MaximumNArgs(1), run: a.propagation, short: "Which resolvers fetched a new answer after a change, and when",

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -61,5 +62,17 @@ func TestJudgeTTL(t *testing.T) {
 		if ok, says := judgeTTL(samples, 5); !strings.Contains(says, tt.want) || ok != (tt.want == "honours") {
 			t.Errorf("%s: %v, %s", tt.name, ok, says)
 		}
+	}
+}
+
+// Lines of ss 6.1: a client, a server on a socket for both families, a connection to the primary, and one to another port.
+func TestConnectionsIn(t *testing.T) {
+	got := connectionsIn(`0      0      10.0.0.5:40000 10.0.0.1:3306 users:(("haproxy",pid=7,fd=9))
+0      0      [::ffff:10.0.0.1]:3306 [::ffff:10.0.0.6]:40001 users:(("mariadbd",pid=8,fd=9))
+0      0      10.0.0.1:40002 10.0.0.2:3306
+0      0      10.0.0.1:22 10.0.0.6:40003
+`, []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:3306")})
+	if want := "10.0.0.5:40000 to 10.0.0.1:3306 (haproxy); [::ffff:10.0.0.6]:40001 to [::ffff:10.0.0.1]:3306"; strings.Join(got, "; ") != want {
+		t.Errorf("%q, want %s", got, want)
 	}
 }

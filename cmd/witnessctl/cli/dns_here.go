@@ -1,0 +1,120 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/httpapi"
+)
+
+// testHere judges this machine: the look-up of its C library, and the connections that last as long as it watches. The witnesses
+// cannot see either.
+func (a *app) testHere(ctx context.Context, own ownAnswer, watch time.Duration) ([]resolverReport, error) {
+	if own.cluster == "" {
+		return nil, fmt.Errorf("--here is for the name of a primary, or an alias of it; %s is neither", own.name)
+	}
+	former, err := a.otherMembers(ctx, own)
+	if err != nil {
+		return nil, err
+	}
+	before, err := connectionsWith(ctx, former)
+	if err != nil {
+		return nil, err
+	}
+	lookUpHere(ctx, own) // a cache that is empty hides nothing, and one that is stale may begin to ask
+	pause(ctx, watch)
+	after, err := connectionsWith(ctx, former)
+	stayed := slices.DeleteFunc(after, func(c string) bool { return !slices.Contains(before, c) })
+	connections := resolverReport{Resolver: "connections here", Honours: len(stayed) == 0, Says: fmt.Sprintf("none stays with %v", former), Old: stayed}
+	if len(stayed) > 0 {
+		connections.Says = fmt.Sprintf("%s with a member that the name does not give:\n  %s", count(len(stayed), "connection"), strings.Join(stayed, "\n  "))
+	}
+	return []resolverReport{lookUpHere(ctx, own), connections}, err
+}
+
+// otherMembers returns where the members serve whose addresses the name does not give.
+func (a *app) otherMembers(ctx context.Context, own ownAnswer) (ends []netip.AddrPort, err error) {
+	var cluster httpapi.ClusterBody
+	var fences httpapi.FencesBody // has the addresses of fenced hosts, too, which DNS withholds
+	if err := a.get(ctx, path("clusters", own.cluster), nil, &cluster); err != nil {
+		return nil, err
+	}
+	if err := a.get(ctx, "/v1/fences", nil, &fences); err != nil {
+		return nil, err
+	}
+	for _, m := range cluster.Cluster.Policy.Members {
+		if m.Port == 0 && cluster.Cluster.Kind == "patroni" {
+			m.Port = 5432
+		}
+		at := slices.IndexFunc(fences.Hosts, func(h httpapi.HostView) bool { return h.Name == m.Host })
+		if m.Port == 0 || at < 0 {
+			return nil, fmt.Errorf("it is not known where %s of %s serves, so its connections cannot be found: declare its host and port", m.Name, own.cluster)
+		}
+		for _, text := range fences.Hosts[at].Addresses {
+			if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(own.addrs, addr.String()) {
+				ends = append(ends, netip.AddrPortFrom(addr, m.Port))
+			}
+		}
+	}
+	return ends, nil
+}
+
+// lookUpHere asks by getent: this program has no C library, and would not see nscd.
+func lookUpHere(ctx context.Context, own ownAnswer) resolverReport {
+	r := resolverReport{Resolver: "look-up here"}
+	out, err := exec.CommandContext(ctx, "getent", "ahosts", own.name).Output()
+	var gives []string
+	for line := range strings.Lines(string(out)) {
+		if addr, _, _ := strings.Cut(line, " "); !slices.Contains(gives, addr) {
+			gives = append(gives, addr)
+		}
+	}
+	switch r.Old = own.old(slices.Clone(gives)); {
+	case errors.As(err, new(*exec.ExitError)):
+		r.Says = "finds no address"
+	case err != nil:
+		r.Says = fmt.Sprintf("no verdict: %v", err)
+	case len(r.Old) > 0:
+		r.Says = own.stays(r.Old) + "; look at /etc/hosts, nscd and the resolvers of /etc/resolv.conf"
+	default:
+		r.Honours, r.Says = true, "gives "+strings.Join(gives, ", ")
+	}
+	return r
+}
+
+func connectionsWith(ctx context.Context, ends []netip.AddrPort) ([]string, error) {
+	out, err := exec.CommandContext(ctx, "ss", "-Htnp", "state", "established").Output()
+	if err != nil {
+		return nil, fmt.Errorf("the connections of this machine cannot be listed; --here needs Linux, and ss of iproute2: %w", err)
+	}
+	return connectionsIn(string(out), ends), nil
+}
+
+// connectionsIn words those lines of ss that have one of these ends as "CLIENT to SERVER (PROGRAM)".
+func connectionsIn(listing string, ends []netip.AddrPort) (found []string) {
+	serves := func(text string) bool {
+		end, _ := netip.ParseAddrPort(text)
+		return slices.Contains(ends, netip.AddrPortFrom(end.Addr().Unmap(), end.Port()))
+	}
+	for line := range strings.Lines(listing) {
+		switch f := strings.Fields(line); {
+		case len(f) < 4:
+		case serves(f[2]):
+			found = append(found, f[3]+" to "+f[2])
+		case serves(f[3]):
+			program := ""
+			if quoted := strings.Split(line, `"`); len(quoted) > 2 {
+				program = " (" + quoted[1] + ")"
+			}
+			found = append(found, f[2]+" to "+f[3]+program)
+		}
+	}
+	slices.Sort(found)
+	return found
+}
