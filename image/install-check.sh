@@ -27,6 +27,7 @@ dpkg -i ./quorate_*_"$arch".deb ./quorate-agent_*_"$arch".deb >/dev/null
 [ "$(stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail "the data directory is not the witness's own"
 pgrep -x witnessd -u quorate >/dev/null && fail "the package has started the witness"
 for program in witnessd witnessctl witness-agent fence_witness; do $program --version; done
+/usr/lib/ocf/resource.d/quorate/lease meta-data | grep -q '<resource-agent name="lease"'
 man -w witnessctl-doctor witness-agent fence_witness witnessd >/dev/null
 
 say "a cluster of one witness"

@@ -48,6 +48,7 @@ build() { # ARCH
 	cp -r "$bin" "$stage/man" "$stage/completion" LICENSE README.md CHANGELOG.md "$stage/$a/sbom.cdx.json" "$stage/$name/"
 	mkdir "$stage/$name/systemd"
 	cp image/package/*.service image/package/witnessd.yaml "$stage/$name/systemd/"
+	install -D image/package/ocf-lease "$stage/$name/ocf/quorate/lease"
 	tar -C "$stage" --format=gnu --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$name" | gzip -n9 >"$OUT/$name.tar.gz"
 	"$stage/tool/mkimage" -arch "$a" -bin "$bin" -version "$VERSION" -out "$OUT/$name.oci.tar" >/dev/null
 

@@ -80,6 +80,7 @@ func newRoot() *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.AddCommand(runCommand(), execCommand(), statusCommand(), guardCommand(), keepCommand(), proxyCommand(), takeOverCommand())
+	root.AddCommand(agentCheckCommand(), ocfCommand())
 	return root
 }
 

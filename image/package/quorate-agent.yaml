@@ -25,6 +25,9 @@ contents:
   - {src: "${STAGE}/bin/fence_witness", dst: /usr/sbin/fence_witness, file_info: {mode: 0755}}
   - {src: image/package/qdevice-proxy.service, dst: /lib/systemd/system/qdevice-proxy.service, file_info: {mode: 0644}, packager: deb}
   - {src: image/package/qdevice-proxy.service, dst: /usr/lib/systemd/system/qdevice-proxy.service, file_info: {mode: 0644}, packager: rpm}
+  - {src: image/package/haproxy-agent-check.service, dst: /lib/systemd/system/haproxy-agent-check.service, file_info: {mode: 0644}, packager: deb}
+  - {src: image/package/haproxy-agent-check.service, dst: /usr/lib/systemd/system/haproxy-agent-check.service, file_info: {mode: 0644}, packager: rpm}
+  - {src: image/package/ocf-lease, dst: /usr/lib/ocf/resource.d/quorate/lease, file_info: {mode: 0755}}
   - {src: "${STAGE}/man/witness-agent*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/man/fence_witness*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/sbom.cdx.json", dst: /usr/share/doc/quorate-agent/sbom.cdx.json, file_info: {mode: 0644}}

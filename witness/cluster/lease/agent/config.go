@@ -129,6 +129,8 @@ func (l *Lease) check(seen map[string]bool) (faults []string) {
 			for line := range strings.SplitSeq(err.Error(), "\n") {
 				faults = append(faults, name+": "+line)
 			}
+		} else if d, ok := l.Driver.(driver.Named); ok {
+			d.SetLease(l.Name)
 		}
 	}
 	if found != 1 {

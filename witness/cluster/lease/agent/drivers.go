@@ -2,6 +2,7 @@ package agent
 
 import (
 	"quorate/witness/cluster/lease/driver/mariadb"
+	"quorate/witness/cluster/lease/driver/pacemaker"
 	"quorate/witness/cluster/lease/driver/script"
 	"quorate/witness/cluster/lease/driver/valkey"
 )
@@ -12,4 +13,6 @@ var drivers = map[string]maker{
 	"script":  row(script.New),
 	"valkey":  row(valkey.New),
 	"redis":   row(valkey.New),
+
+	"pacemaker": row(pacemaker.New),
 }

@@ -40,12 +40,18 @@ type Tender interface {
 	Tend(ctx context.Context) error
 }
 
+// Named is a driver that has to know its lease. It is told once, before any other call.
+type Named interface {
+	SetLease(name string)
+}
+
 // Status is how a service is.
 type Status struct {
 	Role     Role
 	Position lease.Position // received, applied or not; nil for a service without data
 	Unfit    string         // why it must not be the primary, though it answers
 	Source   string         // of a replica: the address, without port, to which it is connected now as a true copy
+	Idle     bool           // somebody else chooses where it runs, and not here now: a holder gives up, and a replica is ready but does not ask
 	Sync     Sync           // of the primary of a [Synchronous] driver
 }
 

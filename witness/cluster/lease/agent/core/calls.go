@@ -28,6 +28,8 @@ func (c *Core) nextWord(now time.Duration) *Call {
 	call.Body.Call = lease.Call{Member: c.Member, Session: c.session, Report: c.report(now)}
 	news := differ(call.Body.Report, c.told)
 	switch {
+	case t == nil && c.joined && c.status.Idle:
+		call.Verb = "renew"
 	case t == nil:
 	case t.phase == closed && (c.fresh || !t.used):
 		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.Leave = "release", t.epoch, !t.used, t.leave

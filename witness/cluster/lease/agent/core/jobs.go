@@ -194,6 +194,8 @@ func (c *Core) serve(now time.Duration, t *term, answers bool) {
 		c.bad = 0
 	}
 	switch {
+	case s.Idle:
+		c.close(now, "its service is not wanted here")
 	case answers && s.Role != driver.Primary:
 		c.fail(now, "its service is "+string(s.Role))
 	case !answers && c.bad >= patience:

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/cluster/agentcheck"
+)
+
+func agentCheckCommand() *cobra.Command {
+	var listen, ca, output string
+	s := &agentcheck.Server{}
+	c := &cobra.Command{
+		Use: "agent-check", Short: "Tell the HAProxy of this machine which member has a role",
+		Long: `Runs beside HAProxy and answers its agent-check, for every kind of cluster. It asks all witnesses and
+believes the newest state; while none answers, it repeats what it knew. It needs no principal.
+One line for each member in haproxy.cfg, here for the member a of the cluster shop:
+
+  server a 10.0.1.21:3306 disabled on-marked-down shutdown-sessions agent-check agent-inter 1s agent-addr 127.0.0.1 agent-port 7480 agent-send "shop primary a\n"
+
+` + exitHelp,
+		Example: "  witness-agent agent-check --witness https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080 --ca ca.pem",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			log, err := logger(c, output)
+			faults := []error{err}
+			if len(s.Witnesses) == 0 {
+				faults = append(faults, errors.New("name the witnesses with --witness"))
+			}
+			for _, w := range s.Witnesses {
+				if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+					faults = append(faults, fmt.Errorf("--witness %q is no URL: write https://ADDRESS:PORT", w))
+				}
+			}
+			secure := &tls.Config{MinVersion: tls.VersionTLS12}
+			if ca != "" {
+				secure.RootCAs = x509.NewCertPool()
+				if pem, err := os.ReadFile(ca); err != nil {
+					faults = append(faults, fmt.Errorf("--ca: %w", err))
+				} else if !secure.RootCAs.AppendCertsFromPEM(pem) {
+					faults = append(faults, fmt.Errorf("--ca: %s has no certificate in PEM", ca))
+				}
+			}
+			if err := errors.Join(faults...); err != nil {
+				return err
+			}
+			l, err := net.Listen("tcp", listen)
+			if err != nil {
+				return err
+			}
+			// HTTP/1.1: a question that is not answered in time ends its connection, so none stays with a witness that has died.
+			s.Client = &http.Client{Transport: &http.Transport{
+				TLSClientConfig: secure, MaxIdleConnsPerHost: 16,
+				DialContext: (&net.Dialer{Timeout: 5 * agentcheck.Limit}).DialContext, TLSHandshakeTimeout: 5 * agentcheck.Limit,
+			}}
+			s.Log = log
+			s.Log.Info("waiting for HAProxy", "listen", l.Addr(), "witnesses", s.Witnesses)
+			return s.Serve(c.Context(), l)
+		},
+	}
+	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7480", "address and port for HAProxy")
+	c.Flags().StringSliceVar(&s.Witnesses, "witness", nil, "URL of each witness")
+	c.Flags().StringVar(&ca, "ca", "", "certificate of the authority of the witnesses, PEM; without it those of this machine")
+	c.Flags().StringVarP(&output, "output", "o", "text", "log as text or json")
+	return c
+}

@@ -1,0 +1,93 @@
+package pacemaker
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+// The exit codes of a resource agent (OCF Resource Agent API 1.1).
+const (
+	Success       = 0
+	Failure       = 1
+	Unimplemented = 3
+	NotConfigured = 6
+	NotRunning    = 7
+)
+
+//go:embed metadata.xml
+var metadata string
+
+// Resource is ocf:quorate:lease on this node. It never talks to the witnesses: the agent does, also while Pacemaker does not.
+type Resource struct {
+	Lease string
+	Holds func() error // nil while this machine surely holds the lease, as the agent has written it down
+}
+
+// Do carries out an action, and returns its exit code and what is wrong. start waits until the context ends.
+func (r Resource) Do(ctx context.Context, action string, out io.Writer) (int, error) {
+	return r.do(ctx, marksOf(r.Lease), action, out)
+}
+
+func (r Resource) do(ctx context.Context, m marks, action string, out io.Writer) (code int, err error) {
+	valid := plainName.MatchString(r.Lease)
+	switch {
+	case action == "meta-data":
+		_, err = io.WriteString(out, metadata)
+	case action != "start" && action != "stop" && action != "monitor" && action != "validate-all":
+		return Unimplemented, fmt.Errorf("there is no action %q: there are start, stop, monitor, validate-all and meta-data", action)
+	case !valid && action == "stop": // it has never started; a stop that fails would have the node fenced
+	case !valid:
+		return NotConfigured, fmt.Errorf("lease=%q: name the lease as the witnesses and the agent have it", r.Lease)
+	case action == "start":
+		err = r.start(ctx, m)
+	case action == "stop":
+		if m.has(active) {
+			_ = os.Rename(m.path(held), m.path(spent)) // it is gone if the agent has asked for this stop
+		}
+		err = m.clear(active)
+	case action == "monitor" && m.lacks(active):
+		return NotRunning, nil
+	case action == "monitor":
+		err = r.may(m)
+	}
+	if err != nil {
+		return Failure, err
+	}
+	return Success, nil
+}
+
+// may returns nil while things may run. The mark alone would outlive an agent that was killed with its guard.
+func (r Resource) may(m marks) error {
+	if err := r.Holds(); err != nil {
+		return err
+	}
+	if !m.has(held) {
+		return errors.New("witness-agent gives up the lease " + r.Lease + ", or has another driver for it than pacemaker")
+	}
+	return nil
+}
+
+func (r Resource) start(ctx context.Context, m marks) (err error) {
+	wish, err := m.want()
+	if err != nil {
+		return err
+	}
+	defer wish.Close()
+	until(ctx, func() bool {
+		if err = r.may(m); err != nil {
+			return false
+		}
+		if err = m.set(active); err == nil {
+			err = r.may(m) // if not, the mark stays until the stop that follows a start that has failed
+		}
+		return true
+	})
+	if err != nil {
+		return fmt.Errorf("%w; `witnessctl cluster explain %s` says why", err, r.Lease)
+	}
+	return nil
+}
