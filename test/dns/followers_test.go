@@ -21,7 +21,7 @@ import (
 const (
 	insideVariable  = "QUORATE_FOLLOWERS_INSIDE"
 	chosenVariable  = "QUORATE_FOLLOWERS" // columns to run, such as "nodata,cut-silent", or "all"; without it the test is skipped
-	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-silent,cut-last-good"
+	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-silent,cut-last-good,switch"
 	coreDNSVariable = "QUORATE_FOLLOWERS_COREDNS"
 	followed        = "primary.pg." + Apex
 	oldHolder       = "10.71.1.1"
@@ -94,6 +94,8 @@ func TestFollowers(t *testing.T) {
 	}
 	if answer, cut := strings.CutPrefix(os.Getenv(chosenVariable), "cut-"); cut {
 		l.cutOff(followers, answer)
+	} else if answer == "switch" {
+		l.switchOver(followers)
 	} else {
 		l.failover(followers, answer)
 	}

@@ -46,9 +46,9 @@ func NewCluster(t testing.TB, l *lab.Lab, s Settings) *Cluster {
 	s.Algorithm, s.TLS = cmp.Or(s.Algorithm, ffsplit), cmp.Or(s.TLS, "off")
 	c := &Cluster{Settings: s, lab: l}
 	for i := 1; i <= s.Nodes; i++ {
-		name := fmt.Sprint("n", i)
+		name := fmt.Sprint("n", s.After+i)
 		c.Nodes = append(c.Nodes, &Node{
-			Name: name, ID: i, Host: l.Add(t, name, 20+i), agents: s.Agents,
+			Name: name, ID: i, Host: l.Add(t, name, 20+s.After+i), agents: s.Agents,
 			dir: filepath.Join(l.DataDir(), name), logs: filepath.Join(l.LogDir(), name),
 		})
 	}

@@ -21,6 +21,8 @@ const (
 type Settings struct {
 	// Nodes is how many nodes the cluster has, 2 to 5.
 	Nodes int
+	// After is how many nodes other clusters of the laboratory have: names and addresses go on from there.
+	After int
 	// Algorithm is ffsplit (the default), lms or 2nodelms.
 	Algorithm string
 	// Addresses are those of the quorum device, by which every node finds it.

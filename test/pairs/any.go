@@ -1,0 +1,42 @@
+package pairs
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+// WaitReady waits until a member of any lease serves, or could take over.
+func WaitReady(t testing.TB, w *lab.Trio, lease, member string) {
+	t.Helper()
+	lab.Wait(t, lab.Bound, member+" to be ready", func(ctx context.Context) error {
+		var body struct{ Cluster View }
+		if err := w.Get(ctx, "/v1/clusters/"+lease, &body); err != nil {
+			return err
+		}
+		for _, m := range body.Cluster.Members {
+			if m.Name == member && m.Ready {
+				return nil
+			}
+		}
+		return lab.Unless(false, body.Cluster)
+	})
+}
+
+// SignalAgent goes to `witness-agent run` in a host that was booted, where a [lab.Process] is only what has entered the host.
+func SignalAgent(t testing.TB, h *lab.Host, s syscall.Signal) {
+	t.Helper()
+	for _, pid := range must.Get(h.Pids())(t) {
+		if argv, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.HasPrefix(string(argv), "witness-agent\x00run\x00") {
+			must.NoError(t, syscall.Kill(pid, s))
+			return
+		}
+	}
+	t.Fatal("no agent runs on " + h.Name())
+}
