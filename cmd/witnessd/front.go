@@ -124,10 +124,10 @@ func (p *parts) openHTTP() error {
 	if err != nil {
 		return err
 	}
-	places := new(connlimit.Lobby)
+	places := &connlimit.Lobby{TurnedAway: p.life.Hearing.TurnedAwayFromHTTP}
 	p.openLobby(portHTTP, places)
 	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
-	l = places.Listen(p.life.Sockets.Listen(l))
+	l = places.Listen(p.life.Sockets.Listen(p.life.Hearing.Listen(l)))
 	if !p.cfg.inClear(portHTTP) {
 		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
 	}

@@ -179,24 +179,21 @@ func (s *Registry) AlsoLeads(lease *kv.Lease, name string) string {
 // payAnswers charges clusters for keys that have changed what DNS answers. The end of a lease is free: it only takes back
 // what was paid for. The code is the one refusal that Patroni never takes for a success, and asks again after.
 func (tx Tx) payAnswers(evs []kv.Event) *entry.Error {
+	for i := range evs {
+		if name, rest := tx.State.Bound(string(evs[i].KV.Key)); name != "" {
+			return tx.PayAnswers(name, rest == "leader") // once for all its keys, or many of them could never be deleted together
+		}
+	}
+	return nil
+}
+
+// PayAnswers charges a cluster for one change of its holder, or of something else, or refuses that.
+func (tx Tx) PayAnswers(name string, holder bool) *entry.Error {
 	if tx.State.Level < entry.RoomLevel || !tx.State.Config.HasNames() {
 		return nil
 	}
-	for i := range evs {
-		name, rest := tx.State.Bound(string(evs[i].KV.Key))
-		if name == "" {
-			continue
-		}
-		al := entry.OtherMoves
-		if rest == "leader" {
-			al = entry.HolderMoves
-		}
-		budget, ok := tx.Pay(al, "cluster "+name)
-		if !ok {
-			return &entry.Error{Code: entry.CodeGuarded, Rule: "budget.answers", Msg: fmt.Sprintf("too many %s: each makes DNS compute its answers anew, and one a second is taken; find out what writes them", budget)}
-		}
-
-		break // once for all its keys, or many of them could never be deleted together
+	if budget, ok := tx.Pay(words.Either(holder, entry.HolderMoves, entry.OtherMoves), "cluster "+name); !ok {
+		return &entry.Error{Code: entry.CodeGuarded, Rule: "budget.answers", Msg: fmt.Sprintf("too many %s: each makes DNS compute its answers anew, and one a second is taken; find out what writes them", budget)}
 	}
 	return nil
 }

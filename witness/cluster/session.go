@@ -13,6 +13,7 @@ import (
 func (tx Tx) BeginSession(c *Cluster, member string, id, ttl int64) {
 	if tx.leaseGrant(LeaseGrant{ID: id, TTL: ttl, Owner: "lease " + c.Name}); tx.Err == nil {
 		tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "members/" + member), Lease: id}), Release{})
+		tx.trimHistory()
 	}
 }
 

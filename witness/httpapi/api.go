@@ -104,6 +104,8 @@ type Options struct {
 	ClosedRoles bool
 	// Backups makes backups; nil makes none.
 	Backups Backups
+	// TurnedAway is told of a renewal, from ip:port, for which there was no budget; may be nil.
+	TurnedAway func(remote, principal, why string)
 	// Origins are those whose pages may read, such as https://status.example.org.
 	Origins []string
 	Log     *slog.Logger // default: discard
@@ -203,6 +205,9 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := a.admit(c, r); err != nil {
+		if c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted && c.known() && a.opts.TurnedAway != nil {
+			a.opts.TurnedAway(r.RemoteAddr, c.who.Name, "too many requests")
+		}
 		a.refuse(dw, r, err) // before its body was read
 		return
 	}

@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"quorate/witness/access"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
@@ -55,5 +57,22 @@ func TestEachCallOfABatchIsJudged(t *testing.T) {
 	_, body := d.call("POST", "/v1/leases/renew", `{"calls":[`+call("theirs")+","+call("mine")+"]}", "Who", "agent")
 	if s := d.mem.State(); !strings.Contains(string(body), `"answers":[{"error":{"code":"forbidden"`) || s.Cluster("theirs").Holder != "" || s.Cluster("mine").Holder != "a" {
 		t.Errorf("%s", body)
+	}
+}
+
+type noBudget struct{ *doorman }
+
+func (noBudget) Admit(access.Who, string, string) error {
+	return entry.Errorf(entry.CodeExhausted, "slow down")
+}
+
+// Safety rule 10.
+func TestARenewalWithoutBudgetIsAnExcuse(t *testing.T) {
+	d, door := guarded(t)
+	var told []string
+	d.serve(httpapi.Options{Access: noBudget{door}, TurnedAway: func(_, principal, _ string) { told = append(told, principal) }})
+	d.call("GET", "/v1/status", "", "Who", "viewer")
+	if d.call("POST", "/v1/leases/job/renew", "{"+readyCall+"}", "Who", "admin"); !slices.Equal(told, []string{"admin"}) {
+		t.Error(told)
 	}
 }

@@ -112,7 +112,9 @@ func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 		}
 	}
 	for _, o := range s.Group(c) {
-		if o.Holder != "" {
+		if there := c.Spec.MemberOn(o.HolderHost); !o.Lost() && o.HolderHost != c.HolderHost && o.Name < c.Name && there != nil && unfit(s, c, there.Name) == "" { // they were grouped while they ran
+			return fmt.Sprintf("%s, of the same group, is held on %s", o.Name, o.HolderHost)
+		} else if o.Holder != "" {
 			continue
 		}
 		takes := func(m cluster.MemberSpec) bool { return m.Host != c.HolderHost && unfitForAll(s, c, m.Host) == "" }

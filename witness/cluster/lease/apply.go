@@ -94,7 +94,20 @@ func said(tx cluster.Tx, m Said) {
 	if tx.Err = m.Refusal(c); tx.Err != nil {
 		return
 	}
-	if Of(c).Copy(m.Member).Session == 0 {
+	own := Of(c).Copy(m.Member)
+	if _, known := tx.State.KV.Lease(m.Session); known && own.Session == 0 { // its member was declared anew since
+		tx.Err = m.Ended()
+		return
+	}
+	// The holder has a budget of its own: a standby that flaps must not cost it its lease.
+	takes := m.Acquire && c.Holder == "" && tx.State.MayGrant(c, m.Member) == nil
+	if takes || own.Session == 0 || own.Report.Ready != m.Report.Ready || own.Report.Primary != m.Report.Primary {
+		if err := tx.PayAnswers(c.Name, takes || m.holds(c)); err != nil {
+			tx.Err = entry.Refusedf(err.Rule, "%s", err.Msg)
+			return
+		}
+	}
+	if own.Session == 0 {
 		if tx.BeginSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
 			return
 		}

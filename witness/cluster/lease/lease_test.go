@@ -9,6 +9,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
+	"quorate/witness/zone"
 )
 
 func single(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
@@ -231,6 +232,19 @@ func TestPreferredSite(t *testing.T) {
 	w.asks("two/b", ready, "holds")
 	w.wait(ttl)
 	w.asks("one/b", ready, "holds")
+}
+
+func TestAStandbyThatFlaps(t *testing.T) {
+	w := single(t)
+	cfg := config(spec("job", "ab"))
+	cfg.Zones = []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}}
+	cfg.Clusters[0].Zone, w.Restarts = "a.test", false
+	w.Must(witness.Configure{Config: cfg})
+	for i := range 500 {
+		w.Must(w.said("job/b", lease.Report{Ready: i%2 == 1}))
+	}
+	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", lease.Report{}))
+	w.renews("job/a", ready, lease.Serve)
 }
 
 func TestKeysAreNotForEtcd(t *testing.T) {

@@ -3,6 +3,7 @@ package lease_test
 import (
 	"testing"
 
+	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/host"
@@ -75,6 +76,16 @@ func TestAProofFromBeforeANewSession(t *testing.T) {
 	w.asks("two/a", ready, "being powered off") // somebody has pressed its button
 	w.decide(cluster.Confirmed)
 	w.stands("one", "a", "reported with a new lease")
+}
+
+func TestGroupedWhileTheyRun(t *testing.T) {
+	w := shards(t)
+	w.Must(w.release("two/a", ready))
+	w.asks("two/b", ready, "holds")
+	group := func(c *cluster.ClusterSpec) { c.Group = "web" }
+	w.Must(witness.Configure{Config: config(spec("one", "ab", group), spec("two", "ab", group))})
+	w.renews("one/a", serving, lease.Serve)
+	w.renews("two/b", serving, lease.Release)
 }
 
 func TestAGroupStaysTogether(t *testing.T) {

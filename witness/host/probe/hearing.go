@@ -36,6 +36,19 @@ type lapse struct {
 	why string
 }
 
+// TurnedAwayFromHTTP is TurnedAway for the port by which members of leases are heard, and nobody else.
+func (h *Hearing) TurnedAwayFromHTTP(remote, principal, why string) {
+	s := h.State()
+	ap, _ := netip.ParseAddrPort(remote)
+	host, _ := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
+	for c := range s.On(host) {
+		if p := s.Principal(principal); c.Leased() && !c.SpeaksEtcd() && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: c.Name}).OK) {
+			h.TurnedAway(remote, "", why)
+			return
+		}
+	}
+}
+
 // TurnedAway notes that the client at remote, ip:port, got no place, budget or answer in time. principal may be "".
 func (h *Hearing) TurnedAway(remote, principal, why string) {
 	s := h.State()
