@@ -79,7 +79,7 @@ func newRoot() *cobra.Command {
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(runCommand(), execCommand(), statusCommand(), guardCommand(), keepCommand(), proxyCommand(), takeOverCommand())
+	root.AddCommand(runCommand(), execCommand(), statusCommand(), guardCommand(), keepCommand(), drbdCommand(), proxyCommand(), takeOverCommand())
 	root.AddCommand(agentCheckCommand(), ocfCommand())
 	return root
 }

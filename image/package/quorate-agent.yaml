@@ -28,6 +28,9 @@ contents:
   - {src: image/package/haproxy-agent-check.service, dst: /lib/systemd/system/haproxy-agent-check.service, file_info: {mode: 0644}, packager: deb}
   - {src: image/package/haproxy-agent-check.service, dst: /usr/lib/systemd/system/haproxy-agent-check.service, file_info: {mode: 0644}, packager: rpm}
   - {src: image/package/ocf-lease, dst: /usr/lib/ocf/resource.d/quorate/lease, file_info: {mode: 0755}}
+  - {src: image/package/storage/head, dst: /usr/share/quorate-agent/storage/head, file_info: {mode: 0755}}
+  - {src: "image/package/storage/*.*", dst: /usr/share/quorate-agent/storage/, file_info: {mode: 0644}}
+  - {src: "image/package/storage/parts/*", dst: /usr/share/quorate-agent/storage/parts/, file_info: {mode: 0644}}
   - {src: "${STAGE}/man/witness-agent*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/man/fence_witness*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/sbom.cdx.json", dst: /usr/share/doc/quorate-agent/sbom.cdx.json, file_info: {mode: 0644}}

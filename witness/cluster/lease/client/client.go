@@ -85,6 +85,16 @@ func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (
 	return body.Token, nil
 }
 
+// Alone returns the holder if a quorum knows that it acknowledges writes by itself, so that all other copies are behind; else "".
+func (c *Client) Alone(ctx context.Context, name string) (string, error) {
+	var body struct{ Cluster httpapi.ClusterView }
+	err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
+	if err != nil || body.Cluster.Mode != lease.Alone {
+		return "", err
+	}
+	return body.Cluster.Holder, nil
+}
+
 func (c *Client) do(ctx context.Context, method, path string, body []byte, out any) error {
 	raw, err := c.witnesses.Race(ctx, method, path, body, 0)
 	if err != nil {

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+)
+
+// TestFencePeerWithoutTheLease has the ways to be refused. DRBD would go on after 3, 4, 5 or 7.
+func TestFencePeerWithoutTheLease(t *testing.T) {
+	t.Setenv("DRBD_RESOURCE", "store")
+	for _, c := range []struct {
+		says, args string // the witnesses; more for the command line
+		want       int
+	}{
+		{`{"cluster": {"holder": "b", "mode": "alone"}}`, "", 6},
+		{`{"cluster": {"holder": "b", "mode": "sync"}}`, "", 1},
+		{`{"cluster": {"holder": "a", "mode": "alone"}}`, "", 1},
+		{`{"cluster": {"mode": "alone"}}`, "", 1},
+		{`no witness`, "", 1},
+		{`{"cluster": {"holder": "b", "mode": "alone"}}`, "--lease other", 1},
+		{`{}`, "--config /nowhere", 1},
+		{`{}`, "--wrong", 1},
+	} {
+		dir := t.TempDir()
+		witness := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, c.says) }))
+		defer witness.Close()
+		must.Write(t, dir+"/store.json", `{"member": "a", "epoch": 3, "holds": true, "boot": "an earlier one"}`)
+		config := must.Write(t, dir+"/agent.yaml", fmt.Sprintf("{witnesses: [%q], state_dir: %q}", witness.URL, dir))
+		var said strings.Builder
+		if got := Run(t.Context(), strings.Fields("drbd fence-peer --config "+config+" "+c.args), io.Discard, &said); got != c.want {
+			t.Errorf("%+v: exit code %d: %s", c, got, &said)
+		}
+	}
+}
