@@ -204,7 +204,7 @@ func (c *Core) serve(now time.Duration, t *term, answers bool) {
 		t.phase, t.mode = serving, lease.Alone
 		if s.Sync == "" {
 			t.mode = ""
-		} else if s.Sync == driver.InSync {
+		} else if s.Sync == driver.InSync && t.epoch != 0 { // one that moves in has Promote yet to come
 			t.mode = lease.Sync
 		}
 		t.alone = t.alone && t.mode == lease.Alone

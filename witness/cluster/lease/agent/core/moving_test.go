@@ -1,0 +1,32 @@
+package core_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/lease/agent/core"
+	"quorate/witness/cluster/lease/driver"
+)
+
+// Its grant is followed by Promote, which leaves it alone: the witnesses must not have heard "sync" by then.
+func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
+	c := core.New(0, core.Setup{Lease: "db", Member: "a", NewSession: func() string { return "session-1" }})
+	var last lease.Report
+	for now := time.Second; now < 5*time.Second; now += 100 * time.Millisecond {
+		s := c.Next(now)
+		if s.Arm != nil {
+			c.Armed(now, s.Arm, nil)
+		}
+		if s.Job != nil {
+			c.Done(now, core.Result{Status: driver.Status{Role: driver.Primary, Sync: driver.InSync}})
+		}
+		if s.Call != nil {
+			last = s.Call.Body.Report
+			c.Answered(now, lease.Answer{TTL: 10, Again: 0.2, Do: lease.Acquire})
+		}
+	}
+	if !last.Primary || last.Mode != lease.Alone {
+		t.Errorf("it reports %+v", last)
+	}
+}
