@@ -14,17 +14,27 @@ import (
 	"quorate/test/pairs"
 )
 
+// beside lets a sample run with the other tests. A whole campaign needs the machine.
+func beside(t *testing.T) {
+	if !pairs.Full() {
+		t.Parallel()
+	}
+}
+
 func TestCampaignSynchronous(t *testing.T) {
-	t.Parallel()
+	beside(t)
 	pairs.Campaign(t, func() pairs.Options {
 		return pairs.Options{Service: &service{driver: "synchronous: true, patience: 2s"}, Port: 3306}
 	})
 }
 
 func TestCampaignAsynchronous(t *testing.T) {
-	t.Parallel()
+	beside(t)
 	pairs.Campaign(t, func() pairs.Options { return pairs.Options{Service: &service{}, Port: 3306, Exact: exact(t)} })
 }
+
+// gap is how many numbers a primary skips when it is promoted anew.
+const gap = 1151
 
 var lostRange = regexp.MustCompile(`transactions \d+-\d+-(\d+)(?: to \d+-\d+-(\d+))? `)
 
@@ -46,7 +56,7 @@ func exact(t *testing.T) func(pairs.Loss) error {
 		}
 		slices.Sort(named)
 		unnamed := slices.DeleteFunc(slices.Clone(l.Acked), func(row int64) bool { return slices.Contains(named, row) })
-		return lab.Unless(slices.Equal(named, slices.Sorted(slices.Values(l.Kept))) && count == len(named) && len(unnamed) == 0,
+		return lab.Unless(slices.Equal(named, slices.Sorted(slices.Values(l.Kept))) && (count-len(named))%gap == 0 && len(unnamed) == 0,
 			fmt.Sprint(count, " GTIDs with the rows ", named))
 	}
 }

@@ -1,0 +1,115 @@
+//go:build integration
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pairs"
+)
+
+const every = 10 * time.Millisecond
+
+// TestBenchOutage measures how long no write is acknowledged after the primary's host has fallen silent, each time on a new
+// asynchronous pair. The sides take turns.
+func TestBenchOutage(t *testing.T) {
+	runs, program := lab.Runs(t), os.Getenv("QUORATE_ORCHESTRATOR")
+	if program == "" {
+		t.Skip("nothing to compare with: Debian has no orchestrator. Build github.com/openark/orchestrator, and name the program in QUORATE_ORCHESTRATOR")
+	}
+	sides := []struct {
+		name    string
+		measure func(*testing.T) time.Duration
+	}{
+		{"ttl2", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, false) }},
+		{"advised", func(t *testing.T) time.Duration { return orchestrator(t, program, 5, 4) }},
+		{"ttl10", func(t *testing.T) time.Duration { return ours(t, 10*time.Second, false) }},
+		{"tuned", func(t *testing.T) time.Duration { return orchestrator(t, program, 1, 2) }},
+		{"ttl2-off", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, true) }},
+	}
+	took := map[string][]float64{}
+	for run := range runs {
+		for _, side := range sides {
+			t.Run(fmt.Sprint(side.name, "-", run), func(t *testing.T) {
+				took[side.name] = append(took[side.name], side.measure(t).Seconds())
+				t.Log(took[side.name])
+			})
+		}
+	}
+	const advised = "orchestrator as its pages advise: InstancePollSeconds 5, slave_net_timeout 4"
+	for _, r := range [][3]string{
+		{"ttl2", "advised", "ttl 2s; " + advised},
+		{"ttl10", "advised", "ttl 10s, the default; " + advised},
+		{"ttl2", "tuned", "ttl 2s; orchestrator with InstancePollSeconds 1, slave_net_timeout 2"},
+		{"ttl2-off", "advised", "ttl 2s, and the BMC says Off before it is told; " + advised},
+	} {
+		lab.Medians("mariadb/power-loss/"+r[0]+"/"+r[1], "s", r[2], took[r[0]], took[r[1]]).Publish(t)
+	}
+}
+
+// outage brings a fault at any moment of the next five seconds, the longest period on either side, and waits for the other member.
+func outage(t *testing.T, c *pairs.Client, fault func() (victim *pairs.Member)) time.Duration {
+	lab.Sleep(t, rand.N(5*time.Second))
+	victim := fault()
+	began := time.Now()
+	lab.Wait(t, lab.Bound, "writes", func(context.Context) error { return c.AckedSince(began, victim.Peer.Name) })
+	return c.Outage(began)
+}
+
+func ours(t *testing.T, ttl time.Duration, off bool) time.Duration {
+	p := pairs.Open(t, pairs.Options{Service: &service{}, Port: 3306, TTL: ttl, Every: every, TrueTime: true})
+	return outage(t, p.Client, func() *pairs.Member {
+		holder := p.Heal(t)
+		if p.PowerLoss(t, holder); off {
+			holder.BMC.Press(t, "Off")
+		}
+		return holder
+	})
+}
+
+// orchestrator is one process with SQLite, which spares it Raft, and it fences nobody. Its servers are no semi-synchronous
+// replicas, which would be slow to stop. The rest is its sample configuration, and its page on the detection of failures.
+func orchestrator(t *testing.T, program string, poll, netTimeout int) time.Duration {
+	l := lab.Open(t)
+	s := &service{options: fmt.Sprintf("init_rpl_role = MASTER\nrpl_semi_sync_slave_enabled = OFF\ninnodb_flush_log_at_trx_commit = 1\nslave_net_timeout = %d", netTimeout)}
+	both := pairs.Members(t, l)
+	a, b := both[0], both[1]
+	root := func(m *pairs.Member, text string) { must.Get(s.as("root", m).ExecContext(t.Context(), text))(t) }
+	for _, m := range both {
+		s.SetUp(t, m)
+		s.configure(t, m, "report_host = "+m.Host.IP())
+		m.Host.Run(t, "sh", m.Dir+"/start")
+		lab.Wait(t, lab.Bound, "the server", s.as("root", m).PingContext)
+	}
+	root(a, "SET GLOBAL read_only = OFF; CREATE USER orc IDENTIFIED BY 'orc'; GRANT ALL ON *.* TO orc")
+	root(b, fmt.Sprintf(`CHANGE MASTER TO master_host = '%s', master_user = 'replica', master_password = 'SECRET', master_use_gtid = slave_pos,
+		master_connect_retry = 1; START SLAVE`, a.Host.IP()))
+	client, h := pairs.NewClient(t, s, every, both), l.Add(t, "orc", 11)
+	config := lab.Write(t, l.DataDir(), "orchestrator.json", fmt.Sprintf(`{"ListenAddress": ":3000", "BackendDB": "sqlite", "SQLite3DataFile": "%s/orc.db",
+		"MySQLTopologyUser": "orc", "MySQLTopologyPassword": "orc", "MySQLTopologyUseMixedTLS": false, "MySQLConnectTimeoutSeconds": 1,
+		"DiscoverByShowSlaveHosts": true, "HostnameResolveMethod": "none", "MySQLHostnameResolveMethod": "@@report_host", "InstancePollSeconds": %d,
+		"RecoverMasterClusterFilters": ["*"], "ApplyMySQLPromotionAfterMasterFailover": true}`, l.DataDir(), poll))
+	must.NoError(t, os.MkdirAll(l.DataDir()+"/resources/templates", 0o755))
+	h.Spawn(t, lab.Command{Name: "orchestrator", Argv: []string{program, "--config", config, "--verbose", "http"}})
+	ask := func(path string) func(context.Context) (string, error) {
+		return func(ctx context.Context) (string, error) {
+			_, text, err := h.API(10*time.Second, nil).Call(ctx, "GET", "http://127.0.0.1:3000/api/"+path, "", nil)
+			return text, err
+		}
+	}
+	lab.WaitText(t, lab.Bound, ask("discover/"+a.Host.IP()+"/3306"), "Instance discovered")
+	lab.WaitText(t, lab.Bound, ask("instance/"+b.Host.IP()+"/3306"), `"ReplicationIOThreadRuning":true`, `"ReplicationDepth":1`)
+	lab.Sleep(t, time.Duration(3*poll+2)*time.Second) // for three of its periods after its start it recovers nothing
+	return outage(t, client, func() *pairs.Member {
+		l.Isolate(t, a.Host)
+		a.Host.KillAll(t)
+		return a
+	})
+}
