@@ -81,16 +81,13 @@ func orchestrator(t *testing.T, program string, poll, netTimeout int) time.Durat
 	s := &service{options: fmt.Sprintf("init_rpl_role = MASTER\nrpl_semi_sync_slave_enabled = OFF\ninnodb_flush_log_at_trx_commit = 1\nslave_net_timeout = %d", netTimeout)}
 	both := pairs.Members(t, l)
 	a, b := both[0], both[1]
-	root := func(m *pairs.Member, text string) { must.Get(s.as("root", m).ExecContext(t.Context(), text))(t) }
 	for _, m := range both {
 		s.SetUp(t, m)
 		s.configure(t, m, "report_host = "+m.Host.IP())
-		m.Host.Run(t, "sh", m.Dir+"/start")
-		lab.Wait(t, lab.Bound, "the server", s.as("root", m).PingContext)
+		s.start(t, m)
 	}
-	root(a, "SET GLOBAL read_only = OFF; CREATE USER orc IDENTIFIED BY 'orc'; GRANT ALL ON *.* TO orc")
-	root(b, fmt.Sprintf(`CHANGE MASTER TO master_host = '%s', master_user = 'replica', master_password = 'SECRET', master_use_gtid = slave_pos,
-		master_connect_retry = 1; START SLAVE`, a.Host.IP()))
+	s.root(t, a, "SET GLOBAL read_only = OFF; CREATE USER orc IDENTIFIED BY 'orc'; GRANT ALL ON *.* TO orc")
+	s.replicate(t, b)
 	client, h := pairs.NewClient(t, s, every, both), l.Add(t, "orc", 11)
 	config := lab.Write(t, l.DataDir(), "orchestrator.json", fmt.Sprintf(`{"ListenAddress": ":3000", "BackendDB": "sqlite", "SQLite3DataFile": "%s/orc.db",
 		"MySQLTopologyUser": "orc", "MySQLTopologyPassword": "orc", "MySQLTopologyUseMixedTLS": false, "MySQLConnectTimeoutSeconds": 1,

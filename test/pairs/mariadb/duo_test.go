@@ -138,7 +138,7 @@ func (n *node) has(want ...int64) {
 
 func (n *node) sql(text string) {
 	n.t.Helper()
-	must.Get(n.s.as("root", n.Member).ExecContext(n.t.Context(), text))(n.t)
+	n.s.root(n.t, n.Member, text)
 }
 
 // says waits for a question to have this answer.
