@@ -6,6 +6,7 @@
 #   QUORATE_BENCH_RUNS=5        how often each fault is brought about on each side
 #   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, watch, leases, failover; of test/patroni: power-loss, silent-loss, switchover; of test/pairs: sentinel
 #   QUORATE_BENCH_PEER=only     Patroni over the peer alone
+#   QUORATE_ORCHESTRATOR=path   the program of github.com/openark/orchestrator, which Debian lacks; without it MariaDB is not measured
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -14,7 +15,7 @@ if [ "$(id -u)" -ne 0 ]; then
 	exit 1
 fi
 test/install.sh
-suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni test/pairs/valkey"
+suites="test/etcd test/pacemaker test/fencing fencing/redfish test/qdevice test/patroni test/pairs/valkey test/pairs/mariadb"
 [ -z "${AGAINST:-}${SHORT:-}" ] || suites="test/etcd test/patroni"
 [ -z "${SHORT:-}" ] || : "${QUORATE_BENCH_RUNS:=3}" "${QUORATE_BENCH_PARTS:=idle,load,watch,leases,failover,power-loss}"
 export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}" QUORATE_BENCH_PARTS="${QUORATE_BENCH_PARTS:-}" QUORATE_BENCH_AGAINST="${AGAINST:-}"

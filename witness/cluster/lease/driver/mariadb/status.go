@@ -92,7 +92,7 @@ func (st state) judge(n note, synchronous bool) driver.Status {
 	case n.Broken != "":
 		out.Unfit = n.Broken
 	case st.link == nil, n.Led:
-	case st.applied()[own] > head(position(st.vars["gtid_slave_pos"]), own):
+	case st.applied()[own] > head(position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"]), own):
 		out.Unfit = fmt.Sprintf("somebody has written %s-%d on this replica%s", own, st.applied()[own], rebuild)
 	case !st.applying() && st.link["Last_SQL_Error"] != "":
 		out.Unfit = "it cannot apply what it received: " + st.link["Last_SQL_Error"]

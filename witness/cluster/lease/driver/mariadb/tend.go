@@ -14,8 +14,8 @@ const allEvents = "SELECT db, name, definer, status FROM mysql.event"
 
 // Tend does what belongs to no change of role.
 func (s *server) Tend(ctx context.Context) error {
-	if pid, err := s.pid(); pid == 0 {
-		return err
+	if s.db.PingContext(ctx) != nil {
+		return nil // Status tells
 	}
 	s.linking.Lock()
 	st, err := look(ctx, s.db)
