@@ -28,11 +28,14 @@ func TestBenchOutage(t *testing.T) {
 		name    string
 		measure func(*testing.T) time.Duration
 	}{
-		{"ttl2", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, false) }},
+		{"ttl2", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, "", false) }},
 		{"advised", func(t *testing.T) time.Duration { return orchestrator(t, program, 5, 4) }},
-		{"ttl10", func(t *testing.T) time.Duration { return ours(t, 10*time.Second, false) }},
+		{"ttl10", func(t *testing.T) time.Duration { return ours(t, 10*time.Second, "", false) }},
 		{"tuned", func(t *testing.T) time.Duration { return orchestrator(t, program, 1, 2) }},
-		{"ttl2-off", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, true) }},
+		{"ttl2-off", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, "", true) }},
+		{"ttl2-off-guard", func(t *testing.T) time.Duration {
+			return ours(t, 2*time.Second, "on_unproven: release-after, guard: software", true)
+		}},
 	}
 	took := map[string][]float64{}
 	for run := range runs {
@@ -49,6 +52,7 @@ func TestBenchOutage(t *testing.T) {
 		{"ttl10", "advised", "ttl 10s, the default; " + advised},
 		{"ttl2", "tuned", "ttl 2s; orchestrator with InstancePollSeconds 1, slave_net_timeout 2"},
 		{"ttl2-off", "advised", "ttl 2s, and the BMC says Off before it is told; " + advised},
+		{"ttl2-off-guard", "advised", "the same with on_unproven: release-after, and a software guard; " + advised},
 	} {
 		lab.Medians("mariadb/power-loss/"+r[0]+"/"+r[1], "s", r[2], took[r[0]], took[r[1]]).Publish(t)
 	}
@@ -63,8 +67,8 @@ func outage(t *testing.T, c *pairs.Client, fault func() (victim *pairs.Member)) 
 	return c.Outage(began)
 }
 
-func ours(t *testing.T, ttl time.Duration, off bool) time.Duration {
-	p := pairs.Open(t, pairs.Options{Service: &service{}, Port: 3306, TTL: ttl, Every: every, TrueTime: true})
+func ours(t *testing.T, ttl time.Duration, lease string, off bool) time.Duration {
+	p := pairs.Open(t, pairs.Options{Service: &service{}, Port: 3306, TTL: ttl, Lease: lease, Every: every, TrueTime: true})
 	return outage(t, p.Client, func() *pairs.Member {
 		holder := p.Heal(t)
 		if p.PowerLoss(t, holder); off {
