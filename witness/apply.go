@@ -9,6 +9,7 @@ import (
 
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/kv"
@@ -180,7 +181,8 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 		if ev.Kind != "signal" {
 			return ""
 		}
-	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ExternalPlan, zone.ExternalDone:
+	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ExternalPlan, zone.ExternalDone,
+		lease.Said, lease.Positions:
 	default:
 		return ""
 	}

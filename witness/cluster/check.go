@@ -118,7 +118,7 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 		}
 		return c.kind.(Keyed).MayRelease(s, c)
 	case ActionSwitchover:
-		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.Lost() && (c.Current() == nil || c.Current().Request == 0) {
+		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.Lost() {
 			return nil
 		}
 		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Holder != item.Member || c.Current() != nil {

@@ -46,7 +46,7 @@ const (
 	abandonTime   = 10 * time.Second // after that an action ends that no executor may take over
 	minBackoff    = 2 * time.Second
 	maxBackoff    = 30 * time.Second
-	lateWrite     = time.Minute // no write of a program that has been powered off arrives later
+	LateWrite     = time.Minute // no write of a program that has been powered off arrives later
 )
 
 // FenceBackoff is the pause after the nth fence that proved nothing.

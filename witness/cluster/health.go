@@ -28,9 +28,9 @@ func (v View) Health(cluster string) health.Health {
 	}
 	if h.Word == health.Down {
 		for id := range v.State.openRequests.All() {
-			if r := v.State.Request(id); r.Status == StatusApproval && v.State.Placed[r.Host].Cluster == cluster {
+			if r := v.State.Request(id); r.Status == StatusApproval && (r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil) {
 				h.Do = health.SecondPerson(id)
-				h.Why += fmt.Sprintf("; request %d of %s, %s of %s, waits for a second person", id, r.By, r.Kind, r.Host)
+				h.Why += fmt.Sprintf("; request %d of %s, %s of %s, waits for a second person", id, r.By, r.Kind, r.Host+r.Cluster)
 				break
 			}
 		}

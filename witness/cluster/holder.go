@@ -210,7 +210,7 @@ func (tx Tx) reinstate(c *Cluster) {
 // then itself older than the lease.
 func (tx Tx) SeenOn(host string, lease int64) {
 	old := tx.State.Host(host)
-	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now-old.FencedAt <= lateWrite {
+	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now-old.FencedAt <= LateWrite {
 		return
 	}
 	h := *old

@@ -131,6 +131,9 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	c := tx.CopyOf(p.Cluster)
 	req := tx.State.Request(p.Request)
+	if run := c.Current(); run != nil { // only for a holder that is lost, whose successor may never come
+		tx.endRequest(run.Request, StatusFailed, "", fmt.Sprintf("request %d has taken its place", p.Request))
+	}
 	tx.StartRun(c, Run{Kind: RunSwitchover, From: c.Holder})
 	tx.editRun(c, func(r *Run) { // a new one, or the failover whose loss somebody accepts
 		r.To, r.By, r.Reason, r.Ticket, r.Request = item.To, req.By, req.Reason, req.Ticket, p.Request

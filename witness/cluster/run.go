@@ -162,7 +162,8 @@ func (tx Tx) agreed(c *Cluster, kind string) *host.Signal {
 // EndRun closes the current run and the request that started it.
 func (tx Tx) EndRun(c *Cluster, state, to string) {
 	tx.editRun(c, func(r *Run) {
-		if to != "" && r.To != "" && to != r.To && r.Kind == RunSwitchover {
+		other := to != "" && r.To != "" && to != r.To
+		if other && r.Kind == RunSwitchover {
 			state = RunFailed
 		}
 		r.State, r.NewEpoch = state, c.Epoch
@@ -172,7 +173,7 @@ func (tx Tx) EndRun(c *Cluster, state, to string) {
 		if r.Request == 0 {
 			return
 		}
-		if state == RunCompleted {
+		if state == RunCompleted && !other {
 			tx.endRequest(r.Request, StatusDone, "", fmt.Sprintf("%s holds %s with epoch %d", to, c.Name, c.Epoch))
 		} else {
 			tx.endRequest(r.Request, StatusFailed, "", fmt.Sprintf("the switchover ended without the wanted holder; `witnessctl cluster history %s` has the phases", c.Name))

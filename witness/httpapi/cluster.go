@@ -94,7 +94,7 @@ func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersIn
 	}
 	var all []*cluster.Cluster
 	for name, c := range s.Clusters() {
-		if among(in.Cluster, name) && among(in.Kind, c.Spec.Kind) && (in.Host == "" || s.Placed[in.Host].Cluster == name) && sees(name, "") && fares(c) {
+		if among(in.Cluster, name) && among(in.Kind, c.Spec.Kind) && (in.Host == "" || c.Spec.MemberOn(in.Host) != nil) && sees(name, "") && fares(c) {
 			all = append(all, c)
 		}
 	}

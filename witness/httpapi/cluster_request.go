@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/escape"
+	"quorate/witness/words"
 )
 
 // RequestBody is what somebody asked for, and how far it is.
@@ -61,6 +63,11 @@ type requestInput struct {
 
 func (in *requestInput) target(s *witness.State) access.Target {
 	return ofOrder(s, strconv.FormatUint(in.ID, 10))
+}
+
+// needs: to throw data away is as grave as to say that a host is off, and takes a person.
+func (in *switchoverInput) needs(*witness.State) access.Permission {
+	return words.Either(slices.Contains(in.Body.Override, cluster.BehindRule), access.MayConfirm, access.MaySwitch)
 }
 
 func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {

@@ -24,10 +24,12 @@ const (
 
 // Needs says what a call needs in a state that is up to date.
 func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Urgency {
-	own := Of(c).Copy(m.Member)
+	own, on := Of(c).Copy(m.Member), c.Spec.Member(m.Member).Host
 	moved := !maps.Equal(own.Report.Position, m.Report.Position)
 	switch {
 	case m.Release || own.Session != m.Session || m.holds(c) && ignored(c, now):
+		return Now
+	case s.Host(on).Fenced && now-s.Host(on).FencedAt > cluster.LateWrite: // so it is on, whatever somebody has confirmed
 		return Now
 	case m.Report.Seq < own.Report.Seq:
 		return Nothing
@@ -106,7 +108,7 @@ func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	if to, since := wished(s, c); to != "" && to != c.HolderHost && now-since >= TTL(c.Spec)/3 {
 		return fmt.Sprintf("%s is to move to %s", c.Name, to)
 	}
-	if own := Of(c).Copy(c.Holder).Report; own.Primary && !own.Ready {
+	if own := Of(c).Copy(c.Holder).Report; !own.Ready && (own.Primary || now-c.HolderSince > TTL(c.Spec)) {
 		if fit, _ := candidates(s, c); len(fit) > 0 {
 			return fmt.Sprintf("%s is not well, and %s can take over", c.Holder, fit[0])
 		}

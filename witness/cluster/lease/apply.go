@@ -99,6 +99,11 @@ func said(tx cluster.Tx, m Said) {
 		tx.Err = m.Ended()
 		return
 	}
+	on := c.Spec.Member(m.Member).Host
+	if own.Session == 0 && tx.State.PoweringOff(on) != nil { // it would void the proof, for which other leases may wait
+		tx.Err = entry.Refusedf("lease.fencing", "%s is being powered off: ask again when that is over", on)
+		return
+	}
 	// The holder has a budget of its own: a standby that flaps must not cost it its lease.
 	takes := m.Acquire && c.Holder == "" && tx.State.MayGrant(c, m.Member) == nil
 	if takes || own.Session == 0 || own.Report.Ready != m.Report.Ready || own.Report.Primary != m.Report.Primary {
@@ -112,6 +117,7 @@ func said(tx cluster.Tx, m Said) {
 			return
 		}
 	}
+	tx.SeenOn(on, m.Session)
 	report(tx, &m)
 	if c = tx.State.Cluster(m.Lease); m.Acquire && c.Holder == "" && tx.State.MayGrant(c, m.Member) == nil {
 		grant(tx, c, &m)
@@ -153,14 +159,15 @@ func report(tx cluster.Tx, m *Said) {
 	// Only under a living holder may it leave a history, and enter one only if the report is surely not late: else that may be
 	// the copy that it had before it was made anew.
 	goesOn := now.Position.Covers(own.High) && (len(now.Position) == len(own.High) || now.After == c.Epoch)
-	if len(now.Position) > 0 && (!c.Lost() && (holds || follows) || own.Line > 0 && goesOn) {
+	emptied := now.Position.sum() < own.High.sum() && (now.Position.sum() == 0 || holds && !now.Primary)
+	if len(now.Position) > 0 && (!c.Lost() && (holds || follows) && !emptied || own.Line > 0 && goesOn) {
 		own.reach(now.Position)
 	}
 	switch {
 	case holds:
 		holderSays(tx, c, was)
-	case c.Holder == "" && m.Member == r.Data.Member && now.Ready && now.After == c.Epoch && now.Position.Covers(own.High):
-		r.Data.Final = now.Position
+	case c.Holder == "" && m.Member == r.Data.Member && own.Line >= r.Data.Epoch && now.Ready && now.After == c.Epoch && now.Position.Covers(own.High):
+		r.Data.Final, r.Data.Orderly = now.Position, r.Data.Orderly || m.Release
 	}
 	if now.Lost != "" && now.Lost != was.Lost {
 		tx.Event(entry.Event{
@@ -197,25 +204,25 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 		tx.Writable(c)
 	}
 	if ignored(c, tx.State.Now) {
-		tx.Phase(c, "given-up", c.Holder+" was told to release, and has not: its log says why")
+		tx.Phase(c, "given-up", c.Holder+" has not handed over: the target is not ready any more, or its own log says why")
 		tx.EndRun(c, cluster.RunFailed, "")
-		r.Move = nil
 	}
 }
 
 // ignored says whether a holder goes on long after it was asked to move.
 func ignored(c *cluster.Cluster, now entry.Time) bool {
-	move := Of(c).Move
-	return move != nil && !c.Lost() && now-move.Since > 6*TTL(c.Spec)
+	m := move(c)
+	return m != nil && !c.Lost() && now-m.Since > 6*TTL(c.Spec)
 }
 
 // grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.
 func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+	accepted := accepts(c, m.Member)
 	tx.Grant(c, m.Member, m.Session)
 	c = tx.CopyOf(c.Name)
 	r := edit(c)
 	own := r.note(m.Member)
-	if r.Move != nil && r.Move.Accept { // what others had is lost, also if this epoch stays unused
+	if accepted { // what others had is lost, also if this epoch stays unused
 		r.Data = Data{Epoch: min(r.Data.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Data.Mode}
 	}
 	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: words.Either(r.Data.Mode == "", "", Alone)}
@@ -223,8 +230,9 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 		r.Data.Epoch, own.Line, own.High = c.Epoch, c.Epoch, own.Report.Position
 	}
 	for i := range r.Copies {
-		if r.Copies[i].Session != 0 {
-			r.Copies[i].Met = c.Epoch
+		// A server without its agent goes on following the one that it did.
+		if o := &r.Copies[i]; o.Session != 0 || r.Before.Member == m.Member && o.Met > 0 && o.Met >= r.Before.Epoch {
+			o.Met = c.Epoch
 		}
 	}
 	r.Base, r.Guard, r.Within, r.Move = own.Report.Position, own.Report.Guard, own.Report.Within, nil
@@ -262,7 +270,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	member, isMember := strings.CutPrefix(rest, "members/")
 	switch spec := c.Spec.Member(member); {
 	case rest == "failover" && ev.Type == kv.Put && run != nil && tx.State.Request(run.Request) != nil:
-		r.Move = &Move{To: run.To, Since: tx.State.Now, Accept: tx.State.Request(run.Request).Overrides(cluster.BehindRule)}
+		r.Move = &Move{Request: run.Request, To: run.To, Since: tx.State.Now, Accept: tx.State.Request(run.Request).Overrides(cluster.BehindRule)}
 	case !isMember || spec == nil:
 		return
 	case ev.Type == kv.Put:
@@ -274,7 +282,6 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		if !c.Lost() {
 			own.Met = c.Epoch
 		}
-		tx.SeenOn(spec.Host, ev.KV.Lease)
 	default:
 		own := r.note(member)
 		own.Session, own.Ended = 0, own.Session

@@ -72,13 +72,14 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	return ""
 }
 
-func (r *Record) accepts(member string) bool {
-	return r.Move != nil && r.Move.Accept && r.Move.To == member
+func accepts(c *cluster.Cluster, member string) bool {
+	m := move(c)
+	return m != nil && m.Accept && m.To == member
 }
 
 // complete says whether a copy is known to have all that the last holder wrote. A position that counts nothing shows nothing.
 func (r *Record) complete(m *Copy) bool {
-	return Position{}.Lag(r.Data.Final) > 0 && m.Report.Position.Covers(r.Data.Final)
+	return r.Data.Final.sum() > 0 && m.Report.Position.Covers(r.Data.Final)
 }
 
 // behind says why a member may lack what was acknowledged.
@@ -87,7 +88,7 @@ func behind(c *cluster.Cluster, member string) string {
 	m, d := r.Copy(member), r.Data
 	at, last := m.Report.Position, r.Copy(d.Member)
 	switch {
-	case r.accepts(member):
+	case accepts(c, member):
 		return ""
 	case m.Line < d.Epoch:
 		return fmt.Sprintf("its copy is older: it has not followed %s, who wrote in epoch %d", d.Member, d.Epoch)
@@ -99,7 +100,7 @@ func behind(c *cluster.Cluster, member string) string {
 	for i := range r.Copies {
 		o := &r.Copies[i]
 		// Any replica may be the one that has confirmed a write, even before its word that it follows has come.
-		confirms := d.Mode == Sync && o != m && member != d.Member && o.Met >= d.Epoch && !r.complete(m)
+		confirms := d.Mode == Sync && o != m && member != d.Member && o.Met >= d.Epoch && !(d.Orderly && r.complete(m))
 		switch has := o.Report.Position; {
 		case d.Epoch == 0 || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
 		case o.Line >= d.Epoch && (o == m || c.Lost()) && !at.Covers(o.High):
@@ -122,12 +123,12 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	}
 	for _, spec := range c.Spec.Members {
 		switch o := r.Copy(spec.Name); {
-		case spec.Name == member || s.Host(spec.Host).Fenced:
-		case o.Session == 0 && (c.Settle != 0 || len(own.Position) > 0 && !r.accepts(member)):
+		case spec.Name == member || surelyOff(s, c, spec.Host):
+		case o.Session == 0 && (c.Settle != 0 || len(own.Position) > 0 && !accepts(c, member)):
 			return fmt.Sprintf("%s has not reported, and may run or have newer data: start its agent, or have it off (`witnessctl fence off %s`, or `fence confirm-off %[2]s` if you know that it is)", spec.Name, spec.Host)
 		case o.Session != 0 && o.Report.Primary:
 			return spec.Name + " runs as the primary"
-		case r.accepts(member):
+		case accepts(c, member):
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
 			return spec.Name + " has not said what data it has" + words.Either(o.Report.Why == "", "", ": "+o.Report.Why)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
@@ -135,6 +136,12 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		}
 	}
 	return ""
+}
+
+// surelyOff does not believe a proof that came with a restore: the host may have been back for months.
+func surelyOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
+	h := s.Host(host)
+	return h.Fenced && (c.Settle == 0 || h.ProofIdx > c.Release.Index)
 }
 
 // sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.
@@ -158,7 +165,7 @@ func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 	r := Of(c)
 	m, d, patient := r.Copy(member), r.Data, vacantFor(s, c, now) < TTL(c.Spec)
 	switch {
-	case d.Epoch == 0 || r.accepts(member) || r.complete(m):
+	case d.Epoch == 0 || accepts(c, member) || d.Orderly && r.complete(m):
 		return ""
 	case m.Report.After != c.Epoch:
 		return fmt.Sprintf("its position is from before the end of epoch %d: read it anew, and say after: %[1]d", c.Epoch)
@@ -197,11 +204,11 @@ func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
 	return ""
 }
 
-// wished returns the host to which somebody wants a lease or its group, and since when; or "".
+// wished returns the host to which somebody wants a lease or its group, and since when; "" also while that could not serve.
 func wished(s *cluster.Registry, c *cluster.Cluster) (host string, since entry.Time) {
 	for _, o := range s.Group(c) {
-		if move := Of(o).Move; move != nil && o.Spec.Member(move.To) != nil {
-			return o.Spec.Member(move.To).Host, move.Since
+		if m := move(o); m != nil && unready(s, o, m.To) == "" {
+			return o.Spec.Member(m.To).Host, m.Since
 		}
 	}
 	return "", 0

@@ -99,6 +99,10 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
 		switch why := unready(s, c, spec.Name); {
+		case c.Settle != 0 && Of(c).Copy(spec.Name).Session == 0 && !surelyOff(s, c, spec.Host):
+			w.Miss(spec, "has not reported since the restore")
+			w.Add("start the agent of "+spec.Name+"; or, if you know that its host is off and its data is not newer:", "", "witnessctl fence confirm-off "+spec.Host+" --reason 'I saw that it is off'")
+			stuck = false // no override helps
 		case spec.Name == c.Holder || w.Off(spec):
 		case Of(c).Copy(spec.Name).Session == 0:
 			w.Miss(spec, "does not report")

@@ -81,7 +81,7 @@ func byPower(j *cluster.Judge) {
 		wait("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
 		return
 	}
-	if !j.Gate(s.RuleDevice(g.Host)) || !j.Gate(ruleCandidate(s, c)) || !j.Veto(ruleNeighbours(s, c)) || !j.Gate(cluster.RuleBlast(s, c, g.Host, true)) ||
+	if !j.Gate(s.RuleDevice(g.Host)) || !j.Gate(ruleCandidate(s, c)) || !j.Veto(ruleNeighbours(s, c)) || !j.Gate(ruleBlast(s, g.Host)) ||
 		g.Attempts == 0 && !j.Gate(cluster.RuleRate(s, now, g.Host, false)) || !j.Veto(host.RuleHeard(j.View.Hosts(), g.Host)) {
 		hold(j)
 		return
@@ -154,6 +154,16 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.YesOrNo(len(fit) > 0), Text: text}
 }
 
+// ruleBlast: would that be too many hosts for any lease on it?
+func ruleBlast(s *cluster.Registry, name string) (ok bool, f health.Finding) {
+	for o := range s.On(name) {
+		if ok, f = cluster.RuleBlast(s, o, name, true); !ok {
+			break
+		}
+	}
+	return ok, f
+}
+
 // ruleNeighbours: could the other leases that are held on the host move, too?
 func ruleNeighbours(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
 	for o, member := range s.On(c.HolderHost) {
@@ -178,14 +188,14 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	if to == "" && len(fit) > 0 {
 		to = fit[0]
 	}
-	accepts := q.Request.Overrides(cluster.BehindRule)
+	forced := q.Request.Overrides(cluster.BehindRule)
 	moving, _ := wished(s, c)
 	switch {
-	case accepts && q.Request.To == "":
+	case forced && q.Request.To == "":
 		refuse("switchover.target", "say with --to whose data is to count")
-	case c.Lost() && !accepts:
+	case c.Lost() && !forced:
 		refuse("switchover.holder", "a switchover needs a living holder of %s; a lost one is replaced by itself, and `witnessctl cluster explain %[1]s` says what that waits for", c.Name)
-	case run != nil && (run.Request != 0 || !c.Lost()) || moving != "" && !c.Lost():
+	case !c.Lost() && (run != nil || moving != ""):
 		refuse("switchover.idle", "another change of the holder of %s is under way: wait for its end, `witnessctl cluster history %[1]s` shows it", c.Name)
 	case to == "":
 		refuse("candidate.exists", "%s can hand %s over to nobody: %s", c.Holder, c.Name, words.OrName(words.Some(others, 5), "it has no other member"))
@@ -193,7 +203,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		refuse("switchover.target", "%s holds %s already", to, c.Name)
 	case unready(s, c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unready(s, c, to))
-	case !accepts && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
+	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
 		refuse("lease.group", "%s cannot take over: %s", to, unfitForAll(s, c, c.Spec.Member(to).Host))
 	default:
 		why := behind(c, to)

@@ -117,6 +117,9 @@ func (k Kind) Redeclare(tx cluster.Tx, c *cluster.Cluster) {
 		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
 		return old == nil || next == nil || old.Host != next.Host
 	})
+	if m := r.Move; m != nil && r.Copy(m.To).Session == 0 { // whose loss was accepted may be another copy now
+		r.Move = &Move{Request: m.Request, To: m.To, Since: m.Since}
+	}
 	c.Settings = settings(c.Spec)
 	show(c)
 }

@@ -29,6 +29,8 @@ func (p Position) Lag(q Position) (sum uint64) {
 	return sum
 }
 
+func (p Position) sum() uint64 { return Position{}.Lag(p) }
+
 // String writes history:number, with commas between.
 func (p Position) String() string {
 	var parts []string

@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 
 	"quorate/witness/cluster"
@@ -32,6 +31,7 @@ type Data struct {
 	Mode     Mode     `json:"mode,omitempty"`
 	Promised bool     `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
 	Final    Position `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
+	Orderly  bool     `json:"orderly,omitempty"`  // it told so with its release: no crash can have taken any of it
 }
 
 // Copy is what is known of one member. It outlives its sessions.
@@ -46,15 +46,24 @@ type Copy struct {
 	High    Position   `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
 }
 
-// Move is a person's wish for the next holder. It ends with the next grant.
+// Move is a person's wish for the next holder. It counts as long as its order is open: see move.
 type Move struct {
-	To     string     `json:"to"`
-	Since  entry.Time `json:"since"`
-	Accept bool       `json:"accept,omitempty"` // whatever it lacks
+	Request uint64     `json:"request"`
+	To      string     `json:"to"`
+	Since   entry.Time `json:"since"`
+	Accept  bool       `json:"accept,omitempty"` // whatever it lacks
 }
 
 // Of returns the record of a lease.
 func Of(c *cluster.Cluster) *Record { return c.Own.(*Record) }
+
+// move returns the wish that counts, or nil.
+func move(c *cluster.Cluster) *Move {
+	if m, run := Of(c).Move, c.Current(); m != nil && run != nil && run.Request == m.Request {
+		return m
+	}
+	return nil
+}
 
 // Copy returns what is known of a member; never nil.
 func (r *Record) Copy(member string) *Copy {
@@ -95,8 +104,8 @@ func (m *Copy) reach(p Position) {
 
 // show puts the sessions into the terms that all kinds share, for DNS and for lists.
 func show(c *cluster.Cluster) {
-	r, sum := Of(c), func(p Position) int64 { return int64(min(Position{}.Lag(p), math.MaxInt64)) }
-	c.Members, c.Optime = nil, sum(r.Copy(r.Data.Member).High)
+	r := Of(c)
+	c.Members, c.Optime = nil, int64(r.Copy(r.Data.Member).High.sum())
 	for _, m := range r.Copies {
 		if m.Session == 0 {
 			continue

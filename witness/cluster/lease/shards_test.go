@@ -67,15 +67,17 @@ func TestOrdersAskEachShard(t *testing.T) {
 	}
 }
 
-func TestAProofFromBeforeANewSession(t *testing.T) {
+func TestNoShardVoidsTheProofOfAnother(t *testing.T) {
 	w := shards(t)
 	stopped := w.release("two/a", ready)
 	w.silent("one/a", "two/a")
 	w.decide("")
 	w.Must(stopped)
-	w.asks("two/a", ready, "being powered off") // somebody has pressed its button
+	again := w.said("two/a", ready)
+	again.Acquire = true
+	w.Refused(again, "being powered off")
 	w.decide(cluster.Confirmed)
-	w.stands("one", "a", "reported with a new lease")
+	w.asks("one/b", ready, "holds")
 }
 
 func TestGroupedWhileTheyRun(t *testing.T) {

@@ -1,0 +1,105 @@
+package lease_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+)
+
+// Ways by which a copy that lacks writes might pass for complete, or nobody be granted ever again.
+
+func accept(to string) cluster.Request {
+	return cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: to, Override: []string{cluster.BehindRule}}
+}
+
+func TestAProofFromBeforeARestore(t *testing.T) {
+	w := database(t, "ab", "")
+	w.loses("db/a")
+	w.DoAt(1<<40, w.Restore("w1"))
+	w.asks("db/b", at(10, 0, 0), "a has not reported")
+	w.wait(2 * ttl)
+	w.stands("db", "", "confirm-off a")
+	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+	w.asks("db/b", at(10, 0, 0), "holds")
+}
+
+func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
+	w := database(t, "ab", lease.Alone)
+	w.silent("db/a")
+	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+	w.Must(witness.Configure{Config: config(spec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" }))})
+	w.asks("db/a", at(5, 0, 1), "its copy is older")
+	w.asks("db/b", at(10, 0, 1), "by itself")
+}
+
+func TestAHolderThatHasLostItsTail(t *testing.T) {
+	w := database(t, "abc", lease.Sync)
+	w.Must(w.release("db/a", lease.Report{Why: "it has crashed"}))
+	w.asks("db/a", at(15, 0, 1), "b has not said yet")
+}
+
+func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
+	w := database(t, "abc", lease.Sync)
+	w.silent("db/c")
+	w.Must(w.release("db/a", at(10, 0, 0)))
+	w.asks("db/a", at(10, 0, 1), "holds")
+	w.renews("db/a", writing(11, lease.Sync, 2), lease.Serve)
+	w.renews("db/b", at(11, 2, 1), lease.Follow)
+	w.stands("db", "a", "c does not say how far it is")
+}
+
+func TestAHolderThatStartsAgainEmpty(t *testing.T) {
+	w, empty := database(t, "ab", ""), lease.Report{Ready: true, Position: lease.Position{"empty": 0}, After: 1, Seq: 1}
+	w.silent("db/b")
+	w.Must(w.release("db/a", empty))
+	if own := lease.Of(w.State().Cluster("db")).Copy("a"); own.High["h"] != 10 {
+		t.Errorf("%+v", own)
+	}
+}
+
+func TestAnOrderThatFailedAcceptsNothing(t *testing.T) {
+	w := database(t, "ab", lease.Alone)
+	r := w.order(accept("b"))
+	w.loses("db/a")
+	if w.stands("db", "a", "by itself"); w.State().Request(r.ID).Status != cluster.StatusFailed {
+		t.Errorf("%+v", w.State().Request(r.ID))
+	}
+}
+
+func TestAnOrderWhoseTargetIsLost(t *testing.T) {
+	w := database(t, "abc", lease.Alone)
+	w.Must(w.release("db/a", lease.Report{}))
+	first := w.order(accept("b"))
+	w.silent("db/b")
+	w.order(accept("c"))
+	if w.asks("db/c", at(10, 0, 1), "holds"); w.State().Request(first.ID).Status != cluster.StatusFailed {
+		t.Errorf("%+v", w.State().Request(first.ID))
+	}
+}
+
+func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
+	w := database(t, "ab", "")
+	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "b"})
+	w.wait(2 * time.Minute)
+	m := w.said("db/b", at(10, 1, 0))
+	if m.Needs(&w.State().Registry, w.State().Cluster("db"), w.Now()) != lease.Now {
+		t.Error("its renewal is no news")
+	}
+	w.Must(m)
+	w.Says("host-returned", "b is on again")
+}
+
+func TestLossesHaveABudget(t *testing.T) {
+	w := single(t)
+	w.Restarts = false
+	before := w.State().LastEvent()
+	for i := range 2000 {
+		w.Must(w.said("job/b", lease.Report{Ready: true, Lost: time.Duration(i).String()}))
+	}
+	if n := w.State().LastEvent() - before; n > 1000 {
+		t.Errorf("%d events", n)
+	}
+}
