@@ -44,7 +44,7 @@ packages() {
 }
 
 everything=$(packages test witness fencing dnsfailover cmd hw image)
-versioned=$(packages test/patroni test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
+versioned=$(packages test/patroni test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
 case $suite in
 all) found=$everything ;;
@@ -85,7 +85,7 @@ parts() {
 	done
 }
 if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
-	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates'
+	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates|TestPlannedMove|TestLoss'
 	list=$(
 		parts sid '.*' "$versioned"
 		parts trixie "$sample" "$versioned"
@@ -94,7 +94,10 @@ if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" =
 		[ "$suite" = peers ] || parts here '.*' "$others"
 	)
 else
-	list=$(parts "${PEERS:-here}" '.*' "$found")
+	list=$(
+		parts "${PEERS:-here}" '.*' "$found"
+		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != pairs ] || parts trixie '.*' ./test/pairs/valkey # Debian 12 has Redis only
+	)
 fi
 if [ -z "$list" ]; then
 	echo "test/integration.sh: there is no suite \"$suite\", or it has no such tests" >&2

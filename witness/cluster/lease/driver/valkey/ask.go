@@ -3,7 +3,6 @@ package valkey
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -95,8 +94,7 @@ func (s *server) look(ctx context.Context, at dial) (state, error) {
 			st.info[key] = value
 		}
 	}
-	if raw, ok := replies[2].([]byte); ok && (json.Unmarshal(raw, &st.mark) != nil || len(st.mark.Position) > mostHistories+2) {
-		st.mark = mark{} // any client can write there
-	}
+	raw, _ := replies[2].([]byte) // none, or a refusal
+	st.mark = readMark(raw)
 	return st, nil
 }

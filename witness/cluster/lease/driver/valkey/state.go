@@ -4,11 +4,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/words"
 )
 
 // state is what a server says of itself. All that is made of it here is pure.
@@ -30,6 +33,18 @@ const (
 	markKey       = "quorate:position"
 	mostHistories = 24 // a report may have 32
 )
+
+var historyName = regexp.MustCompile(`^([0-9a-f]{40}|beyond-[0-9a-f]{8}|empty)$`)
+
+// readMark takes nothing that the witnesses would refuse in a report: any client can write to the key.
+func readMark(text []byte) (m mark) {
+	err := json.Unmarshal(text, &m)
+	odd := func(history string) bool { return !historyName.MatchString(history) }
+	if err != nil || len(m.Position) > mostHistories+2 || slices.ContainsFunc(words.SortedKeys(m.Position), odd) {
+		return mark{}
+	}
+	return m
+}
 
 func (m mark) set() command {
 	text, _ := json.Marshal(m) // texts and numbers
@@ -83,7 +98,7 @@ func (st state) position() lease.Position {
 	maps.Copy(at, st.mark.Position)
 	maps.DeleteFunc(at, func(_ string, n uint64) bool { return n == 0 })
 	if now := st.live(); st.primary() || st.number("master_repl_offset") > 0 || len(at) == 0 {
-		at[now.history] = max(at[now.history], now.offset)
+		at[now.history] = now.offset
 	} else {
 		at[st.beyond()] = 1
 	}

@@ -31,6 +31,14 @@ func TestMayFollow(t *testing.T) {
 	}
 }
 
+func TestMarkOfAClient(t *testing.T) {
+	for length, want := range map[int]int{40: 1, 129: 0} {
+		if m := readMark([]byte(`{"position":{"` + strings.Repeat("a", length) + `":7}}`)); len(m.Position) != want {
+			t.Errorf("a history of %d bytes: %v", length, m)
+		}
+	}
+}
+
 func TestAllFaultsAtOnce(t *testing.T) {
 	if _, err := New(Config{Socket: "s", User: "u"}); err == nil || strings.Count(err.Error(), "\n") != 2 {
 		t.Errorf("want three faults: %v", err)
