@@ -1,0 +1,75 @@
+//go:build integration
+
+package mariadb
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pairs"
+)
+
+// TestThePage sets a pair up as a newcomer would: Debian's files, unit and user under a real systemd, and the driver's defaults.
+func TestThePage(t *testing.T) {
+	if !pairs.Full() {
+		t.Skip("two machines are too much for the sample: make integration RUN=pairs")
+	}
+	l := lab.Open(t)
+	tr, agent := l.Witnesses(t, lab.Setup{}), lab.Build(t, "cmd/witness-agent")
+	a, b := l.Add(t, "a", 21), l.Add(t, "b", 22)
+	sh := func(h *lab.Host, script string, args ...string) {
+		t.Helper()
+		must.Get(h.Exec(t.Context(), lab.Command{Dir: "/", Argv: append([]string{"bash", "-euo", "pipefail", "-c", script}, args...)}))(t)
+	}
+	tr.Apply(t, fmt.Sprintf(`hosts: [{name: a, addresses: [%s]}, {name: b, addresses: [%s]}]
+clusters: [{name: shop, kind: lease, fencing: self, guard: software, members: [{name: a, host: a, port: 3306}, {name: b, host: b, port: 3306}]}]`, a.IP(), b.IP()))
+	for i, h := range []*lab.Host{a, b} {
+		h.BootSystemd(t, filepath.Dir(agent)+":/opt", "/etc/mysql:/srv")
+		sh(h, `useradd -r -U mysql; cp -rL /srv /etc/mysql; mariadb-install-db --user=mysql --skip-test-db`) // as the package does
+		lab.Write(t, h.Root(), "etc/mysql/mariadb.conf.d/90-pair.cnf",
+			strings.Replace(lab.PageBlock(t, page, "## The option file", "ini"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
+		lab.Write(t, h.Root(), "etc/quorate/replica.password", "SECRET\n")
+		lab.Write(t, h.Root(), "etc/quorate/agent.yaml", "witnesses: ["+tr.URLs()+"]\nreset: none\n"+
+			strings.Replace(lab.PageBlock(t, page, "## The agent", "yaml"), "member: a", "member: "+h.Name(), 1))
+		sh(h, `systemctl restart mariadb; mariadb -e "$0"; systemd-run --unit witness-agent /opt/witness-agent run`, lab.PageBlock(t, page, "## The account", "sql"))
+	}
+	whole := func() (holder, other *lab.Host) {
+		t.Helper()
+		lab.Wait(t, lab.Bound, "a holder, and a member that can take over", func(ctx context.Context) error {
+			var body struct{ Cluster pairs.View }
+			err := tr.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
+			v := body.Cluster
+			holder, other = a, b
+			if v.Holder == "b" {
+				holder, other = b, a
+			}
+			return lab.Unless(err == nil && v.Holder != "" && v.Members[0].Ready && v.Members[1].Ready, fmt.Sprint(v, err))
+		})
+		return holder, other
+	}
+	says := func(h *lab.Host, question, want string) {
+		t.Helper()
+		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+			return h.Exec(ctx, lab.Command{Dir: "/", Argv: []string{"mariadb", "-NBe", question}})
+		}, want)
+	}
+	first, second := whole()
+	sh(first, `mariadb -e "CREATE DATABASE shop; CREATE TABLE shop.t (n INT); INSERT INTO shop.t VALUES (41)"; systemctl kill -s KILL mariadb`)
+	says(second, "SELECT IF(@@read_only, 'closed', 'open')", "open")
+	sh(second, `mariadb -e "INSERT INTO shop.t VALUES (42)"`)
+	says(first, "SELECT GROUP_CONCAT(n) FROM shop.t", "41,42")
+
+	// The rebuild, with a file where the page has ssh.
+	sh(second, "mariadb-backup --backup --user=root --stream=xbstream >/root/backup")
+	lab.Local(t).Run(t, "mv", second.Root()+"/root/backup", first.Root()+"/root/backup")
+	sh(first, strings.NewReplacer("ssh root@db2 mariadb-backup --backup --user=root --stream=xbstream", "cat /root/backup",
+		"systemctl start witness-agent", "systemd-run --unit witness-agent /opt/witness-agent run").Replace(lab.PageBlock(t, page, "## Rebuild a copy", "sh")))
+	sh(second, `mariadb -e "INSERT INTO shop.t VALUES (43)"`)
+	says(first, "SELECT GROUP_CONCAT(n) FROM shop.t", "41,42,43")
+	whole()
+}
