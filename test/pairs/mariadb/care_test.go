@@ -49,9 +49,10 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	a.promote(1)
 	b.config.Socket = a.config.Socket // with a datadir that is not its own
 	b.forget()
-	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "could not be ended: set datadir to "+a.Dir))
-	b.config.Socket += "-none"
+	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "could not be ended: set datadir"))
+	b.config.Socket, b.config.DataDir = b.Dir+"/s", "/not/mounted" // which is no reason to reset the machine
 	b.forget()
+	b.do(b.Stop)
 
 	a.signal(syscall.SIGSTOP)
 	if _, err := a.Status(briefly(t)); err == nil || a.Demote(briefly(t)) == nil {
@@ -113,11 +114,35 @@ func TestUnsafeSettingsAreNamed(t *testing.T) {
 	a.becomes("set sync_binlog=1", "set innodb_flush_log_at_trx_commit=3", "REVOKE READ_ONLY ADMIN ON *.* FROM 'dba'@'10.%'")
 	a.sql("SET GLOBAL sync_binlog = 1, GLOBAL innodb_flush_log_at_trx_commit = 3; REVOKE READ_ONLY ADMIN ON *.* FROM 'dba'@'10.%'")
 	a.becomes("Unfit: Source")
+	a.s.configure(t, a.Member, "[typo")
+	a.forget()
+	a.becomes("Role:primary", "option files cannot be read")
 	a.s.configure(t, a.Member, "read-only = 0")
 	a.forget()
 	a.becomes("put read_only=ON into its option file")
 	a.do(a.Stop)
 	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "not started", "read_only=ON"))
+}
+
+// The table of the laboratory is from before the binary log.
+func TestEmptyCopyIsNoTrueOne(t *testing.T) {
+	a, b := two(t, "", "")
+	a.do(a.Start)
+	b.do(b.Start)
+	b.sql("SET STATEMENT sql_log_bin = 0 FOR DROP TABLE t")
+	if full, none := a.status().Position, b.status().Position; none.Covers(full) {
+		t.Errorf("the empty one could be granted: %v, %v", none, full)
+	}
+	h := a.promote(1)
+	_, err := b.Follow(t.Context(), h)
+	must.NoError(t, lab.Has(fmt.Sprint(err), "it has no GTID", "rebuild it"))
+	b.do(b.Stop)
+	b.s.Rebuild(t, b.Member, a.Member)
+	b.do(b.Start)
+	b.follows(h)
+	a.write(1)
+	b.has(1)
+	b.becomes("unlogged:1")
 }
 
 func TestReplicationByTLS(t *testing.T) {

@@ -39,7 +39,7 @@ func TestPromotionAppliesWhatWasReceived(t *testing.T) {
 	if err := b.Promote(briefly(t), driver.Holder{}); err == nil {
 		t.Fatal("it was promoted before it had applied all")
 	}
-	if st := b.status(); st.Role != driver.Replica || st.Unfit != "" || st.Position.String() != acknowledged {
+	if st := b.status(); st.Role != driver.Replica || st.Unfit != "" || lab.Has(st.Position.String(), acknowledged) != nil {
 		t.Fatalf("%+v, and %v was acknowledged", st, acknowledged)
 	}
 	must.NoError(t, locked("UNLOCK TABLES"))

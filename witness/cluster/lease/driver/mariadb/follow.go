@@ -42,6 +42,13 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	if err != nil {
 		return "", err
 	}
+	if n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited); err != nil {
+		return "", err
+	}
+	if heads(st.applied()) == "" && (heads(h.Base) != "" || h.Base[unlogged] != n.Inherited[unlogged]) {
+		n.Broken = "it has no GTID, and nothing shows that it has what " + h.Member + " began with" + rebuild
+		return "", errors.Join(errors.New(n.Broken), s.writeNote(n))
+	}
 	mine, theirs := merge(st.applied(), n.Inherited), merge(holder.applied(), h.Base)
 	if beyond(mine, theirs) != "" {
 		return s.forked(st, n, h, theirs)

@@ -12,6 +12,9 @@ import (
 // A GTID is domain-server-number. In a position its history is "domain-server": after a failover 0-1-13 and 0-2-13 are different
 // transactions, and neither copy covers the other. Within one copy the numbers of a domain only rise (gtid_strict_mode).
 
+// unlogged is the history of tables that are older than the first GTID. Without it a full copy would look like an empty one.
+const unlogged = "unlogged"
+
 // position reads lists of GTIDs, as the server prints them, and keeps the highest number of each history.
 func position(lists ...string) lease.Position {
 	p := lease.Position{}
@@ -54,7 +57,7 @@ func head(p lease.Position, history string) (last uint64) {
 func heads(p lease.Position) string {
 	last := map[string]string{}
 	for _, history := range words.SortedKeys(p) {
-		if n := p[history]; n > 0 && n == head(p, history) {
+		if n := p[history]; n > 0 && n == head(p, history) && history != unlogged {
 			last[domain(history)] = fmt.Sprint(history, "-", n)
 		}
 	}
@@ -81,7 +84,7 @@ func beyond(mine, theirs lease.Position) string {
 	var ranges []string
 	for _, history := range words.SortedKeys(mine) {
 		last, parted := mine[history], head(both, history)
-		if last <= theirs[history] || theirs[history] == 0 && last < parted {
+		if history == unlogged || last <= theirs[history] || theirs[history] == 0 && last < parted {
 			continue
 		}
 		first := min(parted+1, last)
@@ -99,7 +102,7 @@ func beyond(mine, theirs lease.Position) string {
 func inherited(mine, theirs lease.Position) lease.Position {
 	older := lease.Position{}
 	for history, n := range theirs {
-		if mine[history] < n && n < head(mine, history) {
+		if history == unlogged || mine[history] < n && n < head(mine, history) {
 			older[history] = n
 		}
 	}

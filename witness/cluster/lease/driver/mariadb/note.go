@@ -2,6 +2,7 @@ package mariadb
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -59,6 +60,18 @@ func (s *server) writeNote(n note) error {
 		return err
 	}
 	return cmp.Or(dir.Sync(), dir.Close())
+}
+
+// withUnlogged adds to what a copy has inherited the tables that it has without any GTID.
+func (s *server) withUnlogged(ctx context.Context, st state, has lease.Position) (lease.Position, error) {
+	if heads(st.received()) != "" || s.backupPosition() != "" {
+		return has, nil
+	}
+	table, err := first(ctx, s.db, "SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') LIMIT 1")
+	if table == nil {
+		return has, err
+	}
+	return merge(has, lease.Position{unlogged: 1}), nil
 }
 
 var lastChange = regexp.MustCompile(`GTID of the last change '([-,0-9]+)'`)

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,8 +23,10 @@ const lockFile = "aria_log_control"
 // pid is that of the server, or 0 if none runs.
 func (s *server) pid() (int, error) {
 	f, err := os.OpenFile(filepath.Join(s.DataDir, lockFile), os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return 0, fmt.Errorf("the server's process cannot be found: %w; is datadir right, and has it a database?", err)
+	if errors.Is(err, fs.ErrNotExist) { // not mounted, or being rebuilt
+		return 0, nil
+	} else if err != nil {
+		return 0, fmt.Errorf("the server's process cannot be found: %w", err)
 	}
 	defer f.Close()
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
@@ -60,9 +64,18 @@ func (s *server) Stop(ctx context.Context) error {
 func (s *server) deaf(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	v, err := first(ctx, s.db, "SELECT @@datadir AS dir")
-	if pid, _ := s.pid(); err == nil && pid == 0 {
-		return fmt.Errorf("the server at %s has no lock in %s, and could not be ended: set datadir to %s, and leave aria_log_dir_path alone", s.Socket, s.DataDir, v["dir"])
+	var listens bool
+	_ = until(ctx, func() (bool, error) { // a dying process loses its lock a moment before its socket
+		conn, err := net.Dial("unix", s.Socket)
+		if err == nil {
+			conn.Close()
+		}
+		pid, _ := s.pid()
+		listens = pid == 0 && (err == nil || errors.Is(err, unix.EAGAIN))
+		return !listens, nil
+	})
+	if listens {
+		return fmt.Errorf("the server at %s has no lock in %s, and could not be ended: set datadir to its own, and leave aria_log_dir_path alone", s.Socket, s.DataDir)
 	}
 	return nil
 }

@@ -19,13 +19,15 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 	if err := cmp.Or(err, noteErr, s.SetAlone(ctx, true)); err != nil {
 		return err
 	}
-	if st.link != nil && !n.Led {
+	follows := st.link != nil && !n.Led
+	if n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited); err == nil && follows {
 		err = s.drain(ctx)
-	} else if !st.primary() {
-		err = s.skipNumbers(ctx, st)
 	}
 	if err == nil && !n.Led {
 		err = s.writeNote(note{Led: true, Inherited: n.Inherited})
+	}
+	if err == nil && !follows && !st.primary() {
+		err = s.skipNumbers(ctx, st)
 	}
 	if err != nil {
 		return err

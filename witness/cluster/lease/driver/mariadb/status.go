@@ -144,7 +144,10 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 	file, fileErr := s.options(ctx)
 	accounts, err := query(ctx, s.db, `SELECT GRANTEE FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN'
 		AND SUBSTRING_INDEX(GRANTEE, '@', -1) NOT IN (QUOTE('localhost'), QUOTE('127.0.0.1'), QUOTE('::1'))`)
-	if err := cmp.Or(noteErr, fileErr, err); err != nil {
+	if err == nil {
+		n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited)
+	}
+	if err != nil {
 		return driver.Status{}, err
 	}
 	var writers []string
@@ -153,6 +156,9 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 	}
 	out := st.judge(n, s.Synchronous)
 	faults := s.unsafe(st.vars, file, writers)
+	if err := cmp.Or(noteErr, fileErr); err != nil { // no reason to end a primary that has no successor
+		faults = []string{err.Error()}
+	}
 	if out.Unfit != "" {
 		faults = append([]string{out.Unfit}, faults...)
 	}
@@ -162,7 +168,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 		return driver.Status{}, err
 	}
 	s.mu.Lock()
-	s.settled = s.settled.next(out.Position, counters, time.Now(), st.primary() && truncates(file, st.vars["version"]))
+	s.settled = s.settled.next(out.Position, counters, time.Now(), st.primary() && (file == nil || truncates(file, st.vars["version"])))
 	out.Position = s.settled.sure
 	s.mu.Unlock()
 	if s.Synchronous && st.primary() {
