@@ -8,6 +8,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,6 +37,7 @@ var empty struct {
 
 func TestMain(m *testing.M) {
 	_ = mysql.SetLogger(&mysql.NopLogger{}) // it refuses only nil
+	_ = flag.Set("test.parallel", "5")      // they mostly wait; the command line wins
 	code := m.Run()
 	os.RemoveAll(empty.dir)
 	os.Exit(code)
