@@ -6,20 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"os/exec"
-	"os/signal"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"quorate/witness/cluster/ask"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/client"
-	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/guard"
-	"quorate/witness/cluster/lease/hook"
 )
 
 // Why [Exec] has no exit code of its command.
@@ -29,7 +23,7 @@ var (
 )
 
 const (
-	// lastResort is from when the agent kills the command to when the kernel kills the agent.
+	// lastResort is from when agent and keeper kill the command to when the kernel kills the agent.
 	lastResort = 500 * time.Millisecond
 	// execWithin is what the witnesses are told, in seconds: that, and time for processes to die.
 	execWithin = 2
@@ -45,22 +39,9 @@ type Exec struct {
 	Namespace     bool             // of its own, where that is allowed
 }
 
-// command is the driver and the guard of an [Exec].
-type command struct {
-	Exec
-	log           *slog.Logger
-	alarm         *guard.Alarm
-	end           context.CancelCauseFunc
-	ended         func() error
-	kept          atomic.Pointer[guard.Kept]
-	lost, demoted atomic.Bool
-	mu            sync.Mutex // for over and the alarm
-	over          uint64     // the last term that was disarmed
-}
-
 // Run returns the command's exit code once it has ended and the lease is released. The end of the context sends it SIGTERM.
-func (e Exec) Run(ctx context.Context, witnesses *client.Client, log *slog.Logger) (int, error) {
-	ctx, end := context.WithCancelCause(ctx)
+func (e Exec) Run(outer context.Context, witnesses *client.Client, log *slog.Logger) (int, error) {
+	ctx, end := context.WithCancelCause(outer)
 	defer end(nil)
 	alarm, err := guard.NewAlarm(syscall.SIGKILL)
 	if err != nil {
@@ -90,106 +71,9 @@ func (e Exec) Run(ctx context.Context, witnesses *client.Client, log *slog.Logge
 		return 0, fmt.Errorf("%w: interrupted", ErrNotGranted)
 	case k == nil:
 		return 0, context.Cause(ctx)
-	case c.lost.Load():
+	case c.lost.Load(), k.Code == 128+int(syscall.SIGKILL) && k.End >= time.Duration(c.strike.Load()) && outer.Err() == nil:
 		return 0, ErrLost
 	default:
 		return k.Code, nil
-	}
-}
-
-// Tell sets the kernel's timer.
-func (c *command) Tell(_ context.Context, o guard.Order) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case o.Disarm:
-		c.over = o.Term
-		return c.alarm.Set(0)
-	case o.Term <= c.over:
-		return errors.New("the time of this term is over")
-	case o.Strike > 0:
-		return c.alarm.Set(o.Strike + lastResort)
-	}
-	return nil
-}
-
-func (c *command) Promote(ctx context.Context, h driver.Holder) error {
-	if c.kept.Load() != nil {
-		return errors.New("the command has run")
-	} else if err := cmp.Or(ctx.Err(), c.ended()); err != nil {
-		return err
-	}
-	passed := make(chan os.Signal, 4)
-	signal.Notify(passed, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
-	k, err := guard.StartKept(func() *exec.Cmd {
-		cmd := c.Keeper()
-		cmd.Env = append(os.Environ(), hook.Scope{Member: c.Member, Holder: h}.Env()...)
-		return cmd
-	}, c.Namespace)
-	if err != nil {
-		c.end(err)
-		return err
-	}
-	if c.kept.Store(k); c.Namespace && !k.Namespace {
-		c.log.Warn("no PID namespace is allowed: if agent and keeper are both killed, children of the command live on; --no-namespace accepts that")
-	}
-	go func() {
-		for {
-			select {
-			case s := <-passed:
-				k.Signal(s.(syscall.Signal))
-			case <-k.Done:
-				c.end(nil)
-				return
-			}
-		}
-	}()
-	return nil
-}
-
-func (c *command) running() *guard.Kept {
-	k := c.kept.Load()
-	if k == nil {
-		return nil
-	}
-	select {
-	case <-k.Done:
-		return nil
-	default:
-		return k
-	}
-}
-
-func (c *command) Status(context.Context) (driver.Status, error) {
-	if c.running() != nil || c.kept.Load() != nil && !c.demoted.Load() { // its end is no failure: the agent leaves
-		return driver.Status{Role: driver.Primary}, nil
-	}
-	return driver.Status{Role: driver.Replica}, nil
-}
-
-func (c *command) Start(context.Context) error                           { return nil }
-func (c *command) Follow(context.Context, driver.Holder) (string, error) { return "", nil }
-
-func (c *command) Demote(ctx context.Context) error {
-	return c.down(ctx, func(k *guard.Kept) { k.Signal(syscall.SIGTERM) })
-}
-
-func (c *command) Stop(ctx context.Context) error { return c.down(ctx, (*guard.Kept).Kill) }
-
-func (c *command) down(ctx context.Context, how func(*guard.Kept)) error {
-	c.demoted.Store(true)
-	k := c.running()
-	if k == nil {
-		return nil
-	}
-	if c.ended() == nil {
-		c.lost.Store(true)
-	}
-	how(k)
-	select {
-	case <-k.Done:
-		return nil
-	case <-ctx.Done():
-		return errors.New("the command does not end")
 	}
 }

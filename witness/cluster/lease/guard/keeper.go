@@ -2,6 +2,7 @@ package guard
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -25,7 +26,8 @@ type Kept struct {
 	Namespace bool          // else the keeper has to find and kill what is left, and must live for that
 	Done      chan struct{} // closed when the command and all that it has started are gone
 	Code      int           // of the command, 128 + N for signal N; valid after Done
-	signals   *os.File
+	End       time.Duration // when it ended, by [Now]; valid after Done
+	orders    *os.File
 }
 
 // StartKept starts a command that calls [Keep]: in a namespace if that is wished and allowed. This process must have no other child.
@@ -38,7 +40,7 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, err
 	}
-	k, started := &Kept{Namespace: namespace, Done: make(chan struct{}), signals: ours}, make(chan error)
+	k, started := &Kept{Namespace: namespace, Done: make(chan struct{}), orders: ours}, make(chan error)
 	start := func(attr syscall.SysProcAttr) (*exec.Cmd, error) {
 		cmd := keeper()
 		cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{theirs}, &attr
@@ -55,7 +57,7 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 		}
 		if started <- err; err == nil {
 			_ = cmd.Wait()
-			k.Code = code(cmd.ProcessState.Sys().(syscall.WaitStatus))
+			k.Code, k.End = code(cmd.ProcessState.Sys().(syscall.WaitStatus)), Now()
 			killChildren()
 			close(k.Done)
 		}
@@ -71,7 +73,18 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 func hurry() { _, _ = lockMemory(), realTime() }
 
 // Signal goes to the command.
-func (k *Kept) Signal(s syscall.Signal) { _, _ = k.signals.Write([]byte{byte(s)}) }
+func (k *Kept) Signal(s syscall.Signal) { k.tell(order{Signal: int64(s)}) }
+
+// KillAt gives the keeper a deadline of its own, by [Now]: a frozen or starved agent may be slow even to die.
+func (k *Kept) KillAt(at time.Duration) { k.tell(order{KillAt: at}) }
+
+// order is what a keeper reads.
+type order struct {
+	Signal int64
+	KillAt time.Duration
+}
+
+func (k *Kept) tell(o order) { _ = binary.Write(k.orders, binary.NativeEndian, o) }
 
 // Kill ends the keeper, and with it everything.
 func (k *Kept) Kill() { signalChildren() }
@@ -93,9 +106,13 @@ func Keep(argv []string) (int, error) {
 	}
 	hurry()
 	go func() {
-		signals, s := os.NewFile(ordersFile, "signals"), []byte{0}
-		for _, err := signals.Read(s); err == nil; _, err = signals.Read(s) {
-			_ = cmd.Process.Signal(syscall.Signal(s[0]))
+		orders, timer := os.NewFile(ordersFile, "orders"), time.AfterFunc(time.Hour, func() { _ = cmd.Process.Kill() })
+		for o := (order{}); binary.Read(orders, binary.NativeEndian, &o) == nil; {
+			if o.Signal != 0 {
+				_ = cmd.Process.Signal(syscall.Signal(o.Signal))
+			} else {
+				timer.Reset(o.KillAt - Now())
+			}
 		}
 		_ = cmd.Process.Kill() // the agent is gone
 	}()

@@ -200,6 +200,9 @@ func (c *Core) OpenUntil() time.Duration {
 
 func (c *Core) expire(now time.Duration) {
 	if until := c.OpenUntil(); until != 0 && now >= until {
+		if t := c.term; t.arming && now < c.demoteAt(t.end) {
+			c.fail(now, "the guard is silent")
+		}
 		c.lapse(now, "the lease could not be renewed in time")
 	}
 }
