@@ -71,17 +71,19 @@ func (g *guarded) events(ctx context.Context, lease, kind string) ([]entry.Event
 	return body.Events, err
 }
 
-// child returns that of a process which has this name.
-func child(t *testing.T, parent int, name string) int {
-	return lab.Await(t, lab.Bound, "the process "+name, func(context.Context) (int, error) {
-		for _, file := range must.Get(filepath.Glob("/proc/[0-9]*/stat"))(t) {
-			raw, _ := os.ReadFile(file)
-			if f := strings.Fields(string(raw)); len(f) > 3 && f[1] == "("+name+")" && f[3] == strconv.Itoa(parent) {
-				return strconv.Atoi(f[0])
+// child returns that of a process which has this name, or 0.
+func child(parent int, name string) int {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", parent))
+	for _, file := range files {
+		raw, _ := os.ReadFile(file)
+		for word := range strings.FieldsSeq(string(raw)) {
+			if comm, _ := os.ReadFile("/proc/" + word + "/comm"); string(comm) == name+"\n" {
+				pid, _ := strconv.Atoi(word)
+				return pid
 			}
 		}
-		return 0, os.ErrNotExist
-	})
+	}
+	return 0
 }
 
 // cgroup makes one for the test: with a controller of version 1 if the machine has that, else of version 2. It tells which.

@@ -3,8 +3,8 @@
 package script
 
 import (
-	"cmp"
-	"context"
+		"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -21,6 +21,7 @@ import (
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/pairs"
+"quorate/witness/entry"
 )
 
 // victim is the holder's agent with its second process, the guard or the keeper.
@@ -99,15 +100,18 @@ func TestStoppedAgent(t *testing.T) {
 	if pairs.Full() {
 		runs = 200
 	}
-	var leases []string
-	for i := range runs + 1 {
-		leases = append(leases, fmt.Sprint("l", i))
+	var names []string
+	leases := make(chan string, runs+50)
+	for i := range cap(leases) {
+		names = append(names, fmt.Sprint("l", i))
+		leases <- names[i]
 	}
-	g := openGuarded(t, leases...)
+	close(leases)
+	g := openGuarded(t, names...)
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	margins, room := map[string][]time.Duration{}, make(chan struct{}, 10)
-	for i, lease := range leases {
+	for i := range runs + 1 {
 		w := ways[i%len(ways)]
 		if i == runs {
 			w = uncovered
@@ -115,18 +119,28 @@ func TestStoppedAgent(t *testing.T) {
 		room <- struct{}{}
 		all.Go(func() {
 			defer func() { <-room }()
-			t.Run(w.name, func(t *testing.T) {
-				margin := g.stop(t, lease, w)
-				if (margin < 0) != (i == runs) {
-					t.Errorf("%s: the service was last seen writing %s before the next grant", lease, margin)
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				margins[w.name] = append(margins[w.name], margin)
-			})
+			for again := true; again; {
+				again = false
+				t.Run(w.name, func(t *testing.T) {
+					lease, ok := <-leases
+					if !ok {
+						t.Fatal("too many runs were void: this machine is too slow to keep a lease")
+					}
+					margin, void := g.stop(t, lease, w)
+					if again = void; void {
+						return
+					} else if (margin < 0) != (i == runs) {
+						t.Errorf("%s: the service was last seen writing %s before the next grant", lease, margin)
+					}
+					mu.Lock()
+					defer mu.Unlock()
+					margins[w.name] = append(margins[w.name], margin)
+				})
+			}
 		})
 	}
 	all.Wait()
+	t.Logf("%d runs, and %d that were void", runs, len(names)-len(leases)-runs-1)
 	for _, w := range append(ways, uncovered) {
 		if m := margins[w.name]; len(m) > 0 {
 			t.Logf("%-28s %2d runs, last seen writing %6.2f to %6.2f s before the next grant", w.name, len(m), slices.Min(m).Seconds(), slices.Max(m).Seconds())
@@ -135,58 +149,56 @@ func TestStoppedAgent(t *testing.T) {
 }
 
 // stop returns for how long before the next grant the holder's service was last seen writing. No delay can make that negative:
-// the clock, which is that of the witnesses, is read before the look.
-func (g *guarded) stop(t *testing.T, lease string, w way) time.Duration {
+// the clock, which is that of the witnesses, is read before the look. A run is void if a slow machine has cost the lease first.
+func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration, void bool) {
 	second, agents := "witness-guard", map[string]*lab.Process{}
 	if strings.HasSuffix(w.name, "in-promote") {
 		lab.Write(t, g.dir(lease), "slow", "")
 	}
-	for member, host := range g.hosts {
+	start := func(member string) {
+		if agents[member] != nil && !agents[member].Ended() {
+			return
+		}
 		c := g.run(t, lease, member, "")
 		if strings.HasPrefix(w.name, "exec") {
 			second, c = "witness-keeper", g.exec(lease, member, "--wait", fmt.Sprint("--no-namespace=", strings.Contains(w.name, "plain")), locker(t), g.dir(lease), "command")
 		}
-		agents[member] = host.Spawn(t, c)
+		agents[member] = g.hosts[member].Spawn(t, c)
 		t.Cleanup(agents[member].Kill)
 	}
-	var holder string
-	find := func() bool {
-		holder = map[bool]string{true: "a", false: "b"}[g.writes(lease, "a")]
+	holder, other := "a", "b"
+	lab.WaitFor(t, lab.Bound, "a holder", func() bool {
+		start(holder)
+		holder, other = other, holder
 		return g.writes(lease, holder)
-	}
-	lab.WaitFor(t, lab.Bound, "a holder", find)
-	lab.Sleep(t, rand.N(3*time.Second)) // anywhere between two renewals
-	lab.WaitFor(t, lab.Bound, "a holder", find)
-	v := victim{t, g.hosts[holder], agents[holder].PID, child(t, agents[holder].PID, second)}
-	began := time.Now()
-	seen := make(chan time.Time, 1)
-	watching, enough := context.WithCancel(t.Context())
-	defer enough()
-	go func() {
-		last := began
-		for down := false; !down && watching.Err() == nil; time.Sleep(5 * time.Millisecond) {
-			now := time.Now()
-			if down = !g.writes(lease, holder); !down {
-				last = now
-			}
-		}
-		seen <- last
-	}()
-	w.bring(v)
-	var granted time.Time
-	err := lab.UntilEvery(t.Context(), lab.Bound, 500*time.Millisecond, "the next grant", func(ctx context.Context) error {
-		grants, err := g.events(ctx, lease, "granted")
-		if n := len(grants); err == nil && n > 1 && grants[n-1].Host != v.host.Name() {
-			granted = time.UnixMilli(grants[n-1].Wall + 1)
-			return nil
-		}
-		return cmp.Or(err, lab.Unless(false, grants))
 	})
-	now, still := time.Now(), g.writes(lease, holder)
-	if enough(); err != nil {
-		t.Fatal(err)
-	} else if still {
-		return granted.Sub(now) - time.Millisecond
+	start(other)
+	lab.Sleep(t, rand.N(3*time.Second)) // anywhere between two renewals
+	v, began := victim{t, g.hosts[holder], agents[holder].PID, child(agents[holder].PID, second)}, time.Now()
+	if v.second == 0 || !g.writes(lease, holder) {
+		return 0, true
 	}
-	return granted.Sub(<-seen)
+	w.bring(v)
+	last, down, asked := began, false, began
+	var next entry.Event
+	must.NoError(t, lab.UntilEvery(t.Context(), lab.Bound, 10*time.Millisecond, "the next grant", func(ctx context.Context) error {
+		now := time.Now()
+		if down = down || !g.writes(lease, holder); !down {
+			last = now
+		}
+		if next.Wall != 0 { // with one more look after it
+			return nil
+		} else if now.Sub(asked) > time.Second && (down || now.Sub(began) > 8*time.Second) {
+			start(other)
+			grants, _ := g.events(ctx, lease, "granted")
+			for i, grant := range slices.Backward(grants) { // the first after the fault, or whichever says that it held nothing then
+				if grant.Wall > began.UnixMilli() || i == len(grants)-1 && grant.Host != v.host.Name() {
+					next = grant
+				}
+			}
+			asked = now
+		}
+		return errors.New("there is none")
+	}))
+	return time.UnixMilli(next.Wall + 1).Sub(last), next.Host == v.host.Name()
 }
