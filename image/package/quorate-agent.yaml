@@ -10,11 +10,11 @@ maintainer: The authors of Quorate <maintainers@quorate.example>
 vendor: Quorate
 license: Apache-2.0
 description: |-
-  fence agent for Pacemaker and proxy for corosync-qdevice
+  agent for leases, fence agent and proxy for corosync-qdevice
   What the nodes of a cluster may run beside the witnesses of Quorate:
   fence_witness, a fence agent that asks the witnesses to power a node off, and
-  witness-agent, which keeps corosync-qdevice connected while witnesses come and
-  go.
+  witness-agent, which runs services and commands under a lease, and keeps
+  corosync-qdevice connected while witnesses come and go.
 mtime: ${MTIME}
 umask: 0o022
 rpm: {buildhost: quorate, group: System Environment/Daemons}
@@ -31,6 +31,8 @@ contents:
   - {src: image/package/storage/head, dst: /usr/share/quorate-agent/storage/head, file_info: {mode: 0755}}
   - {src: "image/package/storage/*.*", dst: /usr/share/quorate-agent/storage/, file_info: {mode: 0644}}
   - {src: "image/package/storage/parts/*", dst: /usr/share/quorate-agent/storage/parts/, file_info: {mode: 0644}}
+  - {src: image/package/witness-agent.service, dst: /lib/systemd/system/witness-agent.service, file_info: {mode: 0644}, packager: deb}
+  - {src: image/package/witness-agent.service, dst: /usr/lib/systemd/system/witness-agent.service, file_info: {mode: 0644}, packager: rpm}
   - {src: "${STAGE}/man/witness-agent*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/man/fence_witness*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/sbom.cdx.json", dst: /usr/share/doc/quorate-agent/sbom.cdx.json, file_info: {mode: 0644}}

@@ -24,17 +24,17 @@ type guarded struct {
 	agent string
 }
 
-func openGuarded(t *testing.T, leases ...string) *guarded {
+func openGuarded(t *testing.T, ttl string, leases ...string) *guarded {
 	l := lab.Open(t)
 	g := &guarded{l.Witnesses(t, lab.Setup{}), map[string]*lab.Host{"a": l.Add(t, "h1", 21), "b": l.Add(t, "h2", 22)}, lab.Build(t, "cmd/witness-agent")}
-	g.Apply(t, selfFenced(g.hosts["a"], g.hosts["b"], leases...))
+	g.Apply(t, selfFenced(g.hosts["a"], g.hosts["b"], ttl, leases...))
 	return g
 }
 
-func selfFenced(h1, h2 *lab.Host, leases ...string) string {
+func selfFenced(h1, h2 *lab.Host, ttl string, leases ...string) string {
 	text := fmt.Sprintf("sites: [{name: s}]\nhosts: [{name: h1, site: s, addresses: [%s]}, {name: h2, site: s, addresses: [%s]}]\nclusters:\n", h1.IP(), h2.IP())
 	for _, name := range leases {
-		text += "- {name: " + name + ", kind: lease, ttl: 4s, fencing: self, guard: software, members: [{name: a, host: h1}, {name: b, host: h2}]}\n"
+		text += "- {name: " + name + ", kind: lease, ttl: " + ttl + ", fencing: self, guard: software, members: [{name: a, host: h1}, {name: b, host: h2}]}\n"
 	}
 	return text
 }

@@ -3,7 +3,7 @@
 package script
 
 import (
-		"context"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -21,7 +21,7 @@ import (
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/pairs"
-"quorate/witness/entry"
+	"quorate/witness/entry"
 )
 
 // victim is the holder's agent with its second process, the guard or the keeper.
@@ -107,7 +107,7 @@ func TestStoppedAgent(t *testing.T) {
 		leases <- names[i]
 	}
 	close(leases)
-	g := openGuarded(t, names...)
+	g := openGuarded(t, "4s", names...)
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	margins, room := map[string][]time.Duration{}, make(chan struct{}, 10)

@@ -66,7 +66,7 @@ func (h *holder) run(ctx context.Context) error {
 		if a := step.Arm; a != nil {
 			h.begin(func() func(time.Duration) {
 				err := h.arm(a)
-				return func(now time.Duration) { h.core.Armed(now, a, err) }
+				return func(now time.Duration) { h.armed(now, a, err) }
 			})
 		}
 		if j := step.Job; j != nil {
@@ -138,6 +138,13 @@ func (h *holder) arm(a *core.Arm) error {
 		o.Scope = &scope
 	}
 	return h.guard.Tell(ctx, o)
+}
+
+func (h *holder) armed(now time.Duration, a *core.Arm, err error) {
+	if h.core.OpenUntil() != 0 { // else the order to disarm may have been first
+		h.fault("guard", "the guard is not armed", err)
+	}
+	h.core.Armed(now, a, err)
 }
 
 func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err error) {

@@ -146,7 +146,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		body = call.Body
 	}
 	send := func() {
-		req, res := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(must.Get(json.Marshal(body))(w))), httptest.NewRecorder()
+		req, res := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(must.Get(json.Marshal(body))(w.T))), httptest.NewRecorder()
 		req.Header.Set("Content-Type", "application/json")
 		w.api.ServeHTTP(res, req)
 		var a lease.Answer

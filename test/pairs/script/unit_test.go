@@ -1,0 +1,57 @@
+//go:build integration
+
+package script
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+)
+
+// TestUnit has the unit of the package under a real systemd, with TLS and the least role.
+func TestUnit(t *testing.T) {
+	l := lab.Open(t)
+	w, h, programs := l.Init(t, lab.Setup{}), l.AddRouted(t, "h1", "10.0.1.21"), t.TempDir()
+	w.Apply(t, selfFenced(h, l.AddRouted(t, "h2", "10.0.2.21"), "10s", "billing"))
+	w.WaitSays(t, lab.Bound, "", "access", "grant", "a", "cluster:billing", "--reason", "its agent")
+	lab.Local(t).Run(t, "cp", lab.Build(t, "cmd/witness-agent"), locker(t), programs)
+	h.BootSystemd(t, programs+":/usr/local/bin")
+	id, etc := w.Issue(t, "a"), h.Root()+"/etc/quorate"
+	for name, from := range map[string]string{"ca.pem": id.CA, "a.pem": id.Cert, "a.key": id.Key} {
+		lab.Write(t, etc, name, lab.Read(t, from))
+	}
+	page := strings.NewReplacer("billing-ha", "locker.sh, /run").Replace(lab.PageBlock(t, "agent.md", "## A service", "yaml"))
+	lab.Write(t, etc, "agent.yaml", page)
+	lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service",
+		strings.NewReplacer("/usr/sbin/", "/usr/local/bin/", "WatchdogSec=30s", "WatchdogSec=12s").Replace(lab.Read(t, lab.Top(t), "image/package/witness-agent.service")))
+	sh := func(line string) lab.Command {
+		return lab.Command{Dir: "/", Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"}, Argv: []string{"sh", "-c", line}}
+	}
+	wait := func(line string, want ...string) {
+		t.Helper()
+		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return h.Exec(ctx, sh(line)) }, want...)
+	}
+	const holds, log = "witness-agent status && ip address", "journalctl -u witness-agent"
+	says(t, h, sh("witness-agent run --check"), 0, "")
+	says(t, h, sh("unset QUORATE_NEVER_RESET; witness-agent run"), 1, "in a container")
+	lab.Write(t, etc, "agent.yaml", page+"reset: none\n")
+	says(t, h, sh("systemctl enable --now witness-agent"), 0, "")
+	wait(holds, "epoch 1", "10.0.1.100")
+
+	says(t, h, sh("systemctl kill --kill-who=main --signal=KILL witness-agent"), 0, "")
+	wait(log, "its agent is gone")
+	wait(holds, "epoch 2", "10.0.1.100")
+
+	says(t, h, sh("systemctl kill --signal=STOP witness-agent"), 0, "")
+	wait(log, "has not confirmed the lease in time", "Watchdog timeout")
+	wait(holds, "epoch 3", "10.0.1.100")
+
+	says(t, h, sh("systemctl stop witness-agent && flock -n /run/a.writes true && ! ip address | grep 10.0.1.100 && systemctl show -p Result witness-agent"), 0, "success")
+	w.WaitSays(t, lab.Bound, "released from epoch 3 of billing: clean", "events")
+	if info, err := os.Stat(h.Root() + "/var/lib/witness-agent/billing.session"); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the session is no secret: %v, %v", info, err)
+	}
+}
