@@ -21,6 +21,8 @@ import (
 const (
 	// attemptTime bounds one answer, beside what the witness is told to wait.
 	attemptTime = 6 * time.Second
+	// rounds is how often a race asks each witness at most.
+	rounds = 4
 	// maxAnswer bounds an answer.
 	maxAnswer = 16 << 20
 )
@@ -45,23 +47,28 @@ func (w *Witnesses) ask(ctx context.Context, method, path string, body []byte, w
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	urls := *w.urls.Load()
-	// Room for all, so that the losers of the race can end.
-	answers := make(chan answer, len(urls))
+	answers, ended := make(chan answer), make(chan struct{})
+	defer close(ended)
 	next, open := 0, 0
 	start := func() {
-		i := next
+		i := next % len(urls)
 		next, open = next+1, open+1
 		go func() {
 			raw, err := w.attempt(ctx, method, urls[i], path, body, wait)
-			answers <- answer{i, raw, err}
+			select {
+			case answers <- answer{i, raw, err}:
+			case <-ended:
+			}
 		}()
 	}
 	start()
-	var failed []error
+	failed := make([]error, len(urls))
 	for {
 		var hurry <-chan time.Time
 		if next < len(urls) && hedge > 0 {
 			hurry = time.After(hedge)
+		} else if hedge > 0 && w.again > 0 && next < rounds*len(urls) {
+			hurry = time.After(w.again)
 		}
 		select {
 		case <-hurry:
@@ -73,7 +80,7 @@ func (w *Witnesses) ask(ctx context.Context, method, path string, body []byte, w
 				}
 				return a.raw, a.err
 			}
-			failed = append(failed, fmt.Errorf("%s: %w", urls[a.i], a.err))
+			failed[a.i] = fmt.Errorf("%s: %w", urls[a.i], a.err)
 			// After a failure the next one is asked at once.
 			if open--; next < len(urls) {
 				start()

@@ -31,22 +31,23 @@ type Identity struct {
 // Manner is how the witnesses are asked.
 type Manner struct {
 	Hedge time.Duration                                                        // for which one may think before the next one is asked too
+	Again time.Duration                                                        // if not 0: while one is silent, all are asked anew in turn, with this pause. An election may have ended
 	Keep  bool                                                                 // connections stay open
 	Dial  func(ctx context.Context, network, address string) (net.Conn, error) // nil = from this machine
 }
 
 // Witnesses are those that a program asks. Many may do so at once.
 type Witnesses struct {
-	urls  atomic.Pointer[[]string] // the one that answered last first
-	http  *http.Client
-	token string
-	hedge time.Duration
+	urls         atomic.Pointer[[]string] // the one that answered last first
+	http         *http.Client
+	token        string
+	hedge, again time.Duration
 }
 
 // New reads the files, and returns all their faults at once.
 func New(urls []string, id Identity, m Manner) (*Witnesses, error) {
 	var faults []error
-	w, config := &Witnesses{hedge: m.Hedge, token: id.Token}, &tls.Config{MinVersion: tls.VersionTLS12}
+	w, config := &Witnesses{hedge: m.Hedge, again: m.Again, token: id.Token}, &tls.Config{MinVersion: tls.VersionTLS12}
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()
 		if pem, err := os.ReadFile(id.CA); err != nil {

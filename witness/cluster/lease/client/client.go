@@ -46,14 +46,14 @@ func New(c Config) (*Client, error) {
 			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8443", w))
 		}
 	}
-	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Keep: true, Dial: c.Dial})
+	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Again: 2 * hedge, Keep: true, Dial: c.Dial})
 	if err := errors.Join(append(faults, err)...); err != nil {
 		return nil, err
 	}
 	return &Client{witnesses: w}, nil
 }
 
-// Call sends acquire, renew or release, to each witness once at most. [Rule] tells refusals apart.
+// Call sends acquire, renew or release. It may arrive more than once. [Rule] tells refusals apart.
 func (c *Client) Call(ctx context.Context, name, verb string, call lease.ReleaseCall) (a lease.Answer, err error) {
 	if since, many := c.batcher.many(name); many && verb != "release" {
 		return c.together(ctx, since, httpapi.BatchCall{Lease: name, Acquire: verb == "acquire", Call: call.Call})

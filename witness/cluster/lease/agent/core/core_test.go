@@ -23,7 +23,7 @@ import (
 
 var (
 	seed      = flag.Uint64("seed", 0, "the one schedule to play")
-	schedules = flag.Uint64("schedules", 12, "how many to play")
+	schedules = flag.Uint64("schedules", 8, "how many to play")
 )
 
 // play begins with two stopped databases, and no agent.

@@ -163,8 +163,12 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 			w.after(w.delay(), func() { end(func() { c.Answered(w.now, a) }) })
 		}
 	}
-	if w.now >= m.cut && !w.oneIn(20) {
-		w.after(w.delay(), send)
+	for i := range time.Duration(5) { // the client asks anew while nobody answers
+		w.after(i*400*time.Millisecond, func() {
+			if waiting && m.core == c && (i == 0 || w.now >= m.frozen) && w.now >= m.cut && !w.oneIn(20) {
+				w.after(w.delay(), send)
+			}
+		})
 	}
 	if w.oneIn(20) { // the witness that was asked first
 		w.after(time.Duration(w.Int64N(int64(ttl))), send)
