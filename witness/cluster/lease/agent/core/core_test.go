@@ -182,6 +182,21 @@ func TestALongCutDemotesBeforeTheGuardStrikes(t *testing.T) {
 	})
 }
 
+func TestAloneOnlyOnceTheWitnessesKnow(t *testing.T) {
+	play(t, 1, func(w *world, _, _ *machine) {
+		w.sync = true
+		holder, replica := w.whole()
+		w.apart = w.now + ttl
+		if w.pass(ttl - tick); holder.waits {
+			w.Error("it still waits for a replica that is away")
+		}
+		w.pass(2 * ttl)
+		w.apart, holder.cut = w.now+time.Hour, w.now+time.Hour
+		w.pass(3 * ttl)
+		w.wants(replica, 2)
+	})
+}
+
 func TestLeavingHandsOverAtOnce(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()

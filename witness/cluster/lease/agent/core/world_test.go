@@ -47,6 +47,7 @@ type machine struct {
 	core          *core.Core // nil while no agent runs
 	disk          core.Record
 	frozen, cut   time.Duration // until
+	heard         time.Duration // when a call has last reached the witnesses
 	cancelled     bool
 
 	strike     time.Duration // 0 = not armed
@@ -108,6 +109,9 @@ func (w *world) step(m *machine) {
 	if m.disk, m.cancelled = c.Record(), s.Cancel; s.Exit {
 		m.core = nil
 	}
+	if m.disk.End > m.heard+ttl {
+		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s", w.now, m.name, m.disk.End, m.heard)
+	}
 	if a := s.Arm; a != nil {
 		err := errors.New("its time is over")
 		if a.Term > m.spent && (a.First || m.strike != 0) {
@@ -149,6 +153,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		req, res := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(must.Get(json.Marshal(body))(w.T))), httptest.NewRecorder()
 		req.Header.Set("Content-Type", "application/json")
 		w.api.ServeHTTP(res, req)
+		m.heard = w.now
 		var a lease.Answer
 		var refusal httpapi.Error
 		_, _ = json.Unmarshal(res.Body.Bytes(), &a), json.Unmarshal(res.Body.Bytes(), &refusal)
