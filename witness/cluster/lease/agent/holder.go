@@ -39,7 +39,7 @@ type holder struct {
 func (h *holder) open(p guard.Promise, d *disk) (err error) {
 	s := core.Setup{Lease: h.Name, Member: h.Member, Guard: p.Guard, Within: p.Within, Timeout: h.Timeout, NewSession: rand.Text}
 	if h.disk = d; d != nil {
-		s.Before, err = d.load()
+		s.Before, s.Rebooted, err = d.load()
 	}
 	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
 	h.events, h.ended = make(chan func(time.Duration)), make(chan struct{})

@@ -53,15 +53,15 @@ type disk struct {
 
 func (d *disk) path(ext string) string { return filepath.Join(d.dir, d.state.Lease+ext) }
 
-func (d *disk) load() (r core.Record, err error) {
+func (d *disk) load() (r core.Record, rebooted bool, err error) {
 	session, err := os.ReadFile(d.path(".session"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return r, err
+		return r, false, err
 	}
-	s, _, _ := ReadState(d.dir, d.state.Lease)
+	s, _, unread := ReadState(d.dir, d.state.Lease)
 	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, Open: s.Open && len(session) > 0}
 	d.state.Boot, _, err = epoch.Clock()
-	return d.saved, err
+	return d.saved, s.Boot != d.state.Boot && !errors.Is(unread, os.ErrNotExist), err
 }
 
 func (d *disk) save(r core.Record) error {

@@ -26,6 +26,7 @@ type Setup struct {
 	Within        int64         // seconds, as in [lease.Report]
 	Timeout       time.Duration // of start, promote and follow
 	NewSession    func() string
+	Rebooted      bool   // the machine has started since Before
 	Before        Record // as the last agent left it
 }
 
@@ -85,6 +86,7 @@ type term struct {
 	lapsed    bool  // end moves no more
 	stuck     error // why the service could not be stopped
 	used      bool
+	stubborn  bool // Demote was of no use
 	release   bool // the witnesses have to be told of its end
 	leave     bool // and the session ends with it
 	released  bool // that was sent
@@ -106,10 +108,11 @@ const (
 func New(now time.Duration, s Setup) *Core {
 	c := &Core{Setup: s, session: s.Before.Session, joined: s.Before.Session != "", ttl: assumedTTL}
 	c.answer.Epoch = s.Before.Epoch
-	if s.Before.Open {
+	// After a new start a look is enough. A driver that cannot stop would else have the machine reset at each.
+	if s.Before.Open && !s.Rebooted {
 		c.stray(now, "an earlier agent may have left it open")
 	} else if c.joined {
-		c.begin(term{phase: closed})
+		c.begin(term{phase: closed, used: s.Before.Open})
 	}
 	if c.joined {
 		c.term.release, c.term.leave = true, true
@@ -205,68 +208,4 @@ func (c *Core) expire(now time.Duration) {
 		}
 		c.lapse(now, "the lease could not be renewed in time")
 	}
-}
-
-// Step is what to begin now. Each thing that is begun is answered once: by Answered, Done or Armed.
-type Step struct {
-	Call   *Call
-	Job    *Job
-	Arm    *Arm
-	Cancel bool          // the running job has to end
-	Exit   bool          // the agent has left
-	Wake   time.Duration // ask again then, if nothing happens before
-}
-
-// Arm tells the guard when to stop the service.
-type Arm struct {
-	Term, Epoch uint64
-	Strike      time.Duration
-	First       bool // of its term
-	end         time.Duration
-}
-
-// Next returns the next step. Write [Core.Record] to disk before it is taken.
-func (c *Core) Next(now time.Duration) (s Step) {
-	c.expire(now)
-	if t := c.term; t != nil && t.phase == closed && !t.release {
-		c.term, c.left = nil, c.leaving
-	}
-	t := c.term
-	if c.left || c.leaving && t != nil && (t.stuck != nil || t.phase == closed && now >= c.giveUp) {
-		return Step{Exit: true}
-	}
-	if t != nil && t.phase < closed && !t.arming && t.armed < t.end {
-		t.arming, s.Arm = true, &Arm{t.id, t.epoch, c.strikeAt(t.end), t.armed == 0, t.end}
-	}
-	if c.job != nil {
-		s.Cancel = c.needless(c.job)
-	} else if s.Job = c.nextWork(now); s.Job != nil {
-		c.job = s.Job
-	}
-	if c.call == nil {
-		s.Call = c.nextWord(now)
-		c.call = s.Call
-	}
-	s.Wake = now + time.Second // timers stand still while the machine sleeps
-	for _, at := range []time.Duration{c.nextCall, c.nextLook, c.nextJob, c.cool, c.giveUp, c.OpenUntil()} {
-		if at > now {
-			s.Wake = min(s.Wake, at)
-		}
-	}
-	return s
-}
-
-// Armed takes the guard's answer.
-func (c *Core) Armed(now time.Duration, a *Arm, err error) {
-	c.expire(now)
-	t := c.term
-	if t == nil || t.id != a.Term {
-		return
-	}
-	if err != nil { // arming stays set: it is not asked again in this term
-		c.fail(now, "the guard does not answer for it: "+err.Error())
-		t.lapsed = true
-		return
-	}
-	t.arming, t.armed = false, a.end
 }

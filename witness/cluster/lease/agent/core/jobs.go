@@ -59,6 +59,9 @@ func (c *Core) nextWork(now time.Duration) *Job {
 		j.Verb = Disarm
 	case t != nil && t.phase == closing:
 		j.Verb, j.Why, j.Limit = Down, t.why, c.strikeAt(cmp.Or(t.armed, t.end))-now
+		if t.stubborn {
+			j.Limit = 0
+		}
 	case t != nil && t.phase == granted:
 		j.Verb, t.used = Promote, true
 	case !c.fresh, now >= c.nextLook && !(rested && c.due(now) != ""):
@@ -183,6 +186,10 @@ func (c *Core) saw(now time.Duration, j *Job, r Result) {
 	}
 	if t := c.term; t != nil && (t.phase == promoted || t.phase == serving) {
 		c.serve(now, t, r.Err == nil)
+	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.Primary { // nothing is released on a driver's word alone
+		c.stray(now, "it still takes writes")
+		again := c.term
+		again.epoch, again.mode, again.release, again.leave, again.stubborn = t.epoch, t.mode, t.release, t.leave, t.why != ""
 	}
 	c.judge(now)
 }

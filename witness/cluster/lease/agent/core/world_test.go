@@ -57,6 +57,8 @@ type machine struct {
 	epoch      uint64
 	source     *machine
 	waits      bool
+	rebooted   bool
+	deaf       bool // to Demote, which says that it is done
 	hung       bool
 	unfit      string
 	promotions int
@@ -94,7 +96,8 @@ func (w *world) delay() time.Duration {
 func (w *world) start(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
 	m.spent, m.frozen = 0, 0
-	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, NewSession: session, Before: m.disk})
+	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
+	m.rebooted = false
 }
 
 func (w *world) step(m *machine) {
@@ -214,7 +217,7 @@ func (w *world) work(m *machine, j *core.Job) core.Result {
 	case j.Verb == core.Down || j.Verb == core.Disarm:
 		if m.strike, m.spent = 0, j.Term; j.Verb == core.Down && (m.hung || j.Limit <= 0) {
 			m.role, m.hung = driver.Stopped, false
-		} else if j.Verb == core.Down && m.role == driver.Primary {
+		} else if j.Verb == core.Down && m.role == driver.Primary && !m.deaf {
 			m.role = driver.Replica
 		}
 		return core.Result{}
