@@ -50,7 +50,7 @@ func TestCommandsAndHooks(t *testing.T) {
 		says(t, a, g.exec("codes", "c", "true"), 125, "no declared member")
 		says(t, a, g.exec("codes", "a", "--wrong", "true"), 125, "unknown flag")
 		c = g.exec("codes", "a", "sh", "-c", "exit 9")
-		c.User, c.Argv[0] = "nobody", filepath.Join(g.Lab.DataDir(), "witness-agent")
+		c.User, c.Argv[0] = "daemon", filepath.Join(g.Lab.DataDir(), "witness-agent")
 		must.NoError(t, os.WriteFile(c.Argv[0], must.Read(t, g.agent), 0o755))
 		says(t, a, c, 9, "no PID namespace is allowed")
 	})

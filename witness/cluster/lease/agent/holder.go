@@ -57,7 +57,7 @@ func (h *holder) run(ctx context.Context) error {
 		step := h.core.Next(now)
 		h.openUntil.Store(int64(h.core.OpenUntil()))
 		unsaved := h.save()
-		if step.Exit {
+		if h.core.Unable = unsaved; step.Exit {
 			return h.core.Stuck()
 		}
 		if step.Cancel {
@@ -74,7 +74,7 @@ func (h *holder) run(ctx context.Context) error {
 			cancel = stop
 			h.begin(func() func(time.Duration) {
 				defer stop()
-				r := core.Result{Err: unsaved}
+				r := core.Result{Err: unsaved, Untouched: true}
 				if j.Verb != core.Promote || unsaved == nil {
 					r = h.work(job, j)
 				}

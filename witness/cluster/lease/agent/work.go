@@ -28,7 +28,8 @@ func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 	case core.Follow:
 		r.Lost, r.Err = h.Driver.Follow(ctx, j.Holder)
 	case core.Promote:
-		r.Err = h.promote(ctx, j)
+		r.Untouched = true
+		r.Err = h.promote(ctx, j, &r.Untouched)
 	case core.Alone, core.NotAlone:
 		r.Err = errors.New("the driver cannot")
 		if d, ok := h.Driver.(driver.Synchronous); ok {
@@ -49,7 +50,7 @@ func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 	return r
 }
 
-func (h *holder) promote(ctx context.Context, j *core.Job) error {
+func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) error {
 	holder := j.Holder
 	for {
 		var err error
@@ -80,6 +81,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	*untouched = false
 	if err := h.Driver.Promote(ctx, holder); err != nil {
 		return err
 	}

@@ -181,14 +181,15 @@ func (w *watch) take(r request, now time.Duration) {
 }
 
 func (w *watch) strike(p *post, now time.Duration) {
-	if p.group > 1 {
+	group := p.group
+	if group > 1 && !p.over {
 		_ = syscall.Kill(-p.group, syscall.SIGKILL)
 	}
 	first, before, ctx := !p.over, p.err, context.Background()
 	if p.Scope != nil {
 		ctx = hook.With(ctx, *p.Scope)
 	}
-	p.over, p.striking, p.group = true, true, 0
+	p.over, p.striking = true, true
 	why := "its agent has not confirmed the lease in time"
 	if now < p.Strike {
 		why = "its agent is gone"
@@ -199,7 +200,13 @@ func (w *watch) strike(p *post, now time.Duration) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, w.limit)
 		defer cancel()
-		err := w.stop(ctx, p.Lease)
+		var err error
+		if group > 1 { // else it could open the service after the stop, which is worth a try all the same
+			half, cancel := context.WithTimeout(ctx, w.limit/2)
+			defer cancel()
+			err = hook.Gone(half, group)
+		}
+		err = errors.Join(err, w.stop(ctx, p.Lease))
 		if p.err = err; err != nil && before == nil {
 			go w.log.Error("the guard could not stop the service, and tries on", "lease", p.Lease, "err", err)
 		}

@@ -9,9 +9,12 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -125,12 +128,31 @@ func run(ctx context.Context, cmd *exec.Cmd, scope Scope) error {
 		_, refused = io.WriteString(gate, "\n")
 	}
 	_ = gate.Close()
-	err = cmd.Wait()
+	if err = cmd.Wait(); err != nil && ctx.Err() != nil { // for as long as it takes: the guard has the deadline
+		_ = Gone(context.Background(), cmd.Process.Pid)
+	}
 	_ = scope.Watch(context.WithoutCancel(ctx), 0)
 	if refused != nil {
 		return refused
 	}
 	return err
+}
+
+// Gone waits until a process group that was killed has nothing but zombies: a mount, say, goes on inside the kernel.
+func Gone(ctx context.Context, group int) error {
+	member := func(file string) bool {
+		raw, _ := os.ReadFile(file)
+		f := bytes.Fields(raw[bytes.LastIndexByte(raw, ')')+1:])
+		return len(f) > 2 && string(f[0]) != "Z" && string(f[2]) == strconv.Itoa(group)
+	}
+	for ; !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH); time.Sleep(10 * time.Millisecond) {
+		if files, _ := filepath.Glob("/proc/[0-9]*/stat"); !slices.ContainsFunc(files, member) {
+			break
+		} else if ctx.Err() != nil {
+			return fmt.Errorf("the process group %d was killed, and does not end", group)
+		}
+	}
+	return nil
 }
 
 func tail(f *os.File, n int64) string {

@@ -21,7 +21,7 @@ type Call struct {
 
 func (c *Core) nextWord(now time.Duration) *Call {
 	t := c.term
-	if t != nil && t.stuck != nil {
+	if t != nil && (t.stuck != nil || t.phase == closing && now >= t.end) {
 		return nil // silence lets the witnesses have the host powered off
 	}
 	call := &Call{Verb: "acquire", Limit: max(c.ttl/2, 2*time.Second), sent: now}
@@ -97,6 +97,8 @@ func (c *Core) unready(now time.Duration) string {
 		return c.status.Unfit
 	case t != nil:
 		return ""
+	case c.Unable != nil:
+		return c.Unable.Error()
 	case c.trouble != "":
 		return c.trouble
 	case c.status.Role != driver.Replica:
@@ -189,6 +191,7 @@ func (c *Core) hold(now time.Duration, call *Call, a lease.Answer) {
 		// It is guarded from now on: it may be granted by a call whose answer is lost.
 		c.begin(term{phase: serving, end: end, used: true, release: true, leave: true})
 	case t == nil, t.phase == closed, t.lapsed:
+	case t.phase == closing && a.Holds: // the deadline stays, or a job that never ends would keep the lease for ever
 	case t.epoch == 0 && a.Holds && t.phase == serving:
 		t.epoch, t.phase, t.end, t.leave = a.Epoch, granted, end, false
 	case t.epoch == 0 && movingIn, a.Holds && a.Epoch == t.epoch:

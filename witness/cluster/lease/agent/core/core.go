@@ -42,6 +42,8 @@ type Record struct {
 // Core is the state of the agent of one lease.
 type Core struct {
 	Setup
+	Unable error // why the agent itself could promote nothing; its shell sets it
+
 	session string
 	joined  bool // the witnesses know the session
 	ttl     time.Duration

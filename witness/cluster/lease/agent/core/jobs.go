@@ -32,13 +32,15 @@ type Job struct {
 	Limit  time.Duration // of Down: not above 0 if it is too late for Demote
 	Why    string        // of Down
 	over   uint64
+	used   bool // the term, before Promote
 }
 
 // Result is what came of a job.
 type Result struct {
-	Status driver.Status // of Look
-	Lost   string        // of Follow
-	Err    error
+	Status    driver.Status // of Look
+	Lost      string        // of Follow
+	Untouched bool          // Promote has failed before the driver was called
+	Err       error
 }
 
 func (c *Core) nextWork(now time.Duration) *Job {
@@ -63,7 +65,7 @@ func (c *Core) nextWork(now time.Duration) *Job {
 			j.Limit = 0
 		}
 	case t != nil && t.phase == granted:
-		j.Verb, t.used = Promote, true
+		j.Verb, j.used, t.used = Promote, t.used, true
 	case !c.fresh, now >= c.nextLook && !(rested && c.due(now) != ""):
 		j.Verb, j.Limit = Look, short
 	case rested && c.due(now) != "":
@@ -157,6 +159,9 @@ func (c *Core) Done(now time.Duration, r Result) {
 		}
 		t.phase, c.followed, c.over, c.giveUp = closed, 0, max(c.over, t.epoch), now+c.ttl
 	case Promote, Alone: // an order that failed may still arrive, and nobody would know
+		if r.Untouched { // so the other copies are as good as before
+			t.used = j.used
+		}
 		if r.Err != nil {
 			c.fail(now, string(j.Verb)+" has failed: "+r.Err.Error())
 		} else if t.phase == granted {

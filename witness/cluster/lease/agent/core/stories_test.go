@@ -76,6 +76,18 @@ func TestAServiceThatBootsAsPrimaryIsDemotedBeforeTheRelease(t *testing.T) {
 	})
 }
 
+func TestAPromotionThatNeverRanBarsNobody(t *testing.T) {
+	play(t, 1, func(w *world, _, _ *machine) {
+		holder, replica := w.whole()
+		replica.timid = true
+		holder.core.Leave(w.now)
+		w.pass(ttl)
+		w.start(holder)
+		w.pass(ttl)
+		w.wants(holder, 2)
+	})
+}
+
 func TestAnUnfitHolderStaysUntilSomebodyCanTakeOver(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()

@@ -58,6 +58,7 @@ type machine struct {
 	source     *machine
 	waits      bool
 	rebooted   bool
+	timid      bool // its agent does not get as far as Promote
 	deaf       bool // to Demote, which says that it is done
 	hung       bool
 	unfit      string
@@ -225,6 +226,8 @@ func (w *world) work(m *machine, j *core.Job) core.Result {
 		return failed
 	case j.Verb == core.Start && m.role == driver.Stopped:
 		m.role, m.source = driver.Replica, nil
+	case j.Verb == core.Promote && m.timid:
+		return core.Result{Err: failed.Err, Untouched: true}
 	case j.Verb == core.Promote && w.now >= m.core.OpenUntil():
 		return failed
 	case j.Verb == core.Promote:
