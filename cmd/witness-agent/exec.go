@@ -43,8 +43,8 @@ Exit codes: that of the command, 128 + N if it died of signal N, or
   125  wrong usage, or refused by the witnesses
   126  the command cannot be run
   127  it is not found`,
-		Example: "  witness-agent exec --lease backup --member a --witness https://10.0.1.11:8443,https://10.0.2.11:8443 --ca ca.crt --token-file token -- /usr/local/bin/backup\n" +
-			"  QUORATE_SERVER=https://10.0.1.11:8443 witness-agent exec --lease mailer --wait -- mailer --foreground",
+		Example: "  witness-agent exec --lease backup --member a --witness https://10.0.1.11:8080,https://10.0.2.11:8080 --ca ca.crt --token-file token -- /usr/local/bin/backup\n" +
+			"  QUORATE_SERVER=https://10.0.1.11:8080 witness-agent exec --lease mailer --wait -- mailer --foreground",
 		RunE: func(c *cobra.Command, argv []string) error {
 			if env := os.Getenv("QUORATE_SERVER"); len(config.Witnesses) == 0 && env != "" {
 				config.Witnesses = strings.Split(env, ",")

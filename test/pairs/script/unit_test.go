@@ -35,8 +35,13 @@ func TestUnit(t *testing.T) {
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return h.Exec(ctx, sh(line)) }, want...)
 	}
 	const holds, log = "witness-agent status && ip address", "journalctl -u witness-agent"
+	defer func() {
+		if t.Failed() {
+			t.Log(h.Exec(t.Context(), sh(log)))
+		}
+	}()
 	says(t, h, sh("witness-agent run --check"), 0, "")
-	says(t, h, sh("unset QUORATE_NEVER_RESET; witness-agent run"), 1, "in a container")
+	says(t, h, sh("witness-agent run"), 1, "say `reset: none`")
 	lab.Write(t, etc, "agent.yaml", page+"reset: none\n")
 	says(t, h, sh("systemctl enable --now witness-agent"), 0, "")
 	wait(holds, "epoch 1", "10.0.1.100")

@@ -39,11 +39,11 @@ type Client struct {
 func New(c Config) (*Client, error) {
 	var faults []error
 	if len(c.Witnesses) == 0 {
-		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8443"))
+		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8080"))
 	}
 	for _, w := range c.Witnesses {
 		if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8443", w))
+			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8080", w))
 		}
 	}
 	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Again: 2 * hedge, Keep: true, Dial: c.Dial})
