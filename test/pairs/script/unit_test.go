@@ -23,7 +23,9 @@ func TestUnit(t *testing.T) {
 	for name, from := range map[string]string{"ca.pem": id.CA, "a.pem": id.Cert, "a.key": id.Key} {
 		lab.Write(t, etc, name, lab.Read(t, from))
 	}
-	page := strings.NewReplacer("billing-ha", "locker.sh, /run").Replace(lab.PageBlock(t, "agent.md", "## A service", "yaml"))
+	// The container may not change its addresses.
+	page := strings.NewReplacer("billing-ha", "locker.sh, /run", "ip address replace", "echo >/run/address", "ip address flush", "true >/run/address").
+		Replace(lab.PageBlock(t, "agent.md", "## A service", "yaml"))
 	lab.Write(t, etc, "agent.yaml", page)
 	lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service",
 		strings.NewReplacer("/usr/sbin/", "/usr/local/bin/", "WatchdogSec=30s", "WatchdogSec=12s").Replace(lab.Read(t, lab.Top(t), "image/package/witness-agent.service")))
@@ -34,7 +36,7 @@ func TestUnit(t *testing.T) {
 		t.Helper()
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return h.Exec(ctx, sh(line)) }, want...)
 	}
-	const holds, log = "witness-agent status && ip address", "journalctl -u witness-agent"
+	const holds, log = "witness-agent status && cat /run/address", "journalctl -u witness-agent"
 	defer func() {
 		if t.Failed() {
 			t.Log(h.Exec(t.Context(), sh(log)))
@@ -54,7 +56,7 @@ func TestUnit(t *testing.T) {
 	wait(log, "has not confirmed the lease in time", "Watchdog timeout")
 	wait(holds, "epoch 3", "10.0.1.100")
 
-	says(t, h, sh("systemctl stop witness-agent && flock -n /run/a.writes true && ! ip address | grep 10.0.1.100 && systemctl show -p Result witness-agent"), 0, "success")
+	says(t, h, sh("systemctl stop witness-agent && flock -n /run/a.writes true && ! grep 10.0.1.100 /run/address && systemctl show -p Result witness-agent"), 0, "success")
 	w.WaitSays(t, lab.Bound, "released from epoch 3 of billing: clean", "events")
 	if info, err := os.Stat(h.Root() + "/var/lib/witness-agent/billing.session"); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the session is no secret: %v, %v", info, err)
