@@ -28,7 +28,7 @@ func TestUnit(t *testing.T) {
 		Replace(lab.PageBlock(t, "agent.md", "## A service", "yaml"))
 	lab.Write(t, etc, "agent.yaml", page)
 	lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service",
-		strings.NewReplacer("/usr/sbin/", "/usr/local/bin/", "WatchdogSec=30s", "WatchdogSec=12s").Replace(lab.Read(t, lab.Top(t), "image/package/witness-agent.service")))
+		strings.NewReplacer("/usr/sbin/", "/usr/local/bin/", "WatchdogSec=30s", "WatchdogSec=21s").Replace(lab.Read(t, lab.Top(t), "image/package/witness-agent.service")))
 	sh := func(line string) lab.Command {
 		return lab.Command{Dir: "/", Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin"}, Argv: []string{"sh", "-c", line}}
 	}
