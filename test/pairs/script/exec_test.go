@@ -38,6 +38,7 @@ func ends(t *testing.T, p *lab.Process, code int) {
 }
 
 func TestCommandsAndHooks(t *testing.T) {
+	t.Parallel()
 	g := openGuarded(t, "10s", "codes", "taken", "backup", "hooks")
 	a, b := g.hosts["a"], g.hosts["b"]
 	t.Run("exit codes", func(t *testing.T) {

@@ -96,6 +96,7 @@ var uncovered = way{"run-stop-agent-kill-guard", func(v victim) { v.signal(sysca
 
 // TestStoppedAgent has a lease for each run, and nothing that could power a host off.
 func TestStoppedAgent(t *testing.T) {
+	t.Parallel()
 	runs := len(ways)
 	if pairs.Full() {
 		runs = 200

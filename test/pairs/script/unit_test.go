@@ -13,6 +13,7 @@ import (
 
 // TestUnit has the unit of the package under a real systemd, with TLS and the least role.
 func TestUnit(t *testing.T) {
+	t.Parallel()
 	l := lab.Open(t)
 	w, h, programs := l.Init(t, lab.Setup{}), l.AddRouted(t, "h1", "10.0.1.21"), t.TempDir()
 	w.Apply(t, selfFenced(h, l.AddRouted(t, "h2", "10.0.2.21"), "10s", "billing"))
