@@ -29,6 +29,9 @@ func hooks(t *testing.T) struct{ Promoted, Demoted string } {
 // the other must have let go. keepalived without the page's script shows that this can be seen to fail.
 func TestOneAddress(t *testing.T) {
 	t.Parallel()
+	if !pairs.Full() {
+		t.Skip("part of `make integration RUN=pairs`")
+	}
 	const plain, tracked = "10.0.1.102", "10.0.1.103"
 	for fault, bring := range map[string]func(*testing.T, *rig){
 		"cut": func(t *testing.T, r *rig) { r.Lab.Isolate(t, r.a.Host) },

@@ -18,7 +18,7 @@ def client(number, dsn, kind):
             db = None
         if kind == "new":
             db = None
-        time.sleep(0.25)
+        time.sleep(0.5)
 
 
 for argument in sys.argv[1:]:

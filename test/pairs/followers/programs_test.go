@@ -95,7 +95,8 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 	haproxy("by name, with resolvers", "new", resolvers+byName+" resolvers witnesses check on-marked-down shutdown-sessions\n")
 	proxy("HAProxy, by name, with resolvers, sessions closed", "closed", "new open")
 	haproxy("by SRV", "new open", bySRV)
-	haproxy("by role checks", "new", strings.NewReplacer("  mode tcp", "  mode tcp\n  timeout check 5s", "demo", "shop", "pg1", "a", "pg2", "b", "10.0.1.21:5432", ipA+":5433", "10.0.2.21:5432", ipB+":5434").
+	// Each check is a handshake of TLS that has to end within inter, also on a busy machine.
+	haproxy("by role checks, inter 3s", "new", strings.NewReplacer("inter 1s", "inter 3s", "demo", "shop", "pg1", "a", "pg2", "b", "10.0.1.21:5432", ipA+":5433", "10.0.2.21:5432", ipB+":5434").
 		Replace(lab.PageBlock(t, "api-examples.md", "## HAProxy", "haproxy")))
 	haproxy("by agent-check", "new open", block(t, "### By agent-check", "haproxy"))
 

@@ -123,8 +123,9 @@ func (r *rig) findStayers(t *testing.T, followers []follower) {
 		{on: "a", args: name + " --here", code: 1, says: []string{"  10.0.9.1:", "  10.0.9.3:"}},
 	}
 	for i, c := range cases {
-		argv := strings.Fields(fmt.Sprintf("%s --server %s --ca %s --cert %s --key %s dns test %s", r.Control, r.URLs(), r.Admin.CA, r.Admin.Cert, r.Admin.Key, c.args))
-		cases[i].p = hosts[c.on].Spawn(t, lab.Command{Argv: argv})
+		cases[i].p = hosts[c.on].Spawn(t, lab.Command{
+			Env: []string{"QUORATE_CONFIG=" + r.Admin.Dir + "/client.yaml"}, Argv: strings.Fields(r.Control + " dns test " + c.args),
+		})
 	}
 	for _, c := range cases {
 		lab.WaitFor(t, lab.Bound, "dns test on "+c.on, c.p.Ended)

@@ -42,6 +42,9 @@ func TestPair(t *testing.T) {
 // TestResourceAgent: ocf-tester of ClusterLabs passes, with a real agent behind it.
 func TestResourceAgent(t *testing.T) {
 	t.Parallel()
+	if !pairs.Full() {
+		t.Skip("part of `make integration RUN=pairs`")
+	}
 	r, n := open(t, variant{sites: []int{1}, self: true})
 	n.sh(t, "crm_resource --resource shop --meta --set-parameter target-role --parameter-value Stopped; crm_resource --wait")
 	r.WaitSays(t, lab.Bound, `"state": "vacant"`, "cluster", "show", "shop", "-o", "json")

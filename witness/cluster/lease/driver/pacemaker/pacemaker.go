@@ -63,7 +63,7 @@ func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
 	defer cancel()
 	c, err := p.look(limited)
 	switch {
-	case err != nil && !runs:
+	case err != nil && !runs && !wish: // one that starts the resource lives, however slow it is
 		s.Unfit = err.Error()
 	case err != nil:
 	case runs:
@@ -111,6 +111,7 @@ func (p *pacemaker) Follow(ctx context.Context, _ driver.Holder) (string, error)
 	if p.Ticket == "" {
 		return "", nil
 	}
+	p.seen = time.Time{} // no old answer: the ticket may have been granted since
 	c, err := p.look(ctx)
 	if err == nil && c.leftOver(p.Ticket, p.attribute()) {
 		_, err = run(ctx, "crm_ticket", "--ticket", p.Ticket, "--revoke", "--force")
