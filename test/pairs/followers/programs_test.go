@@ -93,7 +93,7 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 	byName := "listen shop\n  bind :5432\n  server s " + name + ":5433"
 	haproxy("by name, as shipped", "", byName+"\n")
 	haproxy("by name, with resolvers", "new", resolvers+byName+" resolvers witnesses check on-marked-down shutdown-sessions\n")
-	proxy("HAProxy, by name, with resolvers, sessions closed", "closed", "new open")
+	proxy("HAProxy, by name, with resolvers, sessions closed", "closed", "new") // a session may be back before DNS has changed
 	haproxy("by SRV", "new open", bySRV)
 	// Each check is a handshake of TLS that has to end within inter, also on a busy machine.
 	haproxy("by role checks, inter 3s", "new", strings.NewReplacer("inter 1s", "inter 3s", "demo", "shop", "pg1", "a", "pg2", "b", "10.0.1.21:5432", ipA+":5433", "10.0.2.21:5432", ipB+":5434").

@@ -49,7 +49,7 @@ func TestResourceAgent(t *testing.T) {
 	n.sh(t, "crm_resource --resource shop --meta --set-parameter target-role --parameter-value Stopped; crm_resource --wait")
 	r.WaitSays(t, lab.Bound, `"state": "vacant"`, "cluster", "show", "shop", "-o", "json")
 	n.waitSays(t, "ocf-tester -n tested -o lease=shop -o state_dir=/run/agent /usr/lib/ocf/resource.d/quorate/lease", "passed all tests")
-	n.waitSays(t, "crm_resource --validate --class ocf --provider quorate --agent lease 2>&1; true", "not configured", "name the lease")
+	n.waitSays(t, "crm_resource --validate --class ocf --provider quorate --agent lease 2>&1; true", "returned 6", "name the lease")
 }
 
 // TestPairCases are the other rows of the page's table, with `make integration RUN=pairs`.

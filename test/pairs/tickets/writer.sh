@@ -1,5 +1,5 @@
 #!/bin/sh
-# ocf:lab:writer. It goes on writing for two seconds of its stop, and for good if /run/stuck is there.
+# ocf:lab:writer. It goes on writing for five seconds of its stop, and for good if /run/stuck is there.
 case $1 in
 meta-data) echo '<?xml version="1.0"?><resource-agent name="writer"><version>1.1</version><parameters/><actions/></resource-agent>' ;;
 start)
@@ -10,7 +10,7 @@ start)
 stop)
 	[ -e /run/writer ] || exit 0
 	[ ! -e /run/stuck ] || exit 1
-	sleep 2
+	sleep 5
 	kill -9 "-$(cat /run/writer)"
 	rm /run/writer
 	;;
