@@ -13,6 +13,7 @@ packages="
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
 	redis-server redis-sentinel libfaketime tcc
 	mariadb-server mariadb-client mariadb-backup
+	haproxy pgbouncer keepalived nscd iputils-arping resource-agents
 	${QUORATE_PACKAGES:-}
 "
 grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey
@@ -20,10 +21,10 @@ grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
 	qemu-utils cloud-image-utils
-	rsyslog rsyslog-gnutls dnsmasq-base iputils-arping
+	rsyslog rsyslog-gnutls dnsmasq-base
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
-	haproxy ansible-core python3-urllib3
+	ansible-core python3-urllib3
 "
 # Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
@@ -84,7 +85,7 @@ if [ -d /run/systemd/system ]; then
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
-	for unit in mariadb redis-server redis-sentinel valkey-server valkey-sentinel; do
+	for unit in pgbouncer keepalived nscd mariadb redis-server redis-sentinel valkey-server valkey-sentinel; do
 		case " $missing " in
 		*" $unit "*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
