@@ -28,6 +28,12 @@ var cuts = []struct {
 		c.writes(h)
 		c.refused(standby)
 	}},
+	{"the link, and the handler is broken", func(c *campaign, h, standby *guest) {
+		h.sh("mv /etc/quorate/agent.yaml /run")
+		c.lab.Cut(c.t, h.Host, standby.Host)
+		c.writes(h) // since the agent has told the witnesses all the same
+		h.sh("mv /run/agent.yaml /etc/quorate; dmesg | grep 'helper broken'")
+	}},
 	{"the holder is cut off from all", func(c *campaign, h, standby *guest) {
 		c.lab.Isolate(c.t, h.Host)
 		began := time.Now()
