@@ -48,7 +48,7 @@ func TestManyLeases(t *testing.T) {
 				members.Go(func() { c.member(ctx, api, fmt.Sprint("l", pair*shards+shard), member) })
 			}
 		}
-		lab.Wait(t, 5*time.Minute, "all have their role", func(context.Context) error {
+		lab.Wait(t, time.Minute, "all have their role", func(context.Context) error {
 			return lab.Unless(c.settled.Load() == int64(2*shards*(pair+1)), c.settled.Load())
 		})
 	}

@@ -33,19 +33,29 @@ func (w *Witnesses) Race(ctx context.Context, method, path string, body []byte, 
 	return w.ask(ctx, method, path, body, wait, w.hedge)
 }
 
+// Heavy is Race for a request that takes longer by itself. Its losers are not broken off: a new connection each would
+// cost busy witnesses more than the request, and they would never catch up.
+func (w *Witnesses) Heavy(method, path string, body []byte, longer time.Duration) ([]byte, error) {
+	return w.race(context.Background(), method, path, body, 0, w.hedge+longer)
+}
+
 // InTurn is Race, but asks the next witness only when one has failed.
 func (w *Witnesses) InTurn(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	return w.ask(ctx, method, path, body, 0, 0)
 }
 
 func (w *Witnesses) ask(ctx context.Context, method, path string, body []byte, wait, hedge time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return w.race(ctx, method, path, body, wait, hedge)
+}
+
+func (w *Witnesses) race(ctx context.Context, method, path string, body []byte, wait, hedge time.Duration) ([]byte, error) {
 	type answer struct {
 		i   int
 		raw []byte
 		err error
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	urls := *w.urls.Load()
 	answers, ended := make(chan answer), make(chan struct{})
 	defer close(ended)
@@ -68,7 +78,7 @@ func (w *Witnesses) ask(ctx context.Context, method, path string, body []byte, w
 		if next < len(urls) && hedge > 0 {
 			hurry = time.After(hedge)
 		} else if hedge > 0 && w.again > 0 && next < rounds*len(urls) {
-			hurry = time.After(w.again)
+			hurry = time.After(max(w.again, hedge))
 		}
 		select {
 		case <-hurry:

@@ -106,7 +106,7 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		case spec.Name == c.Holder || w.Off(spec):
 		case Of(c).Copy(spec.Name).Session == 0:
 			w.Miss(spec, "does not report")
-			w.Add("if "+spec.Name+" does not come by itself, start its agent:", spec.Host, restartAgent)
+			w.Add("if "+spec.Name+" does not come by itself, start its `witness-agent exec --wait`, or its unit:", spec.Host, restartAgent)
 		case why != "":
 			w.Miss(spec, "is not ready: "+why)
 			w.Add("mend what "+spec.Name+" says; its log has more:", spec.Host, "journalctl -u witness-agent -e")

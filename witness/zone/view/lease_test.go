@@ -15,7 +15,9 @@ func TestServiceOfALease(t *testing.T) {
 	spec.Kind, spec.Members[0].Port = lease.Name, 3307
 	f := newFixture(t, cfg)
 	f.Must(lease.Said{Lease: "demo", Member: "pg1", Session: lease.SessionID("demo", &lease.Call{Member: "pg1", Session: "one life"}), Acquire: true, Report: lease.Report{Ready: true, Primary: true}})
-	zone := func() string { return strings.Join(strings.Fields(zoneText(t, &f.builder, f.State(), "db.test.")), " ") }
+	zone := func() string {
+		return strings.Join(strings.Fields(zoneText(t, &f.builder, f.State(), "db.test.")), " ")
+	}
 	if wantAll(t, zone(), "primary.demo.db.test. 5 IN A 10.0.1.1"); strings.Contains(zone(), "SRV") {
 		t.Errorf("SRV records without a service: %s", zone())
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"quorate/witness/cluster/lease"
+	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
 
@@ -16,8 +17,8 @@ import (
 // times as much, and a connection each.
 const (
 	gatherTime = 10 * time.Millisecond
-	batchBytes = 40 << 10 // what a witness takes of a connection, whatever others hold
-	batchTime  = 10 * time.Second
+	batchBytes = 40 << 10              // what a witness takes of a connection, whatever others hold
+	perCall    = 10 * time.Millisecond // that a witness gets before the next one is asked, too
 )
 
 type batcher struct {
@@ -93,10 +94,10 @@ func (c *Client) send(b *batch) {
 		c.batcher.next = nil
 	}
 	c.batcher.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), batchTime) // no caller's: the others wait for it, too
-	defer cancel()
 	var out httpapi.BatchAnswers
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
-	b.err = c.do(ctx, http.MethodPost, "/v1/leases/renew", raw, &out)
+	if raw, b.err = c.witnesses.Heavy(http.MethodPost, "/v1/leases/renew", raw, time.Duration(len(b.calls))*perCall); b.err == nil {
+		b.err = json.Unmarshal(escape.Strings(raw), &out)
+	}
 	b.answers = out.Answers
 }
