@@ -104,7 +104,7 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 		if n.Style == yaml.LiteralStyle {
 			d.blocks[path] = true
 		}
-	case reflect.Int, reflect.Uint16, reflect.Uint32:
+	case reflect.Int, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		d.number(n, v, path)
 	default:
 		panic(fmt.Sprintf("manifest: the configuration has a field of type %s, which is not read yet", v.Type()))

@@ -184,3 +184,13 @@ func TestFormerNameOfExternalRecords(t *testing.T) {
 		t.Errorf("both names: %v", faults)
 	}
 }
+
+func TestLoadReadsEachSettingOfALease(t *testing.T) {
+	cfg, faults := manifest.Load("lease.yaml", []byte(`
+sites: [{name: north}]
+hosts: [{name: h1, site: north, addresses: [10.0.0.1]}]
+clusters: [{name: db, kind: lease, fencing: self, ttl: 4s, guard: software, prefer: north, group: g, max_lag: 5000000000, members: [{name: a, host: h1}]}]`), nil)
+	if len(faults) > 0 || cfg.Clusters[0].MaxLag != 5e9 {
+		t.Errorf("%+v, %v", cfg, faults)
+	}
+}
