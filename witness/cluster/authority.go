@@ -130,10 +130,8 @@ func (s *Registry) Holds(cluster, member string) (host string, err error) {
 	if s.Host(spec.Host).Fenced {
 		return "", entry.Refusedf("token.fenced", "%s, on which %s runs, was proven off and has not been seen on since", spec.Host, member)
 	}
-	for _, act := range s.PendingActions() {
-		if act.Host == spec.Host && act.Kind == ActionFenceOff {
-			return "", entry.Refusedf("token.fencing", "%s, on which %s runs, is being powered off", spec.Host, member)
-		}
+	if s.PoweringOff(spec.Host) != nil {
+		return "", entry.Refusedf("token.fencing", "%s, on which %s runs, is being powered off", spec.Host, member)
 	}
 	return spec.Host, nil
 }

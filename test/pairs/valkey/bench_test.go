@@ -24,7 +24,7 @@ const every = 20 * time.Millisecond
 func TestBenchSentinel(t *testing.T) {
 	runs := lab.Runs(t)
 	if !lab.Part("sentinel") {
-		t.Skip("it is not wanted")
+		t.Skip("other parts of `make bench` were chosen")
 	}
 	// A lease ends 2/3 to 1 ttl after the loss; Sentinel counts from its first ping without an answer, 0 to 1 s after it.
 	// So 2800 ms notice as early as a ttl of 4 s, on average.

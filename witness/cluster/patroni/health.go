@@ -92,10 +92,8 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 // replaces it already.
 func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 	name := c.HolderHost
-	for _, a := range v.State.PendingActions() {
-		if a.Host == name && a.Kind == cluster.ActionFenceOff && name != "" {
-			return health.Of(c.Name, health.CauseFencing, "", "%s, on which %s holds %s, is being powered off: %s", name, c.Holder, c.Name, a.Why), true
-		}
+	if a := v.State.PoweringOff(name); a != nil && name != "" {
+		return health.Of(c.Name, health.CauseFencing, "", "%s, on which %s holds %s, is being powered off: %s", name, c.Holder, c.Name, a.Why), true
 	}
 	var signs []string
 	if c.Overdue != nil {
