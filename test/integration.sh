@@ -55,6 +55,7 @@ pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync
 neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_NEIGHBOURS=each GOFLAGS="${GOFLAGS:-} -v" ;;
 api) found=./test/api && export QUORATE_API=full GOFLAGS="${GOFLAGS:-} -v" ;;
 pairs) found=$(packages test/pairs witness/cluster/lease) && export QUORATE_PAIRS=${QUORATE_PAIRS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_RECOVERY=${QUORATE_RECOVERY:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 peers) found=$versioned ;;
 others) found=$others ;;
 *) found=$(packages "test/$suite") ;;

@@ -11,6 +11,7 @@ import (
 	"quorate/witness/host"
 	"quorate/witness/member"
 	"quorate/witness/pool"
+	"quorate/witness/recovery"
 	"quorate/witness/words"
 	"quorate/witness/zone"
 )
@@ -33,6 +34,11 @@ type Config struct {
 	Backup    BackupSpec           `json:"backup,omitzero" yaml:"backup,omitempty"`
 
 	Collectors []audit.Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"` // that are sent every event
+
+	Endpoints []recovery.EndpointSpec `json:"endpoints,omitempty" yaml:"endpoints,omitempty"` // that steps of plans speak to
+	Plans     []recovery.PlanSpec     `json:"plans,omitempty" yaml:"plans,omitempty"`
+	Freezes   []recovery.FreezeSpec   `json:"freezes,omitempty" yaml:"freezes,omitempty"`
+	Rules     []recovery.RuleSpec     `json:"rules,omitempty" yaml:"rules,omitempty"`
 
 	index *configIndex // see Indexed
 }
@@ -145,7 +151,7 @@ func (c *Config) Collector(name string) *audit.Collector {
 }
 
 // Settings returns all settings that may have secrets, by the place that they are sealed for:
-// the name of a device, or the place of a provider. They must not be changed.
+// the name of a device, or the place of a provider or an endpoint. They must not be changed.
 func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 	return func(yield func(string, map[string]string) bool) {
 		for i := range c.Devices {
@@ -158,19 +164,32 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 				return
 			}
 		}
+		for i := range c.Endpoints {
+			if !yield(c.Endpoints[i].Place(), c.Endpoints[i].Settings) {
+				return
+			}
+		}
 	}
 }
 
 // WithSettings returns a copy in which the settings of every place are what change returns.
 func (c Config) WithSettings(change func(place string, settings map[string]string) map[string]string) Config {
-	c.Devices, c.Providers = slices.Clone(c.Devices), slices.Clone(c.Providers)
+	c.Devices, c.Providers, c.Endpoints = slices.Clone(c.Devices), slices.Clone(c.Providers), slices.Clone(c.Endpoints)
 	for i := range c.Devices {
 		c.Devices[i].Settings = change(c.Devices[i].Name, c.Devices[i].Settings)
 	}
 	for i := range c.Providers {
 		c.Providers[i].Settings = change(c.Providers[i].Place(), c.Providers[i].Settings)
 	}
+	for i := range c.Endpoints {
+		c.Endpoints[i].Settings = change(c.Endpoints[i].Place(), c.Endpoints[i].Settings)
+	}
 	return c
+}
+
+// Recovery returns what is declared for plans.
+func (c *Config) Recovery() recovery.Declared {
+	return recovery.Declared{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
 }
 
 // Redacted returns a copy of the configuration with secret settings masked.

@@ -65,6 +65,9 @@ func (c *Config) needsOwn() int {
 	if len(c.Collectors) > 0 || len(c.Tiers) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return s.Tier != "" }) {
 		return 2
 	}
+	if len(c.Endpoints)+len(c.Plans)+len(c.Freezes)+len(c.Rules) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return len(s.DependsOn) > 0 }) {
+		return 2
+	}
 	if c.Backup.declared() || slices.ContainsFunc(c.Witnesses, func(w member.WitnessSpec) bool { return w.Needs() > 1 }) {
 		return 2
 	}

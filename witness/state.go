@@ -14,6 +14,7 @@ import (
 	"quorate/witness/kv"
 	"quorate/witness/member"
 	"quorate/witness/pool"
+	"quorate/witness/recovery"
 	"quorate/witness/secret"
 	"quorate/witness/zone"
 )
@@ -30,6 +31,7 @@ type State struct {
 	member.Roster
 	secret.Keyring
 	audit.Trail
+	recovery.Book
 
 	Config *Config
 
@@ -55,6 +57,7 @@ func (s *State) wire() {
 	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
 	s.Directory.Inventory, s.Scopes = hosts, s
 	s.Roster.Log, s.Trail.Log, s.Users = &s.Log, &s.Log, s
+	s.Book.StandOn(&s.Registry, s.Config, &s.Directory)
 }
 
 // declare makes the look-up tables for a new configuration.

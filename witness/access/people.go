@@ -49,6 +49,34 @@ func (s *Directory) Person(name string) string {
 	return strings.ToLower(name)
 }
 
+// MayApprove returns the people who may approve for all of some clusters, each with the roles by which. open says that anybody
+// may, since nobody is declared. Of those whom only an identity provider knows nothing is known here.
+func (s *Directory) MayApprove(clusters []string) (people map[string][]string, open bool) {
+	people = map[string][]string{}
+	for name, p := range s.Principals() {
+		if roles := s.RolesFor(Who{Name: name, Kind: p.Kind}, MayApprove, clusters); len(roles) > 0 {
+			people[name] = roles
+		}
+	}
+	return people, s.principals.Len() == 0
+}
+
+// RolesFor returns the roles each of which lets somebody do something to all of some clusters.
+func (s *Directory) RolesFor(who Who, p Permission, clusters []string) (roles []string) {
+	grants, narrow, _ := s.grants(who)
+	for _, role := range RolesWith(p) {
+		others := func(g Grant) bool { return g.Role != role }
+		own, token := slices.DeleteFunc(slices.Clone(grants), others), slices.DeleteFunc(slices.Clone(narrow), others)
+		if who.Open || !slices.ContainsFunc(clusters, func(name string) bool {
+			t := Target{Cluster: name}
+			return !s.Authorize(who, p, t).OK || s.covering(own, p, t) < 0 || len(narrow) > 0 && s.covering(token, p, t) < 0
+		}) {
+			roles = append(roles, role)
+		}
+	}
+	return roles
+}
+
 // ShutOut says whether a principal has lost the keys of a cluster, and no other was given them in its place. Of the users
 // of an etcd.auth file nothing is known here.
 func (s *Directory) ShutOut(owner, cluster string) bool {

@@ -66,6 +66,8 @@ type ClusterSpec struct {
 	Group   string         `json:"group,omitempty" yaml:"group,omitempty"`     // leases of one group are never held on different hosts
 	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"` // that a successor may have, in the unit of positions; 0 = any
 	Service string         `json:"service,omitempty" yaml:"service,omitempty"` // in the names of its SRV records
+
+	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // clusters that it needs: plans move those first
 }
 
 // OfLeases returns the settings that only leases have, for [Meaningless].

@@ -50,6 +50,7 @@ var meanings = map[string]string{
 	"clusters.group":           "with which other leases it is held on one host",
 	"clusters.max_lag":         "how much a member may lack and still take over",
 	"clusters.service":         "the names of its SRV records change",
+	"clusters.depends_on":      "plans move those clusters before it",
 	"clusters.primary_answers": "what the name of its primary answers on a bad day",
 	"clusters.replica_answers": "what the name of its replicas answers on a bad day",
 	"+clusters.members":        "it may hold the cluster and take it over",
@@ -120,6 +121,22 @@ var meanings = map[string]string{
 	"+collectors": "every event is sent there, from now on",
 	"-collectors": "no event is sent there any more",
 	"collectors":  "how events are sent there",
+
+	"+endpoints": "steps can speak to it; the generated plan of its cluster does",
+	"-endpoints": "no step speaks to it any more",
+	"endpoints":  "the next step that speaks to it goes that way: try it with `witnessctl plan run PLAN --dry-run`",
+
+	"+plans": "it can be run: `witnessctl plan run PLAN --dry-run` says what it would do",
+	"-plans": "it cannot be run any more; an execution that has begun goes on",
+	"plans":  "executions that begin from now on follow it",
+
+	"+freezes": "nothing is moved on purpose in its times, unless somebody overrides it by name",
+	"-freezes": "it holds nothing back any more",
+	"freezes":  "when, and what, is not moved on purpose",
+
+	"+rules": "no step of a plan is begun against it, unless somebody overrides it by name",
+	"-rules": "it holds nothing back any more",
+	"rules":  "which steps of plans it holds back",
 }
 
 // meaning returns what is said about a key, or about the nearest thing around it.

@@ -51,6 +51,9 @@ func secretives(cfg *witness.Config) (out []secretive) {
 	for i, p := range cfg.Providers {
 		out = append(out, secretive{p.Place(), fmt.Sprintf("providers[%d]", i), fmt.Sprintf("provider %q", p.Name), p.Driver, p.Settings})
 	}
+	for i, e := range cfg.Endpoints { // its password goes to the members of its cluster
+		out = append(out, secretive{e.Place(), fmt.Sprintf("endpoints[%d]", i), fmt.Sprintf("endpoint %q", e.Name), e.Driver + " " + e.Cluster, e.Settings})
+	}
 	return out
 }
 

@@ -1,0 +1,123 @@
+package recovery
+
+import (
+	"iter"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Book is the state of this room: the executions.
+type Book struct {
+	clusters  *cluster.Registry
+	config    Config
+	approvers Approvers
+
+	executions kv.Map[uint64, *Execution]
+	open       kv.Map[uint64, struct{}]
+}
+
+// StandOn lets the book see the rooms that it stands on.
+func (b *Book) StandOn(clusters *cluster.Registry, config Config, approvers Approvers) {
+	b.clusters, b.config, b.approvers = clusters, config, approvers
+}
+
+// Config is what this room asks of the configuration.
+type Config interface {
+	Recovery() Declared
+	Host(name string) *host.Host
+	Cluster(name string) *cluster.ClusterSpec
+	Objectives(spec *cluster.ClusterSpec) Objectives
+}
+
+// Approvers is what it asks of those who know principals.
+type Approvers interface {
+	// MayApprove returns the people who may approve for all of some clusters, each with the roles by which. open says that
+	// others may exist: nobody is asked who they are.
+	MayApprove(clusters []string) (people map[string][]string, open bool)
+}
+
+// Execution returns the execution with an id, or nil if it is not kept.
+func (b *Book) Execution(id uint64) *Execution {
+	e, _ := b.executions.Get(id)
+	return e
+}
+
+// Executions returns all that are kept, the oldest first.
+func (b *Book) Executions() iter.Seq2[uint64, *Execution] { return b.executions.All() }
+
+// OpenExecutions returns those that are not over.
+func (b *Book) OpenExecutions() (out []*Execution) {
+	for id := range b.open.All() {
+		out = append(out, b.Execution(id))
+	}
+	return out
+}
+
+// Executing returns the open execution that covers a cluster, or nil. There is one at most.
+func (b *Book) Executing(cluster string) *Execution {
+	open := b.OpenExecutions()
+	if i := slices.IndexFunc(open, func(e *Execution) bool { return e.Aim(cluster) != nil }); i >= 0 {
+		return open[i]
+	}
+	return nil
+}
+
+// Save returns what a snapshot keeps.
+func (b *Book) Save() []*Execution { return words.Values(b.executions.All()) }
+
+// Load takes back what Save returned.
+func (b *Book) Load(all []*Execution) error {
+	if err := entry.Fill(&b.executions, "execution", all, func(e *Execution) uint64 { return e.ID }); err != nil {
+		return err
+	}
+	for _, e := range all {
+		if slices.Contains(e.Steps, nil) {
+			return entry.Errorf(entry.CodeInvalid, "an empty step in execution %d", e.ID)
+		}
+		if e.Open() {
+			b.open = b.open.Set(e.ID, struct{}{})
+		}
+	}
+	return nil
+}
+
+// Endpoint returns the declared endpoint called name, or nil.
+func (d Declared) Endpoint(name string) *EndpointSpec {
+	if i := slices.IndexFunc(d.Endpoints, func(e EndpointSpec) bool { return e.Name == name }); i >= 0 {
+		return &d.Endpoints[i]
+	}
+	return nil
+}
+
+// EndpointsOf returns the endpoints of a cluster that have one of some drivers.
+func (d Declared) EndpointsOf(cluster string, drivers ...string) (out []*EndpointSpec) {
+	for i := range d.Endpoints {
+		if e := &d.Endpoints[i]; e.Cluster == cluster && slices.Contains(drivers, e.Driver) {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// Plan returns the declared plan called name, or nil.
+func (d Declared) Plan(name string) *PlanSpec {
+	if i := slices.IndexFunc(d.Plans, func(p PlanSpec) bool { return p.Name == name }); i >= 0 {
+		return &d.Plans[i]
+	}
+	return nil
+}
+
+// Locate returns where a member is; the zero Place if it is not declared.
+func (b *Book) Locate(spec *cluster.ClusterSpec, member string) Place {
+	m := spec.Member(member)
+	if m == nil {
+		return Place{}
+	}
+	h := b.config.Host(m.Host)
+	return Place{Member: m.Name, Host: m.Host, Site: h.Site, Address: h.Addresses[0], Port: m.Port, Node: m.Node}
+}

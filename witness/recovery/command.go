@@ -1,0 +1,70 @@
+package recovery
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+)
+
+// StartCmd begins an execution that [View.Compose] has made.
+type StartCmd struct {
+	Execution Execution  `json:"execution"`
+	Within    entry.Time `json:"within,omitempty"`  // sets its Deadline; 0 = none
+	Arrived   entry.Time `json:"arrived,omitempty"` // State.Elapsed when it was composed
+}
+
+func (StartCmd) CommandName() string { return "execution-start" }
+
+func (c StartCmd) Requester() (by, what string) {
+	return c.Execution.Who.By, "an execution of plan " + c.Execution.Plan
+}
+
+// BeginStep is the leader's word that a step begins. An order that the step places is placed by this entry.
+type BeginStep struct {
+	Execution uint64 `json:"execution"`
+	Step      string `json:"step"`
+	Epoch     uint64 `json:"epoch,omitempty"`  // of its cluster, as the leader saw it
+	Target    string `json:"target,omitempty"` // see Step
+	Agent     string `json:"agent,omitempty"`
+	Host      string `json:"host,omitempty"` // that a failover powers off; "" if nobody has to be
+}
+
+func (BeginStep) CommandName() string { return "step-begin" }
+
+// EndStep brings the outcome of a step. Only the first one counts.
+type EndStep struct {
+	Execution uint64  `json:"execution"`
+	Step      string  `json:"step"`
+	Outcome   Outcome `json:"outcome"`
+	Agent     string  `json:"agent,omitempty"` // the host that reports; it must be the step's. "" = the leader
+}
+
+func (EndStep) CommandName() string { return "step-end" }
+
+// Answer is the word of a person at a gate.
+type Answer struct {
+	Execution uint64   `json:"execution"`
+	Step      string   `json:"step"`
+	Approval  Approval `json:"approval"`
+	Roles     []string `json:"roles,omitempty"` // by which they may approve all clusters of the execution, as the witness that was asked found
+}
+
+func (Answer) CommandName() string { return "step-answer" }
+
+func (c Answer) Requester() (by, what string) {
+	return c.Approval.Who.By, fmt.Sprintf("an answer at gate %s of execution %d", c.Step, c.Execution)
+}
+
+// Abort ends an execution early. What holds clients back is undone first.
+type Abort struct {
+	Execution uint64 `json:"execution"`
+	Rollback  bool   `json:"rollback,omitempty"` // move the clusters back too
+	By        string `json:"by"`
+	Reason    string `json:"reason"`
+}
+
+func (Abort) CommandName() string { return "execution-abort" }
+
+func (c Abort) Requester() (by, what string) {
+	return c.By, fmt.Sprintf("the abort of execution %d", c.Execution)
+}

@@ -1,0 +1,136 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+)
+
+// Execution is one run of a plan. It has a copy of the steps, so a change of the plan never changes it. It is immutable.
+type Execution struct {
+	ID     uint64 `json:"id"`   // index of its first entry
+	Plan   string `json:"plan"` // a declared one, or a cluster for its generated plan
+	Hash   string `json:"hash"` // SHA-256 of aims and steps as they were at the start
+	Mode   string `json:"mode"`
+	Drill  string `json:"drill,omitempty"`   // that it is
+	BackOf uint64 `json:"back_of,omitempty"` // the execution that it is the way back of
+	To     string `json:"to,omitempty"`      // a site or a member; "" = the best standby of each cluster
+	Key    string `json:"key,omitempty"`     // idempotency key
+
+	Who      entry.Attribution `json:"who"`
+	For      string            `json:"for,omitempty"`      // the person for whom a program says that it asks
+	Override []string          `json:"override,omitempty"` // rules whose no does not count
+
+	Config uint64           `json:"config"`          // version of the configuration that aims and steps are from
+	Aims   []Aim            `json:"aims"`            // by cluster
+	Gates  []health.Finding `json:"gates,omitempty"` // as they were judged at the start
+	Steps  []*Step          `json:"steps"`           // those that undo something are added at the end
+
+	State  string `json:"state"`
+	Ending string `json:"ending,omitempty"`  // while it is undoing: the state that follows
+	Why    string `json:"why,omitempty"`     // it did not complete
+	WayOut string `json:"way_out,omitempty"` // what a person does now
+
+	// Times are as State.Elapsed counts, so time without a leader is in them.
+	Began    entry.Time `json:"began"`
+	Ended    entry.Time `json:"ended,omitempty"`
+	Deadline entry.Time `json:"deadline,omitempty"` // the dead-man timer: it is aborted then; 0 = none
+	Wall     int64      `json:"wall"`               // Unix milliseconds at Began
+
+	FirstEvent uint64 `json:"first_event"` // its range of the audit chain
+	LastEvent  uint64 `json:"last_event"`
+}
+
+// The states of an execution, and of a step.
+const (
+	Running    = "running"
+	Undoing    = "undoing"     // drains are ended and TTLs raised; in a rollback, clusters are moved back
+	Completed  = "completed"   // all steps have ended; those with on_failure: continue may have failed
+	Stopped    = "stopped"     // a step failed, or a gate refused
+	Aborted    = "aborted"     // by a person, or by the dead-man timer
+	RolledBack = "rolled-back" // the clusters are where they were
+
+	Pending = "pending"
+	Done    = "done"
+	Failed  = "failed"
+	Skipped = "skipped"
+)
+
+// Aim is what is fixed for one cluster before the start.
+type Aim struct {
+	Cluster string `json:"cluster"`
+	Objectives
+	From  string `json:"from,omitempty"` // the holder; of a corosync cluster as its agent says at the first move
+	To    string `json:"to,omitempty"`   // the member that the execution's target means; "" if no step uses that
+	Epoch uint64 `json:"epoch"`
+}
+
+// Step is a step of an execution. Its Needs are written out, and so are its Timeout and OnFailure.
+type Step struct {
+	StepSpec
+	Undoes string `json:"undoes,omitempty"` // the step that it takes back
+
+	State   string     `json:"state"` // Pending, Running, Done, Failed or Skipped
+	Began   entry.Time `json:"began,omitempty"`
+	Ended   entry.Time `json:"ended,omitempty"`
+	Epoch   uint64     `json:"epoch,omitempty"`   // of its cluster when it began
+	From    string     `json:"from,omitempty"`    // the holder when it began
+	Target  string     `json:"target,omitempty"`  // the member that To means
+	Agent   string     `json:"agent,omitempty"`   // the host whose agent does it
+	Request uint64     `json:"request,omitempty"` // the order that it placed
+
+	Approvals []Approval `json:"approvals,omitempty"`
+	Asked     int        `json:"asked,omitempty"` // how many of the line of Approvers have been asked
+	Outcome   Outcome    `json:"outcome,omitzero"`
+}
+
+// Approval is the word of one person at a gate.
+type Approval struct {
+	Who  entry.Attribution `json:"who"` // Reason is the comment
+	For  string            `json:"for,omitempty"`
+	Deny bool              `json:"deny,omitempty"`
+	At   entry.Time        `json:"at"`
+	Hash string            `json:"hash"` // of the execution that they were shown
+}
+
+// Outcome is how a step ended.
+type Outcome struct {
+	OK       bool             `json:"ok,omitempty"`
+	Text     string           `json:"text,omitempty"` // one sentence; after a failure it says what to do
+	Rule     string           `json:"rule,omitempty"` // that refused
+	Findings []health.Finding `json:"findings,omitempty"`
+	From     string           `json:"from,omitempty"` // of a move by an agent: the member that ran the resources before
+
+	Expected *Standby     `json:"expected,omitempty"` // of a check: how far behind the target is
+	Tables   []Table      `json:"tables,omitempty"`   // of a check or a verify
+	Measured *Measurement `json:"measured,omitempty"` // of a verify with CheckLoss
+}
+
+// Open says whether it is not over.
+func (e *Execution) Open() bool { return e.State == Running || e.State == Undoing }
+
+// Step returns the step with an id, or nil.
+func (e *Execution) Step(id string) *Step {
+	if i := slices.IndexFunc(e.Steps, func(s *Step) bool { return s.ID == id }); i >= 0 {
+		return e.Steps[i]
+	}
+	return nil
+}
+
+// Aim returns the aim for a cluster, or nil if the execution does not cover it.
+func (e *Execution) Aim(cluster string) *Aim {
+	if i := slices.IndexFunc(e.Aims, func(a Aim) bool { return a.Cluster == cluster }); i >= 0 {
+		return &e.Aims[i]
+	}
+	return nil
+}
+
+// Over says whether the step has ended, in whatever way.
+func (s *Step) Over() bool { return s.State != Pending && s.State != Running }
+
+// Key names one step of one execution to the world outside. Whoever is told twice with one key, by two leaders, acts once.
+func Key(clusterID, execution uint64, step string) string {
+	return fmt.Sprintf("%016x-%d-%s", clusterID, execution, step)
+}

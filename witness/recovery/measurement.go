@@ -1,0 +1,47 @@
+package recovery
+
+import "time"
+
+// Standby is how far one member is behind its primary, by signs that move on when the member stands still.
+type Standby struct {
+	Member   string        `json:"member"`
+	Unfit    string        `json:"unfit,omitempty"` // why it must not be promoted; it has no lag then
+	LagBytes uint64        `json:"lag_bytes"`
+	Lag      time.Duration `json:"lag"`             // the span of writes that it lacks, at most
+	Timed    bool          `json:"timed,omitempty"` // false: only the members' own reports are known, and Lag and Sync say nothing
+	Sync     bool          `json:"sync,omitempty"`  // no commit is confirmed before it has it
+}
+
+// Table is what one named table held at one moment.
+type Table struct {
+	Name     string `json:"name"`
+	Rows     int64  `json:"rows"`
+	Checksum string `json:"checksum,omitempty"`
+}
+
+// Measurement is what the synthetic client of one witness saw of one move. All of it is by one monotonic clock.
+type Measurement struct {
+	Witness    string        `json:"witness"`
+	Method     string        `json:"method"`     // in one sentence, for the report
+	Resolution time.Duration `json:"resolution"` // between two attempts
+
+	RecoveryTime time.Duration `json:"recovery_time"` // from the last write that was confirmed to the first of those that followed without a gap
+	Phases       []Phase       `json:"phases,omitempty"`
+
+	Loss *Loss `json:"loss,omitempty"` // nil if the client writes nothing
+}
+
+// Phase is one moment of a move: first sign, decided, off, granted, writable, names followed, last straggler.
+type Phase struct {
+	Name string        `json:"name"`
+	At   time.Duration `json:"at"` // since the last write that was confirmed; negative before it
+}
+
+// Loss is the recovery point: the last transaction that survived against the last that was confirmed.
+type Loss struct {
+	Confirmed    int64         `json:"confirmed"` // their numbers
+	Survived     int64         `json:"survived"`
+	Transactions int64         `json:"transactions"`       // confirmed, and gone
+	InDoubt      int64         `json:"in_doubt,omitempty"` // whose answer never came: they count as neither
+	Time         time.Duration `json:"time"`               // the span of writes that is gone
+}
