@@ -37,7 +37,8 @@ var doors = map[string][]string{
 	"witness/member":                      {"witness/host"},
 	"witness/secret":                      {"witness/host"},
 	"witness/audit":                       {"witness/host"},
-	"witness/recovery":                    {"witness/cluster"},
+	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
+	"witness/recovery/calendar":           nil,
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
 		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit", "witness/recovery",

@@ -1,0 +1,194 @@
+// Package calendar reads stretches of wall time as people write them, for freezes and drills:
+//
+//	Mon-Fri 09:00-16:00 Europe/Dublin
+//	2026-12-20..2027-01-05
+//	Sat 22:00-04:00 +01:00
+//
+// It reads no file and no clock, so each witness gives the same answers.
+package calendar
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Window is a set of moments: those at which a clock in its zone shows one of its days and hours. So an hour that daylight saving
+// leaves out is not in it, and one that it repeats is in it twice.
+type Window struct {
+	first, last int64 // dates, in days since 1970; both are in it. 0, 0 = any
+	weekdays    uint8 // bit 0 is Sunday; 0 = any
+	from, to    time.Duration
+	zone        *time.Location // nil if it is not known
+}
+
+const day = 24 * time.Hour
+
+// Horizon is how far [Window.End] and [Window.Next] look.
+const Horizon = 5 * 366 * day
+
+// Parse reads up to four words, in any order, and returns all their faults:
+//
+//   - dates: 2026-12-24, or 2026-12-20..2027-01-05 with both in it
+//   - days of the week: Sat, Mon-Fri, Mon,Wed-Thu
+//   - hours: 09:00-16:00, without its end; 22:00-04:00 belongs to the day on which it begins
+//   - a zone: UTC (the default), +01:00 or Europe/Dublin
+//
+// Of a zone's name it judges only the form: its verdict is part of the state, and the list of zones changes. See [Check].
+func Parse(text string) (Window, error) {
+	w := Window{to: day, zone: time.UTC}
+	var faults []string
+	seen := map[string]bool{}
+	for _, word := range strings.Fields(text) {
+		part, read := "zone", w.readZone
+		switch digit := word[0] >= '0' && word[0] <= '9'; {
+		case digit && strings.Contains(word, ":"):
+			part, read = "hours", w.readHours
+		case digit:
+			part, read = "dates", w.readDates
+		case word != "UTC" && !strings.ContainsAny(word, "/:"):
+			part, read = "days", w.readDays
+		}
+		if seen[part] {
+			faults = append(faults, fmt.Sprintf("%q gives the %s a second time: write two windows", word, part))
+		} else if want := read(word); want != "" {
+			faults = append(faults, fmt.Sprintf("%q is not %s", word, want))
+		}
+		seen[part] = true
+	}
+	if !seen["hours"] && !seen["dates"] && !seen["days"] {
+		faults = append(faults, "it needs dates, days or hours, as in Mon-Fri 09:00-16:00 Europe/Dublin")
+	}
+	if faults != nil {
+		return Window{}, errors.New(strings.Join(faults, "; "))
+	}
+	return w, nil
+}
+
+// Check is [Parse] for the door: it also refuses a zone that this version does not know.
+func Check(text string) error {
+	w, err := Parse(text)
+	if err == nil && !w.Known() {
+		return errors.New("its zone is not known: name a city as in Europe/Dublin, or write an offset as in +01:00")
+	}
+	return err
+}
+
+// The readers return what they wanted, if the word is not that.
+
+func (w *Window) readDates(word string) (want string) {
+	a, b, span := strings.Cut(word, "..")
+	if !span {
+		b = a
+	}
+	first, err1 := time.Parse(time.DateOnly, a)
+	last, err2 := time.Parse(time.DateOnly, b)
+	if err1 != nil || err2 != nil || last.Before(first) || first.Year() < 2000 {
+		return "a date as in 2026-12-24, or two that rise as in 2026-12-20..2027-01-05"
+	}
+	w.first, w.last = first.Unix()/86400, last.Unix()/86400
+	return ""
+}
+
+func (w *Window) readDays(word string) (want string) {
+	names := []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
+	for item := range strings.SplitSeq(strings.ToLower(word), ",") {
+		a, b, span := strings.Cut(item, "-")
+		if !span {
+			b = a
+		}
+		first, last := slices.Index(names, a), slices.Index(names, b)
+		if first < 0 || last < 0 {
+			return "days as in Mon-Fri or Sat,Sun, nor a zone as in Europe/Dublin"
+		}
+		for i := range (last-first+7)%7 + 1 {
+			w.weekdays |= 1 << ((first + i) % 7)
+		}
+	}
+	return ""
+}
+
+func (w *Window) readHours(word string) (want string) {
+	a, b, _ := strings.Cut(word, "-")
+	w.from, w.to = clock(a), clock(b)
+	if w.from < 0 || w.to < 0 || w.from == w.to || w.from == day {
+		return "two different times as in 09:00-16:00"
+	}
+	return ""
+}
+
+// clock reads 00:00 to 24:00; anything else is negative.
+func clock(text string) time.Duration {
+	if text == "24:00" {
+		return day
+	}
+	t, err := time.Parse("15:04", text)
+	if err != nil {
+		return -1
+	}
+	return sinceMidnight(t)
+}
+
+func sinceMidnight(t time.Time) time.Duration {
+	h, m, s := t.Clock()
+	return time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
+}
+
+// Known says whether this version knows the window's zone.
+func (w Window) Known() bool { return w.zone != nil }
+
+// Contains says whether t is in the window. One that is not [Window.Known] contains everything, so that a freeze holds; who
+// takes a window as a permission has to ask for that first.
+func (w Window) Contains(t time.Time) bool {
+	if !w.Known() {
+		return true
+	}
+	t = t.In(w.zone)
+	_, offset := t.Zone()
+	date, at := (t.Unix()+int64(offset))/86400, sinceMidnight(t)
+	switch {
+	case w.to < w.from && at < w.to:
+		date-- // the night of the day before
+	case at < w.from, w.from < w.to && at >= w.to:
+		return false
+	}
+	const thursday = 4 // 1970-01-01
+	return (w.last == 0 || w.first <= date && date <= w.last) && (w.weekdays == 0 || w.weekdays&(1<<uint((date+thursday)%7)) != 0)
+}
+
+// End returns when the stretch that contains t ends: t itself if it is not in the window, t + [Horizon] at the latest.
+func (w Window) End(t time.Time) time.Time { return w.until(t, false) }
+
+// Next returns the first moment from t on that is in the window, t + [Horizon] at the latest.
+func (w Window) Next(t time.Time) time.Time { return w.until(t, true) }
+
+func (w Window) until(t time.Time, inside bool) time.Time {
+	limit := t.Add(Horizon)
+	for ; t.Before(limit); t = w.Edge(t) {
+		if w.Contains(t) == inside {
+			return t
+		}
+	}
+	return limit
+}
+
+// Edge returns a moment after t, at most a day later, before which [Window.Contains] says the same as at t.
+func (w Window) Edge(t time.Time) time.Time {
+	if !w.Known() {
+		return t.Add(day)
+	}
+	t = t.In(w.zone)
+	at, next := sinceMidnight(t), day
+	for _, edge := range []time.Duration{w.from, w.to} {
+		if edge > at {
+			next = min(next, edge)
+		}
+	}
+	edge := t.Add(next - at)
+	if _, change := t.ZoneBounds(); change.After(t) && change.Before(edge) {
+		return change
+	}
+	return edge
+}
