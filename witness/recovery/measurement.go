@@ -44,4 +44,8 @@ type Loss struct {
 	Transactions int64         `json:"transactions"`       // confirmed, and gone
 	InDoubt      int64         `json:"in_doubt,omitempty"` // whose answer never came: they count as neither
 	Time         time.Duration `json:"time"`               // the span of writes that is gone
+
+	// Of all clients, and at least: what the old primary wrote after the last confirmation nobody has seen.
+	Bytes uint64 `json:"bytes,omitempty"` // of WAL
+	XIDs  uint64 `json:"xids,omitempty"`  // transaction ids: each transaction that writes takes one, and so does each savepoint that does
 }

@@ -1,0 +1,206 @@
+package synthetic
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// Move is the change of holder that a step of an execution looks back on.
+type Move struct {
+	Execution *recovery.Execution
+	Aim       recovery.Aim
+	Step      *recovery.Step // nil if the witnesses moved it by themselves, or nobody has
+	Run       *cluster.Run   // nil if the epoch has not changed
+	Epoch     uint64         // before
+	From      string         // the holder before
+
+	begun, over entry.Time // see from and until of Measure
+}
+
+// clockError is by how much the clocks of witnesses may differ.
+const clockError = 300 * time.Millisecond
+
+// MoveOf returns the last move of a cluster in an execution. One that is not kept counts as one without steps and aims.
+func MoveOf(s *witness.State, execution uint64, name string) Move {
+	m := Move{Execution: cmp.Or(s.Execution(execution), &recovery.Execution{})}
+	if aim := m.Execution.Aim(name); aim != nil {
+		m.Aim = *aim
+	}
+	m.Epoch, m.From, m.begun, m.over = m.Aim.Epoch, m.Aim.From, m.Execution.Began, m.Execution.Began
+	for _, st := range m.Execution.Steps {
+		moves := st.Kind == recovery.StepSwitchover || st.Kind == recovery.StepFailover
+		if moves && st.Cluster == name && st.State == recovery.Done && (m.Step == nil || st.Began >= m.Step.Began) {
+			m.Step, m.Epoch, m.From, m.begun, m.over = st, st.Epoch, cmp.Or(st.Outcome.From, st.From), st.Began, st.Ended
+		}
+	}
+	c := s.Cluster(name)
+	if c == nil {
+		return m
+	}
+	if m.Step != nil && m.Step.Kind == recovery.StepFailover && m.Step.Epoch == c.Epoch { // the witnesses were faster than the step
+		m.Epoch, m.From = m.Aim.Epoch, m.Aim.From
+	}
+	for _, r := range c.Runs {
+		if granted := r.Phase("granted"); r.Epoch == m.Epoch && r.NewEpoch > r.Epoch && granted != nil {
+			m.Run, m.begun, m.over = r, min(m.begun, granted.At-clockError), max(m.over, granted.At)
+		}
+	}
+	return m
+}
+
+// local turns a time of the log into one of attempts.
+func (c *Client) local(at entry.Time) time.Duration {
+	now := time.Now()
+	return now.Sub(c.origin) - (c.Node.ElapsedAt(now) - at)
+}
+
+// Pause waits for the time between two fast attempts, and says whether ctx goes on.
+func Pause(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(Fast):
+		return true
+	}
+}
+
+// Ready waits until attempts are confirmed at the fast rate, so that a move that follows is measured at that. It gives up
+// after some timeouts of an attempt.
+func (c *Client) Ready(ctx context.Context) health.Finding {
+	ctx, cancel := context.WithTimeout(ctx, 5*c.Timeout+time.Second)
+	defer cancel()
+	for began := c.Now(); ; {
+		all, err := c.Attempts()
+		if n := len(all) - 2; n >= 0 && all[n].Began > began && all[n].Result == Confirmed && all[n+1].Result == Confirmed {
+			return health.Finding{Rule: RuleClient, Verdict: health.Yes, Text: fmt.Sprintf("the synthetic client of %s gets through %s", c.Node.Name(), c.Through())}
+		}
+		if !Pause(ctx) {
+			return health.Finding{Rule: RuleClient, Verdict: health.No, Text: fmt.Sprintf("the synthetic client of %s does not get through %s, so the move could not be measured: %v; mend that, or the settings of the endpoint",
+				c.Node.Name(), c.Through(), cmp.Or(err, ErrNotYet))}
+		}
+	}
+}
+
+// Measure waits until writes are steady after a move, and returns what the move cost.
+func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
+	from, until := c.local(m.begun), c.local(m.over)
+	for {
+		all, trouble := c.Attempts()
+		o, err := Measure(all, from, until)
+		switch {
+		case err == nil:
+			o.Witness = c.Node.Name()
+			o.Method = fmt.Sprintf("a client on %s %s through %s, every %s around the move; from its last success to the first of %d in a row, by one monotonic clock", o.Witness, c.Does, c.Through(), Fast, steady)
+			o.Phases = c.phases(MoveOf(c.Node.State(), m.Execution.ID, c.Cluster).Run, &o)
+			return o, nil
+		case errors.Is(err, ErrNoBefore):
+			return o, fmt.Errorf("%w, so it cannot be measured here: `witnessctl cluster history %s` has the times of the log", err, c.Cluster)
+		case !Pause(ctx):
+			return o, fmt.Errorf("%w through %s: %v; `witnessctl status` says who should take them", err, c.Through(), cmp.Or(trouble, ctx.Err()))
+		}
+	}
+}
+
+// phases takes what the log and the DNS server know, and puts it on the client's clock.
+func (c *Client) phases(run *cluster.Run, o *Outage) (out []recovery.Phase) {
+	add := func(name string, at time.Duration) {
+		out = append(out, recovery.Phase{Name: name, At: (at - o.Last.Ended).Round(time.Millisecond)})
+	}
+	if run != nil {
+		for _, names := range [][2]string{{"suspected", "first sign"}, {"decided", "decided"}, {"proven-off", "off"}, {"granted", "granted"}} {
+			if p := run.Phase(names[0]); p != nil {
+				add(names[1], c.local(p.At))
+			}
+		}
+	}
+	writable := o.First.Ended
+	if run != nil && run.Phase(cluster.PhaseWritable) != nil { // earlier than the client saw it if a pooler held that back
+		writable = min(writable, c.local(run.Phase(cluster.PhaseWritable).At))
+	}
+	add("writable", writable)
+	if name := c.name(); name != "" && c.Names != nil && run != nil {
+		var followed, cached time.Duration
+		c.Names.Changes(name, func(when time.Time, ttl time.Duration) {
+			if at := when.Sub(c.origin); at > min(o.Last.Ended, c.local(run.Phases[0].At)) && at < o.First.Ended+stall {
+				followed, cached = max(followed, at), max(cached, at+ttl)
+			}
+		})
+		if followed > 0 {
+			add("names followed", followed)
+			add("last straggler", max(cached, o.First.Ended))
+		}
+	}
+	slices.SortStableFunc(out, func(a, b recovery.Phase) int { return cmp.Compare(a.At, b.At) })
+	return out
+}
+
+// The rules of the findings about a measurement.
+const (
+	RuleClient = "client.writes"
+	RuleRTO    = "objective.rto"
+	RuleRPO    = "objective.rpo"
+)
+
+// Seconds writes a time as people read it in a measurement.
+func Seconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
+
+// Sentence says what a move cost.
+func (o *Outage) Sentence() string {
+	text := fmt.Sprintf("recovery time %s (resolution %s)", Seconds(o.RecoveryTime), Seconds(o.Resolution))
+	switch l := o.Loss; {
+	case l == nil:
+		return text
+	case l.Transactions == 0:
+		text += fmt.Sprintf("; nothing confirmed is lost: transaction %d of %s survived", l.Survived, o.Witness)
+	default:
+		text += fmt.Sprintf("; lost: %s of %s (%d was confirmed, %d survived), the writes of %s; of all clients at least %d bytes of WAL and %d transaction ids",
+			words.Count(int(l.Transactions), "transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time), l.Bytes, l.XIDs)
+	}
+	if o.Unsaved > 0 {
+		text += fmt.Sprintf("; %d of the lost had come with the warning that no standby has them", o.Unsaved)
+	}
+	if o.Loss.InDoubt > 0 {
+		text += fmt.Sprintf("; %d in doubt, without an answer", o.Loss.InDoubt)
+	}
+	return text
+}
+
+// Against holds it against what was promised. A promise that was missed is a result, and no reason to stop a plan.
+func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
+	judge := func(rule, what string, is, want time.Duration) {
+		if want > 0 {
+			out = append(out, health.Finding{Rule: rule, Verdict: health.YesOrNo(is <= want), Text: fmt.Sprintf("%s %s, the objective is %s", what, Seconds(is), want)})
+		}
+	}
+	judge(RuleRTO, "recovery time", o.RecoveryTime, aim.RTO)
+	if o.Loss != nil {
+		judge(RuleRPO, "recovery point", o.Loss.Time, aim.RPO)
+	}
+	return out
+}
+
+// Judge makes the outcome of a step: it fails by the first finding that says no and whose rule the execution does not override.
+func Judge(e *recovery.Execution, text string, findings []health.Finding) recovery.Outcome {
+	out := recovery.Outcome{OK: true, Text: text, Findings: findings}
+	for i := range findings {
+		switch f := &findings[i]; {
+		case f.Verdict != health.No:
+		case slices.Contains(e.Override, f.Rule):
+			f.Verdict = health.Overridden
+		case out.OK:
+			out.OK, out.Rule, out.Text = false, f.Rule, f.Text
+		}
+	}
+	return out
+}

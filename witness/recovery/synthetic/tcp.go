@@ -1,0 +1,54 @@
+package synthetic
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+)
+
+// TCP is the driver tcp: a client that only connects. It measures the recovery time of any service, and nothing about its data.
+type TCP struct{ *Client }
+
+// OpenTCP returns all faults of the settings at once, and touches nothing.
+func OpenTCP(env Env, spec *recovery.EndpointSpec, settings map[string]string) (*TCP, error) {
+	s, err := ReadSettings(settings)
+	if settings["address"] == "" && settings["port"] == "" {
+		err = errors.Join(err, errors.New("it needs an address (host:port), or the port at which the cluster's name serves"))
+	}
+	return &TCP{New(env, spec.Cluster, s, connector{}, "connects")}, err
+}
+
+type connector struct{}
+
+func (connector) Close() {}
+
+func (connector) Write(ctx context.Context, connect func(context.Context) (net.Conn, error), a *Attempt) error {
+	conn, err := connect(ctx)
+	if err == nil {
+		a.Result, _ = Confirmed, conn.Close()
+	}
+	return err
+}
+
+// Do does a check, and of a verify the recovery time.
+func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+	m := MoveOf(t.Node.State(), w.Execution, t.Cluster)
+	switch {
+	case w.Step.Kind == recovery.StepCheck && w.Mode == recovery.ModeFailover:
+		return recovery.Outcome{OK: true, Text: "the service need not answer before a failover"}
+	case w.Step.Kind == recovery.StepCheck:
+		f := t.Ready(ctx)
+		return Judge(m.Execution, f.Text, []health.Finding{f})
+	case !slices.Contains(w.Step.Checks, recovery.CheckLoss):
+		return recovery.Outcome{OK: true, Text: "not checked: a client that only connects sees no data"}
+	}
+	o, err := t.Measure(ctx, m)
+	if err != nil {
+		return Judge(m.Execution, "not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
+	}
+	return recovery.Outcome{OK: true, Text: o.Sentence() + "; data is not checked by a client that only connects", Findings: o.Against(m.Aim.Objectives), Measured: &o.Measurement}
+}
