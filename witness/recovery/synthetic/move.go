@@ -38,18 +38,23 @@ func MoveOf(s *witness.State, execution uint64, name string) Move {
 		m.Aim = *aim
 	}
 	m.Epoch, m.From, m.begun, m.over = m.Aim.Epoch, m.Aim.From, m.Execution.Began, m.Execution.Began
+	measured := false
 	for _, st := range m.Execution.Steps {
-		moves := st.Kind == recovery.StepSwitchover || st.Kind == recovery.StepFailover
+		measured = measured || st.Cluster == name && st.Outcome.Measured != nil
+	}
+	for _, st := range m.Execution.Steps {
+		// The first to be measured of a failover is the loss of the holder, whoever saw to it: a switchover may follow, and loses nothing.
+		moves := st.Kind == recovery.StepFailover || st.Kind == recovery.StepSwitchover && (measured || m.Execution.Mode != recovery.ModeFailover)
 		if moves && st.Cluster == name && st.State == recovery.Done && (m.Step == nil || st.Began >= m.Step.Began) {
-			m.Step, m.Epoch, m.From, m.begun, m.over = st, st.Epoch, cmp.Or(st.Outcome.From, st.From), st.Began, st.Ended
+			m.Step, m.begun, m.over = st, st.Began, st.Ended
+			if st.Kind == recovery.StepSwitchover || measured {
+				m.Epoch, m.From = st.Epoch, cmp.Or(st.Outcome.From, st.From)
+			}
 		}
 	}
 	c := s.Cluster(name)
 	if c == nil {
 		return m
-	}
-	if m.Step != nil && m.Step.Kind == recovery.StepFailover && m.Step.Epoch == c.Epoch { // the witnesses were faster than the step
-		m.Epoch, m.From = m.Aim.Epoch, m.Aim.From
 	}
 	for _, r := range c.Runs {
 		if granted := r.Phase("granted"); r.Epoch == m.Epoch && r.NewEpoch > r.Epoch && granted != nil {

@@ -1,0 +1,129 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/synthetic"
+)
+
+// Driver is one witness's end of an endpoint.
+type Driver struct {
+	client *synthetic.Client
+	login  wire.Config
+	tables []string
+
+	mu        sync.Mutex
+	last      *survey            // of Run
+	primaries map[uint64]*server // each as it was last seen, by epoch
+}
+
+// Open returns all faults of the settings at once, and touches nothing.
+func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*Driver, error) {
+	s, err := synthetic.ReadSettings(settings, "user", "password", "database", "tls", "ca", "server_name", "tables")
+	faults := []error{err}
+	d := &Driver{primaries: map[uint64]*server{}, tables: strings.Fields(strings.ReplaceAll(settings["tables"], ",", " "))}
+	d.login = wire.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}
+	if d.login.Database == "" {
+		faults = append(faults, errors.New("database is missing: the one that has the schema quorate (docs/measuring.md)"))
+	}
+	if strings.ContainsFunc(d.login.Password, func(r rune) bool { return r < ' ' || r > '~' }) {
+		faults = append(faults, errors.New("password may have printable ASCII only"))
+	}
+	if strings.Contains(d.login.User+d.login.Database, "\x00") {
+		faults = append(faults, errors.New("user and database may have no zero byte"))
+	}
+	if len(d.tables) > maxTables {
+		faults = append(faults, fmt.Errorf("tables has %d names; each is read in full at each move, so name %d at most", len(d.tables), maxTables))
+	}
+	faults = append(faults, d.secure(settings["tls"], settings["ca"], settings["server_name"]))
+	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates its row")
+	return d, errors.Join(faults...)
+}
+
+func (d *Driver) secure(mode, ca, name string) error {
+	switch {
+	case mode != "" && mode != "off" && mode != "prefer" && mode != "require":
+		return fmt.Errorf("tls: %q is none of off, prefer, require", mode)
+	case ca != "" && mode != "" && mode != "require":
+		return fmt.Errorf("tls: %s contradicts ca, which demands TLS: leave one out", mode)
+	case ca == "" && name != "":
+		return errors.New("server_name proves nothing without ca")
+	case mode == "off":
+		return nil
+	}
+	// Members are reached by address, and their certificates seldom have one: so it is checked here, as libpq's verify-ca does.
+	d.login.TLS, d.login.MustTLS, d.login.Verified = &tls.Config{InsecureSkipVerify: true, ServerName: name}, mode == "require" || ca != "", ca != ""
+	if ca == "" {
+		return nil
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(ca)) {
+		return errors.New("ca has no certificate in PEM")
+	}
+	d.login.TLS.VerifyConnection = func(s tls.ConnectionState) error {
+		between := x509.NewCertPool()
+		for _, c := range s.PeerCertificates[1:] {
+			between.AddCert(c)
+		}
+		_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, DNSName: name})
+		return err
+	}
+	return nil
+}
+
+// Run is the synthetic client, and looks at all members once an interval, until ctx ends.
+func (d *Driver) Run(ctx context.Context) {
+	var group sync.WaitGroup
+	group.Go(func() { d.client.Run(ctx) })
+	group.Go(func() { d.watch(ctx) })
+	group.Wait()
+}
+
+// Do does a step of kind check or verify. It changes nothing in the database.
+func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+	j := &job{Driver: d, Work: w, move: synthetic.MoveOf(d.client.Node.State(), w.Execution, d.client.Cluster), sessions: d.sessions()}
+	defer j.sessions.close()
+	if w.Step.Kind == recovery.StepCheck {
+		j.check(ctx)
+	} else {
+		j.verify(ctx)
+	}
+	out := synthetic.Judge(j.move.Execution, strings.Join(j.said, "; "), j.findings)
+	// Objectives come after the verdict: one that was missed is a result.
+	out.Findings, out.Expected, out.Tables, out.Measured = append(out.Findings, j.objectives...), j.expected, j.digests, j.measured
+	return out
+}
+
+// job is one step that is being done.
+type job struct {
+	*Driver
+	recovery.Work
+	move     synthetic.Move
+	sessions *sessions
+
+	said                 []string // the parts of its sentence
+	findings, objectives []health.Finding
+	expected             *recovery.Standby
+	digests              []recovery.Table
+	measured             *recovery.Measurement
+}
+
+func (j *job) find(rule, verdict, format string, args ...any) {
+	j.findings = append(j.findings, health.Finding{Rule: rule, Verdict: verdict, Text: fmt.Sprintf(format, args...)})
+}
+
+// say is find for what belongs into the sentence, too.
+func (j *job) say(rule, verdict, format string, args ...any) {
+	j.find(rule, verdict, format, args...)
+	j.said = append(j.said, j.findings[len(j.findings)-1].Text)
+}
