@@ -22,10 +22,13 @@ func runCommand() *cobra.Command {
 	var path, output string
 	var check bool
 	c := &cobra.Command{
-		Use: "run", Short: "Hold leases for services, and promote, demote and stop them",
+		Use: "run", Short: "Hold leases for services, promote, demote and stop them; do the tasks of plans",
 		Long: `Starts the service of each lease in the configuration as a replica, promotes it when the witnesses grant
 the lease, and demotes it before the lease can end. A second process, the guard, stops the service if the
 agent cannot, and resets the machine if that fails.
+
+With tasks in the configuration it does the steps of recovery plans that happen on this machine: Pacemaker's
+move, a backup, a restore, commands of your own. It needs no lease for that.
 
 SIGTERM is a planned handover: demote, release, leave. The service stays up as a replica.
 
@@ -44,20 +47,30 @@ Exit codes:
 			}
 			config, faults := agent.Parse(raw)
 			witnesses, err := client.New(config.Client)
-			if err := errors.Join(faults, err); err != nil {
+			tasks, more := parseTasks(raw)
+			if err := errors.Join(faults, more, err); err != nil {
 				return fmt.Errorf("%s has faults:\n%w", path, err)
 			} else if check {
 				return nil
 			}
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a log that nobody reads is no reason to die
-			a, err := agent.Open(c.Context(), config, witnesses, self(c, "guard", "-o", output), log)
+			endTasks, err := startTasks(c.Context(), config, tasks, log)
 			if err != nil {
 				return err
 			}
+			defer endTasks()
+			healthy, run := func(context.Context) error { return nil }, func(ctx context.Context) error { <-ctx.Done(); return nil }
+			if len(config.Leases) > 0 { // tasks need no guard
+				a, err := agent.Open(c.Context(), config, witnesses, self(c, "guard", "-o", output), log)
+				if err != nil {
+					return err
+				}
+				healthy, run = a.Healthy, a.Run
+			}
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))
 			defer stop()
-			go func() { _ = supervise.Systemd(alive, a.Healthy, log) }()
-			return a.Run(c.Context())
+			go func() { _ = supervise.Systemd(alive, healthy, log) }()
+			return run(c.Context())
 		},
 	}
 	c.Flags().StringVar(&path, "config", defaultConfig, "the configuration")

@@ -80,6 +80,7 @@ var uses = map[string][]string{
 	"witness/cluster/corosync/fenceagent": {"witness/httpapi"}, // it runs on the nodes, as a client of the API
 	"witness/cluster/ask":                 {"witness/httpapi"},
 	"witness/cluster/lease/client":        {"witness/httpapi"},
+	"witness/recovery/task":               {"witness/cluster/ask", "witness/cluster/lease/hook", "witness/cluster/lease/driver"}, // it runs in witness-agent
 	"witness/cluster/lease/guard":         {"hw"},
 }
 

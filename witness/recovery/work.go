@@ -36,3 +36,14 @@ type Place struct {
 type Driver interface {
 	Do(ctx context.Context, w Work) Outcome
 }
+
+// JobMove is the [Job] of an agent that moves Pacemaker's resources to its node. No command can have that name.
+const JobMove = "pacemaker:move"
+
+// Job returns what an agent has to have for a step: the command of a hook, else [JobMove].
+func Job(s *StepSpec) string {
+	if s.Kind == StepHook {
+		return s.Command
+	}
+	return JobMove
+}

@@ -24,6 +24,7 @@ type Config struct {
 	Guard    guard.Config  `yaml:",inline"`
 	StateDir string        `yaml:"state_dir"`
 	Leases   []*Lease      `yaml:"leases"`
+	Tasks    []yaml.Node   `yaml:"tasks"` // of another room: see [Decode]
 
 	raw []byte
 }
@@ -52,7 +53,7 @@ func row[C any](open func(C) (driver.Driver, error)) maker {
 		if err != nil {
 			return nil, err
 		}
-		if err := decode(raw, &c); err != nil {
+		if err := Decode(raw, &c); err != nil {
 			return nil, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
 		}
 		return open(c)
@@ -74,7 +75,8 @@ var (
 	fileName   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 )
 
-func decode(raw []byte, into any) error {
+// Decode reads YAML, and refuses the settings that its target does not have.
+func Decode(raw []byte, into any) error {
 	d := yaml.NewDecoder(bytes.NewReader(raw))
 	d.KnownFields(true)
 	err := d.Decode(into)
@@ -89,14 +91,14 @@ func decode(raw []byte, into any) error {
 // Parse reads a configuration and makes its drivers. It touches nothing, and returns all faults at once.
 func Parse(raw []byte) (*Config, error) {
 	c := &Config{raw: raw}
-	err := decode(raw, c)
+	err := Decode(raw, c)
 	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") {
 		return c, err
 	}
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
 	faults, seen := []error{err, c.Guard.Check()}, map[string]bool{}
-	if len(c.Leases) == 0 {
-		faults = append(faults, errors.New("leases: there is none, so there is nothing to do"))
+	if len(c.Leases)+len(c.Tasks) == 0 {
+		faults = append(faults, errors.New("leases: there is none, and no tasks, so there is nothing to do"))
 	}
 	for i, l := range c.Leases {
 		l = cmp.Or(l, &Lease{})

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +27,7 @@ import (
 type Scope struct {
 	Member string // on this machine
 	Holder driver.Holder
+	More   []string `json:",omitempty"` // variables of the environment, each NAME=value
 	// Watch, if not nil, is given the process group of a command before that may begin, and 0 after its end. So the guard can
 	// end a command that would open the service after the lease, even if the agent is stopped.
 	Watch func(ctx context.Context, group int) error `json:"-"`
@@ -42,10 +44,10 @@ func (s Scope) Env() []string {
 	if h.Port != 0 {
 		port = strconv.Itoa(int(h.Port))
 	}
-	return []string{
+	return append([]string{
 		"QUORATE_LEASE=" + h.Lease, "QUORATE_MEMBER=" + s.Member, "QUORATE_EPOCH=" + strconv.FormatUint(h.Epoch, 10), "QUORATE_EPOCH_TOKEN=" + h.Token,
 		"QUORATE_HOLDER=" + h.Member, "QUORATE_HOLDER_ADDRESS=" + h.Address, "QUORATE_HOLDER_PORT=" + port,
-	}
+	}, s.More...)
 }
 
 // Error is a command that ended by itself, but not with 0.
@@ -80,7 +82,14 @@ func Shell(ctx context.Context, line string) error {
 
 // Run runs a command in a process group of its own and returns its standard output. When the context ends the group is killed.
 // What a command leaves running when it ends by itself stays: that may be the service.
-func Run(ctx context.Context, argv ...string) (string, error) {
+func Run(ctx context.Context, argv ...string) (string, error) { return capture(ctx, 64<<10, argv) }
+
+// Output is Run for a program whose output is needed whole, and not only its last 64 KiB.
+func Output(ctx context.Context, argv ...string) (string, error) {
+	return capture(ctx, math.MaxInt64, argv)
+}
+
+func capture(ctx context.Context, most int64, argv []string) (string, error) {
 	scope, _ := ctx.Value(scopeKey{}).(Scope)
 	if scope.Watch != nil {
 		argv = append([]string{"/bin/sh", "-c", `read -r _ && exec "$@" </dev/null`, "gate"}, argv...)
@@ -101,7 +110,7 @@ func Run(ctx context.Context, argv ...string) (string, error) {
 	}
 	cmd.Stdout, cmd.Stderr = files[0], files[1]
 	err := run(ctx, cmd, scope)
-	out := tail(files[0], 64<<10)
+	out := tail(files[0], most)
 	exit, ended := errors.AsType[*exec.ExitError](err)
 	switch {
 	case ended && exit.Exited():

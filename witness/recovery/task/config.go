@@ -1,0 +1,112 @@
+// Package task does the steps of plans that happen on a machine: Pacemaker's move, a backup, a restore, an operator's command.
+//
+// Witnesses never run anything there. The agent dials in, is told a name, and runs what its own configuration has under that
+// name, once. Start at [Worker]; docs/tasks.md is the page.
+package task
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"quorate/witness/cluster/lease/hook"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/task/pacemaker"
+	"quorate/witness/recovery/task/pgbackrest"
+	"quorate/witness/words"
+)
+
+// Config is what this machine does for one cluster: one of the tasks of agent.yaml.
+type Config struct {
+	Cluster    string              `yaml:"cluster"`
+	Host       string              `yaml:"host"`     // this machine, as it is declared; default: its host name up to the first dot
+	Commands   map[string][]string `yaml:"commands"` // each a program with its arguments; they take the place of what is built in
+	Pacemaker  *pacemaker.Config   `yaml:"pacemaker"`
+	PgBackRest *pgbackrest.Config  `yaml:"pgbackrest"`
+}
+
+// Check fills in the defaults, and returns all faults at once. It touches nothing.
+func Check(all []*Config) error {
+	var faults []error
+	seen := map[string]bool{}
+	for i, c := range all {
+		c = cmp.Or(c, &Config{})
+		for _, fault := range c.check(seen) {
+			faults = append(faults, fmt.Errorf("task %s: %s", cmp.Or(c.Cluster, fmt.Sprint(i+1)), fault))
+		}
+	}
+	return errors.Join(faults...)
+}
+
+func (c *Config) check(seen map[string]bool) (faults []string) {
+	if !words.GoodName(c.Cluster) || c.Cluster[0] == '.' || seen[c.Cluster] {
+		faults = append(faults, "cluster: needs the name of a declared cluster, once")
+	}
+	seen[c.Cluster] = true
+	name, _ := os.Hostname()
+	name, _, _ = strings.Cut(name, ".")
+	if c.Host = cmp.Or(c.Host, name); !words.GoodName(c.Host) {
+		faults = append(faults, "host: needs the name under which this machine is declared")
+	}
+	for _, name := range words.SortedKeys(c.Commands) {
+		if !words.GoodName(name) {
+			faults = append(faults, fmt.Sprintf("commands: %q is no name: use letters, digits, '-', '_' and '.'", name))
+		}
+		if argv := c.Commands[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
+			faults = append(faults, "commands: "+name+" needs the whole path of a program, then its arguments: [/bin/sh, -c, 'a | b'] for a line of shell")
+		}
+	}
+	if c.Pacemaker != nil {
+		faults = append(faults, c.Pacemaker.Faults()...)
+	}
+	if c.PgBackRest != nil {
+		faults = append(faults, c.PgBackRest.Faults()...)
+	}
+	if len(c.jobs()) == 0 {
+		faults = append(faults, "has none of commands, pacemaker and pgbackrest, so there is nothing to do")
+	}
+	return faults
+}
+
+// job is something that an agent can do.
+type job struct {
+	do   func(context.Context, recovery.Work) (recovery.Outcome, error)
+	tidy func(context.Context) error // takes away what do has left, however that ended; may be nil
+}
+
+// jobs returns them by [recovery.Job].
+func (c *Config) jobs() map[string]job {
+	all := map[string]job{}
+	if p := c.Pacemaker; p != nil {
+		all[recovery.JobMove] = job{p.Move, p.Clear}
+	}
+	if p := c.PgBackRest; p != nil {
+		all[recovery.CommandBackup] = job{do: p.Backup}
+		if p.Scratch != "" {
+			all[recovery.CommandRestore] = job{p.Restore, p.Tidy}
+		}
+	}
+	for name, argv := range c.Commands {
+		all[name] = job{do: func(ctx context.Context, _ recovery.Work) (recovery.Outcome, error) {
+			// What it prints may have secrets, and an outcome is kept for years: only the exit code leaves this machine.
+			_, err := hook.Run(ctx, argv...)
+			if err != nil {
+				return recovery.Outcome{}, private{fmt.Sprintf("%s has failed with exit code %d; the log of witness-agent on %s has what it said", name, hook.Code(err), c.Host), err}
+			}
+			return recovery.Outcome{Text: name + " has run on " + c.Host}, nil
+		}}
+	}
+	return all
+}
+
+// private is an error whose cause is for the log of this machine alone.
+type private struct {
+	public string
+	cause  error
+}
+
+func (p private) Error() string { return p.public }

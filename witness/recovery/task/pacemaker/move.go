@@ -1,0 +1,186 @@
+// Package pacemaker moves resources of Pacemaker 2.1 or 3.0 to the node that it runs on, and leaves no constraint behind.
+//
+// It does not use `crm_resource --move` and `--clear`: they take an operator's bans away, and promote an instance that its own
+// resource agent has not called fit. Start at [Config.Move].
+package pacemaker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster/lease/hook"
+	"quorate/witness/recovery"
+)
+
+// prefix begins the id of each constraint of a move.
+const prefix = "quorate-move-"
+
+// Config says what a move is made of.
+type Config struct {
+	Resources []string `yaml:"resources"` // ids of primitives, groups or promotable clones; what is colocated with them follows
+}
+
+var resourceID = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9._-]*$`)
+
+// Faults returns what is wrong with it.
+func (c *Config) Faults() (faults []string) {
+	if len(c.Resources) == 0 {
+		faults = append(faults, "pacemaker: resources: name the primitives, groups or promotable clones that move")
+	}
+	for i, id := range c.Resources {
+		if !resourceID.MatchString(id) || slices.Contains(c.Resources[:i], id) {
+			faults = append(faults, fmt.Sprintf("pacemaker: resources: %q needs to be the id of a resource, once", id))
+		}
+	}
+	return faults
+}
+
+// Move brings the resources to this node, and returns when they run here and would stay without its constraints, which
+// [Config.Clear] then takes away. Pacemaker's scheduler is asked first: what it would not do, or would take back, is not begun.
+func (c *Config) Move(ctx context.Context, w recovery.Work) (out recovery.Outcome, err error) {
+	self, err := tool(ctx, "crm_node", "--name")
+	if err != nil {
+		return out, err
+	}
+	cib, err := query(ctx)
+	if err != nil {
+		return out, err
+	}
+	until := time.Now().Add(w.Left)
+	s, err := simulate(ctx, cib)
+	if err != nil {
+		return out, err
+	}
+	now := s.now
+	if member := now.member(self, w.Members); member != w.Target.Member {
+		return out, fmt.Errorf("Pacemaker's node %s is not the member %s: mend `host` in agent.yaml, or `node` of the members", self, w.Target.Member)
+	}
+	if err := c.known(now); err != nil {
+		return out, err
+	}
+	all := strings.Join(c.Resources, ", ")
+	from := now.find(c.Resources[0]).nodes()
+	if len(from) > 0 {
+		out.From = now.member(from[0], w.Members)
+	}
+	if len(c.elsewhere(now, self)) == 0 {
+		out.Text = all + " ran on " + self + " already"
+		return out, nil
+	}
+	if err := c.foresee(ctx, cib, now, self, until); err != nil {
+		return out, fmt.Errorf("nothing was moved: %w", err)
+	}
+	if _, err := tool(ctx, "cibadmin", "--modify", "--allow-create", "--scope=constraints", "--xml-text=<constraints>"+c.constraints(now, "INFINITY", "eq", self, until)+"</constraints>"); err != nil {
+		return out, err
+	}
+	if cib, err = c.arrive(ctx, self); err != nil {
+		return out, err
+	}
+	out.Text = fmt.Sprintf("Pacemaker has moved %s to %s, and no constraint is left", all, self)
+	return out, c.stays(ctx, cib, self)
+}
+
+// Clear takes away the constraints by which a move has drawn resources to this node. They end by themselves with its time limit.
+func (c *Config) Clear(ctx context.Context) error {
+	self, err := tool(ctx, "crm_node", "--name")
+	if err == nil { // those to another node are of a later move
+		_, err = tool(ctx, "cibadmin", "--delete-all", "--force", fmt.Sprintf("--xpath=//rsc_location[starts-with(@id,'%s')][rule/expression/@value='%s']", prefix, self))
+	}
+	if err != nil && hook.Code(err) != 105 { // CRM_EX_NOSUCH
+		return fmt.Errorf("constraints named %s* may be left, which count until the step's time limit: %w", prefix, err)
+	}
+	return nil
+}
+
+func (c *Config) known(now *element) (faults error) {
+	for _, id := range c.Resources {
+		if r := now.find(id); r == nil {
+			faults = errors.Join(faults, fmt.Errorf("Pacemaker has no resource %s: mend `resources` in agent.yaml", id))
+		} else if r.XMLName.Local == "clone" && !r.promotable() {
+			faults = errors.Join(faults, fmt.Errorf("%s is a clone that is not promotable, so it does not move: take it out of `resources` in agent.yaml", id))
+		}
+	}
+	return faults
+}
+
+// foresee plays the move on a copy of the cluster's state.
+func (c *Config) foresee(ctx context.Context, cib string, now *element, self string, until time.Time) error {
+	// A score of INFINITY promotes whatever it points at. So first: would this node be chosen if the others were out?
+	for _, how := range [][2]string{{"-INFINITY", "ne"}, {"INFINITY", "eq"}} {
+		s, err := simulate(ctx, with(cib, c.constraints(now, how[0], how[1], self, until)))
+		if err != nil {
+			return err
+		}
+		if left := c.elsewhere(s.then, self); len(left) > 0 {
+			return fmt.Errorf("Pacemaker would not run %s on %s. `crm_mon -1A --include=bans` shows standby, maintenance, bans, failures and promotion scores; `cibadmin -Q -o constraints` what holds it elsewhere",
+				strings.Join(left, ", "), self)
+		}
+		// Promotion scores are set by resource agents as they promote, so for those only the real move tells.
+		if how[1] == "eq" && !slices.ContainsFunc(c.Resources, func(id string) bool { return now.find(id).promotable() }) {
+			return c.stays(ctx, s.after, self)
+		}
+	}
+	return nil
+}
+
+// stays fails if the resources would leave this node once the constraints of the move are gone.
+func (c *Config) stays(ctx context.Context, cib, self string) error {
+	s, err := simulate(ctx, with(cib, ""))
+	if err != nil {
+		return err
+	}
+	if left := c.elsewhere(s.then, self); len(left) > 0 {
+		return fmt.Errorf("without a constraint %s would jump back from %s: set resource-stickiness above the score of each location preference (`crm_simulate -Ls` shows them)", strings.Join(left, ", "), self)
+	}
+	return nil
+}
+
+// arrive waits until the resources run here, and returns the state then. It fails when Pacemaker has given up.
+func (c *Config) arrive(ctx context.Context, self string) (string, error) {
+	for {
+		cib, err := query(ctx)
+		if err != nil {
+			return "", err
+		}
+		s, err := simulate(ctx, cib)
+		if err != nil {
+			return "", err
+		}
+		left, never := c.elsewhere(s.now, self), c.elsewhere(s.then, self)
+		if len(left)+len(never) == 0 {
+			return cib, nil
+		}
+		if len(never) > 0 && !slices.ContainsFunc(c.Resources, func(id string) bool { return !slices.Equal(s.now.find(id).nodes(), s.then.find(id).nodes()) }) {
+			return "", fmt.Errorf("Pacemaker has tried, and does not run %s on %s: `crm_mon -1` shows what has failed, and where it runs now", strings.Join(never, ", "), self)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
+
+// elsewhere returns the resources that do not run on a node.
+func (c *Config) elsewhere(status *element, node string) []string {
+	return slices.DeleteFunc(slices.Clone(c.Resources), func(id string) bool { return slices.Contains(status.find(id).nodes(), node) })
+}
+
+// constraints gives the resources a score on one node (eq) or on the others (ne), for a time.
+func (c *Config) constraints(now *element, score, operation, node string, until time.Time) (xml string) {
+	for _, id := range c.Resources {
+		role := ""
+		if now.find(id).promotable() {
+			role = ` role="Promoted"`
+		}
+		xml += fmt.Sprintf(`<rsc_location id="%[1]s" rsc="%s"><rule id="%[1]s-rule" score="%[3]s" boolean-op="and"%s>`+
+			`<expression id="%[1]s-node" attribute="#uname" operation="%[5]s" value="%s"/>`+
+			`<date_expression id="%[1]s-end" operation="lt" end="%[7]s"/></rule></rsc_location>`,
+			prefix+id, id, score, role, operation, node, until.UTC().Format("2006-01-02 15:04:05Z"))
+	}
+	return xml
+}
