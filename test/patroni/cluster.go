@@ -1,6 +1,7 @@
 package patroni
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -36,6 +37,12 @@ type Settings struct {
 	Endpoints []string
 	// Failsafe turns Patroni's failsafe_mode on.
 	Failsafe bool
+	// Scope names the cluster, if it is not "demo".
+	Scope string
+	// Size is how many members it has, if not three.
+	Size int
+	// After is how many hosts other clusters of the laboratory have: names and addresses go on from there.
+	After int
 }
 
 // Cluster is three hosts with Patroni and PostgreSQL.
@@ -71,7 +78,7 @@ func (m *Member) dsn() string {
 func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster {
 	t.Helper()
 	c := &Cluster{client: client, settings: s}
-	for i := 1; i <= 3; i++ {
+	for i := s.After + 1; i <= s.After+cmp.Or(s.Size, 3); i++ {
 		host := l.Add(t, fmt.Sprint("db", i), 20+i)
 		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgreSQL(t), tags: plainTags}
 		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
@@ -126,6 +133,12 @@ func (c *Cluster) Bootstrap(t testing.TB) {
 	c.Start(t, c.Members[1:]...)
 	c.WaitHealthy(t)
 	must.NoError(t, c.query(t.Context(), c.Members[0], probe.Schema))
+}
+
+// Exec runs statements on the leader as its superuser.
+func (c *Cluster) Exec(t testing.TB, sql string) {
+	t.Helper()
+	must.NoError(t, c.query(t.Context(), lab.Await(t, lab.Bound, "a leader", c.Leader), sql))
 }
 
 // query runs statements on a member as its superuser.

@@ -1,6 +1,7 @@
 package patroni
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 )
@@ -80,7 +81,7 @@ watchdog:
 // yaml is the member's configuration file.
 func (m *Member) yaml(s Settings) string {
 	return strings.NewReplacer(
-		"SCOPE", scope, "NAMESPACE", namespace, "NAME", m.Name,
+		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", strconv.FormatBool(s.Failsafe),
 		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(loopSeconds), "RETRY", strconv.Itoa(retrySeconds),
 	).Replace(configTemplate)
