@@ -82,6 +82,9 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 	if err != nil {
 		return out, err
 	}
+	if b.Error {
+		return out, fmt.Errorf("the full backup %s was taken, but the database has damaged pages: `pgbackrest info --stanza=%s --set=%[1]s` names the files", b.Label, c.Stanza)
+	}
 	took := time.Since(began)
 	out.Text = fmt.Sprintf("full backup %s of %s in %s%s", b.Label, size(b.Info.Size), words.Span(took), note)
 	out.Findings = append(out.Findings, health.Finding{
@@ -94,6 +97,7 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 // backup is one of `pgbackrest info --output=json`.
 type backup struct {
 	Label    string
+	Error    bool // a page had a wrong checksum; the exit code does not tell
 	Archive  struct{ Start, Stop string } // segments
 	LSN      struct{ Start, Stop string }
 	Database struct{ ID int }

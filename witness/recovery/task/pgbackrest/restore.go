@@ -196,7 +196,7 @@ func (c *Config) read(ctx context.Context, b *backup) error {
 	if c.Check == "" {
 		return nil
 	}
-	got, err := c.run(ctx, append([]string{c.program(b.version, "psql"), "-XAt", "--dbname=" + c.Database, "--command=" + c.Check}, login...)...)
+	got, err := c.run(ctx, append([]string{c.program(b.version, "psql"), "-XAtq", "--dbname=" + c.Database, "--command=" + c.Check}, login...)...)
 	if err == nil && strings.TrimSpace(got) != "t" {
 		err = errors.New("it does not give true")
 	}

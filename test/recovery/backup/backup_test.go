@@ -1,0 +1,135 @@
+//go:build integration
+
+package backup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/task/pgbackrest"
+)
+
+// site is a PostgreSQL that archives, with all that a careless restore would write to: a tablespace, a linked pg_wal, and a
+// configuration of pgBackRest that is made for rebuilding a standby.
+type site struct {
+	*pgbackrest.Config
+	t    *testing.T
+	host *lab.Host
+	dir  string
+}
+
+func open(t *testing.T) *site {
+	l := lab.Open(t)
+	s := &site{t: t, host: l.Add(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
+	s.host.Run(t, "install", "-d", "-o", "postgres", s.dir)
+	s.Config = &pgbackrest.Config{Stanza: "shop", Scratch: l.DataDir(), File: lab.Write(t, s.dir, "pgbackrest.conf", strings.ReplaceAll(`[global]
+repo1-path=DIR/repo
+lock-path=DIR/lock
+log-level-file=off
+compress-type=none
+repo1-bundle=y
+[global:restore]
+link-all=y
+delta=y
+recovery-option=archive_cleanup_command=touch DIR/touched
+[shop]
+pg1-path=DIR/data
+pg1-socket-path=DIR
+`, "DIR", s.dir))}
+	if faults := s.Faults(); faults != nil {
+		t.Fatal(faults)
+	}
+	t.Cleanup(func() { must.NoError(t, s.Tidy(context.Background())) })
+	s.sh(`mkdir space; initdb -N -k --wal-segsize=1 -X $PWD/wal data
+echo "fsync=off
+listen_addresses=''
+unix_socket_directories='$PWD'" >>data/postgresql.conf
+echo "archive_mode=on
+archive_command='test -e $PWD/lose || pgbackrest archive-push %p'" >>data/postgresql.auto.conf
+pg_ctl -D data -l log start; pgbackrest stanza-create
+psql -c "create tablespace space location '$PWD/space'" -c 'create table t (n int) tablespace space'`)
+	return s
+}
+
+func (s *site) sh(script string) string {
+	s.t.Helper()
+	return must.Get(s.host.Exec(s.t.Context(), lab.Command{User: "postgres", Dir: s.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgreSQL(s.t) + ":$PATH\n" + script}, Env: []string{
+		"PGHOST=" + s.dir, "PGBACKREST_STANZA=shop", "PGBACKREST_CONFIG=" + s.File,
+	}}))(s.t)
+}
+
+// write adds a row in a segment of its own, and waits until PostgreSQL takes that for archived.
+func (s *site) write() {
+	s.sh(`psql -c 'insert into t values (1)' -c 'select pg_switch_wal()'`)
+	lab.WaitFor(s.t, lab.Bound, "the archiver", func() bool { return !strings.Contains(s.sh("ls wal/archive_status"), ".ready") })
+}
+
+// does runs a job, which has to end so and say that.
+func (s *site) does(job func(context.Context, recovery.Work) (recovery.Outcome, error), ok bool, says ...string) {
+	s.t.Helper()
+	out, err := job(s.t.Context(), recovery.Work{})
+	text := fmt.Sprint(out.Text, out.Findings, err)
+	if s.t.Log(text); ok != (err == nil) || lab.Has(text, says...) != nil {
+		s.t.Fatalf("want success %t with %q", ok, says)
+	}
+	must.NoError(s.t, s.Tidy(s.t.Context()))
+}
+
+func TestHoleInTheChain(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	s.does(s.Restore, false, "has no backup")
+	s.does(s.Backup, true, "full backup")
+	s.write()
+	s.sh("touch lose") // as a primary does that dies before it has archived
+	s.write()
+	s.sh(`rm lose; pg_ctl -D data stop; touch data/standby.signal; pg_ctl -D data -l log start; pg_ctl -D data promote`)
+	s.write()
+	if info := s.sh("pgbackrest check; pgbackrest info"); !strings.Contains(info, "status: ok") {
+		t.Errorf("pgBackRest sees the hole by itself now:\n%s", info)
+	}
+	s.does(s.Restore, false, "hole: 1 segment")
+	s.does(s.Backup, true, "hole: 1 segment")
+	s.Check = "select count(*) = 3 from t"
+	s.does(s.Restore, true, "missing=0")
+}
+
+func TestRestoreTouchesNothing(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	s.does(s.Backup, true)
+	s.write()
+	s.sh(`pg_ctl -D data stop; touch data/standby.signal; pg_ctl -D data -l log start; pg_ctl -D data promote`)
+	s.write()
+	s.sh("pg_ctl -D data stop")
+	const production = "find data wal space repo touched -type f -printf '%p %T@\n' 2>/dev/null | sort"
+	before := s.sh(production)
+	s.Check = "select count(*) = 2 from t"
+	s.does(s.Restore, true, "missing=0", "no new timeline")
+	if _, err := os.Stat(filepath.Join(s.Scratch, "quorate-restore-shop")); err == nil || s.sh(production) != before {
+		t.Error("the copy is left, or production has changed")
+	}
+	s.Check = "select count(*) = 3 from t"
+	s.does(s.Restore, false, "does not give true")
+
+	s.Check = fmt.Sprintf("copy (select) to '%s/00000003.history'; select true", strings.TrimSpace(s.sh("echo $PWD/repo/archive/shop/*-1")))
+	s.does(s.Restore, false, "00000003.history came into the archive")
+}
+
+// pgBackRest copies a page whose checksum is wrong, warns, and ends with 0.
+func TestDamagedPage(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	s.write()
+	s.sh(`file=$(psql -Atc "select pg_relation_filepath('t')"); pg_ctl -D data stop
+printf x | dd of=data/$file bs=1 seek=8188 conv=notrunc; pg_ctl -D data -l log start`)
+	s.does(s.Backup, false, "damaged")
+	s.does(s.Restore, false, "cannot be read", "invalid page")
+}
