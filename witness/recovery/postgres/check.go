@@ -63,7 +63,10 @@ func (j *job) check(ctx context.Context) {
 	}
 	j.find(ruleFit, health.Yes, "%s has the history of %s", s.Member, v.primary.Member)
 	if v.alive {
-		j.receiving(ctx, v, s, no)
+		later := j.receiving(ctx, v, s, no)
+		if now := later.member(s.Member); now != nil && later.primary != nil && later.standby(now).Unfit == "" {
+			b = later.standby(now)
+		}
 	}
 	j.expect(b, planned)
 	if s.Paused || s.Delay > 0 {
@@ -94,22 +97,24 @@ func (j *job) await(ctx context.Context, within time.Duration, good func(*survey
 	return v
 }
 
-// receiving wants to see a standby get on. Its row at the primary says "streaming" for a minute after it has frozen.
-func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) {
+// receiving wants to see a standby get on. Its row at the primary says "streaming" for a minute after it has frozen. It returns the last survey.
+func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *survey {
 	want := v.primary.Position
 	moved := func(v *survey) bool {
 		now := v.member(s.Member)
 		return now != nil && now.Err == nil && now.Position > s.Position
 	}
 	within := 3 * j.client.Timeout
+	later := j.await(ctx, within, moved)
 	switch {
-	case moved(j.await(ctx, within, moved)), s.Position >= want && v.sender(s.Member) != nil && !j.writes():
+	case moved(later), s.Position >= want && v.sender(s.Member) != nil && !j.writes():
 		j.find(ruleReceiving, health.Yes, "%s receives WAL", s.Member)
 	case v.sender(s.Member) == nil:
 		j.find(ruleReceiving, no, "%s has no connection to %s, and stands still at %s: see its log, and the network between them", s.Member, v.primary.Member, lsn(s.Position))
 	default:
 		j.find(ruleReceiving, no, "%s has stood still at %s for %s, though %s calls it %s: it is frozen or cut off", s.Member, lsn(s.Position), words.Span(within), v.primary.Member, v.sender(s.Member).State)
 	}
+	return later
 }
 
 // writes says whether the synthetic client gets through, so that there is WAL to receive.

@@ -45,6 +45,11 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	if len(d.tables) > maxTables {
 		faults = append(faults, fmt.Errorf("tables has %d names; each is read in full at each move, so name %d at most", len(d.tables), maxTables))
 	}
+	for _, name := range d.tables {
+		if !strings.Contains(name, ".") {
+			faults = append(faults, fmt.Errorf("tables: %q needs its schema, such as public.%[1]s", name))
+		}
+	}
 	faults = append(faults, d.secure(settings["tls"], settings["ca"], settings["server_name"]))
 	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates its row")
 	return d, errors.Join(faults...)

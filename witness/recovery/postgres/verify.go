@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"quorate/witness/health"
 	"quorate/witness/recovery"
@@ -88,66 +87,4 @@ func (j *job) timeline(v *survey, last synthetic.Attempt) {
 	case j.move.Step == nil || j.move.Step.Kind == recovery.StepFailover:
 		j.find(ruleDiverged, health.Wait, "%s may have written on after it was last seen: %s", old.Member, list)
 	}
-}
-
-// rejoin waits until each other member has the primary's history, and has replayed what the primary wrote after this step began.
-// Two promotions at one position have even the same history; then only the second proof fails.
-func (j *job) rejoin(ctx context.Context, first *survey) {
-	forks, open := map[string]string{}, map[string]string{}
-	for v := first; ; {
-		if v.epoch != first.epoch {
-			first = v
-		}
-		if v.alive && first.alive {
-			clear(open)
-			for _, s := range v.others {
-				if open[s.Member] = unjoined(s, first.primary); open[s.Member] == "" {
-					delete(open, s.Member)
-				} else if s.Err == nil && fork(s, first.primary) != "" {
-					forks[s.Member] = open[s.Member]
-				}
-			}
-			if len(open) == 0 {
-				break
-			}
-		} else if !first.alive {
-			first.epoch = 0 // take the next one
-		}
-		for range 5 { // this may last for an hour
-			synthetic.Pause(ctx)
-		}
-		if v = j.sessions.survey(ctx); ctx.Err() != nil {
-			break
-		}
-	}
-	for _, name := range words.SortedKeys(forks) {
-		if open[name] == "" {
-			j.say(ruleDiverged, health.Wait, "%s was %s; that is thrown away", name, strings.TrimPrefix(forks[name], "is "))
-		}
-	}
-	for _, name := range words.SortedKeys(open) {
-		j.say(ruleRejoin, health.No, "%s has not rejoined: it %s; %s", name, open[name], words.Either(forks[name] != "",
-			fmt.Sprintf("save what only it has, then `patronictl reinit %s %s`", j.client.Cluster, name), "start it, or see the log of its Patroni"))
-	}
-	if len(open) == 0 && first.alive {
-		j.say(ruleRejoin, health.Yes, "each standby has the history of %s, and has replayed its writes up to %s", first.primary.Member, lsn(first.primary.Position))
-	} else if len(open) == 0 {
-		j.say(rulePrimary, health.No, "no rejoin is proven: %v", errNoPrimary)
-	}
-}
-
-// unjoined says why a member's rejoin is not proven, or "". primary is an earlier sight.
-func unjoined(s, primary *server) string {
-	switch {
-	case s.Err != nil:
-		return "does not answer: " + s.Err.Error()
-	case fork(s, primary) != "":
-		return "is " + fork(s, primary)
-	case !s.Standby:
-		return "is a primary itself"
-	case s.Delay > 0 && s.Position > primary.Position: // its replay is late on purpose
-	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
-		return fmt.Sprintf("has replayed up to %s on timeline %d, and not what %s wrote after %s", lsn(s.Replayed), s.Timeline, primary.Member, lsn(primary.Position))
-	}
-	return ""
 }

@@ -1,0 +1,209 @@
+//go:build integration
+
+package traps
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/recovery"
+)
+
+var quick = map[string]string{"timeout": "1s"}
+
+func TestStandbyThatStandsStill(t *testing.T) {
+	g := newGroup(t, 2, quick)
+	a, b := g.servers[0], g.servers[1]
+	g.check("pg2", "", "pg2 receives WAL", "asynchronous")
+
+	a.set("wal_sender_timeout", "1h")
+	receiver := b.sql("SELECT pid FROM pg_stat_wal_receiver")
+	b.sh("kill -STOP " + receiver)
+	o := g.check("pg2", "standby.receiving", "though pg1 calls it streaming")
+	t.Logf("replay_lag says %s, we say %s", a.sql("SELECT replay_lag FROM pg_stat_replication"), o.Expected.Lag)
+	if o.Expected.LagBytes == 0 || o.Expected.Lag == 0 {
+		t.Errorf("a frozen standby has no lag: %+v", o.Expected)
+	}
+	a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+	g.check("pg2", "standby.receiving", "has no connection to pg1")
+
+	a.KillAll(t)
+	g.run.Mode, g.run.Aims[0].RPO = recovery.ModeFailover, time.Second
+	g.publish()
+	g.check("pg2", "loss.expected", "that would be lost; the objective is 1s", "pg1 does not answer as primary")
+	g.run.Override = []string{"loss.expected"}
+	g.publish()
+	g.check("pg2", "", "overridden")
+}
+
+func TestWhatMakesAPromotionSlow(t *testing.T) {
+	g := newGroup(t, 2, quick)
+	b := g.servers[1]
+	b.set("restore_command", "cp /nowhere/%f %p # none")
+	g.check("pg2", "", "the archive of pg2 answers")
+	b.set("restore_command", "sleep 2.1; cp /nowhere/%f %p")
+	g.check("pg2", "standby.archive", "out of reach")
+	b.set("restore_command", "")
+	b.set("recovery_min_apply_delay", "1h")
+	g.check("pg2", "standby.delayed", "late on purpose")
+	g.verify("rejoin", "")
+}
+
+// A client that gives up the wait for a standby is told that it has committed.
+func TestCancelledCommitIsNoSuccessButALoss(t *testing.T) {
+	g := newGroup(t, 2, map[string]string{"timeout": "1m"})
+	a, b := g.servers[0], g.servers[1]
+	a.set("synchronous_standby_names", "pg2")
+	g.check("pg2", "", "synchronous: nothing confirmed would be lost")
+	g.lab.Cut(t, a.Host, b.Host)
+	for range 3 {
+		n := a.sql("SELECT n FROM quorate.marker")
+		a.until("SELECT count(pg_cancel_backend(pid)) = 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = 'quorate'")
+		a.until("SELECT n > " + n + " FROM quorate.marker")
+	}
+	a.until("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = 'quorate'")
+	told, _ := strconv.ParseInt(a.sql("SELECT n FROM quorate.marker"), 10, 64)
+	a.KillAll(t)
+	has, _ := strconv.ParseInt(b.sql("SELECT n FROM quorate.marker"), 10, 64) // one more than was confirmed, if only its answer was cut
+	g.promote(recovery.StepFailover, b)
+	l := g.verify("loss timeline", "", "had come with the warning", "only pg1 has the WAL").Measured.Loss
+	if l.Transactions != told-has || l.Transactions < 2 || l.InDoubt != 1 || l.Confirmed != told || l.Bytes == 0 {
+		t.Errorf("told of %d, %d survived: %+v", told, has, l)
+	}
+}
+
+// The wrong standby is promoted, and then the right one too: both are on timeline 2.
+func TestForks(t *testing.T) {
+	g := newGroup(t, 3, quick)
+	a, b, c := g.servers[0], g.servers[1], g.servers[2]
+	a.set("synchronous_standby_names", "pg3")
+	g.lab.Cut(t, a.Host, b.Host)
+	a.writes()
+	a.KillAll(t)
+	g.promote(recovery.StepFailover, b)
+	g.verify("loss timeline", "loss.synchronous", "so the wrong one was promoted", "timeline 2 goes on from 1")
+
+	c.sh("pg_ctl -w -t 120 promote; pg_ctl -w -t 120 stop")
+	b.sql("CREATE TABLE filler AS SELECT generate_series(1, 1000); SELECT pg_switch_wal()")
+	c.follow(b)
+	g.lab.Heal(t, a.Host)
+	a.follow(b)
+	g.check("pg1", "standby.fit", "a fork", "on its timeline 1")
+	g.check("pg3", "standby.fit", "a fork", "on its timeline 2")
+	g.verify("rejoin", "rejoin.proven", "pg1 has not rejoined: it is a fork", "pg3 has not rejoined: it is a fork")
+
+	for _, s := range []*server{a, c} {
+		s.sh("pg_ctl -w -t 120 stop; rm -r data; pg_basebackup -N -c fast -D data -h " + b.dir)
+		s.follow(b)
+	}
+	g.verify("rejoin", "", "each standby has the history of pg2")
+}
+
+// There and back: each move has its own measurement.
+func TestTables(t *testing.T) {
+	g := newGroup(t, 2, map[string]string{"tables": "public.orders"})
+	a, b := g.servers[0], g.servers[1]
+	move := func(from, to *server) {
+		from.sh("pg_ctl -w -t 120 stop")
+		g.promote(recovery.StepSwitchover, to)
+		from.follow(to)
+	}
+	g.check("pg2", "")
+	move(a, b)
+	first := g.verify("loss timeline rows checksums rejoin", "", "nothing confirmed is lost", "1 of 1 table as before")
+	b.sql("UPDATE orders SET n = -1 WHERE n = 1")
+	g.verify("checksums", "", "the same on pg2 and pg1")
+
+	g.step(recovery.StepSpec{Kind: recovery.StepDrain, Action: recovery.DrainBegin}, g.now(), 0, recovery.Outcome{})
+	g.check("pg1", "")
+	move(b, a)
+	second := g.verify("loss timeline checksums", "", "timeline 3 goes on from 2")
+	if x, y := first.Measured, second.Measured; y.Loss.Survived <= x.Loss.Survived || y.Loss.Transactions != 0 {
+		t.Errorf("there %+v, back %+v", x.Loss, y.Loss)
+	}
+	a.sql("UPDATE orders SET n = -2 WHERE n = 2")
+	g.verify("rows", "")
+	g.verify("checksums", "tables.same", "though clients were held back")
+
+	g.step(recovery.StepSpec{Kind: recovery.StepDrain, Action: recovery.DrainEnd}, g.now(), 0, recovery.Outcome{})
+	file := "data/" + b.sql("SELECT pg_relation_filepath('orders')")
+	a.sql("CHECKPOINT")
+	b.until("pg_last_wal_replay_lsn() >= '" + a.sql("SELECT pg_current_wal_lsn()") + "'")
+	b.sh("pg_ctl -w -t 120 stop; : >" + file)
+	b.start()
+	g.verify("rows checksums", "tables.same", "but 0 rows", "one of the two is damaged")
+}
+
+func TestFailoverSlots(t *testing.T) {
+	g := newGroup(t, 2, quick)
+	a, b := g.servers[0], g.servers[1]
+	a.sql("SELECT pg_create_logical_replication_slot('plain', 'pgoutput')")
+	g.check("pg2", "")
+	if a.sql("SELECT current_setting('server_version_num')::int >= 170000") != "t" {
+		return // there are none
+	}
+	a.sql("SELECT pg_create_physical_replication_slot('pg2'); SELECT pg_create_logical_replication_slot('feed', 'test_decoding', failover => true)")
+	g.check("pg2", "standby.slots", "feed is not there")
+	a.sql("CREATE TABLE gone (); DROP TABLE gone; CHECKPOINT") // the standby is past what the slot needs
+	b.until("pg_last_wal_replay_lsn() >= '" + a.sql("SELECT pg_current_wal_lsn()") + "'")
+	b.sql("CHECKPOINT")
+	b.set("primary_slot_name", "pg2")
+	b.set("sync_replication_slots", "on")
+	g.check("pg2", "standby.slots", "feed is still temporary")
+	lab.Wait(t, lab.Bound, "a slot that lasts", func(context.Context) error {
+		a.sql("SELECT pg_log_standby_snapshot(); SELECT count(*) FROM pg_logical_slot_get_changes('feed', NULL, NULL)")
+		return lab.Has(b.sql("SELECT temporary FROM pg_replication_slots"), "f")
+	})
+	g.check("pg2", "")
+	a.sh("pg_ctl -w -t 120 stop")
+	g.promote(recovery.StepSwitchover, b)
+	a.follow(b)
+	g.check("pg1", "standby.slots", "feed is left from when it was primary")
+}
+
+func TestLoginAndRights(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	a := g.servers[0]
+	a.sql("CREATE TABLE secret ()")
+	for _, sql := range []string{
+		"SELECT * FROM orders", "SELECT quorate.digest('public.secret')", "SELECT quorate.digest('pg_authid')", "DELETE FROM quorate.marker",
+		"CREATE TABLE quorate.more ()", "SELECT pg_read_file('pg_hba.conf')",
+	} {
+		if _, err := a.try(t.Context(), psql+" -U quorate postgres", sql); err == nil || !strings.Contains(err.Error(), "permission denied") {
+			t.Errorf("%s: %v", sql, err)
+		}
+	}
+	try := func(says string, settings ...string) {
+		t.Helper()
+		all := map[string]string{"timeout": "300ms"}
+		for i := 0; i < len(settings); i += 2 {
+			all[settings[i]] = settings[i+1]
+		}
+		d := must.Get(g.driverWith(all))(t)
+		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+			return fmt.Sprint(d.Do(ctx, recovery.Work{Left: time.Millisecond, Step: recovery.StepSpec{Kind: recovery.StepVerify, Checks: []string{"timeline"}}})), nil
+		}, says)
+	}
+	const in = "{true "
+	certificate := func(name string) string {
+		return a.sh("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -addext subjectAltName=DNS:db -keyout data/" + name + ".key | tee data/" + name + ".crt")
+	}
+	own, other := certificate("server"), certificate("other")
+	try("password authentication failed", "password", "wrong")
+	try("offers no TLS", "tls", "require")
+	a.set("ssl", "on")
+	try(in, "tls", "require")
+	try(in, "ca", own, "server_name", "db")
+	try("unknown authority", "ca", other)
+	try("not elsewhere", "ca", own, "server_name", "elsewhere")
+	a.sh("sed -i /quorate/s/scram-sha-256/password/ data/pg_hba.conf; pg_ctl reload")
+	try("give it to whoever answers", "tls", "off")
+	try("give it to whoever answers", "tls", "require")
+	try(in, "ca", own)
+}

@@ -1,0 +1,70 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+
+	"quorate/witness/health"
+	"quorate/witness/recovery/synthetic"
+	"quorate/witness/words"
+)
+
+// rejoin waits until each other member has the primary's history, and was seen to replay what the primary wrote after this step
+// began. Two promotions at one position have even the same history; then only the second proof fails.
+func (j *job) rejoin(ctx context.Context, v *survey) {
+	primary, epoch := v.primary, v.epoch
+	first := map[string]*server{} // the first answer of each
+	forks, open := map[string]string{}, map[string]string{}
+	for once := true; once || ctx.Err() == nil; once, v = false, j.sessions.survey(ctx) {
+		if v.alive && v.epoch != epoch {
+			primary, epoch = v.primary, v.epoch
+		}
+		clear(open)
+		for _, s := range v.others {
+			why := unjoined(s, primary)
+			if s.Err == nil && fork(s, primary) != "" {
+				forks[s.Member] = fork(s, primary)
+			}
+			if was := first[s.Member]; why == "" && (was == nil || s.Replayed == was.Replayed && (s.Delay == 0 || s.Position == was.Position)) {
+				first[s.Member], why = s, "stands still at "+lsn(s.Replayed)
+			}
+			if why != "" {
+				open[s.Member] = why
+			}
+		}
+		if len(open) == 0 {
+			break
+		}
+		for range 3 { // this may last for an hour
+			synthetic.Pause(ctx)
+		}
+	}
+	for _, name := range words.SortedKeys(forks) {
+		if open[name] == "" {
+			j.say(ruleDiverged, health.Wait, "%s was %s; that is thrown away", name, forks[name])
+		}
+	}
+	for _, name := range words.SortedKeys(open) {
+		j.say(ruleRejoin, health.No, "%s has not rejoined: it %s; %s", name, open[name], words.Either(forks[name] != "",
+			fmt.Sprintf("save what only it has, then `patronictl reinit %s %s`", j.client.Cluster, name), "start it, or see the log of its Patroni"))
+	}
+	if len(open) == 0 {
+		j.say(ruleRejoin, health.Yes, "each standby has the history of %s, and has replayed its writes beyond %s", primary.Member, lsn(primary.Position))
+	}
+}
+
+// unjoined says why a member's rejoin is not proven, or "". primary is an earlier sight.
+func unjoined(s, primary *server) string {
+	switch {
+	case s.Err != nil:
+		return "does not answer: " + s.Err.Error()
+	case fork(s, primary) != "":
+		return "is " + fork(s, primary)
+	case !s.Standby:
+		return "is a primary itself"
+	case s.Delay > 0 && s.Position > primary.Position: // its replay is late on purpose
+	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
+		return fmt.Sprintf("has replayed up to %s on timeline %d, and not what %s wrote after %s", lsn(s.Replayed), s.Timeline, primary.Member, lsn(primary.Position))
+	}
+	return ""
+}
