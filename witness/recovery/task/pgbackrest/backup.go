@@ -97,7 +97,7 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 // backup is one of `pgbackrest info --output=json`.
 type backup struct {
 	Label    string
-	Error    bool // a page had a wrong checksum; the exit code does not tell
+	Error    bool                         // a page had a wrong checksum; the exit code does not tell
 	Archive  struct{ Start, Stop string } // segments
 	LSN      struct{ Start, Stop string }
 	Database struct{ ID int }
