@@ -53,6 +53,8 @@ type Policy struct {
 	Fast string // off, observe, on
 	// Quorum declares a corosync cluster of two nodes besides, named [QuorumCluster].
 	Quorum bool
+	// Cluster is one more line of the database cluster, and More are further sections of the manifest.
+	Cluster, More string
 }
 
 // QuorumCluster is the name of the corosync cluster that a policy may declare.
@@ -86,6 +88,7 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	add("  fencing: required")
 	add("  fast: %q", p.Fast)
 	add("  on_unproven: hold")
+	add("  %s", p.Cluster)
 	add("  members:")
 	for _, m := range c.Members {
 		add("  - {name: %s, host: %s}", m.Name, m.Host.Name())
@@ -100,5 +103,5 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	for i, n := range w.Nodes {
 		add("  - {name: ns%d.%s, address: %s}", i+1, zone, n.Host.IP())
 	}
-	w.Apply(t, b.String())
+	w.Apply(t, b.String()+p.More)
 }
