@@ -187,11 +187,6 @@ func (c Config) WithSettings(change func(place string, settings map[string]strin
 	return c
 }
 
-// Recovery returns what is declared for plans.
-func (c *Config) Recovery() recovery.Declared {
-	return recovery.Declared{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
-}
-
 // Redacted returns a copy of the configuration with secret settings masked.
 func (c Config) Redacted() Config {
 	return c.WithSettings(func(_ string, settings map[string]string) map[string]string {
@@ -220,7 +215,8 @@ func (c *Config) Validate(drivers map[string]bool) []host.Fault {
 
 // validate is Validate as the versions of a feature level have it.
 func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
-	v := &host.Validator{Config: c.Indexed(), Drivers: drivers, Level: level}
+	c = c.Indexed()
+	v := &host.Validator{Config: c, Drivers: drivers, Level: level}
 	v.Sites(c.Sites)
 	v.Devices(c.Devices)
 	v.Hosts(c.Hosts)
@@ -232,6 +228,7 @@ func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 	zone.Validate(v, c.Zones)
 	cluster.Validate(v, c.Clusters, AllKinds)
 	validateTiers(v, c)
+	recovery.Validate(v, c, c.Clusters)
 	audit.Validate(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)

@@ -9,7 +9,6 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
-	"quorate/witness/recovery"
 )
 
 // Tier says how much a kind of cluster matters: what is promised of it, and who
@@ -36,15 +35,6 @@ func (c *Config) Tier(name string) *Tier {
 		}
 	}
 	return nil
-}
-
-// Objectives returns what the tier of a cluster promises.
-func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
-	t := c.Tier(spec.Tier)
-	if t == nil {
-		return recovery.Objectives{}
-	}
-	return recovery.Objectives{Tier: t.Name, RTO: entry.Time(t.RTO), RPO: entry.Time(t.RPO)}
 }
 
 // ApprovalOf returns which orders for a cluster need a second person, and how

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strings"
@@ -57,7 +58,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s (and %d more faults)", faults[0], len(faults)-1)
 		return
 	}
-	if err := tx.clusters().MayReplace(cfg, cfg.Clusters); err != nil {
+	if err := cmp.Or(tx.clusters().MayReplace(cfg, cfg.Clusters), tx.State.Book.MayReplace(cfg)); err != nil {
 		tx.Err = err
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"quorate/witness/host"
 	"quorate/witness/member"
 	"quorate/witness/pool"
+	"quorate/witness/recovery"
 )
 
 // View is what the leader decides from: the agreed state, the cluster time at
@@ -23,6 +24,11 @@ func (v View) clusters() cluster.View {
 }
 
 func (v View) pools() pool.View { return pool.View{State: &v.State.Table, Presence: v.Presence} }
+
+// Recovery returns the view of plans and executions at a wall time. It knows of standbys what they report: see [recovery.View].
+func (v View) Recovery(wall time.Time) recovery.View {
+	return recovery.View{Book: &v.State.Book, Presence: v.Presence, Wall: wall, Elapsed: max(v.Now, v.State.Now) + v.State.Leaderless}
+}
 
 // Decide returns the next plan, or nil when there is nothing to do. It looks
 // only at clusters and requests that can need one. A plan that Check would

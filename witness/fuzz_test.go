@@ -14,6 +14,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
+	"quorate/witness/recovery"
 )
 
 // twins are two witnesses on one log. The second may come back from a snapshot, and nobody may see that it has.
@@ -59,8 +60,14 @@ func judgeAll(s *witness.State) {
 	if p := witness.Decide(v); p != nil {
 		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cluster.PlanCmd{Plan: *p}})
 	}
+	plans := v.Recovery(time.UnixMilli(s.Wall))
 	for name := range s.Clusters() {
 		witness.Judge(v, name)
+		_, _ = plans.Compose(recovery.Wish{Plan: name, Who: entry.Attribution{By: "anna", Reason: "x"}})
+		plans.After(name)
+	}
+	for _, cmd := range plans.Due() {
+		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
 	}
 	for _, r := range s.Requests() {
 		witness.JudgeRequest(v, r)

@@ -22,6 +22,7 @@ import (
 	"quorate/witness/host"
 	"quorate/witness/member"
 	"quorate/witness/pool"
+	"quorate/witness/recovery"
 	"quorate/witness/secret"
 	"quorate/witness/sim"
 	"quorate/witness/zone"
@@ -178,6 +179,25 @@ func orders() []entry.Entry {
 		lease.Positions{Items: []lease.Said{{Lease: "db", Member: "b", Session: 8, Report: lease.Report{Position: lease.Position{"h": 2}, Follows: 1}}}},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}, By: "anna", Reason: "x", Principal: "anna"}},
 		lease.Said{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: lease.Report{Ready: true, Position: copied, After: 1}},
+		recovery.StartCmd{Within: time.Hour, Execution: recovery.Execution{
+			Plan: "p", Mode: recovery.ModePlanned, Config: 1, Hash: hash, Who: entry.Attribution{By: "eve", Reason: "x"}, Aims: []recovery.Aim{{Cluster: "pg", From: "pg1"}},
+			Steps: []*recovery.Step{
+				{StepSpec: recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove, Approvers: []string{"bob", "anna"}, NextAfter: 1}},
+				{StepSpec: recovery.StepSpec{ID: "ttl", Kind: recovery.StepDNS, Cluster: "pg", Action: recovery.DNSLower}},
+				{StepSpec: recovery.StepSpec{ID: "hold", Kind: recovery.StepDrain, Cluster: "pg", Endpoint: "pool", Action: recovery.DrainBegin}},
+				{StepSpec: recovery.StepSpec{ID: "move", Kind: recovery.StepSwitchover, Cluster: "pg", Needs: []string{"gate"}, OnFailure: recovery.FailRollback}},
+				{StepSpec: recovery.StepSpec{ID: "off", Kind: recovery.StepFence, Host: "h2", Action: recovery.FenceOff}},
+			},
+		}},
+		recovery.BeginStep{Execution: 37, Step: "gate"},
+		recovery.AskNext{Execution: 37, Step: "gate", Asked: 2},
+		recovery.Answer{Execution: 37, Step: "gate", Approval: recovery.Approval{Who: entry.Attribution{Principal: "anna", By: "anna", Reason: "x"}, Hash: hash}},
+		recovery.BeginStep{Execution: 37, Step: "ttl"},
+		recovery.BeginStep{Execution: 37, Step: "hold"},
+		recovery.BeginStep{Execution: 37, Step: "off"},
+		recovery.BeginStep{Execution: 37, Step: "move", Target: "pg2"},
+		recovery.EndStep{Execution: 37, Step: "hold", Outcome: recovery.Outcome{OK: true, Text: "x"}},
+		recovery.Abort{Execution: 37, Rollback: true, By: "anna", Reason: "x"},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
 	}

@@ -76,6 +76,7 @@ type snapshot struct {
 	Risky    *member.RiskyChange    `json:"risky_change,omitempty"`
 	configChanges
 	Executions []*recovery.Execution `json:"executions,omitempty"`
+	Followed   map[string]uint64     `json:"followed,omitempty"`
 }
 
 const snapshotFormat = 1
@@ -87,8 +88,8 @@ func (s *State) Marshal() ([]byte, error) {
 		Digest: s.digest, ConfigVer: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
 		Leaderless: s.Leaderless, Blackout: s.Blackout, Silent: s.Silent, Majority: s.Majority, Risky: s.Risky, Serials: s.Serials, KV: s.KV,
 		Hosts: words.Values(s.HostStates().All()), Pools: words.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
-		Executions: s.Book.Save(),
 	}
+	snap.Executions, snap.Followed = s.Book.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.External = s.Zones.Save()
@@ -129,7 +130,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.Open, snap.Reports),
 		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
-		s.Book.Load(snap.Executions),
+		s.Book.Load(snap.Executions, snap.Followed),
 	); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
 	}

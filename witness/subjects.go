@@ -13,6 +13,7 @@ import (
 	"quorate/witness/host"
 	"quorate/witness/member"
 	"quorate/witness/pool"
+	"quorate/witness/recovery"
 	"quorate/witness/secret"
 	"quorate/witness/zone"
 )
@@ -78,6 +79,10 @@ var subjects = []subject{
 			{"zone keys", time.Minute, false, func(v View) []entry.Command { return asCommands(v.State.DueZoneKeys(v.Now)) }},
 		},
 	},
+	{ // what is due needs a wall clock and the databases' own word: see recovery/runner
+		commands: within((*applier).plans, recovery.Commands),
+		restore:  func(a *applier, _ *Restore) { a.plans().Restore() },
+	},
 }
 
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
@@ -119,6 +124,8 @@ func (tx *applier) hosts() host.Tx { return host.Tx{Tx: &tx.Tx, State: &tx.State
 func (tx *applier) clusters() cluster.Tx {
 	return cluster.Tx{Tx: tx.hosts(), State: &tx.State.Registry}
 }
+
+func (tx *applier) plans() recovery.Tx { return recovery.Tx{Tx: tx.clusters(), State: &tx.State.Book} }
 func (tx *applier) pools() pool.Tx     { return pool.Tx{Tx: tx.hosts(), State: &tx.State.Table} }
 func (tx *applier) zones() zone.Tx     { return zone.Tx{Tx: tx.hosts(), State: &tx.State.Zones} }
 func (tx *applier) access() access.Tx  { return access.Tx{Tx: tx.hosts(), State: &tx.State.Directory} }

@@ -25,6 +25,7 @@ import (
 	"quorate/witness/host/probe"
 	"quorate/witness/member/enrol"
 	"quorate/witness/metrics"
+	"quorate/witness/recovery/runner"
 	"quorate/witness/secret/seal"
 	"quorate/witness/zone/dnssec"
 	"quorate/witness/zone/view"
@@ -50,6 +51,7 @@ type parts struct {
 	checker  *fence.Checker
 	zoneKeys *dnssec.Keys
 	zones    *view.Source
+	plans    *runner.Runner
 
 	fronts
 }
@@ -69,7 +71,7 @@ func (p *parts) open() error {
 	}
 	p.node = &backend{n, p.cfg}
 	p.machine.Begin()
-	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
+	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
 		if err := step(); err != nil {
 			if p.etcd != nil {
 				_ = p.etcd.Listener.Close()
@@ -126,6 +128,12 @@ func (p *parts) openRecords() (err error) {
 		}
 	}}
 	node.Handle(drift.Method, p.drift.Answer)
+	return nil
+}
+
+func (p *parts) openPlans() error {
+	env := runner.Env{Node: p.node, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.Reveal}
 	return nil
 }
 

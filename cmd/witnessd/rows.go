@@ -9,6 +9,7 @@ import (
 	"quorate/fencing"
 	"quorate/witness/etcdapi"
 	"quorate/witness/leader"
+	"quorate/witness/recovery/runner"
 	"quorate/witness/zone/dnssec"
 	"quorate/witness/zone/external"
 )
@@ -22,10 +23,11 @@ func (p *parts) leaderRows() []leader.Row {
 		{Name: "parent zones", Every: dnssec.ParentEvery, Look: p.zoneKeys.AskParents},
 		{Name: "signatures", Every: time.Minute, Look: p.zoneKeys.Resign},
 		{Name: "external records", Every: time.Second, News: true, Look: updater.Look, Wait: updater.Wait},
+		{Name: "executions", Every: runner.Every, News: true, Followers: true, Look: p.plans.Look, Wait: p.plans.Wait},
 	}
 }
 
-// dialProviders reaches providers where fence devices may be: not at this machine and at
+// dialProviders reaches providers and endpoints where fence devices may be: not at this machine and at
 // addresses at which clouds give out secrets.
 func dialProviders(allowLocal bool) provider.Dial {
 	dialer := fencing.Dialer(5 * time.Second)

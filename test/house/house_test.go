@@ -65,7 +65,7 @@ var uses = map[string][]string{
 	"witness/audit/trail":     {"hw"},
 	"witness/access/rejected": {"witness/drift"},
 	"witness/member/machine":  {"image/settings", "image/update", "hw"},
-	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view"},
+	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner"},
 	"fencing":                 nil,
 	"dnsfailover":             {"witness/connlimit", "dnsfailover"},
 	"hw/supervise":            {"hw"},

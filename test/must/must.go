@@ -4,6 +4,7 @@ package must
 
 import (
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -28,4 +29,22 @@ func Write[T ~string | ~[]byte](t testing.TB, name string, data T) string {
 	t.Helper()
 	NoError(t, os.WriteFile(name, []byte(data), 0o600))
 	return name
+}
+
+// Equal fails the test, which goes on, if two values differ. why is printed with them.
+func Equal[T comparable](t testing.TB, got, want T, why ...any) {
+	t.Helper()
+	if got != want {
+		t.Errorf("got %v, want %v %v", got, want, why)
+	}
+}
+
+// Contain fails the test, which goes on, for each part that a text lacks.
+func Contain(t testing.TB, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("no %q in: %s", part, text)
+		}
+	}
 }

@@ -125,7 +125,7 @@ func (tx Tx) approve(c Approve) {
 	case tx.State.People.StillThere(r.Principal) != nil:
 		tx.Err = tx.State.People.StillThere(r.Principal) // two have to agree who may still say something
 		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
-	case tx.State.samePerson(r, &c):
+	case tx.State.SamePerson(r, &c):
 		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree", r.By, r.ID)
 	default:
 		tx.agree(r.ID, c)
@@ -169,10 +169,10 @@ func (c *Approve) validate() *entry.Error {
 	return nil
 }
 
-// samePerson says whether whoever agrees is who asked. Where identities were
+// SamePerson says whether whoever agrees is who asked. Where identities were
 // checked, what somebody wrote as their name counts for nothing, but for the
 // Person whom a program names.
-func (s *Registry) samePerson(r *Request, c *Approve) bool {
+func (s *Registry) SamePerson(r *Request, c *Approve) bool {
 	if r.Principal == "" && c.Principal == "" {
 		return strings.EqualFold(strings.TrimSpace(r.By), strings.TrimSpace(c.By))
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -200,6 +201,11 @@ func (q *RequestJudge) switchover() {
 	if c == nil {
 		q.Plan("cluster.exists", "the cluster is declared no more").Refuse = true
 		return
+	}
+	for _, f := range q.State.Config.Gates(c.Name, time.UnixMilli(q.State.Wall)) {
+		if q.Request.Execution == 0 && !c.Lost() && !q.Gate(false, f) {
+			return
+		}
 	}
 	c.kind.Switchover(q, c)
 }

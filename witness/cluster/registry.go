@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"iter"
+	"time"
 
 	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/host"
 	"quorate/witness/kv"
 )
@@ -45,6 +47,8 @@ type Config interface {
 	Cluster(name string) *ClusterSpec
 	// ApprovalOf returns which orders need a second person, and how long they wait for one.
 	ApprovalOf(spec *ClusterSpec) (policy string, wait entry.Time)
+	// Gates returns the refusals, at a wall time, of a switchover that is no step of a plan.
+	Gates(cluster string, now time.Time) []health.Finding
 	// HasNames says whether DNS answers for anything.
 	HasNames() bool
 }

@@ -10,22 +10,23 @@ import (
 
 // Event is one thing that happened, for logs, metrics, notifications and people.
 type Event struct {
-	Seq     uint64       `json:"seq"`
-	Index   uint64       `json:"index"`
-	At      Time         `json:"at"`
-	Wall    int64        `json:"wall"`
-	Kind    string       `json:"kind"`
-	Level   string       `json:"level"` // info, warn, alert
-	Cluster string       `json:"cluster,omitempty"`
-	Host    string       `json:"host,omitempty"`
-	Epoch   uint64       `json:"epoch,omitempty"`
-	Rule    string       `json:"rule,omitempty"`
-	Request uint64       `json:"request,omitempty"` // that it is about
-	Action  string       `json:"action,omitempty"`  // that it is about
-	By      string       `json:"by,omitempty"`      // in whose name; from feature level 2 on
-	Who     *Attribution `json:"who,omitempty"`     // who gave the command behind it, as they said
-	Text    string       `json:"text"`
-	Hash    string       `json:"hash,omitempty"` // see Link
+	Seq       uint64       `json:"seq"`
+	Index     uint64       `json:"index"`
+	At        Time         `json:"at"`
+	Wall      int64        `json:"wall"`
+	Kind      string       `json:"kind"`
+	Level     string       `json:"level"` // info, warn, alert
+	Cluster   string       `json:"cluster,omitempty"`
+	Host      string       `json:"host,omitempty"`
+	Epoch     uint64       `json:"epoch,omitempty"`
+	Rule      string       `json:"rule,omitempty"`
+	Request   uint64       `json:"request,omitempty"`   // that it is about
+	Execution uint64       `json:"execution,omitempty"` // of a plan, that it is about
+	Action    string       `json:"action,omitempty"`    // that it is about
+	By        string       `json:"by,omitempty"`        // in whose name; from feature level 2 on
+	Who       *Attribution `json:"who,omitempty"`       // who gave the command behind it, as they said
+	Text      string       `json:"text"`
+	Hash      string       `json:"hash,omitempty"` // see Link
 }
 
 // The levels of an event.

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -21,6 +22,15 @@ type AnswerPolicy struct {
 // IsSet says whether anything is declared.
 func (p *AnswerPolicy) IsSet() bool {
 	return p.TTL != 0 || p.DegradedTTL != 0 || p.WhenEmpty != "" || p.WhenStale != "" || p.MaxStale != 0 || len(p.Fixed) > 0
+}
+
+// DefaultTTL is that of managed names, in seconds, where neither their policy nor their zone has one.
+const DefaultTTL = 5
+
+// TTLs returns the usual TTL in a zone that declares one, or 0, and that for bad days: short, unless the policy says something else.
+func (p *AnswerPolicy) TTLs(ofZone uint32) (usual, low uint32) {
+	usual = cmp.Or(p.TTL, ofZone, DefaultTTL)
+	return usual, cmp.Or(p.DegradedTTL, min(usual, DefaultTTL))
 }
 
 // Answers checks a policy; more are further values of when_empty.

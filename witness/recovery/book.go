@@ -2,7 +2,9 @@ package recovery
 
 import (
 	"iter"
+	"maps"
 	"slices"
+	"time"
 
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -19,6 +21,7 @@ type Book struct {
 
 	executions kv.Map[uint64, *Execution]
 	open       kv.Map[uint64, struct{}]
+	followed   kv.Map[string, uint64] // by cluster: the epoch up to which its moves are in an execution
 }
 
 // StandOn lets the book see the rooms that it stands on.
@@ -32,6 +35,9 @@ type Config interface {
 	Host(name string) *host.Host
 	Cluster(name string) *cluster.ClusterSpec
 	Objectives(spec *cluster.ClusterSpec) Objectives
+	ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait entry.Time)
+	// StaleFor returns how much longer a resolver may keep the usual answer for the cluster's primary than one with the low TTL.
+	StaleFor(spec *cluster.ClusterSpec) time.Duration
 }
 
 // Approvers is what it asks of those who know principals.
@@ -58,26 +64,54 @@ func (b *Book) OpenExecutions() (out []*Execution) {
 	return out
 }
 
-// Executing returns the open execution that covers a cluster, or nil. There is one at most.
-func (b *Book) Executing(cluster string) *Execution {
-	open := b.OpenExecutions()
-	if i := slices.IndexFunc(open, func(e *Execution) bool { return e.Aim(cluster) != nil }); i >= 0 {
-		return open[i]
+// Executing returns the open execution that covers a cluster, or nil. There is one at most, beside those of ModeAfter, which come last.
+func (b *Book) Executing(cluster string) (found *Execution) {
+	for id := range b.open.All() {
+		if e := b.Execution(id); e.Aim(cluster) != nil && (found == nil || found.Mode == ModeAfter) {
+			found = e
+		}
+	}
+	return found
+}
+
+// KeyedExecution returns the execution that a principal has started with an idempotency key, or nil.
+func (b *Book) KeyedExecution(principal, key string) *Execution {
+	for _, e := range b.executions.All() {
+		if key != "" && e.Key == key && e.Who.Principal == principal {
+			return e
+		}
+	}
+	return nil
+}
+
+// MayReplace refuses a configuration that takes from an open execution what it needs to let clients through again.
+func (b *Book) MayReplace(next Config) *entry.Error {
+	for _, e := range b.OpenExecutions() {
+		for _, s := range e.Outstanding(StepDrain, DrainBegin) {
+			if was, now := b.config.Recovery().Endpoint(s.Endpoint), next.Recovery().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster) {
+				return entry.Refusedf("config.draining", "execution %d holds clients back at endpoint %s: wait for its end, or `witnessctl execution abort %[1]d`", e.ID, s.Endpoint)
+			}
+		}
 	}
 	return nil
 }
 
 // Save returns what a snapshot keeps.
-func (b *Book) Save() []*Execution { return words.Values(b.executions.All()) }
+func (b *Book) Save() ([]*Execution, map[string]uint64) {
+	return words.Values(b.executions.All()), maps.Collect(b.followed.All())
+}
 
 // Load takes back what Save returned.
-func (b *Book) Load(all []*Execution) error {
+func (b *Book) Load(all []*Execution, followed map[string]uint64) error {
+	for name, epoch := range followed {
+		b.followed = b.followed.Set(name, epoch)
+	}
 	if err := entry.Fill(&b.executions, "execution", all, func(e *Execution) uint64 { return e.ID }); err != nil {
 		return err
 	}
 	for _, e := range all {
-		if slices.Contains(e.Steps, nil) {
-			return entry.Errorf(entry.CodeInvalid, "an empty step in execution %d", e.ID)
+		if slices.Contains(e.Steps, nil) || e.Mode == ModeAfter && len(e.Aims) != 1 {
+			return entry.Errorf(entry.CodeInvalid, "execution %d lacks a part", e.ID)
 		}
 		if e.Open() {
 			b.open = b.open.Set(e.ID, struct{}{})

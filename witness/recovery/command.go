@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // StartCmd begins an execution that [View.Compose] has made.
@@ -27,6 +28,8 @@ type BeginStep struct {
 	Target    string `json:"target,omitempty"` // see Step
 	Agent     string `json:"agent,omitempty"`
 	Host      string `json:"host,omitempty"` // that a failover powers off; "" if nobody has to be
+
+	Findings []health.Finding `json:"findings,omitempty"` // of its gates
 }
 
 func (BeginStep) CommandName() string { return "step-begin" }
@@ -40,6 +43,15 @@ type EndStep struct {
 }
 
 func (EndStep) CommandName() string { return "step-end" }
+
+// AskNext is the leader's word that a gate has waited long enough to ask one more of its line.
+type AskNext struct {
+	Execution uint64 `json:"execution"`
+	Step      string `json:"step"`
+	Asked     int    `json:"asked"` // afterwards
+}
+
+func (AskNext) CommandName() string { return "step-ask" }
 
 // Answer is the word of a person at a gate.
 type Answer struct {

@@ -30,6 +30,7 @@ type Execution struct {
 
 	State  string `json:"state"`
 	Ending string `json:"ending,omitempty"`  // while it is undoing: the state that follows
+	Tidied bool   `json:"tidied,omitempty"`  // the steps that undo something are added
 	Why    string `json:"why,omitempty"`     // it did not complete
 	WayOut string `json:"way_out,omitempty"` // what a person does now
 
@@ -62,8 +63,9 @@ const (
 type Aim struct {
 	Cluster string `json:"cluster"`
 	Objectives
+	Goal  string `json:"goal,omitempty"` // the site or member that steps without a target lead to; "" = any other member
 	From  string `json:"from,omitempty"` // the holder; of a corosync cluster as its agent says at the first move
-	To    string `json:"to,omitempty"`   // the member that the execution's target means; "" if no step uses that
+	To    string `json:"to,omitempty"`   // the member that Goal meant at the start; "" if no step uses that
 	Epoch uint64 `json:"epoch"`
 }
 
@@ -72,7 +74,9 @@ type Step struct {
 	StepSpec
 	Undoes string `json:"undoes,omitempty"` // the step that it takes back
 
-	State   string     `json:"state"` // Pending, Running, Done, Failed or Skipped
+	State   string     `json:"state"`           // Pending, Running, Done, Failed or Skipped
+	Added   entry.Time `json:"added,omitempty"` // of one that undoes
+	Begun   bool       `json:"begun,omitempty"` // false for one that a gate has refused
 	Began   entry.Time `json:"began,omitempty"`
 	Ended   entry.Time `json:"ended,omitempty"`
 	Epoch   uint64     `json:"epoch,omitempty"`   // of its cluster when it began
@@ -81,9 +85,10 @@ type Step struct {
 	Agent   string     `json:"agent,omitempty"`   // the host whose agent does it
 	Request uint64     `json:"request,omitempty"` // the order that it placed
 
-	Approvals []Approval `json:"approvals,omitempty"`
-	Asked     int        `json:"asked,omitempty"` // how many of the line of Approvers have been asked
-	Outcome   Outcome    `json:"outcome,omitzero"`
+	Gates     []health.Finding `json:"gates,omitempty"` // as they were judged when it began
+	Approvals []Approval       `json:"approvals,omitempty"`
+	Asked     int              `json:"asked,omitempty"` // how many of the line of Approvers have been asked
+	Outcome   Outcome          `json:"outcome,omitzero"`
 }
 
 // Approval is the word of one person at a gate.

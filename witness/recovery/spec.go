@@ -68,6 +68,7 @@ const (
 	FenceOff, FenceOn    = "off", "on"
 
 	UntilWritable  = "writable"  // the holder takes writes
+	UntilRejoined  = "rejoined"  // whoever held the cluster at the start could take it over again
 	UntilProtected = "protected" // the next failure would be survived
 
 	CheckLoss      = "loss"      // recovery time and recovery point, by the synthetic client

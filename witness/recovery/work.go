@@ -3,6 +3,8 @@ package recovery
 import (
 	"context"
 	"time"
+
+	"quorate/witness/entry"
 )
 
 // Work is a running step in the hands of a [Driver] or an agent.
@@ -46,4 +48,31 @@ func Job(s *StepSpec) string {
 		return s.Command
 	}
 	return JobMove
+}
+
+// Work returns a running step as its driver or agent needs it.
+func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
+	w := Work{
+		Key: Key(b.clusters.ClusterID, e.ID, s.ID), Execution: e.ID, Plan: e.Plan, Mode: e.Mode, Step: s.StepSpec, Epoch: s.Epoch,
+		Left: min(s.Began+s.Limit()-elapsed, s.Limit()),
+	}
+	if c := b.clusters.Cluster(s.Cluster); c != nil {
+		w.Holder, w.Target = b.Locate(c.Spec, b.holder(e, c)), b.Locate(c.Spec, s.Target)
+		for _, m := range c.Spec.Members {
+			w.Members = append(w.Members, b.Locate(c.Spec, m.Name))
+		}
+	}
+	return w
+}
+
+// Tasks returns the running steps of a cluster that are for the agent on a host, and still have time.
+func (b *Book) Tasks(cluster, host string, elapsed entry.Time) (out []Work) {
+	for _, e := range b.OpenExecutions() {
+		for _, s := range e.Steps {
+			if s.State == Running && s.Cluster == cluster && s.Agent == host && host != "" && elapsed < s.Began+s.Limit() {
+				out = append(out, b.Work(e, s, elapsed))
+			}
+		}
+	}
+	return out
 }

@@ -22,6 +22,8 @@ import (
 	"quorate/witness/host"
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
+	"quorate/witness/recovery/calendar"
+	"quorate/witness/recovery/runner"
 	"quorate/witness/zone/view"
 )
 
@@ -59,6 +61,19 @@ func Checks(device func(host.Device) error) manifest.Checks {
 				if p.Driver != "" { // that is told already
 					_, err := provider.Open(p.Driver, p.Settings, nil)
 					out = append(out, faults("providers", "provider", i, p.Name, err)...)
+				}
+			}
+			for i, e := range cfg.Endpoints {
+				if open := runner.Drivers[e.Driver]; open != nil { // else that is told already
+					_, err := open(runner.Env{}, &e, e.Settings)
+					out = append(out, faults("endpoints", "endpoint", i, e.Name, err)...)
+				}
+			}
+			for i, f := range cfg.Freezes {
+				for j, text := range f.During {
+					if _, bad := calendar.Parse(text); bad == nil && calendar.Check(text) != nil {
+						out = append(out, host.Fault{Path: fmt.Sprintf("freezes[%d].during[%d]", i, j), Msg: calendar.Check(text).Error()})
+					}
 				}
 			}
 			return out

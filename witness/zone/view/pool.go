@@ -81,11 +81,12 @@ func policy(p *host.AnswerPolicy) dnsfailover.RolePolicy {
 
 // lowTTL is the TTL for bad days: short, unless the policy says something else.
 func lowTTL(p *host.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
-	ttl := p.TTL
+	var ofZone uint32
 	if z := Declared(cfg, zone); z != nil {
-		ttl = cmp.Or(ttl, z.TTL)
+		ofZone = z.TTL
 	}
-	return cmp.Or(p.DegradedTTL, min(cmp.Or(ttl, dnsfailover.DefaultTTL), dnsfailover.DefaultTTL))
+	_, low := p.TTLs(ofZone)
+	return low
 }
 
 // rolePolicy is the policy of the names of a role: its own, or else that of the cluster.

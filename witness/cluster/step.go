@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// What the steps of a recovery plan do here, within their own entry.
+
+// Order places a request in somebody's name, and returns its id. It is judged like any other. One entry has room for one.
+func (tx Tx) Order(r Request, who entry.Attribution) (id uint64, err *entry.Error) {
+	before := tx.Who
+	tx.Who, tx.ID = &who, 0
+	tx.request(RequestCmd{Request: r, Arrived: max(tx.State.Elapsed(), 1)})
+	id, err = tx.ID, tx.Err
+	tx.Who, tx.Err = before, nil
+	return id, err
+}
+
+// Withdraw takes a request back, unless it is begun or over.
+func (tx Tx) Withdraw(id uint64, why string) {
+	if r := tx.State.Request(id); r != nil && r.Effect() == EffectPending {
+		tx.withdraw(r, RuleCancelled, why)
+	}
+}
+
+// PrepareFor lowers the TTL of a cluster's names, or raises it again. What somebody else has prepared stays.
+func (tx Tx) PrepareFor(c *Cluster, by, reason string, low bool) {
+	switch {
+	case low && c.Prepared == nil:
+		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: words.Short(reason), Wall: tx.State.Wall}
+		tx.setPrepared(c, &f, entry.LevelInfo, fmt.Sprintf("a change is prepared by %s: %s", by, f.Reason))
+	case !low && c.Prepared != nil && c.Prepared.By == by:
+		tx.setPrepared(c, nil, entry.LevelInfo, "no change is prepared any more by "+by)
+	}
+}

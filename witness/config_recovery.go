@@ -1,0 +1,40 @@
+package witness
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+	"quorate/witness/zone"
+)
+
+// Recovery returns what is declared for plans.
+func (c *Config) Recovery() recovery.Declared {
+	return recovery.Declared{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
+}
+
+// Gates returns the refusals of a switchover that is no step of a plan.
+func (c *Config) Gates(cluster string, now time.Time) []health.Finding {
+	return c.Recovery().Gates(cluster, now)
+}
+
+// Objectives returns what the tier of a cluster promises.
+func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
+	t := cmp.Or(c.Tier(spec.Tier), &Tier{})
+	return recovery.Objectives{Tier: t.Name, RTO: entry.Time(t.RTO), RPO: entry.Time(t.RPO)}
+}
+
+// StaleFor returns by how much the usual TTL of a cluster's primary is longer than that for bad days.
+func (c *Config) StaleFor(spec *cluster.ClusterSpec) time.Duration {
+	i := slices.IndexFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.FQDN(z.Name) == words.FQDN(spec.Zone) })
+	if i < 0 || spec.Zone == "" {
+		return 0
+	}
+	usual, low := spec.PrimaryAnswers.TTLs(c.Zones[i].TTL)
+	return time.Duration(usual-min(usual, low)) * time.Second
+}

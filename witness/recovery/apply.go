@@ -1,0 +1,235 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Tx is one entry while it is applied to the book.
+type Tx struct {
+	cluster.Tx
+	State *Book
+}
+
+// Level is the feature level from which on there are plans.
+const Level = 2
+
+// Commands are those of this room.
+var Commands = []entry.Row[Tx]{
+	entry.On(Level, func(tx Tx, c StartCmd) { tx.Start(c) }),
+	entry.On(Level, Tx.begin),
+	entry.On(Level, Tx.end),
+	entry.On(Level, Tx.answer),
+	entry.On(Level, Tx.askNext),
+	entry.On(Level, Tx.Abort),
+}
+
+// keepExecutions bounds those that have ended. Their events stay in the archives.
+const keepExecutions = 300
+
+// Start begins an execution, and returns its id; 0 if it is refused. One with the key of another of its principal is that one.
+func (tx Tx) Start(c StartCmd) uint64 {
+	b, e := tx.State, c.Execution
+	if old := b.KeyedExecution(e.Who.Principal, e.Key); old != nil {
+		tx.ID = old.ID
+		return old.ID
+	}
+	if tx.Err = cmp.Or(e.validate(), b.clusters.People.StillThere(e.Who.Principal), b.mayStart(&c)); tx.Err != nil {
+		return 0
+	}
+	if e.Mode == ModeAfter {
+		b.followed = b.followed.Set(e.Aims[0].Cluster, e.Aims[0].Epoch+1)
+	}
+	for _, old := range b.OpenExecutions() { // it is about a holder that is no more, or soon will be
+		if old.Mode == ModeAfter && old.State == Running && e.Aim(old.Aims[0].Cluster) != nil && (e.Mode == ModeAfter || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Moves() })) {
+			old = old.copy()
+			tx.halt(old, Aborted, fmt.Sprintf("execution %d takes its place", tx.Entry.Index))
+			tx.settle(old)
+		}
+	}
+	e.ID, e.State, e.Ending, e.Why, e.WayOut, e.Tidied = tx.Entry.Index, Running, "", "", "", false
+	e.Began, e.Ended, e.Wall, e.Deadline, e.Steps = tx.now(), 0, b.clusters.Wall, 0, nil
+	if c.Within > 0 {
+		e.Deadline = e.Began + min(c.Within, entry.Forever)
+	}
+	for _, s := range c.Execution.Steps {
+		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
+	}
+	text := fmt.Sprintf("%s starts plan %s (%s%s, %s): %s", e.Who, e.Plan, e.Mode, words.Either(e.To == "", "", ", to "+e.To), words.Count(len(e.Steps), "step"), e.Who.Reason)
+	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", text+words.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	e.FirstEvent = e.LastEvent
+	tx.overridden(&e, nil, e.Gates)
+	tx.settle(&e)
+	tx.prune()
+	tx.ID = e.ID
+	return e.ID
+}
+
+// mayStart looks again at what may have changed since an execution was composed, and at its form.
+func (b *Book) mayStart(c *StartCmd) *entry.Error {
+	e, seen := &c.Execution, map[string]bool{}
+	if len(e.Steps) > maxSteps+1 || len(e.Aims) > maxClusters || e.Mode == ModeAfter && len(e.Aims) != 1 {
+		return entry.Errorf(entry.CodeInvalid, "an execution has at most %d steps and %d clusters", maxSteps, maxClusters)
+	}
+	for _, s := range e.Steps {
+		if s == nil || seen[s.ID] || s.Cluster != "" && e.Aim(s.Cluster) == nil || s.Cluster == "" && s.needsCluster() || slices.ContainsFunc(s.Needs, func(id string) bool { return !seen[id] }) {
+			return entry.Errorf(entry.CodeInvalid, "the steps of an execution have ids of their own, need only earlier ones, and are about its clusters")
+		}
+		seen[s.ID] = true
+	}
+	switch {
+	case e.Config != b.clusters.ConfigVersion:
+		return entry.Errorf(entry.CodeConflict, "the configuration has changed since the plan was read, so nothing is started: ask again")
+	case c.Arrived > 0 && b.clusters.Elapsed()-c.Arrived > entry.MaxForsaken:
+		return entry.Refusedf("request.late", "it took so long to reach the leader that nobody waits for it any more; ask again if it is still wanted")
+	}
+	for _, a := range e.Aims {
+		followed, _ := b.followed.Get(a.Cluster)
+		switch cl, other := b.clusters.Cluster(a.Cluster), b.Executing(a.Cluster); {
+		case cl == nil:
+			return entry.Errorf(entry.CodeNotFound, "there is no cluster %q", words.Short(a.Cluster))
+		case e.Mode == ModeAfter && followed > a.Epoch:
+			return entry.Errorf(entry.CodeConflict, "that move of %s is followed already", a.Cluster)
+		case e.Mode == ModeAfter:
+		case cl.Leased() && cl.Epoch != a.Epoch:
+			return entry.Errorf(entry.CodeConflict, "%s has got another holder since the plan was read, so nothing is started: look again", a.Cluster)
+		case other != nil && other.Mode != ModeAfter:
+			return entry.Refusedf("execution.busy", "execution %d covers %s: wait for its end, or `witnessctl execution abort %[1]d`", other.ID, a.Cluster)
+		}
+	}
+	return nil
+}
+
+// open returns copies of an open execution and of one of its steps, which must be in one of some states.
+func (tx Tx) open(id uint64, step string, states ...string) (*Execution, *Step) {
+	e := tx.State.Execution(id)
+	switch {
+	case e == nil || e.Step(step) == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d with a step %q", id, words.Short(step))
+	case !e.Open() || !slices.Contains(states, e.Step(step).State):
+		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is %s", step, id, e.Step(step).State)
+	default:
+		e, tx.ID = e.copy(), id
+		return e, e.edit(step)
+	}
+	return nil, nil
+}
+
+// begin starts a step. Its order is placed by the same entry, so no change of the leader can place it twice, or lose it.
+func (tx Tx) begin(c BeginStep) {
+	e, s := tx.open(c.Execution, c.Step, Pending)
+	if e == nil {
+		return
+	}
+	cl := tx.State.clusters.Cluster(s.Cluster)
+	if _, ready := e.ready(s); !ready || s.Cluster != "" && (cl == nil || cl.Epoch != c.Epoch) {
+		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was decided for another state", s.ID, e.ID)
+		return
+	}
+	s.State, s.Began, s.Epoch, s.Target, s.Agent, s.Gates = Running, tx.now(), c.Epoch, words.Short(c.Target), words.Short(c.Agent), clipped(c.Findings)
+	if s.Begun = true; cl != nil {
+		s.From = cmp.Or(tx.State.holder(e, cl), words.Either(cl.Leased(), cmp.Or(cl.Holder, cl.Last), ""))
+	}
+	if s.Kind == StepApprove {
+		tx.ask(e, s, words.Either(s.NextAfter > 0, 1, len(s.Approvers)))
+	} else {
+		tx.event(e, s, "step-began", entry.LevelInfo, "", "begins: "+s.Describe())
+	}
+	tx.overridden(e, s, s.Gates)
+	if err := tx.act(e, s, cl, c.Host); err != nil {
+		tx.close(e, s, Outcome{Rule: err.Rule, Text: err.Msg})
+	}
+	tx.settle(e)
+	tx.ID = e.ID
+}
+
+// act does what a step does in the log itself.
+func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err *entry.Error) {
+	switch {
+	case s.Kind == StepDNS:
+		tx.PrepareFor(c, fmt.Sprint("execution ", e.ID), e.Who.Reason, s.Action == DNSLower)
+	case s.Kind == StepFence:
+		s.Request, err = tx.Order(e.fence(&s.StepSpec, s.Host), e.Who)
+	case s.Kind == StepFailover && victim != "":
+		s.Request, err = tx.Order(e.fence(&s.StepSpec, victim), e.Who)
+	case s.Kind == StepSwitchover && c.Leased() && tx.State.holder(e, c) != s.Target:
+		s.Request, err = tx.Order(e.switchover(c.Name, s.Target), e.Who)
+	}
+	if s.Moves() && (s.Request != 0 || c.Leased() && c.Lost()) {
+		tx.State.followed = tx.State.followed.Set(c.Name, c.Epoch+1)
+	}
+	return err
+}
+
+// end takes the first outcome of a step. The leader may also refuse one that has not begun.
+func (tx Tx) end(c EndStep) {
+	e, s := tx.open(c.Execution, c.Step, Running, words.Either(c.Outcome.OK || c.Agent != "", Running, Pending))
+	switch {
+	case e == nil:
+	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
+		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is not for the agent on %q", s.ID, e.ID, words.Short(c.Agent))
+	case s.Kind == StepApprove && c.Outcome.OK:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "only people open a gate")
+	default:
+		tx.close(e, s, c.Outcome)
+		tx.settle(e)
+		tx.ID = e.ID
+	}
+}
+
+// close ends a step, and draws the consequence of a failure.
+func (tx Tx) close(e *Execution, s *Step, o Outcome) {
+	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.Quoted(o.Text), words.Short(o.Rule), words.Short(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
+	s.State, s.Began, s.Ended, s.Outcome = words.Either(o.OK, Done, Failed), words.Either(s.Begun, s.Began, tx.now()), tx.now(), o
+	if aim := e.Aim(s.Cluster); o.From != "" && s.Moves() && s.Agent != "" {
+		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
+	}
+	tx.event(e, s, "step-"+s.State, words.Either(o.OK, entry.LevelInfo, entry.LevelWarn), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, words.Span(s.Ended-s.Began), o.Text))
+	if o.OK {
+		return
+	}
+	tx.Withdraw(s.Request, fmt.Sprintf("step %s of execution %d is over", s.ID, e.ID))
+	if followed, _ := tx.State.followed.Get(s.Cluster); s.Moves() && followed == s.Epoch+1 { // whatever becomes of the cluster is not of this step's making
+		tx.State.followed = tx.State.followed.Set(s.Cluster, s.Epoch)
+	}
+	if s.OnFailure != FailContinue && e.State == Running {
+		tx.halt(e, words.Either(s.OnFailure == FailRollback, RolledBack, Stopped), fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
+	}
+}
+
+// Abort ends an execution early.
+func (tx Tx) Abort(c Abort) {
+	e := tx.State.Execution(c.Execution)
+	switch {
+	case e == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", c.Execution)
+	case e.State != Running:
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s already", e.ID, e.State)
+	default:
+		e = e.copy()
+		tx.halt(e, words.Either(c.Rollback, RolledBack, Aborted), fmt.Sprintf("%s aborts it: %s", words.Short(c.By), words.Short(c.Reason)))
+		tx.settle(e)
+		tx.ID = e.ID
+	}
+}
+
+// Restore stops what was under way in the state that is restored: the world has moved on.
+func (tx Tx) Restore() {
+	for _, e := range tx.State.OpenExecutions() {
+		e = e.copy()
+		for _, s := range e.Steps {
+			if !s.Over() {
+				s = e.edit(s.ID)
+				s.State, s.Ended = words.Either(s.State == Running, Failed, Skipped), tx.now()
+			}
+		}
+		e.Tidied = false
+		tx.halt(e, Stopped, "the witnesses were restored from an older state")
+		tx.settle(e)
+	}
+}

@@ -1,0 +1,123 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// The roles that a gate can name, as package access calls them.
+const roleApprover, roleAdmin = "approver", "admin"
+
+const maxApprovals = 10
+
+// asks says whether somebody with some roles is among the first of a line. An admin has every role.
+func asks(line []string, name string, roles []string) bool {
+	return len(line) == 0 || slices.ContainsFunc(line, func(who string) bool {
+		if who == roleApprover || who == roleAdmin {
+			return slices.Contains(roles, who) || slices.Contains(roles, roleAdmin)
+		}
+		return who == name
+	})
+}
+
+// ask lets the first n of the line answer.
+func (tx Tx) ask(e *Execution, s *Step, n int) {
+	s.Asked = min(n, len(s.Approvers))
+	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", fmt.Sprintf("waits for %s by %s%s: `witnessctl execution approve %d` within %s",
+		words.Count(max(s.Count, 1)-len(s.Approvals), "approval"), words.OrName(words.Some(s.Approvers[:s.Asked], 10), "whoever may approve"),
+		words.Either(s.Text == "", "", " ("+s.Text+")"), e.ID, words.Span(s.Began+s.Limit()-tx.now())))
+}
+
+func (tx Tx) askNext(c AskNext) {
+	if e, s := tx.open(c.Execution, c.Step, Running); e != nil && c.Asked == s.Asked+1 && c.Asked <= len(s.Approvers) {
+		tx.ask(e, s, c.Asked)
+		tx.put(e)
+	}
+}
+
+// answer takes the word of a person. Whoever may approve at all may deny; a gate that has had its time is never opened.
+func (tx Tx) answer(c Answer) {
+	e, s := tx.open(c.Execution, c.Step, Running)
+	if e == nil {
+		return
+	}
+	a, people := c.Approval, tx.State.clusters
+	same := func(who entry.Attribution, person string) bool {
+		return people.SamePerson(&cluster.Request{By: who.By, Principal: who.Principal, For: person}, &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, For: a.For})
+	}
+	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
+	case s.Kind != StepApprove:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "step %s of execution %d is no gate", s.ID, e.ID)
+	case strings.TrimSpace(a.Who.By) == "" || strings.TrimSpace(a.Who.Reason) == "":
+		tx.Err = entry.Errorf(entry.CodeInvalid, "say who answers (--by), and why (--reason)")
+	case a.Hash != e.Hash:
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not what you were shown: look at `witnessctl execution show %[1]d`", e.ID)
+	case a.Deny:
+	case gone != nil:
+		tx.Err = gone
+	case tx.now() > s.Began+s.Limit():
+		tx.Err = entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
+	case same(e.Who, e.For):
+		tx.Err = entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree", e.Who, e.ID)
+	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
+		tx.Err = entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", words.Short(a.Who.String()), s.ID, s.Count)
+	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
+		tx.Err = entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, words.Some(s.Approvers[:s.Asked], 10), words.Short(a.Who.String()))
+	}
+	if tx.Err != nil {
+		return
+	}
+	a.Who, a.For, a.At = a.Who.Clipped(), words.Short(a.For), tx.now()
+	s.Approvals = append(slices.Clip(s.Approvals), a)
+	text := fmt.Sprintf("%s %s: %s%s", a.Who, words.Either(a.Deny, "denies it", "agrees"), a.Who.Reason, words.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]"))
+	if a.Deny || len(s.Approvals) >= s.Count {
+		tx.close(e, s, Outcome{OK: !a.Deny, Rule: words.Either(a.Deny, "approval.denied", ""), Text: text})
+	} else {
+		tx.event(e, s, "approved", entry.LevelInfo, "gate.approval", fmt.Sprintf("has %d of %d approvals: %s", len(s.Approvals), s.Count, text))
+	}
+	tx.settle(e)
+}
+
+// openable refuses a gate that those who are declared now could not open. Of people whom only an identity provider knows nothing is
+// known, so it can be overridden.
+func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
+	people, open := b.approvers.MayApprove(e.Clusters())
+	person, could := b.clusters.People.Person, map[string]bool{}
+	for name, roles := range people {
+		if asks(s.Approvers, name, roles) && person(name) != person(e.Who.Principal) && person(name) != person(e.For) {
+			could[person(name)] = true
+		}
+	}
+	if open || len(could) >= max(s.Count, 1) {
+		return nil
+	}
+	return []health.Finding{e.judged(no("gate.nobody", "gate %s could not be opened: it wants %s by %s, and %d who may approve for %s are declared%s; see `witnessctl access list`",
+		s.ID, words.Count(max(s.Count, 1), "approval"), words.OrName(words.Some(s.Approvers, 5), "anybody"), len(could), words.Some(e.Clusters(), 5),
+		words.Either(e.Who.By == "", "", " beside whoever asks")))}
+}
+
+// Unopenable returns the gates of declared plans that nobody could open with the principals that there are.
+func (b *Book) Unopenable(cfg Config) (out []host.Fault) {
+	for i, p := range cfg.Recovery().Plans {
+		e := &Execution{}
+		for _, name := range p.Clusters {
+			e.Aims = append(e.Aims, Aim{Cluster: name})
+		}
+		for j := range p.Steps {
+			if s := &p.Steps[j]; s.Kind == StepApprove {
+				for _, f := range b.openable(s, e) {
+					out = append(out, host.Fault{Path: fmt.Sprintf("plans[%d].steps[%d]", i, j), Msg: f.Text})
+				}
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,212 @@
+package recovery
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// Wish is what somebody asks to have executed. The fields are those of [Execution].
+type Wish struct {
+	Plan     string
+	Spec     *PlanSpec // instead of a declared one; nobody checks it
+	Mode     string    // default ModePlanned
+	To       string
+	Drill    string
+	BackOf   uint64 // takes the place of Plan and To
+	Who      entry.Attribution
+	For      string
+	Override []string
+	Key      string
+}
+
+// Compose returns the execution for a wish: the plan as it is now, with its aims, and its gates as they are judged now. If
+// one of them refuses, it returns the execution and an error that has all refusals; after other errors no execution.
+func (v View) Compose(w Wish) (*Execution, *entry.Error) {
+	b := v.Book
+	e := &Execution{
+		Plan: w.Plan, Mode: cmp.Or(w.Mode, ModePlanned), Drill: w.Drill, BackOf: w.BackOf, To: w.To, Key: w.Key, Who: w.Who, For: w.For, Override: w.Override,
+		Config: b.clusters.ConfigVersion, State: Pending,
+	}
+	plan, err := v.aim(e, w)
+	if err = cmp.Or(err, e.validate()); err != nil {
+		return nil, err
+	}
+	if len(plan.Steps) == 0 { // no need to hold back the clients of a cluster that is there
+		there := func(a Aim) bool { c := b.clusters.Cluster(a.Cluster); return a.To != "" && a.To == b.holder(e, c) }
+		first := e.Aims[0]
+		if e.Aims = slices.DeleteFunc(e.Aims, there); len(e.Aims) == 0 {
+			return nil, entry.Refusedf("switchover.target", "there is nothing to move: %s holds %s already", first.To, first.Cluster)
+		}
+		plan.Steps = Generate(b.config, e.Clusters())
+	}
+	b.freeze(e, append(b.secondPerson(e), plan.Steps...))
+	e.Gates = v.gates(e)
+	var texts, rules []string
+	for _, f := range refusals(e.Gates) {
+		texts, rules = append(texts, f.Text), append(rules, f.Rule)
+	}
+	if len(texts) > 0 {
+		return e, entry.Refusedf(rules[0], "%s", strings.Join(texts, "; "))
+	}
+	return e, nil
+}
+
+// aim finds the plan, and fixes what is wanted of each cluster.
+func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
+	b, back := v.Book, v.Book.Execution(w.BackOf)
+	plan := cmp.Or(w.Spec, b.config.Recovery().Plan(w.Plan), &PlanSpec{Name: w.Plan, Clusters: []string{w.Plan}})
+	switch {
+	case w.BackOf != 0 && back == nil:
+		return *plan, entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", w.BackOf)
+	case back != nil:
+		plan, e.To = &PlanSpec{Name: back.Plan}, ""
+		for _, a := range back.Aims {
+			if a.From != "" {
+				plan.Clusters = append(plan.Clusters, a.Cluster)
+			}
+		}
+	}
+	e.Plan = cmp.Or(plan.Name, w.Plan)
+	var faults []string
+	for _, name := range plan.Clusters {
+		c := b.clusters.Cluster(name)
+		if c == nil {
+			return *plan, entry.Errorf(entry.CodeNotFound, "there is no plan or cluster %q; `witnessctl plan list` shows them", name)
+		}
+		aim := Aim{Cluster: name, Objectives: b.config.Objectives(c.Spec), Goal: e.To, Epoch: c.Epoch}
+		if c.Leased() {
+			aim.From = cmp.Or(c.Holder, c.Last)
+		}
+		if back != nil {
+			aim.Goal = back.Aim(name).From
+		}
+		e.Aims = append(e.Aims, aim)
+		if len(plan.Steps) == 0 || slices.ContainsFunc(plan.Steps, func(s StepSpec) bool { return s.Cluster == name && s.To == "" && s.Moves() }) {
+			if e.Aim(name).To = v.target(e, c, ""); aim.Goal != "" && len(membersAt(b.config, c.Spec, aim.Goal)) == 0 {
+				faults = append(faults, fmt.Sprintf("%q is neither a member of %s nor the site of one", aim.Goal, name))
+			}
+		}
+	}
+	switch {
+	case len(faults) > 0:
+		return *plan, entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	case len(e.Aims) == 0 && back != nil:
+		return *plan, entry.Errorf(entry.CodeInvalid, "execution %d has moved nothing, so there is no way back", w.BackOf)
+	}
+	return *plan, nil
+}
+
+// secondPerson returns a gate before everything, if the execution overrides a rule and the policy of a cluster wants that seen by two.
+func (b *Book) secondPerson(e *Execution) []StepSpec {
+	own := slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool {
+		return rule == cluster.BehindRule || slices.Contains(cluster.Overridable, rule)
+	})
+	for _, a := range e.Aims { // orders ask for the second person themselves
+		if policy, wait := b.config.ApprovalOf(b.config.Cluster(a.Cluster)); policy != cluster.ApprovalNone && len(own) > 0 {
+			return []StepSpec{{ID: overrideGate, Kind: StepApprove, Timeout: entry.Duration(wait), Text: "it overrides " + strings.Join(own, ", ")}}
+		}
+	}
+	return nil
+}
+
+const overrideGate = "(override)" // no id that can be declared
+
+// freeze gives the execution its steps and its hash.
+func (b *Book) freeze(e *Execution, steps []StepSpec) {
+	for _, s := range written(steps, e.Mode) {
+		if len(s.Needs) == 0 && steps[0].ID == overrideGate && s.ID != overrideGate {
+			s.Needs = []string{overrideGate}
+		}
+		if own := b.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP); len(own) > 0 && s.Endpoint == "" && (s.Kind == StepCheck || s.Kind == StepVerify) {
+			s.Endpoint = own[0].Name
+		}
+		if s.is(StepDNS, DNSLower) {
+			s.For = entry.Duration(b.config.StaleFor(b.config.Cluster(s.Cluster)))
+			s.Timeout += s.For
+		}
+		e.Steps = append(e.Steps, &Step{StepSpec: s, State: Pending})
+	}
+	raw, _ := json.Marshal([]any{e.Plan, e.Mode, e.Override, e.Aims, e.Steps}) // texts and numbers
+	e.Hash = fmt.Sprintf("%x", sha256.Sum256(raw))
+}
+
+// gates judges all that can be known before the start, so that a plan is refused before its first cluster has moved and not at its last.
+func (v View) gates(e *Execution) (out []health.Finding) {
+	b, w, touched := v.Book, v.world(e), map[string]bool{}
+	for _, a := range e.Aims {
+		if other := b.Executing(a.Cluster); other != nil && other.Mode != ModeAfter {
+			out = append(out, no("execution.busy", "execution %d of plan %s covers %s: wait for its end, or `witnessctl execution abort %[1]d`", other.ID, other.Plan, a.Cluster))
+		}
+	}
+	for _, s := range e.Steps {
+		if s.Kind == StepApprove {
+			out = append(out, b.openable(&s.StepSpec, e)...)
+		}
+		if !s.Disrupts() {
+			continue
+		}
+		target, found := "", []health.Finding(nil)
+		for _, name := range words.Either(s.Moves(), []string{s.Cluster}, clustersOn(b.config, e.Clusters(), s.Host)) {
+			c := b.clusters.Cluster(name)
+			if s.Moves() {
+				target = v.target(e, c, s.To)
+			}
+			if !touched[name] { // what a later step meets cannot be seen yet
+				found = append(found, v.ready(e, s, target)...)
+			}
+			if !touched[name] && !(c.Leased() && c.Lost()) { // an outage is mended at any time
+				for _, f := range b.config.Recovery().Frozen(name, v.Wall) {
+					found = append(found, e.judged(f))
+				}
+			}
+			touched[name] = true
+		}
+		out = append(append(out, found...), w.pass(&s.StepSpec, target)...)
+	}
+	return out
+}
+
+// ready returns why the order of a step would be refused now.
+func (v View) ready(e *Execution, s *Step, target string) []health.Finding {
+	if s.Moves() {
+		return v.possible(e, v.Book.clusters.Cluster(s.Cluster), &s.StepSpec, target)
+	}
+	return v.refusal(e.fence(&s.StepSpec, s.Host))
+}
+
+// validate checks what a person says of an execution.
+func (e *Execution) validate() *entry.Error {
+	var faults []string
+	fault := func(is bool, text string) {
+		if is {
+			faults = append(faults, text)
+		}
+	}
+	fault(strings.TrimSpace(e.Who.By) == "", "say who asks (--by)")
+	fault(strings.TrimSpace(e.Who.Reason) == "", "say why (--reason)")
+	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.Key), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > words.MaxNote,
+		fmt.Sprintf("no text has more than %d characters", words.MaxNote))
+	fault(len(e.Override) > 19, "at most 19 rules are overridden")
+	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("there is no mode %q", words.Short(e.Mode)))
+	if len(faults) > 0 {
+		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	}
+	return nil
+}
+
+// Clusters returns those that it covers.
+func (e *Execution) Clusters() (names []string) {
+	for _, a := range e.Aims {
+		names = append(names, a.Cluster)
+	}
+	return names
+}

@@ -1,0 +1,255 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// patience is how long a step waits for its gates, unless clients are held back meanwhile.
+const patience = 30 * time.Second
+
+// Due returns what the leader proposes next for the open executions. A command that comes too late is refused by the log.
+// The outcomes of steps that speak to an endpoint, or that an agent does, come from there.
+func (v View) Due() (out []entry.Command) {
+	for _, e := range v.Book.OpenExecutions() {
+		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
+			out = append(out, Abort{Execution: e.ID, Rollback: true, By: "the dead-man timer", Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
+			continue
+		}
+		w := v.world(e)
+		for _, s := range e.Steps {
+			var cmd entry.Command
+			if since, ok := e.ready(s); ok {
+				cmd = w.begin(s, v.Elapsed-since)
+			} else if s.State == Running {
+				cmd = v.watch(e, s)
+			}
+			if cmd != nil {
+				out = append(out, cmd)
+			}
+		}
+	}
+	return out
+}
+
+// ready says whether a step waits for no other any more, and since when.
+func (e *Execution) ready(s *Step) (since entry.Time, ok bool) {
+	if s.State != Pending {
+		return 0, false
+	}
+	since = max(e.Began, s.Added)
+	for _, id := range s.Needs {
+		need := e.Step(id)
+		if need == nil || !need.Over() {
+			return 0, false
+		}
+		since = max(since, need.Ended)
+	}
+	return since, true
+}
+
+// begin returns the beginning of a step, or its refusal, or nil while it waits for its gates.
+func (w *world) begin(s *Step, waited time.Duration) entry.Command {
+	e, c := w.e, w.Book.clusters.Cluster(s.Cluster)
+	fail := func(o Outcome) entry.Command { return EndStep{Execution: e.ID, Step: s.ID, Outcome: o} }
+	cmd := BeginStep{Execution: e.ID, Step: s.ID}
+	switch {
+	case s.Cluster != "" && c == nil:
+		return fail(Outcome{Text: s.Cluster + " is declared no more"})
+	case s.Undoes == "" && waited > patience+entry.MaxForsaken && (s.Disrupts() || s.is(StepDrain, DrainBegin) || s.Kind == StepHook):
+		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("no witness led for a long time, and %s later it would meet another situation than it was meant for", words.Span(waited))})
+	case c != nil:
+		cmd.Epoch = c.Epoch
+	}
+	if move := e.moveOf(s); move != nil {
+		cmd.Target = w.target(e, c, move.To)
+	}
+	if cmd.Findings = w.judge(s, cmd.Target); len(refusals(cmd.Findings)) > 0 {
+		if f := refusals(cmd.Findings)[0]; waited >= min(patience, s.Limit()) || e.holdsBack(s.Cluster) {
+			return fail(Outcome{Rule: f.Rule, Text: f.Text, Findings: cmd.Findings})
+		}
+		return nil
+	}
+	switch {
+	case s.Kind == StepFailover:
+		cmd.Host, _ = w.victim(e, c, &s.StepSpec, cmd.Target)
+	case s.Kind == StepSwitchover && !c.Leased():
+		cmd.Agent = w.Book.Locate(c.Spec, cmd.Target).Host
+	case s.Command != "":
+		if cmd.Agent = cmp.Or(s.Host, w.Book.Locate(c.Spec, w.Book.holder(e, c)).Host); cmd.Agent == "" {
+			return fail(Outcome{Text: "no holder of " + c.Name + " is known on whose host the command could run: give the step a host"})
+		}
+	}
+	return cmd
+}
+
+// moveOf returns the move that a step is or prepares: for a check and a drain the next one of its cluster. A check
+// without one asks whether a switchover could be made.
+func (e *Execution) moveOf(s *Step) *Step {
+	if s.Moves() {
+		return s
+	}
+	if s.Kind != StepCheck && !s.is(StepDrain, DrainBegin) {
+		return nil
+	}
+	later := e.Steps[slices.Index(e.Steps, s):]
+	if i := slices.IndexFunc(later, func(o *Step) bool { return o.Moves() && o.Cluster == s.Cluster }); i >= 0 && s.To == "" {
+		return later[i]
+	}
+	if s.Kind == StepCheck {
+		return &Step{StepSpec: StepSpec{ID: s.ID, Kind: words.Either(e.Mode == ModeFailover, StepFailover, StepSwitchover), Cluster: s.Cluster, To: s.To}}
+	}
+	return nil
+}
+
+// judge has the gates of a step. What undoes something passes no rule: it goes back to what was there.
+func (w *world) judge(s *Step, target string) (out []health.Finding) {
+	e, move := w.e, w.e.moveOf(s)
+	if s.is(StepFence, FenceOff) {
+		move = s
+	}
+	if move == nil || s.Kind == StepCheck && move.State == "" && !w.Book.clusters.Cluster(s.Cluster).Leased() && cmp.Or(s.To, e.Aim(s.Cluster).Goal) == "" {
+		return nil
+	}
+	out = w.ready(e, move, target)
+	switch {
+	case s.Undoes != "" || s.Kind == StepCheck: // rules may count on steps that come between
+	case s == move:
+		out = append(out, w.pass(&move.StepSpec, target)...)
+	default: // before clients are held back, and not after
+		out = append(out, w.View.world(e).pass(&move.StepSpec, target)...)
+	}
+	return out
+}
+
+// watch returns the end of a running step if the state shows it, or if its time is over.
+func (v View) watch(e *Execution, s *Step) entry.Command {
+	o, over := v.Progress(e, s)
+	switch age := v.Elapsed - s.Began; {
+	case over:
+	case age > s.Limit():
+		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("it has not ended within %s: %s", words.Span(s.Limit()), o.Text)}
+	case s.Kind == StepApprove && s.Asked < len(s.Approvers) && age >= time.Duration(s.NextAfter)*time.Duration(s.Asked):
+		return AskNext{Execution: e.ID, Step: s.ID, Asked: s.Asked + 1}
+	default:
+		return nil
+	}
+	return EndStep{Execution: e.ID, Step: s.ID, Outcome: o}
+}
+
+// Progress returns the outcome of a running step if it is over, and else in its Text what the step waits for.
+func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
+	say := func(ok bool, format string, args ...any) (Outcome, bool) {
+		return Outcome{OK: ok, Text: fmt.Sprintf(format, args...)}, ok
+	}
+	c, r := v.Book.clusters.Cluster(s.Cluster), v.Book.clusters.Request(s.Request)
+	switch {
+	case s.Cluster != "" && c == nil:
+		return Outcome{Text: s.Cluster + " is declared no more"}, true
+	case s.Agent != "":
+		return say(false, "no word from the agent on %s; does witness-agent run there, with a task for %s?", s.Agent, s.Cluster)
+	case s.Endpoint != "":
+		return say(false, "no answer from endpoint %s", s.Endpoint)
+	case s.Kind == StepApprove:
+		return say(false, "%d of %d have agreed; `witnessctl execution approve %d`", len(s.Approvals), max(s.Count, 1), e.ID)
+	case s.For > 0:
+		passed := v.Elapsed-s.Began >= time.Duration(s.For)
+		return say(passed, "%s%s %s", words.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), words.Either(passed, "has waited", "waits"), time.Duration(s.For))
+	case r != nil && r.Status == cluster.StatusApproval:
+		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d`", r.ID)
+	case r != nil && r.Open():
+		return say(false, "order %d is %s; `witnessctl events` tells how it goes on", r.ID, r.Status)
+	case s.Kind == StepFailover && c.Leased() && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
+		// If the host is off after all, its lease ends, and the witnesses go on by themselves.
+		return say(false, "its power-off is not proven: %s; see `witnessctl cluster explain %s`", r.Msg, c.Name)
+	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Leased()):
+		return Outcome{Rule: r.Rule, Text: r.Msg}, true
+	case s.Kind == StepFence && r == nil:
+		return Outcome{Text: fmt.Sprintf("order %d is kept no more; `witnessctl fence status` says how %s is", s.Request, s.Host)}, true
+	case s.Kind == StepFence, s.Kind == StepFailover && !c.Leased() && r != nil:
+		return say(true, "%s", r.Msg)
+	case s.Kind == StepFailover && (c.Lost() || c.Epoch == s.Epoch && s.Request != 0) && c.Leased():
+		return say(false, "nobody has taken over; `witnessctl cluster explain %s` says why", c.Name)
+	case s.Kind == StepSwitchover && v.Book.holder(e, c) != s.Target:
+		return Outcome{Text: fmt.Sprintf("%s does not hold %s; `witnessctl cluster history %[2]s` says what happened", s.Target, c.Name)}, true
+	case s.Moves():
+		return say(true, "%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
+	case s.Kind == StepCheck:
+		return v.checked(e, s, c), true
+	case s.Until != "":
+		ok, text := v.until(e, s, c)
+		return say(ok, "%s", text)
+	case s.Kind == StepDNS:
+		return say(true, "the names of %s have their %s TTL", c.Name, words.Either(c.Prepared == nil, "usual", "low"))
+	}
+	return say(true, "%s", s.Text)
+}
+
+func (v View) checked(e *Execution, s *Step, c *cluster.Cluster) Outcome {
+	if !c.SpeaksEtcd() || s.Target == c.Holder {
+		return Outcome{OK: true, Text: "nothing speaks against a move of " + c.Name}
+	}
+	expected := v.Standby(c, s.Target)
+	return Outcome{OK: true, Expected: &expected, Text: c.Name + " can move to " + expected.String()}
+}
+
+func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
+	holder := v.Book.holder(e, c)
+	switch s.Until {
+	case UntilWritable:
+		ok := !c.Leased() || holder != "" && v.writable(c)
+		return ok, words.Either(ok, cmp.Or(holder, c.Name)+" serves", fmt.Sprintf("nobody takes writes; `witnessctl cluster explain %s` says why", c.Name))
+	case UntilRejoined:
+		from := e.Aim(c.Name).From
+		if from == "" || from == holder || c.Spec.Member(from) == nil {
+			return true, "nobody has to rejoin"
+		}
+		if why := v.Standby(c, from).Unfit; why != "" {
+			host := c.Spec.Member(from).Host
+			return false, fmt.Sprintf("%s is no standby yet: %s%s", from, why,
+				words.Either(v.Book.clusters.Host(host).Fenced, "; save what only it has, then `witnessctl fence on "+host+"`", ""))
+		}
+		return true, from + " is a standby"
+	}
+	h := v.clusters().Health(c.Name)
+	return h.Word.OK(), fmt.Sprintf("%s is %s: %s", c.Name, h.Word, h.Why)
+}
+
+// writable takes whichever says it first: a witness that has asked the holder, or the holder's own report.
+func (v View) writable(c *cluster.Cluster) bool {
+	if n := len(c.Runs); n > 0 && c.Runs[n-1].NewEpoch == c.Epoch && c.Runs[n-1].Phase(cluster.PhaseWritable) != nil {
+		return c.TakesWrites()
+	}
+	m := c.MemberNamed(c.Holder)
+	return m != nil && m.Healthy() && slices.Contains([]string{"primary", "master", "standby_leader"}, m.Role)
+}
+
+// fresh is for how long a move that no execution has made is followed by one.
+const fresh = 10 * time.Minute
+
+// After returns the execution that follows the last move of a cluster, if none has made it and there is something to do.
+func (v View) After(name string) (StartCmd, bool) {
+	b, c := v.Book, v.Book.clusters.Cluster(name)
+	if c == nil || !c.Leased() || c.Lost() || len(c.Runs) == 0 {
+		return StartCmd{}, false
+	}
+	run := c.Runs[len(c.Runs)-1]
+	if followed, _ := b.followed.Get(name); followed > run.Epoch || run.NewEpoch != c.Epoch || run.NewEpoch == run.Epoch || run.From == "" || run.From == c.Holder ||
+		v.Now-c.HolderSince > fresh || len(b.config.Recovery().EndpointsOf(name, DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer, DriverBackup)) == 0 {
+		return StartCmd{}, false
+	}
+	e := Execution{
+		Plan: name, Mode: ModeAfter, Config: b.clusters.ConfigVersion,
+		Who:  entry.Attribution{By: "the witnesses", Reason: words.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Holder))},
+		Aims: []Aim{{Cluster: name, Objectives: b.config.Objectives(c.Spec), From: run.From, To: c.Holder, Epoch: run.Epoch}},
+	}
+	b.freeze(&e, aftermath(b.config, c.Spec))
+	return StartCmd{Execution: e}, true
+}

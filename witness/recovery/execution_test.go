@@ -1,0 +1,132 @@
+package recovery_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+const site = "plans: [{name: site, clusters: [app, db]}]\n"
+
+var south = recovery.Wish{Plan: "site", To: "south"}
+
+func TestThereAndBack(t *testing.T) {
+	r := newRig(t, site)
+	e := r.ends(r.start(south), recovery.Completed, "ss")
+	must.Equal(t, strings.Join(r.told, ", "), "check-db, reach-pool, drain-pool begin, resume-pool end, verify-db, rejoin-db, backup-db")
+	if ttl, db, app := e.Step("lower-ttl-db"), e.Step("resume-pool"), e.Step("switchover-app"); ttl.Ended-ttl.Began < 55*time.Second || app.Request < e.Step("switchover-db").Request || app.Began < db.Ended {
+		t.Errorf("old answers have not expired, or app has moved before db served: %+v %+v %+v", ttl, db, app)
+	}
+	r.refused(south, "switchover.target", "nothing to move")
+	r.ends(r.start(recovery.Wish{BackOf: e.ID}), recovery.Completed, "nn")
+	must.Equal(t, r.State().Cluster("db").Epoch, 3)
+	must.Equal(t, len(r.State().OpenExecutions()), 0, "a move of an execution is followed by no other")
+}
+
+// Wherever an execution is cut short, clients are let through, and a rollback brings all back.
+func TestEndsAtEveryMoment(t *testing.T) {
+	for name, cut := range map[string]func(r *rig, id uint64){
+		"abort":     func(r *rig, id uint64) { r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no"}) },
+		"rollback":  func(r *rig, id uint64) { r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no", Rollback: true}) },
+		"no leader": func(r *rig, _ uint64) { r.Must(entry.Touch{Leaderless: time.Hour}) },
+	} {
+		for turns, open := 0, true; open; turns++ {
+			r := newRig(t, site)
+			r.Restarts = false
+			id := r.start(south)
+			for range turns {
+				r.At(r.Now() + 20*time.Second*time.Duration(min(len(r.State().Execution(id).Outstanding(recovery.StepDNS, recovery.DNSLower)), 1-min(len(r.told)/3, 1))))
+				r.turn()
+			}
+			open = r.State().Execution(id).Open()
+			cut(r, id)
+			e := r.run(id, time.Hour)
+			holders := r.State().Cluster("app").Holder + r.State().Cluster("db").Holder
+			if r.ends(id, e.State, holders); e.Open() || holders == "sn" || open && name == "rollback" && holders != "nn" || r.State().Cluster("db").Epoch > 3 {
+				t.Errorf("%s after %d turns: %s at %s: %s", name, turns, e.State, holders, e.Why)
+			}
+		}
+	}
+}
+
+func TestFailures(t *testing.T) {
+	plan := func(onFailure string) string {
+		return `plans: [{name: p, clusters: [db], steps: [{id: hold, kind: drain, cluster: db, endpoint: pool, action: begin}, {id: move, kind: switchover, cluster: db},
+  {id: call, kind: hook, endpoint: chat, on_failure: ` + onFailure + `}, {id: free, kind: drain, cluster: db, endpoint: pool, action: end}]}]`
+	}
+	for _, c := range []struct{ onFailure, fails, state, holders, way string }{
+		{"stop", "call", recovery.Stopped, "ns", "db is at s; the way back is `witnessctl execution back"},
+		{"continue", "call", recovery.Completed, "ns", "what is left to do"},
+		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s` again"},
+		{"stop", "hold", recovery.Stopped, "nn", "mend the cause"},
+	} {
+		r := newRig(t, plan(c.onFailure))
+		r.fails = c.fails
+		must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), c.state, c.holders).WayOut, c.way)
+		must.Contain(t, r.told[len(r.told)-1], " end")
+	}
+	r := newRig(t, plan("stop"))
+	r.deaf = true
+	e := r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn")
+	must.Contain(t, e.Why+e.WayOut, "has not ended within 2m0s", "the move of db may still happen")
+}
+
+func TestDeadManTimer(t *testing.T) {
+	r := newRig(t, `plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, kind: wait, for: 1h}]}]`)
+	e, _ := r.view().Compose(recovery.Wish{Plan: "p", Who: anna})
+	must.Contain(t, r.ends(r.Do(recovery.StartCmd{Execution: *e, Within: time.Minute}).ID, recovery.RolledBack, "nn").Why, "dead-man timer")
+}
+
+func TestFailoverPowersTheHolderOff(t *testing.T) {
+	r := newRig(t, "")
+	id := r.start(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover})
+	e := r.run(id, time.Minute)
+	progress, _ := r.view().Progress(e, e.Step("standby-db"))
+	must.Contain(t, progress.Text, "witnessctl fence on db-n")
+	must.Equal(t, strings.Join(r.told, ", "), "check-db, resume-pool end, verify-db, rejoin-db, backup-db")
+	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why, "n is no standby yet")
+}
+
+func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
+	r := newRig(t, "")
+	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
+	for r.turn() {
+	}
+	open := r.State().OpenExecutions()
+	must.Equal(t, len(open), 1)
+	must.Equal(t, open[0].Aims[0].From+" "+strings.Join(r.told, ", "), "n resume-pool end, verify-db, rejoin-db, backup-db")
+	r.Refused(recovery.StartCmd{Execution: *open[0]}, "followed already")
+}
+
+func TestStartLooksAgain(t *testing.T) {
+	r := newRig(t, site)
+	e, _ := r.view().Compose(recovery.Wish{Plan: "db", Who: anna, Key: "k"})
+	other, _ := r.view().Compose(recovery.Wish{Plan: "site", Who: anna})
+	id := r.Do(recovery.StartCmd{Execution: *e}).ID
+	must.Equal(t, r.Do(recovery.StartCmd{Execution: *e}).ID, id)
+	r.RefusedAs(entry.CodeRefused, "execution.busy", recovery.StartCmd{Execution: *other})
+	r.deaf = true
+	r.run(id, time.Minute)
+	without := config(t, site)
+	without.Endpoints = nil
+	r.RefusedAs(entry.CodeRefused, "config.draining", witness.Configure{Config: without})
+	r.deaf = false
+	r.ends(id, recovery.Completed, "ns")
+	r.Refused(recovery.StartCmd{Execution: *other}, "another holder")
+}
+
+func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
+	r := newRig(t, "")
+	r.deaf = true
+	id := r.start(recovery.Wish{Plan: "db"})
+	r.run(id, time.Minute)
+	r.Must(r.Restore("w1"))
+	must.Equal(t, r.run(id, time.Minute).State, recovery.Stopped)
+	must.Contain(t, r.told[len(r.told)-1], " end")
+}

@@ -1,0 +1,182 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/recovery/calendar"
+	"quorate/witness/words"
+)
+
+// Frozen returns a refusal for each freeze that holds a cluster at a time.
+func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
+	for _, f := range d.Freezes {
+		for _, text := range f.During {
+			if w, err := calendar.Parse(text); err == nil && w.Contains(now) && (len(f.Clusters) == 0 || slices.Contains(f.Clusters, name)) {
+				out = append(out, no("freeze."+f.Name, "freeze %s (%s) holds %s until %s%s", f.Name, text, name, w.End(now).UTC().Format("2006-01-02 15:04 UTC"), words.Because(f.Reason)))
+				break
+			}
+		}
+	}
+	return out
+}
+
+// Gates returns the refusals of a switchover that is no step of a plan: it must not be the way round freezes and rules.
+func (d Declared) Gates(name string, now time.Time) []health.Finding {
+	out := d.Frozen(name, now)
+	for _, r := range d.Rules {
+		if slices.Contains(r.Clusters, name) {
+			out = append(out, no("rule."+r.Name, "%s has the rule %s, which only a plan judges: run its plan, `witnessctl switchover %[1]s`", name, r.Name))
+		}
+	}
+	return out
+}
+
+// judged lets a no not count if the execution overrides its rule.
+func (e *Execution) judged(f health.Finding) health.Finding {
+	if f.Verdict == health.No && slices.Contains(e.Override, f.Rule) {
+		f.Verdict, f.Text = health.Overridden, fmt.Sprintf("%s; overridden by %s: %s", f.Text, e.Who, e.Who.Reason)
+	}
+	return f
+}
+
+func refusals(all []health.Finding) []health.Finding {
+	return slices.DeleteFunc(slices.Clone(all), func(f health.Finding) bool { return f.Verdict != health.No })
+}
+
+// world is the clusters as they are, but for what some steps will have done.
+type world struct {
+	View
+	e     *Execution
+	holds map[string]string // cluster → member
+	off   map[string]bool   // hosts
+}
+
+// world begins with the steps that run: two that run side by side must not each count on what the other takes away.
+func (v View) world(e *Execution) *world {
+	w := &world{v, e, map[string]string{}, map[string]bool{}}
+	for _, s := range e.Steps {
+		if s.State == Running {
+			w.do(&s.StepSpec, s.Target)
+		}
+	}
+	return w
+}
+
+func (w *world) holder(c *cluster.Cluster) string {
+	return cmp.Or(w.holds[c.Name], w.Book.holder(w.e, c))
+}
+
+func (w *world) do(s *StepSpec, target string) {
+	c := w.Book.clusters.Cluster(s.Cluster)
+	switch {
+	case s.Kind == StepFence:
+		w.off[s.Host] = s.Action == FenceOff
+	case s.Moves() && c != nil:
+		if from := w.holder(c); s.Kind == StepFailover && from != target && from != "" {
+			w.off[w.Book.Locate(c.Spec, from).Host] = true
+		}
+		w.holds[c.Name] = target
+	}
+}
+
+// pass judges the rules for a step that disrupts, and takes it for done.
+func (w *world) pass(s *StepSpec, target string) (out []health.Finding) {
+	about := words.Either(s.Moves(), []string{s.Cluster}, clustersOn(w.Book.config, w.e.Clusters(), s.Host))
+	judge := func(first bool) {
+		for _, r := range w.Book.config.Recovery().Rules {
+			if (r.First != "") == first && slices.ContainsFunc(about, func(name string) bool { return slices.Contains(r.Clusters, name) }) {
+				out = append(out, w.e.judged(w.rule(&r, s, target)))
+			}
+		}
+	}
+	judge(true)
+	w.do(s, target)
+	judge(false)
+	return out
+}
+
+func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
+	site, met, figures := r.Site, 0, []string{}
+	if spec := w.Book.config.Cluster(s.Cluster); site == "" && spec != nil {
+		site = w.Book.Locate(spec, target).Site
+	}
+	for _, name := range r.about() {
+		ok, figure := w.meets(r, w.Book.clusters.Cluster(name), site, words.Either(name == s.Cluster, target, ""))
+		met, figures = met+words.Either(ok, 1, 0), append(figures, name+" "+figure)
+	}
+	want := cmp.Or(r.AtLeast, len(r.about()))
+	what := map[string]string{
+		IsProtected: "protected", IsAtSite: "at " + site, HasStandby: "with a standby", IsSynchronous: "with a synchronous standby",
+		HasLowLag: "with a lag of at most " + lagText(r.LagBytes, time.Duration(r.Lag), r.LagBytes > 0, r.Lag > 0),
+	}[r.Always+r.First]
+	return health.Finding{
+		Rule: "rule." + r.Name, Verdict: health.YesOrNo(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
+		Text: fmt.Sprintf("rule %s wants %d of %s %s %s step %s, and finds %d: %s", r.Name, want, words.Count(len(figures), "cluster"), what,
+			words.Either(r.First != "", "before", "after"), s.ID, met, words.Some(figures, 5)),
+	}
+}
+
+// meets says whether one cluster meets a condition, and the figure. successor is who is to take over, if that is known.
+func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (bool, string) {
+	is, holder := r.Always+r.First, w.holder(c)
+	if is == IsAtSite {
+		at := w.Book.Locate(c.Spec, holder)
+		return at.Site == site && !w.off[at.Host] && holder != "", words.Either(holder == "", "has no holder that is known", "at "+at.Site)
+	}
+	var standbys []Standby
+	for _, m := range c.Spec.Members {
+		switch s := w.Standby(c, m.Name); {
+		case m.Name == holder || w.off[m.Host]:
+		case m.Name == w.Book.holder(w.e, c): // it will have handed over, and cannot be measured yet
+			standbys = append(standbys, Standby{Member: m.Name, Timed: true, Sync: w.Standby(c, holder).Sync})
+		case s.Unfit == "" && (r.First == "" || successor == "" || m.Name == successor || is == HasStandby || is == IsProtected):
+			standbys = append(standbys, s)
+		}
+	}
+	if !c.Leased() && holder == "" && len(standbys) > 0 { // one of them runs the resources
+		standbys = standbys[1:]
+	}
+	if len(standbys) == 0 {
+		return false, "without a standby"
+	}
+	switch is {
+	case IsProtected:
+		h := w.clusters().Health(c.Name)
+		return h.Word.OK() || h.Word == health.Switchover && r.Always != "", "is " + string(h.Word)
+	case HasStandby:
+		return true, "with " + words.Count(len(standbys), "standby")
+	}
+	var figures []string
+	for _, s := range standbys {
+		ok := s.Sync
+		if is == HasLowLag {
+			ok = (r.LagBytes == 0 || s.LagBytes <= r.LagBytes) && (r.Lag == 0 || s.Timed && s.Lag <= time.Duration(r.Lag))
+		}
+		if figures = append(figures, s.String()); ok {
+			return true, "has " + s.String()
+		}
+	}
+	return false, "has " + strings.Join(figures, " and ")
+}
+
+// String says what a promotion of the member would lose.
+func (s Standby) String() string {
+	switch {
+	case s.Unfit != "":
+		return s.Member + ", unfit: " + s.Unfit
+	case !s.Timed:
+		return fmt.Sprintf("%s, %d bytes behind by its last report (how much time that is, only an endpoint of the driver postgres tells)", s.Member, s.LagBytes)
+	}
+	return fmt.Sprintf("%s, %s, %s behind", s.Member, words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
+}
+
+func lagText(bytes uint64, span time.Duration, withBytes, withSpan bool) string {
+	parts := []string{words.Either(withBytes, fmt.Sprintf("%d bytes", bytes), ""), words.Either(withSpan, span.Round(time.Millisecond).String(), "")}
+	return strings.Join(slices.DeleteFunc(parts, func(p string) bool { return p == "" }), " and ")
+}

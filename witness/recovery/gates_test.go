@@ -1,0 +1,129 @@
+package recovery_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+func gated(gate string) string {
+	return "plans: [{name: p, clusters: [db], steps: [{id: gate, kind: approve, " + gate + "}, {id: move, kind: switchover, cluster: db}]}]"
+}
+
+func TestApprovalTakesOtherPeople(t *testing.T) {
+	r := newRig(t, gated("approvers: [approver], count: 2"))
+	id := r.start(recovery.Wish{Plan: "p"})
+	r.run(id, time.Minute)
+	r.Refused(r.answer(id, "gate", "anna", "admin"), "another person has to agree")
+	r.Refused(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}}, "only people")
+	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "another state")
+	r.Must(r.answer(id, "gate", "bob", "approver"))
+	r.Refused(r.answer(id, "gate", "bob", "approver"), "has agreed already")
+	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
+	r.Must(r.answer(id, "gate", "cara", "approver"))
+	r.ends(id, recovery.Completed, "ns")
+}
+
+func TestTheNextInLine(t *testing.T) {
+	r := newRig(t, gated("approvers: [bob, cara], next_after: 5m"))
+	id := r.start(recovery.Wish{Plan: "p"})
+	r.Restarts = false
+	r.run(id, 4*time.Minute)
+	r.RefusedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "cara", "approver"))
+	r.run(id, 2*time.Minute)
+	r.RefusedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "root", "admin"))
+	r.Must(r.answer(id, "gate", "cara", "approver"))
+	r.ends(id, recovery.Completed, "ns")
+}
+
+func TestAGateNeverOpensByItself(t *testing.T) {
+	r := newRig(t, gated("timeout: 1m"))
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn").Why, "has not ended within 1m")
+	id := r.start(recovery.Wish{Plan: "p"})
+	r.turn()
+	deny := r.answer(id, "gate", "bob")
+	deny.Approval.Deny = true
+	r.Must(deny)
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "bob denies it")
+	newRig(t, gated("approvers: [anna]")).refused(recovery.Wish{Plan: "p"}, "gate.nobody", "beside whoever asks")
+}
+
+func TestFreeze(t *testing.T) {
+	const freeze = `freezes: [{name: holidays, during: ["2000-01-01..2027-01-05"], clusters: [db], reason: nobody is there}]`
+	r := newRig(t, freeze)
+	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC: nobody is there")
+	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
+	r.Must(entry.Touch{})
+	bare, _ := witness.Preview(witness.View{State: r.State()}, cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"})
+	must.Equal(t, bare.Decisive, "freeze.holidays")
+	id := r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
+	r.Says("rule-overridden", "overridden by anna: practice")
+	r.ends(id, recovery.Completed, "ns")
+
+	cfg := r.Config()
+	cfg.Clusters[1].Approval = cluster.ApprovalOverrides
+	r.Must(witness.Configure{Config: cfg})
+	id = r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
+	must.Equal(t, r.run(id, time.Minute).Step("check-db").State, recovery.Pending, "an override waits for the second person")
+}
+
+func TestRules(t *testing.T) {
+	r := newRig(t, site+`rules:
+  - {name: one-stays, clusters: [app, db], always: at-site, site: north, at_least: 1}
+  - {name: db-first, clusters: [app], first: at-site, of: [db]}
+  - {name: close, clusters: [db], first: lag, lag: 1s}
+  - {name: spare, clusters: [db], always: standby}`)
+	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "only an endpoint of the driver postgres tells")
+	r.standbys = []recovery.Standby{{Member: "s", Timed: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
+	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
+	r.standbys[0].Lag = 0
+	r.refused(recovery.Wish{Plan: "app"}, "rule.db-first", "at south before step switchover-app", "db at north")
+	r.refused(south, "rule.one-stays", "wants 1 of 2 clusters at north after step switchover-app, and finds 0")
+	r.refused(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare", "db without a standby")
+
+	id := r.start(recovery.Wish{Plan: "db"})
+	r.run(id, time.Second)
+	r.standbys[0].Lag = time.Minute // while the old TTL runs out
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "step drain-pool failed: rule close")
+}
+
+func TestEveryFaultAtOnce(t *testing.T) {
+	memlog.Faults(t, config(t, `plans:
+  - {name: db, clusters: [nope]}
+  - name: p
+    clusters: [app, db]
+    objective: 1m
+    steps:
+      - {id: a, kind: switchover, cluster: app, to: west, needs: [z]}
+      - {id: hold, kind: drain, cluster: db, endpoint: pool, action: begin}
+      - {id: ask, kind: approve, approvers: [bob, viewer], count: 3, on_failure: continue}
+      - {id: rest, kind: wait, for: 2m, host: db-n}
+      - {id: b, kind: switchover, cluster: db}
+      - {id: c, kind: failover, cluster: db, needs: [start]}
+      - {id: free, kind: drain, cluster: db, endpoint: pool, action: end, needs: [b], when: [planned]}
+      - {id: off, kind: fence, host: db-s, action: "off"}
+      - {id: z, kind: hook, endpoint: pager}
+      - {id: z, kind: dance}
+rules: [{name: r, clusters: [db], always: at-site}, {name: s, clusters: [db], first: lag}]
+freezes: [{name: f, during: [soon]}]`),
+		`"db" is the name of a cluster`, `cluster "nope" is not declared`, `"west" is neither a member`, `no step "z" before this one`, "role viewer may not approve",
+		"could never be opened", "would open by itself", "host means nothing", `endpoint "pager" is not declared`, `step "z" is declared twice`, `"dance" is not one of`,
+		"longer than its objective of 1m0s", `gate "ask" stands within drain`, "the rto of tier gold is 30s", `drain "hold" has no end`, "(in mode failover)",
+		`cluster "app" depends on "db"`, "at the same time", `take the majority of cluster "db" away`, "at which site", "takes lag", "freezes[0].during[0]")
+	cfg := config(t, "")
+	cfg.Clusters[1].DependsOn = []string{"app"}
+	memlog.Faults(t, cfg, "depends on itself")
+}
+
+// Writing a plan starts from the generated one.
+func TestGeneratedPlanCanBeDeclared(t *testing.T) {
+	cfg := config(t, site)
+	cfg.Plans[0] = *recovery.PlanNamed(&cfg, "site")
+	must.Equal(t, len(cfg.Validate(nil)), 0, cfg.Validate(nil))
+}

@@ -1,0 +1,85 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+)
+
+// kind is what all steps of one kind share.
+type kind struct {
+	name     string
+	timeout  time.Duration // the default
+	settings []string      // that it takes
+	drivers  []string      // of the endpoints that it can speak to
+	actions  []string
+}
+
+var kinds = []kind{
+	{StepCheck, 30 * time.Second, []string{"cluster", "to", "endpoint"}, []string{DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer}, nil},
+	{StepApprove, 15 * time.Minute, []string{"approvers", "count", "next_after", "text"}, nil, nil},
+	{StepDrain, 10 * time.Second, []string{"cluster", "endpoint", "action"}, []string{DriverHAProxy, DriverPgBouncer}, []string{DrainBegin, DrainEnd}},
+	{StepSwitchover, 2 * time.Minute, []string{"cluster", "to"}, nil, nil},
+	{StepFailover, 5 * time.Minute, []string{"cluster", "to"}, nil, nil},
+	{StepFence, 5 * time.Minute, []string{"host", "action"}, nil, []string{FenceOff, FenceOn}},
+	{StepHook, 5 * time.Minute, []string{"cluster", "host", "endpoint", "command", "text"}, []string{DriverWebhook}, nil},
+	{StepDNS, time.Minute, []string{"cluster", "action"}, nil, []string{DNSLower, DNSRestore}},
+	{StepWait, 2 * time.Minute, []string{"cluster", "for", "until"}, nil, nil},
+	{StepVerify, 5 * time.Minute, []string{"cluster", "endpoint", "checks"}, []string{DriverPostgres, DriverTCP}, nil},
+	{StepNotify, 30 * time.Second, []string{"cluster", "endpoint", "text"}, []string{DriverWebhook}, nil},
+}
+
+func kindOf(name string) (kind, bool) {
+	if i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name }); i >= 0 {
+		return kinds[i], true
+	}
+	return kind{}, false
+}
+
+// Limit returns the time limit of a step: its own, or that of its kind on top of what it is to wait.
+func (s *StepSpec) Limit() time.Duration {
+	k, _ := kindOf(s.Kind)
+	return cmp.Or(time.Duration(s.Timeout), time.Duration(s.For)+k.timeout)
+}
+
+// Moves says whether the step gives a cluster another holder.
+func (s *StepSpec) Moves() bool { return s.Kind == StepSwitchover || s.Kind == StepFailover }
+
+// Disrupts says whether the step takes something from a cluster. Gates are for these, and once begun they are waited for.
+func (s *StepSpec) Disrupts() bool { return s.Moves() || s.is(StepFence, FenceOff) }
+
+func (s *StepSpec) needsCluster() bool {
+	return s.Command != "" || s.Until != "" || !slices.Contains([]string{StepApprove, StepFence, StepNotify, StepWait, StepHook}, s.Kind)
+}
+
+func (s *StepSpec) is(kind, action string) bool { return s.Kind == kind && s.Action == action }
+
+// takenIn says whether the step is one of a mode.
+func (s *StepSpec) takenIn(mode string) bool {
+	return len(s.When) == 0 || slices.Contains(s.When, mode) || mode == ModeDrill && slices.Contains(s.When, ModePlanned)
+}
+
+// written returns the steps of one mode with all defaults written out. Whoever needs a step that is left out needs what that needed.
+func written(steps []StepSpec, mode string) (out []StepSpec) {
+	instead := map[string][]string{Start: nil}
+	for i, s := range steps {
+		if len(s.Needs) == 0 && i > 0 {
+			s.Needs = []string{steps[i-1].ID}
+		}
+		var needs []string
+		for _, id := range s.Needs {
+			needs = append(needs, instead[id]...)
+		}
+		slices.Sort(needs)
+		if s.Needs = slices.Compact(needs); !s.takenIn(mode) {
+			instead[s.ID] = s.Needs
+			continue
+		}
+		instead[s.ID] = []string{s.ID}
+		s.When, s.Timeout, s.OnFailure = nil, entry.Duration(s.Limit()), cmp.Or(s.OnFailure, FailStop)
+		out = append(out, s)
+	}
+	return out
+}

@@ -1,0 +1,110 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+func (tx Tx) now() entry.Time { return tx.State.clusters.Elapsed() }
+
+// copy returns an execution that may be changed, but for its steps: see edit.
+func (e *Execution) copy() *Execution {
+	out := *e
+	out.Steps, out.Aims = slices.Clone(e.Steps), slices.Clone(e.Aims)
+	return &out
+}
+
+// edit returns a step of a copy that may be changed.
+func (e *Execution) edit(id string) *Step {
+	i := slices.Index(e.Steps, e.Step(id))
+	e.Steps[i] = new(*e.Steps[i])
+	return e.Steps[i]
+}
+
+func (tx Tx) put(e *Execution) {
+	b := tx.State
+	if b.executions, b.open = b.executions.Set(e.ID, e), b.open.Delete(e.ID); e.Open() {
+		b.open = b.open.Set(e.ID, struct{}{})
+	}
+}
+
+// prune forgets the oldest executions that have ended; those that only looked, and those that nobody asked for, go first.
+func (tx Tx) prune() {
+	b := tx.State
+	for _, minor := range []bool{true, false} {
+		for id, e := range b.executions.All() {
+			if b.executions.Len()-b.open.Len() <= keepExecutions {
+				return
+			}
+			if recent := tx.now()-e.Ended < fresh; !e.Open() && !(minor && (recent || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Disrupts() }))) {
+				b.executions = b.executions.Delete(id)
+			}
+		}
+	}
+}
+
+// event records something about an execution, or about one of its steps.
+func (tx Tx) event(e *Execution, s *Step, kind, level, rule, text string) {
+	ev := entry.Event{Kind: kind, Level: level, Rule: rule, Execution: e.ID, Text: fmt.Sprintf("execution %d: %s", e.ID, text)}
+	if len(e.Aims) == 1 {
+		ev.Cluster = e.Aims[0].Cluster
+	}
+	if s != nil {
+		ev.Text = fmt.Sprintf("execution %d, step %s %s", e.ID, s.ID, text)
+		ev.Cluster, ev.Epoch = words.OrName(s.Cluster, ev.Cluster), s.Epoch
+	}
+	tx.Event(ev)
+	e.LastEvent = tx.State.clusters.LastEvent()
+}
+
+// overridden records each rule that said no and did not count, once.
+func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
+	for _, f := range findings {
+		told := s != nil && slices.ContainsFunc(e.Gates, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
+		if f.Verdict == health.Overridden && !told {
+			tx.event(e, nil, "rule-overridden", entry.LevelWarn, words.Short(f.Rule), tx.Quoted(f.Text))
+		}
+	}
+}
+
+const maxFindings = 100
+
+// clipped bounds what an endpoint or an agent has a say in.
+func clipped(all []health.Finding) (out []health.Finding) {
+	for _, f := range all[:min(len(all), maxFindings)] {
+		out = append(out, health.Finding{Rule: words.Short(f.Rule), Inputs: words.Short(f.Inputs), Verdict: words.Short(f.Verdict), Text: words.Text([]byte(f.Text[:min(len(f.Text), 2000)]))})
+	}
+	return out
+}
+
+// Describe says in a few words what a step does. It is part of events, and so of the state.
+func (s *Step) Describe() string {
+	to := words.OrName(s.Target, words.OrName(s.To, "its target"))
+	switch s.Kind {
+	case StepCheck:
+		return "check " + s.Cluster + words.Either(s.Endpoint == "", "", " by "+s.Endpoint)
+	case StepApprove:
+		return fmt.Sprintf("wait for %s%s%s", words.Count(max(s.Count, 1), "approval"), words.Either(len(s.Approvers) == 0, "", " by "+words.Some(s.Approvers, 5)), words.Because(s.Text))
+	case StepDrain:
+		return words.Either(s.Action == DrainBegin, "hold clients back at ", "lead clients to the holder at ") + s.Endpoint
+	case StepSwitchover:
+		return "hand " + s.Cluster + " over to " + to
+	case StepFailover:
+		return "power the holder of " + s.Cluster + " off, and let " + to + " take over"
+	case StepFence:
+		return "power " + s.Host + " " + s.Action
+	case StepHook:
+		return words.Either(s.Command == "", "call "+s.Endpoint, "run "+s.Command+" on "+words.OrName(s.Agent, words.OrName(s.Host, "the holder of "+s.Cluster)))
+	case StepDNS:
+		return s.Action + " the TTL of " + s.Cluster
+	case StepWait:
+		return words.Either(s.Until == "", "wait "+entry.Time(s.For).String(), "wait until "+s.Cluster+" is "+s.Until)
+	case StepVerify:
+		return "verify " + s.Cluster + ": " + words.Some(s.Checks, 5)
+	}
+	return "say: " + s.Text
+}

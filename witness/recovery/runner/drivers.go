@@ -1,0 +1,122 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"quorate/witness"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/postgres"
+	"quorate/witness/recovery/synthetic"
+	"quorate/witness/words"
+)
+
+// Env is what drivers need of their witness. It is zero where settings are only checked.
+type Env = synthetic.Env
+
+// Opener returns the driver of an endpoint, or all faults of its settings, joined. It touches nothing.
+type Opener func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error)
+
+// Drivers are all that there are, by name.
+var Drivers = map[string]Opener{
+	recovery.DriverPostgres: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return postgres.Open(env, spec, settings)
+	},
+	recovery.DriverTCP: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return synthetic.OpenTCP(env, spec, settings)
+	},
+	recovery.DriverBackup: func(_ Env, _ *recovery.EndpointSpec, settings map[string]string) (_ recovery.Driver, faults error) { // agents do its steps
+		for _, name := range words.SortedKeys(settings) {
+			if name != "host" {
+				faults = errors.Join(faults, fmt.Errorf("there is no setting %q; there is host", name))
+			}
+		}
+		return nil, faults
+	},
+}
+
+// endpoint is one that is open on this witness.
+type endpoint struct {
+	spec   recovery.EndpointSpec // with its secrets in clear
+	driver recovery.Driver
+	err    error // why there is no driver
+	close  context.CancelFunc
+	turn   chan struct{} // of drains: an end must not overtake its beginning
+}
+
+// open follows the configuration. A driver whose settings stay is kept, and with it what its client has seen.
+func (r *Runner) open(ctx context.Context, s *witness.State) {
+	if r.config == s.Config {
+		return
+	}
+	r.config = s.Config
+	next := map[string]*endpoint{}
+	for _, spec := range s.Config.Endpoints {
+		settings, err := r.Reveal(spec.Place(), spec.Settings)
+		if err != nil { // the data key of a new witness may be on its way
+			r.config = nil
+		}
+		if old := r.endpoint(spec.Name); old != nil && old.err == nil && err == nil && old.spec.Driver == spec.Driver && old.spec.Cluster == spec.Cluster && maps.Equal(old.spec.Settings, settings) {
+			next[spec.Name] = old
+			continue
+		}
+		spec.Settings = settings
+		ectx, stop := context.WithCancel(ctx)
+		e := &endpoint{spec: spec, err: err, close: stop, turn: make(chan struct{}, 1)}
+		if next[spec.Name] = e; err == nil {
+			e.driver, e.err = r.Drivers[spec.Driver](r.Env, &e.spec, settings)
+		}
+		if client, ok := e.driver.(interface{ Run(context.Context) }); ok && e.err == nil {
+			r.wg.Go(func() { client.Run(ectx) })
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, old := range r.endpoints {
+		if next[name] != old {
+			old.close()
+		}
+	}
+	r.endpoints = next
+}
+
+func (r *Runner) endpoint(name string) *endpoint {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.endpoints[name]
+}
+
+// Standbys returns what the database of a cluster says of its standbys, or nil: see [recovery.View].
+func (r *Runner) Standbys(cluster string) []recovery.Standby {
+	for _, spec := range r.Node.State().Config.Recovery().EndpointsOf(cluster, recovery.DriverPostgres) {
+		if e := r.endpoint(spec.Name); e != nil && e.err == nil {
+			if db, ok := e.driver.(interface{ Standbys() []recovery.Standby }); ok {
+				return db.Standbys()
+			}
+		}
+	}
+	return nil
+}
+
+// do has the driver of its endpoint do some work.
+func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
+	e := r.endpoint(w.Step.Endpoint)
+	switch {
+	case e == nil || e.err == nil && e.driver == nil:
+		return recovery.Outcome{Text: "endpoint " + w.Step.Endpoint + " is declared no more"}
+	case e.err != nil:
+		return recovery.Outcome{Text: fmt.Sprintf("%s cannot use endpoint %s: %v", r.Node.Name(), w.Step.Endpoint, e.err)}
+	case w.Step.Kind == recovery.StepDrain:
+		select {
+		case e.turn <- struct{}{}:
+			defer func() { <-e.turn }()
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() != nil {
+		return recovery.Outcome{Text: "its time was over before endpoint " + w.Step.Endpoint + " could be asked"}
+	}
+	return e.driver.Do(ctx, w)
+}

@@ -1,0 +1,99 @@
+package runner
+
+import (
+	"context"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+// What a witness does without a leader. It only lets clients through, to wherever they went before: that is safe whatever has become
+// of the cluster, since a member that holds nothing takes no writes.
+
+const (
+	leaderless = 10 * time.Second // for so long a drain waits for a new leader
+	rescueMax  = 30 * time.Second
+)
+
+type abort struct {
+	cmd  recovery.Abort
+	who  entry.Attribution
+	sent bool
+}
+
+// Abort remembers an abort that no leader could be told of, and commits it when there is one. Meanwhile this witness ends the
+// execution's drains. It is forgotten when this process ends.
+func (r *Runner) Abort(cmd recovery.Abort, who entry.Attribution) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.aborts == nil {
+		r.aborts = map[uint64]abort{}
+	}
+	if _, has := r.aborts[cmd.Execution]; !has {
+		r.aborts[cmd.Execution] = abort{cmd: cmd, who: who}
+	}
+}
+
+// Aborted says whether an abort of an execution waits here for a leader.
+func (r *Runner) Aborted(execution uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, has := r.aborts[execution]
+	return has
+}
+
+// carryAborts sends the aborts that wait, and says whether there are any.
+func (r *Runner) carryAborts(ctx context.Context, s *witness.State) bool {
+	over := func(s *witness.State, id uint64) bool {
+		return s.Execution(id) == nil || s.Execution(id).State != recovery.Running
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, a := range r.aborts {
+		if over(s, id) {
+			delete(r.aborts, id)
+		} else if !a.sent {
+			a.sent = true
+			r.aborts[id] = a
+			r.wg.Go(func() {
+				retry(entry.WithAttribution(ctx, &a.who), func(ctx context.Context) (err error) {
+					if !over(r.Node.State(), id) {
+						_, err = r.Node.Propose(ctx, a.cmd)
+					}
+					return err
+				})
+			})
+		}
+	}
+	return len(r.aborts) > 0
+}
+
+// rescue ends, once, the drains of executions that are aborted here, or whose leader has been gone for too long.
+func (r *Runner) rescue(ctx context.Context, v witness.View) {
+	if v.Lost == 0 {
+		r.rescued = nil
+		return
+	}
+	for _, e := range v.State.OpenExecutions() {
+		for _, s := range e.Outstanding(recovery.StepDrain, recovery.DrainBegin) {
+			at := step{e.ID, s.ID}
+			if r.rescued[at] || v.Lost < leaderless && !r.Aborted(e.ID) {
+				continue
+			}
+			if r.rescued == nil {
+				r.rescued = map[step]bool{}
+			}
+			r.rescued[at] = true
+			w := v.State.Work(e, s, s.Began)
+			w.Step.Action, w.Holder, w.Left, w.Key = recovery.DrainEnd, recovery.Place{}, rescueMax, w.Key+"-rescue"
+			r.wg.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, rescueMax)
+				defer cancel()
+				o := r.do(ctx, w)
+				r.Log.Warn("no witness leads, so this one ends a drain", "execution", e.ID, "endpoint", s.Endpoint, "ended", o.OK, "outcome", o.Text)
+			})
+		}
+	}
+}

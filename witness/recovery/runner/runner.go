@@ -1,0 +1,157 @@
+package runner
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+// Runner is that of one witness. The public fields are set before the first look.
+type Runner struct {
+	Env
+	Drivers map[string]Opener
+	// Reveal returns settings with their secrets in clear.
+	Reveal func(place string, settings map[string]string) (map[string]string, error)
+
+	config  *witness.Config // that the endpoints are of
+	seen    *witness.State  // up to which all moves are followed
+	working map[step]context.CancelFunc
+	rescued map[step]bool
+	wg      sync.WaitGroup
+
+	mu        sync.Mutex
+	endpoints map[string]*endpoint
+	aborts    map[uint64]abort // that were given here and are not in the log yet
+}
+
+type step struct {
+	execution uint64
+	id        string
+}
+
+// Every is the time between two looks when nothing changes.
+const Every = 250 * time.Millisecond
+
+const (
+	margin     = 500 * time.Millisecond // by which a driver ends before its step, so that its own words are the outcome
+	proposeMax = 5 * time.Second
+)
+
+// View returns what executions are composed from, now.
+func (r *Runner) View(v witness.View) recovery.View {
+	view := v.Recovery(time.Now())
+	view.Standbys = r.Standbys
+	return view
+}
+
+// Look is a row of the leader's loop, for followers too.
+func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Command)) {
+	r.open(ctx, v.State)
+	leads, view := r.Node.IsLeader(), r.View(v)
+	aborting := r.carryAborts(ctx, v.State)
+	r.work(ctx, view, leads)
+	if !leads {
+		r.seen = nil
+		r.rescue(ctx, v)
+		return
+	}
+	if aborting { // nothing is begun before that is in the log
+		return
+	}
+	var all sync.WaitGroup
+	for _, cmd := range append(view.Due(), r.aftermaths(view, v.State)...) {
+		all.Go(func() { propose(cmd) })
+	}
+	all.Wait()
+}
+
+// Wait returns when all that Look has left running has ended.
+func (r *Runner) Wait() { r.wg.Wait() }
+
+// aftermaths looks at the clusters that have changed since a look that found nothing.
+func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.Command) {
+	if len(s.Config.Endpoints) == 0 {
+		return nil
+	}
+	if r.seen == nil {
+		r.seen = witness.New()
+	}
+	for name := range s.ChangedClusters(r.seen) {
+		if cmd, ok := view.After(name); ok {
+			out = append(out, cmd)
+		}
+	}
+	if len(out) == 0 && len(s.OpenExecutions()) == 0 { // a step that fails leaves its move to be followed
+		r.seen = s
+	}
+	return out
+}
+
+// work stops what is over or another leader's, and starts the running steps that speak to an endpoint.
+func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
+	for at, stop := range r.working {
+		if !leads || !running(view.Book, at) {
+			stop()
+			delete(r.working, at)
+		}
+	}
+	for _, e := range view.Book.OpenExecutions() {
+		for _, s := range e.Steps {
+			at := step{e.ID, s.ID}
+			if !leads || s.State != recovery.Running || s.Endpoint == "" || r.working[at] != nil {
+				continue
+			}
+			if r.working == nil {
+				r.working = map[step]context.CancelFunc{}
+			}
+			wctx, stop := context.WithCancel(ctx)
+			r.working[at] = stop
+			r.wg.Go(func() { r.execute(wctx, at) })
+		}
+	}
+}
+
+func running(b *recovery.Book, at step) bool {
+	e := b.Execution(at.execution)
+	return e != nil && e.Step(at.id) != nil && e.Step(at.id).State == recovery.Running
+}
+
+// execute does one step as a leader that has proven to be one, and commits its outcome.
+func (r *Runner) execute(ctx context.Context, at step) {
+	if !retry(ctx, r.Node.VerifyLeader) {
+		return
+	}
+	view := r.View(r.Node.View())
+	if !running(view.Book, at) {
+		return
+	}
+	e := view.Book.Execution(at.execution)
+	w := view.Book.Work(e, e.Step(at.id), view.Elapsed)
+	dctx, cancel := context.WithTimeout(ctx, w.Left-min(margin, w.Left/10))
+	defer cancel()
+	end := recovery.EndStep{Execution: at.execution, Step: at.id, Outcome: r.do(dctx, w)}
+	retry(ctx, func(ctx context.Context) error { // only the first one counts; once it is there, ctx ends
+		_, err := r.Node.ProposeLocal(ctx, end)
+		return err
+	})
+}
+
+// retry says whether f has succeeded before ctx ended.
+func retry(ctx context.Context, f func(context.Context) error) bool {
+	for ctx.Err() == nil {
+		fctx, cancel := context.WithTimeout(ctx, proposeMax)
+		err := f(fctx)
+		if cancel(); err == nil {
+			return true
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(Every):
+		}
+	}
+	return false
+}

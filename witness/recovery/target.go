@@ -1,0 +1,194 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// View is what executions are composed and driven from. It is no part of the state.
+type View struct {
+	Book *Book
+	host.Presence
+	Wall    time.Time  // for freezes
+	Elapsed entry.Time // see entry.Log.Elapsed
+	// Standbys returns what the database itself says, or nil if that is not known now; it may be nil.
+	Standbys func(cluster string) []Standby
+}
+
+func (v View) clusters() cluster.View {
+	return cluster.View{State: v.Book.clusters, Presence: v.Presence}
+}
+
+// holder returns who holds a cluster with a live lease, or "". Where the witnesses have only the vote, it is what the agents said
+// in this execution.
+func (b *Book) holder(e *Execution, c *cluster.Cluster) string {
+	if c.Leased() {
+		return words.Either(c.Lost(), "", c.Holder)
+	}
+	for _, s := range slices.Backward(e.Steps) {
+		if s.Moves() && s.Cluster == c.Name && s.State == Done {
+			return s.Target
+		}
+	}
+	return ""
+}
+
+// wanted returns the members at one of which a step wants its cluster.
+func (b *Book) wanted(e *Execution, c *cluster.Cluster, to string) (members []string) {
+	aim := cmp.Or(e.Aim(c.Name), &Aim{})
+	switch to = cmp.Or(to, aim.Goal); to {
+	case Origin:
+		return membersAt(b.config, c.Spec, aim.From)
+	case "":
+		for _, m := range c.Spec.Members {
+			if m.Name != aim.From {
+				members = append(members, m.Name)
+			}
+		}
+		return members
+	}
+	return membersAt(b.config, c.Spec, to)
+}
+
+// Standby returns how far a member is behind: as the database says, or else as the members have last reported.
+func (v View) Standby(c *cluster.Cluster, member string) Standby {
+	out, m := Standby{Member: member}, c.MemberNamed(member)
+	if v.Standbys != nil {
+		for _, s := range v.Standbys(c.Name) {
+			if s.Member == member {
+				out = s
+			}
+		}
+	}
+	switch spec := c.Spec.Member(member); {
+	case spec == nil || v.Book.clusters.Host(spec.Host).Fenced:
+		out.Unfit = "its host is off"
+	case !c.Leased():
+		out.Unfit = c.Kind().Link(c, member).Unfit
+	case m == nil:
+		out.Unfit = "it does not report"
+	default:
+		out.Unfit = cmp.Or(out.Unfit, v.Book.clusters.Unfit(c, m))
+		if !out.Timed {
+			out.LagBytes = uint64(c.Lag(m))
+		}
+	}
+	return out
+}
+
+// target returns the member that a step leads to: the holder if the cluster is there, or else the one that would lose least.
+func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
+	members, holder := v.Book.wanted(e, c, to), v.Book.holder(e, c)
+	if len(members) == 0 || slices.Contains(members, holder) {
+		return words.Either(len(members) == 0, "", holder)
+	}
+	if c.Leased() && cmp.Or(to, e.Aim(c.Name).Goal) == "" { // the cluster's own preferences, such as Patroni's failover_priority
+		if p := v.preview(e, c, "").Plan; p != nil && len(p.Actions) > 0 && v.Standby(c, p.Actions[0].To).Unfit == "" {
+			return p.Actions[0].To
+		}
+	}
+	rank := func(s Standby) int { return words.Either(s.Unfit != "", 2, words.Either(s.Sync, 0, 1)) }
+	return slices.MinFunc(members, func(a, b string) int {
+		x, y := v.Standby(c, a), v.Standby(c, b)
+		return cmp.Or(rank(x)-rank(y), cmp.Compare(x.LagBytes, y.LagBytes))
+	})
+}
+
+// order returns the order that an execution gives, but for its kind and what it is about.
+func (e *Execution) order() cluster.Request {
+	return cluster.Request{By: e.Who.By, Reason: e.Who.Reason, Principal: e.Who.Principal, For: e.For, Execution: max(e.ID, 1)}
+}
+
+// overrides returns those of some rules that the execution overrides.
+func (e *Execution) overrides(rules ...string) []string {
+	return slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool { return !slices.Contains(rules, rule) })
+}
+
+func (e *Execution) switchover(name, to string) cluster.Request {
+	r := e.order()
+	r.Kind, r.Cluster, r.To, r.Override = cluster.RequestSwitchover, name, to, e.overrides(cluster.BehindRule)
+	return r
+}
+
+// fence returns the order of a fence step, or that of a failover, whose very purpose is to give a holder up.
+func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
+	r := e.order()
+	r.Kind, r.Host = words.Either(s.Action == FenceOn, cluster.RequestFenceOn, cluster.RequestFenceOff), host
+	if s.Action != FenceOn {
+		r.Override = e.overrides(cluster.Overridable...)
+	}
+	if s.Kind == StepFailover && !r.Overrides("fence.holder") {
+		r.Override = append(r.Override, "fence.holder")
+	}
+	return r
+}
+
+func (v View) preview(e *Execution, c *cluster.Cluster, to string) cluster.Verdict {
+	verdict, _ := v.clusters().Preview(e.switchover(c.Name, to))
+	return verdict
+}
+
+// refusal returns why an order would be refused now.
+func (v View) refusal(r cluster.Request) []health.Finding {
+	verdict, err := v.clusters().Preview(r)
+	switch p := verdict.Plan; {
+	case err != nil:
+		return []health.Finding{no("plan.order", "%s", err.Msg)}
+	case p != nil && p.Refuse:
+		return []health.Finding{no(p.Rule, "%s", p.Why)}
+	}
+	return nil
+}
+
+// victim returns the host that a failover powers off: "" if the holder is lost already, or where it is wanted.
+func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target string) (host string, single bool) {
+	if holder := v.Book.holder(e, c); c.Leased() || holder != "" {
+		return words.Either(holder == target, "", v.Book.Locate(c.Spec, holder).Host), true
+	}
+	stay, hosts := v.Book.wanted(e, c, s.To), []string{}
+	for _, m := range c.Spec.Members {
+		if !slices.Contains(stay, m.Name) && !v.Book.clusters.Host(m.Host).Fenced {
+			hosts, host = append(hosts, m.Host), m.Host
+		}
+	}
+	return host, len(hosts) <= 1
+}
+
+// possible judges whether a step that moves a cluster could be done now.
+func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target string) []health.Finding {
+	switch {
+	case target == "":
+		return []health.Finding{no("plan.target", "%s has no member at %q", c.Name, cmp.Or(s.To, e.Aim(c.Name).Goal))}
+	case target == v.Book.holder(e, c):
+		return nil
+	case !c.Leased() && cmp.Or(s.To, e.Aim(c.Name).Goal) == "":
+		return []health.Finding{no("plan.target", "only Pacemaker knows where the resources of %s run: say with --to where they are to go", c.Name)}
+	}
+	var out []health.Finding
+	if s.Kind == StepSwitchover && c.Leased() {
+		if out = v.refusal(e.switchover(c.Name, target)); len(out) > 0 || slices.Contains(e.Override, cluster.BehindRule) {
+			return out
+		}
+	}
+	if why := v.Standby(c, target).Unfit; why != "" {
+		out = append(out, e.judged(no("plan.standby", "%s cannot take %s over: %s", target, c.Name, why)))
+	}
+	if host, single := v.victim(e, c, s, target); s.Kind == StepFailover && !single {
+		out = append(out, no("plan.failover", "%s has several nodes that are not wanted: power them off by steps of kind fence", c.Name))
+	} else if s.Kind == StepFailover && host != "" {
+		out = append(out, v.refusal(e.fence(s, host))...)
+	}
+	return out
+}
+
+func no(rule, format string, args ...any) health.Finding {
+	return health.Finding{Rule: rule, Verdict: health.No, Text: fmt.Sprintf(format, args...)}
+}

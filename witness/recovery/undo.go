@@ -1,0 +1,186 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
+// but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
+func (tx Tx) halt(e *Execution, ending, why string) {
+	e.State, e.Ending, e.Why = Undoing, ending, tx.Quoted(why)
+	tx.event(e, nil, "execution-halted", entry.LevelWarn, "", e.Why)
+	for _, s := range e.Steps {
+		if s.State == Running {
+			tx.Withdraw(s.Request, fmt.Sprintf("execution %d is halted", e.ID))
+		}
+		if s.State == Pending || s.State == Running && !s.Moves() && s.Kind != StepFence {
+			s = e.edit(s.ID)
+			s.Outcome.Text = words.Either(s.State == Running, "it was interrupted", "")
+			s.State, s.Ended = Skipped, tx.now()
+		}
+	}
+}
+
+// settle puts an execution into the state. When its last step is over, it adds those that tidy up; after these it ends.
+func (tx Tx) settle(e *Execution) {
+	defer tx.put(e)
+	if slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.Over() }) {
+		return
+	}
+	if !e.Tidied {
+		e.Tidied = true
+		if undo := tx.undo(e); len(undo) > 0 {
+			e.State, e.Steps = Undoing, append(e.Steps, undo...)
+			return
+		}
+	}
+	var failed, left []string
+	for _, s := range e.Steps {
+		if s.State == Failed && s.Undoes != "" {
+			left = append(left, fmt.Sprintf("%s, which failed: %s", s.Describe(), s.Outcome.Text))
+		} else if s.State == Failed {
+			failed = append(failed, fmt.Sprintf("step %s failed: %s", s.ID, s.Outcome.Text))
+		}
+	}
+	e.State, e.Ending, e.Ended = words.OrName(e.Ending, Completed), "", tx.now()
+	if len(left) > 0 {
+		e.State = Stopped
+	}
+	e.Why = tx.Quoted(words.OrName(e.Why, strings.Join(failed, "; ")))
+	e.WayOut = tx.Quoted(tx.wayOut(e, left))
+	level := words.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, words.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
+	tx.event(e, nil, "execution-"+e.State, level, "", fmt.Sprintf("%s after %s%s%s", e.State, words.Span(e.Ended-e.Began), words.Because(e.Why), words.Either(e.WayOut == "", "", "; "+e.WayOut)))
+}
+
+// Outstanding returns the steps whose effect lasts, and that no later step has taken back: drains, low TTLs, hosts that are off.
+func (e *Execution) Outstanding(kind, action string) (out []*Step) {
+	for _, s := range e.Steps {
+		same := func(o *Step) bool { return o.Cluster == s.Cluster && o.Endpoint == s.Endpoint && o.Host == s.Host }
+		switch {
+		case s.Kind != kind:
+		case s.Action == action && s.Begun:
+			out = append(slices.DeleteFunc(out, same), s)
+		case s.Action != action && s.State == Done:
+			out = slices.DeleteFunc(out, same)
+		}
+	}
+	return out
+}
+
+// holdsBack says whether clients of a cluster wait in a drain.
+func (e *Execution) holdsBack(cluster string) bool {
+	return slices.ContainsFunc(e.Outstanding(StepDrain, DrainBegin), func(s *Step) bool { return s.Cluster == cluster })
+}
+
+// undo returns the steps that tidy up. Each is taken whatever became of the one before.
+func (tx Tx) undo(e *Execution) (out []*Step) {
+	var last []string
+	then := func(of *Step, specs ...StepSpec) {
+		needs := last
+		for i, s := range specs {
+			s.ID, s.Needs, s.When, s.OnFailure, s.For, s.Timeout = fmt.Sprintf("undo.%d", len(e.Steps)+len(out)), needs, nil, FailContinue, 0, 0
+			for e.Step(s.ID) != nil {
+				s.ID += "x"
+			}
+			s.Timeout = entry.Duration(3 * s.Limit()) // nobody comes after it
+			out, last = append(out, &Step{StepSpec: s, Undoes: of.ID, State: Pending, Added: tx.now()}), append(slices.Clip(last[:min(i, len(last))]), s.ID)
+		}
+	}
+	with := func(action string, steps ...*Step) (specs []StepSpec) {
+		for _, s := range steps {
+			spec := s.StepSpec
+			if spec.Action = action; !slices.ContainsFunc(specs, func(o StepSpec) bool { return o.Endpoint == s.Endpoint && s.Endpoint != "" }) {
+				specs = append(specs, spec)
+			}
+		}
+		return specs
+	}
+	if held := e.Outstanding(StepDrain, DrainBegin); len(held) > 0 {
+		then(held[0], with(DrainEnd, held...)...)
+	}
+	if e.Ending == RolledBack {
+		for _, s := range e.Outstanding(StepFence, FenceOff) {
+			if s.Request != 0 && tx.State.clusters.Host(s.Host).Fenced {
+				then(s, with(FenceOn, s)...)
+			}
+		}
+		seen := map[string]bool{}
+		for _, s := range e.Steps { // in the order of the plan, which is that of the dependencies
+			if !s.Moves() || seen[s.Cluster] || !tx.State.moved(e, s.Cluster) {
+				continue
+			}
+			seen[s.Cluster] = true
+			drains := slices.DeleteFunc(slices.Clone(e.Steps), func(o *Step) bool { return o.Kind != StepDrain || o.Cluster != s.Cluster })
+			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilRejoined})
+			then(s, with(DrainBegin, drains...)...)
+			then(s, StepSpec{Kind: StepSwitchover, Cluster: s.Cluster, To: Origin})
+			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilWritable})
+			then(s, with(DrainEnd, drains...)...)
+		}
+	}
+	if low := e.Outstanding(StepDNS, DNSLower); len(low) > 0 {
+		then(low[0], with(DNSRestore, low...)...)
+	}
+	return out
+}
+
+// moved says whether a step has taken a cluster from where it was, and it is not back.
+func (b *Book) moved(e *Execution, name string) bool {
+	c, from := b.clusters.Cluster(name), e.Aim(name).From
+	tried := slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Moves() && s.Cluster == name && (s.Request != 0 || s.State == Done) })
+	return tried && c != nil && from != "" && b.holder(e, c) != from
+}
+
+// wayOut says where things are, and what a person does now; "" if all went well.
+func (tx Tx) wayOut(e *Execution, left []string) string {
+	var out, moved []string
+	for _, text := range left {
+		out = append(out, "do by hand: "+text)
+	}
+	for _, a := range e.Aims {
+		c := tx.State.clusters.Cluster(a.Cluster)
+		switch {
+		case c == nil || e.Why == "":
+		case c.Leased() && c.Lost():
+			out = append(out, fmt.Sprintf("%s has no holder: `witnessctl cluster explain %[1]s`", c.Name))
+		case tx.State.moved(e, c.Name):
+			moved = append(moved, fmt.Sprintf("%s is at %s", c.Name, tx.State.holder(e, c)))
+		}
+		if c != nil && e.Why != "" && (c.Current() != nil && c.Current().Kind == cluster.RunSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
+			return s.Moves() && s.Cluster == c.Name && s.Agent != "" && s.State == Failed
+		})) {
+			out = append(out, fmt.Sprintf("the move of %s may still happen: look where it runs", c.Name))
+		}
+	}
+	for _, s := range e.Outstanding(StepFence, FenceOff) {
+		if tx.State.clusters.Host(s.Host).Fenced && e.Why != "" {
+			out = append(out, fmt.Sprintf("%s is off: `witnessctl fence on %[1]s`", s.Host))
+		}
+	}
+	if len(moved) > 0 && e.State != Completed {
+		out = append(out, fmt.Sprintf("%s; the way back is `witnessctl execution back %d`", words.Some(moved, 5), e.ID))
+	}
+	switch {
+	case e.Why == "" || e.Mode == ModeAfter && e.State == Aborted:
+	case e.State == Completed || e.Mode == ModeAfter:
+		out = append(out, fmt.Sprintf("`witnessctl execution show %d` has what is left to do", e.ID))
+	case e.Drill != "":
+		out = append(out, fmt.Sprintf("to try again: `witnessctl drill run %s`", e.Drill))
+	case e.BackOf != 0:
+		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl execution back %d` again", e.BackOf))
+	default:
+		to := e.To
+		if len(e.Aims) == 1 { // without a target, another run would move it on
+			to = words.OrName(to, e.Aims[0].To)
+		}
+		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl plan run %s%s%s` again",
+			e.Plan, words.Either(to == "", "", " --to "+to), words.Either(e.Mode == ModeFailover, " --failover", "")))
+	}
+	return strings.Join(out, "; ")
+}

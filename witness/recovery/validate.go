@@ -1,0 +1,144 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/host"
+	"quorate/witness/recovery/calendar"
+	"quorate/witness/words"
+)
+
+// checker adds the faults of what this room declares.
+type checker struct {
+	*host.Validator
+	config Config
+}
+
+// Validate adds every fault of endpoints, plans, freezes, rules and dependencies. Clusters and tiers come before. The settings of
+// endpoints are for their drivers.
+func Validate(v *host.Validator, cfg Config, clusters []cluster.ClusterSpec) {
+	c, d := checker{v, cfg}, cfg.Recovery()
+	for i := range clusters {
+		at, spec := fmt.Sprintf("clusters[%d].depends_on", i), &clusters[i]
+		if c.clusters(at, spec.DependsOn); len(spec.DependsOn) > 0 && dependencies(cfg, spec.Name)[spec.Name] {
+			v.Add(at, "cluster %q depends on itself, perhaps through others: none of them could be moved first", spec.Name)
+		}
+	}
+	for i := range d.Endpoints {
+		c.endpoint(fmt.Sprintf("endpoints[%d]", i), &d.Endpoints[i])
+	}
+	for i := range d.Plans {
+		c.plan(fmt.Sprintf("plans[%d]", i), &d.Plans[i])
+	}
+	for i := range d.Freezes {
+		c.freeze(fmt.Sprintf("freezes[%d]", i), &d.Freezes[i])
+	}
+	for i := range d.Rules {
+		c.rule(fmt.Sprintf("rules[%d]", i), &d.Rules[i])
+	}
+}
+
+// dependencies returns all that a cluster depends on, also through others.
+func dependencies(cfg Config, name string) map[string]bool {
+	all := map[string]bool{}
+	for todo := []string{name}; len(todo) > 0; todo = todo[1:] {
+		if spec := cfg.Cluster(todo[0]); spec != nil {
+			for _, d := range spec.DependsOn {
+				if !all[d] {
+					all[d], todo = true, append(todo, d)
+				}
+			}
+		}
+	}
+	return all
+}
+
+func (c checker) cluster(at, name string) *cluster.ClusterSpec {
+	spec := c.config.Cluster(name)
+	if spec == nil {
+		c.Missing("cluster", name, at, "cluster %q is not declared", name)
+	}
+	return spec
+}
+
+func (c checker) clusters(at string, names []string) {
+	for i, name := range names {
+		if c.cluster(fmt.Sprintf("%s[%d]", at, i), name); slices.Index(names, name) < i {
+			c.Add(fmt.Sprintf("%s[%d]", at, i), "cluster %q is named twice", name)
+		}
+	}
+}
+
+// choice is OneOf for what has no default.
+func (c checker) choice(at, got string, allowed ...string) {
+	if !slices.Contains(allowed, got) {
+		c.Add(at, "%q is not one of %s", got, strings.Join(allowed, ", "))
+	}
+}
+
+func (c checker) endpoint(at string, e *EndpointSpec) {
+	c.Name(c.Declared("endpoint"), at+".name", e.Name, "endpoint")
+	c.choice(at+".driver", e.Driver, DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer, DriverWebhook, DriverBackup)
+	switch {
+	case e.Cluster != "":
+		c.cluster(at+".cluster", e.Cluster)
+	case e.Driver != DriverWebhook:
+		c.Add(at, "endpoint %q has no cluster", e.Name)
+	}
+	if job, single := map[string]string{DriverPostgres: "synthetic client", DriverTCP: "synthetic client", DriverBackup: "backup"}[e.Driver]; single && e.Cluster != "" {
+		if other, ok := c.Taken(job)[e.Cluster]; ok {
+			c.Add(at+".cluster", "cluster %q has its %s already, endpoint %q", e.Cluster, job, other)
+		}
+		c.Taken(job)[e.Cluster] = e.Name
+	}
+	if name := e.Settings["host"]; e.Driver == DriverBackup && name != "" && c.config.Host(name) == nil {
+		c.Missing("host", name, at+".settings.host", "host %q is not declared", name)
+	}
+}
+
+func (c checker) freeze(at string, f *FreezeSpec) {
+	c.Name(c.Declared("freeze"), at+".name", f.Name, "freeze")
+	c.clusters(at+".clusters", f.Clusters)
+	if len(f.During) == 0 {
+		c.Add(at, "freeze %q does not say when: write during: [\"2027-12-20..2028-01-05\"]", f.Name)
+	}
+	for i, text := range f.During {
+		if _, err := calendar.Parse(text); err != nil {
+			c.Add(fmt.Sprintf("%s.during[%d]", at, i), "%v", err)
+		}
+	}
+}
+
+func (c checker) rule(at string, r *RuleSpec) {
+	c.Name(c.Declared("rule"), at+".name", r.Name, "rule")
+	c.clusters(at+".clusters", r.Clusters)
+	c.clusters(at+".of", r.Of)
+	if len(r.Clusters) == 0 {
+		c.Add(at, "rule %q is for no cluster", r.Name)
+	}
+	if (r.Always == "") == (r.First == "") {
+		c.Add(at, "rule %q needs one of always (what must stay true) and first (what must be true first)", r.Name)
+		return
+	}
+	is := r.Always + r.First
+	c.choice(at+words.Either(r.First == "", ".always", ".first"), is, IsProtected, IsAtSite, HasStandby, HasLowLag, IsSynchronous)
+	if r.AtLeast < 0 || r.AtLeast > len(r.about()) {
+		c.Add(at+".at_least", "rule %q is about %s: at_least cannot be %d", r.Name, words.Count(len(r.about()), "cluster"), r.AtLeast)
+	}
+	switch {
+	case r.Site != "" && is != IsAtSite:
+		c.Add(at+".site", "site means nothing for the condition %s", is)
+	case r.Site != "" && !c.Declared("site")[r.Site]:
+		c.Missing("site", r.Site, at+".site", "site %q is not declared", r.Site)
+	case r.Site == "" && r.Always == IsAtSite:
+		c.Add(at, "rule %q does not say at which site", r.Name)
+	}
+	if r.Lag < 0 || (r.Lag > 0 || r.LagBytes > 0) != (is == HasLowLag) {
+		c.Add(at, "the condition lag, and only that, takes lag (such as 2s) or lag_bytes")
+	}
+}
+
+func (r *RuleSpec) about() []string { return words.Either(len(r.Of) > 0, r.Of, r.Clusters) }
