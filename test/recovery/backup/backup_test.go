@@ -131,5 +131,5 @@ func TestDamagedPage(t *testing.T) {
 	s.sh(`file=$(psql -Atc "select pg_relation_filepath('t')"); pg_ctl -D data stop
 printf x | dd of=data/$file bs=1 seek=8188 conv=notrunc; pg_ctl -D data -l log start`)
 	s.does(s.Backup, false, "damaged")
-	s.does(s.Restore, false, "cannot be read", "invalid page")
+	s.does(s.Restore, false, "invalid page") // 2.45 restores it, and the copy cannot be read; 2.60 refuses
 }
