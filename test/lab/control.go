@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -41,7 +42,9 @@ func (s Status) Voters() (names []string) {
 
 // Get asks a witness from its own host, so that one that is cut off answers too.
 func (n *Node) Get(ctx context.Context, path string, into any) error {
-	return n.Host.API(askBound, n.admin.TLS()).OK(ctx, "GET", n.URL()+path, "", into)
+	api := n.Host.API(askBound, n.admin.TLS())
+	api.Token = n.token
+	return api.OK(ctx, "GET", n.URL()+path, "", into)
 }
 
 // Status asks a witness how it is.
@@ -84,10 +87,28 @@ func (tr *Trio) WaitLeader(t testing.TB) *Node {
 // ctl is witnessctl against all witnesses, or those that --server names, without the settings of whoever runs the tests.
 func (tr *Trio) ctl(args []string) Command {
 	env := []string{"QUORATE_SERVER=" + tr.URLs(), "USER=anna", "HOME=" + tr.Lab.dataDir}
+	if tr.Token != "" {
+		env = append(env, "QUORATE_TOKEN="+tr.Token)
+	}
 	if tr.Admin != nil {
 		env = append(env, "QUORATE_CONFIG="+filepath.Join(tr.Admin.Dir, "client.yaml"))
 	}
 	return Command{Env: env, Argv: append([]string{tr.Control}, args...)}
+}
+
+// Grant declares a principal with a role, and returns the witnesses as it sees them. The first has to be an admin, and asks from then on.
+func (tr *Trio) Grant(t testing.TB, name, role string) *Trio {
+	t.Helper()
+	as, token := *tr, regexp.MustCompile(`qt_\S+`)
+	if as.Token = token.FindString(tr.Ctl(t, "access", "grant", name, role, "--reason", "set-up")); as.Token == "" {
+		as.Token = token.FindString(tr.Ctl(t, "token", "new", name))
+	} else {
+		tr.Token = as.Token
+		for _, n := range tr.Nodes {
+			n.token = as.Token
+		}
+	}
+	return &as
 }
 
 // Try runs witnessctl in the client's host, and returns its standard output.

@@ -21,6 +21,7 @@ type Trio struct {
 	Client  *Host     // where people and programs ask from
 	Control string    // path of witnessctl
 	Admin   *Identity // nil unless they come from Init
+	Token   string    // that witnessctl shows
 
 	argv func(t testing.TB, n *Node) []string
 }
@@ -37,6 +38,7 @@ type Node struct {
 	First    bool     // the program is of the first release, which has all ports in clear and no word for that
 
 	site  int
+	token string
 	admin *Identity // of witnesses that witnessctl has set up
 }
 

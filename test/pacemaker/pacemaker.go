@@ -46,6 +46,12 @@ func (n *Node) waitSays(t testing.TB, script string, want ...string) string {
 	return lab.WaitText(t, bound, func(ctx context.Context) (string, error) { return n.sh(ctx, script) }, want...)
 }
 
+// Run runs a script on a node, all of which has to succeed.
+func (n *Node) Run(t testing.TB, script string) string {
+	t.Helper()
+	return n.run(t, "set -e\n"+script)
+}
+
 // run is sh for what has to succeed.
 func (n *Node) run(t testing.TB, script string) string {
 	t.Helper()

@@ -41,6 +41,8 @@ type Settings struct {
 	Scope string
 	// Size is how many members it has, if not three.
 	Size int
+	// Loop is Patroni's loop_wait in seconds, if not that of the benchmarks.
+	Loop int
 	// After is how many hosts other clusters of the laboratory have: names and addresses go on from there.
 	After int
 }

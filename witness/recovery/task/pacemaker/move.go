@@ -42,47 +42,65 @@ func (c *Config) Faults() (faults []string) {
 
 // Move brings the resources to this node, and returns when they run here and would stay without its constraints, which
 // [Config.Clear] then takes away. Pacemaker's scheduler is asked first: what it would not do, or would take back, is not begun.
+// For a check that is all.
 func (c *Config) Move(ctx context.Context, w recovery.Work) (out recovery.Outcome, err error) {
-	self, err := tool(ctx, "crm_node", "--name")
-	if err != nil {
-		return out, err
-	}
-	cib, err := query(ctx)
-	if err != nil {
-		return out, err
-	}
 	until := time.Now().Add(w.Left)
-	s, err := simulate(ctx, cib)
-	if err != nil {
-		return out, err
-	}
-	now := s.now
-	if member := now.member(self, w.Members); member != w.Target.Member {
-		return out, fmt.Errorf("Pacemaker's node %s is not the member %s: mend `host` in agent.yaml, or `node` of the members", self, w.Target.Member)
-	}
-	if err := c.known(now); err != nil {
-		return out, err
+	m, err := c.prepare(ctx, w, until)
+	// After a power-off Pacemaker needs a moment to miss the node, and to have a quorum again.
+	for patience := time.Now().Add(w.Left / 2); err != nil && w.Mode == recovery.ModeFailover && time.Now().Before(patience) && pause(ctx); {
+		m, err = c.prepare(ctx, w, until)
 	}
 	all := strings.Join(c.Resources, ", ")
-	from := now.find(c.Resources[0]).nodes()
-	if len(from) > 0 {
-		out.From = now.member(from[0], w.Members)
-	}
-	if len(c.elsewhere(now, self)) == 0 {
-		out.Text = all + " ran on " + self + " already"
+	switch out.From = m.from; {
+	case err != nil:
+		return recovery.Outcome{}, fmt.Errorf("nothing was moved: %w", err)
+	case m.constraints == "":
+		out.Text = "Pacemaker runs " + all + " on " + m.self + " already"
+		return out, nil
+	case w.Step.Kind == recovery.StepCheck:
+		out.Text = "Pacemaker would move " + all + " to " + m.self
 		return out, nil
 	}
-	if err := c.foresee(ctx, cib, now, self, until); err != nil {
-		return out, fmt.Errorf("nothing was moved: %w", err)
-	}
-	if _, err := tool(ctx, "cibadmin", "--modify", "--allow-create", "--scope=constraints", "--xml-text=<constraints>"+c.constraints(now, "INFINITY", "eq", self, until)+"</constraints>"); err != nil {
+	if _, err := tool(ctx, "cibadmin", "--modify", "--allow-create", "--scope=constraints", "--xml-text=<constraints>"+m.constraints+"</constraints>"); err != nil {
 		return out, err
 	}
-	if cib, err = c.arrive(ctx, self); err != nil {
+	cib, err := c.arrive(ctx, m.self)
+	if err != nil {
 		return out, err
 	}
-	out.Text = fmt.Sprintf("Pacemaker has moved %s to %s, and no constraint is left", all, self)
-	return out, c.stays(ctx, cib, self)
+	out.Text = fmt.Sprintf("Pacemaker has moved %s to %s", all, m.self)
+	return out, c.stays(ctx, cib, m.self)
+}
+
+// move is one that can be made.
+type move struct {
+	self        string // this node
+	from        string // the member that has the first resource; "" if it runs nowhere
+	constraints string // "" if all are here
+}
+
+func (c *Config) prepare(ctx context.Context, w recovery.Work, until time.Time) (m move, err error) {
+	if m.self, err = tool(ctx, "crm_node", "--name"); err != nil {
+		return m, err
+	}
+	cib, s, err := look(ctx)
+	if err != nil {
+		return m, err
+	}
+	if s.now.member(m.self, w.Members) != w.Target.Member {
+		return m, fmt.Errorf("Pacemaker's node %s is not the member %s: mend `host` in agent.yaml, or `node` of the members", m.self, w.Target.Member)
+	}
+	if err := c.known(s.now); err != nil {
+		return m, err
+	}
+	if from := s.now.find(c.Resources[0]).nodes(); len(from) > 0 {
+		m.from = s.now.member(from[0], w.Members)
+	}
+	if len(c.elsewhere(s.now, m.self))+len(c.elsewhere(s.then, m.self)) == 0 {
+		return m, nil
+	}
+	m.constraints = c.constraints(s.now, "INFINITY", "eq", m.self, until)
+	return m, c.foresee(ctx, cib, s.now, m.self, until)
 }
 
 // Clear takes away the constraints by which a move has drawn resources to this node. They end by themselves with its time limit.
@@ -121,8 +139,8 @@ func (c *Config) foresee(ctx context.Context, cib string, now *element, self str
 				strings.Join(left, ", "), self)
 		}
 		// Promotion scores are set by resource agents as they promote, so for those only the real move tells.
-		if how[1] == "eq" && !slices.ContainsFunc(c.Resources, func(id string) bool { return now.find(id).promotable() }) {
-			return c.stays(ctx, s.after, self)
+		if plain := slices.DeleteFunc(slices.Clone(c.Resources), func(id string) bool { return now.find(id).promotable() }); how[1] == "eq" {
+			return (&Config{plain}).stays(ctx, s.after, self)
 		}
 	}
 	return nil
@@ -143,11 +161,7 @@ func (c *Config) stays(ctx context.Context, cib, self string) error {
 // arrive waits until the resources run here, and returns the state then. It fails when Pacemaker has given up.
 func (c *Config) arrive(ctx context.Context, self string) (string, error) {
 	for {
-		cib, err := query(ctx)
-		if err != nil {
-			return "", err
-		}
-		s, err := simulate(ctx, cib)
+		cib, s, err := look(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -158,11 +172,14 @@ func (c *Config) arrive(ctx context.Context, self string) (string, error) {
 		if len(never) > 0 && !slices.ContainsFunc(c.Resources, func(id string) bool { return !slices.Equal(s.now.find(id).nodes(), s.then.find(id).nodes()) }) {
 			return "", fmt.Errorf("Pacemaker has tried, and does not run %s on %s: `crm_mon -1` shows what has failed, and where it runs now", strings.Join(never, ", "), self)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(200 * time.Millisecond):
-		}
+		pause(ctx)
 	}
+}
+
+// pause lies between two looks, and says whether the context goes on.
+func pause(ctx context.Context) bool {
+	time.Sleep(200 * time.Millisecond)
+	return ctx.Err() == nil
 }
 
 // elsewhere returns the resources that do not run on a node.

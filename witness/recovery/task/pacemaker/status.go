@@ -23,7 +23,13 @@ func tool(ctx context.Context, argv ...string) (string, error) {
 	return strings.TrimSpace(out), nil
 }
 
-func query(ctx context.Context) (string, error) { return tool(ctx, "cibadmin", "--query") }
+// look returns the cluster's state, and what its scheduler makes of it.
+func look(ctx context.Context) (cib string, f forecast, err error) {
+	if cib, err = tool(ctx, "cibadmin", "--query"); err == nil {
+		f, err = simulate(ctx, cib)
+	}
+	return cib, f, err
+}
 
 var (
 	ours  = regexp.MustCompile(`(?s)<rsc_location [^>]*\bid="` + prefix + `.*?</rsc_location>`)
