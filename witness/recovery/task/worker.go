@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,7 +18,7 @@ import (
 )
 
 const (
-	// Hedge is for [ask.Manner]. After it the agent waits at the next witness too, and so at all: each knows that it listens.
+	// Hedge is for [ask.Manner]. After it the agent waits at the next witness too, and so at all: one that hangs delays no task.
 	Hedge = 300 * time.Millisecond
 	// waitTime is how long a witness is asked to wait for news.
 	waitTime = 15 * time.Second
@@ -88,8 +87,7 @@ func (w *Worker) Run(ctx context.Context) {
 }
 
 func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (index uint64, works []recovery.Work, err error) {
-	query := url.Values{"host": {w.Host}, "can": {strings.Join(words.SortedKeys(w.jobs), ",")}}
-	raw, err := w.witnesses.Race(ctx, http.MethodGet, "/v1/clusters/"+w.Cluster+"/tasks?"+query.Encode()+"&"+how, nil, wait)
+	raw, err := w.witnesses.Race(ctx, http.MethodGet, "/v1/clusters/"+w.Cluster+"/tasks?host="+w.Host+"&"+how, nil, wait)
 	var body struct {
 		Index uint64
 		Tasks []recovery.Work
@@ -102,7 +100,7 @@ func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (inde
 
 // report tells an outcome until the witnesses have it or the step is over. An agent that ends tries once; the next one has the journal.
 func (w *Worker) report(ctx context.Context, work recovery.Work, out recovery.Outcome) {
-	body, _ := json.Marshal(map[string]any{"host": w.Host, "outcome": out})
+	body, _ := json.Marshal(map[string]any{"host": w.Host, "ok": out.OK, "text": out.Text, "from": out.From, "findings": out.Findings})
 	path := fmt.Sprintf("/v1/clusters/%s/tasks/%d/%s", w.Cluster, work.Execution, url.PathEscape(work.Step.ID))
 	for context.Cause(ctx) != errOver {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
