@@ -153,6 +153,9 @@ operations:
           application/json: {schema: {$ref: "#/components/schemas/RoleAnswer"}}
           application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
   member-role: *role
+  end-task:
+    responses:
+      "409": {$ref: "#/components/responses/Conflict"}
   epoch-token:
     responses:
       "409": {$ref: "#/components/responses/Conflict"}

@@ -75,6 +75,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: access.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
 			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, order: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
 			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, live: true, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
+			{id: "list-tasks", route: "GET /v1/clusters/{cluster}/tasks", may: access.MayUseKeys, urgent: true, routine: true, serve: reads(a.listTasks), summary: "The running steps of plans that are for the agent on one host"},
+			{id: "end-task", route: "POST /v1/clusters/{cluster}/tasks/{execution}/{step}", may: access.MayUseKeys, urgent: true, serve: answers(a.endTask), summary: "An agent says how its step has ended"},
 			{id: "qnetd", route: "GET /v1/qnetd", may: access.MayRead, part: true, serve: reads(a.qnetd), summary: "The quorum device for corosync: its clients and where the votes are"},
 		},
 		"leases": {

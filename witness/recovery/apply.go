@@ -156,6 +156,9 @@ func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err 
 	case s.Kind == StepFence:
 		s.Request, err = tx.Order(e.fence(&s.StepSpec, s.Host), e.Who)
 	case s.Kind == StepFailover && victim != "":
+		if m, aim := c.Spec.MemberOn(victim), e.Aim(c.Name); m != nil && aim.From == "" { // no agent will be able to tell
+			s.From, aim.From = m.Name, m.Name
+		}
 		s.Request, err = tx.Order(e.fence(&s.StepSpec, victim), e.Who)
 	case s.Kind == StepSwitchover && c.Leased() && tx.State.holder(e, c) != s.Target:
 		s.Request, err = tx.Order(e.switchover(c.Name, s.Target), e.Who)

@@ -126,7 +126,7 @@ func (b *Book) freeze(e *Execution, steps []StepSpec) {
 		if len(s.Needs) == 0 && steps[0].ID == overrideGate && s.ID != overrideGate {
 			s.Needs = []string{overrideGate}
 		}
-		if own := b.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP); len(own) > 0 && s.Endpoint == "" && (s.Kind == StepCheck || s.Kind == StepVerify) {
+		if own := b.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP); len(own) > 0 && s.Endpoint == "" && !s.asksAgent() && (s.Kind == StepCheck || s.Kind == StepVerify) {
 			s.Endpoint = own[0].Name
 		}
 		if s.is(StepDNS, DNSLower) {

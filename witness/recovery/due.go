@@ -80,7 +80,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 	switch {
 	case s.Kind == StepFailover:
 		cmd.Host, _ = w.victim(e, c, &s.StepSpec, cmd.Target)
-	case s.Kind == StepSwitchover && !c.Leased():
+	case (s.Kind == StepSwitchover || s.asksAgent()) && !c.Leased():
 		cmd.Agent = w.Book.Locate(c.Spec, cmd.Target).Host
 	case s.Command != "":
 		if cmd.Agent = cmp.Or(s.Host, w.Book.Locate(c.Spec, w.Book.holder(e, c)).Host); cmd.Agent == "" {

@@ -69,6 +69,9 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 	for _, name := range clusters {
 		checks = append(checks, StepSpec{ID: "check", Kind: StepCheck, Cluster: name})
 		checks = append(checks, w.each(StepSpec{ID: "reach", Kind: StepCheck, Cluster: name, When: planned})...)
+		if byAgent(cfg.Cluster(name)) {
+			checks = append(checks, StepSpec{ID: "agent", Kind: StepCheck, Cluster: name, Checks: []string{CheckAgent}, When: planned})
+		}
 		if cfg.StaleFor(cfg.Cluster(name)) > 0 {
 			lower = append(lower, StepSpec{ID: "lower-ttl", Kind: StepDNS, Cluster: name, Action: DNSLower, When: planned})
 		}
@@ -95,6 +98,9 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 	}
 	return w.steps
 }
+
+// byAgent says whether the witnesses have only the vote of a cluster, so that an agent has to move it.
+func byAgent(spec *cluster.ClusterSpec) bool { return spec.Kind == "corosync" }
 
 // follow leads clients to the new holder.
 func (w *writer) follow(name string) {

@@ -18,7 +18,7 @@ type kind struct {
 }
 
 var kinds = []kind{
-	{StepCheck, 30 * time.Second, []string{"cluster", "to", "endpoint"}, []string{DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer}, nil},
+	{StepCheck, 30 * time.Second, []string{"cluster", "to", "endpoint", "checks"}, []string{DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer}, nil},
 	{StepApprove, 15 * time.Minute, []string{"approvers", "count", "next_after", "text"}, nil, nil},
 	{StepDrain, 10 * time.Second, []string{"cluster", "endpoint", "action"}, []string{DriverHAProxy, DriverPgBouncer}, []string{DrainBegin, DrainEnd}},
 	{StepSwitchover, 2 * time.Minute, []string{"cluster", "to"}, nil, nil},
@@ -52,6 +52,11 @@ func (s *StepSpec) Disrupts() bool { return s.Moves() || s.is(StepFence, FenceOf
 
 func (s *StepSpec) needsCluster() bool {
 	return s.Command != "" || s.Until != "" || !slices.Contains([]string{StepApprove, StepFence, StepNotify, StepWait, StepHook}, s.Kind)
+}
+
+// asksAgent says whether the step is a check that the agent of the target does.
+func (s *StepSpec) asksAgent() bool {
+	return s.Kind == StepCheck && slices.Contains(s.Checks, CheckAgent)
 }
 
 func (s *StepSpec) is(kind, action string) bool { return s.Kind == kind && s.Action == action }

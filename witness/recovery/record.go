@@ -86,7 +86,7 @@ func (s *Step) Describe() string {
 	to := words.OrName(s.Target, words.OrName(s.To, "its target"))
 	switch s.Kind {
 	case StepCheck:
-		return "check " + s.Cluster + words.Either(s.Endpoint == "", "", " by "+s.Endpoint)
+		return "check " + s.Cluster + words.Either(s.Endpoint == "", "", " by "+s.Endpoint) + words.Either(s.asksAgent(), " by the agent of "+to, "")
 	case StepApprove:
 		return fmt.Sprintf("wait for %s%s%s", words.Count(max(s.Count, 1), "approval"), words.Either(len(s.Approvers) == 0, "", " by "+words.Some(s.Approvers, 5)), words.Because(s.Text))
 	case StepDrain:

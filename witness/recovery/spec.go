@@ -29,7 +29,7 @@ type StepSpec struct {
 	Endpoint string         `json:"endpoint,omitempty" yaml:"endpoint,omitempty"` // through which it is done
 	Action   string         `json:"action,omitempty" yaml:"action,omitempty"`     // drain: begin, end; dns: lower, restore; fence: off, on
 	Command  string         `json:"command,omitempty" yaml:"command,omitempty"`   // hook: as the agent's own configuration names it
-	Checks   []string       `json:"checks,omitempty" yaml:"checks,omitempty"`     // verify: see CheckLoss and the others
+	Checks   []string       `json:"checks,omitempty" yaml:"checks,omitempty"`     // verify: see CheckLoss and the others; check: CheckAgent
 	For      entry.Duration `json:"for,omitempty" yaml:"for,omitempty"`           // wait: so long
 	Until    string         `json:"until,omitempty" yaml:"until,omitempty"`       // wait: see UntilWritable and the others
 	Text     string         `json:"text,omitempty" yaml:"text,omitempty"`         // approve, notify: what people are told
@@ -76,6 +76,8 @@ const (
 	CheckRows      = "rows"      // of the named tables
 	CheckChecksums = "checksums" // of the named tables
 	CheckRejoin    = "rejoin"    // each standby has the history of the primary; what has diverged is listed
+
+	CheckAgent = "agent" // of a check: the agent on the target's host listens, and Pacemaker would make the move
 )
 
 // The modes of an execution.

@@ -108,7 +108,7 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 		c.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one, nor %q", s.To, spec.Name, Origin)
 	}
 	for i, check := range s.Checks {
-		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin)
+		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, words.Either(s.Kind == StepCheck, []string{CheckAgent}, []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin})...)
 	}
 	c.OneOf(at+".until", s.Until, "", UntilWritable, UntilRejoined, UntilProtected)
 }
@@ -134,6 +134,8 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 	case StepWait:
 		lacks((s.For == 0) == (s.Until == ""), "one of for and until")
 		lacks(s.Timeout != 0 && s.Timeout <= s.For, "a timeout that is longer than it waits")
+	case StepCheck:
+		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && !byAgent(spec)), "a corosync cluster and no endpoint for the check agent")
 	case StepVerify:
 		lacks(len(s.Checks) == 0, "checks")
 		client := c.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP)

@@ -126,4 +126,6 @@ func (p *pair) lines(name string) []string {
 	return strings.Fields(string(raw))
 }
 
-func (p *pair) constraints(t *testing.T) string { return p.Nodes[1].Run(t, "cibadmin -Q -o constraints") }
+func (p *pair) constraints(t *testing.T) string {
+	return p.Nodes[1].Run(t, "cibadmin -Q -o constraints")
+}
