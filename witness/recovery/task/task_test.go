@@ -148,7 +148,7 @@ func TestOrphan(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	id, old := m.hook("job", time.Hour), m.worker("")
-	orphan := exec.CommandContext(t.Context(), "/bin/sh", "-c", "exec sleep 600")
+	orphan := exec.CommandContext(t.Context(), "sh", "-c", "exec sleep 600")
 	orphan.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must.NoError(t, orphan.Start())
 	key := recovery.Key(m.log.State().ClusterID, id, "s")
