@@ -44,7 +44,7 @@ packages() {
 }
 
 everything=$(packages test witness fencing dnsfailover cmd hw image)
-versioned=$(packages test/patroni test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
+versioned=$(packages test/patroni test/recovery/traps test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
 case $suite in
 all) found=$everything ;;
@@ -98,6 +98,7 @@ else
 	list=$(
 		parts "${PEERS:-here}" '.*' "$found"
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != pairs ] || parts trixie '.*' ./test/pairs/valkey # Debian 12 has Redis only
+		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' ./test/recovery/traps; done
 	)
 fi
 if [ -z "$list" ]; then
