@@ -2,6 +2,8 @@ package main
 
 import (
 	"net/netip"
+	"strings"
+	"time"
 
 	"quorate/dnsfailover"
 	"quorate/witness/httpapi"
@@ -47,5 +49,29 @@ func (p *parts) propagation() func() []httpapi.Spread {
 			out = append(out, change)
 		}
 		return out
+	}
+}
+
+// ownNames lets synthetic clients ask the DNS server of this witness, without a socket.
+type ownNames struct{ *parts }
+
+func (p ownNames) Addresses(name string) (out []string) {
+	for _, typ := range []string{"A", "AAAA"} {
+		if t, err := p.dns.Trace(name, typ, netip.Addr{}); err == nil {
+			for _, record := range t.Answer {
+				if fields := strings.Fields(record); len(fields) == 5 && fields[3] == typ {
+					out = append(out, fields[4])
+				}
+			}
+		}
+	}
+	return out
+}
+
+func (p ownNames) Changes(name string, each func(at time.Time, ttl time.Duration)) {
+	for _, sp := range p.dns.Propagation() {
+		if strings.EqualFold(sp.Name, name) {
+			each(sp.At, time.Duration(sp.TTL)*time.Second)
+		}
 	}
 }

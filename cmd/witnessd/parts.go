@@ -133,6 +133,9 @@ func (p *parts) openRecords() (err error) {
 
 func (p *parts) openPlans() error {
 	env := runner.Env{Node: p.node, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	if p.cfg.DNS.Listen != "" {
+		env.Names = ownNames{p}
+	}
 	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.Reveal}
 	return nil
 }

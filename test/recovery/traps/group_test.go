@@ -142,7 +142,7 @@ func (g *group) driverWith(settings map[string]string) (*postgres.Driver, error)
 // publish shows the driver the log and the execution as they are now.
 func (g *group) publish() {
 	s, run := memlog.Reloaded(g.t, g.Node.State()), g.run
-	must.NoError(g.t, s.Book.Load([]*recovery.Execution{&run}))
+	must.NoError(g.t, s.Book.Load([]*recovery.Execution{&run}, nil))
 	g.state.Store(s)
 }
 

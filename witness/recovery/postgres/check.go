@@ -107,12 +107,12 @@ func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *s
 	within := 3 * j.client.Timeout
 	later := j.await(ctx, within, moved)
 	switch {
-	case moved(later), s.Position >= want && v.sender(s.Member) != nil && !j.writes():
+	case moved(later), s.Position >= want && v.primary.sender(s.Member) != nil && !j.writes():
 		j.find(ruleReceiving, health.Yes, "%s receives WAL", s.Member)
-	case v.sender(s.Member) == nil:
+	case v.primary.sender(s.Member) == nil:
 		j.find(ruleReceiving, no, "%s has no connection to %s, and stands still at %s: see its log, and the network between them", s.Member, v.primary.Member, lsn(s.Position))
 	default:
-		j.find(ruleReceiving, no, "%s has stood still at %s for %s, though %s calls it %s: it is frozen or cut off", s.Member, lsn(s.Position), words.Span(within), v.primary.Member, v.sender(s.Member).State)
+		j.find(ruleReceiving, no, "%s has stood still at %s for %s, though %s calls it %s: it is frozen or cut off", s.Member, lsn(s.Position), words.Span(within), v.primary.Member, v.primary.sender(s.Member).State)
 	}
 	return later
 }

@@ -58,7 +58,8 @@ func fork(s, primary *server) string {
 		replayed.Position = s.Replayed
 	}
 	at, ok := parted(&replayed, primary)
-	if !ok {
+	// Until a marker has come, a standby that has followed still names the timeline before. No primary streams that one past its end.
+	if row := primary.sender(s.Member); !ok || s.Standby && s.Timeline == at.Timeline && row != nil && row.State != "startup" && row.Flushed > at.Position {
 		return ""
 	}
 	return fmt.Sprintf("a fork: it left the history of %s at %s on timeline %d, and has %d bytes of WAL of its own, up to %s on its timeline %d",

@@ -14,7 +14,7 @@ const (
 )
 
 func TestFork(t *testing.T) {
-	primary := &server{Member: "pg1", Timeline: 3, History: third, Position: 1<<32 + 0x50}
+	primary := &server{Member: "pg1", Timeline: 3, History: third, Position: 1<<32 + 0x50, Senders: []sender{{Name: "pg2", State: "streaming", Flushed: 1<<32 + 8}}}
 	for _, c := range []struct {
 		standby server
 		want    string
@@ -22,6 +22,7 @@ func TestFork(t *testing.T) {
 		{server{Timeline: 3, History: third, Replayed: 2 << 32}, ""}, // it was asked later
 		{server{Timeline: 1, Replayed: 0x100, Position: 0x120}, ""},  // with a torn record
 		{server{Timeline: 2, History: second, Replayed: 0x200}, ""},
+		{server{Member: "pg2", Timeline: 2, History: second, Replayed: 1<<32 + 8}, ""}, // it has only just followed
 		{server{Timeline: 1, Replayed: 0x110}, "at 0/100 on timeline 1, and has 16 bytes"},
 		{server{Timeline: 2, History: second, Replayed: 1<<32 + 8}, "at 1/0 on timeline 2, and has 8 bytes"},
 		{server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8}, "at 0/F0 on timeline 1, and has 8 bytes"},

@@ -49,8 +49,8 @@ type slot struct {
 	Invalidated string `json:"invalidation_reason"`
 }
 
-// lookSQL takes the timeline of a standby from what it has replayed, of which each sign may be late and none is early. A fork
-// fetches the history files of the primary too, and its WAL receiver names the timeline that it would like to have.
+// lookSQL takes the timeline of a standby from what it has replayed, of which each sign may be late and none is early. Its
+// newest history file is no sign: a fork fetches that of the primary too.
 const lookSQL = `SELECT json_build_object('system', (SELECT system_identifier::text FROM pg_control_system()),
   'standby', standby, 'timeline', timeline, 'history', quorate.history(timeline::int),
   'position', CASE WHEN standby THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) ELSE pg_current_wal_flush_lsn() END - '0/0',

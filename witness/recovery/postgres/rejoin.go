@@ -22,8 +22,8 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 		clear(open)
 		for _, s := range v.others {
 			why := unjoined(s, primary)
-			if s.Err == nil && fork(s, primary) != "" {
-				forks[s.Member] = fork(s, primary)
+			if s.Err == nil && v.alive && fork(s, v.primary) != "" {
+				forks[s.Member] = fork(s, v.primary)
 			}
 			if was := first[s.Member]; why == "" && (was == nil || s.Replayed == was.Replayed && (s.Delay == 0 || s.Position == was.Position)) {
 				first[s.Member], why = s, "stands still at "+lsn(s.Replayed)

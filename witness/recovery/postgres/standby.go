@@ -28,9 +28,9 @@ func (v *survey) member(name string) *server {
 	return nil
 }
 
-// sender returns the primary's row for a member, or nil. Patroni gives each connection the member's name.
-func (v *survey) sender(member string) *sender {
-	all := v.primary.Senders
+// sender returns a primary's row for a member, or nil. Patroni gives each connection the member's name.
+func (s *server) sender(member string) *sender {
+	all := s.Senders
 	if i := slices.IndexFunc(all, func(s sender) bool { return strings.EqualFold(s.Name, member) && s.State != "backup" }); i >= 0 {
 		return &all[i]
 	}
@@ -39,7 +39,7 @@ func (v *survey) sender(member string) *sender {
 
 // standby judges one member. The survey has a primary.
 func (v *survey) standby(s *server) recovery.Standby {
-	out, has, row := recovery.Standby{Member: s.Member}, s.Position, v.sender(s.Member)
+	out, has, row := recovery.Standby{Member: s.Member}, s.Position, v.primary.sender(s.Member)
 	switch {
 	case s.Err != nil && row != nil && v.alive: // only this witness does not get there
 		has = row.Flushed
