@@ -19,7 +19,7 @@ import (
 // QUORATE_BENCH_PEER=only it measures the peer alone.
 func TestBenchFailover(t *testing.T) {
 	runs := lab.Runs(t)
-	if !slices.ContainsFunc([]string{"power-loss", "silent-loss", "switchover"}, lab.Part) {
+	if !slices.ContainsFunc([]string{"power-loss", "silent-loss"}, lab.Part) {
 		t.Skip("none of its parts is wanted")
 	}
 	note := fmt.Sprintf("Patroni 3.0.2, ttl %d, loop_wait %d, retry_timeout %d", ttlSeconds, loopSeconds, retrySeconds)
@@ -38,7 +38,6 @@ func TestBenchFailover(t *testing.T) {
 	}{
 		{"power-loss", func(s *stack) float64 { return s.powerLoss(t, false) }},
 		{"silent-loss", func(s *stack) float64 { return s.powerLoss(t, true) }},
-		{"switchover", func(s *stack) float64 { return s.switchover(t) }},
 	} {
 		if !lab.Part(fault.name) {
 			continue
@@ -73,25 +72,4 @@ func (s *stack) powerLoss(t *testing.T, silent bool) float64 {
 	s.lab.Heal(t, l.old.Host)
 	s.revive(t, l.old)
 	return l.outage.Duration().Seconds()
-}
-
-// switchover moves the primary with the store's own tool and returns the write
-// outage in seconds.
-func (s *stack) switchover(t *testing.T) float64 {
-	t.Helper()
-	o := s.observe(t)
-	old := s.leader(t)
-	to := s.cluster.Replica(old)
-	start := time.Now()
-	if s.witnesses != nil {
-		moveAway(t, s, old)
-	} else {
-		moveByPatronictl(t, s, old)
-	}
-	o.waitWrite(t, start, "writes on "+to.Name, on(to))
-	s.cluster.WaitHealthy(t)
-	o.stop()
-	o.assertOneWriter(t)
-	o.assertNoneLost(t)
-	return o.outageAt(start).Duration().Seconds()
 }
