@@ -28,15 +28,20 @@ func (f *Faults) Err() error { return errors.Join(f.list...) }
 // positive), or a func(string) error.
 type Fields map[string]any
 
+// Read puts settings into their fields, and notes those that are unknown or cannot be read.
+func (f *Faults) Read(settings map[string]string, fields Fields) {
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if err := set(fields[key], settings[key]); err != nil {
+			f.Add("%s: %w", key, err)
+		}
+	}
+}
+
 // Open is how every driver reads its settings: into the fields, which point into config, of which build then makes the
 // device. The error has the faults of both steps.
 func Open[C any, D Device](driver string, settings map[string]string, config *C, build func(C) (D, error), fields Fields) (Device, error) {
 	faults := Faults{Driver: driver}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if err := set(fields[key], settings[key]); err != nil {
-			faults.Add("%s: %w", key, err)
-		}
-	}
+	faults.Read(settings, fields)
 	device, err := build(*config)
 	if err = errors.Join(faults.Err(), err); err != nil {
 		return nil, err

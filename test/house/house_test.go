@@ -82,6 +82,11 @@ var uses = map[string][]string{
 	"witness/cluster/lease/client":        {"witness/httpapi"},
 	"witness/recovery/task":               {"witness/cluster/ask", "witness/cluster/lease/hook", "witness/cluster/lease/driver"}, // it runs in witness-agent
 	"witness/cluster/lease/guard":         {"hw"},
+
+	"witness/recovery/drain":     {"fencing"}, // endpoints read their settings as devices do
+	"witness/recovery/haproxy":   {"fencing"},
+	"witness/recovery/pgbouncer": {"fencing"},
+	"witness/recovery/webhook":   {"fencing"},
 }
 
 func TestImports(t *testing.T) {

@@ -1,0 +1,80 @@
+package webhook
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/recovery"
+)
+
+var work = recovery.Work{Key: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7}
+
+func TestAnswers(t *testing.T) {
+	for _, c := range []struct {
+		answers []int // 0 = the step's time is up
+		ok      bool
+		says    string
+	}{
+		{[]int{204}, true, "204"},
+		{[]int{503, 429, 200}, true, "200"},
+		{[]int{403}, false, "403 Forbidden"},
+		{[]int{307}, false, "redirects are not followed"},
+		{[]int{500, 0}, false, "500 Internal Server Error; the time is up"},
+		{[]int{0}, false, "did not answer"},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		var calls atomic.Int32
+		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			mac := hmac.New(sha256.New, []byte("hush2"))
+			mac.Write([]byte(r.Header.Get("Webhook-Id") + "." + r.Header.Get("Webhook-Timestamp") + "." + string(body)))
+			var event struct {
+				ID, Type string
+				Data     recovery.Work
+			}
+			if json.Unmarshal(body, &event) != nil || event.ID != work.Key || event.Type != "quorate.step.hook" || event.Data.Epoch != 7 ||
+				r.Header.Get("Idempotency-Key") != work.Key || r.Header.Get("Authorization") != "Bearer hush1" ||
+				r.Header.Get("Webhook-Signature") != "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)) {
+				t.Errorf("%v %s", r.Header, body)
+			}
+			status := c.answers[min(int(calls.Add(1)), len(c.answers))-1]
+			if status == 0 {
+				cancel()
+				<-r.Context().Done()
+				return
+			}
+			w.Header().Set("Location", "/elsewhere")
+			http.Error(w, "hush4", status)
+		}))
+		settings := map[string]string{"url": server.URL + "/hush3", "token": "hush1", "secret": "hush2"}
+		if got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).Do(ctx, work); got.OK || !strings.Contains(got.Text, "is not trusted") {
+			t.Errorf("an unknown certificate: %+v", got)
+		}
+		settings["cert_sha256"] = fmt.Sprintf("%x", sha256.Sum256(server.Certificate().Raw))
+		got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).Do(ctx, work)
+		if got.OK != c.ok || !strings.Contains(got.Text, c.says) || strings.Contains(got.Text, "hush") || int(calls.Load()) != len(c.answers) {
+			t.Errorf("%v: %+v after %d calls", c.answers, got, calls.Load())
+		}
+		cancel()
+		server.Close()
+	}
+}
+
+func TestAllFaultsAtOnce(t *testing.T) {
+	_, err := Open(nil, map[string]string{"url": "https://me:hush@host/", "token": "hush\n", "colour": "red"})
+	if err == nil || strings.Count(err.Error(), "webhook: ") != 3 || strings.Contains(err.Error(), "hush") {
+		t.Error(err)
+	}
+}
