@@ -237,7 +237,7 @@ func checkHealthy(members []view, want int) error {
 		}
 	}
 	for _, m := range members {
-		if m.Role == "replica" && (m.State == "running" || m.State == "streaming") &&
+		if slices.Contains([]string{"replica", "sync_standby", "quorum_standby"}, m.Role) && (m.State == "running" || m.State == "streaming") &&
 			m.Timeline == timeline && string(m.Lag) == "0" {
 			replicas = append(replicas, m.Name)
 		}

@@ -88,6 +88,5 @@ func (s *stack) switchover(t *testing.T) float64 {
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
 	outage := o.outageAt(start)
-	t.Logf("no writes from %+v; keys %v", outage, o.keys.Events())
 	return outage.Duration().Seconds()
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -148,6 +149,24 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 		panic(fmt.Sprintf("witness: encode failover key: %v", err))
 	}
 	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Grade: host.GradeClean})
+	tx.wakeHolder(c)
+}
+
+// wakeHolder makes Patroni look at the failover key now, and not up to loop_wait later, while a drain holds clients back. Of all
+// keys only a change of its settings wakes a holder (dcs/etcd3.py, KVCache): so these get a blank at their end, or lose it again.
+func (tx Tx) wakeHolder(c *Cluster) {
+	settings := tx.State.KV.Get(c.Spec.Prefix() + "config")
+	if settings == nil || !c.SpeaksEtcd() || tx.State.Level < entry.PatroniLevel {
+		return
+	}
+	value, had := bytes.CutSuffix(settings.Value, []byte(" "))
+	if !had {
+		value = append(slices.Clone(value), ' ')
+	}
+	// Keys that are too large to grow leave it asleep.
+	if next, _, evs, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: settings.Key, Value: value, IgnoreLease: true})); err == nil && tx.State.fits(next, evs) {
+		tx.commit(next, evs, Release{Grade: host.GradeClean})
+	}
 }
 
 // finished takes the result of an action into the state. A confirmed power-off

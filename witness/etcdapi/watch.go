@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"errors"
 	"io"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -40,12 +41,14 @@ type (
 		list    []*watch
 		nextID  int64
 		stopped bool
+		from    netip.Addr // of the client
+		waited  bool       // as long as a bystander may, in the present switchover
 	}
 )
 
 func (w *watches) Watch(stream watchServerStream) error {
 	ctx := stream.Context()
-	ws := &watchStream{api: w.api, waker: waker{wake: make(chan struct{}, 1)}, out: stream, json: fromGateway(ctx)}
+	ws := &watchStream{api: w.api, waker: waker{wake: make(chan struct{}, 1)}, out: stream, json: fromGateway(ctx), from: remoteHost(connOf(ctx))}
 	defer func() {
 		for _, w := range ws.list {
 			w.count.Add(-1)
@@ -195,7 +198,7 @@ func (ws *watchStream) cancel(id int64) error {
 // pump sends to every watch what the state has for it, and returns that state.
 func (ws *watchStream) pump() (*kv.Store, error) {
 	ws.index.skip(&ws.waker, ws.list)
-	store := ws.backend.Store()
+	store := ws.next()
 	for i := 0; i < len(ws.list); {
 		w := ws.list[i]
 		err := ws.catchUp(w, store)

@@ -1,0 +1,41 @@
+package patroni
+
+import (
+	"net/netip"
+	"slices"
+
+	"quorate/witness/cluster"
+)
+
+// Bystander says whether the client at an address is a member that should not hear of a switchover yet: it neither gives nor takes
+// the leader key, and that is on its way from the one to the other.
+//
+// A Patroni that finds no leader while another member is asked for sleeps for 2 s (ha.py, process_unhealthy_cluster, 3.0 to 4.1), and
+// with quorum commit the new primary confirms nothing until it has woken and follows. One that hears of the release and the grant
+// together follows at once. The way ends with the first report of the new holder, which has made its replication slots by then.
+//
+// Nothing depends on the answer but time: a watch may always be late.
+func Bystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
+	if !c.SpeaksEtcd() || len(c.Runs) == 0 {
+		return false
+	}
+	run := c.Runs[len(c.Runs)-1]
+	if run.Kind != cluster.RunSwitchover || run.State == cluster.RunFailed {
+		return false
+	}
+	key, report := s.KV.Get(c.Spec.Prefix()+"leader"), s.KV.Get(c.Spec.Prefix()+"members/"+run.To)
+	released := key == nil && c.Epoch == run.Epoch && c.Switch != ""
+	granted := key != nil && c.Epoch == run.Epoch+1 && c.Holder == run.To
+	if report == nil || !released && !(granted && report.ModRevision < key.CreateRevision) {
+		return false
+	}
+	there := func(m cluster.MemberSpec) bool {
+		return slices.ContainsFunc(s.Config.Host(m.Host).Addresses, func(a string) bool {
+			address, err := netip.ParseAddr(a)
+			return err == nil && address.Unmap() == from
+		})
+	}
+	// Several members may come from one address.
+	takesPart := func(m cluster.MemberSpec) bool { return (m.Name == run.From || m.Name == run.To) && there(m) }
+	return slices.ContainsFunc(c.Spec.Members, there) && !slices.ContainsFunc(c.Spec.Members, takesPart)
+}
