@@ -57,7 +57,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		if err != nil {
 			return "", err
 		}
-		defer c.close()
+		defer c.conn.Close()
 		return do(ctx, c, w)
 	})
 }
@@ -69,9 +69,9 @@ func (d *Driver) show(ctx context.Context, c *console, list, column string) ([]r
 }
 
 func (d *Driver) check(ctx context.Context, c *console, w recovery.Work) (string, error) {
-	// Only an admin is told that there is no such database: it is the one order that changes nothing.
-	if _, err := c.ask(ctx, "RESUME pgbouncer"); err != nil && strings.Contains(err.Error(), "admin access needed") {
-		return "", drain.Refusal("the user " + d.user + " may only look; add it to admin_users")
+	// An order that only an admin may give, and that changes nothing.
+	if err := d.once(ctx, c.address, "RESUME pgbouncer"); err != nil && strings.Contains(err.Error(), "admin access needed") {
+		return "", drain.Refusal("the user " + d.config.User + " may only look; add it to admin_users")
 	}
 	databases, err := d.show(ctx, c, "DATABASES", "name")
 	if err != nil {
@@ -144,17 +144,6 @@ func (d *Driver) begin(ctx context.Context, c *console, w recovery.Work) (text s
 		}
 	}
 	return "", ctx.Err()
-}
-
-// once gives one order over a connection of its own.
-func (d *Driver) once(ctx context.Context, address, order string) error {
-	c, err := d.connect(ctx, address)
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	_, err = c.query(ctx, order)
-	return err
 }
 
 // resumeAnyway resumes also when ctx has ended.

@@ -3,8 +3,6 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -50,40 +48,9 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 			faults = append(faults, fmt.Errorf("tables: %q needs its schema, such as public.%[1]s", name))
 		}
 	}
-	faults = append(faults, d.secure(settings["tls"], settings["ca"], settings["server_name"]))
+	faults = append(faults, d.login.Secure(settings["tls"], settings["ca"], settings["server_name"]))
 	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates its row")
 	return d, errors.Join(faults...)
-}
-
-func (d *Driver) secure(mode, ca, name string) error {
-	switch {
-	case mode != "" && mode != "off" && mode != "prefer" && mode != "require":
-		return fmt.Errorf("tls: %q is none of off, prefer, require", mode)
-	case ca != "" && mode != "" && mode != "require":
-		return fmt.Errorf("tls: %s contradicts ca, which demands TLS: leave one out", mode)
-	case ca == "" && name != "":
-		return errors.New("server_name proves nothing without ca")
-	case mode == "off":
-		return nil
-	}
-	// Members are reached by address, and their certificates seldom have one: so it is checked here, as libpq's verify-ca does.
-	d.login.TLS, d.login.MustTLS, d.login.Verified = &tls.Config{InsecureSkipVerify: true, ServerName: name}, mode == "require" || ca != "", ca != ""
-	if ca == "" {
-		return nil
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(ca)) {
-		return errors.New("ca has no certificate in PEM")
-	}
-	d.login.TLS.VerifyConnection = func(s tls.ConnectionState) error {
-		between := x509.NewCertPool()
-		for _, c := range s.PeerCertificates[1:] {
-			between.AddCert(c)
-		}
-		_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, DNSName: name})
-		return err
-	}
-	return nil
 }
 
 // Run is the synthetic client, and looks at all members once an interval, until ctx ends.

@@ -45,6 +45,7 @@ func (e *Error) Error() string { return fmt.Sprintf("%s (SQLSTATE %s)", e.Messag
 
 // Answer is what all statements of a query returned. NULL is "".
 type Answer struct {
+	Columns  []string // of the last statement that has any
 	Rows     [][]string
 	Warnings []*Error
 }
@@ -147,6 +148,8 @@ func (c *Conn) Query(ctx context.Context, sql string) (a Answer, err error) {
 			switch size += len(body) + 5; kind {
 			case 'Z':
 				return nil
+			case 'T':
+				a.Columns = columnsOf(body)
 			case 'D':
 				row, ok := rowOf(body)
 				if !ok {
@@ -170,6 +173,16 @@ func (c *Conn) Query(ctx context.Context, sql string) (a Answer, err error) {
 		err = refusal
 	}
 	return a, err
+}
+
+func columnsOf(body []byte) (names []string) {
+	const count, typing = 2, 18 // bytes before the first name, and after each
+	for body = body[min(count, len(body)):]; len(body) > 0; body = body[min(typing, len(body)):] {
+		var name []byte
+		name, body, _ = bytes.Cut(body, []byte{0})
+		names = append(names, string(name))
+	}
+	return names
 }
 
 func rowOf(body []byte) (row []string, ok bool) {

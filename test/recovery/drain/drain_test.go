@@ -1,0 +1,133 @@
+//go:build integration
+
+package drain
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/patroni"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/haproxy"
+	"quorate/witness/recovery/pgbouncer"
+)
+
+const check, begin, end = "", recovery.DrainBegin, recovery.DrainEnd
+
+func (r *rig) balancer(t *testing.T, port int, backend string) recovery.Driver {
+	return must.Get(haproxy.Open(r.Client.DialContext, map[string]string{"address": r.at(port), "backend": backend}))(t)
+}
+
+// pooler has more settings as KEY=VALUE.
+func (r *rig) pooler(t *testing.T, database string, more ...string) recovery.Driver {
+	settings := map[string]string{"address": r.at(poolPort), "password": "hush", "database": database}
+	for _, setting := range more {
+		key, value, _ := strings.Cut(setting, "=")
+		settings[key] = value
+	}
+	return must.Get(pgbouncer.Open(r.Client.DialContext, settings))(t)
+}
+
+// order is the bare switchover, which drains nothing.
+func (r *rig) order(t *testing.T, to *patroni.Member) {
+	t.Helper()
+	r.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" })
+	lab.Wait(t, lab.Bound, "a switchover to "+to.Name, func(ctx context.Context) error {
+		status, text, err := r.Client.API(lab.Bound, nil).Call(ctx, "POST", r.Nodes[0].URL()+"/v1/clusters/demo/switchover", `{"to":"`+to.Name+`","by":"alice","reason":"test","wait":"60s"}`, nil)
+		return cmp.Or(err, lab.Unless(status/100 == 2, text))
+	})
+	lab.Wait(t, lab.Bound, "writes on "+to.Name, func(ctx context.Context) error {
+		status, text, _ := r.cluster.Get(ctx, to, "/primary", nil)
+		return lab.Unless(status == 200, text)
+	})
+}
+
+func TestDrains(t *testing.T) {
+	r := newRig(t)
+	first, second := r.cluster.Members[0], r.cluster.Members[1]
+	balancer, pooler := r.balancer(t, 9999, "slow, quick, agent, name"), r.pooler(t, "named, behind", "wait=30s", "dns_wait=6s") // the zone's TTL is 5
+
+	t.Run("checks", func(t *testing.T) {
+		w := r.work(check, first)
+		must.NoError(t, r.writes(t.Context(), poolPort, "session", first))
+		do(t, balancer, w, true, "can follow")
+		do(t, pooler, w, true, "can hold")
+		do(t, r.balancer(t, 9998, "slow"), w, false, "level admin")
+		do(t, r.balancer(t, 9999, "nothing"), w, false, "no server of the backend nothing")
+		do(t, r.balancer(t, 9999, "blind"), w, false, "check of the role")
+		do(t, r.pooler(t, "named", "user=viewer"), w, false, "admin_users")
+		do(t, r.pooler(t, "named", "password=hush2"), w, false, "may not log in")
+		do(t, r.pooler(t, "nothing"), w, false, "no database nothing")
+		do(t, r.pooler(t, "fixed"), w, false, "would stay there")
+		do(t, r.pooler(t, "session"), w, false, "pools by session")
+	})
+
+	t.Run("a long transaction", func(t *testing.T) {
+		conn := must.Get(r.connect(t.Context(), poolPort, "behind"))(t)
+		defer conn.Close(t.Context())
+		must.Get(conn.Exec(t.Context(), "BEGIN; "+insert))(t)
+		do(t, r.pooler(t, "behind", "wait=200ms"), r.work(begin, first), false, "still busy after 200ms: 1")
+		must.NoError(t, r.writes(t.Context(), poolPort, "behind", first))
+
+		// A leader is deposed while its PAUSE waits.
+		ctx, depose := context.WithCancel(t.Context())
+		outcome := make(chan recovery.Outcome, 1)
+		go func() { outcome <- pooler.Do(ctx, r.work(begin, first)) }()
+		lab.WaitFor(t, lab.Bound, "the pause", func() bool { return r.paused(t, "behind") })
+		depose()
+		if got := <-outcome; got.OK || r.paused(t, "behind") || r.paused(t, "named") {
+			t.Fatalf("clients are held after %+v", got)
+		}
+
+		do(t, r.pooler(t, "behind", "wait=200ms", "busy=cut"), r.work(begin, first), true, "still busy: 1")
+		if !r.paused(t, "behind") {
+			t.Error("the pause has ended with the connection that asked for it")
+		}
+		do(t, pooler, r.work(end, nil), true, "lets clients through")
+		must.Get(conn.Exec(t.Context(), "COMMIT"))(t)
+	})
+
+	t.Run("an end without a holder", func(t *testing.T) {
+		do(t, balancer, r.work(begin, first), true, "no new sessions")
+		if r.writes(t.Context(), slowPort, "postgres", first) == nil {
+			t.Error("a drained server gets a client")
+		}
+		do(t, balancer, r.work(end, nil), true, "drains no server")
+		must.NoError(t, r.writes(t.Context(), slowPort, "postgres", first))
+	})
+
+	t.Run("a switchover", func(t *testing.T) {
+		stop := r.clients(t, "named", "named", "behind", "behind")
+		for range 2 { // as a second leader would
+			do(t, pooler, r.work(begin, first), true, "holds clients back")
+			do(t, balancer, r.work(begin, first), true, "no new sessions")
+		}
+		r.order(t, second)
+		for range 2 {
+			do(t, balancer, r.work(end, second), true, "sends clients to pg2")
+			for _, port := range []int{slowPort, slowPort, quickPort, agentPort, namePort} {
+				must.NoError(t, r.writes(t.Context(), port, "postgres", second))
+			}
+			do(t, pooler, r.work(end, second), true, "through to pg2")
+		}
+		stop(second)
+	})
+
+	t.Run("the next move is followed without a drain", func(t *testing.T) {
+		r.cluster.WaitHealthy(t)
+		r.order(t, first)
+		r.followed(t, first, quickPort, agentPort, namePort)
+	})
+}
+
+// paused asks the console by another client than the driver's.
+func (r *rig) paused(t *testing.T, database string) bool {
+	out := must.Get(r.Client.Exec(t.Context(), lab.Command{Argv: []string{lab.PostgreSQL(t) + "/psql", "-Axc", "SHOW DATABASES", "postgres://viewer:hush@" + r.at(poolPort) + "/pgbouncer"}}))(t)
+	_, rest, _ := strings.Cut(out, "name|"+database+"\n")
+	_, rest, _ = strings.Cut(rest, "paused|")
+	return strings.HasPrefix(rest, "1")
+}

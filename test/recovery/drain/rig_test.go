@@ -1,0 +1,205 @@
+//go:build integration
+
+package drain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/patroni"
+	"quorate/witness/recovery"
+)
+
+// The ports of the host app.
+const (
+	slowPort, quickPort, agentPort, namePort = 5001, 5002, 5003, 5004 // HAProxy, by how it follows
+	poolPort                                 = 6432
+)
+
+// The backend slow checks once an hour: it follows by our orders, or not at all.
+const haproxyFile = `
+global
+  stats socket ipv4@APP:9999 level admin
+  stats socket ipv4@APP:9998 level user
+  max-spread-checks 10ms
+defaults
+  mode tcp
+  timeout connect 10s
+  timeout client 1h
+  timeout server 1h
+  timeout check 20s
+resolvers witnesses
+  nameserver w WITNESS:53
+listen slow
+  bind :5001
+  option httpchk GET /primary
+  server one DB1:5432 check port 8008 inter 1h
+  server two DB2:5432 check port 8008 inter 1h
+listen quick
+  bind :5002
+  option httpchk GET /primary
+  default-server check port 8008 inter 1s fall 2 rise 1
+  server one DB1:5432
+  server two DB2:5432
+listen agent
+  bind :5003
+  default-server on-marked-down shutdown-sessions agent-check agent-inter 1s agent-addr 127.0.0.1 agent-port 7480
+  server pg1 DB1:5432 disabled agent-send "demo primary pg1\n"
+  server pg2 DB2:5432 disabled agent-send "demo primary pg2\n"
+listen name
+  bind :5004
+  server s primary.demo.db.test:5432 resolvers witnesses init-addr none
+listen blind
+  bind :5005
+  server one DB1:5432
+`
+
+const pgbouncerFile = `
+[databases]
+named = host=primary.demo.db.test dbname=postgres
+behind = host=127.0.0.1 port=5001 dbname=postgres
+fixed = host=DB1 dbname=postgres
+session = host=127.0.0.1 port=5001 dbname=postgres pool_mode=session
+[pgbouncer]
+listen_addr = APP
+unix_socket_dir =
+auth_file = DIR/users
+stats_users = viewer
+`
+
+type rig struct {
+	*patroni.Witnesses
+	cluster *patroni.Cluster
+	app     *lab.Host
+}
+
+func newRig(t *testing.T) *rig {
+	l := lab.Open(t)
+	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), app: l.Add(t, "app", 70)}
+	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2})
+	bmcs := map[string]*lab.BMC{}
+	for i, m := range r.cluster.Members {
+		bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+	}
+	r.Declare(t, r.cluster, bmcs, patroni.Policy{Fast: "off"})
+	r.cluster.Bootstrap(t)
+	r.cluster.Exec(t, "CREATE TABLE t (n serial)")
+
+	file := func(name, text string) string {
+		path := lab.Write(t, l.DataDir(), name, strings.NewReplacer("APP", r.app.IP(), "WITNESS", r.Nodes[0].Host.IP(),
+			"DB1", r.cluster.IPs()[0], "DB2", r.cluster.IPs()[1], "DIR", l.DataDir()).Replace(text))
+		r.app.Run(t, "chmod", "a+r", path)
+		return path
+	}
+	r.app.Boot(t, "mount --bind "+file("resolv.conf", "nameserver WITNESS\n")+" /etc/resolv.conf")
+	file("users", `"postgres" "hush"`+"\n"+`"quorate" "hush"`+"\n"+`"viewer" "hush"`+"\n")
+	r.app.Spawn(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "agent-check", "--witness", r.URLs()}})
+	r.app.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", file("haproxy.cfg", haproxyFile)}})
+	r.app.Spawn(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", file("pgbouncer.ini", pgbouncerFile+lab.PageBlock(t, "draining.md", "## PgBouncer", "ini"))}})
+	r.followed(t, r.cluster.Members[0], slowPort, quickPort, agentPort, namePort)
+	return r
+}
+
+func (r *rig) at(port int) string { return fmt.Sprint(r.app.IP(), ":", port) }
+
+func (r *rig) connect(ctx context.Context, port int, database string) (*pgx.Conn, error) {
+	config, err := pgx.ParseConfig("postgres://postgres:hush@" + r.at(port) + "/" + database + "?sslmode=disable&default_query_exec_mode=simple_protocol")
+	if err != nil {
+		return nil, err
+	}
+	config.DialFunc = func(ctx context.Context, _, address string) (net.Conn, error) { return r.Client.DialTCP(ctx, address) }
+	return pgx.ConnectConfig(ctx, config)
+}
+
+const insert = "INSERT INTO t DEFAULT VALUES RETURNING host(inet_server_addr())"
+
+// writes returns an error unless a new client writes to a member.
+func (r *rig) writes(ctx context.Context, port int, database string, m *patroni.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	conn, err := r.connect(ctx, port, database)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	var where string
+	err = conn.QueryRow(ctx, insert).Scan(&where)
+	return errors.Join(err, lab.Unless(where == m.Host.IP(), where))
+}
+
+// followed waits until some ports of HAProxy lead to a member, and to no other.
+func (r *rig) followed(t *testing.T, m *patroni.Member, ports ...int) {
+	t.Helper()
+	for _, port := range ports {
+		lab.Wait(t, lab.Bound, fmt.Sprint(m.Name, " behind port ", port), func(ctx context.Context) error {
+			return errors.Join(r.writes(ctx, port, "postgres", m), r.writes(ctx, port, "postgres", m))
+		})
+	}
+}
+
+// clients write through PgBouncer, each over one connection, and fail the test at their first error. stop returns when each has written
+// to a member.
+func (r *rig) clients(t *testing.T, databases ...string) (stop func(last *patroni.Member)) {
+	var group sync.WaitGroup
+	var until atomic.Pointer[patroni.Member]
+	ctx, cancel := context.WithTimeout(t.Context(), 2*lab.Bound)
+	t.Cleanup(func() { cancel(); group.Wait() })
+	for _, database := range databases {
+		conn := must.Get(r.connect(ctx, poolPort, database))(t)
+		group.Go(func() {
+			defer conn.Close(ctx)
+			var longest time.Duration
+			for n, where := 0, ""; ; n++ {
+				began := time.Now()
+				if err := conn.QueryRow(ctx, insert).Scan(&where); err != nil {
+					t.Errorf("a client of %s: %v", database, err)
+					return
+				}
+				longest = max(longest, time.Since(began))
+				if last := until.Load(); last != nil && last.Host.IP() == where {
+					t.Logf("a client of %s: %d writes, the longest in %.2f s", database, n+1, longest.Seconds())
+					return
+				}
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+	return func(last *patroni.Member) { until.Store(last); group.Wait() }
+}
+
+// work is a check (no action) or a drain; holder may be nil.
+func (r *rig) work(action string, holder *patroni.Member) recovery.Work {
+	w := recovery.Work{Mode: recovery.ModePlanned, Left: time.Minute, Step: recovery.StepSpec{Kind: recovery.StepDrain, Action: action}}
+	for _, m := range r.cluster.Members {
+		place := recovery.Place{Member: m.Name, Address: m.Host.IP()}
+		if w.Members = append(w.Members, place); m == holder {
+			w.Holder = place
+		} else if action == "" {
+			w.Step.Kind, w.Target = recovery.StepCheck, place
+		}
+	}
+	return w
+}
+
+// do wants an outcome that is good or not, and says something.
+func do(t *testing.T, d recovery.Driver, w recovery.Work, ok bool, says string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), w.Left)
+	defer cancel()
+	got := d.Do(ctx, w)
+	t.Log(got.Text)
+	if got.OK != ok || !strings.Contains(got.Text, says) || strings.Contains(got.Text, "hush") {
+		t.Fatalf("%s %s: %+v, want %v and %q", w.Step.Kind, w.Step.Action, got, ok, says)
+	}
+}
