@@ -8,8 +8,11 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/haproxy"
+	"quorate/witness/recovery/pgbouncer"
 	"quorate/witness/recovery/postgres"
 	"quorate/witness/recovery/synthetic"
+	"quorate/witness/recovery/webhook"
 	"quorate/witness/words"
 )
 
@@ -26,6 +29,15 @@ var Drivers = map[string]Opener{
 	},
 	recovery.DriverTCP: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
 		return synthetic.OpenTCP(env, spec, settings)
+	},
+	recovery.DriverHAProxy: func(env Env, _ *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return haproxy.Open(env.Dial, settings)
+	},
+	recovery.DriverPgBouncer: func(env Env, _ *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return pgbouncer.Open(env.Dial, settings)
+	},
+	recovery.DriverWebhook: func(env Env, _ *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return webhook.Open(env.Dial, settings)
 	},
 	recovery.DriverBackup: func(_ Env, _ *recovery.EndpointSpec, settings map[string]string) (_ recovery.Driver, faults error) { // agents do its steps
 		for _, name := range words.SortedKeys(settings) {
