@@ -4,7 +4,8 @@
 #   AGAINST=rev                 the witnesses of that commit are the peer: the etcd API, memory, and Patroni's failover
 #   SHORT=1                     the same suites with three runs, and of Patroni's faults only the power loss
 #   QUORATE_BENCH_RUNS=5        how often each fault is brought about on each side
-#   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, watch, leases, failover; of test/patroni: power-loss, silent-loss, switchover; of test/pairs: sentinel
+#   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, watch, leases, failover; of test/patroni: power-loss, silent-loss,
+#                               switchover, switchover-quorum, switchover-before-stop; of test/pairs: sentinel
 #   QUORATE_BENCH_PEER=only     Patroni over the peer alone
 #   QUORATE_ORCHESTRATOR=path   the program of github.com/openark/orchestrator, which Debian lacks; without it MariaDB is not measured
 set -eu

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,10 +17,11 @@ import (
 )
 
 // TestBenchSwitchover measures the write outage of `witnessctl switchover` and of `patronictl switchover` over etcd in turn,
-// with the same settings of Patroni. Quorum commit needs Patroni 4.
+// with the same settings of Patroni. All parts but the first need Patroni 4.
 func TestBenchSwitchover(t *testing.T) {
 	runs := lab.Runs(t)
-	if !lab.Part("switchover") && !lab.Part("switchover-quorum") {
+	parts := []string{"switchover", "switchover-before-stop", "switchover-quorum"}
+	if !slices.ContainsFunc(parts, lab.Part) {
 		t.Skip("none of its parts is wanted")
 	}
 	version := strings.TrimSpace(string(must.Get(exec.CommandContext(t.Context(), "patroni", "--version").Output())(t)))
@@ -30,17 +32,24 @@ func TestBenchSwitchover(t *testing.T) {
 	} else {
 		sides[1] = etcdStack(t)
 	}
-	for _, part := range []string{"switchover", "switchover-quorum"} {
-		quorum := part == "switchover-quorum"
-		if !lab.Part(part) || quorum && strings.HasPrefix(version, "patroni 3") {
+	for _, part := range parts {
+		if !lab.Part(part) || part != "switchover" && strings.HasPrefix(version, "patroni 3") {
 			continue
+		}
+		// A PostgreSQL that is gone before Patroni looks spares that its sleep of a second: this part shows what the sleep costs.
+		stop := "null"
+		if part == "switchover-before-stop" {
+			stop = lab.PostgreSQL(t) + "/pg_ctl stop -m fast -t 1 -D data"
+		}
+		for _, s := range sides {
+			s.cluster.Patronictl(t, "edit-config", "--force", "-q", "-s", "postgresql.before_stop="+stop)
 		}
 		var seconds [2][]float64
 		for round := range runs {
 			phase := rand.N(loopSeconds * time.Second) // of Patroni's loop, at which the order comes
 			for k := range sides {
 				i := (k + round) % 2
-				if quorum {
+				if part == "switchover-quorum" {
 					sides[i].quorumCommit(t)
 				}
 				sides[i].leader(t).waitTurn(t)

@@ -89,7 +89,9 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 		if len(w.last) == 0 {
 			w.last = ready
 		}
-		w.then(w.each(StepSpec{ID: "drain", Kind: StepDrain, Cluster: name, Action: DrainBegin, When: planned})...)
+		for _, drains := range inTurn(cfg, w.each(StepSpec{ID: "drain", Kind: StepDrain, Cluster: name, Action: DrainBegin, When: planned})) {
+			w.then(drains...)
+		}
 		w.then(StepSpec{ID: "failover", Kind: StepFailover, Cluster: name, When: unplanned})
 		w.then(StepSpec{ID: "switchover", Kind: StepSwitchover, Cluster: name}) // after a failover too: another than the wanted one may have won
 		w.follow(name)
@@ -105,7 +107,22 @@ func byAgent(spec *cluster.ClusterSpec) bool { return spec.Kind == "corosync" }
 // follow leads clients to the new holder.
 func (w *writer) follow(name string) {
 	w.then(StepSpec{ID: "writable", Kind: StepWait, Cluster: name, Until: UntilWritable})
-	w.then(w.each(StepSpec{ID: "resume", Kind: StepDrain, Cluster: name, Action: DrainEnd})...)
+	for _, drains := range inTurn(w.config, w.each(StepSpec{ID: "resume", Kind: StepDrain, Cluster: name, Action: DrainEnd})) {
+		w.then(drains...)
+	}
+}
+
+// inTurn splits beginnings, or ends, of drains into those that come first and the rest. A pooler may stand before a balancer, and
+// its clients see errors if it uses one that is drained: so it is drained first, and let go last.
+func inTurn(cfg Config, drains []StepSpec) (turns [2][]StepSpec) {
+	for _, s := range drains {
+		turn, e := 1, cfg.Recovery().Endpoint(s.Endpoint)
+		if pools := e != nil && e.Driver == DriverPgBouncer; pools == (s.Action == DrainBegin) {
+			turn = 0
+		}
+		turns[turn] = append(turns[turn], s)
+	}
+	return turns
 }
 
 // afterwards measures, and makes the cluster whole again. It powers no old primary on: what only that one has may be wanted, and

@@ -101,8 +101,13 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 		}
 		return specs
 	}
+	drain := func(of *Step, action string, steps []*Step) {
+		for _, specs := range inTurn(tx.State.config, with(action, steps...)) {
+			then(of, specs...)
+		}
+	}
 	if held := e.Outstanding(StepDrain, DrainBegin); len(held) > 0 {
-		then(held[0], with(DrainEnd, held...)...)
+		drain(held[0], DrainEnd, held)
 	}
 	if e.Ending == RolledBack {
 		for _, s := range e.Outstanding(StepFence, FenceOff) {
@@ -118,10 +123,10 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 			seen[s.Cluster] = true
 			drains := slices.DeleteFunc(slices.Clone(e.Steps), func(o *Step) bool { return o.Kind != StepDrain || o.Cluster != s.Cluster })
 			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilRejoined})
-			then(s, with(DrainBegin, drains...)...)
+			drain(s, DrainBegin, drains)
 			then(s, StepSpec{Kind: StepSwitchover, Cluster: s.Cluster, To: Origin})
 			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilWritable})
-			then(s, with(DrainEnd, drains...)...)
+			drain(s, DrainEnd, drains)
 		}
 	}
 	if low := e.Outstanding(StepDNS, DNSLower); len(low) > 0 {

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"quorate/witness"
@@ -87,13 +88,40 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 			}
 			r.rescued[at] = true
 			w := v.State.Work(e, s, s.Began)
-			w.Step.Action, w.Holder, w.Left, w.Key = recovery.DrainEnd, recovery.Place{}, rescueMax, w.Key+"-rescue"
-			r.wg.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, rescueMax)
-				defer cancel()
-				o := r.do(ctx, w)
-				r.Log.Warn("no witness leads, so this one ends a drain", "execution", e.ID, "endpoint", s.Endpoint, "ended", o.OK, "outcome", o.Text)
-			})
+			r.wg.Go(func() { r.letThrough(ctx, w, "no witness leads, so this one ends a drain") })
 		}
 	}
+}
+
+// takeBack ends a drain that this witness has just begun, unless the majority still wants it. A leader that stood still after it had
+// proven to be one may begin a drain after its successor has ended it, and nobody else would know.
+func (r *Runner) takeBack(ctx context.Context, w recovery.Work) {
+	if w.Step.Kind != recovery.StepDrain || w.Step.Action != recovery.DrainBegin {
+		return
+	}
+	asking, cancel := context.WithTimeout(ctx, leaderless)
+	defer cancel()
+	if wanted := retry(asking, r.Node.Barrier) && draining(r.Node.State(), w.Step.Endpoint); !wanted && ctx.Err() == nil {
+		r.letThrough(ctx, w, "this witness may have begun a drain too late, and ends it")
+	}
+}
+
+// draining says whether the end of a drain of an endpoint is still to begin.
+func draining(s *witness.State, endpoint string) bool {
+	there := func(s *recovery.Step) bool { return s.Endpoint == endpoint }
+	ending := func(s *recovery.Step) bool {
+		return there(s) && s.Action == recovery.DrainEnd && s.State == recovery.Running
+	}
+	return slices.ContainsFunc(s.OpenExecutions(), func(e *recovery.Execution) bool {
+		return slices.ContainsFunc(e.Outstanding(recovery.StepDrain, recovery.DrainBegin), there) && !slices.ContainsFunc(e.Steps, ending)
+	})
+}
+
+// letThrough ends the drain that some work has begun, and redirects nothing.
+func (r *Runner) letThrough(ctx context.Context, w recovery.Work, why string) {
+	w.Step.Action, w.Holder, w.Left, w.Key = recovery.DrainEnd, recovery.Place{}, rescueMax, w.Key+"-rescue"
+	ctx, cancel := context.WithTimeout(ctx, rescueMax)
+	defer cancel()
+	o := r.do(ctx, w)
+	r.Log.Warn(why, "execution", w.Execution, "endpoint", w.Step.Endpoint, "ended", o.OK, "outcome", o.Text)
 }

@@ -110,7 +110,7 @@ func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 			}
 			wctx, stop := context.WithCancel(ctx)
 			r.working[at] = stop
-			r.wg.Go(func() { r.execute(wctx, at) })
+			r.wg.Go(func() { r.takeBack(ctx, r.execute(wctx, at)) })
 		}
 	}
 }
@@ -120,17 +120,17 @@ func running(b *recovery.Book, at step) bool {
 	return e != nil && e.Step(at.id) != nil && e.Step(at.id).State == recovery.Running
 }
 
-// execute does one step as a leader that has proven to be one, and commits its outcome.
-func (r *Runner) execute(ctx context.Context, at step) {
+// execute does one step as a leader that has proven to be one, and commits its outcome. It returns what the driver was given, if anything.
+func (r *Runner) execute(ctx context.Context, at step) (w recovery.Work) {
 	if !retry(ctx, r.Node.VerifyLeader) {
-		return
+		return w
 	}
 	view := r.View(r.Node.View())
 	if !running(view.Book, at) {
-		return
+		return w
 	}
 	e := view.Book.Execution(at.execution)
-	w := view.Book.Work(e, e.Step(at.id), view.Elapsed)
+	w = view.Book.Work(e, e.Step(at.id), view.Elapsed)
 	dctx, cancel := context.WithTimeout(ctx, w.Left-min(margin, w.Left/10))
 	defer cancel()
 	end := recovery.EndStep{Execution: at.execution, Step: at.id, Outcome: r.do(dctx, w)}
@@ -138,6 +138,7 @@ func (r *Runner) execute(ctx context.Context, at step) {
 		_, err := r.Node.ProposeLocal(ctx, end)
 		return err
 	})
+	return w
 }
 
 // retry says whether f has succeeded before ctx ended.
