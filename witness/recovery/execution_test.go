@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/recovery"
+	"quorate/witness/words"
 )
 
 const site = "plans: [{name: site, clusters: [app, db]}]\n"
@@ -129,4 +131,24 @@ func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
 	r.Must(r.Restore("w1"))
 	must.Equal(t, r.run(id, time.Minute).State, recovery.Stopped)
 	must.Contain(t, r.told[len(r.told)-1], " end")
+}
+
+func TestPoolersStandBeforeBalancers(t *testing.T) {
+	const balancer = "  - {name: proxy, driver: haproxy, cluster: db}\n"
+	for _, fails := range []string{"", "drain-proxy"} {
+		r := newRig(t, balancer+site)
+		r.fails = fails
+		e := r.ends(r.start(south), words.Either(fails == "", recovery.Completed, recovery.Stopped), words.Either(fails == "", "ss", "nn"))
+		var order []string
+		var before *recovery.Step
+		for _, s := range e.Steps {
+			if s.Kind == recovery.StepDrain && s.Begun {
+				if order = append(order, s.Action+" "+s.Endpoint); before != nil && before.Action == s.Action && !slices.Equal(s.Needs, []string{before.ID}) {
+					t.Errorf("%s needs %v", s.ID, s.Needs)
+				}
+				before = s
+			}
+		}
+		must.Equal(t, strings.Join(order, ", "), "begin pool, begin proxy, end proxy, end pool")
+	}
 }

@@ -5,6 +5,8 @@ package drain
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -35,7 +37,7 @@ func (r *rig) pooler(t *testing.T, database string, more ...string) recovery.Dri
 // order is the bare switchover, which drains nothing.
 func (r *rig) order(t *testing.T, to *patroni.Member) {
 	t.Helper()
-	r.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" })
+	r.WaitView(t, "full protection", protected)
 	lab.Wait(t, lab.Bound, "a switchover to "+to.Name, func(ctx context.Context) error {
 		status, text, err := r.Client.API(lab.Bound, nil).Call(ctx, "POST", r.Nodes[0].URL()+"/v1/clusters/demo/switchover", `{"to":"`+to.Name+`","by":"alice","reason":"test","wait":"60s"}`, nil)
 		return cmp.Or(err, lab.Unless(status/100 == 2, text))
@@ -49,7 +51,7 @@ func (r *rig) order(t *testing.T, to *patroni.Member) {
 func TestDrains(t *testing.T) {
 	r := newRig(t)
 	first, second := r.cluster.Members[0], r.cluster.Members[1]
-	balancer, pooler := r.balancer(t, 9999, "slow, quick, agent, name"), r.pooler(t, "named, behind", "wait=30s", "dns_wait=6s") // the zone's TTL is 5
+	balancer, pooler := r.balancer(t, 9999, "slow, quick, agent, name"), r.pooler(t, "named, behind", "wait=30s")
 
 	t.Run("checks", func(t *testing.T) {
 		w := r.work(check, first)
@@ -122,7 +124,47 @@ func TestDrains(t *testing.T) {
 		r.order(t, first)
 		r.followed(t, first, quickPort, agentPort, namePort)
 	})
+
+	if os.Getenv("QUORATE_RECOVERY") == "full" {
+		do(t, balancer, r.work(end, first), true, "sends clients to pg1")
+		t.Run("by plans", func(t *testing.T) { r.byPlans(t, first, second) })
+	}
 }
+
+// byPlans leaves it all to the witnesses: moves there and back, and then a power loss.
+func (r *rig) byPlans(t *testing.T, holder, other *patroni.Member) {
+	declare := func(databases string) {
+		r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", More: fmt.Sprintf(`endpoints:
+- {name: pool, driver: pgbouncer, cluster: demo, settings: {address: %q, password: hush, database: %q}}
+- {name: proxy, driver: haproxy, cluster: demo, settings: {address: %q, backend: slow}}`, r.at(poolPort), databases, r.at(9999))})
+	}
+	whole := func() {
+		r.cluster.WaitHealthy(t)
+		r.WaitView(t, "full protection", protected)
+	}
+	for _, database := range []string{"behind", "named"} {
+		declare(database)
+		for range 4 {
+			whole()
+			r.followedThrough(t, database, holder)
+			stop := r.clients(t, database, database)
+			r.Ctl(t, "switchover", "demo", "--to", other.Name, "--by", "alice", "--reason", "test")
+			must.NoError(t, r.writes(t.Context(), slowPort, "postgres", other))
+			stop(other)
+			holder, other = other, holder
+		}
+	}
+	whole()
+	holder.Host.KillAll(t)
+	r.followed(t, other, slowPort)
+}
+
+// followedThrough waits until a database of PgBouncer that no drain has led does lead to a member.
+func (r *rig) followedThrough(t *testing.T, database string, m *patroni.Member) {
+	lab.Wait(t, lab.Bound, database+" at "+m.Name, func(ctx context.Context) error { return r.writes(ctx, poolPort, database, m) })
+}
+
+func protected(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" }
 
 // paused asks the console by another client than the driver's.
 func (r *rig) paused(t *testing.T, database string) bool {

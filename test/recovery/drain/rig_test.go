@@ -82,17 +82,18 @@ type rig struct {
 	*patroni.Witnesses
 	cluster *patroni.Cluster
 	app     *lab.Host
+	bmcs    map[string]*lab.BMC
 }
 
 func newRig(t *testing.T) *rig {
 	l := lab.Open(t)
 	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), app: l.Add(t, "app", 70)}
 	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2})
-	bmcs := map[string]*lab.BMC{}
+	r.bmcs = map[string]*lab.BMC{}
 	for i, m := range r.cluster.Members {
-		bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		r.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
 	}
-	r.Declare(t, r.cluster, bmcs, patroni.Policy{Fast: "off"})
+	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off"})
 	r.cluster.Bootstrap(t)
 	r.cluster.Exec(t, "CREATE TABLE t (n serial)")
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/witness/host"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drain"
 )
@@ -27,7 +28,7 @@ type Driver struct {
 
 // Open reads the settings of docs/draining.md, and connects to nothing. Its error has all their faults.
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
-	d := &Driver{login: login{dial: dial}, wait: 5 * time.Second, dnsWait: 2 * time.Second}
+	d := &Driver{login: login{dial: dial}, wait: 5 * time.Second, dnsWait: (host.DefaultTTL + 1) * time.Second}
 	var address, database string
 	busy := "refuse"
 	faults := &fencing.Faults{Driver: recovery.DriverPgBouncer}

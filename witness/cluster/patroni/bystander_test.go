@@ -1,0 +1,50 @@
+package patroni_test
+
+import (
+	"net/netip"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/witness/cluster/patroni"
+)
+
+const three = "config pg=pg1@h1,pg2@h2,pg3@h3\nlease 1\nlease 2\nlease 3\nmember pg pg1 role=primary lease=1\n" +
+	"create /service/pg/leader pg1 lease=1\nmember pg pg2 lease=2\nmember pg pg3 lease=3"
+
+func TestBystander(t *testing.T) {
+	sc := scenario.Play(t, "level 2\n"+three)
+	for _, step := range [][2]string{
+		{"request switchover pg to=pg2", ""},
+		{"decide", ""},
+		{"giveup /service/pg/leader pg1", "h3"},
+		{"create /service/pg/leader pg2 lease=2", "h3"},
+		{"delete /service/pg/failover", "h3"},
+		{"member pg pg2 lease=2", ""},
+		{"giveup /service/pg/leader pg2", ""}, // a race, which needs everybody
+	} {
+		sc.Run(step[0])
+		s, held := sc.State(), ""
+		for _, h := range s.Config.Hosts {
+			if patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(h.Addresses[0])) {
+				held += h.Name
+			}
+		}
+		if stranger := patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr("192.0.2.1")); held != step[1] || stranger {
+			t.Errorf("after %q the watch of %q waits, want %q; a stranger's: %v", step[0], held, step[1], stranger)
+		}
+	}
+}
+
+// Patroni wakes when the text of its settings changes. Logs of feature level 1 have no such change.
+func TestSwitchoverWakesTheHolder(t *testing.T) {
+	for _, c := range [][3]string{{"level 2\n", "{}", "{} "}, {"level 2\n", "{} ", "{}"}, {"", "{}", "{}"}} {
+		sc := scenario.Play(t, c[0]+three)
+		sc.Must(memlog.Write("/service/pg/config", c[1], 0))
+		sc.Run("request switchover pg to=pg2")
+		sc.Run("decide")
+		if got := string(sc.State().KV.Get("/service/pg/config").Value); got != c[2] || sc.State().Cluster("pg").Switch == "" {
+			t.Errorf("%q: the settings are %q", c, got)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package runner
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+type driverFunc func(recovery.Work)
+
+func (f driverFunc) Do(_ context.Context, w recovery.Work) recovery.Outcome {
+	f(w)
+	return recovery.Outcome{OK: true}
+}
+
+// While a leader stands still with the beginning of a drain in its hands, another one takes some steps.
+func TestALateDrainIsTakenBack(t *testing.T) {
+	for steps, want := range []string{"begin pg1", "begin pg1", "begin pg1, end ", "begin pg1, end "} {
+		l := memlog.Start(t)
+		l.Patroni(t, "off")
+		cfg := l.Config()
+		cfg.Endpoints = []recovery.EndpointSpec{{Name: "pool", Driver: recovery.DriverPgBouncer, Cluster: "demo"}}
+		cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"demo"}, Steps: []recovery.StepSpec{
+			{ID: "hold", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainBegin},
+			{ID: "free", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainEnd},
+		}}}
+		l.Must(witness.Configure{Config: cfg})
+		r := &Runner{Env: Env{Node: l.Node, Log: slog.New(slog.DiscardHandler)}}
+		e, refusal := r.View(l.View()).Compose(recovery.Wish{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
+		if refusal != nil {
+			t.Fatal(refusal)
+		}
+		l.Must(recovery.StartCmd{Execution: *e})
+		id, done := l.State().Index, recovery.Outcome{OK: true}
+		l.Must(r.View(l.View()).Due()...)
+
+		var told []string
+		r.endpoints = map[string]*endpoint{"pool": {turn: make(chan struct{}, 1), driver: driverFunc(func(w recovery.Work) {
+			if told = append(told, w.Step.Action+" "+w.Holder.Member); len(told) == 1 {
+				for _, cmd := range []entry.Command{
+					recovery.EndStep{Execution: id, Step: "hold", Outcome: done},
+					recovery.BeginStep{Execution: id, Step: "free", Epoch: w.Epoch},
+					recovery.EndStep{Execution: id, Step: "free", Outcome: done},
+				}[:steps] {
+					must.Get(l.Apply(cmd))(t)
+				}
+				r.working[step{id, "hold"}]() // the next look would
+			}
+		})}}
+		r.work(t.Context(), r.View(l.View()), true)
+		r.Wait()
+		must.Equal(t, strings.Join(told, ", "), want)
+	}
+}
