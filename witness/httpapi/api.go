@@ -104,6 +104,8 @@ type Options struct {
 	ClosedRoles bool
 	// Backups makes backups; nil makes none.
 	Backups Backups
+	// Plans asks endpoints, and keeps aborts while there is no leader; nil does neither.
+	Plans Plans
 	// TurnedAway is told of a renewal, from ip:port, for which there was no budget; may be nil.
 	TurnedAway func(remote, principal, why string)
 	// Origins are those whose pages may read, such as https://status.example.org.
@@ -164,6 +166,7 @@ func (a *API) describe() {
 	cfg.DocsPath, cfg.SchemasPath = "", "" // a documentation page would need a CDN
 	cfg.CreateHooks = nil                  // no $schema links in answers
 	cfg.Transformers = []huma.Transformer{a.ownErrors}
+	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	cfg.OpenAPIPath = "" // see publish
 	h := humago.New(a.mux, cfg)
 	a.publish(h)

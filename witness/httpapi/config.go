@@ -125,7 +125,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
 	out.Losses = append(out.Losses, s.Losses(cfg)...)
-	find := []func(*witness.Config) []host.Fault{(*witness.Config).Warnings}
+	find := []func(*witness.Config) []host.Fault{(*witness.Config).Warnings, func(c *witness.Config) []host.Fault { return s.Unopenable(c) }}
 	if a.opts.ZoneWarnings != nil {
 		find = append(find, a.opts.ZoneWarnings)
 	}

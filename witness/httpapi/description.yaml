@@ -30,6 +30,7 @@ document:
     - {name: fencing, description: "Powering hosts off and on, with proof"}
     - {name: leases, description: "For what runs in pairs, or only once: acquire, renew, release"}
     - {name: load balancers, description: "Checks that answer by their status, also to HEAD and OPTIONS"}
+    - {name: plans, description: "Recovery plans, and their executions"}
     - {name: requests, description: "Orders, from when they are given until they are over"}
     - {name: witnesses, description: The witnesses themselves}
   paths:
@@ -139,6 +140,16 @@ operations:
   switchover: *order
   confirm-off: *order
   approve: *order
+  start-plan: &start
+    description: Needs its permission for all clusters of the plan, and fence for the hosts that it may power off or on.
+    responses:
+      "200": {description: "It was a dry run.", content: &execution {application/json: {schema: {$ref: "#/components/schemas/ExecutionBody"}}}}
+      "202": {description: "It is started.", content: *execution, headers: *taken}
+      "424": {$ref: "#/components/responses/NotKnown"}
+  start-way-back: *start
+  abort-execution:
+    responses:
+      "202": {description: "There is no leader: this witness keeps the abort.", content: *execution}
   cancel:
     description: Needs the permission that the order needed. A program takes back only its own.
     x-permission: null
@@ -211,6 +222,11 @@ words:
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
   - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind], open: true, are: [person, program, witness]}
+  - {go: witness/recovery ^Step, of: [StepSpec.kind, Step.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify]}
+  - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after]}
+  - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
+  - {of: [Step.state], open: true, are: [pending, running, done, failed, skipped]}
+  - {of: [StartOrder.mode]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
   - {of: [ClusterView.kind, ClusterSpec.kind], open: true, are: [patroni, corosync, lease]}
   - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, turned-away, deaf]}

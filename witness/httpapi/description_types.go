@@ -18,6 +18,18 @@ import (
 // goDuration is what time.ParseDuration takes, or nothing. It is not the format "duration", which is that of ISO 8601.
 const goDuration = `^[-+]?(0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))*)$`
 
+// schemaName is the name of the type, but for those of plans whose names other rooms have taken, or that say too little by themselves.
+func schemaName(t reflect.Type, hint string) string {
+	name := huma.DefaultSchemaNamer(t, hint)
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	if strings.HasSuffix(t.PkgPath(), "/recovery") && slices.Contains([]string{"Approval", "Loss", "Outcome", "Phase", "Place", "Table"}, name) {
+		return "Step" + name
+	}
+	return name
+}
+
 // types adds to the schemas what the framework does not see: the evidence, words, and what times count.
 func (n *notes) types(schemas object, known huma.Registry) {
 	more := huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)

@@ -79,6 +79,17 @@ func (a *API) operations() map[string][]operation {
 			{id: "end-task", route: "POST /v1/clusters/{cluster}/tasks/{execution}/{step}", may: access.MayUseKeys, urgent: true, serve: answers(a.endTask), summary: "An agent says how its step has ended"},
 			{id: "qnetd", route: "GET /v1/qnetd", may: access.MayRead, part: true, serve: reads(a.qnetd), summary: "The quorum device for corosync: its clients and where the votes are"},
 		},
+		"plans": { // each asks for its permission again, for all clusters of the plan
+			{id: "list-plans", route: "GET /v1/plans", may: access.MayRead, part: true, serve: reads(a.listPlans), summary: "The declared plans, and that of each cluster"},
+			{id: "get-plan", route: "GET /v1/plans/{plan}", may: access.MayRead, part: true, serve: reads(a.getPlan), summary: "One plan with its steps"},
+			{id: "start-plan", route: "POST /v1/plans/{plan}/executions", may: access.MaySwitch, part: true, urgent: true, serve: raw(a.startPlan), summary: "Execute a plan, or say what that would do"},
+			{id: "list-executions", route: "GET /v1/executions", may: access.MayRead, part: true, serve: reads(a.listExecutions), summary: "The executions that are kept"},
+			{id: "get-execution", route: "GET /v1/executions/{execution}", may: access.MayRead, part: true, urgent: true, serve: reads(a.getExecution), summary: "One execution: its steps, what they found, what they wait for"},
+			{id: "approve-execution", route: "POST /v1/executions/{execution}/approve", may: access.MayApprove, part: true, urgent: true, serve: answers(a.answerGate(false)), summary: "Agree at a gate"},
+			{id: "deny-execution", route: "POST /v1/executions/{execution}/deny", may: access.MayApprove, part: true, urgent: true, serve: answers(a.answerGate(true)), summary: "Keep a gate closed"},
+			{id: "abort-execution", route: "POST /v1/executions/{execution}/abort", may: access.MaySwitch, part: true, urgent: true, serve: raw(a.abortExecution), summary: "End an execution early, also without a leader"},
+			{id: "start-way-back", route: "POST /v1/executions/{execution}/back", may: access.MaySwitch, part: true, urgent: true, serve: raw(a.startBack), summary: "Move the clusters of an execution back to where they were"},
+		},
 		"leases": {
 			{id: "acquire", route: "POST /v1/leases/{lease}/acquire", may: access.MayUseKeys, urgent: true, routine: true, serve: answers(a.acquire), summary: "Begin or renew a session, and take the lease if it is vacant and the rules allow it"},
 			{id: "renew", route: "POST /v1/leases/{lease}/renew", may: access.MayUseKeys, urgent: true, routine: true, serve: answers(a.renew), summary: "Renew a session, report, and hear what to do"},

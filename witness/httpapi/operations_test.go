@@ -17,6 +17,7 @@ import (
 	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 	"quorate/witness/member"
+	"quorate/witness/recovery"
 	"quorate/witness/zone"
 )
 
@@ -110,6 +111,15 @@ var calls = map[string]struct {
 	"cluster-history":       {"/v1/clusters/demo/history", "", readers},
 	"switchover":            {"/v1/clusters/demo/switchover", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"prepare-cluster":       {"/v1/clusters/demo/prepare", `{"state":"prepare","reason":"r"}`, []string{"admin", "operator"}},
+	"list-plans":            {"/v1/plans", "", everybody},
+	"get-plan":              {"/v1/plans/demo", "", readers},
+	"start-plan":            {"/v1/plans/demo/executions", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"list-executions":       {"/v1/executions", "", everybody},
+	"get-execution":         {"/v1/executions/99999", "", readers},
+	"approve-execution":     {"/v1/executions/99999/approve", `{"reason":"r","step":"gate"}`, []string{"admin", "approver"}},
+	"deny-execution":        {"/v1/executions/99999/deny", `{"reason":"r","step":"gate"}`, []string{"admin", "approver"}},
+	"abort-execution":       {"/v1/executions/99999/abort", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"start-way-back":        {"/v1/executions/99999/back", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"cluster-role":          {"/v1/clusters/demo/role/primary", "", nil},
 	"member-role":           {"/v1/clusters/demo/role/primary/pg1", "", nil},
 	"list-fences":           {"/v1/fences", "", everybody},
@@ -235,6 +245,11 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		if id == "cancel" { // which is proposed only for an order that there is
 			order, _ := fresh.call("POST", "/v1/fences", reboot, "Who", "admin")
 			tc.path = order.Header.Get("Location") + "/cancel"
+		}
+		if strings.HasPrefix(tc.path, "/v1/executions/99999") { // one that has taken the cluster from pg2
+			earlier := recovery.Execution{Mode: recovery.ModePlanned, Who: want, Config: l.State().ConfigVersion, Aims: []recovery.Aim{{Cluster: "demo", From: "pg2", Epoch: 1}}}
+			fresh.mem.Do(t, recovery.StartCmd{Execution: earlier})
+			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		last := l.State().LastEvent()
 		res, raw := d.call(route[0], tc.path, tc.body, "Who", "admin",

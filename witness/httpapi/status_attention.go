@@ -58,6 +58,7 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]health.
 			})
 		}
 	}
+	out = append(out, executionAttention(s, sees, maxAttention-len(out))...)
 	out = append(out, trustAttention(s, sees, told, maxAttention-len(out))...)
 	for name := range s.Clusters() {
 		if hosts, cost, do := s.Unproven(name); len(hosts) > 0 && len(out) < maxAttention && sees(name, "") {

@@ -68,9 +68,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 	case c != nil:
 		cmd.Epoch = c.Epoch
 	}
-	if move := e.moveOf(s); move != nil {
-		cmd.Target = w.target(e, c, move.To)
-	}
+	cmd.Target = w.targetOf(e, s)
 	if cmd.Findings = w.judge(s, cmd.Target); len(refusals(cmd.Findings)) > 0 {
 		if f := refusals(cmd.Findings)[0]; waited >= min(patience, s.Limit()) || e.holdsBack(s.Cluster) {
 			return fail(Outcome{Rule: f.Rule, Text: f.Text, Findings: cmd.Findings})
@@ -88,6 +86,14 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 		}
 	}
 	return cmd
+}
+
+// targetOf returns the member to which the move leads that a step is or prepares, or "".
+func (v View) targetOf(e *Execution, s *Step) string {
+	if move := e.moveOf(s); move != nil {
+		return v.target(e, v.Book.clusters.Cluster(s.Cluster), move.To)
+	}
+	return ""
 }
 
 // moveOf returns the move that a step is or prepares: for a check and a drain the next one of its cluster. A check

@@ -165,15 +165,18 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 	return false, "has " + strings.Join(figures, " and ")
 }
 
-// String says what a promotion of the member would lose.
-func (s Standby) String() string {
+// String names the member, and says how far behind it is.
+func (s Standby) String() string { return s.Member + " (" + s.Behind() + ")" }
+
+// Behind says what a promotion of the member would lose.
+func (s Standby) Behind() string {
 	switch {
 	case s.Unfit != "":
-		return s.Member + ", unfit: " + s.Unfit
+		return "unfit: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%s, %d bytes behind by its last report (how much time that is, only an endpoint of the driver postgres tells)", s.Member, s.LagBytes)
+		return fmt.Sprintf("%d bytes behind by its last report; the time is known only with an endpoint of the driver postgres", s.LagBytes)
 	}
-	return fmt.Sprintf("%s, %s, %s behind", s.Member, words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
+	return fmt.Sprintf("%s, %s behind", words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }
 
 func lagText(bytes uint64, span time.Duration, withBytes, withSpan bool) string {

@@ -19,6 +19,8 @@ type Work struct {
 	Holder    Place         `json:"holder,omitzero"` // now; of a corosync cluster: after its last move in this execution
 	Target    Place         `json:"target,omitzero"` // of a check, a switchover or a failover
 	Members   []Place       `json:"members,omitempty"`
+
+	DryRun *Execution `json:"-"` // of a check that only looks: the execution that nobody has started; Execution is 0
 }
 
 // Place is where a member is.

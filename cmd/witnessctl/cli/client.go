@@ -32,6 +32,7 @@ type call struct {
 	body   []byte
 	kind   string        // content type of the body
 	wait   time.Duration // how long the witness is told to wait
+	key    string        // its idempotency key
 	again  bool          // doing it twice does no harm
 	state  bool          // it reads the state, so --consistent holds for it
 }
@@ -208,6 +209,9 @@ func (a *app) request(ctx context.Context, server string, c call) (*http.Respons
 	}
 	if c.kind != "" {
 		req.Header.Set("Content-Type", c.kind)
+	}
+	if c.key != "" {
+		req.Header.Set(httpapi.HeaderKey, c.key)
 	}
 	if a.identity.token != "" {
 		req.Header.Set("Authorization", "Bearer "+a.identity.token)

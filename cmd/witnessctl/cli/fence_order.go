@@ -246,25 +246,3 @@ type reported struct{ err *httpapi.Error }
 
 func (r *reported) Error() string { return r.err.Error() }
 func (r *reported) Unwrap() error { return r.err }
-
-func (a *app) switchoverCommand() command {
-	return command{
-		use: "switchover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: needsReason, flags: a.switchover, short: "Move a cluster to another member in good order",
-		long: `switchover asks Patroni, or the holder of a lease, to hand over, and waits
-until the new holder is granted. For a lost holder the witnesses fail over by
-themselves: see cluster explain. If no member of a lease has all data,
---to MEMBER --override lease.behind accepts the loss.
-
-` + exitHelp,
-		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover demo --to pg2 --by anna --reason 'ticket 4711'",
-	}
-}
-
-func (a *app) switchover(c *cobra.Command) action {
-	o := orderFlags(c, 90*time.Second)
-	to := c.Flags().String("to", "", "the member that shall take over (default: the one with the least lag)")
-	return func(ctx context.Context, args []string) error {
-		order := httpapi.SwitchoverOrder{To: *to, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override}
-		return a.order(ctx, o, path("clusters", args[0], "switchover"), order)
-	}
-}

@@ -136,6 +136,10 @@ func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Fin
 				b.Do(t, end)
 			}
 		}
+		steps := b.View().Recovery(time.Now()).Due()
+		for _, cmd := range steps {
+			_, _ = b.Apply(cmd) // one of them may end the execution
+		}
 		plan := witness.Decide(b.View())
 		if plan != nil {
 			b.Do(t, cluster.PlanCmd{Plan: *plan})
@@ -144,7 +148,7 @@ func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Fin
 		for _, act := range pending {
 			b.Do(t, execute(act))
 		}
-		if plan == nil && len(pending) == 0 {
+		if plan == nil && len(pending)+len(steps) == 0 {
 			return
 		}
 	}

@@ -34,7 +34,7 @@ func (j *job) check(ctx context.Context) {
 	planned := j.Mode != recovery.ModeFailover
 	no := words.Either(planned, health.No, health.Wait) // of what only costs time: with a primary that is lost, waiting costs more
 	if planned {
-		j.findings = append(j.findings, j.client.Ready(ctx))
+		j.findings = append(j.findings, j.client.Ready(ctx, j.Work))
 	}
 	v := j.await(ctx, 3*j.client.Timeout, func(v *survey) bool {
 		s := v.member(j.Target.Member)

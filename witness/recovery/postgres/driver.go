@@ -63,7 +63,7 @@ func (d *Driver) Run(ctx context.Context) {
 
 // Do does a step of kind check or verify. It changes nothing in the database.
 func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
-	j := &job{Driver: d, Work: w, move: synthetic.MoveOf(d.client.Node.State(), w.Execution, d.client.Cluster), sessions: d.sessions()}
+	j := &job{Driver: d, Work: w, move: synthetic.MoveOf(d.client.Node.State(), w, d.client.Cluster), sessions: d.sessions()}
 	defer j.sessions.close()
 	if w.Step.Kind == recovery.StepCheck {
 		j.check(ctx)

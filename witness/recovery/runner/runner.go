@@ -69,6 +69,17 @@ func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Co
 	all.Wait()
 }
 
+// Try has endpoints do the checks of a dry run, side by side.
+func (r *Runner) Try(ctx context.Context, checks []recovery.Work) []recovery.Outcome {
+	var all sync.WaitGroup
+	out := make([]recovery.Outcome, len(checks))
+	for i, w := range checks {
+		all.Go(func() { out[i] = r.do(ctx, w) })
+	}
+	all.Wait()
+	return out
+}
+
 // Wait returns when all that Look has left running has ended.
 func (r *Runner) Wait() { r.wg.Wait() }
 

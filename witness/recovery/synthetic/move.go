@@ -32,8 +32,8 @@ type Move struct {
 const clockError = 300 * time.Millisecond
 
 // MoveOf returns the last move of a cluster in an execution. One that is not kept counts as one without steps and aims.
-func MoveOf(s *witness.State, execution uint64, name string) Move {
-	m := Move{Execution: cmp.Or(s.Execution(execution), &recovery.Execution{})}
+func MoveOf(s *witness.State, w recovery.Work, name string) Move {
+	m := Move{Execution: cmp.Or(w.DryRun, s.Execution(w.Execution), &recovery.Execution{})}
 	if aim := m.Execution.Aim(name); aim != nil {
 		m.Aim = *aim
 	}
@@ -82,12 +82,12 @@ func Pause(ctx context.Context) bool {
 
 // Ready waits until attempts are confirmed at the fast rate, so that a move that follows is measured at that. It gives up
 // after some timeouts of an attempt.
-func (c *Client) Ready(ctx context.Context) health.Finding {
+func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.Timeout+time.Second)
 	defer cancel()
 	for began := c.Now(); ; {
 		all, err := c.Attempts()
-		if n := len(all) - 2; n >= 0 && all[n].Began > began && all[n].Result == Confirmed && all[n+1].Result == Confirmed {
+		if n := len(all) - 2; n >= 0 && (all[n].Began > began || w.DryRun != nil) && all[n].Result == Confirmed && all[n+1].Result == Confirmed {
 			return health.Finding{Rule: RuleClient, Verdict: health.Yes, Text: fmt.Sprintf("the synthetic client of %s gets through %s", c.Node.Name(), c.Through())}
 		}
 		if !Pause(ctx) {
@@ -107,7 +107,7 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 		case err == nil:
 			o.Witness = c.Node.Name()
 			o.Method = fmt.Sprintf("a client on %s %s through %s, every %s around the move; from its last success to the first of %d in a row, by one monotonic clock", o.Witness, c.Does, c.Through(), Fast, steady)
-			o.Phases = c.phases(MoveOf(c.Node.State(), m.Execution.ID, c.Cluster).Run, &o)
+			o.Phases = c.phases(MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster).Run, &o)
 			return o, nil
 		case errors.Is(err, ErrNoBefore):
 			return o, fmt.Errorf("%w, so it cannot be measured here: `witnessctl cluster history %s` has the times of the log", err, c.Cluster)

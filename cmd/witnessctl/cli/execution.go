@@ -1,0 +1,252 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/httpapi"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+func (a *app) executionCommand() command {
+	one := cobra.ExactArgs(1)
+	return command{
+		use: "execution", short: "Plans that run or have run: look, approve, abort, go back", example: "  witnessctl execution list\n  witnessctl execution show 412",
+		sub: []command{
+			{use: "list", short: "The latest executions", flags: a.listExecutions, example: "  witnessctl execution list --cluster shop"},
+			{use: "show ID", args: one, flags: a.showExecution, short: "The steps of one, what they found and what they wait for", example: "  witnessctl execution show 412 --follow"},
+			{
+				use: "approve ID", args: one, changes: needsReason, flags: a.answerGate("approve"), short: "Agree at the gate at which one waits", long: "Whoever started it cannot.\n\n" + exitHelp,
+				example: "  witnessctl execution approve 412 --reason 'the shop works from Dublin' --ticket CHG-4711",
+			},
+			{use: "deny ID", args: one, changes: needsReason, flags: a.answerGate("deny"), short: "Keep a gate closed", example: "  witnessctl execution deny 412 --reason 'not before the sale is over'"},
+			{
+				use: "abort ID", args: one, changes: needsReason, flags: a.abortExecution, short: "End one early; this works without a leader",
+				long: `A move that has begun is waited for. Then clients are let through and TTLs are
+raised again. A witness without a majority lets clients through by itself, and
+commits the abort when there is a leader.`,
+				example: "  witnessctl execution abort 412 --rollback --reason 'errors in Dublin'",
+			},
+			{
+				use: "back ID", args: one, changes: asksReason, flags: a.goBack, short: "Move the clusters of one back to where they were", long: runHelp,
+				example: "  witnessctl execution back 412 --reason 'Cork has power again'",
+			},
+		},
+	}
+}
+
+func (a *app) listExecutions(c *cobra.Command) action {
+	plan, name := c.Flags().String("plan", "", "only of this plan"), c.Flags().String("cluster", "", "only those that cover this cluster")
+	limit := c.Flags().Int("limit", 20, "how many")
+	return func(ctx context.Context, _ []string) error {
+		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *httpapi.ExecutionsBody) {
+			t := &table{head: []string{"Execution", "Plan", "Mode", "To", "State", "Began", "Took", "By", "Reason"}}
+			for _, e := range body.Executions {
+				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Wall), words.Either(e.Open(), "-", words.Span(e.Ended-e.Began)), e.Who.String(), e.Who.Reason)
+			}
+			t.write(w)
+			readOnlyNote(w, &body.Meta)
+		})
+	}
+}
+
+func stateOf(e *recovery.Execution) string {
+	return e.State + words.Either(e.State == recovery.Completed && e.Why != "", " with failures", "")
+}
+
+func (a *app) showExecution(c *cobra.Command) action {
+	follow := c.Flags().Bool("follow", false, "print its steps as they end, until it is over, also across gates")
+	return func(ctx context.Context, args []string) error {
+		if !*follow {
+			return do(ctx, a, get(path("executions", args[0]), nil), writeExecution)
+		}
+		body, err := fetch[httpapi.ExecutionBody](ctx, a, path("executions", args[0]))
+		if err != nil {
+			return err
+		}
+		return a.followExecution(ctx, &ordering{wait: true, timeout: entry.Forever}, body, true)
+	}
+}
+
+func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
+	e := body.Execution
+	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Wall), e.Who, e.Who.Reason, words.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	t, notes := &table{head: []string{"Step", "State", "At", "Took", "What"}}, slices.Clone(e.Gates)
+	for _, s := range e.Steps {
+		t.add(s.ID, s.State, words.Either(s.Begun, "+"+words.Span(s.Began-e.Began), "-"), words.Either(s.Begun && s.Over(), words.Span(s.Ended-s.Began), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Describe()))
+		notes = append(append(notes, s.Gates...), s.Outcome.Findings...)
+	}
+	t.write(w)
+	for i, f := range notes {
+		if f.Verdict != health.Yes && slices.Index(notes, f) == i {
+			fmt.Fprintf(w, "%s, %s: %s\n", f.Rule, f.Verdict, f.Text)
+		}
+	}
+	for _, s := range e.Steps {
+		if m := s.Outcome.Measured; m != nil && len(m.Phases) > 0 {
+			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p recovery.Phase) string { return p.Name + " " + words.Span(p.At) }), ", "))
+		}
+	}
+	if e.Why != "" {
+		fmt.Fprintf(w, "Why: %s\nWay out: %s\n", e.Why, dash(e.WayOut))
+	}
+	readOnlyNote(w, &body.Meta)
+}
+
+func (a *app) answerGate(verb string) func(*cobra.Command) action {
+	return func(c *cobra.Command) action {
+		o, step := &ordering{}, c.Flags().String("step", "", "the gate, if several wait")
+		o.waitFlags(c, 30*time.Minute)
+		return func(ctx context.Context, args []string) error {
+			return a.steer(ctx, o, post(path("executions", args[0], verb), httpapi.GateOrder{Step: *step, By: a.by, Reason: a.reason}), verb == "deny")
+		}
+	}
+}
+
+func (a *app) abortExecution(c *cobra.Command) action {
+	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back, and power on what it has powered off")
+	o.waitFlags(c, 30*time.Minute)
+	return func(ctx context.Context, args []string) error {
+		return a.steer(ctx, o, post(path("executions", args[0], "abort"), httpapi.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
+	}
+}
+
+// steer sends a word about an execution, and follows it. ends: that it does not complete is what was wanted.
+func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
+	var body httpapi.ExecutionBody
+	if err := a.send(ctx, c, &body); err != nil {
+		return err
+	}
+	if body.Kept {
+		for _, server := range a.servers { // another one may have a leader, or be the next
+			_ = a.only(server).send(ctx, c, new(httpapi.ExecutionBody))
+		}
+		return a.print(body, func(w io.Writer) {
+			fmt.Fprintf(w, "%s knows of no leader: it lets clients through by itself, and commits the abort when there is one\n", body.Node)
+		})
+	}
+	err := a.followExecution(ctx, o, &body, false)
+	if e := body.Execution; ends && !e.Open() && !slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Undoes != "" && s.State == recovery.Failed }) {
+		return nil
+	}
+	return err
+}
+
+func (a *app) goBack(c *cobra.Command) action {
+	o := startFlags(c)
+	return func(ctx context.Context, args []string) error {
+		return a.start(ctx, o, path("executions", args[0], "back"))
+	}
+}
+
+// aftercare is how long steps are waited for whose failure would stop nothing, once only such are left: a backup, a rejoin.
+var aftercare = 20 * time.Second
+
+// followExecution prints steps as they end, and makes the end of the execution that of the program. Unless it is patient, it returns
+// where only people can go on, or only aftercare is left.
+func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.ExecutionBody, patient bool) error {
+	id, told, until, cared := body.Execution.ID, map[string]string{}, time.Now().Add(o.timeout), false
+	out := words.Either(a.format == formatTable && o.wait, shown(a.out), io.Discard)
+	for {
+		e := body.Execution
+		writeNews(out, body, told, patient)
+		if !patient && !cared && onlyLeft(e, func(s *recovery.Step) bool { return s.OnFailure == recovery.FailContinue && s.Undoes == "" }) {
+			until, cared = time.Now().Add(min(aftercare, time.Until(until))), true
+		}
+		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && atGate(e) {
+			writeNews(out, body, told, true)
+			return a.concludeExecution(body, !o.wait || cared)
+		}
+		wait := min(time.Until(until), pollTime, words.Either(len(body.Waiting) > 0 && !patient, 2*time.Second, pollTime))
+		var next httpapi.ExecutionBody
+		err := a.send(ctx, call{
+			method: http.MethodGet, path: path("executions", fmt.Sprint(id)), again: true, wait: wait,
+			query: query("index", fmt.Sprint(body.Index), "wait", max(wait, time.Millisecond).Round(time.Millisecond).String(), "consistent", "1"),
+		}, &next)
+		switch {
+		case err == nil:
+			if patient || next.Index == body.Index || slices.EqualFunc(next.Execution.Steps, e.Steps, func(x, y *recovery.Step) bool { return x.State == y.State }) {
+				writeNews(out, &next, told, true) // what lasts is worth a line
+			}
+			*body = next
+		case ctx.Err() != nil:
+			return fmt.Errorf("interrupted; execution %d goes on without you: `witnessctl execution show %[1]d`, or `witnessctl execution abort %[1]d`", id)
+		case codeOf(err) != "" && codeOf(err) != entry.CodeNoQuorum && codeOf(err) != entry.CodeExhausted:
+			return err
+		default: // perhaps the leader is changing
+			pause(ctx, time.Second)
+		}
+	}
+}
+
+func onlyLeft(e *recovery.Execution, is func(*recovery.Step) bool) bool {
+	return !slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return !s.Over() && !is(s) })
+}
+
+// atGate says whether nothing happens before somebody answers.
+func atGate(e *recovery.Execution) bool {
+	gate := func(s *recovery.Step) bool { return s.Kind == recovery.StepApprove && s.State == recovery.Running }
+	return slices.ContainsFunc(e.Steps, gate) && onlyLeft(e, func(s *recovery.Step) bool {
+		return gate(s) || s.State == recovery.Pending && slices.ContainsFunc(s.Needs, func(id string) bool { return !e.Step(id).Over() })
+	})
+}
+
+// writeNews prints the steps that have ended, and with waits what the others wait for, unless that is told.
+func writeNews(w io.Writer, body *httpapi.ExecutionBody, told map[string]string, waits bool) {
+	e := body.Execution
+	if told[""] == "" {
+		told[""] = e.Plan
+		fmt.Fprintf(w, "Execution %d:\n", e.ID)
+	}
+	for _, s := range e.Steps {
+		line := ""
+		if text := body.Waiting[s.ID]; waits && text != "" {
+			line = fmt.Sprintf("  %-24s waits: %s\n", s.ID, text)
+		} else if s.State == recovery.Done || s.State == recovery.Failed {
+			line = fmt.Sprintf("  %-24s %s: %s\n", s.ID, s.State, s.Outcome.Text)
+		}
+		if line != "" && told[s.ID] != line {
+			told[s.ID] = line
+			fmt.Fprint(w, line)
+		}
+	}
+}
+
+// concludeExecution turns how far an execution is into an exit code. left: it is as wanted that it goes on.
+func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
+	e := body.Execution
+	failed := slices.IndexFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
+	if err := a.print(body, func(w io.Writer) {
+		if e.Open() {
+			fmt.Fprintf(w, "execution %d goes on: `witnessctl execution show %[1]d --follow`\n", e.ID)
+		} else {
+			fmt.Fprintf(w, "execution %d: %s after %s%s\n", e.ID, stateOf(e), words.Span(e.Ended-e.Began), words.Either(e.WayOut == "", "", "\nway out: "+e.WayOut))
+		}
+	}); err != nil {
+		return err
+	}
+	switch {
+	case !e.Open() && e.Why == "", e.State == recovery.Running && left && failed < 0:
+		return nil
+	case atGate(e):
+		return &exitError{ExitApproval, fmt.Errorf("execution %d waits at a gate: `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
+	case e.Open() && (failed < 0 || !left):
+		return words.Either(left, nil, fmt.Errorf("execution %d is still %s", e.ID, e.State))
+	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():
+		return &reported{&httpapi.Error{Meta: body.Meta, Code: entry.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
+	case e.Why == "":
+		return fmt.Errorf("step %s failed: %s", e.Steps[failed].ID, e.Steps[failed].Outcome.Text)
+	}
+	return fmt.Errorf("%s", e.Why)
+}

@@ -1,0 +1,248 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/httpapi"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+func (a *app) planCommand() command {
+	return command{
+		use: "plan", short: "Recovery plans: what they do, and running one", example: "  witnessctl plan list\n  witnessctl plan run shop --to dublin --dry-run",
+		long: "Each cluster has a plan under its own name, which nobody has to write. Plans for\nseveral clusters, and steps of your own, are declared: docs/recovery.md.",
+		sub: []command{
+			{use: "list", short: "The declared plans, and that of each cluster", run: show(a, "/v1/plans", writePlans)},
+			{
+				use: "show PLAN", args: cobra.ExactArgs(1), complete: a.planNames, flags: a.showPlan, short: "The steps of a plan, as a file that can be edited and applied",
+				example: "  witnessctl plan show shop --generated > shop-plan.yaml",
+			},
+			{
+				use: "run PLAN", args: cobra.ExactArgs(1), complete: a.planNames, changes: asksReason, flags: a.runPlan, short: "Execute a plan", long: runHelp,
+				example: "  witnessctl plan run site --to dublin --dry-run\n  witnessctl plan run site --to dublin --reason 'power work in Cork' --ticket CHG-4711\n  witnessctl plan run shop --failover --reason 'its storage hangs'",
+			},
+		},
+	}
+}
+
+const runHelp = `It first says what it will do, how long that took the last three times and what
+could be lost now; on a terminal it asks. Then it follows the execution, which
+goes on by itself if you leave.
+
+` + exitHelp
+
+func (a *app) switchoverCommand() command {
+	return command{
+		use: "switchover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.switchover, short: "Move a cluster to another member in good order",
+		long: `switchover runs the cluster's own plan: see plan show CLUSTER. For a lost holder
+the witnesses fail over by themselves: see cluster explain. If no member of a
+lease has all data, --to MEMBER --override lease.behind accepts the loss.
+
+` + runHelp,
+		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover shop --to dublin --dry-run\n  witnessctl switchover shop --to pg2 --reason 'new disks' --ticket CHG-4711",
+	}
+}
+
+func (a *app) planNames(ctx context.Context) ([]string, error) {
+	body, err := fetch[httpapi.PlansBody](ctx, a, "/v1/plans")
+	if err != nil {
+		return nil, err
+	}
+	return each(body.Plans, func(p httpapi.PlanView) string { return p.Name }), nil
+}
+
+func writePlans(w io.Writer, body *httpapi.PlansBody) {
+	t := &table{head: []string{"Plan", "Clusters", "Steps", "Last execution"}}
+	for _, p := range body.Plans {
+		t.add(p.Name, strings.Join(p.Clusters, ", "), words.Either(p.Generated, "generated", "written"), words.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
+	}
+	t.write(w)
+}
+
+func (a *app) showPlan(c *cobra.Command) action {
+	generated := c.Flags().Bool("generated", false, "the steps that would be generated for its clusters, also if it has its own")
+	return func(ctx context.Context, args []string) error {
+		return do(ctx, a, get(path("plans", args[0]), query("generated", words.Either(*generated, "true", ""))), func(w io.Writer, body *httpapi.PlanBody) {
+			p := body.Plan
+			if slices.Contains(p.Clusters, p.Name) {
+				fmt.Fprintf(w, "# The plan of cluster %s. To change it, declare it under a name of its own.\n", p.Name)
+				p.Name += "-plan"
+			}
+			fmt.Fprintf(w, "plans:\n  - name: %s\n    clusters: %s\n", oneLine(p.Name), oneLine(p.Clusters))
+			if p.Objective != 0 {
+				fmt.Fprintf(w, "    objective: %s\n", oneLine(p.Objective))
+			}
+			fmt.Fprintln(w, "    steps:")
+			for _, s := range p.Steps {
+				fmt.Fprintf(w, "      - %s\n", oneLine(s))
+			}
+		})
+	}
+}
+
+// oneLine returns a value as YAML in flow style.
+func oneLine(v any) string {
+	var n yaml.Node
+	_ = n.Encode(v) // texts and numbers
+	if n.Kind != yaml.ScalarNode {
+		n.Style = yaml.FlowStyle
+	}
+	raw, _ := yaml.Marshal(&n)
+	return strings.TrimSpace(string(raw))
+}
+
+// starting is how an execution is started.
+type starting struct {
+	*ordering
+	httpapi.StartOrder
+	failover, yes bool
+}
+
+func startFlags(c *cobra.Command) *starting {
+	o := &starting{ordering: orderFlags(c, 30*time.Minute)}
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would happen and what speaks against it, and change nothing")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
+	return o
+}
+
+func (o *starting) toFlag(c *cobra.Command) {
+	c.Flags().StringVar(&o.To, "to", "", "the site or the member that shall take over (default: the best standby)")
+}
+
+func (a *app) runPlan(c *cobra.Command) action {
+	o := startFlags(c)
+	o.toFlag(c)
+	c.Flags().BoolVar(&o.failover, "failover", false, "power the holders off and do not wait for them: what no standby has is lost")
+	return func(ctx context.Context, args []string) error {
+		return a.start(ctx, o, path("plans", args[0], "executions"))
+	}
+}
+
+func (a *app) switchover(c *cobra.Command) action {
+	o := startFlags(c)
+	o.toFlag(c)
+	return func(ctx context.Context, args []string) error {
+		// An order that ends an outage waits for no other step, and witnesses that are being upgraded have no plans yet.
+		if o.DryRun || !slices.Contains(o.override, cluster.BehindRule) {
+			err := a.start(ctx, o, path("plans", args[0], "executions"))
+			if api, ok := errors.AsType[*httpapi.Error](err); o.DryRun || !ok || api.Rule != "upgrade.level" && (api.Code != entry.CodeNotFound || !strings.Contains(api.Message, "/v1/plans/")) {
+				return err
+			}
+		}
+		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), httpapi.SwitchoverOrder{To: o.To, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override})
+	}
+}
+
+// start says what an execution would do, asks, starts exactly that, and follows it.
+func (a *app) start(ctx context.Context, o *starting, target string) error {
+	order := o.StartOrder
+	order.By, order.Reason, order.Override, order.Mode, order.DryRun = a.by, a.reason, o.override, words.Either(o.failover, recovery.ModeFailover, ""), true
+	if !o.DryRun && strings.TrimSpace(a.reason) == "" {
+		return errNoReason
+	}
+	var body httpapi.ExecutionBody
+	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil && (o.key == "" || o.DryRun || codeOf(err) != entry.CodeRefused) {
+		return err
+	} else if err == nil && (o.key == "" || o.DryRun || objection(&body) == nil) { // with its key it may have been started, and stand in its own way
+		if err := a.foretell(o, &body); err != nil || o.DryRun {
+			return err
+		}
+		order.Hash = body.Execution.Hash
+	}
+	order.DryRun, body = false, httpapi.ExecutionBody{}
+	c := post(target, order).repeatable()
+	c.key = o.idempotencyKey()
+	if err := a.send(ctx, c, &body); err != nil {
+		return err
+	}
+	return a.followExecution(ctx, o.ordering, &body, false)
+}
+
+// foretell shows a dry run, and returns why it must not be started, if so.
+func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
+	refused, asks := objection(body), !o.yes && !o.DryRun && isTerminal(a.stdin)
+	switch {
+	case o.DryRun:
+		if err := a.print(body, func(w io.Writer) { writeForecast(w, body) }); err != nil || refused == nil {
+			return err
+		}
+		return &reported{refused}
+	case refused != nil:
+		return refused
+	case a.format == formatTable:
+		writeForecast(shown(a.out), body)
+	case asks:
+		writeForecast(shown(a.err), body)
+	}
+	cuts := slices.ContainsFunc(body.Execution.Steps, func(s *recovery.Step) bool { return s.Disrupts() && s.Kind != recovery.StepSwitchover })
+	if !asks {
+		return words.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; nobody is here to confirm that: say --yes if you mean it"), nil)
+	}
+	fmt.Fprint(a.err, "Go on? [y/N] ")
+	if line, _ := a.readLine(); !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
+		return errors.New("not confirmed; nothing is done")
+	}
+	return nil
+}
+
+// objection returns all that a dry run has against an execution, or nil.
+func objection(body *httpapi.ExecutionBody) *httpapi.Error {
+	var texts, rules []string
+	for _, f := range body.Execution.Gates {
+		if f.Verdict == health.No {
+			texts, rules = append(texts, f.Text), append(rules, f.Rule)
+		}
+	}
+	for _, s := range body.Execution.Steps {
+		if s.State == recovery.Failed && s.OnFailure != recovery.FailContinue {
+			texts, rules = append(texts, "step "+s.ID+" would fail: "+s.Outcome.Text), append(rules, cmp.Or(s.Outcome.Rule, "plan.check"))
+		}
+	}
+	for i := 1; i < len(texts); i++ {
+		texts[i] = "and by " + rules[i] + ": " + texts[i]
+	}
+	if len(texts) == 0 {
+		return nil
+	}
+	return &httpapi.Error{Meta: body.Meta, Code: entry.CodeRefused, Rule: rules[0], Message: strings.Join(texts, "; ")}
+}
+
+func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
+	e, spans := body.Execution, func(all []time.Duration) string {
+		return cmp.Or(strings.Join(each(all, words.Span), ", "), "not known")
+	}
+	fmt.Fprintf(w, "Plan %s (%s) will:\n", e.Plan, e.Mode)
+	for _, s := range e.Steps {
+		if aim := e.Aim(s.Cluster); s.To == "" && aim != nil {
+			s = &recovery.Step{StepSpec: s.StepSpec, Target: aim.To, Outcome: s.Outcome}
+		}
+		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Describe(), words.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
+	}
+	for _, f := range e.Gates {
+		fmt.Fprintf(w, "Gate %s: %s\n", f.Verdict, f.Text)
+	}
+	for _, f := range body.Forecasts {
+		aim := e.Aim(f.Cluster)
+		fmt.Fprintf(w, "%s%s: the last outages were %s%s\n", f.Cluster, words.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
+			spans(f.Outages), words.Either(aim.RTO == 0, "", fmt.Sprintf(" (rto %s)", aim.RTO)))
+		if f.Expected != nil {
+			fmt.Fprintf(w, "  %s%s: %s\n", words.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
+				words.Either(aim.RPO == 0, "", fmt.Sprintf(" (rpo %s)", aim.RPO)), f.Expected.Behind())
+		}
+	}
+	fmt.Fprintf(w, "The last executions took: %s\n", spans(body.Before))
+}

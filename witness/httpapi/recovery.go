@@ -1,0 +1,256 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// Plans is what this witness knows and does of plans beside the log.
+type Plans interface {
+	// View returns what executions are composed from.
+	View(witness.View) recovery.View
+	// Try has endpoints do checks, and returns their outcomes in the same order.
+	Try(ctx context.Context, checks []recovery.Work) []recovery.Outcome
+	// Abort keeps an abort for which there is no leader.
+	Abort(recovery.Abort, entry.Attribution)
+}
+
+func (a *API) plans(s *witness.State) recovery.View {
+	if a.opts.Plans == nil {
+		return a.view(s).Recovery(time.Now())
+	}
+	return a.opts.Plans.View(a.view(s))
+}
+
+// permitAll is permit for each of some clusters; for none, it is for everything.
+func (a *API) permitAll(ctx context.Context, s *witness.State, may access.Permission, clusters []string) error {
+	for _, name := range words.Either(len(clusters) == 0, []string{""}, clusters) {
+		if err := a.permit(ctx, s, may, access.Target{Cluster: name}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PlanView is a plan in a list.
+type PlanView struct {
+	Name      string   `json:"name"`
+	Clusters  []string `json:"clusters"`
+	Generated bool     `json:"generated" doc:"nobody has written its steps"`
+	Last      uint64   `json:"last,omitempty" doc:"its latest execution"`
+}
+
+// PlansBody has the declared plans, and that of each cluster.
+type PlansBody struct {
+	Meta
+	More
+	Plans []PlanView `json:"plans"`
+}
+
+type plansInput struct {
+	Page
+	ReadInput
+}
+
+func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (out PlansBody, _ error) {
+	all, sees, last := []PlanView{}, a.sees(ctx, s), map[string]uint64{}
+	for id, e := range s.Executions() {
+		last[e.Plan] = id
+	}
+	for _, p := range s.Config.Plans {
+		all = append(all, PlanView{p.Name, p.Clusters, len(p.Steps) == 0, last[p.Name]})
+	}
+	for name := range s.Clusters() {
+		all = append(all, PlanView{name, []string{name}, true, last[name]})
+	}
+	all = slices.DeleteFunc(all, func(p PlanView) bool { return !seesAll(sees, p.Clusters) })
+	out.Plans, out.More = paged(all, in.Page, 0, func(p PlanView) string { return p.Name })
+	return out, nil
+}
+
+func seesAll(sees func(cluster, host string) bool, clusters []string) bool {
+	return !slices.ContainsFunc(clusters, func(name string) bool { return !sees(name, "") }) && (len(clusters) > 0 || sees("", ""))
+}
+
+// PlanBody is one plan with its steps, as it could be declared.
+type PlanBody struct {
+	Meta
+	Plan      recovery.PlanSpec `json:"plan"`
+	Generated bool              `json:"generated" doc:"nobody has written these steps"`
+}
+
+type planInput struct {
+	Plan      string `path:"plan" maxLength:"63" doc:"a declared plan, or a cluster"`
+	Generated bool   `query:"generated" doc:"the steps that would be generated for its clusters, also if it has its own"`
+	ReadInput
+}
+
+// plan returns a plan to somebody who may do something to all of its clusters.
+func (a *API) plan(ctx context.Context, s *witness.State, name string, may access.Permission) (*recovery.PlanSpec, error) {
+	p := recovery.PlanNamed(s.Config, name)
+	if err := a.permitAll(ctx, s, may, cmp.Or(p, &recovery.PlanSpec{}).Clusters); err != nil || p != nil {
+		return p, err
+	}
+	return nil, errorf(entry.CodeNotFound, "there is no plan or cluster %q; `witnessctl plan list` shows them", name)
+}
+
+func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (PlanBody, error) {
+	p, err := a.plan(ctx, s, in.Plan, access.MayRead)
+	if err != nil {
+		return PlanBody{}, err
+	}
+	declared := s.Config.Recovery().Plan(in.Plan)
+	if in.Generated {
+		p.Steps = recovery.Generate(s.Config, p.Clusters)
+	}
+	return PlanBody{Plan: *p, Generated: in.Generated || declared == nil || len(declared.Steps) == 0}, nil
+}
+
+// StartOrder asks for an execution.
+type StartOrder struct {
+	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member that the clusters go to; without it, the best standby of each"`
+	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover: holders that are not at the target are powered off, and what has not reached a standby is lost"`
+	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
+	Reason   string   `json:"reason,omitempty" doc:"why, for the record; only a dry run needs none"`
+	Override []string `json:"override,omitempty" maxItems:"19" doc:"ids of the rules to override; each must be named"`
+	DryRun   bool     `json:"dry_run,omitempty" doc:"say what would be done, judge the gates and ask the endpoints; change nothing"`
+	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"that of a dry run: start nothing if plan, holders or targets are others by now"`
+}
+
+type startInput struct {
+	Plan string `path:"plan" maxLength:"63" doc:"a declared plan, or a cluster"`
+	Repeatable
+	Body StartOrder
+}
+
+func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, error) {
+	if _, err := a.plan(ctx, a.b.State(), in.Plan, access.MaySwitch); err != nil {
+		return nil, err
+	}
+	return a.start(ctx, recovery.Wish{Plan: in.Plan}, in.Repeatable, in.Body)
+}
+
+type backInput struct {
+	ID uint64 `path:"execution" doc:"number of the execution"`
+	Repeatable
+	Body StartOrder
+}
+
+func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, error) {
+	e, err := a.execution(ctx, a.b.State(), in.ID, access.MaySwitch)
+	if err != nil {
+		return nil, err
+	}
+	if in.Body.To != "" {
+		return nil, errorf(entry.CodeInvalid, "to: the way back leads to where each cluster was")
+	}
+	return a.start(ctx, recovery.Wish{Plan: e.Plan, BackOf: in.ID}, in.Repeatable, in.Body)
+}
+
+// attribution returns who stands below a command, and the person for whom a program asks.
+func attribution(ctx context.Context, by, reason string) (entry.Attribution, string) {
+	sig := sign(ctx, by, reason)
+	who := *cmp.Or(entry.AttributionOf(ctx), &entry.Attribution{By: sig.by, Reason: reason})
+	who.Principal, who.By = sig.principal, cmp.Or(who.By, sig.principal)
+	return who, sig.person
+}
+
+func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o StartOrder) (*executionOutput, error) {
+	s, err := a.read(ctx, true) // a repetition finds the first, and nothing is composed from an old state
+	if err != nil {
+		return nil, err
+	}
+	if s.Level < recovery.Level {
+		return nil, entry.Refusedf("upgrade.level", "plans need feature level %d, and the witnesses use %d: all of them have to be upgraded first", recovery.Level, s.Level)
+	}
+	w.Who, w.For = attribution(ctx, o.By, o.Reason)
+	w.To, w.Mode, w.Override, w.Key = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)
+	if o.DryRun {
+		w.Who.By, w.Who.Reason = cmp.Or(w.Who.By, "somebody"), cmp.Or(w.Who.Reason, "a dry run")
+	} else if old := s.KeyedExecution(w.Who.Principal, w.Key); old != nil {
+		if old.Plan != w.Plan || old.To != w.To || old.Mode != w.Mode || old.BackOf != w.BackOf {
+			return nil, errorf(entry.CodeConflict, "the key belongs to execution %d of plan %s: another one needs another key", old.ID, old.Plan)
+		}
+		callerOf(ctx).header.Set(HeaderReplayed, "true")
+		return a.started(ctx, old.ID), nil
+	}
+	view := a.plans(s)
+	e, refused := view.Compose(w)
+	if e == nil {
+		return nil, refused
+	}
+	switch err := a.mayExecute(ctx, s, e); {
+	case err != nil:
+		return nil, err
+	case o.DryRun:
+		return &executionOutput{http.StatusOK, a.dryRun(ctx, s, view, e)}, nil
+	case refused != nil:
+		return nil, refused
+	case o.Hash != "" && o.Hash != e.Hash:
+		return nil, errorf(entry.CodeConflict, "the plan, a holder or a target has changed since the dry run, so nothing is started: look again")
+	}
+	res, err := a.propose(ctx, recovery.StartCmd{Execution: *e, Arrived: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
+	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.Key == "" { // libraries repeat a 503 by themselves
+		return nil, errorf(entry.CodeInDoubt, "it may have been started, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/executions?consistent=1; with an %s it could simply be repeated", HeaderKey)
+	} else if err != nil {
+		return nil, err
+	}
+	return a.started(ctx, res.ID), nil
+}
+
+// mayExecute wants for each step what its order would need by itself.
+func (a *API) mayExecute(ctx context.Context, s *witness.State, e *recovery.Execution) error {
+	err := a.permitAll(ctx, s, access.MaySwitch, e.Clusters())
+	if err == nil && slices.Contains(e.Override, cluster.BehindRule) {
+		err = a.permitAll(ctx, s, access.MayConfirm, e.Clusters())
+	}
+	for _, step := range e.Steps {
+		hosts := words.Either(step.Kind == recovery.StepFence, []string{step.Host}, nil)
+		if step.Kind == recovery.StepFailover { // who holds is known only when it begins
+			for _, m := range s.Config.Cluster(step.Cluster).Members {
+				hosts = append(hosts, m.Host)
+			}
+		}
+		for _, name := range hosts {
+			if err == nil {
+				err = a.permit(ctx, s, access.MayFence, access.Target{Host: name})
+			}
+		}
+	}
+	return err
+}
+
+func (a *API) started(ctx context.Context, id uint64) *executionOutput {
+	callerOf(ctx).header.Set("Location", fmt.Sprint("/v1/executions/", id))
+	s := a.b.State()
+	return &executionOutput{http.StatusAccepted, a.executionBody(s, s.Execution(id))}
+}
+
+// tryTime is how long a dry run waits for endpoints.
+const tryTime = 8 * time.Second
+
+func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, e *recovery.Execution) ExecutionBody {
+	if checks := view.Checks(e); a.opts.Plans != nil {
+		ctx, cancel := context.WithTimeout(ctx, tryTime)
+		defer cancel()
+		for i, o := range a.opts.Plans.Try(ctx, checks) {
+			s := e.Step(checks[i].Step.ID)
+			s.Outcome, s.State = o, words.Either(o.OK, recovery.Done, recovery.Failed)
+		}
+	}
+	out := a.executionBody(s, e)
+	out.Forecasts, out.Before = view.Forecasts(e)
+	return out
+}

@@ -1,0 +1,191 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// ExecutionBody is one execution, and how far it is.
+type ExecutionBody struct {
+	Meta
+	Execution *recovery.Execution `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
+	Waiting   map[string]string   `json:"waiting,omitempty" doc:"by step: what it waits for"`
+	Kept      bool                `json:"kept,omitempty" doc:"of an abort: there is no leader; this witness lets clients through by itself, and commits the abort when there is one"`
+	Forecasts []recovery.Forecast `json:"forecasts,omitempty" doc:"of a dry run, by cluster"`
+	Before    []time.Duration     `json:"before,omitempty" doc:"of a dry run: nanoseconds that the last three executions of the plan took without the time of people, the newest first"`
+}
+
+type executionOutput struct {
+	Status int
+	Body   ExecutionBody
+}
+
+func (a *API) executionBody(s *witness.State, e *recovery.Execution) ExecutionBody {
+	return ExecutionBody{Meta: a.meta(s), Execution: e, Waiting: a.plans(s).Waiting(e)}
+}
+
+// execution returns one to somebody who may do something to all of its clusters.
+func (a *API) execution(ctx context.Context, s *witness.State, id uint64, may access.Permission) (*recovery.Execution, error) {
+	e := s.Execution(id)
+	if err := a.permitAll(ctx, s, may, cmp.Or(e, &recovery.Execution{}).Clusters()); err != nil || e != nil {
+		return e, err
+	}
+	return nil, errorf(entry.CodeNotFound, "there is no execution %d, or not any more: the latest are kept, and events tell of older ones", id)
+}
+
+type executionInput struct {
+	ID uint64 `path:"execution" doc:"number of the execution"`
+	ReadInput
+}
+
+func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionInput) (ExecutionBody, error) {
+	e, err := a.execution(ctx, s, in.ID, access.MayRead)
+	if err != nil {
+		return ExecutionBody{}, err
+	}
+	return a.executionBody(s, e), nil
+}
+
+// ExecutionsBody has the executions that are kept.
+type ExecutionsBody struct {
+	Meta
+	More
+	Executions []*recovery.Execution `json:"executions" doc:"newest first; 20 without a limit"`
+}
+
+type executionsInput struct {
+	Plan    string `query:"plan" maxLength:"63" doc:"only of this plan"`
+	Cluster string `query:"cluster" maxLength:"63" doc:"only those that cover this cluster"`
+	Period
+	Page
+	ReadInput
+}
+
+func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executionsInput) (out ExecutionsBody, _ error) {
+	all, sees := []*recovery.Execution{}, a.sees(ctx, s)
+	for _, e := range s.Executions() {
+		if cmp.Or(in.Plan, e.Plan) == e.Plan && (in.Cluster == "" || e.Aim(in.Cluster) != nil) && in.has(time.UnixMilli(e.Wall)) && seesAll(sees, e.Clusters()) {
+			all = append(all, e)
+		}
+	}
+	out.Executions, out.More = paged(all, in.Page, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
+	return out, nil
+}
+
+// GateOrder is the word of a person at a gate.
+type GateOrder struct {
+	Step   string `json:"step,omitempty" maxLength:"200" doc:"the gate; needed only if several wait"`
+	Hash   string `json:"hash,omitempty" maxLength:"64" doc:"of the execution as it was shown"`
+	By     string `json:"by,omitempty" doc:"the person; another one than who started it; a principal stands by its own name"`
+	Reason string `json:"reason" doc:"the comment, for the record"`
+}
+
+type gateInput struct {
+	ID   uint64 `path:"execution" doc:"number of the execution"`
+	Body GateOrder
+}
+
+func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (ExecutionBody, error) {
+	return func(ctx context.Context, in *gateInput) (ExecutionBody, error) {
+		s, err := a.read(ctx, true) // roles that were taken away count no more
+		if err != nil {
+			return ExecutionBody{}, err
+		}
+		e, err := a.execution(ctx, s, in.ID, access.MayApprove)
+		if err != nil {
+			return ExecutionBody{}, err
+		}
+		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesFor(callerOf(ctx).who, access.MayApprove, e.Clusters())}
+		if open := openGates(e); cmd.Step == "" && len(open) == 1 {
+			cmd.Step = open[0]
+		} else if cmd.Step == "" {
+			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, words.Either(len(open) == 0, "no gate: it is "+e.State, words.Some(open, 5)+": name one as step"))
+		}
+		cmd.Approval = recovery.Approval{Deny: deny, Hash: cmp.Or(in.Body.Hash, e.Hash)}
+		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
+		if _, err := a.propose(ctx, cmd); err != nil {
+			return ExecutionBody{}, err
+		}
+		return a.executionNow(e), nil
+	}
+}
+
+func (a *API) executionNow(e *recovery.Execution) ExecutionBody {
+	s := a.b.State()
+	return a.executionBody(s, cmp.Or(s.Execution(e.ID), e))
+}
+
+func openGates(e *recovery.Execution) (ids []string) {
+	for _, s := range e.Steps {
+		if s.Kind == recovery.StepApprove && s.State == recovery.Running {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
+// AbortOrder ends an execution early.
+type AbortOrder struct {
+	Rollback bool   `json:"rollback,omitempty" doc:"move the clusters back, and power on what it has powered off"`
+	By       string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
+	Reason   string `json:"reason" minLength:"1" doc:"why, for the record"`
+}
+
+type abortInput struct {
+	ID   uint64 `path:"execution" doc:"number of the execution"`
+	Body AbortOrder
+}
+
+// abortExecution answers without a leader, too: that is when it is needed most.
+func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOutput, error) {
+	s, err := a.read(ctx, a.b.Node().Quorum)
+	if err != nil {
+		s = a.b.State()
+	}
+	e, err := a.execution(ctx, s, in.ID, access.MaySwitch)
+	if err != nil {
+		return nil, err
+	}
+	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
+	cmd := recovery.Abort{Execution: e.ID, Rollback: in.Body.Rollback, By: words.OrUnknown(who.String()), Reason: who.Reason}
+	_, err = a.propose(ctx, cmd)
+	kept := entry.ErrorCode(err) == entry.CodeNoQuorum && a.opts.Plans != nil && e.Open()
+	if kept {
+		a.opts.Plans.Abort(cmd, who)
+	} else if err != nil {
+		return nil, err
+	}
+	out := &executionOutput{words.Either(kept, http.StatusAccepted, http.StatusOK), a.executionNow(e)}
+	out.Body.Kept = kept
+	return out, nil
+}
+
+// executionAttention names the gates that wait, and the plans whose last execution has left something to do within the last day.
+func executionAttention(s *witness.State, sees func(cluster, host string) bool, room int) (out []Attention) {
+	later := map[string]bool{}
+	for _, e := range slices.Backward(words.Values(s.Executions())) {
+		name, show := words.Either(len(e.Aims) == 1, e.Clusters(), []string{""})[0], fmt.Sprint("witnessctl execution show ", e.ID)
+		switch gates := openGates(e); {
+		case len(out) >= room || !seesAll(sees, e.Clusters()):
+		case len(gates) > 0:
+			out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("execution %d of plan %s waits at gate %s", e.ID, e.Plan, gates[0]), Do: []health.Remedy{
+				{Text: "look at it:", Run: show}, {Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)},
+			}})
+		case e.Why != "" && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && s.Elapsed()-e.Ended < 24*time.Hour:
+			out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), Do: []health.Remedy{{Run: show}}})
+		}
+		later[e.Plan] = true
+	}
+	return out
+}

@@ -1,0 +1,105 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+)
+
+// Forecast is what a move of one cluster is likely to cost.
+type Forecast struct {
+	Cluster  string          `json:"cluster"`
+	Expected *Standby        `json:"expected,omitempty"` // how far behind the target is now; a switchover waits for that, a failover loses it
+	Outages  []time.Duration `json:"outages,omitempty"`  // of its last three moves of the same kind, the newest first
+}
+
+const lastTimes = 3
+
+// Forecasts returns one for each cluster of an execution, and how long the machine took for the last executions of its plan.
+func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
+	var before []*Execution
+	for id, old := range v.Book.Executions() {
+		if old.State == Completed && (e.ID == 0 || id < e.ID) {
+			before = append(before, old)
+		}
+	}
+	slices.Reverse(before)
+	sameKind := func(mode string) bool { return (mode == ModeFailover) == (e.Mode == ModeFailover) }
+	for _, old := range before {
+		if old.Plan == e.Plan && old.Mode != ModeAfter && sameKind(old.Mode) && (old.Drill == "") == (e.Drill == "") && len(took) < lastTimes {
+			took = append(took, old.Ended-old.Began-old.PeopleTime())
+		}
+	}
+	for _, a := range e.Aims {
+		f, c := Forecast{Cluster: a.Cluster}, v.Book.clusters.Cluster(a.Cluster)
+		if c == nil {
+			continue
+		}
+		if c.SpeaksEtcd() && a.To != "" && a.To != c.Holder {
+			f.Expected = new(v.Standby(c, a.To))
+		}
+		for _, run := range slices.Backward(c.Runs) {
+			if length, _, ok := run.Outage(); ok && run.Kind != cluster.RunInterruption && (run.Kind == cluster.RunFailover) == (e.Mode == ModeFailover) {
+				f.Outages = append(f.Outages, length)
+			}
+		}
+		for _, old := range before { // the witnesses see no writes of a corosync cluster, but its synthetic client does
+			for _, s := range slices.Backward(old.Steps) {
+				if m := s.Outcome.Measured; m != nil && s.Cluster == c.Name && !c.Leased() && sameKind(old.Mode) {
+					f.Outages = append(f.Outages, m.RecoveryTime)
+				}
+			}
+		}
+		f.Outages = f.Outages[:min(len(f.Outages), lastTimes)]
+		out = append(out, f)
+	}
+	return out, took
+}
+
+// PeopleTime returns for how long an execution that has ended waited at gates; two that waited side by side count once.
+func (e *Execution) PeopleTime() (sum time.Duration) {
+	gates := slices.DeleteFunc(slices.Clone(e.Steps), func(s *Step) bool { return s.Kind != StepApprove || !s.Begun })
+	slices.SortFunc(gates, func(a, b *Step) int { return int(min(max(a.Began-b.Began, -1), 1)) })
+	var end time.Duration
+	for _, s := range gates {
+		sum, end = sum+max(s.Ended-max(s.Began, end), 0), max(end, s.Ended)
+	}
+	return sum
+}
+
+// Waiting says, by step, what those that run or could begin are waiting for.
+func (v View) Waiting(e *Execution) map[string]string {
+	out := map[string]string{}
+	for _, s := range e.Steps {
+		if _, ready := e.ready(s); s.State == Running {
+			if o, over := v.Progress(e, s); !over {
+				out[s.ID] = o.Text
+			}
+		} else if c := v.Book.clusters.Cluster(s.Cluster); ready && e.Open() && (c != nil || s.Cluster == "") {
+			if no := refusals(v.world(e).judge(s, v.targetOf(e, s))); len(no) > 0 {
+				out[s.ID] = no[0].Text
+			}
+		}
+	}
+	return out
+}
+
+// Checks returns the checks with which an execution begins, as their endpoints would get them now.
+func (v View) Checks(e *Execution) (out []Work) {
+	for _, s := range e.Steps {
+		if s.Disrupts() {
+			break
+		}
+		if s.Kind == StepCheck && s.Endpoint != "" {
+			now := *s
+			now.Target, now.Epoch, now.Began = v.targetOf(e, s), e.Aim(s.Cluster).Epoch, v.Elapsed
+			copied := e.copy()
+			copied.Steps[slices.Index(e.Steps, s)] = &now
+			w := v.Book.Work(copied, &now, v.Elapsed)
+			w.DryRun = copied
+			out = append(out, w)
+		}
+	}
+	return out
+}
