@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/eligibility"
 )
 
 // Bystander says whether the client at an address is a member that should not hear of a switchover yet: it neither gives nor takes
@@ -13,6 +14,7 @@ import (
 // A Patroni that finds no leader while another member is asked for sleeps for 2 s (ha.py, process_unhealthy_cluster, 3.0 to 4.1), and
 // with quorum commit the new primary confirms nothing until it has woken and follows. One that hears of the release and the grant
 // together follows at once. The way ends with the first report of the new holder, which has made its replication slots by then.
+// Patroni 3.0.2 makes them a turn later, and a replica that comes before its slot waits 5 s: so before version 4 it may sleep.
 //
 // Nothing depends on the answer but time: a watch may always be late.
 func Bystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
@@ -27,6 +29,9 @@ func Bystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
 	released := key == nil && c.Epoch == run.Epoch && c.Switch != ""
 	granted := key != nil && c.Epoch == run.Epoch+1 && c.Holder == run.To
 	if report == nil || !released && !(granted && report.ModRevision < key.CreateRevision) {
+		return false
+	}
+	if m := c.MemberNamed(run.To); m == nil || m.Version != "" && eligibility.ParseVersion(m.Version)[0] < 4 {
 		return false
 	}
 	there := func(m cluster.MemberSpec) bool {

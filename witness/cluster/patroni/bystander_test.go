@@ -36,6 +36,16 @@ func TestBystander(t *testing.T) {
 	}
 }
 
+func TestNoBystanderBeforePatroni4(t *testing.T) {
+	for version, want := range map[string]bool{"3.0.2": false, "4.0.7": true} {
+		sc := scenario.Play(t, "level 2\n"+three+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
+		sc.Must(memlog.Write("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`, 2))
+		if s := sc.State(); patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(s.Config.Host("h3").Addresses[0])) != want {
+			t.Errorf("with %s: not %v", version, want)
+		}
+	}
+}
+
 // Patroni wakes when the text of its settings changes. Logs of feature level 1 have no such change.
 func TestSwitchoverWakesTheHolder(t *testing.T) {
 	for _, c := range [][3]string{{"level 2\n", "{}", "{} "}, {"level 2\n", "{} ", "{}"}, {"", "{}", "{}"}} {
