@@ -192,7 +192,8 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 	if aim := e.Aim(s.Cluster); o.From != "" && s.Moves() && s.Agent != "" {
 		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
 	}
-	tx.event(e, s, "step-"+s.State, words.Either(o.OK, entry.LevelInfo, entry.LevelWarn), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, words.Span(s.Ended-s.Began), o.Text))
+	level := words.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
+	tx.event(e, s, "step-"+s.State, words.Either(o.OK, entry.LevelInfo, level), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, words.Span(s.Ended-s.Began), o.Text))
 	if o.OK {
 		return
 	}
