@@ -71,10 +71,11 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 	must.Get(psql(t.Context(), old.Host, old.SocketDir(), strings.Repeat("INSERT INTO ledger (who) VALUES ('shop');\n", 10*behind)))(t)
 	p.writes(t, old, behind+1)
 	if way != planCutsPower {
+		old.Host.KillAll(t)
 		p.bmcs[old.Name].Press(t, "Off")
 	}
 	if way != automatic {
-		p.Ctl(t, "plan", "run", "demo", "--failover", "--yes", "--no-wait", "--by", "alice", "--reason", "the site is lost")
+		p.Ctl(t, "plan", "run", "demo", "--failover", "--yes", "--wait=false", "--by", "alice", "--reason", "the site is lost")
 	}
 	id, step := p.step(t, before.Epoch, recovery.CheckLoss)
 	if step.Outcome.Measured == nil || !step.Outcome.OK {
@@ -138,15 +139,8 @@ func (p *pair) writes(t *testing.T, m *patroni.Member, more int) {
 
 // execution returns the one that began in an epoch.
 func (p *pair) execution(ctx context.Context, epoch uint64) (*recovery.Execution, error) {
-	var list struct{ Executions []struct{ ID uint64 } }
-	var newest uint64
-	var one struct{ Execution recovery.Execution }
-	err := p.Get(ctx, "/v1/executions", &list)
-	for _, e := range list.Executions {
-		newest = max(newest, e.ID)
-	}
-	e := &one.Execution
-	err = cmp.Or(err, p.Get(ctx, fmt.Sprint("/v1/executions/", newest), &one))
+	var newest struct{ Executions [1]recovery.Execution }
+	e, err := &newest.Executions[0], p.Get(ctx, "/v1/executions?limit=1", &newest)
 	return e, cmp.Or(err, lab.Unless(len(e.Aims) > 0 && e.Aims[0].Epoch == epoch, e.Aims))
 }
 

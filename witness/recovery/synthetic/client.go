@@ -87,7 +87,7 @@ func (c *Client) every() time.Duration {
 	cl := s.Cluster(c.Cluster)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.Executing(c.Cluster) != nil || c.Now()-c.confirmed < troubleTime &&
+	if s.Executing(c.Cluster) != nil || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
 		(c.trouble != nil || cl != nil && (cl.Lost() || cl.Current() != nil || cl.Overdue != nil || !cl.TakesWrites())) {
 		return Fast
 	}

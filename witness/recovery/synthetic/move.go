@@ -107,7 +107,7 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 		case err == nil:
 			o.Witness = c.Node.Name()
 			o.Method = fmt.Sprintf("a client on %s %s through %s, every %s around the move; from its last success to the first of %d in a row, by one monotonic clock", o.Witness, c.Does, c.Through(), Fast, steady)
-			o.Phases = c.phases(MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster).Run, &o)
+			o.Phases = c.phases(MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster), &o)
 			return o, nil
 		case errors.Is(err, ErrNoBefore):
 			return o, fmt.Errorf("%w, so it cannot be measured here: `witnessctl cluster history %s` has the times of the log", err, c.Cluster)
@@ -118,7 +118,8 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 }
 
 // phases takes what the log and the DNS server know, and puts it on the client's clock.
-func (c *Client) phases(run *cluster.Run, o *Outage) (out []recovery.Phase) {
+func (c *Client) phases(m Move, o *Outage) (out []recovery.Phase) {
+	run := m.Run
 	add := func(name string, at time.Duration) {
 		out = append(out, recovery.Phase{Name: name, At: (at - o.Last.Ended).Round(time.Millisecond)})
 	}
@@ -128,6 +129,9 @@ func (c *Client) phases(run *cluster.Run, o *Outage) (out []recovery.Phase) {
 				add(names[1], c.local(p.At))
 			}
 		}
+	}
+	if m.Step != nil && (run == nil || run.Phase("decided") == nil) { // the history of an order to power off begins with its proof
+		add("decided", c.local(m.Step.Began))
 	}
 	writable := o.First.Ended
 	if run != nil && run.Phase(cluster.PhaseWritable) != nil { // earlier than the client saw it if a pooler held that back

@@ -21,6 +21,7 @@ func TestAnAddressThatIsSilentForAWhile(t *testing.T) {
 		var silent atomic.Bool
 		var dials atomic.Int64
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+			time.Sleep(time.Millisecond)
 			if dials.Add(1); silent.Load() {
 				<-ctx.Done()
 				return nil, ctx.Err()
