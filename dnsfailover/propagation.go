@@ -174,12 +174,12 @@ func sameAnswers(a, b *node) (ttl uint32, same bool) {
 	same = true
 	for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeCNAME} {
 		x, y := a.find(typ), b.find(typ)
+		if x != nil && len(x.rrs) > 0 {
+			ttl = x.rrs[0].Header().Ttl
+		}
 		if x == nil || y == nil {
 			same = same && x == y
 			continue
-		}
-		if len(x.rrs) > 0 {
-			ttl = x.rrs[0].Header().Ttl
 		}
 		same = same && sameRecords(x.rrs, y.rrs)
 	}

@@ -56,6 +56,25 @@ func TestPropagation(t *testing.T) {
 	t.Errorf("the change is not there: %+v", s.Propagation())
 }
 
+// A role that nobody has is an alias, which resolvers keep as they keep an address.
+func TestPropagationHasTheTTLAroundAVacancy(t *testing.T) {
+	s, _ := fastServer(t, 0)
+	for i, primary := range []*Target{nil, new(target("pg1", "10.0.0.9"))} {
+		c := benchCluster()
+		c.Primary = primary
+		s.publish(buildAt(t, 43+uint64(i), benchZones(), []ClusterView{c}))
+	}
+	var ttls []uint32
+	for _, sp := range s.Propagation() {
+		if sp.Name == "primary.pg.example.test." {
+			ttls = append(ttls, sp.TTL)
+		}
+	}
+	if fmt.Sprint(ttls) != "[5 5]" {
+		t.Errorf("the TTLs before the two changes: %v", ttls)
+	}
+}
+
 // What is kept is bounded, whoever asks.
 func TestPropagationIsBounded(t *testing.T) {
 	s, _ := fastServer(t, 0)

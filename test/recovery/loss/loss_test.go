@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"quorate/test/lab"
 	"quorate/test/must"
@@ -99,7 +100,11 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 	if printed != fmt.Sprint(confirmed) || missing-confirmed > int(m.Loss.InDoubt) || commits < len(all) || m.Loss.XIDs < 10 {
 		t.Errorf("%d of the missing rows were confirmed:\n%s", confirmed, shown)
 	}
-	if !slices.ContainsFunc(m.Phases, func(p recovery.Phase) bool { return p.Name == "last straggler" }) {
+	at := map[string]time.Duration{}
+	for _, phase := range m.Phases {
+		at[phase.Name] = phase.At
+	}
+	if _, decided := at["decided"]; !decided || at["last straggler"]-at["names followed"] < 4*time.Second { // the zone's TTL is 5 s
 		t.Errorf("phases %v", m.Phases)
 	}
 	if rejoin {
