@@ -23,7 +23,7 @@ import (
 
 const plan = "there-and-back"
 
-// TestThereAndBack runs the plan a few times as it is, and then once for each step, at which the witnesses' leader is killed.
+// TestThereAndBack runs the plan as it is, and then once for each step, at which the witnesses' leader is killed.
 // The sample is one of those steps. One step alone: -run TestThereAndBack/move-web.
 func TestThereAndBack(t *testing.T) {
 	t.Parallel()
@@ -33,7 +33,9 @@ func TestThereAndBack(t *testing.T) {
 		steps = append(steps, m[1])
 	}
 	if full {
-		steps = append([]string{"calm", "calm", "calm"}, steps...)
+		// The first of each kind comes first, so that a campaign that is cut short has seen them all.
+		first := []string{"move-shop", "move-web", "drain-shop", "resume-shop", "warm", "gate", "cost-shop", "spare-off", "tell", "lower", "serves-billing", "check-agent"}
+		steps = slices.Concat([]string{"calm"}, first, slices.DeleteFunc(steps, func(id string) bool { return slices.Contains(first, id) }))
 	} else {
 		steps = steps[rand.N(len(steps)):][:1]
 	}
@@ -79,7 +81,7 @@ func (r *rig) round(t *testing.T, step string) {
 		_ = lab.Until(t.Context(), 2*lab.Bound, "the gate", func(ctx context.Context) error {
 			e, err := look(ctx, r.anna, id)
 			if err == nil && e.Step("gate").State == recovery.Running && (step != "gate" || leader.Ended()) {
-				_, err = r.bob.Try(ctx, "execution", "approve", fmt.Sprint(id), "--reason", "all is well in the south", "--no-wait")
+				_, err = r.bob.Try(ctx, "execution", "approve", fmt.Sprint(id), "--reason", "all is well in the south", "--wait=false")
 			}
 			return lab.Unless(e != nil && e.Step("gate").Over(), err)
 		})
@@ -95,7 +97,7 @@ func (r *rig) round(t *testing.T, step string) {
 	}
 	e := execution(t, r.anna, id, "its end", ended)
 	<-approved
-	out := <-printed
+	out := <-printed + r.anna.Ctl(t, "execution", "show", fmt.Sprint(id)) // the first has left at the gate
 	lab.Write(t, r.anna.Lab.LogDir(), fmt.Sprintf("execution-%d-%s.txt", id, step), out)
 	served()
 	for _, stop := range stops {
@@ -116,7 +118,10 @@ func (r *rig) round(t *testing.T, step string) {
 		if step == "calm" || e.WayOut == "" || !strings.Contains(out, e.WayOut) {
 			t.Errorf("it printed:\n%s", out)
 		}
-		r.anna.Ctl(t, "execution", "back", fmt.Sprint(id), "--reason", "the way out", "--yes")
+		for _, way := range regexp.MustCompile("`witnessctl ((?:execution back|fence on) [^`]+)`").FindAllStringSubmatch(e.WayOut, -1) {
+			r.anna.Ctl(t, append(strings.Fields(way[1]), "--reason", "the way out")...)
+		}
+		r.switched = len(r.spare.Events())
 		return
 	}
 	for _, name := range []string{"shop", "billing", web} {

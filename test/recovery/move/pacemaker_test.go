@@ -42,7 +42,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 
 	starts := len(p.lines("starts"))
 	refused := [][3]string{
-		{"crm_attribute -t rsc_defaults -n resource-stickiness -v 5", "crm_attribute -t rsc_defaults -n resource-stickiness -v 100", "web would jump back"},
+		{"crm_attribute -t rsc_defaults -n resource-stickiness -v 1", "crm_attribute -t rsc_defaults -n resource-stickiness -v 100", "web would jump back"},
 		{"crm_attribute -N n2 -l reboot -n master-pg -D", "crm_attribute -N n2 -l reboot -n master-pg -v 5", "would not run db on n2"},
 		{"crm_resource -r web --ban -N n2", "crm_resource -r web --clear", "would not run web on n2"},
 		{"crm_attribute -n maintenance-mode -v true", "crm_attribute -n maintenance-mode -D", "would not run web, db on n2"},
@@ -97,6 +97,6 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 func begin(t *testing.T, w *lab.Trio, args ...string) uint64 {
 	t.Helper()
 	var body struct{ Execution recovery.Execution }
-	must.NoError(t, json.Unmarshal([]byte(w.Ctl(t, append([]string{"plan", "run", "--reason", "practice", "--yes", "--no-wait", "-o", "json"}, args...)...)), &body))
+	must.NoError(t, json.Unmarshal([]byte(w.Ctl(t, append([]string{"plan", "run", "--reason", "practice", "--yes", "--wait=false", "-o", "json"}, args...)...)), &body))
 	return body.Execution.ID
 }

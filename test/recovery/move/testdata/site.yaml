@@ -13,7 +13,7 @@ plans:
   - {id: check-shop, kind: check, cluster: shop}
   - {id: check-billing, kind: check, cluster: billing, needs: [tell]}
   - {id: check-web, kind: check, cluster: labcluster, needs: [tell]}
-  - {id: check-agent, kind: check, cluster: labcluster, checks: [agent], needs: [tell]}
+  - {id: check-agent, kind: check, cluster: labcluster, checks: [agent], timeout: 2m, needs: [tell]}
   - {id: lower, kind: dns, cluster: shop, action: lower, needs: [check-shop, check-billing, check-web, check-agent]}
 
   - {id: drain-shop, kind: drain, cluster: shop, endpoint: shop-pool, action: begin}

@@ -129,7 +129,12 @@ func (c *Config) known(now *element) (faults error) {
 // foresee plays the move on a copy of the cluster's state.
 func (c *Config) foresee(ctx context.Context, cib string, now *element, self string, until time.Time) error {
 	// A score of INFINITY promotes whatever it points at. So first: would this node be chosen if the others were out?
-	for _, how := range [][2]string{{"-INFINITY", "ne"}, {"INFINITY", "eq"}} {
+	tries := [][2]string{{"-INFINITY", "ne"}, {"INFINITY", "eq"}}
+	plain := slices.DeleteFunc(slices.Clone(c.Resources), func(id string) bool { return now.find(id).promotable() })
+	if len(plain) == len(c.Resources) {
+		tries = tries[1:]
+	}
+	for _, how := range tries {
 		s, err := simulate(ctx, with(cib, c.constraints(now, how[0], how[1], self, until)))
 		if err != nil {
 			return err
@@ -139,7 +144,7 @@ func (c *Config) foresee(ctx context.Context, cib string, now *element, self str
 				strings.Join(left, ", "), self)
 		}
 		// Promotion scores are set by resource agents as they promote, so for those only the real move tells.
-		if plain := slices.DeleteFunc(slices.Clone(c.Resources), func(id string) bool { return now.find(id).promotable() }); how[1] == "eq" {
+		if how[1] == "eq" && len(plain) > 0 {
 			return (&Config{plain}).stays(ctx, s.after, self)
 		}
 	}
@@ -160,8 +165,18 @@ func (c *Config) stays(ctx context.Context, cib, self string) error {
 
 // arrive waits until the resources run here, and returns the state then. It fails when Pacemaker has given up.
 func (c *Config) arrive(ctx context.Context, self string) (string, error) {
-	for {
-		cib, s, err := look(ctx)
+	for last, judged, at := "", "", time.Now(); ; pause(ctx) {
+		cib, err := tool(ctx, "cibadmin", "--query")
+		if err != nil {
+			return "", err
+		}
+		// The scheduler is costly, and Pacemaker needs the processor now: it is asked when the state stands still, or seldom.
+		if cib == judged || cib != last && time.Since(at) < 3*time.Second {
+			last = cib
+			continue
+		}
+		judged, at = cib, time.Now()
+		s, err := simulate(ctx, cib)
 		if err != nil {
 			return "", err
 		}
@@ -172,7 +187,6 @@ func (c *Config) arrive(ctx context.Context, self string) (string, error) {
 		if len(never) > 0 && !slices.ContainsFunc(c.Resources, func(id string) bool { return !slices.Equal(s.now.find(id).nodes(), s.then.find(id).nodes()) }) {
 			return "", fmt.Errorf("Pacemaker has tried, and does not run %s on %s: `crm_mon -1` shows what has failed, and where it runs now", strings.Join(never, ", "), self)
 		}
-		pause(ctx)
 	}
 }
 
