@@ -142,6 +142,9 @@ func (v View) watch(e *Execution, s *Step) entry.Command {
 	case over:
 	case age > s.Limit():
 		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("it has not ended within %s: %s", words.Span(s.Limit()), o.Text)}
+		if s.Agent != "" { // one that listens speaks before the limit
+			o.Text = fmt.Sprintf("it has not ended within %s: no word from the agent on %s; does witness-agent run there, with a task for %s?", words.Span(s.Limit()), s.Agent, s.Cluster)
+		}
 	case s.Kind == StepApprove && s.Asked < len(s.Approvers) && age >= time.Duration(s.NextAfter)*time.Duration(s.Asked):
 		return AskNext{Execution: e.ID, Step: s.ID, Asked: s.Asked + 1}
 	default:
@@ -160,7 +163,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 	case s.Cluster != "" && c == nil:
 		return Outcome{Text: s.Cluster + " is declared no more"}, true
 	case s.Agent != "":
-		return say(false, "no word from the agent on %s; does witness-agent run there, with a task for %s?", s.Agent, s.Cluster)
+		return say(false, "no word from the agent on %s yet", s.Agent)
 	case s.Endpoint != "":
 		return say(false, "no answer from endpoint %s", s.Endpoint)
 	case s.Kind == StepApprove:

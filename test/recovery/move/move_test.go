@@ -193,7 +193,7 @@ func (r *rig) watch(t *testing.T, leader *lab.Node, step string) (began chan uin
 			case strings.HasPrefix(text, fmt.Sprintf("%d, step %s ", id, step)):
 				leader.Kill()
 				var body struct{ Execution recovery.Execution }
-				state := "about to begin"
+				state := "begun, which only the leader had applied"
 				if r.anna.Others(leader)[0].Get(t.Context(), fmt.Sprint("/v1/executions/", id), &body) == nil && body.Execution.Step(step).State != recovery.Pending {
 					state = body.Execution.Step(step).State
 				}

@@ -35,7 +35,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 		}
 		return out
 	}
-	run("no word from the agent on n2", "listen", "--to", "n2")
+	run("does witness-agent run there", "listen", "--to", "n2")
 	p.agent(t, 0, "", "web, db")
 	p.agent(t, 1, "", "web, db")
 	run("completed", web, "--to", "n1")
