@@ -18,7 +18,8 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 	for _, f := range d.Freezes {
 		for _, text := range f.During {
 			if w, err := calendar.Parse(text); err == nil && w.Contains(now) && (len(f.Clusters) == 0 || slices.Contains(f.Clusters, name)) {
-				out = append(out, no("freeze."+f.Name, "freeze %s (%s) holds %s until %s%s", f.Name, text, name, w.End(now).UTC().Format("2006-01-02 15:04 UTC"), words.Because(f.Reason)))
+				until := words.Either(w.End(now).Sub(now) > 365*24*time.Hour, "for more than a year", "until "+w.End(now).UTC().Format("2006-01-02 15:04 UTC"))
+				out = append(out, no("freeze."+f.Name, "freeze %s (%s) holds %s %s%s", f.Name, text, name, until, words.Because(f.Reason)))
 				break
 			}
 		}
@@ -87,6 +88,9 @@ func (w *world) do(s *StepSpec, target string) {
 
 // pass judges the rules for a step that disrupts, and takes it for done.
 func (w *world) pass(s *StepSpec, target string) (out []health.Finding) {
+	if s.Moves() && target == w.holder(w.Book.clusters.Cluster(s.Cluster)) { // it is there, and nothing happens
+		return nil
+	}
 	about := words.Either(s.Moves(), []string{s.Cluster}, clustersOn(w.Book.config, w.e.Clusters(), s.Host))
 	judge := func(first bool) {
 		for _, r := range w.Book.config.Recovery().Rules {
@@ -174,7 +178,7 @@ func (s Standby) Behind() string {
 	case s.Unfit != "":
 		return "unfit: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%d bytes behind by its last report; the time is known only with an endpoint of the driver postgres", s.LagBytes)
+		return fmt.Sprintf("%d bytes behind by its last report; time and sync state take an endpoint postgres", s.LagBytes)
 	}
 	return fmt.Sprintf("%s, %s behind", words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }

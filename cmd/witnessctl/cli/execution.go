@@ -151,24 +151,25 @@ func (a *app) goBack(c *cobra.Command) action {
 }
 
 // aftercare is how long steps are waited for whose failure would stop nothing, once only such are left: a backup, a rejoin.
-var aftercare = 20 * time.Second
+const aftercare = 20 * time.Second
 
 // followExecution prints steps as they end, and makes the end of the execution that of the program. Unless it is patient, it returns
 // where only people can go on, or only aftercare is left.
 func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.ExecutionBody, patient bool) error {
-	id, told, until, cared := body.Execution.ID, map[string]string{}, time.Now().Add(o.timeout), false
-	out := words.Either(a.format == formatTable && o.wait, shown(a.out), io.Discard)
+	id, until, cared := body.Execution.ID, time.Now().Add(o.timeout), false
+	out := news{words.Either(a.format == formatTable && o.wait, shown(a.out), io.Discard), map[string]time.Time{}}
+	fmt.Fprintf(out, "Execution %d:\n", id)
 	for {
 		e := body.Execution
-		writeNews(out, body, told, patient)
+		out.write(body, lasting)
 		if !patient && !cared && onlyLeft(e, func(s *recovery.Step) bool { return s.OnFailure == recovery.FailContinue && s.Undoes == "" }) {
 			until, cared = time.Now().Add(min(aftercare, time.Until(until))), true
 		}
 		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && atGate(e) {
-			writeNews(out, body, told, true)
+			out.write(body, 0)
 			return a.concludeExecution(body, !o.wait || cared)
 		}
-		wait := min(time.Until(until), pollTime, words.Either(len(body.Waiting) > 0 && !patient, 2*time.Second, pollTime))
+		wait := min(time.Until(until), pollTime, words.Either(len(body.Waiting) > 0, lasting, pollTime))
 		var next httpapi.ExecutionBody
 		err := a.send(ctx, call{
 			method: http.MethodGet, path: path("executions", fmt.Sprint(id)), again: true, wait: wait,
@@ -176,9 +177,6 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 		}, &next)
 		switch {
 		case err == nil:
-			if patient || next.Index == body.Index || slices.EqualFunc(next.Execution.Steps, e.Steps, func(x, y *recovery.Step) bool { return x.State == y.State }) {
-				writeNews(out, &next, told, true) // what lasts is worth a line
-			}
 			*body = next
 		case ctx.Err() != nil:
 			return fmt.Errorf("interrupted; execution %d goes on without you: `witnessctl execution show %[1]d`, or `witnessctl execution abort %[1]d`", id)
@@ -202,23 +200,25 @@ func atGate(e *recovery.Execution) bool {
 	})
 }
 
-// writeNews prints the steps that have ended, and with waits what the others wait for, unless that is told.
-func writeNews(w io.Writer, body *httpapi.ExecutionBody, told map[string]string, waits bool) {
-	e := body.Execution
-	if told[""] == "" {
-		told[""] = e.Plan
-		fmt.Fprintf(w, "Execution %d:\n", e.ID)
-	}
-	for _, s := range e.Steps {
-		line := ""
-		if text := body.Waiting[s.ID]; waits && text != "" {
-			line = fmt.Sprintf("  %-24s waits: %s\n", s.ID, text)
-		} else if s.State == recovery.Done || s.State == recovery.Failed {
-			line = fmt.Sprintf("  %-24s %s: %s\n", s.ID, s.State, s.Outcome.Text)
+// lasting is after how long it is worth a line what a step waits for.
+const lasting = 5 * time.Second
+
+// news prints each line once.
+type news struct {
+	io.Writer
+	since map[string]time.Time // when a line was first due; zero once it is printed
+}
+
+// write prints the steps that have ended, and what others have waited for since some time.
+func (n news) write(body *httpapi.ExecutionBody, waited time.Duration) {
+	for _, s := range body.Execution.Steps {
+		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, words.Either(s.Over(), s.State, "waits"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text))
+		if _, known := n.since[line]; !known && cmp.Or(body.Waiting[s.ID], s.Outcome.Text) != "" {
+			n.since[line] = time.Now()
 		}
-		if line != "" && told[s.ID] != line {
-			told[s.ID] = line
-			fmt.Fprint(w, line)
+		if since := n.since[line]; !since.IsZero() && (s.Over() || time.Since(since) >= waited) {
+			n.since[line] = time.Time{}
+			fmt.Fprint(n, line)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memapi"
+	"quorate/test/lab/memlog"
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/cluster"
@@ -190,6 +191,11 @@ func (tr *trio) work() {
 			Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: leader}}},
 		}})
 		tr.mem.Grant(tr.t, order.Member, tr.lease(order.Member))
+		for name, role := range map[string]string{order.Member: "primary", order.Leader: "replica"} {
+			if m := tr.mem.State().Cluster("demo").MemberNamed(name); tr.mem.State().Level > 1 { // plans wait for it
+				tr.apply(memlog.Put("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.Position), m.Lease))
+			}
+		}
 	}
 	tr.mem.Delete(tr.t, "failover")
 }

@@ -237,7 +237,7 @@ func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
 	}
 	for _, f := range body.Forecasts {
 		aim := e.Aim(f.Cluster)
-		fmt.Fprintf(w, "%s%s: the last outages were %s%s\n", f.Cluster, words.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
+		fmt.Fprintf(w, "%s%s; its last outages: %s%s\n", f.Cluster, words.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
 			spans(f.Outages), words.Either(aim.RTO == 0, "", fmt.Sprintf(" (rto %s)", aim.RTO)))
 		if f.Expected != nil {
 			fmt.Fprintf(w, "  %s%s: %s\n", words.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
