@@ -35,6 +35,7 @@ clusters:
 - {name: held, kind: patroni, zone: db.example.org, members: [{name: a, host: db6}, {name: b, host: db7}]}
 - {name: ring, kind: corosync, members: [{name: a, host: db3, node: 1}, {name: b, host: db4, node: 2}]}
 - {name: job, kind: lease, fencing: none, ttl: 2s, members: [{name: a, host: db8}, {name: b, host: db9}]}
+plans: [{name: gated, clusters: [held], steps: [{id: gate, kind: approve, timeout: 2s}]}]
 `
 
 // known are values that lead somewhere, by the name of a parameter or field, or by operation.name.
@@ -44,6 +45,7 @@ func known(t *testing.T) map[string][]string {
 	people, witnesses := names("eve", 4), []string{"w2", "w4"}
 	return map[string][]string{
 		"host": {"db1", "db2", "db3", "db5", "pay", "pay"}, "cluster": {"demo", "held", "ring", "pay-cluster"}, "member": {"a", "b"}, "to": {"a", "b"},
+		"plan": {"gated", "gated", "held", "ring"}, "step": {"gate"}, "mode": {"planned"},
 		"lease": {"job"}, "session": names("session-", 20), "zone": {"db.example.org"}, "pool": {"web"}, "target": {"a", "b"}, "role": {"viewer", "fencer", "cluster:demo"}, "reason": {"a test"},
 		"override": {"fence.holder", "fence.rate", "fence.blast-radius"}, "nonce": {"0123456789abcdef"}, "peer": {"10.0.2.11:7400", "10.0.9.30:7400"},
 		"name": people, "drop-principal.name": people[1:], "principals": people, "owner": people, "by": people, "close-cluster.name": {"demo"}, "trace-name.name": {"web.db.example.org", "demo.db.example.org"},

@@ -41,8 +41,13 @@ func (r *callsRig) httpDoor() door {
 			r.t.Fatal(text)
 		}
 	}
+	var waits httpapi.ExecutionBody
+	r.admin.want(200, "", "PATCH", "/v1/config", "plans: [{name: rest, clusters: [crm], steps: [{id: rest, kind: wait, for: 1h}]}]")
+	if _, text := r.admin.call("POST", "/v1/plans/rest/executions", `{"reason":"test"}`, &waits); waits.Execution == nil {
+		r.t.Fatal(text)
+	}
 	fill := strings.NewReplacer("{cluster}", "crm", "{lease}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
-		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{code}", "refused", "{execution}", "1", "{step}", "nosuch")
+		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{code}", "refused", "{execution}", fmt.Sprint(waits.Execution.ID), "{plan}", "rest", "{step}", "nosuch")
 	d := door{}
 	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {
 		method, path, _ := strings.Cut(fill.Replace(pattern), " ")

@@ -202,10 +202,11 @@ func (q *RequestJudge) switchover() {
 		q.Plan("cluster.exists", "the cluster is declared no more").Refuse = true
 		return
 	}
-	for _, f := range q.State.Config.Gates(c.Name, time.UnixMilli(q.State.Wall)) {
-		if q.Request.Execution == 0 && !c.Lost() && !q.Gate(false, f) {
-			return
-		}
+	// No override helps: that of a plan may need a second person.
+	if gates := q.State.Config.Gates(c.Name, time.UnixMilli(q.State.Wall)); len(gates) > 0 && q.Request.Execution == 0 && !c.Lost() {
+		q.Verdict.Findings = append(q.Verdict.Findings, gates...)
+		q.Plan(gates[0].Rule, gates[0].Text).Refuse = true
+		return
 	}
 	c.kind.Switchover(q, c)
 }

@@ -99,7 +99,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	if in.Whole {
 		load, beside = d.Check, &witness.Config{}
 	}
-	cfg, faults := load(s.Config, a.opts.Checks)
+	cfg, faults := load(s.Config, a.checks(s))
 	if cfg == nil {
 		out.Faults = append(out.Faults, faults...)
 		return out, nil

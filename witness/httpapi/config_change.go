@@ -46,7 +46,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	if err := in.check(s.ConfigVersion, true); err != nil { // also at the next try, if somebody else was faster
 		return Applied{}, err
 	}
-	cfg, faults := edit(s.Config, a.opts.Checks)
+	cfg, faults := edit(s.Config, a.checks(s))
 	if cfg == nil {
 		return Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
 	}

@@ -13,6 +13,8 @@ import (
 	"quorate/witness/access"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/manifest"
 	"quorate/witness/recovery"
 	"quorate/witness/words"
 )
@@ -32,6 +34,18 @@ func (a *API) plans(s *witness.State) recovery.View {
 		return a.view(s).Recovery(time.Now())
 	}
 	return a.opts.Plans.View(a.view(s))
+}
+
+// checks are those of a configuration, and whether the people are there that its gates name.
+func (a *API) checks(s *witness.State) manifest.Checks {
+	out := a.opts.Checks
+	out.Settings = func(cfg *witness.Config) (faults []host.Fault) {
+		if a.opts.Checks.Settings != nil {
+			faults = a.opts.Checks.Settings(cfg)
+		}
+		return append(faults, s.Strangers(cfg.Plans)...)
+	}
+	return out
 }
 
 // permitAll is permit for each of some clusters; for none, it is for everything.
@@ -218,8 +232,8 @@ func (a *API) mayExecute(ctx context.Context, s *witness.State, e *recovery.Exec
 	}
 	for _, step := range e.Steps {
 		hosts := words.Either(step.Kind == recovery.StepFence, []string{step.Host}, nil)
-		if step.Kind == recovery.StepFailover { // who holds is known only when it begins
-			for _, m := range s.Config.Cluster(step.Cluster).Members {
+		if spec := s.Config.Cluster(step.Cluster); spec != nil && step.Kind == recovery.StepFailover { // who holds is known only when it begins
+			for _, m := range spec.Members {
 				hosts = append(hosts, m.Host)
 			}
 		}

@@ -86,7 +86,6 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 // GateOrder is the word of a person at a gate.
 type GateOrder struct {
 	Step   string `json:"step,omitempty" maxLength:"200" doc:"the gate; needed only if several wait"`
-	Hash   string `json:"hash,omitempty" maxLength:"64" doc:"of the execution as it was shown"`
 	By     string `json:"by,omitempty" doc:"the person; another one than who started it; a principal stands by its own name"`
 	Reason string `json:"reason" doc:"the comment, for the record"`
 }
@@ -112,7 +111,7 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (Execution
 		} else if cmd.Step == "" {
 			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, words.Either(len(open) == 0, "no gate: it is "+e.State, words.Some(open, 5)+": name one as step"))
 		}
-		cmd.Approval = recovery.Approval{Deny: deny, Hash: cmp.Or(in.Body.Hash, e.Hash)}
+		cmd.Approval = recovery.Approval{Deny: deny}
 		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
 		if _, err := a.propose(ctx, cmd); err != nil {
 			return ExecutionBody{}, err
@@ -137,7 +136,7 @@ func openGates(e *recovery.Execution) (ids []string) {
 
 // AbortOrder ends an execution early.
 type AbortOrder struct {
-	Rollback bool   `json:"rollback,omitempty" doc:"move the clusters back, and power on what it has powered off"`
+	Rollback bool   `json:"rollback,omitempty" doc:"move the clusters back, and power on what its fence steps have powered off; it needs what the start needed"`
 	By       string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
 	Reason   string `json:"reason" minLength:"1" doc:"why, for the record"`
 }
@@ -154,6 +153,9 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 		s = a.b.State()
 	}
 	e, err := a.execution(ctx, s, in.ID, access.MaySwitch)
+	if err == nil && in.Body.Rollback {
+		err = a.mayExecute(ctx, s, e)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -73,7 +73,7 @@ func (tx Tx) Start(c StartCmd) uint64 {
 // mayStart looks again at what may have changed since an execution was composed, and at its form.
 func (b *Book) mayStart(c *StartCmd) *entry.Error {
 	e, seen := &c.Execution, map[string]bool{}
-	if len(e.Steps) > maxSteps+1 || len(e.Aims) > maxClusters || e.Mode == ModeAfter && len(e.Aims) != 1 {
+	if len(e.Steps) > 2*maxSteps || len(e.Aims) > maxClusters || e.Mode == ModeAfter && len(e.Aims) != 1 {
 		return entry.Errorf(entry.CodeInvalid, "an execution has at most %d steps and %d clusters", maxSteps, maxClusters)
 	}
 	for _, s := range e.Steps {
@@ -98,7 +98,7 @@ func (b *Book) mayStart(c *StartCmd) *entry.Error {
 		case e.Mode == ModeAfter:
 		case cl.Leased() && cl.Epoch != a.Epoch:
 			return entry.Errorf(entry.CodeConflict, "%s has got another holder since the plan was read, so nothing is started: look again", a.Cluster)
-		case other != nil && other.Mode != ModeAfter:
+		case other.busy():
 			return entry.Refusedf("execution.busy", "execution %d covers %s: wait for its end, or `witnessctl execution abort %[1]d`", other.ID, a.Cluster)
 		}
 	}
@@ -150,6 +150,9 @@ func (tx Tx) begin(c BeginStep) {
 
 // act does what a step does in the log itself.
 func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err *entry.Error) {
+	if host := cmp.Or(victim, s.Host); s.Disrupts() && host != "" && !tx.State.clusters.Host(host).Fenced {
+		s.Off = words.Short(host)
+	}
 	switch {
 	case s.Kind == StepDNS:
 		tx.PrepareFor(c, fmt.Sprint("execution ", e.ID), e.Who.Reason, s.Action == DNSLower)
@@ -212,7 +215,9 @@ func (tx Tx) Abort(c Abort) {
 	switch {
 	case e == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", c.Execution)
-	case e.State != Running:
+	case c.Rollback && e.Aftercare():
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has done its moves, so there is nothing to abort but its aftercare: the way back is `witnessctl execution back %[1]d`", e.ID)
+	case e.State != Running && (c.Rollback || e.Ending != RolledBack): // a rollback can be given up
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s already", e.ID, e.State)
 	default:
 		e = e.copy()
@@ -232,7 +237,6 @@ func (tx Tx) Restore() {
 				s.State, s.Ended = words.Either(s.State == Running, Failed, Skipped), tx.now()
 			}
 		}
-		e.Tidied = false
 		tx.halt(e, Stopped, "the witnesses were restored from an older state")
 		tx.settle(e)
 	}

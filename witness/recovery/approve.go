@@ -58,8 +58,6 @@ func (tx Tx) answer(c Answer) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "step %s of execution %d is no gate", s.ID, e.ID)
 	case strings.TrimSpace(a.Who.By) == "" || strings.TrimSpace(a.Who.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "say who answers (--by), and why (--reason)")
-	case a.Hash != e.Hash:
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not what you were shown: look at `witnessctl execution show %[1]d`", e.ID)
 	case a.Deny:
 	case gone != nil:
 		tx.Err = gone
@@ -75,7 +73,7 @@ func (tx Tx) answer(c Answer) {
 	if tx.Err != nil {
 		return
 	}
-	a.Who, a.For, a.At = a.Who.Clipped(), words.Short(a.For), tx.now()
+	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), words.Short(a.For), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
 	text := fmt.Sprintf("%s %s: %s%s", a.Who, words.Either(a.Deny, "denies it", "agrees"), a.Who.Reason, words.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]"))
 	if a.Deny || len(s.Approvals) >= s.Count {
@@ -102,6 +100,21 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 	return []health.Finding{e.judged(no("gate.nobody", "gate %s could not be opened: it wants %s by %s, and %d who may approve for %s are declared%s; see `witnessctl access list`",
 		s.ID, words.Count(max(s.Count, 1), "approval"), words.OrName(words.Some(s.Approvers, 5), "anybody"), len(could), words.Some(e.Clusters(), 5),
 		words.Either(e.Who.By == "", "", " beside whoever asks")))}
+}
+
+// Strangers returns the approvers in plans who are neither a role, nor a person that is declared, nor a login of an identity provider.
+func (b *Book) Strangers(plans []PlanSpec) (out []host.Fault) {
+	people, open := b.approvers.MayApprove(nil)
+	for i, p := range plans {
+		for j, s := range p.Steps {
+			for k, name := range s.Approvers {
+				if !open && people[name] == nil && name != roleApprover && name != roleAdmin && !strings.Contains(name, ":") {
+					out = append(out, host.Fault{Path: fmt.Sprintf("plans[%d].steps[%d].approvers[%d]", i, j, k), Msg: fmt.Sprintf("there is no principal %q who could open gate %q: `witnessctl access grant %[1]s approver`", name, s.ID)})
+				}
+			}
+		}
+	}
+	return out
 }
 
 // Unopenable returns the gates of declared plans that nobody could open with the principals that there are.

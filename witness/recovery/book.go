@@ -64,10 +64,10 @@ func (b *Book) OpenExecutions() (out []*Execution) {
 	return out
 }
 
-// Executing returns the open execution that covers a cluster, or nil. There is one at most, beside those of ModeAfter, which come last.
+// Executing returns the open execution that covers a cluster, or nil. One at most is busy with it; those of ModeAfter, and aftercare, come last.
 func (b *Book) Executing(cluster string) (found *Execution) {
 	for id := range b.open.All() {
-		if e := b.Execution(id); e.Aim(cluster) != nil && (found == nil || found.Mode == ModeAfter) {
+		if e := b.Execution(id); e.Aim(cluster) != nil && (found == nil || !found.busy()) {
 			found = e
 		}
 	}
@@ -88,7 +88,7 @@ func (b *Book) KeyedExecution(principal, key string) *Execution {
 func (b *Book) MayReplace(next Config) *entry.Error {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Outstanding(StepDrain, DrainBegin) {
-			if was, now := b.config.Recovery().Endpoint(s.Endpoint), next.Recovery().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster) {
+			if was, now := b.config.Recovery().Endpoint(s.Endpoint), next.Recovery().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster || now.Settings["address"] != was.Settings["address"]) {
 				return entry.Refusedf("config.draining", "execution %d holds clients back at endpoint %s: wait for its end, or `witnessctl execution abort %[1]d`", e.ID, s.Endpoint)
 			}
 		}

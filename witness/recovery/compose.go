@@ -48,7 +48,10 @@ func (v View) Compose(w Wish) (*Execution, *entry.Error) {
 		}
 		plan.Steps = Generate(b.config, e.Clusters())
 	}
-	b.freeze(e, append(b.secondPerson(e), plan.Steps...))
+	b.freeze(e, b.entrance(e), plan.Steps)
+	if len(e.Steps) == 0 || e.Mode == ModeFailover && !slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Disrupts() && s.Kind != StepSwitchover }) {
+		return nil, entry.Errorf(entry.CodeInvalid, "plan %s has no steps for the mode %s: `witnessctl plan show %[1]s --generated` has some to start from", e.Plan, e.Mode)
+	}
 	e.Gates = v.gates(e)
 	var texts, rules []string
 	for _, f := range refusals(e.Gates) {
@@ -105,26 +108,33 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 	return *plan, nil
 }
 
-// secondPerson returns a gate before everything, if the execution overrides a rule and the policy of a cluster wants that seen by two.
-func (b *Book) secondPerson(e *Execution) []StepSpec {
+// entrance returns the gates before everything else: for a way back those of the way there, and one if the execution overrides a rule
+// and the policy of a cluster wants that seen by two. Their ids cannot be declared.
+func (b *Book) entrance(e *Execution) (gates []StepSpec) {
+	for _, s := range cmp.Or(b.Execution(e.BackOf), &Execution{}).Steps {
+		if gate := s.StepSpec; s.Kind == StepApprove && s.ID != overrideGate {
+			gate.ID, gate.Needs, gate.Text, gate.OnFailure = fmt.Sprintf("(back-%d)", len(gates)+1), nil, fmt.Sprint("the way back of execution ", e.BackOf), ""
+			gates = append(gates, gate)
+		}
+	}
 	own := slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool {
 		return rule == cluster.BehindRule || slices.Contains(cluster.Overridable, rule)
 	})
 	for _, a := range e.Aims { // orders ask for the second person themselves
 		if policy, wait := b.config.ApprovalOf(b.config.Cluster(a.Cluster)); policy != cluster.ApprovalNone && len(own) > 0 {
-			return []StepSpec{{ID: overrideGate, Kind: StepApprove, Timeout: entry.Duration(wait), Text: "it overrides " + strings.Join(own, ", ")}}
+			return append(gates, StepSpec{ID: overrideGate, Kind: StepApprove, Timeout: entry.Duration(wait), Text: "it overrides " + strings.Join(own, ", ")})
 		}
 	}
-	return nil
+	return gates
 }
 
-const overrideGate = "(override)" // no id that can be declared
+const overrideGate = "(override)"
 
 // freeze gives the execution its steps and its hash.
-func (b *Book) freeze(e *Execution, steps []StepSpec) {
-	for _, s := range written(steps, e.Mode) {
-		if len(s.Needs) == 0 && steps[0].ID == overrideGate && s.ID != overrideGate {
-			s.Needs = []string{overrideGate}
+func (b *Book) freeze(e *Execution, gates, steps []StepSpec) {
+	for i, s := range written(append(gates, steps...), e.Mode) {
+		if n := len(gates); len(s.Needs) == 0 && n > 0 && i >= n {
+			s.Needs = []string{gates[n-1].ID}
 		}
 		if own := b.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP); len(own) > 0 && s.Endpoint == "" && !s.asksAgent() && (s.Kind == StepCheck || s.Kind == StepVerify) {
 			s.Endpoint = own[0].Name
@@ -132,6 +142,14 @@ func (b *Book) freeze(e *Execution, steps []StepSpec) {
 		if s.is(StepDNS, DNSLower) {
 			s.For = entry.Duration(b.config.StaleFor(b.config.Cluster(s.Cluster)))
 			s.Timeout += s.For
+		}
+		for _, name := range words.Either(s.Kind == StepFence, clustersOn(b.config, e.Clusters(), s.Host), []string{s.Cluster}) {
+			if s.Disrupts() && s.Kind != StepSwitchover { // its order may wait for a second person
+				if policy, wait := b.config.ApprovalOf(b.config.Cluster(name)); policy != cluster.ApprovalNone {
+					s.Timeout += entry.Duration(wait)
+					break
+				}
+			}
 		}
 		e.Steps = append(e.Steps, &Step{StepSpec: s, State: Pending})
 	}
@@ -143,7 +161,7 @@ func (b *Book) freeze(e *Execution, steps []StepSpec) {
 func (v View) gates(e *Execution) (out []health.Finding) {
 	b, w, touched := v.Book, v.world(e), map[string]bool{}
 	for _, a := range e.Aims {
-		if other := b.Executing(a.Cluster); other != nil && other.Mode != ModeAfter {
+		if other := b.Executing(a.Cluster); other.busy() {
 			out = append(out, no("execution.busy", "execution %d of plan %s covers %s: wait for its end, or `witnessctl execution abort %[1]d`", other.ID, other.Plan, a.Cluster))
 		}
 	}
@@ -163,14 +181,13 @@ func (v View) gates(e *Execution) (out []health.Finding) {
 			if !touched[name] { // what a later step meets cannot be seen yet
 				found = append(found, v.ready(e, s, target)...)
 			}
-			if !touched[name] && !(c.Leased() && c.Lost()) { // an outage is mended at any time
-				for _, f := range b.config.Recovery().Frozen(name, v.Wall) {
-					found = append(found, e.judged(f))
-				}
-			}
 			touched[name] = true
 		}
-		out = append(append(out, found...), w.pass(&s.StepSpec, target)...)
+		for _, f := range append(found, w.pass(&s.StepSpec, target)...) {
+			if !slices.Contains(out, f) {
+				out = append(out, f)
+			}
+		}
 	}
 	return out
 }

@@ -20,7 +20,7 @@ const patience = 30 * time.Second
 func (v View) Due() (out []entry.Command) {
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
-			out = append(out, Abort{Execution: e.ID, Rollback: true, By: "the dead-man timer", Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
+			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare(), By: "the dead-man timer", Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
 			continue
 		}
 		w := v.world(e)
@@ -259,6 +259,6 @@ func (v View) After(name string) (StartCmd, bool) {
 		Who:  entry.Attribution{By: "the witnesses", Reason: words.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Holder))},
 		Aims: []Aim{{Cluster: name, Objectives: b.config.Objectives(c.Spec), From: run.From, To: c.Holder, Epoch: run.Epoch}},
 	}
-	b.freeze(&e, aftermath(b.config, c.Spec))
+	b.freeze(&e, nil, aftermath(b.config, c.Spec))
 	return StartCmd{Execution: e}, true
 }

@@ -83,6 +83,7 @@ type Step struct {
 	From    string     `json:"from,omitempty"`    // the holder when it began
 	Target  string     `json:"target,omitempty"`  // the member that To means
 	Agent   string     `json:"agent,omitempty"`   // the host whose agent does it
+	Off     string     `json:"off,omitempty"`     // the host that was on, and that it has ordered off
 	Request uint64     `json:"request,omitempty"` // the order that it placed
 
 	Gates     []health.Finding `json:"gates,omitempty"` // as they were judged when it began
@@ -97,7 +98,7 @@ type Approval struct {
 	For  string            `json:"for,omitempty"`
 	Deny bool              `json:"deny,omitempty"`
 	At   entry.Time        `json:"at"`
-	Hash string            `json:"hash"` // of the execution that they were shown
+	Hash string            `json:"hash"` // of the execution that they agree to
 }
 
 // Outcome is how a step ended.
@@ -115,6 +116,15 @@ type Outcome struct {
 
 // Open says whether it is not over.
 func (e *Execution) Open() bool { return e.State == Running || e.State == Undoing }
+
+// Aftercare says whether all that is left of an open execution is waiting for standbys and taking backups. It keeps no other from
+// starting then, and is too late for a rollback.
+func (e *Execution) Aftercare() bool {
+	return e.State == Running && len(e.Outstanding(StepDrain, DrainBegin)) == 0 && !slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.Over() && !s.aftercare() })
+}
+
+// busy says whether it keeps others from its clusters.
+func (e *Execution) busy() bool { return e != nil && e.Mode != ModeAfter && !e.Aftercare() }
 
 // Step returns the step with an id, or nil.
 func (e *Execution) Step(id string) *Step {

@@ -46,7 +46,7 @@ func TestEndsAtEveryMoment(t *testing.T) {
 				r.At(r.Now() + 20*time.Second*time.Duration(min(len(r.State().Execution(id).Outstanding(recovery.StepDNS, recovery.DNSLower)), 1-min(len(r.told)/3, 1))))
 				r.turn()
 			}
-			open = r.State().Execution(id).Open()
+			open = r.State().Execution(id).Open() && !r.State().Execution(id).Aftercare()
 			cut(r, id)
 			e := r.run(id, time.Hour)
 			holders := r.State().Cluster("app").Holder + r.State().Cluster("db").Holder
@@ -65,7 +65,7 @@ func TestFailures(t *testing.T) {
 	for _, c := range []struct{ onFailure, fails, state, holders, way string }{
 		{"stop", "call", recovery.Stopped, "ns", "db is at s; the way back is `witnessctl execution back"},
 		{"continue", "call", recovery.Completed, "ns", "what is left to do"},
-		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s` again"},
+		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s`"},
 		{"stop", "hold", recovery.Stopped, "nn", "mend the cause"},
 	} {
 		r := newRig(t, plan(c.onFailure))
@@ -91,8 +91,36 @@ func TestFailoverPowersTheHolderOff(t *testing.T) {
 	e := r.run(id, time.Minute)
 	progress, _ := r.view().Progress(e, e.Step("standby-db"))
 	must.Contain(t, progress.Text, "witnessctl fence on db-n")
-	must.Equal(t, strings.Join(r.told, ", "), "check-db, resume-pool end, verify-db, rejoin-db, backup-db")
+	must.Equal(t, strings.Join(r.told, ", "), "check-db, follow-pool end, verify-db, rejoin-db, backup-db")
+	r.Refused(recovery.Abort{Execution: id, Rollback: true}, "execution back")
+	r.refused(recovery.Wish{BackOf: id}, "switchover.target", "n cannot take over") // and not because this one is still open
 	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why, "n is no standby yet")
+}
+
+func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
+	for _, rollback := range []bool{false, true} {
+		r := newRig(t, "")
+		id := r.start(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover})
+		for !r.State().Host("db-n").Fenced && r.State().Cluster("db").PendingFence == nil && r.turn() {
+		}
+		r.Must(recovery.Abort{Execution: id, Rollback: rollback, By: "bob", Reason: "no"})
+		must.Contain(t, r.ends(id, words.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").WayOut, "witnessctl fence on db-n")
+		for r.turn() {
+		}
+		must.Contain(t, strings.Join(r.told, ", "), "follow-pool end", "backup-db")
+	}
+}
+
+func TestALostPoolerStopsNoFailover(t *testing.T) {
+	r := newRig(t, site)
+	r.fails, r.Restarts = "follow-pool", false
+	r.ends(r.start(recovery.Wish{Plan: "site", To: "south", Mode: recovery.ModeFailover}), recovery.Completed, "ss")
+}
+
+func TestTheWayOutMovesOnlyTheRest(t *testing.T) {
+	r := newRig(t, site)
+	r.fails = "resume-pool"
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut, "mend the cause and `witnessctl plan run app --to s`")
 }
 
 func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
@@ -102,7 +130,7 @@ func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
 	}
 	open := r.State().OpenExecutions()
 	must.Equal(t, len(open), 1)
-	must.Equal(t, open[0].Aims[0].From+" "+strings.Join(r.told, ", "), "n resume-pool end, verify-db, rejoin-db, backup-db")
+	must.Equal(t, open[0].Aims[0].From+" "+strings.Join(r.told, ", "), "n follow-pool end, verify-db, rejoin-db, backup-db")
 	r.Refused(recovery.StartCmd{Execution: *open[0]}, "followed already")
 }
 

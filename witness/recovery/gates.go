@@ -30,6 +30,9 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 // Gates returns the refusals of a switchover that is no step of a plan: it must not be the way round freezes and rules.
 func (d Declared) Gates(name string, now time.Time) []health.Finding {
 	out := d.Frozen(name, now)
+	for i := range out {
+		out[i].Text += fmt.Sprintf("; only a plan can override that: `witnessctl switchover %s --override %s`", name, out[i].Rule)
+	}
 	for _, r := range d.Rules {
 		if slices.Contains(r.Clusters, name) {
 			out = append(out, no("rule."+r.Name, "%s has the rule %s, which only a plan judges: run its plan, `witnessctl switchover %[1]s`", name, r.Name))
@@ -86,7 +89,7 @@ func (w *world) do(s *StepSpec, target string) {
 	}
 }
 
-// pass judges the rules for a step that disrupts, and takes it for done.
+// pass judges freezes and rules for a step that disrupts, and takes it for done.
 func (w *world) pass(s *StepSpec, target string) (out []health.Finding) {
 	if s.Moves() && target == w.holder(w.Book.clusters.Cluster(s.Cluster)) { // it is there, and nothing happens
 		return nil
@@ -96,6 +99,13 @@ func (w *world) pass(s *StepSpec, target string) (out []health.Finding) {
 		for _, r := range w.Book.config.Recovery().Rules {
 			if (r.First != "") == first && slices.ContainsFunc(about, func(name string) bool { return slices.Contains(r.Clusters, name) }) {
 				out = append(out, w.e.judged(w.rule(&r, s, target)))
+			}
+		}
+	}
+	for _, name := range about {
+		if c := w.Book.clusters.Cluster(name); !c.Leased() || !c.Lost() { // an outage is mended at any time
+			for _, f := range w.Book.config.Recovery().Frozen(name, w.Wall) {
+				out = append(out, w.e.judged(f))
 			}
 		}
 	}

@@ -28,6 +28,8 @@ func TestApprovalTakesOtherPeople(t *testing.T) {
 	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
 	r.Must(r.answer(id, "gate", "cara", "approver"))
 	r.ends(id, recovery.Completed, "ns")
+	must.Contain(t, r.ends(r.start(recovery.Wish{BackOf: id}), recovery.Stopped, "ns").Why, "0 of 2 have agreed")
+	must.Equal(t, len(r.State().Strangers(config(t, gated("approvers: [bob, bbo, admin, 'oidc:eve']")).Plans)), 1)
 }
 
 func TestTheNextInLine(t *testing.T) {
@@ -60,7 +62,7 @@ func TestFreeze(t *testing.T) {
 	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC: nobody is there")
 	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
 	r.Must(entry.Touch{})
-	bare, _ := witness.Preview(witness.View{State: r.State()}, cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"})
+	bare, _ := witness.Preview(witness.View{State: r.State()}, cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x", Override: []string{"freeze.holidays"}})
 	must.Equal(t, bare.Decisive, "freeze.holidays")
 	id := r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
 	r.Says("rule-overridden", "overridden by anna: practice")
@@ -71,6 +73,14 @@ func TestFreeze(t *testing.T) {
 	r.Must(witness.Configure{Config: cfg})
 	id = r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
 	must.Equal(t, r.run(id, time.Minute).Step("check-db").State, recovery.Pending, "an override waits for the second person")
+}
+
+func TestAFreezeThatBeginsAtAGateHolds(t *testing.T) {
+	r := newRig(t, gated("count: 1"))
+	id := r.start(recovery.Wish{Plan: "p"})
+	r.turn()
+	r.Must(witness.Configure{Config: config(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)}, r.answer(id, "gate", "bob"))
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "freeze f")
 }
 
 func TestRules(t *testing.T) {

@@ -107,8 +107,14 @@ func byAgent(spec *cluster.ClusterSpec) bool { return spec.Kind == "corosync" }
 // follow leads clients to the new holder.
 func (w *writer) follow(name string) {
 	w.then(StepSpec{ID: "writable", Kind: StepWait, Cluster: name, Until: UntilWritable})
-	for _, drains := range inTurn(w.config, w.each(StepSpec{ID: "resume", Kind: StepDrain, Cluster: name, Action: DrainEnd})) {
-		w.then(drains...)
+	for _, end := range []StepSpec{
+		{ID: "resume", When: planned},
+		{ID: "follow", When: unplanned, OnFailure: FailContinue}, // one that is lost with its site keeps nothing else from being done
+	} {
+		end.Kind, end.Cluster, end.Action = StepDrain, name, DrainEnd
+		for _, drains := range inTurn(w.config, w.each(end)) {
+			w.then(drains...)
+		}
 	}
 }
 
@@ -154,9 +160,6 @@ func (w *writer) afterwards(spec *cluster.ClusterSpec, checks ...string) {
 func aftermath(cfg Config, spec *cluster.ClusterSpec) []StepSpec {
 	w := &writer{config: cfg, last: []string{Start}}
 	w.follow(spec.Name)
-	for i := range w.steps[1:] { // one pooler that is lost with its site keeps nothing else from being done
-		w.steps[1+i].OnFailure = FailContinue
-	}
 	w.afterwards(spec, CheckLoss, CheckTimeline)
 	return w.steps
 }

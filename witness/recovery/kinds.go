@@ -50,6 +50,11 @@ func (s *StepSpec) Moves() bool { return s.Kind == StepSwitchover || s.Kind == S
 // Disrupts says whether the step takes something from a cluster. Gates are for these, and once begun they are waited for.
 func (s *StepSpec) Disrupts() bool { return s.Moves() || s.is(StepFence, FenceOff) }
 
+// aftercare says whether a step only makes a cluster whole again, which may take hours.
+func (s *StepSpec) aftercare() bool {
+	return s.OnFailure == FailContinue && (s.Until == UntilRejoined || s.Command == CommandBackup || slices.Equal(s.Checks, []string{CheckRejoin}))
+}
+
 func (s *StepSpec) needsCluster() bool {
 	return s.Command != "" || s.Until != "" || !slices.Contains([]string{StepApprove, StepFence, StepNotify, StepWait, StepHook}, s.Kind)
 }
@@ -63,7 +68,7 @@ func (s *StepSpec) is(kind, action string) bool { return s.Kind == kind && s.Act
 
 // takenIn says whether the step is one of a mode.
 func (s *StepSpec) takenIn(mode string) bool {
-	return len(s.When) == 0 || slices.Contains(s.When, mode) || mode == ModeDrill && slices.Contains(s.When, ModePlanned)
+	return len(s.When) == 0 || slices.Contains(s.When, mode) || slices.Contains(s.When, map[string]string{ModeDrill: ModePlanned, ModeAfter: ModeFailover}[mode])
 }
 
 // written returns the steps of one mode with all defaults written out. Whoever needs a step that is left out needs what that needed.

@@ -40,7 +40,7 @@ func (tx Tx) prune() {
 			if b.executions.Len()-b.open.Len() <= keepExecutions {
 				return
 			}
-			if recent := tx.now()-e.Ended < fresh; !e.Open() && !(minor && (recent || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Disrupts() }))) {
+			if recent := tx.now()-e.Ended < fresh && e.Mode != ModeAfter; !e.Open() && !(minor && (recent || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Disrupts() }))) {
 				b.executions = b.executions.Delete(id)
 			}
 		}

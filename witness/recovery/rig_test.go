@@ -182,5 +182,5 @@ func (r *rig) ends(id uint64, state, holders string) *recovery.Execution {
 }
 
 func (r *rig) answer(id uint64, step, who string, roles ...string) recovery.Answer {
-	return recovery.Answer{Execution: id, Step: step, Roles: roles, Approval: recovery.Approval{Who: entry.Attribution{Principal: who, By: who, Reason: "seen"}, Hash: r.State().Execution(id).Hash}}
+	return recovery.Answer{Execution: id, Step: step, Roles: roles, Approval: recovery.Approval{Who: entry.Attribution{Principal: who, By: who, Reason: "seen"}}}
 }

@@ -104,7 +104,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
-	return cluster.Request{By: e.Who.By, Reason: e.Who.Reason, Principal: e.Who.Principal, For: e.For, Execution: max(e.ID, 1)}
+	return cluster.Request{By: words.Short(e.Who.String()), Reason: e.Who.Reason, Principal: e.Who.Principal, For: e.For, Execution: max(e.ID, 1)}
 }
 
 // overrides returns those of some rules that the execution overrides.
@@ -114,7 +114,9 @@ func (e *Execution) overrides(rules ...string) []string {
 
 func (e *Execution) switchover(name, to string) cluster.Request {
 	r := e.order()
-	r.Kind, r.Cluster, r.To, r.Override = cluster.RequestSwitchover, name, to, e.overrides(cluster.BehindRule)
+	if r.Kind, r.Cluster, r.To = cluster.RequestSwitchover, name, to; e.State != Undoing { // a loss was accepted for the way there
+		r.Override = e.overrides(cluster.BehindRule)
+	}
 	return r
 }
 

@@ -13,7 +13,7 @@ import (
 // halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
 // but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
 func (tx Tx) halt(e *Execution, ending, why string) {
-	e.State, e.Ending, e.Why = Undoing, ending, tx.Quoted(why)
+	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, tx.Quoted(why), false
 	tx.event(e, nil, "execution-halted", entry.LevelWarn, "", e.Why)
 	for _, s := range e.Steps {
 		if s.State == Running {
@@ -30,6 +30,7 @@ func (tx Tx) halt(e *Execution, ending, why string) {
 // settle puts an execution into the state. When its last step is over, it adds those that tidy up; after these it ends.
 func (tx Tx) settle(e *Execution) {
 	defer tx.put(e)
+	tx.leave(e)
 	if slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.Over() }) {
 		return
 	}
@@ -42,20 +43,40 @@ func (tx Tx) settle(e *Execution) {
 	}
 	var failed, left []string
 	for _, s := range e.Steps {
-		if s.State == Failed && s.Undoes != "" {
+		if s.State == Failed && s.Undoes != "" && s.Kind != StepWait && !s.is(StepDrain, DrainBegin) {
 			left = append(left, fmt.Sprintf("%s, which failed: %s", s.Describe(), s.Outcome.Text))
 		} else if s.State == Failed {
 			failed = append(failed, fmt.Sprintf("step %s failed: %s", s.ID, s.Outcome.Text))
 		}
 	}
 	e.State, e.Ending, e.Ended = words.OrName(e.Ending, Completed), "", tx.now()
-	if len(left) > 0 {
+	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Aims, func(a Aim) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped
 	}
-	e.Why = tx.Quoted(words.OrName(e.Why, strings.Join(failed, "; ")))
+	e.Why = tx.Quoted(words.OrName(e.Why, strings.Join(append(failed, left...), "; ")))
 	e.WayOut = tx.Quoted(tx.wayOut(e, left))
 	level := words.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, words.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
 	tx.event(e, nil, "execution-"+e.State, level, "", fmt.Sprintf("%s after %s%s%s", e.State, words.Span(e.Ended-e.Began), words.Because(e.Why), words.Either(e.WayOut == "", "", "; "+e.WayOut)))
+}
+
+// leave gives a move to an execution of ModeAfter if this one does not lead clients to the new holder, or ends before its backup.
+func (tx Tx) leave(e *Execution) {
+	b := tx.State
+	for i, move := range e.Steps {
+		if followed, _ := b.followed.Get(move.Cluster); !move.Moves() || !move.Begun || followed != move.Epoch+1 {
+			continue
+		}
+		for _, at := range b.config.Recovery().EndpointsOf(move.Cluster, DriverHAProxy, DriverPgBouncer, DriverBackup) {
+			backup := at.Driver == DriverBackup
+			sees := slices.ContainsFunc(e.Steps[i:], func(s *Step) bool {
+				return s.State != Skipped && (backup && s.Cluster == at.Cluster && s.Command == CommandBackup || s.Endpoint == at.Name && s.Action == DrainEnd)
+			})
+			undoes := !backup && !e.Tidied && slices.ContainsFunc(e.Outstanding(StepDrain, DrainBegin), func(s *Step) bool { return s.Endpoint == at.Name })
+			if !sees && !undoes && (!backup || e.Ending == Stopped || e.Ending == Aborted) {
+				b.followed = b.followed.Set(move.Cluster, move.Epoch)
+			}
+		}
+	}
 }
 
 // Outstanding returns the steps whose effect lasts, and that no later step has taken back: drains, low TTLs, hosts that are off.
@@ -110,17 +131,21 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 		drain(held[0], DrainEnd, held)
 	}
 	if e.Ending == RolledBack {
+		on, seen := map[string]bool{}, map[string]bool{}
 		for _, s := range e.Outstanding(StepFence, FenceOff) {
-			if s.Request != 0 && tx.State.clusters.Host(s.Host).Fenced {
+			if on[s.Host] = s.Off != "" && tx.State.clusters.Host(s.Host).Fenced; on[s.Host] {
 				then(s, with(FenceOn, s)...)
 			}
 		}
-		seen := map[string]bool{}
 		for _, s := range e.Steps { // in the order of the plan, which is that of the dependencies
 			if !s.Moves() || seen[s.Cluster] || !tx.State.moved(e, s.Cluster) {
 				continue
 			}
 			seen[s.Cluster] = true
+			// A holder that was given up may have what nobody else has: only a person powers it on.
+			if home := tx.State.Locate(tx.State.config.Cluster(s.Cluster), e.Aim(s.Cluster).From).Host; tx.State.clusters.Host(home).Fenced && !on[home] {
+				continue
+			}
 			drains := slices.DeleteFunc(slices.Clone(e.Steps), func(o *Step) bool { return o.Kind != StepDrain || o.Cluster != s.Cluster })
 			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilRejoined})
 			drain(s, DrainBegin, drains)
@@ -163,9 +188,9 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 			out = append(out, fmt.Sprintf("the move of %s may still happen: look where it runs", c.Name))
 		}
 	}
-	for _, s := range e.Outstanding(StepFence, FenceOff) {
-		if tx.State.clusters.Host(s.Host).Fenced && e.Why != "" {
-			out = append(out, fmt.Sprintf("%s is off: `witnessctl fence on %[1]s`", s.Host))
+	for _, s := range e.Steps {
+		if s.Off != "" && tx.State.clusters.Host(s.Off).Fenced && e.Why != "" {
+			out = append(out, fmt.Sprintf("%s is off: `witnessctl fence on %[1]s`", s.Off))
 		}
 	}
 	if len(moved) > 0 && e.State != Completed {
@@ -180,12 +205,34 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 	case e.BackOf != 0:
 		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl execution back %d` again", e.BackOf))
 	default:
-		to := e.To
-		if len(e.Aims) == 1 { // without a target, another run would move it on
-			to = words.OrName(to, e.Aims[0].To)
+		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
+			out = append(out, "to go on, mend the cause and "+words.Some(again, 5))
 		}
-		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl plan run %s%s%s` again",
-			e.Plan, words.Either(to == "", "", " --to "+to), words.Either(e.Mode == ModeFailover, " --failover", "")))
 	}
 	return strings.Join(out, "; ")
+}
+
+// again returns the commands that do the rest. Without a target the plan itself would move on what has moved already.
+func (tx Tx) again(e *Execution, moved bool) (out []string) {
+	run := func(plan, to string) {
+		out = append(out, fmt.Sprintf("`witnessctl plan run %s%s%s`", plan, words.Either(to == "", "", " --to "+to), words.Either(e.Mode == ModeFailover, " --failover", "")))
+	}
+	var rest []Aim
+	for _, a := range e.Aims {
+		if !tx.State.moved(e, a.Cluster) {
+			rest = append(rest, a)
+		}
+	}
+	switch generated := tx.State.config.Recovery().Plan(e.Plan) == nil || len(tx.State.config.Recovery().Plan(e.Plan).Steps) == 0; {
+	case len(rest) == 0 && generated:
+	case e.To != "" || len(e.Aims) > 1 && !moved:
+		run(e.Plan, e.To)
+	case len(e.Aims) == 1:
+		run(e.Plan, e.Aims[0].To)
+	default:
+		for _, a := range rest {
+			run(a.Cluster, a.To)
+		}
+	}
+	return out
 }

@@ -1,8 +1,9 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
+	"math/big"
 	"slices"
 	"time"
 
@@ -14,15 +15,20 @@ type course struct {
 	checker
 	plan   *PlanSpec
 	steps  []StepSpec
-	before map[string]map[string]bool
+	before map[string]*big.Int // by id: a bit for the place of each step that has ended by then
+	place  map[string]int
+	limits map[string]time.Duration // as they are written
 	add    func(s *StepSpec, format string, args ...any)
 }
 
 // course checks a plan as a whole, in each mode. A fault that several modes have is told once.
 func (c checker) course(at string, p *PlanSpec) {
-	told := map[string]bool{}
+	told, limits := map[string]bool{}, map[string]time.Duration{}
+	for _, s := range p.Steps {
+		limits[s.ID] = time.Duration(s.Timeout)
+	}
 	for _, mode := range []string{ModePlanned, ModeDrill, ModeFailover} {
-		w := course{checker: c, plan: p, steps: written(p.steps(c.config), mode), before: map[string]map[string]bool{}}
+		w := course{checker: c, plan: p, steps: written(p.steps(c.config), mode), before: map[string]*big.Int{}, place: map[string]int{}, limits: limits}
 		w.add = func(s *StepSpec, format string, args ...any) {
 			path := at
 			if i := slices.IndexFunc(p.Steps, func(o StepSpec) bool { return s != nil && o.ID == s.ID }); i >= 0 {
@@ -33,13 +39,12 @@ func (c checker) course(at string, p *PlanSpec) {
 				c.Add(path, format+words.Either(mode == ModePlanned, "", " (in mode "+mode+")"), args...)
 			}
 		}
-		for _, s := range w.steps {
-			all := map[string]bool{}
+		for i, s := range w.steps {
+			all := new(big.Int)
 			for _, id := range s.Needs {
-				maps.Copy(all, w.before[id])
-				all[id] = true
+				all.SetBit(all.Or(all, w.before[id]), w.place[id], 1)
 			}
-			w.before[s.ID] = all
+			w.before[s.ID], w.place[s.ID] = all, i
 		}
 		w.length()
 		for i := 0; i < len(w.steps) && len(p.Steps) > 0; i++ {
@@ -54,7 +59,7 @@ func (c checker) course(at string, p *PlanSpec) {
 	}
 }
 
-func (w *course) follows(a, b *StepSpec) bool { return w.before[a.ID][b.ID] }
+func (w *course) follows(a, b *StepSpec) bool { return w.before[a.ID].Bit(w.place[b.ID]) == 1 }
 
 // longest returns how long the slowest way through the steps takes, if each takes so long.
 func (w *course) longest(takes func(*StepSpec) time.Duration) (most time.Duration) {
@@ -73,14 +78,7 @@ func (w *course) longest(takes func(*StepSpec) time.Duration) (most time.Duratio
 // allowed is the time that the author of a plan gives a step: its wait, or the time limit that they wrote. A default is for
 // what hangs, and says nothing of how long a step takes.
 func (w *course) allowed(s *StepSpec) time.Duration {
-	i := slices.IndexFunc(w.plan.Steps, func(o StepSpec) bool { return o.ID == s.ID })
-	switch {
-	case s.For > 0:
-		return time.Duration(s.For)
-	case i < 0 || s.Kind == StepApprove:
-		return 0
-	}
-	return time.Duration(w.plan.Steps[i].Timeout)
+	return cmp.Or(time.Duration(s.For), words.Either(s.Kind == StepApprove, 0, w.limits[s.ID]))
 }
 
 func (w *course) length() {
@@ -117,14 +115,22 @@ func (w *course) drain(begin *StepSpec) {
 
 // order checks a move against the other moves.
 func (w *course) order(s *StepSpec) {
+	first := map[string]bool{} // the clusters that have moved by then
+	for i := range w.steps {
+		if o := &w.steps[i]; o.Moves() && w.follows(s, o) {
+			first[o.Cluster] = true
+		}
+	}
 	needs := dependencies(w.config, s.Cluster)
 	for i := range w.steps {
 		switch o := &w.steps[i]; {
 		case !o.Moves() || o == s || w.follows(s, o):
 		case o.Cluster == s.Cluster && !w.follows(o, s):
 			w.add(s, "steps %q and %q would move cluster %q at the same time: let one need the other", s.ID, o.ID, s.Cluster)
-		case needs[o.Cluster] && !slices.ContainsFunc(w.steps, func(p StepSpec) bool { return p.Moves() && p.Cluster == o.Cluster && w.follows(s, &p) }):
+			return
+		case needs[o.Cluster] && !first[o.Cluster]:
 			w.add(s, "cluster %q depends on %q: step %q has to need %q", s.Cluster, o.Cluster, s.ID, o.ID)
+			first[o.Cluster] = true
 		}
 	}
 }
@@ -134,19 +140,21 @@ func (w *course) majority(s *StepSpec) {
 	if !s.is(StepFence, FenceOff) && s.Kind != StepFailover {
 		return
 	}
+	var ons []*StepSpec // before it
+	for i := range w.steps {
+		if on := &w.steps[i]; on.is(StepFence, FenceOn) && w.follows(s, on) {
+			ons = append(ons, on)
+		}
+	}
 	for _, name := range words.Either(s.Kind == StepFailover, []string{s.Cluster}, clustersOn(w.config, w.plan.Clusters, s.Host)) {
 		spec, off := w.config.Cluster(name), map[string]bool{}
 		for i := 0; i < len(w.steps) && spec != nil; i++ {
 			o := &w.steps[i]
-			onAgain := slices.ContainsFunc(w.steps, func(on StepSpec) bool {
-				return on.is(StepFence, FenceOn) && (on.Host == o.Host || o.Kind == StepFailover && spec.MemberOn(on.Host) != nil) && w.follows(&on, o) && w.follows(s, &on)
-			})
-			switch {
-			case w.follows(o, s) || onAgain:
-			case o.is(StepFence, FenceOff) && spec.MemberOn(o.Host) != nil:
-				off[o.Host] = true
-			case o.Kind == StepFailover && o.Cluster == name:
-				off["the holder at "+o.ID] = true
+			cuts := o.is(StepFence, FenceOff) && spec.MemberOn(o.Host) != nil || o.Kind == StepFailover && o.Cluster == name
+			if cuts && !w.follows(o, s) && !slices.ContainsFunc(ons, func(on *StepSpec) bool {
+				return (on.Host == o.Host || o.Kind == StepFailover && spec.MemberOn(on.Host) != nil) && w.follows(on, o)
+			}) {
+				off[cmp.Or(o.Host, "the holder at "+o.ID)] = true
 			}
 		}
 		if spec != nil && 2*len(off) > len(spec.Members) {

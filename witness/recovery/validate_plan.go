@@ -14,6 +14,7 @@ import (
 const (
 	maxClusters = 50   // of one plan
 	maxSteps    = 1000 // of one plan
+	maxCuts     = 100  // steps of one plan that switch power or drain: each is compared with the others, inside Apply
 	maxTimeout  = 7 * 24 * time.Hour
 )
 
@@ -25,7 +26,7 @@ func (c checker) plan(at string, p *PlanSpec) {
 	if p.Objective < 0 {
 		c.Add(at+".objective", "the objective is negative")
 	}
-	if len(p.Clusters) == 0 || len(p.Clusters) > maxClusters || len(p.Steps) > maxSteps {
+	if len(p.Clusters) == 0 || len(p.Clusters) > maxClusters || len(p.Steps) > maxSteps || len(p.steps(c.config)) > maxSteps {
 		c.Add(at, "plan %q needs 1 to %d clusters, and has at most %d steps", p.Name, maxClusters, maxSteps)
 		return
 	}
@@ -44,6 +45,12 @@ func (c checker) plan(at string, p *PlanSpec) {
 			c.Name(seen, here+".id", s.ID, "step")
 		}
 		c.step(here, p, s)
+	}
+	if cuts := slices.DeleteFunc(slices.Clone(p.Steps), func(s StepSpec) bool {
+		return s.Kind != StepFence && s.Kind != StepFailover && !s.is(StepDrain, DrainBegin)
+	}); len(cuts) > maxCuts {
+		c.Add(at, "plan %q has %d steps that switch power or begin a drain; the limit is %d", p.Name, len(cuts), maxCuts)
+		return
 	}
 	c.course(at, p)
 }

@@ -115,7 +115,7 @@ func (a *app) answerGate(verb string) func(*cobra.Command) action {
 }
 
 func (a *app) abortExecution(c *cobra.Command) action {
-	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back, and power on what it has powered off")
+	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back, and power on what its fence steps have powered off")
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		return a.steer(ctx, o, post(path("executions", args[0], "abort"), httpapi.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
@@ -150,7 +150,7 @@ func (a *app) goBack(c *cobra.Command) action {
 	}
 }
 
-// aftercare is how long steps are waited for whose failure would stop nothing, once only such are left: a backup, a rejoin.
+// aftercare is how long a backup or a rejoin is waited for, once nothing else is left.
 const aftercare = 20 * time.Second
 
 // followExecution prints steps as they end, and makes the end of the execution that of the program. Unless it is patient, it returns
@@ -162,7 +162,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 	for {
 		e := body.Execution
 		out.write(body, lasting)
-		if !patient && !cared && onlyLeft(e, func(s *recovery.Step) bool { return s.OnFailure == recovery.FailContinue && s.Undoes == "" }) {
+		if !patient && !cared && e.Aftercare() {
 			until, cared = time.Now().Add(min(aftercare, time.Until(until))), true
 		}
 		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && atGate(e) {

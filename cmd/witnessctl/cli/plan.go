@@ -137,7 +137,7 @@ func (a *app) switchover(c *cobra.Command) action {
 	o.toFlag(c)
 	return func(ctx context.Context, args []string) error {
 		// An order that ends an outage waits for no other step, and witnesses that are being upgraded have no plans yet.
-		if o.DryRun || !slices.Contains(o.override, cluster.BehindRule) {
+		if o.DryRun || !slices.Equal(o.override, []string{cluster.BehindRule}) {
 			err := a.start(ctx, o, path("plans", args[0], "executions"))
 			if api, ok := errors.AsType[*httpapi.Error](err); o.DryRun || !ok || api.Rule != "upgrade.level" && (api.Code != entry.CodeNotFound || !strings.Contains(api.Message, "/v1/plans/")) {
 				return err

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -91,12 +92,19 @@ func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.C
 	if r.seen == nil {
 		r.seen = witness.New()
 	}
-	for name := range s.ChangedClusters(r.seen) {
+	names := slices.Collect(s.ChangedClusters(r.seen))
+	for id, e := range s.Executions() { // one that is cut short leaves its move to be followed
+		if e != r.seen.Execution(id) {
+			names = append(names, e.Clusters()...)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
 		if cmd, ok := view.After(name); ok {
 			out = append(out, cmd)
 		}
 	}
-	if len(out) == 0 && len(s.OpenExecutions()) == 0 { // a step that fails leaves its move to be followed
+	if len(out) == 0 {
 		r.seen = s
 	}
 	return out

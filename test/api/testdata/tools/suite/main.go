@@ -167,7 +167,7 @@ func (s *suite) learn(op *operation, res *http.Response, body []byte) {
 		Index   float64
 		Next    string
 		Codes   []string
-		Request struct{ ID float64 }
+		Request, Execution struct{ ID float64 }
 		Info    struct{ ID string }
 	}
 	_ = json.Unmarshal(body, &a) // as far as it fits
@@ -175,6 +175,7 @@ func (s *suite) learn(op *operation, res *http.Response, body []byte) {
 	keep(op.OperationID+".cursor", a.Next)
 	keep("index", a.Index)
 	keep("id", a.Request.ID)
+	keep("execution", a.Execution.ID)
 	keep("revoke-token.name", a.Info.ID)
 	for _, code := range a.Codes {
 		keep("code", code)
