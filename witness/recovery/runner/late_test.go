@@ -13,10 +13,10 @@ import (
 	"quorate/witness/recovery"
 )
 
-type driverFunc func(recovery.Work)
+type driverFunc func(context.Context, recovery.Work)
 
-func (f driverFunc) Do(_ context.Context, w recovery.Work) recovery.Outcome {
-	f(w)
+func (f driverFunc) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+	f(ctx, w)
 	return recovery.Outcome{OK: true}
 }
 
@@ -42,7 +42,7 @@ func TestALateDrainIsTakenBack(t *testing.T) {
 		l.Must(r.View(l.View()).Due()...)
 
 		var told []string
-		r.endpoints = map[string]*endpoint{"pool": {turn: make(chan struct{}, 1), driver: driverFunc(func(w recovery.Work) {
+		r.endpoints = map[string]*endpoint{"pool": {turn: make(chan struct{}, 1), driver: driverFunc(func(_ context.Context, w recovery.Work) {
 			if told = append(told, w.Step.Action+" "+w.Holder.Member); len(told) == 1 {
 				for _, cmd := range []entry.Command{
 					recovery.EndStep{Execution: id, Step: "hold", Outcome: done},

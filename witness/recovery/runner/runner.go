@@ -54,7 +54,7 @@ func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Co
 	r.open(ctx, v.State)
 	leads, view := r.Node.IsLeader(), r.View(v)
 	aborting := r.carryAborts(ctx, v.State)
-	r.work(ctx, view, leads)
+	r.work(ctx, view, leads && !aborting)
 	if !leads {
 		r.seen = nil
 		r.rescue(ctx, v)

@@ -1,0 +1,94 @@
+package runner
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+// held starts a plan that holds clients back while a hook hangs on w1, and returns the runners of w1 and w2 and who has told the endpoints what.
+func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, told func() string) {
+	n.Must(t, entry.LevelCmd{Level: entry.Level})
+	cfg := *n.State().Config
+	cfg.Endpoints = []recovery.EndpointSpec{{Name: "pool", Driver: recovery.DriverPgBouncer, Cluster: "demo"}, {Name: "web", Driver: recovery.DriverWebhook}}
+	cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"demo"}, Steps: []recovery.StepSpec{
+		{ID: "hold", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainBegin},
+		{ID: "call", Kind: recovery.StepHook, Endpoint: "web"},
+		{ID: "free", Kind: recovery.StepDrain, Cluster: "demo", Endpoint: "pool", Action: recovery.DrainEnd},
+	}}}
+	n.Must(t, witness.Configure{Config: cfg})
+	var mu sync.Mutex
+	var lines []string
+	runners = map[string]*Runner{}
+	for _, name := range []string{"w1", "w2"} {
+		node := n.Witness(name)
+		open := func(Env, *recovery.EndpointSpec, map[string]string) (recovery.Driver, error) {
+			return driverFunc(func(ctx context.Context, w recovery.Work) {
+				mu.Lock()
+				lines = append(lines, strings.TrimSpace(name+" "+w.Step.ID+" "+w.Step.Action))
+				if mu.Unlock(); name == "w1" && w.Step.ID == "call" {
+					<-ctx.Done()
+				}
+			}), nil
+		}
+		r := &Runner{
+			Env: Env{Node: node, Log: slog.New(slog.DiscardHandler)}, Drivers: map[string]Opener{recovery.DriverPgBouncer: open, recovery.DriverWebhook: open},
+			Reveal: func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil },
+		}
+		runners[name] = r
+		memlog.Go(t, func(ctx context.Context) error {
+			for ; ctx.Err() == nil; time.Sleep(Every) {
+				v := node.View()
+				if leader, _ := node.Leader(); leader == "" {
+					v.Lost = 1
+				}
+				r.Look(ctx, v, func(cmd entry.Command) { _, _ = node.ProposeLocal(ctx, cmd) })
+			}
+			r.Wait()
+			return nil
+		})
+	}
+	e, _ := runners["w1"].View(n.View()).Compose(recovery.Wish{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
+	id = must.Get(n.Apply(recovery.StartCmd{Execution: *e}))(t).ID
+	return id, runners, func() string {
+		time.Sleep(3 * time.Second)
+		synctest.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		return strings.Join(lines, ", ")
+	}
+}
+
+func TestANewLeaderCarriesOn(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+		id, _, told := held(t, n)
+		told()
+		n.Lead("w2")
+		must.Equal(t, told(), "w1 hold begin, w1 call, w2 call, w2 free end")
+		must.Equal(t, n.State().Execution(id).State, recovery.Completed)
+	})
+}
+
+func TestAnAbortWithoutALeader(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+		id, runners, told := held(t, n)
+		told()
+		n.Lead("")
+		must.Equal(t, told(), "w1 hold begin, w1 call")
+		runners["w2"].Abort(recovery.Abort{Execution: id, By: "bob", Reason: "test"}, entry.Attribution{})
+		must.Equal(t, told(), "w1 hold begin, w1 call, w2 hold end")
+		n.Lead("w2")
+		must.Contain(t, told(), "w2 hold end, w2 undo")
+		must.Equal(t, n.State().Execution(id).State, recovery.Aborted)
+	})
+}
