@@ -12,6 +12,7 @@ import (
 	"quorate/witness/member"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/words"
 	"quorate/witness/zone"
 )
@@ -39,6 +40,7 @@ type Config struct {
 	Plans     []recovery.PlanSpec     `json:"plans,omitempty" yaml:"plans,omitempty"`
 	Freezes   []recovery.FreezeSpec   `json:"freezes,omitempty" yaml:"freezes,omitempty"`
 	Rules     []recovery.RuleSpec     `json:"rules,omitempty" yaml:"rules,omitempty"`
+	Drills    []drill.Spec            `json:"drills,omitempty" yaml:"drills,omitempty"`
 
 	index *configIndex // see Indexed
 }
@@ -229,6 +231,7 @@ func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 	cluster.Validate(v, c.Clusters, AllKinds)
 	validateTiers(v, c)
 	recovery.Validate(v, c, c.Clusters)
+	drill.Validate(v, c, c.Drills, c.leased)
 	audit.Validate(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)

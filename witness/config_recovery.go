@@ -9,6 +9,7 @@ import (
 	"quorate/witness/entry"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/words"
 	"quorate/witness/zone"
 )
@@ -37,4 +38,15 @@ func (c *Config) StaleFor(spec *cluster.ClusterSpec) time.Duration {
 	}
 	usual, low := spec.PrimaryAnswers.TTLs(c.Zones[i].TTL)
 	return time.Duration(usual-min(usual, low)) * time.Second
+}
+
+// Drill returns the declared drill called name, or nil.
+func (c *Config) Drill(name string) *drill.Spec {
+	return findNamed(c.Drills, nil, func(d *drill.Spec) string { return d.Name }, name)
+}
+
+// leased says whether the witnesses know who holds a declared cluster.
+func (c *Config) leased(name string) bool {
+	_, is := AllKinds.Of(c.Cluster(name)).(cluster.Keyed)
+	return is
 }

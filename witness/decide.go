@@ -10,6 +10,7 @@ import (
 	"quorate/witness/member"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 )
 
 // View is what the leader decides from: the agreed state, the cluster time at
@@ -21,6 +22,11 @@ type View struct {
 
 func (v View) clusters() cluster.View {
 	return cluster.View{State: &v.State.Registry, Presence: v.Presence}
+}
+
+// Drills returns the view of drills, on top of one that [View.Recovery] has made.
+func (v View) Drills(plans recovery.View) drill.View {
+	return drill.View{View: plans, Diary: &v.State.Diary, Drills: v.State.Config.Drills, Witnesses: v.Witnesses, Health: v.Health}
 }
 
 func (v View) pools() pool.View { return pool.View{State: &v.State.Table, Presence: v.Presence} }

@@ -23,6 +23,7 @@ import (
 	"quorate/witness/member"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/secret"
 	"quorate/witness/sim"
 	"quorate/witness/zone"
@@ -142,6 +143,7 @@ func orders() []entry.Entry {
 			},
 			Zones:      []zone.ZoneSpec{{Name: "example.org", NS: []zone.NameServer{{Name: "ns1", Address: "10.0.0.9"}}}},
 			Pools:      []pool.PoolSpec{{Name: "web", Zone: "example.org", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{{Name: "a", Host: "h1"}, {Name: "b", Addresses: []string{"10.0.0.8"}}}}},
+			Drills:     []drill.Spec{{Name: "d", Kind: drill.WitnessLoss, Every: "7d"}},
 			Collectors: []audit.Collector{{Name: "siem", Address: "10.0.0.7:6514"}},
 		}, By: "anna"},
 		access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: grant}, By: "w1"},
@@ -198,6 +200,10 @@ func orders() []entry.Entry {
 		recovery.BeginStep{Execution: 37, Step: "move", Target: "pg2"},
 		recovery.EndStep{Execution: 37, Step: "hold", Outcome: recovery.Outcome{OK: true, Text: "x"}},
 		recovery.Abort{Execution: 37, Rollback: true, By: "anna", Reason: "x"},
+		drill.Schedule{Date: drill.Date{Drill: "d", Due: 1, From: 2, Until: 3}, Verdict: drill.Missed, Why: "x", Jump: time.Hour},
+		drill.Announce{Drill: "d", Version: 47, Held: "x"},
+		drill.Skip{Drill: "d", From: 2, By: "anna", Reason: "x"},
+		drill.AddNote{Note: drill.Note{Of: 47, Kind: drill.NoteAction, Text: "x", Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
 	}

@@ -65,7 +65,7 @@ func (c *Config) needsOwn() int {
 	if len(c.Collectors) > 0 || len(c.Tiers) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return s.Tier != "" }) {
 		return 2
 	}
-	if len(c.Endpoints)+len(c.Plans)+len(c.Freezes)+len(c.Rules) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return len(s.DependsOn) > 0 }) {
+	if len(c.Endpoints)+len(c.Plans)+len(c.Freezes)+len(c.Rules)+len(c.Drills) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return len(s.DependsOn) > 0 }) {
 		return 2
 	}
 	if c.Backup.declared() || slices.ContainsFunc(c.Witnesses, func(w member.WitnessSpec) bool { return w.Needs() > 1 }) {

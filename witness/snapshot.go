@@ -16,6 +16,7 @@ import (
 	"quorate/witness/member"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/secret"
 	"quorate/witness/words"
 	"quorate/witness/zone"
@@ -77,6 +78,7 @@ type snapshot struct {
 	configChanges
 	Executions []*recovery.Execution `json:"executions,omitempty"`
 	Followed   map[string]uint64     `json:"followed,omitempty"`
+	Drills     *drill.Stored         `json:"drills,omitempty"`
 }
 
 const snapshotFormat = 1
@@ -90,6 +92,7 @@ func (s *State) Marshal() ([]byte, error) {
 		Hosts: words.Values(s.HostStates().All()), Pools: words.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
 	}
 	snap.Executions, snap.Followed = s.Book.Save()
+	snap.Drills = s.Diary.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.External = s.Zones.Save()
@@ -131,6 +134,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
 		s.Book.Load(snap.Executions, snap.Followed),
+		s.Diary.Load(snap.Drills),
 	); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"quorate/witness/member"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/secret"
 	"quorate/witness/zone"
 )
@@ -32,6 +33,7 @@ type State struct {
 	secret.Keyring
 	audit.Trail
 	recovery.Book
+	Diary drill.Diary
 
 	Config *Config
 
@@ -58,6 +60,7 @@ func (s *State) wire() {
 	s.Directory.Inventory, s.Scopes = hosts, s
 	s.Roster.Log, s.Trail.Log, s.Users = &s.Log, &s.Log, s
 	s.Book.StandOn(&s.Registry, s.Config, &s.Directory)
+	s.Diary.StandOn(&s.Book, &s.Registry, s.Config)
 }
 
 // declare makes the look-up tables for a new configuration.

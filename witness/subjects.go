@@ -14,6 +14,7 @@ import (
 	"quorate/witness/member"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/secret"
 	"quorate/witness/zone"
 )
@@ -83,6 +84,10 @@ var subjects = []subject{
 		commands: within((*applier).plans, recovery.Commands),
 		restore:  func(a *applier, _ *Restore) { a.plans().Restore() },
 	},
+	{ // likewise: see View.Drills
+		commands:  within((*applier).drills, drill.Commands),
+		configure: func(a *applier, _ *Config) { a.drills().Configure() },
+	},
 }
 
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
@@ -132,3 +137,5 @@ func (tx *applier) access() access.Tx  { return access.Tx{Tx: tx.hosts(), State:
 func (tx *applier) members() member.Tx { return member.Tx{Tx: &tx.Tx, State: &tx.State.Roster} }
 func (tx *applier) secrets() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
 func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
+
+func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Diary} }

@@ -37,6 +37,8 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 
 		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,
 		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
+
+		Reports: p.notary.Issue,
 	}
 	if supervise.OnAppliance() {
 		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: settings.WitnessSocket}

@@ -25,6 +25,8 @@ import (
 	"quorate/witness/host/probe"
 	"quorate/witness/member/enrol"
 	"quorate/witness/metrics"
+	"quorate/witness/recovery/drill/away"
+	"quorate/witness/recovery/report"
 	"quorate/witness/recovery/runner"
 	"quorate/witness/secret/seal"
 	"quorate/witness/zone/dnssec"
@@ -51,6 +53,8 @@ type parts struct {
 	checker  *fence.Checker
 	zoneKeys *dnssec.Keys
 	zones    *view.Source
+	leaver   *away.Leaver
+	notary   *report.Notary
 	plans    *runner.Runner
 
 	fronts
@@ -137,6 +141,10 @@ func (p *parts) openPlans() error {
 		env.Names = ownNames{p}
 	}
 	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.Reveal}
+	p.leaver = &away.Leaver{Node: p.node, Away: p.node.Away, Aborts: p.plans, Log: p.log}
+	p.notary = &report.Notary{Node: p.node, Version: version, Sign: p.trail.Signer.Sign}
+	p.node.Handle(away.Method, p.leaver.Answer)
+	p.node.Handle(report.Method, p.notary.Answer)
 	return nil
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"quorate/dnsfailover/provider"
 	"quorate/fencing"
+	"quorate/witness"
+	"quorate/witness/entry"
 	"quorate/witness/etcdapi"
 	"quorate/witness/leader"
 	"quorate/witness/recovery/runner"
@@ -24,6 +26,11 @@ func (p *parts) leaderRows() []leader.Row {
 		{Name: "signatures", Every: time.Minute, Look: p.zoneKeys.Resign},
 		{Name: "external records", Every: time.Second, News: true, Look: updater.Look, Wait: updater.Wait},
 		{Name: "executions", Every: runner.Every, News: true, Followers: true, Look: p.plans.Look, Wait: p.plans.Wait},
+		{Name: "drills", Every: runner.Every, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+			for _, cmd := range v.Drills(p.plans.View(v)).Due() {
+				propose(cmd)
+			}
+		}},
 	}
 }
 

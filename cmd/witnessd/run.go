@@ -84,6 +84,7 @@ func (p *parts) workers() []worker {
 
 		// The witness itself.
 		p.drift.Run,
+		p.leaver.Run,
 		(&machine.News{Node: node, Dir: filepath.Join(cfg.Data, "versions"), Log: log}).Run,
 		func(ctx context.Context) error { return p.machine.Run(ctx, node.lamp, healthy) },
 		func(ctx context.Context) error { return supervise.Systemd(ctx, healthy, log) },

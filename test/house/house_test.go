@@ -38,10 +38,11 @@ var doors = map[string][]string{
 	"witness/secret":                      {"witness/host"},
 	"witness/audit":                       {"witness/host"},
 	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
+	"witness/recovery/drill":              {"witness/recovery"},
 	"witness/recovery/calendar":           nil,
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
-		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit", "witness/recovery",
+		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit", "witness/recovery/drill",
 	},
 }
 
@@ -59,7 +60,7 @@ var uses = map[string][]string{
 	"witness/sim":             {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry"},
 	"witness/zone":            {"dnsfailover"},
 	"witness/drift":           {"image/update", "hw"},
-	"witness/httpapi":         {"witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/drift", "hw", "fencing"},
+	"witness/httpapi":         {"witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/recovery/report", "witness/drift", "hw", "fencing"},
 	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
 	"witness/metrics":         {"witness/backup", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},

@@ -29,6 +29,7 @@ var httpInputs = map[string]string{
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
 	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall, "renew-all": `{"calls":[{"lease":"crm",` + leaseCall[1:] + `]}`,
+	"add-note":    `{"kind":"observation","text":"test"}`,
 	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,
 }
 
@@ -47,7 +48,7 @@ func (r *callsRig) httpDoor() door {
 		r.t.Fatal(text)
 	}
 	fill := strings.NewReplacer("{cluster}", "crm", "{lease}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
-		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{code}", "refused", "{execution}", fmt.Sprint(waits.Execution.ID), "{plan}", "rest", "{step}", "nosuch")
+		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{drill}", "nosuch", "{year}", "2027", "{code}", "refused", "{execution}", fmt.Sprint(waits.Execution.ID), "{plan}", "rest", "{step}", "nosuch")
 	d := door{}
 	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {
 		method, path, _ := strings.Cut(fill.Replace(pattern), " ")

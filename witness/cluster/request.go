@@ -44,6 +44,7 @@ type Request struct {
 
 	Deadline entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
 	Begun    bool       `json:"begun,omitempty"`    // see Begin
+	Spare    bool       `json:"spare,omitempty"`    // it is only for a host that holds nothing: see NoSpare
 	OwnKey   bool       `json:"own_key,omitempty"`  // Key is one of Principal, and not of the cluster
 
 	Execution uint64 `json:"execution,omitempty"` // of the plan whose step it is; its gates were judged there

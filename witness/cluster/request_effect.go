@@ -67,6 +67,8 @@ func (s *Registry) tooLate(r *Request, now entry.Time) (rule, why string) {
 	}
 	switch absence, forsaken := s.Forsaken(r.Leaderless); {
 	case r.Effect() != EffectPending || r.Status == StatusApproval: // the second half of a reboot, too: the host was not meant to stay off
+	case r.Spare && s.NoSpare(r.Host) != "":
+		return RuleSpare, s.NoSpare(r.Host)
 	case forsaken:
 		return "request.late", absence + " before it could be begun, so nobody waits for it any more; ask again if it is still wanted"
 	case deadline != 0 && now+s.Leaderless > deadline:

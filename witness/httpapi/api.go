@@ -24,6 +24,7 @@ import (
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/manifest"
+	"quorate/witness/recovery/report"
 	"quorate/witness/zone"
 )
 
@@ -87,6 +88,8 @@ type Options struct {
 	// Sign signs a text, which may name the key, in the name of the witness; it
 	// returns the id of the key and the signature in base64. Nil: nothing is signed.
 	Sign func(text func(key string) []byte) (key, sig string)
+	// Reports returns a report with the signatures of the witnesses; nil makes none.
+	Reports func(context.Context, report.Wish) (*report.Signed, error)
 	// FenceWarnings returns what this witness found about the fence devices of a
 	// host when it last looked; nil knows of nothing.
 	FenceWarnings func(host string) []string

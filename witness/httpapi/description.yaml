@@ -26,6 +26,7 @@ document:
     - {name: clusters, description: "Who holds a service, and why"}
     - {name: configuration, description: What is declared}
     - {name: dns, description: "Zones, their keys, and pools"}
+    - {name: drills, description: "Recovery that is practised, and its reports"}
     - {name: events, description: What happens}
     - {name: fencing, description: "Powering hosts off and on, with proof"}
     - {name: leases, description: "For what runs in pairs, or only once: acquire, renew, release"}
@@ -188,6 +189,20 @@ operations:
   show-zone:
     responses:
       "200": {description: "The zone as RFC 1035 text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
+  get-report: &report
+    responses:
+      "200":
+        description: The report with its signatures. Keep the bytes as they are.
+        content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}}
+  get-year-report: *report
+  run-drill:
+    description: The loss of a witness needs the permission witnesses instead; a drill that powers a host off needs fence too.
+    responses:
+      "424": {$ref: "#/components/responses/NotKnown"}
+  add-note:
+    description: To accept a result needs the permission approve instead.
+    x-permission: null
+    x-roles: [admin, approver, operator]
   make-backup:
     responses:
       "200":
@@ -222,7 +237,7 @@ words:
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
   - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind], open: true, are: [person, program, witness]}
-  - {go: witness/recovery ^Step, of: [StepSpec.kind, Step.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify]}
+  - {go: witness/recovery ^Step, of: [StepSpec.kind, Step.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
   - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after]}
   - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
   - {of: [Step.state], open: true, are: [pending, running, done, failed, skipped]}
@@ -258,7 +273,7 @@ words:
 # says it of time.Duration and entry.Duration.
 units:
   unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
-    BackupBody.last, Who.until, Entrant.until, FormerAddress.left]
+    BackupBody.last, Who.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from]
   unix-seconds: [Certificate.from, Certificate.until]
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,

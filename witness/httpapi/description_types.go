@@ -27,6 +27,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery") && slices.Contains([]string{"Approval", "Loss", "Outcome", "Phase", "Place", "Table"}, name) {
 		return "Step" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/recovery/drill") || strings.HasSuffix(t.PkgPath(), "/recovery/report") {
+		return "Drill" + name
+	}
 	return name
 }
 

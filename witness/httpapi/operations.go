@@ -47,6 +47,7 @@ func (a *API) operations() map[string][]operation {
 	noSettings := lacks(o.Appliance == nil, entry.CodeNotFound, "this witness is no appliance: network and time are those of its operating system")
 	noBackups := lacks(o.Backups == nil, entry.CodeNotFound, "this witness makes no backups")
 	noIdentity := lacks(o.Identity == nil, entry.CodeNotFound, "this witness has no certificate, so it signs none")
+	noReports := lacks(o.Reports == nil, entry.CodeNotFound, "this witness signs no reports")
 	return map[string][]operation{
 		"witnesses": {
 			{id: "status", route: "GET /v1/status", may: access.MayRead, part: true, serve: reads(a.status), summary: "The witnesses, and what needs attention"},
@@ -125,6 +126,17 @@ func (a *API) operations() map[string][]operation {
 			{id: "validate-config", route: "POST /v1/config/validate", may: access.MayRead, serve: answers(a.validate), maxBody: manifest.MaxBytes, summary: "Every fault of a configuration, and what it would change"},
 			{id: "get-secrets", route: "GET /v1/secrets", may: access.MayRead, serve: reads(a.secrets), summary: "How the secrets of devices are kept; never the secrets"},
 			{id: "rotate-secrets", route: "POST /v1/secrets/rotate", may: access.MayConfigure, serve: answers(a.rotateSecrets), absent: lacks(o.Secrets == nil, entry.CodeInvalid, "this witness keeps no secrets"), summary: "Seal the secrets of devices with a new data key"},
+		},
+		"drills": {
+			{id: "list-drills", route: "GET /v1/drills", may: access.MayRead, part: true, serve: reads(a.listDrills), summary: "The drills: when each comes next, and how it ended last"},
+			{id: "drill-history", route: "GET /v1/drills/history", may: access.MayRead, serve: reads(a.drillHistory), summary: "What came of drills, their trend, and what was not tested"},
+			// Or what else its kind takes: see drillInput.needs.
+			{id: "run-drill", route: "POST /v1/drills/{drill}/run", may: access.MaySwitch, serve: answers(a.runDrill), summary: "Begin a drill now, unless anything is wrong or the time is blocked"},
+			{id: "skip-drill", route: "POST /v1/drills/{drill}/skip", may: access.MaySwitch, serve: answers(a.skipDrill), summary: "Leave the next date of a drill out"},
+			{id: "get-report", route: "GET /v1/reports/{id}", may: access.MayRead, live: true, serve: raw(a.getReport), absent: noReports, summary: "The signed report of an execution; see docs/reports.md"},
+			{id: "get-year-report", route: "GET /v1/reports/years/{year}", may: access.MayRead, live: true, serve: raw(a.getYearReport), absent: noReports, summary: "The signed report of all drills of a year"},
+			// To accept a result takes an approver: see noteInput.needs.
+			{id: "add-note", route: "POST /v1/reports/{id}/notes", may: access.MaySwitch, serve: answers(a.addNote), summary: "Add to a report what only people know, or accept its result"},
 		},
 		"events": {
 			{id: "list-events", route: "GET /v1/events", may: access.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},

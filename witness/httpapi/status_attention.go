@@ -66,6 +66,7 @@ func (a *API) attention(s *witness.State, n NodeInfo, healths map[string]health.
 		}
 	}
 	out = append(out, roomAttention(s, sees, maxAttention-len(out))...)
+	out = append(out, drillAttention(s, sees, maxAttention-len(out))...)
 	out = append(out, memberAttention(s, n, a.view(s).Witnesses())...)
 	if sees("", "") {
 		out = append(out, a.backupAttention(n)...)

@@ -137,6 +137,10 @@ var meanings = map[string]string{
 	"+rules": "no step of a plan is begun against it, unless somebody overrides it by name",
 	"-rules": "it holds nothing back any more",
 	"rules":  "which steps of plans it holds back",
+
+	"+drills": "it is held in its next free window, if it has `every`: `witnessctl drill list` says when",
+	"-drills": "it is held no more; its results stay",
+	"drills":  "how or when it is held from now on: `witnessctl drill list` has its next date",
 }
 
 // meaning returns what is said about a key, or about the nearest thing around it.

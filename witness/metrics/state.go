@@ -33,6 +33,9 @@ var stateMetrics = map[string]metric{
 	"fence_device_proven":     gauge("1 once the fence device went off together with the host, 0 while it may be that of another machine.", "host", "device"),
 	"host_off_seconds":        gauge("How long a power-off of the host usually takes until it is proven.", "host"),
 	"certificate_end_seconds": gauge("When the latest certificate of a witness or a client ends, in Unix time.", "kind", "name"),
+	"drill_trouble": gauge("1 while the last result of the drill is bad, and nobody has accepted it. The verdict says how.", "drill", "verdict"),
+	"drill_passed_seconds": gauge("When the drill last passed, in Unix time; 0 = never.", "drill", "kind"),
+	"drill_deadline_seconds": gauge("After when its next date is missed, in Unix time. It is in the past while no witness leads to say so.", "drill"),
 	"actions_pending":         gauge("Power actions that are planned and not finished."),
 	"kv_revision":             gauge("Revision of the key space."),
 	"kv_bytes":                gauge("Size of the key space with its history."),
@@ -103,6 +106,7 @@ func putState(put sink, v witness.View) {
 	for who, until := range ends {
 		put("certificate_end_seconds", float64(until), who[0], who[1])
 	}
+	putDrills(put, s)
 	waiting := 0
 	for _, r := range s.Requests() {
 		if r.Status == cluster.StatusApproval {

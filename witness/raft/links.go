@@ -110,6 +110,9 @@ func (l *links) connect(ctx context.Context, name string) (*callConn, error) {
 // call asks one peer. The error wraps errNotTaken if the request certainly had
 // no effect there.
 func (l *links) call(ctx context.Context, name, method string, req []byte) ([]byte, error) {
+	if l.transport.bars(method) {
+		return nil, fmt.Errorf("%w: %w", errNotTaken, errAway)
+	}
 	c, err := l.connect(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotTaken, err)
@@ -142,7 +145,7 @@ func (n *Node) handler(method string) Handler {
 // hosted are the internal calls that other packages answer.
 //
 // It is a closed list so that no package adds a call without a line in docs/calls.md.
-var hosted = []string{"drift.report", "probe.life", "qnetd.alive"}
+var hosted = []string{"drift.report", "drill.wanted", "probe.life", "qnetd.alive", "report.sign"}
 
 // Calls lists the internal calls. Every witness may make all of them, and nobody else any: see docs/calls.md.
 func Calls() []string {
@@ -187,5 +190,5 @@ func (n *Node) serveCalls(conn net.Conn, from string) {
 	if remote := conn.RemoteAddr(); remote != nil {
 		n.peers.amend(from, func(p *peerInfo) { p.from = cmp.Or(hostOf(remote), p.from) })
 	}
-	serveCalls(conn, from, n.handler)
+	serveCalls(conn, from, n.peerHandler)
 }

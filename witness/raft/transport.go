@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -51,6 +52,7 @@ type transport struct {
 	done  chan struct{}
 	lobby connlimit.Lobby // bounds connections that have not shown a witness's name yet
 	work  tasks
+	away  atomic.Pointer[string] // see Node.Away
 
 	mu       sync.Mutex
 	conns    map[*trackedConn]struct{} // all that are open, in both directions
@@ -224,6 +226,10 @@ func (p *transport) receive(raw net.Conn, guest *connlimit.Guest) {
 		_ = conn.Close()
 		return
 	}
+	if p.bars("") {
+		_ = conn.Close()
+		return
+	}
 	select {
 	case p.raft <- conn:
 	case <-p.done:
@@ -307,6 +313,9 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	c, err := p.track(raw)
 	if err != nil {
 		return nil, err
+	}
+	if kind == kindRaft && p.bars("") { // after track, so that none slips in behind Away
+		return nil, errors.Join(errAway, c.Close())
 	}
 	// A deadline in the past is how a blocked read is interrupted.
 	stop := context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })

@@ -12,6 +12,9 @@ import (
 	"quorate/witness/words"
 )
 
+// DeadMan is who aborts an execution at its Deadline.
+const DeadMan = "the dead-man timer"
+
 // patience is how long a step waits for its gates, unless clients are held back meanwhile.
 const patience = 30 * time.Second
 
@@ -20,7 +23,7 @@ const patience = 30 * time.Second
 func (v View) Due() (out []entry.Command) {
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
-			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare(), By: "the dead-man timer", Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
+			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare(), By: DeadMan, Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
 			continue
 		}
 		w := v.world(e)
@@ -166,6 +169,8 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "no word from the agent on %s yet", s.Agent)
 	case s.Endpoint != "":
 		return say(false, "no answer from endpoint %s", s.Endpoint)
+	case s.Kind == StepDrill:
+		return say(false, "%s", s.Text)
 	case s.Kind == StepApprove:
 		return say(false, "%d of %d have agreed; `witnessctl execution approve %d`", len(s.Approvals), max(s.Count, 1), e.ID)
 	case s.For > 0:

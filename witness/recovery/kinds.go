@@ -56,7 +56,7 @@ func (s *StepSpec) aftercare() bool {
 }
 
 func (s *StepSpec) needsCluster() bool {
-	return s.Command != "" || s.Until != "" || !slices.Contains([]string{StepApprove, StepFence, StepNotify, StepWait, StepHook}, s.Kind)
+	return s.Command != "" || s.Until != "" || !slices.Contains([]string{StepApprove, StepFence, StepNotify, StepWait, StepHook, StepDrill}, s.Kind)
 }
 
 // asksAgent says whether the step is a check that the agent of the target does.

@@ -103,6 +103,8 @@ func (s *Step) Describe() string {
 		return s.Action + " the TTL of " + s.Cluster
 	case StepWait:
 		return words.Either(s.Until == "", "wait "+entry.Time(s.For).String(), "wait until "+s.Cluster+" is "+s.Until)
+	case StepDrill:
+		return s.Text
 	case StepVerify:
 		return "verify " + s.Cluster + ": " + words.Some(s.Checks, 5)
 	}

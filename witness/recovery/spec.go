@@ -52,6 +52,7 @@ const (
 	StepWait       = "wait"
 	StepVerify     = "verify" // is the data whole, and what did it cost?
 	StepNotify     = "notify"
+	StepDrill      = "drill" // package drill makes and ends it; no plan can declare one
 )
 
 // The values of a step's settings.

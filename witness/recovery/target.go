@@ -127,6 +127,7 @@ func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 	if s.Action != FenceOn {
 		r.Override = e.overrides(cluster.Overridable...)
 	}
+	r.Spare = e.Drill != "" && s.is(StepFence, FenceOff)
 	if s.Kind == StepFailover && !r.Overrides("fence.holder") {
 		r.Override = append(r.Override, "fence.holder")
 	}

@@ -130,13 +130,15 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 	if held := e.Outstanding(StepDrain, DrainBegin); len(held) > 0 {
 		drain(held[0], DrainEnd, held)
 	}
-	if e.Ending == RolledBack {
-		on, seen := map[string]bool{}, map[string]bool{}
-		for _, s := range e.Outstanding(StepFence, FenceOff) {
-			if on[s.Host] = s.Off != "" && tx.State.clusters.Host(s.Host).Fenced; on[s.Host] {
-				then(s, with(FenceOn, s)...)
-			}
+	on := map[string]bool{}
+	for _, s := range e.Outstanding(StepFence, FenceOff) { // a drill leaves nothing off, however it ends, and also if nothing proved it off
+		r, off := tx.State.clusters.Request(s.Request), tx.State.clusters.Host(s.Host).Fenced
+		if on[s.Host] = s.Off != "" && (off && e.Ending == RolledBack || e.Drill != "" && (off || r != nil && r.Effect() == cluster.EffectUnknown)); on[s.Host] {
+			then(s, with(FenceOn, s)...)
 		}
+	}
+	if e.Ending == RolledBack {
+		seen := map[string]bool{}
 		for _, s := range e.Steps { // in the order of the plan, which is that of the dependencies
 			if !s.Moves() || seen[s.Cluster] || !tx.State.moved(e, s.Cluster) {
 				continue

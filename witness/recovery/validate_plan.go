@@ -194,3 +194,8 @@ func membersAt(cfg Config, spec *cluster.ClusterSpec, to string) (names []string
 func clustersOn(cfg Config, clusters []string, host string) []string {
 	return slices.DeleteFunc(slices.Clone(clusters), func(name string) bool { return cfg.Cluster(name) == nil || cfg.Cluster(name).MemberOn(host) == nil })
 }
+
+// MembersAt returns the members that a target means: the one of that name, or else those at that site.
+func MembersAt(cfg Config, spec *cluster.ClusterSpec, to string) []string {
+	return membersAt(cfg, spec, to)
+}

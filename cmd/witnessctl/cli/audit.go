@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"quorate/witness/audit"
 	"quorate/witness/audit/archive"
 	"quorate/witness/httpapi"
+	"quorate/witness/recovery/report"
 )
 
 func (a *app) auditCommand() command {
@@ -32,11 +34,14 @@ or an age. As CEF it is for reading by other programs and cannot be verified.`,
 				example: "  witnessctl audit export > history.jsonl\n  witnessctl audit export --since 2026-11-01 --until 2026-12-01 > november.jsonl\n  witnessctl audit export --since 24h --format cef",
 			},
 			{
-				use: "verify FILE", args: cobra.ExactArgs(1), flags: a.verifyAudit, short: "Check an export, without any witness",
+				use: "verify FILE", args: cobra.ExactArgs(1), flags: a.verifyAudit, short: "Check an export or a report, without any witness",
 				long: `verify reads what ` + "`audit export`" + ` wrote and finds the first entry that was changed,
 removed, put elsewhere or invented, and says whose signature proves what is there.
 Without --keys it takes the keys from the file: that shows that the file is
 consistent, not who made it, and the exit code is 5.
+
+Of a report, as HTML or as JSON, it wants the signatures of two witnesses, and that
+the page shows exactly what is signed.
 
 Exit codes of its own:
   0  all of it is proven
@@ -190,7 +195,11 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			defer f.Close()
 			in = f
 		}
-		r, err := archive.Verify(in, keys)
+		file := bufio.NewReader(in)
+		if start, _ := file.Peek(report.Sniff); report.Is(start) { // of a short file, what there is
+			return a.verifyReport(file, keys)
+		}
+		r, err := archive.Verify(file, keys)
 		if err != nil {
 			return err
 		}

@@ -23,6 +23,7 @@ import (
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
 	"quorate/witness/recovery/calendar"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/recovery/runner"
 	"quorate/witness/zone/view"
 )
@@ -69,6 +70,7 @@ func Checks(device func(host.Device) error) manifest.Checks {
 					out = append(out, faults("endpoints", "endpoint", i, e.Name, err)...)
 				}
 			}
+			out = append(out, drill.UnknownZones(cfg.Drills)...)
 			for i, f := range cfg.Freezes {
 				for j, text := range f.During {
 					if _, bad := calendar.Parse(text); bad == nil && calendar.Check(text) != nil {

@@ -1,0 +1,151 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/httpapi"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/recovery/report"
+	"quorate/witness/words"
+)
+
+func (a *app) drillCommand() command {
+	one, names := cobra.ExactArgs(1), func(ctx context.Context) ([]string, error) {
+		body, err := fetch[httpapi.DrillsBody](ctx, a, "/v1/drills")
+		return each(body.Drills, func(d httpapi.DrillBody) string { return d.Name }), err
+	}
+	return command{
+		use: "drill", short: "Practise recovery: what is due, and what came of it", example: "  witnessctl drill list\n  witnessctl drill history",
+		sub: []command{
+			{use: "list", run: show(a, "/v1/drills", writeDrills), short: "The drills: when each comes next, and how it ended last"},
+			{
+				use: "run NAME", args: one, complete: names, changes: needsReason, flags: a.runDrill, short: "Hold one now, and follow it",
+				long: `run does not wait for a window, and leaves the calendar as it is. Blocked dates and
+freezes hold, and nothing may be wrong. It ends with 0 only if the drill has passed.
+
+` + exitHelp,
+				example: "  witnessctl drill run shop-move --reason 'after the upgrade' --ticket CHG-4711",
+			},
+			{
+				use: "skip NAME", args: one, complete: names, changes: needsReason, run: a.skipDrill, short: "Leave its next date out; that stands in its history",
+				example: "  witnessctl drill skip shop-move --reason 'half of the team is ill'",
+			},
+			{
+				use: "abort", changes: needsReason, flags: a.abortDrill, short: "End the one that runs, and put things back; this works without a leader",
+				example: "  witnessctl drill abort --reason 'customers complain'",
+			},
+			{
+				use: "history [NAME]", args: cobra.MaximumNArgs(1), complete: names, flags: a.drillHistory, short: "Results, their trend, and what was not tested this year",
+				example: "  witnessctl drill history\n  witnessctl drill history shop-move --year 2027",
+			},
+		},
+	}
+}
+
+func writeDrills(w io.Writer, body *httpapi.DrillsBody) {
+	readOnlyNote(w, &body.Meta)
+	t := &table{head: []string{"Drill", "Kind", "Of", "Every", "Next", "Last"}}
+	for _, d := range body.Drills {
+		next, last := words.Either(d.From == 0, "-", when(d.From)), "-"
+		if d.Running != 0 {
+			next = fmt.Sprint("runs as execution ", d.Running)
+		}
+		if r := d.Last; r != nil {
+			last = fmt.Sprintf("%s, %s (%d)", r.Verdict, when(r.Wall), r.ID)
+		}
+		t.add(d.Name, d.Kind, dash(words.Some(d.Clusters, 3)), dash(d.Every), next, last)
+	}
+	t.write(w)
+	for _, d := range body.Drills {
+		if d.Held != "" {
+			fmt.Fprintf(w, "%s waits, at most until %s: %s\n", d.Name, when(d.Until), d.Held)
+		}
+	}
+}
+
+func (a *app) runDrill(c *cobra.Command) action {
+	o := &ordering{}
+	o.waitFlags(c, 24*time.Hour)
+	return func(ctx context.Context, args []string) error {
+		var begun httpapi.Recorded
+		if err := a.send(ctx, post(path("drills", args[0], "run"), httpapi.DrillOrderBody{By: a.by, Reason: a.reason}), &begun); err != nil {
+			return err
+		}
+		var body httpapi.ExecutionBody
+		if err := a.get(ctx, path("executions", fmt.Sprint(begun.ID)), query("index", fmt.Sprint(begun.ID-1), "wait", "5s"), &body); err != nil {
+			return fmt.Errorf("it runs as execution %d: %w", begun.ID, err)
+		}
+		if err := a.followExecution(ctx, o, &body, true); err != nil || body.Execution.Open() {
+			return err
+		}
+		if verdict, why := drill.Judge(body.Execution); verdict != drill.Passed {
+			return fmt.Errorf("the drill has %s: %s", verdict, why)
+		}
+		if a.format == formatTable {
+			fmt.Fprintf(a.out, "passed: `witnessctl report %d > report.html`\n", begun.ID)
+		}
+		return nil
+	}
+}
+
+func (a *app) skipDrill(ctx context.Context, args []string) error {
+	all, err := fetch[httpapi.DrillsBody](ctx, a, "/v1/drills")
+	if err != nil {
+		return err
+	}
+	order := httpapi.DrillSkipBody{DrillOrderBody: httpapi.DrillOrderBody{By: a.by, Reason: a.reason}}
+	if i := slices.IndexFunc(all.Drills, func(d httpapi.DrillBody) bool { return d.Name == args[0] }); i >= 0 {
+		order.From = all.Drills[i].From
+	}
+	return do(ctx, a, post(path("drills", args[0], "skip"), order), func(w io.Writer, done *httpapi.Recorded) {
+		fmt.Fprintf(w, "entry %d: drill %s of %s is left out\n", done.ID, args[0], when(order.From))
+	})
+}
+
+func (a *app) abortDrill(c *cobra.Command) action {
+	o := &ordering{}
+	o.waitFlags(c, 30*time.Minute)
+	return func(ctx context.Context, _ []string) error {
+		all, err := fetch[httpapi.DrillsBody](ctx, a, "/v1/drills")
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(all.Drills, func(d httpapi.DrillBody) bool { return d.Running != 0 })
+		if i < 0 {
+			return errors.New("no drill runs, as far as " + all.Node + " knows and you may see")
+		}
+		return a.steer(ctx, o, post(path("executions", fmt.Sprint(all.Drills[i].Running), "abort"), httpapi.AbortOrder{Rollback: true, By: a.by, Reason: a.reason}).repeatable(), true)
+	}
+}
+
+func (a *app) drillHistory(c *cobra.Command) action {
+	year, limit := c.Flags().Int("year", 0, "only this year, in UTC"), c.Flags().Int("limit", 20, "how many results the table has, the newest")
+	return func(ctx context.Context, args []string) error {
+		return do(ctx, a, get("/v1/drills/history", query("drill", optional(args, 0), "year", fmt.Sprint(*year))), func(w io.Writer, body *httpapi.DrillHistoryBody) {
+			readOnlyNote(w, &body.Meta)
+			t := &table{head: []string{"No.", "When", "Drill", "Result", "Machine", "People", "Recovery", "Lost", "Why"}}
+			span := func(is bool, d time.Duration) string { return words.Either(is, words.Span(d), "-") }
+			for _, r := range body.Results[max(0, len(body.Results)-max(*limit, 0)):] {
+				t.add(fmt.Sprint(r.ID), when(r.Wall), r.Drill, r.Verdict+words.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Held(), r.Machine), span(r.People > 0, r.People),
+					span(r.Measured, r.RecoveryTime), words.Either(r.Counted, fmt.Sprint(r.Lost), "-"), dash(r.Why))
+			}
+			t.write(w)
+			t = &table{head: []string{"Drill", "Results", "Trend", "Of", "Median", "Worst", "Count"}}
+			for _, d := range body.Drills {
+				trend := d.Trend
+				t.add(d.Drill, report.Counts(trend.Verdicts), dash(trend.Line), trend.Figure, span(trend.Count > 0, trend.Median), span(trend.Count > 0, trend.Worst), fmt.Sprint(trend.Count))
+			}
+			t.write(w)
+			for _, text := range body.NotTested {
+				fmt.Fprintf(w, "not tested in %d: %s\n", body.Year, text)
+			}
+		})
+	}
+}

@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+)
+
+// A power-off for practice must never hit a holder. The log keeps the two apart: until the entry [Begin] a grant ends the order, and
+// from then on the order refuses a grant.
+
+// RuleSpare ends an order for a spare that is none any more.
+const RuleSpare = "fence.spare"
+
+// NoSpare says what a host holds, or may hold; "" if surely nothing.
+func (s *Registry) NoSpare(host string) string {
+	for c, member := range s.On(host) {
+		if !c.Leased() || c.Holder == member || c.Holder == "" {
+			return fmt.Sprintf("%s is no spare: it holds %s, or may", host, c.Name)
+		}
+	}
+	return ""
+}
+
+// sparedOff refuses a member whose host a device has been told to power off for practice.
+func (s *Registry) sparedOff(member, host string) *entry.Error {
+	if a := s.PoweringOff(host); a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Spare && r.Begun }) {
+		return entry.Refusedf("grant.fenced", "%s runs on %s, which a drill is powering off", member, host)
+	}
+	return nil
+}

@@ -1,0 +1,170 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/recovery/report"
+)
+
+// DrillBody is one declared drill.
+type DrillBody struct {
+	Name     string        `json:"name"`
+	Kind     string        `json:"kind"`
+	Clusters []string      `json:"clusters"`
+	Every    string        `json:"every,omitempty" doc:"absent if it is only run by hand"`
+	From     int64         `json:"from,omitempty" doc:"from when its next date is, in Unix milliseconds; absent if it has none"`
+	Until    int64         `json:"until,omitempty" doc:"after when that is missed, in Unix milliseconds"`
+	Held     string        `json:"held,omitempty" doc:"why it could not begin when its date came"`
+	Running  uint64        `json:"running,omitempty" doc:"its execution, while it runs"`
+	Last     *drill.Result `json:"last,omitempty"`
+}
+
+// DrillsBody are all drills that the reader may see.
+type DrillsBody struct {
+	Meta
+	Drills []DrillBody `json:"drills"`
+}
+
+// DrillHistoryBody is what came of drills.
+type DrillHistoryBody struct {
+	Meta
+	Results   []*drill.Result  `json:"results" doc:"the oldest first"`
+	Drills    []report.Summary `json:"drills"`
+	Year      int              `json:"year" doc:"that not_tested is about"`
+	NotTested []string         `json:"not_tested"`
+}
+
+// DrillOrderBody says who wants something of a drill.
+type DrillOrderBody struct {
+	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
+	Reason string `json:"reason" doc:"why, for the record"`
+}
+
+// DrillSkipBody says who leaves which date out.
+type DrillSkipBody struct {
+	DrillOrderBody
+	From int64 `json:"from,omitempty" doc:"the date that is meant, in Unix milliseconds; without it, whichever is next"`
+}
+
+// Recorded answers what has made an entry.
+type Recorded struct {
+	Meta
+	ID uint64 `json:"id" doc:"log index of the entry; of a drill that begins, its execution"`
+}
+
+// DrillPath names a drill.
+type DrillPath struct {
+	Drill string `path:"drill" maxLength:"63"`
+}
+
+// target is its cluster; a drill of a plan or of the witnesses is for those whose role is for everything.
+func (in *DrillPath) target(s *witness.State) access.Target {
+	return access.Target{Cluster: cmp.Or(s.Config.Drill(in.Drill), &drill.Spec{}).Cluster}
+}
+
+type drillInput struct {
+	DrillPath
+	Body DrillOrderBody
+}
+
+func (in *drillInput) needs(s *witness.State) access.Permission {
+	if spec := s.Config.Drill(in.Drill); spec != nil && spec.Kind == drill.WitnessLoss {
+		return access.MayWitnesses
+	}
+	return access.MaySwitch
+}
+
+type skipInput struct {
+	DrillPath
+	Body DrillSkipBody
+}
+
+type drillHistoryInput struct {
+	ReadInput
+	Drill string `query:"drill" maxLength:"63" doc:"only this one"`
+	Year  int    `query:"year" minimum:"0" maximum:"9999" doc:"only this one, in UTC"`
+}
+
+func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (DrillsBody, error) {
+	out, sees, last := DrillsBody{Drills: []DrillBody{}}, a.sees(ctx, s), map[string]*drill.Result{}
+	for _, r := range s.Diary.Results("") {
+		last[r.Drill] = r
+	}
+	for _, spec := range s.Config.Drills {
+		t := cmp.Or(s.Diary.Date(spec.Name), &drill.Date{})
+		d := DrillBody{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.Recovery())), Every: spec.Every, From: t.From, Until: t.Until, Held: t.Held, Last: last[spec.Name]}
+		if run := s.Diary.Running; run != nil && run.Drill == spec.Name {
+			d.Running = run.Execution
+		}
+		if sees(spec.Cluster, "") {
+			out.Drills = append(out.Drills, d)
+		}
+	}
+	return out, nil
+}
+
+func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistoryInput) (DrillHistoryBody, error) {
+	out := DrillHistoryBody{Results: list(s.Diary.Results(in.Drill)), Year: cmp.Or(in.Year, time.Now().UTC().Year())}
+	if in.Drill != "" && len(out.Results) == 0 && s.Config.Drill(in.Drill) == nil {
+		return out, errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", in.Drill)
+	}
+	if in.Year != 0 {
+		out.Results = report.InYear(out.Results, in.Year)
+	}
+	out.Drills = list(slices.DeleteFunc(report.Summaries(s, out.Results), func(d report.Summary) bool { return in.Drill != "" && d.Drill != in.Drill }))
+	out.NotTested = list(report.NotTested(s, report.InYear(s.Diary.Results(""), out.Year)))
+	return out, nil
+}
+
+func (a *API) runDrill(ctx context.Context, in *drillInput) (Recorded, error) {
+	s, err := a.read(ctx, true)
+	if err != nil {
+		return Recorded{}, err
+	}
+	who, person := attribution(ctx, in.Body.By, in.Body.Reason)
+	begin, refused := a.view(s).Drills(a.plans(s)).Compose(in.Drill, who)
+	if refused != nil {
+		return Recorded{}, refused
+	}
+	begin.Start.Execution.For = person
+	if err := a.mayExecute(ctx, s, &begin.Start.Execution); err != nil {
+		return Recorded{}, err
+	}
+	res, err := a.propose(ctx, begin)
+	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) { // libraries repeat a 503 by themselves
+		err = errorf(entry.CodeInDoubt, "it may have begun, and no majority of the witnesses says whether: see `witnessctl drill list`")
+	}
+	return Recorded{ID: res.ID}, err
+}
+
+func (a *API) skipDrill(ctx context.Context, in *skipInput) (Recorded, error) {
+	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: in.Body.From, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	return Recorded{ID: res.ID}, err
+}
+
+// drillAttention names the drills whose last result is bad, and those whose date has passed with no leader to say so.
+func drillAttention(s *witness.State, sees func(cluster, host string) bool, most int) (out []Attention) {
+	for _, r := range s.Diary.Troubles() {
+		if cluster := s.Config.Drill(r.Drill).Cluster; len(out) < most && sees(cluster, "") {
+			out = append(out, Attention{Cluster: cluster, Text: "drill " + r.Drill + " " + r.Sentence(), Do: []health.Remedy{
+				{Text: "mend the cause, and try again:", Run: "witnessctl drill run " + r.Drill + " --reason 'mended'"},
+				{Text: "or let it stand:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known'", r.ID)},
+			}})
+		}
+	}
+	for _, spec := range s.Config.Drills {
+		if t := s.Diary.Date(spec.Name); t != nil && t.From != 0 && time.Since(time.UnixMilli(t.Until)) > time.Minute && len(out) < most && sees(spec.Cluster, "") {
+			out = append(out, Attention{Cluster: spec.Cluster, Text: "the date of drill " + spec.Name + " has passed by this witness's clock, and no leader has said what became of it"})
+		}
+	}
+	return out
+}

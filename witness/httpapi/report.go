@@ -1,0 +1,77 @@
+package httpapi
+
+import (
+	"context"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/recovery/report"
+)
+
+// ReportFormat chooses the file.
+type ReportFormat struct {
+	Format string `query:"format" enum:"json,html" default:"json" doc:"both can be verified, as long as no byte is changed"`
+}
+
+type reportInput struct {
+	ID uint64 `path:"id" doc:"of the execution"`
+	ReportFormat
+}
+
+type yearReportInput struct {
+	Year int `path:"year" minimum:"2000" maximum:"9999" doc:"in UTC"`
+	ReportFormat
+}
+
+// NoteBody is something for a report that only people know.
+type NoteBody struct {
+	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done says what became of an action; by accepted its author accepts the result"`
+	Text   string `json:"text" maxLength:"500"`
+	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"of an action"`
+	Due    string `json:"due,omitempty" maxLength:"10" doc:"of an action, such as 2027-03-31"`
+	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
+	Reason string `json:"reason,omitempty" doc:"why, for the record"`
+}
+
+type noteInput struct {
+	ID   uint64 `path:"id" doc:"of the execution, or of the result of a drill that was not held"`
+	Body NoteBody
+}
+
+func (in *noteInput) needs(*witness.State) access.Permission {
+	if in.Body.Kind == drill.NoteAccepted {
+		return access.MayApprove
+	}
+	return access.MaySwitch
+}
+
+func (a *API) getReport(ctx context.Context, in *reportInput) (*file, error) {
+	return a.report(ctx, report.Wish{Execution: in.ID}, in.Format)
+}
+
+func (a *API) getYearReport(ctx context.Context, in *yearReportInput) (*file, error) {
+	return a.report(ctx, report.Wish{Year: in.Year}, in.Format)
+}
+
+func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, error) {
+	if _, err := a.read(ctx, true); err != nil {
+		return nil, err
+	}
+	signed, err := a.opts.Reports(ctx, w)
+	if err != nil {
+		return nil, err
+	}
+	if format == "json" {
+		return &file{"application/json", signed.JSON()}, nil
+	}
+	page, err := signed.HTML()
+	return &file{"text/html; charset=utf-8", page}, err
+}
+
+func (a *API) addNote(ctx context.Context, in *noteInput) (Recorded, error) {
+	b := in.Body
+	who, _ := attribution(ctx, b.By, b.Reason)
+	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{Of: in.ID, Kind: b.Kind, Text: b.Text, Owner: b.Owner, Due: b.Due, Who: who}})
+	return Recorded{ID: res.ID}, err
+}

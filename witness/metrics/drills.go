@@ -1,0 +1,24 @@
+package metrics
+
+import (
+	"quorate/witness"
+	"quorate/witness/recovery/drill"
+)
+
+func putDrills(put sink, s *witness.State) {
+	passed := map[string]int64{}
+	for _, r := range s.Diary.Results("") {
+		if r.Verdict == drill.Passed {
+			passed[r.Drill] = r.Wall / 1000
+		}
+	}
+	for _, spec := range s.Config.Drills {
+		put("drill_passed_seconds", float64(passed[spec.Name]), spec.Name, spec.Kind)
+		if t := s.Diary.Date(spec.Name); t != nil && t.From != 0 {
+			put("drill_deadline_seconds", float64(t.Until/1000), spec.Name)
+		}
+	}
+	for _, r := range s.Diary.Troubles() {
+		put("drill_trouble", 1, r.Drill, r.Verdict)
+	}
+}

@@ -1,0 +1,217 @@
+package drill
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// Tx is one entry while it is applied to the diary.
+type Tx struct {
+	recovery.Tx
+	State *Diary
+}
+
+// Commands are those of this room.
+var Commands = []entry.Row[Tx]{
+	entry.On(recovery.Level, Tx.schedule),
+	entry.On(recovery.Level, Tx.announce),
+	entry.On(recovery.Level, Tx.begin),
+	entry.On(recovery.Level, Tx.close),
+	entry.On(recovery.Level, Tx.skip),
+	entry.On(recovery.Level, Tx.note),
+}
+
+// The kinds of event that are no verdict; those of a verdict are "drill-" and it.
+const (
+	EventPlanned = "drill-planned"
+	EventWarning = "drill-warning"
+	EventHeld    = "drill-held"
+	EventClock   = "drill-clock"
+)
+
+// date returns a copy of the date that the leader has looked at, or refuses the entry.
+func (tx Tx) date(drill string, version uint64) (*Spec, *Date) {
+	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.Date(drill), &Date{Drill: drill})
+	if spec == nil || spec.Every == "" || t.Version != version {
+		tx.Err = entry.Errorf(entry.CodeConflict, "that was decided for another date of drill %q", words.Short(drill))
+		return nil, nil
+	}
+	return spec, &t
+}
+
+func (tx Tx) put(t *Date) {
+	t.Version = tx.Entry.Index
+	tx.State.dates = tx.State.dates.Set(t.Drill, t)
+}
+
+func (tx Tx) say(drill, kind, level, format string, args ...any) {
+	ev := entry.Event{Kind: kind, Level: level, Text: "drill " + drill + " " + fmt.Sprintf(format, args...)}
+	if spec := tx.State.config.Drill(drill); spec != nil {
+		ev.Cluster = spec.Cluster
+	}
+	tx.Event(ev)
+}
+
+func (tx Tx) schedule(c Schedule) {
+	spec, old := tx.date(c.Date.Drill, c.Date.Version)
+	if spec == nil {
+		return
+	}
+	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Verdict) {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that was not begun has not %s", words.Short(c.Verdict))
+		return
+	}
+	if c.Jump != 0 {
+		tx.say(spec.Name, EventClock, entry.LevelAlert, "is planned anew: the leader's clock has jumped by %s. Look at the time of the witnesses: `witnessctl doctor`", span(c.Jump))
+	}
+	if c.Verdict != "" {
+		tx.record(tx.unheld(spec, old, c.Verdict, c.Why))
+	}
+	t := c.Date
+	t.Warned, t.Held = 0, ""
+	switch late := time.Duration(t.From-t.Due) * time.Millisecond; {
+	case t.From == old.From && c.Jump == 0:
+		t.Warned, t.Held = old.Warned, old.Held
+	case t.From == 0:
+	case late > max(spec.Period(), 7*day):
+		tx.say(spec.Name, EventPlanned, entry.LevelWarn, "is due on %s, and no window is free for it until %s", stamp(t.Due), stamp(t.From))
+	case spec.Kind != DryRun:
+		tx.say(spec.Name, EventPlanned, entry.LevelInfo, "is planned for %s", stamp(t.From))
+	}
+	tx.put(&t)
+}
+
+func (tx Tx) announce(c Announce) {
+	spec, t := tx.date(c.Drill, c.Version)
+	switch {
+	case spec == nil:
+		return
+	case c.Held != "":
+		t.Held = clip(c.Held)
+		tx.say(spec.Name, EventHeld, entry.LevelWarn, "waits, at most until %s: %s", stamp(t.Until), t.Held)
+	default:
+		t.Warned = max(tx.State.clusters.Elapsed(), 1)
+		tx.say(spec.Name, EventWarning, entry.LevelWarn, "(%s) begins in %s at the earliest, and until %s; `witnessctl drill skip %s` leaves it out", spec.Kind, span(spec.Notice()), stamp(t.Until), spec.Name)
+	}
+	tx.put(t)
+}
+
+func (tx Tx) begin(c Begin) {
+	d, e := tx.State, &c.Start.Execution
+	spec, t := d.config.Drill(e.Drill), &Date{}
+	if c.Version != 0 {
+		if spec, t = tx.date(e.Drill, c.Version); spec == nil {
+			return
+		}
+	}
+	switch busy := d.busy(); {
+	case spec == nil || e.Mode != recovery.ModeDrill || e.Key != "" || c.Start.Within <= 0:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no declared drill with a dead-man timer")
+	case busy != "":
+		tx.Err = entry.Refusedf(RuleBusy, "%s", busy)
+	}
+	if tx.Err != nil || tx.Start(c.Start) == 0 {
+		return
+	}
+	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: words.Short(c.Subject), For: spec.lasts(), Planned: t.From, Since: d.clusters.Now}
+	if c.Version != 0 {
+		tx.pass(spec, t, c.Wall)
+	}
+	fix := func(kind string, texts ...string) {
+		for _, text := range texts {
+			if text != "" {
+				d.notes = append(slices.Clip(d.notes), Note{Of: tx.ID, Kind: kind, Text: text, Wall: d.clusters.Wall, Fixed: true})
+			}
+		}
+	}
+	fix(NoteScenario, spec.Scenario)
+	fix(NoteAim, spec.Aims...)
+	fix(NoteAssumption, spec.Assumptions...)
+	fix(NoteThirdParty, spec.ThirdParties...)
+}
+
+// pass leaves a date behind. The rhythm is kept, but a drill that was late is not followed at once by the next.
+func (tx Tx) pass(spec *Spec, t *Date, at int64) {
+	period := spec.Period().Milliseconds()
+	tx.put(&Date{Drill: t.Drill, Due: max(t.Due+period, at+period/2), Wall: t.Wall, Elapsed: t.Elapsed})
+}
+
+// busy says what is under way, or "".
+func (d *Diary) busy() string {
+	if r := d.Running; r != nil {
+		return fmt.Sprintf("drill %s runs as execution %d", r.Drill, r.Execution)
+	}
+	if open := d.book.OpenExecutions(); len(open) > 0 {
+		return fmt.Sprintf("execution %d of plan %s is not over", open[0].ID, open[0].Plan)
+	}
+	for id, r := range d.clusters.Requests() {
+		if r.Open() {
+			return fmt.Sprintf("order %d (%s) is not over", id, r.Kind)
+		}
+	}
+	if pending := d.clusters.PendingActions(); len(pending) > 0 {
+		return fmt.Sprintf("action %s (%s) is not over", pending[0].ID, pending[0].Kind)
+	}
+	return ""
+}
+
+func (tx Tx) close(c Close) {
+	run, e := tx.State.Running, tx.State.book.Execution(c.Execution)
+	if run == nil || run.Execution != c.Execution || e != nil && e.Open() {
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is no drill that has just ended", c.Execution)
+		return
+	}
+	e = cmp.Or(e, &recovery.Execution{Why: "its execution is kept no more", Wall: tx.State.clusters.Wall})
+	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, Planned: run.Planned, Wall: e.Wall}
+	r.Verdict, r.Why = Judge(e)
+	r.Figures, _ = e.Figures()
+	tx.State.Running = nil
+	tx.record(r)
+}
+
+// Judge returns the verdict on an execution that has ended, and why unless it has passed.
+func Judge(e *recovery.Execution) (verdict, why string) {
+	_, missed := e.Figures()
+	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
+	switch {
+	case e.State == recovery.Completed && !failed && len(missed) == 0:
+		return Passed, ""
+	case e.State == recovery.Completed && !failed:
+		return Failed, strings.Join(missed, "; ")
+	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !strings.HasPrefix(e.Why, recovery.DeadMan):
+		return Aborted, e.Why
+	}
+	return Failed, e.Why
+}
+
+func (tx Tx) skip(c Skip) {
+	spec, t := tx.State.config.Drill(c.Drill), tx.State.Date(c.Drill)
+	switch {
+	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "":
+		tx.Err = entry.Errorf(entry.CodeInvalid, "say who skips it (--by), and why (--reason)")
+	case spec == nil || t == nil || t.From == 0:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "no drill %q is planned; `witnessctl drill list` shows those that are", words.Short(c.Drill))
+	case c.From != 0 && c.From != t.From:
+		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s is planned for %s by now, and nothing is skipped: look again", c.Drill, stamp(t.From))
+	default:
+		tx.record(tx.unheld(spec, t, Skipped, words.Short(c.By)+tx.Because(c.Reason)))
+		tx.pass(spec, t, t.From)
+		tx.ID = tx.Entry.Index
+	}
+}
+
+// Configure forgets the dates of drills that have left the calendar. Their results stay.
+func (tx Tx) Configure() {
+	for name := range tx.State.dates.All() {
+		if spec := tx.State.config.Drill(name); spec == nil || spec.Every == "" {
+			tx.State.dates = tx.State.dates.Delete(name)
+		}
+	}
+}

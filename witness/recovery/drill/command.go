@@ -1,0 +1,67 @@
+package drill
+
+import (
+	"fmt"
+	"time"
+
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// Schedule is the leader's word when a drill comes next, and what became of the date before if it was not kept.
+type Schedule struct {
+	Date    Date          `json:"date"` // its Version is that of the date which it replaces
+	Verdict string        `json:"verdict,omitempty"`
+	Why     string        `json:"why,omitempty"`
+	Jump    time.Duration `json:"jump,omitempty"` // of the wall clock
+}
+
+// Announce warns of a drill, or with Held says why it cannot begin.
+type Announce struct {
+	Drill   string `json:"drill"`
+	Version uint64 `json:"version"`
+	Held    string `json:"held,omitempty"`
+}
+
+// Begin starts a drill that [View.Compose] has made.
+type Begin struct {
+	Start   recovery.StartCmd `json:"start"`
+	Subject string            `json:"subject,omitempty"` // see Run
+	Version uint64            `json:"version,omitempty"` // of the date that it keeps; 0 = by hand, which leaves the calendar alone
+	Wall    int64             `json:"wall,omitempty"`    // by the clock that found it due
+}
+
+// Close writes the result of the drill whose execution has ended.
+type Close struct {
+	Execution uint64 `json:"execution"`
+}
+
+// Skip leaves the next date of a drill out.
+type Skip struct {
+	Drill  string `json:"drill"`
+	From   int64  `json:"from,omitempty"` // the date that is meant; 0 = whichever is next
+	By     string `json:"by"`
+	Reason string `json:"reason"`
+}
+
+// AddNote records a note.
+type AddNote struct {
+	Note Note `json:"note"`
+}
+
+func (Schedule) CommandName() string { return "drill-schedule" }
+func (Announce) CommandName() string { return "drill-announce" }
+func (Begin) CommandName() string    { return "drill-begin" }
+func (Close) CommandName() string    { return "drill-close" }
+func (Skip) CommandName() string     { return "drill-skip" }
+func (AddNote) CommandName() string  { return "report-note" }
+
+func (c Begin) Requester() (by, what string) {
+	return c.Start.Execution.Who.By, "drill " + words.Short(c.Start.Execution.Drill)
+}
+
+func (c Skip) Requester() (by, what string) { return c.By, "leaving drill " + c.Drill + " out" }
+
+func (c AddNote) Requester() (by, what string) {
+	return c.Note.Who.By, fmt.Sprintf("a note in report %d", c.Note.Of)
+}

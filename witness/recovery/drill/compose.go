@@ -1,0 +1,215 @@
+package drill
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// The rules that refuse a drill. None can be overridden: a drill can wait.
+const (
+	RuleBusy    = "drill.busy"    // something else is under way
+	RuleWrong   = "drill.wrong"   // a cluster, a host or a witness is not well
+	RuleBlocked = "drill.blocked" // by its blocked dates or a freeze
+	RuleSubject = "drill.subject" // there is no spare, or no witness that the others can do without
+	rulePlan    = "drill.plan"    // a dry run has found that its plan would be refused
+)
+
+// Compose returns the beginning of a declared drill, or why it cannot begin now. It does not look at its windows: those are for the calendar.
+func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) {
+	spec := v.Diary.config.Drill(name)
+	if spec == nil {
+		return Begin{}, entry.Errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", words.Short(name))
+	}
+	if err := v.hindrance(spec); err != nil {
+		return Begin{}, err
+	}
+	subject, err := v.subject(spec)
+	if err != nil {
+		return Begin{}, err
+	}
+	cfg := v.Diary.config
+	if spec.Kind == DryRun {
+		if _, err := v.View.Compose(recovery.Wish{Plan: cmp.Or(spec.Plan, spec.Cluster), To: spec.To, Who: who}); err != nil {
+			return Begin{}, entry.Refusedf(rulePlan, "its plan would be refused now: %s", err.Msg)
+		}
+	}
+	plan := &recovery.PlanSpec{Name: spec.Name, Clusters: spec.Clusters(cfg.Recovery()), Steps: spec.steps(cfg, subject)}
+	e, err := v.View.Compose(recovery.Wish{Spec: plan, Mode: recovery.ModeDrill, To: spec.To, Drill: spec.Name, Who: who})
+	if err != nil {
+		return Begin{}, err
+	}
+	if i := slices.IndexFunc(e.Aims, func(a recovery.Aim) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == Switchover {
+		return Begin{}, entry.Refusedf(RuleSubject, "%s holds %s already, so nothing would be practised: move it back, or leave `to` out", e.Aims[i].To, e.Aims[i].Cluster)
+	}
+	return Begin{Start: recovery.StartCmd{Execution: *e, Within: spec.Limit(), Arrived: v.Elapsed}, Subject: subject}, nil
+}
+
+func (v View) hindrance(spec *Spec) *entry.Error {
+	if v.Wall.Year() < 2026 { // a board without a battery, before it has asked for the time
+		return entry.Refusedf(RuleBlocked, "the clock says %s, so nobody knows whether the date is blocked", stamp(v.Wall.UnixMilli()))
+	}
+	if what := v.times(spec).blocks(v.Wall); what != "" {
+		return entry.Refusedf(RuleBlocked, "it may take %s, and would run into %s", spec.Limit(), what)
+	}
+	if busy := v.Diary.busy(); busy != "" {
+		return entry.Refusedf(RuleBusy, "%s", busy)
+	}
+	if h := v.Witnesses(); !h.Word.OK() || len(v.Able()) < len(v.Voters) {
+		return entry.Refusedf(RuleWrong, "not all is well with the witnesses: %s", h.Why)
+	}
+	for name, c := range v.Diary.clusters.Clusters() {
+		if h := v.Health(name); !h.Word.OK() {
+			return entry.Refusedf(RuleWrong, "%s is %s: %s", name, h.Word, h.Why)
+		}
+		for _, m := range c.Spec.Members {
+			if v.Diary.clusters.Host(m.Host).Fenced {
+				return entry.Refusedf(RuleWrong, "%s of %s is off: `witnessctl fence on %[1]s`", m.Host, name)
+			}
+		}
+	}
+	return nil
+}
+
+// subject returns the spare or the witness whose turn it is: the one that was tried longest ago.
+func (v View) subject(spec *Spec) (string, *entry.Error) {
+	s, fit, why := v.Diary.clusters, []string{}, ""
+	switch spec.Kind {
+	case FenceTest:
+		why = fmt.Sprintf("%s is no spare now, or the only one could not be powered off: a holder is never tried", words.OrName(spec.Host, "each host of "+spec.Cluster))
+		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
+			if (spec.Host == "" || spec.Host == m.Host) && s.NoSpare(m.Host) == "" && len(s.Fencers(m.Host)) > 0 {
+				fit = append(fit, m.Host)
+			}
+		}
+	case WitnessLoss:
+		why = fmt.Sprintf("%s is no witness with a vote", spec.Witness)
+		for _, name := range slices.Sorted(slices.Values(v.Voters)) {
+			if spec.Witness != "" && spec.Witness != name {
+				continue
+			}
+			if host := v.onlyFencer(name); host != "" {
+				why = fmt.Sprintf("only %s could power %s off, so the others could not carry its loss", name, host)
+			} else {
+				fit = append(fit, name)
+			}
+		}
+	default:
+		return spec.Host, nil
+	}
+	if len(fit) == 0 {
+		return "", entry.Refusedf(RuleSubject, "%s", why)
+	}
+	tried := map[string]uint64{}
+	for _, r := range v.Diary.Results(spec.Name) {
+		tried[r.Subject] = r.ID
+	}
+	return slices.MinFunc(fit, func(a, b string) int { return cmp.Compare(tried[a], tried[b]) }), nil
+}
+
+// onlyFencer returns a host that no other witness could power off, or "".
+func (v View) onlyFencer(witness string) string {
+	for name := range v.Diary.clusters.HostStates().All() {
+		if can := v.Diary.clusters.Fencers(name); slices.Contains(can, witness) && !slices.ContainsFunc(can, func(w string) bool { return w != witness && slices.Contains(v.Voters, w) }) {
+			return name
+		}
+	}
+	return ""
+}
+
+// The steps of the loss of a witness.
+const (
+	StepLeave  = "leave"
+	StepServe  = "serve"
+	stepReturn = "return"
+)
+
+func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
+	limit, lasts := entry.Duration(s.Limit()), entry.Duration(s.lasts())
+	long := 2 * limit // the dead-man timer ends such a step, and puts things back
+	switch s.Kind {
+	case DryRun:
+		var checks []recovery.StepSpec
+		for _, step := range recovery.Generate(cfg, s.Clusters(cfg.Recovery())) {
+			if step.Needs, step.OnFailure = []string{recovery.Start}, recovery.FailContinue; step.Kind == recovery.StepCheck {
+				checks = append(checks, step)
+			}
+		}
+		return checks
+	case Switchover:
+		return s.thereAndBack(cfg)
+	case FenceTest:
+		steps := []recovery.StepSpec{{ID: "off", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOff}}
+		if lasts > 0 {
+			steps = append(steps, recovery.StepSpec{ID: "stay-off", Kind: recovery.StepWait, For: lasts})
+		}
+		return append(steps,
+			recovery.StepSpec{ID: "on", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOn},
+			recovery.StepSpec{ID: stepReturn, Kind: recovery.StepDrill, Text: "wait until " + subject + " is a standby again", Timeout: long},
+			recovery.StepSpec{ID: "protected", Kind: recovery.StepWait, Cluster: s.Cluster, Until: recovery.UntilProtected, Timeout: long})
+	case WitnessLoss:
+		return []recovery.StepSpec{
+			{ID: StepLeave, Kind: recovery.StepDrill, Text: "witness " + subject + " stops taking part", Timeout: entry.Duration(30 * time.Second)},
+			{ID: StepServe, Kind: recovery.StepDrill, Text: "the others decide and serve without " + subject, Timeout: long},
+			{ID: stepReturn, Kind: recovery.StepDrill, Text: "witness " + subject + " comes back by its own timer", Timeout: long},
+		}
+	case Restore:
+		return []recovery.StepSpec{{ID: "restore", Kind: recovery.StepHook, Cluster: s.Cluster, Host: subject, Command: recovery.CommandRestore, Timeout: limit}}
+	}
+	text := fmt.Sprintf("this is drill %s, and nothing is wrong with %s: acknowledge it as you would an alarm", s.Name, s.Cluster)
+	return []recovery.StepSpec{
+		{ID: "alarm", Kind: recovery.StepNotify, Cluster: s.Cluster, Endpoint: s.Endpoint, Text: text},
+		{ID: "acknowledge", Kind: recovery.StepApprove, Approvers: s.Approvers, NextAfter: s.NextAfter, Text: text, Timeout: entry.Duration(s.answerTime())},
+	}
+}
+
+// thereAndBack returns the plan, the generated way back unless the plan has its own, and the wait until all is protected.
+func (s *Spec) thereAndBack(cfg Config) []recovery.StepSpec {
+	plan := recovery.PlanNamed(cfg, cmp.Or(s.Plan, s.Cluster))
+	generated := s.Plan == "" || len(cfg.Recovery().Plan(s.Plan).Steps) == 0
+	steps := slices.Clone(plan.Steps)
+	all := func() (ids []string) {
+		for _, step := range steps {
+			ids = append(ids, step.ID)
+		}
+		return ids
+	}
+	// A backup may take hours, and after a planned move the chain has no hole.
+	leaveOut := func(step *recovery.StepSpec, dns string) {
+		if step.Kind == recovery.StepHook || step.Kind == recovery.StepDNS && step.Action == dns {
+			step.When = []string{recovery.ModeFailover}
+		}
+	}
+	for i := range steps {
+		if generated {
+			leaveOut(&steps[i], recovery.DNSRestore)
+		}
+		steps[i].OnFailure = cmp.Or(steps[i].OnFailure, recovery.FailRollback)
+	}
+	there, goesOnly := all(), slices.DeleteFunc(slices.Clone(plan.Clusters), func(name string) bool {
+		moves := slices.DeleteFunc(slices.Clone(steps), func(step recovery.StepSpec) bool { return !step.Moves() || step.Cluster != name })
+		return len(moves) == 0 || moves[len(moves)-1].To == recovery.Origin
+	})
+	for _, step := range recovery.Generate(cfg, goesOnly) {
+		leaveOut(&step, words.Either(generated, recovery.DNSLower, ""))
+		needs := step.Needs
+		step.ID, step.Needs, step.OnFailure = "back:"+step.ID, nil, cmp.Or(step.OnFailure, recovery.FailRollback) // no declared id has a colon
+		for _, id := range needs {
+			step.Needs = append(step.Needs, words.Either(id == recovery.Start, there, []string{"back:" + id})...)
+		}
+		if step.Moves() {
+			step.To = recovery.Origin
+		}
+		steps = append(steps, step)
+	}
+	before := all()
+	for _, name := range plan.Clusters {
+		steps = append(steps, recovery.StepSpec{ID: "protected:" + name, Kind: recovery.StepWait, Cluster: name, Until: recovery.UntilProtected, Needs: before, Timeout: entry.Duration(2 * s.Limit())})
+	}
+	return steps
+}

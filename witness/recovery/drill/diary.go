@@ -1,0 +1,218 @@
+package drill
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// Diary is the state of this room: when each drill comes next, the one that runs, and what came of those before.
+type Diary struct {
+	book     *recovery.Book
+	clusters *cluster.Registry
+	config   Config
+
+	Running *Run // nil = none; it stays until its result is written
+	dates   kv.Map[string, *Date]
+	results kv.Map[uint64, *Result]
+	notes   []Note // replaced, never changed
+}
+
+// StandOn lets the diary see the rooms that it stands on.
+func (d *Diary) StandOn(book *recovery.Book, clusters *cluster.Registry, config Config) {
+	d.book, d.clusters, d.config = book, clusters, config
+}
+
+// Date is the place of a drill in the calendar. Its wall times are Unix milliseconds by the clock of a leader.
+type Date struct {
+	Drill   string `json:"drill"`
+	Version uint64 `json:"version"`         // index of its last change
+	Due     int64  `json:"due"`             // by its rhythm
+	From    int64  `json:"from,omitempty"`  // it begins between these two; 0 = no time is chosen
+	Until   int64  `json:"until,omitempty"` // after it, it is missed
+
+	// When the leader chose it. The two clocks move together, unless somebody sets one.
+	Config  uint64     `json:"config,omitempty"`
+	Wall    int64      `json:"wall"`
+	Elapsed entry.Time `json:"elapsed"`
+
+	Warned entry.Time `json:"warned,omitempty"` // State.Elapsed when it was announced
+	Held   string     `json:"held,omitempty"`   // why it could not begin at first
+}
+
+// Run is the drill that is under way.
+type Run struct {
+	Execution uint64     `json:"execution"`
+	Drill     string     `json:"drill"`
+	Kind      string     `json:"kind"`
+	Subject   string     `json:"subject,omitempty"` // the spare, the witness or the scratch host
+	For       entry.Time `json:"for,omitempty"`
+	Planned   int64      `json:"planned,omitempty"` // Date.From; 0 = by hand
+	Since     entry.Time `json:"since"`             // cluster time
+}
+
+// Result is what is kept of a drill for years.
+type Result struct {
+	ID       uint64   `json:"id" doc:"of its execution; of one that was not held, the index of the entry that says so"`
+	Drill    string   `json:"drill"`
+	Kind     string   `json:"kind"`
+	Clusters []string `json:"clusters,omitempty"`
+	Subject  string   `json:"subject,omitempty" doc:"the spare, the witness or the scratch host"`
+	Verdict  string   `json:"verdict" enum:"passed,failed,aborted,missed,refused,skipped"`
+	Why      string   `json:"why,omitempty"`
+	Planned  int64    `json:"planned,omitempty" doc:"Unix milliseconds; absent if somebody ran it by hand"`
+	Wall     int64    `json:"wall" doc:"Unix milliseconds at which it began, or was given up"`
+	Again    int      `json:"repeats,omitempty" doc:"dry runs before it in the same month that ended alike, and are not kept by themselves"`
+	recovery.Figures
+}
+
+// The verdicts. The first three are of drills that were held.
+const (
+	Passed  = "passed"
+	Failed  = "failed"
+	Aborted = "aborted" // by a person, or for a real failure
+	Missed  = "missed"  // no leader came to it in its time, or it had none
+	Refused = "refused" // something was wrong for all of its time
+	Skipped = "skipped" // by a person
+)
+
+// Held says whether the drill took place.
+func (r *Result) Held() bool {
+	return r.Verdict == Passed || r.Verdict == Failed || r.Verdict == Aborted
+}
+
+// Note is something about an execution or a result that only people know.
+type Note struct {
+	Of    uint64 `json:"of" doc:"the execution or result"`
+	Kind  string `json:"kind" enum:"scenario,aim,assumption,third-party,observation,action,done,accepted"`
+	Text  string `json:"text"`
+	Owner string `json:"owner,omitempty" doc:"of an action"`
+	Due   string `json:"due,omitempty" doc:"of an action: 2027-03-31"`
+
+	Who   entry.Attribution `json:"who,omitzero"`
+	Wall  int64             `json:"wall" doc:"Unix milliseconds"`
+	Fixed bool              `json:"fixed,omitempty" doc:"it was declared before the start"`
+}
+
+// The kinds of note.
+const (
+	NoteScenario    = "scenario"
+	NoteAim         = "aim" // only before the start
+	NoteAssumption  = "assumption"
+	NoteThirdParty  = "third-party"
+	NoteObservation = "observation"
+	NoteAction      = "action"
+	NoteDone        = "done"     // what became of an action
+	NoteAccepted    = "accepted" // its author accepts the result
+)
+
+// Date returns when a drill comes next, or nil.
+func (d *Diary) Date(drill string) *Date { t, _ := d.dates.Get(drill); return t }
+
+// Result returns the result with an id, or nil.
+func (d *Diary) Result(id uint64) *Result { r, _ := d.results.Get(id); return r }
+
+// Results returns those of one drill, or with "" of all, the oldest first.
+func (d *Diary) Results(drill string) []*Result {
+	return slices.DeleteFunc(words.Values(d.results.All()), func(r *Result) bool { return drill != "" && r.Drill != drill })
+}
+
+// Notes returns those about an execution or a result, the oldest first.
+func (d *Diary) Notes(of uint64) []Note {
+	return slices.DeleteFunc(slices.Clone(d.notes), func(n Note) bool { return n.Of != of })
+}
+
+// Troubles returns, for each declared drill, its last result if that is bad and nobody has accepted it. A skip mends nothing.
+func (d *Diary) Troubles() (out []*Result) {
+	last := map[string]*Result{}
+	for _, r := range d.results.All() {
+		if r.Verdict != Skipped {
+			last[r.Drill] = r
+		}
+	}
+	for _, name := range words.SortedKeys(last) {
+		r := last[name]
+		if r.Verdict != Passed && d.config.Drill(name) != nil && !slices.ContainsFunc(d.notes, func(n Note) bool { return n.Of == r.ID && n.Kind == NoteAccepted }) {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// Trend sums some results up. Few drills give no percentile, so it has the median, the worst and the count.
+type Trend struct {
+	Verdicts map[string]int `json:"verdicts" doc:"how many ended in each way"`
+	Figure   string         `json:"figure" doc:"what the rest is about"`
+	Count    int            `json:"count" doc:"of those that have the figure"`
+	Median   time.Duration  `json:"median" doc:"nanoseconds"`
+	Worst    time.Duration  `json:"worst" doc:"nanoseconds"`
+	Line     string         `json:"line" doc:"the last 24 as a sparkline from 0 to their worst; x did not pass, and . was not held"`
+}
+
+// TrendOf sums up results of one drill, the oldest first. Its figure is the recovery time where that was measured.
+func TrendOf(results []*Result) Trend {
+	t, of := Trend{Verdicts: map[string]int{}, Figure: "machine's time"}, func(r *Result) (time.Duration, bool) { return r.Machine, r.Verdict == Passed }
+	switch {
+	case slices.ContainsFunc(results, func(r *Result) bool { return r.Measured }):
+		t.Figure, of = "recovery time", func(r *Result) (time.Duration, bool) { return r.RecoveryTime, r.Measured }
+	case slices.ContainsFunc(results, func(r *Result) bool { return r.Kind == Alert }):
+		t.Figure, of = "time to acknowledge", func(r *Result) (time.Duration, bool) { return r.People, r.Verdict == Passed }
+	}
+	var all []time.Duration
+	top, first := time.Duration(1), max(0, len(results)-24)
+	for i, r := range results {
+		t.Verdicts[r.Verdict] += 1 + r.Again
+		if d, ok := of(r); ok {
+			all, top = append(all, d), max(top, words.Either(i >= first, d, 0))
+		}
+	}
+	for _, r := range results[first:] {
+		d, ok := of(r)
+		switch {
+		case !r.Held():
+			t.Line += "."
+		case r.Verdict != Passed:
+			t.Line += "x"
+		case ok:
+			t.Line += string('▁' + rune(7*float64(max(d, 0))/float64(top)))
+		default:
+			t.Line += "?"
+		}
+	}
+	if slices.Sort(all); len(all) > 0 {
+		t.Count, t.Median, t.Worst = len(all), (all[(len(all)-1)/2]+all[len(all)/2])/2, all[len(all)-1]
+	}
+	return t
+}
+
+// Stored is what a snapshot keeps.
+type Stored struct {
+	Running *Run      `json:"running,omitempty"`
+	Dates   []*Date   `json:"dates,omitempty"`
+	Results []*Result `json:"results,omitempty"`
+	Notes   []Note    `json:"notes,omitempty"`
+}
+
+// Save returns what a snapshot keeps; nil if there is nothing.
+func (d *Diary) Save() *Stored {
+	if d.Running == nil && d.dates.Len()+d.results.Len()+len(d.notes) == 0 {
+		return nil
+	}
+	return &Stored{d.Running, words.Values(d.dates.All()), d.Results(""), d.notes}
+}
+
+// Load takes back what Save returned.
+func (d *Diary) Load(s *Stored) error {
+	s = cmp.Or(s, &Stored{})
+	d.Running, d.notes = s.Running, s.Notes
+	return cmp.Or(
+		entry.Fill(&d.dates, "date of a drill", s.Dates, func(t *Date) string { return t.Drill }),
+		entry.Fill(&d.results, "result of a drill", s.Results, func(r *Result) uint64 { return r.ID }),
+	)
+}

@@ -1,0 +1,156 @@
+package drill_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+)
+
+const byHand = `
+plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}]}]
+drills:
+  - {name: move, kind: switchover, cluster: db, scenario: the north is flooded}
+  - {name: own, kind: switchover, plan: p}
+  - {name: spare, kind: fence-test, cluster: db, for: 1m}
+  - {name: lose, kind: witness-loss}
+  - {name: backup, kind: restore, cluster: db, host: scratch}
+  - {name: page, kind: alert, cluster: db, endpoint: pager, approvers: [anna, bob], next_after: 5m}
+  - {name: check, kind: dry-run, plan: p}
+`
+
+func started(t *testing.T, name string) *world {
+	w := newWorld(t, byHand)
+	must.Equal(t, w.begin(name), nil)
+	return w
+}
+
+func (w *world) at(step string) func() bool {
+	return func() bool { return w.s.Execution(w.s.Diary.Running.Execution).Step(step).State == recovery.Running }
+}
+
+func TestEachKindPasses(t *testing.T) {
+	w, said := newWorld(t, byHand), ""
+	for _, name := range []string{"move", "own", "spare", "lose", "lose", "backup", "page", "check", "check"} {
+		must.Equal(t, w.begin(name), nil, name)
+		must.Equal(t, w.begin("check").Rule, drill.RuleBusy)
+		said += w.ends(drill.Passed).Subject + " "
+	}
+	must.Equal(t, said, "  s w1 w2 scratch    ")
+	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
+	must.Equal(t, w.s.Diary.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "the second in line has answered")
+	must.Equal(t, w.s.Diary.Results("check")[0].Again, 1)
+}
+
+// However a fence test ends, the spare is on again.
+func TestSpareComesBack(t *testing.T) {
+	w := started(t, "spare")
+	w.play(w.at("stay-off"))
+	w.must(recovery.Abort{Execution: w.s.Diary.Running.Execution, By: "bob", Reason: "no"})
+	w.ends(drill.Aborted, "bob")
+
+	w = started(t, "spare")
+	w.play(w.at("stay-off"))
+	w.leaderless(time.Hour)
+	r := w.ends(drill.Failed, "dead-man timer")
+	must.Equal(t, w.s.Diary.Troubles()[0].ID, r.ID)
+	w.must(drill.AddNote{Note: drill.Note{Of: r.ID, Kind: drill.NoteAccepted, Text: "known", Who: anna}})
+	must.Equal(t, len(w.s.Diary.Troubles()), 0)
+}
+
+func TestNeverTheHolder(t *testing.T) {
+	planned := func() (*world, cluster.Begin) {
+		w := started(t, "spare")
+		w.play(func() bool { return len(w.s.PendingActions()) > 0 })
+		return w, cluster.Begin{Action: w.s.PendingActions()[0].ID}
+	}
+	w, begin := planned()
+	w.handOver("s")
+	must.Equal(t, w.do(begin) != nil, true, "a device is told to power the new holder off")
+	must.Equal(t, w.s.Request(w.s.Action(begin.Action).Request).Rule, cluster.RuleSpare)
+	w.ends(drill.Failed)
+
+	w, begin = planned()
+	w.must(begin)
+	w.handOver("s")
+	must.Equal(t, w.s.Cluster("db").Holder, "", "who is being powered off is granted")
+}
+
+func TestFailures(t *testing.T) {
+	w := started(t, "move")
+	w.outage = 6 * time.Second
+	w.ends(drill.Failed, "away for 6s, and its RTO is 5s")
+	w.deaf = true
+	must.Equal(t, w.begin("page"), nil)
+	w.ends(drill.Failed, "0 of 1 have agreed")
+
+	w = started(t, "lose")
+	w.play(w.at("serve"))
+	w.away = w.now
+	w.ends(drill.Failed, "w1 is back, and")
+
+	w = started(t, "backup")
+	w.deaf = true
+	w.turn(time.Second)
+	w.handOver("s")
+	w.ends(drill.Aborted, "beside a real failure")
+}
+
+func TestRefusals(t *testing.T) {
+	w := newWorld(t, `drills: [{name: d, kind: witness-loss, witness: w1, blocked: ["Fri 01:00-02:00"]}]`)
+	refused := func(rule, why string) {
+		t.Helper()
+		err := w.begin("d")
+		must.Equal(t, err != nil && err.Rule == rule, true, err)
+		must.Contain(t, err.Msg, why)
+	}
+	w.down = "w3"
+	refused(drill.RuleWrong, "2 of 3 witnesses")
+	w.down = ""
+	for _, name := range voters[1:] {
+		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc", Down: true}}})
+	}
+	refused(drill.RuleSubject, "only w1 could power n off")
+	w.turn(58 * time.Minute)
+	refused(drill.RuleBlocked, "would run into its blocked time (Fri 01:00-02:00)")
+	w.skew = -50 * 365 * 24 * time.Hour
+	refused(drill.RuleBlocked, "the clock says 1977")
+}
+
+func TestNoWindowIsAnAlert(t *testing.T) {
+	for _, times := range []string{`windows: ["09:00-09:10"]`, `windows: ["Mon Europe/Atlantis"]`, `blocked: ["2027-01-01 Europe/Atlantis"]`} {
+		w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, every: 7d, `+times+`}]`)
+		for range 10 {
+			w.turn(24 * time.Hour)
+		}
+		must.Equal(t, drill.TrendOf(w.s.Diary.Results("d")).Verdicts[drill.Missed], 2, times)
+	}
+}
+
+func TestTrend(t *testing.T) {
+	var all []*drill.Result
+	for i, verdict := range []string{drill.Passed, drill.Passed, drill.Missed, drill.Failed, drill.Passed} {
+		all = append(all, &drill.Result{Verdict: verdict, Figures: recovery.Figures{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second}})
+	}
+	got := drill.TrendOf(all)
+	must.Equal(t, got.Line+" "+got.Median.String()+" "+got.Worst.String(), "▁▁.x█ 5s 16s")
+}
+
+func TestAllFaultsAtOnce(t *testing.T) {
+	memlog.Faults(t, config(t, `drills:
+  - {name: a, kind: fire, every: monthly, windows: [Monday]}
+  - {name: a, kind: fence-test, cluster: db, host: scratch, to: s, for: 1h, within: 1m, warn: 1h}
+  - {name: b, kind: switchover, cluster: nope, plan: nope, every: 1h, warn: 2h}
+  - {name: c, kind: witness-loss, for: 1s}
+  - {name: d, kind: restore, cluster: db}
+  - {name: e, kind: alert, cluster: db, endpoint: sql, approvers: [anna, bob], next_after: 1h}`),
+		"drills[0].kind", "drills[0].every", "drills[0].windows[0]", "drills[1].name", "drills[1].to", "drills[1].within", "never be due", "that of one of them",
+		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].warn", "a `for` of 10s", "scratch place", "driver webhook", "the last of them is asked")
+	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteAim}}).Code, entry.CodeInvalid)
+}

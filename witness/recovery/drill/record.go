@@ -1,0 +1,104 @@
+package drill
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// What is kept: a result has some 250 bytes, so these are five years of ten weekly drills in under a megabyte.
+const (
+	keepResults = 3000
+	keepNotes   = 3000
+	maxNotes    = 100 // about one execution
+)
+
+func clip(text string) string { return words.Text([]byte(text[:min(len(text), words.MaxNote)])) }
+
+// unheld returns the result of a date that was not kept.
+func (tx Tx) unheld(spec *Spec, t *Date, verdict, why string) *Result {
+	return &Result{
+		ID: tx.Entry.Index, Drill: spec.Name, Kind: spec.Kind, Clusters: spec.Clusters(tx.State.config.Recovery()),
+		Verdict: verdict, Why: why, Planned: cmp.Or(t.From, t.Due), Wall: tx.State.clusters.Wall,
+	}
+}
+
+// record keeps a result and tells of it. When there are too many, the drill that has most loses its oldest.
+func (tx Tx) record(r *Result) {
+	d := tx.State
+	r.Why = clip(r.Why)
+	month := func(r *Result) string { return stamp(r.Wall)[:7] }
+	if own := d.Results(r.Drill); r.Kind == DryRun && len(own) > 0 {
+		if last := own[len(own)-1]; last.Kind == DryRun && last.Verdict == r.Verdict && r.Verdict != Skipped && month(last) == month(r) &&
+			slices.Equal(last.Clusters, r.Clusters) && !slices.ContainsFunc(d.Notes(last.ID), func(n Note) bool { return !n.Fixed }) {
+			d.results, r.Again = d.results.Delete(last.ID), last.Again+1
+		}
+	}
+	if d.results = d.results.Set(r.ID, r); d.results.Len() > keepResults {
+		most := words.Crowding(d.Results(""), func(r *Result) string { return r.Drill })
+		d.results = d.results.Delete(d.Results(most)[0].ID)
+	}
+	tx.forgetNotes()
+	level := cmp.Or(map[string]string{Passed: entry.LevelInfo, Skipped: entry.LevelWarn}[r.Verdict], entry.LevelAlert)
+	tx.say(r.Drill, "drill-"+r.Verdict, level, "%s", r.Sentence())
+}
+
+// Sentence says what came of the drill, after its name.
+func (r *Result) Sentence() string {
+	switch r.Verdict {
+	case Passed:
+		return fmt.Sprintf("has passed after %s, as execution %d", words.Span(r.Machine+r.People), r.ID)
+	case Failed:
+		return fmt.Sprintf("of %s has failed: %s", stamp(r.Wall), r.Why)
+	case Skipped:
+		return fmt.Sprintf("of %s is skipped by %s", stamp(r.Planned), r.Why)
+	}
+	return fmt.Sprintf("of %s was %s: %s", stamp(cmp.Or(r.Planned, r.Wall)), r.Verdict, r.Why)
+}
+
+// forgetNotes keeps what was declared as long as its execution, and what people added as long as its result too.
+func (tx Tx) forgetNotes() {
+	d := tx.State
+	d.notes = slices.DeleteFunc(slices.Clone(d.notes), func(n Note) bool { return d.book.Execution(n.Of) == nil && (n.Fixed || d.Result(n.Of) == nil) })
+}
+
+func (tx Tx) note(c AddNote) {
+	d, n := tx.State, c.Note
+	var faults []string
+	fault := func(is bool, text string) {
+		if is {
+			faults = append(faults, text)
+		}
+	}
+	_, err := time.Parse(time.DateOnly, n.Due)
+	kinds := []string{NoteScenario, NoteAssumption, NoteThirdParty, NoteObservation, NoteAction, NoteDone, NoteAccepted}
+	fault(!slices.Contains(kinds, n.Kind), "a note is one of "+strings.Join(kinds, ", ")+"; aims are declared before the start")
+	fault(strings.TrimSpace(n.Who.By) == "", "say who writes it (--by)")
+	fault(strings.TrimSpace(n.Text) == "" || len(n.Text) > words.MaxNote || len(n.Owner) > words.MaxNamed, fmt.Sprintf("its text has 1 to %d characters, an owner at most %d", words.MaxNote, words.MaxNamed))
+	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action has an owner (--owner) and a date (--due 2027-03-31)")
+	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action has an owner and a date")
+	switch e, gone := d.book.Execution(n.Of), d.clusters.People.StillThere(n.Who.Principal); {
+	case len(faults) > 0:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
+	case gone != nil:
+		tx.Err = gone
+	case e == nil && d.Result(n.Of) == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution or result %d, or not any more", n.Of)
+	case n.Kind == NoteAccepted && e != nil && e.Open():
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not over, so there is nothing to accept yet", n.Of)
+	case len(d.Notes(n.Of)) >= maxNotes:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "report %d has %d notes, which is the limit", n.Of, maxNotes)
+	}
+	if tx.Err != nil {
+		return
+	}
+	n.Who, n.Wall, n.Fixed = n.Who.Clipped(), d.clusters.Wall, false
+	tx.forgetNotes()
+	d.notes, tx.ID = append(d.notes[max(0, len(d.notes)+1-keepNotes):], n), tx.Entry.Index
+	tx.Event(entry.Event{Kind: "report-note", Text: fmt.Sprintf("%s adds to report %d, %s: %s%s", n.Who, n.Of, n.Kind, n.Text, words.Either(n.Owner == "", "", " ("+n.Owner+", until "+n.Due+")"))})
+}

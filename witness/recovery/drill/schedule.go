@@ -1,0 +1,192 @@
+package drill
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/calendar"
+)
+
+// View is what the leader decides from.
+type View struct {
+	recovery.View
+	Diary     *Diary
+	Drills    []Spec
+	Witnesses func() health.Health
+	Health    func(cluster string) health.Health
+}
+
+// Calendar is in whose name drills begin that nobody has asked for.
+const Calendar = "the calendar"
+
+// Due returns what the leader proposes next. A command that comes too late is refused by the log.
+func (v View) Due() (out []entry.Command) {
+	if cmd := v.watch(); cmd != nil {
+		out = append(out, cmd)
+	}
+	var ready []*Spec
+	for i := range v.Drills {
+		spec := &v.Drills[i]
+		if spec.Every == "" {
+			continue
+		}
+		if cmd, now := v.look(spec); cmd != nil {
+			out = append(out, cmd)
+		} else if now {
+			ready = append(ready, spec)
+		}
+	}
+	// Whose time ends first goes first; the others hear of it at the next look.
+	slices.SortStableFunc(ready, func(a, b *Spec) int { return cmp.Compare(v.Diary.Date(a.Name).Until, v.Diary.Date(b.Name).Until) })
+	for _, spec := range ready {
+		t := v.Diary.Date(spec.Name)
+		begin, err := v.Compose(spec.Name, entry.Attribution{By: Calendar, Reason: fmt.Sprintf("drill %s is due every %s", spec.Name, spec.Every)})
+		switch {
+		case err == nil:
+			begin.Version, begin.Wall = t.Version, v.Wall.UnixMilli()
+			return append(out, begin)
+		case err.Rule == rulePlan:
+			out = append(out, v.plan(spec, t, v.Wall.Add(spec.Period()).UnixMilli(), Failed, err.Msg))
+		case t.Held == "":
+			out = append(out, Announce{Drill: spec.Name, Version: t.Version, Held: err.Msg})
+		}
+	}
+	return out
+}
+
+// look returns what the date of a drill needs, or whether its time has come.
+func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
+	t, now, period := v.Diary.Date(spec.Name), v.Wall.UnixMilli(), spec.Period().Milliseconds()
+	if t == nil {
+		return v.plan(spec, &Date{}, now, "", ""), false
+	}
+	// A clock that was set back would put the drill off in silence. Clocks drift, too: by 500 ppm at most.
+	passed := v.Elapsed - t.Elapsed
+	if jump := v.Wall.Sub(time.UnixMilli(t.Wall).Add(passed)); jump.Abs() > 10*time.Minute+passed/2000 {
+		next := v.plan(spec, t, t.Due+jump.Milliseconds(), "", "")
+		if next.Jump = jump; t.From != 0 && now > t.Until {
+			next.Verdict, next.Why = Missed, "the leader's clock has jumped over its time"
+		}
+		return next, false
+	}
+	changed := t.Config != v.Diary.clusters.ConfigVersion
+	switch notice := spec.Notice(); {
+	case t.From == 0 && (changed || now >= t.Due):
+		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
+	case t.From == 0:
+	case now > t.Until && t.Held != "":
+		return v.plan(spec, t, t.Due, Refused, t.Held), false
+	case now > t.Until:
+		return v.plan(spec, t, t.Due, Missed, "no witness led when it had to be announced or begun, until "+stamp(t.Until)), false
+	case changed && now < t.From && !(t.Warned != 0 && v.times(spec).fits(time.UnixMilli(t.From))):
+		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
+	case notice > 0 && t.Warned == 0 && now >= t.From-notice.Milliseconds():
+		return Announce{Drill: spec.Name, Version: t.Version}, false
+	case now >= t.From && (notice == 0 || v.Elapsed-t.Warned >= notice):
+		if v.times(spec).fits(v.Wall) {
+			return nil, true
+		}
+		if t.Held == "" {
+			return Announce{Drill: spec.Name, Version: t.Version, Held: "the configuration has changed, and its time is blocked, frozen or outside its windows"}, false
+		}
+	}
+	return nil, false
+}
+
+// plan returns the first date from due on. A drill that was not held keeps its due, and so takes the next window.
+func (v View) plan(spec *Spec, old *Date, due int64, verdict, why string) Schedule {
+	now := v.Wall.UnixMilli()
+	t := Date{Drill: spec.Name, Version: old.Version, Due: due, Config: v.Diary.clusters.ConfigVersion, Wall: now, Elapsed: v.Elapsed}
+	from, until := v.times(spec).first(time.UnixMilli(max(due, now+spec.Notice().Milliseconds())))
+	switch {
+	case !from.IsZero():
+		t.From, t.Until = from.UnixMilli(), min(until.UnixMilli(), from.Add(min(max(spec.Period(), time.Minute), day)).UnixMilli())
+	case now >= due:
+		t.Due = now + max(spec.Period(), day).Milliseconds()
+		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("within a year no window is free for the %s that it may take: change its windows, its blocked dates or the freezes", spec.Limit()))
+	}
+	return Schedule{Date: t, Verdict: verdict, Why: why}
+}
+
+// times are those of one drill.
+type times struct {
+	windows []calendar.Window // none = any time
+	closed  []calendar.Window
+	names   []string // of closed
+	takes   time.Duration
+}
+
+func (v View) times(spec *Spec) times {
+	c, d := times{takes: spec.Limit()}, v.Diary.config.Recovery()
+	for _, text := range spec.Windows {
+		w, _ := calendar.Parse(text) // the configuration is valid; else it is not Known
+		c.windows = append(c.windows, w)
+	}
+	block := func(name string, texts []string) {
+		for _, text := range texts {
+			w, _ := calendar.Parse(text)
+			c.closed, c.names = append(c.closed, w), append(c.names, name+" ("+text+")")
+		}
+	}
+	block("its blocked time", spec.Blocked)
+	own := spec.Clusters(d)
+	for _, f := range d.Freezes { // the loss of a witness is about all clusters
+		if len(f.Clusters) == 0 || len(own) == 0 || slices.ContainsFunc(own, func(name string) bool { return slices.Contains(f.Clusters, name) }) {
+			block("freeze "+f.Name, f.During)
+		}
+	}
+	return c
+}
+
+func (c times) free(t time.Time) bool {
+	return (len(c.windows) == 0 || slices.ContainsFunc(c.windows, func(w calendar.Window) bool { return w.Known() && w.Contains(t) })) &&
+		!slices.ContainsFunc(c.closed, func(w calendar.Window) bool { return w.Contains(t) })
+}
+
+// while returns when free first differs from is, at the latest at limit.
+func (c times) while(is bool, t, limit time.Time) time.Time {
+	all := slices.Concat(c.windows, c.closed)
+	for t.Before(limit) && c.free(t) == is {
+		next := limit
+		for _, w := range all {
+			if edge := w.Edge(t); edge.Before(next) {
+				next = edge
+			}
+		}
+		t = next
+	}
+	return t
+}
+
+// fits says whether a drill that begins at t is in free time until its dead-man timer ends it.
+func (c times) fits(t time.Time) bool {
+	end := t.Add(c.takes)
+	return c.while(true, t, end).Equal(end)
+}
+
+// first returns the first stretch from t on in which the drill may begin, a minute at least; zero times if a year has none.
+func (c times) first(t time.Time) (from, until time.Time) {
+	for limit := t.Add(year + 31*day); t.Before(limit); {
+		from = c.while(false, t, limit)
+		t = c.while(true, from, from.Add(day+c.takes))
+		if until = t.Add(-c.takes); until.Sub(from) >= time.Minute {
+			return from, until
+		}
+	}
+	return time.Time{}, time.Time{}
+}
+
+// blocks names what is closed at some time of a drill that begins at t, or returns "".
+func (c times) blocks(t time.Time) string {
+	for i, w := range c.closed {
+		if !(times{closed: []calendar.Window{w}, takes: c.takes}).fits(t) {
+			return c.names[i]
+		}
+	}
+	return ""
+}

@@ -1,0 +1,142 @@
+// Package drill practises recovery on a calendar. A drill is an execution of package recovery in mode drill; this room says when
+// one is due, that one was missed, and keeps what came of each for years.
+//
+// Only the leader looks at a wall clock, in [View.Due]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
+// the shell of a witness that leaves; docs/drills.md is the page.
+package drill
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+// Spec declares a drill. Each kind refuses the settings of the others.
+type Spec struct {
+	Name string `json:"name" yaml:"name"`
+	Kind string `json:"kind" yaml:"kind"`
+
+	Cluster   string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
+	Plan      string         `json:"plan,omitempty" yaml:"plan,omitempty"`             // instead of a cluster
+	To        string         `json:"to,omitempty" yaml:"to,omitempty"`                 // a site or a member; default the best standby
+	Host      string         `json:"host,omitempty" yaml:"host,omitempty"`             // the spare (default: each in turn), or where a backup is restored
+	Witness   string         `json:"witness,omitempty" yaml:"witness,omitempty"`       // that leaves; default each in turn
+	For       entry.Duration `json:"for,omitempty" yaml:"for,omitempty"`               // how long the spare is off, or the witness away
+	Endpoint  string         `json:"endpoint,omitempty" yaml:"endpoint,omitempty"`     // the webhook that raises the alarm
+	Approvers []string       `json:"approvers,omitempty" yaml:"approvers,omitempty"`   // who is to acknowledge it
+	NextAfter entry.Duration `json:"next_after,omitempty" yaml:"next_after,omitempty"` // after which the next of them is asked
+
+	Every   string         `json:"every,omitempty" yaml:"every,omitempty"`     // 30d, 12h; none = only by hand
+	Windows []string       `json:"windows,omitempty" yaml:"windows,omitempty"` // in which the whole drill lies, see calendar.Parse; none = any time
+	Blocked []string       `json:"blocked,omitempty" yaml:"blocked,omitempty"` // which it never touches
+	Warn    entry.Duration `json:"warn,omitempty" yaml:"warn,omitempty"`       // so long before, an event announces it
+	Within  entry.Duration `json:"within,omitempty" yaml:"within,omitempty"`   // the dead-man timer
+
+	// What only people know, for the report. It is fixed when the drill begins.
+	Scenario     string   `json:"scenario,omitempty" yaml:"scenario,omitempty"`
+	Aims         []string `json:"aims,omitempty" yaml:"aims,omitempty"`
+	Assumptions  []string `json:"assumptions,omitempty" yaml:"assumptions,omitempty"`
+	ThirdParties []string `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
+}
+
+// The kinds of drill.
+const (
+	DryRun      = "dry-run"
+	Switchover  = "switchover"
+	FenceTest   = "fence-test"
+	WitnessLoss = "witness-loss"
+	Restore     = "restore"
+	Alert       = "alert"
+)
+
+// Kind is what all drills of one kind share.
+type Kind struct {
+	Name     string
+	Aim      string        // what it has to show
+	within   time.Duration // the default, on top of For
+	disrupts bool          // so it is announced by default
+	settings []string
+}
+
+// Kinds are all of them.
+var Kinds = []Kind{
+	{DryRun, "each check and gate of the plan passes; nothing is changed", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
+	{Switchover, "each cluster moves and comes back within its objectives, and is protected afterwards", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
+	{FenceTest, "a spare is proven off and comes back; its cluster serves meanwhile, and is protected afterwards", 15 * time.Minute, true, []string{"cluster", "host", "for"}},
+	{WitnessLoss, "the other witnesses decide while one is away, each cluster keeps its holder, and the witness comes back by itself", 3 * time.Minute, true, []string{"witness", "for"}},
+	{Restore, "the newest backup is restored in a scratch place, and can be read", 2 * time.Hour, false, []string{"cluster", "host"}},
+	{Alert, "a person acknowledges the alarm in time", 30 * time.Minute, false, []string{"cluster", "endpoint", "approvers", "next_after"}},
+}
+
+// KindOf returns a kind; the zero Kind if there is none of that name.
+func KindOf(name string) Kind {
+	if i := slices.IndexFunc(Kinds, func(k Kind) bool { return k.Name == name }); i >= 0 {
+		return Kinds[i]
+	}
+	return Kind{}
+}
+
+const (
+	day  = 24 * time.Hour
+	year = 366 * day
+)
+
+// Period returns Every; 0 if there is none, or it cannot be read.
+func (s *Spec) Period() time.Duration {
+	if days, err := strconv.ParseUint(strings.TrimSuffix(s.Every, "d"), 10, 12); err == nil && strings.HasSuffix(s.Every, "d") {
+		return time.Duration(days) * day
+	}
+	d, _ := time.ParseDuration(s.Every)
+	return d
+}
+
+// lasts returns For, or its default.
+func (s *Spec) lasts() time.Duration {
+	if s.Kind == WitnessLoss {
+		return cmp.Or(time.Duration(s.For), time.Minute)
+	}
+	return time.Duration(s.For)
+}
+
+// Limit returns the dead-man timer.
+func (s *Spec) Limit() time.Duration {
+	return cmp.Or(time.Duration(s.Within), KindOf(s.Kind).within+s.lasts())
+}
+
+// Notice returns how long before its beginning the drill is announced; 0 = not at all.
+func (s *Spec) Notice() time.Duration {
+	if s.Warn == 0 && KindOf(s.Kind).disrupts {
+		return min(day, s.Period()/4)
+	}
+	return time.Duration(s.Warn)
+}
+
+// Clusters returns those that the drill is about; none for the loss of a witness.
+func (s *Spec) Clusters(d recovery.Declared) []string {
+	if p := d.Plan(s.Plan); p != nil {
+		return p.Clusters
+	}
+	return strings.Fields(s.Cluster)
+}
+
+// Config is what this room asks of the configuration.
+type Config interface {
+	recovery.Config
+	Drill(name string) *Spec
+}
+
+func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04 UTC") }
+
+// span words a time that may be days.
+func span(d time.Duration) string {
+	if d.Abs() >= 2*day {
+		return fmt.Sprintf("%d days", d.Round(day)/day)
+	}
+	return d.Round(time.Second).String()
+}

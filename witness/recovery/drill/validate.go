@@ -1,0 +1,138 @@
+package drill
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/calendar"
+	"quorate/witness/words"
+)
+
+// Limits, which bound the state and the leader's look.
+const (
+	maxDrills  = 200
+	maxWindows = 100 // of one drill, and as many blocked ones
+	maxTexts   = 10  // aims of one drill, and as many assumptions and third parties
+
+	// minAway is what the other witnesses need to miss one, and then to be seen at work.
+	minAway = 10 * time.Second
+)
+
+// Validate adds every fault of the drills. leased says whether the witnesses know who holds a cluster.
+func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster string) bool) {
+	if len(all) > maxDrills {
+		v.Add("drills", "%d are declared, the limit is %d", len(all), maxDrills)
+	}
+	for i := range all {
+		s, at := &all[i], fmt.Sprintf("drills[%d]", i)
+		v.Name(v.Declared("drill"), at+".name", s.Name, "drill")
+		s.validateTimes(v, at)
+		if k := KindOf(s.Kind); k.Name == "" {
+			v.Add(at+".kind", "%q: choose %s, %s, %s, %s, %s or %s", s.Kind, DryRun, Switchover, FenceTest, WitnessLoss, Restore, Alert)
+		} else {
+			s.validateSettings(v, at, k, cfg)
+		}
+		if s.Kind == FenceTest && cfg.Cluster(s.Cluster) != nil && !leased(s.Cluster) {
+			v.Add(at+".cluster", "the witnesses do not know which node of %q runs its resources, so none is surely a spare", s.Cluster)
+		}
+		texts := slices.Concat([]string{s.Scenario}, s.Aims, s.Assumptions, s.ThirdParties, s.Approvers)
+		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties), len(s.Approvers)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > words.MaxNote }) {
+			v.Add(at, "drill %q has a list of more than %d texts, or a text of more than %d characters", s.Name, maxTexts, words.MaxNote)
+		}
+	}
+}
+
+func (s *Spec) validateTimes(v *host.Validator, at string) {
+	switch p := s.Period(); {
+	case s.Every == "" && (len(s.Windows) > 0 || s.Warn != 0):
+		v.Add(at+".every", "drill %q has windows or a warning, and would never be due: say how often, as in 30d", s.Name)
+	case s.Every != "" && (p < time.Second || p > year):
+		v.Add(at+".every", "%q is no time up to 366d: write days as in 30d, or as in 12h", s.Every)
+	case s.Warn < 0 || p > 0 && time.Duration(s.Warn) >= p:
+		v.Add(at+".warn", "the warning has to come between one drill and the next")
+	}
+	if s.Within < 0 || s.For < 0 || s.NextAfter < 0 || s.Limit() > day || s.Limit() <= s.lasts() {
+		v.Add(at+".within", "the dead-man timer has to be longer than `for`, and at most 24h; no time is negative")
+	}
+	if max(len(s.Windows), len(s.Blocked)) > maxWindows {
+		v.Add(at, "drill %q has more than %d windows, or blocked ones", s.Name, maxWindows)
+	}
+	s.eachWindow(at, func(at, text string) {
+		if _, err := calendar.Parse(text); err != nil {
+			v.Add(at, "%v", err)
+		}
+	})
+}
+
+func (s *Spec) eachWindow(at string, f func(at, text string)) {
+	for i, text := range s.Windows {
+		f(fmt.Sprintf("%s.windows[%d]", at, i), text)
+	}
+	for i, text := range s.Blocked {
+		f(fmt.Sprintf("%s.blocked[%d]", at, i), text)
+	}
+}
+
+// UnknownZones returns the faults that only the door may find: versions know different zones.
+func UnknownZones(all []Spec) (out []host.Fault) {
+	for i := range all {
+		all[i].eachWindow(fmt.Sprintf("drills[%d]", i), func(at, text string) {
+			if w, err := calendar.Parse(text); err == nil && !w.Known() {
+				out = append(out, host.Fault{Path: at, Msg: calendar.Check(text).Error()})
+			}
+		})
+	}
+	return out
+}
+
+func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config) {
+	set := map[string]bool{
+		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "for": s.For != 0,
+		"endpoint": s.Endpoint != "", "approvers": len(s.Approvers) > 0, "next_after": s.NextAfter != 0,
+	}
+	for _, key := range words.SortedKeys(set) {
+		if set[key] && !slices.Contains(k.settings, key) {
+			v.Add(at+"."+key, "%s means nothing for a drill of kind %s", key, s.Kind)
+		}
+	}
+	lacks := func(missing bool, what string) {
+		if missing {
+			v.Add(at, "drill %q needs %s", s.Name, what)
+		}
+	}
+	declared := func(kind, name string, is bool) {
+		if name != "" && !is {
+			v.Missing(kind, name, at+"."+kind, "%s %q is not declared", kind, name)
+		}
+	}
+	d, spec := cfg.Recovery(), cfg.Cluster(s.Cluster)
+	declared("cluster", s.Cluster, spec != nil)
+	declared("plan", s.Plan, d.Plan(s.Plan) != nil)
+	declared("host", s.Host, cfg.Host(s.Host) != nil)
+	declared("endpoint", s.Endpoint, d.Endpoint(s.Endpoint) != nil)
+	lacks(s.Kind != WitnessLoss && set["cluster"] == set["plan"], words.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
+	for _, name := range s.Clusters(d) {
+		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
+			v.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one", s.To, name)
+		}
+	}
+	switch s.Kind {
+	case FenceTest:
+		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster of two members or more, and as its host that of one of them")
+	case WitnessLoss:
+		lacks(s.lasts() < minAway || s.lasts() > time.Hour, fmt.Sprintf("a `for` of %s to 1h", minAway))
+		lacks(s.Witness != "" && !words.GoodName(s.Witness), "the name of a witness")
+	case Restore:
+		lacks(s.Host == "", "a host whose agent restores the backup in its scratch place")
+	case Alert:
+		lacks(d.Endpoint(s.Endpoint) != nil && d.Endpoint(s.Endpoint).Driver != recovery.DriverWebhook, "an endpoint with the driver webhook")
+		lacks(s.NextAfter > 0 && (len(s.Approvers) < 2 || time.Duration(s.NextAfter) >= s.answerTime()/time.Duration(len(s.Approvers)-1)),
+			"two approvers or more for next_after, and a `within` in which the last of them is asked")
+	}
+}
+
+// answerTime is how long an alarm waits for a person: the gate closes before the dead-man timer does, since it says better why.
+func (s *Spec) answerTime() time.Duration { return s.Limit() - s.Limit()/10 }

@@ -1,0 +1,87 @@
+package drill
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// watch returns what the drill that runs needs beside the engine: its result, its abort for a real failure, the end of its own steps.
+func (v View) watch() entry.Command {
+	run := v.Diary.Running
+	if run == nil {
+		return nil
+	}
+	e := v.Book.Execution(run.Execution)
+	switch {
+	case e == nil || !e.Open():
+		return Close{Execution: run.Execution}
+	case e.State != recovery.Running:
+		return nil
+	}
+	end := func(s *recovery.Step, ok bool, format string, args ...any) entry.Command {
+		return recovery.EndStep{Execution: e.ID, Step: s.ID, Outcome: recovery.Outcome{OK: ok, Text: fmt.Sprintf(format, args...)}}
+	}
+	i := slices.IndexFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == recovery.StepDrill && s.State == recovery.Running })
+	if why := v.failure(run, e); why != "" && i >= 0 && run.Kind == WitnessLoss {
+		return end(e.Steps[i], false, "without %s: %s", run.Subject, why)
+	} else if why != "" {
+		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "no drill goes on beside a real failure: " + why}
+	}
+	if i < 0 {
+		return nil
+	}
+	s, heard := e.Steps[i], slices.Contains(v.Alive, run.Subject)
+	switch {
+	case run.Kind == FenceTest:
+		if c := v.Diary.clusters.Cluster(e.Aims[0].Cluster); c != nil && c.Spec.MemberOn(run.Subject) != nil {
+			// Its key may outlive the power-off: only a report of a later life counts.
+			member := c.Spec.MemberOn(run.Subject).Name
+			if standby := v.Standby(c, member); standby.Unfit == "" && c.Kind().Standing(v.Diary.clusters, c, member).Since > e.Step("on").Request {
+				return end(s, true, "%s is a standby again", member)
+			}
+		}
+	case s.ID == StepLeave && !heard:
+		return end(s, true, "%s is not heard any more; %s leads", run.Subject, v.Self())
+	case s.ID == StepServe && v.Elapsed-e.Step(StepLeave).Began < run.For: // a witness that is back early says why, by an abort
+	case s.ID == StepServe && heard:
+		return end(s, false, "%s is back, and the others were not seen to serve without it to the end", run.Subject)
+	case s.ID == StepServe:
+		return v.served(e, s, end)
+	case s.ID == stepReturn && slices.Contains(v.Able(), run.Subject):
+		return end(s, true, "%s takes part again: %s", run.Subject, v.Witnesses().Why)
+	}
+	return nil
+}
+
+// served ends the time without a witness. That this entry is committed shows that the others decide.
+func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery.Step, bool, string, ...any) entry.Command) entry.Command {
+	count := 0
+	for name := range v.Diary.clusters.Clusters() {
+		if h := v.Health(name); !h.Word.OK() && h.Cause != health.CauseNoSpare {
+			return end(s, false, "without %s, %s is %s: %s", v.Diary.Running.Subject, name, h.Word, h.Why)
+		}
+		count++
+	}
+	return end(s, true, "for %s the others have decided (entries %d to %d), and no holder of %s has changed", v.Diary.Running.For, e.ID, v.Diary.clusters.Index, words.Count(count, "cluster"))
+}
+
+// failure says which cluster has got into trouble that is not of the drill's making, or "".
+func (v View) failure(run *Run, e *recovery.Execution) string {
+	for name, c := range v.Diary.clusters.Clusters() {
+		if run.Kind == Switchover && e.Aim(name) != nil { // the steps see to those
+			continue
+		}
+		if h := v.Health(name); h.Word.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
+			return fmt.Sprintf("%s is %s: %s", name, h.Word, h.Why)
+		}
+		if c.Leased() && c.HolderSince > run.Since {
+			return fmt.Sprintf("%s has got another holder, %s", name, c.Holder)
+		}
+	}
+	return ""
+}

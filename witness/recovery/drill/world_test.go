@@ -1,0 +1,226 @@
+package drill_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+)
+
+const base = `
+devices: [{name: bmc, driver: redfish}]
+hosts:
+  - {name: n, addresses: [10.0.0.1], fence: [{level: 1, device: bmc}]}
+  - {name: s, addresses: [10.0.0.2], fence: [{level: 1, device: bmc}]}
+  - {name: scratch, addresses: [10.0.0.3]}
+tiers: [{name: gold, rto: 5s, rpo: 1s}]
+clusters: [{name: db, kind: patroni, tier: gold, members: [{name: n, host: n}, {name: s, host: s}]}]
+endpoints: [{name: sql, driver: postgres, cluster: db}, {name: pool, driver: pgbouncer, cluster: db}, {name: pager, driver: webhook}]
+`
+
+func config(t *testing.T, more string) (cfg witness.Config) {
+	must.NoError(t, yaml.Unmarshal([]byte(base+more), &cfg))
+	return cfg
+}
+
+var voters = []string{"w1", "w2", "w3"}
+
+// world is a leader with the real Apply, Decide and both Due, and all around it. Members have the names of their hosts.
+type world struct {
+	t      *testing.T
+	s      *witness.State
+	now    time.Time     // the truth
+	skew   time.Duration // of the leader's clock
+	led    entry.Time
+	leases map[string]int64 // of the members that run
+	down   string           // a member or a witness that is broken
+	away   time.Time        // until when the witness of a drill is
+	deaf   bool             // Patroni, people and agents do nothing
+	outage time.Duration    // that clients see of a move
+	see    func(entry.Command, []entry.Event)
+}
+
+func newWorld(t *testing.T, more string) *world {
+	w := &world{t: t, s: witness.New(), now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), led: time.Hour, leases: map[string]int64{}, outage: time.Second}
+	w.must(entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: config(t, more)})
+	for _, name := range voters {
+		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc"}, {Kind: host.SignalFence, Host: "s", Device: "bmc"}}})
+	}
+	w.patroni()
+	w.handOver("n")
+	w.led += time.Hour
+	return w
+}
+
+func (w *world) wall() time.Time { return w.now.Add(w.skew) }
+
+func (w *world) do(cmd entry.Command) *entry.Error {
+	next, res, events := w.s.Apply(entry.Entry{Index: w.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: w.led, Wall: w.wall().UnixMilli()}, Cmd: cmd})
+	must.Equal(w.t, strings.Join(witness.Violations(w.s, next), "; "), "")
+	if w.s = next; w.see != nil && res.Err == nil {
+		w.see(cmd, events)
+	}
+	return res.Err
+}
+
+func (w *world) must(cmds ...entry.Command) {
+	w.t.Helper()
+	for _, cmd := range cmds {
+		if err := w.do(cmd); err != nil {
+			w.t.Fatalf("%s, %s: %v", w.now, cmd.CommandName(), err)
+		}
+	}
+}
+
+func (w *world) view() (witness.View, drill.View) {
+	alive := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
+		return name == w.down || w.s.Diary.Running != nil && name == w.s.Diary.Running.Subject && w.now.Before(w.away)
+	})
+	v := witness.View{State: w.s, Presence: host.Presence{Now: w.led, Voters: voters, Alive: alive}}
+	return v, v.Drills(v.Recovery(w.wall()))
+}
+
+// leaderless lets time pass in which nothing is decided.
+func (w *world) leaderless(d time.Duration) {
+	w.now = w.now.Add(d)
+	w.must(entry.Touch{Leaderless: w.s.Leaderless + d})
+}
+
+// turn lets time pass, and everybody do one thing.
+func (w *world) turn(d time.Duration) {
+	w.now, w.led = w.now.Add(d), w.led+d
+	_, v := w.view()
+	for _, cmd := range append(v.Due(), v.View.Due()...) {
+		if _ = w.do(memlog.Decoded(w.t, cmd)); w.led%7 == 0 {
+			_ = w.do(cmd) // as a leader does that has not heard of the first
+		}
+	}
+	for _, a := range w.s.PendingActions() {
+		if w.do(cluster.Begin{Action: a.ID}) != nil {
+			continue
+		}
+		if a.Kind == cluster.ActionFenceOff && a.Request != 0 && w.s.Cluster("db").Holder == a.Host {
+			w.t.Fatal(w.now, "a drill powers the holder off")
+		}
+		if w.must(cluster.Finished{Action: a.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved}); a.Kind == cluster.ActionFenceOff {
+			w.stop(a.Host)
+		}
+	}
+	if v, _ := w.view(); w.s.Busy() {
+		if p := witness.Decide(v); p != nil {
+			w.must(cluster.PlanCmd{Plan: *p})
+		}
+	}
+	w.patroni()
+	for _, e := range w.s.OpenExecutions() {
+		w.work(e)
+	}
+}
+
+// work does what endpoints, agents, people and a witness that leaves do.
+func (w *world) work(e *recovery.Execution) {
+	for _, s := range e.Steps {
+		switch end := (recovery.EndStep{Execution: e.ID, Step: s.ID, Agent: s.Agent, Outcome: recovery.Outcome{OK: true, Text: "so it is"}}); {
+		case s.State != recovery.Running:
+		case s.ID == drill.StepLeave:
+			w.away = w.now.Add(w.s.Diary.Running.For + 5*time.Second)
+		case s.Kind == recovery.StepApprove && !w.deaf && s.Asked > 1:
+			_ = w.do(recovery.Answer{Execution: e.ID, Step: s.ID, Approval: recovery.Approval{Who: entry.Attribution{By: "bob", Reason: "awake"}, Hash: e.Hash}})
+		case s.Endpoint != "" || s.Agent != "" && !w.deaf:
+			if slices.Contains(s.Checks, recovery.CheckLoss) {
+				end.Outcome.Measured = &recovery.Measurement{RecoveryTime: w.outage, Loss: &recovery.Loss{}}
+			}
+			_ = w.do(end)
+		}
+	}
+}
+
+func (w *world) stop(member string) {
+	_ = w.do(cluster.LeaseExpire{IDs: []int64{w.leases[member]}, Term: 1})
+	delete(w.leases, member)
+}
+
+const keys = "/service/db/"
+
+func (w *world) report(member, role string) {
+	w.must(memlog.Write(keys+"members/"+member, `{"role":"`+role+`","state":"running"}`, w.leases[member]))
+}
+
+func (w *world) patroni() {
+	for _, m := range []string{"n", "s"} {
+		c := w.s.Cluster("db")
+		if w.leases[m] == 0 && w.down != m && !w.s.Host(m).Fenced && c.Holder != m {
+			w.leases[m] = int64(w.s.Index)
+			w.must(cluster.LeaseGrant{ID: w.leases[m], TTL: 30})
+			w.report(m, "replica")
+		}
+		if c.Holder == "" && w.leases[m] != 0 && w.do(memlog.Create(keys+"leader", m, w.leases[m])) == nil {
+			w.report(m, "primary")
+		}
+	}
+	var wish struct{ Member string }
+	if c := w.s.Cluster("db"); c.Switch != "" && !w.deaf && json.Unmarshal([]byte(c.Switch), &wish) == nil {
+		if w.leases[wish.Member] != 0 && !c.Lost() {
+			w.handOver(wish.Member)
+		}
+		w.must(memlog.Write(keys+"failover", "{}", 0))
+	}
+}
+
+// handOver is a switchover of Patroni's, whoever has asked for it.
+func (w *world) handOver(to string) {
+	key, from := []byte(keys+"leader"), w.s.Cluster("db").Holder
+	w.must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(from)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
+	if w.report(from, "replica"); w.do(memlog.Create(string(key), to, w.leases[to])) == nil {
+		w.report(to, "primary")
+	}
+}
+
+var anna = entry.Attribution{By: "anna", Reason: "practice"}
+
+// begin starts a drill by hand.
+func (w *world) begin(name string) *entry.Error {
+	_, v := w.view()
+	if cmd, err := v.Compose(name, anna); err == nil {
+		return w.do(cmd)
+	} else {
+		return err
+	}
+}
+
+// play plays until something is so.
+func (w *world) play(until func() bool) {
+	w.t.Helper()
+	for i := 0; !until(); i++ {
+		if w.turn(2 * time.Second); i > 5000 {
+			w.t.Fatalf("it never happens: %+v", w.s.OpenExecutions())
+		}
+	}
+}
+
+// ends plays the drill that runs to its end, and wants a verdict with some words. All is put back then.
+func (w *world) ends(verdict string, why ...string) *drill.Result {
+	w.t.Helper()
+	id := cmp.Or(w.s.Diary.Running, &drill.Run{}).Execution
+	w.play(func() bool { return w.s.Diary.Running == nil })
+	r := w.s.Diary.Result(id)
+	must.Equal(w.t, r.Verdict, verdict, r.Why)
+	must.Contain(w.t, r.Why, why...)
+	must.Equal(w.t, w.s.Host("n").Fenced || w.s.Host("s").Fenced, false, "a host is off")
+	w.s = memlog.Reloaded(w.t, w.s)
+	return r
+}

@@ -1,0 +1,109 @@
+package report
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/entry"
+)
+
+// Method is the call by which one witness asks another for its signature.
+const Method = "report.sign"
+
+// Notary has reports signed, and signs for one witness.
+type Notary struct {
+	Node    witness.Node
+	Version string
+	Sign    func(text func(key string) []byte) (key, sig string) // with the audit key
+}
+
+// ask has no text in it: a witness signs nothing that it is handed.
+type ask struct {
+	Wish   Wish   `json:"wish"`
+	SHA256 string `json:"sha256"` // of what the one that asks has made
+}
+
+func (n *Notary) make(s *witness.State, w Wish) (report []byte, digest string, err error) {
+	r, err := Make(s, w)
+	if err == nil {
+		report, err = json.Marshal(r)
+	}
+	return report, fmt.Sprintf("%x", sha256.Sum256(report)), err
+}
+
+// Answer answers [Method].
+func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, error) {
+	var a ask
+	if json.Unmarshal(req, &a) != nil {
+		return nil, entry.Errorf(entry.CodeInvalid, "that names no report")
+	}
+	if err := n.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	report, digest, err := n.make(n.Node.State(), a.Wish)
+	if err != nil {
+		return nil, err
+	}
+	if digest != a.SHA256 {
+		return nil, entry.Errorf(entry.CodeConflict, "it makes another report of its state")
+	}
+	g := Signature{Version: plain(n.Version)}
+	g.Key, g.Sig = n.Sign(func(string) []byte { return Text(g.Version, report) })
+	return json.Marshal(g)
+}
+
+// Issue returns a report that all witnesses have signed which answer, two at least unless there is only one.
+func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
+	for range 3 { // a note or a result may come between two looks
+		if err := n.Node.Barrier(ctx); err != nil {
+			return nil, err
+		}
+		v := n.Node.View()
+		w.Head = v.State.LastEvent()
+		report, digest, failed := n.make(v.State, w)
+		if failed != nil {
+			return nil, failed
+		}
+		out = &Signed{Report: report}
+		out.Signatures, err = n.collect(ctx, v, ask{w, digest}, report)
+		if len(out.Signatures) >= max(1, min(2, len(v.Voters))) {
+			return out, nil
+		}
+	}
+	return nil, entry.Errorf(entry.CodeNoQuorum, "fewer than two witnesses sign the report, so there is none: %v. See `witnessctl status`, and ask again", err)
+}
+
+func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []byte) ([]Signature, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	req, _ := json.Marshal(a) // texts and numbers
+	names := slices.Sorted(slices.Values(v.Voters))
+	all, faults := make([]Signature, len(names)), make([]error, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() {
+			var g Signature
+			raw, err := n.Node.Call(ctx, name, Method, req)
+			if used := v.State.Signer(name).InUse(); err == nil && used != nil && json.Unmarshal(raw, &g) == nil {
+				g.Witness, g.Public = name, used.Public
+			}
+			if err == nil && !g.covers(report) {
+				err = errors.New("it does not sign with a key that it has published")
+			}
+			if err == nil {
+				all[i] = g
+			} else {
+				faults[i] = fmt.Errorf("%s: %w", name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(all, func(g Signature) bool { return g.Sig == "" }), errors.Join(faults...)
+}

@@ -1,0 +1,175 @@
+// Package report makes the report of an execution, and that of a year of drills: JSON that witnesses sign, and one HTML file that
+// has this JSON in it and follows from it byte for byte.
+//
+// Start at [Make]. [Notary] collects the signatures, [Verify] checks a file without any witness. docs/reports.md is the page.
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/words"
+)
+
+// Format is that of the JSON and of the page. A page is verified by making it anew, so the page of a format never changes.
+const Format = 1
+
+// Report is what is signed. It has one of Execution and Year.
+type Report struct {
+	Format    int    `json:"quorate_report"`
+	Witnesses string `json:"witness_cluster"`
+	Level     int    `json:"feature_level"`
+	Head      Head   `json:"head"`
+
+	Result    *drill.Result       `json:"result,omitempty"` // of an execution that is no drill too
+	Execution *recovery.Execution `json:"execution,omitempty"`
+	Aim       string              `json:"aim,omitempty"`     // that of its kind
+	Sites     map[string][]string `json:"sites,omitempty"`   // by cluster, as declared when the report was made
+	Earlier   []*drill.Result     `json:"earlier,omitempty"` // the last of the same drill, or of the same plan and mode
+	Trend     *drill.Trend        `json:"trend,omitempty"`   // of those
+
+	Year      int             `json:"year,omitempty"`
+	Drills    []Summary       `json:"drills,omitempty"`
+	Results   []*drill.Result `json:"results,omitempty"`
+	NotTested []string        `json:"not_tested,omitempty"`
+
+	Notes []drill.Note `json:"notes,omitempty"`
+}
+
+// Head is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
+type Head struct {
+	Seq  uint64 `json:"seq"`
+	Hash string `json:"hash"`
+	Wall int64  `json:"wall"` // Unix milliseconds
+}
+
+// Summary is one drill over some time.
+type Summary struct {
+	Drill string      `json:"drill"`
+	Kind  string      `json:"kind"`
+	Trend drill.Trend `json:"trend"`
+}
+
+// Wish names a report: that of an execution, or of a year (UTC).
+type Wish struct {
+	Execution uint64 `json:"execution,omitempty"`
+	Year      int    `json:"year,omitempty"`
+	Head      uint64 `json:"head"` // see Head
+}
+
+const earlier = 10
+
+// Make returns a report. It follows from the state alone, so witnesses that agree make the same bytes.
+func Make(s *witness.State, w Wish) (*Report, error) {
+	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
+	for _, ev := range s.Events(w.Head) {
+		r.Head = Head{ev.Seq, ev.Hash, ev.Wall}
+		break
+	}
+	if r.Head.Seq != w.Head || r.Head.Hash == "" {
+		return nil, entry.Errorf(entry.CodeConflict, "event %d is not in this witness's chain: ask again", w.Head)
+	}
+	if w.Year != 0 {
+		r.Results = InYear(s.Diary.Results(""), w.Year)
+		r.Drills, r.NotTested = Summaries(s, r.Results), NotTested(s, r.Results)
+		for _, result := range r.Results {
+			r.Notes = append(r.Notes, slices.DeleteFunc(s.Diary.Notes(result.ID), func(n drill.Note) bool { return n.Fixed })...)
+		}
+		return r, nil
+	}
+	e := s.Book.Execution(w.Execution)
+	switch run := s.Diary.Running; {
+	case e == nil:
+		return nil, entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more; of drills, `witnessctl report --year` has the results", w.Execution)
+	case e.Open() || run != nil && run.Execution == e.ID || e.LastEvent > w.Head:
+		return nil, entry.Errorf(entry.CodeConflict, "execution %d is not over, so it has no report yet: `witnessctl execution show %[1]d`", e.ID)
+	}
+	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Diary.Notes(e.ID), map[string][]string{}
+	r.Aim = words.OrName(drill.KindOf(r.Result.Kind).Aim, "each step ends well, and each cluster is within its objectives")
+	for _, name := range e.Clusters() {
+		if spec := s.Config.Cluster(name); spec != nil {
+			for _, m := range spec.Members {
+				r.Sites[name] = append(r.Sites[name], m.Name+" at "+words.OrName(s.Book.Locate(spec, m.Name).Site, "no declared site"))
+			}
+		}
+	}
+	if e.Drill != "" {
+		r.Earlier = slices.DeleteFunc(s.Diary.Results(e.Drill), func(o *drill.Result) bool { return o.ID >= e.ID })
+	}
+	for id, o := range s.Book.Executions() {
+		if e.Drill == "" && id < e.ID && o.Plan == e.Plan && o.Mode == e.Mode && !o.Open() {
+			r.Earlier = append(r.Earlier, resultOf(s, o))
+		}
+	}
+	if r.Earlier = r.Earlier[max(0, len(r.Earlier)-earlier):]; len(r.Earlier) > 0 {
+		r.Trend = new(drill.TrendOf(r.Earlier))
+	}
+	return r, nil
+}
+
+func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
+	if r := s.Diary.Result(e.ID); r != nil {
+		return r
+	}
+	r := &drill.Result{ID: e.ID, Drill: e.Drill, Kind: e.Mode, Clusters: e.Clusters(), Wall: e.Wall}
+	if spec := s.Config.Drill(e.Drill); spec != nil { // a dry run that a later one stands for
+		r.Kind = spec.Kind
+	}
+	r.Verdict, r.Why = drill.Judge(e)
+	r.Figures, _ = e.Figures()
+	return r
+}
+
+// InYear returns the results of a year, in UTC.
+func InYear(all []*drill.Result, year int) []*drill.Result {
+	return slices.DeleteFunc(slices.Clone(all), func(r *drill.Result) bool { return time.UnixMilli(r.Wall).UTC().Year() != year })
+}
+
+// Summaries returns one for each drill that is declared or has one of some results, by name.
+func Summaries(s *witness.State, results []*drill.Result) (out []Summary) {
+	kinds, own := map[string]string{}, map[string][]*drill.Result{}
+	for _, r := range results {
+		kinds[r.Drill], own[r.Drill] = r.Kind, append(own[r.Drill], r)
+	}
+	for _, spec := range s.Config.Drills {
+		kinds[spec.Name] = spec.Kind
+	}
+	for _, name := range words.SortedKeys(kinds) {
+		out = append(out, Summary{name, kinds[name], drill.TrendOf(own[name])})
+	}
+	return out
+}
+
+// NotTested says what none of some results has tried, or has tried and never passed. A dry run tests nothing.
+func NotTested(s *witness.State, results []*drill.Result) (out []string) {
+	held, passed := map[[2]string]bool{}, map[[2]string]bool{}
+	for _, r := range results {
+		for _, cluster := range append([]string{""}, r.Clusters...) {
+			key := [2]string{cluster, r.Kind}
+			held[key], passed[key] = held[key] || r.Held(), passed[key] || r.Verdict == drill.Passed
+		}
+	}
+	look := func(what, cluster string, kinds ...string) {
+		var lacks []string
+		for _, kind := range kinds {
+			if key := [2]string{cluster, kind}; !passed[key] {
+				lacks = append(lacks, kind+words.Either(held[key], " (held, never passed)", ""))
+			}
+		}
+		if len(lacks) > 0 {
+			out = append(out, what+": "+strings.Join(lacks, ", "))
+		}
+	}
+	for name, c := range s.Clusters() {
+		look("cluster "+name, name, words.Either(c.Leased(), []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
+	}
+	look("the witnesses", "", drill.WitnessLoss)
+	look("the people on call", "", drill.Alert)
+	return out
+}

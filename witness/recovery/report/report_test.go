@@ -1,0 +1,147 @@
+package report_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"encoding/base64"
+	"flag"
+	"html"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness/audit"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/recovery/report"
+)
+
+var update = flag.Bool("update", false, "write the pages of a new format")
+
+const hostile = "</script><img src=x onerror=alert(1)>\u202e%s\n{\"quorate_report\":1}'$(id)"
+
+type rig struct {
+	*memlog.Node
+	notaries []*report.Notary
+	trusted  map[string]string
+	id       uint64
+}
+
+// newRig has three witnesses and one execution that has ended, with hostile words wherever somebody has a say.
+func newRig(t *testing.T) *rig {
+	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]string{}}
+	r.Freeze(time.Date(2027, 3, 2, 9, 0, 0, 0, time.UTC))
+	r.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	r.Patroni(t, "off")
+	for _, name := range []string{"w1", "w2", "w3"} {
+		key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(name), 16))
+		public := key.Public().(ed25519.PublicKey)
+		n := &report.Notary{Node: r.Witness(name), Version: "1.0 $(id)", Sign: func(text func(string) []byte) (string, string) {
+			return audit.KeyID(public), base64.StdEncoding.EncodeToString(ed25519.Sign(key, text("")))
+		}}
+		r.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return n.Answer(ctx, "", req) })
+		r.Must(t, audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(public)})
+		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), name
+	}
+	who := entry.Attribution{By: hostile, Reason: hostile, Ticket: hostile}
+	r.Must(t, recovery.StartCmd{Execution: recovery.Execution{
+		Plan: hostile, Mode: recovery.ModePlanned, Who: who, Config: r.State().ConfigVersion,
+		Aims:  []recovery.Aim{{Cluster: "demo", Epoch: 1, Objectives: recovery.Objectives{RTO: time.Second}}},
+		Steps: []*recovery.Step{{StepSpec: recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove, Timeout: entry.Duration(time.Hour)}}, {StepSpec: recovery.StepSpec{ID: hostile, Kind: recovery.StepVerify, Cluster: "demo"}}},
+	}})
+	r.id = r.State().Index
+	r.Advance(time.Second)
+	r.Must(t, recovery.BeginStep{Execution: r.id, Step: "gate"}, recovery.BeginStep{Execution: r.id, Step: hostile, Epoch: 1})
+	r.Advance(40 * time.Second)
+	r.Must(t, recovery.Answer{Execution: r.id, Step: "gate", Approval: recovery.Approval{Who: entry.Attribution{By: "bob", Reason: hostile}}})
+	r.Advance(2 * time.Second)
+	r.Must(t, recovery.EndStep{Execution: r.id, Step: hostile, Outcome: recovery.Outcome{
+		OK: true, Text: hostile, Findings: []health.Finding{{Rule: hostile, Text: hostile}}, Tables: []recovery.Table{{Name: hostile, Rows: 3}},
+		Measured: &recovery.Measurement{Method: hostile, RecoveryTime: 1500 * time.Millisecond, Phases: []recovery.Phase{{Name: hostile}}, Loss: &recovery.Loss{Transactions: 2}},
+	}}, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAction, Text: hostile, Owner: hostile, Due: "2027-04-01", Who: who}})
+	return r
+}
+
+func (r *rig) issue(t *testing.T, w report.Wish) (*report.Signed, []byte) {
+	signed := must.Get(r.notaries[0].Issue(t.Context(), w))(t)
+	return signed, must.Get(signed.HTML())(t)
+}
+
+func TestPage(t *testing.T) {
+	r := newRig(t)
+	signed, page := r.issue(t, report.Wish{Execution: r.id})
+	must.Contain(t, string(page), "<b>FAILED.</b> demo was away for 1.5s, and its RTO is 1s", "The machine took 3.00 s, people 40.00 s", "2 transactions lost", "Nobody has accepted")
+	must.Equal(t, bytes.Count(page, []byte("</script>"))+bytes.Count(page, []byte("<img")), 1, "foreign text is markup")
+	for name, file := range map[string][]byte{"r.html": page, "r.json": signed.JSON()} {
+		must.Equal(t, report.Is(file[:report.Sniff]) && len(must.Get(report.Verify(file, r.trusted))(t).Signed) == 3, true, name)
+		must.Equal(t, must.Get(report.Verify(file, nil))(t).Proven(), false, "without keys")
+		// The line as a reader of the page sees it.
+		line := html.UnescapeString(regexp.MustCompile(`<pre>(.*)</pre>`).FindStringSubmatch(string(page))[1])
+		for text, want := range map[string]string{string(file): "Verified Successfully", strings.ReplaceAll(string(file), `"lost":2`, `"lost":0`): "Failure"} {
+			sh := exec.Command("sh", "-c", "F="+name+"; "+line)
+			sh.Dir = filepath.Dir(must.Write(t, filepath.Join(t.TempDir(), name), text))
+			out, _ := sh.CombinedOutput()
+			must.Contain(t, string(out), want)
+		}
+	}
+}
+
+// Pages that were handed out have to verify for ever: a change of their looks needs a new Format, beside the old one.
+func TestOldPagesVerify(t *testing.T) {
+	r := newRig(t)
+	for name, w := range map[string]report.Wish{"testdata/1-execution.html": {Execution: r.id}, "testdata/1-year.html": {Year: 2027}} {
+		if _, page := r.issue(t, w); *update {
+			must.Write(t, name, page)
+		}
+		must.Equal(t, must.Get(report.Verify(must.Read(t, name), r.trusted))(t).Bad, "", name)
+	}
+}
+
+func TestEveryChangeIsFound(t *testing.T) {
+	r := newRig(t)
+	signed, page := r.issue(t, report.Wish{Execution: r.id})
+	for _, file := range [][]byte{page, signed.JSON()} {
+		for i := 0; i < len(file); i += 23 {
+			changed := bytes.Clone(file)
+			changed[i] ^= 1
+			if p, err := report.Verify(changed, r.trusted); err == nil && p.Bad == "" {
+				t.Fatalf("byte %d may be changed: %q", i, changed[max(0, i-30):i+1])
+			}
+		}
+	}
+	signed.Signatures = []report.Signature{signed.Signatures[0], signed.Signatures[0]}
+	must.Equal(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Proven(), false, "one witness counts twice")
+}
+
+func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
+	r := newRig(t)
+	r.Witness("w3").CutOff(true)
+	signed, _ := r.issue(t, report.Wish{Execution: r.id})
+	must.Equal(t, len(signed.Signatures), 2)
+
+	other := newRig(t)
+	other.Must(t, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAccepted, Text: "fine", Who: entry.Attribution{By: "eve"}}})
+	r.notaries[1].Node = other.Witness("w2")
+	_, err := r.notaries[0].Issue(t.Context(), report.Wish{Execution: r.id})
+	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
+	must.Contain(t, err.Error(), "w2: it makes another report")
+}
+
+func TestNotTested(t *testing.T) {
+	demo := []string{"demo"}
+	must.Equal(t, strings.Join(report.NotTested(newRig(t).State(), []*drill.Result{
+		{Kind: drill.Switchover, Clusters: demo, Verdict: drill.Aborted},
+		{Kind: drill.FenceTest, Clusters: demo, Verdict: drill.Passed},
+		{Kind: drill.Restore, Clusters: []string{"other"}, Verdict: drill.Passed},
+		{Kind: drill.WitnessLoss, Verdict: drill.Missed},
+		{Kind: drill.Alert, Clusters: demo, Verdict: drill.Passed},
+	}), "; "), "cluster demo: switchover (held, never passed), restore; the witnesses: witness-loss")
+}

@@ -1,0 +1,136 @@
+package report
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/audit"
+)
+
+// Signed is a report with its signatures.
+type Signed struct {
+	Report     json.RawMessage `json:"report"` // one line: the very bytes that are signed
+	Signatures []Signature     `json:"signatures"`
+}
+
+// Signature is the word of one witness that it has made the same report from its own state.
+type Signature struct {
+	Witness string `json:"witness"`
+	Version string `json:"version"` // of its program
+	Key     string `json:"key"`     // id of its audit key
+	Public  string `json:"public"`  // Ed25519, in base64
+	Sig     string `json:"sig"`     // of [Text], in base64
+}
+
+// Text returns what a signature covers. Its first words are those of nothing else that an audit key signs.
+func Text(version string, report []byte) []byte {
+	return fmt.Appendf(nil, "quorate report %s\n%s\n", version, report)
+}
+
+// plain keeps of a version what needs no quoting in a shell.
+func plain(version string) string {
+	return strings.Map(func(r rune) rune {
+		if r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || strings.ContainsRune(".+_-", r) {
+			return r
+		}
+		return '_'
+	}, version)
+}
+
+func (g *Signature) covers(report []byte) bool {
+	public, err := audit.ParsePublic(g.Public)
+	sig, bad := base64.StdEncoding.DecodeString(g.Sig)
+	return err == nil && bad == nil && g.Key == audit.KeyID(public) && g.Version == plain(g.Version) && ed25519.Verify(public, Text(g.Version, report), sig)
+}
+
+// OpenSSL returns the shell line that checks the signature with OpenSSL 3, for the file in $F. A fixed beginning makes DER of an Ed25519 key (RFC 8410).
+func (g *Signature) OpenSSL() string {
+	return fmt.Sprintf(`echo MCowBQYDK2VwAyEA%s | base64 -d > key.der; echo %s | base64 -d > sig; { echo quorate report %s; grep -a '^{"quorate_report"' "$F"; } > text; `+
+		`openssl pkeyutl -verify -pubin -keyform DER -inkey key.der -rawin -in text -sigfile sig`, g.Public, g.Sig, g.Version)
+}
+
+const (
+	jsonBegin = "{\"report\":\n"
+	htmlBegin = "<!DOCTYPE html>\n"
+	dataBegin = "<script type=\"application/json\" id=\"report\">\n"
+)
+
+// JSON returns the file. The report has a line of its own, so that grep finds it; encoding/json has left no < in it.
+func (s *Signed) JSON() []byte {
+	signatures, _ := json.Marshal(s.Signatures) // texts
+	return fmt.Appendf(nil, "%s%s\n,\"signatures\":%s}\n", jsonBegin, s.Report, signatures)
+}
+
+// Sniff is how many bytes [Is] needs.
+const Sniff = 64
+
+// Is says whether a file that begins so is meant as a report.
+func Is(start []byte) bool {
+	start = bytes.TrimLeft(start, "{ \t\r\n")
+	return bytes.HasPrefix(start, []byte(`"report"`)) || bytes.HasPrefix(start, []byte("<"))
+}
+
+// Proof is what [Verify] finds.
+type Proof struct {
+	Title     string   `json:"title,omitempty"`
+	Witnesses string   `json:"witness_cluster,omitempty"`
+	Head      Head     `json:"head,omitzero"`
+	Bad       string   `json:"bad,omitempty"` // what was changed
+	Signed    []string `json:"signed"`        // witnesses whose signature holds, by a trusted key
+	Unknown   []string `json:"unknown"`       // ids of other keys whose signature holds
+}
+
+// Proven says whether nothing was changed, and two witnesses vouch for it.
+func (p *Proof) Proven() bool { return p.Bad == "" && len(p.Signed) >= 2 }
+
+// Verify checks a report, as HTML or as JSON. trusted has the names of witnesses by their public keys. The error is for a
+// format that this version does not know.
+func Verify(file []byte, trusted map[string]string) (*Proof, error) {
+	p, data, page := &Proof{Signed: []string{}, Unknown: []string{}}, file, bytes.HasPrefix(file, []byte("<"))
+	bad := func(format string, args ...any) (*Proof, error) { p.Bad = fmt.Sprintf(format, args...); return p, nil }
+	if page {
+		_, data, _ = bytes.Cut(file, []byte(dataBegin))
+		data, _, _ = bytes.Cut(data, []byte("</script>"))
+	}
+	var s Signed
+	var r Report
+	if json.Unmarshal(data, &s) != nil || json.Unmarshal(s.Report, &r) != nil || r.Format < 1 {
+		return bad("it has no report in it that can be read")
+	}
+	if !bytes.Equal(data, s.JSON()) || bytes.ContainsAny(s.Report, "\n<") {
+		return bad("its JSON is not as a witness writes it: keep the file as it is, without formatting it")
+	}
+	if r.Format > Format {
+		return nil, fmt.Errorf("the report has format %d, and this version reads %d: take a newer witnessctl", r.Format, Format)
+	}
+	for _, g := range s.Signatures {
+		switch name, known := trusted[g.Public]; {
+		case !g.covers(s.Report):
+			return bad("the signature of %.64q does not cover it", g.Witness)
+		case !known:
+			p.Unknown = append(p.Unknown, g.Key)
+		case name != g.Witness:
+			return bad("key %s is that of %s, not of %.64q", g.Key, name, g.Witness)
+		case !slices.Contains(p.Signed, name):
+			p.Signed = append(p.Signed, name)
+		}
+	}
+	anew, err := s.HTML()
+	switch {
+	case err != nil:
+		return bad("%v", err)
+	case page && !bytes.Equal(file, anew):
+		same := 0
+		for same < min(len(file), len(anew)) && file[same] == anew[same] {
+			same++
+		}
+		return bad("from line %d on the page does not show what is signed", 1+bytes.Count(file[:same], []byte("\n")))
+	}
+	p.Title, p.Witnesses, p.Head = r.Title(), r.Witnesses, r.Head
+	return p, nil
+}
