@@ -104,7 +104,7 @@ func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *s
 		now := v.member(s.Member)
 		return now != nil && now.Err == nil && now.Position > s.Position
 	}
-	within := 3 * j.client.Timeout
+	within := words.Either(no == health.No, 3*j.client.Timeout, j.client.Timeout/2) // a warning is not worth much of an outage
 	later := j.await(ctx, within, moved)
 	switch {
 	case moved(later), s.Position >= want && v.primary.sender(s.Member) != nil && !j.writes():
