@@ -20,6 +20,8 @@ import (
 
 const check, begin, end = "", recovery.DrainBegin, recovery.DrainEnd
 
+var full = os.Getenv("QUORATE_RECOVERY") == "full"
+
 func (r *rig) balancer(t *testing.T, port int, backend string) recovery.Driver {
 	return must.Get(haproxy.Open(r.Client.DialContext, map[string]string{"address": r.at(port), "backend": backend}))(t)
 }
@@ -103,6 +105,10 @@ func TestDrains(t *testing.T) {
 	})
 
 	t.Run("a switchover", func(t *testing.T) {
+		if full { // as shipped: the old address is still in its cache when the drain ends
+			r.console(t, "SET dns_max_ttl = 15")
+			defer r.console(t, "SET dns_max_ttl = 1")
+		}
 		stop := r.clients(t, "named", "named", "behind", "behind")
 		for range 2 { // as a second leader would
 			do(t, pooler, r.work(begin, first), true, "holds clients back")
@@ -125,7 +131,7 @@ func TestDrains(t *testing.T) {
 		r.followed(t, first, quickPort, agentPort, namePort)
 	})
 
-	if os.Getenv("QUORATE_RECOVERY") == "full" {
+	if full {
 		do(t, balancer, r.work(end, first), true, "sends clients to pg1")
 		t.Run("by plans", func(t *testing.T) { r.byPlans(t, first, second) })
 	}
@@ -166,10 +172,13 @@ func (r *rig) followedThrough(t *testing.T, database string, m *patroni.Member) 
 
 func protected(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" }
 
-// paused asks the console by another client than the driver's.
+// console speaks to PgBouncer by another client than the driver's.
+func (r *rig) console(t *testing.T, order string) string {
+	return r.Client.Run(t, lab.PostgreSQL(t)+"/psql", "-Axc", order, "postgres://quorate:hush@"+r.at(poolPort)+"/pgbouncer")
+}
+
 func (r *rig) paused(t *testing.T, database string) bool {
-	out := must.Get(r.Client.Exec(t.Context(), lab.Command{Argv: []string{lab.PostgreSQL(t) + "/psql", "-Axc", "SHOW DATABASES", "postgres://viewer:hush@" + r.at(poolPort) + "/pgbouncer"}}))(t)
-	_, rest, _ := strings.Cut(out, "name|"+database+"\n")
+	_, rest, _ := strings.Cut(r.console(t, "SHOW DATABASES"), "name|"+database+"\n")
 	_, rest, _ = strings.Cut(rest, "paused|")
 	return strings.HasPrefix(rest, "1")
 }
