@@ -23,6 +23,11 @@ import (
 
 const plan = "there-and-back"
 
+// practice is the command that runs it. The spare host is powered off more often than the witnesses allow.
+func practice(how string) []string {
+	return []string{"plan", "run", plan, "--to", sites[1], "--reason", "practice", "--override", "fence.rate", how}
+}
+
 // TestThereAndBack runs the plan as it is, and then once for each step, at which the witnesses' leader is killed.
 // The sample is one of those steps. One step alone: -run TestThereAndBack/move-web.
 func TestThereAndBack(t *testing.T) {
@@ -63,10 +68,11 @@ func (r *rig) round(t *testing.T, step string) {
 	served()
 
 	leader := r.anna.WaitLeader(t)
+	victim := leader.Process
 	began, killed := r.watch(t, leader, step)
 	printed := make(chan string, 1)
 	go func() {
-		out, _ := r.anna.Type(t, "", "plan", "run", plan, "--to", sites[1], "--reason", "practice", "--yes")
+		out, _ := r.anna.Type(t, "", practice("--yes")...)
 		printed <- out
 	}()
 	var id uint64
@@ -76,11 +82,11 @@ func (r *rig) round(t *testing.T, step string) {
 		t.Fatal("it has not begun:\n" + <-printed)
 	}
 	approved := make(chan struct{})
-	go func() { // bob is not there at once, and tries again when he is told to
+	go func() { // bob tries until a leader takes his word
 		defer close(approved)
 		_ = lab.Until(t.Context(), 2*lab.Bound, "the gate", func(ctx context.Context) error {
 			e, err := look(ctx, r.anna, id)
-			if err == nil && e.Step("gate").State == recovery.Running && (step != "gate" || leader.Ended()) {
+			if err == nil && e.Step("gate").State == recovery.Running && (step != "gate" || victim.Ended()) {
 				_, err = r.bob.Try(ctx, "execution", "approve", fmt.Sprint(id), "--reason", "all is well in the south", "--wait=false")
 			}
 			return lab.Unless(e != nil && e.Step("gate").Over(), err)
@@ -121,6 +127,11 @@ func (r *rig) round(t *testing.T, step string) {
 		for _, way := range regexp.MustCompile("`witnessctl ((?:execution back|fence on) [^`]+)`").FindAllStringSubmatch(e.WayOut, -1) {
 			r.anna.Ctl(t, append(strings.Fields(way[1]), "--reason", "the way out")...)
 		}
+		var last struct{ Executions []recovery.Execution }
+		must.NoError(t, r.anna.Get(t.Context(), "/v1/executions?limit=1&consistent=true", &last))
+		if back := last.Executions[0]; back.Open() { // it would wait for an hour for the member on the spare host
+			r.anna.Ctl(t, "execution", "abort", fmt.Sprint(back.ID), "--reason", "pg9 does not run")
+		}
 		r.switched = len(r.spare.Events())
 		return
 	}
@@ -158,7 +169,7 @@ func (r *rig) settled(t *testing.T) map[string]uint64 {
 			return lab.Unless(c.Holder == d.Members[0].Name, []any{c, err})
 		})
 	}
-	r.anna.WaitSays(t, lab.Bound, "", "plan", "run", plan, "--to", sites[1], "--reason", "practice", "--dry-run")
+	r.anna.WaitSays(t, lab.Bound, "", practice("--dry-run")...)
 	return epochs
 }
 
