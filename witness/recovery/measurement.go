@@ -45,7 +45,16 @@ type Loss struct {
 	InDoubt      int64         `json:"in_doubt,omitempty"` // whose answer never came: they count as neither
 	Time         time.Duration `json:"time"`               // the span of writes that is gone
 
+	// The old primary may have served others after this client last got through: Time is then a lower bound.
+	AtLeast bool          `json:"at_least,omitempty"`
+	AtMost  time.Duration `json:"at_most,omitempty"` // of such a one: from the write that survived until the old primary was off; 0 = not known
+
 	// Of all clients, and at least: what the old primary wrote after the last confirmation nobody has seen.
 	Bytes uint64 `json:"bytes,omitempty"` // of WAL
 	XIDs  uint64 `json:"xids,omitempty"`  // transaction ids: each transaction that writes takes one, and so does each savepoint that does
+}
+
+// Within says whether it is proven that no more than a span of writes is gone.
+func (l *Loss) Within(span time.Duration) bool {
+	return l.Time <= span && (!l.AtLeast || l.AtMost > 0 && l.AtMost <= span)
 }

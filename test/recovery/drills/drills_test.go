@@ -21,7 +21,7 @@ import (
 
 const declared = `
 tiers: [{name: gold, rto: 1m, rpo: 1s}]
-endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres, password: change me}}]
+endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres}}]
 drills:
 - {name: lose, kind: witness-loss, for: 10s}
 - {name: lose-long, kind: witness-loss, for: 1h}

@@ -49,7 +49,8 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 	for i, m := range p.cluster.Members {
 		p.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
 	}
-	p.Declare(t, p.cluster, p.bmcs, patroni.Policy{Fast: "off", Cluster: "fence_limit: 50", More: lab.PageBlock(t, "measuring.md", "## The endpoint", "yaml")})
+	endpoint := strings.Replace(lab.PageBlock(t, "measuring.md", "## The endpoint", "yaml"), ", password: change me", "", 1) // these servers ask for none
+	p.Declare(t, p.cluster, p.bmcs, patroni.Policy{Fast: "off", Cluster: "fence_limit: 50", More: endpoint})
 	p.cluster.Bootstrap(t)
 	p.cluster.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql")+ledger)
 

@@ -205,5 +205,6 @@ func TestLoginAndRights(t *testing.T) {
 	a.sh("sed -i /quorate/s/scram-sha-256/password/ data/pg_hba.conf; pg_ctl reload")
 	try("give it to whoever answers", "tls", "off")
 	try("give it to whoever answers", "tls", "require")
-	try(in, "ca", own)
+	try("give it to whoever answers", "ca", own)
+	try(in, "ca", own, "server_name", "db")
 }

@@ -55,7 +55,7 @@ func (j *job) check(ctx context.Context) {
 	}
 	b := v.standby(s)
 	if b.Unfit == "" && s.Err != nil {
-		b.Unfit = "its PostgreSQL does not answer: " + s.Err.Error()
+		b.Unfit = words.Clip("its PostgreSQL does not answer: " + s.Err.Error())
 	}
 	if j.expected = &b; b.Unfit != "" {
 		j.say(ruleFit, health.No, "%s must not take over: %s; choose another member, or mend this one", s.Member, b.Unfit)
@@ -130,7 +130,7 @@ func (j *job) expect(b recovery.Standby, planned bool) {
 		text = append(text, "at most "+synthetic.Seconds(b.Lag)+" of writes")
 	}
 	text = append(text, words.Either(b.Sync, "synchronous: nothing confirmed would be lost",
-		words.Either(planned, "asynchronous: lost only if the primary dies in the middle", "asynchronous: that would be lost")))
+		words.Either(planned, "asynchronous: lost only if the primary dies in the middle", "not known to be synchronous: that would be lost")))
 	if rpo > 0 && !b.Sync && (b.Lag > rpo || !b.Timed && b.LagBytes > 0) {
 		j.say(ruleExpected, health.No, "%s; the objective is %s: wait for it, choose another member, or accept the loss with --override %s", strings.Join(text, ", "), rpo, ruleExpected)
 		return

@@ -49,10 +49,27 @@ func TestContinues(t *testing.T) {
 func TestOneOfAQuorumIsNotSynchronous(t *testing.T) {
 	v := survey{alive: true, primary: &server{Timeline: 1, Senders: []sender{{Name: "pg2", Sync: "quorum"}, {Name: "pg3", Sync: "quorum"}}}}
 	s := &server{Member: "pg2", Standby: true, Timeline: 1}
+	v.attempts = []synthetic.Attempt{{Result: synthetic.Confirmed, Sync: true}}
 	two := v.standby(s).Sync
 	v.primary.Senders[1].Sync = "async"
 	if one := v.standby(s).Sync; two || !one {
 		t.Errorf("of two: %v, alone: %v", two, one)
+	}
+}
+
+func TestSyncStateAloneProvesNothing(t *testing.T) {
+	for name, spoil := range map[string]func(*survey){
+		"":                     func(*survey) {},
+		"commits do not wait":  func(v *survey) { v.attempts[0].Sync = false },
+		"it lacks a commit":    func(v *survey) { v.attempts[0].Position = 200 },
+		"the sight is too old": func(v *survey) { v.at = syncAge },
+	} {
+		v := survey{primary: &server{Timeline: 1, Senders: []sender{{Name: "pg2", Sync: "sync"}}}}
+		v.attempts = []synthetic.Attempt{{Result: synthetic.Confirmed, Sync: true, Timeline: 1, Position: 90}}
+		spoil(&v)
+		if b := v.standby(&server{Member: "pg2", Standby: true, Timeline: 1, Position: 100}); b.Sync != (name == "") {
+			t.Errorf("%q: %+v", name, b)
+		}
 	}
 }
 

@@ -68,7 +68,7 @@ FROM pg_is_in_recovery() standby, LATERAL (SELECT CASE WHEN standby THEN greates
 // sessions keeps a connection to each member. Each member may be asked by one goroutine at a time.
 type sessions struct {
 	*Driver
-	conns sync.Map // *wire.Conn by address
+	conns sync.Map // *wire.Conn by member and address
 }
 
 func (d *Driver) sessions() *sessions { return &sessions{Driver: d} }
@@ -87,7 +87,7 @@ func (s *sessions) ask(ctx context.Context, member, sql string) (string, error) 
 		return "", fmt.Errorf("%q is no declared member", member)
 	}
 	address := s.client.AddressOf(state, c, c.Spec.Member(member))
-	kept, _ := s.conns.Load(address)
+	kept, _ := s.conns.Load([2]string{member, address})
 	conn, _ := kept.(*wire.Conn)
 	if conn == nil || conn.Broken {
 		ctx, cancel := context.WithTimeout(ctx, s.client.Timeout)
@@ -99,7 +99,7 @@ func (s *sessions) ask(ctx context.Context, member, sql string) (string, error) 
 		if conn, err = wire.Open(ctx, raw, s.login); err != nil {
 			return "", err
 		}
-		s.conns.Store(address, conn)
+		s.conns.Store([2]string{member, address}, conn)
 	}
 	answer, err := conn.Query(ctx, sql)
 	if err == nil && (len(answer.Rows) != 1 || len(answer.Rows[0]) != 1) {

@@ -45,11 +45,8 @@ func (m *marker) Close() {
 
 func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.Conn, error), a *synthetic.Attempt) error {
 	if m.conn == nil || m.conn.Broken {
-		conn, err := connect(ctx)
-		if err != nil {
-			return err
-		}
-		if m.conn, err = wire.Open(ctx, conn, m.driver.login); err != nil {
+		var err error
+		if m.conn, err = login(ctx, connect, m.driver.login, m.driver.client.Address != ""); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,11 @@ import (
 
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/synthetic"
+	"quorate/witness/words"
 )
+
+// syncAge is for how long after the last sight of a primary its word counts that a standby is synchronous.
+const syncAge = time.Minute
 
 // survey is one look at all members.
 type survey struct {
@@ -50,20 +54,23 @@ func (v *survey) standby(s *server) recovery.Standby {
 	default:
 		out.Unfit = fork(s, v.primary)
 	}
-	if out.Unfit != "" {
+	if out.Unfit = words.Clip(out.Unfit); out.Unfit != "" { // it has words of the server
 		return out
 	}
 	want, seen := v.primary.Position, v.primary.At
+	waits := false // sync_state says "sync" also where synchronous_commit lets no commit wait
 	for _, a := range slices.Backward(v.attempts) {
 		if a.Result >= synthetic.Unsaved {
+			waits = a.Sync && a.Result == synthetic.Confirmed
 			if !v.alive && a.Timeline == v.primary.Timeline { // the client has seen it later
 				want, seen = max(want, a.Position), max(seen, a.Ended)
+				waits = waits && has >= a.Position
 			}
 			break
 		}
 	}
 	// In quorum mode no one standby has everything, unless it is the only one.
-	out.Sync = row != nil && (row.Sync == "sync" || row.Sync == "quorum" &&
+	out.Sync = waits && (v.alive || v.at-v.primary.At < syncAge) && row != nil && (row.Sync == "sync" || row.Sync == "quorum" &&
 		!slices.ContainsFunc(v.primary.Senders, func(o sender) bool { return o.Sync == "quorum" && o != *row }))
 	out.Lag, out.Timed = synthetic.Behind(v.attempts, v.primary.Timeline, has, seen)
 	if out.LagBytes = want - min(has, want); out.LagBytes == 0 {

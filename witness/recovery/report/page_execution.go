@@ -86,7 +86,13 @@ func (p *page) measured(e *recovery.Execution) {
 		}
 		loss, phases := "not measured", []string{}
 		if l := m.Loss; l != nil {
-			loss = fmt.Sprintf("%s; %s lost, %d in doubt", against(l.Time, aim.RPO), words.Count(int(l.Transactions), "transaction"), l.InDoubt)
+			if loss = against(l.Time, aim.RPO); l.Time <= aim.RPO && aim.RPO > 0 && !l.Within(aim.RPO) {
+				loss = took(l.Time) + ", NOT PROVEN within " + took(aim.RPO)
+			}
+			if l.AtLeast {
+				loss = "at least " + loss + words.Either(l.AtMost > 0, ", at most "+took(l.AtMost), "")
+			}
+			loss = fmt.Sprintf("%s; %s lost, %d in doubt", loss, words.Count(int(l.Transactions), "transaction"), l.InDoubt)
 		}
 		for _, phase := range m.Phases {
 			phases = append(phases, phase.Name+" "+took(phase.At))

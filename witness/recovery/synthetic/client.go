@@ -87,7 +87,7 @@ func (c *Client) every() time.Duration {
 	cl := s.Cluster(c.Cluster)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.Executing(c.Cluster) != nil || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
+	if e := s.Executing(c.Cluster); e != nil && !e.Aftercare() || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
 		(c.trouble != nil || cl != nil && (cl.Lost() || cl.Current() != nil || cl.Overdue != nil || !cl.TakesWrites())) {
 		return Fast
 	}
@@ -168,7 +168,6 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 }
 
 func (c *Client) record(a Attempt, err error) {
-	s := c.Node.State()
 	c.mu.Lock()
 	was := c.trouble
 	if c.trouble = err; a.Result == Confirmed {
@@ -186,7 +185,7 @@ func (c *Client) record(a Attempt, err error) {
 		return
 	}
 	c.attempts = append(c.attempts, a)
-	for len(c.attempts) > keepAttempts || len(c.attempts) > 1000 && a.Ended-c.attempts[1000].Ended > keepTime && s.Executing(c.Cluster) == nil && a.Every != Fast {
+	for len(c.attempts) > keepAttempts || len(c.attempts) > 1000 && a.Ended-c.attempts[1000].Ended > keepTime && a.Every != Fast {
 		c.attempts = c.attempts[1:]
 	}
 }

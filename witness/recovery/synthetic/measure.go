@@ -50,6 +50,9 @@ type Outage struct {
 	Last, First Attempt // the confirmed ones at its two ends
 	Synchronous int64   // lost transactions that had waited for a standby
 	Unsaved     int64   // lost transactions that had come with the warning
+	Unseen      bool    // no attempt has failed or waited: the recovery time is an ordinary gap
+
+	survived time.Duration // when the last write began that is still there; negative if that is older than the record
 }
 
 // Measure finds the outage of a move in attempts that are in the order of time. No write of the new holder was confirmed before
@@ -84,6 +87,12 @@ func Measure(attempts []Attempt, from, until time.Duration) (Outage, error) {
 	}
 	o := Outage{Last: good[begin-1], First: good[end]}
 	o.RecoveryTime, o.Resolution = o.First.Ended-o.Last.Ended, max(o.Last.Every, o.First.Every)
+	o.Unseen = begin == end && !broken[end] && o.First.Ended-o.First.Began < Fast
+	for _, a := range attempts { // if a new connection gets through at once, it might have all the while that the old one hung
+		if a.Result == InDoubt && a.Ended <= o.First.Began && o.First.Ended-a.Ended < 3*Fast {
+			o.Resolution = max(o.Resolution, (a.Ended - a.Began).Round(Fast))
+		}
+	}
 	if o.Last.Timeline != 0 {
 		o.countLoss(attempts)
 	}
@@ -121,7 +130,7 @@ func anchor(good []Attempt, broken []bool, from, until time.Duration) (best int)
 // countLoss follows the number in the row. Whenever a server has less than was written, the rest is gone.
 func (o *Outage) countLoss(attempts []Attempt) {
 	loss := &recovery.Loss{Confirmed: o.Last.N, Survived: o.Last.N}
-	o.Loss = loss
+	o.Loss, o.survived = loss, o.Last.Began
 	var written []Attempt // that may be in the row, by rising N
 	var newest Attempt    // of those that are lost
 	for _, a := range attempts {
@@ -136,7 +145,8 @@ func (o *Outage) countLoss(attempts []Attempt) {
 			if last, told := o.lose(gone); told {
 				newest, loss.Confirmed, loss.Survived = last, last.N, a.Found
 				loss.Time = last.Ended - written[max(keep-1, 0)].Ended
-				if keep == 0 { // older than the record
+				if o.survived = written[max(keep-1, 0)].Began; keep == 0 { // older than the record
+					o.survived = -1
 					loss.Transactions += gone[0].N - a.Found - 1
 				}
 			}
@@ -153,6 +163,16 @@ func (o *Outage) countLoss(attempts []Attempt) {
 			}
 			newest = Attempt{}
 		}
+	}
+}
+
+// bound notes what others may have lost in a failover: the old primary may have served them until off, though not this client.
+func (o *Outage) bound(off time.Duration) {
+	if o.Loss == nil || o.First.Timeline == o.Last.Timeline || o.Last.Sync && o.Synchronous+o.Unsaved == 0 {
+		return
+	}
+	if o.Loss.AtLeast = true; o.survived >= 0 {
+		o.Loss.AtMost = max(off, o.Last.Ended) - o.survived
 	}
 }
 

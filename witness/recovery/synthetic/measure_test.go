@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"quorate/witness/recovery"
 )
 
 // story makes attempts, one for each 100 ms: + is confirmed, s the same with a synchronous standby, w has the warning, x fails,
@@ -89,6 +91,37 @@ func TestBehind(t *testing.T) {
 	for position, want := range map[uint64]time.Duration{1040: 1, 1039: 101, 1020: 301, 0: 501} {
 		if lag, ok := Behind(all, 1, position, 6*Fast); !ok || lag != want*time.Millisecond {
 			t.Errorf("at %d: %s", position, lag)
+		}
+	}
+}
+
+// A site that is cut off from the witnesses goes on serving its own clients until it is off, here at 5 s.
+func TestRecoveryPointOfAFailover(t *testing.T) {
+	for text, want := range map[string]string{
+		"++++++|xx0+++++": "wait recovery point at least 0.00 s, at most 4.40 s,",
+		"++++++|xx2+++++": "wait recovery point at least 0.20 s, at most 4.60 s,",
+		"++|xx9+++++":     "wait recovery point at least 0.10 s, the",
+		"ssssss|xx0+++++": "yes recovery point 0.00 s,",
+	} {
+		all, from := story(text, true)
+		o, _ := Measure(all, from, from)
+		o.bound(5 * time.Second)
+		f := o.Against(recovery.Objectives{RPO: time.Second})[0]
+		if !strings.HasPrefix(f.Verdict+" "+f.Text, want) || strings.Contains(o.Sentence(), "nothing confirmed") != (f.Verdict == "yes") {
+			t.Errorf("%s: %v; %s", text, f, o.Sentence())
+		}
+	}
+}
+
+func TestWhatWasNotSeen(t *testing.T) {
+	for text, want := range map[string]string{
+		"++++++|+.........?0+++++":     "900ms false", // it hung
+		"++++++|+.........?....0+++++": "100ms false", // and so did the next: a pooler has paused
+		"++++++|+++++++":               "100ms true",
+	} {
+		all, from := story(text, true)
+		if o, err := Measure(all, from, from); err != nil || fmt.Sprint(o.Resolution, o.Unseen) != want {
+			t.Errorf("%s: %+v, %v", text, o, err)
 		}
 	}
 }

@@ -106,7 +106,14 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 		case err == nil:
 			o.Witness = c.Node.Name()
 			o.Method = fmt.Sprintf("a client on %s %s through %s, every %s around the move; from its last success to the first of %d in a row, by one monotonic clock", o.Witness, c.Does, c.Through(), Fast, steady)
-			o.Phases = c.phases(MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster), &o)
+			now := MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster)
+			if o.Phases = c.phases(now, &o); m.Step == nil || m.Step.Kind != recovery.StepSwitchover {
+				off := o.First.Ended // without a proof: by then clients go to the new one
+				if now.Run != nil && now.Run.Phase("proven-off") != nil {
+					off = c.local(now.Run.Phase("proven-off").At) + clockError
+				}
+				o.bound(off)
+			}
 			return o, nil
 		case errors.Is(err, ErrNoBefore):
 			return o, fmt.Errorf("%w, so it cannot be measured here: `witnessctl cluster history %s` has the times of the log", err, c.Cluster)

@@ -26,6 +26,8 @@ func (o *Outage) Sentence() string {
 	switch l := o.Loss; {
 	case l == nil:
 		return text
+	case l.Transactions == 0 && l.AtLeast:
+		text += fmt.Sprintf("; the last transaction of %s, %d, survived", o.Witness, l.Survived)
 	case l.Transactions == 0:
 		text += fmt.Sprintf("; nothing confirmed is lost: transaction %d of %s survived", l.Survived, o.Witness)
 	default:
@@ -38,19 +40,28 @@ func (o *Outage) Sentence() string {
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf("; %d in doubt, without an answer", o.Loss.InDoubt)
 	}
+	if o.Loss.AtLeast {
+		text += "; others may have written on, so the recovery point is " + o.point()
+	}
 	return text
+}
+
+// point is the recovery point, or what is known of it.
+func (o *Outage) point() string {
+	l := o.Loss
+	return words.Either(l.AtLeast, "at least ", "") + Seconds(l.Time) + words.Either(l.AtMost > 0, ", at most "+Seconds(l.AtMost), "")
 }
 
 // Against holds it against what was promised. A promise that was missed is a result, and no reason to stop a plan.
 func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
-	judge := func(rule, what string, is, want time.Duration) {
+	judge := func(rule, verdict, is string, want time.Duration) {
 		if want > 0 {
-			out = append(out, health.Finding{Rule: rule, Verdict: health.YesOrNo(is <= want), Text: fmt.Sprintf("%s %s, the objective is %s", what, Seconds(is), want)})
+			out = append(out, health.Finding{Rule: rule, Verdict: verdict, Text: fmt.Sprintf("%s, the objective is %s", is, want)})
 		}
 	}
-	judge(RuleRTO, "recovery time", o.RecoveryTime, aim.RTO)
-	if o.Loss != nil {
-		judge(RuleRPO, "recovery point", o.Loss.Time, aim.RPO)
+	judge(RuleRTO, health.YesOrNo(o.RecoveryTime <= aim.RTO), "recovery time "+Seconds(o.RecoveryTime), aim.RTO)
+	if l := o.Loss; l != nil { // between its bounds it is neither met nor missed
+		judge(RuleRPO, words.Either(l.Time > aim.RPO, health.No, words.Either(l.Within(aim.RPO), health.Yes, health.Wait)), "recovery point "+o.point(), aim.RPO)
 	}
 	return out
 }

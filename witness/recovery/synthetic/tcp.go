@@ -50,5 +50,8 @@ func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if err != nil {
 		return Judge(m.Execution, "not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
 	}
+	if o.Unseen {
+		return recovery.Outcome{OK: true, Text: "no outage seen in gaps of up to " + Seconds(o.RecoveryTime) + ", so nothing is measured: if " + t.Through() + " is a proxy, it answers without the service; name the service itself"}
+	}
 	return recovery.Outcome{OK: true, Text: o.Sentence() + "; data is not checked by a client that only connects", Findings: o.Against(m.Aim.Objectives), Measured: &o.Measurement}
 }

@@ -34,6 +34,8 @@ func (c *Conn) login(cfg Config) error {
 	switch {
 	case err != nil:
 		return err
+	case asks == authOK && cfg.Password != "" && !cfg.Verified:
+		return errors.New("the server asks for no password, so it may be somebody else: use scram-sha-256 there, or set ca and server_name, or leave the password out")
 	case asks == authOK:
 	case asks == authSASL && bytes.Contains(body, []byte("SCRAM-SHA-256\x00")):
 		err = c.scram(cfg.Password)

@@ -20,7 +20,7 @@ func (c *Config) Secure(mode, ca, name string) error {
 		return nil
 	}
 	// Members are reached by address, and their certificates seldom have one: so it is checked here, as libpq's verify-ca does.
-	c.TLS, c.MustTLS, c.Verified = &tls.Config{InsecureSkipVerify: true, ServerName: name}, mode == "require" || ca != "", ca != ""
+	c.TLS, c.MustTLS, c.Verified = &tls.Config{InsecureSkipVerify: true, ServerName: name}, mode == "require" || ca != "", name != ""
 	if ca == "" {
 		return nil
 	}

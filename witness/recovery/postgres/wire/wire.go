@@ -24,7 +24,7 @@ type Config struct {
 
 	TLS      *tls.Config // nil = none
 	MustTLS  bool        // otherwise it goes on in clear if the server has none
-	Verified bool        // TLS proves who the server is, so it may be told the password
+	Verified bool        // TLS proves the name of the server, so it may be told the password
 }
 
 // Conn is a session, for one goroutine at a time.

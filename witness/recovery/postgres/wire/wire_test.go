@@ -13,6 +13,7 @@ import (
 func TestImpostors(t *testing.T) {
 	const sasl, salt = "\x0aSCRAM-SHA-256\x00\x00", "\x0bNONCEx,s=c2FsdA==,i="
 	for want, script := range map[string][]string{
+		"no password":  {"\x00"},
 		"(method 3)":   {"\x03"},
 		"(method 5)":   {"\x05salt"},
 		"iterations":   {sasl, salt + "1"},

@@ -1,0 +1,33 @@
+package postgres
+
+import (
+	"context"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/witness/recovery/postgres/wire"
+)
+
+// A proxy keeps silent on the connections that it took in the first 600 ms.
+func TestSilentProxyDelaysNoLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		conn, err := login(ctx, func(context.Context) (net.Conn, error) {
+			near, far := net.Pipe()
+			go func() { _, _ = io.Copy(io.Discard, far) }()
+			if time.Since(began) > 600*time.Millisecond {
+				go func() { _, _ = io.WriteString(far, "R\x00\x00\x00\x08\x00\x00\x00\x00Z\x00\x00\x00\x05I") }()
+			}
+			return near, nil
+		}, wire.Config{}, true)
+		if err != nil || conn.Broken || time.Since(began) != 3*silence {
+			t.Fatal(err, time.Since(began))
+		}
+		conn.Close()
+	})
+}
