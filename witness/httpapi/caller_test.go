@@ -210,6 +210,9 @@ func TestOrdersWaitInPlacesOfTheirOwn(t *testing.T) {
 	if res, raw := d.call("POST", "/v1/fences", `{"op":"off","host":"db3","reason":"x","wait":"1ms"}`, "Who", "fencer"); res.StatusCode >= 400 {
 		t.Errorf("%d %s", res.StatusCode, raw)
 	}
+	if res, raw := d.call("GET", "/v1/clusters/demo/tasks?host=db3&index=1&wait=1ms", "", "Who", "admin"); res.StatusCode >= 400 {
+		t.Errorf("an agent that waits for tasks: %d %s", res.StatusCode, raw)
+	}
 }
 
 func TestRoleCheckTellsStrangersNoReason(t *testing.T) {

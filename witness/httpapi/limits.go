@@ -35,6 +35,8 @@ func (a *API) place(ctx context.Context, forOrder bool) (release func(), err err
 	known, shared := name != "" && name != access.AnonymousName, 1
 	if forOrder {
 		name, known, shared = name+" about orders", true, 0
+	} else if known && callerOf(ctx).op.id == "list-tasks" { // each agent waits at each witness, all the time
+		name, shared = name+" for tasks", 0
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -119,8 +119,33 @@ func TestRestoreTouchesNothing(t *testing.T) {
 	s.Check = "select count(*) = 3 from t"
 	s.does(s.Restore, false, "does not give true")
 
-	s.Check = fmt.Sprintf("copy (select) to '%s/00000003.history'; select true", strings.TrimSpace(s.sh("echo $PWD/repo/archive/shop/*-1")))
+	s.Check = fmt.Sprintf(`\! touch %s/00000003.history; echo t`, strings.TrimSpace(s.sh("echo $PWD/repo/archive/shop/*-1")))
 	s.does(s.Restore, false, "00000003.history came into the archive")
+}
+
+func TestWhatComesAfterTheBackup(t *testing.T) {
+	t.Parallel()
+	s := open(t)
+	s.does(s.Backup, true)
+	s.sh(`mkdir late; psql -c "create tablespace late location '$PWD/late'" -c 'alter table t set tablespace late'`)
+	s.write()
+	s.does(s.Restore, false, "Read-only file system")
+
+	s.does(s.Backup, true)
+	s.Check = "select ('row ' || n)::int = 1 from t"
+	if _, err := s.Restore(t.Context(), recovery.Work{}); lab.Has(fmt.Sprint(err), "fails the check") != nil || strings.Contains(err.Error(), "row 1") {
+		t.Errorf("want a failure that quotes no row: %v", err)
+	}
+	must.NoError(t, s.Tidy(t.Context()))
+
+	s.write()
+	s.sh(`file=$(ls repo/archive/shop/*/*/*-* | tail -1); dd if=/dev/zero of=$file bs=8k count=1 conv=notrunc`)
+	s.does(s.Restore, false, "ended early")
+
+	// As after a power loss, when production has got the number that the copy had.
+	s.host.Run(t, "install", "-D", "-m", "644", "-t", filepath.Join(s.Scratch, "quorate-restore-shop/data"), s.dir+"/data/PG_VERSION", s.dir+"/data/postmaster.pid")
+	must.NoError(t, s.Tidy(t.Context()))
+	s.sh("psql -c select")
 }
 
 // pgBackRest copies a page whose checksum is wrong, warns, and ends with 0.

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"quorate/witness/cluster/lease/hook"
@@ -87,7 +88,7 @@ func (c *Config) jobs() map[string]job {
 	if p := c.PgBackRest; p != nil {
 		all[recovery.CommandBackup] = job{do: p.Backup}
 		if p.Scratch != "" {
-			all[recovery.CommandRestore] = job{p.Restore, p.Tidy}
+			all[recovery.CommandRestore] = job{c.restore, p.Tidy}
 		}
 	}
 	for name, argv := range c.Commands {
@@ -103,10 +104,25 @@ func (c *Config) jobs() map[string]job {
 	return all
 }
 
-// private is an error whose cause is for the log of this machine alone.
+func (c *Config) restore(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {
+	if !pgbackrest.Confined() && slices.ContainsFunc(work.Members, func(m recovery.Place) bool { return m.Host == c.Host }) {
+		return recovery.Outcome{}, errors.New("restore was not run, since only root can keep the copy out of a member's files: run the agent as root, or give the step another host")
+	}
+	return c.PgBackRest.Restore(ctx, work)
+}
+
+// secretive is an error whose cause is for the log of this machine alone.
+type secretive interface {
+	error
+	Private() error
+}
+
 type private struct {
 	public string
 	cause  error
 }
 
 func (p private) Error() string { return p.public }
+
+// Private is the cause.
+func (p private) Private() error { return p.cause }

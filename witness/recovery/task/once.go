@@ -51,8 +51,8 @@ func (w *Worker) once(ctx context.Context, work recovery.Work) recovery.Outcome 
 	}
 	w.log.Info("a step begins", "job", name, "execution", work.Execution, "step", work.Step.ID)
 	out, err := j.do(hook.With(ctx, w.scope(work)), work)
-	if p, ok := errors.AsType[private](err); ok {
-		w.log.Warn("a command has failed", "job", name, "err", p.cause)
+	if p, ok := errors.AsType[secretive](err); ok {
+		w.log.Warn("a command has failed", "job", name, "err", p.Private())
 	}
 	switch {
 	case err == nil:

@@ -1,4 +1,4 @@
-// Package pgbackrest takes a backup of PostgreSQL by pgBackRest, and proves one by a restore that cannot touch production.
+// Package pgbackrest takes a backup of PostgreSQL by pgBackRest, and proves one by a restore that is kept away from production.
 //
 // Both count the files of the archive, since `pgbackrest info` and `check` pass over a hole in it, and a restore ends there with
 // exit code 0. Start at [Config.Backup] and [Config.Restore].
@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"quorate/witness/cluster/lease/hook"
@@ -50,8 +51,8 @@ func (c *Config) Faults() (faults []string) {
 		}
 	}
 	for _, name := range words.SortedKeys(c.Settings) {
-		if _, fixed := sealed[name]; fixed || !settingName.MatchString(name) {
-			faults = append(faults, fmt.Sprintf("pgbackrest: settings: %q is no setting in lower case, or one that keeps the copy away from production", name))
+		if _, fixed := sealed[name]; fixed || strings.HasPrefix(name, "include") || !settingName.MatchString(name) {
+			faults = append(faults, fmt.Sprintf("pgbackrest: settings: %q is no setting in lower case, or one that could let the copy reach production", name))
 		}
 	}
 	return faults
@@ -66,7 +67,7 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 	note := ""
 	if old, err := c.latest(ctx); err == nil {
 		// Before the backup, which may expire the old one. Whatever is wrong with that must not stand in the way of a new one.
-		chain, err := c.chain(ctx, old)
+		chain, _, err := c.chain(ctx, old)
 		if err != nil {
 			chain = health.Finding{Rule: ruleChain, Verdict: health.No, Text: "the archive could not be counted: " + err.Error()}
 		}
@@ -160,8 +161,18 @@ func (c *Config) pgbackrest(ctx context.Context, command string, args ...string)
 
 // run runs a program as the user. runuser would put it into a session of its own, out of reach of the kill at the time limit.
 func (c *Config) run(ctx context.Context, argv ...string) (string, error) {
-	name := filepath.Base(argv[0])
-	argv = append([]string{"env", "--chdir=/"}, argv...)
+	return c.runIn(ctx, nil, argv...)
+}
+
+// runIn is run inside another command, which has the agent's rights.
+func (c *Config) runIn(ctx context.Context, outer []string, argv ...string) (string, error) {
+	name, env := filepath.Base(argv[0]), []string{"env", "--chdir=/"}
+	for _, v := range os.Environ() {
+		if key, _, _ := strings.Cut(v, "="); strings.HasPrefix(key, "PGBACKREST_") {
+			env = append(env, "--unset="+key)
+		}
+	}
+	argv = append(env, argv...)
 	if os.Geteuid() == 0 {
 		u, err := c.account()
 		if err != nil {
@@ -169,7 +180,7 @@ func (c *Config) run(ctx context.Context, argv ...string) (string, error) {
 		}
 		argv = append([]string{"setpriv", "--reuid=" + u.Uid, "--regid=" + u.Gid, "--init-groups", "--reset-env"}, argv...)
 	}
-	out, err := hook.Output(ctx, argv...)
+	out, err := hook.Output(ctx, slices.Concat(outer, argv)...)
 	if err != nil {
 		err = fmt.Errorf("%s has failed with %w", name, err)
 	}

@@ -41,21 +41,21 @@ func (c *Config) archive(ctx context.Context, b *backup) (archive, error) {
 	return a, err
 }
 
-// chain says whether the archive has each segment from a backup on, up to the last of the newest timeline.
-func (c *Config) chain(ctx context.Context, b *backup) (f health.Finding, err error) {
+// chain says whether the archive has each segment from a backup on, up to the last of the newest timeline, which it names.
+func (c *Config) chain(ctx context.Context, b *backup) (f health.Finding, last string, err error) {
 	a, err := c.archive(ctx, b)
 	history := ""
 	if err == nil && len(a.histories) > 0 {
 		history, err = c.pgbackrest(ctx, "repo-get", c.repo(), a.dir+"/"+a.histories[len(a.histories)-1])
 	}
 	if err != nil {
-		return f, err
+		return f, "", err
 	}
 	needed, err := a.needed(b, history)
 	if err != nil {
-		return f, err
+		return f, "", err
 	}
-	all := len(needed)
+	all, last := len(needed), needed[len(needed)-1]
 	missing := slices.DeleteFunc(needed, func(name string) bool { _, has := slices.BinarySearch(a.segments, name); return has })
 	f = health.Finding{
 		Rule: ruleChain, Inputs: fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, all, len(missing)), Verdict: health.YesOrNo(len(missing) == 0),
@@ -65,18 +65,12 @@ func (c *Config) chain(ctx context.Context, b *backup) (f health.Finding, err er
 		f.Text = fmt.Sprintf("the archive has a hole: %s of WAL after %s %s missing (%s), and a restore of that backup ends there without an error",
 			words.Count(len(missing), "segment"), b.Label, words.Is(len(missing)), words.Some(missing, 3))
 	}
-	return f, nil
+	return f, last, nil
 }
 
 // needed returns the segments that a recovery reads, by the history file of the newest timeline.
 func (a archive) needed(b *backup, history string) (names []string, err error) {
-	start, bytes := lsn(b.LSN.Start), uint64(0)
-	// The size of a segment is told nowhere, but only one fits the names of the backup's first and last.
-	for _, shift := range []int{24, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30} {
-		if s := uint64(1) << shift; bytes == 0 && strings.HasSuffix(b.Archive.Start, segment(0, start/s, s)[8:]) && strings.HasSuffix(b.Archive.Stop, segment(0, (lsn(b.LSN.Stop)-1)/s, s)[8:]) {
-			bytes = s
-		}
-	}
+	bytes := b.segmentBytes()
 	if bytes == 0 {
 		return nil, errors.New("`pgbackrest info` does not tell where the backup begins: it takes pgBackRest 2.38 or later")
 	}
@@ -117,6 +111,28 @@ func (a archive) needed(b *backup, history string) (names []string, err error) {
 		names = append(names, segment(newest, n, bytes))
 	}
 	return names, nil
+}
+
+// segmentBytes returns the size of a segment, or 0.
+func (b *backup) segmentBytes() (bytes uint64) {
+	start := lsn(b.LSN.Start)
+	// The size of a segment is told nowhere, but only one fits the names of the backup's first and last.
+	for _, shift := range []int{24, 20, 21, 22, 23, 25, 26, 27, 28, 29, 30} {
+		if s := uint64(1) << shift; bytes == 0 && strings.HasSuffix(b.Archive.Start, segment(0, start/s, s)[8:]) && strings.HasSuffix(b.Archive.Stop, segment(0, (lsn(b.LSN.Stop)-1)/s, s)[8:]) {
+			bytes = s
+		}
+	}
+	return bytes
+}
+
+// fork returns the last segment that a timeline has anything of from its parent, by its history file.
+func (b *backup) fork(history string) string {
+	var timeline uint64
+	var end string
+	for line := range strings.Lines(history) {
+		_, _ = fmt.Sscan(line, &timeline, &end)
+	}
+	return segment(timeline, (max(lsn(end), 1)-1)/b.segmentBytes(), b.segmentBytes())
 }
 
 // segment is PostgreSQL's XLogFileName.

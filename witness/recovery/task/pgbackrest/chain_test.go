@@ -6,6 +6,13 @@ import (
 	"testing"
 )
 
+func TestIncludeIsRefused(t *testing.T) {
+	c := Config{Stanza: "shop", Settings: map[string]string{"include": "/a", "include_dir": "/a", "include_if_exists": "/a", "work_mem": "1MB"}}
+	if faults := c.Faults(); len(faults) != 3 {
+		t.Error(faults)
+	}
+}
+
 func TestNeeded(t *testing.T) {
 	b := &backup{Label: "B"}
 	b.Archive.Start, b.Archive.Stop, b.LSN.Start, b.LSN.Stop = "0000000200000000000000FE", "0000000200000000000000FE", "0/FE000028", "0/FE000100"

@@ -47,7 +47,7 @@ func (c *Config) Restore(ctx context.Context, _ recovery.Work) (out recovery.Out
 	if err != nil {
 		return out, err
 	}
-	chain, err := c.chain(ctx, b)
+	chain, last, err := c.chain(ctx, b)
 	if err != nil {
 		return out, err
 	}
@@ -57,8 +57,14 @@ func (c *Config) Restore(ctx context.Context, _ recovery.Work) (out recovery.Out
 	if err := errors.Join(c.Tidy(ctx), c.prepare()); err != nil {
 		return out, err
 	}
+	recovered := func(ctx context.Context, b *backup) error {
+		if err := c.start(ctx, b); err != nil {
+			return err
+		}
+		return c.replayed(ctx, b, last)
+	}
 	var took []time.Duration
-	for _, part := range []func(context.Context, *backup) error{c.copy, c.start, c.read} {
+	for _, part := range []func(context.Context, *backup) error{c.copy, recovered, c.read} {
 		began := time.Now()
 		if err := part(ctx, b); err != nil {
 			return out, err
@@ -91,10 +97,13 @@ func (c *Config) Restore(ctx context.Context, _ recovery.Work) (out recovery.Out
 
 // Tidy stops the copy if it runs, and removes it.
 func (c *Config) Tidy(ctx context.Context) error {
-	if version, err := os.ReadFile(c.in("data/PG_VERSION")); err == nil {
+	if runs, err := c.runs(ctx); err != nil {
+		return fmt.Errorf("the copy is left: %w", err)
+	} else if runs {
+		version, _ := os.ReadFile(c.in("data/PG_VERSION"))
 		ctl := c.program(strings.TrimSpace(string(version)), "pg_ctl")
 		_, _ = c.run(ctx, ctl, "stop", "--pgdata="+c.in("data"), "--mode=immediate")
-		if _, err := c.run(ctx, ctl, "status", "--pgdata="+c.in("data")); err == nil {
+		if runs, err := c.runs(ctx); runs || err != nil {
 			return fmt.Errorf("the copy in %s does not stop: end it, and remove that folder", c.in(""))
 		}
 	}
@@ -165,10 +174,10 @@ func (c *Config) copy(ctx context.Context, b *backup) error {
 	return err
 }
 
-// start returns when the copy has replayed all WAL, and is open.
+// start returns when the copy has ended its recovery, and is open.
 func (c *Config) start(ctx context.Context, b *backup) error {
 	ctl := c.program(b.version, "pg_ctl")
-	_, err := c.run(ctx, ctl, "start", "--pgdata="+c.in("data"), "--log="+c.in("log"), "--timeout=86400", "--options=--config-file="+c.in("postgresql.conf"))
+	_, err := c.runIn(ctx, c.confine(), ctl, "start", "--pgdata="+c.in("data"), "--log="+c.in("log"), "--timeout=86400", "--options=--config-file="+c.in("postgresql.conf"))
 	for err == nil {
 		if _, err := c.run(ctx, c.program(b.version, "pg_isready"), "--host="+c.in(""), "--port=5432", "--username="+c.User, "--dbname=postgres"); err == nil {
 			return nil
@@ -191,17 +200,18 @@ func (c *Config) start(ctx context.Context, b *backup) error {
 func (c *Config) read(ctx context.Context, b *backup) error {
 	login := []string{"--host=" + c.in(""), "--port=5432", "--username=" + c.User, "--no-password"}
 	if _, err := c.run(ctx, append([]string{c.program(b.version, "pg_dumpall"), "--file=/dev/null", "--no-sync"}, login...)...); err != nil {
-		return fmt.Errorf("the copy of %s cannot be read: %w", b.Label, err)
+		return discreet{"the copy of " + b.Label + " cannot be read", err}
 	}
 	if c.Check == "" {
 		return nil
 	}
 	got, err := c.run(ctx, append([]string{c.program(b.version, "psql"), "-XAtq", "--dbname=" + c.Database, "--command=" + c.Check}, login...)...)
-	if err == nil && strings.TrimSpace(got) != "t" {
-		err = errors.New("it does not give true")
-	}
+	fails := "the copy of " + b.Label + " fails the check of agent.yaml"
 	if err != nil {
-		return fmt.Errorf("the copy of %s fails the check of agent.yaml: %w", b.Label, err)
+		return discreet{fails, err}
+	}
+	if strings.TrimSpace(got) != "t" {
+		return errors.New(fails + ": it does not give true")
 	}
 	return nil
 }
