@@ -109,6 +109,11 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (D
 			out.Drills = append(out.Drills, d)
 		}
 	}
+	if run := s.Diary.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
+		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Aims) > 0 || sees("", "")) {
+			out.Drills = append(out.Drills, DrillBody{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, Last: last[run.Drill]})
+		}
+	}
 	return out, nil
 }
 

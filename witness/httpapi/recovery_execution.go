@@ -153,7 +153,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 		s = a.b.State()
 	}
 	e, err := a.execution(ctx, s, in.ID, access.MaySwitch)
-	if err == nil && in.Body.Rollback {
+	if err == nil && in.Body.Rollback && e.Drill == "" { // whoever may switch may end a drill
 		err = a.mayExecute(ctx, s, e)
 	}
 	if err != nil {

@@ -39,6 +39,20 @@ type noteInput struct {
 	Body NoteBody
 }
 
+// target is the one cluster that the report is about; other reports are for those whose role is for everything.
+func (in *noteInput) target(s *witness.State) access.Target {
+	var clusters []string
+	if e := s.Execution(in.ID); e != nil {
+		clusters = e.Clusters()
+	} else if r := s.Diary.Result(in.ID); r != nil {
+		clusters = r.Clusters
+	}
+	if len(clusters) != 1 {
+		return access.Target{}
+	}
+	return access.Target{Cluster: clusters[0]}
+}
+
 func (in *noteInput) needs(*witness.State) access.Permission {
 	if in.Body.Kind == drill.NoteAccepted {
 		return access.MayApprove

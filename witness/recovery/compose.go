@@ -94,7 +94,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 		}
 		e.Aims = append(e.Aims, aim)
 		if len(plan.Steps) == 0 || slices.ContainsFunc(plan.Steps, func(s StepSpec) bool { return s.Cluster == name && s.To == "" && s.Moves() }) {
-			if e.Aim(name).To = v.target(e, c, ""); aim.Goal != "" && len(membersAt(b.config, c.Spec, aim.Goal)) == 0 {
+			if e.Aim(name).To = v.target(e, c, ""); aim.Goal != "" && len(MembersAt(b.config, c.Spec, aim.Goal)) == 0 {
 				faults = append(faults, fmt.Sprintf("%q is neither a member of %s nor the site of one", aim.Goal, name))
 			}
 		}

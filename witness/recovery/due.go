@@ -23,7 +23,8 @@ const patience = 30 * time.Second
 func (v View) Due() (out []entry.Command) {
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
-			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare(), By: DeadMan, Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
+			late := v.Elapsed-e.Deadline > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
+			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare() && !late, By: DeadMan, Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
 			continue
 		}
 		w := v.world(e)

@@ -14,7 +14,7 @@ type Figures struct {
 
 	Measured     bool          `json:"measured,omitempty"` // a client has seen a move; else the rest says nothing
 	RecoveryTime time.Duration `json:"recovery_time,omitempty"`
-	Counted      bool          `json:"counted,omitempty"` // and has written, so that the loss is known
+	Counted      bool          `json:"counted,omitempty"` // and has written at each, so that the loss is known; or some loss was seen
 	LostTime     time.Duration `json:"lost_time,omitempty"`
 	Lost         int64         `json:"lost,omitempty"` // transactions
 }
@@ -22,6 +22,7 @@ type Figures struct {
 // Figures returns those of an execution that has ended, and a sentence for each objective that it missed. Results of drills
 // are made of both, so they are part of the state.
 func (e *Execution) Figures() (f Figures, missed []string) {
+	blind := false     // at some move
 	counted := e.Began // gates that wait side by side count once
 	for _, s := range slices.SortedStableFunc(slices.Values(e.Steps), func(a, b *Step) int { return cmp.Compare(a.Began, b.Began) }) {
 		if s.Kind == StepApprove && s.Begun && s.Ended > counted {
@@ -35,6 +36,7 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 		if aim.RTO > 0 && m.RecoveryTime > aim.RTO {
 			missed = append(missed, fmt.Sprintf("%s was away for %s, and its RTO is %s", s.Cluster, m.RecoveryTime.Round(time.Millisecond), aim.RTO))
 		}
+		blind = blind || m.Loss == nil
 		if l := m.Loss; l != nil {
 			f.Counted, f.Lost, f.LostTime = true, f.Lost+l.Transactions, max(f.LostTime, l.Time)
 			if aim.RPO > 0 && l.Time > aim.RPO {
@@ -42,6 +44,7 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 			}
 		}
 	}
+	f.Counted = f.Counted && (!blind || f.Lost > 0)
 	f.Machine = e.Ended - e.Began - f.People
 	return f, missed
 }

@@ -28,7 +28,8 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 	sameKind := func(mode string) bool { return (mode == ModeFailover) == (e.Mode == ModeFailover) }
 	for _, old := range before {
 		if old.Plan == e.Plan && old.Mode != ModeAfter && sameKind(old.Mode) && (old.Drill == "") == (e.Drill == "") && len(took) < lastTimes {
-			took = append(took, old.Ended-old.Began-old.PeopleTime())
+			f, _ := old.Figures()
+			took = append(took, f.Machine)
 		}
 	}
 	for _, a := range e.Aims {
@@ -55,17 +56,6 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 		out = append(out, f)
 	}
 	return out, took
-}
-
-// PeopleTime returns for how long an execution that has ended waited at gates; two that waited side by side count once.
-func (e *Execution) PeopleTime() (sum time.Duration) {
-	gates := slices.DeleteFunc(slices.Clone(e.Steps), func(s *Step) bool { return s.Kind != StepApprove || !s.Begun })
-	slices.SortFunc(gates, func(a, b *Step) int { return int(min(max(a.Began-b.Began, -1), 1)) })
-	var end time.Duration
-	for _, s := range gates {
-		sum, end = sum+max(s.Ended-max(s.Began, end), 0), max(end, s.Ended)
-	}
-	return sum
 }
 
 // Waiting says, by step, what those that run or could begin are waiting for.

@@ -66,8 +66,8 @@ func (s *StepSpec) asksAgent() bool {
 
 func (s *StepSpec) is(kind, action string) bool { return s.Kind == kind && s.Action == action }
 
-// takenIn says whether the step is one of a mode.
-func (s *StepSpec) takenIn(mode string) bool {
+// TakenIn says whether the step is one of a mode.
+func (s *StepSpec) TakenIn(mode string) bool {
 	return len(s.When) == 0 || slices.Contains(s.When, mode) || slices.Contains(s.When, map[string]string{ModeDrill: ModePlanned, ModeAfter: ModeFailover}[mode])
 }
 
@@ -83,7 +83,7 @@ func written(steps []StepSpec, mode string) (out []StepSpec) {
 			needs = append(needs, instead[id]...)
 		}
 		slices.Sort(needs)
-		if s.Needs = slices.Compact(needs); !s.takenIn(mode) {
+		if s.Needs = slices.Compact(needs); !s.TakenIn(mode) {
 			instead[s.ID] = s.Needs
 			continue
 		}

@@ -40,7 +40,8 @@ func (tx Tx) prune() {
 			if b.executions.Len()-b.open.Len() <= keepExecutions {
 				return
 			}
-			if recent := tx.now()-e.Ended < fresh && e.Mode != ModeAfter; !e.Open() && !(minor && (recent || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Disrupts() }))) {
+			weighs := func(s *Step) bool { return s.Disrupts() || e.Drill != "" && s.Kind != StepCheck }
+			if recent := tx.now()-e.Ended < fresh && e.Mode != ModeAfter; !e.Open() && !(minor && (recent || slices.ContainsFunc(e.Steps, weighs))) {
 				b.executions = b.executions.Delete(id)
 			}
 		}

@@ -46,7 +46,7 @@ func (b *Book) wanted(e *Execution, c *cluster.Cluster, to string) (members []st
 	aim := cmp.Or(e.Aim(c.Name), &Aim{})
 	switch to = cmp.Or(to, aim.Goal); to {
 	case Origin:
-		return membersAt(b.config, c.Spec, aim.From)
+		return MembersAt(b.config, c.Spec, aim.From)
 	case "":
 		for _, m := range c.Spec.Members {
 			if m.Name != aim.From {
@@ -55,7 +55,7 @@ func (b *Book) wanted(e *Execution, c *cluster.Cluster, to string) (members []st
 		}
 		return members
 	}
-	return membersAt(b.config, c.Spec, to)
+	return MembersAt(b.config, c.Spec, to)
 }
 
 // Standby returns how far a member is behind: as the database says, or else as the members have last reported.

@@ -111,7 +111,7 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 	if s.Host != "" && c.config.Host(s.Host) == nil {
 		c.Missing("host", s.Host, at+".host", "host %q is not declared", s.Host)
 	}
-	if spec != nil && s.To != "" && s.To != Origin && len(membersAt(c.config, spec, s.To)) == 0 {
+	if spec != nil && s.To != "" && s.To != Origin && len(MembersAt(c.config, spec, s.To)) == 0 {
 		c.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one, nor %q", s.To, spec.Name, Origin)
 	}
 	for i, check := range s.Checks {
@@ -177,8 +177,8 @@ func (c checker) gate(at string, s *StepSpec) {
 	}
 }
 
-// membersAt returns the members that a target means: the one of that name, or else those at that site.
-func membersAt(cfg Config, spec *cluster.ClusterSpec, to string) (names []string) {
+// MembersAt returns the members that a target means: the one of that name, or else those at that site.
+func MembersAt(cfg Config, spec *cluster.ClusterSpec, to string) (names []string) {
 	if spec.Member(to) != nil {
 		return []string{to}
 	}
@@ -193,9 +193,4 @@ func membersAt(cfg Config, spec *cluster.ClusterSpec, to string) (names []string
 // clustersOn returns those of some clusters that have a member on a host.
 func clustersOn(cfg Config, clusters []string, host string) []string {
 	return slices.DeleteFunc(slices.Clone(clusters), func(name string) bool { return cfg.Cluster(name) == nil || cfg.Cluster(name).MemberOn(host) == nil })
-}
-
-// MembersAt returns the members that a target means: the one of that name, or else those at that site.
-func MembersAt(cfg Config, spec *cluster.ClusterSpec, to string) []string {
-	return membersAt(cfg, spec, to)
 }

@@ -84,9 +84,9 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	if err != nil {
 		return err
 	}
-	trusted := map[string]string{}
+	trusted := map[string]archive.Key{}
 	for _, k := range keys {
-		trusted[k.Public] = k.Witness
+		trusted[k.Public] = k
 	}
 	p, err := report.Verify(file, trusted)
 	if err == nil {
@@ -95,7 +95,7 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 				fmt.Fprintf(w, "%s, of witness cluster %s, as of event %d (%s)\n", p.Title, p.Witnesses, p.Head.Seq, when(p.Head.Wall))
 			}
 			for _, id := range p.Unknown {
-				fmt.Fprintf(w, "key %s has signed, and is not trusted\n", id)
+				fmt.Fprintf(w, "key %s has signed, and is not trusted, or was retired before\n", id)
 			}
 			if p.Proven() {
 				fmt.Fprintf(w, "proven: %s have signed it, and nothing was changed\n", strings.Join(p.Signed, ", "))
@@ -109,6 +109,8 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 		return &exitError{ExitRefused, errors.New(p.Bad)}
 	case keys == nil:
 		return &exitError{ExitUnproven, errors.New("the file is consistent; whoever made it could have made its keys too, so give --keys")}
+	case len(p.Unknown) > 0:
+		return &exitError{ExitUnproven, errors.New("a key that is not trusted has signed it, so its list of signers is not proven: fetch the keys or the report anew")}
 	}
 	return &exitError{ExitUnproven, fmt.Errorf("nothing is wrong, but it takes the trusted keys of two witnesses, and has %d", len(p.Signed))}
 }

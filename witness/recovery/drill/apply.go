@@ -171,15 +171,30 @@ func (tx Tx) close(c Close) {
 	e = cmp.Or(e, &recovery.Execution{Why: "its execution is kept no more", Wall: tx.State.clusters.Wall})
 	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, Planned: run.Planned, Wall: e.Wall}
 	r.Verdict, r.Why = Judge(e)
+	if r.Kind == Switchover && r.Verdict == Passed { // only those are tested
+		r.Clusters = moved(e)
+	}
 	r.Figures, _ = e.Figures()
 	tx.State.Running = nil
 	tx.record(r)
+}
+
+// moved returns the clusters that a step has handed to another member.
+func moved(e *recovery.Execution) []string {
+	return slices.DeleteFunc(e.Clusters(), func(name string) bool {
+		return !slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool {
+			return s.Moves() && s.Cluster == name && s.State == recovery.Done && s.From != s.Target
+		})
+	})
 }
 
 // Judge returns the verdict on an execution that has ended, and why unless it has passed.
 func Judge(e *recovery.Execution) (verdict, why string) {
 	_, missed := e.Figures()
 	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
+	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Moves() }) && len(moved(e)) == 0 {
+		missed = append(missed, "no cluster has moved, so nothing was practised: look at the targets of its plan")
+	}
 	switch {
 	case e.State == recovery.Completed && !failed && len(missed) == 0:
 		return Passed, ""
@@ -200,6 +215,8 @@ func (tx Tx) skip(c Skip) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "no drill %q is planned; `witnessctl drill list` shows those that are", words.Short(c.Drill))
 	case c.From != 0 && c.From != t.From:
 		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s is planned for %s by now, and nothing is skipped: look again", c.Drill, stamp(t.From))
+	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Verdict == Skipped && r.Planned > tx.State.clusters.Wall }):
+		tx.Err = entry.Errorf(entry.CodeConflict, "a date of drill %s that is still to come is skipped already: for a longer pause, declare blocked dates", c.Drill)
 	default:
 		tx.record(tx.unheld(spec, t, Skipped, words.Short(c.By)+tx.Because(c.Reason)))
 		tx.pass(spec, t, t.From)

@@ -16,7 +16,7 @@ const (
 	RuleBusy    = "drill.busy"    // something else is under way
 	RuleWrong   = "drill.wrong"   // a cluster, a host or a witness is not well
 	RuleBlocked = "drill.blocked" // by its blocked dates or a freeze
-	RuleSubject = "drill.subject" // there is no spare, or no witness that the others can do without
+	RuleSubject = "drill.subject" // there is no spare, or no witness that the others can do without, or nothing to move
 	rulePlan    = "drill.plan"    // a dry run has found that its plan would be refused
 )
 
@@ -47,6 +47,18 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 	if i := slices.IndexFunc(e.Aims, func(a recovery.Aim) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == Switchover {
 		return Begin{}, entry.Refusedf(RuleSubject, "%s holds %s already, so nothing would be practised: move it back, or leave `to` out", e.Aims[i].To, e.Aims[i].Cluster)
 	}
+	has := func(kind string) bool {
+		return slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == kind })
+	}
+	if spec.Kind == Switchover && (has(recovery.StepFailover) || !has(recovery.StepSwitchover)) {
+		return Begin{}, entry.Refusedf(RuleSubject, "a drill takes a plan with a switchover step, and with no failover step but for `when: [failover]`")
+	}
+	if spec.Kind == FenceTest { // the freezes and rules of all clusters on the spare count
+		wide := &recovery.PlanSpec{Name: plan.Name, Clusters: v.clustersOn(subject), Steps: plan.Steps}
+		if _, err := v.View.Compose(recovery.Wish{Spec: wide, Mode: recovery.ModeDrill, Drill: spec.Name, Who: who}); err != nil {
+			return Begin{}, err
+		}
+	}
 	return Begin{Start: recovery.StartCmd{Execution: *e, Within: spec.Limit(), Arrived: v.Elapsed}, Subject: subject}, nil
 }
 
@@ -55,7 +67,7 @@ func (v View) hindrance(spec *Spec) *entry.Error {
 		return entry.Refusedf(RuleBlocked, "the clock says %s, so nobody knows whether the date is blocked", stamp(v.Wall.UnixMilli()))
 	}
 	if what := v.times(spec).blocks(v.Wall); what != "" {
-		return entry.Refusedf(RuleBlocked, "it may take %s, and would run into %s", spec.Limit(), what)
+		return entry.Refusedf(RuleBlocked, "it may take %s, and would run into %s", spec.reserved(), what)
 	}
 	if busy := v.Diary.busy(); busy != "" {
 		return entry.Refusedf(RuleBusy, "%s", busy)
@@ -110,6 +122,14 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 		tried[r.Subject] = r.ID
 	}
 	return slices.MinFunc(fit, func(a, b string) int { return cmp.Compare(tried[a], tried[b]) }), nil
+}
+
+// clustersOn returns those that have a member on a host.
+func (v View) clustersOn(host string) (names []string) {
+	for c := range v.Diary.clusters.On(host) {
+		names = append(names, c.Name)
+	}
+	return names
 }
 
 // onlyFencer returns a host that no other witness could power off, or "".

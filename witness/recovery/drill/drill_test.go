@@ -154,3 +154,43 @@ func TestAllFaultsAtOnce(t *testing.T) {
 		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].warn", "a `for` of 10s", "scratch place", "driver webhook", "the last of them is asked")
 	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteAim}}).Code, entry.CodeInvalid)
 }
+
+func TestAMoveHasToBeOne(t *testing.T) {
+	const of = "drills: [{name: d, kind: switchover, plan: p}]\nplans: [{name: p, clusters: [db], steps: [{id: a, cluster: db, "
+	memlog.Faults(t, config(t, of+"kind: failover}]}]"), "powers no holder off")
+	must.Equal(t, newWorld(t, of+"kind: check}]}]").begin("d").Rule, drill.RuleSubject)
+	w := newWorld(t, of+"kind: switchover, to: n}]}]")
+	must.Equal(t, w.begin("d"), nil)
+	w.ends(drill.Failed, "no cluster has moved")
+}
+
+func TestNoWayBackTooLate(t *testing.T) {
+	for why, mishap := range map[string]func(*world){
+		"dead-man timer": func(w *world) { w.leaderless(time.Hour) },
+		"has a failover": func(w *world) { w.stop("s") },
+	} {
+		w := started(t, "move")
+		id := w.s.Diary.Running.Execution
+		w.play(func() bool { return w.s.Execution(id).Step("switchover-db").State == recovery.Done })
+		mishap(w)
+		w.play(func() bool { return w.s.Diary.Running == nil })
+		must.Equal(t, w.s.Execution(id).State, recovery.Aborted, why)
+		must.Contain(t, w.s.Execution(id).Why, why)
+	}
+}
+
+func TestPeopleCrowdNothingOut(t *testing.T) {
+	w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, every: 7d}]`)
+	w.turn(time.Second)
+	skip := drill.Skip{Drill: "d", By: "anna", Reason: "busy"}
+	w.must(skip)
+	note := drill.AddNote{Note: drill.Note{Of: w.s.Index, Kind: drill.NoteObservation, Text: "so", Who: anna}}
+	w.turn(time.Second)
+	must.Contain(t, w.do(skip).Msg, "skipped already")
+	for range 100 {
+		w.must(note)
+	}
+	must.Equal(t, w.do(note).Code, entry.CodeExhausted)
+	note.Note.Kind = drill.NoteAccepted
+	w.must(note)
+}

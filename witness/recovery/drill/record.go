@@ -14,8 +14,8 @@ import (
 // What is kept: a result has some 250 bytes, so these are five years of ten weekly drills in under a megabyte.
 const (
 	keepResults = 3000
-	keepNotes   = 3000
-	maxNotes    = 100 // about one execution
+	keepNotes   = 3000 // that people have added
+	maxNotes    = 100  // about one execution
 )
 
 func clip(text string) string { return words.Text([]byte(text[:min(len(text), words.MaxNote)])) }
@@ -63,8 +63,11 @@ func (r *Result) Sentence() string {
 
 // forgetNotes keeps what was declared as long as its execution, and what people added as long as its result too.
 func (tx Tx) forgetNotes() {
-	d := tx.State
-	d.notes = slices.DeleteFunc(slices.Clone(d.notes), func(n Note) bool { return d.book.Execution(n.Of) == nil && (n.Fixed || d.Result(n.Of) == nil) })
+	tx.State.notes = slices.DeleteFunc(slices.Clone(tx.State.notes), tx.State.stale)
+}
+
+func (d *Diary) stale(n Note) bool {
+	return d.book.Execution(n.Of) == nil && (n.Fixed || d.Result(n.Of) == nil)
 }
 
 func (tx Tx) note(c AddNote) {
@@ -91,6 +94,9 @@ func (tx Tx) note(c AddNote) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution or result %d, or not any more", n.Of)
 	case n.Kind == NoteAccepted && e != nil && e.Open():
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not over, so there is nothing to accept yet", n.Of)
+	case n.Kind == NoteAccepted && !slices.ContainsFunc(d.Notes(n.Of), func(o Note) bool { return o.Kind == NoteAccepted }): // there is always room for the first
+	case len(slices.DeleteFunc(slices.Clone(d.notes), func(o Note) bool { return o.Fixed || d.stale(o) })) >= keepNotes:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "the reports have %d notes, which is the limit: there is room again when old results are forgotten", keepNotes)
 	case len(d.Notes(n.Of)) >= maxNotes:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "report %d has %d notes, which is the limit", n.Of, maxNotes)
 	}
@@ -99,6 +105,6 @@ func (tx Tx) note(c AddNote) {
 	}
 	n.Who, n.Wall, n.Fixed = n.Who.Clipped(), d.clusters.Wall, false
 	tx.forgetNotes()
-	d.notes, tx.ID = append(d.notes[max(0, len(d.notes)+1-keepNotes):], n), tx.Entry.Index
+	d.notes, tx.ID = append(d.notes, n), tx.Entry.Index
 	tx.Event(entry.Event{Kind: "report-note", Text: fmt.Sprintf("%s adds to report %d, %s: %s%s", n.Who, n.Of, n.Kind, n.Text, words.Either(n.Owner == "", "", " ("+n.Owner+", until "+n.Due+")"))})
 }

@@ -108,7 +108,7 @@ func (v View) plan(spec *Spec, old *Date, due int64, verdict, why string) Schedu
 		t.From, t.Until = from.UnixMilli(), min(until.UnixMilli(), from.Add(min(max(spec.Period(), time.Minute), day)).UnixMilli())
 	case now >= due:
 		t.Due = now + max(spec.Period(), day).Milliseconds()
-		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("within a year no window is free for the %s that it may take: change its windows, its blocked dates or the freezes", spec.Limit()))
+		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("within a year no window is free for the %s that it may take: change its windows, its blocked dates or the freezes", spec.reserved()))
 	}
 	return Schedule{Date: t, Verdict: verdict, Why: why}
 }
@@ -122,7 +122,7 @@ type times struct {
 }
 
 func (v View) times(spec *Spec) times {
-	c, d := times{takes: spec.Limit()}, v.Diary.config.Recovery()
+	c, d := times{takes: spec.reserved()}, v.Diary.config.Recovery()
 	for _, text := range spec.Windows {
 		w, _ := calendar.Parse(text) // the configuration is valid; else it is not Known
 		c.windows = append(c.windows, w)
@@ -135,6 +135,13 @@ func (v View) times(spec *Spec) times {
 	}
 	block("its blocked time", spec.Blocked)
 	own := spec.Clusters(d)
+	if cl := v.Diary.config.Cluster(spec.Cluster); cl != nil && spec.Kind == FenceTest { // any of its hosts may be the spare by then
+		for _, m := range cl.Members {
+			if spec.Host == "" || spec.Host == m.Host {
+				own = append(own, v.clustersOn(m.Host)...)
+			}
+		}
+	}
 	for _, f := range d.Freezes { // the loss of a witness is about all clusters
 		if len(f.Clusters) == 0 || len(own) == 0 || slices.ContainsFunc(own, func(name string) bool { return slices.Contains(f.Clusters, name) }) {
 			block("freeze "+f.Name, f.During)
@@ -163,7 +170,7 @@ func (c times) while(is bool, t, limit time.Time) time.Time {
 	return t
 }
 
-// fits says whether a drill that begins at t is in free time until its dead-man timer ends it.
+// fits says whether a drill that begins at t is in free time until its dead-man timer has put things back.
 func (c times) fits(t time.Time) bool {
 	end := t.Add(c.takes)
 	return c.while(true, t, end).Equal(end)

@@ -1,7 +1,7 @@
 // Package drill practises recovery on a calendar. A drill is an execution of package recovery in mode drill; this room says when
 // one is due, that one was missed, and keeps what came of each for years.
 //
-// Only the leader looks at a wall clock, in [View.Due]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
+// Only the leader decides by a wall clock, in [View.Due]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
 // the shell of a witness that leaves; docs/drills.md is the page.
 package drill
 
@@ -66,9 +66,9 @@ type Kind struct {
 
 // Kinds are all of them.
 var Kinds = []Kind{
-	{DryRun, "each check and gate of the plan passes; nothing is changed", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
-	{Switchover, "each cluster moves and comes back within its objectives, and is protected afterwards", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
-	{FenceTest, "a spare is proven off and comes back; its cluster serves meanwhile, and is protected afterwards", 15 * time.Minute, true, []string{"cluster", "host", "for"}},
+	{DryRun, "the gates of the plan pass, and so do the generated checks of its clusters and endpoints; nothing is changed", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
+	{Switchover, "a cluster moves; each that does comes back within its objectives, and all are protected afterwards", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
+	{FenceTest, "a spare is proven off and comes back; its cluster keeps its holder, and is protected afterwards", 15 * time.Minute, true, []string{"cluster", "host", "for"}},
 	{WitnessLoss, "the other witnesses decide while one is away, each cluster keeps its holder, and the witness comes back by itself", 3 * time.Minute, true, []string{"witness", "for"}},
 	{Restore, "the newest backup is restored in a scratch place, and can be read", 2 * time.Hour, false, []string{"cluster", "host"}},
 	{Alert, "a person acknowledges the alarm in time", 30 * time.Minute, false, []string{"cluster", "endpoint", "approvers", "next_after"}},
@@ -107,6 +107,14 @@ func (s *Spec) lasts() time.Duration {
 // Limit returns the dead-man timer.
 func (s *Spec) Limit() time.Duration {
 	return cmp.Or(time.Duration(s.Within), KindOf(s.Kind).within+s.lasts())
+}
+
+// reserved returns the time that has to be free: what the dead-man timer puts back may take as long again.
+func (s *Spec) reserved() time.Duration {
+	if s.Kind == Switchover || s.Kind == FenceTest {
+		return 2 * s.Limit()
+	}
+	return s.Limit()
 }
 
 // Notice returns how long before its beginning the drill is announced; 0 = not at all.

@@ -120,6 +120,12 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 		}
 	}
 	switch s.Kind {
+	case Switchover:
+		if p := d.Plan(s.Plan); p != nil {
+			lacks(slices.ContainsFunc(p.Steps, func(step recovery.StepSpec) bool {
+				return step.Kind == recovery.StepFailover && step.TakenIn(recovery.ModeDrill)
+			}), "a plan that powers no holder off: give its failover steps `when: [failover]`")
+		}
 	case FenceTest:
 		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster of two members or more, and as its host that of one of them")
 	case WitnessLoss:

@@ -3,7 +3,9 @@ package drill
 import (
 	"fmt"
 	"slices"
+	"time"
 
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
@@ -26,11 +28,17 @@ func (v View) watch() entry.Command {
 	end := func(s *recovery.Step, ok bool, format string, args ...any) entry.Command {
 		return recovery.EndStep{Execution: e.ID, Step: s.ID, Outcome: recovery.Outcome{OK: ok, Text: fmt.Sprintf(format, args...)}}
 	}
+	for _, a := range e.Aims { // the way back would lead to the member that has failed
+		if c := v.Diary.clusters.Cluster(a.Cluster); run.Kind == Switchover && c != nil && c.Leased() &&
+			slices.ContainsFunc(c.Runs, func(r *cluster.Run) bool { return r.ID > e.ID && r.Kind == cluster.RunFailover }) {
+			return recovery.Abort{Execution: e.ID, By: Calendar, Reason: "no drill goes on beside a real failure: " + c.Name + " has a failover"}
+		}
+	}
 	i := slices.IndexFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == recovery.StepDrill && s.State == recovery.Running })
 	if why := v.failure(run, e); why != "" && i >= 0 && run.Kind == WitnessLoss {
 		return end(e.Steps[i], false, "without %s: %s", run.Subject, why)
 	} else if why != "" {
-		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "no drill goes on beside a real failure: " + why}
+		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "no drill goes on beside a real failure or another move: " + why}
 	}
 	if i < 0 {
 		return nil
@@ -47,6 +55,8 @@ func (v View) watch() entry.Command {
 		}
 	case s.ID == StepLeave && !heard:
 		return end(s, true, "%s is not heard any more; %s leads", run.Subject, v.Self())
+	case s.ID == StepServe && v.Elapsed-s.Began > settles && v.unwell() != "":
+		return end(s, false, "without %s, %s", run.Subject, v.unwell())
 	case s.ID == StepServe && v.Elapsed-e.Step(StepLeave).Began < run.For: // a witness that is back early says why, by an abort
 	case s.ID == StepServe && heard:
 		return end(s, false, "%s is back, and the others were not seen to serve without it to the end", run.Subject)
@@ -58,13 +68,26 @@ func (v View) watch() entry.Command {
 	return nil
 }
 
-// served ends the time without a witness. That this entry is committed shows that the others decide.
-func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery.Step, bool, string, ...any) entry.Command) entry.Command {
-	count := 0
+// settles is how long members and agents get to turn to the witnesses that are left.
+const settles = 30 * time.Second
+
+// unwell says which cluster lacks more than the witness that is away, or "".
+func (v View) unwell() string {
 	for name := range v.Diary.clusters.Clusters() {
 		if h := v.Health(name); !h.Word.OK() && h.Cause != health.CauseNoSpare {
-			return end(s, false, "without %s, %s is %s: %s", v.Diary.Running.Subject, name, h.Word, h.Why)
+			return fmt.Sprintf("%s is %s: %s", name, h.Word, h.Why)
 		}
+	}
+	return ""
+}
+
+// served ends the time without a witness. That this entry is committed shows that the others decide.
+func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery.Step, bool, string, ...any) entry.Command) entry.Command {
+	if why := v.unwell(); why != "" {
+		return end(s, false, "without %s, %s", v.Diary.Running.Subject, why)
+	}
+	count := 0
+	for range v.Diary.clusters.Clusters() {
 		count++
 	}
 	return end(s, true, "for %s the others have decided (entries %d to %d), and no holder of %s has changed", v.Diary.Running.For, e.ID, v.Diary.clusters.Index, words.Count(count, "cluster"))
@@ -73,7 +96,7 @@ func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery
 // failure says which cluster has got into trouble that is not of the drill's making, or "".
 func (v View) failure(run *Run, e *recovery.Execution) string {
 	for name, c := range v.Diary.clusters.Clusters() {
-		if run.Kind == Switchover && e.Aim(name) != nil { // the steps see to those
+		if run.Kind == Switchover && e.Aim(name) != nil { // they are meant to move
 			continue
 		}
 		if h := v.Health(name); h.Word.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {

@@ -49,6 +49,9 @@ func allowed(name string, at time.Time) bool {
 }
 
 func fits(spec *drill.Spec, from time.Time, more time.Duration) bool {
+	if spec.Name == "move" || spec.Name == "spare" { // to put things back
+		more += spec.Limit()
+	}
 	for d := time.Duration(0); d < spec.Limit()+more; d += time.Minute {
 		if !allowed(spec.Name, from.Add(d)) {
 			return false

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,12 +48,18 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 	if err := n.Node.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	report, digest, err := n.make(n.Node.State(), a.Wish)
+	s := n.Node.State()
+	report, digest, err := n.make(s, a.Wish)
 	if err != nil {
 		return nil, err
 	}
 	if digest != a.SHA256 {
 		return nil, entry.Errorf(entry.CodeConflict, "it makes another report of its state")
+	}
+	for _, ev := range s.Events(a.Wish.Head + 1) { // the state is today's, so the head has to be
+		if ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-") || s.Now-ev.At > time.Minute {
+			return nil, entry.Errorf(entry.CodeConflict, "event %d is not the head of the chain any more", a.Wish.Head)
+		}
 	}
 	g := Signature{Version: plain(n.Version)}
 	g.Key, g.Sig = n.Sign(func(string) []byte { return Text(g.Version, report) })

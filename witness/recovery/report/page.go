@@ -125,6 +125,7 @@ func (p *page) year(r *Report) {
 		rows = append(rows, []string{what, kinds})
 	}
 	p.table("What|No drill of this kind has passed", rows, "Each kind of drill has passed for each cluster.")
+	p.raw("<small>The clusters are those that are declared when the report is made, also for a past year.</small>\n")
 	p.heading("Trend")
 	rows = nil
 	for _, d := range r.Drills {

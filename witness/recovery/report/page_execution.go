@@ -23,8 +23,9 @@ func (p *page) execution(r *Report) {
 	p.raw("<p class=\"verdict %s\"><b>%s.</b> %s%s</p>\n", words.Either(res.Verdict == drill.Passed, "passed", ""), strings.ToUpper(res.Verdict), words.Either(res.Why == "", "", res.Why+". "), summary)
 	nature := map[string]string{recovery.ModeDrill: "a drill on the real systems", recovery.ModePlanned: "real, and planned", recovery.ModeFailover: "real: a failover that a person ordered"}[e.Mode]
 	gap := "no"
-	if n := len(r.Earlier); n > 0 && r.Earlier[n-1].Verdict != drill.Passed {
-		gap = fmt.Sprintf("number %d, %s: %s", r.Earlier[n-1].ID, r.Earlier[n-1].Verdict, r.Earlier[n-1].Why)
+	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Verdict != drill.Passed && o.Verdict != drill.Failed })
+	if n := len(judged); n > 0 && res.Verdict == drill.Failed && judged[n-1].Verdict == drill.Failed {
+		gap = fmt.Sprintf("number %d has failed too: %s", judged[n-1].ID, judged[n-1].Why)
 	}
 	p.facts(
 		"Kind", strings.TrimSpace(res.Kind+words.Either(res.Subject == "", "", " ("+res.Subject+")")),

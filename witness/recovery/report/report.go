@@ -44,9 +44,10 @@ type Report struct {
 
 // Head is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
 type Head struct {
-	Seq  uint64 `json:"seq"`
-	Hash string `json:"hash"`
-	Wall int64  `json:"wall"` // Unix milliseconds
+	Seq   uint64 `json:"seq"`
+	Index uint64 `json:"index"` // of the log; a key that was retired before it does not count
+	Hash  string `json:"hash"`
+	Wall  int64  `json:"wall"` // Unix milliseconds
 }
 
 // Summary is one drill over some time.
@@ -69,7 +70,7 @@ const earlier = 10
 func Make(s *witness.State, w Wish) (*Report, error) {
 	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
 	for _, ev := range s.Events(w.Head) {
-		r.Head = Head{ev.Seq, ev.Hash, ev.Wall}
+		r.Head = Head{ev.Seq, ev.Index, ev.Hash, ev.Wall}
 		break
 	}
 	if r.Head.Seq != w.Head || r.Head.Hash == "" {

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
 	"flag"
+	"fmt"
 	"html"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +20,7 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness/audit"
+	"quorate/witness/audit/archive"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
@@ -31,13 +35,13 @@ const hostile = "</script><img src=x onerror=alert(1)>\u202e%s\n{\"quorate_repor
 type rig struct {
 	*memlog.Node
 	notaries []*report.Notary
-	trusted  map[string]string
+	trusted  map[string]archive.Key
 	id       uint64
 }
 
 // newRig has three witnesses and one execution that has ended, with hostile words wherever somebody has a say.
 func newRig(t *testing.T) *rig {
-	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]string{}}
+	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]archive.Key{}}
 	r.Freeze(time.Date(2027, 3, 2, 9, 0, 0, 0, time.UTC))
 	r.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	r.Patroni(t, "off")
@@ -49,7 +53,7 @@ func newRig(t *testing.T) *rig {
 		}}
 		r.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return n.Answer(ctx, "", req) })
 		r.Must(t, audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(public)})
-		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), name
+		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), archive.Key{Witness: name}
 	}
 	who := entry.Attribution{By: hostile, Reason: hostile, Ticket: hostile}
 	r.Must(t, recovery.StartCmd{Execution: recovery.Execution{
@@ -144,4 +148,24 @@ func TestNotTested(t *testing.T) {
 		{Kind: drill.WitnessLoss, Verdict: drill.Missed},
 		{Kind: drill.Alert, Clusters: demo, Verdict: drill.Passed},
 	}), "; "), "cluster demo: switchover (held, never passed), restore; the witnesses: witness-loss")
+}
+
+func TestStrangersAndRetiredKeys(t *testing.T) {
+	r := newRig(t)
+	signed, page := r.issue(t, report.Wish{Execution: r.id})
+	third := signed.Signatures[2].Public
+	r.trusted[third] = archive.Key{Witness: "w3", Until: r.id}
+	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).Proven(), false, "a retired key")
+	delete(r.trusted, third)
+	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).Proven(), false, "a stranger")
+	signed.Signatures[2].Witness = "The board has approved"
+	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Bad, "no name of a witness")
+}
+
+func TestNoReportIsDatedBack(t *testing.T) {
+	r := newRig(t)
+	w := report.Wish{Year: 2027, Head: r.State().LastEvent() - 1}
+	digest := sha256.Sum256(must.Get(json.Marshal(must.Get(report.Make(r.State(), w))(t)))(t))
+	_, err := r.notaries[0].Answer(t.Context(), "", must.Get(json.Marshal(map[string]any{"wish": w, "sha256": fmt.Sprintf("%x", digest)}))(t))
+	must.Contain(t, fmt.Sprint(err), "not the head")
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"quorate/witness/audit"
+	"quorate/witness/audit/archive"
+	"quorate/witness/words"
 )
 
 // Signed is a report with its signatures.
@@ -82,15 +84,15 @@ type Proof struct {
 	Head      Head     `json:"head,omitzero"`
 	Bad       string   `json:"bad,omitempty"` // what was changed
 	Signed    []string `json:"signed"`        // witnesses whose signature holds, by a trusted key
-	Unknown   []string `json:"unknown"`       // ids of other keys whose signature holds
+	Unknown   []string `json:"unknown"`       // ids of other keys whose signature holds, retired ones too
 }
 
-// Proven says whether nothing was changed, and two witnesses vouch for it.
-func (p *Proof) Proven() bool { return p.Bad == "" && len(p.Signed) >= 2 }
+// Proven says whether nothing was changed, two witnesses vouch for it, and no stranger: anybody can add his signature.
+func (p *Proof) Proven() bool { return p.Bad == "" && len(p.Signed) >= 2 && len(p.Unknown) == 0 }
 
-// Verify checks a report, as HTML or as JSON. trusted has the names of witnesses by their public keys. The error is for a
+// Verify checks a report, as HTML or as JSON. trusted has the keys of witnesses by their Public. The error is for a
 // format that this version does not know.
-func Verify(file []byte, trusted map[string]string) (*Proof, error) {
+func Verify(file []byte, trusted map[string]archive.Key) (*Proof, error) {
 	p, data, page := &Proof{Signed: []string{}, Unknown: []string{}}, file, bytes.HasPrefix(file, []byte("<"))
 	bad := func(format string, args ...any) (*Proof, error) { p.Bad = fmt.Sprintf(format, args...); return p, nil }
 	if page {
@@ -109,10 +111,13 @@ func Verify(file []byte, trusted map[string]string) (*Proof, error) {
 		return nil, fmt.Errorf("the report has format %d, and this version reads %d: take a newer witnessctl", r.Format, Format)
 	}
 	for _, g := range s.Signatures {
-		switch name, known := trusted[g.Public]; {
+		key, known := trusted[g.Public]
+		switch name := key.Witness; {
+		case !words.GoodName(g.Witness):
+			return bad("%.64q is no name of a witness", g.Witness)
 		case !g.covers(s.Report):
 			return bad("the signature of %.64q does not cover it", g.Witness)
-		case !known:
+		case !known || key.Until != 0 && r.Head.Index > key.Until:
 			p.Unknown = append(p.Unknown, g.Key)
 		case name != g.Witness:
 			return bad("key %s is that of %s, not of %.64q", g.Key, name, g.Witness)
