@@ -84,9 +84,9 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	if err != nil {
 		return err
 	}
-	trusted := map[string]archive.Key{}
+	trusted := map[string]report.Key{}
 	for _, k := range keys {
-		trusted[k.Public] = k
+		trusted[k.Public] = report.Key{Witness: k.Witness, Until: k.Until}
 	}
 	p, err := report.Verify(file, trusted)
 	if err == nil {

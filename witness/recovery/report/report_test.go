@@ -20,7 +20,6 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness/audit"
-	"quorate/witness/audit/archive"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
@@ -35,13 +34,13 @@ const hostile = "</script><img src=x onerror=alert(1)>\u202e%s\n{\"quorate_repor
 type rig struct {
 	*memlog.Node
 	notaries []*report.Notary
-	trusted  map[string]archive.Key
+	trusted  map[string]report.Key
 	id       uint64
 }
 
 // newRig has three witnesses and one execution that has ended, with hostile words wherever somebody has a say.
 func newRig(t *testing.T) *rig {
-	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]archive.Key{}}
+	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]report.Key{}}
 	r.Freeze(time.Date(2027, 3, 2, 9, 0, 0, 0, time.UTC))
 	r.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	r.Patroni(t, "off")
@@ -53,7 +52,7 @@ func newRig(t *testing.T) *rig {
 		}}
 		r.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return n.Answer(ctx, "", req) })
 		r.Must(t, audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(public)})
-		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), archive.Key{Witness: name}
+		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), report.Key{Witness: name}
 	}
 	who := entry.Attribution{By: hostile, Reason: hostile, Ticket: hostile}
 	r.Must(t, recovery.StartCmd{Execution: recovery.Execution{
@@ -154,7 +153,7 @@ func TestStrangersAndRetiredKeys(t *testing.T) {
 	r := newRig(t)
 	signed, page := r.issue(t, report.Wish{Execution: r.id})
 	third := signed.Signatures[2].Public
-	r.trusted[third] = archive.Key{Witness: "w3", Until: r.id}
+	r.trusted[third] = report.Key{Witness: "w3", Until: r.id}
 	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).Proven(), false, "a retired key")
 	delete(r.trusted, third)
 	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).Proven(), false, "a stranger")

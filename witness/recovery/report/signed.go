@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"quorate/witness/audit"
-	"quorate/witness/audit/archive"
 	"quorate/witness/words"
 )
 
@@ -77,6 +76,12 @@ func Is(start []byte) bool {
 	return bytes.HasPrefix(start, []byte(`"report"`)) || bytes.HasPrefix(start, []byte("<"))
 }
 
+// Key is a key that the reader trusts.
+type Key struct {
+	Witness string
+	Until   uint64 // log index at which it was retired; 0 = in use
+}
+
 // Proof is what [Verify] finds.
 type Proof struct {
 	Title     string   `json:"title,omitempty"`
@@ -90,9 +95,9 @@ type Proof struct {
 // Proven says whether nothing was changed, two witnesses vouch for it, and no stranger: anybody can add his signature.
 func (p *Proof) Proven() bool { return p.Bad == "" && len(p.Signed) >= 2 && len(p.Unknown) == 0 }
 
-// Verify checks a report, as HTML or as JSON. trusted has the keys of witnesses by their Public. The error is for a
+// Verify checks a report, as HTML or as JSON. trusted has the keys of witnesses by their public part. The error is for a
 // format that this version does not know.
-func Verify(file []byte, trusted map[string]archive.Key) (*Proof, error) {
+func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 	p, data, page := &Proof{Signed: []string{}, Unknown: []string{}}, file, bytes.HasPrefix(file, []byte("<"))
 	bad := func(format string, args ...any) (*Proof, error) { p.Bad = fmt.Sprintf(format, args...); return p, nil }
 	if page {
