@@ -20,7 +20,7 @@ QUICK      := -gcflags='all=-l -dwarf=false'
 
 # In the appliance, where each byte is unpacked at each start, other people's packages are not inlined: its EFI file
 # is 2 % smaller. The DNS library stays fast.
-SMALL      := $(foreach p,github.com google.golang.org go.etcd.io quorate/witness/httpapi,-gcflags='$(p)/...=-l') -gcflags='github.com/miekg/dns='
+SMALL      := $(foreach p,github.com google.golang.org go.etcd.io quorate/witness/httpapi quorate/witness/recovery quorate/cmd,-gcflags='$(p)/...=-l') -gcflags='github.com/miekg/dns='
 
 .PHONY: help build test race lint check sim fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 

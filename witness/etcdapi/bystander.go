@@ -46,6 +46,7 @@ func (ws *watchStream) next() *kv.Store {
 		case <-changed:
 			continue
 		case <-limit:
+		case <-ws.leader.gone():
 		case <-ws.stopping:
 		case <-ctx.Done():
 		}

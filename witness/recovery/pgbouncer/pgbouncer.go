@@ -147,16 +147,16 @@ func (d *Driver) begin(ctx context.Context, c *console, w recovery.Work) (text s
 	return "", ctx.Err()
 }
 
-// resumeAnyway resumes also when ctx has ended.
-func (d *Driver) resumeAnyway(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-	defer cancel()
+// resumeAnyway resumes each database, also when ctx has ended or another one cannot be.
+func (d *Driver) resumeAnyway(ctx context.Context, address string) (faults error) {
 	for _, name := range d.databases {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		if err := d.once(ctx, address, "RESUME "+quoted(name)); err != nil && !strings.Contains(err.Error(), "is not paused") {
-			return fmt.Errorf("clients may still wait: say RESUME %s at its console (%w)", name, err)
+			faults = errors.Join(faults, fmt.Errorf("clients may still wait: say RESUME %s at its console (%w)", name, err))
 		}
+		cancel()
 	}
-	return nil
+	return faults
 }
 
 // end lets clients through, whatever else fails.

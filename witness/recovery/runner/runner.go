@@ -21,6 +21,7 @@ type Runner struct {
 	config  *witness.Config // that the endpoints are of
 	seen    *witness.State  // up to which all moves are followed
 	working map[step]context.CancelFunc
+	leadsTo map[step]string // of each of these, when it was started
 	rescued map[step]bool
 	wg      sync.WaitGroup
 
@@ -113,9 +114,10 @@ func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.C
 // work stops what is over or another leader's, and starts the running steps that speak to an endpoint.
 func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 	for at, stop := range r.working {
-		if !leads || !running(view.Book, at) {
+		if !leads || !running(view.Book, at) || r.leadsTo[at] != leadsTo(view, at) {
 			stop()
 			delete(r.working, at)
+			delete(r.leadsTo, at)
 		}
 	}
 	for _, e := range view.Book.OpenExecutions() {
@@ -125,13 +127,23 @@ func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 				continue
 			}
 			if r.working == nil {
-				r.working = map[step]context.CancelFunc{}
+				r.working, r.leadsTo = map[step]context.CancelFunc{}, map[step]string{}
 			}
 			wctx, stop := context.WithCancel(ctx)
-			r.working[at] = stop
+			r.working[at], r.leadsTo[at] = stop, leadsTo(view, at)
 			r.wg.Go(func() { r.takeBack(ctx, r.execute(wctx, at)) })
 		}
 	}
+}
+
+// leadsTo returns the holder to which a running end of a drain leads clients; "" for other steps. With another one it is begun anew,
+// or it would go on closing the sessions of the new primary.
+func leadsTo(view recovery.View, at step) string {
+	e := view.Book.Execution(at.execution)
+	if s := e.Step(at.id); s.Kind == recovery.StepDrain && s.Action == recovery.DrainEnd {
+		return view.Book.Work(e, s, 0).Holder.Member
+	}
+	return ""
 }
 
 func running(b *recovery.Book, at step) bool {
