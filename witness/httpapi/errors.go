@@ -112,7 +112,7 @@ func (a *API) fail(err error, subject string) *Error {
 	case entry.CodeNoQuorum:
 		out.Explain = "witnessctl status"
 	case entry.CodeRefused, entry.CodeUnproven, entry.CodeGuarded, entry.CodeConflict:
-		if subject != "" {
+		if room, _, _ := strings.Cut(out.Rule, "."); subject != "" && room != "drill" && room != "freeze" && room != "rule" { // those say all themselves
 			out.Explain = "witnessctl cluster explain " + subject
 		}
 	}

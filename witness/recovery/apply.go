@@ -99,7 +99,7 @@ func (b *Book) mayStart(c *StartCmd) *entry.Error {
 		case cl.Leased() && cl.Epoch != a.Epoch:
 			return entry.Errorf(entry.CodeConflict, "%s has got another holder since the plan was read, so nothing is started: look again", a.Cluster)
 		case other.busy():
-			return entry.Refusedf("execution.busy", "execution %d covers %s: wait for its end, or `witnessctl execution abort %[1]d`", other.ID, a.Cluster)
+			return entry.Refusedf("execution.busy", "execution %d covers %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", other.ID, a.Cluster)
 		}
 	}
 	return nil
@@ -216,7 +216,7 @@ func (tx Tx) Abort(c Abort) {
 	case e == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", c.Execution)
 	case c.Rollback && e.Aftercare():
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has done its moves, so there is nothing to abort but its aftercare: the way back is `witnessctl execution back %[1]d`", e.ID)
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has done its moves, so there is nothing to abort but its aftercare: the way back is `witnessctl execution back %[1]d --reason TEXT`", e.ID)
 	case e.State != Running && (c.Rollback || e.Ending != RolledBack): // a rollback can be given up
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s already", e.ID, e.State)
 	default:

@@ -31,7 +31,7 @@ func asks(line []string, name string, roles []string) bool {
 // ask lets the first n of the line answer.
 func (tx Tx) ask(e *Execution, s *Step, n int) {
 	s.Asked = min(n, len(s.Approvers))
-	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", fmt.Sprintf("waits for %s by %s%s: `witnessctl execution approve %d` within %s",
+	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", fmt.Sprintf("waits for %s by %s%s: `witnessctl execution approve %d --reason TEXT` within %s",
 		words.Count(max(s.Count, 1)-len(s.Approvals), "approval"), words.OrName(words.Some(s.Approvers[:s.Asked], 10), "whoever may approve"),
 		words.Either(s.Text == "", "", " ("+s.Text+")"), e.ID, words.Span(s.Began+s.Limit()-tx.now())))
 }

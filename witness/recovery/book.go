@@ -89,7 +89,7 @@ func (b *Book) MayReplace(next Config) *entry.Error {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Outstanding(StepDrain, DrainBegin) {
 			if was, now := b.config.Recovery().Endpoint(s.Endpoint), next.Recovery().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster || now.Settings["address"] != was.Settings["address"]) {
-				return entry.Refusedf("config.draining", "execution %d holds clients back at endpoint %s: wait for its end, or `witnessctl execution abort %[1]d`", e.ID, s.Endpoint)
+				return entry.Refusedf("config.draining", "execution %d holds clients back at endpoint %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", e.ID, s.Endpoint)
 			}
 		}
 	}

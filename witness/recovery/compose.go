@@ -95,7 +95,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 		e.Aims = append(e.Aims, aim)
 		if len(plan.Steps) == 0 || slices.ContainsFunc(plan.Steps, func(s StepSpec) bool { return s.Cluster == name && s.To == "" && s.Moves() }) {
 			if e.Aim(name).To = v.target(e, c, ""); aim.Goal != "" && len(MembersAt(b.config, c.Spec, aim.Goal)) == 0 {
-				faults = append(faults, fmt.Sprintf("%q is neither a member of %s nor the site of one", aim.Goal, name))
+				faults = append(faults, fmt.Sprintf("%q is neither a member of %s nor the site of one; there are %s", aim.Goal, name, b.places(c.Spec)))
 			}
 		}
 	}
@@ -106,6 +106,16 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 		return *plan, entry.Errorf(entry.CodeInvalid, "execution %d has moved nothing, so there is no way back", w.BackOf)
 	}
 	return *plan, nil
+}
+
+// places lists the members of a cluster with their sites.
+func (b *Book) places(spec *cluster.ClusterSpec) string {
+	var all []string
+	for _, m := range spec.Members {
+		site := b.Locate(spec, m.Name).Site
+		all = append(all, m.Name+words.Either(site == "", "", " at "+site))
+	}
+	return words.Some(all, 9)
 }
 
 // entrance returns the gates before everything else: for a way back those of the way there, and one if the execution overrides a rule
@@ -162,7 +172,7 @@ func (v View) gates(e *Execution) (out []health.Finding) {
 	b, w, touched := v.Book, v.world(e), map[string]bool{}
 	for _, a := range e.Aims {
 		if other := b.Executing(a.Cluster); other.busy() {
-			out = append(out, no("execution.busy", "execution %d of plan %s covers %s: wait for its end, or `witnessctl execution abort %[1]d`", other.ID, other.Plan, a.Cluster))
+			out = append(out, no("execution.busy", "execution %d of plan %s covers %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", other.ID, other.Plan, a.Cluster))
 		}
 	}
 	for _, s := range e.Steps {
@@ -212,6 +222,7 @@ func (e *Execution) validate() *entry.Error {
 	fault(strings.TrimSpace(e.Who.Reason) == "", "say why (--reason)")
 	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.Key), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > words.MaxNote,
 		fmt.Sprintf("no text has more than %d characters", words.MaxNote))
+	fault(slices.ContainsFunc(e.Override, func(rule string) bool { return !strings.Contains(rule, ".") }), "an override names a rule as a refusal does, such as freeze.year-end")
 	fault(len(e.Override) > 19, "at most 19 rules are overridden")
 	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("there is no mode %q", words.Short(e.Mode)))
 	if len(faults) > 0 {

@@ -173,12 +173,12 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 	case s.Kind == StepDrill:
 		return say(false, "%s", s.Text)
 	case s.Kind == StepApprove:
-		return say(false, "%d of %d have agreed; `witnessctl execution approve %d`", len(s.Approvals), max(s.Count, 1), e.ID)
+		return say(false, "%d of %d have agreed; `witnessctl execution approve %d --reason TEXT`", len(s.Approvals), max(s.Count, 1), e.ID)
 	case s.For > 0:
 		passed := v.Elapsed-s.Began >= time.Duration(s.For)
 		return say(passed, "%s%s %s", words.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), words.Either(passed, "has waited", "waits"), time.Duration(s.For))
 	case r != nil && r.Status == cluster.StatusApproval:
-		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d`", r.ID)
+		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
 	case r != nil && r.Open():
 		return say(false, "order %d is %s; `witnessctl events` tells how it goes on", r.ID, r.Status)
 	case s.Kind == StepFailover && c.Leased() && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
@@ -229,7 +229,7 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 		if why := v.Standby(c, from).Unfit; why != "" {
 			host := c.Spec.Member(from).Host
 			return false, fmt.Sprintf("%s is no standby yet: %s%s", from, why,
-				words.Either(v.Book.clusters.Host(host).Fenced, "; save what only it has, then `witnessctl fence on "+host+"`", ""))
+				words.Either(v.Book.clusters.Host(host).Fenced, "; save what only it has, then `witnessctl fence on "+host+" --reason TEXT`", ""))
 		}
 		return true, from + " is a standby"
 	}

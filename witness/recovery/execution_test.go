@@ -65,7 +65,7 @@ func TestFailures(t *testing.T) {
 	for _, c := range []struct{ onFailure, fails, state, holders, way string }{
 		{"stop", "call", recovery.Stopped, "ns", "db is at s; the way back is `witnessctl execution back"},
 		{"continue", "call", recovery.Completed, "ns", "what is left to do"},
-		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s`"},
+		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s "},
 		{"stop", "hold", recovery.Stopped, "nn", "mend the cause"},
 	} {
 		r := newRig(t, plan(c.onFailure))
@@ -120,7 +120,7 @@ func TestALostPoolerStopsNoFailover(t *testing.T) {
 func TestTheWayOutMovesOnlyTheRest(t *testing.T) {
 	r := newRig(t, site)
 	r.fails = "resume-pool"
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut, "mend the cause and `witnessctl plan run app --to s`")
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut, "mend the cause and `witnessctl plan run app --to s ")
 }
 
 func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {

@@ -188,7 +188,7 @@ func (s Standby) Behind() string {
 	case s.Unfit != "":
 		return "unfit: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%d bytes behind by its last report; time and sync state take an endpoint postgres", s.LagBytes)
+		return fmt.Sprintf("%s behind by its last report; time and sync state need a postgres endpoint", words.Count(s.LagBytes, "byte"))
 	}
 	return fmt.Sprintf("%s, %s behind", words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }

@@ -175,6 +175,9 @@ func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target str
 	case !c.Leased() && cmp.Or(s.To, e.Aim(c.Name).Goal) == "":
 		return []health.Finding{no("plan.target", "only Pacemaker knows where the resources of %s run: say with --to where they are to go", c.Name)}
 	}
+	if host := v.Book.Locate(c.Spec, target).Host; v.Book.clusters.Host(host).Fenced {
+		return []health.Finding{no("switchover.target", "%s cannot take over: %s is off; save what only it has, then `witnessctl fence on %[2]s --reason TEXT`", target, host)}
+	}
 	var out []health.Finding
 	if s.Kind == StepSwitchover && c.Leased() {
 		if out = v.refusal(e.switchover(c.Name, target)); len(out) > 0 || slices.Contains(e.Override, cluster.BehindRule) {

@@ -192,20 +192,20 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 	}
 	for _, s := range e.Steps {
 		if s.Off != "" && tx.State.clusters.Host(s.Off).Fenced && e.Why != "" {
-			out = append(out, fmt.Sprintf("%s is off: `witnessctl fence on %[1]s`", s.Off))
+			out = append(out, fmt.Sprintf("%s is off: `witnessctl fence on %[1]s --reason TEXT`", s.Off))
 		}
 	}
 	if len(moved) > 0 && e.State != Completed {
-		out = append(out, fmt.Sprintf("%s; the way back is `witnessctl execution back %d`", words.Some(moved, 5), e.ID))
+		out = append(out, fmt.Sprintf("%s; the way back is `witnessctl execution back %d --reason TEXT`", words.Some(moved, 5), e.ID))
 	}
 	switch {
 	case e.Why == "" || e.Mode == ModeAfter && e.State == Aborted:
 	case e.State == Completed || e.Mode == ModeAfter:
 		out = append(out, fmt.Sprintf("`witnessctl execution show %d` has what is left to do", e.ID))
 	case e.Drill != "":
-		out = append(out, fmt.Sprintf("to try again: `witnessctl drill run %s`", e.Drill))
+		out = append(out, fmt.Sprintf("to try again: `witnessctl drill run %s --reason TEXT`", e.Drill))
 	case e.BackOf != 0:
-		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl execution back %d` again", e.BackOf))
+		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl execution back %d --reason TEXT` again", e.BackOf))
 	default:
 		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
 			out = append(out, "to go on, mend the cause and "+words.Some(again, 5))
@@ -217,7 +217,7 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 // again returns the commands that do the rest. Without a target the plan itself would move on what has moved already.
 func (tx Tx) again(e *Execution, moved bool) (out []string) {
 	run := func(plan, to string) {
-		out = append(out, fmt.Sprintf("`witnessctl plan run %s%s%s`", plan, words.Either(to == "", "", " --to "+to), words.Either(e.Mode == ModeFailover, " --failover", "")))
+		out = append(out, fmt.Sprintf("`witnessctl plan run %s%s%s --reason TEXT`", plan, words.Either(to == "", "", " --to "+to), words.Either(e.Mode == ModeFailover, " --failover", "")))
 	}
 	var rest []Aim
 	for _, a := range e.Aims {
@@ -227,6 +227,7 @@ func (tx Tx) again(e *Execution, moved bool) (out []string) {
 	}
 	switch generated := tx.State.config.Recovery().Plan(e.Plan) == nil || len(tx.State.config.Recovery().Plan(e.Plan).Steps) == 0; {
 	case len(rest) == 0 && generated:
+	case moved && slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.To == Origin && s.Undoes == "" }): // its origin would be where it is now
 	case e.To != "" || len(e.Aims) > 1 && !moved:
 		run(e.Plan, e.To)
 	case len(e.Aims) == 1:

@@ -177,7 +177,7 @@ func readKeys(path string) ([]archive.Key, error) {
 
 func (a *app) verifyAudit(c *cobra.Command) action {
 	var keyFile string
-	c.Flags().StringVar(&keyFile, "keys", "", "trusted keys, from `witnessctl audit keys -o json`")
+	c.Flags().StringVar(&keyFile, "keys", "", "trusted keys, a `FILE` from: witnessctl audit keys -o json")
 	return func(_ context.Context, args []string) error {
 		var keys []archive.Key
 		if keyFile != "" {

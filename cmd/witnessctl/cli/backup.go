@@ -157,7 +157,7 @@ type backupCheck struct {
 func (a *app) verifyBackup(c *cobra.Command) action {
 	var key, keys, extract string
 	c.Flags().StringVar(&key, "key", "", "file with the private key")
-	c.Flags().StringVar(&keys, "keys", "", "public keys of the witnesses, from `witnessctl audit keys -o json`")
+	c.Flags().StringVar(&keys, "keys", "", "public keys of the witnesses, a `FILE` from: witnessctl audit keys -o json")
 	c.Flags().StringVar(&extract, "extract", "", "directory for the files in it that are no part of the state, such as DNSSEC keys")
 	_ = c.MarkFlagRequired("key")
 	return func(_ context.Context, args []string) error {
@@ -186,7 +186,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 			fmt.Fprintf(w, "good: state %s\n%s, %s, %s, %s, %s that can be opened\n", out.StateHash,
 				count(out.Clusters, "cluster"), count(out.Hosts, "host"), count(out.Keys, "key"), count(out.Events, "event"), count(out.Secrets, "secret"))
 			if !out.Trusted {
-				fmt.Fprintln(w, "who made it was not checked: whoever knows the public half of the key can make one up; give --keys, from `witnessctl audit keys -o json`")
+				fmt.Fprintln(w, "who made it was not checked: whoever knows the public half of the key can make one up; give --keys, a `FILE` from: witnessctl audit keys -o json")
 			}
 		})
 	}

@@ -28,7 +28,7 @@ func (f *epochFlags) flags(c *cobra.Command) {
 }
 
 func (f *epochFlags) memory(c *cobra.Command) {
-	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "public keys of the witnesses, from `witnessctl audit keys -o json`")
+	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "public keys of the witnesses, a `FILE` from: witnessctl audit keys -o json")
 	c.Flags().StringVar(&f.seen, "seen", "/var/lib/quorate/epochs.json", "where the highest epoch of each cluster is remembered")
 }
 

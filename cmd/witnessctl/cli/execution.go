@@ -62,6 +62,9 @@ func (a *app) listExecutions(c *cobra.Command) action {
 }
 
 func stateOf(e *recovery.Execution) string {
+	if atGate(e) {
+		return "running, at a gate"
+	}
 	return e.State + words.Either(e.State == recovery.Completed && e.Why != "", " with failures", "")
 }
 

@@ -218,6 +218,9 @@ func objection(body *httpapi.ExecutionBody) *httpapi.Error {
 	if len(texts) == 0 {
 		return nil
 	}
+	if own := slices.DeleteFunc(slices.Clone(rules), func(r string) bool { return !strings.HasPrefix(r, "freeze.") && !strings.HasPrefix(r, "rule.") }); len(own) > 0 {
+		texts = append(texts, "to go on all the same, on the record: --override "+strings.Join(slices.Compact(sorted(own)), ","))
+	}
 	return &httpapi.Error{Meta: body.Meta, Code: entry.CodeRefused, Rule: rules[0], Message: strings.Join(texts, "; ")}
 }
 
@@ -233,7 +236,7 @@ func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
 		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Describe(), words.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
 	}
 	for _, f := range e.Gates {
-		fmt.Fprintf(w, "Gate %s: %s\n", f.Verdict, f.Text)
+		fmt.Fprintf(w, "Gate (%s): %s\n", f.Verdict, f.Text)
 	}
 	for _, f := range body.Forecasts {
 		aim := e.Aim(f.Cluster)
@@ -244,5 +247,5 @@ func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
 				words.Either(aim.RPO == 0, "", fmt.Sprintf(" (rpo %s)", aim.RPO)), f.Expected.Behind())
 		}
 	}
-	fmt.Fprintf(w, "The last executions took: %s\n", spans(body.Before))
+	fmt.Fprintln(w, words.Either(len(body.Before) == 0, "It has not been executed to its end yet.", "The last executions took: "+spans(body.Before)))
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -38,6 +39,7 @@ type member struct {
 // run is the life of the host: everything on it ends with ctx, as by a power
 // loss.
 func (m *member) run(ctx context.Context) error {
+	m.lease = 0 // a new process knows of none
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(m.addr)}}
 	cli, err := clientv3.New(clientv3.Config{
 		Endpoints: m.endpoints, DialTimeout: 2 * time.Second, Logger: zap.NewNop(), Context: ctx,
@@ -131,8 +133,9 @@ func (m *member) wanted(ctx context.Context, cli *clientv3.Client) (string, erro
 
 func (m *member) renew(ctx context.Context, cli *clientv3.Client) error {
 	if m.lease != 0 {
-		if _, err := cli.KeepAliveOnce(ctx, m.lease); err == nil {
-			return nil
+		// One witness that does not answer has not ended it: with a new lease the leader key would run out.
+		if _, err := cli.KeepAliveOnce(ctx, m.lease); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+			return err
 		}
 	}
 	grant, err := cli.Grant(ctx, ttl)
