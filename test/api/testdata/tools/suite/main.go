@@ -164,11 +164,11 @@ func (s *suite) learn(op *operation, res *http.Response, body []byte) {
 		}
 	}
 	var a struct {
-		Index   float64
-		Next    string
-		Codes   []string
+		Index              float64
+		Next               string
+		Codes              []string
 		Request, Execution struct{ ID float64 }
-		Info    struct{ ID string }
+		Info               struct{ ID string }
 	}
 	_ = json.Unmarshal(body, &a) // as far as it fits
 	keep(op.OperationID+".If-None-Match", res.Header.Get("ETag"))
