@@ -88,7 +88,7 @@ func (c *Config) prepare(ctx context.Context, w recovery.Work, until time.Time) 
 		return m, err
 	}
 	if s.now.member(m.self, w.Members) != w.Target.Member {
-		return m, fmt.Errorf("Pacemaker's node %s is not the member %s: mend `host` in agent.yaml, or `node` of the members", m.self, w.Target.Member)
+		return m, fmt.Errorf("node %s of Pacemaker is not the member %s: mend `host` in agent.yaml, or `node` of the members", m.self, w.Target.Member)
 	}
 	if err := c.known(s.now); err != nil {
 		return m, err
@@ -118,7 +118,7 @@ func (c *Config) Clear(ctx context.Context) error {
 func (c *Config) known(now *element) (faults error) {
 	for _, id := range c.Resources {
 		if r := now.find(id); r == nil {
-			faults = errors.Join(faults, fmt.Errorf("Pacemaker has no resource %s: mend `resources` in agent.yaml", id))
+			faults = errors.Join(faults, fmt.Errorf("there is no resource %s in Pacemaker: mend `resources` in agent.yaml", id))
 		} else if r.XMLName.Local == "clone" && !r.promotable() {
 			faults = errors.Join(faults, fmt.Errorf("%s is a clone that is not promotable, so it does not move: take it out of `resources` in agent.yaml", id))
 		}
@@ -140,7 +140,7 @@ func (c *Config) foresee(ctx context.Context, cib string, now *element, self str
 			return err
 		}
 		if left := c.elsewhere(s.then, self); len(left) > 0 {
-			return fmt.Errorf("Pacemaker would not run %s on %s. `crm_mon -1A --include=bans` shows standby, maintenance, bans, failures and promotion scores; `cibadmin -Q -o constraints` what holds it elsewhere",
+			return fmt.Errorf("the cluster would not run %s on %s. `crm_mon -1A --include=bans` shows standby, maintenance, bans, failures and promotion scores; `cibadmin -Q -o constraints` what holds it elsewhere",
 				strings.Join(left, ", "), self)
 		}
 		// Promotion scores are set by resource agents as they promote, so for those only the real move tells.
@@ -185,7 +185,7 @@ func (c *Config) arrive(ctx context.Context, self string) (string, error) {
 			return cib, nil
 		}
 		if len(never) > 0 && !slices.ContainsFunc(c.Resources, func(id string) bool { return !slices.Equal(s.now.find(id).nodes(), s.then.find(id).nodes()) }) {
-			return "", fmt.Errorf("Pacemaker has tried, and does not run %s on %s: `crm_mon -1` shows what has failed, and where it runs now", strings.Join(never, ", "), self)
+			return "", fmt.Errorf("%s does not run on %s, though Pacemaker has tried: `crm_mon -1` shows what has failed, and where it runs now", strings.Join(never, ", "), self)
 		}
 	}
 }
