@@ -237,10 +237,10 @@ words:
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
   - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind], open: true, are: [person, program, witness]}
-  - {go: witness/recovery ^Step, of: [StepSpec.kind, Step.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
+  - {go: witness/recovery ^Step, of: [StepSpec.kind, ExecutionStep.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
   - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after]}
   - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
-  - {of: [Step.state], open: true, are: [pending, running, done, failed, skipped]}
+  - {of: [ExecutionStep.state], open: true, are: [pending, running, done, failed, skipped]}
   - {of: [StartOrder.mode]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
   - {of: [ClusterView.kind, ClusterSpec.kind], open: true, are: [patroni, corosync, lease]}

@@ -27,6 +27,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery") && slices.Contains([]string{"Approval", "Loss", "Outcome", "Phase", "Place", "Table"}, name) {
 		return "Step" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/recovery") && name == "Step" {
+		return "ExecutionStep"
+	}
 	if strings.HasSuffix(t.PkgPath(), "/recovery/drill") || strings.HasSuffix(t.PkgPath(), "/recovery/report") {
 		return "Drill" + name
 	}
@@ -37,6 +40,11 @@ func schemaName(t reflect.Type, hint string) string {
 func (n *notes) types(schemas object, known huma.Registry) {
 	more := huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)
 	more.Schema(reflect.TypeFor[fencing.Evidence](), true, "")
+	for name := range more.Map() { // the two would be mixed into one
+		if t, other := known.TypeFromRef("#/components/schemas/"+name), more.TypeFromRef("#/components/schemas/"+name); t != nil && t != other {
+			panic(fmt.Sprintf("%v and %v have one name in the description: see schemaName", t, other))
+		}
+	}
 	overlay(schemas, copyOf(more))
 	for name := range schemas {
 		id := "#/components/schemas/" + name

@@ -134,7 +134,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "run-drill", route: "POST /v1/drills/{drill}/run", may: access.MaySwitch, serve: answers(a.runDrill), summary: "Begin a drill now, unless anything is wrong or the time is blocked"},
 			{id: "skip-drill", route: "POST /v1/drills/{drill}/skip", may: access.MaySwitch, serve: answers(a.skipDrill), summary: "Leave the next date of a drill out"},
 			{id: "get-report", route: "GET /v1/reports/{id}", may: access.MayRead, live: true, serve: raw(a.getReport), absent: noReports, summary: "The signed report of an execution; see docs/reports.md"},
-			{id: "get-year-report", route: "GET /v1/reports/years/{year}", may: access.MayRead, live: true, serve: raw(a.getYearReport), absent: noReports, summary: "The signed report of all drills of a year"},
+			{id: "get-year-report", route: "GET /v1/annual-reports/{year}", may: access.MayRead, live: true, serve: raw(a.getYearReport), absent: noReports, summary: "The signed report of all drills of a year"},
 			// To accept a result takes an approver: see noteInput.needs.
 			{id: "add-note", route: "POST /v1/reports/{id}/notes", may: access.MaySwitch, serve: answers(a.addNote), summary: "Add to a report what only people know, or accept its result"},
 		},

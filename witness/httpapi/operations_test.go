@@ -166,7 +166,7 @@ var calls = map[string]struct {
 	"run-drill":             {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"skip-drill":            {"/v1/drills/check/skip", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"get-report":            {"/v1/reports/1", "", readers},
-	"get-year-report":       {"/v1/reports/years/2027", "", readers},
+	"get-year-report":       {"/v1/annual-reports/2027", "", readers},
 	"add-note":              {"/v1/reports/1/notes", `{"kind":"observation","text":"r"}`, []string{"admin", "operator"}},
 	"list-pools":            {"/v1/pools", "", readers},
 	"order-pool":            {"/v1/pools/web", `{"state":"clear","reason":"r"}`, []string{"admin", "operator"}},

@@ -59,7 +59,7 @@ func (a *app) writeReport(c *cobra.Command) action {
 		case a.format == "yaml":
 			return errors.New("a report is HTML, or JSON with -o json: its signatures cover those very bytes")
 		case *year:
-			return a.download(ctx, path("reports", "years", id), query("format", format))
+			return a.download(ctx, path("annual-reports", id), query("format", format))
 		}
 		return a.download(ctx, path("reports", id), query("format", format))
 	}
