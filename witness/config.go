@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"quorate/witness/alert"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -41,6 +42,10 @@ type Config struct {
 	Freezes   []recovery.FreezeSpec   `json:"freezes,omitempty" yaml:"freezes,omitempty"`
 	Rules     []recovery.RuleSpec     `json:"rules,omitempty" yaml:"rules,omitempty"`
 	Drills    []drill.Spec            `json:"drills,omitempty" yaml:"drills,omitempty"`
+
+	Alerts    alert.Policy     `json:"alerts,omitzero" yaml:"alerts,omitempty"`
+	Receivers []alert.Receiver `json:"receivers,omitempty" yaml:"receivers,omitempty"` // who are told of alerts
+	Checks    []alert.Check    `json:"checks,omitempty" yaml:"checks,omitempty"`
 
 	index *configIndex // see Indexed
 }
@@ -152,8 +157,13 @@ func (c *Config) Collector(name string) *audit.Collector {
 	return nil
 }
 
+// Alerting returns what is declared about alerts.
+func (c *Config) Alerting() alert.Declared {
+	return alert.Declared{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
+}
+
 // Settings returns all settings that may have secrets, by the place that they are sealed for:
-// the name of a device, or the place of a provider or an endpoint. They must not be changed.
+// the name of a device, or the place of anything else. They must not be changed.
 func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 	return func(yield func(string, map[string]string) bool) {
 		for i := range c.Devices {
@@ -171,6 +181,16 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 				return
 			}
 		}
+		for i := range c.Receivers {
+			if !yield(c.Receivers[i].Place(), c.Receivers[i].Settings) {
+				return
+			}
+		}
+		for i := range c.Checks {
+			if !yield(c.Checks[i].Place(), c.Checks[i].Settings) {
+				return
+			}
+		}
 	}
 }
 
@@ -185,6 +205,13 @@ func (c Config) WithSettings(change func(place string, settings map[string]strin
 	}
 	for i := range c.Endpoints {
 		c.Endpoints[i].Settings = change(c.Endpoints[i].Place(), c.Endpoints[i].Settings)
+	}
+	c.Receivers, c.Checks = slices.Clone(c.Receivers), slices.Clone(c.Checks)
+	for i := range c.Receivers {
+		c.Receivers[i].Settings = change(c.Receivers[i].Place(), c.Receivers[i].Settings)
+	}
+	for i := range c.Checks {
+		c.Checks[i].Settings = change(c.Checks[i].Place(), c.Checks[i].Settings)
 	}
 	return c
 }
@@ -232,6 +259,7 @@ func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 	validateTiers(v, c)
 	recovery.Validate(v, c, c.Clusters)
 	drill.Validate(v, c, c.Drills, c.leased)
+	alert.Validate(v, c.Alerting())
 	audit.Validate(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)

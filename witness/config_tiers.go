@@ -81,7 +81,7 @@ func (s *State) TierLets(name, role string, p access.Permission) bool {
 }
 
 func validateTiers(v *host.Validator, cfg *Config) {
-	seen := map[string]bool{}
+	seen := v.Declared("tier")
 	for i := range cfg.Tiers {
 		t := &cfg.Tiers[i]
 		p := fmt.Sprintf("tiers[%d]", i)

@@ -3,6 +3,7 @@ package witness
 import (
 	"slices"
 
+	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -67,6 +68,9 @@ func (c *Config) needsOwn() int {
 	}
 	if len(c.Endpoints)+len(c.Plans)+len(c.Freezes)+len(c.Rules)+len(c.Drills) > 0 || slices.ContainsFunc(c.Clusters, func(s cluster.ClusterSpec) bool { return len(s.DependsOn) > 0 }) {
 		return 2
+	}
+	if !c.Alerts.IsZero() || len(c.Receivers)+len(c.Checks) > 0 {
+		return alert.Level
 	}
 	if c.Backup.declared() || slices.ContainsFunc(c.Witnesses, func(w member.WitnessSpec) bool { return w.Needs() > 1 }) {
 		return 2

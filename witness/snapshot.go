@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"quorate/witness/access"
+	"quorate/witness/alert"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -79,6 +80,7 @@ type snapshot struct {
 	Executions []*recovery.Execution `json:"executions,omitempty"`
 	Followed   map[string]uint64     `json:"followed,omitempty"`
 	Drills     *drill.Stored         `json:"drills,omitempty"`
+	Alerts     []*alert.Alert        `json:"alerts,omitempty"`
 }
 
 const snapshotFormat = 1
@@ -92,7 +94,7 @@ func (s *State) Marshal() ([]byte, error) {
 		Hosts: words.Values(s.HostStates().All()), Pools: words.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
 	}
 	snap.Executions, snap.Followed = s.Book.Save()
-	snap.Drills = s.Diary.Save()
+	snap.Drills, snap.Alerts = s.Diary.Save(), s.Alerts.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.External = s.Zones.Save()
@@ -135,6 +137,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Trail.Load(snap.Signers, snap.Forwards),
 		s.Book.Load(snap.Executions, snap.Followed),
 		s.Diary.Load(snap.Drills),
+		s.Alerts.Load(snap.Alerts),
 	); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
 	}

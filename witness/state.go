@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness/access"
+	"quorate/witness/alert"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -33,7 +34,8 @@ type State struct {
 	secret.Keyring
 	audit.Trail
 	recovery.Book
-	Diary drill.Diary
+	Diary  drill.Diary
+	Alerts alert.Board
 
 	Config *Config
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"quorate/witness/access"
+	"quorate/witness/alert"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
@@ -88,6 +89,7 @@ var subjects = []subject{
 		commands:  within((*applier).drills, drill.Commands),
 		configure: func(a *applier, _ *Config) { a.drills().Configure() },
 	},
+	{commands: within((*applier).alerts, alert.Commands)}, // what is due needs memory: see alert/watch
 }
 
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
@@ -138,4 +140,5 @@ func (tx *applier) members() member.Tx { return member.Tx{Tx: &tx.Tx, State: &tx
 func (tx *applier) secrets() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
 func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
 
+func (tx *applier) alerts() alert.Tx { return alert.Tx{Tx: &tx.Tx, Board: &tx.State.Alerts} }
 func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Diary} }

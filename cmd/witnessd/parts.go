@@ -15,6 +15,7 @@ import (
 	"quorate/hw/supervise"
 	"quorate/witness/access/authn"
 	"quorate/witness/access/rejected"
+	"quorate/witness/alert/watch"
 	"quorate/witness/audit/trail"
 	"quorate/witness/backup"
 	"quorate/witness/connlimit"
@@ -56,6 +57,7 @@ type parts struct {
 	leaver   *away.Leaver
 	notary   *report.Notary
 	plans    *runner.Runner
+	watcher  *watch.Watcher
 
 	fronts
 }
@@ -75,7 +77,7 @@ func (p *parts) open() error {
 	}
 	p.node = &backend{n, p.cfg}
 	p.machine.Begin()
-	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
+	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openAlerts, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
 		if err := step(); err != nil {
 			if p.etcd != nil {
 				_ = p.etcd.Listener.Close()

@@ -70,6 +70,9 @@ func (p *parts) workers() []worker {
 		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
+		// Telling people.
+		p.watcher.Run,
+
 		// Trust.
 		p.gate.Run,
 		func(ctx context.Context) error { return authn.BootstrapAdmin(ctx, node, !cfg.inClear(portHTTP), log) },

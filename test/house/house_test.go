@@ -40,9 +40,10 @@ var doors = map[string][]string{
 	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
 	"witness/recovery/drill":              {"witness/recovery"},
 	"witness/recovery/calendar":           nil,
+	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
-		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit", "witness/recovery/drill",
+		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit", "witness/recovery/drill", "witness/alert",
 	},
 }
 

@@ -141,6 +141,16 @@ var meanings = map[string]string{
 	"+drills": "it is held in its next free window, if it has `every`: `witnessctl drill list` says when",
 	"-drills": "it is held no more; its results stay",
 	"drills":  "how or when it is held from now on: `witnessctl drill list` has its next date",
+
+	"alerts": "when an alert is raised, how severe it is, and when it ends",
+
+	"+receivers": "it is told of the alerts that it matches, those that are open too: try it with `witnessctl alert test NAME`",
+	"-receivers": "it is told nothing more, not even the end of what is open",
+	"receivers":  "what it is told, or how: try it with `witnessctl alert test NAME`",
+
+	"+checks": "every witness makes it from now on",
+	"-checks": "it is made no more, and its alert ends",
+	"checks":  "what it looks at, or when it fails",
 }
 
 // meaning returns what is said about a key, or about the nearest thing around it.

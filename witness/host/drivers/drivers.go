@@ -19,6 +19,7 @@ import (
 	"quorate/fencing/relay"
 	"quorate/fencing/watchdog"
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/host"
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
@@ -70,6 +71,7 @@ func Checks(device func(host.Device) error) manifest.Checks {
 					out = append(out, faults("endpoints", "endpoint", i, e.Name, err)...)
 				}
 			}
+			out = append(out, alert.Unknown(cfg.Alerting())...)
 			out = append(out, drill.UnknownZones(cfg.Drills)...)
 			for i, f := range cfg.Freezes {
 				for j, text := range f.During {

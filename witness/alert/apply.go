@@ -1,0 +1,163 @@
+package alert
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Revise is the leader's word on an alert: it raises, changes or ends one.
+type Revise struct {
+	ID      uint64 `json:"id,omitempty"`      // 0 raises one
+	Version uint64 `json:"version,omitempty"` // that the leader has looked at
+	Verdict
+	Why string   `json:"why,omitempty"` // of a new notice; "" = none
+	To  []string `json:"to,omitempty"`  // receivers to which the newest notice is owed from now on
+}
+
+// Delivered says that a receiver has taken a notice.
+type Delivered struct {
+	Alert    uint64 `json:"alert"`
+	Notice   int    `json:"notice"`
+	Receiver string `json:"receiver"`
+	Via      string `json:"via"` // the witness that sent it
+}
+
+// Acknowledge says that a person sees to an open alert.
+type Acknowledge struct {
+	Alert uint64            `json:"alert"`
+	Who   entry.Attribution `json:"who"`
+}
+
+func (Revise) CommandName() string      { return "alert-revise" }
+func (Delivered) CommandName() string   { return "alert-delivered" }
+func (Acknowledge) CommandName() string { return "alert-acknowledge" }
+
+// Requester implements [entry.Attributable].
+func (c Acknowledge) Requester() (by, what string) {
+	return c.Who.By, fmt.Sprintf("acknowledging alert %d", c.Alert)
+}
+
+// Tx is one entry while it is applied to the board.
+type Tx struct {
+	*entry.Tx
+	Board *Board
+}
+
+// Commands are those of this room.
+var Commands = []entry.Row[Tx]{
+	entry.On(Level, Tx.revise),
+	entry.On(Level, Tx.delivered),
+	entry.On(Level, Tx.acknowledge),
+}
+
+// Moment is when something is done to a board.
+type Moment struct {
+	Index   uint64 // rises with each; never 0
+	Wall    int64  // Unix milliseconds
+	Elapsed entry.Time
+}
+
+func (tx Tx) revise(c Revise) {
+	a, err := tx.Board.Revise(c, Moment{tx.Entry.Index, tx.State.Wall, tx.State.Elapsed()})
+	if tx.Err = err; err != nil || c.Why == "" {
+		return
+	}
+	level, text := words.Either(a.Severity == Info, entry.LevelInfo, entry.LevelWarn), a.Severity+": "+a.Lead().Text
+	if !a.Open() {
+		level, text = entry.LevelInfo, "after "+words.Span(time.Duration(a.Ended-a.Since)*time.Millisecond)
+	}
+	tx.say(a, c.Why, level, "%s, %s", c.Why, text)
+}
+
+func (tx Tx) delivered(c Delivered) {
+	a, err := tx.Board.Delivered(c, tx.State.Wall)
+	if tx.Err = err; err == nil {
+		tx.say(a, "delivered", entry.LevelInfo, "notice %d taken by %s, from %s", c.Notice, c.Receiver, words.Short(c.Via))
+	}
+}
+
+func (tx Tx) acknowledge(c Acknowledge) {
+	old := tx.Board.Alert(c.Alert)
+	switch {
+	case old == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no alert %d: `witnessctl alert list` shows those that are open", c.Alert)
+	case old.Heeded(): // the first has it
+	default:
+		a := *old
+		a.Version, a.Ack = tx.Entry.Index, &Ack{Who: c.Who.Clipped(), Wall: tx.State.Wall, Notice: a.Notice}
+		tx.Board.put(&a)
+		tx.say(&a, "acknowledged", entry.LevelInfo, "acknowledged by %s after %s%s", words.OrUnknown(a.Ack.Who.String()),
+			words.Span(time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond), words.Because(a.Ack.Who.Reason))
+	}
+}
+
+// say records an event. It names a cluster only if the alert is about nothing else: readers of one see no other.
+func (tx Tx) say(a *Alert, what, level, format string, args ...any) {
+	ev := entry.Event{Kind: "alert-" + what, Level: level, Text: fmt.Sprintf("alert %d (%s) ", a.ID, a.Root) + fmt.Sprintf(format, args...)}
+	if len(a.Clusters) == 1 && a.Stages[0].Cluster == a.Clusters[0] {
+		ev.Cluster = a.Clusters[0]
+	}
+	tx.Event(ev)
+}
+
+// Revise applies c, and returns the alert as it is then. It refuses what was concluded from another version.
+func (b *Board) Revise(c Revise, now Moment) (*Alert, *entry.Error) {
+	old, _ := b.open.Get(c.Root)
+	a := *cmp.Or(old, &Alert{})
+	switch {
+	case a.ID != c.ID || a.Version != c.Version:
+		return nil, entry.Errorf(entry.CodeConflict, "that was concluded from another version of the alert")
+	case len(c.Worst) == 0 || len(c.Worst) > maxWorst || level(c.Severity) < 0 || len(c.To) > maxReceivers || (old == nil) != (c.Why == Raised),
+		!slices.Contains([]string{"", Raised, Worse, Louder, Flapping, Reminder, Resolved}, c.Why):
+		return nil, entry.Errorf(entry.CodeInvalid, "that is no revision of an alert")
+	}
+	a.Verdict, a.Version = c.Verdict, now.Index
+	if c.Why != "" {
+		a.Notice, a.Why, a.At = a.Notice+1, c.Why, now.Elapsed
+	}
+	switch lead := a.Lead(); c.Why {
+	case Raised:
+		a.ID, a.Raised = now.Index, now.Wall
+		fallthrough
+	case Worse, Louder:
+		stage := Stage{Kind: lead.Kind, Severity: lead.Severity, Cluster: lead.Cluster, Site: lead.Site, Tier: lead.Tier, Notice: a.Notice, Wall: now.Wall}
+		a.Stages, a.Begun = append(slices.Clone(a.Stages[:min(len(a.Stages), maxStages-1)]), stage), now.Elapsed
+	case Resolved:
+		a.Ended, a.Begun, a.Subjects = now.Wall, now.Elapsed, nil
+	}
+	for _, receiver := range c.To {
+		d := a.Delivery(receiver)
+		d.Owed = a.Notice
+		a.setDelivery(d)
+	}
+	b.put(&a)
+	b.forget()
+	return &a, nil
+}
+
+// Delivered applies c at a wall time, and returns the alert as it is then.
+func (b *Board) Delivered(c Delivered, wall int64) (*Alert, *entry.Error) {
+	a := *cmp.Or(b.Alert(c.Alert), &Alert{})
+	d := a.Delivery(c.Receiver)
+	if c.Notice <= d.Told || c.Notice > a.Notice || d.Owed == 0 {
+		return nil, entry.Errorf(entry.CodeConflict, "notice %d of alert %d is not owed to %s", c.Notice, c.Alert, words.Short(c.Receiver))
+	}
+	d.Told, d.First, d.Last, d.Via = c.Notice, cmp.Or(d.First, wall), wall, words.Short(c.Via)
+	a.setDelivery(d)
+	b.put(&a)
+	return &a, nil
+}
+
+func (a *Alert) setDelivery(d Delivery) {
+	a.Deliveries = slices.Clone(a.Deliveries)
+	if i := slices.IndexFunc(a.Deliveries, func(o Delivery) bool { return o.Receiver == d.Receiver }); i >= 0 {
+		a.Deliveries[i] = d
+	} else {
+		a.Deliveries = append(a.Deliveries, d)
+	}
+}

@@ -1,0 +1,182 @@
+package alert
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// Alert is all that is wrong for one cause, from when it has proven itself until it has been well for a while. It is never
+// changed, only replaced. Wall times are Unix milliseconds by the clock of a leader.
+type Alert struct {
+	ID      uint64 `json:"id" doc:"index of the entry that raised it"`
+	Version uint64 `json:"version" doc:"index of its last revision or acknowledgement"`
+	Verdict
+
+	Raised int64      `json:"raised" doc:"Unix milliseconds"`
+	Ended  int64      `json:"ended,omitempty" doc:"Unix milliseconds; absent while it is open"`
+	At     entry.Time `json:"at" doc:"elapsed time of the log at its last notice"`
+	Begun  entry.Time `json:"begun" doc:"elapsed time of the log at its last stage, or at its end"`
+
+	Notice     int        `json:"notice" doc:"how often there was something to tell of it"`
+	Why        string     `json:"why" enum:"raised,worse,louder,flapping,reminder,resolved" doc:"what the last notice says"`
+	Stages     []Stage    `json:"stages" doc:"as what it was raised, and each time that it got worse or louder"`
+	Ack        *Ack       `json:"acknowledged,omitempty"`
+	Deliveries []Delivery `json:"deliveries,omitempty"`
+}
+
+// Verdict is what the leader says is wrong.
+type Verdict struct {
+	Root     string      `json:"root" doc:"subject of the condition that explains the others"`
+	Severity string      `json:"severity" enum:"info,warning,critical" doc:"the highest that it has had"`
+	Rank     int         `json:"rank" doc:"of the worst that was wrong lately; a higher one is told"`
+	Since    int64       `json:"since" doc:"Unix milliseconds at which the first of it was seen"`
+	Flapping bool        `json:"flapping,omitempty" doc:"it comes and goes, and stays open meanwhile"`
+	Worst    []Condition `json:"conditions" doc:"the worst first; ten at most, as they were at the last revision"`
+	Subjects []string    `json:"subjects,omitempty" doc:"of all conditions that have belonged to it; dropped at its end"`
+	Clusters []string    `json:"clusters,omitempty" doc:"all that it is about"`
+	Tiers    []string    `json:"tiers,omitempty"`
+}
+
+// Stage is an alert at one severity. For an Alertmanager each is an alert with labels of its own, and all end together.
+type Stage struct {
+	Kind     string `json:"kind"`
+	Severity string `json:"severity"`
+	Cluster  string `json:"cluster,omitempty"`
+	Site     string `json:"site,omitempty"`
+	Tier     string `json:"tier,omitempty"`
+	Notice   int    `json:"notice" doc:"with which it began"`
+	Wall     int64  `json:"wall" doc:"Unix milliseconds"`
+}
+
+// What a notice says.
+const (
+	Raised   = "raised"
+	Worse    = "worse"
+	Louder   = "louder"
+	Flapping = "flapping"
+	Reminder = "reminder"
+	Resolved = "resolved"
+)
+
+// Ack says that a person sees to an alert. It then gets no louder, and the next in line is left alone, unless it gets worse.
+type Ack struct {
+	Who    entry.Attribution `json:"who"`
+	Wall   int64             `json:"wall" doc:"Unix milliseconds"`
+	Notice int               `json:"notice" doc:"the last that they could know of"`
+}
+
+// Delivery is how far one receiver is with an alert. It has something to get while Told < Owed; only the newest notice is sent.
+type Delivery struct {
+	Receiver string `json:"receiver"`
+	Owed     int    `json:"owed" doc:"the last notice that is for it"`
+	Told     int    `json:"told,omitempty" doc:"the last that it has taken"`
+	First    int64  `json:"first,omitempty" doc:"Unix milliseconds at which it took the first"`
+	Last     int64  `json:"last,omitempty" doc:"and the last"`
+	Via      string `json:"via,omitempty" doc:"the witness that reached it last"`
+}
+
+// Lead returns the worst of its conditions.
+func (a *Alert) Lead() *Condition { return &a.Worst[0] }
+
+// Open says whether it has not ended.
+func (a *Alert) Open() bool { return a.Why != Resolved }
+
+// Test says whether it is a drill of the pager.
+func (a *Alert) Test() bool { return a.Stages[0].Kind == PagerDrill }
+
+// Heeded says whether somebody has acknowledged it since it last got worse.
+func (a *Alert) Heeded() bool {
+	return a.Ack != nil && a.Ack.Notice >= a.Stages[len(a.Stages)-1].Notice
+}
+
+// Delivery returns that to a receiver; its Owed is 0 if there is none.
+func (a *Alert) Delivery(receiver string) Delivery {
+	if i := slices.IndexFunc(a.Deliveries, func(d Delivery) bool { return d.Receiver == receiver }); i >= 0 {
+		return a.Deliveries[i]
+	}
+	return Delivery{Receiver: receiver}
+}
+
+// Board is the state of this room. Its zero value is empty, and a copy is independent.
+type Board struct {
+	alerts kv.Map[uint64, *Alert]
+	open   kv.Map[string, *Alert] // by root
+	last   kv.Map[string, *Alert] // by root, the one that ended last
+}
+
+// Bounds of the board.
+const (
+	MaxOpen   = 200  // what comes beyond is one alert for each kind
+	maxKept   = 2000 // the oldest that have ended go
+	maxWorst  = 10
+	maxStages = 10
+)
+
+// Alert returns the one of an ID, or nil.
+func (b *Board) Alert(id uint64) *Alert {
+	a, _ := b.alerts.Get(id)
+	return a
+}
+
+// All returns those that are kept, the oldest first.
+func (b *Board) All() iter.Seq2[uint64, *Alert] { return b.alerts.All() }
+
+// Open returns those that have not ended, by root.
+func (b *Board) Open() iter.Seq2[string, *Alert] { return b.open.All() }
+
+// Save returns the stored form.
+func (b *Board) Save() []*Alert { return words.Values(b.alerts.All()) }
+
+// Load takes what Save has returned.
+func (b *Board) Load(stored []*Alert) error {
+	for _, a := range stored {
+		if a == nil || len(a.Worst) == 0 || len(a.Stages) == 0 {
+			return entry.Errorf(entry.CodeInvalid, "an alert is about nothing")
+		}
+		b.put(a)
+	}
+	return nil
+}
+
+func (b *Board) put(a *Alert) {
+	b.alerts = b.alerts.Set(a.ID, a)
+	if a.Open() {
+		b.open = b.open.Set(a.Root, a)
+		return
+	}
+	if open, _ := b.open.Get(a.Root); open != nil && open.ID == a.ID {
+		b.open = b.open.Delete(a.Root)
+	}
+	if last, _ := b.last.Get(a.Root); last == nil || last.ID <= a.ID {
+		b.last = b.last.Set(a.Root, a)
+	}
+}
+
+// forget drops the oldest alert that has ended, if there are too many.
+func (b *Board) forget() {
+	for id, a := range b.alerts.All() {
+		if b.alerts.Len() <= maxKept {
+			return
+		}
+		if !a.Open() {
+			b.alerts = b.alerts.Delete(id)
+			if last, _ := b.last.Get(a.Root); last == a {
+				b.last = b.last.Delete(a.Root)
+			}
+		}
+	}
+}
+
+// Outbox is a board whose alerts are to be sent from here: that of the log while this witness leads, or the one on which a
+// witness keeps that it has no quorum.
+type Outbox interface {
+	// Board returns the present one, or nil while nothing is to be sent from here.
+	Board() *Board
+	// Record keeps that a receiver has taken a notice.
+	Record(ctx context.Context, d Delivered) error
+}

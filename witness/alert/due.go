@@ -1,0 +1,183 @@
+package alert
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// watch is what a leader remembers of an open alert.
+type watch struct {
+	first   entry.Time // when this leader first looked at it
+	last    entry.Time // when something of it held
+	atRank  entry.Time // when something of its rank held
+	revised entry.Time
+	gone    bool
+	returns int // how often all of it went, and something came back
+}
+
+const (
+	settle    = 10 * time.Second // a new leader ends nothing before the others have told it what they see
+	revisions = 10 * time.Second // between two that are news to nobody
+	flaps     = 3                // returns of an open alert that make it flapping
+	reminders = 4                // times Policy.LouderAfter between two
+)
+
+// Follow says that this witness does not lead: it has not seen all that a leader sees.
+func (t *Tracker) Follow() { t.watched = nil }
+
+// Due returns the revisions that the board lacks after the last [Tracker.Look]; none while nothing changes. One that is
+// not taken is made again. Without a receiver no alert is raised.
+func (t *Tracker) Due(v View) (out []Revise) {
+	groups, watched := t.groups(v), map[uint64]*watch{}
+	for root, a := range v.Board.Open() {
+		w := cmp.Or(t.watched[a.ID], &watch{first: v.Now, last: v.Now, atRank: v.Now, revised: v.Now})
+		if t.watched != nil && t.watched[a.ID] == nil { // raised by this leader
+			w.first -= settle
+		}
+		watched[a.ID] = w
+		if r, due := t.revise(v, a, w, groups[root]); due {
+			out, w.revised = append(out, r), v.Now
+		}
+		delete(groups, root)
+	}
+	t.watched = watched
+	for _, root := range slices.Sorted(maps.Keys(groups)) {
+		if g := groups[root]; len(g.proven) > 0 && len(v.Receivers) > 0 {
+			r := Revise{Verdict: g.verdict(Verdict{Root: root}), Why: Raised}
+			last, _ := v.Board.last.Get(root)
+			r.Flapping = g.blinks || last != nil && v.Now-last.Begun < v.Policy.flapWindow()
+			r.Flapping = r.Flapping && r.Worst[0].Kind != PagerDrill
+			r.To = v.takers(&Alert{Begun: v.Now}, &r)
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// revise returns what is to be said of an open alert, of which g holds now; g may be nil.
+func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
+	r := Revise{ID: a.ID, Version: a.Version, Verdict: a.Verdict}
+	if g == nil {
+		w.gone = true
+		if v.Now-w.last < v.quiet(a) || v.Now-w.first < settle {
+			return r, false
+		}
+		for _, d := range a.Deliveries {
+			r.To = append(r.To, d.Receiver)
+		}
+		r.Why = Resolved
+		return r, true
+	}
+	if w.gone {
+		w.returns++
+	}
+	w.last, w.gone = v.Now, false
+	louder := t.louden(v, a, g)
+	if len(g.proven) > 0 {
+		r.Verdict = g.verdict(a.Verdict)
+	}
+	if len(g.proven) > 0 && r.Rank >= a.Rank {
+		w.atRank = v.Now
+	} else if v.Now-w.atRank < max(v.quiet(a), settle) {
+		r.Rank = a.Rank // what was told a moment ago is not told again
+	}
+	switch {
+	case r.Rank > a.Rank:
+		r.Why = words.Either(louder[r.Worst[0].Subject], Louder, Worse)
+	case !a.Flapping && (w.returns >= flaps || g.blinks):
+		r.Why, r.Flapping = Flapping, true
+	case len(louder) > 0 && !a.Heeded() && v.Now-a.At >= reminders*v.Policy.louderAfter():
+		r.Why = Reminder
+	}
+	if len(g.proven) > 0 || r.Why != "" {
+		r.To = v.takers(a, &r)
+	}
+	same := slices.EqualFunc(r.Worst, a.Worst, func(x, y Condition) bool { return x.Subject == y.Subject && x.Kind == y.Kind }) && r.Rank == a.Rank
+	joined := len(r.Subjects) > len(a.Subjects)
+	return r, r.Why != "" || len(r.To) > 0 || joined && len(r.Subjects) <= maxWorst || (joined || !same && !a.Flapping) && v.Now-w.revised >= revisions
+}
+
+// quiet returns how long all has to be well before an alert ends.
+func (v View) quiet(a *Alert) entry.Time {
+	switch {
+	case a.Test():
+		return 0
+	case a.Flapping:
+		return max(v.Policy.flapWindow(), v.Policy.resolveAfter())
+	}
+	return v.Policy.resolveAfter()
+}
+
+// louden makes the conditions of a group more severe that have left something unprotected for long, and returns their subjects.
+func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) {
+	for i, c := range g.proven {
+		since := t.seen[c.Subject].free
+		if !a.Flapping && slices.Contains(a.Subjects, c.Subject) {
+			since = min(since, a.Begun) // it outlasts a leader
+		}
+		was := a.Why != Raised && slices.ContainsFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.rank() > c.rank() })
+		if !KindOf(c.Kind).Louder || !was && (a.Heeded() || v.Now-since < v.Policy.louderAfter()) {
+			continue
+		}
+		loud := *c
+		loud.Severity = Severities[min(level(c.Severity)+1, len(Severities)-1)]
+		if subjects == nil {
+			subjects = map[string]bool{}
+		}
+		g.proven[i], subjects[c.Subject] = &loud, true
+	}
+	return subjects
+}
+
+// verdict returns what is to be said of a group with something proven, after what was said before.
+func (g *group) verdict(before Verdict) Verdict {
+	out := before
+	slices.SortStableFunc(g.proven, func(a, b *Condition) int {
+		return cmp.Or(b.rank()-a.rank(), words.Either(a.Subject == out.Root, 0, 1)-words.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
+	})
+	var clusters, tiers []string
+	out.Worst = nil
+	for _, c := range g.proven {
+		if len(out.Worst) < maxWorst {
+			kept := *c
+			if i := slices.IndexFunc(before.Worst, func(o Condition) bool { return o.Subject == c.Subject }); i >= 0 {
+				kept.Since = min(kept.Since, before.Worst[i].Since)
+			}
+			out.Worst = append(out.Worst, kept)
+		}
+		out.Since = min(cmp.Or(out.Since, c.Since), c.Since)
+		clusters, tiers = append(append(clusters, c.Cluster), c.Affects...), append(append(tiers, c.Tier), c.AffectsTiers...)
+	}
+	out.Subjects, out.Clusters, out.Tiers = union(before.Subjects, g.subjects), union(before.Clusters, clusters), union(before.Tiers, tiers)
+	out.Rank, out.Severity = g.proven[0].rank(), Severities[max(level(before.Severity), level(g.proven[0].Severity))]
+	return out
+}
+
+// union returns the names of two lists, sorted, each once, and no empty one.
+func union(a, b []string) []string {
+	all := slices.DeleteFunc(slices.Concat(a, b), func(name string) bool { return name == "" })
+	slices.Sort(all)
+	return slices.Clip(slices.Compact(all))
+}
+
+// takers returns the receivers that are to get the newest notice of an alert after a revision, and are not owed it yet.
+func (v View) takers(a *Alert, r *Revise) (out []string) {
+	worse := r.Why == Raised || r.Why == Worse
+	for i := range v.Receivers {
+		to := &v.Receivers[i]
+		owed := a.Delivery(to.Name).Owed
+		switch {
+		case r.Why == "" && owed == a.Notice:
+		case level(r.Severity) < to.least() || !matches(to.Tiers, r.Tiers...) || !matches(to.Clusters, r.Clusters...) || !during(to.During, v.Wall):
+		case owed == 0 && to.After > 0 && (worse || a.Heeded() || v.Now-a.Begun < entry.Time(to.After)):
+		default:
+			out = append(out, to.Name)
+		}
+	}
+	return out
+}

@@ -1,0 +1,189 @@
+package alert
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+)
+
+// View is what alerts are concluded from.
+type View struct {
+	Board *Board
+	Declared
+	Now  entry.Time // the elapsed time of the log, or any other that never steps
+	Wall time.Time  // for hours and windows
+}
+
+// Tracker remembers since when each condition holds, which is no part of the state: what does not last costs no entry. Its
+// zero value is ready. It is not safe for concurrent use.
+type Tracker struct {
+	present []Condition          // at the last look
+	seen    map[string]*sighting // by subject
+	watched map[uint64]*watch    // by open alert
+}
+
+// sighting is what is remembered of a subject.
+type sighting struct {
+	since, last entry.Time   // of its present appearance
+	wall        int64        // Unix milliseconds at since
+	free        entry.Time   // since when nothing holds it back
+	there       bool         // at the last look
+	comings     []entry.Time // within blipWindow
+}
+
+// What never lasts long enough to prove itself is told as flapping, if it comes so often.
+const (
+	blips      = 5
+	blipWindow = 15 * time.Minute
+)
+
+// Look takes all conditions that hold now. It is called about once a second, on followers too.
+func (t *Tracker) Look(v View, conditions []Condition) {
+	if t.seen == nil {
+		t.seen = map[string]*sighting{}
+	}
+	grade := v.Policy.grader(v.Wall)
+	t.present = append(t.present[:0], conditions...)
+	for i := range t.present {
+		c := &t.present[i]
+		grade(c)
+		s := t.seen[c.Subject]
+		if s == nil {
+			s = &sighting{}
+			t.seen[c.Subject] = s
+		}
+		if !s.there {
+			s.since, s.free, s.wall, s.there = v.Now, v.Now, v.Wall.UnixMilli(), true
+			s.comings = append(s.comings[max(0, len(s.comings)-blips+1):], v.Now)
+		}
+		if c.Held != "" { // what a plan leaves behind has its whole time to go away
+			s.free, s.comings = v.Now, nil
+		}
+		s.last, c.Since = v.Now, s.wall
+	}
+	for subject, s := range t.seen {
+		if s.there = s.last == v.Now; v.Now-s.last > blipWindow {
+			delete(t.seen, subject)
+		}
+	}
+}
+
+// Describe adds to conditions how severe they are, since when they hold, and which alert they belong to.
+func (t *Tracker) Describe(v View, conditions []Condition) {
+	grade, owners := v.Policy.grader(v.Wall), v.Board.owners()
+	for i := range conditions {
+		c := &conditions[i]
+		grade(c)
+		c.Since = v.Wall.UnixMilli()
+		if s := t.seen[c.Subject]; s != nil && s.there {
+			c.Since = s.wall
+		}
+		if a := owners[c.Subject]; a != nil {
+			c.Alert = a.ID
+			if j := slices.IndexFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject }); j >= 0 {
+				c.Since = min(c.Since, a.Worst[j].Since) // this witness may have been started since
+			}
+		}
+	}
+}
+
+// owners returns the open alerts by the subjects that belong to them.
+func (b *Board) owners() map[string]*Alert {
+	out := map[string]*Alert{}
+	for root, a := range b.Open() {
+		out[root] = a
+		for _, subject := range a.Subjects {
+			out[subject] = a
+		}
+	}
+	return out
+}
+
+// blinks says whether a subject comes too often.
+func (s *sighting) blinks(now entry.Time) bool {
+	return len(s.comings) == blips && now-s.comings[0] <= blipWindow
+}
+
+// group is what holds now of one cause.
+type group struct {
+	proven   []*Condition // those that may be told
+	subjects []string     // of all
+	blinks   bool
+}
+
+// storm is how many alerts of one kind are raised at one look. More have a cause that nobody has named, and are one.
+const storm = 5
+
+// groups sorts the present conditions by the root of the alert that they belong to, or would.
+func (t *Tracker) groups(v View) map[string]*group {
+	floor := len(Severities)
+	for i := range v.Receivers {
+		floor = min(floor, v.Receivers[i].least())
+	}
+	floor = min(floor, level(Warning))
+	owners, wrong, proven := v.Board.owners(), map[string]*Condition{}, map[string]bool{}
+	tellable := func(c *Condition) bool { return c.Held == "" && level(c.Severity) >= floor }
+	isProven := func(c *Condition) bool {
+		s := t.seen[c.Subject]
+		return tellable(c) && (v.Now-s.free >= KindOf(c.Kind).For || s.blinks(v.Now))
+	}
+	for i := range t.present {
+		if c := &t.present[i]; tellable(c) {
+			wrong[c.Subject], proven[c.Subject] = c, proven[c.Subject] || isProven(c)
+		}
+	}
+	// A subject stays with its alert for as long as that is open: what a lost site leaves behind is no news.
+	rootOf := func(c *Condition) string {
+		for range 4 { // causes of causes
+			if a := owners[c.Subject]; a != nil {
+				return a.Root
+			}
+			i := slices.IndexFunc(c.Causes, func(cause string) bool { return wrong[cause] != nil })
+			if i < 0 {
+				break
+			}
+			c = wrong[c.Causes[i]]
+		}
+		return c.Subject
+	}
+	out := map[string]*group{}
+	for i := range t.present {
+		c := &t.present[i]
+		if !tellable(c) && owners[c.Subject] == nil {
+			continue
+		}
+		root := rootOf(c)
+		g := cmp.Or(out[root], &group{})
+		out[root], g.subjects = g, append(g.subjects, c.Subject)
+		if isProven(c) && (owners[root] != nil || proven[root]) { // an effect waits until its cause has proven itself
+			g.proven, g.blinks = append(g.proven, c), g.blinks || t.seen[c.Subject].blinks(v.Now)
+		}
+	}
+	mergeStorms(out, owners, v.Board.open.Len())
+	return out
+}
+
+// mergeStorms makes one group of the new ones of a kind, if they are many, or the board is full.
+func mergeStorms(groups map[string]*group, owners map[string]*Alert, open int) {
+	fresh := map[string][]string{}
+	for _, root := range slices.Sorted(maps.Keys(groups)) {
+		if g := groups[root]; owners[root] == nil && len(g.proven) > 0 {
+			many := "many/" + slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.rank() - b.rank() }).Kind
+			fresh[many] = append(fresh[many], root)
+		}
+	}
+	for many, roots := range fresh {
+		if len(roots) <= storm && open < MaxOpen {
+			continue
+		}
+		all := cmp.Or(groups[many], &group{})
+		for _, root := range roots {
+			all.proven, all.subjects = append(all.proven, groups[root].proven...), append(all.subjects, groups[root].subjects...)
+			delete(groups, root)
+		}
+		groups[many] = all
+	}
+}

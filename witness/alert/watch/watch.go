@@ -1,0 +1,129 @@
+// Package watch gives the tracker of alerts its clock: it looks at the conditions on every witness, and on the leader proposes
+// what follows. A witness without a quorum cannot propose, and keeps that one alert on a board in its memory.
+package watch
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/entry"
+)
+
+// Every is the time between two looks.
+const Every = 500 * time.Millisecond
+
+// Watcher is the tracker of one witness. The fields are set before Run.
+type Watcher struct {
+	Node witness.Node
+	// Conditions returns all that hold now. It does not wait for the network, and what it returns is not changed.
+	Conditions func(witness.View) []alert.Condition
+
+	mu      sync.Mutex
+	tracker alert.Tracker
+	lone    alert.Tracker
+	board   alert.Board // of lone
+	started time.Time
+}
+
+// Run looks until ctx ends.
+func (w *Watcher) Run(ctx context.Context) error {
+	w.started = time.Now()
+	for {
+		for _, r := range w.look() {
+			pctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+			_, err := w.Node.ProposeLocal(pctx, r)
+			cancel()
+			if err != nil && !w.Node.IsLeader() { // else the next look makes it again
+				break
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(Every):
+		}
+	}
+}
+
+func (w *Watcher) view(s *witness.State) alert.View {
+	now := time.Now()
+	return alert.View{Board: &s.Alerts, Declared: s.Config.Alerting(), Now: w.Node.ElapsedAt(now), Wall: now}
+}
+
+func (w *Watcher) look() []alert.Revise {
+	v := w.Node.View()
+	conditions := w.Conditions(v)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	view := w.view(v.State)
+	if i := slices.IndexFunc(conditions, func(c alert.Condition) bool { return c.Kind == alert.NoQuorum }); i >= 0 {
+		w.lookAlone(view, conditions[i:i+1])
+		w.tracker.Look(view, conditions)
+		w.tracker.Follow()
+		return nil
+	}
+	w.lookAlone(view, nil)
+	w.tracker.Look(view, conditions)
+	if !w.Node.IsLeader() {
+		w.tracker.Follow()
+		return nil
+	}
+	return w.tracker.Due(view)
+}
+
+func (w *Watcher) lookAlone(v alert.View, conditions []alert.Condition) {
+	v.Board, v.Now = &w.board, entry.Time(time.Since(w.started))
+	w.lone.Look(v, conditions)
+	for _, r := range w.lone.Due(v) {
+		wall := v.Wall.UnixMilli()
+		_, _ = w.board.Revise(r, alert.Moment{Index: uint64(wall), Wall: wall, Elapsed: v.Now}) // nobody else revises it
+	}
+}
+
+// Describe adds to conditions what [alert.Tracker.Describe] knows.
+func (w *Watcher) Describe(s *witness.State, conditions []alert.Condition) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.tracker.Describe(w.view(s), conditions)
+}
+
+// Log returns the outbox of the alerts in the log.
+func (w *Watcher) Log() alert.Outbox { return logOutbox{w.Node} }
+
+// Lone returns the outbox of the alert that this witness has no quorum.
+func (w *Watcher) Lone() alert.Outbox { return loneOutbox{w} }
+
+type logOutbox struct{ node witness.Node }
+
+func (o logOutbox) Board() *alert.Board {
+	if !o.node.IsLeader() {
+		return nil
+	}
+	return &o.node.State().Alerts
+}
+
+func (o logOutbox) Record(ctx context.Context, d alert.Delivered) error {
+	_, err := o.node.Propose(ctx, d) // through the next leader, if need be: it would send it again
+	return err
+}
+
+type loneOutbox struct{ w *Watcher }
+
+func (o loneOutbox) Board() *alert.Board {
+	o.w.mu.Lock()
+	defer o.w.mu.Unlock()
+	return new(o.w.board)
+}
+
+func (o loneOutbox) Record(_ context.Context, d alert.Delivered) error {
+	o.w.mu.Lock()
+	defer o.w.mu.Unlock()
+	if _, err := o.w.board.Delivered(d, time.Now().UnixMilli()); err != nil {
+		return err
+	}
+	return nil
+}
