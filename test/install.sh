@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the Debian packages that the integration tests run against; "peers" leaves
-# out what only the fencing, image, moving and API laboratories need (test/root.sh).
+# out what only the fencing, image, moving, API and alert laboratories need (test/root.sh).
 # QUORATE_PACKAGES names more of them, for benchmarks.
 # Idempotent: what is there already is neither upgraded nor touched, and no service is started.
 set -eu
@@ -25,6 +25,7 @@ grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
 	ansible-core python3-urllib3
+	prometheus prometheus-alertmanager
 "
 # Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
@@ -63,7 +64,7 @@ fi
 
 # One line per running server of these packages.
 servers() {
-	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy; do
+	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy prometheus prometheus-aler; do
 		pgrep -x "$name" || true
 	done | sort
 }
@@ -85,7 +86,7 @@ if [ -d /run/systemd/system ]; then
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
-	for unit in pgbouncer keepalived nscd mariadb redis-server redis-sentinel valkey-server valkey-sentinel; do
+	for unit in pgbouncer keepalived nscd mariadb redis-server redis-sentinel valkey-server valkey-sentinel prometheus prometheus-alertmanager; do
 		case " $missing " in
 		*" $unit "*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
