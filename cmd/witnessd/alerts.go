@@ -1,13 +1,13 @@
 package main
 
 import (
-	"quorate/witness"
-	"quorate/witness/alert"
+	"quorate/witness/alert/condition"
 	"quorate/witness/alert/watch"
 )
 
 // openAlerts connects what finds conditions with what tells of them.
 func (p *parts) openAlerts() error {
-	p.watcher = &watch.Watcher{Node: p.node, Conditions: func(witness.View) []alert.Condition { return nil }}
+	p.table = &condition.Table{}
+	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"quorate/hw/supervise"
 	"quorate/witness/access/authn"
 	"quorate/witness/access/rejected"
+	"quorate/witness/alert/condition"
 	"quorate/witness/alert/watch"
 	"quorate/witness/audit/trail"
 	"quorate/witness/backup"
@@ -57,6 +58,7 @@ type parts struct {
 	leaver   *away.Leaver
 	notary   *report.Notary
 	plans    *runner.Runner
+	table    *condition.Table
 	watcher  *watch.Watcher
 
 	fronts
