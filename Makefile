@@ -18,9 +18,13 @@ TAGS       := grpcnotrace
 
 QUICK      := -gcflags='all=-l -dwarf=false'
 
-# In the appliance, where each byte is unpacked at each start, other people's packages are not inlined: its EFI file
-# is 2 % smaller. The DNS library stays fast.
-SMALL      := $(foreach p,github.com google.golang.org go.etcd.io quorate/witness/httpapi quorate/witness/recovery quorate/cmd,-gcflags='$(p)/...=-l') -gcflags='github.com/miekg/dns='
+# In the appliance, where each byte is unpacked at each start, calls are inlined only on the way of a write, a DNS answer and
+# a TLS record. The last pattern that matches counts.
+HOT        := runtime/... internal/... sync/... crypto/... vendor/golang.org/x/crypto/... hash/... math/... bufio bytes cmp maps \
+              slices sort strconv strings time unicode/... reflect encoding/binary encoding/base64 encoding/json net net/netip \
+              golang.org/x/net/http2/hpack github.com/miekg/dns quorate/dnsfailover quorate/witness \
+              $(addprefix quorate/witness/,entry kv raft/... etcdapi)
+SMALL      := -gcflags=all=-l $(foreach p,$(HOT),-gcflags=$(p)=)
 
 .PHONY: help build test race lint check sim fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
@@ -39,10 +43,11 @@ test: ## all tests that need no root and no network
 race: ## the same under the race detector
 	$(GO) test -race $(PKGS)
 
-check: lint ## vet, staticcheck, gofumpt, import rules
+check: lint ## vet, staticcheck, gofumpt, import rules, what the linker keeps
 	$(GO) vet -tags integration $(PKGS)
 	$(GO) tool staticcheck $(PKGS)
 	$(GO) test ./test/house
+	GO=$(GO) image/linker-check.sh -tags $(TAGS) ./cmd/witnessd
 
 lint: ## formatting
 	@out=$$($(GO) tool gofumpt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofumpt-formatted:"; echo "$$out"; exit 1; fi
@@ -72,7 +77,7 @@ run: ## the same trio, left running, with commands to play with
 	@GO=$(GO) cmd/witnessd/demo/build.sh $(BIN)
 	$(BIN)/witnessd demo --stay
 
-integration: ## real peers in network namespaces; RUN=patroni|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|pairs|peers|all (root)
+integration: ## real peers in network namespaces; RUN=patroni|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|pairs|recovery|alerts|peers|all (root)
 	test/integration.sh $(RUN)
 
 bench: ## us and the peer in one run; AGAINST=rev: another commit is the peer; SHORT=1; results in out/bench.jsonl (root)
