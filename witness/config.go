@@ -162,6 +162,9 @@ func (c *Config) Alerting() alert.Declared {
 	return alert.Declared{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
 }
 
+// HasReceivers says whether anybody is told of alerts.
+func (c *Config) HasReceivers() bool { return len(c.Receivers) > 0 }
+
 // Settings returns all settings that may have secrets, by the place that they are sealed for:
 // the name of a device, or the place of anything else. They must not be changed.
 func (c *Config) Settings() iter.Seq2[string, map[string]string] {

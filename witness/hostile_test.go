@@ -14,6 +14,7 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/access"
+	"quorate/witness/alert"
 	"quorate/witness/audit"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
@@ -203,6 +204,9 @@ func orders() []entry.Entry {
 		drill.Schedule{Date: drill.Date{Drill: "d", Due: 1, From: 2, Until: 3}, Verdict: drill.Missed, Why: "x", Jump: time.Hour},
 		drill.Announce{Drill: "d", Version: 47, Held: "x"},
 		drill.Skip{Drill: "d", From: 2, By: "anna", Reason: "x"},
+		alert.Revise{Why: alert.Raised, To: []string{"ops"}, Verdict: alert.Verdict{Root: "pager-drill/1", Severity: alert.Critical, Worst: []alert.Condition{{Kind: alert.PagerDrill}}}},
+		alert.Delivered{Alert: 50, Notice: 1, Receiver: "ops", Via: "w1"},
+		alert.Acknowledge{Alert: 50, Who: entry.Attribution{By: "anna"}},
 		drill.AddNote{Note: drill.Note{Of: 47, Kind: drill.NoteAction, Text: "x", Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})

@@ -140,5 +140,8 @@ func (tx *applier) members() member.Tx { return member.Tx{Tx: &tx.Tx, State: &tx
 func (tx *applier) secrets() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
 func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
 
-func (tx *applier) alerts() alert.Tx { return alert.Tx{Tx: &tx.Tx, Board: &tx.State.Alerts} }
 func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Diary} }
+
+func (tx *applier) alerts() alert.Tx {
+	return alert.Tx{Tx: &tx.Tx, Board: &tx.State.Alerts, Drills: tx.drills()}
+}

@@ -90,6 +90,8 @@ const (
 	MayConfigure  Permission = "configure" // the declared configuration and its secrets
 	MayWitnesses  Permission = "witnesses" // who is a witness, and which one leads
 	MayGiveAccess Permission = "access"    // who may do what
+
+	MayAcknowledge Permission = "acknowledge" // an alert
 )
 
 // The roles. That of a cluster's own programs is written cluster:NAME.
@@ -105,8 +107,8 @@ const (
 // roles is the one table of who may do what; an admin may do everything.
 var roles = map[string][]Permission{
 	RoleViewer:   {MayRead},
-	RoleOperator: {MayRead, MaySwitch, MayTest},
-	RoleApprover: {MayRead, MayApprove},
+	RoleOperator: {MayRead, MaySwitch, MayTest, MayAcknowledge},
+	RoleApprover: {MayRead, MayApprove, MayAcknowledge},
 	RoleFencer:   {MayRead, MayTest, MayFence, MayConfirm},
 	roleCluster:  {MayRead, MayUseKeys},
 	Machine:      {MayRead, MayWitnesses},

@@ -27,7 +27,7 @@ type Delivered struct {
 	Via      string `json:"via"` // the witness that sent it
 }
 
-// Acknowledge says that a person sees to an open alert.
+// Acknowledge says that a person sees to an alert, or has.
 type Acknowledge struct {
 	Alert uint64            `json:"alert"`
 	Who   entry.Attribution `json:"who"`
@@ -45,7 +45,14 @@ func (c Acknowledge) Requester() (by, what string) {
 // Tx is one entry while it is applied to the board.
 type Tx struct {
 	*entry.Tx
-	Board *Board
+	Board  *Board
+	Drills Drills
+}
+
+// Drills is what a test alert causes in the drill that it belongs to, in the same entry. Neither fails.
+type Drills interface {
+	Paged(execution uint64, receiver, via string)
+	Acknowledged(execution uint64, who entry.Attribution)
 }
 
 // Commands are those of this room.
@@ -67,7 +74,7 @@ func (tx Tx) revise(c Revise) {
 	if tx.Err = err; err != nil || c.Why == "" {
 		return
 	}
-	level, text := words.Either(a.Severity == Info, entry.LevelInfo, entry.LevelWarn), a.Severity+": "+a.Lead().Text
+	level, text := words.Either(a.Severity == Info, entry.LevelInfo, entry.LevelWarn), a.Severity+": "+a.Lead().Sentence()
 	if !a.Open() {
 		level, text = entry.LevelInfo, "after "+words.Span(time.Duration(a.Ended-a.Since)*time.Millisecond)
 	}
@@ -76,8 +83,12 @@ func (tx Tx) revise(c Revise) {
 
 func (tx Tx) delivered(c Delivered) {
 	a, err := tx.Board.Delivered(c, tx.State.Wall)
-	if tx.Err = err; err == nil {
-		tx.say(a, "delivered", entry.LevelInfo, "notice %d taken by %s, from %s", c.Notice, c.Receiver, words.Short(c.Via))
+	if tx.Err = err; err != nil {
+		return
+	}
+	tx.say(a, "delivered", entry.LevelInfo, "notice %d taken by %s, from %s", c.Notice, c.Receiver, words.Short(c.Via))
+	if execution, ok := a.drill(); ok && a.Open() {
+		tx.Drills.Paged(execution, c.Receiver, words.Short(c.Via))
 	}
 }
 
@@ -93,13 +104,16 @@ func (tx Tx) acknowledge(c Acknowledge) {
 		tx.Board.put(&a)
 		tx.say(&a, "acknowledged", entry.LevelInfo, "acknowledged by %s after %s%s", words.OrUnknown(a.Ack.Who.String()),
 			words.Span(time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond), words.Because(a.Ack.Who.Reason))
+		if execution, ok := a.drill(); ok {
+			tx.Drills.Acknowledged(execution, a.Ack.Who)
+		}
 	}
 }
 
 // say records an event. It names a cluster only if the alert is about nothing else: readers of one see no other.
 func (tx Tx) say(a *Alert, what, level, format string, args ...any) {
 	ev := entry.Event{Kind: "alert-" + what, Level: level, Text: fmt.Sprintf("alert %d (%s) ", a.ID, a.Root) + fmt.Sprintf(format, args...)}
-	if len(a.Clusters) == 1 && a.Stages[0].Cluster == a.Clusters[0] {
+	if len(a.Scope()) == 1 {
 		ev.Cluster = a.Clusters[0]
 	}
 	tx.Event(ev)
@@ -125,6 +139,9 @@ func (b *Board) Revise(c Revise, now Moment) (*Alert, *entry.Error) {
 		a.ID, a.Raised = now.Index, now.Wall
 		fallthrough
 	case Worse, Louder:
+		if old == nil || old.Heeded() {
+			a.Waits = now.Elapsed
+		}
 		stage := Stage{Kind: lead.Kind, Severity: lead.Severity, Cluster: lead.Cluster, Site: lead.Site, Tier: lead.Tier, Notice: a.Notice, Wall: now.Wall}
 		a.Stages, a.Begun = append(slices.Clone(a.Stages[:min(len(a.Stages), maxStages-1)]), stage), now.Elapsed
 	case Resolved:

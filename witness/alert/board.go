@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strconv"
+	"strings"
 
 	"quorate/witness/entry"
 	"quorate/witness/kv"
@@ -21,6 +23,7 @@ type Alert struct {
 	Ended  int64      `json:"ended,omitempty" doc:"Unix milliseconds; absent while it is open"`
 	At     entry.Time `json:"at" doc:"elapsed time of the log at its last notice"`
 	Begun  entry.Time `json:"begun" doc:"elapsed time of the log at its last stage, or at its end"`
+	Waits  entry.Time `json:"waits" doc:"elapsed time of the log since which it waits for an acknowledgement"`
 
 	Notice     int        `json:"notice" doc:"how often there was something to tell of it"`
 	Why        string     `json:"why" enum:"raised,worse,louder,flapping,reminder,resolved" doc:"what the last notice says"`
@@ -88,6 +91,20 @@ func (a *Alert) Open() bool { return a.Why != Resolved }
 
 // Test says whether it is a drill of the pager.
 func (a *Alert) Test() bool { return a.Stages[0].Kind == PagerDrill }
+
+// Scope returns the clusters for which somebody needs a right; none if it is about more than clusters, and takes one for everything.
+func (a *Alert) Scope() []string {
+	if slices.ContainsFunc(a.Stages, func(s Stage) bool { return s.Cluster == "" }) || slices.ContainsFunc(a.Worst, func(c Condition) bool { return c.Cluster == "" }) {
+		return nil
+	}
+	return a.Clusters
+}
+
+// drill returns the execution of the drill that a test alert belongs to, whose number is the name of its subject.
+func (a *Alert) drill() (execution uint64, ok bool) {
+	execution, err := strconv.ParseUint(strings.TrimPrefix(a.Root, PagerDrill+"/"), 10, 64)
+	return execution, err == nil && a.Test()
+}
 
 // Heeded says whether somebody has acknowledged it since it last got worse.
 func (a *Alert) Heeded() bool {

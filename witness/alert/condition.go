@@ -1,8 +1,10 @@
 package alert
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"quorate/witness/health"
@@ -98,6 +100,14 @@ func Subject(kind, name string) string {
 		return kind
 	}
 	return kind + "/" + name
+}
+
+// Sentence returns the text after the name of what it is about.
+func (c *Condition) Sentence() string {
+	if of := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS); of != "" && !strings.HasPrefix(c.Text, of) {
+		return of + ": " + c.Text
+	}
+	return c.Text
 }
 
 // rank orders conditions by how much they need a person.

@@ -23,6 +23,7 @@ type watch struct {
 const (
 	settle    = 10 * time.Second // a new leader ends nothing before the others have told it what they see
 	revisions = 10 * time.Second // between two that are news to nobody
+	outage    = 5 * time.Minute  // see staysDown
 	flaps     = 3                // returns of an open alert that make it flapping
 	reminders = 4                // times Policy.LouderAfter between two
 )
@@ -52,7 +53,7 @@ func (t *Tracker) Due(v View) (out []Revise) {
 			last, _ := v.Board.last.Get(root)
 			r.Flapping = g.blinks || last != nil && v.Now-last.Begun < v.Policy.flapWindow()
 			r.Flapping = r.Flapping && r.Worst[0].Kind != PagerDrill
-			r.To = v.takers(&Alert{Begun: v.Now}, &r)
+			r.To = v.takers(&Alert{Waits: v.Now}, &r)
 			out = append(out, r)
 		}
 	}
@@ -89,6 +90,8 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	switch {
 	case r.Rank > a.Rank:
 		r.Why = words.Either(louder[r.Worst[0].Subject], Louder, Worse)
+	case a.Flapping && t.staysDown(v, a, g):
+		r.Why = Worse
 	case !a.Flapping && (w.returns >= flaps || g.blinks):
 		r.Why, r.Flapping = Flapping, true
 	case len(louder) > 0 && !a.Heeded() && v.Now-a.At >= reminders*v.Policy.louderAfter():
@@ -100,6 +103,14 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	same := slices.EqualFunc(r.Worst, a.Worst, func(x, y Condition) bool { return x.Subject == y.Subject && x.Kind == y.Kind }) && r.Rank == a.Rank
 	joined := len(r.Subjects) > len(a.Subjects)
 	return r, r.Why != "" || len(r.To) > 0 || joined && len(r.Subjects) <= maxWorst || (joined || !same && !a.Flapping) && v.Now-w.revised >= revisions
+}
+
+// staysDown says whether an outage that began after the last stage of an alert has lasted: flapping must not hide it.
+func (t *Tracker) staysDown(v View, a *Alert, g *group) bool {
+	return slices.ContainsFunc(g.proven, func(c *Condition) bool {
+		s := t.seen[c.Subject]
+		return KindOf(c.Kind).Weight == Outage && s.free > a.Begun && v.Now-s.free >= outage
+	})
 }
 
 // quiet returns how long all has to be well before an alert ends.
@@ -167,14 +178,13 @@ func union(a, b []string) []string {
 
 // takers returns the receivers that are to get the newest notice of an alert after a revision, and are not owed it yet.
 func (v View) takers(a *Alert, r *Revise) (out []string) {
-	worse := r.Why == Raised || r.Why == Worse
 	for i := range v.Receivers {
 		to := &v.Receivers[i]
 		owed := a.Delivery(to.Name).Owed
 		switch {
 		case r.Why == "" && owed == a.Notice:
 		case level(r.Severity) < to.least() || !matches(to.Tiers, r.Tiers...) || !matches(to.Clusters, r.Clusters...) || !during(to.During, v.Wall):
-		case owed == 0 && to.After > 0 && (worse || a.Heeded() || v.Now-a.Begun < entry.Time(to.After)):
+		case owed == 0 && to.After > 0 && (a.Heeded() || v.Now-a.Waits < entry.Time(to.After)):
 		default:
 			out = append(out, to.Name)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/witness/entry"
+	"quorate/witness/words"
 )
 
 // View is what alerts are concluded from.
@@ -114,8 +115,11 @@ type group struct {
 	blinks   bool
 }
 
-// storm is how many alerts of one kind are raised at one look. More have a cause that nobody has named, and are one.
-const storm = 5
+// More alerts of one kind than storm within stormWindow have a cause that nobody has named, and are one.
+const (
+	storm       = 5
+	stormWindow = 2 * time.Minute
+)
 
 // groups sorts the present conditions by the root of the alert that they belong to, or would.
 func (t *Tracker) groups(v View) map[string]*group {
@@ -162,12 +166,12 @@ func (t *Tracker) groups(v View) map[string]*group {
 			g.proven, g.blinks = append(g.proven, c), g.blinks || t.seen[c.Subject].blinks(v.Now)
 		}
 	}
-	mergeStorms(out, owners, v.Board.open.Len())
+	v.mergeStorms(out, owners)
 	return out
 }
 
 // mergeStorms makes one group of the new ones of a kind, if they are many, or the board is full.
-func mergeStorms(groups map[string]*group, owners map[string]*Alert, open int) {
+func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
 	fresh := map[string][]string{}
 	for _, root := range slices.Sorted(maps.Keys(groups)) {
 		if g := groups[root]; owners[root] == nil && len(g.proven) > 0 {
@@ -175,8 +179,14 @@ func mergeStorms(groups map[string]*group, owners map[string]*Alert, open int) {
 			fresh[many] = append(fresh[many], root)
 		}
 	}
+	lately := map[string]int{}
+	for root, a := range v.Board.Open() {
+		if many := "many/" + a.Stages[0].Kind; v.Now-a.Begun < stormWindow {
+			lately[many] += words.Either(root == many, storm, 1)
+		}
+	}
 	for many, roots := range fresh {
-		if len(roots) <= storm && open < MaxOpen {
+		if len(roots)+lately[many] <= storm && v.Board.open.Len() < MaxOpen {
 			continue
 		}
 		all := cmp.Or(groups[many], &group{})

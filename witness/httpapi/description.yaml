@@ -26,6 +26,7 @@ document:
     - {name: clusters, description: "Who holds a service, and why"}
     - {name: configuration, description: What is declared}
     - {name: dns, description: "Zones, their keys, and pools"}
+    - {name: alerts, description: "What is wrong, and who is told"}
     - {name: drills, description: "Recovery that is practised, and its reports"}
     - {name: events, description: What happens}
     - {name: fencing, description: "Powering hosts off and on, with proof"}
@@ -273,7 +274,8 @@ words:
 # says it of time.Duration and entry.Duration.
 units:
   unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
-    BackupBody.last, Who.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from]
+    BackupBody.last, Who.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
+    Alert.since, Condition.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
   unix-seconds: [Certificate.from, Certificate.until]
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,

@@ -138,6 +138,12 @@ func (a *API) operations() map[string][]operation {
 			// To accept a result takes an approver: see noteInput.needs.
 			{id: "add-note", route: "POST /v1/reports/{id}/notes", may: access.MaySwitch, serve: answers(a.addNote), summary: "Add to a report what only people know, or accept its result"},
 		},
+		"alerts": { // those about one ask for their permission again, for all its clusters
+			{id: "list-alerts", route: "GET /v1/alerts", may: access.MayRead, part: true, serve: reads(a.listAlerts), summary: "The alerts that are open, or all that are kept"},
+			{id: "get-alert", route: "GET /v1/alerts/{alert}", may: access.MayRead, part: true, serve: reads(a.getAlert), summary: "One alert: what is wrong, and who was told when"},
+			{id: "acknowledge-alert", route: "POST /v1/alerts/{alert}/acknowledge", may: access.MayAcknowledge, part: true, serve: answers(a.acknowledge), summary: "Say that somebody sees to an alert"},
+			{id: "review-alerts", route: "GET /v1/alert-review", may: access.MayRead, serve: reads(reviewAlerts), summary: "The alerts of a month that nobody has acknowledged"},
+		},
 		"events": {
 			{id: "list-events", route: "GET /v1/events", may: access.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},
 			{id: "follow-events", route: "GET /v1/events/stream", may: access.MayRead, part: true, live: true, serve: raw(a.eventStream), summary: "Events as they happen, as server-sent events: id is the sequence number, data the event"},

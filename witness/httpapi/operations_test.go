@@ -14,6 +14,7 @@ import (
 	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 	"quorate/witness/member"
@@ -162,6 +163,10 @@ var calls = map[string]struct {
 	"propagation":           {"/v1/propagation", "", readers},
 	"list-external-records": {"/v1/external-records", "", everybody},
 	"list-drills":           {"/v1/drills", "", everybody},
+	"list-alerts":           {"/v1/alerts", "", everybody},
+	"get-alert":             {"/v1/alerts/99999", "", readers},
+	"acknowledge-alert":     {"/v1/alerts/99999/acknowledge", `{}`, []string{"admin", "operator", "approver"}},
+	"review-alerts":         {"/v1/alert-review", "", readers},
 	"drill-history":         {"/v1/drills/history", "", readers},
 	"run-drill":             {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"skip-drill":            {"/v1/drills/check/skip", `{"reason":"r"}`, []string{"admin", "operator"}},
@@ -257,6 +262,10 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		if strings.HasPrefix(tc.path, "/v1/executions/99999") { // one that has taken the cluster from pg2
 			earlier := recovery.Execution{Mode: recovery.ModePlanned, Who: want, Config: l.State().ConfigVersion, Aims: []recovery.Aim{{Cluster: "demo", From: "pg2", Epoch: 1}}}
 			fresh.mem.Do(t, recovery.StartCmd{Execution: earlier})
+			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
+		}
+		if id == "acknowledge-alert" {
+			fresh.mem.Do(t, alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Severity: alert.Warning, Worst: make([]alert.Condition, 1)}})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		last := l.State().LastEvent()

@@ -144,6 +144,9 @@ var meanings = map[string]string{
 
 	"alerts": "when an alert is raised, how severe it is, and when it ends",
 
+	"+alerts.windows": "in its times nobody is told of what it matches",
+	"-alerts.windows": "what it has held back is told",
+
 	"+receivers": "it is told of the alerts that it matches, those that are open too: try it with `witnessctl alert test NAME`",
 	"-receivers": "it is told nothing more, not even the end of what is open",
 	"receivers":  "what it is told, or how: try it with `witnessctl alert test NAME`",

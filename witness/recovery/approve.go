@@ -30,7 +30,9 @@ func asks(line []string, name string, roles []string) bool {
 
 // ask lets the first n of the line answer.
 func (tx Tx) ask(e *Execution, s *Step, n int) {
-	s.Asked = min(n, len(s.Approvers))
+	if s.Asked = min(n, len(s.Approvers)); s.ID == AlarmGate { // its alert asks
+		return
+	}
 	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", fmt.Sprintf("waits for %s by %s%s: `witnessctl execution approve %d --reason TEXT` within %s",
 		words.Count(max(s.Count, 1)-len(s.Approvals), "approval"), words.OrName(words.Some(s.Approvers[:s.Asked], 10), "whoever may approve"),
 		words.Either(s.Text == "", "", " ("+s.Text+")"), e.ID, words.Span(s.Began+s.Limit()-tx.now())))
@@ -56,6 +58,8 @@ func (tx Tx) answer(c Answer) {
 	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
 	case s.Kind != StepApprove:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "step %s of execution %d is no gate", s.ID, e.ID)
+	case s.ID == AlarmGate:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "execution %d is a drill of the pager: acknowledge its alert as you would a real one, `witnessctl alert ack ID`", e.ID)
 	case strings.TrimSpace(a.Who.By) == "" || strings.TrimSpace(a.Who.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "say who answers (--by), and why (--reason)")
 	case a.Deny:
@@ -84,6 +88,27 @@ func (tx Tx) answer(c Answer) {
 	tx.settle(e)
 }
 
+// AlarmGate is the id of the gate at which a drill of the pager waits until its test alert is acknowledged. No declared id has a colon.
+const AlarmGate = "alert:acknowledge"
+
+// Acknowledged opens the [AlarmGate] of an execution, unless its time is over.
+func (tx Tx) Acknowledged(id uint64, who entry.Attribution) {
+	e := tx.State.Execution(id)
+	if e == nil || !e.Alarms() || tx.now() > e.Step(AlarmGate).Began+e.Step(AlarmGate).Limit() {
+		return
+	}
+	e, s := tx.open(id, AlarmGate, Running)
+	s.Approvals = []Approval{{Who: who, At: tx.now(), Hash: e.Hash}}
+	tx.close(e, s, Outcome{OK: true, Text: words.OrUnknown(who.String()) + " has acknowledged the test alert" + words.Because(who.Reason)})
+	tx.settle(e)
+}
+
+// Alarms says whether it waits at the [AlarmGate].
+func (e *Execution) Alarms() bool {
+	s := e.Step(AlarmGate)
+	return s != nil && s.State == Running && e.Open()
+}
+
 // openable refuses a gate that those who are declared now could not open. Of people whom only an identity provider knows nothing is
 // known, so it can be overridden.
 func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
@@ -94,7 +119,7 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 			could[person(name)] = true
 		}
 	}
-	if open || len(could) >= max(s.Count, 1) {
+	if open || s.ID == AlarmGate || len(could) >= max(s.Count, 1) {
 		return nil
 	}
 	return []health.Finding{e.judged(no("gate.nobody", "gate %s could not be opened: it wants %s by %s, and %d who may approve for %s are declared%s; see `witnessctl access list`",

@@ -172,6 +172,8 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "no answer from endpoint %s", s.Endpoint)
 	case s.Kind == StepDrill:
 		return say(false, "%s", s.Text)
+	case s.ID == AlarmGate:
+		return say(false, "nobody has acknowledged the test alert; `witnessctl alert list` shows who was told")
 	case s.Kind == StepApprove:
 		return say(false, "%d of %d have agreed; `witnessctl execution approve %d --reason TEXT`", len(s.Approvals), max(s.Count, 1), e.ID)
 	case s.For > 0:

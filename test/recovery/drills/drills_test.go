@@ -29,7 +29,6 @@ drills:
 - {name: spare-stuck, kind: fence-test, cluster: demo, for: 19s, within: 20s}
 - {name: backup, kind: restore, cluster: demo, host: db2}
 - {name: check, kind: dry-run, cluster: demo}
-- {name: page, kind: alert, cluster: demo, approvers: [carl, bob], next_after: 2s}
 - name: move
   kind: switchover
   cluster: demo
@@ -258,12 +257,9 @@ func (r *rig) restore(t *testing.T) {
 // move has the other kinds, and leaves the reports of which docs/reports.md has a picture.
 func (r *rig) move(t *testing.T) {
 	r.ends(t, r.begin(t, "check"), drill.Passed)
-	id := r.begin(t, "page")
-	r.WaitSays(t, lab.Bound, "agrees", "execution", "approve", fmt.Sprint(id), "--by", "bob", "--reason", "awake")
-	must.Equal(t, r.ends(t, id, drill.Passed).People >= 2*time.Second, true, "bob is second in line")
 	holder := lab.Await(t, lab.Bound, "a holder", r.db.Leader)
 	must.Contain(t, r.WaitSays(t, lab.Bound, "passed: `witnessctl report", "drill", "run", "move", "--reason", "practice"), "back:switchover-demo")
-	id = r.begin(t, "move")
+	id := r.begin(t, "move")
 	result := r.ends(t, id, drill.Passed)
 	must.Equal(t, result.Measured && result.Lost == 0 && lab.Await(t, lab.Bound, "a holder", r.db.Leader) == holder, true, result)
 	r.Ctl(t, "report", "note", fmt.Sprint(id), "action", "Practise it under the load of a working day.", "--owner", "bob", "--due", "2027-03-31", "--by", "anna")

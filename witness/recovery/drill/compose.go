@@ -181,11 +181,8 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 	case Restore:
 		return []recovery.StepSpec{{ID: "restore", Kind: recovery.StepHook, Cluster: s.Cluster, Host: subject, Command: recovery.CommandRestore, Timeout: limit}}
 	}
-	text := fmt.Sprintf("this is drill %s, and nothing is wrong with %s: acknowledge it as you would an alarm", s.Name, s.Cluster)
-	return []recovery.StepSpec{
-		{ID: "alarm", Kind: recovery.StepNotify, Cluster: s.Cluster, Endpoint: s.Endpoint, Text: text},
-		{ID: "acknowledge", Kind: recovery.StepApprove, Approvers: s.Approvers, NextAfter: s.NextAfter, Text: text, Timeout: entry.Duration(s.answerTime())},
-	}
+	// The gate closes before the dead-man timer does, since it says better why.
+	return []recovery.StepSpec{{ID: recovery.AlarmGate, Kind: recovery.StepApprove, Text: "somebody acknowledges the test alert", Timeout: limit - limit/10}}
 }
 
 // thereAndBack returns the plan, the generated way back unless the plan has its own, and the wait until all is protected.

@@ -21,7 +21,7 @@ drills:
   - {name: spare, kind: fence-test, cluster: db, for: 1m}
   - {name: lose, kind: witness-loss}
   - {name: backup, kind: restore, cluster: db, host: scratch}
-  - {name: page, kind: alert, cluster: db, endpoint: pager, approvers: [anna, bob], next_after: 5m}
+  - {name: page, kind: alert, cluster: db}
   - {name: check, kind: dry-run, plan: p}
 `
 
@@ -44,7 +44,8 @@ func TestEachKindPasses(t *testing.T) {
 	}
 	must.Equal(t, said, "  s w1 w2 scratch    ")
 	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
-	must.Equal(t, w.s.Diary.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "the second in line has answered")
+	must.Equal(t, w.s.Diary.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
+	must.Contain(t, w.s.Diary.Notes(w.s.Diary.Results("page")[0].ID)[0].Text, "receiver pager has taken the test alert")
 	must.Equal(t, w.s.Diary.Results("check")[0].Again, 1)
 }
 
@@ -149,9 +150,9 @@ func TestAllFaultsAtOnce(t *testing.T) {
   - {name: b, kind: switchover, cluster: nope, plan: nope, every: 1h, warn: 2h}
   - {name: c, kind: witness-loss, for: 1s}
   - {name: d, kind: restore, cluster: db}
-  - {name: e, kind: alert, cluster: db, endpoint: sql, approvers: [anna, bob], next_after: 1h}`),
+  - {name: e, kind: alert, cluster: db, host: scratch}`),
 		"drills[0].kind", "drills[0].every", "drills[0].windows[0]", "drills[1].name", "drills[1].to", "drills[1].within", "never be due", "that of one of them",
-		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].warn", "a `for` of 10s", "scratch place", "driver webhook", "the last of them is asked")
+		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].warn", "a `for` of 10s", "scratch place", "drills[5].host")
 	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteAim}}).Code, entry.CodeInvalid)
 }
 

@@ -22,15 +22,12 @@ type Spec struct {
 	Name string `json:"name" yaml:"name"`
 	Kind string `json:"kind" yaml:"kind"`
 
-	Cluster   string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
-	Plan      string         `json:"plan,omitempty" yaml:"plan,omitempty"`             // instead of a cluster
-	To        string         `json:"to,omitempty" yaml:"to,omitempty"`                 // a site or a member; default the best standby
-	Host      string         `json:"host,omitempty" yaml:"host,omitempty"`             // the spare (default: each in turn), or where a backup is restored
-	Witness   string         `json:"witness,omitempty" yaml:"witness,omitempty"`       // that leaves; default each in turn
-	For       entry.Duration `json:"for,omitempty" yaml:"for,omitempty"`               // how long the spare is off, or the witness away
-	Endpoint  string         `json:"endpoint,omitempty" yaml:"endpoint,omitempty"`     // the webhook that raises the alarm
-	Approvers []string       `json:"approvers,omitempty" yaml:"approvers,omitempty"`   // who is to acknowledge it
-	NextAfter entry.Duration `json:"next_after,omitempty" yaml:"next_after,omitempty"` // after which the next of them is asked
+	Cluster string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
+	Plan    string         `json:"plan,omitempty" yaml:"plan,omitempty"`       // instead of a cluster
+	To      string         `json:"to,omitempty" yaml:"to,omitempty"`           // a site or a member; default the best standby
+	Host    string         `json:"host,omitempty" yaml:"host,omitempty"`       // the spare (default: each in turn), or where a backup is restored
+	Witness string         `json:"witness,omitempty" yaml:"witness,omitempty"` // that leaves; default each in turn
+	For     entry.Duration `json:"for,omitempty" yaml:"for,omitempty"`         // how long the spare is off, or the witness away
 
 	Every   string         `json:"every,omitempty" yaml:"every,omitempty"`     // 30d, 12h; none = only by hand
 	Windows []string       `json:"windows,omitempty" yaml:"windows,omitempty"` // in which the whole drill lies, see calendar.Parse; none = any time
@@ -71,7 +68,7 @@ var Kinds = []Kind{
 	{FenceTest, "a spare is proven off and comes back; its cluster keeps its holder, and is protected afterwards", 15 * time.Minute, true, []string{"cluster", "host", "for"}},
 	{WitnessLoss, "the other witnesses decide while one is away, each cluster keeps its holder, and the witness comes back by itself", 3 * time.Minute, true, []string{"witness", "for"}},
 	{Restore, "the newest backup is restored in a scratch place, and can be read", 2 * time.Hour, false, []string{"cluster", "host"}},
-	{Alert, "a person acknowledges the alarm in time", 30 * time.Minute, false, []string{"cluster", "endpoint", "approvers", "next_after"}},
+	{Alert, "a person acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
 }
 
 // KindOf returns a kind; the zero Kind if there is none of that name.
@@ -137,6 +134,7 @@ func (s *Spec) Clusters(d recovery.Declared) []string {
 type Config interface {
 	recovery.Config
 	Drill(name string) *Spec
+	HasReceivers() bool
 }
 
 func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04 UTC") }

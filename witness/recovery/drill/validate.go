@@ -38,8 +38,8 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 		if s.Kind == FenceTest && cfg.Cluster(s.Cluster) != nil && !leased(s.Cluster) {
 			v.Add(at+".cluster", "the witnesses do not know which node of %q runs its resources, so none is surely a spare", s.Cluster)
 		}
-		texts := slices.Concat([]string{s.Scenario}, s.Aims, s.Assumptions, s.ThirdParties, s.Approvers)
-		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties), len(s.Approvers)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > words.MaxNote }) {
+		texts := slices.Concat([]string{s.Scenario}, s.Aims, s.Assumptions, s.ThirdParties)
+		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > words.MaxNote }) {
 			v.Add(at, "drill %q has a list of more than %d texts, or a text of more than %d characters", s.Name, maxTexts, words.MaxNote)
 		}
 	}
@@ -54,7 +54,7 @@ func (s *Spec) validateTimes(v *host.Validator, at string) {
 	case s.Warn < 0 || p > 0 && time.Duration(s.Warn) >= p:
 		v.Add(at+".warn", "the warning has to come between one drill and the next")
 	}
-	if s.Within < 0 || s.For < 0 || s.NextAfter < 0 || s.Limit() > day || s.Limit() <= s.lasts() {
+	if s.Within < 0 || s.For < 0 || s.Limit() > day || s.Limit() <= s.lasts() {
 		v.Add(at+".within", "the dead-man timer has to be longer than `for`, and at most 24h; no time is negative")
 	}
 	if max(len(s.Windows), len(s.Blocked)) > maxWindows {
@@ -91,7 +91,6 @@ func UnknownZones(all []Spec) (out []host.Fault) {
 func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config) {
 	set := map[string]bool{
 		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "for": s.For != 0,
-		"endpoint": s.Endpoint != "", "approvers": len(s.Approvers) > 0, "next_after": s.NextAfter != 0,
 	}
 	for _, key := range words.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
@@ -112,7 +111,6 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	declared("cluster", s.Cluster, spec != nil)
 	declared("plan", s.Plan, d.Plan(s.Plan) != nil)
 	declared("host", s.Host, cfg.Host(s.Host) != nil)
-	declared("endpoint", s.Endpoint, d.Endpoint(s.Endpoint) != nil)
 	lacks(s.Kind != WitnessLoss && set["cluster"] == set["plan"], words.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
 	for _, name := range s.Clusters(d) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
@@ -134,11 +132,6 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	case Restore:
 		lacks(s.Host == "", "a host whose agent restores the backup in its scratch place")
 	case Alert:
-		lacks(d.Endpoint(s.Endpoint) != nil && d.Endpoint(s.Endpoint).Driver != recovery.DriverWebhook, "an endpoint with the driver webhook")
-		lacks(s.NextAfter > 0 && (len(s.Approvers) < 2 || time.Duration(s.NextAfter) >= s.answerTime()/time.Duration(len(s.Approvers)-1)),
-			"two approvers or more for next_after, and a `within` in which the last of them is asked")
+		lacks(!cfg.HasReceivers(), "a receiver to page: see docs/alerts.md")
 	}
 }
-
-// answerTime is how long an alarm waits for a person: the gate closes before the dead-man timer does, since it says better why.
-func (s *Spec) answerTime() time.Duration { return s.Limit() - s.Limit()/10 }

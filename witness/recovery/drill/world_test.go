@@ -3,6 +3,7 @@ package drill_test
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -29,7 +31,8 @@ hosts:
   - {name: scratch, addresses: [10.0.0.3]}
 tiers: [{name: gold, rto: 5s, rpo: 1s}]
 clusters: [{name: db, kind: patroni, tier: gold, members: [{name: n, host: n}, {name: s, host: s}]}]
-endpoints: [{name: sql, driver: postgres, cluster: db}, {name: pool, driver: pgbouncer, cluster: db}, {name: pager, driver: webhook}]
+endpoints: [{name: sql, driver: postgres, cluster: db}, {name: pool, driver: pgbouncer, cluster: db}]
+receivers: [{name: pager, driver: webhook}]
 `
 
 func config(t *testing.T, more string) (cfg witness.Config) {
@@ -138,8 +141,12 @@ func (w *world) work(e *recovery.Execution) {
 		case s.State != recovery.Running:
 		case s.ID == drill.StepLeave:
 			w.away = w.now.Add(w.s.Diary.Running.For + 5*time.Second)
-		case s.Kind == recovery.StepApprove && !w.deaf && s.Asked > 1:
-			_ = w.do(recovery.Answer{Execution: e.ID, Step: s.ID, Approval: recovery.Approval{Who: entry.Attribution{By: "bob", Reason: "awake"}, Hash: e.Hash}})
+		case s.ID == recovery.AlarmGate && !w.deaf && w.led+w.s.Leaderless-s.Began >= 5*time.Minute:
+			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "test")
+			_ = w.do(alert.Revise{Why: alert.Raised, To: []string{"pager"}, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
+			id := w.s.Index
+			_ = w.do(alert.Delivered{Alert: id, Notice: 1, Receiver: "pager", Via: "w1"})
+			_ = w.do(alert.Acknowledge{Alert: id, Who: entry.Attribution{By: "bob"}})
 		case s.Endpoint != "" || s.Agent != "" && !w.deaf:
 			if slices.Contains(s.Checks, recovery.CheckLoss) {
 				end.Outcome.Measured = &recovery.Measurement{RecoveryTime: w.outage, Loss: &recovery.Loss{}}

@@ -26,7 +26,7 @@ drills:
   - {name: spare, kind: fence-test, cluster: db, for: 1m, every: 7d, windows: [*office], blocked: *holidays}
   - {name: lose, kind: witness-loss, every: 7d, warn: 1h, windows: ["Sun 00:30-03:00 Europe/Dublin"], blocked: *holidays}
   - {name: backup, kind: restore, cluster: db, host: scratch, every: 7d, windows: ["Sat 22:00-04:00 Europe/Dublin"], blocked: *holidays}
-  - {name: page, kind: alert, cluster: db, endpoint: pager, approvers: [anna, bob], next_after: 5m, every: 30d, windows: [*office], blocked: *holidays}
+  - {name: page, kind: alert, cluster: db, every: 30d, windows: [*office], blocked: *holidays}
   - {name: check, kind: dry-run, cluster: db, every: 1d, blocked: *holidays}
 `
 

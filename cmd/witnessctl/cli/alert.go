@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/alert"
+	"quorate/witness/doctor"
+	"quorate/witness/httpapi"
+	"quorate/witness/words"
+)
+
+func (a *app) alertCommand() command {
+	one, open := cobra.ExactArgs(1), func(ctx context.Context) ([]string, error) {
+		body, err := fetch[httpapi.AlertsBody](ctx, a, "/v1/alerts")
+		return each(body.Alerts, func(al *alert.Alert) string { return fmt.Sprint(al.ID) }), err
+	}
+	return command{
+		use: "alert", short: "Who was told of what, and who sees to it", example: "  witnessctl alert list\n  witnessctl alert ack 4711",
+		sub: []command{
+			{use: "list", flags: a.listAlerts, short: "The alerts that are open", example: "  witnessctl alert list\n  witnessctl alert list --all"},
+			{
+				use: "show ID", args: one, complete: open, run: show(a, "/v1/alerts/%s", writeAlert), short: "One alert: what is wrong, what to do, and who was told when",
+				example: "  witnessctl alert show 4711",
+			},
+			{
+				use: "ack ID", args: one, complete: open, changes: recorded, run: a.acknowledge, short: "Say that you see to it: it gets no louder, and the next in line is left alone",
+				example: "  witnessctl alert ack 4711 --reason 'on my way to the rack'",
+			},
+			{
+				use: "review [MONTH]", args: cobra.MaximumNArgs(1), run: a.reviewAlerts, short: "The alerts of a month that nobody has acknowledged; default the last",
+				example: "  witnessctl alert review\n  witnessctl alert review 2027-03",
+			},
+		},
+	}
+}
+
+func (a *app) listAlerts(c *cobra.Command) action {
+	all, limit := c.Flags().Bool("all", false, "those that have ended too"), c.Flags().Int("limit", alert.MaxOpen, "how many, the newest")
+	return func(ctx context.Context, _ []string) error {
+		return do(ctx, a, get("/v1/alerts", query("all", fmt.Sprint(*all), "limit", fmt.Sprint(*limit))), func(w io.Writer, body *httpapi.AlertsBody) {
+			readOnlyNote(w, &body.Meta)
+			t := &table{head: []string{"No.", "Since", "Severity", "State", "Told", "What"}}
+			for _, al := range body.Alerts {
+				told := each(al.Deliveries, func(d alert.Delivery) string { return d.Receiver + words.Either(d.Told < d.Owed, " (not yet)", "") })
+				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), words.OrName(words.Some(told, 3), "nobody"), al.Lead().Sentence())
+			}
+			t.write(w)
+			switch {
+			case body.Receivers == 0:
+				fmt.Fprintln(w, "no receiver is declared, so nobody is told anything: see docs/alerts.md; `witnessctl status` shows what is wrong")
+			case len(body.Alerts) == 0:
+				fmt.Fprintln(w, words.Either(*all, "there was no alert", "no alert is open"))
+			}
+		})
+	}
+}
+
+func alertState(al *alert.Alert) string {
+	switch {
+	case !al.Open():
+		return "resolved"
+	case al.Heeded():
+		return "acknowledged"
+	}
+	return words.Either(al.Flapping, "flapping", "open")
+}
+
+func writeAlert(w io.Writer, body *httpapi.AlertBody) {
+	readOnlyNote(w, &body.Meta)
+	al := body.Alert
+	fmt.Fprintf(w, "Alert %d, %s, %s: %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.Lead().Kind).Title)
+	if len(al.Clusters) > 0 {
+		fmt.Fprintf(w, "about %s\n", words.Some(al.Clusters, 20))
+	}
+	for _, c := range al.Worst {
+		fmt.Fprintf(w, "%s (%s)\n", c.Sentence(), c.Kind)
+		if al.Open() {
+			fmt.Fprintf(w, "    next: %s\n", c.Next)
+			doctor.WriteSteps(w, c.Do)
+		}
+	}
+	type line struct {
+		wall int64
+		text string
+	}
+	lines := []line{{al.Since, "first seen"}}
+	for i, s := range al.Stages {
+		lines = append(lines, line{s.Wall, fmt.Sprintf("%s as %s, %s", words.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
+	}
+	for _, d := range al.Deliveries {
+		if d.Told > 0 {
+			lines = append(lines, line{d.First, d.Receiver + " was told"})
+		}
+		if d.Last > d.First {
+			lines = append(lines, line{d.Last, fmt.Sprintf("%s has taken notice %d, from %s", d.Receiver, d.Told, d.Via)})
+		}
+	}
+	if al.Ack != nil {
+		lines = append(lines, line{al.Ack.Wall, "acknowledged by " + words.OrUnknown(al.Ack.Who.String()) + words.Because(al.Ack.Who.Reason)})
+	}
+	if !al.Open() {
+		lines = append(lines, line{al.Ended, "resolved"})
+	}
+	slices.SortStableFunc(lines, func(a, b line) int { return int(a.wall - b.wall) })
+	for _, l := range lines {
+		fmt.Fprintf(w, "  %s  %s\n", when(l.wall), l.text)
+	}
+	for _, d := range al.Deliveries {
+		if d.Told < d.Owed {
+			fmt.Fprintf(w, "%s has not taken the last notice yet: `witnessctl alert test %[1]s` says why\n", d.Receiver)
+		}
+	}
+	if len(al.Deliveries) == 0 {
+		fmt.Fprintln(w, "no receiver takes it: look at severity, tiers, clusters, during and after of each")
+	}
+}
+
+func (a *app) acknowledge(ctx context.Context, args []string) error {
+	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), httpapi.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *httpapi.AlertBody) {
+		if ack := body.Alert.Ack; ack != nil {
+			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, words.OrUnknown(ack.Who.String()), when(ack.Wall))
+		}
+	})
+}
+
+func (a *app) reviewAlerts(ctx context.Context, args []string) error {
+	return do(ctx, a, get("/v1/alert-review", query("month", optional(args, 0))), func(w io.Writer, body *httpapi.AlertReviewBody) {
+		readOnlyNote(w, &body.Meta)
+		t, count := &table{head: []string{"Times", "", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
+		for _, u := range body.Unheeded {
+			count += u.Count
+			t.add(fmt.Sprint(u.Count), strings.Repeat("▇", min(u.Count, 20)), u.Kind, u.Root, u.Severity, words.Span(u.Longest.Round(time.Second)), fmt.Sprint(u.Last))
+		}
+		fmt.Fprintf(w, "%s: %s sent, %d of them acknowledged by nobody\n", body.Month, words.Count(body.Alerts, "alert"), count)
+		t.write(w)
+	})
+}

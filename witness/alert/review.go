@@ -1,0 +1,80 @@
+package alert
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// Review is what came of the alerts that were raised in one month and sent to somebody. Drills and news do not count.
+type Review struct {
+	Month    string     `json:"month" doc:"2027-03, in UTC"`
+	Alerts   int        `json:"alerts"`
+	Unheeded []Unheeded `json:"unheeded" doc:"those that nobody has acknowledged, the most frequent first"`
+}
+
+// Unheeded are the alerts of one kind and cause that nobody has acknowledged: each is noise, or was missed.
+type Unheeded struct {
+	Kind     string        `json:"kind"`
+	Root     string        `json:"root"`
+	Severity string        `json:"severity" enum:"info,warning,critical" doc:"the highest"`
+	Count    int           `json:"count"`
+	Longest  time.Duration `json:"longest" doc:"nanoseconds that one of them was open"`
+	Last     uint64        `json:"last" doc:"the newest of them"`
+}
+
+// MonthLayout is that of a month, for package time.
+const MonthLayout = "2006-01"
+
+// LastMonth returns the month before that of a time, in UTC.
+func LastMonth(now time.Time) string {
+	return now.UTC().AddDate(0, 0, -now.UTC().Day()).Format(MonthLayout)
+}
+
+// Review returns that of a month. What is still open counts until now.
+func (b *Board) Review(month string, now time.Time) Review {
+	out, at := Review{Month: month, Unheeded: []Unheeded{}}, map[[2]string]int{}
+	for id, a := range b.All() {
+		kind := a.Stages[0].Kind
+		if len(a.Deliveries) == 0 || a.Test() || KindOf(kind).Once || time.UnixMilli(a.Raised).UTC().Format(MonthLayout) != month {
+			continue
+		}
+		if out.Alerts++; a.Ack != nil {
+			continue
+		}
+		key := [2]string{kind, a.Root}
+		if _, known := at[key]; !known {
+			at[key], out.Unheeded = len(out.Unheeded), append(out.Unheeded, Unheeded{Kind: kind, Root: a.Root})
+		}
+		u := &out.Unheeded[at[key]]
+		u.Count, u.Last, u.Severity = u.Count+1, id, Severities[max(level(u.Severity), level(a.Severity))]
+		u.Longest = max(u.Longest, time.Duration(cmp.Or(a.Ended, now.UnixMilli())-a.Raised)*time.Millisecond)
+	}
+	slices.SortStableFunc(out.Unheeded, func(a, b Unheeded) int { return b.Count - a.Count })
+	return out
+}
+
+// reviewDays is for how many days of a month the review of the last is a condition: long enough for a receiver with office hours.
+const reviewDays = 4
+
+// Monthly returns the review of the last month as a condition, in the first days of a month and if it lists anything.
+func (b *Board) Monthly(now time.Time) []Condition {
+	if now.UTC().Day() > reviewDays {
+		return nil
+	}
+	r := b.Review(LastMonth(now), now)
+	var count int
+	var names []string
+	for _, u := range r.Unheeded {
+		count, names = count+u.Count, append(names, words.Count(u.Count, "time")+" "+u.Root)
+	}
+	if count == 0 {
+		return nil
+	}
+	c := New(AlertsUnheeded, r.Month, "nobody has acknowledged %d of the %s of %s: %s", count, words.Count(r.Alerts, "alert"), r.Month, words.Some(names, 10))
+	c.Do = []health.Remedy{{Text: "mend what comes again and again, and lower the severity of what needs nobody; this has the list:", Run: "witnessctl alert review " + r.Month}}
+	return []Condition{c}
+}

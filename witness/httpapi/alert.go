@@ -1,0 +1,109 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/alert"
+	"quorate/witness/entry"
+)
+
+// AlertsBody are the alerts that the reader may see, the newest first.
+type AlertsBody struct {
+	Meta
+	More
+	Alerts    []*alert.Alert `json:"alerts"`
+	Receivers int            `json:"receivers" doc:"how many are declared; without one no alert is raised"`
+}
+
+// AlertBody is one alert.
+type AlertBody struct {
+	Meta
+	Alert *alert.Alert `json:"alert"`
+}
+
+// AlertReviewBody is what came of the alerts of a month.
+type AlertReviewBody struct {
+	Meta
+	alert.Review
+}
+
+// AcknowledgeOrder says who sees to an alert.
+type AcknowledgeOrder struct {
+	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
+	Reason string `json:"reason,omitempty" doc:"a comment, for the record"`
+}
+
+type alertsInput struct {
+	ReadInput
+	Page
+	All bool `query:"all" doc:"those that have ended too"`
+}
+
+// AlertPath names an alert.
+type AlertPath struct {
+	ID uint64 `path:"alert" doc:"number of the alert"`
+}
+
+type alertInput struct {
+	AlertPath
+	ReadInput
+}
+
+type acknowledgeInput struct {
+	AlertPath
+	Body AcknowledgeOrder
+}
+
+type reviewInput struct {
+	ReadInput
+	Month string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"in UTC; default the last"`
+}
+
+func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput) (AlertsBody, error) {
+	out, sees := AlertsBody{Alerts: []*alert.Alert{}, Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
+	for _, al := range s.Alerts.All() {
+		if (in.All || al.Open()) && seesAll(sees, al.Scope()) {
+			out.Alerts = append(out.Alerts, al)
+		}
+	}
+	out.Alerts, out.More = paged(out.Alerts, in.Page, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
+	return out, nil
+}
+
+// alert returns one for somebody who has a permission for all that it is about.
+func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access.Permission) (AlertBody, error) {
+	al := s.Alerts.Alert(id)
+	err := a.permitAll(ctx, s, may, cmp.Or(al, &alert.Alert{}).Scope())
+	if err == nil && al == nil {
+		err = errorf(entry.CodeNotFound, "there is no alert %d, or not any more: `witnessctl alert list --all` shows those that are kept", id)
+	}
+	return AlertBody{Alert: al}, err
+}
+
+func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (AlertBody, error) {
+	return a.alert(ctx, s, in.ID, access.MayRead)
+}
+
+func (a *API) acknowledge(ctx context.Context, in *acknowledgeInput) (AlertBody, error) {
+	s, err := a.read(ctx, true) // the message may be faster than this witness
+	if err != nil {
+		return AlertBody{}, err
+	}
+	if _, err := a.alert(ctx, s, in.ID, access.MayAcknowledge); err != nil {
+		return AlertBody{}, err
+	}
+	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
+	if _, err := a.propose(ctx, alert.Acknowledge{Alert: in.ID, Who: who}); err != nil {
+		return AlertBody{}, err
+	}
+	return a.alert(ctx, a.b.State(), in.ID, access.MayAcknowledge)
+}
+
+func reviewAlerts(_ context.Context, s *witness.State, in *reviewInput) (AlertReviewBody, error) {
+	now := time.Now()
+	return AlertReviewBody{Review: s.Alerts.Review(cmp.Or(in.Month, alert.LastMonth(now)), now)}, nil
+}
