@@ -51,7 +51,9 @@ func (a *app) listAlerts(c *cobra.Command) action {
 				told := each(al.Deliveries, func(d alert.Delivery) string { return d.Receiver + words.Either(d.Told < d.Owed, " (not yet)", "") })
 				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), words.OrName(words.Some(told, 3), "nobody"), al.Lead().Sentence())
 			}
-			t.write(w)
+			if len(body.Alerts) > 0 {
+				t.write(w)
+			}
 			switch {
 			case body.Receivers == 0:
 				fmt.Fprintln(w, "no receiver is declared, so nobody is told anything: see docs/alerts.md; `witnessctl status` shows what is wrong")
@@ -133,12 +135,14 @@ func (a *app) acknowledge(ctx context.Context, args []string) error {
 func (a *app) reviewAlerts(ctx context.Context, args []string) error {
 	return do(ctx, a, get("/v1/alert-review", query("month", optional(args, 0))), func(w io.Writer, body *httpapi.AlertReviewBody) {
 		readOnlyNote(w, &body.Meta)
-		t, count := &table{head: []string{"Times", "", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
+		t, count := &table{head: []string{"Times", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
 		for _, u := range body.Unheeded {
 			count += u.Count
-			t.add(fmt.Sprint(u.Count), strings.Repeat("▇", min(u.Count, 20)), u.Kind, u.Root, u.Severity, words.Span(u.Longest.Round(time.Second)), fmt.Sprint(u.Last))
+			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, words.Span(u.Longest.Round(time.Second)), fmt.Sprint(u.Last))
 		}
 		fmt.Fprintf(w, "%s: %s sent, %d of them acknowledged by nobody\n", body.Month, words.Count(body.Alerts, "alert"), count)
-		t.write(w)
+		if count > 0 {
+			t.write(w)
+		}
 	})
 }

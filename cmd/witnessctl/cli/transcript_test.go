@@ -13,8 +13,10 @@ import (
 	"quorate/test/golden"
 	"quorate/test/must"
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
@@ -168,6 +170,16 @@ func (tr *trio) event(what string) {
 				{Kind: host.SignalCheck, Pool: "web", Target: "south", Down: what == "both fall", Detail: "answers"},
 			}})
 		}
+	case "demo is told to be down":
+		tr.mem.Configure(tr.t, func(cfg *witness.Config) {
+			cfg.Receivers = []alert.Receiver{{Name: "pager", Driver: "ntfy"}, {Name: "mail", Driver: "email"}}
+		})
+		c := alert.New(alert.ClusterDown, "demo", "down: db1 could not be proven off")
+		c.Cluster, c.Severity, c.Next, c.Do = "demo", alert.Critical, "it stays down", []health.Remedy{{Run: "witnessctl fence confirm-off db1"}}
+		tr.apply(alert.Revise{Why: alert.Raised, To: []string{"pager", "mail"}, Verdict: alert.Verdict{
+			Root: c.Subject, Severity: c.Severity, Since: tr.mem.State().Wall, Worst: []alert.Condition{c}, Clusters: []string{"demo"},
+		}})
+		tr.apply(alert.Delivered{Alert: tr.mem.State().Index, Notice: 1, Receiver: "pager", Via: "w1"})
 	case "w2 dies":
 		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive = false })
 	default:

@@ -1,0 +1,25 @@
+package condition
+
+import (
+	"fmt"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+)
+
+// Pager is the source of what is told about the telling itself: the test alert of a drill, and the review of the last month.
+func Pager(v witness.View) []alert.Condition {
+	s := v.State
+	out := s.Alerts.Monthly(time.Now())
+	if run := s.Diary.Running; run != nil {
+		if e := s.Execution(run.Execution); e != nil && e.Alarms() {
+			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "TEST: this is drill %s, and nothing is wrong; acknowledge it as you would a real alert", run.Drill)
+			for _, aim := range e.Aims {
+				c.Cluster, c.Tier = aim.Cluster, aim.Tier
+			}
+			out = append(out, c)
+		}
+	}
+	return out
+}
