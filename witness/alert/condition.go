@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/witness/health"
+	"quorate/witness/words"
 )
 
 // The severities, as the rules of a Prometheus mixin name them.
@@ -33,6 +34,26 @@ type Kind struct {
 	Once     bool          // it is news rather than a fault: its end is told to no person
 	Title    string        // what is wrong, in a few words without names
 	Next     string        // what will happen if nobody does anything
+
+	// The rest of its runbook.
+	Means string // whole sentences
+	Ends  string // completes "It ends"
+	Do    string // whole sentences
+}
+
+// Runbook returns all that a person has to know of the kind, as text that is Markdown too.
+func (k *Kind) Runbook() string {
+	told := "told at once"
+	switch {
+	case slices.Contains(DoctorsKinds, *k):
+		told = "found by the doctor only"
+	case k.Severity == Info:
+		told = "told only to those who ask for it"
+	case k.For > 0:
+		told = "told after " + words.Span(k.For)
+	}
+	return fmt.Sprintf("## %s\n%s (%s, %s%s)\n\n- What it means: %s\n- If nobody acts: %s.\n- It ends %s.\n- What to do: %s\n",
+		k.ID, k.Title, k.Severity, told, words.Either(k.Louder, ", louder while it lasts", ""), k.Means, k.Next, k.Ends, k.Do)
 }
 
 // The weights of a kind.
