@@ -2,6 +2,7 @@ package main
 
 import (
 	"quorate/witness/alert/condition"
+	"quorate/witness/alert/send"
 	"quorate/witness/alert/watch"
 )
 
@@ -10,5 +11,11 @@ func (p *parts) openAlerts() error {
 	p.table = &condition.Table{}
 	p.table.Sources = append(p.table.Sources, condition.Pager)
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
+	p.courier = &send.Courier{
+		Node: p.node, Logged: p.watcher.Log(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
+		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.Reveal, Metrics: send.NewMetrics(p.reg), Log: p.log,
+	}
+	p.node.Handle(send.Method, p.courier.Answer)
+	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
 	return nil
 }

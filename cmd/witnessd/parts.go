@@ -16,6 +16,7 @@ import (
 	"quorate/witness/access/authn"
 	"quorate/witness/access/rejected"
 	"quorate/witness/alert/condition"
+	"quorate/witness/alert/send"
 	"quorate/witness/alert/watch"
 	"quorate/witness/audit/trail"
 	"quorate/witness/backup"
@@ -60,6 +61,7 @@ type parts struct {
 	plans    *runner.Runner
 	table    *condition.Table
 	watcher  *watch.Watcher
+	courier  *send.Courier
 
 	fronts
 }

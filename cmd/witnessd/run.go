@@ -72,6 +72,7 @@ func (p *parts) workers() []worker {
 
 		// Telling people.
 		p.watcher.Run,
+		p.courier.Run,
 
 		// Trust.
 		p.gate.Run,

@@ -67,7 +67,7 @@ var uses = map[string][]string{
 	"witness/audit/trail":     {"hw"},
 	"witness/access/rejected": {"witness/drift"},
 	"witness/member/machine":  {"image/settings", "image/update", "hw"},
-	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner"},
+	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/send"},
 	"fencing":                 nil,
 	"dnsfailover":             {"witness/connlimit", "dnsfailover"},
 	"hw/supervise":            {"hw"},
@@ -89,6 +89,7 @@ var uses = map[string][]string{
 	"witness/recovery/haproxy":   {"fencing"},
 	"witness/recovery/pgbouncer": {"fencing"},
 	"witness/recovery/webhook":   {"fencing"},
+	"witness/alert/send":         {"fencing", "witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
 }
 
 func TestImports(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"quorate/fencing/watchdog"
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/alert/send"
 	"quorate/witness/host"
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
@@ -70,6 +71,9 @@ func Checks(device func(host.Device) error) manifest.Checks {
 					_, err := open(runner.Env{}, &e, e.Settings)
 					out = append(out, faults("endpoints", "endpoint", i, e.Name, err)...)
 				}
+			}
+			for i, r := range cfg.Receivers {
+				out = append(out, faults("receivers", "receiver", i, r.Name, send.Check(&r, manifest.Mask))...)
 			}
 			out = append(out, alert.Unknown(cfg.Alerting())...)
 			out = append(out, drill.UnknownZones(cfg.Drills)...)

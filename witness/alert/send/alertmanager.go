@@ -1,0 +1,240 @@
+package send
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness/alert"
+	"quorate/witness/recovery/webhook"
+	"quorate/witness/words"
+)
+
+// alertmanager is one instance, by its API v2. It forgets what is not sent again, and shares no alert with its peers: so it
+// gets no notices, but all that is on the board, again and again, as from Prometheus.
+type alertmanager struct {
+	client *webhook.Client
+	url    *url.URL
+	resend time.Duration
+
+	mu        sync.Mutex
+	inhibited map[uint64]inhibition // by alert that has ended
+}
+
+// inhibition is what held back an alert at its end. Nothing shows that later, so only the witness that sent the end knows.
+type inhibition struct {
+	by   []string  // fingerprints
+	seen time.Time // when one of them was last active
+}
+
+const (
+	resolvedFor  = 15 * time.Minute // for which an end is sent again, as by Prometheus
+	silencesKept = 120 * time.Hour  // Alertmanager's default retention: by then it has forgotten whom it told
+	leastLife    = time.Minute      // of an alert that is not sent again: an election must not end it
+	batch        = 64
+	maxInstances = 9
+)
+
+func openAlertmanagers(o *opening) (out []target) {
+	addresses, resend := "", time.Minute
+	o.readLogin(fencing.Fields{"url": &addresses, "resend": &resend})
+	if resend < time.Second || resend > 3*time.Minute {
+		o.Add("resend: has to be between 1s and 3m")
+	}
+	all := list(addresses)
+	if len(all) == 0 || len(all) > maxInstances {
+		o.Add("url: name each instance, at most %d, as in http://am1:9093, http://am2:9093", maxInstances)
+	}
+	for _, text := range all {
+		u := o.address("url", text)
+		if strings.Contains(u.Path, "/api/v") {
+			o.Add("url: ends before /api/v2")
+		}
+		out = append(out, &alertmanager{client: &o.client, url: u, resend: resend, inhibited: map[uint64]inhibition{}})
+	}
+	return out
+}
+
+// posted is an alert of the API. The last three fields are only read.
+type posted struct {
+	Labels      map[string]string `json:"labels"`
+	Annotations map[string]string `json:"annotations"`
+	StartsAt    time.Time         `json:"startsAt"`
+	EndsAt      time.Time         `json:"endsAt"`
+	Link        string            `json:"generatorURL,omitempty"`
+
+	UpdatedAt   time.Time `json:"updatedAt,omitzero"`
+	Fingerprint string    `json:"fingerprint,omitempty"`
+	Status      struct {
+		InhibitedBy []string `json:"inhibitedBy"`
+	} `json:"status,omitzero"`
+}
+
+// labels identify a stage. That of a lone alert has none that differs between witnesses.
+func labels(m *message, s alert.Stage) map[string]string {
+	name := "Quorate"
+	for word := range strings.FieldsFuncSeq(s.Kind, func(r rune) bool { return r == '-' }) {
+		name += strings.ToUpper(word[:1]) + word[1:]
+	}
+	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": words.Short(m.alert.Root), "trio": m.trio}
+	if !m.lone {
+		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notice)})
+	}
+	if m.alert.Test() || s.Kind == testKind {
+		out["test"] = "true"
+	} else if m.brief {
+		out["late"] = "true" // or the end of the alert itself would end this one unseen
+	}
+	maps.DeleteFunc(out, func(_, value string) bool { return value == "" })
+	return out
+}
+
+// alerts returns one for each stage of a message.
+func (m *message) alerts(now, ends time.Time) (out []posted) {
+	notes := map[string]string{"summary": m.title, "description": m.body, "witness": m.witness}
+	if m.runbook != "" {
+		notes["runbook_url"] = m.runbook
+	}
+	for _, s := range m.stages {
+		starts := time.UnixMilli(min(s.Wall, now.UnixMilli(), ends.UnixMilli())) // it may be by the clock of another leader
+		out = append(out, posted{Labels: labels(m, s), Annotations: notes, StartsAt: starts.UTC(), EndsAt: ends.UTC(), Link: m.link})
+	}
+	return out
+}
+
+// send takes what is brief: Alertmanager says nothing of an alert that comes resolved, so it fires for a while.
+func (am *alertmanager) send(ctx context.Context, m *message) error {
+	now := time.Now()
+	return am.post(ctx, m.alerts(now, now.Add(4*am.resend)))
+}
+
+// sync posts those of a receiver's alerts that are open or have ended lately.
+func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all []*alert.Alert) error {
+	var out []posted
+	now := time.Now()
+	active := sync.OnceValue(func() []posted { return get[posted](ctx, am, "alerts") })
+	silences := sync.OnceValue(func() []silence { return get[silence](ctx, am, "silences") })
+	if s.lone { // all have the same labels
+		all = all[max(0, len(all)-1):]
+	}
+	for _, a := range slices.Backward(all) {
+		d, ended := a.Delivery(receiver), time.UnixMilli(a.Ended)
+		if a.Open() {
+			if !s.lone || !am.overruled(active(), s, a, now) {
+				out = append(out, s.word(a, d).alerts(now, now.Add(max(4*am.resend, leastLife)))...)
+			}
+			continue
+		}
+		if late(a, d) || d.Told >= d.Owed && (d.First == d.Last || now.Sub(ended) > silencesKept) {
+			continue
+		}
+		fresh := d.Told < d.Owed || now.Sub(time.UnixMilli(d.Last)) < resolvedFor
+		stages := s.word(a, d).alerts(now, ended)
+		inhibited := am.wasInhibited(a.ID, stages, fresh, active, now)
+		for _, p := range stages {
+			again := s.lone && slices.ContainsFunc(active(), func(o posted) bool { return maps.Equal(o.Labels, p.Labels) && o.StartsAt.After(ended) })
+			if !again && (fresh || inhibited || slices.ContainsFunc(silences(), func(o silence) bool { return o.hid(&p, now) })) {
+				out = append(out, p)
+			}
+		}
+	}
+	return am.post(ctx, out)
+}
+
+// overruled says whether a leader, which proves its majority before it sends, has sent an alert since this witness lost
+// its own. This one is then merely cut off, and that is the leader's to tell.
+func (am *alertmanager) overruled(active []posted, s sender, a *alert.Alert, now time.Time) bool {
+	return slices.ContainsFunc(active, func(o posted) bool {
+		return o.Labels["trio"] == s.trio && o.Labels["alert_id"] != "" && o.Labels["test"] == "" && o.Annotations["witness"] != s.witness &&
+			o.UpdatedAt.UnixMilli() > a.Since && now.Sub(o.UpdatedAt) < 2*am.resend+attemptTime
+	})
+}
+
+// wasInhibited says whether something that inhibited an alert at its end has been active lately.
+func (am *alertmanager) wasInhibited(id uint64, stages []posted, fresh bool, active func() []posted, now time.Time) bool {
+	am.mu.Lock()
+	in, known := am.inhibited[id]
+	am.mu.Unlock()
+	if !fresh && !known {
+		return false
+	}
+	for _, o := range active() {
+		if slices.ContainsFunc(stages, func(p posted) bool { return maps.Equal(o.Labels, p.Labels) }) && len(o.Status.InhibitedBy) > 0 {
+			in.by, in.seen = o.Status.InhibitedBy, now
+		}
+		if slices.Contains(in.by, o.Fingerprint) {
+			in.seen = now
+		}
+	}
+	am.mu.Lock()
+	defer am.mu.Unlock()
+	am.inhibited[id] = in
+	maps.DeleteFunc(am.inhibited, func(_ uint64, in inhibition) bool { return now.Sub(in.seen) > resolvedFor })
+	return now.Sub(in.seen) <= resolvedFor
+}
+
+type silence struct {
+	StartsAt, EndsAt time.Time
+	Matchers         []struct {
+		Name, Value string
+		IsRegex     bool
+		IsEqual     *bool // absent: true
+	}
+}
+
+// hid says whether a silence has covered the end of an alert, and is not long over. An end that falls into a silence is
+// dropped, and the API shows no alert that has ended: so the matching is done here.
+func (s *silence) hid(p *posted, now time.Time) bool {
+	if s.StartsAt.After(p.EndsAt.Add(resolvedFor)) || now.After(s.EndsAt.Add(resolvedFor)) {
+		return false
+	}
+	for _, m := range s.Matchers {
+		is := p.Labels[m.Name] == m.Value
+		if m.IsRegex {
+			is, _ = regexp.MatchString("^(?:"+m.Value+")$", p.Labels[m.Name]) // Alertmanager has compiled it
+		}
+		if is != (m.IsEqual == nil || *m.IsEqual) {
+			return false
+		}
+	}
+	return true
+}
+
+func (am *alertmanager) post(ctx context.Context, all []posted) error {
+	for some := range slices.Chunk(all, batch) {
+		if _, err := am.client.Do(ctx, postJSON(am.url.JoinPath("api/v2/alerts"), some)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// get returns a list, or nothing: what it tells only refines what is posted, and must not keep that from being posted.
+func get[T any](ctx context.Context, am *alertmanager, what string) (out []T) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTime/5)
+	defer cancel()
+	_, _ = am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2", what), Answer: &out})
+	return out
+}
+
+func (am *alertmanager) probe(ctx context.Context) (string, error) {
+	var status struct {
+		VersionInfo struct{ Version string }
+		Cluster     struct{ Peers []struct{} }
+	}
+	if _, err := am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2/status"), Answer: &status}); err != nil {
+		return "", err
+	}
+	if status.VersionInfo.Version == "" {
+		return "", &webhook.Failure{Text: am.url.Host + " answers, but not as an Alertmanager does: is the URL right?", Final: true}
+	}
+	return fmt.Sprintf("%s is Alertmanager %s in a cluster of %d", am.url.Host, words.Short(status.VersionInfo.Version), max(1, len(status.Cluster.Peers))), nil
+}

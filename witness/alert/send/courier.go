@@ -1,0 +1,165 @@
+package send
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// Courier is all that one witness sends. The fields are set before Run.
+type Courier struct {
+	Node         witness.Node
+	Logged, Lone alert.Outbox
+	Trio         string // the name of the witnesses together
+	API          string // URL of this one, for links
+	Dial         Dial
+	// Reveal returns settings with their secrets in clear.
+	Reveal  func(place string, settings map[string]string) (map[string]string, error)
+	Metrics Metrics
+	Log     *slog.Logger
+
+	mu        sync.Mutex
+	receivers map[string]*receiver // replaced, never changed
+}
+
+// Metrics count by receiver.
+type Metrics struct{ sent, failed *prometheus.CounterVec }
+
+// NewMetrics registers those of a courier.
+func NewMetrics(reg prometheus.Registerer) Metrics {
+	counter := func(name, help string) *prometheus.CounterVec {
+		c := prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "quorate", Name: name, Help: help}, []string{"receiver"})
+		reg.MustRegister(c)
+		return c
+	}
+	return Metrics{
+		counter("notifications_total", "Notices of alerts that a receiver has taken, counted by the witness that had to deliver them."),
+		counter("notifications_failed_total", "Attempts to deliver to a receiver that failed through every witness that was tried."),
+	}
+}
+
+// receiver is one that is open on this witness.
+type receiver struct {
+	alert.Receiver // with its secrets in clear, unless there is err
+	targets        []target
+	err            error // why this witness cannot use them; another may
+	lanes          []*lane
+	stop           context.CancelFunc
+}
+
+// reopen is the time after which a receiver with an error is opened again: a data key or a file may have come.
+const reopen = 5 * time.Second
+
+// Run keeps lanes for the receivers that are declared, until ctx ends. What was owed to one that is removed is dropped.
+func (c *Courier) Run(ctx context.Context) error {
+	var lanes sync.WaitGroup
+	defer lanes.Wait()
+	var config *witness.Config
+	var again <-chan time.Time
+	for {
+		changed := c.Node.Changed()
+		if now := c.Node.State().Config; now != config {
+			if config, again = now, nil; !c.follow(ctx, &lanes, now.Receivers) {
+				again = time.After(reopen)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-again:
+			config = nil
+		}
+	}
+}
+
+func (c *Courier) open(spec alert.Receiver) *receiver {
+	r := &receiver{Receiver: spec}
+	settings, sealed := c.Reveal(spec.Place(), spec.Settings)
+	if sealed == nil {
+		r.Settings = settings
+	}
+	r.targets, r.err = open(r.Driver, r.Settings, c.Dial)
+	r.err = cmp.Or(sealed, r.err)
+	return r
+}
+
+// follow starts and stops lanes, and says whether all receivers can be used.
+func (c *Courier) follow(ctx context.Context, lanes *sync.WaitGroup, declared []alert.Receiver) (usable bool) {
+	before, next := c.opened(), map[string]*receiver{}
+	usable = true
+	for _, spec := range declared {
+		r := c.open(spec)
+		if old := before[r.Name]; old != nil && old.Driver == r.Driver && maps.Equal(old.Settings, r.Settings) && (old.err == nil) == (r.err == nil) {
+			r = old
+		}
+		next[r.Name], usable = r, usable && r.err == nil
+	}
+	for name, old := range before {
+		if next[name] != old {
+			old.stop()
+		}
+		if next[name] == nil {
+			c.Metrics.sent.DeleteLabelValues(name)
+			c.Metrics.failed.DeleteLabelValues(name)
+		}
+	}
+	for name, r := range next {
+		if r == before[name] {
+			continue
+		}
+		var rctx context.Context
+		rctx, r.stop = context.WithCancel(ctx)
+		for i := range r.targets {
+			for _, lone := range []bool{false, true} {
+				l := &lane{
+					Courier: c, to: r, target: i, lone: lone, box: words.Either(lone, c.Lone, c.Logged), notes: map[uint64]note{},
+					sent: c.Metrics.sent.WithLabelValues(name), failed: c.Metrics.failed.WithLabelValues(name),
+				}
+				r.lanes = append(r.lanes, l)
+				lanes.Go(func() { l.run(rctx) })
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.receivers = next
+	return usable
+}
+
+func (c *Courier) opened() map[string]*receiver {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.receivers
+}
+
+// Conditions returns one for each receiver that has not taken what this witness has for it.
+func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
+	all := c.opened()
+	for _, name := range words.SortedKeys(all) {
+		var faults []string
+		for _, l := range all[name].lanes {
+			if fault := l.fault.Load(); fault != nil && !slices.Contains(faults, *fault) {
+				faults = append(faults, *fault)
+			}
+		}
+		if len(faults) > 0 {
+			found := alert.New(alert.Undeliverable, name, "receiver %s does not get its alerts: %s", name, strings.Join(faults, "; "))
+			found.Do = []health.Remedy{{Text: "mend the receiver or its settings, then see which witnesses reach it", Run: "witnessctl alert test " + name}}
+			out = append(out, found)
+		}
+	}
+	return out
+}

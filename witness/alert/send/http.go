@@ -1,0 +1,214 @@
+package send
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"quorate/fencing"
+	"quorate/witness/alert"
+	"quorate/witness/entry"
+	"quorate/witness/recovery/webhook"
+	"quorate/witness/words"
+)
+
+// poster is the one sender for all that take a POST for each message.
+type poster struct {
+	client *webhook.Client
+	dial   Dial
+	url    *url.URL
+	format func(*message) []webhook.Request
+}
+
+type object = map[string]any
+
+func (o *opening) poster(u *url.URL, format func(*message) []webhook.Request) *poster {
+	return &poster{&o.client, o.dial, u, format}
+}
+
+func (p *poster) send(ctx context.Context, m *message) error { return p.do(ctx, p.format(m)) }
+
+func (p *poster) do(ctx context.Context, requests []webhook.Request) error {
+	for _, r := range requests {
+		if _, err := p.client.Do(ctx, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// probe makes no request: any may start something.
+func (p *poster) probe(ctx context.Context) (string, error) {
+	secure := p.url.Scheme == "https"
+	conn, err := p.dial(ctx, "tcp", net.JoinHostPort(p.url.Hostname(), cmp.Or(p.url.Port(), words.Either(secure, "443", "80"))))
+	if err != nil {
+		return "", webhook.Unreached(p.url.Host, err)
+	}
+	defer func() { _ = conn.Close() }()
+	if secure {
+		if err := tls.Client(conn, tlsFor(p.client, p.url.Hostname())).HandshakeContext(ctx); err != nil {
+			return "", webhook.Unreached(p.url.Host, err)
+		}
+	}
+	return p.url.Host + words.Either(secure, " is reached and trusted", " is reached, without TLS") + "; only a test message shows that it takes one", nil
+}
+
+func tlsFor(c *webhook.Client, host string) *tls.Config {
+	config := c.TLS.Clone()
+	config.ServerName = host
+	return config
+}
+
+func postJSON(to *url.URL, body any) webhook.Request {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false) // limits count bytes
+	_ = encoder.Encode(body)     // of texts and numbers
+	return webhook.Request{Method: http.MethodPost, URL: to, Type: "application/json", Body: out.Bytes()}
+}
+
+func openWebhook(o *opening) []target {
+	var address string
+	o.readLogin(fencing.Fields{"url": &address, "secret": &o.client.Secret})
+	u := o.address("url", address)
+	return []target{o.poster(u, func(m *message) []webhook.Request {
+		kind, data := m.alert.Why, object{"title": m.title, "text": m.body, "link": m.link, "witness": m.witness}
+		if m.stage().Kind == testKind {
+			kind = "test"
+		} else {
+			data["runbook"], data["alert"] = m.runbook, m.alert
+			kind = words.Either(m.brief, "missed", kind)
+		}
+		return []webhook.Request{webhook.Event(u, m.id, "/quorate/"+url.PathEscape(m.trio), "quorate.alert."+kind, m.key, data)}
+	})}
+}
+
+// pagerDuty speaks the Events API v2. Each stage is an alert there: a second trigger with the same key pages nobody.
+type pagerDuty struct {
+	*poster
+	routingKey string
+}
+
+func openPagerDuty(o *opening) []target {
+	p, address := &pagerDuty{}, "https://events.pagerduty.com/v2/enqueue"
+	o.read(fencing.Fields{"url": &address, "token": &p.routingKey})
+	if len(p.routingKey) != 32 && !entry.Sealed(p.routingKey) {
+		o.Add("token: is needed: the integration key of the Events API v2, which has 32 characters")
+	}
+	p.poster = o.poster(o.address("url", address), func(m *message) (out []webhook.Request) {
+		if !m.ends() {
+			out = append(out, p.trigger(m))
+		}
+		if !m.alert.Open() {
+			out = append(out, p.each(m, "resolve")...)
+		}
+		return out
+	})
+	return []target{p}
+}
+
+func (p *pagerDuty) event(m *message, s alert.Stage, action string) object {
+	key := m.key + words.Either(m.lone, "", fmt.Sprintf("/%d", s.Notice))
+	return object{"routing_key": p.routingKey, "event_action": action, "dedup_key": key}
+}
+
+func (p *pagerDuty) trigger(m *message) webhook.Request {
+	s := m.stage()
+	event, links := p.event(m, s, "trigger"), []object{{"href": m.link, "text": "Details"}}
+	if m.runbook != "" {
+		links = append(links, object{"href": m.runbook, "text": "Runbook"})
+	}
+	event["client"], event["client_url"], event["links"] = "Quorate", m.link, links
+	event["payload"] = object{
+		"summary": clip(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": words.Short(m.alert.Root),
+		"custom_details": object{"text": m.body, "witness": m.witness},
+	}
+	return postJSON(p.url, event)
+}
+
+func (p *pagerDuty) each(m *message, action string) (out []webhook.Request) {
+	for _, s := range m.stages {
+		out = append(out, postJSON(p.url, p.event(m, s, action)))
+	}
+	return out
+}
+
+// openChat opens a receiver whose URL is all that it takes to write there, and so is given as secret.
+func openChat(format func(*message) object) func(*opening) []target {
+	return func(o *opening) []target {
+		var address string
+		o.read(fencing.Fields{"secret": &address, "url": func(string) error {
+			return fmt.Errorf("whoever knows it can write there: give it as secret, which is sealed")
+		}})
+		u := o.address("secret", address)
+		return []target{o.poster(u, func(m *message) []webhook.Request { return []webhook.Request{postJSON(u, format(m))} })}
+	}
+}
+
+var slackEscape = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
+
+// slack words a message for an incoming webhook. In plain_text nothing is markup, and no name can call a channel.
+func slack(m *message) object {
+	plain := func(text string, most int) object {
+		return object{"type": "plain_text", "text": clip(slackEscape.Replace(text), most), "emoji": false}
+	}
+	links := "<" + slackEscape.Replace(m.link) + "|Details>"
+	if m.runbook != "" {
+		links += " · <" + slackEscape.Replace(m.runbook) + "|Runbook>"
+	}
+	return object{"text": slackEscape.Replace(m.title), "mrkdwn": false, "unfurl_links": false, "blocks": []object{
+		{"type": "header", "text": plain(m.title, 150)},
+		{"type": "section", "text": plain(m.body, 3000)},
+		{"type": "context", "elements": []object{{"type": "mrkdwn", "text": links, "verbatim": true}}},
+	}}
+}
+
+// teams words a message for a flow, as an Adaptive Card of at most 28 kB. A TextRun, unlike a TextBlock, knows no Markdown.
+func teams(m *message) object {
+	line := func(text, weight string) object {
+		return object{"type": "RichTextBlock", "spacing": "Small", "inlines": []object{{"type": "TextRun", "text": text, "weight": weight}}}
+	}
+	body, actions := []object{line(m.title, "Bolder")}, []object{{"type": "Action.OpenUrl", "title": "Details", "url": m.link}}
+	for text := range strings.SplitSeq(clip(m.body, 6000), "\n") {
+		body = append(body, line(text, "Default"))
+	}
+	if m.runbook != "" {
+		actions = append(actions, object{"type": "Action.OpenUrl", "title": "Runbook", "url": m.runbook})
+	}
+	return object{"type": "message", "attachments": []object{{"contentType": "application/vnd.microsoft.card.adaptive", "content": object{
+		"$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.4", "body": body, "actions": actions,
+	}}}}
+}
+
+var ntfyTopic = regexp.MustCompile(`^[-_A-Za-z0-9]{1,64}$`)
+
+func openNtfy(o *opening) []target {
+	var address, topic, secret string
+	o.readLogin(fencing.Fields{"url": &address, "topic": &topic, "secret": &secret})
+	if (topic == "") == (secret == "") || !ntfyTopic.MatchString(topic+secret) && !entry.Sealed(secret) {
+		o.Add("topic: is needed, of up to 64 letters, digits, - and _; give it as secret instead where whoever knows it can read it")
+	}
+	u := o.address("url", address)
+	if strings.Trim(u.Path, "/") != "" { // it would take the JSON for the text of a message
+		o.Add("url: is that of the server, without the topic")
+	}
+	return []target{o.poster(u, func(m *message) []webhook.Request {
+		priority := map[string]int{alert.Info: 2, alert.Warning: 3, alert.Critical: 5}[m.alert.Severity]
+		if !m.alert.Open() {
+			priority = min(priority, 3)
+		}
+		body := object{"topic": topic + secret, "title": clip(m.title, 250), "message": clip(m.body, 3000), "priority": priority, "click": m.link}
+		if m.runbook != "" {
+			body["actions"] = []object{{"action": "view", "label": "Runbook", "url": m.runbook}}
+		}
+		return []webhook.Request{postJSON(u, body)}
+	})}
+}

@@ -1,0 +1,171 @@
+package send
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/alert"
+	"quorate/witness/escape"
+	"quorate/witness/words"
+)
+
+// sender is the witness that words a message, with what it knows beside the alert.
+type sender struct {
+	trio, witness string
+	api           string // its URL
+	policy        *alert.Policy
+	lone          bool // the alert is not in the log
+}
+
+// message is the newest notice of an alert in words, for one receiver. Its texts have no control character but the line
+// breaks of the body; what a format takes for markup is that format's to escape.
+type message struct {
+	sender
+	alert  *alert.Alert
+	stages []alert.Stage // that the receiver has or gets, the present one last
+
+	key           string // of the alert, the same from every witness
+	id            string // of the notice, the same whenever it is repeated
+	title, body   string // the body says first what matters most: it may be clipped
+	link, runbook string
+	brief         bool // no end will follow: where something is opened for it, that is closed at once
+}
+
+// late says whether an alert has ended before a receiver has heard of it.
+func late(a *alert.Alert, d alert.Delivery) bool { return !a.Open() && d.Told == 0 }
+
+// word returns the message about an alert for a receiver.
+func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
+	lead, base := a.Lead(), strings.TrimSuffix(cmp.Or(s.policy.URL, s.api), "/")
+	m := &message{sender: s, alert: a, stages: stagesFor(a, d), brief: late(a, d), key: fmt.Sprintf("quorate/%s/%d", s.trio, a.ID)}
+	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notice), fmt.Sprintf("%s/v1/alerts/%d", base, a.ID)
+	if s.lone {
+		m.key, m.id, m.link = "quorate/"+s.trio+"/"+alert.NoQuorum, m.id+"/"+s.witness, base+"/v1/status"
+	}
+	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.Runbooks, base+"/v1/runbooks/{kind}"), "{kind}", lead.Kind)
+
+	what := alert.KindOf(lead.Kind).Title
+	if _, name, named := strings.Cut(lead.Subject, "/"); strings.HasPrefix(a.Root, "many/") {
+		what += ": " + words.Short(name) + " and others"
+	} else if named {
+		what += ": " + words.Short(name)
+	}
+	marks := []string{a.Severity}
+	switch {
+	case m.brief:
+		marks = append(marks, "over already")
+	case !a.Open():
+		marks[0] = alert.Resolved
+	case a.Flapping:
+		marks = append(marks, alert.Flapping)
+	case a.Why != alert.Raised:
+		marks = append(marks, a.Why)
+	}
+	if a.Test() {
+		marks = slices.Insert(marks, 0, "TEST")
+	}
+	m.say(marks, what, s.lines(a))
+	return m
+}
+
+func (m *message) say(marks []string, what string, lines []string) {
+	for i := range lines {
+		lines[i] = escape.Line(lines[i])
+	}
+	m.title, m.body = escape.Line(fmt.Sprintf("[%s] %s (%s)", strings.Join(marks, ", "), what, m.trio)), strings.Join(lines, "\n")
+}
+
+func (s sender) lines(a *alert.Alert) (out []string) {
+	add := func(when bool, format string, args ...any) {
+		if when {
+			out = append(out, fmt.Sprintf(format, args...))
+		}
+	}
+	lead, open := a.Lead(), a.Open()
+	add(a.Test(), "This is a TEST. Nothing is wrong.")
+	add(true, "%s%s", words.Either(open, "", "It was: "), words.Clip(lead.Text))
+	add(s.lone && open, "So says %s, which may only be cut off from the others.", s.witness)
+	add(len(a.Clusters) > 0, "Services: %s", words.Some(a.Clusters, 20))
+	add(true, "Since: %s", stamp(a.Since))
+	add(!open, "Ended: %s", stamp(a.Ended))
+	if open {
+		add(a.Flapping, "It is flapping: it comes and goes, and ends only when it has stayed away.")
+		add(lead.Next != "", "Next: %s", lead.Next)
+		if a.Heeded() {
+			add(true, "Acknowledged by %s at %s", words.OrUnknown(a.Ack.Who.String()), stamp(a.Ack.Wall))
+		} else {
+			add(!s.lone, "Acknowledge: witnessctl alert ack %d", a.ID)
+		}
+		for _, r := range lead.Do {
+			add(true, "Do: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
+		}
+	}
+	for _, c := range a.Worst[1:] {
+		add(true, "Also: %s: %s", words.Short(c.Subject), words.Clip(c.Text))
+	}
+	return out
+}
+
+// digest returns one message for several alerts, the oldest first, that have ended before a receiver has heard of them.
+func (s sender) digest(all []*alert.Alert) *message {
+	worst := slices.MaxFunc(all, func(a, b *alert.Alert) int { return cmp.Or(a.Rank-b.Rank, cmp.Compare(a.ID, b.ID)) })
+	m := s.word(worst, alert.Delivery{Owed: worst.Notice})
+	m.key, m.id = m.key+"/missed", m.id+"/missed"
+	lines := []string{"They came and went while this receiver was not reached. witnessctl alert show ID says more. The newest:"}
+	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
+		lines = append(lines, fmt.Sprintf("%d %s %s, since %s", a.ID, a.Severity, words.Short(a.Root), stamp(a.Since)))
+	}
+	m.say([]string{worst.Severity, "over already"}, words.Count(len(all), "alert")+" could not be delivered", lines)
+	return m
+}
+
+// testKind is that of a test message. It is no condition, and no row of [alert.Kinds].
+const testKind = "receiver-test"
+
+// test returns a message that proves the way from this witness to a receiver, at the least severity that it takes.
+func (s sender) test(to *alert.Receiver, now time.Time) *message {
+	wall, severity := now.UnixMilli(), cmp.Or(to.Severity, alert.Warning)
+	a := &alert.Alert{ID: uint64(wall), Raised: wall, Ended: wall, Notice: 1, Why: alert.Resolved, Stages: []alert.Stage{{Kind: testKind, Severity: severity, Notice: 1, Wall: wall}}}
+	a.Root, a.Severity, a.Since, a.Worst = testKind+"/"+s.witness, severity, wall, []alert.Condition{{Kind: testKind}}
+	m := s.word(a, alert.Delivery{Owed: 1})
+	m.key = "quorate/" + s.trio + "/" + a.Root + "/" + fmt.Sprint(wall)
+	m.id, m.link, m.runbook = m.key, strings.TrimSuffix(cmp.Or(s.policy.URL, s.api), "/")+"/v1/status", ""
+	m.say([]string{"TEST"}, s.witness+" reaches "+to.Name, []string{"This is a TEST, sent by witnessctl alert test. Nothing is wrong, and nothing is to be done."})
+	return m
+}
+
+// stagesFor returns the stages of an alert that a receiver has or is to get: not one that was over when it first heard of the alert.
+func stagesFor(a *alert.Alert, d alert.Delivery) []alert.Stage {
+	out := a.Stages
+	for len(out) > 1 && out[len(out)-1].Notice > d.Owed {
+		out = out[:len(out)-1]
+	}
+	for len(out) > 1 && (d.Told == 0 || out[1].Wall < d.First) {
+		out = out[1:]
+	}
+	return out
+}
+
+// stage is the present one.
+func (m *message) stage() alert.Stage { return m.stages[len(m.stages)-1] }
+
+// ends says whether it tells of the end of something that the receiver knows.
+func (m *message) ends() bool { return !m.alert.Open() && !m.brief }
+
+// links returns the lines for a format that has no place of its own for them.
+func (m *message) links() string {
+	return "Details: " + m.link + words.Either(m.runbook == "", "", "\nRunbook: "+m.runbook)
+}
+
+func stamp(wall int64) string { return time.UnixMilli(wall).UTC().Format("2006-01-02 15:04:05 UTC") }
+
+// clip bounds a text to some bytes, which no receiver counts as more characters.
+func clip(text string, most int) string {
+	if len(text) <= most {
+		return text
+	}
+	return strings.ToValidUTF8(text[:most-len("…")], "") + "…"
+}

@@ -1,0 +1,156 @@
+package webhook
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness/recovery/drain"
+)
+
+// Client makes the requests of whatever calls a URL that an operator has declared. Its errors have neither the path of the
+// URL nor the body of an answer: either may be a secret.
+type Client struct {
+	Token          string // RFC 6750
+	User, Password string // RFC 7617
+	Secret         string // signs as standardwebhooks.com says, version 1
+	TLS            *tls.Config
+
+	http *http.Client
+}
+
+var errPin = errors.New("its certificate is not the pinned one")
+
+// Read reads the settings ca_file, cert_sha256 and spki_sha256, and the fields, which may point into c. It connects to nothing.
+func (c *Client) Read(faults *fencing.Faults, dial drain.Dial, settings map[string]string, fields fencing.Fields) {
+	var trust fencing.Trust
+	fields["ca_file"], fields["cert_sha256"], fields["spki_sha256"] = &trust.CAFile, &trust.CertSHA256, &trust.SPKISHA256
+	faults.Read(settings, fields)
+	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
+		faults.Add("token: has a line break or another character that no header can carry")
+	}
+	c.TLS = trust.TLS(faults, errPin)
+	c.http = &http.Client{
+		Transport:     &http.Transport{DialContext: dial, TLSClientConfig: c.TLS, TLSHandshakeTimeout: 10 * time.Second, DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // it would carry the token elsewhere
+	}
+}
+
+// Address reads the value of a setting as a URL, which is empty if it cannot be read.
+func Address(faults *fencing.Faults, setting, text string) *url.URL {
+	switch u, err := url.Parse(text); {
+	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+		faults.Add("%s: is needed, as https://HOST/PATH or http://HOST/PATH", setting)
+	case u.User != nil:
+		faults.Add("%s: has a user, whose password would not be sealed; give it in a setting of its own", setting)
+	default:
+		return u
+	}
+	return &url.URL{}
+}
+
+// Failure says why a request was not taken.
+type Failure struct {
+	Text   string
+	Status int           // of the answer; 0 without one
+	Final  bool          // it will be the same until somebody corrects something
+	Wait   time.Duration // that the answer asks for: Retry-After
+}
+
+func (f *Failure) Error() string { return f.Text }
+
+// Unreached is the failure of a connection to a host.
+func Unreached(host string, err error) *Failure {
+	if errors.Is(err, errPin) || errors.As(err, new(*tls.CertificateVerificationError)) {
+		return &Failure{Text: fmt.Sprintf("%s is not trusted: %v; correct ca_file, cert_sha256 or spki_sha256", host, err), Final: true}
+	}
+	return &Failure{Text: fmt.Sprintf("%s did not answer: %v", host, err)}
+}
+
+// Request is one call.
+type Request struct {
+	Method string
+	URL    *url.URL
+	Type   string // of the body
+	Body   []byte
+	Key    string // the same whenever it is repeated; may be ""
+	Answer any    // takes the JSON of the answer; may be nil
+}
+
+// Event returns the request for an event in the structured mode of CloudEvents 1.0. data is of texts and numbers.
+func Event(to *url.URL, id, source, kind, subject string, data any) Request {
+	body, _ := json.Marshal(map[string]any{
+		"specversion": "1.0", "id": id, "source": source, "type": kind,
+		"subject": subject, "time": time.Now().UTC().Format(time.RFC3339), "datacontenttype": "application/json", "data": data,
+	})
+	return Request{Method: http.MethodPost, URL: to, Type: "application/cloudevents+json", Body: body, Key: id}
+}
+
+const maxAnswer = 16 << 20
+
+// Do makes a request once, and says what was answered. Its error is a [*Failure].
+func (c *Client) Do(ctx context.Context, r Request) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, r.Method, r.URL.String(), bytes.NewReader(r.Body))
+	if err != nil {
+		return "", &Failure{Text: "its URL cannot be asked", Final: true}
+	}
+	c.label(request, r)
+	answer, err := c.http.Do(request)
+	if err != nil {
+		return "", Unreached(r.URL.Host, errors.Unwrap(err))
+	}
+	defer func() { _ = answer.Body.Close() }()
+	status := answer.StatusCode
+	f := &Failure{Text: fmt.Sprintf("%s answered %d %s", r.URL.Host, status, http.StatusText(status)), Status: status}
+	switch {
+	case status/100 == 2 && r.Answer != nil && json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(r.Answer) != nil:
+		f.Text, f.Final = f.Text+", but not with the JSON of its API: is the URL right?", true
+	case status/100 == 2:
+		return f.Text, nil
+	case status/100 == 3:
+		f.Text, f.Final = f.Text+"; redirects are not followed: declare the URL that it leads to", true
+	case status < 500 && status != http.StatusTooManyRequests && status != http.StatusRequestTimeout:
+		f.Text, f.Final = f.Text+"; its log may say why", true
+	}
+	if seconds, err := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 16); err == nil {
+		f.Wait = time.Duration(seconds) * time.Second
+	} else if at, err := http.ParseTime(answer.Header.Get("Retry-After")); err == nil {
+		f.Wait = time.Until(at)
+	}
+	return "", f
+}
+
+func (c *Client) label(request *http.Request, r Request) {
+	if r.Type != "" {
+		request.Header.Set("Content-Type", r.Type)
+	}
+	if r.Key != "" {
+		request.Header.Set("Idempotency-Key", r.Key)
+	}
+	if c.Token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.Token)
+	} else if c.User != "" {
+		request.SetBasicAuth(c.User, c.Password)
+	}
+	if c.Secret != "" {
+		now := strconv.FormatInt(time.Now().Unix(), 10)
+		mac := hmac.New(sha256.New, []byte(c.Secret))
+		fmt.Fprintf(mac, "%s.%s.%s", r.Key, now, r.Body)
+		request.Header.Set("Webhook-Id", r.Key)
+		request.Header.Set("Webhook-Timestamp", now)
+		request.Header.Set("Webhook-Signature", "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	}
+}
