@@ -75,7 +75,7 @@ func start(t *testing.T, dial Dial, receivers ...alert.Receiver) *trio {
 			return slices.Concat(x.wrong[""], x.wrong[name], c.Conditions(v))
 		}}
 		c.Logged, c.Lone, x.couriers[name] = w.Log(), w.Lone(), c
-		n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return c.Answer(ctx, req) })
+		n.Handle(c.Answer)
 		memlog.Go(t, w.Run)
 		x.stop[name] = memlog.Go(t, c.Run)
 	}
@@ -204,7 +204,7 @@ func TestAnotherWitnessIsTried(t *testing.T) {
 
 		id := memlog.Commands[alert.Delivered](x.Node)[0].Alert
 		for _, abuse := range []string{`"receiver":"b"`, `"receiver":"a","target":1`, `"receiver":"a"`, fmt.Sprintf(`"receiver":"a","alerts":[%d]`, id), `"receiver":"a","ack":true`} {
-			_, _ = x.couriers["w3"].Answer(t.Context(), []byte("{"+abuse+"}"))
+			_, _ = x.couriers["w3"].Answer(t.Context(), "w1", []byte("{"+abuse+"}"))
 			must.Equal(t, x.told("a"), "", abuse)
 		}
 	}, hook("a"))

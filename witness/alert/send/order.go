@@ -132,7 +132,7 @@ func (c *Courier) ask(ctx context.Context, name string, o order) ([]alert.Delive
 }
 
 // Answer carries out the order of another witness, from the log as it is now.
-func (c *Courier) Answer(ctx context.Context, request []byte) ([]byte, error) {
+func (c *Courier) Answer(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	var o order
 	if err := json.Unmarshal(request, &o); err != nil {
 		return nil, entry.Errorf(entry.CodeInvalid, "that is no order to send something")
