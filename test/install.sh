@@ -13,7 +13,7 @@ packages="
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
 	redis-server redis-sentinel libfaketime tcc
 	mariadb-server mariadb-client mariadb-backup
-	haproxy pgbouncer pgbackrest keepalived nscd iputils-arping resource-agents
+	haproxy pgbouncer pgbackrest barman keepalived nscd iputils-arping resource-agents
 	${QUORATE_PACKAGES:-}
 "
 grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey

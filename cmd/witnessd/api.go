@@ -32,7 +32,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
 
-		Checks: drivers.Checks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
+		Checker: p.checks, Checks: drivers.Checks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
 		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Node, p.fencer),
 
 		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,

@@ -15,6 +15,7 @@ import (
 	"quorate/hw/supervise"
 	"quorate/witness/access/authn"
 	"quorate/witness/access/rejected"
+	"quorate/witness/alert/check"
 	"quorate/witness/alert/condition"
 	"quorate/witness/alert/send"
 	"quorate/witness/alert/watch"
@@ -59,6 +60,7 @@ type parts struct {
 	leaver   *away.Leaver
 	notary   *report.Notary
 	plans    *runner.Runner
+	checks   *check.Checker
 	table    *condition.Table
 	watcher  *watch.Watcher
 	courier  *send.Courier

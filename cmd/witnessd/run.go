@@ -65,7 +65,8 @@ func (p *parts) workers() []worker {
 		(&leader.Loop{Node: node, Executor: p.fencer, Rows: p.leaderRows(), Log: log}).Run,
 		p.checker.Run,
 
-		// Looking at hosts.
+		// Looking at hosts and services.
+		p.checks.Run,
 		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: cfg.Probe}).Run,
 		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,

@@ -67,7 +67,7 @@ var uses = map[string][]string{
 	"witness/audit/trail":     {"hw"},
 	"witness/access/rejected": {"witness/drift"},
 	"witness/member/machine":  {"image/settings", "image/update", "hw"},
-	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/send"},
+	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/send", "witness/alert/check"},
 	"fencing":                 nil,
 	"dnsfailover":             {"witness/connlimit", "dnsfailover"},
 	"hw/supervise":            {"hw"},
@@ -84,6 +84,8 @@ var uses = map[string][]string{
 	"witness/cluster/lease/client":        {"witness/httpapi"},
 	"witness/recovery/task":               {"witness/cluster/ask", "witness/cluster/lease/hook", "witness/cluster/lease/driver"}, // it runs in witness-agent
 	"witness/cluster/lease/guard":         {"hw"},
+
+	"witness/alert/check": {"fencing", "dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/synthetic"}, // it has no clients of its own
 
 	"witness/recovery/drain":     {"fencing"}, // endpoints read their settings as devices do
 	"witness/recovery/haproxy":   {"fencing"},

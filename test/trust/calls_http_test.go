@@ -24,7 +24,7 @@ var httpInputs = map[string]string{
 	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
 	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
 	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0",
-	"list-tasks": "?host=crm1", "end-task": `{"host":"crm1","text":"test"}`,
+	"report-backup": `{"host":"crm1"}`, "list-tasks": "?host=crm1", "end-task": `{"host":"crm1","text":"test"}`,
 	"invite": `{}`, "new-token": `{}`, "new-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,

@@ -55,7 +55,7 @@ const (
 )
 
 // Kinds is the table of all conditions. `go test ./witness/alert/condition -update` writes docs/runbooks.md from it.
-var Kinds = slices.Concat(watched, DoctorsKinds)
+var Kinds = slices.Concat(watched, tried, DoctorsKinds)
 
 // watched are those that the witnesses find.
 var watched = []Kind{
@@ -278,8 +278,6 @@ var watched = []Kind{
 		Means: "The `ns` of a zone has an address that a witness was moved or removed from.",
 		Ends:  "when no zone has that address", Do: "Name a present witness in the configuration, and in the glue at the parent zone.",
 	},
-
-	// Checks and baselines.
 
 	// Alerts themselves.
 	{

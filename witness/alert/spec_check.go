@@ -1,7 +1,9 @@
 package alert
 
 import (
+	"cmp"
 	"fmt"
+	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -12,15 +14,90 @@ type Check struct {
 	Name     string            `json:"name" yaml:"name"`
 	Driver   string            `json:"driver" yaml:"driver"`
 	Cluster  string            `json:"cluster,omitempty" yaml:"cluster,omitempty"` // whose service it looks at
-	Every    entry.Duration    `json:"every,omitempty" yaml:"every,omitempty"`     // the default is its driver's
+	Every    entry.Duration    `json:"every,omitempty" yaml:"every,omitempty"`     // see [Check.Period]
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
+
+// The drivers of checks.
+const (
+	CheckTCP      = "tcp"
+	CheckTLS      = "tls"
+	CheckHTTP     = "http"
+	CheckDNS      = "dns"
+	CheckPostgres = "postgres"
+	CheckLag      = "lag"
+	CheckBackup   = "backup"
+)
+
+// CheckDrivers has them all.
+var CheckDrivers = []string{CheckTCP, CheckTLS, CheckHTTP, CheckDNS, CheckPostgres, CheckLag, CheckBackup}
+
+// maxChecks bounds the connections that checks have open, too: each has one at a time.
+const maxChecks = 1000
 
 // Place returns what its secrets are sealed for.
 func (c *Check) Place() string { return "check " + c.Name }
 
-func validateChecks(v *host.Validator, checks []Check) {
-	for i, c := range checks {
-		v.Name(v.Declared("check"), fmt.Sprintf("checks[%d].name", i), c.Name, "check")
+// Period is the time between two attempts while it passes: by default 10s, and 10m for a certificate.
+func (c *Check) Period() time.Duration {
+	if c.Driver == CheckTLS {
+		return cmp.Or(time.Duration(c.Every), 10*time.Minute)
 	}
+	return cmp.Or(time.Duration(c.Every), 10*time.Second)
+}
+
+func validateChecks(v *host.Validator, checks []Check) {
+	atMost(v, "checks", len(checks), maxChecks)
+	limits := map[string]string{} // the check of lag, by cluster
+	for i, c := range checks {
+		at := fmt.Sprintf("checks[%d]", i)
+		v.Name(v.Declared("check"), at+".name", c.Name, "check")
+		oneOf(v, at+".driver", c.Driver, CheckDrivers)
+		if every := c.Period(); every < time.Second || every > 24*time.Hour {
+			v.Add(at+".every", "%s is no time from 1s to 24h", every)
+		}
+		switch {
+		case c.Cluster == "" && (c.Driver == CheckLag || c.Driver == CheckBackup):
+			v.Add(at+".cluster", "check %q needs the cluster whose %s it watches", c.Name, c.Driver)
+		case c.Cluster != "" && !v.Declared("cluster")[c.Cluster]:
+			v.Missing("cluster", c.Cluster, at+".cluster", "cluster %q is not declared", c.Cluster)
+		case c.Driver == CheckLag && limits[c.Cluster] != "":
+			v.Add(at+".cluster", "check %q has the limits of lag of %q already: keep one", limits[c.Cluster], c.Cluster)
+		case c.Driver == CheckLag:
+			limits[c.Cluster] = c.Name
+		}
+	}
+}
+
+// CheckResult is the last attempt of one witness at a check. It is never in the log.
+type CheckResult struct {
+	Witness string `json:"witness"`
+	OK      bool   `json:"ok"`
+	Text    string `json:"text" doc:"what it found"`
+
+	Age     float64 `json:"age" doc:"seconds since the attempt began"`
+	Took    float64 `json:"took" doc:"seconds"`
+	Failing float64 `json:"failing,omitempty" doc:"seconds since the first of the failures in a row"`
+
+	Expires  int64 `json:"expires,omitempty" doc:"Unix seconds at which the first certificate of the chain ends"`
+	Expiring bool  `json:"expiring,omitempty" doc:"that is nearer than warn_days"`
+	BackedUp int64 `json:"backed_up,omitempty" doc:"Unix seconds at which the newest backup ended"`
+	Refused  bool  `json:"refused,omitempty" doc:"the service itself refuses the credentials, or was not prepared"`
+}
+
+// CheckStatus is what the witnesses find of one check.
+type CheckStatus struct {
+	Name    string        `json:"name"`
+	Driver  string        `json:"driver"`
+	Cluster string        `json:"cluster,omitempty"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"failing: from most witnesses; path: from some, while another passes"`
+	Results []CheckResult `json:"results" doc:"of the witnesses that are heard from, and have tried lately"`
+}
+
+// BackupReport is what an agent says of the backups of a cluster. It is never in the log.
+type BackupReport struct {
+	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"whose agent reports"`
+	Label string  `json:"label,omitempty" maxLength:"100" doc:"of the newest backup that is complete; none if there is a fault"`
+	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since it ended, by the clock of that host"`
+	Fault string  `json:"fault,omitempty" maxLength:"2000" doc:"why it knows of none"`
 }

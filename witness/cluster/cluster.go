@@ -141,6 +141,16 @@ func (c *Cluster) Lost() bool { return c.Holder == "" || c.PendingFence != nil }
 // position; never negative.
 func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Optime-m.Position) }
 
+// Written returns the position that a member must have reached to lack nothing that is
+// known of. Patroni writes its position once a loop on each member, at different moments:
+// while the holder writes on, its last position may be newer than that of any other.
+func (c *Cluster) Written(now entry.Time) int64 {
+	if c.OptimeAt > 0 && c.Holder != "" && c.PendingFence == nil && now-c.OptimeAt < RenewalLimit(c.Settings) {
+		return c.OptimeBefore
+	}
+	return c.Optime
+}
+
 // Current returns the run that is not over, or nil.
 func (c *Cluster) Current() *Run {
 	if n := len(c.Runs); n > 0 && (c.Runs[n-1].State == RunRunning || c.Runs[n-1].State == RunHeld) {

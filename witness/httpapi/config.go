@@ -122,6 +122,13 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 			return out, nil
 		}
 	}
+	if in.Devices && may && a.opts.Checker != nil {
+		var more manifest.Faults
+		if out.Faults, more = a.tryChecks(ctx, d, open, beside); len(out.Faults) > 0 {
+			return out, nil
+		}
+		doubts = append(doubts, more...)
+	}
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
 	out.Losses = append(out.Losses, s.Losses(cfg)...)

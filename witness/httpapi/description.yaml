@@ -23,6 +23,7 @@ document:
     - {name: access, description: Who may do what}
     - {name: audit, description: The history that proves itself}
     - {name: certificates, description: The certificates of witnesses and clients}
+    - {name: checks, description: What the witnesses find when they try a service}
     - {name: clusters, description: "Who holds a service, and why"}
     - {name: configuration, description: What is declared}
     - {name: dns, description: "Zones, their keys, and pools"}

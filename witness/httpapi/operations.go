@@ -47,6 +47,7 @@ func (a *API) operations() map[string][]operation {
 	noSettings := lacks(o.Appliance == nil, entry.CodeNotFound, "this witness is no appliance: network and time are those of its operating system")
 	noBackups := lacks(o.Backups == nil, entry.CodeNotFound, "this witness makes no backups")
 	noIdentity := lacks(o.Identity == nil, entry.CodeNotFound, "this witness has no certificate, so it signs none")
+	noChecks := lacks(o.Checker == nil, entry.CodeNotFound, "this witness makes no checks")
 	noReports := lacks(o.Reports == nil, entry.CodeNotFound, "this witness signs no reports")
 	return map[string][]operation{
 		"witnesses": {
@@ -143,6 +144,10 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-alert", route: "GET /v1/alerts/{alert}", may: access.MayRead, part: true, serve: reads(a.getAlert), summary: "One alert: what is wrong, and who was told when"},
 			{id: "acknowledge-alert", route: "POST /v1/alerts/{alert}/acknowledge", may: access.MayAcknowledge, part: true, serve: answers(a.acknowledge), summary: "Say that somebody sees to an alert"},
 			{id: "review-alerts", route: "GET /v1/alert-review", may: access.MayRead, serve: reads(reviewAlerts), summary: "The alerts of a month that nobody has acknowledged"},
+		},
+		"checks": {
+			{id: "list-checks", route: "GET /v1/checks", may: access.MayRead, part: true, live: true, serve: answers(a.listChecks), absent: noChecks, summary: "The synthetic checks, with the last result of each witness"},
+			{id: "report-backup", route: "POST /v1/clusters/{cluster}/backups", may: access.MayUseKeys, routine: true, serve: answers(a.reportBackup), absent: noChecks, summary: "An agent tells of the newest backup of its cluster"},
 		},
 		"events": {
 			{id: "list-events", route: "GET /v1/events", may: access.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},

@@ -17,6 +17,7 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/ports"
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -24,6 +25,7 @@ import (
 	"quorate/witness/httpapi"
 	"quorate/witness/kv"
 	"quorate/witness/member"
+	"quorate/witness/words"
 	"quorate/witness/zone"
 	"quorate/witness/zone/view"
 )
@@ -48,7 +50,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
 	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
-		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{},
+		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{},
 		FenceTest: func(_ context.Context, host string) (httpapi.FenceTest, error) {
 			if host == "db9" {
 				return httpapi.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
@@ -102,6 +104,27 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	tr.mem.StartDemo(t, 5000000, 40000)
 	t.Setenv("QUORATE_SERVER", up.URL)
 	return tr
+}
+
+// checker finds that w2 does not get through, and that every password is wrong.
+type checker struct{ httpapi.Checker }
+
+func (checker) Statuses(v witness.View) (out []alert.CheckStatus) {
+	for _, c := range v.State.Config.Checks {
+		out = append(out, alert.CheckStatus{Name: c.Name, Driver: c.Driver, Verdict: "path", Results: []alert.CheckResult{
+			{Witness: "w1", OK: true, Text: "10.0.1.7:5672 takes connections", Age: 1, Took: 0.00123}, {Witness: "w2", Text: "no answer within 2s", Age: 3, Took: 2.001},
+		}})
+	}
+	return out
+}
+
+func (checker) Try(_ context.Context, checks []alert.Check) map[string]alert.CheckResult {
+	out := map[string]alert.CheckResult{}
+	for _, c := range checks {
+		refused := c.Settings["password"] != ""
+		out[c.Name] = alert.CheckResult{Witness: "w1", Refused: refused, Text: words.Either(refused, "password authentication failed", "no answer within 2s")}
+	}
+	return out
 }
 
 // cutOff is the same witness without its quorum.

@@ -34,7 +34,7 @@ func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
 			p.State = "powered off" // it races no more, and nobody hears its vote
 		}
 	}
-	r.p.Leader, r.p.Lost, r.p.Optime = c.Holder, c.PendingFence != nil, written(c, s.Now)
+	r.p.Leader, r.p.Lost, r.p.Optime = c.Holder, c.PendingFence != nil, c.Written(s.Now)
 	if c.Holder == "" {
 		r.p.Leader, r.p.Lost = c.Last, true
 	}
@@ -77,16 +77,6 @@ func racers(v cluster.View, c *cluster.Cluster) (fit []string, unfit string) {
 		}
 	}
 	return fit, whyUnfit(v, c)
-}
-
-// written returns the position that a member must have reached to lack nothing that is
-// known of. Patroni writes its position once a loop on each member, at different moments:
-// while the holder writes on, its last position may be newer than that of any other.
-func written(c *cluster.Cluster, now entry.Time) int64 {
-	if c.OptimeAt > 0 && c.Holder != "" && c.PendingFence == nil && now-c.OptimeAt < cluster.RenewalLimit(c.Settings) {
-		return c.OptimeBefore
-	}
-	return c.Optime
 }
 
 // Leads returns the member that leads a cluster for its clients, or "". A holder whose lease is dead

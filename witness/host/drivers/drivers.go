@@ -20,6 +20,7 @@ import (
 	"quorate/fencing/watchdog"
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/alert/check"
 	"quorate/witness/alert/send"
 	"quorate/witness/host"
 	"quorate/witness/host/fence"
@@ -74,6 +75,9 @@ func Checks(device func(host.Device) error) manifest.Checks {
 			}
 			for i, r := range cfg.Receivers {
 				out = append(out, faults("receivers", "receiver", i, r.Name, send.Check(&r, manifest.Mask))...)
+			}
+			for i, c := range cfg.Checks {
+				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
 			}
 			out = append(out, alert.Unknown(cfg.Alerting())...)
 			out = append(out, drill.UnknownZones(cfg.Drills)...)

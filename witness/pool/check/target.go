@@ -50,7 +50,7 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 		go func() {
 			addr := net.JoinHostPort(address, strconv.Itoa(int(j.spec.Port)))
 			if j.spec.Kind == pool.CheckTCP {
-				results <- connect(ctx, dial, addr)
+				results <- Connect(ctx, dial, addr)
 			} else {
 				results <- fetch(ctx, dial, addr, &j.spec)
 			}
@@ -65,7 +65,8 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 	return err
 }
 
-func connect(ctx context.Context, dial dialer, addr string) error {
+// Connect returns nil if host:port takes a TCP connection.
+func Connect(ctx context.Context, dial dialer, addr string) error {
 	conn, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return err
@@ -81,33 +82,37 @@ func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) err
 		return err
 	}
 	req.Host = c.Host
+	_, err = Fetch(dial, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true}, req, c.Status, c.Text)
+	return err
+}
+
+// Fetch makes a request over a connection of its own, and follows no redirect. It returns the status of the answer, if any, and
+// an error unless that is want (0 = 200 to 399) and the first 64 KiB have the text. No error has the URL.
+func Fetch(dial dialer, trust *tls.Config, req *http.Request, want int, text string) (status int, err error) {
 	req.Header.Set("User-Agent", "quorate-check")
 	client := http.Client{
-		Transport: &http.Transport{
-			DialContext: dial, DisableKeepAlives: true,
-			TLSClientConfig: &tls.Config{ServerName: c.Host, InsecureSkipVerify: true},
-		},
+		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: trust},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	res, err := client.Do(req)
 	if u, ok := errors.AsType[*url.Error](err); ok {
-		return u.Err
+		return 0, u.Err
 	} else if err != nil {
-		return err
+		return 0, err
 	}
 	defer res.Body.Close()
-	if bad := res.StatusCode != c.Status && (c.Status != 0 || res.StatusCode < 200 || res.StatusCode > 399); bad {
-		return fmt.Errorf("status %d", res.StatusCode)
+	if status = res.StatusCode; status != want && (want != 0 || status < 200 || status > 399) {
+		return status, fmt.Errorf("status %d", status)
 	}
-	if c.Text == "" {
-		return nil
+	if text == "" {
+		return status, nil
 	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxAnswer))
 	switch {
-	case strings.Contains(string(body), c.Text):
-		return nil
+	case strings.Contains(string(body), text):
+		return status, nil
 	case err != nil:
-		return err
+		return status, err
 	}
-	return fmt.Errorf("the answer does not have %q", c.Text)
+	return status, fmt.Errorf("the answer does not have %q", text)
 }

@@ -99,7 +99,7 @@ func (c *Client) attempt(ctx context.Context, tick <-chan time.Time) {
 	defer cancel()
 	// While the name has no address the connection stays, as those of applications do: what the old primary still confirms is lost.
 	moved := func(at string) bool {
-		now := c.addresses()
+		now := c.Addresses()
 		return at != "" && len(now) > 0 && !slices.Contains(now, at)
 	}
 	if moved(c.at) {
@@ -141,7 +141,7 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 	}
 	answers := make(chan answer)
 	for i := 0; ; i++ {
-		all := c.addresses()
+		all := c.Addresses()
 		if len(all) == 0 {
 			return nil, "", errors.New(c.Through() + " has no address")
 		}
@@ -201,8 +201,8 @@ func (c *Client) name() string {
 // Through says where attempts go.
 func (c *Client) Through() string { return cmp.Or(c.Address, c.name(), "the holder of "+c.Cluster) }
 
-// addresses are where attempts go now, with ports.
-func (c *Client) addresses() (out []string) {
+// Addresses are where attempts go now, with ports.
+func (c *Client) Addresses() (out []string) {
 	s := c.Node.State()
 	cl := s.Cluster(c.Cluster)
 	if c.Address != "" {

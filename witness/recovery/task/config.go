@@ -28,6 +28,7 @@ type Config struct {
 	Commands   map[string][]string `yaml:"commands"` // each a program with its arguments; they take the place of what is built in
 	Pacemaker  *pacemaker.Config   `yaml:"pacemaker"`
 	PgBackRest *pgbackrest.Config  `yaml:"pgbackrest"`
+	Barman     *Barman             `yaml:"barman"` // only asked how old its backups are
 }
 
 // Check fills in the defaults, and returns all faults at once. It touches nothing.
@@ -67,8 +68,14 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 	if c.PgBackRest != nil {
 		faults = append(faults, c.PgBackRest.Faults()...)
 	}
-	if len(c.jobs()) == 0 {
-		faults = append(faults, "has none of commands, pacemaker and pgbackrest, so there is nothing to do")
+	if c.Barman != nil {
+		faults = append(faults, c.Barman.faults()...)
+	}
+	if c.Barman != nil && c.PgBackRest != nil {
+		faults = append(faults, "has both barman and pgbackrest: a host tells of the backups of one")
+	}
+	if len(c.jobs()) == 0 && c.Barman == nil {
+		faults = append(faults, "has none of commands, pacemaker, pgbackrest and barman, so there is nothing to do")
 	}
 	return faults
 }

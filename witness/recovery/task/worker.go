@@ -52,6 +52,11 @@ func (w *Worker) Run(ctx context.Context) {
 	w.bury()
 	var all sync.WaitGroup
 	defer all.Wait()
+	if w.PgBackRest != nil {
+		all.Go(func() { w.reportBackups(ctx, w.PgBackRest.Newest) })
+	} else if w.Barman != nil {
+		all.Go(func() { w.reportBackups(ctx, w.Barman.Newest) })
+	}
 	running, said := map[string]context.CancelCauseFunc{}, ""
 	for ctx.Err() == nil {
 		// Only a quorum's word begins or kills anything: one witness may be behind.

@@ -40,8 +40,8 @@ type Settings struct {
 	MaxLag        int64 // bytes
 }
 
-// defaultMaxLag is Patroni's maximum_lag_on_failover where nothing is set.
-const defaultMaxLag = 1 << 20
+// DefaultMaxLag is Patroni's maximum_lag_on_failover where nothing is set.
+const DefaultMaxLag = 1 << 20
 
 // Sync is Patroni's /sync key: who has all that was acknowledged.
 type Sync struct {
@@ -137,7 +137,7 @@ func settings(value []byte) Settings {
 	_ = json.Unmarshal(value, &doc)
 	s := Settings{
 		Pause: doc.Pause.on(), Sync: doc.Sync.on(), Quorum: strings.EqualFold(doc.Sync.text(), "quorum"),
-		CheckTimeline: doc.CheckTimeline.on(), Failsafe: doc.Failsafe.on(), MaxLag: defaultMaxLag,
+		CheckTimeline: doc.CheckTimeline.on(), Failsafe: doc.Failsafe.on(), MaxLag: DefaultMaxLag,
 	}
 	if lag, ok := doc.MaxLag.int(); ok {
 		s.MaxLag = lag

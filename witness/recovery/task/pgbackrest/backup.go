@@ -140,6 +140,15 @@ func (c *Config) latest(ctx context.Context) (*backup, error) {
 	return b, nil
 }
 
+// Newest returns the last backup of any type, and when it ended.
+func (c *Config) Newest(ctx context.Context) (label string, ended time.Time, err error) {
+	b, err := c.latest(ctx)
+	if err != nil {
+		return "", ended, err
+	}
+	return b.Label, time.Unix(b.Timestamp.Stop, 0), nil
+}
+
 func (c *Config) repo() string { return fmt.Sprint("--repo=", c.Repo) }
 
 // common is how each call of pgBackRest begins. Its errors go to standard error, whatever its configuration says.

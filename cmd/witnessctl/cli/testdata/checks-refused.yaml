@@ -1,0 +1,2 @@
+checks:
+  - {name: demo-write, driver: postgres, cluster: demo, settings: {database: postgres, password: wrong}}

@@ -1,0 +1,97 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness/alert"
+	"quorate/witness/words"
+)
+
+// agentSilence is three of the times between two reports of an agent.
+const agentSilence = 15 * time.Minute
+
+// report is the last of one agent.
+type report struct {
+	alert.BackupReport
+	at  time.Time // when a witness got it
+	got time.Time // when this one did
+}
+
+// Report takes what an agent says of the backups of a cluster. The other witnesses fetch it from here.
+func (c *Checker) Report(cluster string, r alert.BackupReport) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r.Label, r.Fault = words.Clip(r.Label), words.Clip(r.Fault)
+	c.keep(cluster, r, time.Now())
+}
+
+// keep takes a report if it is news. The lock is held.
+func (c *Checker) keep(cluster string, r alert.BackupReport, at time.Time) {
+	all := c.reports[cluster]
+	i := slices.IndexFunc(all, func(o report) bool { return o.Host == r.Host })
+	if i < 0 {
+		i, all = len(all), append(all, report{})
+	}
+	if !at.After(all[i].at) {
+		return
+	}
+	if c.reports == nil {
+		c.reports = map[string][]report{}
+	}
+	all[i], c.reports[cluster] = report{r, at, time.Now()}, all
+	for _, w := range c.watches {
+		if w.spec.Driver == alert.CheckBackup && w.spec.Cluster == cluster {
+			w.doubt()
+		}
+	}
+}
+
+func (c *Checker) backup(s *settings) probe {
+	most := 26 * time.Hour
+	s.Read(s.given, fencing.Fields{"max_age": &most})
+	return func(_ context.Context, r *alert.CheckResult) error {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if w := c.watches[s.spec.Name]; len(c.reports[s.spec.Cluster]) == 0 && (w == nil || time.Since(w.started) < agentSilence) {
+			return errNoVerdict
+		}
+		return judgeBackups(c.reports[s.spec.Cluster], most, time.Now(), r)
+	}
+}
+
+// judgeBackups goes by the newest backup that any agent knows of. An agent that falls silent is no fault by itself: its backup
+// grows old. But if one that still reports finds a fault, the word of a silent one does not count against it.
+func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.CheckResult) error {
+	fault := errors.New("no agent has reported its backups: give the task of the cluster in agent.yaml a pgbackrest or a barman")
+	faulty := false
+	for _, o := range reports {
+		if o.Label == "" {
+			fault, faulty = fmt.Errorf("the agent on %s finds no backup: %s", o.Host, o.Fault), faulty || now.Sub(o.at) < agentSilence
+		}
+	}
+	var age time.Duration
+	for _, o := range reports {
+		silence := now.Sub(o.at)
+		if a := silence + span(o.Age); o.Label != "" && (r.BackedUp == 0 || a < age) && (!faulty || silence < agentSilence) {
+			age, r.BackedUp = a, now.Add(-a).Unix()
+			r.Text = fmt.Sprintf("the newest backup, %s, ended %s ago", o.Label, words.Span(a))
+			if silence >= agentSilence {
+				r.Text += fmt.Sprintf(", and the agent on %s is silent for %s", o.Host, words.Span(silence))
+			}
+		}
+	}
+	switch {
+	case r.BackedUp == 0:
+		return fault
+	case age > most:
+		return fmt.Errorf("%s; max_age is %s", r.Text, words.Span(most))
+	}
+	return nil
+}
+
+func span(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

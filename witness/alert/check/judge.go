@@ -1,0 +1,134 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// The verdicts of [alert.CheckStatus].
+const (
+	passing  = "passing"
+	expiring = "expiring"
+	path     = "path"
+	failing  = "failing"
+	unknown  = "unknown"
+)
+
+// verdict judges the results of those of the voters that have one. A failure is blamed on its path only when another witness has
+// passed after it: before that, the others may just not have looked yet.
+func verdict(results []alert.CheckResult, voters int) string {
+	failed, near, since := 0, 0, 0.0
+	for _, r := range results {
+		if !r.OK {
+			failed, since = failed+1, max(since, r.Failing)
+		} else if r.Expiring {
+			near++
+		}
+	}
+	switch {
+	case failed > voters/2:
+		return failing
+	case failed > 0 && slices.ContainsFunc(results, func(r alert.CheckResult) bool { return r.OK && r.Age < since }):
+		return path
+	case failed > 0 || len(results) <= voters/2:
+		return unknown
+	case near > 0:
+		return expiring
+	}
+	return passing
+}
+
+// conditions returns what is wrong by checks and by lag. What cannot be judged stays as the log has it: a witness that was just
+// started, or hears too few others, ends no alert.
+func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) (out []alert.Condition) {
+	unsure := map[string]bool{} // by subject
+	for _, st := range statuses {
+		var from []string
+		var fault, end string
+		for _, r := range st.Results {
+			if !r.OK {
+				from, fault = append(from, r.Witness), r.Text
+			} else if r.Expiring {
+				end = r.Text
+			}
+		}
+		look := []health.Remedy{{Run: "witnessctl check list " + st.Name}}
+		add := func(kind, format string, args ...any) *alert.Condition {
+			c := alert.New(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
+			c.Do = look
+			out = append(out, about(s, st.Cluster, c))
+			return &out[len(out)-1]
+		}
+		switch {
+		case st.Driver == alert.CheckLag: // it only sets limits
+			continue
+		case st.Verdict == unknown:
+			for _, kind := range []string{alert.CheckFailing, alert.TLSExpiring, alert.BackupStale} {
+				unsure[alert.Subject(kind, st.Name)] = true
+			}
+			continue
+		case st.Verdict == failing && st.Driver == alert.CheckBackup:
+			add(alert.BackupStale, ": %s", fault)
+		case st.Verdict == failing:
+			add(alert.CheckFailing, " fails from %s: %s", strings.Join(from, ", "), fault).Grave = true
+		case st.Verdict == path && st.Driver != alert.CheckBackup: // every witness has the same reports, a moment later
+			add(alert.CheckPath, " fails only from %s: %s", strings.Join(from, ", "), fault).Witness = from[0]
+		}
+		if end != "" {
+			add(alert.TLSExpiring, ": %s", end)
+		}
+	}
+	for _, l := range lags {
+		if name := l.cluster + "/" + l.member; l.kind == "" {
+			unsure[alert.Subject(alert.LagHigh, name)] = true
+		} else {
+			c := alert.New(l.kind, name, "%s", l.text)
+			c.Host, c.Do = l.host, []health.Remedy{{Run: "witnessctl cluster show " + l.cluster}}
+			out = append(out, about(s, l.cluster, c))
+		}
+	}
+	if len(unsure) == 0 {
+		return out
+	}
+	for _, a := range s.Alerts.Open() {
+		for _, c := range a.Worst {
+			if unsure[c.Subject] {
+				c.Severity, c.Held, c.Causes = "", "", nil // as things are now
+				out = append(out, about(s, c.Cluster, c))
+			}
+		}
+	}
+	return out
+}
+
+// about adds what follows from the cluster of a condition.
+func about(s *witness.State, cluster string, c alert.Condition) alert.Condition {
+	spec := s.Config.Cluster(cluster)
+	if spec == nil {
+		return c
+	}
+	c.Cluster, c.Tier = cluster, spec.Tier
+	if c.Kind == alert.TLSExpiring || c.Kind == alert.BackupStale { // neither a failover nor a plan explains these
+		return c
+	}
+	for _, m := range spec.Members {
+		if h := s.Config.Host(m.Host); h != nil && h.Site != "" {
+			if site := alert.Subject(alert.SiteLost, h.Site); !slices.Contains(c.Causes, site) {
+				c.Causes = append(c.Causes, site)
+			}
+		}
+	}
+	c.Causes = append(c.Causes, alert.Subject(alert.Failover, cluster))
+	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising // while a plan only waits for standbys, the service has to be up
+	if e := s.Executing(cluster); e != nil && e.Mode != recovery.ModeAfter && (lag || !e.Aftercare()) {
+		c.Held = "plan " + words.Short(e.Plan) + " runs"
+	}
+	return c
+}

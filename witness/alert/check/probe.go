@@ -1,0 +1,221 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness/alert"
+	target "quorate/witness/pool/check"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/postgres"
+	"quorate/witness/words"
+)
+
+// probe makes one attempt, and returns soon after ctx ends. It fills in what it finds beside success or failure.
+type probe func(ctx context.Context, r *alert.CheckResult) error
+
+// errNoVerdict is the answer of a probe that cannot know yet.
+var errNoVerdict = errors.New("nothing is known yet")
+
+// settings are those of a check while they are read.
+type settings struct {
+	fencing.Faults
+	spec    *alert.Check
+	given   map[string]string
+	timeout time.Duration
+}
+
+func (s *settings) read(fields fencing.Fields) {
+	fields["timeout"] = &s.timeout
+	if s.Read(s.given, fields); s.timeout > time.Minute {
+		s.Add("timeout: is 1m at most")
+	}
+}
+
+func (s *settings) hostPort(address string) (host string) {
+	host, port, err := net.SplitHostPort(address)
+	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || host == "" {
+		s.Add("address: is needed, as HOST:PORT")
+	}
+	return host
+}
+
+// trust returns how a certificate is judged. The authority is a text, as with endpoints: an appliance has no files to name.
+func (s *settings) trust(ca string, insecure bool) *tls.Config {
+	config := &tls.Config{InsecureSkipVerify: insecure}
+	if ca == "" {
+		return config
+	}
+	if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
+		s.Add("ca: has no certificate in PEM")
+	}
+	if insecure {
+		s.Add("insecure: contradicts ca: leave one out")
+	}
+	return config
+}
+
+func number(to *int64, least, most int64) func(string) error {
+	return func(text string) (err error) {
+		if *to, err = strconv.ParseInt(text, 10, 64); err != nil || *to < least || *to > most {
+			return fmt.Errorf("is no number from %d to %d", least, most)
+		}
+		return nil
+	}
+}
+
+// Validate returns every fault in the settings of a check, one a line. It connects to nothing.
+func Validate(spec *alert.Check) error {
+	_, _, err := new(Checker).open(spec, spec.Settings)
+	return err
+}
+
+func (c *Checker) open(spec *alert.Check, given map[string]string) (p probe, timeout time.Duration, err error) {
+	s := &settings{Faults: fencing.Faults{Driver: spec.Driver}, spec: spec, given: given, timeout: 2 * time.Second}
+	open := map[string]func(*settings) probe{
+		alert.CheckTCP: c.tcp, alert.CheckTLS: c.tls, alert.CheckHTTP: c.http, alert.CheckDNS: c.dns,
+		alert.CheckPostgres: c.postgres, alert.CheckLag: c.lag, alert.CheckBackup: c.backup,
+	}[spec.Driver]
+	if open == nil { // alert.Validate says so
+		return func(context.Context, *alert.CheckResult) error { return errNoVerdict }, s.timeout, nil
+	}
+	p = open(s)
+	return p, s.timeout, s.Err()
+}
+
+func (c *Checker) tcp(s *settings) probe {
+	var address string
+	s.read(fencing.Fields{"address": &address})
+	s.hostPort(address)
+	return func(ctx context.Context, r *alert.CheckResult) error {
+		r.Text = address + " takes connections"
+		return target.Connect(ctx, c.Dial, address)
+	}
+}
+
+func (c *Checker) tls(s *settings) probe {
+	var address, name, ca, start string
+	insecure, days := false, int64(14)
+	s.read(fencing.Fields{"address": &address, "server_name": &name, "ca": &ca, "insecure": &insecure, "starttls": &start, "warn_days": number(&days, 0, 3650)})
+	config := s.trust(ca, insecure)
+	if config.ServerName = cmp.Or(name, s.hostPort(address)); start != "" && start != "postgres" {
+		s.Add("starttls: the only protocol is postgres")
+	}
+	return func(ctx context.Context, r *alert.CheckResult) error {
+		raw, err := c.Dial(ctx, "tcp", address)
+		if err != nil {
+			return err
+		}
+		defer raw.Close()
+		defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+		if start != "" { // SSLRequest, in the "Frontend/Backend Protocol" of PostgreSQL's manual
+			answer := []byte{0}
+			_, _ = raw.Write([]byte{0, 0, 0, 8, 4, 210, 22, 47}) // else the answer does not come
+			if _, err := io.ReadFull(raw, answer); err != nil || answer[0] != 'S' {
+				return cmp.Or(ctx.Err(), err, errors.New("the server offers no TLS"))
+			}
+		}
+		conn := tls.Client(raw, config)
+		if err := conn.HandshakeContext(ctx); err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		first := firstToEnd(conn.ConnectionState())
+		left := time.Until(first.NotAfter)
+		r.Expires, r.Expiring = first.NotAfter.Unix(), left < time.Duration(days)*24*time.Hour
+		r.Text = fmt.Sprintf("the certificate %q of %s ends on %s", words.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+		if left < 0 {
+			return errors.New(r.Text + ", which is past")
+		}
+		return nil
+	}
+}
+
+// firstToEnd returns the certificate with which the last chain to hold ends; the server's own where none was verified.
+func firstToEnd(s tls.ConnectionState) *x509.Certificate {
+	byEnd := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+	var ends []*x509.Certificate
+	for _, chain := range s.VerifiedChains {
+		ends = append(ends, slices.MinFunc(chain, byEnd))
+	}
+	if len(ends) == 0 {
+		return s.PeerCertificates[0]
+	}
+	return slices.MaxFunc(ends, byEnd)
+}
+
+func (c *Checker) http(s *settings) probe {
+	var address, text, token, ca string
+	insecure, status := false, int64(0)
+	s.read(fencing.Fields{"url": &address, "status": number(&status, 100, 599), "text": &text, "token": &token, "ca": &ca, "insecure": &insecure})
+	switch u, err := url.Parse(address); {
+	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+		s.Add("url: is needed, as https://HOST/PATH or http://HOST/PATH")
+	case u.User != nil:
+		s.Add("url: has a user, whose password would not be sealed; use token")
+	}
+	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
+		s.Add("token: has a line break or another character that no header can carry")
+	}
+	config := s.trust(ca, insecure)
+	return func(ctx context.Context, r *alert.CheckResult) error {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+		if err != nil {
+			return err
+		}
+		if token != "" {
+			req.Header.Set("Authorization", "Bearer "+token)
+		}
+		// The transport would let a connection be tried, and a handshake hang, beyond the end of the request.
+		dial := func(_ context.Context, network, address string) (net.Conn, error) {
+			conn, err := c.Dial(ctx, network, address)
+			if err == nil {
+				context.AfterFunc(ctx, func() { _ = conn.Close() })
+			}
+			return conn, err
+		}
+		got, err := target.Fetch(dial, config, req, int(status), text)
+		r.Text = fmt.Sprintf("%s answers with status %d", req.URL.Host, got)
+		if err != nil {
+			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden
+			return fmt.Errorf("%s: %w", req.URL.Host, err)
+		}
+		return nil
+	}
+}
+
+func (c *Checker) postgres(s *settings) probe {
+	fields, own := fencing.Fields{}, map[string]string{}
+	for _, name := range []string{"address", "port", "database", "user", "password", "tls", "ca", "server_name"} {
+		fields[name] = func(text string) error { own[name] = text; return nil }
+	}
+	if s.read(fields); own["address"] == "" && s.spec.Cluster == "" {
+		s.Add("address: is needed, or a cluster by whose name it is reached")
+	}
+	db, err := postgres.Open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, own)
+	if err != nil {
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			s.Add("%s", line)
+		}
+	}
+	return func(ctx context.Context, r *alert.CheckResult) error {
+		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)
+		r.Text, r.Refused = "written and read back through "+through, postgres.Unprepared(err)
+		if err != nil {
+			return fmt.Errorf("%s: %w", through, err)
+		}
+		return nil
+	}
+}

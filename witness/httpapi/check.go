@@ -1,0 +1,86 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/alert"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/manifest"
+)
+
+// Checker makes the synthetic checks of one witness.
+type Checker interface {
+	// Statuses returns the declared checks with what the witnesses find.
+	Statuses(witness.View) []alert.CheckStatus
+	// Try makes checks once, and returns by name the results that there are when ctx ends.
+	Try(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult
+	// Report takes what an agent says of the backups of a cluster.
+	Report(cluster string, r alert.BackupReport)
+}
+
+// ChecksBody is the checks that its reader may see.
+type ChecksBody struct {
+	Meta
+	Witnesses []string            `json:"witnesses" doc:"those whose results count; one that a check has none of is silent, or has not tried yet"`
+	Checks    []alert.CheckStatus `json:"checks"`
+}
+
+func (a *API) listChecks(ctx context.Context, _ *struct{}) (ChecksBody, error) {
+	v := a.b.View()
+	sees := a.sees(ctx, v.State)
+	checks := slices.DeleteFunc(a.opts.Checker.Statuses(v), func(c alert.CheckStatus) bool { return !sees(c.Cluster, "") })
+	return ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: checks}, nil
+}
+
+type reportBackupInput struct {
+	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
+	Body    alert.BackupReport
+}
+
+func (in *reportBackupInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
+}
+
+// BackupReported is the answer to an agent's report, which is kept in memory only.
+type BackupReported struct {
+	Meta
+}
+
+func (a *API) reportBackup(_ context.Context, in *reportBackupInput) (BackupReported, error) {
+	s := a.b.State()
+	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Body.Host) == nil {
+		return BackupReported{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Body.Host)
+	}
+	a.opts.Checker.Report(in.Cluster, in.Body)
+	return BackupReported{Meta: a.meta(s)}, nil
+}
+
+// checksTime is what the checks of a declaration get, beside the time of its devices.
+const checksTime = 4 * time.Second
+
+// tryChecks makes the checks of a declaration once. Credentials that a service refuses are a fault. Any other failure is a
+// warning: it may be the very thing that the check is for.
+func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
+	ctx, cancel := context.WithTimeout(ctx, checksTime)
+	defer cancel()
+	found := a.opts.Checker.Try(ctx, slices.DeleteFunc(slices.Clone(cfg.Checks), func(c alert.Check) bool {
+		return !slices.ContainsFunc(d.Config.Checks, func(own alert.Check) bool { return own.Name == c.Name })
+	}))
+	tell := func(refused bool) manifest.Faults {
+		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
+			for i, c := range view.Checks {
+				if r, tried := found[c.Name]; tried && (!r.OK || r.Expiring) && r.Refused == refused {
+					out = append(out, host.Fault{Path: fmt.Sprintf("checks[%d].settings", i), Msg: fmt.Sprintf("check %q, from %s: %s", c.Name, r.Witness, r.Text)})
+				}
+			}
+			return out
+		})
+	}
+	return tell(true), tell(false)
+}
