@@ -53,8 +53,8 @@ func TestLag(t *testing.T) {
 		"steadily behind":                 {lagLimits{100 * mb, time.Minute}, busy, func(s int64) int64 { return busy(max(0, s-40)) }, ""},
 		"it stands still":                 {lagLimits{bytes: mb}, busy, func(s int64) int64 { return busy(min(s, 600)) }, "lag-high at 619"},
 		"few bytes, but old":              {lagLimits{mb, time.Minute}, func(s int64) int64 { return s }, func(s int64) int64 { return min(s, 600) }, "lag-high at 683"},
-		"it cannot keep up":               {lagLimits{bytes: 80 * mb}, busy, slow, "lag-rising at 0"},
-		"it will miss the RPO":            {lagLimits{delay: 80 * time.Second}, busy, slow, "lag-rising at 0"},
+		"it cannot keep up":               {lagLimits{bytes: 80 * mb}, busy, slow, "lag-rising at 869, lag-high at 1429"},
+		"it will miss the RPO":            {lagLimits{delay: 80 * time.Second}, busy, slow, "lag-rising at 875, lag-high at 1523"},
 	} {
 		must.Equal(t, play(t, c.limits, c.primary, c.standby), c.want, name)
 	}
