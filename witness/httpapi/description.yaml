@@ -277,9 +277,9 @@ units:
   unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
     BackupBody.last, Who.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
     Alert.since, Condition.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
-  unix-seconds: [Certificate.from, Certificate.until]
+  unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
-    again, Report.within, ttl, degraded_ttl, negative_ttl]
+    again, Report.within, CheckResult.failing, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

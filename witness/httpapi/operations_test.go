@@ -234,6 +234,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"renew":             "the member is who",
 		"release":           "the member is who",
 		"end-task":          "the agent is who",
+		"report-backup":     "it is not in the log",
 		"run-drill":         "it takes a world in which nothing is wrong; who is in the entry, as for start-plan",
 		"make-backup":       "it is a copy for whoever asks",
 		"confirm-appliance": "set-appliance is what counts",
