@@ -111,7 +111,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	declared("cluster", s.Cluster, spec != nil)
 	declared("plan", s.Plan, d.Plan(s.Plan) != nil)
 	declared("host", s.Host, cfg.Host(s.Host) != nil)
-	lacks(s.Kind != WitnessLoss && set["cluster"] == set["plan"], words.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
+	lacks(s.Kind != WitnessLoss && s.Kind != Alert && set["cluster"] == set["plan"], words.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
 	for _, name := range s.Clusters(d) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
 			v.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one", s.To, name)
