@@ -55,7 +55,7 @@ func (r *callsRig) httpDoor() door {
 		body := httpInputs[id]
 		if strings.HasPrefix(body, "?") {
 			path, body = path+body, ""
-		} else if method[0] == 'P' && !slices.Contains([]string{"fence-test", "install-update", "make-backup"}, id) {
+		} else if method[0] == 'P' && !slices.Contains([]string{"fence-test", "install-update", "make-backup", "test-receiver"}, id) {
 			body = cmp.Or(body, `{"reason":"test"}`)
 		}
 		d[pattern] = func(who string) bool {

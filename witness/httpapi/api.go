@@ -99,6 +99,8 @@ type Options struct {
 	// DeclaredDevices asks fence devices of a configuration that need not hold, from this witness, whether they could switch
 	// their machines off; nil asks none.
 	DeclaredDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceTest
+	// Receivers tries those who are told of alerts; nil tries none.
+	Receivers Receivers
 	// Checker makes the synthetic checks; nil makes none.
 	Checker Checker
 	// Access tells who asks; nil = everybody may do everything.

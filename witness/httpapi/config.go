@@ -71,6 +71,8 @@ type validateInput struct {
 	ConfigInput
 	Whole   bool `query:"whole" doc:"it would replace everything, as PUT does"`
 	Devices bool `query:"devices" doc:"ask the fence devices in it as well, from the witness that answers: one that can only be wrong is a fault. It takes whoever may apply it"`
+
+	Receivers bool `query:"receivers" doc:"the same for the receivers of alerts in it; none is sent a message"`
 }
 
 func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (ConfigBody, error) {
@@ -118,9 +120,14 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	}
 	var doubts manifest.Faults
 	if in.Devices && may && a.opts.DeclaredDevices != nil {
-		if out.Faults, doubts = a.askDevices(ctx, d, open, beside); len(out.Faults) > 0 {
-			return out, nil
-		}
+		out.Faults, doubts = a.askDevices(ctx, d, open, beside)
+	}
+	if in.Receivers && may && a.opts.Receivers != nil {
+		faults, more := a.askReceivers(ctx, d, open, beside)
+		out.Faults, doubts = append(out.Faults, faults...), append(doubts, more...)
+	}
+	if len(out.Faults) > 0 {
+		return out, nil
 	}
 	if in.Devices && may && a.opts.Checker != nil {
 		var more manifest.Faults

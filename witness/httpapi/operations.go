@@ -143,6 +143,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "list-alerts", route: "GET /v1/alerts", may: access.MayRead, part: true, serve: reads(a.listAlerts), summary: "The alerts that are open, or all that are kept"},
 			{id: "get-alert", route: "GET /v1/alerts/{alert}", may: access.MayRead, part: true, serve: reads(a.getAlert), summary: "One alert: what is wrong, and who was told when"},
 			{id: "acknowledge-alert", route: "POST /v1/alerts/{alert}/acknowledge", may: access.MayAcknowledge, part: true, serve: answers(a.acknowledge), summary: "Say that somebody sees to an alert"},
+			{id: "test-receiver", route: "POST /v1/receivers/{name}/test", may: access.MayAcknowledge, serve: answers(a.testReceiver), absent: lacks(o.Receivers == nil, entry.CodeInvalid, "this witness sends no alerts"), summary: "Send a marked test message to a receiver from each witness"},
 			{id: "review-alerts", route: "GET /v1/alert-review", may: access.MayRead, serve: reads(reviewAlerts), summary: "The alerts of a month that nobody has acknowledged"},
 		},
 		"checks": {

@@ -168,6 +168,7 @@ var calls = map[string]struct {
 	"list-alerts":           {"/v1/alerts", "", everybody},
 	"get-alert":             {"/v1/alerts/99999", "", readers},
 	"acknowledge-alert":     {"/v1/alerts/99999/acknowledge", `{}`, []string{"admin", "operator", "approver"}},
+	"test-receiver":         {"/v1/receivers/pager/test", "", []string{"admin", "operator", "approver"}},
 	"review-alerts":         {"/v1/alert-review", "", readers},
 	"drill-history":         {"/v1/drills/history", "", readers},
 	"run-drill":             {"/v1/drills/check/run", `{"reason":"r"}`, []string{"admin", "operator"}},
@@ -228,6 +229,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 	reads := map[string]string{
 		"validate-config":   "it only looks",
 		"fence-test":        "it only looks",
+		"test-receiver":     "it changes nothing",
 		"epoch-token":       "it signs what is so",
 		"acquire":           "the member is who",
 		"renew-all":         "the member is who",

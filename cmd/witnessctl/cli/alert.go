@@ -34,6 +34,13 @@ func (a *app) alertCommand() command {
 				example: "  witnessctl alert ack 4711 --reason 'on my way to the rack'",
 			},
 			{
+				use: "test [RECEIVER]", args: cobra.MaximumNArgs(1), complete: a.receivers, run: a.testReceivers, short: "Send a message marked TEST from each witness; default to every receiver",
+				long: `alert test has each witness send a real message that is marked TEST, at the least severity
+that the receiver takes: a pager may ring. Nothing is recorded. Exit code 1: a witness
+could not deliver it; the reason is printed.`,
+				example: "  witnessctl alert test pager\n  witnessctl alert test",
+			},
+			{
 				use: "review [MONTH]", args: cobra.MaximumNArgs(1), run: a.reviewAlerts, short: "The alerts of a month that nobody has acknowledged; default the last",
 				example: "  witnessctl alert review\n  witnessctl alert review 2027-03",
 			},

@@ -45,12 +45,26 @@ type trio struct {
 	ids     []string // of tokens and codes that were printed
 }
 
+// receivers: w3 reaches no mail server, and none takes a login.
+type receivers struct{}
+
+func (receivers) Test(_ context.Context, name string) (map[string]string, error) {
+	return map[string]string{"w1": "", "w2": "", "w3": map[string]string{"mail": "mx:587 did not answer: no route to host"}[name]}, nil
+}
+
+func (receivers) Probe(_ context.Context, r *alert.Receiver) (faults, doubts []string) {
+	if r.Settings["user"] != "" {
+		return []string{"mx:587 refused the login by PLAIN with 535; its log may say why"}, nil
+	}
+	return nil, []string{"mx:587 did not answer: no route to host"}
+}
+
 func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	t.Helper()
 	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
 	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
-		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{},
+		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{}, Receivers: receivers{},
 		FenceTest: func(_ context.Context, host string) (httpapi.FenceTest, error) {
 			if host == "db9" {
 				return httpapi.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}

@@ -104,6 +104,7 @@ takes the files for the whole configuration. With --online a witness looks as we
 whether it fits what is declared already and what runs there, and whether the fence
 devices are what they are declared to be. It asks them and switches nothing: an outlet
 that does not exist, another model or another machine is a fault, with what was found.
+Receivers of alerts are tried as far as that tells nobody anything; "alert test" goes further.
 
 Warnings tell what a single failure would take from the fencing of a host, and which DNS
 records lead to a name that does not exist; they keep nothing from being applied.`,
@@ -115,7 +116,7 @@ func (a *app) validate(c *cobra.Command) action {
 	var files []string
 	var online bool
 	fileFlag(c, &files)
-	c.Flags().BoolVar(&online, "online", false, "let a witness check it too, with what is declared there and with the fence devices")
+	c.Flags().BoolVar(&online, "online", false, "let a witness check it too, with what is declared there, the fence devices and the receivers")
 	return func(ctx context.Context, _ []string) error {
 		d, err := a.declaration(files)
 		if err != nil {
@@ -158,8 +159,8 @@ func alone(d *manifest.Declared) error {
 	return err
 }
 
-// devicesTime is longer than a witness needs to ask all devices, or to give up on them.
-const devicesTime = 25 * time.Second
+// devicesTime is longer than a witness needs to ask all devices and then all receivers, or to give up on them.
+const devicesTime = 35 * time.Second
 
 // ask lets a witness look at files beside what is declared there.
 func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Checked) error {
@@ -168,7 +169,7 @@ func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Ch
 		return err
 	}
 	look := call{
-		method: http.MethodPost, path: "/v1/config/validate", query: url.Values{"devices": {"true"}}, body: raw, kind: "application/yaml",
+		method: http.MethodPost, path: "/v1/config/validate", query: url.Values{"devices": {"true"}, "receivers": {"true"}}, body: raw, kind: "application/yaml",
 		wait: devicesTime, again: true,
 	}
 	if err := a.send(ctx, look, checked); err != nil {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,24 +20,19 @@ import (
 // alertmanager is one instance, by its API v2. It forgets what is not sent again, and shares no alert with its peers: so it
 // gets no notices, but all that is on the board, again and again, as from Prometheus.
 type alertmanager struct {
-	client *webhook.Client
-	url    *url.URL
-	resend time.Duration
+	client    *webhook.Client
+	url       *url.URL
+	resend    time.Duration
+	instances int // of its receiver
 
 	mu        sync.Mutex
 	inhibited map[uint64]inhibition // by alert that has ended
 }
 
-// inhibition is what held back an alert at its end. Nothing shows that later, so only the witness that sent the end knows.
-type inhibition struct {
-	by   []string  // fingerprints
-	seen time.Time // when one of them was last active
-}
-
 const (
-	resolvedFor  = 15 * time.Minute // for which an end is sent again, as by Prometheus
-	silencesKept = 120 * time.Hour  // Alertmanager's default retention: by then it has forgotten whom it told
-	leastLife    = time.Minute      // of an alert that is not sent again: an election must not end it
+	tail         = 15              // times that an end is sent again: by default for 15 minutes, as by Prometheus
+	silencesKept = 120 * time.Hour // Alertmanager's default retention: by then it has forgotten whom it told
+	leastLife    = time.Minute     // of an alert that is not sent again: an election must not end it
 	batch        = 64
 	maxInstances = 9
 )
@@ -58,7 +52,7 @@ func openAlertmanagers(o *opening) (out []target) {
 		if strings.Contains(u.Path, "/api/v") {
 			o.Add("url: ends before /api/v2")
 		}
-		out = append(out, &alertmanager{client: &o.client, url: u, resend: resend, inhibited: map[uint64]inhibition{}})
+		out = append(out, &alertmanager{client: &o.client, url: u, resend: resend, instances: len(all), inhibited: map[uint64]inhibition{}})
 	}
 	return out
 }
@@ -120,6 +114,7 @@ func (am *alertmanager) send(ctx context.Context, m *message) error {
 func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all []*alert.Alert) error {
 	var out []posted
 	now := time.Now()
+	life := now.Add(max(4*am.resend, leastLife))
 	active := sync.OnceValue(func() []posted { return get[posted](ctx, am, "alerts") })
 	silences := sync.OnceValue(func() []silence { return get[silence](ctx, am, "silences") })
 	if s.lone { // all have the same labels
@@ -127,85 +122,51 @@ func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all
 	}
 	for _, a := range slices.Backward(all) {
 		d, ended := a.Delivery(receiver), time.UnixMilli(a.Ended)
-		if a.Open() {
-			if !s.lone || !am.overruled(active(), s, a, now) {
-				out = append(out, s.word(a, d).alerts(now, now.Add(max(4*am.resend, leastLife)))...)
+		switch owed := d.Told < d.Owed; {
+		case a.Open() && !s.lone:
+			out = append(out, s.word(a, d).alerts(now, life)...)
+		case a.Open():
+			if logged := fromLog(active(), s.trio); !am.overruled(logged, s, a, now) {
+				out = append(s.word(a, d).alerts(now, life), prolonged(logged, life)...)
 			}
-			continue
-		}
-		if late(a, d) || d.Told >= d.Owed && (d.First == d.Last || now.Sub(ended) > silencesKept) {
-			continue
-		}
-		fresh := d.Told < d.Owed || now.Sub(time.UnixMilli(d.Last)) < resolvedFor
-		stages := s.word(a, d).alerts(now, ended)
-		inhibited := am.wasInhibited(a.ID, stages, fresh, active, now)
-		for _, p := range stages {
-			again := s.lone && slices.ContainsFunc(active(), func(o posted) bool { return maps.Equal(o.Labels, p.Labels) && o.StartsAt.After(ended) })
-			if !again && (fresh || inhibited || slices.ContainsFunc(silences(), func(o silence) bool { return o.hid(&p, now) })) {
-				out = append(out, p)
+		case late(a, d), !owed && d.First == d.Last: // it goes as a brief message
+		case owed || now.Sub(ended) < silencesKept:
+			stages, fresh := s.word(a, d).alerts(now, ended), owed || now.Sub(time.UnixMilli(d.Last)) < tail*am.resend
+			inhibited := am.wasInhibited(a.ID, stages, fresh, active, now)
+			for _, p := range stages {
+				anew := s.lone && slices.ContainsFunc(active(), func(o posted) bool { return maps.Equal(o.Labels, p.Labels) && o.StartsAt.After(ended) })
+				if !anew && (fresh || inhibited || slices.ContainsFunc(silences(), func(o silence) bool { return o.hid(&p, tail*am.resend, now) })) {
+					out = append(out, p)
+				}
 			}
 		}
 	}
 	return am.post(ctx, out)
 }
 
-// overruled says whether a leader, which proves its majority before it sends, has sent an alert since this witness lost
-// its own. This one is then merely cut off, and that is the leader's to tell.
-func (am *alertmanager) overruled(active []posted, s sender, a *alert.Alert, now time.Time) bool {
-	return slices.ContainsFunc(active, func(o posted) bool {
-		return o.Labels["trio"] == s.trio && o.Labels["alert_id"] != "" && o.Labels["test"] == "" && o.Annotations["witness"] != s.witness &&
-			o.UpdatedAt.UnixMilli() > a.Since && now.Sub(o.UpdatedAt) < 2*am.resend+attemptTime
+// fromLog returns those of the active alerts that a leader keeps alive.
+func fromLog(active []posted, trio string) []posted {
+	return slices.DeleteFunc(slices.Clone(active), func(o posted) bool {
+		return o.Labels["trio"] != trio || o.Labels["alert_id"] == "" || o.Labels["test"]+o.Labels["late"] != ""
 	})
 }
 
-// wasInhibited says whether something that inhibited an alert at its end has been active lately.
-func (am *alertmanager) wasInhibited(id uint64, stages []posted, fresh bool, active func() []posted, now time.Time) bool {
-	am.mu.Lock()
-	in, known := am.inhibited[id]
-	am.mu.Unlock()
-	if !fresh && !known {
-		return false
+// prolonged keeps alerts alive while there is no leader: a cluster that is down is not mended by a lost majority.
+func prolonged(logged []posted, life time.Time) (out []posted) {
+	for _, o := range logged {
+		delete(o.Annotations, "witness") // it proves no leader any more
+		out = append(out, posted{Labels: o.Labels, Annotations: o.Annotations, StartsAt: o.StartsAt, EndsAt: life.UTC(), Link: o.Link})
 	}
-	for _, o := range active() {
-		if slices.ContainsFunc(stages, func(p posted) bool { return maps.Equal(o.Labels, p.Labels) }) && len(o.Status.InhibitedBy) > 0 {
-			in.by, in.seen = o.Status.InhibitedBy, now
-		}
-		if slices.Contains(in.by, o.Fingerprint) {
-			in.seen = now
-		}
-	}
-	am.mu.Lock()
-	defer am.mu.Unlock()
-	am.inhibited[id] = in
-	maps.DeleteFunc(am.inhibited, func(_ uint64, in inhibition) bool { return now.Sub(in.seen) > resolvedFor })
-	return now.Sub(in.seen) <= resolvedFor
+	return out
 }
 
-type silence struct {
-	StartsAt, EndsAt time.Time
-	Matchers         []struct {
-		Name, Value string
-		IsRegex     bool
-		IsEqual     *bool // absent: true
-	}
-}
-
-// hid says whether a silence has covered the end of an alert, and is not long over. An end that falls into a silence is
-// dropped, and the API shows no alert that has ended: so the matching is done here.
-func (s *silence) hid(p *posted, now time.Time) bool {
-	if s.StartsAt.After(p.EndsAt.Add(resolvedFor)) || now.After(s.EndsAt.Add(resolvedFor)) {
-		return false
-	}
-	for _, m := range s.Matchers {
-		is := p.Labels[m.Name] == m.Value
-		if m.IsRegex {
-			is, _ = regexp.MatchString("^(?:"+m.Value+")$", p.Labels[m.Name]) // Alertmanager has compiled it
-		}
-		if is != (m.IsEqual == nil || *m.IsEqual) {
-			return false
-		}
-	}
-	return true
+// overruled says whether a leader, which proves its majority before it sends, has sent an alert since this witness lost
+// its own. This one is then merely cut off, and that is the leader's to tell.
+func (am *alertmanager) overruled(logged []posted, s sender, a *alert.Alert, now time.Time) bool {
+	return slices.ContainsFunc(logged, func(o posted) bool {
+		by := o.Annotations["witness"]
+		return by != "" && by != s.witness && o.UpdatedAt.UnixMilli() > a.Since && now.Sub(o.UpdatedAt) < 2*am.resend+attemptTime
+	})
 }
 
 func (am *alertmanager) post(ctx context.Context, all []posted) error {
@@ -225,16 +186,19 @@ func get[T any](ctx context.Context, am *alertmanager, what string) (out []T) {
 	return out
 }
 
-func (am *alertmanager) probe(ctx context.Context) (string, error) {
+func (am *alertmanager) probe(ctx context.Context) error {
 	var status struct {
 		VersionInfo struct{ Version string }
 		Cluster     struct{ Peers []struct{} }
 	}
 	if _, err := am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2/status"), Answer: &status}); err != nil {
-		return "", err
+		return err
 	}
 	if status.VersionInfo.Version == "" {
-		return "", &webhook.Failure{Text: am.url.Host + " answers, but not as an Alertmanager does: is the URL right?", Final: true}
+		return &webhook.Failure{Text: am.url.Host + " answers, but not as an Alertmanager does: is the URL right?", Final: true}
 	}
-	return fmt.Sprintf("%s is Alertmanager %s in a cluster of %d", am.url.Host, words.Short(status.VersionInfo.Version), max(1, len(status.Cluster.Peers))), nil
+	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
+		return &webhook.Failure{Text: fmt.Sprintf("%s is in a cluster of %d, and url names %d: name each instance of one cluster, or pages are doubled or lost", am.url.Host, n, am.instances)}
+	}
+	return nil
 }

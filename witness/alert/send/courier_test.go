@@ -168,8 +168,14 @@ func (x *trio) told(host string) string {
 	return strings.Join(out, "\n")
 }
 
-func failover(name string) alert.Condition { return alert.New(alert.Failover, name, "it moves") }
-func down(name string) alert.Condition     { return alert.New(alert.ClusterDown, name, "nobody holds it") }
+// slow and gone are of kinds that have no row, and so need no time to prove themselves.
+func slow(name string) alert.Condition {
+	return alert.Condition{Kind: "slow", Subject: "cluster/" + name, Text: "it is slow"}
+}
+
+func gone(name string) alert.Condition {
+	return alert.Condition{Kind: "all-gone", Subject: "cluster/" + name, Severity: alert.Critical, Text: "it is gone"}
+}
 
 func inBubble(t *testing.T, test func(*testing.T, *trio), receivers ...alert.Receiver) {
 	synctest.Test(t, func(t *testing.T) { test(t, start(t, nil, receivers...)) })
@@ -177,25 +183,25 @@ func inBubble(t *testing.T, test func(*testing.T, *trio), receivers ...alert.Rec
 
 func TestANewLeaderNeitherRepeatsNorForgets(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
-		x.see(5*time.Second, failover("shop"))
-		must.Equal(t, x.told("a"), "w1 [warning] a cluster fails over: shop")
+		x.see(5*time.Second, slow("shop"))
+		must.Equal(t, x.told("a"), "w1 [warning] slow: shop")
 		x.Witness("w1").CutOff(true) // it does not know that it leads no more
-		x.Must(t, alert.Revise{Why: alert.Raised, To: []string{"a"}, Verdict: alert.Verdict{Root: "cluster/mail", Rank: 4, Severity: alert.Warning, Worst: []alert.Condition{failover("mail")}}})
-		x.see(time.Minute, failover("shop"), failover("mail"))
+		x.Must(t, alert.Revise{Why: alert.Raised, To: []string{"a"}, Verdict: alert.Verdict{Root: "cluster/mail", Rank: 3, Severity: alert.Warning, Worst: []alert.Condition{slow("mail")}}})
+		x.see(time.Minute, slow("shop"), slow("mail"))
 		must.Equal(t, x.told("a"), "")
 		x.Lead("w2")
 		time.Sleep(time.Minute)
-		must.Equal(t, x.told("a"), "w2 [warning] a cluster fails over: mail")
-		x.see(time.Minute, failover("mail"))
-		must.Equal(t, x.told("a"), "w2 [resolved] a cluster fails over: shop")
+		must.Equal(t, x.told("a"), "w2 [warning] slow: mail")
+		x.see(time.Minute, slow("mail"))
+		must.Equal(t, x.told("a"), "w2 [resolved] slow: shop")
 	}, hook("a"))
 }
 
 func TestAnotherWitnessIsTried(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
 		x.do(0, func() { x.cut["w1"], x.cut["w2"] = true, true })
-		x.see(time.Minute, failover("shop"))
-		must.Equal(t, x.told("a"), "w3 [warning] a cluster fails over: shop")
+		x.see(time.Minute, slow("shop"))
+		must.Equal(t, x.told("a"), "w3 [warning] slow: shop")
 		must.Equal(t, memlog.Commands[alert.Delivered](x.Node)[0].Via, "w3")
 
 		reached := must.Get(x.couriers["w2"].Test(t.Context(), "a"))(t)
@@ -214,8 +220,8 @@ func TestAReceiverThatFailsHoldsUpNothingAndIsShown(t *testing.T) {
 	for status, most := range map[int]int{hangs: 60, 503: 75, 401: 75, 400: 2} {
 		inBubble(t, func(t *testing.T, x *trio) {
 			x.answers("bad", status)
-			x.see(time.Second, failover("shop"))
-			must.Equal(t, x.told("a"), "w1 [warning] a cluster fails over: shop")
+			x.see(time.Second, slow("shop"))
+			must.Equal(t, x.told("a"), "w1 [warning] slow: shop")
 			time.Sleep(10 * time.Minute)
 			must.Equal(t, x.told("a"), "w1 [warning] a receiver is not reached: bad")
 			text := x.couriers["w1"].Conditions(witness.View{})[0].Text
@@ -224,7 +230,7 @@ func TestAReceiverThatFailsHoldsUpNothingAndIsShown(t *testing.T) {
 			}
 			x.answers("", 0)
 			time.Sleep(10 * time.Minute)
-			must.Contain(t, x.told("bad"), "[warning] a cluster fails over: shop")
+			must.Contain(t, x.told("bad"), "[warning] slow: shop")
 			must.Equal(t, x.told("a"), "w1 [resolved] a receiver is not reached: bad")
 		}, hook("bad"), hook("a"))
 	}
@@ -236,7 +242,7 @@ func TestRetryAfterAndRemoval(t *testing.T) {
 			w.Header().Set("Retry-After", "100")
 			w.WriteHeader(http.StatusTooManyRequests)
 		}
-		x.see(150*time.Second, failover("shop"))
+		x.see(150*time.Second, slow("shop"))
 		calls := x.take("a")
 		if len(calls) != 2 || calls[0].key != calls[1].key {
 			t.Errorf("%+v", calls)
@@ -248,11 +254,11 @@ func TestRetryAfterAndRemoval(t *testing.T) {
 }
 
 func TestWhatEndedUntold(t *testing.T) {
-	for n, want := range map[int]string{1: "[warning, over already] a cluster fails over: db0", 30: "[warning, over already] 30 alerts could not be delivered"} {
+	for n, want := range map[int]string{1: "[warning, over already] slow: db0", 30: "[warning, over already] 30 alerts could not be delivered"} {
 		inBubble(t, func(t *testing.T, x *trio) {
 			x.answers("a", 503)
 			for i := range n {
-				x.see(2*time.Second, failover(fmt.Sprint("db", i)))
+				x.see(2*time.Second, slow(fmt.Sprint("db", i)))
 			}
 			x.see(5 * time.Second)
 			x.answers("", 0)
@@ -276,11 +282,11 @@ func TestNewsHasNoEndForPeople(t *testing.T) {
 
 func TestPagerDuty(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
-		x.see(5*time.Second, failover("shop"))
+		x.see(5*time.Second, slow("shop"))
 		id := memlog.Commands[alert.Delivered](x.Node)[0].Alert
 		x.Must(t, alert.Acknowledge{Alert: id})
 		time.Sleep(time.Minute)
-		x.see(time.Minute, down("shop"))
+		x.see(time.Minute, gone("shop"))
 		x.see(time.Minute)
 		got := ""
 		for _, c := range x.take("pd") {
@@ -325,7 +331,7 @@ func TestAlertmanagersGetAllAgainAndAgain(t *testing.T) {
 		posts := func(host string) int {
 			return len(slices.DeleteFunc(x.take(host), func(c call) bool { return c.body == "" }))
 		}
-		x.see(5*time.Second, failover("shop"))
+		x.see(5*time.Second, slow("shop"))
 		entries := len(x.Entries())
 		x.take("am1")
 		x.take("am2")
@@ -339,7 +345,7 @@ func TestAlertmanagersGetAllAgainAndAgain(t *testing.T) {
 
 		x.answers("am1", hangs)
 		x.take("am2")
-		x.see(time.Second, failover("mail"))
+		x.see(time.Second, slow("mail"))
 		must.Equal(t, posts("am2") > 0, true)
 		time.Sleep(2 * time.Minute)
 		must.Contain(t, fmt.Sprint(x.take("am2")), "QuorateUndeliverable", "am1 did not answer")

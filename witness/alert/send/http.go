@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -46,19 +47,19 @@ func (p *poster) do(ctx context.Context, requests []webhook.Request) error {
 }
 
 // probe makes no request: any may start something.
-func (p *poster) probe(ctx context.Context) (string, error) {
+func (p *poster) probe(ctx context.Context) error {
 	secure := p.url.Scheme == "https"
 	conn, err := p.dial(ctx, "tcp", net.JoinHostPort(p.url.Hostname(), cmp.Or(p.url.Port(), words.Either(secure, "443", "80"))))
-	if err != nil {
-		return "", webhook.Unreached(p.url.Host, err)
-	}
-	defer func() { _ = conn.Close() }()
-	if secure {
-		if err := tls.Client(conn, tlsFor(p.client, p.url.Hostname())).HandshakeContext(ctx); err != nil {
-			return "", webhook.Unreached(p.url.Host, err)
+	if err == nil {
+		if secure {
+			err = tls.Client(conn, tlsFor(p.client, p.url.Hostname())).HandshakeContext(ctx)
 		}
+		_ = conn.Close()
 	}
-	return p.url.Host + words.Either(secure, " is reached and trusted", " is reached, without TLS") + "; only a test message shows that it takes one", nil
+	if err != nil {
+		return webhook.Unreached(p.url.Host, err)
+	}
+	return nil
 }
 
 func tlsFor(c *webhook.Client, host string) *tls.Config {
@@ -146,7 +147,7 @@ func openChat(format func(*message) object) func(*opening) []target {
 	return func(o *opening) []target {
 		var address string
 		o.read(fencing.Fields{"secret": &address, "url": func(string) error {
-			return fmt.Errorf("whoever knows it can write there: give it as secret, which is sealed")
+			return errors.New("whoever knows it can write there: give it as secret, which is sealed")
 		}})
 		u := o.address("secret", address)
 		return []target{o.poster(u, func(m *message) []webhook.Request { return []webhook.Request{postJSON(u, format(m))} })}
@@ -190,22 +191,26 @@ func teams(m *message) object {
 
 var ntfyTopic = regexp.MustCompile(`^[-_A-Za-z0-9]{1,64}$`)
 
+// openNtfy takes the URL of a topic: as secret where whoever knows the topic can read it.
 func openNtfy(o *opening) []target {
-	var address, topic, secret string
-	o.readLogin(fencing.Fields{"url": &address, "topic": &topic, "secret": &secret})
-	if (topic == "") == (secret == "") || !ntfyTopic.MatchString(topic+secret) && !entry.Sealed(secret) {
-		o.Add("topic: is needed, of up to 64 letters, digits, - and _; give it as secret instead where whoever knows it can read it")
+	var address, secret string
+	o.readLogin(fencing.Fields{"url": &address, "secret": &secret})
+	setting := words.Either(secret == "", "url", "secret")
+	u := o.address(setting, cmp.Or(secret, address))
+	topic := strings.Trim(u.Path, "/")
+	if u.Host != "" && !ntfyTopic.MatchString(topic) {
+		o.Add("%s: ends with the topic, of up to 64 letters, digits, - and _, as in https://ntfy.example.org/ops", setting)
 	}
-	u := o.address("url", address)
-	if strings.Trim(u.Path, "/") != "" { // it would take the JSON for the text of a message
-		o.Add("url: is that of the server, without the topic")
+	if address != "" && secret != "" {
+		o.Add("give url or secret, not both")
 	}
+	u.Path = "/" // only there JSON is read
 	return []target{o.poster(u, func(m *message) []webhook.Request {
 		priority := map[string]int{alert.Info: 2, alert.Warning: 3, alert.Critical: 5}[m.alert.Severity]
 		if !m.alert.Open() {
 			priority = min(priority, 3)
 		}
-		body := object{"topic": topic + secret, "title": clip(m.title, 250), "message": clip(m.body, 3000), "priority": priority, "click": m.link}
+		body := object{"topic": topic, "title": clip(m.title, 250), "message": clip(m.body, 3000), "priority": priority, "click": m.link}
 		if m.runbook != "" {
 			body["actions"] = []object{{"action": "view", "label": "Runbook", "url": m.runbook}}
 		}

@@ -77,7 +77,10 @@ func (l *lane) step(ctx context.Context) time.Duration {
 	}
 	o, due := l.next(board)
 	if due && !l.lone { // a leader that was deposed unawares would send what is over, or what the next has sent
-		if board = l.verified(ctx); board == nil {
+		if !l.barrier(ctx) {
+			return every
+		}
+		if board = l.box.Board(); board == nil {
 			return every
 		}
 		o, due = l.next(board)
@@ -99,14 +102,6 @@ func (l *lane) step(ctx context.Context) time.Duration {
 		l.record(ctx, d)
 	}
 	return words.Either(l.to.Driver == alert.DriverSlack, time.Second, every/25) // Slack takes one a second
-}
-
-// verified returns the board of the log if this witness still leads, with all that earlier leaders have recorded.
-func (l *lane) verified(ctx context.Context) *alert.Board {
-	if !l.barrier(ctx) {
-		return nil
-	}
-	return l.box.Board()
 }
 
 // next returns what is to be sent: what is open comes before what has ended.

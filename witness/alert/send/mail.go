@@ -10,6 +10,7 @@ import (
 	"mime"
 	"mime/quotedprintable"
 	"net"
+	"net/http"
 	"net/mail"
 	"net/smtp"
 	"net/textproto"
@@ -55,19 +56,16 @@ func openMail(o *opening) []target {
 	return []target{s}
 }
 
-func (s *mailer) probe(ctx context.Context) (string, error) {
-	err := s.session(ctx, nil)
-	return s.server.Host + words.Either(s.client.User == "", " takes", " takes the login,") + " the sender and all recipients", err
-}
+func (s *mailer) probe(ctx context.Context) error { return s.session(ctx, nil) }
 
 func (s *mailer) send(ctx context.Context, m *message) error { return s.session(ctx, m) }
 
-// session sends a message, or without one goes as far as the recipients. One that is refused keeps no other from a message.
+// session sends a message, or without one goes as far as the recipients. One that is refused keeps no other from an alert.
 func (s *mailer) session(ctx context.Context, m *message) error {
 	host, implicit := s.server.Hostname(), s.server.Scheme == "smtps"
 	conn, err := s.dial(ctx, "tcp", net.JoinHostPort(host, cmp.Or(s.server.Port(), words.Either(implicit, "465", "587"))))
 	if err != nil {
-		return s.failure("", err)
+		return webhook.Unreached(s.server.Host, err)
 	}
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })() // net/smtp has no time limit
@@ -94,7 +92,7 @@ func (s *mailer) session(ctx context.Context, m *message) error {
 	refused := 0
 	for _, to := range s.to {
 		if err := c.Rcpt(to.Address); err != nil {
-			if refused++; m == nil || refused == len(s.to) {
+			if refused++; m == nil || m.stage().Kind == testKind || refused == len(s.to) {
 				return s.failure("the recipient "+to.Address, err)
 			}
 		}
@@ -118,12 +116,9 @@ func (s *mailer) failure(what string, err error) error {
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {
 		f := &webhook.Failure{Text: fmt.Sprintf("%s refused %s with %d; its log may say why", s.server.Host, what, reply.Code), Final: reply.Code >= 500}
 		if f.Final && what == "the message" {
-			f.Status = 400 // the next may pass
+			f.Status = http.StatusBadRequest // see refused: the next may pass
 		}
 		return f
-	}
-	if errors.As(err, new(textproto.ProtocolError)) {
-		err = errors.New("that is no SMTP")
 	}
 	return webhook.Unreached(s.server.Host, err)
 }

@@ -20,6 +20,8 @@ type sender struct {
 	lone          bool // the alert is not in the log
 }
 
+func (s sender) base() string { return strings.TrimSuffix(cmp.Or(s.policy.URL, s.api), "/") }
+
 // message is the newest notice of an alert in words, for one receiver. Its texts have no control character but the line
 // breaks of the body; what a format takes for markup is that format's to escape.
 type message struct {
@@ -39,7 +41,7 @@ func late(a *alert.Alert, d alert.Delivery) bool { return !a.Open() && d.Told ==
 
 // word returns the message about an alert for a receiver.
 func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
-	lead, base := a.Lead(), strings.TrimSuffix(cmp.Or(s.policy.URL, s.api), "/")
+	lead, base := a.Lead(), s.base()
 	m := &message{sender: s, alert: a, stages: stagesFor(a, d), brief: late(a, d), key: fmt.Sprintf("quorate/%s/%d", s.trio, a.ID)}
 	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notice), fmt.Sprintf("%s/v1/alerts/%d", base, a.ID)
 	if s.lone {
@@ -86,7 +88,7 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 	}
 	lead, open := a.Lead(), a.Open()
 	add(a.Test(), "This is a TEST. Nothing is wrong.")
-	add(true, "%s%s", words.Either(open, "", "It was: "), words.Clip(lead.Text))
+	add(true, "%s%s", words.Either(open, "", "It was: "), words.Clip(lead.Sentence()))
 	add(s.lone && open, "So says %s, which may only be cut off from the others.", s.witness)
 	add(len(a.Clusters) > 0, "Services: %s", words.Some(a.Clusters, 20))
 	add(true, "Since: %s", stamp(a.Since))
@@ -104,7 +106,7 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 		}
 	}
 	for _, c := range a.Worst[1:] {
-		add(true, "Also: %s: %s", words.Short(c.Subject), words.Clip(c.Text))
+		add(true, "Also: %s", words.Clip(c.Sentence()))
 	}
 	return out
 }
@@ -132,7 +134,7 @@ func (s sender) test(to *alert.Receiver, now time.Time) *message {
 	a.Root, a.Severity, a.Since, a.Worst = testKind+"/"+s.witness, severity, wall, []alert.Condition{{Kind: testKind}}
 	m := s.word(a, alert.Delivery{Owed: 1})
 	m.key = "quorate/" + s.trio + "/" + a.Root + "/" + fmt.Sprint(wall)
-	m.id, m.link, m.runbook = m.key, strings.TrimSuffix(cmp.Or(s.policy.URL, s.api), "/")+"/v1/status", ""
+	m.id, m.link, m.runbook = m.key, s.base()+"/v1/status", ""
 	m.say([]string{"TEST"}, s.witness+" reaches "+to.Name, []string{"This is a TEST, sent by witnessctl alert test. Nothing is wrong, and nothing is to be done."})
 	return m
 }

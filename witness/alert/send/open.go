@@ -20,8 +20,8 @@ type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 type target interface {
 	// send returns nil once the message was taken.
 	send(ctx context.Context, m *message) error
-	// probe finds out what it can without telling anybody anything, and says what that is.
-	probe(ctx context.Context) (string, error)
+	// probe finds out what it can without telling anybody anything.
+	probe(ctx context.Context) error
 }
 
 // opening is a receiver while its settings are read.

@@ -3,11 +3,9 @@ package send
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"quorate/witness/alert"
 	"quorate/witness/entry"
@@ -154,17 +152,4 @@ func (c *Courier) Answer(ctx context.Context, _ string, request []byte) ([]byte,
 		r = receipt{Failure: failure(err)}
 	}
 	return json.Marshal(r)
-}
-
-func (c *Courier) test(ctx context.Context, name string) error {
-	spec, err := c.declared(name)
-	if err != nil {
-		return err
-	}
-	m := c.sender(false).test(spec, time.Now())
-	_, errs := c.each(ctx, spec, func(ctx context.Context, t target) (string, error) { return "", t.send(ctx, m) })
-	if len(errs) > 0 {
-		return errors.New(joined(errs))
-	}
-	return nil
 }

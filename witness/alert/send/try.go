@@ -2,12 +2,14 @@ package send
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"strings"
 	"sync"
+	"time"
 
 	"quorate/witness/alert"
 	"quorate/witness/entry"
+	"quorate/witness/recovery/webhook"
 )
 
 func (c *Courier) declared(name string) (*alert.Receiver, error) {
@@ -15,7 +17,7 @@ func (c *Courier) declared(name string) (*alert.Receiver, error) {
 	if i := slices.IndexFunc(all, func(r alert.Receiver) bool { return r.Name == name }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, entry.Errorf(entry.CodeNotFound, "there is no receiver %q: `witnessctl config get` shows those that are declared", name)
+	return nil, entry.Errorf(entry.CodeNotFound, "there is no receiver %q: `witnessctl alert test` tries all that are declared", name)
 }
 
 // Test has every witness send a marked message to a receiver, and returns by witness why it was not taken, or "". Nothing
@@ -24,48 +26,59 @@ func (c *Courier) Test(ctx context.Context, receiver string) (map[string]string,
 	if _, err := c.declared(receiver); err != nil {
 		return nil, err
 	}
+	voters := c.Node.View().Voters
+	errs := atOnce(voters, func(name string) error {
+		_, err := c.ask(ctx, name, order{Receiver: receiver, Test: true})
+		return err
+	})
 	out := map[string]string{}
-	for _, name := range c.Node.View().Voters { // one after the other: receivers limit their rate
-		out[name] = ""
-		if _, err := c.ask(ctx, name, order{Receiver: receiver, Test: true}); err != nil {
-			out[name] = err.Error()
+	for i, name := range voters {
+		if out[name] = ""; errs[i] != nil {
+			out[name] = errs[i].Error()
 		}
 	}
 	return out, nil
 }
 
-// Probe finds out from here what it can about a receiver without telling anybody anything. It need not be declared yet.
-// It returns what was found, and the faults.
-func (c *Courier) Probe(ctx context.Context, spec *alert.Receiver) (found string, faults []error) {
-	all, faults := c.each(ctx, spec, func(ctx context.Context, t target) (string, error) { return t.probe(ctx) })
-	return strings.Join(all, "; "), faults
+func (c *Courier) test(ctx context.Context, name string) error {
+	spec, err := c.declared(name)
+	if err != nil {
+		return err
+	}
+	m := c.sender(false).test(spec, time.Now())
+	return errors.Join(c.each(ctx, spec, func(t target, ctx context.Context) error { return t.send(ctx, m) })...)
 }
 
-// each does something with all targets of a receiver at once.
-func (c *Courier) each(ctx context.Context, spec *alert.Receiver, do func(context.Context, target) (string, error)) (said []string, errs []error) {
+// Probe finds out from here what it can about a receiver, which need not be declared yet, and tells nobody anything. It
+// returns what can only be wrong, and what may be, such as that no answer comes.
+func (c *Courier) Probe(ctx context.Context, spec *alert.Receiver) (faults, doubts []string) {
+	for _, err := range c.each(ctx, spec, target.probe) {
+		if f, ok := errors.AsType[*webhook.Failure](err); ok && !f.Final {
+			doubts = append(doubts, f.Text)
+		} else if err != nil {
+			faults = append(faults, err.Error())
+		}
+	}
+	return faults, doubts
+}
+
+// each does something with all targets of a receiver.
+func (c *Courier) each(ctx context.Context, spec *alert.Receiver, do func(target, context.Context) error) []error {
 	r := c.open(*spec)
 	if r.err != nil {
-		return nil, []error{r.err}
+		return []error{r.err}
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTime)
 	defer cancel()
-	said, errs = make([]string, len(r.targets)), make([]error, len(r.targets))
-	var wg sync.WaitGroup
-	for i, t := range r.targets {
-		wg.Go(func() {
-			if said[i], errs[i] = do(ctx, t); errs[i] != nil {
-				said[i] = ""
-			}
-		})
-	}
-	wg.Wait()
-	return slices.DeleteFunc(said, func(s string) bool { return s == "" }), slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	return atOnce(r.targets, func(t target) error { return do(t, ctx) })
 }
 
-func joined(errs []error) string {
-	var out []string
-	for _, err := range errs {
-		out = append(out, err.Error())
+func atOnce[T any](all []T, do func(T) error) []error {
+	errs := make([]error, len(all))
+	var wg sync.WaitGroup
+	for i, one := range all {
+		wg.Go(func() { errs[i] = do(one) })
 	}
-	return strings.Join(out, "; ")
+	wg.Wait()
+	return errs
 }

@@ -77,7 +77,8 @@ func Unreached(host string, err error) *Failure {
 	if errors.Is(err, errPin) || errors.As(err, new(*tls.CertificateVerificationError)) {
 		return &Failure{Text: fmt.Sprintf("%s is not trusted: %v; correct ca_file, cert_sha256 or spki_sha256", host, err), Final: true}
 	}
-	return &Failure{Text: fmt.Sprintf("%s did not answer: %v", host, err)}
+	why, _, _ := strings.Cut(err.Error(), ` "`) // what is quoted came from there, and may be an echo
+	return &Failure{Text: host + " did not answer: " + why}
 }
 
 // Request is one call.

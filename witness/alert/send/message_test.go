@@ -1,0 +1,183 @@
+package send
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"mime"
+	"net"
+	"net/mail"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness/alert"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+)
+
+var update = flag.Bool("update", false, "write testdata/messages.txt anew")
+
+var w1 = sender{trio: "prod", witness: "w1", api: "https://w1:7443", policy: &alert.Policy{}}
+
+const noon = 1_800_014_400_000
+
+// raised returns an alert that has just been raised, after some changes.
+func raised(c alert.Condition, changes ...func(*alert.Alert)) *alert.Alert {
+	kind := alert.KindOf(c.Kind)
+	c.Next = "it goes on"
+	a := &alert.Alert{
+		ID: 4711, Notice: 1, Why: alert.Raised, Stages: []alert.Stage{{Kind: c.Kind, Severity: kind.Severity, Site: c.Site, Notice: 1, Wall: noon}},
+		Verdict: alert.Verdict{Root: c.Subject, Severity: kind.Severity, Since: noon - 3000, Worst: []alert.Condition{c}, Clusters: c.Affects},
+	}
+	for _, change := range changes {
+		change(a)
+	}
+	return a
+}
+
+func ended(a *alert.Alert) { a.Why, a.Notice, a.Ended = alert.Resolved, 2, noon+90_000 }
+
+// examples has a receiver of each driver that sends one message at a time; all its secrets say hush.
+var examples = []alert.Receiver{
+	to("", alert.DriverPagerDuty, "token", strings.Repeat("hush", 8)),
+	to("", alert.DriverSlack, "secret", "https://slack/hush"),
+	to("", alert.DriverTeams, "secret", "https://teams/hush"),
+	to("", alert.DriverNtfy, "url", "https://ntfy/ops", "token", "hush"),
+	to("", alert.DriverEmail, "url", "smtp://mx", "from", "Quorate <q@example.org>", "to", "a@example.org, b@example.org", "user", "q", "password", "hush"),
+}
+
+// formats returns by driver what is sent for a message.
+func formats(t *testing.T, m *message) map[string][]byte {
+	out := map[string][]byte{alert.DriverAlertmanager: postJSON(nil, m.alerts(time.UnixMilli(noon), time.UnixMilli(noon+240_000))).Body}
+	for _, r := range examples {
+		switch target := must.Get(open(r.Driver, r.Settings, nil))(t)[0].(type) {
+		case *mailer:
+			out[r.Driver] = target.compose(m, time.UnixMilli(noon))
+		case *pagerDuty:
+			out[r.Driver] = target.format(m)[0].Body
+		case *poster:
+			out[r.Driver] = target.format(m)[0].Body
+		}
+	}
+	return out
+}
+
+func TestWording(t *testing.T) {
+	site := alert.New(alert.SiteLost, "north", "site north is lost: nothing there answers")
+	site.Site, site.Affects = "north", []string{"mail", "shop"}
+	site.Do = []health.Remedy{{Text: "once you have seen that it is off:", Run: "witnessctl fence confirm-off db1"}}
+	shop := alert.New(alert.Failover, "shop", "pg1 is lost, pg2 takes over")
+	shop.Cluster = "shop"
+	first, told := alert.Delivery{Owed: 1}, alert.Delivery{Owed: 2, Told: 1}
+	lone, linked := w1, w1
+	lone.lone, linked.policy = true, &alert.Policy{URL: "https://witness/", Runbooks: "https://wiki/{kind}.html"}
+	lost := w1.word(raised(site, func(a *alert.Alert) { a.Worst = append(a.Worst, shop) }), first)
+	var got bytes.Buffer
+	for _, m := range []*message{
+		lost,
+		w1.word(raised(site, ended), told),
+		w1.word(raised(shop, ended), first),
+		linked.word(raised(shop, func(a *alert.Alert) {
+			a.Flapping, a.Ack = true, &alert.Ack{Who: entry.Attribution{By: "anna"}, Wall: noon, Notice: 1}
+		}), first),
+		w1.word(raised(shop, func(a *alert.Alert) { a.Root, a.Clusters = "many/failover", []string{"mail", "shop"} }), first),
+		w1.word(raised(alert.New(alert.PagerDrill, "pager", "drill pager asks for an acknowledgement")), first),
+		lone.word(raised(noQuorum[0]), first),
+		w1.digest([]*alert.Alert{raised(shop, ended), raised(site, ended, func(a *alert.Alert) { a.ID = 4800 })}),
+		w1.test(&alert.Receiver{Name: "pager"}, time.UnixMilli(noon)),
+	} {
+		fmt.Fprintf(&got, "== %s\n%s\n%s\n%s\n\n", m.id, m.title, m.body, m.links())
+	}
+	all := formats(t, lost)
+	for _, driver := range alert.Drivers {
+		if all[driver] != nil {
+			fmt.Fprintf(&got, "== %s\n%s\n", driver, bytes.ReplaceAll(all[driver], []byte("\r"), nil))
+		}
+	}
+	if *update {
+		must.Write(t, "testdata/messages.txt", got.Bytes())
+	}
+	must.Equal(t, got.String(), string(must.Read(t, "testdata/messages.txt")), "-update writes it anew")
+}
+
+// hostile returns a message that is as long as can be, of names that try to be markup.
+func hostile(filler string) *message {
+	text := "<!channel> [a](http://evil) =?utf-8?q?x?= \r\nBcc: x@evil\r\n.\r\n\x1b[2J\xff" + strings.Repeat(filler, 2000)
+	c := alert.New(alert.ClusterDown, text, "%s", text)
+	c.Do = slices.Repeat([]health.Remedy{{Text: text}}, 20)
+	return w1.word(raised(c, func(a *alert.Alert) { a.Worst = slices.Repeat(a.Worst, 10) }), alert.Delivery{Owed: 1})
+}
+
+// The limits are those that the services document.
+func TestHostileNamesStayTextWithinLimits(t *testing.T) {
+	for _, filler := range []string{"&", `"`, "🔥"} {
+		all := formats(t, hostile(filler))
+		var body struct {
+			Payload        struct{ Summary string }
+			Title, Message string
+			Blocks         []struct{ Text struct{ Text string } }
+		}
+		for _, driver := range []string{alert.DriverPagerDuty, alert.DriverSlack, alert.DriverNtfy} {
+			must.NoError(t, json.Unmarshal(all[driver], &body))
+		}
+		for text, most := range map[*string]int{
+			&body.Payload.Summary: 1024, &body.Title: 1000, &body.Message: 4096, &body.Blocks[0].Text.Text: 150, &body.Blocks[1].Text.Text: 3000,
+			new(string(all[alert.DriverTeams])): 28_000, new(string(all[alert.DriverNtfy])): 8192,
+		} {
+			must.Equal(t, *text != "" && len(*text) <= most, true, len(*text), most)
+		}
+		must.Equal(t, bytes.Contains(all[alert.DriverSlack], []byte("<!")), false)
+		must.Equal(t, bytes.Contains(all[alert.DriverTeams], []byte(`"TextBlock"`)), false)
+		must.Contain(t, body.Blocks[1].Text.Text, "alert ack 4711")
+
+		header := must.Get(mail.ReadMessage(bytes.NewReader(all[alert.DriverEmail])))(t).Header
+		must.Equal(t, len(header), 11)
+		must.Contain(t, must.Get(new(mime.WordDecoder).DecodeHeader(header.Get("Subject")))(t), "utf-8?q?x?=")
+		for line := range bytes.Lines(all[alert.DriverEmail]) {
+			must.Equal(t, len(line) <= 1000, true, "RFC 5322, 2.1.1")
+		}
+	}
+}
+
+func TestAnEchoBetraysNoSecret(t *testing.T) {
+	echo := func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		go func() { _, _ = io.Copy(far, far) }()
+		return near, nil
+	}
+	err := must.Get(open(alert.DriverSlack, map[string]string{"secret": "http://slack/hush"}, echo))(t)[0].send(t.Context(), w1.test(&alert.Receiver{}, time.Now()))
+	must.Equal(t, err == nil || strings.Contains(err.Error(), "hush"), false, err)
+}
+
+func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
+	for _, c := range []struct {
+		faults int
+		alert.Receiver
+	}{
+		{4, to("", alert.DriverAlertmanager, "url", "am1:9093,http://am2/api/v2", "resend", "1h", "password", "hush")},
+		{1, to("", alert.DriverAlertmanager)},
+		{2, to("", alert.DriverPagerDuty, "token", "hush", "url", "https://me:hush@pd")},
+		{2, to("", alert.DriverSlack, "url", "https://slack/hush")},
+		{1, to("", alert.DriverTeams, "secret", "hush")},
+		{0, to("", alert.DriverTeams, "secret", "***", "ca_file", "/only/on/witnesses")},
+		{0, to("", alert.DriverNtfy, "secret", entry.SealedPrefix+"1:x")},
+		{2, to("", alert.DriverNtfy, "url", "https://ntfy/ops", "secret", "https://ntfy/hush/x")},
+		{3, to("", alert.DriverWebhook, "token", "hush\n", "colour", "red")},
+		{4, to("", alert.DriverEmail, "url", "mx:25", "user", "q", "password", "hush", "cleartext", "true")},
+	} {
+		text := ""
+		if err := Check(&c.Receiver, "***"); err != nil {
+			text = err.Error()
+		}
+		if strings.Count(text, c.Driver+": ") != c.faults || strings.Contains(text, "hush") {
+			t.Errorf("%v: %s", c.Receiver, text)
+		}
+	}
+	must.Equal(t, len(drivers), len(alert.Drivers))
+}

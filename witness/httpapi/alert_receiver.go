@@ -1,0 +1,83 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/host"
+	"quorate/witness/manifest"
+	"quorate/witness/words"
+)
+
+// Receivers tries those who are told of alerts.
+type Receivers interface {
+	// Test has every witness send a marked message, and returns by witness why it was not taken, or "". The error is not-found.
+	Test(ctx context.Context, receiver string) (map[string]string, error)
+	// Probe tries a receiver from this witness and tells nobody anything. It returns what can only be wrong, and what may be.
+	Probe(ctx context.Context, r *alert.Receiver) (faults, doubts []string)
+}
+
+// ReceiverTestBody says what has become of the test messages to a receiver.
+type ReceiverTestBody struct {
+	Meta
+	Receiver string        `json:"receiver"`
+	Messages []TestMessage `json:"messages" doc:"one for each witness"`
+}
+
+// TestMessage is that of one witness.
+type TestMessage struct {
+	Witness string `json:"witness"`
+	Taken   bool   `json:"taken" doc:"by the receiver; whether a person got it, only they can say"`
+	Fault   string `json:"fault,omitempty"`
+}
+
+type receiverInput struct {
+	Name string `path:"name" maxLength:"63"`
+}
+
+func (a *API) testReceiver(ctx context.Context, in *receiverInput) (ReceiverTestBody, error) {
+	out := ReceiverTestBody{Receiver: in.Name, Messages: []TestMessage{}}
+	release, err := a.slot(ctx)
+	if err != nil {
+		return out, err
+	}
+	defer release()
+	faults, err := a.opts.Receivers.Test(ctx, in.Name)
+	for _, name := range words.SortedKeys(faults) {
+		out.Messages = append(out.Messages, TestMessage{Witness: name, Taken: faults[name] == "", Fault: faults[name]})
+	}
+	return out, err
+}
+
+// askReceivers is [API.askDevices] for the receivers that are declared.
+func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	wrong, doubtful := map[string][]string{}, map[string][]string{}
+	for _, r := range cfg.Receivers {
+		if slices.ContainsFunc(d.Config.Receivers, func(o alert.Receiver) bool { return o.Name == r.Name }) {
+			all.Go(func() {
+				faults, doubts := a.opts.Receivers.Probe(ctx, &r)
+				mu.Lock()
+				defer mu.Unlock()
+				wrong[r.Name], doubtful[r.Name] = faults, doubts
+			})
+		}
+	}
+	all.Wait()
+	tell := func(texts map[string][]string) manifest.Faults {
+		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
+			for i, r := range view.Receivers {
+				for _, text := range texts[r.Name] {
+					out = append(out, host.Fault{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, from %s: %s", r.Name, a.b.Node().Name, text)})
+				}
+			}
+			return out
+		})
+	}
+	return tell(wrong), tell(doubtful)
+}
