@@ -1,6 +1,10 @@
 package main
 
 import (
+	"context"
+
+	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/alert/check"
 	"quorate/witness/alert/condition"
 	"quorate/witness/alert/send"
@@ -10,7 +14,12 @@ import (
 
 // openAlerts connects what finds conditions with what tells of them.
 func (p *parts) openAlerts() error {
-	p.table = &condition.Table{}
+	p.reports = &condition.Reports{Node: p.node, Own: p.own}
+	p.node.Handle(condition.Method, p.reports.Answer)
+	p.table = &condition.Table{Observe: func() condition.Observed {
+		n := httpBackend{p.node}.Node()
+		return condition.Observed{Members: n.Members, Heartbeat: n.Heartbeat, Asks: true, Drift: p.drift.Found(), Said: p.reports.Said()}
+	}}
 	p.table.Sources = append(p.table.Sources, condition.Pager)
 	p.openChecks()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
@@ -29,4 +38,24 @@ func (p *parts) openChecks() {
 	p.node.Handle(check.Method, p.checks.Answer)
 	p.table.Sources = append(p.table.Sources, p.checks.Conditions)
 	p.reg.MustRegister(metrics.Checks(p.node, p.checks))
+}
+
+func (p *parts) own() condition.Own {
+	backups := p.backups.Status()
+	return condition.Own{Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Late, BackupFault: backups.Fault}
+}
+
+// conditions is for people who ask: what this witness knows of itself is of this moment too.
+func (p *parts) conditions(ctx context.Context, v witness.View, wanted func(string) bool) []alert.Condition {
+	p.reports.Ask(ctx, p.cfg.Node)
+	all := p.table.Fresh(v, wanted)
+	p.watcher.Describe(v.State, all)
+	return all
+}
+
+// lastConditions is for the metrics: a scrape judges nothing.
+func (p *parts) lastConditions() []alert.Condition {
+	all := p.table.Last()
+	p.watcher.Describe(p.node.State(), all)
+	return all
 }

@@ -25,8 +25,8 @@ func askDoctor(t *testing.T, config string) string {
 	}
 	var ids []string
 	for _, p := range r.Problems {
-		if p.ID != "clock" && p.ID != "data-write" && p.ID != "data-space" && p.ID != "hardware" {
-			ids = append(ids, p.ID)
+		if p.Kind != "clock" && p.Kind != "data-write" && p.Kind != "data-space" && p.Kind != "hardware" {
+			ids = append(ids, p.Kind)
 			t.Log(p)
 		}
 	}

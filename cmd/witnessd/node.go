@@ -19,6 +19,7 @@ import (
 	"quorate/witness/doctor"
 	"quorate/witness/drift"
 	"quorate/witness/etcdapi"
+	"quorate/witness/health"
 	"quorate/witness/member"
 	"quorate/witness/raft"
 )
@@ -72,7 +73,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 		log.Info("this machine has a generation ID", "id", id, "ignored", c.IgnoreGeneration)
 	}
 	for _, p := range doctor.Generation(c) {
-		log.Info(p.Text, "do", p.Do)
+		log.Info(p.Text, "do", health.Told(p.Do))
 	}
 	return read
 }

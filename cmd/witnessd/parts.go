@@ -61,6 +61,7 @@ type parts struct {
 	notary   *report.Notary
 	plans    *runner.Runner
 	checks   *check.Checker
+	reports  *condition.Reports
 	table    *condition.Table
 	watcher  *watch.Watcher
 	courier  *send.Courier
@@ -97,6 +98,7 @@ func (p *parts) open() error {
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		metrics.State(n.View), metrics.Machine(p.machine.Report), metrics.Ports(p.uses, p.lobbies),
 		metrics.Audit(n.State, p.trail.Archived, p.trail.Warnings), metrics.Backups(p.backups.Status), metrics.Drift(p.drift.Found),
+		metrics.Conditions(p.lastConditions),
 	)
 	return nil
 }
@@ -133,14 +135,17 @@ func (p *parts) openRecords() (err error) {
 	}
 	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: maker.Make, Log: p.log}
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
-		return drift.Self{
-			Node: cfg.Node, Site: cfg.Site, Version: version, Level: entry.Level,
-			Settings: cfg.common(), Certificates: cfg.certificates(), Rights: cfg.rights(),
-			Stalls: node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Lately(),
-		}
+		self := p.self()
+		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, version, entry.Level, cfg.common(), cfg.rights()
+		return self
 	}}
 	node.Handle(drift.Method, p.drift.Answer)
 	return nil
+}
+
+// self is the part of its report that is judged by itself, and compared with nothing.
+func (p *parts) self() drift.Self {
+	return drift.Self{Node: p.cfg.Node, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Lately()}
 }
 
 func (p *parts) openPlans() error {

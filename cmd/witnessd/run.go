@@ -14,6 +14,7 @@ import (
 	"quorate/image/settings"
 	"quorate/witness/access/authn"
 	"quorate/witness/doctor"
+	"quorate/witness/health"
 	"quorate/witness/host/probe"
 	"quorate/witness/leader"
 	"quorate/witness/member/machine"
@@ -39,7 +40,7 @@ func Run(ctx context.Context, opts Options) error {
 	}
 	p := &parts{cfg: cfg, log: opts.Log.With("node", cfg.Node), reg: prometheus.NewRegistry()}
 	for _, f := range doctor.ExposedSecrets(cfg.secretFiles()) {
-		p.log.Error(f.Text, "do", f.Do)
+		p.log.Error(f.Text, "do", health.Told(f.Do))
 	}
 	p.machine = supervise.Open(cfg.Hardware, cfg.Data, p.log) // first: its watchdog covers a start that hangs
 	if err := p.open(); err != nil {
@@ -72,6 +73,7 @@ func (p *parts) workers() []worker {
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Telling people.
+		p.reports.Run,
 		p.watcher.Run,
 		p.courier.Run,
 

@@ -11,6 +11,7 @@ import (
 	"quorate/hw"
 	"quorate/hw/supervise"
 	"quorate/test/must"
+	"quorate/witness/alert"
 	"quorate/witness/drift"
 	"quorate/witness/httpapi"
 )
@@ -35,10 +36,9 @@ func TestHardware(t *testing.T) {
 		if told.Node != "w1" || told.LastEnd != want || told.Protected || len(told.Troubles) != 1 || !slices.Equal(told.LEDs, []string{"ACT"}) {
 			t.Errorf("%+v", told)
 		}
-		s.drift.Look(t.Context())
 		status := get[httpapi.StatusBody](t, s, "/v1/status")
 		if !strings.Contains(status.Machine, "unprotected") ||
-			!slices.ContainsFunc(status.Attention, func(a httpapi.Attention) bool { return strings.Contains(a.Text, "w1: no watchdog protects it") }) {
+			!slices.ContainsFunc(status.Attention, func(a alert.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog protects it") }) {
 			t.Errorf("%q %+v", status.Machine, status.Attention)
 		}
 		stop()
@@ -74,7 +74,7 @@ func TestDrift(t *testing.T) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := get[httpapi.StatusBody](t, c.nodes[0], "/v1/status")
-	if !slices.ContainsFunc(status.Attention, func(a httpapi.Attention) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
+	if !slices.ContainsFunc(status.Attention, func(a alert.Condition) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
 		t.Errorf("the status does not tell: %+v", status.Attention)
 	}
 }

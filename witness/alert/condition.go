@@ -25,20 +25,20 @@ func level(severity string) int { return slices.Index(Severities, severity) }
 
 // Kind is a row of the table of conditions.
 type Kind struct {
-	ID       string        // stable: it is in labels, in rules of the configuration and in the log
-	Topic    string        // kinds of one topic are states of one thing, and follow each other within one alert; default ID
-	Severity string        // unless a [SeverityRule] says otherwise
-	Weight   int           // 0, [Notable] or [Outage]: a heavier condition is told even where one as severe was told before
-	For      time.Duration // that it has to last before anybody is told
-	Louder   bool          // something is unprotected: it gets more severe while nobody acknowledges it
-	Once     bool          // it is news rather than a fault: its end is told to no person
-	Title    string        // what is wrong, in a few words without names
-	Next     string        // what will happen if nobody does anything
+	ID       string        `json:"id"`               // stable: it is in labels, in rules of the configuration and in the log
+	Topic    string        `json:"topic,omitempty"`  // kinds of one topic are states of one thing, and follow each other within one alert; default ID
+	Severity string        `json:"severity"`         // unless a [SeverityRule] says otherwise
+	Weight   int           `json:"weight,omitempty"` // 0, [Notable] or [Outage]: a heavier condition is told even where one as severe was told before
+	For      time.Duration `json:"for,omitempty"`    // that it has to last before anybody is told
+	Louder   bool          `json:"louder,omitempty"` // something is unprotected: it gets more severe while nobody acknowledges it
+	Once     bool          `json:"once,omitempty"`   // it is news rather than a fault: its end is told to no person
+	Title    string        `json:"title"`            // what is wrong, in a few words without names
+	Next     string        `json:"next"`             // what will happen if nobody does anything
 
 	// The rest of its runbook.
-	Means string // whole sentences
-	Ends  string // completes "It ends"
-	Do    string // whole sentences
+	Means string `json:"means"` // whole sentences
+	Ends  string `json:"ends"`  // completes "It ends"
+	Do    string `json:"do"`    // whole sentences
 }
 
 // Runbook returns all that a person has to know of the kind, as text that is Markdown too.

@@ -81,6 +81,16 @@ func (s *Trail) Forward(collector string) *Forward {
 // Forwards returns that of all collectors, by name.
 func (s *Trail) Forwards() []*Forward { return words.Values(s.forwards.All()) }
 
+// LateCollectors says of each that does not take the events how far it is, and why.
+func (s *Trail) LateCollectors() (out []string) {
+	for _, f := range s.forwards.All() {
+		if f.Stage != ForwardFine {
+			out = append(out, fmt.Sprintf("collector %s has taken the events up to %d of %d: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
+		}
+	}
+	return out
+}
+
 // Configure follows a new configuration. A new collector is sent what happens from
 // then on; exports have what was before.
 func (tx Tx) Configure(collectors []Collector) {

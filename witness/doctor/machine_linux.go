@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"quorate/witness/alert"
 )
 
 // clockSynced asks the kernel, adjtimex(2): whoever keeps the clock tells it.
@@ -17,7 +19,7 @@ func clockSynced() (synced, known bool) {
 	return state != unix.TIME_ERROR, err == nil
 }
 
-func checkOwner(_ context.Context, p *Machine) []Problem {
+func checkOwner(_ context.Context, p *Machine) []alert.Condition {
 	info, err := os.Stat(p.Data)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // it is made at the first start

@@ -6,12 +6,14 @@ import (
 	"context"
 	"io"
 	"os"
+
+	"quorate/witness/alert"
 )
 
 func clockSynced() (synced, known bool) { return false, false }
 
 func otherReaders(os.FileInfo) string { return "" }
 
-func checkOwner(context.Context, *Machine) []Problem { return nil }
+func checkOwner(context.Context, *Machine) []alert.Condition { return nil }
 
 func AsOwner(context.Context, string, string, string, io.Writer) (bool, error) { return false, nil }

@@ -4,9 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
-	"quorate/witness/drift"
+	"quorate/witness/alert"
 	"quorate/witness/health"
 	"quorate/witness/httpapi"
 	"quorate/witness/member"
@@ -21,33 +20,16 @@ func TestClusterChecks(t *testing.T) {
 		}
 		return s
 	}
-	at := func(sites ...string) httpapi.DriftBody {
-		var b httpapi.DriftBody
-		for i, site := range sites {
-			b.Reports = append(b.Reports, drift.Self{Node: string(rune('a' + i)), Site: site})
-		}
-		return b
-	}
-	left := func(ago time.Duration, tried bool) *httpapi.StatusBody {
-		s := m("a", "b", "c")
-		s.Clusters = map[string]int{httpapi.StateOK: 1}
-		s.Former = []member.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400", Left: time.Now().Add(-ago).UnixMilli(), Tried: tried}}
-		return s
-	}
+	left := m("a", "b", "c")
+	left.Former = []member.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
 	for _, c := range []struct {
 		name string
 		c    Witnesses
 		want string
 	}{
-		{"all is well", Witnesses{Best: m("a", "b", "c"), Drift: at("x", "y", "z")}, ""},
-		{"a witness has just left", Witnesses{Best: left(time.Hour, false)}, "former"},
-		{"an address was only tried", Witnesses{Best: left(time.Hour, true)}, ""},
-		{"it has left long ago", Witnesses{Best: left(2*remindFor, false)}, ""},
-		{"and is still asked", Witnesses{Best: left(2*remindFor, false), Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
-		{"a fourth", Witnesses{Best: m("a", "b", "c", "d")}, "voters"},
-		{"two", Witnesses{Best: m("a", "b")}, "voters"},
-		{"two at one site", Witnesses{Best: m("a", "b", "c"), Drift: at("x", "y", "x")}, "sites"},
-		{"sites are not told", Witnesses{Best: m("a", "b", "c"), Drift: at("", "", "")}, ""},
+		{"all is well", Witnesses{Best: m("a", "b", "c")}, ""},
+		{"a witness has left", Witnesses{Best: left}, ""},
+		{"and is still asked", Witnesses{Best: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
 		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{"u": {Meta: httpapi.Meta{Node: "d"}}}}, "member"},
 		{"two states", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{
 			"u": {Meta: httpapi.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: httpapi.Meta{Node: "b", Index: 7}, Digest: "2"},
@@ -57,8 +39,8 @@ func TestClusterChecks(t *testing.T) {
 		var r Result
 		Look(t.Context(), &r, WitnessChecks, &c.c)
 		for _, p := range r.Problems {
-			got = append(got, p.ID)
-			if p.Text == "" || p.Do == "" {
+			got = append(got, p.Kind)
+			if p.Text == "" || len(p.Do) == 0 || alert.KindOf(p.Kind).Means == "" {
 				t.Errorf("%s: %+v", c.name, p)
 			}
 		}

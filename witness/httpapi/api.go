@@ -20,6 +20,7 @@ import (
 
 	"quorate/hw"
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -71,6 +72,9 @@ type Options struct {
 	Membership Membership
 	// Drift compares the witnesses; nil compares nothing.
 	Drift Drift
+	// Conditions returns those that hold in a view, as [condition.Table.Fresh] does, with all that a tracker adds; nil finds
+	// those that follow from Backend and Drift.
+	Conditions func(ctx context.Context, v witness.View, wanted func(cluster string) bool) []alert.Condition
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
 	// Room says how full the ports of this witness are; may be nil.
@@ -161,6 +165,9 @@ func New(opts Options) *API {
 	a := &API{b: opts.Backend, opts: opts, log: opts.Log, mux: http.NewServeMux(), places: places{of: map[string]int{}}, routes: map[string]operation{}}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
+	}
+	if a.opts.Conditions == nil {
+		a.opts.Conditions = a.ownConditions
 	}
 	a.told.seed = maphash.MakeSeed()
 	a.route = sync.OnceFunc(a.describe)

@@ -110,12 +110,7 @@ func (a *API) auditWarnings(s *witness.State) []string {
 	if a.opts.Audit != nil {
 		out = append(out, a.opts.Audit.Warnings()...)
 	}
-	for _, f := range s.Forwards() {
-		if f.Stage != audit.ForwardFine {
-			out = append(out, fmt.Sprintf("collector %s has taken the events up to %d of %d: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
-		}
-	}
-	return out
+	return append(out, s.LateCollectors()...)
 }
 
 // export writes the file. An error in the middle breaks the connection, so that

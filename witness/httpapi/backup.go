@@ -5,7 +5,6 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/entry"
-	"quorate/witness/health"
 )
 
 // Backups makes backups of the witness cluster.
@@ -50,19 +49,4 @@ func (a *API) makeBackup(ctx context.Context, _ *struct{}) (*file, error) {
 		return nil, errorf(entry.CodeInternal, "no backup was made: %v", err)
 	}
 	return &file{"application/x-tar", archive}, nil
-}
-
-// backupAttention says what is wrong with the backups of the witness that answers.
-func (a *API) backupAttention(n NodeInfo) []Attention {
-	if a.opts.Backups == nil {
-		return nil
-	}
-	st := a.opts.Backups.Status()
-	switch {
-	case st.Late && st.Fault != "":
-		return []Attention{{Text: n.Name + " has no backup that is new enough: " + st.Fault}}
-	case st.Late:
-		return []Attention{{Text: n.Name + " has no backup that is new enough", Do: []health.Remedy{{Text: "its log says why:", On: n.Name, Run: "journalctl -u witnessd"}}}}
-	}
-	return nil
 }

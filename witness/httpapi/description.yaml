@@ -191,6 +191,9 @@ operations:
   show-zone:
     responses:
       "200": {description: "The zone as RFC 1035 text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
+  get-runbook:
+    responses:
+      "200": {description: "A few lines for people.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
   get-report: &report
     responses:
       "200":
@@ -276,7 +279,7 @@ words:
 units:
   unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
     BackupBody.last, Who.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
-    Alert.since, Condition.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
+    Alert.since, Attention.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
   unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,

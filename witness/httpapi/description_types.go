@@ -33,6 +33,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery/drill") || strings.HasSuffix(t.PkgPath(), "/recovery/report") {
 		return "Drill" + name
 	}
+	if strings.HasSuffix(t.PkgPath(), "/alert") && name == "Condition" {
+		return "Attention" // as the status has always called it
+	}
 	if strings.HasSuffix(t.PkgPath(), "/alert") && slices.Contains([]string{"Ack", "Delivery", "Policy", "Stage", "Window"}, name) {
 		return "Alert" + name
 	}

@@ -3,14 +3,12 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/entry"
-	"quorate/witness/health"
 	"quorate/witness/recovery/drill"
 	"quorate/witness/recovery/report"
 )
@@ -154,22 +152,4 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (Recorded, error) {
 func (a *API) skipDrill(ctx context.Context, in *skipInput) (Recorded, error) {
 	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: in.Body.From, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 	return Recorded{ID: res.ID}, err
-}
-
-// drillAttention names the drills whose last result is bad, and those whose date has passed with no leader to say so.
-func drillAttention(s *witness.State, sees func(cluster, host string) bool, most int) (out []Attention) {
-	for _, r := range s.Diary.Troubles() {
-		if cluster := s.Config.Drill(r.Drill).Cluster; len(out) < most && sees(cluster, "") {
-			out = append(out, Attention{Cluster: cluster, Text: "drill " + r.Drill + " " + r.Sentence(), Do: []health.Remedy{
-				{Text: "mend the cause, and try again:", Run: "witnessctl drill run " + r.Drill + " --reason 'mended'"},
-				{Text: "or let it stand:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known'", r.ID)},
-			}})
-		}
-	}
-	for _, spec := range s.Config.Drills {
-		if t := s.Diary.Date(spec.Name); t != nil && t.From != 0 && time.Since(time.UnixMilli(t.Until)) > time.Minute && len(out) < most && sees(spec.Cluster, "") {
-			out = append(out, Attention{Cluster: spec.Cluster, Text: "the date of drill " + spec.Name + " has passed by this witness's clock, and no leader has said what became of it"})
-		}
-	}
-	return out
 }

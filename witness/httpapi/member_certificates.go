@@ -117,14 +117,3 @@ func (a *API) servers() []string {
 	}
 	return out
 }
-
-// certificateAttention names certificates that end soon, or have ended.
-func certificateAttention(s *witness.State) []Attention {
-	var out []Attention
-	for _, c := range s.Certificates() {
-		if c.Left != 0 {
-			out = append(out, Attention{Text: c.Ends(), Do: c.Renewal()})
-		}
-	}
-	return out
-}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/health"
+	"quorate/witness/member"
 )
 
 // NodeInfo describes a witness as it sees itself.
@@ -33,33 +33,7 @@ func (n *NodeInfo) Lost() time.Duration {
 }
 
 // NodeMember is one witness as another one sees it.
-type NodeMember struct {
-	Name    string `json:"name"`
-	Peer    string `json:"peer" doc:"address of its peer port"`
-	API     string `json:"api,omitempty" doc:"URL of its API, if known"`
-	Version string `json:"version,omitempty" doc:"of the program that it runs, if known"`
-	Alive   bool   `json:"alive" doc:"heard from lately by the witness that answers"`
-	Voter   bool   `json:"voter"`
-	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
-
-	Appliance bool               `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
-	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
-
-	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
-}
-
-// Able says whether the witness answers, and nothing is known that keeps it from its part.
-func (m *NodeMember) Able() bool { return m.Alive && m.Impaired == nil }
-
-// Appliances returns the names of the members that have no shell.
-func Appliances(members []NodeMember) (names []string) {
-	for i := range members {
-		if members[i].Appliance {
-			names = append(names, members[i].Name)
-		}
-	}
-	return names
-}
+type NodeMember = member.NodeMember
 
 // away names another voter on which this witness cannot count, or none.
 func (n *NodeInfo) away() string {

@@ -140,6 +140,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "add-note", route: "POST /v1/reports/{id}/notes", may: access.MaySwitch, serve: answers(a.addNote), summary: "Add to a report what only people know, or accept its result"},
 		},
 		"alerts": { // those about one ask for their permission again, for all its clusters
+			{id: "list-conditions", route: "GET /v1/conditions", may: access.MayRead, part: true, serve: reads(a.listConditions), summary: "All that is wrong now, the worst first"},
+			{id: "get-runbook", route: "GET /v1/runbooks/{kind}", open: true, serve: raw(runbook), summary: "What a kind of condition means, and what to do about it"},
 			{id: "list-alerts", route: "GET /v1/alerts", may: access.MayRead, part: true, serve: reads(a.listAlerts), summary: "The alerts that are open, or all that are kept"},
 			{id: "get-alert", route: "GET /v1/alerts/{alert}", may: access.MayRead, part: true, serve: reads(a.getAlert), summary: "One alert: what is wrong, and who was told when"},
 			{id: "acknowledge-alert", route: "POST /v1/alerts/{alert}/acknowledge", may: access.MayAcknowledge, part: true, serve: answers(a.acknowledge), summary: "Say that somebody sees to an alert"},

@@ -165,6 +165,8 @@ var calls = map[string]struct {
 	"list-checks":           {"/v1/checks", "", everybody},
 	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
 	"list-drills":           {"/v1/drills", "", everybody},
+	"list-conditions":       {"/v1/conditions", "", everybody},
+	"get-runbook":           {"/v1/runbooks/failover", "", nil},
 	"list-alerts":           {"/v1/alerts", "", everybody},
 	"get-alert":             {"/v1/alerts/99999", "", readers},
 	"acknowledge-alert":     {"/v1/alerts/99999/acknowledge", `{}`, []string{"admin", "operator", "approver"}},

@@ -3,15 +3,12 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/entry"
-	"quorate/witness/health"
 	"quorate/witness/recovery"
 	"quorate/witness/words"
 )
@@ -106,7 +103,7 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (Execution
 			return ExecutionBody{}, err
 		}
 		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesFor(callerOf(ctx).who, access.MayApprove, e.Clusters())}
-		if open := openGates(e); cmd.Step == "" && len(open) == 1 {
+		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
 			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, words.Either(len(open) == 0, "no gate: it is "+e.State, words.Some(open, 5)+": name one as step"))
@@ -123,15 +120,6 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (Execution
 func (a *API) executionNow(e *recovery.Execution) ExecutionBody {
 	s := a.b.State()
 	return a.executionBody(s, cmp.Or(s.Execution(e.ID), e))
-}
-
-func openGates(e *recovery.Execution) (ids []string) {
-	for _, s := range e.Steps {
-		if s.Kind == recovery.StepApprove && s.State == recovery.Running {
-			ids = append(ids, s.ID)
-		}
-	}
-	return ids
 }
 
 // AbortOrder ends an execution early.
@@ -171,23 +159,4 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 	out := &executionOutput{words.Either(kept, http.StatusAccepted, http.StatusOK), a.executionNow(e)}
 	out.Body.Kept = kept
 	return out, nil
-}
-
-// executionAttention names the gates that wait, and the plans whose last execution has left something to do within the last day.
-func executionAttention(s *witness.State, sees func(cluster, host string) bool, room int) (out []Attention) {
-	later := map[string]bool{}
-	for _, e := range slices.Backward(words.Values(s.Executions())) {
-		name, show := words.Either(len(e.Aims) == 1, e.Clusters(), []string{""})[0], fmt.Sprint("witnessctl execution show ", e.ID)
-		switch gates := openGates(e); {
-		case len(out) >= room || !seesAll(sees, e.Clusters()):
-		case len(gates) > 0:
-			out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("execution %d of plan %s waits at gate %s", e.ID, e.Plan, gates[0]), Do: []health.Remedy{
-				{Text: "look at it:", Run: show}, {Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)},
-			}})
-		case e.Why != "" && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && s.Elapsed()-e.Ended < 24*time.Hour:
-			out = append(out, Attention{Cluster: name, Text: fmt.Sprintf("execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), Do: []health.Remedy{{Run: show}}})
-		}
-		later[e.Plan] = true
-	}
-	return out
 }

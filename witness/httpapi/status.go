@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
@@ -44,7 +45,7 @@ type StatusBody struct {
 	Machine    string            `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
 	Members    []NodeMember      `json:"members"`
 	Clusters   map[string]int    `json:"clusters" deprecated:"true" doc:"how many clusters are in which state, for clients of version 0.1"`
-	Attention  []Attention       `json:"attention" doc:"what is not as it should be"`
+	Attention  []alert.Condition `json:"attention" doc:"what is not as it should be: the first hundred of GET /v1/conditions"`
 	Room       []connlimit.Use   `json:"room,omitempty" doc:"how full the witness that answers is"`
 	Pending    []*cluster.Action `json:"pending" doc:"actions that wait for an executor"`
 
@@ -57,24 +58,23 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
 		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),
-		Clusters: map[string]int{StateOK: 0, StateGuarded: 0, StateHeld: 0, StateVacant: 0}, Attention: []Attention{}, Words: map[string]int{},
+		Clusters: map[string]int{StateOK: 0, StateGuarded: 0, StateHeld: 0, StateVacant: 0}, Words: map[string]int{},
 		Pending: slices.DeleteFunc(list(s.PendingActions()), func(act *cluster.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.Witnesses = v.Witnesses()
-	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, Appliances(n.Members))
+	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
 	out.Protection, out.Text = rung(out.Witnesses), out.Witnesses.Why
 	if out.Protection != OneMoreFailure { // the sentence begins with it
 		out.Text = out.Protection + ": " + out.Text
 	}
 	if sees("", "") {
-		out.Former = formerAddresses(s, n)
+		out.Former = s.FormerAddresses(member.Peers(n.Members))
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Text()
 		}
 	}
 	var clusters []health.Health
-	healths := map[string]health.Health{}
 	for name, c := range s.Clusters() {
 		if !sees(name, "") {
 			continue
@@ -83,23 +83,16 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		clusters = append(clusters, h)
 		out.Clusters[clusterState(c, h)]++
 		out.Words[string(h.Word)]++
-		healths[name] = h
 	}
 	out.Health = health.Headline(out.Witnesses, clusters)
-	out.Attention = a.attention(s, n, healths, sees)
-	if a.opts.Room != nil {
-		out.Room = slices.DeleteFunc(a.opts.Room(), func(u connlimit.Use) bool {
-			return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name)
-		})
-		out.Attention = append(out.Attention, RoomAttention(out.Node, out.Room)...)
-	}
-	for i, at := range out.Attention {
-		if at.Cluster == "" && at.Host == "" { // a host may have the name of a witness
-			out.Attention[i].Do = health.ForAppliances(at.Do, Appliances(out.Members))
-		}
-	}
+	out.Room = a.room(ctx, sees)
+	out.Attention = a.conditions(ctx, v, sees)
+	out.Attention = out.Attention[:min(len(out.Attention), maxAttention)]
 	return out, nil
 }
+
+// maxAttention bounds the list in the status.
+const maxAttention = 100
 
 // rung words the health of the witnesses as version 0.1 did.
 func rung(h health.Health) string {

@@ -159,3 +159,13 @@ func (b *Book) Unopenable(cfg Config) (out []host.Fault) {
 	}
 	return out
 }
+
+// OpenGates returns the ids of the steps that wait for a person.
+func (e *Execution) OpenGates() (ids []string) {
+	for _, s := range e.Steps {
+		if s.Kind == StepApprove && s.State == Running {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}

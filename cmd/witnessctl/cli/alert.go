@@ -25,6 +25,7 @@ func (a *app) alertCommand() command {
 		use: "alert", short: "Who was told of what, and who sees to it", example: "  witnessctl alert list\n  witnessctl alert ack 4711",
 		sub: []command{
 			{use: "list", flags: a.listAlerts, short: "The alerts that are open", example: "  witnessctl alert list\n  witnessctl alert list --all"},
+			a.alertKindsCommand(),
 			{
 				use: "show ID", args: one, complete: open, run: show(a, "/v1/alerts/%s", writeAlert), short: "One alert: what is wrong, what to do, and who was told when",
 				example: "  witnessctl alert show 4711",

@@ -27,7 +27,7 @@ var looking = []string{
 	"init", "join", "member", "member check", "member list", "qdevice", "qdevice ca", "qdevice issue", "qdevice list", "qdevice server",
 	"qdevice sign", "qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
 	"drill", "drill history", "drill list", "report",
-	"alert", "alert list", "alert review", "alert show", "alert test",
+	"alert", "alert kinds", "alert list", "alert review", "alert show", "alert test",
 }
 
 // Every other command says who asks, why, and to which ticket it belongs; a new one is

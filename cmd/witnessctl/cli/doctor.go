@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/witness/alert"
 	"quorate/witness/doctor"
 	"quorate/witness/httpapi"
 )
@@ -49,7 +50,7 @@ func (a *app) doctor(c *cobra.Command) action {
 // localDoctor lets the witness's own program look at this machine: it alone reads
 // the configuration as the witness would.
 func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
-	r := &doctor.Result{Problems: []doctor.Problem{}}
+	r := &doctor.Result{Problems: []alert.Condition{}}
 	if _, err := os.Stat(config); errors.Is(err, os.ErrNotExist) {
 		return r, nil
 	}
@@ -70,23 +71,33 @@ func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
 // examine asks every witness for its own view, not just the first that answers.
 func (a *app) examine(ctx context.Context) *doctor.Witnesses {
 	cl := &doctor.Witnesses{Status: map[string]*httpapi.StatusBody{}, Errs: map[string]error{}}
-	for _, server := range a.servers {
+	best, ask := "", func(server string) (*httpapi.StatusBody, error) {
 		raw, err := a.attempt(ctx, server, call{method: http.MethodGet, path: "/v1/status", again: true})
 		s := &httpapi.StatusBody{}
 		if err == nil {
 			err = a.decode(raw, s)
 		}
+		return s, err
+	}
+	for _, server := range a.servers {
+		s, err := ask(server)
 		if err != nil {
 			cl.Errs[server] = reason(err)
 			continue
 		}
 		cl.Status[server] = s
 		if cl.Best == nil || cl.Best.ReadOnly && !s.ReadOnly {
-			cl.Best = s
+			cl.Best, best = s, server
 		}
 	}
-	if cl.Best != nil {
-		_ = a.get(ctx, "/v1/drift", nil, &cl.Drift) // a witness that stands alone has none
+	if cl.Best == nil {
+		return cl
+	}
+	// This makes it compare the witnesses now, and not within a minute. One that stands alone refuses.
+	if _, err := a.attempt(ctx, best, call{method: http.MethodGet, path: "/v1/drift", again: true}); err == nil {
+		if s, err := ask(best); err == nil {
+			cl.Best = s
+		}
 	}
 	return cl
 }

@@ -10,10 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/witness/alert"
 	"quorate/witness/connlimit"
 	"quorate/witness/doctor"
 	"quorate/witness/health"
 	"quorate/witness/httpapi"
+	"quorate/witness/words"
 )
 
 func (a *app) statusCommand() command {
@@ -133,17 +135,20 @@ func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
 }
 
 // headline says whether the headline has told of something already.
-func headline(s *httpapi.StatusBody, at *httpapi.Attention) bool {
+func headline(s *httpapi.StatusBody, at *alert.Condition) bool {
 	return at.Grave && at.Cluster == s.Health.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(s.Health.Word)+": ")
 }
 
 // writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
-func writeAttention(w io.Writer, at *httpapi.Attention) {
+func writeAttention(w io.Writer, at *alert.Condition) {
 	mark := "?"
 	if at.Grave {
 		mark = "!"
 	}
-	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, "witnesses"), at.Text)
+	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, "witnesses"), at.Text)
+	if at.Since != 0 && at.Severity != alert.Info {
+		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since), words.Either(at.Held == "", at.Next, "nobody is told: "+at.Held))
+	}
 	doctor.WriteSteps(w, at.Do)
 }
 
@@ -156,8 +161,9 @@ func (a *app) wordsCommand() command {
 ` + wordsHelp + `
 
 With a word, or with one of the causes that -o json names, it has the causes and what ends
-each. Why one cluster is as it is says witnessctl cluster explain.`,
-		example: "  witnessctl explain unprotected\n  witnessctl explain no-path",
+each. With a kind of condition it has its runbook. Why one cluster is as it is says
+witnessctl cluster explain.`,
+		example: "  witnessctl explain unprotected\n  witnessctl explain no-path\n  witnessctl explain site-lost",
 	}
 }
 
@@ -166,15 +172,19 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 		return a.print(health.HealthCauses, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
 	}
 	var found []health.HealthCause
-	var words []string
+	var known []string
 	for _, c := range health.HealthCauses {
 		if string(c.Word) == args[0] || c.ID == args[0] {
 			found = append(found, c)
 		}
-		words = append(words, string(c.Word))
+		known = append(known, string(c.Word))
 	}
-	if len(found) == 0 {
-		return fmt.Errorf("%q is none of the words %s, and none of their causes", args[0], strings.Join(slices.Compact(words), ", "))
+	kind := alert.KindOf(args[0])
+	switch {
+	case len(found) == 0 && kind.Means == "":
+		return fmt.Errorf("%q is none of the words %s, none of their causes, and none of `witnessctl alert kinds`", args[0], strings.Join(slices.Compact(known), ", "))
+	case len(found) == 0:
+		return a.print(kind, func(w io.Writer) { fmt.Fprint(w, kind.Runbook()) })
 	}
 	return a.print(found, func(w io.Writer) {
 		for _, c := range found {
@@ -182,6 +192,9 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 			if c.Do != "" {
 				fmt.Fprintf(w, "    %s\n", c.Do)
 			}
+		}
+		if kind.Means != "" {
+			fmt.Fprint(w, "\n", kind.Runbook())
 		}
 	})
 }

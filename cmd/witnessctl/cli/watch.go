@@ -93,7 +93,8 @@ func (v *picture) same() string {
 	c.Status.Health.Why = "" // it has ages, too, as the texts about clusters have
 	c.Status.Attention = slices.Clone(c.Status.Attention)
 	for i := range c.Status.Attention {
-		if at := &c.Status.Attention[i]; at.Cluster != "" {
+		at := &c.Status.Attention[i]
+		if at.Since = 0; at.Cluster != "" {
 			at.Text = ""
 		}
 	}

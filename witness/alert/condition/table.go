@@ -1,44 +1,120 @@
 // Package condition is the one table of what is wrong: pure functions over the state and what witnesses observe. The status, the
 // doctor, the metrics and the alerts all read it. [alert.Kinds] has its rows, docs/runbooks.md what to do about each.
+//
+// Start at [Table]. [Reports] brings it what only one witness knows.
 package condition
 
 import (
+	"slices"
+	"sync"
+	"time"
+
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/drift"
 	"quorate/witness/health"
+	"quorate/witness/member"
 )
 
-// Table finds all conditions. The fields are set before it is used.
-type Table struct {
-	// Sources know of conditions that do not follow from the state. None waits for the network; each is safe for concurrent use.
-	Sources []func(witness.View) []alert.Condition
+// Observed is what a witness knows beside its view.
+type Observed struct {
+	Members   []member.NodeMember
+	Heartbeat time.Duration                // after which a silent leader counts as dead
+	Asks      bool                         // it would ask who calls, if anybody were declared
+	Drift     []drift.Difference           // of the last comparison
+	Said      map[string][]alert.Condition // the last report of each witness that has given one
 }
 
-// Conditions returns all that hold, for whoever asks again and again.
-func (t *Table) Conditions(v witness.View) []alert.Condition { return t.Fresh(v) }
+// Table finds all conditions. The fields are set before it is used; its methods are safe for concurrent use.
+type Table struct {
+	Observe func() Observed
+	// Sources know of further conditions. None waits for the network; each is safe for concurrent use.
+	Sources []func(witness.View) []alert.Condition
 
-// Fresh returns all that hold in this very view.
-func (t *Table) Fresh(v witness.View) (out []alert.Condition) {
-	if h := v.Witnesses(); !h.Word.OK() {
-		c := alert.New(alert.WitnessLost, "", "%s: %s", h.Word, h.Why)
-		if h.Word == health.Down {
-			c = alert.New(alert.NoQuorum, "", "%s: %s", h.Word, h.Why)
-		}
-		c.Grave, c.Do = true, h.Do
-		if out = append(out, c); v.Lost > 0 {
-			return out
+	mu    sync.Mutex
+	began time.Time
+	rota  rota
+	last  []alert.Condition
+}
+
+// election is for how long a witness may be without a leader before the table takes that for the loss of its quorum.
+const election = 4 * time.Second
+
+// Conditions returns all that hold, for whoever asks twice a second: it judges again only the clusters that give reason to, and
+// during an election nothing. What it returns must not be changed.
+func (t *Table) Conditions(v witness.View) []alert.Condition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.began.IsZero() {
+		t.began = time.Now()
+	}
+	if v.Lost > 0 && min(v.Lost, time.Since(t.began)) < election {
+		return t.last
+	}
+	out := make([]alert.Condition, 0, len(t.last)+1)
+	if v.Lost == 0 {
+		out = t.rota.look(out, v)
+	}
+	t.last = t.complete(out, v, &t.rota.hosts)
+	return t.last
+}
+
+// Last returns a copy of what [Table.Conditions] has last returned.
+func (t *Table) Last() []alert.Condition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.last)
+}
+
+// Fresh returns all that hold in this very view, but for those of the clusters that are not wanted.
+func (t *Table) Fresh(v witness.View, wanted func(cluster string) bool) []alert.Condition {
+	var out []alert.Condition
+	for name, c := range v.State.Clusters() {
+		if v.Lost == 0 && wanted(name) {
+			out = append(out, ofCluster(v, c)...)
 		}
 	}
-	kinds := map[health.Word]string{health.Unprotected: alert.Unprotected, health.Suspect: alert.Suspect, health.Failover: alert.Failover, health.Down: alert.ClusterDown}
-	for name, cl := range v.State.Clusters() {
-		if h := v.Health(name); kinds[h.Word] != "" {
-			c := alert.New(kinds[h.Word], name, "%s: %s", h.Word, h.Why)
-			c.Cluster, c.Host, c.Tier, c.Grave, c.Do = name, cl.HolderHost, cl.Spec.Tier, true, h.Do
-			out = append(out, c)
+	return t.complete(out, v, new(indexHosts(v.State)))
+}
+
+// complete adds to the conditions of the clusters all others. Without a quorum the state is old, and says nothing.
+func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex) []alert.Condition {
+	s, o, wall, first := v.State, t.Observe(), time.Now(), len(out)
+	if v.Lost == 0 {
+		for _, name := range hosts.alone {
+			out = append(out, ofHost(v, name)...)
 		}
+		out = append(out, slices.Concat(ofSites(v, &o, hosts), ofRequests(s), ofExecutions(s), ofDrills(s, wall), ofDNS(s), ofRecords(s, &o), ofFormer(s, &o, wall))...)
 	}
+	out = append(append(out, ofWitnesses(v, &o)...), ofReports(v, &o)...)
 	for _, source := range t.Sources {
 		out = append(out, source(v)...)
 	}
+	for i, appliances := first, member.Appliances(o.Members); i < len(out) && len(appliances) > 0; i++ {
+		if c := &out[i]; c.Cluster == "" && c.Host == "" { // a host may have the name of a witness
+			c.Do = health.ForAppliances(c.Do, appliances)
+		}
+	}
 	return out
+}
+
+// ofHealth words a health as the status does.
+func ofHealth(kind, name string, h *health.Health) alert.Condition {
+	c := alert.New(kind, name, "%s: %s", h.Word, h.Why)
+	c.Grave, c.Do = true, h.Do
+	return c
+}
+
+// with returns a condition with the steps that end it.
+func with(c alert.Condition, do ...health.Remedy) alert.Condition {
+	c.Do = do
+	return c
+}
+
+// about returns a condition as one of a cluster, which need not be declared.
+func about(s *witness.State, cluster string, c alert.Condition) alert.Condition {
+	if c.Cluster = cluster; s.Cluster(cluster) != nil {
+		c.Tier = s.Cluster(cluster).Spec.Tier
+	}
+	return c
 }

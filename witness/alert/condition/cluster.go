@@ -1,0 +1,188 @@
+package condition
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+)
+
+const (
+	linger     = 10 * time.Second // for which a failover is shown after its end: longer than it has to prove itself
+	rejoin     = time.Minute      // within which the old holder is back after a switchover
+	nearlyFull = 0.75
+)
+
+var kindOfWord = map[health.Word]string{
+	health.Unprotected: alert.Unprotected, health.Switchover: alert.Switchover, health.Suspect: alert.Suspect,
+	health.Failover: alert.Failover, health.Down: alert.ClusterDown,
+}
+
+// ofCluster has all about one cluster and its hosts.
+func ofCluster(v witness.View, c *cluster.Cluster) []alert.Condition {
+	s := v.State
+	out := ofService(v, c)
+	for i := range out {
+		o := &out[i]
+		for _, m := range c.Spec.Members {
+			o.Causes = append(o.Causes, lostSite(siteOf(s, m.Host))...)
+		}
+		o.Causes, o.Held = distinct(o.Causes), cmp.Or(o.Held, expected(v, c, o.Kind))
+	}
+	for _, m := range c.Spec.Members {
+		told := func(o alert.Condition) bool { return o.Subject == alert.Subject(alert.Unfenceable, m.Host) }
+		if s.Placed[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, told) {
+			out = append(out, ofHost(v, m.Host)...)
+		}
+	}
+	if hosts, cost, do := s.Unproven(c.Name); len(hosts) > 0 {
+		out = append(out, with(alert.New(alert.Unproven, c.Name, "no fence device of %s was seen to go off together with its host yet: %s", strings.Join(hosts, ", "), cost), do...))
+	}
+	if key, used := s.RoomUsed(c); used >= nearlyFull {
+		what, do := "keys that Patroni does not need have", health.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		if key != "" {
+			what, do = "the key "+key+" has", health.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
+		}
+		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, cluster.ClusterRoom>>10), do))
+	}
+	for i := range out {
+		out[i].Cluster, out[i].Tier, out[i].Site = c.Name, c.Spec.Tier, siteOf(s, out[i].Host)
+	}
+	return out
+}
+
+// ofService turns the health of a cluster into conditions.
+func ofService(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
+	s, h := v.State, v.Health(c.Name)
+	kind, name := kindOfWord[h.Word], c.Name
+	switch {
+	case h.Cause == health.CauseNeverHeld, h.Cause == health.CauseNoVote && c.Epoch == 0:
+		kind = alert.NeverHeld
+	case h.Cause == health.CauseWrongDevice: // it stays one alert when another member takes over
+		kind, name = alert.WrongDevice, c.HolderHost
+	case h.Cause == health.CauseNoPath && s.NobodyCan(c.HolderHost):
+		kind, name = alert.Unfenceable, c.HolderHost
+	}
+	if !h.Word.OK() {
+		o := ofHealth(kind, name, &h)
+		o.Host = c.HolderHost
+		if kind == alert.Unfenceable {
+			o.Causes = deviceCauses(v, c.HolderHost)
+		} else if h.Cause == health.CauseNoPath { // those that could are away
+			o.Causes, o.Held = []string{theWitnesses}, practised(v)
+		}
+		out = append(out, o)
+	}
+	if h.Word.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
+		if way := witness.WayOut(v, c.Name); len(way.Missing) > 0 {
+			o := alert.New(alert.Degraded, c.Name, "%s", strings.Join(way.Missing, ", "))
+			if h.Word.OK() { // else the health has these steps
+				o.Do = way.Do
+			}
+			out = append(out, o)
+		}
+	}
+	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Word.Rank() < health.Failover.Rank() {
+		o := alert.New(alert.Failover, c.Name, "%s has taken over from %s", run.To, run.From)
+		o.Host, o.Next = c.HolderHost, "it stays with "+run.To
+		out = append(out, o)
+	}
+	return out
+}
+
+// endedWithin returns the last run of a cluster, if it was completed so lately.
+func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.Run {
+	if len(c.Runs) == 0 {
+		return nil
+	}
+	run, now := c.Runs[len(c.Runs)-1], max(v.Now, v.State.Now)+v.State.Leaderless
+	if n := len(run.Phases); run.State != cluster.RunCompleted || n == 0 || now-run.Phases[n-1].At >= d {
+		return nil
+	}
+	return run
+}
+
+// inGoodOrder says whether a run has lost nobody. A switchover by patronictl is known only as a handover by a member that stays.
+func inGoodOrder(c *cluster.Cluster, run *cluster.Run) bool {
+	return run.Kind == cluster.RunSwitchover ||
+		run.Kind == cluster.RunHandover && (!c.Leased() || run.Reason == string(host.GradeClean) && c.MemberNamed(run.From) != nil)
+}
+
+// expected says which plan or switchover causes a condition of a cluster, or "". None expects it to be down, or to lose a holder
+// that it has not powered off itself.
+func expected(v witness.View, c *cluster.Cluster, kind string) string {
+	run, e := c.Current(), v.State.Executing(c.Name)
+	switch {
+	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded}, kind):
+		return ""
+	case run != nil && run.Kind == cluster.RunSwitchover, run == nil && c.Switch != "":
+		return "it is switched over"
+	case e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
+		return fmt.Sprintf("execution %d of plan %s runs", e.ID, e.Plan)
+	case kind == alert.Failover:
+		return ""
+	}
+	if run = endedWithin(v, c, rejoin); run != nil && c.Leased() && inGoodOrder(c, run) {
+		return run.From + " comes back after a switchover"
+	}
+	return ""
+}
+
+// explains says whether a step of a plan has done what leads to a condition of a cluster.
+func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
+	if !st.Begun || !st.Disrupts() || st.Cluster != "" && st.Cluster != c.Name {
+		return false
+	}
+	// A failover is its own only if it is that of the holder whom it found, and it has moved the cluster or powered the holder off.
+	m := c.Spec.Member(st.From)
+	lost := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.Lost()
+	return kind != alert.Failover || lost && (st.Kind == recovery.StepFailover || st.Moves() && !st.Over() || m != nil && st.Off == m.Host)
+}
+
+// ofHost says why a host could not be proven off.
+func ofHost(v witness.View, name string) []alert.Condition {
+	s := v.State
+	var c alert.Condition
+	switch wrong := s.Misled(name); {
+	case len(wrong) > 0:
+		c = with(alert.New(alert.WrongDevice, name, "%s says off of %s, which is alive: %s", wrong[0].Device, name, wrong[0].Wrong), host.RightDevice(name, wrong...)...)
+		c.Grave = len(s.Fencers(name)) == 0
+	case s.NobodyCan(name):
+		var faults []string
+		for _, p := range s.Host(name).Paths {
+			if text := p.Device + ": " + p.Detail; !p.Ready && !slices.Contains(faults, text) {
+				faults = append(faults, text)
+			}
+		}
+		c = with(alert.New(alert.Unfenceable, name, "%s could not be powered off now by any witness that has looked: %s", name, strings.Join(faults, "; ")),
+			health.Remedy{Text: "mend that, and look again:", Run: "witnessctl fence test " + name})
+		c.Grave, c.Causes = true, deviceCauses(v, name)
+	default:
+		return nil
+	}
+	c.Host, c.Site = name, siteOf(s, name)
+	return []alert.Condition{c}
+}
+
+// deviceCauses returns what would explain that the devices of a host do not answer: a BMC goes with the power of its machine.
+func deviceCauses(v witness.View, name string) []string {
+	s := v.State
+	causes := lostSite(siteOf(s, name))
+	for _, step := range s.HostSpec(name).Fence {
+		if d := s.Config.Device(step.Device); d != nil {
+			causes = append(causes, lostSite(d.Site)...)
+		}
+	}
+	if on, _, placed := s.MemberOn(name); placed && (silent(v, name) || s.Cluster(on).Lost()) {
+		causes = append(causes, alert.Subject(alert.Failover, on))
+	}
+	return causes
+}

@@ -1,0 +1,86 @@
+package condition
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/pool"
+	"quorate/witness/words"
+)
+
+// ofDNS says which names have lost targets, or are not written where they should be.
+func ofDNS(s *witness.State) (out []alert.Condition) {
+	add := func(c alert.Condition, record, zone string) {
+		c.DNS = under(record, zone)
+		out = append(out, c)
+	}
+	for _, p := range s.Pools() {
+		record := cmp.Or(p.Spec.Record, p.Name)
+		if slices.ContainsFunc(p.Targets, func(t pool.TargetState) bool { return !t.Up }) {
+			add(ofPool(s, p), record, p.Spec.Zone)
+		}
+		for i := range p.Overrides {
+			if f := &p.Overrides[i]; f.Expires == 0 {
+				c := alert.New(alert.PoolOverride, p.Name, "pool %s: %s, until somebody takes it back, by %s: %s", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
+				add(with(c, health.Remedy{Text: "when that is over:", Run: back(p.Name, f)}), record, p.Spec.Zone)
+			}
+		}
+	}
+	for _, f := range s.ExternalRecords() {
+		if !f.Done && f.Reason != "" {
+			c := alert.New(alert.ExternalRecord, f.Spec.Provider, "it is not %s yet where %s serves it: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
+			add(c, f.Spec.Record, f.Spec.Zone)
+		}
+	}
+	for i := range s.Config.Zones {
+		name := s.Config.Zones[i].Name
+		for _, w := range s.WrittenByKey(name) {
+			if text := w.Warning(); text != "" {
+				do := health.Remedy{Text: "let its program delete what is old, or declare the records that stay; this shows the whole zone:", Run: "witnessctl dns show " + name}
+				add(with(alert.New(alert.ZoneRoom, name, "%s", text), do), "@", name)
+			}
+		}
+	}
+	return out
+}
+
+// ofPool is for one that has a target down.
+func ofPool(s *witness.State, p *pool.Pool) alert.Condition {
+	up := slices.ContainsFunc(p.Targets, func(t pool.TargetState) bool { return t.Up })
+	c := alert.New(words.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Why)
+	for i := range p.Targets {
+		if t := &p.Spec.Targets[i]; !p.Targets[i].Up {
+			c.Causes = slices.Insert(c.Causes, 0, lostSite(siteOf(s, t.Host))...)
+			if cluster, _, placed := s.MemberOn(t.Host); placed {
+				c.Causes = append(c.Causes, alert.Subject(alert.Failover, cluster))
+			}
+		}
+	}
+	return c
+}
+
+// back is the command that takes an order of a person back.
+func back(pool string, f *entry.Override) string {
+	order := entry.OverrideClear
+	if f.State == entry.OverrideHold {
+		order = entry.OverrideRelease
+	}
+	return "witnessctl dns override " + strings.Join(strings.Fields(pool+" "+f.Target+" "+order), " ") + " --reason 'back to normal'"
+}
+
+// under returns the full name of a record in a zone.
+func under(record, zone string) string {
+	zone = strings.TrimSuffix(zone, ".")
+	switch {
+	case record == "@":
+		return zone
+	case strings.HasSuffix(record, "."):
+		return strings.TrimSuffix(record, ".")
+	}
+	return record + "." + zone
+}

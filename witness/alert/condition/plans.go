@@ -1,0 +1,93 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// ofRequests names the orders that wait for a second person.
+func ofRequests(s *witness.State) (out []alert.Condition) {
+	for id, r := range s.Requests() {
+		if r.Status != cluster.StatusApproval {
+			continue
+		}
+		name := r.Cluster
+		if r.Host != "" {
+			name, _, _ = s.MemberOn(r.Host)
+		}
+		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d of %s, %s of %s, waits for a second person: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
+		if c.Host, c.Do = r.Host, health.SecondPerson(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).Lost() {
+			c.Causes = []string{alert.Subject(alert.ClusterDown, name)}
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// ofExecutions names the gates that wait, and the plans whose last execution has left something to do within the last day.
+func ofExecutions(s *witness.State) (out []alert.Condition) {
+	later := map[string]bool{}
+	for _, e := range slices.Backward(words.Values(s.Executions())) {
+		show := func() string { return fmt.Sprint("witnessctl execution show ", e.ID) }
+		switch gates := e.OpenGates(); {
+		case e.Alarms(): // its gate is the acknowledgement of its test alert
+		case len(gates) > 0:
+			c := with(alert.New(alert.Approval, fmt.Sprint("execution/", e.ID), "execution %d of plan %s waits at gate %s", e.ID, e.Plan, gates[0]),
+				health.Remedy{Text: "look at it:", Run: show()},
+				health.Remedy{Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)})
+			out = append(out, aboutAll(s, e.Clusters(), c))
+		case e.Why != "" && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && s.Elapsed()-e.Ended < 24*time.Hour:
+			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), health.Remedy{Run: show()})
+			c.Causes = troubled(e.Clusters())
+			out = append(out, aboutAll(s, e.Clusters(), c))
+		}
+		later[e.Plan] = true
+	}
+	return out
+}
+
+// ofDrills names those whose last result is bad, and those whose date has passed with no leader to say so.
+func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
+	for _, r := range s.Diary.Troubles() {
+		c := with(alert.New(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
+			health.Remedy{Text: "mend the cause, and try again:", Run: "witnessctl drill run " + r.Drill + " --reason 'mended'"},
+			health.Remedy{Text: "or let it stand:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known'", r.ID)})
+		c.Causes = troubled(r.Clusters)
+		out = append(out, about(s, s.Config.Drill(r.Drill).Cluster, c))
+	}
+	for i := range s.Config.Drills {
+		spec := &s.Config.Drills[i]
+		if t := s.Diary.Date(spec.Name); t != nil && t.From != 0 && wall.Sub(time.UnixMilli(t.Until)) > time.Minute {
+			out = append(out, about(s, spec.Cluster, alert.New(alert.DrillOverdue, spec.Name, "the date of drill %s has passed by this witness's clock, and no leader has said what became of it", spec.Name)))
+		}
+	}
+	return out
+}
+
+// troubled returns the subjects of clusters: what a plan has left wrong with them is told together with the plan.
+func troubled(clusters []string) (causes []string) {
+	for _, name := range clusters {
+		causes = append(causes, alert.Subject(alert.Degraded, name))
+	}
+	return causes
+}
+
+// aboutAll is [about] for any number of clusters.
+func aboutAll(s *witness.State, clusters []string, c alert.Condition) alert.Condition {
+	if len(clusters) == 1 {
+		return about(s, clusters[0], c)
+	}
+	for _, name := range clusters {
+		c.AffectsTiers = append(c.AffectsTiers, about(s, name, c).Tier)
+	}
+	c.Affects, c.AffectsTiers = clusters, distinct(c.AffectsTiers)
+	return c
+}

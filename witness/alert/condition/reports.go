@@ -1,0 +1,92 @@
+package condition
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"maps"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+)
+
+// Method is the call between witnesses that [Reports.Answer] answers.
+const Method = "alert.own"
+
+const (
+	askEvery = 2 * time.Second
+	maxOwn   = 50 // conditions in one report
+)
+
+// Reports asks all witnesses what only they know. Followers do so too, and keep the last word of one that falls silent, so that
+// a new leader knows as much as the old one. The fields are set before Run.
+type Reports struct {
+	Node witness.Node
+	Own  func() Own
+
+	mu     sync.Mutex
+	said   map[string][]alert.Condition // replaced, never changed
+	hashes map[string][]byte
+}
+
+// Answer gives the conditions of this witness, or nothing to whoever shows their hash.
+func (r *Reports) Answer(_ context.Context, _ string, known []byte) ([]byte, error) {
+	all := new(r.Own()).Conditions(time.Now())
+	raw, err := json.Marshal(all[:min(len(all), maxOwn)])
+	if sum := sha256.Sum256(raw); bytes.Equal(sum[:], known) {
+		return nil, nil
+	}
+	return raw, err
+}
+
+// Run asks until ctx ends.
+func (r *Reports) Run(ctx context.Context) error {
+	tick := time.NewTicker(askEvery)
+	defer tick.Stop()
+	for {
+		var wg sync.WaitGroup
+		v := r.Node.View()
+		for _, names := range [][]string{v.Voters, v.Guests} {
+			for _, name := range names {
+				wg.Go(func() { r.Ask(ctx, name) })
+			}
+		}
+		wg.Wait()
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// Ask renews the report of one witness, which may be this one. Without an answer the last one stays.
+func (r *Reports) Ask(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, askEvery)
+	defer cancel()
+	r.mu.Lock()
+	known := r.hashes[name]
+	r.mu.Unlock()
+	var said []alert.Condition
+	raw, err := r.Node.Call(ctx, name, Method, known)
+	if err != nil || len(raw) == 0 || json.Unmarshal(raw, &said) != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.said = maps.Clone(r.said); r.said == nil {
+		r.said, r.hashes = map[string][]alert.Condition{}, map[string][]byte{}
+	}
+	sum := sha256.Sum256(raw)
+	r.said[name], r.hashes[name] = said, sum[:]
+}
+
+// Said returns the last report of each witness that has given one. It must not be changed.
+func (r *Reports) Said() map[string][]alert.Condition {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.said
+}

@@ -1,0 +1,139 @@
+package condition
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/kv"
+)
+
+// How many clusters are judged at one look, beside those of which something has changed that counts. Judging one of Patroni
+// parses its keys; what its members write at each turn, their positions, is no reason to.
+const (
+	inTurn  = 25  // of all, for what only time changes
+	waiting = 100 // of those that are troubled, or near it
+)
+
+// rota keeps the conditions of each cluster, and says which are judged again.
+type rota struct {
+	seen     witness.View
+	hosts    hostIndex
+	clusters []judged // as they are declared
+	byName   map[string]*judged
+	turn     int
+	queue    []*judged
+}
+
+type judged struct {
+	name       string
+	conditions []alert.Condition
+	look       int // the last at which it was judged
+	queued     bool
+}
+
+// look appends the conditions of all clusters.
+func (r *rota) look(out []alert.Condition, v witness.View) []alert.Condition {
+	s, old := v.State, r.seen
+	r.seen, r.turn = v, r.turn+1
+	if old.State == nil || old.State.ConfigVersion != s.ConfigVersion {
+		r.declare(s)
+		old.State = nil
+	} else {
+		r.follow(old)
+	}
+	for n := min(waiting, len(r.queue)); n > 0; n-- {
+		j := r.queue[0]
+		r.queue, j.queued = r.queue[1:], false
+		r.judge(j)
+		r.watch(j)
+	}
+	for i := range r.clusters {
+		j := &r.clusters[i]
+		if rounds := (len(r.clusters) + inTurn - 1) / inTurn; old.State == nil || i/inTurn == r.turn%rounds {
+			r.judge(j)
+		}
+		out = append(out, j.conditions...)
+	}
+	return out
+}
+
+func (r *rota) declare(s *witness.State) {
+	r.hosts, r.queue, r.byName = indexHosts(s), nil, map[string]*judged{}
+	r.clusters = make([]judged, len(s.Config.Clusters))
+	for i := range r.clusters {
+		r.clusters[i].name = s.Config.Clusters[i].Name
+		r.byName[r.clusters[i].name] = &r.clusters[i]
+	}
+}
+
+// follow judges what has changed since an earlier view of the same configuration.
+func (r *rota) follow(old witness.View) {
+	v, s := r.seen, r.seen.State
+	for name := range s.ChangedClusters(old.State) {
+		if c := s.Cluster(name); !routine(old.State.Cluster(name), c) {
+			r.judge(r.byName[name])
+		} else if lags(c) {
+			r.enqueue(r.byName[name])
+		}
+	}
+	for name := range s.ChangedHosts(old.State) {
+		for c := range s.On(name) {
+			r.judge(r.byName[c.Name])
+		}
+	}
+	// Such keys as sync are in no field of a cluster. What a compaction has taken meanwhile is found in turn.
+	_ = s.KV.Events(old.State.KV.Revision()+1, "\x00", "\x00", func(_ int64, events []kv.Event) bool {
+		for i := range events {
+			if name, key := s.Bound(string(events[i].KV.Key)); name != "" && key != "status" && key != "optime/leader" && !strings.HasPrefix(key, "members/") {
+				r.enqueue(r.byName[name])
+			}
+		}
+		return true
+	})
+	if able := v.Able(); !slices.Equal(able, old.Able()) {
+		for name, c := range s.Clusters() {
+			if len(s.Fencers(c.HolderHost)) > 0 && !slices.ContainsFunc(s.Fencers(c.HolderHost), func(w string) bool { return slices.Contains(able, w) }) {
+				r.judge(r.byName[name])
+			}
+		}
+	}
+}
+
+func (r *rota) judge(j *judged) {
+	if j.look != r.turn {
+		j.look, j.conditions = r.turn, ofCluster(r.seen, r.seen.State.Cluster(j.name))
+		r.watch(j)
+	}
+}
+
+// watch keeps a cluster in the queue for as long as time alone may change how it is.
+func (r *rota) watch(j *judged) {
+	if lags(r.seen.State.Cluster(j.name)) || slices.ContainsFunc(j.conditions, func(c alert.Condition) bool { return c.Kind != alert.Unproven && c.Kind != alert.NeverHeld }) {
+		r.enqueue(j)
+	}
+}
+
+func (r *rota) enqueue(j *judged) {
+	if !j.queued {
+		j.queued, r.queue = true, append(r.queue, j)
+	}
+}
+
+// routine says whether nothing but positions has changed.
+func routine(old, c *cluster.Cluster) bool {
+	return old.Version == c.Version && old.Overdue == c.Overdue && old.PendingFence == c.PendingFence && old.Switch == c.Switch && old.Own == c.Own &&
+		slices.Equal(old.Runs, c.Runs) && slices.EqualFunc(old.Members, c.Members, func(a, b cluster.Member) bool {
+		a.Position = b.Position
+		return a == b
+	})
+}
+
+// lags says whether a standby may be too far behind to take over.
+func lags(c *cluster.Cluster) bool {
+	most := cmp.Or(c.Settings.MaxLag, 1<<20) // Patroni's default
+	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool { return m.Name != c.Holder && c.Lag(&m) > most })
+}

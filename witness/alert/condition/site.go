@@ -1,0 +1,114 @@
+package condition
+
+import (
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/member"
+	"quorate/witness/words"
+)
+
+// hostIndex sorts the hosts of one configuration.
+type hostIndex struct {
+	alone  []string            // those of no cluster, which no witness looks after
+	bySite map[string][]string // the others
+}
+
+func indexHosts(s *witness.State) hostIndex {
+	x := hostIndex{bySite: map[string][]string{}}
+	for i := range s.Config.Hosts {
+		h := &s.Config.Hosts[i]
+		if _, _, placed := s.MemberOn(h.Name); !placed {
+			x.alone = append(x.alone, h.Name)
+		} else if h.Site != "" {
+			x.bySite[h.Site] = append(x.bySite[h.Site], h.Name)
+		}
+	}
+	return x
+}
+
+func siteOf(s *witness.State, host string) string {
+	if h := s.HostSpec(host); h != nil {
+		return h.Site
+	}
+	return ""
+}
+
+// lostSite returns the cause of whatever is at a site; none for "".
+func lostSite(site string) []string {
+	if site == "" {
+		return nil
+	}
+	return []string{alert.Subject(alert.SiteLost, site)}
+}
+
+// silent says whether a host is off, cannot be reached by most witnesses, or has no member that talks to them. Unlike a decision
+// it takes signals of an earlier term: a lost site may take the leader with it.
+func silent(v witness.View, name string) bool {
+	s, h, unreached := v.State, v.State.Host(name), 0
+	for i := range h.Signals {
+		if sig := &h.Signals[i]; sig.Kind == host.SignalReach && sig.Counts(sig.Term, v.Now, 0) {
+			unreached++
+		}
+	}
+	if h.Fenced || unreached > len(v.Voters)/2 {
+		return true
+	}
+	for c, member := range s.On(name) {
+		if c.Kind().Standing(&s.Registry, c, member).InTouch && (c.PendingFence == nil || c.Holder != member) {
+			return false
+		}
+	}
+	return true
+}
+
+// ofSites finds those whose witnesses and hosts are all silent. One machine alone is no site.
+func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Condition) {
+	s := v.State
+	for _, site := range s.Config.Sites {
+		there := slices.DeleteFunc(slices.Clone(o.Members), func(m member.NodeMember) bool { return m.SiteBy(s.Config.Witnesses) != site.Name })
+		if slices.ContainsFunc(there, func(m member.NodeMember) bool { return m.Alive }) || slices.ContainsFunc(hosts.bySite[site.Name], func(h string) bool { return !silent(v, h) }) {
+			continue
+		}
+		var names, clusters, tiers []string
+		for _, m := range there {
+			names = append(names, "witness "+m.Name)
+		}
+		names = append(names, hosts.bySite[site.Name]...)
+		planned := len(there) == 0
+		for _, h := range hosts.bySite[site.Name] {
+			for c := range s.On(h) {
+				if c.Epoch > 0 { // else nobody has begun there
+					clusters, tiers = append(clusters, c.Name), append(tiers, c.Spec.Tier)
+					planned = planned && expected(v, c, alert.Degraded) != ""
+				}
+			}
+		}
+		if len(clusters) == 0 || len(names) < 2 {
+			continue
+		}
+		clusters = distinct(clusters)
+		c := alert.New(alert.SiteLost, site.Name, "site %s is silent (%s); it has members of %s", site.Name, words.Some(names, 5), words.Some(clusters, 20))
+		c.Site, c.Grave, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
+		c.Do = []health.Remedy{{Text: "find out whether it has lost its power or its network"}}
+		if planned {
+			c.Held = "a plan runs for all its clusters"
+		}
+		for root := range s.Alerts.Open() {
+			if root == theWitnesses && len(there) > 0 { // hosts that nobody probes are missed later than a witness: it is that alert, worse
+				c.Causes = []string{theWitnesses}
+			}
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// distinct sorts names, each once, and no empty one.
+func distinct(names []string) []string {
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}

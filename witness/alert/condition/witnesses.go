@@ -1,0 +1,144 @@
+package condition
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/health"
+	"quorate/witness/member"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/words"
+	"quorate/witness/zone"
+)
+
+// theWitnesses is the one subject of all that keeps witnesses from their part: a link that flaps blames now one, now another.
+var theWitnesses = alert.Subject(alert.WitnessLost, "")
+
+var kindOfImpairment = map[string]string{
+	health.ImpairedDiskFull: alert.WitnessDisk, health.ImpairedDisk: alert.WitnessDisk,
+	health.ImpairedRolledBack: alert.WitnessRolledBack, health.ImpairedWiped: alert.WitnessWiped,
+}
+
+// ofWitnesses has what a person should know of the witnesses together.
+func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
+	s, h := v.State, v.Witnesses()
+	kind, causes := "", []string(nil)
+	for _, m := range o.Members {
+		var c alert.Condition
+		switch {
+		case s.Removed(m.Name) != 0:
+			c = with(alert.New(alert.Membership, m.Name, "it is being removed and still a member"),
+				health.Remedy{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"})
+		case !m.Able():
+			c = with(alert.New(alert.WitnessLost, "", "the others do not hear this witness"), health.Awaken(m.Name)...)
+			if i := m.Impaired; i != nil {
+				c = with(alert.New(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessLost), "", "%s", i.Why), i.Do()...)
+			}
+			c.Site, c.Held = m.SiteBy(s.Config.Witnesses), practised(v)
+			if c.Causes = lostSite(c.Site); !h.Word.OK() { // it is told of as the reason
+				if m.Voter {
+					kind, causes = words.Either(c.Kind == alert.WitnessLost, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
+				}
+				continue
+			}
+		case !m.Voter && h.Word.OK():
+			c = with(alert.New(alert.Membership, m.Name, "this witness has no vote"), health.Promotion(m.Name))
+		default:
+			continue
+		}
+		c.Witness = m.Name
+		out = append(out, c)
+	}
+	switch n := len(v.Voters); {
+	case v.Lost > 0:
+		c := ofHealth(alert.NoQuorum, "", &h)
+		c.Held = practised(v)
+		out = slices.Insert(out, 0, c)
+	case !h.Word.OK():
+		c := ofHealth(cmp.Or(kind, alert.Voters), "", &h)
+		c.Causes, c.Held = causes, practised(v)
+		if h.Word == health.Down && kind != "" { // a leader is left to say so, but hardly for long
+			c.Severity = alert.Critical
+		}
+		out = slices.Insert(out, 0, c)
+	case n%2 == 0:
+		out = append(out, with(alert.New(alert.Voters, "", "%d witnesses with a vote survive no more failures than %d", n, n-1), health.Remedy{Text: "remove one, or add one"}))
+	}
+	for _, r := range member.PlacementOf(o.Members, s.Config.Witnesses, o.Heartbeat) {
+		if r.Fatal {
+			out = append(out, alert.New(alert.Placement, r.Kind+"/"+r.Name, "%s", r.Text))
+		}
+	}
+	return out
+}
+
+// practised names the drill for which a witness is away, if no other is; else "".
+func practised(v witness.View) string {
+	run := v.State.Diary.Running
+	if run == nil || run.Kind != drill.WitnessLoss {
+		return ""
+	}
+	other := slices.ContainsFunc(v.Voters, func(w string) bool { able, _ := v.Ability(w); return !able && w != run.Subject })
+	if v.Lost > 0 { // whoever stays away does not learn that the drill is over
+		spec := v.State.Config.Drill(run.Drill)
+		other = v.Self() != run.Subject || spec == nil || v.Lost > spec.Limit()
+	}
+	return words.Either(other, "", "drill "+run.Drill+" runs")
+}
+
+// remindFor is how long files are recalled that no witness can read.
+const remindFor = 24 * time.Hour
+
+// ofFormer names the addresses that a witness has left, and that others may still use. An address in a zone that is of no witness
+// may be right: a router in front of one, or a secondary.
+func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
+	for _, f := range s.FormerAddresses(member.Peers(o.Members)) {
+		if len(s.Config.Clusters) > 0 && !f.Tried && wall.Sub(time.UnixMilli(f.Left)) < remindFor {
+			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be set up for %s", f), health.Remedy{
+				Text: "look at `etcd3.hosts` of Patroni, the quorum device's `host` in corosync.conf, the servers of witness-agent and fence_witness, and at DNS forwarders. " +
+					"No witness can read those files, so this is said for a day",
+			}))
+		}
+		var zones []string
+		for i := range s.Config.Zones {
+			if z := &s.Config.Zones[i]; slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.Is(ns.Address) }) {
+				zones = append(zones, under("@", z.Name))
+			}
+		}
+		if len(zones) == 0 {
+			continue
+		}
+		c := with(alert.New(alert.NameServer, f.Peer, "its `ns` names %s: resolvers that ask there wait in vain", f),
+			health.Remedy{Text: "name a present witness in your file, and in the glue at the parent zone; then", Run: "witnessctl apply -f quorate.yaml"})
+		if c.DNS = zones[0]; len(zones) > 1 {
+			c.Text += "; likewise in " + words.Count(len(zones)-1, "other zone")
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// ofRecords has what the state says of access, certificates, collectors, and clusters that are not declared.
+func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
+	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
+		out = append(out, with(alert.New(alert.Unguarded, "", "nobody is declared: whoever reaches a port in clear may do everything"),
+			health.Remedy{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`}))
+	}
+	for _, text := range s.LateCollectors() {
+		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))
+	}
+	for _, u := range s.Undeclared() {
+		c := with(alert.New(alert.Undeclared, u.Namespace+"/"+u.Scope, "%s", u), u.Do()...)
+		c.Cluster = u.Scope
+		out = append(out, c)
+	}
+	for _, c := range s.Certificates() {
+		if c.Left != 0 {
+			out = append(out, with(alert.New(alert.Certificate, words.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.Ends()), c.Renewal()...))
+		}
+	}
+	return out
+}

@@ -1,0 +1,97 @@
+package httpapi
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/alert/condition"
+	"quorate/witness/cluster"
+	"quorate/witness/connlimit"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// ConditionsBody is all that is wrong now, as far as the reader may see it.
+type ConditionsBody struct {
+	Meta
+	Conditions []alert.Condition `json:"conditions" doc:"the grave ones first, and advice last"`
+}
+
+func (a *API) listConditions(ctx context.Context, s *witness.State, _ *ReadInput) (ConditionsBody, error) {
+	return ConditionsBody{Conditions: a.conditions(ctx, a.view(s), a.sees(ctx, s))}, nil
+}
+
+// conditions returns those that the caller may see.
+func (a *API) conditions(ctx context.Context, v witness.View, sees func(cluster, host string) bool) []alert.Condition {
+	wanted := func(name string) bool {
+		return sees(name, "") || slices.ContainsFunc(v.State.Cluster(name).Spec.Members, func(m cluster.MemberSpec) bool { return sees("", m.Host) })
+	}
+	out := a.opts.Conditions(ctx, v, wanted)
+	if !sees("", "") {
+		out = slices.DeleteFunc(out, func(c alert.Condition) bool { return !visible(&c, sees) })
+		out = append(out, condition.Room(a.b.Node().Name, a.room(ctx, sees))...)
+	}
+	place := func(c *alert.Condition) int {
+		return words.Either(c.Grave, 0, words.Either(c.Severity == alert.Info, 2, 1))
+	}
+	slices.SortStableFunc(out, func(x, y alert.Condition) int { return place(&x) - place(&y) })
+	return list(out)
+}
+
+// visible says whether a condition is for a reader who does not see everything. Each depends on the witnesses.
+func visible(c *alert.Condition, sees func(cluster, host string) bool) bool {
+	switch {
+	case c.Kind == alert.Undeclared: // its scope may be the name of another
+		return false
+	case c.Host != "" && c.Subject == alert.Subject(alert.Unfenceable, c.Host) && sees("", c.Host):
+		return true
+	case c.Cluster != "":
+		return sees(c.Cluster, "")
+	case c.Host != "":
+		return sees("", c.Host)
+	case len(c.Affects) > 0:
+		return seesAll(sees, c.Affects)
+	}
+	return c.Subject == alert.Subject(alert.WitnessLost, "") || slices.Contains([]string{alert.NoQuorum, alert.Membership, alert.Voters, alert.Placement}, c.Kind)
+}
+
+// room returns how full this witness is; for a reader who does not see everything, with what is their own.
+func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []connlimit.Use {
+	if a.opts.Room == nil {
+		return nil
+	}
+	return slices.DeleteFunc(a.opts.Room(), func(u connlimit.Use) bool {
+		return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name)
+	})
+}
+
+// ownConditions is Options.Conditions of a witness that tracks none: all date from its last entry.
+func (a *API) ownConditions(_ context.Context, v witness.View, wanted func(string) bool) []alert.Condition {
+	table := condition.Table{Observe: func() condition.Observed {
+		n := a.b.Node()
+		o := condition.Observed{Members: n.Members, Heartbeat: n.Heartbeat, Asks: a.opts.Access != nil}
+		if a.opts.Drift != nil {
+			o.Drift = a.opts.Drift.Found()
+		}
+		return o
+	}}
+	out, s := table.Fresh(v, wanted), v.State
+	new(alert.Tracker).Describe(alert.View{Board: &s.Alerts, Declared: s.Config.Alerting(), Wall: time.UnixMilli(s.Wall)}, out)
+	return out
+}
+
+type runbookInput struct {
+	Kind string `path:"kind" maxLength:"63" doc:"of a condition"`
+}
+
+// runbook needs no principal: it is the documentation, and whoever follows the link of a message has a browser and no token.
+func runbook(_ context.Context, in *runbookInput) (*file, error) {
+	k := alert.KindOf(in.Kind)
+	if k.Means == "" {
+		return nil, errorf(entry.CodeNotFound, "there is no kind of condition %q; `witnessctl alert kinds` lists them", in.Kind)
+	}
+	return &file{"text/plain; charset=utf-8", []byte(k.Runbook())}, nil
+}

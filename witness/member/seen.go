@@ -1,0 +1,74 @@
+package member
+
+import (
+	"cmp"
+	"time"
+
+	"quorate/witness/health"
+)
+
+// NodeMember is one witness as another one sees it.
+type NodeMember struct {
+	Name    string `json:"name"`
+	Peer    string `json:"peer" doc:"address of its peer port"`
+	API     string `json:"api,omitempty" doc:"URL of its API, if known"`
+	Version string `json:"version,omitempty" doc:"of the program that it runs, if known"`
+	Alive   bool   `json:"alive" doc:"heard from lately by the witness that answers"`
+	Voter   bool   `json:"voter"`
+	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
+
+	Appliance bool               `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
+	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
+
+	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
+}
+
+// Able says whether the witness answers, and nothing is known that keeps it from its part.
+func (m *NodeMember) Able() bool { return m.Alive && m.Impaired == nil }
+
+// Appliances returns the names of the members that have no shell.
+func Appliances(members []NodeMember) (names []string) {
+	for i := range members {
+		if members[i].Appliance {
+			names = append(names, members[i].Name)
+		}
+	}
+	return names
+}
+
+// Peers returns the addresses of their peer ports.
+func Peers(members []NodeMember) (addrs []string) {
+	for i := range members {
+		addrs = append(addrs, members[i].Peer)
+	}
+	return addrs
+}
+
+// spec returns what is declared of the witness; what is not declared of its site is what it says itself.
+func (m *NodeMember) spec(declared []WitnessSpec) WitnessSpec {
+	for _, w := range declared {
+		if w.Name == m.Name {
+			w.Site = cmp.Or(w.Site, m.Site)
+			return w
+		}
+	}
+	return WitnessSpec{Name: m.Name, Site: m.Site}
+}
+
+// SiteBy returns its declared site, or else the one that it says.
+func (m *NodeMember) SiteBy(declared []WitnessSpec) string { return m.spec(declared).Site }
+
+// PlacementOf is [Placement] for the members that vote.
+func PlacementOf(members []NodeMember, declared []WitnessSpec, heartbeat time.Duration) []PlacementRisk {
+	var specs []WitnessSpec
+	trips, impaired := RoundTrips{}, []string(nil)
+	for i := range members {
+		if m := &members[i]; m.Voter {
+			specs, trips[m.Name] = append(specs, m.spec(declared)), m.Trips
+			if m.Impaired != nil {
+				impaired = append(impaired, m.Name)
+			}
+		}
+	}
+	return Placement(specs, trips, heartbeat, impaired...)
+}

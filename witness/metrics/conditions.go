@@ -1,0 +1,38 @@
+package metrics
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"quorate/witness/alert"
+	"quorate/witness/escape"
+)
+
+// maxConditions bounds the series of single conditions: a lost site has one for each of its clusters.
+const maxConditions = 500
+
+// Conditions shows what is wrong now. It may reorder what all returns.
+func Conditions(all func() []alert.Condition) prometheus.Collector {
+	return newTable("quorate_", map[string]metric{
+		"condition":  gauge("1 for each thing that is wrong now, the 500 most severe. While held is true, a plan or a window explains it.", "kind", "severity", "subject", "cluster", "site", "tier", "held"),
+		"conditions": gauge("How many things are wrong now.", "kind", "severity"),
+	}, func(put sink) {
+		list, shown, count := all(), map[[2]string]bool{}, map[[2]string]float64{}
+		slices.SortStableFunc(list, func(a, b alert.Condition) int {
+			return slices.Index(alert.Severities, b.Severity) - slices.Index(alert.Severities, a.Severity)
+		})
+		for i := range list {
+			c := &list[i]
+			count[[2]string{c.Kind, c.Severity}]++
+			if key := [2]string{c.Kind, escape.Label(c.Subject)}; !shown[key] && len(shown) < maxConditions { // several witnesses may say the same
+				shown[key] = true
+				put("condition", 1, c.Kind, c.Severity, c.Subject, c.Cluster, c.Site, c.Tier, strconv.FormatBool(c.Held != ""))
+			}
+		}
+		for key, n := range count {
+			put("conditions", n, key[:]...)
+		}
+	})
+}
