@@ -41,7 +41,7 @@ func (r *rig) sql(text string) { r.sh("psql -v ON_ERROR_STOP=1 <<'END'\n" + text
 func (r *rig) finds(check, verdict string, says ...string) {
 	r.t.Helper()
 	began, seen := time.Now(), ""
-	lab.WaitText(r.t, lab.Bound, func(ctx context.Context) (string, error) {
+	lab.WaitText(r.t, time.Minute, func(ctx context.Context) (string, error) {
 		var body httpapi.ChecksBody
 		err := r.Get(ctx, "/v1/checks", &body)
 		for _, c := range body.Checks {
@@ -58,7 +58,7 @@ const declared = `
 hosts: [{name: db, addresses: [IP]}, {name: other, addresses: [10.77.9.1]}]
 clusters:
 - {name: shop, kind: patroni, fencing: none, members: [{name: a, host: db}]}
-- {name: crm, kind: patroni, fencing: none, members: [{name: a, host: db}]}
+- {name: crm, kind: patroni, fencing: none, members: [{name: a, host: other}]}
 checks:
 - {name: write, driver: postgres, every: 1s, settings: {address: "IP:5432", database: postgres, password: change me}}
 - {name: cert, driver: tls, settings: {address: "IP:5432", starttls: postgres, insecure: "true"}}
@@ -88,7 +88,7 @@ pg_ctl -D data -l log start; pgbackrest stanza-create`)
 	r.Trio = l.Witnesses(t, lab.Setup{})
 	r.WaitLeader(t)
 	file := lab.Write(t, t.TempDir(), "quorate.yaml", fill(declared))
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { // until the feature level has risen
+	lab.WaitText(t, 30*time.Second, func(ctx context.Context) (string, error) { // until the feature level has risen
 		out, _ := r.Type(t, "", "validate", "--online", "-f", file)
 		return out, nil
 	}, `check "write"`, "password authentication failed")
