@@ -2,6 +2,10 @@ package main
 
 import (
 	"context"
+	"path/filepath"
+	"time"
+
+	"quorate/witness/alert/baseline/learner"
 
 	"quorate/witness"
 	"quorate/witness/alert"
@@ -32,11 +36,13 @@ func (p *parts) openAlerts() error {
 	return nil
 }
 
-// openChecks adds what the witnesses find by trying services themselves.
+// openChecks adds what the witnesses find by trying services themselves, and by measuring.
 func (p *parts) openChecks() {
 	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.Reveal}
 	p.node.Handle(check.Method, p.checks.Answer)
-	p.table.Sources = append(p.table.Sources, p.checks.Conditions)
+	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.Data, "baselines"), Log: p.log}
+	p.node.Handle(learner.Method, p.learner.Answer)
+	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)
 	p.reg.MustRegister(metrics.Checks(p.node, p.checks))
 }
 
@@ -58,4 +64,20 @@ func (p *parts) lastConditions() []alert.Condition {
 	all := p.table.Last()
 	p.watcher.Describe(p.node.State(), all)
 	return all
+}
+
+// trips returns the round trips from this witness to those that answer.
+func (p *parts) trips() (out map[string]time.Duration) {
+	members := p.node.Members()
+	for _, m := range members {
+		if m.Name == p.cfg.Node {
+			out = m.RTT
+		}
+	}
+	for _, m := range members {
+		if !m.Alive() {
+			delete(out, m.Name)
+		}
+	}
+	return out
 }

@@ -15,6 +15,7 @@ import (
 	"quorate/hw/supervise"
 	"quorate/witness/access/authn"
 	"quorate/witness/access/rejected"
+	"quorate/witness/alert/baseline/learner"
 	"quorate/witness/alert/check"
 	"quorate/witness/alert/condition"
 	"quorate/witness/alert/send"
@@ -61,6 +62,7 @@ type parts struct {
 	notary   *report.Notary
 	plans    *runner.Runner
 	checks   *check.Checker
+	learner  *learner.Learner
 	reports  *condition.Reports
 	table    *condition.Table
 	watcher  *watch.Watcher

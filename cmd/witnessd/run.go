@@ -68,7 +68,8 @@ func (p *parts) workers() []worker {
 
 		// Looking at hosts and services.
 		p.checks.Run,
-		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: cfg.Probe}).Run,
+		p.learner.Run,
+		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: cfg.Probe, Took: p.learner.Connected}).Run,
 		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 

@@ -40,6 +40,7 @@ var doors = map[string][]string{
 	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
 	"witness/recovery/drill":              {"witness/recovery"},
 	"witness/recovery/calendar":           nil,
+	"witness/alert/baseline":              nil,
 	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
 	"witness": {
 		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",

@@ -10,6 +10,7 @@ const (
 	BackupStale  = "cluster-backup-stale"
 	LagHigh      = "lag-high"
 	LagRising    = "lag-rising"
+	Abnormal     = "abnormal"
 )
 
 // tried are the kinds that the witnesses find by trying and measuring.
@@ -43,5 +44,10 @@ var tried = []Kind{
 		ID: LagRising, Topic: "lag", Severity: Warning, For: 5 * time.Second, Title: "a standby falls behind", Next: "it passes its limit within 15 minutes",
 		Means: "Its lag has grown for more than two minutes without a pause.",
 		Ends:  "when the lag stops growing", Do: "Slow down what writes so much, or find what slows the standby: its disk, or the link.",
+	},
+	{
+		ID: Abnormal, Severity: Warning, Title: "something is much slower than usual", Next: "it still works, and fails if that goes on",
+		Means: "A round trip, a connection, a check, a lag or the pause between renewals has been far beyond what is usual at this hour, in 15 of the last 20 minutes.",
+		Ends:  "when it is usual again; or after three weeks, when it has become the normal", Do: "`witnessctl baseline` shows it beside its week. Find what has changed since: a route, a disk, the load. If that was meant, acknowledge the alert.",
 	},
 }

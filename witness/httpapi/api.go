@@ -21,6 +21,7 @@ import (
 	"quorate/hw"
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/alert/baseline"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -107,6 +108,8 @@ type Options struct {
 	Receivers Receivers
 	// Checker makes the synthetic checks; nil makes none.
 	Checker Checker
+	// Baselines describes what is normal for all that has a name, as far as sees allows; nil keeps none.
+	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
 	// Access tells who asks; nil = everybody may do everything.
 	Access Access
 	// Replayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.

@@ -23,7 +23,7 @@ document:
     - {name: access, description: Who may do what}
     - {name: audit, description: The history that proves itself}
     - {name: certificates, description: The certificates of witnesses and clients}
-    - {name: checks, description: What the witnesses find when they try a service}
+    - {name: checks, description: What the witnesses find when they try a service and measure}
     - {name: clusters, description: "Who holds a service, and why"}
     - {name: configuration, description: What is declared}
     - {name: dns, description: "Zones, their keys, and pools"}
@@ -284,5 +284,5 @@ units:
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
-    again, Report.within, CheckResult.failing, ttl, degraded_ttl, negative_ttl]
+    again, Report.within, CheckResult.failing, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

@@ -150,6 +150,7 @@ func (a *API) operations() map[string][]operation {
 		},
 		"checks": {
 			{id: "list-checks", route: "GET /v1/checks", may: access.MayRead, part: true, live: true, serve: answers(a.listChecks), absent: noChecks, summary: "The synthetic checks, with the last result of each witness"},
+			{id: "list-baselines", route: "GET /v1/baselines", may: access.MayRead, part: true, live: true, serve: answers(a.listBaselines), absent: lacks(o.Baselines == nil, entry.CodeNotFound, "this witness keeps no baselines"), summary: "What is normal for each path and database, and what other TTLs would have done"},
 			{id: "report-backup", route: "POST /v1/clusters/{cluster}/backups", may: access.MayUseKeys, routine: true, serve: answers(a.reportBackup), absent: noChecks, summary: "An agent tells of the newest backup of its cluster"},
 		},
 		"events": {

@@ -162,6 +162,7 @@ var calls = map[string]struct {
 	"order-zone-key":        {"/v1/zone-keys/db.example.org", `{}`, admins},
 	"propagation":           {"/v1/propagation", "", readers},
 	"list-external-records": {"/v1/external-records", "", everybody},
+	"list-baselines":        {"/v1/baselines", "", everybody},
 	"list-checks":           {"/v1/checks", "", everybody},
 	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
 	"list-drills":           {"/v1/drills", "", everybody},

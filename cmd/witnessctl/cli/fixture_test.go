@@ -18,6 +18,7 @@ import (
 	"quorate/test/ports"
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/alert/baseline"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -64,7 +65,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
 	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
-		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{}, Receivers: receivers{},
+		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
 		FenceTest: func(_ context.Context, host string) (httpapi.FenceTest, error) {
 			if host == "db9" {
 				return httpapi.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
@@ -139,6 +140,26 @@ func (checker) Try(_ context.Context, checks []alert.Check) map[string]alert.Che
 		out[c.Name] = alert.CheckResult{Witness: "w1", Refused: refused, Text: words.Either(refused, "password authentication failed", "no answer within 2s")}
 	}
 	return out
+}
+
+// baselines are those of five days with a batch job each night, of which the last hour is slow, and of one late renewal in 80 days.
+func baselines(context.Context, string, func(string, string) bool) baseline.Report {
+	var s baseline.Series
+	var late baseline.Silences
+	m, now := &baseline.Measures[baseline.Check], time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
+	for left := 5*24*60 + 14*60; left > 0; left, now = left-1, now.Add(time.Minute) {
+		s.Add(m, now, 0, words.Either(left < 60, 1.5, words.Either(now.Hour() == 2, 0.3, 0.02)))
+	}
+	for i := range 80 * 24 {
+		late.Add(now.Add(-time.Duration(i)*time.Hour), time.Hour, time.Hour-words.Either(i == 100, 2500*time.Millisecond, 0))
+	}
+	p := s.Picture(m, now)
+	ttl := func(s time.Duration) baseline.Timing {
+		return baseline.Timing{TTL: s * time.Second, Pause: s * time.Second / 3}
+	}
+	timeouts := baseline.Suggest(now, []baseline.Silences{late}, ttl(10), []baseline.Timing{ttl(3), ttl(5)})
+	p.Name, timeouts.Cluster = "demo-write", "demo"
+	return baseline.Report{Series: []baseline.Picture{p}, Timeouts: []baseline.Timeouts{timeouts}, Silent: []string{"w3"}}
 }
 
 // cutOff is the same witness without its quorum.

@@ -13,6 +13,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -169,7 +170,8 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 		r.Took = time.Since(began).Seconds()
 	}
 	if r.Witness, r.OK = c.Node.Name(), err == nil; err != nil {
-		r.Text = strings.ReplaceAll(err.Error(), context.DeadlineExceeded.Error(), "no answer within "+timeout.String())
+		late := "no answer within " + timeout.String()
+		r.Text = strings.NewReplacer(context.DeadlineExceeded.Error(), late, os.ErrDeadlineExceeded.Error(), late).Replace(err.Error())
 	}
 	for name, value := range given { // a server may repeat what it was told
 		if entry.SecretSetting(name) && value != "" && !r.OK {

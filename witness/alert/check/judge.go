@@ -63,7 +63,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		add := func(kind, format string, args ...any) *alert.Condition {
 			c := alert.New(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
 			c.Do = look
-			out = append(out, about(s, st.Cluster, c))
+			out = append(out, About(s, st.Cluster, c))
 			return &out[len(out)-1]
 		}
 		switch {
@@ -91,7 +91,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		} else {
 			c := alert.New(l.kind, name, "%s", l.text)
 			c.Host, c.Do = l.host, []health.Remedy{{Run: "witnessctl cluster show " + l.cluster}}
-			out = append(out, about(s, l.cluster, c))
+			out = append(out, About(s, l.cluster, c))
 		}
 	}
 	if len(unsure) == 0 {
@@ -101,15 +101,15 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		for _, c := range a.Worst {
 			if unsure[c.Subject] {
 				c.Severity, c.Held, c.Causes = "", "", nil // as things are now
-				out = append(out, about(s, c.Cluster, c))
+				out = append(out, About(s, c.Cluster, c))
 			}
 		}
 	}
 	return out
 }
 
-// about adds what follows from the cluster of a condition.
-func about(s *witness.State, cluster string, c alert.Condition) alert.Condition {
+// About adds to a condition what follows from its cluster, if it has one: the tier, what would explain it, and what holds it back.
+func About(s *witness.State, cluster string, c alert.Condition) alert.Condition {
 	spec := s.Config.Cluster(cluster)
 	if spec == nil {
 		return c

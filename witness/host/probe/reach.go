@@ -101,6 +101,9 @@ func (r *Reporter) probe(ctx context.Context, host string, p *reach) {
 	case good != "":
 		p.good, p.fails = good, 0
 		r.found(host, finding{known: true, detail: "connects"})
+		if r.Took != nil {
+			r.Took(host, time.Since(began))
+		}
 	case err == nil:
 		p.fails = 0
 		r.found(host, finding{})

@@ -29,6 +29,7 @@ type Reporter struct {
 	Timing   Timing
 	Log      *slog.Logger
 	Dial     func(ctx context.Context, network, addr string) (net.Conn, error) // nil = net.Dialer
+	Took     func(host string, d time.Duration)                                // is told of each probe that connects, and does not wait; may be nil
 
 	mu    sync.Mutex
 	fresh map[string]finding // of probes, since the last report

@@ -1,0 +1,102 @@
+package baseline
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"quorate/test/must"
+)
+
+const day = 24 * 60
+
+var monday = time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
+
+// alarms plays the write times of some days: 80 ms with noise and outliers, times a factor for each minute. It returns the days on
+// which an alarm began.
+func alarms(seed uint64, days int, factor func(minute int) float64) (began []float64) {
+	var s Series
+	r := rand.New(rand.NewPCG(seed, 0))
+	for minute := range days * day {
+		value, was := 0.08*math.Exp(0.25*r.NormFloat64())*factor(minute), s.Abnormal
+		if r.IntN(50) == 0 {
+			value *= 20
+		}
+		if s.Add(&Measures[Check], monday.Add(time.Duration(minute)*time.Minute), 0, value); s.Abnormal && !was {
+			began = append(began, math.Round(float64(minute)/day*100)/100)
+		}
+	}
+	return began
+}
+
+func times(factor float64, when bool) float64 {
+	if when {
+		return factor
+	}
+	return 1
+}
+
+func TestNightlyBatchIsNormal(t *testing.T) {
+	for seed := range uint64(12) {
+		length := []int{16, 25, 45, 150}[seed%4]
+		got := alarms(seed, 91, func(minute int) float64 {
+			begin := 120 + rand.New(rand.NewPCG(seed, uint64(minute/day))).IntN(20) // never quite on time
+			if minute > 40*day {                                                    // and the clocks are put back
+				begin += 60
+			}
+			return times(15, minute%day >= begin && minute%day < begin+length) * times(1.5, minute%day/60 >= 9 && minute%day/60 < 18)
+		})
+		must.Equal(t, fmt.Sprint(got), "[]", "minutes a night:", length)
+	}
+}
+
+func TestWhatIsLearned(t *testing.T) {
+	for name, c := range map[string]struct {
+		factor func(int) float64
+		want   string
+	}{
+		"the batch comes at noon":         {func(m int) float64 { return times(15, m%day/60 == 2 || m/60 == 20*24+12) }, "[20.51]"},
+		"a bad day is bad next week":      {func(m int) float64 { return times(10, m/day == 15 || m/day == 22) }, "[15.01 22.01]"},
+		"a bad second day":                {func(m int) float64 { return times(10, m/60 == 36 || m/60 == 60) }, "[1.51 2.51]"},
+		"a weekly job, only the first":    {func(m int) float64 { return times(10, m/60%Hours == 6*24+3) }, "[6.13]"},
+		"a new one, normal in a month":    {func(m int) float64 { return times(10, m > 14*day && m/60%Hours == 3) }, "[14.13 21.13 28.13]"},
+		"ten minutes are no alarm":        {func(m int) float64 { return times(50, m/10 == 3000) }, "[]"},
+		"what is small is never alarming": {func(m int) float64 { return times(0.01, m < 20*day) / 2 }, "[]"},
+	} {
+		must.Equal(t, fmt.Sprint(alarms(2, 56, c.factor)), c.want, name)
+	}
+}
+
+func TestSlowDecayIsToldEarly(t *testing.T) {
+	for _, percent := range []float64{5, 10, 30} {
+		factor := func(minute int) float64 { return math.Pow(1+percent/100, max(0, float64(minute)/day-21)) }
+		fails := math.Log(2/0.08) / math.Log(1+percent/100) // at the timeout of a check
+		got := alarms(1, 21+int(fails), factor)
+		if len(got) == 0 || got[0] < 21 || got[0]-21 > fails/2 {
+			t.Fatalf("%.0f %% a day: alarms on the days %v", percent, got)
+		}
+		t.Logf("%.0f %% a day: told after %.1f days at %.1f times the normal; it would fail after %.1f", percent, got[0]-21, factor(int(got[0]*day)), fails)
+	}
+}
+
+func TestTimeouts(t *testing.T) {
+	lease := func(ttl time.Duration) Timing { return Timing{ttl * time.Second, ttl * time.Second / 3} }
+	var w1, w2 Silences
+	pause := lease(9).Pause
+	w1.Add(monday.AddDate(0, 0, -100), 8*time.Second, pause) // too long ago
+	w1.Add(monday.AddDate(0, 0, -30), pause+2500*time.Millisecond, pause)
+	for i := range 1000 {
+		w2.Add(monday.Add(time.Duration(i)*4500*time.Millisecond), 4500*time.Millisecond, pause)
+	}
+	got := Suggest(monday.AddDate(0, 0, 1), []Silences{w1, w2}, lease(9), []Timing{lease(2), lease(3), lease(6), lease(9)})
+	must.Equal(t, fmt.Sprintf("%.1f %.1f", got.Observed, got.Latest), "4506.0 2.5")
+	must.Equal(t, fmt.Sprint(got.Candidates[0].More, got.Candidates[1:]), "true [{3 1 false 1 false} {6 2 false 0 false} {9 3 true 0 false}]")
+}
+
+// docs/baselines.md says so, and files have that layout.
+func TestSizes(t *testing.T) {
+	must.Equal(t, fmt.Sprint(binary.Size(Series{}), binary.Size(Silences{})), "455 162")
+}
