@@ -5,6 +5,7 @@ package checks
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,6 +15,8 @@ import (
 	"quorate/test/must"
 	"quorate/witness/httpapi"
 )
+
+var full = os.Getenv("QUORATE_ALERTS") == "full"
 
 // rig is three witnesses, and a PostgreSQL that pgBackRest and Barman keep backups of.
 type rig struct {
@@ -103,17 +106,22 @@ pg_ctl -D data -l log start; pgbackrest stanza-create`)
 - {cluster: crm, host: db, barman: {server: crm, config: DIR/barman.conf}}
 `)+fmt.Sprintf("witnesses: [%s]\ntoken_file: %s\nstate_dir: %s\n", r.URLs(), token, t.TempDir()))}})
 	}
-	first := agent()
-	r.finds("write", "passing")
-	r.finds("cert", "expiring")
-	r.finds("pgbackrest", "failing", "has no backup")
-	r.finds("barman", "failing", "0 backups")
-	first.Kill()
+	if full {
+		first := agent()
+		r.finds("pgbackrest", "failing", "has no backup")
+		r.finds("barman", "failing", "0 backups")
+		first.Kill()
+	}
 
 	r.sh(`pgbackrest backup --start-fast & b="barman -c barman.conf"; $b switch-wal --force --archive crm; $b backup --wait crm; wait $!`)
 	agent()
 	r.finds("pgbackrest", "passing")
 	r.finds("barman", "passing")
+	r.finds("write", "passing")
+	r.finds("cert", "expiring")
+	if !full {
+		return
+	}
 
 	r.sql("ALTER ROLE quorate SET default_transaction_read_only = on")
 	r.finds("write", "failing", "read-only")

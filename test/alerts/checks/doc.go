@@ -1,2 +1,2 @@
-// Package checks makes the synthetic checks against the real PostgreSQL, pgBackRest and Barman. Its tests need root, and the tag integration.
+// Package checks makes the synthetic checks against the real PostgreSQL, pgBackRest, Barman, Patroni and Unbound. Its tests need root, and the tag integration.
 package checks

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 )
 
@@ -18,6 +19,7 @@ const (
 
 // trend is what is remembered of the positions of a cluster, within one epoch.
 type trend struct {
+	seen     *cluster.Cluster // at the last look
 	epoch    uint64
 	first    entry.Time // look
 	marks    []mark     // of the holder, rising: those that some standby has not reached
