@@ -61,7 +61,7 @@ func (a *API) reportBackup(_ context.Context, in *reportBackupInput) (BackupRepo
 	return BackupReported{Meta: a.meta(s)}, nil
 }
 
-// checksTime is what the checks of a declaration get, beside the time of its devices.
+// checksTime is what the checks of a declaration get together.
 const checksTime = 4 * time.Second
 
 // tryChecks makes the checks of a declaration once. Credentials that a service refuses are a fault. Any other failure is a

@@ -70,7 +70,7 @@ type removeConfigInput struct {
 type validateInput struct {
 	ConfigInput
 	Whole   bool `query:"whole" doc:"it would replace everything, as PUT does"`
-	Devices bool `query:"devices" doc:"ask the fence devices in it as well, from the witness that answers: one that can only be wrong is a fault. It takes whoever may apply it"`
+	Devices bool `query:"devices" doc:"ask the fence devices in it as well, and make its checks once, from the witness that answers: one that can only be wrong is a fault. It takes whoever may apply it"`
 
 	Receivers bool `query:"receivers" doc:"the same for the receivers of alerts in it; none is sent a message"`
 }
@@ -126,15 +126,12 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 		faults, more := a.askReceivers(ctx, d, open, beside)
 		out.Faults, doubts = append(out.Faults, faults...), append(doubts, more...)
 	}
+	if in.Devices && may && a.opts.Checker != nil {
+		faults, more := a.tryChecks(ctx, d, open, beside)
+		out.Faults, doubts = append(out.Faults, faults...), append(doubts, more...)
+	}
 	if len(out.Faults) > 0 {
 		return out, nil
-	}
-	if in.Devices && may && a.opts.Checker != nil {
-		var more manifest.Faults
-		if out.Faults, more = a.tryChecks(ctx, d, open, beside); len(out.Faults) > 0 {
-			return out, nil
-		}
-		doubts = append(doubts, more...)
 	}
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)

@@ -116,7 +116,7 @@ func (a *app) validate(c *cobra.Command) action {
 	var files []string
 	var online bool
 	fileFlag(c, &files)
-	c.Flags().BoolVar(&online, "online", false, "let a witness check it too, with what is declared there, the fence devices and the receivers")
+	c.Flags().BoolVar(&online, "online", false, "let a witness check it too, with what is declared there, the fence devices, the receivers and the checks")
 	return func(ctx context.Context, _ []string) error {
 		d, err := a.declaration(files)
 		if err != nil {
@@ -159,8 +159,8 @@ func alone(d *manifest.Declared) error {
 	return err
 }
 
-// devicesTime is longer than a witness needs to ask all devices and then all receivers, or to give up on them.
-const devicesTime = 35 * time.Second
+// devicesTime is longer than a witness needs to ask all devices, receivers and checks, or to give up on them.
+const devicesTime = 40 * time.Second
 
 // ask lets a witness look at files beside what is declared there.
 func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Checked) error {

@@ -49,7 +49,6 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 	if t.epoch != c.Epoch || now < t.first {
 		*t = trend{epoch: c.Epoch, first: now}
 	}
-	t.seen = c
 	// A member that is down is the cluster's own condition, and one that may never take over may be late on purpose.
 	counts := func(m *cluster.Member) bool {
 		return m != nil && m.Name != c.Holder && m.Healthy() && m.Position > 0 && !m.NoFail
@@ -124,9 +123,6 @@ func (c *Checker) lookAtLag(v witness.View) {
 		if t == nil {
 			t = &trend{}
 			c.lags[name] = t
-		}
-		if t.seen == cl && len(t.marks) == 0 { // nobody was behind, and nothing has changed
-			continue
 		}
 		c.lagging = append(c.lagging, t.look(cl, v.Now, c.limits[name].orOwn(v.State.Config, cl))...)
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
 	"quorate/witness/entry"
 )
 
@@ -19,7 +18,6 @@ const (
 
 // trend is what is remembered of the positions of a cluster, within one epoch.
 type trend struct {
-	seen     *cluster.Cluster // at the last look
 	epoch    uint64
 	first    entry.Time // look
 	marks    []mark     // of the holder, rising: those that some standby has not reached
