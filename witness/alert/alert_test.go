@@ -243,3 +243,53 @@ func TestAllFaultsAtOnce(t *testing.T) {
 	memlog.Faults(t, cfg, "alerts.url", "alerts.flap_window", "would never end", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
 	must.Contain(t, fmt.Sprint(alert.Unknown(cfg.Alerting())), `"fire" is no kind`)
 }
+
+func TestFlappingHidesNoOutageOfWhatWasNeverWell(t *testing.T) {
+	w := newWorld(t)
+	w.hold(minute, down).hold(5*minute).hold(minute, down).told = nil
+	w.hold(30*minute, of(alert.Degraded, "shop")).hold(10*minute, down).says("ops worse cluster/shop critical")
+}
+
+func TestOneOutageHidesNoOther(t *testing.T) {
+	site := alert.New(alert.SiteLost, "north", "north is lost")
+	all := []alert.Condition{site, of(alert.ClusterDown, "shop", site.Subject), of(alert.Degraded, "crm", site.Subject)}
+	w := newWorld(t)
+	w.hold(hour, all...).ack()
+	all[2], w.told = of(alert.ClusterDown, "crm"), nil
+	w.hold(10*second, all...).says("ops worse site-lost/north critical")
+	w.elect().hold(hour, all...).says()
+}
+
+func TestOneStormHidesNoOther(t *testing.T) {
+	var all []alert.Condition
+	for i := range 24 {
+		all = append(all, of(alert.ClusterDown, fmt.Sprint("c", i)))
+	}
+	w := newWorld(t)
+	w.hold(10*minute, all[:12]...).says("ops raised many/cluster-down critical")
+	w.hold(10*minute, all...).says("ops worse many/cluster-down critical")
+	w.elect().hold(10*minute, all[1:]...).says()
+}
+
+func TestAnAlertOutlastsItsReceivers(t *testing.T) {
+	w := newWorld(t)
+	for i := range 60 {
+		w.Receivers[0].Name = fmt.Sprint("r", i)
+		w.hold(10*second, down).told = nil
+	}
+	w.hold(2 * minute).says("r59 resolved cluster/shop critical")
+}
+
+func TestTenThousandInOneAlert(t *testing.T) {
+	all := []alert.Condition{alert.New(alert.SiteLost, "north", "north is lost")}
+	for i := range 10000 {
+		c := of(alert.Unprotected, fmt.Sprint("c", i), all[0].Subject)
+		all = append(all, c)
+		all[0].Affects = append(all[0].Affects, c.Cluster)
+	}
+	w := newWorld(t).hold(6*second, all...)
+	began := time.Now()
+	w.hold(2*second, all...)
+	t.Logf("%s for a look", time.Since(began)/2)
+	must.Equal(t, len(w.last().Clusters)+len(w.last().Lead().Affects), 10000, "each is kept once")
+}

@@ -143,7 +143,7 @@ func (b *Board) Revise(c Revise, now Moment) (*Alert, *entry.Error) {
 			a.Waits = now.Elapsed
 		}
 		stage := Stage{Kind: lead.Kind, Severity: lead.Severity, Cluster: lead.Cluster, Site: lead.Site, Tier: lead.Tier, Notice: a.Notice, Wall: now.Wall}
-		a.Stages, a.Begun = append(slices.Clone(a.Stages[:min(len(a.Stages), maxStages-1)]), stage), now.Elapsed
+		a.Stages, a.Begun = append(slices.Clone(a.Stages[:min(len(a.Stages), MaxStages-1)]), stage), now.Elapsed
 	case Resolved:
 		a.Ended, a.Begun, a.Subjects = now.Wall, now.Elapsed, nil
 	}
@@ -164,6 +164,7 @@ func (b *Board) Delivered(c Delivered, wall int64) (*Alert, *entry.Error) {
 	if c.Notice <= d.Told || c.Notice > a.Notice || d.Owed == 0 {
 		return nil, entry.Errorf(entry.CodeConflict, "notice %d of alert %d is not owed to %s", c.Notice, c.Alert, words.Short(c.Receiver))
 	}
+	d.From = cmp.Or(d.From, c.Notice)
 	d.Told, d.First, d.Last, d.Via = c.Notice, cmp.Or(d.First, wall), wall, words.Short(c.Via)
 	a.setDelivery(d)
 	b.put(&a)

@@ -78,6 +78,7 @@ type Delivery struct {
 	Receiver string `json:"receiver"`
 	Owed     int    `json:"owed" doc:"the last notice that is for it"`
 	Told     int    `json:"told,omitempty" doc:"the last that it has taken"`
+	From     int    `json:"from,omitempty" doc:"the first that it has taken"`
 	First    int64  `json:"first,omitempty" doc:"Unix milliseconds at which it took the first"`
 	Last     int64  `json:"last,omitempty" doc:"and the last"`
 	Via      string `json:"via,omitempty" doc:"the witness that reached it last"`
@@ -131,7 +132,7 @@ const (
 	MaxOpen   = 200  // what comes beyond is one alert for each kind
 	maxKept   = 2000 // the oldest that have ended go
 	maxWorst  = 10
-	maxStages = 10
+	MaxStages = 10 // one more takes the place of the last
 )
 
 // Alert returns the one of an ID, or nil.

@@ -69,7 +69,9 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 			return r, false
 		}
 		for _, d := range a.Deliveries {
-			r.To = append(r.To, d.Receiver)
+			if slices.ContainsFunc(v.Receivers, func(to Receiver) bool { return to.Name == d.Receiver }) {
+				r.To = append(r.To, d.Receiver)
+			}
 		}
 		r.Why = Resolved
 		return r, true
@@ -90,7 +92,7 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	switch {
 	case r.Rank > a.Rank:
 		r.Why = words.Either(louder[r.Worst[0].Subject], Louder, Worse)
-	case a.Flapping && t.staysDown(v, a, g):
+	case a.Flapping && t.staysDown(v, a, g), v.Now-a.Begun >= stormWindow && (g.storm || !a.Flapping && spreads(a.Worst, r.Worst)):
 		r.Why = Worse
 	case !a.Flapping && (w.returns >= flaps || g.blinks):
 		r.Why, r.Flapping = Flapping, true
@@ -109,7 +111,17 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 func (t *Tracker) staysDown(v View, a *Alert, g *group) bool {
 	return slices.ContainsFunc(g.proven, func(c *Condition) bool {
 		s := t.seen[c.Subject]
-		return KindOf(c.Kind).Weight == Outage && s.free > a.Begun && v.Now-s.free >= outage
+		since := max(s.free, s.downSince)
+		return s.down && since > a.Begun && v.Now-since >= outage
+	})
+}
+
+// spreads says whether a service is down that was not before: one outage must not hide the next. Where the worst are all
+// outages, those beyond are not known.
+func spreads(before, now []Condition) bool {
+	down := func(c Condition) bool { return KindOf(c.Kind).Weight == Outage }
+	return (len(before) < maxWorst || !down(before[maxWorst-1])) && slices.ContainsFunc(now, func(c Condition) bool {
+		return down(c) && !slices.ContainsFunc(before, func(o Condition) bool { return o.Subject == c.Subject && down(o) })
 	})
 }
 
@@ -128,7 +140,7 @@ func (v View) quiet(a *Alert) entry.Time {
 func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) {
 	for i, c := range g.proven {
 		since := t.seen[c.Subject].free
-		if !a.Flapping && slices.Contains(a.Subjects, c.Subject) {
+		if _, known := slices.BinarySearch(a.Subjects, c.Subject); known && !a.Flapping {
 			since = min(since, a.Begun) // it outlasts a leader
 		}
 		was := a.Why != Raised && slices.ContainsFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.rank() > c.rank() })
@@ -156,6 +168,7 @@ func (g *group) verdict(before Verdict) Verdict {
 	for _, c := range g.proven {
 		if len(out.Worst) < maxWorst {
 			kept := *c
+			kept.Affects, kept.AffectsTiers = nil, nil // the verdict has them, and they may be thousands
 			if i := slices.IndexFunc(before.Worst, func(o Condition) bool { return o.Subject == c.Subject }); i >= 0 {
 				kept.Since = min(kept.Since, before.Worst[i].Since)
 			}

@@ -33,6 +33,9 @@ type sighting struct {
 	free        entry.Time   // since when nothing holds it back
 	there       bool         // at the last look
 	comings     []entry.Time // within blipWindow
+
+	downSince, downLast entry.Time // of its present appearance as an [Outage]
+	down                bool       // at the last look
 }
 
 // What never lasts long enough to prove itself is told as flapping, if it comes so often.
@@ -63,9 +66,13 @@ func (t *Tracker) Look(v View, conditions []Condition) {
 		if c.Held != "" { // what a plan leaves behind has its whole time to go away
 			s.free, s.comings = v.Now, nil
 		}
+		if KindOf(c.Kind).Weight == Outage {
+			s.downSince, s.downLast, s.down = words.Either(s.down, s.downSince, v.Now), v.Now, true
+		}
 		s.last, c.Since = v.Now, s.wall
 	}
 	for subject, s := range t.seen {
+		s.down = s.down && s.downLast == v.Now
 		if s.there = s.last == v.Now; v.Now-s.last > blipWindow {
 			delete(t.seen, subject)
 		}
@@ -113,6 +120,7 @@ type group struct {
 	proven   []*Condition // those that may be told
 	subjects []string     // of all
 	blinks   bool
+	storm    bool // it has just got what would have been alerts of their own
 }
 
 // More alerts of one kind than storm within stormWindow have a cause that nobody has named, and are one.
@@ -194,6 +202,6 @@ func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
 			all.proven, all.subjects = append(all.proven, groups[root].proven...), append(all.subjects, groups[root].subjects...)
 			delete(groups, root)
 		}
-		groups[many] = all
+		groups[many], all.storm = all, true
 	}
 }

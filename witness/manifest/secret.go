@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 )
@@ -90,12 +91,13 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 	return settings, faults
 }
 
-// sameOpenly says whether two of them agree in all but their secrets.
+// sameOpenly says whether two of them agree in all but their secrets, and b names no secret address.
 func sameOpenly(a, b secretive) bool {
 	for _, k := range slices.AppendSeq(slices.Collect(maps.Keys(a.settings)), maps.Keys(b.settings)) {
 		if !entry.SecretSetting(k) && a.settings[k] != b.settings[k] {
 			return false
 		}
 	}
-	return a.driver == b.driver
+	moved := b.driver == alert.DriverNtfy && b.settings["secret"] != "" && b.settings["secret"] != Mask // there it is the URL
+	return a.driver == b.driver && !moved
 }

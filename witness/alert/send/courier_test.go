@@ -351,3 +351,28 @@ func TestAlertmanagersGetAllAgainAndAgain(t *testing.T) {
 		must.Contain(t, fmt.Sprint(x.take("am2")), "QuorateUndeliverable", "am1 did not answer")
 	}, to("am", alert.DriverAlertmanager, "url", "http://am1, http://am2"))
 }
+
+// Whatever was triggered is resolved: also what got worse before it was recorded as taken, and beyond the stages that are kept.
+func TestPagerDutyKeepsNothingOpen(t *testing.T) {
+	inBubble(t, func(t *testing.T, x *trio) {
+		x.answers("pd", hangs)
+		x.see(2*time.Second, slow("shop"))
+		x.answers("", 0)
+		for range 12 {
+			x.see(time.Minute, gone("shop"))
+			x.see(time.Minute, slow("shop"))
+		}
+		x.see(time.Minute)
+		open, rung := map[any]bool{}, 0
+		for _, c := range x.take("pd") {
+			var e map[string]any
+			must.NoError(t, json.Unmarshal([]byte(c.body), &e))
+			if key := e["dedup_key"]; e["event_action"] == "resolve" {
+				delete(open, key)
+			} else if !open[key] {
+				open[key], rung = true, rung+1
+			}
+		}
+		must.Equal(t, fmt.Sprint(rung, open), "13 map[]")
+	}, to("pd", alert.DriverPagerDuty, "url", "http://pd/", "token", strings.Repeat("0", 32)))
+}

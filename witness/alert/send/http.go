@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 
 	"quorate/fencing"
@@ -105,6 +106,9 @@ func openPagerDuty(o *opening) []target {
 		o.Add("token: is needed: the integration key of the Events API v2, which has 32 characters")
 	}
 	p.poster = o.poster(o.address("url", address), func(m *message) (out []webhook.Request) {
+		if s := m.stage(); m.alert.Open() && m.lastPlace(s) && s.Notice == m.alert.Notice { // or it would not ring
+			out = append(out, postJSON(p.url, p.event(m, s, "resolve")))
+		}
 		if !m.ends() {
 			out = append(out, p.trigger(m))
 		}
@@ -116,8 +120,13 @@ func openPagerDuty(o *opening) []target {
 	return []target{p}
 }
 
+// lastPlace says whether the next stage will replace one on the board. All of that place share a key: the others are forgotten.
+func (m *message) lastPlace(s alert.Stage) bool {
+	return !m.lone && slices.Index(m.alert.Stages, s) == alert.MaxStages-1
+}
+
 func (p *pagerDuty) event(m *message, s alert.Stage, action string) object {
-	key := m.key + words.Either(m.lone, "", fmt.Sprintf("/%d", s.Notice))
+	key := m.key + words.Either(m.lone, "", words.Either(m.lastPlace(s), "/last", fmt.Sprintf("/%d", s.Notice)))
 	return object{"routing_key": p.routingKey, "event_action": action, "dedup_key": key}
 }
 
@@ -135,8 +144,9 @@ func (p *pagerDuty) trigger(m *message) webhook.Request {
 	return postJSON(p.url, event)
 }
 
+// each is for all stages: one may have arrived whose answer did not, and a key that PagerDuty does not know does no harm.
 func (p *pagerDuty) each(m *message, action string) (out []webhook.Request) {
-	for _, s := range m.stages {
+	for _, s := range m.alert.Stages {
 		out = append(out, postJSON(p.url, p.event(m, s, action)))
 	}
 	return out

@@ -145,7 +145,7 @@ func stagesFor(a *alert.Alert, d alert.Delivery) []alert.Stage {
 	for len(out) > 1 && out[len(out)-1].Notice > d.Owed {
 		out = out[:len(out)-1]
 	}
-	for len(out) > 1 && (d.Told == 0 || out[1].Wall < d.First) {
+	for len(out) > 1 && (d.Told == 0 || out[1].Notice <= d.From) {
 		out = out[1:]
 	}
 	return out

@@ -181,3 +181,12 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 	}
 	must.Equal(t, len(drivers), len(alert.Drivers))
 }
+
+func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
+	var b alert.Board
+	v := alert.Verdict{Root: "cluster/shop", Severity: alert.Warning, Worst: []alert.Condition{slow("shop")}}
+	_, _ = b.Revise(alert.Revise{Verdict: v, Why: alert.Raised, To: []string{"a"}}, alert.Moment{Index: 1, Wall: 1})
+	_, _ = b.Revise(alert.Revise{ID: 1, Version: 1, Verdict: v, Why: alert.Worse, To: []string{"a"}}, alert.Moment{Index: 2, Wall: 2})
+	a, _ := b.Delivered(alert.Delivered{Alert: 1, Notice: 1, Receiver: "a"}, 3)
+	must.Equal(t, len(stagesFor(a, a.Delivery("a"))), 2)
+}

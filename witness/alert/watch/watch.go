@@ -26,6 +26,7 @@ type Watcher struct {
 	tracker alert.Tracker
 	lone    alert.Tracker
 	board   alert.Board // of lone
+	index   uint64      // of its last revision: the time, so that a new start repeats none, but never lower than before
 	started time.Time
 }
 
@@ -80,7 +81,8 @@ func (w *Watcher) lookAlone(v alert.View, conditions []alert.Condition) {
 	w.lone.Look(v, conditions)
 	for _, r := range w.lone.Due(v) {
 		wall := v.Wall.UnixMilli()
-		_, _ = w.board.Revise(r, alert.Moment{Index: uint64(wall), Wall: wall, Elapsed: v.Now}) // nobody else revises it
+		w.index = max(w.index+1, uint64(wall))
+		_, _ = w.board.Revise(r, alert.Moment{Index: w.index, Wall: wall, Elapsed: v.Now}) // nobody else revises it
 	}
 }
 
