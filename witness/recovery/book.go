@@ -65,9 +65,10 @@ func (b *Book) OpenExecutions() (out []*Execution) {
 }
 
 // Executing returns the open execution that covers a cluster, or nil. One at most is busy with it; those of ModeAfter, and aftercare, come last.
+// A drill of the pager only names one.
 func (b *Book) Executing(cluster string) (found *Execution) {
 	for id := range b.open.All() {
-		if e := b.Execution(id); e.Aim(cluster) != nil && (found == nil || !found.busy()) {
+		if e := b.Execution(id); e.Aim(cluster) != nil && e.Step(AlarmGate) == nil && (found == nil || !found.busy()) {
 			found = e
 		}
 	}

@@ -195,3 +195,10 @@ func TestPeopleCrowdNothingOut(t *testing.T) {
 	note.Note.Kind = drill.NoteAccepted
 	w.must(note)
 }
+
+// Or no plan could start for half an hour, and the alerts of the cluster's checks would be held back.
+func TestADrillOfThePagerOccupiesNoCluster(t *testing.T) {
+	w := started(t, "page")
+	w.play(w.at(recovery.AlarmGate))
+	must.Equal(t, w.s.Executing("db") == nil, true)
+}
