@@ -89,7 +89,7 @@ func TestFailures(t *testing.T) {
 	w.ends(drill.Failed, "away for 6s, and its RTO is 5s")
 	w.deaf = true
 	must.Equal(t, w.begin("page"), nil)
-	w.ends(drill.Failed, "0 of 1 have agreed")
+	w.ends(drill.Failed, "nobody has acknowledged")
 
 	w = started(t, "lose")
 	w.play(w.at("serve"))
