@@ -13,6 +13,7 @@ import (
 	"quorate/witness/alert/condition"
 	"quorate/witness/alert/send"
 	"quorate/witness/alert/watch"
+	"quorate/witness/health"
 	"quorate/witness/metrics"
 )
 
@@ -52,9 +53,9 @@ func (p *parts) own() condition.Own {
 }
 
 // conditions is for people who ask: what this witness knows of itself is of this moment too.
-func (p *parts) conditions(ctx context.Context, v witness.View, wanted func(string) bool) []alert.Condition {
+func (p *parts) conditions(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
 	p.reports.Ask(ctx, p.cfg.Node)
-	all := p.table.Fresh(v, wanted)
+	all := p.table.Fresh(v, healths)
 	p.watcher.Describe(v.State, all)
 	return all
 }

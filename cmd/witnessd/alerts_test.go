@@ -1,13 +1,18 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"quorate/test/must"
+	"quorate/witness/alert/watch"
 	"quorate/witness/httpapi"
 )
 
@@ -52,4 +57,26 @@ receivers:
 	told("2 2 0")
 	drill := get[httpapi.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
 	must.Contain(t, ctl(fmt.Sprint("report ", drill.ID)), "PASSED", "bob has acknowledged the test alert: awake", "receiver anna has taken", "receiver bob has taken")
+}
+
+// After a power failure one witness comes back alone. It may apply nothing of its log, and has to know whom to tell.
+func TestNoQuorumIsToldAfterARestart(t *testing.T) {
+	t.Parallel()
+	var told atomic.Bool
+	pager := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if bytes.Contains(body, []byte("no majority")) && r.Header.Get("Authorization") == "Bearer hush" {
+			told.Store(true)
+		}
+	}))
+	defer pager.Close()
+	c := startTrio(t)
+	c.apply(0, fmt.Sprintf(`receivers: [{name: ops, driver: webhook, settings: {url: %s, token: hush}}]`, pager.URL))
+	time.Sleep(4 * watch.Every)
+	for _, stop := range c.stop {
+		stop()
+	}
+	told.Store(false)
+	serve(t, c.nodes[0].cfg, quietly)
+	waitFor(t, "the message", told.Load)
 }

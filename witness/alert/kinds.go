@@ -232,12 +232,12 @@ var watched = []Kind{
 		Ends:  "when somebody agrees or denies, or its time is over", Do: "Look at it, and `witnessctl fence approve` or `witnessctl execution approve`; or deny it.",
 	},
 	{
-		ID: ExecutionStopped, Severity: Warning, Weight: Notable, For: 5 * time.Second, Title: "a plan has left something undone", Next: "nothing more is done",
+		ID: ExecutionStopped, Severity: Warning, Weight: Notable, For: 3 * time.Second, Title: "a plan has left something undone", Next: "nothing more is done",
 		Means: "Its last execution has stopped at a step, or completed with one that failed.",
 		Ends:  "with the next execution of the plan, or after a day", Do: "`witnessctl execution show ID` has the step and the way out.",
 	},
 	{
-		ID: DrillFailed, Topic: "drill", Severity: Warning, Weight: Notable, For: 5 * time.Second, Title: "a drill has not passed", Next: "it comes again at its next date",
+		ID: DrillFailed, Topic: "drill", Severity: Warning, Weight: Notable, For: 3 * time.Second, Title: "a drill has not passed", Next: "it comes again at its next date",
 		Means: "Its last result is failed, aborted, missed or refused: what it practises is not shown to work.",
 		Ends:  "when it passes, or somebody accepts the result", Do: "Mend the cause and `witnessctl drill run`, or `witnessctl report accept`.",
 	},

@@ -24,6 +24,7 @@ import (
 	"quorate/witness/alert/baseline"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/host"
 	"quorate/witness/manifest"
 	"quorate/witness/recovery/report"
@@ -75,7 +76,7 @@ type Options struct {
 	Drift Drift
 	// Conditions returns those that hold in a view, as [condition.Table.Fresh] does, with all that a tracker adds; nil finds
 	// those that follow from Backend and Drift.
-	Conditions func(ctx context.Context, v witness.View, wanted func(cluster string) bool) []alert.Condition
+	Conditions func(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
 	// Room says how full the ports of this witness are; may be nil.

@@ -11,6 +11,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/words"
 )
 
@@ -21,15 +22,24 @@ type ConditionsBody struct {
 }
 
 func (a *API) listConditions(ctx context.Context, s *witness.State, _ *ReadInput) (ConditionsBody, error) {
-	return ConditionsBody{Conditions: a.conditions(ctx, a.view(s), a.sees(ctx, s))}, nil
+	v, sees := a.view(s), a.sees(ctx, s)
+	return ConditionsBody{Conditions: a.conditions(ctx, v, healths(v, sees), sees)}, nil
+}
+
+// healths judges the clusters that a reader sees, or of which they see a host.
+func healths(v witness.View, sees func(cluster, host string) bool) map[string]health.Health {
+	out := map[string]health.Health{}
+	for name, c := range v.State.Clusters() {
+		if sees(name, "") || slices.ContainsFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return sees("", m.Host) }) {
+			out[name] = v.Health(name)
+		}
+	}
+	return out
 }
 
 // conditions returns those that the caller may see.
-func (a *API) conditions(ctx context.Context, v witness.View, sees func(cluster, host string) bool) []alert.Condition {
-	wanted := func(name string) bool {
-		return sees(name, "") || slices.ContainsFunc(v.State.Cluster(name).Spec.Members, func(m cluster.MemberSpec) bool { return sees("", m.Host) })
-	}
-	out := a.opts.Conditions(ctx, v, wanted)
+func (a *API) conditions(ctx context.Context, v witness.View, healths map[string]health.Health, sees func(cluster, host string) bool) []alert.Condition {
+	out := a.opts.Conditions(ctx, v, healths)
 	if !sees("", "") {
 		out = slices.DeleteFunc(out, func(c alert.Condition) bool { return !visible(&c, sees) })
 		out = append(out, condition.Room(a.b.Node().Name, a.room(ctx, sees))...)
@@ -69,7 +79,7 @@ func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []
 }
 
 // ownConditions is Options.Conditions of a witness that tracks none: all date from its last entry.
-func (a *API) ownConditions(_ context.Context, v witness.View, wanted func(string) bool) []alert.Condition {
+func (a *API) ownConditions(_ context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
 	table := condition.Table{Observe: func() condition.Observed {
 		n := a.b.Node()
 		o := condition.Observed{Members: n.Members, Heartbeat: n.Heartbeat, Asks: a.opts.Access != nil}
@@ -78,7 +88,7 @@ func (a *API) ownConditions(_ context.Context, v witness.View, wanted func(strin
 		}
 		return o
 	}}
-	out, s := table.Fresh(v, wanted), v.State
+	out, s := table.Fresh(v, healths), v.State
 	new(alert.Tracker).Describe(alert.View{Board: &s.Alerts, Declared: s.Config.Alerting(), Wall: time.UnixMilli(s.Wall)}, out)
 	return out
 }

@@ -75,18 +75,19 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		}
 	}
 	var clusters []health.Health
+	judged := healths(v, sees)
 	for name, c := range s.Clusters() {
 		if !sees(name, "") {
 			continue
 		}
-		h := v.Health(name)
+		h := judged[name]
 		clusters = append(clusters, h)
 		out.Clusters[clusterState(c, h)]++
 		out.Words[string(h.Word)]++
 	}
 	out.Health = health.Headline(out.Witnesses, clusters)
 	out.Room = a.room(ctx, sees)
-	out.Attention = a.conditions(ctx, v, sees)
+	out.Attention = a.conditions(ctx, v, judged, sees)
 	out.Attention = out.Attention[:min(len(out.Attention), maxAttention)]
 	return out, nil
 }

@@ -27,9 +27,9 @@ var kindOfWord = map[health.Word]string{
 }
 
 // ofCluster has all about one cluster and its hosts.
-func ofCluster(v witness.View, c *cluster.Cluster) []alert.Condition {
+func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Condition {
 	s := v.State
-	out := ofService(v, c)
+	out := ofService(v, c, &h)
 	for i := range out {
 		o := &out[i]
 		for _, m := range c.Spec.Members {
@@ -60,8 +60,8 @@ func ofCluster(v witness.View, c *cluster.Cluster) []alert.Condition {
 }
 
 // ofService turns the health of a cluster into conditions.
-func ofService(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
-	s, h := v.State, v.Health(c.Name)
+func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []alert.Condition) {
+	s := v.State
 	kind, name := kindOfWord[h.Word], c.Name
 	switch {
 	case h.Cause == health.CauseNeverHeld, h.Cause == health.CauseNoVote && c.Epoch == 0:
@@ -72,7 +72,7 @@ func ofService(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 		kind, name = alert.Unfenceable, c.HolderHost
 	}
 	if !h.Word.OK() {
-		o := ofHealth(kind, name, &h)
+		o := ofHealth(kind, name, h)
 		o.Host = c.HolderHost
 		if kind == alert.Unfenceable {
 			o.Causes = deviceCauses(v, c.HolderHost)
@@ -138,13 +138,27 @@ func expected(v witness.View, c *cluster.Cluster, kind string) string {
 
 // explains says whether a step of a plan has done what leads to a condition of a cluster.
 func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
-	if !st.Begun || !st.Disrupts() || st.Cluster != "" && st.Cluster != c.Name {
+	off := c.Spec.MemberOn(st.Off)
+	switch {
+	case !st.Begun || !st.Disrupts() || st.Cluster != c.Name && off == nil:
 		return false
+	case kind != alert.Failover:
+		return true
+	case off != nil:
+		return off.Name == c.Holder || len(c.Runs) > 0 && off.Name == c.Runs[len(c.Runs)-1].From
 	}
-	// A failover is its own only if it is that of the holder whom it found, and it has moved the cluster or powered the holder off.
-	m := c.Spec.Member(st.From)
-	lost := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.Lost()
-	return kind != alert.Failover || lost && (st.Kind == recovery.StepFailover || st.Moves() && !st.Over() || m != nil && st.Off == m.Host)
+	found := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.Lost() // it is about the holder whom the step has found
+	return found && (st.Kind == recovery.StepFailover || st.Moves() && !st.Over())
+}
+
+// ofUndeclared names the Patroni clusters that keep their keys here, and stand in no configuration.
+func ofUndeclared(s *witness.State) (out []alert.Condition) {
+	for _, u := range s.Undeclared() {
+		c := with(alert.New(alert.Undeclared, u.Namespace+"/"+u.Scope, "%s", u), u.Do()...)
+		c.Cluster = u.Scope
+		out = append(out, c)
+	}
+	return out
 }
 
 // ofHost says why a host could not be proven off.

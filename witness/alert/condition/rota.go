@@ -14,9 +14,12 @@ import (
 // How many clusters are judged at one look, beside those of which something has changed that counts. Judging one of Patroni
 // parses its keys; what its members write at each turn, their positions, is no reason to.
 const (
-	inTurn  = 25  // of all, for what only time changes
-	waiting = 100 // of those that are troubled, or near it
+	inTurn  = 20 // of all, for what only time changes
+	waiting = 50 // of those that are troubled, or near it
 )
+
+// searchEvery is at which of its looks the keys are searched for clusters that are not declared.
+const searchEvery = 10
 
 // rota keeps the conditions of each cluster, and says which are judged again.
 type rota struct {
@@ -26,10 +29,12 @@ type rota struct {
 	byName   map[string]*judged
 	turn     int
 	queue    []*judged
+
+	undeclared []alert.Condition
 }
 
 type judged struct {
-	name       string
+	cluster    *cluster.Cluster
 	conditions []alert.Condition
 	look       int // the last at which it was judged
 	queued     bool
@@ -58,15 +63,18 @@ func (r *rota) look(out []alert.Condition, v witness.View) []alert.Condition {
 		}
 		out = append(out, j.conditions...)
 	}
-	return out
+	if old.State == nil || r.turn%searchEvery == 0 {
+		r.undeclared = ofUndeclared(s)
+	}
+	return append(out, r.undeclared...)
 }
 
 func (r *rota) declare(s *witness.State) {
 	r.hosts, r.queue, r.byName = indexHosts(s), nil, map[string]*judged{}
 	r.clusters = make([]judged, len(s.Config.Clusters))
 	for i := range r.clusters {
-		r.clusters[i].name = s.Config.Clusters[i].Name
-		r.byName[r.clusters[i].name] = &r.clusters[i]
+		name := s.Config.Clusters[i].Name
+		r.clusters[i].cluster, r.byName[name] = s.Cluster(name), &r.clusters[i]
 	}
 }
 
@@ -74,10 +82,12 @@ func (r *rota) declare(s *witness.State) {
 func (r *rota) follow(old witness.View) {
 	v, s := r.seen, r.seen.State
 	for name := range s.ChangedClusters(old.State) {
-		if c := s.Cluster(name); !routine(old.State.Cluster(name), c) {
-			r.judge(r.byName[name])
-		} else if lags(c) {
-			r.enqueue(r.byName[name])
+		j := r.byName[name]
+		before := j.cluster
+		if j.cluster = s.Cluster(name); !routine(before, j.cluster) {
+			r.judge(j)
+		} else if lags(j.cluster) {
+			r.enqueue(j)
 		}
 	}
 	for name := range s.ChangedHosts(old.State) {
@@ -88,7 +98,11 @@ func (r *rota) follow(old witness.View) {
 	// Such keys as sync are in no field of a cluster. What a compaction has taken meanwhile is found in turn.
 	_ = s.KV.Events(old.State.KV.Revision()+1, "\x00", "\x00", func(_ int64, events []kv.Event) bool {
 		for i := range events {
-			if name, key := s.Bound(string(events[i].KV.Key)); name != "" && key != "status" && key != "optime/leader" && !strings.HasPrefix(key, "members/") {
+			key := string(events[i].KV.Key)
+			if strings.Contains(key, "/members/") || strings.HasSuffix(key, "/status") || strings.HasSuffix(key, "/optime/leader") {
+				continue
+			}
+			if name, _ := s.Bound(key); name != "" {
 				r.enqueue(r.byName[name])
 			}
 		}
@@ -96,7 +110,7 @@ func (r *rota) follow(old witness.View) {
 	})
 	if able := v.Able(); !slices.Equal(able, old.Able()) {
 		for name, c := range s.Clusters() {
-			if len(s.Fencers(c.HolderHost)) > 0 && !slices.ContainsFunc(s.Fencers(c.HolderHost), func(w string) bool { return slices.Contains(able, w) }) {
+			if could := s.Fencers(c.HolderHost); len(could) > 0 && !slices.ContainsFunc(could, func(w string) bool { return slices.Contains(able, w) }) {
 				r.judge(r.byName[name])
 			}
 		}
@@ -105,14 +119,14 @@ func (r *rota) follow(old witness.View) {
 
 func (r *rota) judge(j *judged) {
 	if j.look != r.turn {
-		j.look, j.conditions = r.turn, ofCluster(r.seen, r.seen.State.Cluster(j.name))
+		j.look, j.conditions = r.turn, ofCluster(r.seen, j.cluster, r.seen.Health(j.cluster.Name))
 		r.watch(j)
 	}
 }
 
 // watch keeps a cluster in the queue for as long as time alone may change how it is.
 func (r *rota) watch(j *judged) {
-	if lags(r.seen.State.Cluster(j.name)) || slices.ContainsFunc(j.conditions, func(c alert.Condition) bool { return c.Kind != alert.Unproven && c.Kind != alert.NeverHeld }) {
+	if lags(j.cluster) || slices.ContainsFunc(j.conditions, func(c alert.Condition) bool { return c.Kind != alert.Unproven && c.Kind != alert.NeverHeld }) {
 		r.enqueue(j)
 	}
 }

@@ -41,7 +41,7 @@ type Table struct {
 const election = 4 * time.Second
 
 // Conditions returns all that hold, for whoever asks twice a second: it judges again only the clusters that give reason to, and
-// during an election nothing. What it returns must not be changed.
+// during an election nothing. What it returns must not be changed, and is good until the next call.
 func (t *Table) Conditions(v witness.View) []alert.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -51,7 +51,7 @@ func (t *Table) Conditions(v witness.View) []alert.Condition {
 	if v.Lost > 0 && min(v.Lost, time.Since(t.began)) < election {
 		return t.last
 	}
-	out := make([]alert.Condition, 0, len(t.last)+1)
+	out := t.last[:0]
 	if v.Lost == 0 {
 		out = t.rota.look(out, v)
 	}
@@ -66,13 +66,16 @@ func (t *Table) Last() []alert.Condition {
 	return slices.Clone(t.last)
 }
 
-// Fresh returns all that hold in this very view, but for those of the clusters that are not wanted.
-func (t *Table) Fresh(v witness.View, wanted func(cluster string) bool) []alert.Condition {
+// Fresh returns all that hold in this very view; of the clusters, about those whose health is given.
+func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.Condition {
 	var out []alert.Condition
-	for name, c := range v.State.Clusters() {
-		if v.Lost == 0 && wanted(name) {
-			out = append(out, ofCluster(v, c)...)
+	if v.Lost == 0 {
+		for name, c := range v.State.Clusters() {
+			if h, wanted := healths[name]; wanted {
+				out = append(out, ofCluster(v, c, h)...)
+			}
 		}
+		out = append(out, ofUndeclared(v.State)...)
 	}
 	return t.complete(out, v, new(indexHosts(v.State)))
 }

@@ -121,7 +121,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 	return out
 }
 
-// ofRecords has what the state says of access, certificates, collectors, and clusters that are not declared.
+// ofRecords has what the state says of access, collectors and certificates.
 func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
 		out = append(out, with(alert.New(alert.Unguarded, "", "nobody is declared: whoever reaches a port in clear may do everything"),
@@ -129,11 +129,6 @@ func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	}
 	for _, text := range s.LateCollectors() {
 		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))
-	}
-	for _, u := range s.Undeclared() {
-		c := with(alert.New(alert.Undeclared, u.Namespace+"/"+u.Scope, "%s", u), u.Do()...)
-		c.Cluster = u.Scope
-		out = append(out, c)
 	}
 	for _, c := range s.Certificates() {
 		if c.Left != 0 {

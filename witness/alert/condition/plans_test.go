@@ -1,0 +1,90 @@
+package condition
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+)
+
+var anna = entry.Attribution{By: "anna", Reason: "practice"}
+
+// drive does what a leader does for plans and drills, until nothing is due.
+func (w *world) drive() {
+	for range 20 {
+		plans := w.View().Recovery(time.Now())
+		for _, cmd := range append(plans.Due(), w.View().Drills(plans).Due()...) {
+			_, _ = w.Apply(cmd) // one of them may end the execution
+		}
+		if witness.Decide(w.View()) != nil {
+			w.off(cluster.Confirmed, host.GradeObserved)
+		}
+	}
+}
+
+func (w *world) practise(spec drill.Spec) {
+	w.t.Helper()
+	cfg := *w.State().Config
+	cfg.Drills = []drill.Spec{spec}
+	w.Must(w.t, witness.Configure{Config: cfg})
+	begin, err := w.View().Drills(w.View().Recovery(time.Now())).Compose(spec.Name, anna)
+	must.Equal(w.t, err, nil)
+	w.Must(w.t, begin)
+	w.drive()
+}
+
+func (w *world) execute(steps ...recovery.StepSpec) {
+	w.t.Helper()
+	e, err := w.View().Recovery(time.Now()).Compose(recovery.Wish{Plan: "p", Spec: &recovery.PlanSpec{Name: "p", Clusters: []string{"c0"}, Steps: steps}, Who: anna})
+	must.Equal(w.t, err, nil)
+	w.Must(w.t, recovery.StartCmd{Execution: *e})
+	w.drive()
+}
+
+func TestAPlanHoldsBackOnlyWhatItCauses(t *testing.T) {
+	spare := recovery.StepSpec{ID: "off", Kind: recovery.StepFence, Action: recovery.FenceOff, Host: "c0-3"}
+	pause := recovery.StepSpec{ID: "pause", Kind: recovery.StepWait, For: entry.Duration(time.Hour)}
+	gate := recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove}
+
+	w := newWorld(t, 1)
+	w.execute(spare, pause)
+	must.Equal(t, w.State().Host("c0-3").Fenced, true)
+	must.Equal(t, w.pass(time.Minute), "")
+	w.Expire(t, lease(0, 1))
+	must.Equal(t, w.pass(10*time.Second), "raised cluster-down")
+
+	w = newWorld(t, 1)
+	w.execute(gate, spare)
+	must.Equal(t, w.pass(10*time.Second), "raised approval")
+	w.Expire(t, lease(0, 2))
+	must.Equal(t, w.pass(10*time.Second), "raised degraded", "it has done nothing yet")
+
+	w = newWorld(t, 1)
+	w.execute(spare, recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove, Timeout: entry.Duration(time.Second)})
+	w.wait(1500 * time.Millisecond)
+	w.drive()
+	must.Equal(t, w.pass(20*time.Second), "raised execution-stopped", "together with what it has left off")
+}
+
+func TestADrillIsNoAlert(t *testing.T) {
+	w := newWorld(t, 1)
+	w.practise(drill.Spec{Name: "away", Kind: drill.WitnessLoss, Witness: "w1"})
+	w.SetAlive("w2", "w3")
+	must.Equal(t, w.pass(20*time.Second), "")
+	w.SetAlive("w3")
+	must.Equal(t, w.pass(10*time.Second), "raised witness-lost")
+
+	w = newWorld(t, 1)
+	w.practise(drill.Spec{Name: "spare", Kind: drill.FenceTest, Cluster: "c0", Host: "c0-3", For: entry.Duration(2 * time.Minute)})
+	must.Equal(t, w.State().Host("c0-3").Fenced, true)
+	must.Equal(t, w.pass(time.Minute), "")
+	w.Advance(time.Hour)
+	w.drive()
+	must.Equal(t, w.pass(20*time.Second), "raised drill-failed")
+}
