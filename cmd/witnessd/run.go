@@ -13,6 +13,7 @@ import (
 	"quorate/hw/supervise"
 	"quorate/image/settings"
 	"quorate/witness/access/authn"
+	"quorate/witness/alert/watch"
 	"quorate/witness/doctor"
 	"quorate/witness/health"
 	"quorate/witness/host/probe"
@@ -76,6 +77,7 @@ func (p *parts) workers() []worker {
 		// Telling people.
 		p.reports.Run,
 		p.watcher.Run,
+		func(ctx context.Context) error { return watch.Keep(ctx, node, node.TakeSnapshot) },
 		p.courier.Run,
 
 		// Trust.

@@ -158,6 +158,15 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	return r, nil
 }
 
+// TakeSnapshot writes the present state to the disk now, so that it is there at the next start even without a majority.
+func (n *Node) TakeSnapshot(ctx context.Context) error {
+	r := n.rt()
+	if r == nil {
+		return errors.New("the log does not run yet")
+	}
+	return n.await(ctx, r.Snapshot())
+}
+
 // stopRaft waits for Raft, unless Raft waits for the disk.
 func (n *Node) stopRaft(r *raft.Raft) error {
 	done := make(chan error, 1)

@@ -103,8 +103,8 @@ func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.R
 	if len(c.Runs) == 0 {
 		return nil
 	}
-	run, now := c.Runs[len(c.Runs)-1], max(v.Now, v.State.Now)+v.State.Leaderless
-	if n := len(run.Phases); run.State != cluster.RunCompleted || n == 0 || now-run.Phases[n-1].At >= d {
+	run := c.Runs[len(c.Runs)-1]
+	if n := len(run.Phases); run.State != cluster.RunCompleted || n == 0 || elapsed(v)-run.Phases[n-1].At >= d {
 		return nil
 	}
 	return run

@@ -33,8 +33,8 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 }
 
 // ofExecutions names the gates that wait, and the plans whose last execution has left something to do within the last day.
-func ofExecutions(s *witness.State) (out []alert.Condition) {
-	later := map[string]bool{}
+func ofExecutions(v witness.View) (out []alert.Condition) {
+	s, later := v.State, map[string]bool{}
 	for _, e := range slices.Backward(words.Values(s.Executions())) {
 		show := func() string { return fmt.Sprint("witnessctl execution show ", e.ID) }
 		switch gates := e.OpenGates(); {
@@ -44,7 +44,7 @@ func ofExecutions(s *witness.State) (out []alert.Condition) {
 				health.Remedy{Text: "look at it:", Run: show()},
 				health.Remedy{Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
-		case e.Why != "" && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && s.Elapsed()-e.Ended < 24*time.Hour:
+		case e.Why != "" && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v)-e.Ended < 24*time.Hour:
 			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), health.Remedy{Run: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))

@@ -87,7 +87,7 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 		for _, name := range hosts.alone {
 			out = append(out, ofHost(v, name)...)
 		}
-		out = append(out, slices.Concat(ofSites(v, &o, hosts), ofRequests(s), ofExecutions(s), ofDrills(s, wall), ofDNS(s), ofRecords(s, &o), ofFormer(s, &o, wall))...)
+		out = append(out, slices.Concat(ofSites(v, &o, hosts), ofRequests(s), ofExecutions(v), ofDrills(s, wall), ofDNS(s), ofRecords(s, &o), ofFormer(s, &o, wall))...)
 	}
 	out = append(append(out, ofWitnesses(v, &o)...), ofReports(v, &o)...)
 	for _, source := range t.Sources {
@@ -100,6 +100,9 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 	}
 	return out
 }
+
+// elapsed is State.Elapsed now, not at the last entry.
+func elapsed(v witness.View) time.Duration { return max(v.Now, v.State.Now) + v.State.Leaderless }
 
 // ofHealth words a health as the status does.
 func ofHealth(kind, name string, h *health.Health) alert.Condition {

@@ -102,6 +102,9 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 			w.wait(6 * time.Second)
 			w.handOver(6)
 		}, password("c6-1", false)},
+		{"a wrong device", alert.WrongDevice, func(w *world) { w.signal(host.SignalPower, "c8-1", true, "w1") }, func(w *world) {
+			w.Must(w.t, host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: "c8-1", Device: "c8-1", Follows: true}}})
+		}},
 		{"a witness, the only one that reaches a BMC", alert.WitnessLost, func(w *world) {
 			w.signal(host.SignalFence, "c7-1", true, "w2", "w3")
 			w.SetAlive("w2", "w3")

@@ -85,7 +85,7 @@ func (w *world) report(c, m int, position int64) {
 func (w *world) signal(kind, name string, down bool, from ...string) {
 	w.t.Helper()
 	for _, witness := range from {
-		w.Must(w.t, host.Observe{Witness: witness, Items: []host.Observation{{Kind: kind, Host: name, Device: map[string]string{host.SignalFence: name}[kind], Down: down, Detail: "as it is"}}})
+		w.Must(w.t, host.Observe{Witness: witness, Items: []host.Observation{{Kind: kind, Host: name, Device: map[string]string{host.SignalFence: name, host.SignalPower: name}[kind], Down: down, Detail: "as it is"}}})
 	}
 }
 
