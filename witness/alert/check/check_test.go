@@ -221,6 +221,9 @@ func TestBackups(t *testing.T) {
 		must.Equal(t, tr.sees(19*time.Minute), "-")
 		must.Equal(t, tr.sees(2*time.Minute), "- cluster-backup-stale")
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "F1, ended 1h", "agent on h1 is silent")
+		tr.all["w2"].Report("demo", alert.BackupReport{Host: "h2", Fault: "the repository is gone"})
+		time.Sleep(3 * time.Second)
+		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 finds no backup: the repository is gone")
 	})
 }
 

@@ -7,9 +7,9 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/cluster"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
-	"quorate/witness/words"
 )
 
 // The verdicts of [alert.CheckStatus].
@@ -109,26 +109,33 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 }
 
 // About adds to a condition what follows from its cluster, if it has one: the tier, what would explain it, and what holds it back.
-func About(s *witness.State, cluster string, c alert.Condition) alert.Condition {
-	spec := s.Config.Cluster(cluster)
-	if spec == nil {
+func About(s *witness.State, name string, c alert.Condition) alert.Condition {
+	cl := s.Cluster(name)
+	if cl == nil {
 		return c
 	}
-	c.Cluster, c.Tier = cluster, spec.Tier
+	c.Cluster, c.Tier = name, cl.Spec.Tier
 	if c.Kind == alert.TLSExpiring || c.Kind == alert.BackupStale { // neither a failover nor a plan explains these
 		return c
 	}
-	for _, m := range spec.Members {
+	for _, m := range cl.Spec.Members {
 		if h := s.Config.Host(m.Host); h != nil && h.Site != "" {
 			if site := alert.Subject(alert.SiteLost, h.Site); !slices.Contains(c.Causes, site) {
 				c.Causes = append(c.Causes, site)
 			}
 		}
 	}
-	c.Causes = append(c.Causes, alert.Subject(alert.Failover, cluster))
-	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising // while a plan only waits for standbys, the service has to be up
-	if e := s.Executing(cluster); e != nil && e.Mode != recovery.ModeAfter && (lag || !e.Aftercare()) {
-		c.Held = "plan " + words.Short(e.Plan) + " runs"
+	c.Causes = append(c.Causes, alert.Subject(alert.Failover, name))
+	// Not before a plan has disturbed anything: it may wait at a gate for hours. And when it only waits for standbys, the service
+	// has to be up again.
+	disturbs := func(st *recovery.Step) bool {
+		return st.Begun && st.Disrupts() && (st.Cluster == "" || st.Cluster == name)
+	}
+	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising
+	if e := s.Executing(name); e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, disturbs) && (lag || !e.Aftercare()) {
+		c.Held = fmt.Sprintf("execution %d of plan %s runs", e.ID, e.Plan)
+	} else if run := cl.Current(); run != nil && run.Kind == cluster.RunSwitchover {
+		c.Held = "it is switched over"
 	}
 	return c
 }

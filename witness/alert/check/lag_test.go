@@ -9,6 +9,7 @@ import (
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
 	"quorate/witness/entry"
+	"quorate/witness/recovery"
 )
 
 // play lets Patroni report for half an hour, each member at its own moment of a loop of 10 s. It returns when which kind began.
@@ -26,7 +27,7 @@ func play(t *testing.T, l lagLimits, primary, standby func(second int64) int64) 
 			log.Must(memlog.Put("status", fmt.Sprintf(`{"optime":%d}`, 1+primary(s)), 0))
 		}
 		kind := ""
-		for _, found := range tr.look(log.Demo(), entry.Time(log.View().Now), l) {
+		for _, found := range tr.look(log.Demo(), log.View().Now, l) {
 			kind = found.kind
 		}
 		if kind != was {
@@ -58,4 +59,23 @@ func TestLag(t *testing.T) {
 	} {
 		must.Equal(t, play(t, c.limits, c.primary, c.standby), c.want, name)
 	}
+}
+
+func TestLagNeedsNoCheck(t *testing.T) {
+	log := memlog.Start(t)
+	log.Patroni(t, "")
+	log.Must(memlog.Put("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2), memlog.Put("status", `{"optime":5000000}`, 0))
+	log.Advance(time.Minute)
+	c := checker(log.Node, nil)
+	c.lookAtLag(log.View())
+	found := c.Conditions(log.View())[0]
+	must.Equal(t, fmt.Sprint(found.Subject, ": ", found.Text, found.Causes, found.Held), "lag/demo/pg2: pg2 is 4999999 bytes behind pg1; the limit is 1048576 bytes[cluster/demo]")
+
+	log.Must(recovery.StartCmd{Execution: recovery.Execution{
+		Plan: "move", Who: entry.Attribution{By: "anna", Reason: "test"}, Mode: recovery.ModePlanned, Config: log.State().ConfigVersion, Aims: []recovery.Aim{{Cluster: "demo", From: "pg1", Epoch: 1}},
+		Steps: []*recovery.Step{{StepSpec: recovery.StepSpec{ID: "off", Kind: recovery.StepSwitchover, Cluster: "demo"}}},
+	}})
+	must.Equal(t, c.Conditions(log.View())[0].Held, "", "nothing has begun")
+	log.State().Executing("demo").Steps[0].Begun = true
+	must.Contain(t, c.Conditions(log.View())[0].Held, "of plan move runs")
 }
