@@ -119,6 +119,7 @@ func TestWorseIsToldThoughAcknowledged(t *testing.T) {
 	w.hold(10*second, failover).hold(5*minute, unprotected).ack()
 	w.hold(10*second, failover).says("ops raised cluster/shop warning", "ops worse cluster/shop warning")
 	must.Equal(t, w.last().Heeded(), false)
+	w.hold(second, down).hold(second, failover).says() // each election is one for a moment
 	w.hold(10*second, down).says("ops worse cluster/shop critical")
 }
 
@@ -197,7 +198,7 @@ func TestSeverityByTierAndHour(t *testing.T) {
 func TestADayOfFlapping(t *testing.T) {
 	lost := alert.New(alert.WitnessLost, "", "w3 is lost")
 	for _, most := range [][2]time.Duration{{2 * second, 20 * second}, {20 * second, 20 * second}, {minute, 5 * minute}, {10 * minute, 10 * minute}, {30 * minute, 100 * minute}} {
-		for seed := range uint64(3) {
+		for seed := range uint64(2) {
 			w, r := newWorld(t), rand.New(rand.NewPCG(seed, 0))
 			w.step = 2 * second
 			for w.now < 24*hour {

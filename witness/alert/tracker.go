@@ -139,8 +139,9 @@ func (t *Tracker) groups(v View) map[string]*group {
 	owners, wrong, proven := v.Board.owners(), map[string]*Condition{}, map[string]bool{}
 	tellable := func(c *Condition) bool { return c.Held == "" && level(c.Severity) >= floor }
 	isProven := func(c *Condition) bool {
-		s := t.seen[c.Subject]
-		return tellable(c) && (v.Now-s.free >= KindOf(c.Kind).For || s.blinks(v.Now))
+		s, kind := t.seen[c.Subject], KindOf(c.Kind)
+		since := words.Either(kind.Weight == Outage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
+		return tellable(c) && (v.Now-since >= kind.For || s.blinks(v.Now))
 	}
 	for i := range t.present {
 		if c := &t.present[i]; tellable(c) {
