@@ -50,7 +50,7 @@ func openAlertmanagers(o *opening) (out []target) {
 	for _, text := range all {
 		u := o.address("url", text)
 		if strings.Contains(u.Path, "/api/v") {
-			o.Add("url: ends before /api/v2")
+			o.Add("url: leave out /api/v2 and what follows, as in http://am1:9093")
 		}
 		out = append(out, &alertmanager{client: &o.client, url: u, resend: resend, instances: len(all), inhibited: map[uint64]inhibition{}})
 	}

@@ -52,7 +52,7 @@ func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
 	what := alert.KindOf(lead.Kind).Title
 	if _, name, named := strings.Cut(lead.Subject, "/"); strings.HasPrefix(a.Root, "many/") {
 		what += ": " + words.Short(name) + " and others"
-	} else if named {
+	} else if named && lead.Kind != alert.PagerDrill { // whose name is the number of its execution
 		what += ": " + words.Short(name)
 	}
 	marks := []string{a.Severity}
@@ -101,12 +101,14 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 		} else {
 			add(!s.lone, "Acknowledge: witnessctl alert ack %d", a.ID)
 		}
-		for _, r := range lead.Do {
-			add(true, "Do: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
-		}
 	}
-	for _, c := range a.Worst[1:] {
-		add(true, "Also: %s", words.Clip(c.Sentence()))
+	advise := open // with the steps of the worst condition that has any
+	for i, c := range a.Worst {
+		add(i > 0, "Also: %s", words.Clip(c.Sentence()))
+		for _, r := range c.Do {
+			add(advise, "Do: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
+		}
+		advise = advise && len(c.Do) == 0
 	}
 	return out
 }

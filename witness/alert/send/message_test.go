@@ -190,3 +190,18 @@ func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
 	a, _ := b.Delivered(alert.Delivered{Alert: 1, Notice: 1, Receiver: "a"}, 3)
 	must.Equal(t, len(stagesFor(a, a.Delivery("a"))), 2)
 }
+
+// A failover that has succeeded needs nothing; the host that it left off does.
+func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
+	left := alert.New(alert.Unprotected, "shop", "db1 is off")
+	left.Do = []health.Remedy{{Run: "witnessctl fence on db1"}}
+	a := raised(alert.New(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Worst = append(a.Worst, left) })
+	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nDo: $ witnessctl fence on db1")
+	ended(a)
+	must.Equal(t, strings.Contains(w1.word(a, alert.Delivery{}).body, "Do:"), false)
+}
+
+func TestTheTitleOfADrillHasNoNumberToMistakeForThatOfTheAlert(t *testing.T) {
+	m := w1.word(raised(alert.New(alert.PagerDrill, "230", "nothing is wrong")), alert.Delivery{})
+	must.Equal(t, m.title, "[TEST, critical] TEST of the pager, nothing is wrong (prod)")
+}
