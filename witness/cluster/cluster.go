@@ -151,6 +151,15 @@ func (c *Cluster) Written(now entry.Time) int64 {
 	return c.Optime
 }
 
+// Switching says whether Patroni is asked for a switchover whose time has come by a wall time, in Unix milliseconds. One that is
+// scheduled has its key days before. It is for what people are told: no decision goes by a wall time.
+func (c *Cluster) Switching(wall int64) bool {
+	var key struct {
+		At time.Time `json:"scheduled_at"`
+	}
+	return c.Switch != "" && (json.Unmarshal([]byte(c.Switch), &key) != nil || key.At.UnixMilli() <= wall)
+}
+
 // Current returns the run that is not over, or nil.
 func (c *Cluster) Current() *Run {
 	if n := len(c.Runs); n > 0 && (c.Runs[n-1].State == RunRunning || c.Runs[n-1].State == RunHeld) {

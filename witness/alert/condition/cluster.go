@@ -123,7 +123,7 @@ func expected(v witness.View, c *cluster.Cluster, kind string) string {
 	switch {
 	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded}, kind):
 		return ""
-	case run != nil && run.Kind == cluster.RunSwitchover, run == nil && c.Switch != "":
+	case run != nil && run.Kind == cluster.RunSwitchover, run == nil && c.Switching(v.State.Wall):
 		return "it is switched over"
 	case e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
 		return fmt.Sprintf("execution %d of plan %s runs", e.ID, e.Plan)

@@ -80,16 +80,17 @@ func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.
 	return t.complete(out, v, new(indexHosts(v.State)))
 }
 
-// complete adds to the conditions of the clusters all others. Without a quorum the state is old, and says nothing.
+// complete adds to the conditions of the clusters all others. Without a quorum the state is old, and says only what may be
+// the reason: a certificate, or an address.
 func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex) []alert.Condition {
 	s, o, wall, first := v.State, t.Observe(), time.Now(), len(out)
 	if v.Lost == 0 {
 		for _, name := range hosts.alone {
 			out = append(out, ofHost(v, name)...)
 		}
-		out = append(out, slices.Concat(ofSites(v, &o, hosts), ofRequests(s), ofExecutions(v), ofDrills(s, wall), ofDNS(s), ofRecords(s, &o), ofFormer(s, &o, wall))...)
+		out = append(out, slices.Concat(ofSites(v, &o, hosts), ofRequests(s), ofExecutions(v), ofDrills(s, wall), ofDNS(s))...)
 	}
-	out = append(append(out, ofWitnesses(v, &o)...), ofReports(v, &o)...)
+	out = append(out, slices.Concat(ofRecords(s, &o), ofFormer(s, &o, wall), ofWitnesses(v, &o), ofReports(v, &o))...)
 	for _, source := range t.Sources {
 		out = append(out, source(v)...)
 	}

@@ -220,3 +220,19 @@ func TestReports(t *testing.T) {
 		must.Equal(t, fmt.Sprint(len(r.Said()["w2"]), len(sent), len(n.Entries())-entries), "1 2 0", "conditions, reports, entries")
 	})
 }
+
+// `patronictl switchover --scheduled` writes its key days before anything moves.
+func TestAScheduledSwitchoverHoldsNothingBack(t *testing.T) {
+	w := newWorld(t, 1)
+	w.put(0, "failover", `{"leader":"m1","scheduled_at":"`+time.Now().Add(72*time.Hour).Format(time.RFC3339)+`"}`, 0)
+	w.Expire(t, lease(0, 2))
+	w.Expire(t, lease(0, 3))
+	must.Equal(t, w.pass(10*time.Second), "raised unprotected")
+}
+
+// Certificates that have ended, or an address that was left, may be why the quorum is lost.
+func TestRecordsAreToldWithoutAQuorum(t *testing.T) {
+	w := newWorld(t, 1)
+	w.lost, w.table.Observe = time.Hour, func() Observed { return Observed{Asks: true} }
+	must.Contain(t, fmt.Sprint(w.table.Fresh(w.View(), nil)), alert.NoQuorum, alert.Unguarded)
+}

@@ -108,7 +108,7 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 	m := c.MemberNamed(c.Holder)
 	run := c.Current()
 	switch {
-	case run != nil && run.Kind == cluster.RunSwitchover || c.Switch != "":
+	case run != nil && run.Kind == cluster.RunSwitchover || c.Switching(v.State.Wall):
 		to := "another member"
 		if run != nil && run.To != "" {
 			to = run.To
