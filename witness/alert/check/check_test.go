@@ -235,3 +235,27 @@ func TestNoVerdictEndsNothing(t *testing.T) {
 		must.Equal(t, len(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: verdict}}, nil)), want, verdict)
 	}
 }
+
+func TestAFailureRenewsNoCertificate(t *testing.T) {
+	l := memlog.Start(t)
+	c := alert.New(alert.TLSExpiring, "c", "it ends soon")
+	l.Must(alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Warning, Worst: []alert.Condition{c}}})
+	must.Contain(t, fmt.Sprint(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: failing}}, nil)), alert.CheckFailing, alert.TLSExpiring)
+}
+
+type withoutQuorum struct{ *memlog.Node }
+
+func (n withoutQuorum) View() witness.View {
+	v := n.Node.View()
+	v.Lost = time.Minute
+	return v
+}
+
+// The holder that it knows may be one no more, and a write would make it diverge.
+func TestNoWriteWithoutAQuorum(t *testing.T) {
+	n, write := memlog.New("w1", "w2", "w3"), spec("postgres database=d")
+	n.Patroni(t, "")
+	write.Cluster = "demo"
+	c := checker(withoutQuorum{n}, func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("dialled") })
+	must.Equal(t, fmt.Sprint(c.Try(t.Context(), []alert.Check{write})), "map[]")
+}

@@ -78,6 +78,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 			add(alert.BackupStale, ": %s", fault)
 		case st.Verdict == failing:
 			add(alert.CheckFailing, " fails from %s: %s", strings.Join(from, ", "), fault).Grave = true
+			unsure[alert.Subject(alert.TLSExpiring, st.Name)] = end == "" // nobody was shown a newer one
 		case st.Verdict == path && st.Driver != alert.CheckBackup: // every witness has the same reports, a moment later
 			add(alert.CheckPath, " fails only from %s: %s", strings.Join(from, ", "), fault).Witness = from[0]
 		}

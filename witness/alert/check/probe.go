@@ -211,6 +211,9 @@ func (c *Checker) postgres(s *settings) probe {
 		}
 	}
 	return func(ctx context.Context, r *alert.CheckResult) error {
+		if own["address"] == "" && c.Node.View().Lost > 0 { // the holder that it knows may be one no more
+			return errNoVerdict
+		}
 		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)
 		r.Text, r.Refused = "written and read back through "+through, postgres.Unprepared(err)
 		if err != nil {
