@@ -66,7 +66,9 @@ func (l *Learner) Run(ctx context.Context) error {
 	defer l.save()
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	sampled, saved := time.Now(), time.Now()
+	started := time.Now()
+	sampled, saved := started, started
+	l.note(l.Node.Name(), l.abnormal(started)) // a new start ends no alert
 	for agenda.Sleep(ctx, time.Second) {
 		v, now := l.Node.View(), time.Now()
 		l.watchRenewals(v.State, now)
@@ -74,6 +76,8 @@ func (l *Learner) Run(ctx context.Context) error {
 			sampled = now
 			l.sample(v, now)
 			l.note(l.Node.Name(), l.abnormal(now))
+		}
+		if sampled.Equal(now) || now.Sub(started) < time.Minute { // at first the others may not be reached yet
 			asking.Go(func() { l.fetchFindings(ctx, v.Voters) })
 		}
 		if now.Sub(saved) >= saveEvery {
