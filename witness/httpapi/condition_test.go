@@ -1,12 +1,17 @@
 package httpapi_test
 
 import (
+	"context"
 	"net/http"
+	"slices"
 	"testing"
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/alert"
 	"quorate/witness/cluster"
+	"quorate/witness/health"
 	"quorate/witness/httpapi"
 )
 
@@ -26,4 +31,14 @@ func TestWhoSeesWhichCondition(t *testing.T) {
 	must.Contain(t, string(page), "a cluster lacks a member")
 	res, _ := d.call("GET", "/v1/runbooks/nosuch", "")
 	must.Equal(t, res.StatusCode, http.StatusNotFound)
+}
+
+func TestManyClustersHideNoWitness(t *testing.T) {
+	d := newDemo(t)
+	d.serve(httpapi.Options{Conditions: func(context.Context, witness.View, map[string]health.Health) []alert.Condition {
+		return append(slices.Repeat([]alert.Condition{{Kind: alert.Degraded, Cluster: "demo"}}, 150), alert.Condition{Kind: alert.Certificate})
+	}})
+	got := want[httpapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Attention
+	must.Equal(t, len(got), 101)
+	must.Equal(t, got[len(got)-1].Kind, alert.Certificate)
 }

@@ -45,7 +45,7 @@ type StatusBody struct {
 	Machine    string            `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
 	Members    []NodeMember      `json:"members"`
 	Clusters   map[string]int    `json:"clusters" deprecated:"true" doc:"how many clusters are in which state, for clients of version 0.1"`
-	Attention  []alert.Condition `json:"attention" doc:"what is not as it should be: the first hundred of GET /v1/conditions"`
+	Attention  []alert.Condition `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
 	Room       []connlimit.Use   `json:"room,omitempty" doc:"how full the witness that answers is"`
 	Pending    []*cluster.Action `json:"pending" doc:"actions that wait for an executor"`
 
@@ -87,12 +87,16 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 	}
 	out.Health = health.Headline(out.Witnesses, clusters)
 	out.Room = a.room(ctx, sees)
-	out.Attention = a.conditions(ctx, v, judged, sees)
-	out.Attention = out.Attention[:min(len(out.Attention), maxAttention)]
+	listed := map[bool]int{}
+	out.Attention = slices.DeleteFunc(a.conditions(ctx, v, judged, sees), func(c alert.Condition) bool {
+		served := c.Cluster != "" || c.Host != "" || c.DNS != ""
+		listed[served]++
+		return listed[served] > maxAttention
+	})
 	return out, nil
 }
 
-// maxAttention bounds the list in the status.
+// maxAttention bounds the list in the status: once what is about clusters, hosts and names, and once the rest, which they must not hide.
 const maxAttention = 100
 
 // rung words the health of the witnesses as version 0.1 did.
