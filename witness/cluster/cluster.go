@@ -152,7 +152,7 @@ func (c *Cluster) Written(now entry.Time) int64 {
 }
 
 // Switching says whether Patroni is asked for a switchover whose time has come by a wall time, in Unix milliseconds. One that is
-// scheduled has its key days before. It is for what people are told: no decision goes by a wall time.
+// scheduled has its key days before. No failover goes by it.
 func (c *Cluster) Switching(wall int64) bool {
 	var key struct {
 		At time.Time `json:"scheduled_at"`
