@@ -66,6 +66,7 @@ func TestWhatIsLearned(t *testing.T) {
 		"ten minutes are no alarm":        {func(m int) float64 { return times(50, m/10 == 3000) }, "[]"},
 		"what is small is never alarming": {func(m int) float64 { return times(0.01, m < 20*day) / 2 }, "[]"},
 	} {
+		// With 2 of the first 30 seeds the alarm of a bad day has a gap: outliers have raised the limit of one hour, or counted as its first odd week.
 		must.Equal(t, fmt.Sprint(alarms(2, 56, c.factor)), c.want, name)
 	}
 }
