@@ -51,7 +51,7 @@ type Tx struct {
 
 // Drills is what a test alert causes in the drill that it belongs to, in the same entry. Neither fails.
 type Drills interface {
-	Paged(execution uint64, receiver, via string)
+	Paged(execution uint64, receiver, via string) // via is "" for one that has not taken it
 	Acknowledged(execution uint64, who entry.Attribution)
 }
 
@@ -105,6 +105,11 @@ func (tx Tx) acknowledge(c Acknowledge) {
 		tx.say(&a, "acknowledged", entry.LevelInfo, "acknowledged by %s after %s%s", words.OrUnknown(a.Ack.Who.String()),
 			words.Span(time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond), words.Because(a.Ack.Who.Reason))
 		if execution, ok := a.drill(); ok {
+			for _, d := range a.Deliveries {
+				if d.Told == 0 {
+					tx.Drills.Paged(execution, d.Receiver, "")
+				}
+			}
 			tx.Drills.Acknowledged(execution, a.Ack.Who)
 		}
 	}

@@ -50,9 +50,13 @@ func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
 	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.Runbooks, base+"/v1/runbooks/{kind}"), "{kind}", lead.Kind)
 
 	what := alert.KindOf(lead.Kind).Title
-	if _, name, named := strings.Cut(lead.Subject, "/"); strings.HasPrefix(a.Root, "many/") {
+	_, name, _ := strings.Cut(lead.Subject, "/")
+	if told := m.stage(); !a.Open() && told.Kind != lead.Kind { // an end has the title of what was told
+		what, name = alert.KindOf(told.Kind).Title, cmp.Or(told.Cluster, told.Site)
+	}
+	if strings.HasPrefix(a.Root, "many/") {
 		what += ": " + words.Short(name) + " and others"
-	} else if named && lead.Kind != alert.PagerDrill { // whose name is the number of its execution
+	} else if name != "" && lead.Kind != alert.PagerDrill { // whose name is the number of its execution
 		what += ": " + words.Short(name)
 	}
 	marks := []string{a.Severity}

@@ -1,6 +1,7 @@
 package drill_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ func TestEachKindPasses(t *testing.T) {
 	must.Equal(t, said, "  s w1 w2 scratch    ")
 	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
 	must.Equal(t, w.s.Diary.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
-	must.Contain(t, w.s.Diary.Notes(w.s.Diary.Results("page")[0].ID)[0].Text, "receiver pager has taken the test alert")
+	must.Contain(t, fmt.Sprint(w.s.Diary.Notes(w.s.Diary.Results("page")[0].ID)), "receiver pager has taken the test alert", "receiver broken has NOT taken")
 	must.Equal(t, w.s.Diary.Results("check")[0].Again, 1)
 }
 

@@ -9,13 +9,14 @@ import (
 	"quorate/witness/words"
 )
 
-// Paged notes, for the report of the drill that runs as an execution, that a receiver has taken its test alert.
+// Paged notes, for the report of the drill that runs as an execution, that a receiver has taken its test alert
+// from a witness; without one, that it has not.
 func (tx Tx) Paged(execution uint64, receiver, via string) {
 	d := tx.State
 	if e := d.book.Execution(execution); e != nil && e.Open() {
 		d.notes = append(slices.Clip(d.notes), Note{
-			Of: execution, Kind: NoteObservation, Who: entry.Attribution{By: "witness " + via}, Wall: d.clusters.Wall,
-			Text: fmt.Sprintf("receiver %s has taken the test alert after %s", receiver, words.Span(time.Duration(d.clusters.Elapsed()-e.Began))),
+			Of: execution, Kind: NoteObservation, Who: entry.Attribution{By: words.Either(via == "", "the witnesses", "witness "+via)}, Wall: d.clusters.Wall,
+			Text: fmt.Sprintf("receiver %s has %staken the test alert after %s", receiver, words.Either(via == "", "NOT ", ""), words.Span(time.Duration(d.clusters.Elapsed()-e.Began))),
 		})
 	}
 }

@@ -143,7 +143,7 @@ func (w *world) work(e *recovery.Execution) {
 			w.away = w.now.Add(w.s.Diary.Running.For + 5*time.Second)
 		case s.ID == recovery.AlarmGate && !w.deaf && w.led+w.s.Leaderless-s.Began >= 5*time.Minute:
 			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "test")
-			_ = w.do(alert.Revise{Why: alert.Raised, To: []string{"pager"}, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
+			_ = w.do(alert.Revise{Why: alert.Raised, To: []string{"pager", "broken"}, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
 			id := w.s.Index
 			_ = w.do(alert.Delivered{Alert: id, Notice: 1, Receiver: "pager", Via: "w1"})
 			_ = w.do(alert.Acknowledge{Alert: id, Who: entry.Attribution{By: "bob"}})
