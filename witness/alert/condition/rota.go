@@ -14,8 +14,8 @@ import (
 // How many clusters are judged at one look, beside those of which something has changed that counts. Judging one of Patroni
 // parses its keys; what its members write at each turn, their positions, is no reason to.
 const (
-	inTurn  = 20 // of all, for what only time changes
-	waiting = 50 // of those that are troubled, or near it
+	inTurn  = 10 // of all, for what only time changes
+	waiting = 30 // of those that are troubled, or near it
 )
 
 // searchEvery is at which of its looks the keys are searched for clusters that are not declared.
@@ -103,7 +103,7 @@ func (r *rota) follow(old witness.View) {
 				continue
 			}
 			if name, _ := s.Bound(key); name != "" {
-				r.enqueue(r.byName[name])
+				r.judge(r.byName[name])
 			}
 		}
 		return true

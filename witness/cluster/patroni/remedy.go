@@ -3,6 +3,7 @@ package patroni
 import (
 	"fmt"
 	"strconv"
+	"slices"
 	"strings"
 
 	"quorate/witness/cluster"
@@ -74,8 +75,8 @@ func resume(w *cluster.Guide) {
 
 // missingMembers has the way back of every declared member that could not take over.
 func missingMembers(w *cluster.Guide) {
-	someone, _ := ruleCandidate(w.State, w.Cluster)
 	race := raceOf(w.State, w.Cluster)
+	someone := slices.ContainsFunc(w.Cluster.Members, func(m cluster.Member) bool { return m.Name != w.Cluster.Holder && race.unfit(&m) == "" })
 	for i := range w.Cluster.Spec.Members {
 		spec := &w.Cluster.Spec.Members[i]
 		if spec.Name == w.Cluster.Holder || w.Off(spec) {
