@@ -22,12 +22,14 @@ type View struct {
 // zero value is ready. It is not safe for concurrent use.
 type Tracker struct {
 	present []Condition          // at the last look
+	order   []*sighting          // of present
 	seen    map[string]*sighting // by subject
 	watched map[uint64]*watch    // by open alert
 }
 
 // sighting is what is remembered of a subject.
 type sighting struct {
+	subject     string
 	since, last entry.Time   // of its present appearance
 	wall        int64        // Unix milliseconds at since
 	free        entry.Time   // since when nothing holds it back
@@ -54,11 +56,7 @@ func (t *Tracker) Look(v View, conditions []Condition) {
 	for i := range t.present {
 		c := &t.present[i]
 		grade(c)
-		s := t.seen[c.Subject]
-		if s == nil {
-			s = &sighting{}
-			t.seen[c.Subject] = s
-		}
+		s := t.sighting(i, c.Subject)
 		if !s.there {
 			s.since, s.free, s.wall, s.there = v.Now, v.Now, v.Wall.UnixMilli(), true
 			s.comings = append(s.comings[max(0, len(s.comings)-blips+1):], v.Now)
@@ -71,12 +69,25 @@ func (t *Tracker) Look(v View, conditions []Condition) {
 		}
 		s.last, c.Since = v.Now, s.wall
 	}
+	t.order = t.order[:len(t.present)]
 	for subject, s := range t.seen {
 		s.down = s.down && s.downLast == v.Now
 		if s.there = s.last == v.Now; v.Now-s.last > blipWindow {
 			delete(t.seen, subject)
 		}
 	}
+}
+
+// sighting returns that of the i-th condition. Most stand where they stood: no need to look 10,000 of them up.
+func (t *Tracker) sighting(i int, subject string) *sighting {
+	if i == len(t.order) {
+		t.order = append(t.order, nil)
+	}
+	if s := t.order[i]; s == nil || s.subject != subject {
+		t.order[i] = cmp.Or(t.seen[subject], &sighting{subject: subject})
+		t.seen[subject] = t.order[i]
+	}
+	return t.order[i]
 }
 
 // Describe adds to conditions how severe they are, since when they hold, and which alert they belong to.

@@ -2,8 +2,8 @@ package patroni
 
 import (
 	"fmt"
-	"strconv"
 	"slices"
+	"strconv"
 	"strings"
 
 	"quorate/witness/cluster"
