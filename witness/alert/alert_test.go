@@ -215,6 +215,14 @@ func TestADayOfFlapping(t *testing.T) {
 	}
 }
 
+func TestWhatComesAfterTheFlapWindowIsNew(t *testing.T) {
+	w := newWorld(t)
+	w.Policy.FlapWindow = entry.Duration(minute)
+	for range 10 {
+		w.hold(second, unprotected).hold(minute).says()
+	}
+}
+
 func TestFlappingHidesNothingThatStays(t *testing.T) {
 	w := newWorld(t)
 	w.hold(minute, unprotected).hold(5*minute).hold(minute, unprotected).hold(5 * minute).told = nil

@@ -40,7 +40,7 @@ type sighting struct {
 	down                bool       // at the last look
 }
 
-// What never lasts long enough to prove itself is told as flapping, if it comes so often.
+// What never lasts long enough to prove itself is told as flapping, if it comes so often; or within Policy.FlapWindow, if that is shorter.
 const (
 	blips      = 5
 	blipWindow = 15 * time.Minute
@@ -122,8 +122,8 @@ func (b *Board) owners() map[string]*Alert {
 }
 
 // blinks says whether a subject comes too often.
-func (s *sighting) blinks(now entry.Time) bool {
-	return len(s.comings) == blips && now-s.comings[0] <= blipWindow
+func (s *sighting) blinks(v View) bool {
+	return len(s.comings) == blips && v.Now-s.comings[0] <= min(blipWindow, v.Policy.flapWindow())
 }
 
 // group is what holds now of one cause.
@@ -152,7 +152,7 @@ func (t *Tracker) groups(v View) map[string]*group {
 	isProven := func(c *Condition) bool {
 		s, kind := t.seen[c.Subject], KindOf(c.Kind)
 		since := words.Either(kind.Weight == Outage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
-		return tellable(c) && (v.Now-since >= kind.For || s.blinks(v.Now))
+		return tellable(c) && (v.Now-since >= kind.For || s.blinks(v))
 	}
 	for i := range t.present {
 		if c := &t.present[i]; tellable(c) {
@@ -183,7 +183,7 @@ func (t *Tracker) groups(v View) map[string]*group {
 		g := cmp.Or(out[root], &group{})
 		out[root], g.subjects = g, append(g.subjects, c.Subject)
 		if isProven(c) && (owners[root] != nil || proven[root]) { // an effect waits until its cause has proven itself
-			g.proven, g.blinks = append(g.proven, c), g.blinks || t.seen[c.Subject].blinks(v.Now)
+			g.proven, g.blinks = append(g.proven, c), g.blinks || t.seen[c.Subject].blinks(v)
 		}
 	}
 	v.mergeStorms(out, owners)
