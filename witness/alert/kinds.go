@@ -179,7 +179,7 @@ var watched = []Kind{
 	},
 	{
 		ID: Degraded, Topic: "cluster", Severity: Warning, For: 5 * time.Second, Title: "a cluster lacks a member", Next: "it survives fewer failures",
-		Means: "A member is powered off, stopped or silent. Another one could still take over.",
+		Means: "A member is powered off, stopped or silent.",
 		Ends:  "when all members are back", Do: "Start the member, or power its host on: `witnessctl status` has the commands.",
 	},
 	{

@@ -88,6 +88,9 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 				o.Do = way.Do
 			}
 			out = append(out, o)
+		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Holder && gone(v, m.Host) }); i >= 0 {
+			m := c.Spec.Members[i]
+			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s neither answers the witnesses nor talks to them", m.Name), health.Remedy{Text: "look at " + m.Host + ", and at its network"}))
 		}
 	}
 	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Word.Rank() < health.Failover.Rank() {
@@ -96,6 +99,12 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 		out = append(out, o)
 	}
 	return out
+}
+
+// gone says of a standby's host what the end of its lease would say a TTL later. One behind a firewall is still connected.
+func gone(v witness.View, name string) bool {
+	most, connected := unreached(v, name)
+	return most && !connected
 }
 
 // endedWithin returns the last run of a cluster, if it was completed so lately.

@@ -45,16 +45,23 @@ func lostSite(site string) []string {
 	return []string{alert.Subject(alert.SiteLost, site)}
 }
 
-// silent says whether a host is off, cannot be reached by most witnesses, or has no member that talks to them. Unlike a decision
-// it takes signals of an earlier term: a lost site may take the leader with it.
-func silent(v witness.View, name string) bool {
-	s, h, unreached := v.State, v.State.Host(name), 0
-	for i := range h.Signals {
-		if sig := &h.Signals[i]; sig.Kind == host.SignalReach && sig.Counts(sig.Term, v.Now, 0) {
-			unreached++
+// unreached says whether most witnesses cannot reach a host, and whether it has a connection to one all the same. Unlike a
+// decision it takes signals of an earlier term: a lost site may take the leader with it.
+func unreached(v witness.View, name string) (most, connected bool) {
+	n := 0
+	for _, sig := range v.State.Host(name).Signals {
+		if sig.Kind == host.SignalReach && sig.Counts(sig.Term, v.Now, 0) {
+			n++
 		}
+		connected = connected || sig.Kind == host.SignalSession && !sig.Down
 	}
-	if h.Fenced || unreached > len(v.Voters)/2 {
+	return n > len(v.Voters)/2, connected
+}
+
+// silent says whether a host is off, cannot be reached by most witnesses, or has no member that talks to them.
+func silent(v witness.View, name string) bool {
+	s := v.State
+	if most, _ := unreached(v, name); most || s.Host(name).Fenced {
 		return true
 	}
 	for c, member := range s.On(name) {

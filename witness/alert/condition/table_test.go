@@ -86,6 +86,13 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 			w.back(1, 1)
 		}},
 		{"a replica", alert.Degraded, func(w *world) { w.Expire(w.t, lease(2, 3)) }, func(w *world) { w.start(2, 3) }},
+		{"a replica, long before its lease ends", alert.Degraded, func(w *world) {
+			w.signal(host.SignalReach, "c9-3", true, trio...) // a firewall
+			w.signal(host.SignalSession, "c9-3", false, "w1")
+			must.Equal(t, w.pass(7*time.Second), "")
+			w.signal(host.SignalReach, "c9-3", true, trio...)
+			w.signal(host.SignalSession, "c9-3", true, "w1")
+		}, func(w *world) { w.signal(host.SignalReach, "c9-3", false, trio...) }},
 		{"all replicas lag", alert.Unprotected, func(w *world) {
 			w.put(3, "status", `{"optime":50000000}`, 0)
 			w.put(3, "status", `{"optime":60000000}`, 0)
