@@ -25,7 +25,7 @@ grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-
 	systemd-container openssh-client openssh-server
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
 	ansible-core python3-urllib3
-	prometheus prometheus-alertmanager python3-aiosmtpd
+	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
 "
 # Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"

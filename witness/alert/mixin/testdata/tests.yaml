@@ -1,0 +1,141 @@
+# promtool test rules testdata/tests.yaml. An expectation without exp_alerts says that nothing fires.
+rule_files: [../rules.yaml, ../alerts.yaml, ../conditions.yaml]
+evaluation_interval: 30s
+tests:
+  - name: the leader's word counts
+    interval: 1m
+    input_series:
+      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 1}
+      - {series: 'quorate_node_leader{job="quorate", instance="w2"}', values: 0}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="failover", severity="warning", cluster="shop", held="false"}', values: 1}
+      - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", held="false"}', values: 1}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="degraded", severity="warning", held="true"}', values: 1}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop", word="unprotected"}', values: 2}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w2", cluster="shop", word="suspect"}', values: 4}
+      - {series: 'quorate_check_success{job="quorate", instance="w1", check="sql"}', values: 1}
+      - {series: 'quorate_check_success{job="quorate", instance="w2", check="sql"}', values: 0}
+    promql_expr_test:
+      - expr: kind:quorate_condition:leader
+        exp_samples: [{labels: 'kind:quorate_condition:leader{job="quorate", kind="failover", severity="warning", cluster="shop"}', value: 1}]
+      - expr: cluster:quorate_cluster_health:leader
+        exp_samples: [{labels: 'cluster:quorate_cluster_health:leader{job="quorate", cluster="shop"}', value: 2}]
+      - expr: check:quorate_check_success:avg
+        exp_samples: [{labels: 'check:quorate_check_success:avg{job="quorate", check="sql"}', value: 0.5}]
+  - name: one witness goes, then the last
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate", instance="w1"}', values: 1x4 0x20}
+      - {series: 'up{job="quorate", instance="w2"}', values: 0x25}
+      - {series: 'quorate_witness_able{job="quorate", instance="w1", witness="w2"}', values: 0x4 stale}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: QuorateAbsent}
+      - {eval_time: 6m, alertname: QuorateAbsent}
+      - eval_time: 8m
+        alertname: QuorateAbsent
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "No witness answers Prometheus."
+              description: "If they are all gone, nothing fails over and nobody else says so. If `witnessctl status` answers, look at the target in Prometheus."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/no-quorum"
+      - {eval_time: 20m, alertname: QuorateNotScraped}
+  - name: a witness is not scraped; later the others miss it too
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate", instance="w1"}', values: 1x30}
+      - {series: 'up{job="quorate", instance="w2"}', values: 0x30}
+      - {series: 'quorate_witness_able{job="quorate", instance="w1", witness="w2"}', values: 1x15 0x15}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: QuorateNotScraped}
+      - eval_time: 11m
+        alertname: QuorateNotScraped
+        exp_alerts:
+          - exp_labels: {job: quorate, instance: w2, severity: warning}
+            exp_annotations:
+              summary: "Prometheus does not reach a witness that is well."
+              description: "w2 is not scraped: while it leads, no condition is seen here. Look at the network and at the certificate of Prometheus."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/reach"
+      - {eval_time: 30m, alertname: QuorateNotScraped}
+  - name: one receiver fails once, another all the time
+    interval: 1m
+    input_series:
+      - {series: 'quorate_notifications_failed_total{job="quorate", instance="w1", receiver="chat"}', values: 0 1x20}
+      - {series: 'quorate_notifications_failed_total{job="quorate", instance="w1", receiver="pager"}', values: 0+2x20}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: QuorateNotificationsFailing}
+      - eval_time: 12m
+        alertname: QuorateNotificationsFailing
+        exp_alerts:
+          - exp_labels: {job: quorate, receiver: pager, severity: warning}
+            exp_annotations:
+              summary: "The witnesses cannot deliver alerts."
+              description: "No witness gets through to receiver pager. `witnessctl alert list` has what it misses."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/undeliverable"
+  - name: a witness is behind, then level, then differs
+    interval: 1m
+    input_series:
+      - {series: 'quorate_node_applied_index{job="quorate", instance="w1"}', values: 7 7 8 9+1x9}
+      - {series: 'quorate_node_applied_index{job="quorate", instance="w2"}', values: 6 7 8 8+1x9}
+      - {series: 'quorate_node_state_digest{job="quorate", instance="w1"}', values: 70 70 80 90x9}
+      - {series: 'quorate_node_state_digest{job="quorate", instance="w2"}', values: 60 70 81 81x9}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: QuorateStateDiffers}
+      - eval_time: 10m
+        alertname: QuorateStateDiffers
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: "The witnesses have different states after the same log."
+              description: "Their decisions depend on which of them leads. `witnessctl doctor` names the one that differs."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/state"
+  - name: one witness is cut off, then all are
+    interval: 1m
+    input_series:
+      - {series: 'quorate_health{job="quorate", instance="w1"}', values: 2 2 6x5}
+      - {series: 'quorate_health{job="quorate", instance="w2"}', values: 6x7}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: QuorateNoQuorum}
+      - eval_time: 3m
+        alertname: QuorateNoQuorum
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: "The witnesses have no majority."
+              description: "Nothing is decided, so nothing fails over. `witnessctl status` names the witnesses that are missing."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/no-quorum"
+  - name: a cluster is down through an election
+    interval: 1m
+    input_series:
+      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 1 1 0x9}
+      - {series: 'quorate_node_leader{job="quorate", instance="w2"}', values: 0 0 0 1x8}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="cluster-down", severity="critical", cluster="shop", held="false"}', values: 1x5 stale}
+      - {series: 'quorate_condition{job="quorate", instance="w2", kind="cluster-down", severity="critical", cluster="shop", held="false"}', values: 1x5 stale}
+    alert_rule_test:
+      - {eval_time: 0s, alertname: QuorateCritical}
+      - eval_time: 2m30s
+        alertname: QuorateCritical
+        exp_alerts:
+          - exp_labels: {job: quorate, kind: cluster-down, cluster: shop, severity: critical}
+            exp_annotations:
+              summary: "Quorate needs a person now: cluster-down."
+              description: "The condition cluster-down holds for cluster shop. `witnessctl status` says what to do."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/cluster-down"
+      - {eval_time: 5m, alertname: QuorateWarning}
+      - {eval_time: 8m, alertname: QuorateCritical}
+  - name: a witness is lost, later its site
+    interval: 1m
+    input_series:
+      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 1x10}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="witness-lost", severity="warning", held="false"}', values: 1x10}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="site-lost", severity="critical", held="false"}', values: _x5 1x5}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: QuorateWarning}
+      - eval_time: 3m
+        alertname: QuorateWarning
+        exp_alerts:
+          - exp_labels: {job: quorate, kind: witness-lost, severity: warning}
+            exp_annotations:
+              summary: "Quorate needs a look: witness-lost."
+              description: "The condition witness-lost holds. `witnessctl status` says what to do."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/witness-lost"
+      - {eval_time: 8m, alertname: QuorateWarning}
