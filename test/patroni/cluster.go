@@ -70,6 +70,9 @@ type Member struct {
 // SocketDir is the directory of the member's PostgreSQL socket.
 func (m *Member) SocketDir() string { return filepath.Join(m.dir, "sock") }
 
+// Signal goes to its Patroni alone.
+func (m *Member) Signal(s syscall.Signal) { m.patroni.Signal(s) }
+
 // dsn connects to the member's PostgreSQL by its socket.
 func (m *Member) dsn() string {
 	return "host=" + m.SocketDir() + " port=" + postgresPort + " user=" + postgresUser + " dbname=postgres"

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"quorate/test/lab"
@@ -53,10 +52,10 @@ func TestAliveIsNotAble(t *testing.T) {
 	// A full disk: small, so that it is full soon.
 	a.w3.Kill()
 	data := filepath.Join(a.w3.Dir, "data")
-	full(t, data)
+	lab.SmallDisk(t, data)
 	a.Start(a.t, a.w3)
 	a.status("protected")
-	fill(t, filepath.Join(data, "fill"))
+	lab.Fill(t, filepath.Join(data, "fill"))
 	a.says("w3", health.ImpairedDiskFull)
 	value := strings.Repeat("x", 1<<20)
 	a.eventually("its log has no room left", func() error {
@@ -108,32 +107,5 @@ func TestFolderPutBackOrWiped(t *testing.T) {
 	a.w2.Kill()
 	if a.put("k", "late") == nil {
 		t.Error("stored with the vote of a witness that is refused")
-	}
-}
-
-// full moves a folder to a small disk of its own.
-func full(t *testing.T, dir string) {
-	t.Helper()
-	aside := dir + ".old"
-	must.NoError(t, errors.Join(os.Rename(dir, aside), os.Mkdir(dir, 0o700), syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=300m,mode=700")))
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Errorf("unmount: %v", err)
-		}
-	})
-	lab.Local(t).Run(t, "cp", "-a", aside+"/.", dir)
-}
-
-// fill takes all room that is left on the disk of a file.
-func fill(t *testing.T, path string) {
-	t.Helper()
-	f, err := os.Create(path)
-	must.NoError(t, err)
-	defer f.Close()
-	for block := make([]byte, 1<<20); err == nil; {
-		_, err = f.Write(block)
-	}
-	if !errors.Is(err, syscall.ENOSPC) {
-		t.Fatal(err)
 	}
 }

@@ -1,0 +1,93 @@
+//go:build integration
+
+package alerts
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/words"
+)
+
+func mixin(t *testing.T, pattern string) []string {
+	return must.Get(filepath.Glob(filepath.Join(lab.Top(t), "witness/alert/mixin", pattern)))(t)
+}
+
+func TestRules(t *testing.T) {
+	here, tests := lab.Local(t), mixin(t, "testdata/tests.yaml")[0]
+	here.Run(t, append([]string{"promtool", "check", "rules", "--lint=all", "--lint-fatal"}, mixin(t, "*.yaml")...)...)
+	here.Run(t, "promtool", "test", "rules", tests)
+	vendored := here.Run(t, "jsonnet", "-e", fmt.Sprintf(`local m = (import %q) + {_config+: {quorate+: {job: "wit", runbooks: "https://wiki/"}}};
+		{groups: m.prometheusRules.groups + m.prometheusAlerts.groups}`, mixin(t, "mixin.libsonnet")[0]))
+	here.Run(t, "promtool", "check", "rules", lab.Write(t, t.TempDir(), "rules.json", vendored))
+	must.Contain(t, vendored, `up{job=\"wit\"}`, "https://wiki/no-quorum")
+	for _, file := range mixin(t, "*.yaml") {
+		for _, m := range regexp.MustCompile(`- (alert|record): (\S+)`).FindAllStringSubmatch(lab.Read(t, file), -1) {
+			must.Contain(t, vendored, m[2])
+			must.Contain(t, lab.Read(t, tests), words.Either(m[1] == "alert", m[2]+"\n        exp_alerts:", "expr: "+m[2]))
+		}
+	}
+}
+
+// TestPrometheus is set up as docs/metrics.md says, but that rules wait for two seconds only.
+func TestPrometheus(t *testing.T) {
+	t.Parallel()
+	l := lab.Open(t)
+	w := l.Init(t, lab.Setup{})
+	r, host, dir := &rig{w, newPager(t, w, 1)}, beside(t, w, "prometheus", 80), l.DataDir()
+	r.Ctl(t, "access", "grant", "prometheus", "viewer", "--reason", "metrics")
+	r.WaitSays(t, lab.Bound, "", "cert", "issue", "prometheus", "--out", filepath.Join(dir, "quorate"))
+	r.Apply(t, `hosts: [{name: h1, addresses: [10.0.9.21]}]
+clusters: [{name: shop, kind: lease, fencing: self, members: [{name: a, host: h1}]}]
+checks: [{name: pager, driver: tcp, every: 1s, settings: {address: "10.0.9.70:9000"}}]`)
+	for _, file := range mixin(t, "*.yaml") {
+		lab.Write(t, dir, "quorate/"+filepath.Base(file), regexp.MustCompile(`for: \w+`).ReplaceAllString(lab.Read(t, file), "for: 2s"))
+	}
+	host.Spawn(t, lab.Command{Argv: []string{"prometheus", "--storage.tsdb.path", filepath.Join(dir, "tsdb"), "--config.file", lab.Write(t, dir, "prometheus.yml",
+		lab.PageBlock(t, "metrics.md", "## The job", "yaml")+`
+global: {scrape_interval: 1s, evaluation_interval: 1s}
+alerting: {alertmanagers: [{static_configs: [{targets: ["10.0.9.71:9093"]}]}]}`)}})
+	ask := func(ctx context.Context, query string) (series int, err error) {
+		var body struct{ Data struct{ Result []any } }
+		err = host.API(lab.Bound, nil).OK(ctx, "GET", "http://127.0.0.1:9090/api/v1/query?query="+url.QueryEscape(query), "", &body)
+		return len(body.Data.Result), err
+	}
+	waitSeries := func(query string) {
+		lab.Wait(t, lab.Bound, query, func(ctx context.Context) error { n, err := ask(ctx, query); return lab.Unless(n > 0, err) })
+	}
+	waitSeries("count(check:quorate_check_success:avg == 1) and sum(up) == 3")
+
+	n := r.follower(t)
+	_, metrics, err := host.API(lab.Bound, r.Admin.TLS()).Call(t.Context(), "GET", n.URL()+"/metrics", "", nil)
+	must.NoError(t, err)
+	must.Contain(t, metrics, "quorate_cluster_health", "quorate_dns_", "quorate_qnetd_")
+	must.Get(host.Exec(t.Context(), lab.Command{Argv: []string{"promtool", "check", "metrics"}, Stdin: metrics}))(t)
+
+	r.take()
+	n.Kill()
+	m := r.wait(t, "firing", "")
+	must.Equal(t, m.Labels["alertname"]+" "+m.Labels["kind"], "QuorateWarning witness-lost")
+	must.NoError(t, r.Get(t.Context(), must.Get(url.Parse(m.Annotations["runbook_url"]))(t).Path, nil))
+
+	variables := strings.NewReplacer("$job", "quorate", "$cluster", ".*", "$__rate_interval", "1m")
+	for _, file := range mixin(t, "dashboards/*.json") {
+		var dashboard struct {
+			Panels []struct {
+				Title   string
+				Targets []struct{ Expr string }
+			}
+		}
+		must.NoError(t, json.Unmarshal(must.Read(t, file), &dashboard))
+		for _, p := range dashboard.Panels {
+			t.Logf("%s: %d series", p.Title, must.Get(ask(t.Context(), variables.Replace(p.Targets[0].Expr)))(t))
+		}
+	}
+}

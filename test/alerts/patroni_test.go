@@ -1,0 +1,86 @@
+//go:build integration
+
+package alerts
+
+import (
+	"syscall"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/patroni"
+	"quorate/witness/alert"
+)
+
+func openPatroni(t *testing.T) (*rig, []fault) {
+	l := lab.Open(t)
+	w := &patroni.Witnesses{Trio: l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + `dns: {listen: "$IP:53"}` + "\nfencing: {check: 2s}"})}
+	r, bmcs := &rig{w.Trio, newPager(t, w.Trio, 1)}, map[string]*lab.BMC{}
+	db := patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
+	for i, m := range db.Members {
+		bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+	}
+	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off", Cluster: "fence_window: 1s"})
+	db.Bootstrap(t)
+	db.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+
+	primary := func() *patroni.Member { return lab.Await(t, lab.Bound, "a primary", db.Leader) }
+	boot := func(m *patroni.Member) {
+		r.powerOn(t, m.Host, bmcs[m.Name])
+		db.Start(t, m)
+		db.WaitHealthy(t)
+	}
+	failover := func(hit func(*patroni.Member)) func() func() {
+		return func() func() {
+			old := primary()
+			hit(old)
+			return func() {
+				w.WaitView(t, "a successor", func(v patroni.ClusterView) bool { return v.Holder == db.Replica(old).Name })
+				boot(old)
+			}
+		}
+	}
+	check := func() {
+		r.Apply(t, "checks: [{name: sql, driver: postgres, cluster: demo, every: 1s, settings: {database: postgres}}]")
+	}
+	return r, []fault{
+		{name: "planned switchover", bring: func() func() {
+			r.Ctl(t, "switchover", "demo", "--to", db.Replica(primary()).Name, "--reason", "a new rack")
+			db.WaitHealthy(t)
+			return nil
+		}},
+		{name: "the primary loses its power", kind: alert.Failover, known: leaseEnd, bring: failover(func(m *patroni.Member) { r.powerLoss(t, m.Host) })},
+		{name: "the primary is cut off", kind: alert.Failover, known: leaseEnd, bring: failover(func(m *patroni.Member) { l.Isolate(t, m.Host) })},
+		{name: "Patroni hangs, PostgreSQL runs on", kind: alert.Failover, known: leaseEnd, bring: failover(func(m *patroni.Member) { m.Signal(syscall.SIGSTOP) })},
+		{name: "the standby loses its power", kind: alert.Degraded, known: "signal", bring: func() func() {
+			m := db.Replica(primary())
+			r.powerLoss(t, m.Host)
+			return func() { boot(m) }
+		}},
+		{name: "Patroni is left paused", kind: alert.Unprotected, says: "resume", bring: func() func() {
+			db.Patronictl(t, "pause")
+			return func() { db.Patronictl(t, "resume") }
+		}},
+		{name: "a BMC has another password", kind: alert.Unfenceable, says: "401", bring: func() func() {
+			bmc := bmcs[primary().Name]
+			bmc.SetFaults(t, "unauthorized")
+			return func() { bmc.SetFaults(t) }
+		}},
+		{name: "the standby lags", kind: alert.LagHigh, says: "behind", bring: func() func() {
+			l.Cut(t, db.Members[0].Host, db.Members[1].Host)
+			db.Exec(t, "CREATE TABLE bulk AS SELECT generate_series(1, 100000)")
+			return func() {
+				l.Heal(t, db.Members[0].Host)
+				db.WaitHealthy(t)
+			}
+		}},
+		{name: "the primary refuses writes", kind: alert.CheckFailing, says: "read-only", bring: func() func() {
+			check()
+			db.Exec(t, "ALTER ROLE quorate SET default_transaction_read_only = on")
+			return func() { db.Exec(t, "ALTER ROLE quorate RESET ALL") }
+		}},
+		{name: "the primary loses its power, and a check fails with it", kind: alert.CheckFailing, says: "failover", known: leaseEnd, bring: failover(func(m *patroni.Member) {
+			check()
+			r.powerLoss(t, m.Host)
+		})},
+	}
+}
