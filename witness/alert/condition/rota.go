@@ -8,6 +8,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/alert"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/eligibility"
 	"quorate/witness/kv"
 )
 
@@ -148,6 +149,6 @@ func routine(old, c *cluster.Cluster) bool {
 
 // lags says whether a standby may be too far behind to take over.
 func lags(c *cluster.Cluster) bool {
-	most := cmp.Or(c.Settings.MaxLag, 1<<20) // Patroni's default
+	most := cmp.Or(c.Settings.MaxLag, eligibility.DefaultMaxLag)
 	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool { return m.Name != c.Holder && c.Lag(&m) > most })
 }
