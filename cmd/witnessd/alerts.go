@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"log/slog"
 	"path/filepath"
-	"runtime/debug"
 	"time"
 
 	"quorate/witness"
-	"quorate/witness/agenda"
 	"quorate/witness/alert"
 	"quorate/witness/alert/baseline/learner"
 	"quorate/witness/alert/check"
@@ -29,35 +26,14 @@ func (p *parts) openAlerts() error {
 	}}
 	p.table.Sources = append(p.table.Sources, condition.Pager)
 	p.openChecks()
-	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
+	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions, Log: p.log}
 	p.courier = &send.Courier{
-		Node: p.node, Logged: p.watcher.Log(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
+		Node: p.node, Logged: p.watcher.Logged(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
 		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.Reveal, Metrics: send.NewMetrics(p.reg), Log: p.log,
 	}
 	p.node.Handle(send.Method, p.courier.Answer)
 	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
 	return nil
-}
-
-// survives begins a worker anew after a panic. All witnesses judge the same state, so a fault in the table of conditions would
-// end them all at once, and again at each start.
-func survives(work worker, log *slog.Logger) worker {
-	once := func(ctx context.Context) (again bool, err error) {
-		defer func() {
-			if fault := recover(); fault != nil {
-				again = true
-				log.Error("the conditions cannot be judged, so no alert begins or ends: report this as a fault of Quorate", "panic", fault, "stack", string(debug.Stack()))
-			}
-		}()
-		return false, work(ctx)
-	}
-	return func(ctx context.Context) error {
-		for {
-			if again, err := once(ctx); !again || !agenda.Sleep(ctx, 10*time.Second) {
-				return err
-			}
-		}
-	}
 }
 
 // openChecks adds what the witnesses find by trying services themselves, and by measuring.

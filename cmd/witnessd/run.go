@@ -76,7 +76,7 @@ func (p *parts) workers() []worker {
 
 		// Telling people.
 		p.reports.Run,
-		survives(p.watcher.Run, log),
+		p.watcher.Run,
 		func(ctx context.Context) error { return watch.Keep(ctx, node, node.TakeSnapshot) },
 		p.courier.Run,
 

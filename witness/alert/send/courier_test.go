@@ -74,7 +74,7 @@ func start(t *testing.T, dial Dial, receivers ...alert.Receiver) *trio {
 			defer x.mu.Unlock()
 			return slices.Concat(x.wrong[""], x.wrong[name], c.Conditions(v))
 		}}
-		c.Logged, c.Lone, x.couriers[name] = w.Log(), w.Lone(), c
+		c.Logged, c.Lone, x.couriers[name] = w.Logged(), w.Lone(), c
 		n.Handle(c.Answer)
 		memlog.Go(t, w.Run)
 		x.stop[name] = memlog.Go(t, c.Run)

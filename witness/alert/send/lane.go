@@ -11,9 +11,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/witness/agenda"
 	"quorate/witness/alert"
 	"quorate/witness/entry"
-	"quorate/witness/recovery/drain"
 	"quorate/witness/recovery/webhook"
 	"quorate/witness/words"
 )
@@ -56,7 +56,7 @@ type note struct {
 }
 
 func (l *lane) run(ctx context.Context) {
-	for wait := time.Duration(0); drain.Sleep(ctx, wait); {
+	for wait := time.Duration(0); agenda.Sleep(ctx, wait); {
 		wait = l.step(ctx)
 	}
 }
@@ -207,7 +207,7 @@ func (l *lane) record(ctx context.Context, d alert.Delivered) {
 		if err == nil {
 			l.sent.Inc()
 		}
-		if err == nil || entry.ErrorCode(err) == entry.CodeConflict || !drain.Sleep(ctx, every) {
+		if err == nil || entry.ErrorCode(err) == entry.CodeConflict || !agenda.Sleep(ctx, every) {
 			return
 		}
 	}

@@ -4,13 +4,17 @@ package watch
 
 import (
 	"context"
+	"log/slog"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
 	"quorate/witness"
+	"quorate/witness/agenda"
 	"quorate/witness/alert"
 	"quorate/witness/entry"
+	"quorate/witness/words"
 )
 
 // Every is the time between two looks.
@@ -21,6 +25,7 @@ type Watcher struct {
 	Node witness.Node
 	// Conditions returns all that hold now. It does not wait for the network, and what it returns is not changed.
 	Conditions func(witness.View) []alert.Condition
+	Log        *slog.Logger
 
 	mu      sync.Mutex
 	tracker alert.Tracker
@@ -33,21 +38,28 @@ type Watcher struct {
 // Run looks until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
-	for {
-		for _, r := range w.look() {
-			pctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-			_, err := w.Node.ProposeLocal(pctx, r)
-			cancel()
-			if err != nil && !w.Node.IsLeader() { // else the next look makes it again
-				break
-			}
+	for pause := time.Duration(0); agenda.Sleep(ctx, pause); {
+		pause = words.Either(w.turn(ctx), Every, 10*time.Second)
+	}
+	return nil
+}
+
+// turn looks once, and proposes. It survives a panic: all witnesses judge the same state, and would end at the same moment.
+func (w *Watcher) turn(ctx context.Context) (ok bool) {
+	defer func() {
+		if fault := recover(); fault != nil {
+			w.Log.Error("the conditions cannot be judged, so no alert begins or ends: report this as a fault of Quorate", "panic", fault, "stack", string(debug.Stack()))
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(Every):
+	}()
+	for _, r := range w.look() {
+		pctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+		_, err := w.Node.ProposeLocal(pctx, r)
+		cancel()
+		if err != nil && !w.Node.IsLeader() { // else the next look makes it again
+			break
 		}
 	}
+	return true
 }
 
 func (w *Watcher) view(s *witness.State) alert.View {
@@ -93,8 +105,8 @@ func (w *Watcher) Describe(s *witness.State, conditions []alert.Condition) {
 	w.tracker.Describe(w.view(s), conditions)
 }
 
-// Log returns the outbox of the alerts in the log.
-func (w *Watcher) Log() alert.Outbox { return logOutbox{w.Node} }
+// Logged returns the outbox of the alerts in the log.
+func (w *Watcher) Logged() alert.Outbox { return logOutbox{w.Node} }
 
 // Lone returns the outbox of the alert that this witness has no quorum.
 func (w *Watcher) Lone() alert.Outbox { return loneOutbox{w} }

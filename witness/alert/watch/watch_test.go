@@ -1,11 +1,14 @@
 package watch
 
 import (
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"quorate/test/lab/memlog"
 	"quorate/test/must"
+	"quorate/witness"
 	"quorate/witness/alert"
 )
 
@@ -20,5 +23,16 @@ func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
 			}
 		}
 		must.Equal(t, w.board.Save()[1].Open(), true)
+	})
+}
+
+func TestAFaultInTheConditionsEndsNoWitness(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+		looks := 0
+		w := &Watcher{Node: n, Log: slog.New(slog.DiscardHandler), Conditions: func(witness.View) []alert.Condition { looks++; panic("a fault") }}
+		stop := memlog.Go(t, w.Run)
+		time.Sleep(25 * time.Second)
+		stop()
+		must.Equal(t, looks, 3)
 	})
 }

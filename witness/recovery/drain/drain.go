@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/witness/agenda"
 	"quorate/witness/recovery"
 )
 
@@ -76,7 +77,7 @@ func Each(ctx context.Context, what string, addresses []string, do func(ctx cont
 					texts[i] = what + " at " + address + " " + text
 					return
 				}
-				if refused := errors.As(err, new(Refusal)); refused || !Sleep(ctx, pause) {
+				if refused := errors.As(err, new(Refusal)); refused || !agenda.Sleep(ctx, pause) {
 					texts[i] = what + " at " + address + ": " + errs[i].Error()
 					return
 				}
@@ -85,18 +86,6 @@ func Each(ctx context.Context, what string, addresses []string, do func(ctx cont
 	}
 	group.Wait()
 	return recovery.Outcome{OK: errors.Join(errs...) == nil, Text: strings.Join(texts, "; ")}
-}
-
-// Sleep returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }
 
 // Connect opens a connection that drops what it has not delivered when it is closed. Else the kernel would deliver an order to

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/witness/agenda"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drain"
 )
@@ -106,7 +107,7 @@ func (d *Driver) begin(ctx context.Context, a api, w recovery.Work, servers []se
 	}
 	for until := time.Now().Add(drain.Patience(w, d.wait)); ; {
 		open, err := a.sessions(ctx, servers)
-		if err != nil || open == 0 || time.Now().After(until) || !drain.Sleep(ctx, drain.Look) {
+		if err != nil || open == 0 || time.Now().After(until) || !agenda.Sleep(ctx, drain.Look) {
 			return fmt.Sprintf("gives %s no new sessions; still open: %d", w.Holder.Member, open), err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/witness/agenda"
 	"quorate/witness/host"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drain"
@@ -116,7 +117,7 @@ func (d *Driver) begin(ctx context.Context, c *console, w recovery.Work) (text s
 		go func() { answers <- d.once(ctx, c.address, "PAUSE "+quoted(name)) }()
 	}
 	patience := drain.Patience(w, d.wait)
-	for until := time.Now().Add(patience); drain.Sleep(ctx, drain.Look/5); {
+	for until := time.Now().Add(patience); agenda.Sleep(ctx, drain.Look/5); {
 		select {
 		case err := <-answers:
 			if asked--; err != nil {
@@ -177,7 +178,7 @@ func (d *Driver) end(ctx context.Context, c *console, w recovery.Work) (string, 
 				return "", err
 			}
 		}
-		if !drain.Sleep(ctx, drain.Look) {
+		if !agenda.Sleep(ctx, drain.Look) {
 			return "", fmt.Errorf("it still connects to %s; see SHOW DNS_HOSTS, and what its resolver answers", astray)
 		}
 	}
@@ -209,13 +210,13 @@ func (d *Driver) forget(ctx context.Context, c *console, w recovery.Work) error 
 			}
 		}
 	}
-	drain.Sleep(ctx, min(wait, w.Left*3/4))
+	agenda.Sleep(ctx, min(wait, w.Left*3/4))
 	return err
 }
 
 // astray returns a member, not the holder, to which PgBouncer has a connection that it would use again; "" if there is none.
 func (d *Driver) astray(ctx context.Context, c *console, w recovery.Work) (string, error) {
-	drain.Sleep(ctx, drain.Look) // those who waited get their connections
+	agenda.Sleep(ctx, drain.Look) // those who waited get their connections
 	servers, err := d.show(ctx, c, "SERVERS", "database")
 	for _, s := range servers {
 		if member := drain.Whose(w, s["addr"], s["port"]); member != "" && member != w.Holder.Member && s["close_needed"] != "1" {

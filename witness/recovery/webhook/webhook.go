@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/witness/agenda"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drain"
 )
@@ -47,7 +48,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		case f.Status != 0 || ctx.Err() == nil || what == "": // else what came before says more
 			what = f.Text
 		}
-		if !drain.Sleep(ctx, max(pause, f.Wait)) {
+		if !agenda.Sleep(ctx, max(pause, f.Wait)) {
 			return recovery.Outcome{Text: what + "; the time is up: look there whether it acted on the key " + w.Key}
 		}
 	}
