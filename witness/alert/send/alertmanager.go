@@ -126,6 +126,10 @@ func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all
 		case a.Open() && !s.lone:
 			out = append(out, s.word(a, d).alerts(now, life)...)
 		case a.Open():
+			// A knock first: if the way opened between the question and the post, no answer would pass for no leader.
+			if _, err := am.client.Do(ctx, postJSON(am.url.JoinPath("api/v2/alerts"), []posted{})); err != nil {
+				return err
+			}
 			if logged := fromLog(active(), s.trio); !am.overruled(logged, s, a, now) {
 				out = append(s.word(a, d).alerts(now, life), prolonged(logged, life)...)
 			}

@@ -326,6 +326,27 @@ func TestAWitnessThatWasCutOffFromAllAddsNothing(t *testing.T) {
 	}, hook("a"))
 }
 
+func TestAWayThatOpensAmidAnAttemptIsNoLostQuorum(t *testing.T) {
+	inBubble(t, func(t *testing.T, x *trio) {
+		x.Witness("w3").CutOff(true)
+		open := false
+		x.do(30*time.Second, func() {
+			x.wrong["w3"] = noQuorum
+			x.answer = func(c call, w http.ResponseWriter) {
+				if !open {
+					w.WriteHeader(hangs)
+				}
+				open = true
+				_ = json.NewEncoder(w).Encode([]posted{{
+					Labels: map[string]string{"trio": "prod", "alert_id": "7"}, Annotations: map[string]string{"witness": "w1"}, UpdatedAt: time.Now().Add(time.Second),
+				}})
+			}
+		})
+		calls := fmt.Sprint(x.take("am"))
+		must.Equal(t, open && !strings.Contains(calls, alert.NoQuorum), true, calls)
+	}, to("am", alert.DriverAlertmanager, "url", "http://am"))
+}
+
 func TestAlertmanagersGetAllAgainAndAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
 		posts := func(host string) int {
