@@ -66,7 +66,8 @@ var watched = []Kind{
 		Ends:  "when one of them is heard again", Do: "Find out whether the site has lost its power or its network. For each cluster that stays down, `witnessctl status` has the steps; confirm a host as off only if you know that it is.",
 	},
 	{
-		ID: NoQuorum, Severity: Critical, Weight: Outage, For: 4 * time.Second, Title: "the witnesses have no majority", Next: "nothing is decided: no failover, no power-off",
+		// Later than a leader tells of a lost witness, by which one that is merely cut off knows to keep quiet.
+		ID: NoQuorum, Severity: Critical, Weight: Outage, For: 6 * time.Second, Title: "the witnesses have no majority", Next: "nothing is decided: no failover, no power-off",
 		Means: "The witness that says so reaches no majority, and knows nothing newer about clusters. The others may have one without it.",
 		Ends:  "when it has contact to a leader", Do: "Ask the others: `witnessctl doctor`. If none has a majority, start those that are away, or mend the network between them.",
 	},
