@@ -47,17 +47,19 @@ const (
 	echo = 3 * time.Second
 )
 
+var full = os.Getenv("QUORATE_ALERTS") == "full"
+
 // TestFaults has laboratories side by side, and in each one fault after the other. QUORATE_FAULT is a pattern for their names.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var rows []string
-	all, picked := os.Getenv("QUORATE_ALERTS") == "full", regexp.MustCompile(os.Getenv("QUORATE_FAULT"))
+	picked := regexp.MustCompile(os.Getenv("QUORATE_FAULT"))
 	for name, open := range map[string]func(*testing.T) (*rig, []fault){
 		"patroni": openPatroni, "corosync": openCorosync, "leases": openLeases, "witnesses": openWitnesses, "services": openServices,
 	} {
-		if !all && name != "witnesses" {
+		if !full && name != "witnesses" {
 			continue
 		}
 		wg.Go(func() {
@@ -65,7 +67,7 @@ func TestFaults(t *testing.T) {
 				r, faults := open(t)
 				r.connect(t)
 				for _, f := range faults {
-					if (all || f.sample) && picked.MatchString(f.name) {
+					if (full || f.sample) && picked.MatchString(f.name) {
 						row := r.play(t, f)
 						mu.Lock()
 						rows = append(rows, "| "+name+" | "+row)

@@ -78,7 +78,7 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 			db.Exec(t, "ALTER ROLE quorate SET default_transaction_read_only = on")
 			return func() { db.Exec(t, "ALTER ROLE quorate RESET ALL") }
 		}},
-		{name: "the primary loses its power, and a check fails with it", kind: alert.CheckFailing, says: "failover", known: leaseEnd, bring: failover(func(m *patroni.Member) {
+		{name: "the primary loses its power, and a check fails with it", kind: alert.Failover, says: "check", known: leaseEnd, bring: failover(func(m *patroni.Member) {
 			check()
 			r.powerLoss(t, m.Host)
 		})},

@@ -13,11 +13,13 @@ import (
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/witness/alert"
+	"quorate/witness/words"
 )
 
 func openWitnesses(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites})
+	// The sample runs beside other laboratories, whose load must not cost these witnesses their quorum: they would say so.
+	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + words.Either(full, "", "timing: {heartbeat: 2s}")})
 	r := &rig{w, newPager(t, w, 1)}
 	kill := func(nodes ...*lab.Node) (mend func()) {
 		for _, n := range nodes {

@@ -302,3 +302,11 @@ func TestTenThousandInOneAlert(t *testing.T) {
 	t.Logf("%s for a look", time.Since(began)/2)
 	must.Equal(t, len(w.last().Clusters)+len(w.last().Lead().Affects), 10000, "each is kept once")
 }
+
+func TestAFailoverIsNamedBeforeWhatFailsWithIt(t *testing.T) {
+	check := alert.New(alert.CheckFailing, "write", "it fails")
+	check.Causes = []string{failover.Subject}
+	w := newWorld(t)
+	w.hold(20*second, of(alert.Suspect, "shop"), check).hold(10*second, failover, check).hold(minute, unprotected, check).says("ops raised cluster/shop critical")
+	must.Equal(t, w.last().Stages[0].Kind, alert.Failover)
+}

@@ -160,6 +160,12 @@ func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) 
 // verdict returns what is to be said of a group with something proven, after what was said before.
 func (g *group) verdict(before Verdict) Verdict {
 	out := before
+	// What the witnesses have done explains the rest: it names the alert, and is as severe as the worst of that.
+	if i := slices.IndexFunc(g.proven, func(c *Condition) bool { return c.Subject == out.Root && KindOf(c.Kind).Weight == Notable }); i >= 0 {
+		cause := *g.proven[i]
+		cause.Severity = slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.rank() - b.rank() }).Severity
+		g.proven[i] = &cause
+	}
 	slices.SortStableFunc(g.proven, func(a, b *Condition) int {
 		return cmp.Or(b.rank()-a.rank(), words.Either(a.Subject == out.Root, 0, 1)-words.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
 	})

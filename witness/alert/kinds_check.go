@@ -36,7 +36,7 @@ var tried = []Kind{
 		Ends:  "within five minutes of a new backup", Do: "Ask `pgbackrest info` or `barman check`, and take a backup. If there is a fresh one, read the log of witness-agent there.",
 	},
 	{
-		ID: LagHigh, Topic: "lag", Severity: Warning, Weight: Notable, For: 4 * time.Second, Louder: true, Title: "a standby is too far behind", Next: "a failover would pass it over, or lose more than was promised",
+		ID: LagHigh, Topic: "lag", Severity: Warning, Weight: Notable, For: 3 * time.Second, Louder: true, Title: "a standby is too far behind", Next: "a failover would pass it over, or lose more than was promised",
 		Means: "It lacks more bytes than its cluster allows a successor, or older writes than the RPO of its tier.",
 		Ends:  "when it is within its limits again", Do: "Read its log for a broken stream or a missing segment, then look at its disk and the link. If a batch job does it each night, declare a window.",
 	},
