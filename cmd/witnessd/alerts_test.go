@@ -6,14 +6,14 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"quorate/test/must"
-	"quorate/witness/alert/watch"
 	"quorate/witness/httpapi"
+	"quorate/witness/recovery/drill"
 )
 
 // Anna sleeps, and the leader changes: Bob is next in line, each is told once, and the report says so.
@@ -55,8 +55,12 @@ receivers:
 	})
 	must.Contain(t, ctl(fmt.Sprint("alert ack --by bob --reason awake ", id)), "acknowledged by bob")
 	told("2 2 0")
-	drill := get[httpapi.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
-	must.Contain(t, ctl(fmt.Sprint("report ", drill.ID)), "PASSED", "bob has acknowledged the test alert: awake", "receiver anna has taken", "receiver bob has taken")
+	var result *drill.Result
+	waitFor(t, "the result", func() bool {
+		result = get[httpapi.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
+		return result != nil
+	})
+	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob has acknowledged the test alert: awake", "receiver anna has taken", "receiver bob has taken")
 }
 
 // After a power failure one witness comes back alone. It may apply nothing of its log, and has to know whom to tell.
@@ -72,7 +76,9 @@ func TestNoQuorumIsToldAfterARestart(t *testing.T) {
 	defer pager.Close()
 	c := startTrio(t)
 	c.apply(0, fmt.Sprintf(`receivers: [{name: ops, driver: webhook, settings: {url: %s, token: hush}}]`, pager.URL))
-	time.Sleep(4 * watch.Every)
+	waitFor(t, "a snapshot", func() bool {
+		return len(must.Get(filepath.Glob(filepath.Join(c.nodes[0].cfg.Data, "snapshots", "*[0-9]")))(t)) > 0
+	})
 	for _, stop := range c.stop {
 		stop()
 	}

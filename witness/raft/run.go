@@ -164,7 +164,10 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 	if r == nil {
 		return errors.New("the log does not run yet")
 	}
-	return n.await(ctx, r.Snapshot())
+	if err := n.await(ctx, r.Snapshot()); !errors.Is(err, raft.ErrNothingNewToSnapshot) { // the state is that of the last
+		return err
+	}
+	return nil
 }
 
 // stopRaft waits for Raft, unless Raft waits for the disk.

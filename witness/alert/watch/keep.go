@@ -7,20 +7,26 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/secret"
 )
 
 // Keep takes a snapshot whenever there is something new about whom to tell, until ctx ends. A witness that is started without a
 // majority may apply nothing of its log: only so it knows who is to hear of that.
 func Keep(ctx context.Context, node witness.Node, snapshot func(context.Context) error) error {
-	var kept alert.Declared
+	type needed struct {
+		policy    alert.Policy
+		receivers []alert.Receiver
+		keys      []secret.DataKey // that open their secrets
+	}
+	var kept needed
 	for {
 		changed, again := node.Changed(), (<-chan time.Time)(nil)
-		cfg := node.State().Config
-		now := alert.Declared{Policy: cfg.Alerts, Receivers: cfg.Receivers}
-		if len(now.Receivers)+len(kept.Receivers) == 0 || reflect.DeepEqual(now, kept) || snapshot(ctx) == nil {
+		s := node.State()
+		now := needed{s.Config.Alerts, s.Config.Receivers, s.DataKeys()}
+		if len(now.receivers)+len(kept.receivers) == 0 || reflect.DeepEqual(now, kept) || snapshot(ctx) == nil {
 			kept = now
-		} else { // Raft has logged why
-			changed, again = nil, time.After(5*time.Second)
+		} else { // Raft has logged why; the disk may be full
+			changed, again = nil, time.After(30*time.Second)
 		}
 		select {
 		case <-ctx.Done():

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,8 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/member"
+	"quorate/witness/secret"
 )
 
 // An Alertmanager gets only the last of the lone alerts.
@@ -34,5 +37,23 @@ func TestAFaultInTheConditionsEndsNoWitness(t *testing.T) {
 		time.Sleep(25 * time.Second)
 		stop()
 		must.Equal(t, looks, 3)
+	})
+}
+
+// A witness that has just joined gets the key to the receivers' secrets after the receivers.
+func TestANewDataKeyIsKept(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+		snapshots := 0
+		cfg := *n.State().Config
+		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}
+		n.Must(t, witness.Configure{Config: cfg})
+		stop := memlog.Go(t, func(ctx context.Context) error {
+			return Keep(ctx, n, func(context.Context) error { snapshots++; return nil })
+		})
+		synctest.Wait()
+		n.Must(t, member.NodeKey{Node: "w1", Public: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
+		synctest.Wait()
+		stop()
+		must.Equal(t, snapshots, 2)
 	})
 }
