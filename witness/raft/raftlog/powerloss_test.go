@@ -52,7 +52,8 @@ func mounted(t *testing.T, image string) (dir string, unmount func()) {
 	loop := command(t, "losetup", "--find", "--show", image)
 	command(t, "mount", "-t", "ext4", loop, dir)
 	unmount = sync.OnceFunc(func() {
-		command(t, "umount", dir)
+		// Lazily: laboratories beside this one walk and copy all mounts, and may hold this one for a moment. Its image is not read again.
+		command(t, "umount", "--lazy", dir)
 		command(t, "losetup", "--detach", loop)
 	})
 	t.Cleanup(unmount)
