@@ -34,6 +34,9 @@ func (t *Tracker) Follow() { t.watched = nil }
 // Due returns the revisions that the board lacks after the last [Tracker.Look]; none while nothing changes. One that is
 // not taken is made again. Without a receiver no alert is raised.
 func (t *Tracker) Due(v View) (out []Revise) {
+	if len(v.Receivers) == 0 && v.Board.open.Len() == 0 { // to sort thousands of conditions is not free
+		return nil
+	}
 	groups, watched := t.groups(v), map[uint64]*watch{}
 	for root, a := range v.Board.Open() {
 		w := cmp.Or(t.watched[a.ID], &watch{first: v.Now, last: v.Now, atRank: v.Now, revised: v.Now})
