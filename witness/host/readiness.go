@@ -80,18 +80,6 @@ func (s *Inventory) NobodyCan(host string) bool {
 	return len(seen) > 0
 }
 
-// Unfenceable returns the hosts that, as far as the witnesses have looked, none
-// of them could power off now.
-func (s *Inventory) Unfenceable() []string {
-	var out []string
-	for name := range s.hosts.All() {
-		if s.NobodyCan(name) {
-			out = append(out, name)
-		}
-	}
-	return out
-}
-
 // PathWitnesses returns, sorted, the witnesses that have looked at a device of a host.
 func (s *Inventory) PathWitnesses(host string) []string {
 	var out []string

@@ -13,7 +13,7 @@ import (
 // TestPatroni goes by the cluster's own name, through a real resolver, and by what a real Patroni reports.
 func TestPatroni(t *testing.T) {
 	if !full {
-		t.Skip("it takes minutes: QUORATE_ALERTS=full")
+		t.Skip("not in the sample: make integration RUN=alerts runs it")
 	}
 	t.Parallel()
 	l := lab.Open(t)

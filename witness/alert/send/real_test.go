@@ -94,7 +94,7 @@ func (m *manager) paged(want ...string) {
 		defer m.mu.Unlock()
 		return fmt.Sprint(m.pages), nil
 	}, want...)
-	time.Sleep(2 * time.Second)
+	time.Sleep(2 * time.Second) // a page too many has no sign but that it comes, by the clock of a real Alertmanager
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	must.Equal(m.t, len(m.pages), len(want), m.pages)
