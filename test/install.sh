@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the Debian packages that the integration tests run against; "peers" leaves
-# out what only the fencing, image, moving, API and alert laboratories need (test/root.sh).
+# out what only the fencing, image, moving, API, alert and page laboratories need (test/root.sh).
 # QUORATE_PACKAGES names more of them, for benchmarks.
 # Idempotent: what is there already is neither upgraded nor touched, and no service is started.
 set -eu
@@ -26,6 +26,7 @@ grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
 	ansible-core python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
+	chromium fonts-dejavu-core
 "
 # Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"

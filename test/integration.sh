@@ -57,6 +57,7 @@ api) found=./test/api && export QUORATE_API=full GOFLAGS="${GOFLAGS:-} -v" ;;
 pairs) found=$(packages test/pairs witness/cluster/lease) && export QUORATE_PAIRS=${QUORATE_PAIRS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_RECOVERY=${QUORATE_RECOVERY:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_ALERTS=${QUORATE_ALERTS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+page) found=./test/page && export QUORATE_PAGE=${QUORATE_PAGE:-full} GOFLAGS="${GOFLAGS:-} -v" ;;
 peers) found=$versioned ;;
 others) found=$others ;;
 *) found=$(packages "test/$suite") ;;
