@@ -52,7 +52,7 @@ func (tx Tx) note(p *Plan) {
 			g.RetryAt = tx.State.Now + SettleTime(c.Settings)
 		}
 		c.PendingFence = &g
-		tx.Phase(c, "held", p.Why)
+		tx.planned(c, "held", p)
 		tx.editRun(c, func(r *Run) { r.State = RunHeld })
 	} else {
 		kind = "would-fence"
@@ -73,7 +73,7 @@ func (tx Tx) planItem(p *Plan, i int) {
 		tx.planFence(p, item, fmt.Sprintf("%010d.%d", tx.Entry.Index, i))
 	case ActionRelease:
 		c := tx.CopyOf(p.Cluster)
-		tx.Phase(c, "unproven-release", p.Why)
+		tx.planned(c, "unproven-release", p)
 		tx.Put(c, true)
 		tx.release(p.Cluster, Release{Grade: host.GradeSelf, Reason: p.Why})
 	case ActionSwitchover:
@@ -120,7 +120,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 			g.Action, g.Held = id, ""
 			c.PendingFence = &g
 		}
-		tx.Phase(c, "decided", p.Why)
+		tx.planned(c, "decided", p)
 		tx.editRun(c, func(r *Run) { r.State = RunRunning })
 		tx.Put(c, true)
 	}
@@ -139,7 +139,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	tx.editRun(c, func(r *Run) { // a new one, or the failover whose loss somebody accepts
 		r.To, r.By, r.Reason, r.Ticket, r.Request = item.To, req.By, req.Reason, req.Ticket, p.Request
 	})
-	tx.Phase(c, "decided", p.Why)
+	tx.planned(c, "decided", p)
 	tx.Event(entry.Event{Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
 	tx.Put(c, true)
 	tx.editRequest(p.Request, func(r *Request) { r.Status = StatusRunning })

@@ -68,6 +68,7 @@ const (
 	keepActions  = 500
 	keepRequests = 500
 	keepRuns     = 50 // of each cluster
+	keepRules    = 10 // of those, with the rules of their plans
 )
 
 // Tx is an entry that changes clusters.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/host"
 )
 
@@ -47,6 +48,10 @@ type Phase struct {
 	Wall   int64      `json:"wall"`             // Unix milliseconds, for people
 	Index  uint64     `json:"index"`            // of the entry that recorded it
 	Text   string     `json:"text"`
+
+	// Of a phase that a plan has caused; from feature level 2 on.
+	Rule  string           `json:"rule,omitempty"`  // that led to it
+	Rules []health.Finding `json:"rules,omitempty"` // all that were evaluated; see Tx.planned for how long they are kept
 }
 
 // StartRun begins the story of a failover or switchover on a copied cluster.
@@ -65,6 +70,11 @@ func (tx Tx) StartRun(c *Cluster, run Run) {
 	if len(runs) >= keepRuns {
 		runs = runs[len(runs)-keepRuns+1:]
 	}
+	if i := len(runs) - keepRules; i >= 0 {
+		old := *runs[i]
+		old.forgetRules(func(*Phase) bool { return true })
+		runs[i] = &old
+	}
 	c.Runs = append(runs, &run)
 	tx.lastWrite(c, run.Epoch)
 }
@@ -78,6 +88,34 @@ func (tx Tx) Phase(c *Cluster, name, text string) {
 		}
 		r.Blackout = r.Blackout || tx.State.Blackout.Spans(r.Phases[0].At, tx.State.Elapsed())
 	})
+}
+
+// planned adds the step that a plan causes, with its rules: after the moment nobody could evaluate them again. They are larger
+// than all the rest of a run, so of each name only the last phase has them, and only in the latest runs.
+func (tx Tx) planned(c *Cluster, name string, p *Plan) {
+	tx.Phase(c, name, p.Why)
+	if tx.State.Level < entry.DurationLevel {
+		return
+	}
+	tx.editRun(c, func(r *Run) {
+		r.forgetRules(func(old *Phase) bool { return old.Name == name })
+		last := &r.Phases[len(r.Phases)-1]
+		last.Rule = p.Rule
+		for _, f := range p.Rules {
+			f.Inputs, f.Text = tx.Quoted(f.Inputs), tx.Quoted(f.Text)
+			last.Rules = append(last.Rules, f)
+		}
+	})
+}
+
+// forgetRules gives a copied run phases of its own, some of them without their rules.
+func (r *Run) forgetRules(of func(*Phase) bool) {
+	r.Phases = slices.Clone(r.Phases)
+	for i := range r.Phases {
+		if of(&r.Phases[i]) {
+			r.Phases[i].Rules = nil
+		}
+	}
 }
 
 // suspected puts the first sign of trouble at the beginning of a run, with the

@@ -75,6 +75,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-cluster", route: "GET /v1/clusters/{cluster}", may: access.MayRead, urgent: true, serve: reads(a.getCluster), summary: "One cluster"},
 			{id: "explain-cluster", route: "GET /v1/clusters/{cluster}/explain", may: access.MayRead, serve: reads(a.explainCluster), summary: "Why a cluster is as it is: every rule with its inputs"},
 			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: access.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
+			{id: "get-run", route: "GET /v1/clusters/{cluster}/runs/{run}", may: access.MayRead, serve: reads(a.getRun), summary: "One failover or switchover: its phases, the rules that decided it, who did what"},
+			{id: "list-runs", route: "GET /v1/runs", may: access.MayRead, part: true, serve: reads(a.listRuns), summary: "The latest failovers and switchovers of all clusters"},
 			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, order: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
 			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, live: true, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
 			{id: "list-tasks", route: "GET /v1/clusters/{cluster}/tasks", may: access.MayUseKeys, urgent: true, routine: true, serve: reads(a.listTasks), summary: "The running steps of plans that are for the agent on one host"},

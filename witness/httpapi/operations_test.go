@@ -110,6 +110,8 @@ var calls = map[string]struct {
 	"get-cluster":           {"/v1/clusters/demo", "", readers},
 	"explain-cluster":       {"/v1/clusters/demo/explain", "", readers},
 	"cluster-history":       {"/v1/clusters/demo/history", "", readers},
+	"get-run":               {"/v1/clusters/demo/runs/99999", "", readers},
+	"list-runs":             {"/v1/runs", "", everybody},
 	"switchover":            {"/v1/clusters/demo/switchover", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"prepare-cluster":       {"/v1/clusters/demo/prepare", `{"state":"prepare","reason":"r"}`, []string{"admin", "operator"}},
 	"list-plans":            {"/v1/plans", "", everybody},

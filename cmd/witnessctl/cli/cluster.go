@@ -46,11 +46,13 @@ decisions and for "nothing to do" alike.`,
 				example: "  witnessctl cluster explain demo",
 			},
 			{
-				use: "history CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, flags: a.history, short: "The failovers and switchovers of a cluster; --run shows one as a timeline",
+				use: "history [CLUSTER]", args: cobra.MaximumNArgs(1), complete: a.clusterNames, flags: a.history, short: "The failovers and switchovers of a cluster; --run shows one as a timeline",
 				long: `history lists the failovers, switchovers and interruptions of a cluster. Outage is
 how long clients could not write, as the witnesses saw it; "-" if they could not
-see that. docs/durations.md says what each phase of a timeline means.`,
-				example: "  witnessctl cluster history demo\n  witnessctl cluster history demo --run last",
+see that. Without a cluster it lists the latest ones of all. --run shows the phases
+of one, the rules that decided it, and who did what; docs/durations.md says what
+each phase means.`,
+				example: "  witnessctl cluster history\n  witnessctl cluster history demo\n  witnessctl cluster history demo --run last",
 			},
 			{
 				use: "prepare CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.prepare, short: "Lower the TTL of a cluster's names ahead of a planned change",

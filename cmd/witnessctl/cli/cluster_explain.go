@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -12,7 +13,9 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/report"
 	"quorate/witness/doctor"
+	"quorate/witness/health"
 	"quorate/witness/httpapi"
+	"quorate/witness/words"
 )
 
 func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
@@ -21,15 +24,7 @@ func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
 		fmt.Fprintln(w, "?", text)
 	}
 	doctor.WriteSteps(w, ex.Do)
-	t := &table{head: []string{"Rule", "Verdict", "Inputs", "Text"}}
-	for _, f := range ex.Findings {
-		mark := ""
-		if f.Rule == ex.Decisive {
-			mark = " *"
-		}
-		t.add(f.Rule+mark, f.Verdict, dash(f.Inputs), f.Text)
-	}
-	t.write(w)
+	writeFindings(w, ex.Findings, ex.Decisive)
 	fmt.Fprintf(w, "decided by %s\n", ex.Decisive)
 	if ex.Plan != nil {
 		for _, item := range ex.Plan.Actions {
@@ -38,10 +33,24 @@ func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
 	}
 }
 
+func writeFindings(w io.Writer, findings []health.Finding, decisive string) {
+	t := &table{head: []string{"Rule", "Verdict", "Inputs", "Text"}}
+	for _, f := range findings {
+		t.add(f.Rule+words.Either(f.Rule == decisive, " *", ""), f.Verdict, dash(f.Inputs), f.Text)
+	}
+	t.write(w)
+}
+
 func (a *app) history(c *cobra.Command) action {
 	var which string
 	c.Flags().StringVar(&which, "run", "", "number of a run, or last")
 	return func(ctx context.Context, args []string) error {
+		switch {
+		case len(args) == 0 && which != "":
+			return errors.New("--run needs the cluster whose run it is: witnessctl cluster history CLUSTER --run " + which)
+		case len(args) == 0:
+			return do(ctx, a, get("/v1/runs", nil), writeRuns)
+		}
 		var h httpapi.History
 		if err := a.get(ctx, path("clusters", args[0], "history"), nil, &h); err != nil {
 			return err
@@ -53,10 +62,38 @@ func (a *app) history(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		return a.print(run, func(w io.Writer) {
-			_ = report.Timeline(w, run.Run, h.Cluster) // w is a buffer
-		})
+		body, err := fetch[httpapi.RunBody](ctx, a, path("clusters", args[0], "runs", fmt.Sprint(run.ID)))
+		if err != nil {
+			return err
+		}
+		return a.print(body.Run, func(w io.Writer) { writeStory(w, h.Cluster, &body.Run) })
 	}
+}
+
+func writeStory(w io.Writer, name string, run *report.Story) {
+	_ = report.Timeline(w, run.Run, name) // w is a buffer
+	for _, p := range run.Phases {
+		if len(p.Rules) > 0 {
+			fmt.Fprintf(w, "%s by %s:\n", p.Name, p.Rule)
+			writeFindings(w, p.Rules, p.Rule)
+		}
+	}
+	for _, ev := range run.Events {
+		fmt.Fprintln(w, eventLine(ev))
+	}
+}
+
+func writeRuns(w io.Writer, list *httpapi.RunList) {
+	readOnlyNote(w, &list.Meta)
+	if len(list.Runs) == 0 {
+		fmt.Fprintln(w, "no cluster has had a failover or a switchover")
+		return
+	}
+	t := &table{head: []string{"Cluster", "Run", "Kind", "From", "To", "State", "Began", "Took"}}
+	for _, r := range list.Runs {
+		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), r.Outcome, when(r.Wall), fmt.Sprintf("%.1f s", r.Seconds))
+	}
+	t.write(w)
 }
 
 func findRun(h *httpapi.History, which string) (*report.Record, error) {

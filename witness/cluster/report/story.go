@@ -1,0 +1,36 @@
+package report
+
+import (
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+)
+
+// Story is a run with why it was decided, and who did what meanwhile.
+type Story struct {
+	Record
+	Rules  []health.Finding `json:"rules" doc:"those of its last decision; none where the witnesses decided nothing, and in all but the last 10 runs of a cluster"`
+	Events []*entry.Event   `json:"events" doc:"of its cluster and its hosts meanwhile, oldest first, as far as the state still has them; index is that of a phase"`
+}
+
+// NewStory joins a run of the named cluster with the events of its time.
+func NewStory(s *cluster.Registry, name string, run *cluster.Run) Story {
+	out := Story{Record: NewRecord(run), Rules: []health.Finding{}, Events: []*entry.Event{}}
+	first, last := run.ID, run.ID
+	for _, p := range run.Phases {
+		if first, last = min(first, p.Index), max(last, p.Index); len(p.Rules) > 0 {
+			out.Rules = p.Rules
+		}
+	}
+	c := s.Cluster(name)
+	if c != nil && c.Current() == run {
+		last = s.Index
+	}
+	for _, ev := range s.Events(0) {
+		ours := ev.Cluster == name || ev.Cluster == "" && c != nil && c.Spec.MemberOn(ev.Host) != nil
+		if ours && first <= ev.Index && ev.Index <= last || run.Request != 0 && ev.Request == run.Request {
+			out.Events = append(out.Events, ev)
+		}
+	}
+	return out
+}

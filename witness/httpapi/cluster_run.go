@@ -1,0 +1,93 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/report"
+	"quorate/witness/entry"
+)
+
+// RunBody is one failover, switchover or interruption.
+type RunBody struct {
+	Meta
+	Cluster string       `json:"cluster"`
+	Now     entry.Time   `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
+	Run     report.Story `json:"run"`
+}
+
+type runInput struct {
+	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
+	ID      uint64 `path:"run" doc:"number of the run"`
+	ReadInput
+}
+
+func (in *runInput) target(*witness.State) access.Target {
+	return access.Target{Cluster: in.Cluster}
+}
+
+func (a *API) getRun(_ context.Context, s *witness.State, in *runInput) (RunBody, error) {
+	var runs []*cluster.Run
+	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
+	case c != nil:
+		runs = c.Runs
+	case old != nil:
+		runs = old.Runs
+	default:
+		return RunBody{}, noCluster(s, in.Cluster)
+	}
+	for _, run := range slices.Backward(runs) {
+		if run.ID == in.ID {
+			return RunBody{Cluster: in.Cluster, Now: a.view(s).Now + s.Leaderless, Run: report.NewStory(&s.Registry, in.Cluster, run)}, nil
+		}
+	}
+	return RunBody{}, errorf(entry.CodeNotFound, "%s has no run %d; `witnessctl cluster history %[1]s` lists them", in.Cluster, in.ID)
+}
+
+// RunList has the latest runs of all clusters that its reader may see.
+type RunList struct {
+	Meta
+	Runs []RunRow `json:"runs" doc:"newest first"`
+}
+
+// RunRow is a run in one line.
+type RunRow struct {
+	Cluster string  `json:"cluster"`
+	ID      uint64  `json:"id"`
+	Kind    string  `json:"kind" doc:"failover, switchover, handover or interruption"`
+	Wall    int64   `json:"wall" doc:"Unix milliseconds of its first phase"`
+	From    string  `json:"from,omitempty"`
+	To      string  `json:"to,omitempty"`
+	Outcome string  `json:"outcome" doc:"running, held, completed or failed"`
+	Seconds float64 `json:"seconds" doc:"from the first phase to the last"`
+	Outage  float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness could see that"`
+}
+
+type runsInput struct {
+	Limit int `query:"limit" default:"50" minimum:"1" maximum:"1000" doc:"most runs in the answer"`
+	ReadInput
+}
+
+// listRuns looks at one run of most clusters: the first that is too old for the list.
+func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (RunList, error) {
+	rows, sees := []RunRow{}, a.sees(ctx, s)
+	for name, c := range s.Clusters() {
+		for _, run := range slices.Backward(c.Runs) {
+			at, _ := slices.BinarySearchFunc(rows, run.ID, func(row RunRow, id uint64) int { return cmp.Or(cmp.Compare(id, row.ID), -1) })
+			if at == in.Limit || !sees(name, "") {
+				break
+			}
+			r := report.NewRecord(run)
+			row := RunRow{Cluster: name, ID: r.ID, Kind: r.Kind, From: r.From, To: r.To, Outcome: r.State, Seconds: r.Took, Outage: r.Outage}
+			if len(r.Phases) > 0 {
+				row.Wall = r.Phases[0].Wall
+			}
+			rows = slices.Insert(rows[:min(len(rows), in.Limit-1)], at, row)
+		}
+	}
+	return RunList{Runs: rows}, nil
+}

@@ -1,0 +1,60 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+	"quorate/witness/kv"
+)
+
+func (d *demo) run(id uint64) httpapi.RunBody {
+	return want[httpapi.RunBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/clusters/demo/runs/", id), "")
+}
+
+// The rules are those of the moment: after the failover nobody could evaluate them again.
+func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
+	d := newDemo(t)
+	d.apply(entry.LevelCmd{Level: entry.Level})
+	d.loseHolder()
+	id := d.mem.Demo().Current().ID
+	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
+	held := d.run(id).Run
+	must.Equal(t, held.Phase("held").Rule, "fence.unproven")
+	must.Equal(t, held.Events[len(held.Events)-1].Kind, "held")
+
+	d.mem.Advance(cluster.FenceBackoff(1))
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	d.mem.Grant(t, "pg2", 2)
+	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
+	run := d.run(id).Run
+	must.Equal(t, slices.Contains(run.Rules, health.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "fit=pg2,pg3 unfit=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
+	var phases, events []string
+	for _, p := range run.Phases {
+		phases = append(phases, fmt.Sprint(p.Name, " ", len(p.Rules) > 0))
+	}
+	for _, ev := range run.Events {
+		events = append(events, ev.Kind)
+	}
+	must.Equal(t, fmt.Sprint(phases), "[lease-dead false decided false unproven false held true decided true proven-off false released false granted false]")
+	must.Equal(t, fmt.Sprint(events), "[lease-dead planned-fence-off fence-off-unknown held planned-fence-off fence-off-confirmed released granted]")
+	d.expect(http.StatusNotFound, "GET", "/v1/clusters/demo/runs/1", "")
+
+	// Ten more: the list has the newest, and the first one has its rules no more.
+	for i := range 10 {
+		giveUp := kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/leader")})
+		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.Demo().Holder)}}
+		d.apply(cluster.Txn{Req: giveUp})
+		d.mem.Grant(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
+		must.Equal(t, len(d.run(id).Run.Rules) > 0, i < 9, i)
+	}
+	runs, all := want[httpapi.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Runs
+	must.Equal(t, fmt.Sprint(len(runs), runs[0].ID, runs[2].ID), fmt.Sprint(3, all[10].ID, all[8].ID))
+}
