@@ -59,6 +59,13 @@ func (p *parts) conditions(ctx context.Context, v witness.View, healths map[stri
 	return all
 }
 
+// survey is for those who look on.
+func (p *parts) survey(v witness.View) ([]health.Health, []alert.Condition) {
+	healths, all := p.table.Survey(v)
+	p.watcher.Describe(v.State, all)
+	return healths, all
+}
+
 // lastConditions is for the metrics: a scrape judges nothing.
 func (p *parts) lastConditions() []alert.Condition {
 	all := p.table.Last()

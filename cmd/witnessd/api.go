@@ -29,7 +29,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed", Origins: p.cfg.HTTP.Origins,
 		Identity: p.certs, Secrets: p.secrets, TurnedAway: places.TurnedAway,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,
-		Conditions: p.conditions, Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
+		Conditions: p.conditions, Survey: p.survey, Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
 
 		Checker: p.checks, Baselines: p.learner.Report, Checks: drivers.Checks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,

@@ -131,5 +131,5 @@ func (c *Condition) Sentence() string {
 	return c.Text
 }
 
-// rank orders conditions by how much they need a person.
-func (c *Condition) rank() int { return level(c.Severity)*(Outage+1) + KindOf(c.Kind).Weight }
+// Rank orders conditions by how much they need a person: the highest most.
+func (c *Condition) Rank() int { return level(c.Severity)*(Outage+1) + KindOf(c.Kind).Weight }

@@ -146,7 +146,7 @@ func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) 
 		if _, known := slices.BinarySearch(a.Subjects, c.Subject); known && !a.Flapping {
 			since = min(since, a.Begun) // it outlasts a leader
 		}
-		was := a.Why != Raised && slices.ContainsFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.rank() > c.rank() })
+		was := a.Why != Raised && slices.ContainsFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.Rank() > c.Rank() })
 		if !KindOf(c.Kind).Louder || !was && (a.Heeded() || v.Now-since < v.Policy.louderAfter()) {
 			continue
 		}
@@ -166,11 +166,11 @@ func (g *group) verdict(before Verdict) Verdict {
 	// What the witnesses have done explains the rest: it names the alert, and is as severe as the worst of that.
 	if i := slices.IndexFunc(g.proven, func(c *Condition) bool { return c.Subject == out.Root && KindOf(c.Kind).Weight == Notable }); i >= 0 {
 		cause := *g.proven[i]
-		cause.Severity = slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.rank() - b.rank() }).Severity
+		cause.Severity = slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.Rank() - b.Rank() }).Severity
 		g.proven[i] = &cause
 	}
 	slices.SortStableFunc(g.proven, func(a, b *Condition) int {
-		return cmp.Or(b.rank()-a.rank(), words.Either(a.Subject == out.Root, 0, 1)-words.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
+		return cmp.Or(b.Rank()-a.Rank(), words.Either(a.Subject == out.Root, 0, 1)-words.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
 	})
 	var clusters, tiers []string
 	out.Worst = nil
@@ -187,7 +187,7 @@ func (g *group) verdict(before Verdict) Verdict {
 		clusters, tiers = append(append(clusters, c.Cluster), c.Affects...), append(append(tiers, c.Tier), c.AffectsTiers...)
 	}
 	out.Subjects, out.Clusters, out.Tiers = union(before.Subjects, g.subjects), union(before.Clusters, clusters), union(before.Tiers, tiers)
-	out.Rank, out.Severity = g.proven[0].rank(), Severities[max(level(before.Severity), level(g.proven[0].Severity))]
+	out.Rank, out.Severity = g.proven[0].Rank(), Severities[max(level(before.Severity), level(g.proven[0].Severity))]
 	return out
 }
 

@@ -195,7 +195,7 @@ func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
 	fresh := map[string][]string{}
 	for _, root := range slices.Sorted(maps.Keys(groups)) {
 		if g := groups[root]; owners[root] == nil && len(g.proven) > 0 {
-			many := "many/" + slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.rank() - b.rank() }).Kind
+			many := "many/" + slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.Rank() - b.Rank() }).Kind
 			fresh[many] = append(fresh[many], root)
 		}
 	}

@@ -77,6 +77,8 @@ type Options struct {
 	// Conditions returns those that hold in a view, as [condition.Table.Fresh] does, with all that a tracker adds; nil finds
 	// those that follow from Backend and Drift.
 	Conditions func(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition
+	// Survey is [condition.Table.Survey], with all that a tracker adds; nil judges every cluster each time.
+	Survey func(witness.View) ([]health.Health, []alert.Condition)
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
 	// Room says how full the ports of this witness are; may be nil.
@@ -150,6 +152,7 @@ type API struct {
 	watchers atomic.Int64 // reads that wait for a change
 	told     told
 	kept     kept
+	surveys  surveys
 
 	positions positions
 

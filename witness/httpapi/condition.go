@@ -44,11 +44,13 @@ func (a *API) conditions(ctx context.Context, v witness.View, healths map[string
 		out = slices.DeleteFunc(out, func(c alert.Condition) bool { return !visible(&c, sees) })
 		out = append(out, condition.Room(a.b.Node().Name, a.room(ctx, sees))...)
 	}
-	place := func(c *alert.Condition) int {
-		return words.Either(c.Grave, 0, words.Either(c.Severity == alert.Info, 2, 1))
-	}
-	slices.SortStableFunc(out, func(x, y alert.Condition) int { return place(&x) - place(&y) })
+	slices.SortStableFunc(out, func(x, y alert.Condition) int { return urgency(&y) - urgency(&x) })
 	return list(out)
+}
+
+// urgency is highest for what is grave, and lowest for advice.
+func urgency(c *alert.Condition) int {
+	return words.Either(c.Grave, 2, words.Either(c.Severity == alert.Info, 0, 1))
 }
 
 // visible says whether a condition is for a reader who does not see everything. Each depends on the witnesses.

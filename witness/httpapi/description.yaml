@@ -248,7 +248,7 @@ words:
   - {of: [ExecutionStep.state], open: true, are: [pending, running, done, failed, skipped]}
   - {of: [StartOrder.mode]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
-  - {of: [ClusterView.kind, ClusterSpec.kind], open: true, are: [patroni, corosync, lease]}
+  - {of: [ClusterView.kind, ClusterSpec.kind, Service.kind], open: true, are: [patroni, corosync, lease]}
   - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, turned-away, deaf]}
   - go: witness/health ^Cause
     of: [Health.cause]
@@ -264,7 +264,7 @@ words:
   - {go: witness/entry ^Code$, of: [Problem.code]}
   - {of: [BatchError.code], open: true, are: [invalid, not-found, forbidden, refused]}
   - {go: witness/cluster ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
-  - {go: witness/health ^Word$, of: [Health.word]}
+  - {go: witness/health ^Word$, of: [Health.word, Service.word]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
   - {go: witness/httpapi ^Role(Primary|Replica|Absent), of: [MemberView.role]}
@@ -284,5 +284,6 @@ units:
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
+    Gate.left, Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,
     again, Report.within, CheckResult.failing, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

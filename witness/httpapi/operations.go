@@ -52,6 +52,7 @@ func (a *API) operations() map[string][]operation {
 	return map[string][]operation{
 		"witnesses": {
 			{id: "status", route: "GET /v1/status", may: access.MayRead, part: true, serve: reads(a.status), summary: "The witnesses, and what needs attention"},
+			{id: "overview", route: "GET /v1/overview", may: access.MayRead, part: true, serve: reads(a.overview), summary: "The first screen: what needs a person, what is under way, and the services, the worst first"},
 			{id: "list-members", route: "GET /v1/members", may: access.MayRead, part: true, serve: reads(a.listMembers), summary: "The witnesses"},
 			{id: "check-members", route: "GET /v1/members/check", may: access.MayRead, serve: reads(a.checkMembers), summary: "What a single failure would take from the witnesses"},
 			{id: "add-member", route: "POST /v1/members", may: access.MayWitnesses, serve: answers(a.addMember), absent: alone, summary: "Take a witness in"},

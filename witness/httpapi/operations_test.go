@@ -168,6 +168,7 @@ var calls = map[string]struct {
 	"list-checks":           {"/v1/checks", "", everybody},
 	"report-backup":         {"/v1/clusters/demo/backups", `{"host":"db1"}`, admins},
 	"list-drills":           {"/v1/drills", "", everybody},
+	"overview":              {"/v1/overview", "", everybody},
 	"list-conditions":       {"/v1/conditions", "", everybody},
 	"get-runbook":           {"/v1/runbooks/failover", "", nil},
 	"list-alerts":           {"/v1/alerts", "", everybody},

@@ -9,6 +9,7 @@ import (
 	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/patroni/eligibility"
+	"quorate/witness/health"
 	"quorate/witness/kv"
 )
 
@@ -22,13 +23,14 @@ const (
 // searchEvery is at which of its looks the keys are searched for clusters that are not declared.
 const searchEvery = 10
 
-// rota keeps the conditions of each cluster, and says which are judged again.
+// rota keeps the health and the conditions of each cluster, and says which are judged again.
 type rota struct {
 	seen     witness.View
 	hosts    hostIndex
 	clusters []judged // as they are declared
 	byName   map[string]*judged
-	turn     int
+	turn     int // counts looks
+	views    int // counts what was seen, also between looks
 	queue    []*judged
 
 	undeclared []alert.Condition
@@ -36,21 +38,16 @@ type rota struct {
 
 type judged struct {
 	cluster    *cluster.Cluster
+	health     health.Health
 	conditions []alert.Condition
-	look       int // the last at which it was judged
+	view       int // the last in which it was judged
 	queued     bool
 }
 
 // look appends the conditions of all clusters.
 func (r *rota) look(out []alert.Condition, v witness.View) []alert.Condition {
-	s, old := v.State, r.seen
-	r.seen, r.turn = v, r.turn+1
-	if old.State == nil || old.State.ConfigVersion != s.ConfigVersion {
-		r.declare(s)
-		old.State = nil
-	} else {
-		r.follow(old)
-	}
+	r.see(v)
+	r.turn++
 	for n := min(waiting, len(r.queue)); n > 0; n-- {
 		j := r.queue[0]
 		r.queue, j.queued = r.queue[1:], false
@@ -59,15 +56,26 @@ func (r *rota) look(out []alert.Condition, v witness.View) []alert.Condition {
 	}
 	for i := range r.clusters {
 		j := &r.clusters[i]
-		if rounds := (len(r.clusters) + inTurn - 1) / inTurn; old.State == nil || i/inTurn == r.turn%rounds {
+		if rounds := (len(r.clusters) + inTurn - 1) / inTurn; i/inTurn == r.turn%rounds {
 			r.judge(j)
 		}
 		out = append(out, j.conditions...)
 	}
-	if old.State == nil || r.turn%searchEvery == 0 {
-		r.undeclared = ofUndeclared(s)
+	if r.turn%searchEvery == 0 {
+		r.undeclared = ofUndeclared(v.State)
 	}
 	return append(out, r.undeclared...)
+}
+
+// see judges what differs from the last view, which may be a moment newer.
+func (r *rota) see(v witness.View) {
+	old := r.seen
+	r.seen, r.views = v, r.views+1
+	if old.State == nil || old.State.ConfigVersion != v.State.ConfigVersion {
+		r.declare(v.State)
+	} else {
+		r.follow(old)
+	}
 }
 
 func (r *rota) declare(s *witness.State) {
@@ -76,7 +84,9 @@ func (r *rota) declare(s *witness.State) {
 	for i := range r.clusters {
 		name := s.Config.Clusters[i].Name
 		r.clusters[i].cluster, r.byName[name] = s.Cluster(name), &r.clusters[i]
+		r.judge(&r.clusters[i])
 	}
+	r.undeclared = ofUndeclared(s)
 }
 
 // follow judges what has changed since an earlier view of the same configuration.
@@ -119,8 +129,9 @@ func (r *rota) follow(old witness.View) {
 }
 
 func (r *rota) judge(j *judged) {
-	if j.look != r.turn {
-		j.look, j.conditions = r.turn, ofCluster(r.seen, j.cluster, r.seen.Health(j.cluster.Name))
+	if j.view != r.views {
+		j.view, j.health = r.views, r.seen.Health(j.cluster.Name)
+		j.conditions = ofCluster(r.seen, j.cluster, j.health)
 		r.watch(j)
 	}
 }

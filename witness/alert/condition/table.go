@@ -66,6 +66,24 @@ func (t *Table) Last() []alert.Condition {
 	return slices.Clone(t.last)
 }
 
+// Survey returns the health of all clusters, by name, and all conditions, at a small part of the cost of [Table.Fresh]: it judges
+// only what has changed. What time or lag alone changes is as [Table.Conditions] has last found it. Without a quorum it has no healths.
+func (t *Table) Survey(v witness.View) ([]health.Health, []alert.Condition) {
+	if v.Lost > 0 {
+		return nil, t.complete(nil, v, nil)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := &t.rota
+	r.see(v)
+	healths, out := make([]health.Health, 0, len(r.clusters)), make([]alert.Condition, 0, len(t.last)+len(t.last)/8)
+	for name := range v.State.Clusters() {
+		j := r.byName[name]
+		healths, out = append(healths, j.health), append(out, j.conditions...)
+	}
+	return healths, t.complete(append(out, r.undeclared...), v, &r.hosts)
+}
+
 // Fresh returns all that hold in this very view; of the clusters, about those whose health is given.
 func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.Condition {
 	var out []alert.Condition

@@ -1,0 +1,116 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/escape"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// OpenAlert is an alert on one line.
+type OpenAlert struct {
+	ID             uint64 `json:"id"`
+	Text           string `json:"text" doc:"the worst of its conditions"`
+	Severity       string `json:"severity" enum:"info,warning,critical"`
+	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"who sees to it, unless it has got worse since"`
+}
+
+func openAlerts(s *witness.State, sees func(cluster, host string) bool) (out []OpenAlert, total int) {
+	all := slices.DeleteFunc(words.Values(s.Alerts.Open()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
+	slices.SortFunc(all, func(x, y *alert.Alert) int {
+		return cmp.Or(words.Either(x.Heeded(), 1, 0)-words.Either(y.Heeded(), 1, 0), y.Rank-x.Rank, cmp.Compare(y.ID, x.ID))
+	})
+	out = make([]OpenAlert, min(len(all), maxListed))
+	for i, al := range all[:len(out)] {
+		if out[i] = (OpenAlert{ID: al.ID, Text: al.Lead().Sentence(), Severity: al.Severity}); al.Heeded() {
+			out[i].AcknowledgedBy = words.OrUnknown(al.Ack.Who.String())
+		}
+	}
+	return out, len(all)
+}
+
+// Gate is a step of an execution, or a request, that waits for an approval.
+type Gate struct {
+	Execution uint64   `json:"execution,omitempty"`
+	Step      string   `json:"step,omitempty" doc:"of that execution"`
+	Request   uint64   `json:"request,omitempty"`
+	Text      string   `json:"text" doc:"what is to be agreed to, and why it was asked for"`
+	By        string   `json:"by" doc:"who has asked, and cannot agree"`
+	Clusters  []string `json:"clusters"`
+	Left      float64  `json:"left" doc:"seconds after which it is closed"`
+}
+
+// gates has no line break or other control character in what a person shall agree to, as [toAgreeTo].
+func gates(v witness.View, sees func(cluster, host string) bool) []Gate {
+	s, out := v.State, []Gate{}
+	for _, e := range s.OpenExecutions() {
+		for _, id := range e.OpenGates() {
+			if id == recovery.AlarmGate || !seesAll(sees, e.Clusters()) { // that one is opened by acknowledging an alert
+				continue
+			}
+			step := e.Step(id)
+			text := fmt.Sprintf("%s waits at gate %s%s%s", executionName(e), id, words.Either(step.Text == "", "", " ("+step.Text+")"), words.Because(e.Who.Reason))
+			out = append(out, Gate{
+				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
+				Left: seconds(max(step.Began+step.Limit()-v.Now-s.Leaderless, 0)),
+			})
+		}
+	}
+	for id, r := range s.Requests() {
+		if r.Status != cluster.StatusApproval || !sees(r.Cluster, r.Host) {
+			continue
+		}
+		text := fmt.Sprintf("%s of %s waits for a second person%s", r.Kind, r.Host+r.Cluster, words.Because(r.Reason))
+		g := Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires-v.Now, 0))}
+		if name := cmp.Or(r.Cluster, s.Placed[r.Host].Cluster); name != "" && sees(name, "") {
+			g.Clusters = []string{name}
+		}
+		out = append(out, g)
+	}
+	return out
+}
+
+func executionName(e *recovery.Execution) string {
+	return words.Either(e.Drill == "", "plan "+e.Plan, "drill "+e.Drill)
+}
+
+// Activity is an execution, or a run of a cluster, that is under way.
+type Activity struct {
+	Execution uint64 `json:"execution,omitempty"`
+	Cluster   string `json:"cluster,omitempty"`
+	Run       uint64 `json:"run,omitempty" doc:"in the history of that cluster"`
+	Text      string `json:"text"`
+}
+
+func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, host string) bool) (out []Activity, total int) {
+	out = []Activity{}
+	for _, e := range s.OpenExecutions() {
+		if !seesAll(sees, e.Clusters()) {
+			continue
+		}
+		if total++; total <= maxListed {
+			over := only(e.Steps, func(st **recovery.Step) bool { return (*st).Over() })
+			out = append(out, Activity{Execution: e.ID, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), e.State, len(over), words.Count(len(e.Steps), "step"))})
+		}
+	}
+	for _, c := range changing {
+		if !sees("", "") && !sees(c.Name, "") {
+			continue
+		}
+		if total++; total <= maxListed {
+			run := c.Current()
+			text := fmt.Sprintf("%s of %s is %s", run.Kind, c.Name, run.State)
+			if n := len(run.Phases); n > 0 {
+				text += ": " + run.Phases[n-1].Text
+			}
+			out = append(out, Activity{Cluster: c.Name, Run: run.ID, Text: text})
+		}
+	}
+	return out, total
+}
