@@ -52,7 +52,7 @@ func known(t *testing.T) map[string][]string {
 		"add-member.name": witnesses, "remove-member.name": witnesses, "replace-member.name": witnesses, "update-member.name": witnesses, "set-vote.name": witnesses,
 		"delete-config.name": {"pool/web", "host/db5"}, "confirm": {"web"}, "file": {"sites: [{name: east}]"},
 		"key": names("key", 100), "Idempotency-Key": names("key", 100), "Last-Event-ID": {"0", "50", "99999999"},
-		"problem.code": {"refused"}, "Traceparent": {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
+		"problem.code": {"refused"}, "read": {"/v1/status", "/v1/clusters/demo"}, "Traceparent": {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
 		"request": {string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request}))},
 	}
 }

@@ -63,7 +63,7 @@ var uses = map[string][]string{
 	"witness/zone":            {"dnsfailover"},
 	"witness/alert/condition": {"witness/drift"},
 	"witness/drift":           {"image/update", "hw"},
-	"witness/httpapi":         {"witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/recovery/report", "witness/drift", "hw", "fencing"},
+	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/recovery/report", "witness/drift", "hw", "fencing"},
 	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
 	"witness/metrics":         {"witness/backup", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},

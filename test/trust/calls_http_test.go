@@ -23,7 +23,7 @@ var httpInputs = map[string]string{
 	"set-vote": `{"vote":true}`, "update-member": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
 	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
 	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
-	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0",
+	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0", "follow-reads": "?read=/v1/status",
 	"report-backup": `{"host":"crm1"}`, "list-tasks": "?host=crm1", "end-task": `{"host":"crm1","text":"test"}`,
 	"invite": `{}`, "new-token": `{}`, "new-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
@@ -48,7 +48,7 @@ func (r *callsRig) httpDoor() door {
 		r.t.Fatal(text)
 	}
 	fill := strings.NewReplacer("{cluster}", "crm", "{lease}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
-		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{drill}", "nosuch", "{alert}", "1", "{run}", "1", "{kind}", "failover", "{year}", "2027", "{code}", "refused", "{execution}", fmt.Sprint(waits.Execution.ID), "{plan}", "rest", "{step}", "nosuch")
+		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{drill}", "nosuch", "{alert}", "1", "{run}", "1", "{kind}", "failover", "{year}", "2027", "{code}", "refused", "{execution}", fmt.Sprint(waits.Execution.ID), "{plan}", "rest", "{step}", "nosuch", "{$}", "", "{file...}", "app.js")
 	d := door{}
 	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {
 		method, path, _ := strings.Cut(fill.Replace(pattern), " ")

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -191,6 +192,7 @@ func (a *API) describe() {
 	cfg.OpenAPIPath = "" // see publish
 	h := humago.New(a.mux, cfg)
 	a.publish(h)
+	a.servePage()
 	h.UseMiddleware(a.around)
 	a.schemas = h.OpenAPI().Components.Schemas
 	for tag, rows := range a.operations() {
@@ -210,6 +212,7 @@ func (a *API) describe() {
 		}
 	}
 	a.mux.HandleFunc("/", a.notFound)
+	a.schemas.Schema(reflect.TypeFor[LiveEvent](), true, "") // the framework does not see into streams
 	schemas := a.schemas.Map()
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")

@@ -184,6 +184,9 @@ operations:
   follow-events:
     responses:
       "200": &events {description: "Server-sent events without a name. The id of each is its seq, its data an Event; one of kind gap says that some are lost.", content: *stream}
+  follow-reads:
+    responses:
+      "200": {description: "Server-sent events without a name or an id: first the answer to each read, then each that differs, and about every second a pulse.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
   follow-fence:
     responses:
       "200": *events

@@ -128,9 +128,7 @@ func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error
 		}
 	}
 	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "text/event-stream")
-		w.Header().Set("X-Accel-Buffering", "no") // proxies must not collect it
-		w.WriteHeader(http.StatusOK)
+		beginEvents(w)
 		if st.tell {
 			fmt.Fprintf(w, "id: %d\n\n", st.next-1) // a client that is gone is noticed below
 		}
@@ -155,6 +153,12 @@ func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error
 			}
 		}
 	})
+}
+
+func beginEvents(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // proxies must not collect it
+	w.WriteHeader(http.StatusOK)
 }
 
 // write sends what a state has beyond what was sent, after a gap if something is missing.

@@ -26,7 +26,7 @@ func (op *operation) target(s *witness.State, in any) access.Target {
 	return access.Target{Part: op.part}
 }
 
-// handler puts a function at the route of an operation: see reads, answers, raw and page.
+// handler puts a function at the route of an operation: see reads, answers, raw and plain.
 type handler func(a *API, h huma.API, op *operation, tag string)
 
 // body is an input or an output that is nothing but JSON.
@@ -96,8 +96,8 @@ func (a *API) around(ctx huma.Context, next func(huma.Context)) {
 	}
 }
 
-// page serves what is no JSON.
-func page(f http.HandlerFunc) handler {
+// plain serves what is no JSON.
+func plain(f http.HandlerFunc) handler {
 	return func(a *API, _ huma.API, op *operation, _ string) {
 		a.mux.HandleFunc(op.route, func(w http.ResponseWriter, r *http.Request) {
 			if !op.readInClear(r) {

@@ -159,6 +159,7 @@ func (a *API) operations() map[string][]operation {
 		"events": {
 			{id: "list-events", route: "GET /v1/events", may: access.MayRead, part: true, serve: reads(a.listEvents), summary: "What happened; with follow=1 the stream of /v1/events/stream"},
 			{id: "follow-events", route: "GET /v1/events/stream", may: access.MayRead, part: true, live: true, serve: raw(a.eventStream), summary: "Events as they happen, as server-sent events: id is the sequence number, data the event"},
+			{id: "follow-reads", route: "GET /v1/live", may: access.MayRead, part: true, live: true, serve: raw(a.live), summary: "The answers to several reads, and each change of them, as server-sent events"},
 		},
 		"audit": {
 			{id: "audit", route: "GET /v1/audit", may: access.MayRead, part: true, serve: reads(a.audit), summary: "How far the history is archived and signed"},
@@ -200,10 +201,10 @@ func (a *API) operations() map[string][]operation {
 			{id: "close-cluster", route: "POST /v1/access/close/{name}", may: access.MayGiveAccess, serve: answers(a.closeCluster), summary: "Let the programs of a cluster in only with a principal"},
 		},
 		"": { // not in the OpenAPI document
-			{id: "healthz", route: "GET /healthz", open: true, free: true, serve: page(healthz)},
-			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: page(a.readyz)},
-			{id: "problem", route: "GET /problems/{code}", open: true, free: true, serve: page(a.explainProblem)},
-			{id: "metrics", route: "GET /metrics", may: access.MayRead, serve: page(a.metrics)},
+			{id: "healthz", route: "GET /healthz", open: true, free: true, serve: plain(healthz)},
+			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: plain(a.readyz)},
+			{id: "problem", route: "GET /problems/{code}", open: true, free: true, serve: plain(a.explainProblem)},
+			{id: "metrics", route: "GET /metrics", may: access.MayRead, serve: plain(a.metrics)},
 		},
 	}
 }

@@ -147,6 +147,7 @@ var calls = map[string]struct {
 	"get-secrets":           {"/v1/secrets", "", readers},
 	"rotate-secrets":        {"/v1/secrets/rotate", `{"reason":"r"}`, admins},
 	"list-events":           {"/v1/events", "", everybody},
+	"follow-reads":          {"/v1/live?read=/v1/status", "", everybody},
 	"follow-events":         {"/v1/events/stream", "", everybody},
 	"audit":                 {"/v1/audit", "", everybody},
 	"audit-keys":            {"/v1/audit/keys", "", everybody},

@@ -74,6 +74,7 @@ type PlansBody struct {
 }
 
 type plansInput struct {
+	Declared bool `query:"declared" doc:"without the plan that each cluster has"`
 	Page
 	ReadInput
 }
@@ -87,7 +88,9 @@ func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (
 		all = append(all, PlanView{p.Name, p.Clusters, len(p.Steps) == 0, last[p.Name]})
 	}
 	for name := range s.Clusters() {
-		all = append(all, PlanView{name, []string{name}, true, last[name]})
+		if !in.Declared {
+			all = append(all, PlanView{name, []string{name}, true, last[name]})
+		}
 	}
 	all = slices.DeleteFunc(all, func(p PlanView) bool { return !seesAll(sees, p.Clusters) })
 	out.Plans, out.More = paged(all, in.Page, 0, func(p PlanView) string { return p.Name })

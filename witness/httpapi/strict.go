@@ -33,6 +33,9 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 	has := func(in, name string) bool {
 		return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.In == in && p.Name == name })
 	}
+	repeats := func(name string) bool {
+		return slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == name && p.Explode != nil && *p.Explode })
+	}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		add("query", err.Error())
@@ -40,7 +43,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if !has("query", name) {
 			add("query."+name, "unknown query parameter")
-		} else if why := notOnce(query[name]); why != "" {
+		} else if why := notOnce(query[name]); why != "" && !repeats(name) {
 			add("query."+name, why)
 		}
 	}

@@ -127,16 +127,21 @@ func (a *API) watch(w http.ResponseWriter, r *http.Request, serve http.HandlerFu
 			ans.send(w, r, ans.status == http.StatusOK && asks.has(ans))
 			return
 		}
-		rest := time.After(min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 5*lookEvery))
-		select {
-		case <-changed:
-		case <-time.After(lookEvery):
-		case <-ctx.Done():
-		}
-		select {
-		case <-rest:
-		case <-ctx.Done():
-		}
+		awaitChange(ctx, changed, min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 5*lookEvery))
+	}
+}
+
+// awaitChange returns when it is worth looking again, and not before a rest is over.
+func awaitChange(ctx context.Context, changed <-chan struct{}, rest time.Duration) {
+	rested := time.After(rest)
+	select {
+	case <-changed:
+	case <-time.After(lookEvery):
+	case <-ctx.Done():
+	}
+	select {
+	case <-rested:
+	case <-ctx.Done():
 	}
 }
 

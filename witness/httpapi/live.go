@@ -1,0 +1,141 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"quorate/witness/entry"
+)
+
+// A browser opens six connections to a host, and a screen of the page needs more reads than that. So one stream asks them all
+// again and again, as [API.watch] does with one, and sends what has changed.
+
+const (
+	liveRest   = 250 * time.Millisecond // between two looks, at least
+	liveClocks = 3 * time.Second        // an answer in which only clocks have moved is sent so often
+)
+
+type liveInput struct {
+	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"path and query of a read that has an ETag, such as /v1/clusters/demo; once for each"`
+}
+
+// LiveEvent is the data of an event in the stream of reads: what one of them answers now, or without read a pulse.
+type LiveEvent struct {
+	Meta
+	Now    entry.Time `json:"now" doc:"nanoseconds since the first entry of the log, as the times of phases and steps"`
+	Wall   int64      `json:"wall" doc:"Unix milliseconds, by the clock of this witness"`
+	Read   string     `json:"read,omitempty" doc:"as it was asked for"`
+	Status int        `json:"status,omitempty" doc:"of its answer"`
+	Body   any        `json:"body,omitempty" doc:"its JSON or its problem; a string for what is no JSON"`
+}
+
+// liveRead is one read of a stream, and what was last sent of it.
+type liveRead struct {
+	asked string
+	url   *url.URL
+	op    operation
+
+	status int
+	tag    string
+	rest   []byte
+	sent   time.Time
+}
+
+func (a *API) live(ctx context.Context, in *liveInput) (*huma.StreamResponse, error) {
+	var all []*liveRead
+	var faults []string
+	for _, asked := range in.Read {
+		if read := a.liveRead(asked); read != nil {
+			all = append(all, read)
+		} else {
+			faults = append(faults, fmt.Sprintf("%q", asked))
+		}
+	}
+	if len(faults) > 0 {
+		return nil, errorf(entry.CodeInvalid, "query.read: %s: name the path of a read that has an ETag, without index, wait or consistent; GET /openapi.json lists them", strings.Join(faults, ", "))
+	}
+	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) {
+		beginEvents(w)
+		if r.Method != http.MethodHead {
+			a.keepLive(w, r, all)
+		}
+	})
+}
+
+// liveRead returns nil for what is no plain read.
+func (a *API) liveRead(asked string) *liveRead {
+	u, err := url.ParseRequestURI(asked)
+	if err != nil || !strings.HasPrefix(asked, "/v1/") || u.Path != path.Clean(u.Path) || slices.ContainsFunc([]string{"index", "wait", "consistent", "follow"}, u.Query().Has) {
+		return nil
+	}
+	_, pattern := a.mux.Handler(&http.Request{Method: http.MethodGet, URL: u})
+	if op := a.routes[pattern]; op.watchable() {
+		return &liveRead{asked: asked, url: u, op: op}
+	}
+	return nil
+}
+
+// keepLive sends until the client or the server goes, or the client may read no more.
+func (a *API) keepLive(w http.ResponseWriter, r *http.Request, all []*liveRead) {
+	a.watchers.Add(1)
+	defer a.watchers.Add(-1)
+	ctx, pulsed := r.Context(), time.Time{}
+	for ctx.Err() == nil && !a.over(ctx, a.b.State()) {
+		changed, began := a.b.Changed(), time.Now()
+		var news []LiveEvent
+		for _, read := range all {
+			if body := a.look(r, read); body != nil {
+				news = append(news, LiveEvent{Read: read.asked, Status: read.status, Body: body})
+			}
+		}
+		rest := min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 3*lookEvery)
+		if len(news) == 0 && time.Since(pulsed) >= lookEvery {
+			news = []LiveEvent{{}}
+		}
+		for _, ev := range news {
+			pulsed = time.Now()
+			ev.Meta, ev.Now, ev.Wall = a.meta(a.b.State()), a.b.ElapsedAt(pulsed), pulsed.UnixMilli()
+			raw, err := json.Marshal(ev)
+			if err != nil {
+				return
+			}
+			fmt.Fprintf(w, "data: %s\n\n", raw) // a client that is gone is noticed below
+		}
+		if http.NewResponseController(w).Flush() != nil {
+			return
+		}
+		awaitChange(ctx, changed, max(rest, liveRest))
+	}
+}
+
+// look asks a read in the name of the stream's caller, and returns its answer if that is news.
+func (a *API) look(r *http.Request, read *liveRead) any {
+	if read.status == http.StatusForbidden { // each refusal is counted against the caller
+		return nil
+	}
+	ans, c := &answer{header: http.Header{}}, *callerOf(r.Context())
+	c.op, c.header = read.op, ans.header
+	r = r.WithContext(context.WithValue(r.Context(), callerKey{}, &c))
+	r.URL, r.Header = read.url, http.Header{}
+	a.mux.ServeHTTP(ans, r)
+
+	tag, rest := ans.header.Get("ETag"), ans.rest[max(0, bytes.Index(ans.rest, []byte(restBegins))):]
+	if ans.status == read.status && tag == read.tag && (time.Since(read.sent) < liveClocks || bytes.Equal(rest, read.rest)) {
+		return nil
+	}
+	read.status, read.tag, read.rest, read.sent = ans.status, tag, rest, time.Now()
+	if strings.Contains(ans.header.Get("Content-Type"), "json") {
+		return json.RawMessage(ans.rest)
+	}
+	return string(ans.rest)
+}

@@ -1,0 +1,70 @@
+package httpapi_test
+
+import (
+	"bufio"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/httpapi"
+	"quorate/witness/page"
+)
+
+// live opens the stream of some reads. next returns the body of the next answer to one of them, and its status.
+func (d *demo) live(header []string, reads ...string) (next func(read string) (string, int)) {
+	res := open(d.t, d.listen()+"/v1/live?"+url.Values{"read": reads}.Encode(), header...)
+	d.t.Cleanup(func() { _ = res.Body.Close() })
+	lines := bufio.NewScanner(res.Body)
+	return func(read string) (string, int) {
+		d.t.Helper()
+		for i := 0; i < 60 && lines.Scan(); i++ {
+			var ev httpapi.LiveEvent
+			if json.Unmarshal([]byte(strings.TrimPrefix(lines.Text(), "data: ")), &ev) == nil && ev.Read == read {
+				return string(must.Get(json.Marshal(ev.Body))(d.t)), ev.Status
+			}
+		}
+		d.t.Fatalf("nothing came of %q: %v", read, lines.Err())
+		return "", 0
+	}
+}
+
+func TestLiveSendsEachAnswerAndThenItsChanges(t *testing.T) {
+	d := newDemo(t)
+	const one, filtered, zone, absent = "/v1/clusters/demo", "/v1/clusters?health=failover,down", "/v1/dns/db.example.org", "/v1/clusters/none"
+	next := d.live(nil, one, filtered, zone, absent)
+	for _, want := range [][2]string{{one, `"word":"protected"`}, {filtered, `"clusters":[]`}, {zone, `"$ORIGIN`}, {absent, `"code":"not-found"`}} {
+		body, _ := next(want[0])
+		must.Contain(t, body, want[1])
+	}
+	d.loseHolder()
+	body, _ := next(filtered)
+	must.Contain(t, body, `"word":"failover"`)
+	next("") // a pulse, while nothing changes
+}
+
+func TestLiveTakesPlainReadsOnly(t *testing.T) {
+	d := newDemo(t)
+	for _, read := range []string{"/metrics", "/v1/live?read=/v1/status", "/v1/events/stream", "/v1/events?follow=1", "/v1/status?index=1", "/v1/../metrics", "/v1/backup/", "/v1/leader", "http://other/v1/status"} {
+		must.Contain(t, d.expect(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""), "name the path of a read")
+	}
+}
+
+func TestThePageIsServedUnderItsPolicy(t *testing.T) {
+	d := newDemo(t)
+	res, body := d.call("GET", "/", "")
+	must.Contain(t, body, "<title>Quorate</title>")
+	must.Equal(t, res.Header.Get("Content-Security-Policy"), page.Policy)
+	d.expect(http.StatusNotModified, "GET", "/", "", "If-None-Match", res.Header.Get("ETag"))
+	d.expect(http.StatusNotFound, "GET", "/page/none.js", "")
+
+	size := 0
+	for path := range page.Files() {
+		size += len(d.expect(http.StatusOK, "GET", path, "", "Accept-Encoding", "gzip"))
+	}
+	if t.Logf("%d files, %d bytes as they are sent", len(page.Files()), size); size > 60_000 {
+		t.Error("that is more than the 60,000 that the page may take")
+	}
+}

@@ -1,0 +1,83 @@
+// One cluster: how it is, what would happen now, and by what means; and the map of all that it stands on.
+import { h } from './lib/preact.js'
+import { amount, clusterLink, facts, html, joined, link, mark, moment, remedies, rules, Section, shell, span, Table, Title, toneOf } from './parts.js'
+import { startPlan } from './plan.js'
+import { runs } from './timeline.js'
+import { can, got, query, url, useLive } from './witness.js'
+
+export function Cluster({ names: [name] }) {
+  const base = url`/v1/clusters/${name}`
+  const { overview, explain, lag, history } = useLive({ overview: base + '/overview', explain: base + '/explain', lag: base + '/lag', history: base + '/history' })
+  const { cluster: c, lease, forecast, paths, names } = got(overview) ?? {}
+  const standbys = c?.members.filter(m => m.role != 'primary' && m.ready).map(m => m.name)
+  return html`
+    <${Title} text=${name} word=${c?.health.word}>${link(query('#/map', { cluster: name }), 'On the map')}<//>
+    <div class="pair">
+      <${Section} title="How it is" of=${overview} tone=${c && toneOf(c.health.word)} command=${shell('cluster', 'explain', name)}>${() => html`
+        <p class="lead">${c.health.why}</p>
+        ${c.run && html`<p>${mark(c.run.state)} ${link(url`#/clusters/${name}/runs/${c.run.id}`, `The timeline of this ${c.run.kind}`)}</p>`}
+        ${remedies(got(explain)?.do ?? c.health.do)}
+        ${facts({
+          Primary: c.holder ? c.holder + (c.held_for ? `, for ${span(Math.round(c.held_for))}` : '') : 'nobody', Epoch: `${c.epoch}`, Kind: c.kind,
+          Lease: c.pending_fence ? 'dead' : lease && span(lease.ttl) + (lease.left ? `, ${span(Math.round(lease.left))} left` : ''),
+        })}
+        <details><summary>The rules behind it</summary><p>${got(explain)?.sentence}</p>${rules(got(explain)?.findings)}</details>`}<//>
+      <${Section} title="What would happen now" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
+        <p class="lead">${forecast.sentence}</p>
+        ${forecast.findings.length > 0 && html`<details><summary>The rules that would decide</summary>${rules(forecast.findings)}</details>`}
+        <div class="row">${startPlan(can('switchover', name) && c.holder && !c.run, 'Switch over', `Switch over ${name}`, url`/v1/plans/${name}/executions`, ['switchover', name], standbys)}</div>`}<//>
+    </div>
+    ${c && html`
+      <div class="pair">
+        <${Section} title="Members" of=${overview}>${() => html`<${Table} rows=${c.members} id=${m => m.name} columns=${{
+          Member: m => html`${m.name} <small>${m.host && 'on ' + m.host}</small>`, Role: m => m.role,
+          State: m => html`${mark(m.fenced ? 'fenced' : m.ready ? 'ready' : 'unfit')} ${m.unfit || m.state}`,
+          Lag: m => m.role == 'replica' && m.lag != null && amount(m.lag, got(lag)?.unit ?? ''),
+        }} />`}<//>
+        <${Section} title="Lag" of=${lag} command=${shell('cluster', 'lag', name)}>${charts}<//>
+      </div>
+      <div class="pair">
+        <${Section} title="Fence paths" of=${overview} command=${shell('fence', 'test', c.holder_host || 'HOST')}>${() => html`
+          <${Table} rows=${paths} empty="No host is declared." columns=${{
+            Host: p => p.host, Device: p => p.device && html`${p.device} <small>${p.driver}</small>`, State: p => html`${mark(p.word)} ${p.text}`,
+          }} />`}<//>
+        <${Section} title="What DNS answers now" of=${overview} command=${names[0] && shell('dns', 'trace', names[0].name)}>${() => html`
+          <${Table} rows=${names} empty="It has no names in a zone of the witnesses." columns=${{
+            Name: n => html`<code>${n.name}</code>`, Answer: n => `${n.type} ${n.values.join(', ') || 'nothing'}`, TTL: n => span(n.ttl),
+          }} />`}<//>
+      </div>`}
+    <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({ runs: all }) =>
+      runs(all.map(r => ({ ...r, cluster: name, wall: r.phases?.[0]?.wall, outcome: r.state, seconds: r.outage_seconds })).reverse())}<//>`
+}
+
+// charts has one line for each member, all on one scale. A missing point is a gap, not a zero.
+function charts({ series, unit, step }) {
+  const points = series.flatMap(s => s.points), top = Math.max(1, ...points.map(p => p[1]))
+  const from = Math.min(...points.map(p => p[0])), to = Math.max(...points.map(p => p[0]))
+  if (!points.length) return html`<p>No standby has told this witness its position yet.</p>`
+  const line = all => all.map(([ms, value], i) =>
+    `${i && ms - all[i - 1][0] <= 1500 * step ? 'L' : 'M'}${(100 * (ms - from) / (to - from || 1)).toFixed(2)} ${(100 - 100 * value / top).toFixed(1)}h0`).join('')
+  return html`
+    ${series.filter(s => s.points.length).map(({ member, points }) => html`
+      <p class="spread"><b>${member}</b><small>last ${amount(points.at(-1)[1], unit)}, highest ${amount(Math.max(...points.map(p => p[1])), unit)}</small></p>
+      <svg class="chart" viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label="Lag of ${member} over ${span((to - from) / 1000)}"><path d=${line(points)} /></svg>`)}
+    <p class="spread"><small>${moment(from)}</small><small>${moment(to)}</small></p>`
+}
+
+// The witness lays the map out, so that a report has the same. Only shapes are taken from it, and only links within the page.
+const shapes = new Set('svg g a rect circle path text title'.split(' '))
+const draw = ({ tag, attrs, text, children }) => shapes.has(tag) && (attrs?.href ?? '#')[0] == '#' && h(tag, attrs, text, children?.map(draw))
+
+export function Drawing({ params }) {
+  const cluster = params.get('cluster'), site = params.get('site'), { map } = useLive({ map: query('/v1/map', { cluster, site }) })
+  return html`
+    <${Title} text=${cluster || site ? `Map of ${cluster || site}` : 'Map'}>
+      ${(cluster || site) && link('#/map', 'Everything')}${got(map)?.sites.filter(s => s != site).map(s => link(query('#/map', { site: s }), s))}
+    <//>
+    <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('map', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
+      html`<p>${text}</p><div class="drawing" tabindex="0" role="group" aria-label="The map">${draw(drawing)}</div>`}<//>
+    <${Section} title="Single points of failure" of=${map}>${({ single_points }) => html`
+      <${Table} rows=${single_points} empty="None, as far as sites, hosts and devices are declared." columns=${{
+        What: p => `${p.kind} ${p.name}`, 'If it fails': p => p.text, Clusters: p => p.clusters.length && joined(p.clusters.slice(0, 12).map(clusterLink).concat(p.clusters.length > 12 ? '…' : [])),
+      }} />`}<//>`
+}

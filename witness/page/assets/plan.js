@@ -1,0 +1,99 @@
+// The orders about plans and gates, and the screen of drills and their reports.
+import { action, simple } from './action.js'
+import { amount, clusterLink, html, joined, link, mark, moment, nanos, Section, shell, Table, Title } from './parts.js'
+import { can, got, known, may, url, useLive } from './witness.js'
+
+// gateActions are for a second person: not for who asked, nor for who has agreed already.
+export function gateActions({ execution, request, step, text, by, clusters, approved_by }) {
+  const second = can('approve', ...clusters) && (known.session.open || ![by, ...approved_by ?? []].includes(known.session.name))
+  return ['Approve', 'Deny'].map(label => {
+    const verb = label.toLowerCase()
+    return action(second, label, !execution ? simple(`${label} request ${request}`, text, `/v1/requests/${request}/${verb}`, 'fence', verb, request) : {
+      title: `${label} gate ${step} of execution ${execution}`, text, command: () => ['execution', verb, execution, '--step', step],
+      async send(_, post) { await post(`/v1/executions/${execution}/${verb}`, { step }) },
+    })
+  })
+}
+
+export function executionActions(e, clusters) {
+  const { id } = e, allowed = can('switchover', ...clusters), path = '/v1/executions/' + id, running = e.state == 'running'
+  const order = (label, text) => simple(`${label} execution ${id}`, text, `${path}/${label.toLowerCase()}`, 'execution', label.toLowerCase(), id)
+  return [
+    action(allowed && running && !e.paused, 'Pause', order('Pause', 'Steps that run go on to their end, and clients are not left waiting. Then no further step begins.')),
+    action(allowed && running && e.paused, 'Resume', order('Resume', 'The next steps begin.')),
+    // A witness takes this one without a quorum, too: that is when it is needed most.
+    action(may('switchover', ...clusters) && !known.lost && running, 'Abort', {
+      title: `Abort execution ${id}`, text: 'No further step begins, and clients are let through again.',
+      fields: (_, set) => html`<label><input type="checkbox" onChange=${set('rollback')} /> Move the clusters back to where they were</label>`,
+      command: ({ rollback }) => ['execution', 'abort', id, rollback && '--rollback'],
+      async send({ rollback }, post) { await post(path + '/abort', { rollback }) },
+    }),
+    startPlan(allowed && e.state == 'completed' && !e.drill && e.aims?.some(a => a.to), 'Go back', `Go back from execution ${id}`, path + '/back', ['execution', 'back', id]),
+  ]
+}
+
+// startPlan shows a dry run, and starts exactly that: if the plan or a holder has changed meanwhile, the witness refuses.
+// The key makes one execution of a request that is sent twice.
+export const startPlan = (allowed, label, title, path, command, targets) => action(allowed, label, {
+  title, text: 'Clients cannot write for a moment.',
+  fields: (_, set) => targets && html`<label class="field">To<select onChange=${set('to')}>
+    <option value="">the best standby</option>${targets.map(name => html`<option>${name}</option>`)}
+  </select></label>`,
+  command: ({ to }) => [...command, ...to ? ['--to', to] : []],
+  preview: async ({ to }, post) => ({ ...await post(path, { to, dry_run: true }), key: crypto.getRandomValues(new Uint32Array(4)).join('-') }),
+  show: ({ execution: e, forecasts, before }) => html`
+    <${Table} rows=${e.aims} columns=${{
+      Cluster: a => a.cluster, Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
+      'Behind by': a => { const f = forecasts?.find(f => f.cluster == a.cluster)?.expected; return f && (f.unfit || (f.timed ? nanos(f.lag) : amount(f.lag_bytes, 'bytes'))) },
+    }} />
+    <p>Steps: ${e.steps.map(s => s.id).join(', ')}.${before?.length > 0 && ` Before, it took ${before.map(nanos).join(', ')}.`}</p>
+    ${[...e.gates ?? [], ...e.steps.flatMap(s => s.outcome?.findings ?? [])].filter(f => f.verdict == 'no').map(f => html`<p class="fault">${f.text} (${f.rule})</p>`)}`,
+  async send({ to }, post, { execution, key }) {
+    return '#/executions/' + (await post(path, { to, hash: execution.hash }, { 'Idempotency-Key': key })).execution.id
+  },
+})
+
+// A report is a file to keep: the browser saves its signed bytes as they are.
+export const report = id => html`<a href="/v1/reports/${id}?format=html" download="report-${id}.html">Signed report</a>`
+
+const held = r => ['passed', 'failed', 'aborted'].includes(r.verdict)
+const verdict = r => r && html`${held(r) ? link('#/executions/' + r.id, mark(r.verdict)) : mark(r.verdict)} ${r.why}`
+
+function drillActions({ name, kind, clusters, from, running }) {
+  const path = url`/v1/drills/${name}`
+  return !running && can('switchover', ...clusters) && html`<div class="row">
+    ${action(kind != 'witness-loss' || may('witnesses'), 'Run', {
+      title: `Run drill ${name}`, text: `This ${kind} is real, and begins now.`, command: () => ['drill', 'run', name],
+      send: async (_, post) => '#/executions/' + (await post(path + '/run')).id,
+    })}
+    ${action(from > 0, 'Skip', {
+      title: `Skip drill ${name}`, text: `Its date of ${moment(from)} is left out.`, command: () => ['drill', 'skip', name],
+      async send(_, post) { await post(path + '/skip', { from }) },
+    })}
+  </div>`
+}
+
+export function Drills() {
+  const { drills, history, plans } = useLive({ drills: '/v1/drills', history: may('read') && '/v1/drills/history', plans: '/v1/plans?declared=true' })
+  const some = names => names.length > 0 && joined(names.slice(0, 8).map(clusterLink).concat(names.length > 8 ? `${names.length - 8} more` : []))
+  return html`
+    <${Title} text="Drills and reports" />
+    <${Section} title="Calendar" of=${drills} command="witnessctl drill list">${body => html`
+      <${Table} rows=${body.drills} id=${d => d.name} empty="No drill is declared, so nothing shows that a recovery works before it has to." columns=${{
+        Drill: d => html`${d.name} <small>${d.kind}</small>`, Clusters: d => some(d.clusters),
+        Next: d => d.running ? link('#/executions/' + d.running, mark('running')) : [moment(d.from) || 'by hand', d.held].filter(Boolean).join(': '),
+        Last: d => verdict(d.last) || 'never', Actions: drillActions,
+      }} />`}<//>
+    ${may('read') && html`<${Section} title="Results" of=${history} command="witnessctl drill history">${({ results, not_tested, year }) => html`
+      <${Table} rows=${results?.toSorted((a, b) => b.id - a.id).slice(0, 50)} id=${r => r.id} empty="No drill has been held." columns=${{
+        When: r => moment(r.wall), Drill: r => r.drill, Result: verdict, 'Recovery time': r => r.measured && nanos(r.recovery_time),
+        Loss: r => r.counted && `${r.lost ?? 0} transactions, ${nanos(r.lost_time)}`, Report: r => held(r) && report(r.id),
+      }} />
+      ${not_tested?.length > 0 && html`<p><b>Not tested in ${year}:</b> ${not_tested.slice(0, 20).join('; ')}${not_tested.length > 20 && `; and ${not_tested.length - 20} more`}</p>`}
+      <p><a href="/v1/annual-reports/${year}?format=html" download="drills-${year}.html">Signed report of ${year}</a>, as by <code>${shell('report', '--year', year)}</code></p>`}<//>`}
+    <${Section} title="Plans" of=${plans} command="witnessctl plan list">${body => html`
+      <${Table} rows=${body.plans} id=${p => p.name} empty="Each cluster has its own, which its switchover runs. No other is declared." columns=${{
+        Plan: p => p.name, Clusters: p => some(p.clusters), Last: p => p.last && link('#/executions/' + p.last, `execution ${p.last}`),
+        Actions: p => startPlan(can('switchover', ...p.clusters), 'Run', `Run plan ${p.name}`, url`/v1/plans/${p.name}/executions`, ['plan', 'run', p.name], [...new Set(known.members.map(m => m.site).filter(Boolean))]),
+      }} />`}<//>`
+}

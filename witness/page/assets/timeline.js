@@ -1,0 +1,115 @@
+// What happened and why: the phases of a failover and the steps of a plan as bars, each of which opens to its rules.
+import { clusterLink, count, facts, html, link, Mark, mark, moment, nanos, person, rules, Section, shell, span, Table, Title, toneOf } from './parts.js'
+import { executionActions, gateActions, report } from './plan.js'
+import { got, known, may, url, useLive } from './witness.js'
+
+export const runs = rows => html`<${Table} rows=${rows} id=${r => r.cluster + r.id} empty="There has been none." columns=${{
+  Began: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, moment(r.wall) || 'just now'), What: r => `${r.kind} of ${r.cluster}`,
+  Outcome: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, mark(r.outcome)), Primary: r => `${r.from || 'nobody'} → ${r.to || '?'}`, Outage: r => r.seconds && span(r.seconds),
+}} />`
+
+const stateOf = e => e.paused && !e.ended ? 'paused' : e.state
+const named = e => e.drill ? `drill ${e.drill}` : `plan ${e.plan}`
+
+export function Timelines() {
+  const { all, executions } = useLive({ all: '/v1/runs', executions: '/v1/executions' })
+  return html`
+    <${Title} text="Timeline" />
+    <${Section} title="Failovers and switchovers" of=${all} command="witnessctl cluster history">${body => runs(body.runs)}<//>
+    <${Section} title="Plans and drills" of=${executions} command="witnessctl execution list">${body => html`
+      <${Table} rows=${body.executions} id=${e => e.id} empty="There has been none." columns=${{
+        Began: e => link('#/executions/' + e.id, moment(e.wall)), What: named, Outcome: e => link('#/executions/' + e.id, mark(stateOf(e))),
+        By: e => person(e.who), Took: e => e.ended && nanos(e.ended - e.began),
+      }} />`}<//>`
+}
+
+// bars draws rows on one scale of time. A row has a name, a tone, a text and a reason, and from and to if it has begun.
+function bars(rows) {
+  const begun = rows.filter(r => r.from != null), start = Math.min(...begun.map(r => r.from)), total = Math.max(...begun.map(r => r.to)) - start || 1
+  return html`<ol class="list steps">${rows.map(({ name, tone, text, reason, from, to }, i) => html`<li key=${name + i}><details>
+    <summary>
+      <span><${Mark} tone=${tone}>${name}<//></span>
+      <span class="took">${to > from && nanos(to - from)}</span>
+      <svg class="bar ${tone}" aria-hidden="true">${from != null && html`
+        <rect x="${Math.min(99.3, 100 * (from - start) / total)}%" width="${Math.max(0.7, 100 * (to - from) / total)}%" height="100%" />`}</svg>
+      <span>${text}</span>
+    </summary>
+    <div>${reason}</div>
+  </details></li>`)}</ol>`
+}
+
+export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} columns=${{
+  When: e => moment(e.wall), Level: e => e.level != 'info' && mark(e.level),
+  What: e => html`${e.text} ${e.execution && link('#/executions/' + e.execution, 'timeline')}`,
+  Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code>${e.rule}</code>`,
+}} />`
+
+const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', 'unproven-release': 'warn', writable: 'good', granted: 'good' }
+
+export function Run({ names: [name, id] }) {
+  const { one } = useLive({ one: url`/v1/clusters/${name}/runs/${id}` }), run = got(one)?.run, phases = run?.phases ?? []
+  // A bar is the time that led up to its phase, as witnessctl draws it.
+  const rows = phases.map((p, i) => ({
+    name: p.name, tone: phaseTones[p.name] ?? 'busy', text: p.text, from: phases[Math.max(0, i - 1)].at, to: p.at,
+    reason: html`<p><small>${moment(p.wall)}, log entry ${p.index}</small></p>
+      ${events(run.events.filter(e => e.index == p.index))}${['lease-dead', 'decided', 'held', 'unproven'].includes(p.name) && rules(run.rules)}`,
+  }))
+  if (rows.length && ['running', 'held'].includes(run.state)) {
+    const from = phases.at(-1).at
+    rows.push({ name: 'now', tone: toneOf(run.state), text: `it is ${run.state}`, from, to: Math.max(from, known.pulse.now), reason: link(url`#/clusters/${name}`, 'What it waits for') })
+  }
+  return html`
+    <${Title} text="${run ? run.kind[0].toUpperCase() + run.kind.slice(1) : 'Timeline'} of ${name}" word=${run?.state} />
+    <${Section} title="Phases" of=${one} command=${shell('cluster', 'history', name, '--run', id)}>${() => html`
+      ${facts({
+        Cluster: clusterLink(name), Primary: `${run.from || 'nobody'} → ${run.to || '?'}`, Epoch: run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''), Began: moment(phases[0]?.wall),
+        'Clients could not write for': run.outage_seconds && span(run.outage_seconds) + (run.outage_within_seconds >= 0.1 ? `, or up to ${span(run.outage_within_seconds)} less` : ''),
+        'Asked for by': run.by ? person(run) : 'nobody: the witnesses decided',
+      })}
+      ${bars(rows)}`}<//>`
+}
+
+// step is the row of a step of a plan.
+function step(s, waiting) {
+  const { text, rule, findings, measured: m } = s.outcome ?? {}, waits = s.kind == 'approve' && s.state == 'running'
+  return {
+    name: s.id, tone: toneOf(waits ? 'waiting' : s.state), text: [s.state, text || waiting?.[s.id] || s.text].filter(Boolean).join(': '),
+    from: s.began, to: s.ended || Math.max(s.began, known.pulse.now),
+    reason: html`
+      ${facts({
+        Kind: [s.kind, s.action, s.until].filter(Boolean).join(' '), Cluster: s.cluster && clusterLink(s.cluster), Target: s.target || s.host || s.endpoint, After: s.needs?.join(', '),
+        'Time-out': s.timeout, 'If it fails': s.on_failure, Undoes: s.undoes, 'Refused by': rule && html`<code>${rule}</code>`, ...measures(m),
+      })}
+      ${s.approvals?.map(a => html`<p>${a.deny ? 'Denied' : 'Approved'} after ${nanos(a.at - s.began)} by ${person(a.who)}</p>`)}
+      ${rules([...s.gates ?? [], ...findings ?? []])}`,
+  }
+}
+
+const measures = m => m && {
+  'Recovery time': m.recovery_time && `${nanos(m.recovery_time)} ± ${nanos(m.resolution)}`,
+  Loss: m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${nanos(m.loss.time)}`,
+}
+
+export function Execution({ names: [id] }) {
+  const { one } = useLive({ one: '/v1/executions/' + id }), { execution: e, waiting } = got(one) ?? {}
+  const clusters = e?.aims?.map(a => a.cluster) ?? [], measured = aim => measures(e.steps.findLast(s => s.cluster == aim.cluster && s.outcome?.measured)?.outcome.measured)
+  return html`
+    <${Title} text=${e ? `Execution ${id} of ${named(e)}` : `Execution ${id}`} word=${e && stateOf(e)} />
+    ${e?.steps.filter(s => s.kind == 'approve' && s.state == 'running').map(s => html`<section key=${s.id} class="toned warn">
+      <h2>Gate ${s.id} waits for an approval</h2><p class="lead">${s.text}</p><p>${waiting?.[s.id]}</p>
+      <div class="row">${gateActions({ execution: id, step: s.id, text: s.text, by: e.who.principal, clusters, approved_by: s.approvals?.map(a => a.who.principal) })}</div>
+    </section>`)}
+    ${e?.why && html`<section class="toned ${toneOf(e.state)}"><h2>Why it did not complete</h2><p class="lead">${e.why}</p><p>${e.way_out}</p></section>`}
+    <${Section} title="Steps" of=${one} command=${shell('execution', 'show', id, '--follow')}>${() => html`
+      ${facts({
+        Began: moment(e.wall), Took: nanos(Math.max(0, (e.ended || known.pulse.now) - e.began)), 'Started by': person(e.who), Mode: e.mode, Overridden: e.override?.join(', '),
+        'Paused by': stateOf(e) == 'paused' && person(e.paused), 'Way back of': e.back_of && link('#/executions/' + e.back_of, `execution ${e.back_of}`),
+      })}
+      <div class="row">${executionActions(e, clusters)}${e.ended && may('read') && report(id)}</div>
+      ${bars(e.steps.map(s => step(s, waiting)))}
+      ${e.gates?.length > 0 && html`<details><summary>The rules by which it could start</summary>${rules(e.gates)}</details>`}`}<//>
+    ${clusters.length > 0 && html`<section><h2>Objectives, and what was measured</h2><${Table} rows=${e.aims} columns=${{
+      Cluster: a => clusterLink(a.cluster), Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
+      'Objective: back in': a => a.rto && nanos(a.rto), 'Recovery time': a => measured(a)?.['Recovery time'], 'Objective: loss': a => a.rpo != null && nanos(a.rpo), Loss: a => measured(a)?.Loss,
+    }} /></section>`}`
+}

@@ -1,0 +1,27 @@
+package page_test
+
+import (
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/page"
+)
+
+// A browser would find an import only when it has the file that names it: one round trip for each level.
+func TestThePageNamesEveryModuleAndEveryImportIsThere(t *testing.T) {
+	files := page.Files()
+	for url, f := range files {
+		if !strings.HasSuffix(url, ".js") {
+			continue
+		}
+		must.Contain(t, string(files["/"].Bytes), `"`+url+`"`)
+		for _, from := range regexp.MustCompile(`from ?['"]([^'" ]+\.js)['"]`).FindAllSubmatch(f.Bytes, -1) {
+			if _, ok := files[path.Join(path.Dir(url), string(from[1]))]; !ok {
+				t.Errorf("%s imports %s, which is not there", url, from[1])
+			}
+		}
+	}
+}
