@@ -47,7 +47,7 @@ export function Cluster({ names: [name] }) {
           }} />`}<//>
       </div>`}
     <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({ runs: all }) =>
-      runs(all.map(r => ({ ...r, cluster: name, wall: r.phases?.[0]?.wall, outcome: r.state, seconds: r.outage_seconds })).reverse())}<//>`
+      runs(all.map(r => ({ ...r, cluster: name, wall: r.phases?.[0]?.wall, outcome: r.state })).reverse())}<//>`
 }
 
 // charts has one line for each member, all on one scale. A missing point is a gap, not a zero.

@@ -20,9 +20,11 @@ export function Now() {
       ${now.attention_total > now.attention.length && html`<p>${now.attention_total - now.attention.length} more: <code>witnessctl doctor</code> lists all.</p>`}
       <${Table} rows=${now.alerts} columns=${{
         'Open alert': a => link('#/alerts/' + a.id, a.text), Severity: a => mark(a.severity), 'Seen to by': a => a.acknowledged_by || 'nobody yet',
-      }} />`}<//>
+      }} />
+      ${now.alerts_total > now.alerts.length && html`<p>${now.alerts_total - now.alerts.length} more: <code>witnessctl alert list</code> lists all.</p>`}`}<//>
     ${now?.running.length > 0 && html`<section class="toned busy"><h2>Under way</h2><ul class="list">${now.running.map(r => html`
-      <li>${mark('running')} ${link(r.execution ? '#/executions/' + r.execution : url`#/clusters/${r.cluster}/runs/${r.run}`, r.text)}</li>`)}</ul></section>`}
+      <li>${mark('running')} ${link(r.execution ? '#/executions/' + r.execution : url`#/clusters/${r.cluster}/runs/${r.run}`, r.text)}</li>`)}</ul>
+      ${now.running_total > now.running.length && html`<p>And ${now.running_total - now.running.length} more.</p>`}</section>`}
     <${Section} title="Services" of=${overview} command="witnessctl watch">${() => services(now, filter, setFilter)}<//>
     <${Section} title="Witnesses" of=${overview} command="witnessctl status">${() => html`<div class="pair">
       <div><p>${mark(now.witnesses.word)} ${now.witnesses.why}</p><${Table} rows=${now.members} columns=${{
@@ -49,7 +51,7 @@ const objectives = ({ rto, rpo }) => [rto != null && `back in ${span(rto)}`, rpo
 // drilled is what the last drill measured, with a mark that leads to it.
 function drilled({ drill, rto, rpo }) {
   if (!drill) return (rto != null || rpo != null) && 'never tested'
-  const verdict = mark(drill.result == 'passed' && !drill.met ? 'exceeded' : drill.result)
+  const verdict = mark(drill.result)
   return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill)} <small>${ago(drill.wall)} ago</small>`
 }
 

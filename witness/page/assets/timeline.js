@@ -5,7 +5,7 @@ import { got, known, may, url, useLive } from './witness.js'
 
 export const runs = rows => html`<${Table} rows=${rows} id=${r => r.cluster + r.id} empty="There has been none." columns=${{
   Began: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, moment(r.wall) || 'just now'), What: r => `${r.kind} of ${r.cluster}`,
-  Outcome: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, mark(r.outcome)), Primary: r => `${r.from || 'nobody'} → ${r.to || '?'}`, Outage: r => r.seconds && span(r.seconds),
+  Outcome: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, mark(r.outcome)), Primary: r => `${r.from || 'nobody'} → ${r.to || '?'}`, Outage: r => r.outage_seconds && span(r.outage_seconds),
 }} />`
 
 const stateOf = e => e.paused && !e.ended ? 'paused' : e.state
