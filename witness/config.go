@@ -271,7 +271,7 @@ func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 }
 
 // Risks returns, by host, what a single failure would take away from its fencing.
-func (c *Config) Risks() map[string][]string {
+func (c *Config) Risks() map[string][]host.Risk {
 	powers := map[string][]string{} // device → witnesses
 	for _, w := range c.Witnesses {
 		for _, d := range w.PoweredBy {
@@ -286,8 +286,8 @@ func (c *Config) Warnings() []host.Fault {
 	risks := c.Risks()
 	out := append(host.OpenDoors(c.Devices), member.PlacementWarnings(c.Witnesses)...)
 	for i := range c.Hosts {
-		for _, text := range risks[c.Hosts[i].Name] {
-			out = append(out, host.Fault{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: text})
+		for _, r := range risks[c.Hosts[i].Name] {
+			out = append(out, host.Fault{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: r.Text})
 		}
 	}
 	return out

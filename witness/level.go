@@ -72,6 +72,9 @@ func (c *Config) needsOwn() int {
 	if !c.Alerts.IsZero() || len(c.Receivers)+len(c.Checks) > 0 {
 		return alert.Level
 	}
+	if slices.ContainsFunc(c.Hosts, func(h host.Host) bool { return len(h.Feeds)+len(h.Uplinks) > 0 }) {
+		return 2
+	}
 	if c.Backup.declared() || slices.ContainsFunc(c.Witnesses, func(w member.WitnessSpec) bool { return w.Needs() > 1 }) {
 		return 2
 	}

@@ -63,7 +63,7 @@ var uses = map[string][]string{
 	"witness/zone":            {"dnsfailover"},
 	"witness/alert/condition": {"witness/drift"},
 	"witness/drift":           {"image/update", "hw"},
-	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/recovery/report", "witness/drift", "hw", "fencing"},
+	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
 	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
 	"witness/metrics":         {"witness/backup", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},
@@ -88,6 +88,8 @@ var uses = map[string][]string{
 	"witness/cluster/lease/guard":         {"hw"},
 
 	"witness/alert/check": {"fencing", "dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/synthetic"}, // it has no clients of its own
+
+	"witness/recovery/report": {"witness/topology"},
 
 	"witness/recovery/drain":     {"fencing"}, // endpoints read their settings as devices do
 	"witness/recovery/haproxy":   {"fencing"},

@@ -33,6 +33,10 @@ type Host struct {
 	Site      string      `json:"site,omitempty" yaml:"site,omitempty"`
 	Addresses []string    `json:"addresses" yaml:"addresses"`
 	Fence     []FenceStep `json:"fence,omitempty" yaml:"fence,omitempty"`
+
+	// For the map; from feature level 2 on. One of each list is enough for the host.
+	Feeds   []string `json:"feeds,omitempty" yaml:"feeds,omitempty"`     // of power
+	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"` // switches, lines or providers through which it is reached
 }
 
 // FenceStep puts a device into a fencing level. Levels are tried in ascending

@@ -7,12 +7,20 @@ import (
 	"strings"
 )
 
+// Risk is one thing on which the fencing of a host hangs.
+type Risk struct {
+	Kind  string // of the thing: device, feed or site
+	Name  string
+	Other string // the witness or other host that Text names; "" if none
+	Text  string // what follows from its failure, and what to do
+}
+
 // Risks returns, by host, what a single failure would take away from its
 // fencing, as far as it can be seen from what is declared: feeds and sites of
 // devices, and what powers the witnesses. They are warnings: none of them keeps
 // a configuration from being applied. powers has the witnesses that each device powers.
-func Risks(declared []Device, hosts []Host, powers map[string][]string) map[string][]string {
-	out := map[string][]string{}
+func Risks(declared []Device, hosts []Host, powers map[string][]string) map[string][]Risk {
+	out := map[string][]Risk{}
 	devices := make(map[string]*Device, len(declared))
 	for i := range declared {
 		devices[declared[i].Name] = &declared[i]
@@ -20,14 +28,14 @@ func Risks(declared []Device, hosts []Host, powers map[string][]string) map[stri
 	shared := users(hosts)
 	for i := range hosts {
 		h := &hosts[i]
-		texts := h.risks(devices, powers)
+		found := h.risks(devices, powers)
 		for _, f := range h.Fence {
 			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !passive[d.Driver] {
-				texts = append(texts, fmt.Sprintf("%s is a fence device of %s too: what it says about one machine would be taken for a proof about the other; give each host a device of its own", f.Device, other))
+				found = append(found, Risk{"device", f.Device, other, fmt.Sprintf("%s is a fence device of %s too: what it says about one machine would be taken for a proof about the other; give each host a device of its own", f.Device, other)})
 			}
 		}
-		if len(texts) > 0 {
-			out[h.Name] = texts
+		if len(found) > 0 {
+			out[h.Name] = found
 		}
 	}
 	return out
@@ -63,8 +71,8 @@ func users(hosts []Host) map[string]pair {
 	return out
 }
 
-func (h *Host) risks(devices map[string]*Device, powers map[string][]string) []string {
-	var out, feeds, sites []string
+func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (out []Risk) {
+	var feeds, sites []string
 	all := len(h.Fence) > 0
 	for _, f := range h.Fence {
 		d := devices[f.Device]
@@ -72,7 +80,7 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) []s
 			return nil
 		}
 		for _, w := range powers[d.Name] {
-			out = append(out, fmt.Sprintf("device %s, which powers %s off, powers witness %s too: a fence would take a vote away; feed the witness from elsewhere", d.Name, h.Name, w))
+			out = append(out, Risk{"device", d.Name, w, fmt.Sprintf("device %s, which powers %s off, powers witness %s too: a fence would take a vote away; feed the witness from elsewhere", d.Name, h.Name, w)})
 		}
 		all = all && d.Site != ""
 		if d.Feed != "" && !slices.Contains(feeds, d.Feed) {
@@ -84,13 +92,13 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) []s
 	}
 	fed := h.fedDevices(devices)
 	if len(fed) > 1 && len(feeds) == 1 {
-		out = append(out, fmt.Sprintf("%s hang on one feed, %s: when it fails, none of them can prove %s off; put one of them on another feed", strings.Join(fed, " and "), feeds[0], h.Name))
+		out = append(out, Risk{"feed", feeds[0], "", fmt.Sprintf("%s hang on one feed, %s: when it fails, none of them can prove %s off; put one of them on another feed", strings.Join(fed, " and "), feeds[0], h.Name)})
 	}
 	if all && len(sites) == 1 {
-		out = append(out, fmt.Sprintf("every fence device of %s is reached through site %s: when that is cut off, nobody can prove it off; add a way that does not go through it, or self-fencing", h.Name, sites[0]))
+		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf("every fence device of %s is reached through site %s: when that is cut off, nobody can prove it off; add a way that does not go through it, or self-fencing", h.Name, sites[0])})
 	}
 	if len(h.Fence) == 1 {
-		out = append(out, fmt.Sprintf("%s is the only fence device of %s: when it does not answer, only a person can prove it off; add a second level", h.Fence[0].Device, h.Name))
+		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf("%s is the only fence device of %s: when it does not answer, only a person can prove it off; add a second level", h.Fence[0].Device, h.Name)})
 	}
 	return out
 }

@@ -29,6 +29,7 @@ import (
 	"quorate/witness/host"
 	"quorate/witness/manifest"
 	"quorate/witness/recovery/report"
+	"quorate/witness/topology"
 	"quorate/witness/zone"
 )
 
@@ -156,6 +157,7 @@ type API struct {
 	surveys  surveys
 
 	positions positions
+	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of
 
 	schemas huma.Registry
 

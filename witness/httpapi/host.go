@@ -142,7 +142,10 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		}
 		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.Fencers(spec.Name)), list(st.Paths)
 		hv.Trust = list(st.Trust)
-		hv.TakesOff, hv.Warnings = seconds(st.Baseline()), list(risks[spec.Name])
+		hv.TakesOff, hv.Warnings = seconds(st.Baseline()), []string{}
+		for _, r := range risks[spec.Name] {
+			hv.Warnings = append(hv.Warnings, r.Text)
+		}
 		if a.opts.FenceWarnings != nil {
 			hv.Warnings = append(hv.Warnings, a.opts.FenceWarnings(spec.Name)...)
 		}

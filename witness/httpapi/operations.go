@@ -55,6 +55,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "overview", route: "GET /v1/overview", may: access.MayRead, part: true, serve: reads(a.overview), summary: "The first screen: what needs a person, what is under way, and the services, the worst first"},
 			{id: "list-members", route: "GET /v1/members", may: access.MayRead, part: true, serve: reads(a.listMembers), summary: "The witnesses"},
 			{id: "check-members", route: "GET /v1/members/check", may: access.MayRead, serve: reads(a.checkMembers), summary: "What a single failure would take from the witnesses"},
+			{id: "map", route: "GET /v1/map", may: access.MayRead, part: true, serve: reads(a.getMap), summary: "Sites, hosts, power, networks and dependencies as a drawing, with the single points of failure"},
 			{id: "add-member", route: "POST /v1/members", may: access.MayWitnesses, serve: answers(a.addMember), absent: alone, summary: "Take a witness in"},
 			{id: "remove-member", route: "DELETE /v1/members/{name}", may: access.MayWitnesses, serve: answers(a.removeMember), absent: alone, summary: "Take a witness out for good"},
 			{id: "replace-member", route: "POST /v1/members/{name}/replace", may: access.MayWitnesses, serve: answers(a.replaceMember), absent: alone, summary: "Take a witness in, and another one out"},

@@ -105,6 +105,7 @@ var calls = map[string]struct {
 	"set-vote":              {"/v1/members/w4/vote", `{"vote":true}`, admins},
 	"update-member":         {"/v1/members/w4/address", `{"peer":"10.0.0.4:7400"}`, admins},
 	"check-members":         {"/v1/members/check", "", readers},
+	"map":                   {"/v1/map", "", everybody},
 	"move-leader":           {"/v1/leader", `{"to":"w2"}`, admins},
 	"list-clusters":         {"/v1/clusters", "", everybody},
 	"get-cluster":           {"/v1/clusters/demo", "", readers},

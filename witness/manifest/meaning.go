@@ -20,6 +20,8 @@ var meanings = map[string]string{
 	"-hosts":          "it is powered off by nobody, and no name has its addresses",
 	"hosts.site":      "placement, access by site and the answers for clients near by follow it",
 	"hosts.addresses": "DNS names of what runs on it have the new addresses at once",
+	"hosts.feeds":     "only the map and its single points follow it",
+	"hosts.uplinks":   "only the map and its single points follow it",
 	"hosts.fence":     "it is powered off in these ways from now on; `witnessctl fence test HOST` says whether they work",
 
 	"+clusters":                "the witnesses decide who leads it, from now on",

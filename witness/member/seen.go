@@ -44,8 +44,8 @@ func Peers(members []NodeMember) (addrs []string) {
 	return addrs
 }
 
-// spec returns what is declared of the witness; what is not declared of its site is what it says itself.
-func (m *NodeMember) spec(declared []WitnessSpec) WitnessSpec {
+// Spec returns what is declared of the witness; what is not declared of its site is what it says itself.
+func (m *NodeMember) Spec(declared []WitnessSpec) WitnessSpec {
 	for _, w := range declared {
 		if w.Name == m.Name {
 			w.Site = cmp.Or(w.Site, m.Site)
@@ -56,7 +56,7 @@ func (m *NodeMember) spec(declared []WitnessSpec) WitnessSpec {
 }
 
 // SiteBy returns its declared site, or else the one that it says.
-func (m *NodeMember) SiteBy(declared []WitnessSpec) string { return m.spec(declared).Site }
+func (m *NodeMember) SiteBy(declared []WitnessSpec) string { return m.Spec(declared).Site }
 
 // PlacementOf is [Placement] for the members that vote.
 func PlacementOf(members []NodeMember, declared []WitnessSpec, heartbeat time.Duration) []PlacementRisk {
@@ -64,7 +64,7 @@ func PlacementOf(members []NodeMember, declared []WitnessSpec, heartbeat time.Du
 	trips, impaired := RoundTrips{}, []string(nil)
 	for i := range members {
 		if m := &members[i]; m.Voter {
-			specs, trips[m.Name] = append(specs, m.spec(declared)), m.Trips
+			specs, trips[m.Name] = append(specs, m.Spec(declared)), m.Trips
 			if m.Impaired != nil {
 				impaired = append(impaired, m.Name)
 			}

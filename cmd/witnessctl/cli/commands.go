@@ -10,6 +10,6 @@ func commands(a *app) []command {
 		a.statusCommand(), a.wordsCommand(), a.doctorCommand(), a.watchCommand(), a.clusterCommand(), a.switchoverCommand(), a.planCommand(), a.executionCommand(), a.fenceCommand(), a.dnsCommand(), a.eventsCommand(),
 		a.validateCommand(), a.applyCommand(), a.configCommand(), a.secretsCommand(), a.memberCommand(), a.backupCommand(), a.qnetdCommand(), a.qdeviceCommand(), completionCommand(),
 		a.applianceCommand(), a.upgradeCommand(), a.consoleCommand(), a.accessCommand(), a.tokenCommand(), a.breakGlassCommand(),
-		a.drillCommand(), a.reportCommand(), a.alertCommand(), a.checkCommand(), a.baselineCommand(),
+		a.drillCommand(), a.reportCommand(), a.alertCommand(), a.checkCommand(), a.baselineCommand(), a.mapCommand(),
 	}
 }

@@ -1,0 +1,37 @@
+package httpapi
+
+import (
+	"context"
+
+	"quorate/witness"
+	"quorate/witness/topology"
+)
+
+type mapInput struct {
+	ReadInput
+	Cluster string `query:"cluster" doc:"only this one, what it needs, and what needs it"`
+	Site    string `query:"site" doc:"only clusters with a member there"`
+}
+
+// MapBody is the map, as far as its reader may see. The witnesses are on it for those who may read about everything.
+type MapBody struct {
+	Meta
+	topology.Map
+}
+
+func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (MapBody, error) {
+	w := topology.Wish{Site: in.Site, Sees: a.sees(ctx, s)}
+	if w.Sees("", "") {
+		w.Sees, w.Witnesses = nil, a.b.Node().Members
+	}
+	if in.Cluster != "" {
+		w.Clusters = []string{in.Cluster}
+	}
+	survey := a.mapped.Load()
+	if survey == nil || survey.Config != s.Config {
+		survey = topology.NewSurvey(s.Config)
+		a.mapped.Store(survey)
+	}
+	m, err := survey.Map(s, w)
+	return MapBody{Map: m}, err
+}

@@ -1,0 +1,156 @@
+package topology_test
+
+import (
+	"encoding/json"
+	"encoding/xml"
+	"flag"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/manifest"
+	"quorate/witness/member"
+	"quorate/witness/topology"
+)
+
+var (
+	update   = flag.Bool("update", false, "write docs/map.svg")
+	pictures = flag.String("pictures", "", "a folder for the drawing of each test, to look at")
+)
+
+var trio = []member.NodeMember{{Name: "w1", Alive: true, Voter: true, Site: "north"}, {Name: "w2", Alive: true, Voter: true, Site: "south"}, {Name: "w3", Alive: true, Voter: true, Site: "cloud"}}
+
+func shop(t *testing.T) *memlog.Log {
+	cfg, faults := manifest.Load("shop.yaml", must.Read(t, "testdata/shop.yaml"), nil)
+	must.Equal(t, len(faults), 0, faults)
+	l := memlog.Start(t)
+	l.Must(witness.Configure{Config: *cfg})
+	for i, name := range []string{"pg1", "pg2"} {
+		l.Must(cluster.LeaseGrant{ID: int64(i + 1), TTL: 30}, memlog.Write("/service/orders/members/"+name, `{"role":"replica","state":"running"}`, int64(i+1)))
+	}
+	l.Must(memlog.Write("/service/orders/leader", "pg1", 1))
+	return l
+}
+
+// many has clusters of three at three sites. Each needs the one with a third of its number, and every seventh is at one site.
+func many(t testing.TB, n int) *witness.State {
+	cfg := witness.Config{Sites: []host.Site{{Name: "north"}, {Name: "south"}, {Name: "cloud"}}}
+	for i := range n {
+		c := cluster.ClusterSpec{Name: fmt.Sprintf("c%03d", i), Kind: "patroni"}
+		if i > 1 {
+			c.DependsOn = []string{cfg.Clusters[i/3].Name}
+		}
+		for j := range 3 {
+			name := fmt.Sprintf("h%d-%d", i, j)
+			cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + name, Driver: "redfish"})
+			cfg.Hosts = append(cfg.Hosts, host.Host{
+				Name: name, Site: cfg.Sites[j*min(1, (i+1)%7)].Name, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", j, i/250, i%250)},
+				Fence: []host.FenceStep{{Level: 1, Device: "bmc-" + name}},
+			})
+			c.Members = append(c.Members, cluster.MemberSpec{Name: fmt.Sprint("pg", j), Host: name})
+		}
+		cfg.Clusters = append(cfg.Clusters, c)
+	}
+	l := memlog.Start(t)
+	l.Must(witness.Configure{Config: cfg})
+	return l.State()
+}
+
+func draw(t *testing.T, s *witness.State, w topology.Wish) (topology.Map, string) {
+	t.Helper()
+	m := must.Get(topology.NewSurvey(s.Config).Map(s, w))(t)
+	svg := m.Drawing.SVG()
+	must.NoError(t, xml.Unmarshal([]byte(svg), new(struct{})))
+	if *pictures != "" {
+		must.Write(t, filepath.Join(*pictures, fmt.Sprint(t.Name(), len(s.Config.Clusters), strings.Join(w.Clusters, ""), w.Site, ".svg")), svg)
+	}
+	return m, svg
+}
+
+func points(m topology.Map) string {
+	var out []string
+	for _, p := range m.SinglePoints {
+		out = append(out, fmt.Sprint(p.Stops, " ", p.Kind, " ", p.Name, p.Clusters))
+	}
+	return strings.Join(out, "; ")
+}
+
+func TestPicture(t *testing.T) {
+	m, svg := draw(t, shop(t).State(), topology.Wish{Witnesses: trio})
+	must.Equal(t, points(m), "decisions uplink isp-1[]; service site north[queue shop]; service feed north-b[queue shop]; fencing device bmc3[queue]")
+	must.Equal(t, m.SinglePoints[2].Text, "all members of queue hang on feed north-b: when it fails, none is left to take over, which also hits shop; give one of them another feed")
+	if *update {
+		must.Write(t, "../../docs/map.svg", svg)
+	}
+	must.Equal(t, svg == string(must.Read(t, "../../docs/map.svg")), true, "docs/map.svg is out of date: look at what -update writes")
+}
+
+func TestReaderOfOneCluster(t *testing.T) {
+	s := shop(t).State()
+	w := topology.Wish{Sees: func(c, h string) bool { return c == "queue" || strings.HasPrefix(h, "app") }}
+	m, _ := draw(t, s, w)
+	all := string(must.Get(json.Marshal(m))(t))
+	must.Contain(t, all, "app2", "north-b", "bmc3")
+	for _, foreign := range []string{"shop", "orders", "db1", "web", "south", "north-a", "isp", "10.1.0.0/16"} {
+		must.Equal(t, strings.Contains(all, foreign), false, foreign)
+	}
+	for _, w.Clusters = range [][]string{{"shop"}, {"nothing"}} {
+		_, err := topology.NewSurvey(s.Config).Map(s, w)
+		must.Equal(t, entry.ErrorCode(err), entry.CodeNotFound)
+	}
+}
+
+func TestMany(t *testing.T) {
+	m, svg := draw(t, many(t, 12), topology.Wish{Witnesses: trio})
+	must.Equal(t, m.Text, "12 clusters and 3 witnesses, with 37 single points of failure.")
+	must.Equal(t, strings.Index(svg, ">c003<") < strings.Index(svg, ">c009<"), true, "a cluster stands below what it needs")
+
+	s := many(t, 1000)
+	m, svg = draw(t, s, topology.Wish{Witnesses: trio})
+	must.Contain(t, svg, "Not drawn: 994 clusters", "1284 members", "142 clusters only here", ">c006<")
+	must.Equal(t, fmt.Sprint(m.Total, len(m.SinglePoints), len(m.SinglePoints[0].Clusters)), "3001 50 20")
+	m, svg = draw(t, s, topology.Wish{Clusters: []string{"c300"}})
+	must.Contain(t, m.Text+svg, "9 clusters, with", ">c001<", ">c902<")
+	m, _ = draw(t, s, topology.Wish{Site: "south"})
+	must.Contain(t, m.Text, "858 clusters with a member at south")
+}
+
+func TestHostileNames(t *testing.T) {
+	const hostile = "\"><script>alert(1)</script>&\u202e\uffff\x00\n漢字漢字漢字漢字漢字漢字漢字漢字漢字漢字"
+	l, long := shop(t), strings.Repeat("W", 62)
+	cfg := l.Config()
+	cfg.Sites = append(cfg.Sites, host.Site{Name: long})
+	cfg.Witnesses = []member.WitnessSpec{{Name: "w1", Hypervisor: hostile, Feed: hostile}, {Name: "w2", Hypervisor: hostile, Uplink: strings.Repeat(hostile, 999)}}
+	c := cluster.ClusterSpec{Name: long, Kind: "patroni", Fencing: "none", DependsOn: []string{"shop", "orders"}}
+	for i := range 8 {
+		name := fmt.Sprint(long, i)
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: long, Addresses: []string{fmt.Sprint("2001:db8:ffff:ffff:ffff:ffff:ffff:", i)}, Feeds: []string{hostile}, Uplinks: []string{name}})
+		c.Members = append(c.Members, cluster.MemberSpec{Name: name, Host: name})
+	}
+	cfg.Clusters = append(cfg.Clusters, c)
+	l.Must(witness.Configure{Config: cfg})
+	m, svg := draw(t, l.State(), topology.Wish{Witnesses: append(slices.Clone(trio), member.NodeMember{Name: hostile, Site: hostile})})
+	must.Contain(t, svg, "&lt;script&gt;", "and 3 more", "…WW0<title>"+long+"0</title>")
+	must.Equal(t, strings.Contains(svg, "<script") || strings.Contains(svg, "href"), false)
+	must.Contain(t, string(must.Get(json.Marshal(m))(t)), `"href":"#/clusters/shop"`)
+
+	forged := topology.Shape{Tag: "script", Attrs: map[string]string{"onload": "x", "fill": "url(//evil)", "x": `"`}, Text: "<"}
+	must.Equal(t, forged.SVG(), "<g x=\"&quot;\">&lt;</g>\n")
+}
+
+func BenchmarkMap(b *testing.B) {
+	s := many(b, 1000)
+	survey := topology.NewSurvey(s.Config)
+	for b.Loop() {
+		m := must.Get(survey.Map(s, topology.Wish{Witnesses: trio}))(b)
+		b.ReportMetric(float64(len(must.Get(json.Marshal(m))(b))), "bytes")
+	}
+}
