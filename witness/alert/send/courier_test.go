@@ -307,7 +307,7 @@ func TestWithoutAQuorum(t *testing.T) {
 		calls := x.take("a")
 		must.Equal(t, len(calls), 3)
 		for _, c := range calls {
-			must.Contain(t, c.body, `"subject":"quorate/prod/no-quorum"`, c.from+":7443/v1/status")
+			must.Contain(t, c.body, `"subject":"quorate/prod/no-quorum"`, c.from+":7443/#/")
 		}
 		x.Lead("w1")
 		x.see(time.Minute)

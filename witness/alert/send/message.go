@@ -43,9 +43,9 @@ func late(a *alert.Alert, d alert.Delivery) bool { return !a.Open() && d.Told ==
 func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
 	lead, base := a.Lead(), s.base()
 	m := &message{sender: s, alert: a, stages: stagesFor(a, d), brief: late(a, d), key: fmt.Sprintf("quorate/%s/%d", s.trio, a.ID)}
-	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notice), fmt.Sprintf("%s/v1/alerts/%d", base, a.ID)
+	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notice), fmt.Sprintf("%s/#/alerts/%d", base, a.ID)
 	if s.lone {
-		m.key, m.id, m.link = "quorate/"+s.trio+"/"+alert.NoQuorum, m.id+"/"+s.witness, base+"/v1/status"
+		m.key, m.id, m.link = "quorate/"+s.trio+"/"+alert.NoQuorum, m.id+"/"+s.witness, base+"/#/"
 	}
 	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.Runbooks, base+"/v1/runbooks/{kind}"), "{kind}", lead.Kind)
 
@@ -140,7 +140,7 @@ func (s sender) test(to *alert.Receiver, now time.Time) *message {
 	a.Root, a.Severity, a.Since, a.Worst = testKind+"/"+s.witness, severity, wall, []alert.Condition{{Kind: testKind}}
 	m := s.word(a, alert.Delivery{Owed: 1})
 	m.key = "quorate/" + s.trio + "/" + a.Root + "/" + fmt.Sprint(wall)
-	m.id, m.link, m.runbook = m.key, s.base()+"/v1/status", ""
+	m.id, m.link, m.runbook = m.key, s.base()+"/#/", ""
 	m.say([]string{"TEST"}, s.witness+" reaches "+to.Name, []string{"This is a TEST, sent by witnessctl alert test. Nothing is wrong, and nothing is to be done."})
 	return m
 }

@@ -211,7 +211,7 @@ func TestNtfy(t *testing.T) {
 	answer := must.Get(http.Get("http://" + address + "/ops/json?poll=1"))(t)
 	defer func() { _ = answer.Body.Close() }()
 	got := must.Get(io.ReadAll(answer.Body))(t)
-	for _, part := range []string{`"priority":5`, "alert ack 4711", `"click":"https://w1:7443/v1/alerts/4711"`, `"label":"Runbook"`} {
+	for _, part := range []string{`"priority":5`, "alert ack 4711", `"click":"https://w1:7443/#/alerts/4711"`, `"label":"Runbook"`} {
 		must.Equal(t, bytes.Count(got, []byte(part)), 3, part)
 	}
 }
