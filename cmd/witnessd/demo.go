@@ -5,9 +5,11 @@ package main
 import (
 	"context"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"quorate/cmd/witnessctl/cli"
 	"quorate/cmd/witnessd/demo"
@@ -15,12 +17,15 @@ import (
 
 func demoCommand() *cobra.Command {
 	var stay, verbose bool
+	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Three witnesses, a small database cluster and BMCs on loopback",
 		Long: `demo starts three witnesses, three simulated database hosts and their BMCs on
 loopback addresses, cuts the power of the primary's host, and prints what the
-witnesses did and when. It exits with 0 only if the outcome is right.`,
+witnesses did and when. It exits with 0 only if the outcome is right.
+
+It prints the address of their page. If you open that, it stays running afterwards.`,
 		Example: "  witnessd demo\n  witnessd demo --stay",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -28,8 +33,11 @@ witnesses did and when. It exits with 0 only if the outcome is right.`,
 			if verbose {
 				log = logger(LogConfig{})
 			}
+			if !cmd.Flags().Changed("wait") && term.IsTerminal(int(os.Stdout.Fd())) {
+				wait = 15 * time.Second
+			}
 			return demo.Run(cmd.Context(), demo.Options{
-				Out: cli.Folded(cmd.OutOrStdout()), Stay: stay,
+				Out: cli.Folded(cmd.OutOrStdout()), Stay: stay, Wait: wait,
 				Start: func(ctx context.Context, n demo.Node) error {
 					return Run(ctx, Options{Config: demoConfig(n), Log: log})
 				},
@@ -37,6 +45,7 @@ witnesses did and when. It exits with 0 only if the outcome is right.`,
 		},
 	}
 	cmd.Flags().BoolVar(&stay, "stay", false, "leave everything running and print commands to play with")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for you to open the page (default 15s on a terminal, else not at all)")
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "log what the witnesses do")
 	return cmd
 }

@@ -23,8 +23,10 @@ import (
 
 // Options of a demo.
 type Options struct {
-	Out   io.Writer
-	Stay  bool // do not kill anything; run until ctx ends
+	Out  io.Writer
+	Stay bool // do not kill anything; run until ctx ends
+	// Wait is how long the play waits for somebody to open the page. If somebody does, all stays running after it.
+	Wait  time.Duration
 	Start func(ctx context.Context, n Node) error
 }
 
@@ -39,6 +41,8 @@ type demo struct {
 
 	witnesses []*running
 	troubling sync.Mutex
+	url       string      // of its own server, which breaks things and leads to the page
+	opened    atomic.Bool // somebody has gone to the page by it
 }
 
 // Run shows the demo. It returns nil only if the outcome is right.
@@ -82,7 +86,10 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 	if err := d.until(ctx, 30*time.Second, "the witnesses elect a leader", d.ready); err != nil {
 		return err
 	}
-	d.say("three witnesses agree on a leader")
+	if err := d.serve(ctx, g); err != nil {
+		return err
+	}
+	d.say("three witnesses agree on a leader; their page: %s/", d.url)
 	if err := d.boot(ctx, g, etcd); err != nil {
 		return err
 	}
@@ -95,12 +102,31 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 		return err
 	}
 	if d.opts.Stay {
-		return d.stay(ctx, g)
+		return d.stay(ctx)
+	}
+	if d.opts.Wait > 0 {
+		d.say("open the page to watch the failover; without you it begins in %s", d.opts.Wait)
+		_ = d.until(ctx, d.opts.Wait, "somebody looks", d.watched) // nobody has to
 	}
 	if err := d.proveSpare(ctx); err != nil {
 		return err
 	}
-	return d.killPrimary(ctx)
+	if err := d.killPrimary(ctx); err != nil {
+		return err
+	}
+	if d.opts.Wait > 0 && d.opened.Load() {
+		return d.stay(ctx)
+	}
+	fmt.Fprintln(d.opts.Out, "`make run` keeps all this running, with the page, and lets you break things yourself.")
+	return nil
+}
+
+// watched says whether somebody has opened the page.
+func (d *demo) watched(context.Context) error {
+	if !d.opened.Load() {
+		return errors.New("nobody has opened the page")
+	}
+	return nil
 }
 
 // boot declares the cluster and switches its hosts on.
@@ -326,11 +352,7 @@ func inOrder(run *cluster.Run, names ...string) bool {
 }
 
 // stay leaves everything running and says what to try.
-func (d *demo) stay(ctx context.Context, g *errgroup.Group) error {
-	url, err := d.troubles(ctx, g)
-	if err != nil {
-		return err
-	}
+func (d *demo) stay(ctx context.Context) error {
 	d.say("running; stop it with Ctrl-C. In another terminal:")
 	server := "http://" + d.nodes[0].HTTP
 	host, port, _ := net.SplitHostPort(d.nodes[0].DNS)
@@ -343,13 +365,14 @@ func (d *demo) stay(ctx context.Context, g *errgroup.Group) error {
   bin/witnessctl fence reboot db2 --by me --reason "prove its BMC" # until then a failover from there waits for the lease; status says what is left
   bin/witnessctl fence off db2 --by me --reason "trying it"      # refused while db2 has the primary: take another host then
   bin/witnessctl fence on db2 --by me --reason "back again"
+  bin/witnessctl drill run there-and-back --by me --reason "trying it"
   bin/witnessctl events
   bin/witnessctl dns show %s
   dig @%s -p %s primary.demo.%s
   curl -s %s/v1/clusters/demo/role/primary
 
 `, "http://"+strings.Join(d.api.servers, ",http://"), demoZone, host, port, demoZone, server)
-	fmt.Fprintf(d.opts.Out, troubleHelp, url)
+	fmt.Fprintf(d.opts.Out, troubleHelp, d.url)
 	<-ctx.Done()
 	return nil
 }

@@ -47,13 +47,18 @@ func (w *running) lose() {
 	}
 }
 
-// troubles breaks things on demand, and undoes it: POST /kill/primary.
-func (d *demo) troubles(ctx context.Context, g *errgroup.Group) (url string, err error) {
+// serve breaks things on demand, and undoes it: POST /kill/primary. And it leads to the page, and so knows that somebody looks.
+func (d *demo) serve(ctx context.Context, g *errgroup.Group) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.77.0.1:0")
 	if err != nil {
-		return "", err
+		return err
 	}
+	d.url = "http://" + l.Addr().String()
 	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
+		d.opened.Store(true)
+		http.Redirect(w, r, "http://"+d.nodes[1].HTTP+"/", http.StatusFound) // the help has the others lost
+	})
 	mux.HandleFunc("POST /{what}/{name}", func(w http.ResponseWriter, r *http.Request) {
 		d.troubling.Lock()
 		defer d.troubling.Unlock()
@@ -73,7 +78,7 @@ func (d *demo) troubles(ctx context.Context, g *errgroup.Group) (url string, err
 		return nil
 	})
 	context.AfterFunc(ctx, func() { _ = srv.Close() })
-	return "http://" + l.Addr().String(), nil
+	return nil
 }
 
 // trouble does one thing and says what it means. A site has a witness, a host and its BMC.

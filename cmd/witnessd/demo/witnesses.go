@@ -14,7 +14,9 @@ import (
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/patroni"
+	"quorate/witness/entry"
 	"quorate/witness/host"
+	"quorate/witness/recovery/drill"
 	"quorate/witness/zone"
 )
 
@@ -92,16 +94,20 @@ func (a *api) ask(ctx context.Context, server, method, path string, in, out any)
 	return json.Unmarshal(raw, out)
 }
 
-// config declares the demo's hosts, BMCs, cluster and zone.
+// config declares the demo's hosts, BMCs, cluster and zone, with objectives and a drill.
 func config(hosts []*machine, nodes []Node) witness.Config {
-	cfg := witness.Config{Zones: []zone.ZoneSpec{{Name: demoZone, TTL: 5}}}
+	cfg := witness.Config{
+		Zones:  []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
+		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: entry.Duration(time.Second)}},
+		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.Switchover, Cluster: "demo"}},
+	}
 	for i, n := range nodes {
 		ip, _, _ := net.SplitHostPort(n.DNS)
 		cfg.Sites = append(cfg.Sites, host.Site{Name: n.Site})
 		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, demoZone), Address: ip})
 	}
 	c := cluster.ClusterSpec{
-		Name: "demo", Kind: patroni.Name, Zone: demoZone, Fencing: cluster.FencingRequired, Fast: cluster.FastOn,
+		Name: "demo", Kind: patroni.Name, Tier: "gold", Zone: demoZone, Fencing: cluster.FencingRequired, Fast: cluster.FastOn,
 	}
 	for i, h := range hosts {
 		device := "bmc-" + h.name
