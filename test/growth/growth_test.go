@@ -95,7 +95,7 @@ func working(c *trio, n int) figures {
 	for i := range 2 * n {
 		life, k := ctx, i/2
 		m := &crowd.Member{
-			Cluster: name(k), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: address(k, i%2), Port: 8008,
+			Cluster: crowd.Name(k), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: crowd.Address(k, i%2), Port: 8008,
 			Servers: slices.Concat(c.servers[i%3:], c.servers[:i%3]), TTL: ttl, LoopWait: loopWait,
 		}
 		if m.Primary && k%10 < 3 {
@@ -177,9 +177,9 @@ func resting(c *trio, n int) figures {
 	cli := must.Get(clientv3.New(clientv3.Config{Endpoints: c.servers[:1]}))(c.t)
 	defer cli.Close()
 	leases := make([][2]clientv3.LeaseID, n)
-	key := func(i int, rest string) string { return "/service/" + name(i) + "/" + rest }
+	key := func(i int, rest string) string { return "/service/" + crowd.Name(i) + "/" + rest }
 	member := func(i, j int, role string) clientv3.Op {
-		return clientv3.OpPut(key(i, "members/"+"ab"[j:][:1]), crowd.Key(address(i, j), 8008, role, 1), clientv3.WithLease(leases[i][j]))
+		return clientv3.OpPut(key(i, "members/"+"ab"[j:][:1]), crowd.Key(crowd.Address(i, j), 8008, role, 1), clientv3.WithLease(leases[i][j]))
 	}
 	lead := func(i, j int) clientv3.Op {
 		return clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key(i, "leader")), "=", 0)},
@@ -217,7 +217,7 @@ func resting(c *trio, n int) figures {
 			began := time.Now()
 			must.NoError(c.t, do(lead(i, 1), member(i, 1, "primary")))
 			for c.ours && time.Since(began) < loopWait {
-				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+name(i)+"."+zoneName, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), address(i, 1)) {
+				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+crowd.Name(i)+"."+crowd.Zone, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), crowd.Address(i, 1)) {
 					break
 				}
 				time.Sleep(2 * time.Millisecond)

@@ -5,19 +5,12 @@ package growth
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"testing"
 	"time"
 
+	"quorate/test/crowd"
 	"quorate/test/lab"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
-	"quorate/witness/zone"
 )
-
-const zoneName = "db.test."
 
 // trio is three witnesses or three etcd on loopback, with default settings.
 type trio struct {
@@ -25,12 +18,6 @@ type trio struct {
 	t       *testing.T
 	ours    bool
 	servers []string
-}
-
-func name(cluster int) string { return fmt.Sprint("c", cluster) }
-
-func address(cluster, member int) string {
-	return fmt.Sprintf("127.%d.%d.%d", 100+member, cluster/250, 1+cluster%250)
 }
 
 // newTrio starts one, and declares so many clusters of two members to witnesses.
@@ -47,20 +34,8 @@ func newTrio(t *testing.T, ours bool, clusters int) *trio {
 	return c
 }
 
-// declare gives each host a person as its fence device: thousands of BMCs would need processors of their own.
 func (c *trio) declare(clusters int) {
-	cfg := witness.Config{Zones: []zone.ZoneSpec{{Name: zoneName, NS: []zone.NameServer{{Name: "ns." + zoneName, Address: c.Nodes[0].Host.IP()}}}}}
-	for i := range clusters {
-		spec := cluster.ClusterSpec{Name: name(i), Kind: patroni.Name, Zone: zoneName, Fencing: cluster.FencingRequired}
-		for j, member := range []string{"a", "b"} {
-			hostName := spec.Name + member
-			cfg.Devices = append(cfg.Devices, host.Device{Name: hostName, Driver: "manual", Settings: map[string]string{"instructions": hostName}})
-			cfg.Hosts = append(cfg.Hosts, host.Host{Name: hostName, Addresses: []string{address(i, j)}, Fence: []host.FenceStep{{Level: 1, Device: hostName}}})
-			spec.Members = append(spec.Members, cluster.MemberSpec{Name: member, Host: hostName})
-		}
-		cfg.Clusters = append(cfg.Clusters, spec)
-	}
-	raw, _ := json.Marshal(cfg)
+	raw, _ := json.Marshal(crowd.Config(clusters, c.Nodes[0].Host.IP()))
 	began := time.Now()
 	c.Apply(c.t, string(raw))
 	c.t.Logf("apply of %d clusters: %.1f s", clusters, time.Since(began).Seconds())
