@@ -18,10 +18,11 @@ import (
 	"quorate/witness/entry"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
+	"quorate/witness/words"
 )
 
-// attemptTime bounds one attempt at one witness, beside what it is told to wait.
-const attemptTime = 20 * time.Second
+// attemptTime bounds one attempt at one witness, beside what it is told to wait; briefTime one of a brief call.
+const attemptTime, briefTime = 20 * time.Second, 3 * time.Second
 
 // call is one request to the API.
 type call struct {
@@ -35,6 +36,7 @@ type call struct {
 	key    string        // its idempotency key
 	again  bool          // doing it twice does no harm
 	state  bool          // it reads the state, so --consistent holds for it
+	brief  bool          // it is one of many: a silent witness is soon given up, and the one that answers is asked first from then on
 }
 
 // get reads the state at a path.
@@ -97,7 +99,7 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 	var failures []error
 	var noQuorum, old error
 	var oldRaw []byte
-	for _, server := range a.servers {
+	for i, server := range a.servers {
 		raw, err := a.attempt(ctx, server, c)
 		var api *httpapi.Error
 		switch {
@@ -105,6 +107,9 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 			if c.method == http.MethodGet && readOnly(raw) {
 				oldRaw = raw
 				continue
+			}
+			if c.brief {
+				a.servers = slices.Concat(a.servers[i:], a.servers[:i])
 			}
 			return a.decode(raw, out)
 		case errors.As(err, &api) && api.Code == entry.CodeNoQuorum:
@@ -172,7 +177,7 @@ func reason(err error) error {
 }
 
 func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime+c.wait)
+	ctx, cancel := context.WithTimeout(ctx, words.Either(c.brief, briefTime, attemptTime)+c.wait)
 	defer cancel()
 	res, err := a.request(ctx, server, c)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
+	"quorate/witness/alert"
 	"quorate/witness/httpapi"
 )
 
@@ -134,13 +136,29 @@ func TestOrderSurvivesAWitness(t *testing.T) {
 }
 
 func TestFrame(t *testing.T) {
-	events := strings.Split(strings.Repeat("event\n", 20)+"the newest", "\n")
-	lines := strings.Split(frame([]string{"first", "second"}, events, 10, "12:00:00"), clearLine+"\r\n")
-	if len(lines) != 10 || lines[0] != home+"first" || lines[1] != "second" || lines[8] != "the newest" {
-		t.Errorf("frame: %q", lines)
-	}
-	lines = strings.Split(frame(events, events, 10, "12:00:00"), clearLine+"\r\n")
-	if len(lines) != 10 || lines[8] != "… and 13 lines: witnessctl status" {
-		t.Errorf("frame: %q", lines)
-	}
+	many, command := strings.Fields("a b c d e f g h i j k l"), strings.Repeat("$", 50)
+	must.Equal(t, strings.Join(frame([][]string{{"head"}, {command}}, many, 20, 6), " "), "head "+command+" k l")
+	must.Equal(t, strings.Join(frame([][]string{{"head"}, many, many}, many, 20, 7), " "), "head a b … and 10 lines a b … and 10 lines")
+	must.Equal(t, len(frame([][]string{many, many, many}, many, 20, 2)), 2)
+}
+
+func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
+	tr := newTrio(t)
+	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
+	out := new(watcher)
+	stop := background(t, out, "watch", "--interval", "1h", "--server", first.URL+","+tr.urls["UP"])
+	out.until(t, "3 of 3 witnesses are alive")
+	_ = first.Listener.Close()
+	first.CloseClientConnections()
+	defer first.Close()
+	tr.event("pg1 dies")
+	out.until(t, "failover: demo") // by the waiting read: the interval is not over
+	must.Equal(t, stop(), 0)
+	must.Equal(t, strings.Contains(out.String(), "witnessctl:"), false, out.String())
+}
+
+func TestACheckIsNotFiledUnderWitnesses(t *testing.T) {
+	var out strings.Builder
+	writeAttention(&out, new(alert.New(alert.CheckFailing, "web", "check web fails")))
+	must.Equal(t, out.String(), "? checks: check web fails\n")
 }

@@ -102,12 +102,17 @@ func writeStatus(w io.Writer, s *httpapi.StatusBody) {
 	if s.Machine != "" {
 		fmt.Fprintf(w, "machine of %s: %s\n", s.Node, s.Machine)
 	}
+	fmt.Fprintf(w, "clusters: %s\n", wordCounts(s.Words))
+	fmt.Fprintf(w, "answered by %s: index %d, term %d, configuration %d, state %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
+}
+
+// wordCounts says how many clusters have which word.
+func wordCounts(of map[string]int) string {
 	var counts []string
-	for word, n := range s.Words {
+	for word, n := range of {
 		counts = append(counts, fmt.Sprintf("%d %s", n, word))
 	}
-	fmt.Fprintf(w, "clusters: %s\n", cmp.Or(strings.Join(sorted(counts), ", "), "none"))
-	fmt.Fprintf(w, "answered by %s: index %d, term %d, configuration %d, state %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
+	return cmp.Or(strings.Join(sorted(counts), ", "), "none")
 }
 
 // aliveWord says whether a witness does its part, or what keeps it from that.
@@ -125,7 +130,7 @@ func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
 		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; what follows may be out of date\n", s.Node, since(s.Age))
 	}
 	for i := range s.Attention {
-		if at := &s.Attention[i]; !headline(s, at) {
+		if at := &s.Attention[i]; !headline(&s.Health, at) {
 			writeAttention(w, at)
 		}
 	}
@@ -135,8 +140,8 @@ func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
 }
 
 // headline says whether the headline has told of something already.
-func headline(s *httpapi.StatusBody, at *alert.Condition) bool {
-	return at.Grave && at.Cluster == s.Health.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(s.Health.Word)+": ")
+func headline(h *health.Health, at *alert.Condition) bool {
+	return at.Grave && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Word)+": ")
 }
 
 // writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
@@ -145,7 +150,8 @@ func writeAttention(w io.Writer, at *alert.Condition) {
 	if at.Grave {
 		mark = "!"
 	}
-	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, "witnesses"), at.Text)
+	ofCheck := at.Kind == alert.CheckFailing || at.Kind == alert.TLSExpiring
+	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, words.Either(ofCheck, "checks", "witnesses")), at.Text)
 	if at.Since != 0 && at.Severity != alert.Info {
 		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since), words.Either(at.Held == "", at.Next, "nobody is told: "+at.Held))
 	}

@@ -1,134 +1,120 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/httpapi"
+	"quorate/witness/entry"
 )
 
 func (a *app) watchCommand() command {
 	return command{
-		use: "watch", flags: a.watch, short: "Status, clusters and events on one screen, until q",
-		long: `watch shows status, clusters and the latest events, and refreshes them until q or
-Ctrl-C. When the output is no terminal it prints them once for each change.`,
-		example: "  witnessctl watch\n  witnessctl watch --interval 5s",
+		use: "watch", flags: a.watch, short: "The first screen of the page, live, until q",
+		long: `watch shows what needs a person, what is under way, the services with the worst first, and the
+latest events, until q or Ctrl-C. When the output is no terminal it prints them once for each
+change. It goes on at another witness when one is lost, or has no quorum.`,
+		example: "  witnessctl watch\n  witnessctl watch --name shop --word down,failover\n  witnessctl watch --once -o json",
 	}
 }
 
 func (a *app) watch(c *cobra.Command) action {
-	var interval time.Duration
-	c.Flags().DurationVar(&interval, "interval", time.Second, "pause between two looks")
+	var once bool
+	var name, word string
+	var limit int
+	w := &onlooker{app: a}
+	c.Flags().DurationVar(&w.interval, "interval", time.Second, "look again after this time, though nothing has changed")
+	c.Flags().BoolVar(&once, "once", false, "print it once, and end")
+	c.Flags().StringVar(&name, "name", "", "only services that have this in their name")
+	c.Flags().StringVar(&word, "word", "", "only services with one of these words, such as down,failover")
+	c.Flags().IntVar(&limit, "limit", 50, "most services to show")
 	return func(ctx context.Context, _ []string) error {
-		if interval < 100*time.Millisecond {
-			return fmt.Errorf("--interval %s is too short: 100ms or more", interval)
+		if w.interval < 100*time.Millisecond {
+			return fmt.Errorf("--interval %s is too short: 100ms or more", w.interval)
 		}
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		if a.format != formatTable || !isTerminal(a.out) {
-			return a.watchPlain(ctx, interval)
-		}
-		return a.watchScreen(ctx, cancel, interval)
-	}
-}
-
-// picture is what watch shows.
-type picture struct {
-	Status   httpapi.StatusBody    `json:"status"`
-	Clusters []httpapi.ClusterView `json:"clusters"`
-	Events   httpapi.EventsBody    `json:"events"`
-}
-
-func (a *app) look(ctx context.Context) (*picture, error) {
-	v := &picture{}
-	var list httpapi.ClusterList
-	if err := a.get(ctx, "/v1/status", nil, &v.Status); err != nil {
-		return nil, err
-	}
-	if err := a.get(ctx, "/v1/clusters", nil, &list); err != nil {
-		return nil, err
-	}
-	v.Clusters = list.Clusters
-	return v, a.get(ctx, "/v1/events", url.Values{"since": {"-20"}}, &v.Events)
-}
-
-func (v *picture) write(w io.Writer) {
-	v.writeTop(w)
-	writeEvents(w, v.Events.Events)
-}
-
-// writeTop has what must be on the first screen: what needs a person, the clusters and
-// the witnesses.
-func (v *picture) writeTop(w io.Writer) {
-	writeNeeds(w, &v.Status)
-	writeClusters(w, v.Clusters)
-	var names []string
-	for _, m := range v.Status.Members {
+		w.filter = []string{"q", name, "word", word, "limit", fmt.Sprint(limit)}
 		switch {
-		case m.Impaired != nil:
-			m.Name += " " + strings.ToUpper(m.Impaired.Cause)
-		case !m.Alive:
-			m.Name += " AWAY"
-		case m.Name == v.Status.Leader:
-			m.Name += " leads"
+		case once:
+			if err := w.look(ctx); err != nil {
+				return err
+			}
+			return a.print(w.picture, w.write)
+		case a.format != formatTable || !isTerminal(a.out):
+			return w.plain(ctx)
 		}
-		names = append(names, m.Name)
+		return w.screen(ctx)
 	}
-	fmt.Fprintf(w, "witnesses: %s\n", strings.Join(names, ", "))
 }
 
-// same is what has to differ for a change: indexes and ages always move on.
-func (v *picture) same() string {
-	c := *v
-	c.Status.Meta, c.Status.Digest, c.Events.Meta = httpapi.Meta{ReadOnly: v.Status.ReadOnly}, "", httpapi.Meta{}
-	c.Status.Role, c.Status.Term, c.Status.Text = "", 0, ""
-	c.Status.Health.Why = "" // it has ages, too, as the texts about clusters have
-	c.Status.Attention = slices.Clone(c.Status.Attention)
-	for i := range c.Status.Attention {
-		at := &c.Status.Attention[i]
-		if at.Since = 0; at.Cluster != "" {
-			at.Text = ""
-		}
-	}
-	var b bytes.Buffer
-	c.write(&b)
-	return b.String()
+// onlooker keeps a picture up to date.
+type onlooker struct {
+	app      *app
+	interval time.Duration
+	filter   []string // names and values of the query
+	picture
 }
 
-// watchPlain prints what it sees whenever it changes.
-func (a *app) watchPlain(ctx context.Context, interval time.Duration) error {
-	last := ""
+// look waits for a change, or for the interval; the first time for neither.
+func (w *onlooker) look(ctx context.Context) error {
+	read := func(path string, query url.Values, wait time.Duration, out any) error {
+		c := get(path, query)
+		c.wait, c.brief = wait, true
+		return w.app.send(ctx, c, out)
+	}
+	next, wait := picture{Events: w.Events}, min(w.interval, time.Minute)
+	if err := read("/v1/overview", query(append(w.filter, "index", fmt.Sprint(w.Index), "wait", wait.String())...), wait, &next.Overview); err != nil {
+		return err
+	}
+	if next.Index != w.Index {
+		next.Events.Events = nil
+		if err := read("/v1/events", query("since", "-20"), 0, &next.Events); err != nil {
+			return err
+		}
+	}
+	w.picture = next
+	return nil
+}
+
+// follow shows what each look brings, at most twice a second, until ctx ends or show has had enough. Only a wrong call ends it with an error.
+func (w *onlooker) follow(ctx context.Context, show func(error) bool) error {
 	for {
-		v, err := a.look(ctx)
-		now := ""
-		switch {
-		case ctx.Err() != nil:
+		began := time.Now()
+		err := w.look(ctx)
+		if ctx.Err() != nil {
 			return nil
-		case err != nil:
-			now = err.Error()
-			if now != last {
-				fmt.Fprintln(a.err, "witnessctl:", err)
-			}
-		default:
-			if now = v.same(); now != last {
-				if err := a.print(v, v.write); err != nil {
-					return nil // nobody reads it any more
-				}
-			}
 		}
-		last = now
-		if !pause(ctx, interval) {
+		if codeOf(err) == entry.CodeInvalid {
+			return err
+		}
+		if err != nil {
+			w.Index = 0 // whoever answers first does so at once
+		}
+		if !show(err) || !pause(ctx, min(w.interval, 500*time.Millisecond)-time.Since(began)) {
 			return nil
 		}
 	}
+}
+
+// plain prints what it sees whenever it changes.
+func (w *onlooker) plain(ctx context.Context) error {
+	last := ""
+	return w.follow(ctx, func(err error) bool {
+		before := last
+		if err != nil {
+			if last = err.Error(); last != before {
+				fmt.Fprintln(w.app.err, "witnessctl:", err)
+			}
+			return true
+		}
+		last = w.same()
+		return last == before || w.app.print(w.picture, w.write) == nil // else nobody reads it any more
+	})
 }
 
 const (
@@ -139,51 +125,73 @@ const (
 	clearBelow  = "\x1b[J"
 )
 
-// watchScreen draws on the whole terminal until q or the end of ctx.
-func (a *app) watchScreen(ctx context.Context, cancel context.CancelFunc, interval time.Duration) error {
-	if restore, err := singleKeys(a.stdin); err == nil {
+// screen draws on the whole terminal until q or the end of ctx.
+func (w *onlooker) screen(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	in, out := w.app.stdin, w.app.out
+	if restore, err := singleKeys(in); err == nil {
 		defer restore()
 		// The reader of keys ends with the program: a read of a terminal
 		// cannot be interrupted.
 		go func() {
 			key := make([]byte, 1)
 			for {
-				if n, err := a.stdin.Read(key); err != nil || n == 1 && (key[0] == 'q' || key[0] == 'Q' || key[0] == 3) {
+				if n, err := in.Read(key); err != nil || n == 1 && (key[0] == 'q' || key[0] == 'Q' || key[0] == 3) {
 					cancel()
 					return
 				}
 			}
 		}()
 	}
-	fmt.Fprint(a.out, enterScreen)
-	defer fmt.Fprint(a.out, leaveScreen)
-	for {
-		top, log := newPage(a.out), newPage(a.out)
-		if v, err := a.look(ctx); err != nil {
-			fmt.Fprintln(top, "witnessctl:", err)
-		} else {
-			v.writeTop(top)
-			writeEvents(log, v.Events.Events)
+	fmt.Fprint(out, enterScreen)
+	defer fmt.Fprint(out, leaveScreen)
+	return w.follow(ctx, func(err error) bool {
+		cols, rows := screenSize(out)
+		draw := func(write func(io.Writer)) []string {
+			p := &page{cols: cols}
+			if write(p); p.Len() == 0 {
+				return nil
+			}
+			return p.lines()
 		}
-		if ctx.Err() != nil {
-			return nil
+		parts, log, clock := each(w.parts(), draw), draw(w.writeEvents), time.Now().Format(time.TimeOnly)
+		if err != nil {
+			parts, log = [][]string{draw(func(p io.Writer) { fmt.Fprintln(p, "witnessctl:", err) })}, nil
 		}
-		_, rows := screenSize(a.out)
-		fmt.Fprint(a.out, frame(top.lines(), log.lines(), rows, time.Now().Format(time.TimeOnly)))
-		if !pause(ctx, interval) {
-			return nil
+		lines := frame(parts, log, cols, rows-1)
+		if coloured() {
+			lines = each(lines, paint)
 		}
-	}
+		// A line is cleared first: afterwards, a full one would lose its last character.
+		_, err = fmt.Fprint(out, home+clearLine+strings.Join(append(lines, clock+"  q quits"), "\r\n"+clearLine)+clearBelow)
+		return err == nil
+	})
 }
 
-// frame fills a screen: first what must be seen, then as many of the newest events as
-// there is room for.
-func frame(top, log []string, rows int, clock string) string {
-	room := max(rows-1, 1)
-	if more := len(top) - room; more > 0 {
-		top = append(top[:max(room-1, 0):max(room-1, 0)], fmt.Sprintf("… and %s: witnessctl status", count(more+1, "line")))
+// frame fits parts into so many rows. The longest gives way first, and what room is left has the newest events.
+func frame(parts [][]string, log []string, cols, rows int) []string {
+	height := func(lines []string) (n int) {
+		for _, line := range lines { // a command is not folded: the terminal does that
+			n += max(1, (utf8.RuneCountInString(line)+cols-1)/cols)
+		}
+		return n
 	}
-	log = log[max(len(log)-(room-len(top)), 0):]
-	lines := append(append(top[:len(top):len(top)], log...), clock+"  q quits")
-	return home + strings.Join(lines, clearLine+"\r\n") + clearLine + clearBelow
+	var lines []string
+	for most := max(rows, 1); most > 0; most-- {
+		lines = nil
+		for _, part := range parts {
+			if len(part) > most {
+				part = append(part[:most-1:most-1], "… and "+count(len(part)-most+1, "line"))
+			}
+			lines = append(lines, part...)
+		}
+		if height(lines) <= rows {
+			break
+		}
+	}
+	for len(log) > 0 && height(lines)+height(log) > rows {
+		log = log[1:]
+	}
+	return append(lines[:min(len(lines), max(rows, 1))], log...)
 }

@@ -243,3 +243,30 @@ func TestRecordsAreToldWithoutAQuorum(t *testing.T) {
 	w.lost, w.table.Observe = time.Hour, func() Observed { return Observed{Asks: true} }
 	must.Contain(t, fmt.Sprint(w.table.Fresh(w.View(), nil)), alert.NoQuorum, alert.Unguarded)
 }
+
+// No look comes between the changes: a survey finds each by itself.
+func TestASurveyIsAsFresh(t *testing.T) {
+	w := newWorld(t, 3)
+	for i, change := range []func(){
+		func() {},
+		func() { w.Expire(t, lease(0, 1)) },
+		func() { w.off(cluster.Confirmed, host.GradeObserved) },
+		func() { w.put(0, "leader", "m2", lease(0, 2)) },
+		func() { w.handOver(1) },
+		func() {
+			w.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "c2-1", By: "anna", Reason: "smoke", Override: []string{"fence.holder"}}})
+		},
+		func() { w.Must(t, cluster.PlanCmd{Plan: *witness.Decide(w.View())}) },
+		func() { must.Equal(t, w.View().Health("c2").Word, health.Failover); w.lost = time.Second },
+	} {
+		change()
+		v, want := w.View(), map[string]health.Health{}
+		healths, conditions := w.table.Survey(v)
+		for _, h := range healths {
+			want[h.Cluster] = v.Health(h.Cluster)
+			must.Equal(t, fmt.Sprint(h), fmt.Sprint(want[h.Cluster]), i)
+		}
+		must.Equal(t, len(healths) == 3, w.lost == 0, i)
+		must.Equal(t, fmt.Sprint(conditions), fmt.Sprint(w.table.Fresh(v, want)), i)
+	}
+}

@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/alert"
+	"quorate/witness/doctor"
+	"quorate/witness/health"
+	"quorate/witness/httpapi"
+	"quorate/witness/words"
+)
+
+// picture is what watch shows.
+type picture struct {
+	httpapi.Overview
+	Events httpapi.EventsBody `json:"events"`
+}
+
+// parts are what has to be on a screen.
+func (v *picture) parts() []func(io.Writer) {
+	return []func(io.Writer){v.writeHead, v.writeWitnesses, v.writeGates, v.writeUnderWay, v.writeAttention, v.writeServices}
+}
+
+func (v *picture) write(w io.Writer) {
+	for _, part := range v.parts() {
+		part(w)
+	}
+	v.writeEvents(w)
+}
+
+func (v *picture) writeEvents(w io.Writer) { writeEvents(w, v.Events.Events) }
+
+func (v *picture) writeHead(w io.Writer) {
+	readOnlyNote(w, &v.Meta)
+	writeHealth(w, &v.Health)
+}
+
+func (v *picture) writeWitnesses(w io.Writer) {
+	names := each(v.Members, func(m httpapi.NodeMember) string {
+		switch {
+		case m.Impaired != nil:
+			return m.Name + " " + strings.ToUpper(m.Impaired.Cause)
+		case !m.Alive:
+			return m.Name + " AWAY"
+		}
+		return m.Name + words.Either(m.Name == v.Leader, " leads", "")
+	})
+	trips := each(v.Trips, func(t httpapi.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
+	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), words.Either(len(trips) > 0, "; ", ""), strings.Join(trips, ", "))
+	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.Words))
+}
+
+func (v *picture) writeGates(w io.Writer) {
+	for _, g := range v.Gates {
+		approve := words.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
+		fmt.Fprintf(w, "? %s (asked by %s; %s left)\n", g.Text, g.By, words.Span(time.Duration(g.Left)*time.Second))
+		doctor.WriteSteps(w, []health.Remedy{{Text: "somebody else agrees, or denies it:", Run: "witnessctl " + approve + " --reason 'I have seen it too'"}})
+	}
+}
+
+func (v *picture) writeUnderWay(w io.Writer) {
+	for _, r := range v.Running {
+		fmt.Fprintln(w, "…", r.Text)
+	}
+	writeMore(w, v.RunningTotal-len(v.Running), "witnessctl cluster list")
+	for _, al := range v.Alerts {
+		seen := words.Either(al.AcknowledgedBy == "", "not acknowledged", "acknowledged by "+al.AcknowledgedBy)
+		fmt.Fprintf(w, "alert %d (%s, %s): %s\n", al.ID, al.Severity, seen, al.Text)
+	}
+	writeMore(w, v.AlertsTotal-len(v.Alerts), "witnessctl alert list")
+}
+
+func (v *picture) writeAttention(w io.Writer) {
+	for i := range v.Attention {
+		if at := &v.Attention[i]; !headline(&v.Health, at) && at.Kind != alert.Approval { // that is a gate
+			writeAttention(w, at)
+		}
+	}
+	writeMore(w, v.AttentionTotal-len(v.Attention), "witnessctl doctor")
+}
+
+func (v *picture) writeServices(w io.Writer) {
+	t := &table{head: []string{"Service", "Holder", "Health", "Objectives", "Last drill"}}
+	for _, s := range v.Services {
+		drill := "-"
+		if d := s.Drill; d != nil {
+			drill = time.UnixMilli(d.Wall).Format(time.DateOnly) + " " + d.Result + words.Because(recoveryFigures(d.RTO, d.RPO))
+		}
+		aims := recoveryFigures(words.Either(s.RTO > 0, &s.RTO, nil), words.Either(s.RPO > 0, &s.RPO, nil))
+		t.add(s.Name, dash(s.Holder), string(s.Word), dash(aims), drill)
+	}
+	t.write(w)
+	writeMore(w, v.Total-len(v.Services), "--limit, --name or --word")
+}
+
+// recoveryFigures words those of two numbers of seconds that there are.
+func recoveryFigures(rto, rpo *float64) string {
+	var out []string
+	if rto != nil {
+		out = append(out, "RTO "+since(*rto))
+	}
+	if rpo != nil {
+		out = append(out, "RPO "+since(*rpo))
+	}
+	return strings.Join(out, ", ")
+}
+
+func writeMore(w io.Writer, n int, where string) {
+	if n > 0 {
+		fmt.Fprintf(w, "… and %d more: %s\n", n, where)
+	}
+}
+
+// same is what has to differ for a change. Ages always move on, also in what is said of a cluster, or without a quorum.
+func (v picture) same() string {
+	v.Meta, v.Trips, v.Health.Why = httpapi.Meta{ReadOnly: v.ReadOnly}, nil, ""
+	v.Attention, v.Gates = slices.Clone(v.Attention), slices.Clone(v.Gates)
+	for i := range v.Attention {
+		at := &v.Attention[i]
+		at.Since, at.Text = 0, words.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
+	}
+	for i := range v.Gates {
+		v.Gates[i].Left = 0
+	}
+	var b strings.Builder
+	v.write(&b)
+	return b.String()
+}

@@ -1,0 +1,154 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memapi"
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/alert"
+	"quorate/witness/alert/condition"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+)
+
+func (d *demo) overview(who, query string) httpapi.Overview {
+	d.t.Helper()
+	return want[httpapi.Overview](d, http.StatusOK, "GET", "/v1/overview"+query, "", "Who", who)
+}
+
+func TestOverviewHasTheWorstFirst(t *testing.T) {
+	d, _ := guarded(t)
+	d.crowd()
+	names := func(query string) (out string) {
+		o := d.overview("viewer", query)
+		for _, s := range o.Services {
+			out += s.Name + " "
+		}
+		return fmt.Sprint(out, o.Total, o.Words)
+	}
+	must.Equal(t, names("?limit=2"), "c000 c001 201 map[down:200 protected:1]")
+	must.Equal(t, names("?offset=199"), "c199 demo 201 map[down:200 protected:1]")
+	must.Equal(t, names("?q=C19&offset=8&word=down,suspect"), "c198 c199 10 map[down:200 protected:1]")
+	d.loseHolder()
+	o := d.overview("viewer", "?word=failover")
+	must.Equal(t, fmt.Sprint(o.Total, len(o.Attention), o.AttentionTotal > 200, o.Attention[0].Cluster, o.Running[0].Cluster), fmt.Sprint(1, 20, true, "demo", "demo"))
+	cutOff(d)
+	has(t, d.overview("viewer", "?q=demo").Services[0].Why, "knows nothing newer", "then it was failover")
+}
+
+func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
+	d, _ := guarded(t)
+	d.crowd()
+	d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Cluster: "c007"}}}, By: "test"})
+	alone := d.overview("other", "")
+	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"smoke"}`, "Who", "admin")
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	d.loseHolder()
+	c := alert.Condition{Kind: alert.Failover, Subject: "cluster/demo", Cluster: "demo", Severity: alert.Warning, Text: "it fails over"}
+	d.apply(alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Root: c.Subject, Severity: c.Severity, Worst: []alert.Condition{c}, Clusters: []string{"demo"}}})
+	d.apply(alert.Acknowledge{Alert: d.mem.State().Index, Who: entry.Attribution{By: "anna"}})
+
+	own := d.overview("bot", "")
+	must.Equal(t, fmt.Sprint(own.Words, own.Total, own.RunningTotal, own.Gates[0].Clusters, own.Gates[0].Left, own.Alerts[0].AcknowledgedBy), "map[failover:1] 1 1 [demo] 900anna")
+	now := d.overview("other", "")
+	now.Meta, now.Attention[0].Since = alone.Meta, alone.Attention[0].Since
+	must.Equal(t, fmt.Sprint(now), fmt.Sprint(alone))
+	must.Equal(t, fmt.Sprint(now.Words, now.AttentionTotal), "map[down:1] 1")
+}
+
+func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
+	d, _ := guarded(t)
+	d.crowd()
+	id := uint64(0)
+	after := func(who, name, verdict string, f recovery.Figures, clusters ...string) string {
+		id++
+		results := []*drill.Result{{ID: id, Drill: name, Verdict: verdict, Clusters: append(clusters, "demo"), Figures: f}}
+		must.NoError(t, d.mem.State().Diary.Load(&drill.Stored{Results: results}))
+		_, last, _ := strings.Cut(d.expect(http.StatusOK, "GET", "/v1/overview?q=demo&consistent=1", "", "Who", who), `"drill":`)
+		return last
+	}
+	has(t, after("bot", "move", drill.Passed, recovery.Figures{Measured: true, Counted: true, RecoveryTime: time.Second}), `"move"`, `"rto":1,"rpo":0,"met":true`)
+	has(t, after("bot", "dry", drill.Passed, recovery.Figures{}), `"move"`)
+	has(t, after("bot", "late", drill.Missed, recovery.Figures{}), `"move"`)
+	has(t, after("bot", "spare", drill.Failed, recovery.Figures{}), `"result":"failed","met":false`)
+	must.Equal(t, after("bot", "site", drill.Passed, recovery.Figures{}, "c007"), "")
+}
+
+// What Patroni writes, and each new measurement of a round trip, is no change.
+func TestOverviewRests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDemo(t)
+		look := func(rtt time.Duration) (tag, body string) {
+			d.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[2].Trips = map[string]time.Duration{"w1": rtt} })
+			d.mem.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, 50000+rtt/1000), 0)
+			time.Sleep(time.Second)
+			res, body := d.call("GET", "/v1/overview", "")
+			return res.Header.Get("ETag"), body
+		}
+		first, body := look(23100 * time.Microsecond)
+		has(t, body, `"trips":[{"from":"w1","to":"w3","rtt":0.023}]`)
+		second, _ := look(22800 * time.Microsecond)
+		must.Equal(t, second, first)
+		d.mem.Put(t, "members/pg1", `{"role":"master","state":"stopped"}`, 1) // no event tells of that
+		_, body = look(20 * time.Microsecond)
+		has(t, body, `"rtt":0.0001}`, `"word":"suspect"`)
+	})
+}
+
+// BenchmarkOverview asks for that of 1,000 Patroni clusters with the table of conditions, as a witness has it. No fence device was looked at,
+// so all are troubled. A survey is made twice a second, or after an event; all other answers share it.
+func BenchmarkOverview(b *testing.B) {
+	mem, cfg := memapi.Trio(7001), witness.Config{Tiers: []witness.Tier{{Name: "gold"}}}
+	var keys []entry.Command
+	for i := range 1000 {
+		spec := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: "patroni", Fencing: cluster.FencingRequired, Tier: []string{"", "gold"}[i%2]}
+		prefix, lease := "/service/"+spec.Name+"/", int64(i+1)
+		keys = append(keys, cluster.LeaseGrant{ID: lease, TTL: 30})
+		for m, role := range []string{"primary", "replica"} {
+			name := spec.Name + role
+			cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "fake"})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m, i/250, 1+i%250)}, Fence: []host.FenceStep{{Level: 1, Device: name}}})
+			spec.Members = append(spec.Members, cluster.MemberSpec{Name: role, Host: name})
+			keys = append(keys, memlog.Write(prefix+"members/"+role, `{"role":"`+role+`","state":"running","xlog_location":1,"timeline":1}`, lease))
+		}
+		cfg.Clusters, keys = append(cfg.Clusters, spec), append(keys, memlog.Create(prefix+"leader", "primary", lease))
+	}
+	mem.Must(b, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: cfg})
+	mem.Must(b, keys...)
+	mem.Must(b, access.SetPrincipal{Principal: access.Principal{Name: "all", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}, By: "test"},
+		access.SetPrincipal{Principal: access.Principal{Name: "half", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Tier: "gold"}}}, By: "test"})
+	table := &condition.Table{Observe: func() condition.Observed { return condition.Observed{Members: mem.Node().Members} }}
+	table.Conditions(mem.View())
+	d := &demo{mem: mem, ctx: b.Context()}
+	d.serve(httpapi.Options{Access: &doorman{}, Survey: func(v witness.View) ([]health.Health, []alert.Condition) {
+		healths, all := table.Survey(v)
+		new(alert.Tracker).Describe(alert.View{Board: &v.State.Alerts, Declared: v.State.Config.Alerting()}, all)
+		return healths, all
+	}})
+	for _, c := range [][3]string{
+		{"shared", "all", "/v1/overview"}, {"limited reader", "half", "/v1/overview"}, {"new survey", "all", "/v1/overview?consistent=1"}, {"status", "all", "/v1/status"},
+	} {
+		b.Run(c[0], func(b *testing.B) {
+			_, body := d.call("GET", c[2], "", "Who", c[1])
+			has(b, body, `"words":{"unprotected":`)
+			b.ReportAllocs()
+			for b.Loop() {
+				d.call("GET", c[2], "", "Who", c[1])
+			}
+		})
+	}
+}
