@@ -172,6 +172,7 @@ func orders() []entry.Entry {
 		zone.WriteRecords{Written: zone.Written{Zone: "example.org.", Key: "k", Records: "x A 10.0.0.1"}, Others: []zone.Written{{Key: "l", Records: "y A 10.0.0.2"}}, Base: 23, By: "key"},
 		cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, For: time.Second, By: "anna", Reason: "x"},
 		audit.Forwarded{Collector: "siem", Seq: 9, Stage: audit.ForwardStalled, Text: "x"},
+		access.SignOut{Of: "t1", Began: []int64{1 << 60}},
 		access.CloseCluster{Cluster: "pg", By: "anna"},
 		member.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		member.MachineVersion{Node: "w1", Step: member.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},

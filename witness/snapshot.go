@@ -81,6 +81,7 @@ type snapshot struct {
 	Followed   map[string]uint64     `json:"followed,omitempty"`
 	Drills     *drill.Stored         `json:"drills,omitempty"`
 	Alerts     []*alert.Alert        `json:"alerts,omitempty"`
+	SignedOut  []access.SignOut      `json:"signed_out,omitempty"`
 }
 
 const snapshotFormat = 1
@@ -98,7 +99,7 @@ func (s *State) Marshal() ([]byte, error) {
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
 	snap.ZoneKeys, snap.Written, snap.External = s.Zones.Save()
-	snap.Principals, snap.BreakGlass, snap.Open, snap.Reports = s.Directory.Save()
+	snap.Principals, snap.BreakGlass, snap.Open, snap.Reports, snap.SignedOut = s.Directory.Save()
 	snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs = s.Roster.Save()
 	return json.Marshal(snap)
 }
@@ -132,7 +133,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Registry.Load(snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining),
 		s.Table.Load(snap.Pools),
 		s.Zones.Load(snap.ZoneKeys, snap.Written, snap.External, s.Config.External),
-		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.Open, snap.Reports),
+		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.Open, snap.Reports, snap.SignedOut),
 		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
 		s.Book.Load(snap.Executions, snap.Followed),

@@ -24,6 +24,7 @@ type AccessConfig struct {
 type OIDCConfig struct {
 	Issuer   string              `yaml:"issuer"`   // URL, as in its tokens
 	Audience string              `yaml:"audience"` // the client id that tokens are made for
+	Secret   string              `yaml:"secret"`   // of that client, if it has one: for signing in to the page
 	Name     string              `yaml:"name"`     // claim that names a person; default email, or sub
 	Groups   string              `yaml:"groups"`   // claim with their groups; default groups
 	Roles    map[string][]string `yaml:"roles"`    // group → roles, such as "operator site=north"
@@ -34,7 +35,7 @@ func (c *AccessConfig) provider() (*authn.Provider, error) {
 	if c.OIDC == nil {
 		return nil, nil
 	}
-	cfg := authn.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
+	cfg := authn.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Secret: c.OIDC.Secret, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
 	var faults []error
 	for group, roles := range c.OIDC.Roles {
 		for _, text := range roles {

@@ -30,6 +30,7 @@ var httpInputs = map[string]string{
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
 	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall, "renew-all": `{"calls":[{"lease":"crm",` + leaseCall[1:] + `]}`,
 	"add-note":    `{"kind":"observation","text":"test"}`,
+	"sign-in":     `{"token":"x"}`,
 	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,
 }
 
@@ -67,8 +68,8 @@ func (r *callsRig) httpDoor() door {
 			if code == http.StatusTooManyRequests || code == http.StatusInternalServerError {
 				r.t.Errorf("%s by %s: %s", pattern, who, text)
 			}
-			// A wrong code or invitation has been looked at.
-			return code != http.StatusForbidden && code != http.StatusUnauthorized || (id == "break-glass" || id == "join") && !strings.Contains(text, `"access.unknown"`)
+			// A wrong token, code or invitation has been looked at.
+			return code != http.StatusForbidden && code != http.StatusUnauthorized || (id == "break-glass" || id == "join" || id == "sign-in") && !strings.Contains(text, `"access.unknown"`)
 		}
 	}
 	return d

@@ -51,10 +51,6 @@ type Token struct {
 	Text    string  `json:"text,omitempty"` // what it is for
 }
 
-// Expired says whether a token is no longer good at a wall time, in Unix
-// milliseconds.
-func (t *Token) Expired(wall int64) bool { return t.Expires != 0 && wall >= t.Expires }
-
 // Grant is a role within a scope. What is not named does not limit it.
 type Grant struct {
 	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, or cluster:NAME"`
@@ -142,6 +138,9 @@ type Who struct {
 	Roles []Grant `json:"roles,omitempty"` // by an identity provider or for an open cluster, of somebody who is not declared
 	For   string  `json:"for,omitempty"`   // of a break-glass session: the person, as they said
 	Open  bool    `json:"open,omitempty"`  // nobody is declared, and the port is in clear: everybody may do everything
+
+	Way     string `json:"-"` // ByCertificate, and so on
+	Session string `json:"-"` // hash of the cookie that was shown
 }
 
 // Target is what somebody wants to do something to. Without a cluster, a host

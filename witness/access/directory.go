@@ -22,6 +22,7 @@ type Directory struct {
 	breakGlass   []BreakGlassCode           // not used yet; replaced, never changed
 	openClusters []string                   // whose programs need no principal yet; replaced, never changed
 	reports      kv.Map[string, ReportMark] // the last access report of each witness
+	signedOut    kv.Map[string, SignOut]    // by token or login
 }
 
 // Scopes says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
@@ -55,6 +56,7 @@ var Commands = []entry.Row[Tx]{
 	answered(Tx.useBreakGlass),
 	answered(Tx.reviewAccess),
 	answered(Tx.closeCluster),
+	answered(Tx.signOut),
 	entry.On(2, Tx.accessReport),
 }
 
@@ -64,13 +66,16 @@ func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Row[Tx] {
 }
 
 // Save returns what a snapshot keeps.
-func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportMark) {
-	return words.Values(s.principals.All()), s.breakGlass, s.openClusters, words.Values(s.reports.All())
+func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportMark, _ []SignOut) {
+	return words.Values(s.principals.All()), s.breakGlass, s.openClusters, words.Values(s.reports.All()), words.Values(s.signedOut.All())
 }
 
 // Load takes back what Save returned.
-func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportMark) error {
+func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportMark, signedOut []SignOut) error {
 	s.breakGlass, s.openClusters = codes, open
+	for _, o := range signedOut {
+		s.signedOut = s.signedOut.Set(o.Of, o)
+	}
 	for _, m := range reports {
 		s.reports = s.reports.Set(m.Witness, m)
 	}

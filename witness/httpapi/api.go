@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"hash/maphash"
 	"log/slog"
@@ -117,6 +118,10 @@ type Options struct {
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
 	// Access tells who asks; nil = everybody may do everything.
 	Access Access
+	// Sessions signs browsers in; nil signs none in. It needs Access.
+	Sessions Sessions
+	// Advertise is the URL of this API that clients are told.
+	Advertise string
 	// Replayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.
 	Replayed func(context.Context) error
 	// ClosedRoles makes the checks of load balancers need a principal too.
@@ -159,6 +164,8 @@ type API struct {
 	positions positions
 	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of
 
+	secret string // of the tokens against forgery
+
 	schemas huma.Registry
 
 	routes map[string]operation // by method and path
@@ -179,7 +186,7 @@ func New(opts Options) *API {
 	if a.opts.Conditions == nil {
 		a.opts.Conditions = a.ownConditions
 	}
-	a.told.seed = maphash.MakeSeed()
+	a.told.seed, a.secret = maphash.MakeSeed(), rand.Text()
 	a.route = sync.OnceFunc(a.describe)
 	return a
 }

@@ -31,6 +31,7 @@ type Access interface {
 // caller is who sends a request, in its context.
 type caller struct {
 	who     access.Who
+	request *http.Request // as it came
 	address string
 	op      operation // zero for a path that there is not
 
@@ -99,6 +100,9 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 	if err != nil {
 		return err
 	}
+	if a.lapsed(callerOf(ctx)) {
+		return errorf(entry.CodeUnknown, "the session has ended: sign in again")
+	}
 	return a.permit(ctx, s, may, target)
 }
 
@@ -143,10 +147,10 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 }
 
 // over says whether a stream has to end because of who reads it: their token has
-// expired or was revoked, or they may read nothing any more.
+// expired or was revoked, their session has ended, or they may read nothing any more.
 func (a *API) over(ctx context.Context, s *witness.State) bool {
 	who := callerOf(ctx).who
-	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) ||
+	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) || a.lapsed(callerOf(ctx)) ||
 		!s.Authorize(who, access.MayRead, access.Target{Part: true}).OK
 }
 
@@ -197,7 +201,7 @@ func (a *API) Calls() map[string]string {
 }
 
 // admit finds out who sends a request, before anything of its body is read. It refuses one that comes from a page of another site, is of a kind that nobody has decided on,
-// needs somebody who is known, or is one too many.
+// needs somebody who is known, may be forged, or is one too many.
 func (a *API) admit(c *caller, r *http.Request) error {
 	_, pattern := a.mux.Handler(r)
 	op := a.routes[pattern]
@@ -209,7 +213,7 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	case !decided && pattern != "/": // that one says that there is no such thing
 		return a.forbid(c, access.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
 	case a.opts.Access == nil:
-		return nil
+		return a.admitBrowser(c, r)
 	}
 	var err error
 	c.who, err = a.opts.Access.Identify(r)
@@ -220,8 +224,11 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	if c.who.Open && !open && a.opts.Replayed != nil {
 		err = a.opts.Replayed(r.Context())
 	}
+	if err == nil || open {
+		err = a.admitBrowser(c, r)
+	}
 	switch {
-	case err != nil && !open:
+	case err != nil:
 		return err
 	case op.probe || op.free:
 		return nil

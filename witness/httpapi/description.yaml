@@ -61,6 +61,22 @@ document:
         responses:
           "200": {description: One line for people., content: *text}
           "404": {$ref: "#/components/responses/NotFound"}
+    /v1/session/provider:
+      get:
+        operationId: to-provider
+        tags: [access]
+        summary: Send a browser to the identity provider, to sign in
+        parameters: [{name: to, in: query, schema: {type: string}, description: "Where on the page it goes on, such as #/clusters/shop."}]
+        responses: &onwards
+          "303": {description: "Where the browser goes next; after a failure that is the page, which says why.", headers: {Location: {schema: {type: string}}}}
+          "404": {$ref: "#/components/responses/NotFound"}
+          "429": {$ref: "#/components/responses/Exhausted"}
+    /v1/session/callback:
+      get:
+        operationId: from-provider
+        tags: [access]
+        summary: The redirect URI, to which the identity provider sends a browser back
+        responses: *onwards
     /metrics:
       get:
         operationId: metrics
@@ -244,7 +260,8 @@ words:
   - {go: witness/entry ^Level(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
-  - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind], open: true, are: [person, program, witness]}
+  - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind, SessionBody.kind], open: true, are: [person, program, witness]}
+  - {go: witness/access ^By, of: [SessionBody.way], open: true, are: [certificate, token, provider, break-glass]}
   - {go: witness/recovery ^Step, of: [StepSpec.kind, ExecutionStep.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
   - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after]}
   - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
@@ -281,7 +298,7 @@ words:
 # says it of time.Duration and entry.Duration.
 units:
   unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
-    BackupBody.last, Who.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
+    BackupBody.last, Who.until, SessionBody.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
     Alert.since, Attention.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
   unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
   milliseconds: [EpochBody.valid, heartbeat_ms]

@@ -28,7 +28,7 @@ var (
 // withCaller begins the answer to a request. Its id and trace are taken over, unless they are malformed: the tracing of a
 // client must not cost it a power-off.
 func withCaller(w http.ResponseWriter, r *http.Request) (*http.Request, *caller) {
-	c := &caller{address: r.RemoteAddr, arrived: time.Now(), header: w.Header()}
+	c := &caller{request: r, address: r.RemoteAddr, arrived: time.Now(), header: w.Header()}
 	c.named = entry.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
 	if c.id = r.Header.Get(HeaderRequestID); requestID.MatchString(c.id) {
 		c.named.RequestID = c.id

@@ -49,6 +49,7 @@ func (a *API) operations() map[string][]operation {
 	noIdentity := lacks(o.Identity == nil, entry.CodeNotFound, "this witness has no certificate, so it signs none")
 	noChecks := lacks(o.Checker == nil, entry.CodeNotFound, "this witness makes no checks")
 	noReports := lacks(o.Reports == nil, entry.CodeNotFound, "this witness signs no reports")
+	noSessions := lacks(o.Sessions == nil, entry.CodeNotFound, "this witness asks nobody who they are: there is no signing in")
 	return map[string][]operation{
 		"witnesses": {
 			{id: "status", route: "GET /v1/status", may: access.MayRead, part: true, serve: reads(a.status), summary: "The witnesses, and what needs attention"},
@@ -198,6 +199,9 @@ func (a *API) operations() map[string][]operation {
 			{id: "new-break-glass-codes", route: "POST /v1/access/break-glass", may: access.MayGiveAccess, serve: answers(a.newBreakGlassCodes), summary: "Make break-glass codes, each for one use; they are shown once"},
 			// The code is what opens it.
 			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Access == nil, entry.CodeInvalid, "this witness asks nobody who they are: it needs no break-glass code"), summary: "Trade a break-glass code for a short session that may do everything"},
+			{id: "get-session", route: "GET /v1/session", open: true, serve: answers(a.session), summary: "Who a browser is, how it can sign in, and what it may do"},
+			{id: "sign-in", route: "POST /v1/session", open: true, free: true, serve: answers(a.signIn), absent: noSessions, summary: "Trade a token or a break-glass code for the cookie of a session"},
+			{id: "sign-out", route: "DELETE /v1/session", open: true, serve: answers(a.signOut), absent: noSessions, summary: "End the session of a browser for good"},
 			{id: "review-access", route: "POST /v1/access/review", may: access.MayGiveAccess, serve: answers(a.reviewAccess), summary: "Certify what principals may do"},
 			{id: "close-cluster", route: "POST /v1/access/close/{name}", may: access.MayGiveAccess, serve: answers(a.closeCluster), summary: "Let the programs of a cluster in only with a principal"},
 		},
@@ -206,6 +210,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: plain(a.readyz)},
 			{id: "problem", route: "GET /problems/{code}", open: true, free: true, serve: plain(a.explainProblem)},
 			{id: "metrics", route: "GET /metrics", may: access.MayRead, serve: plain(a.metrics)},
+			{id: "to-provider", route: "GET /v1/session/provider", open: true, serve: a.navigate(Sessions.ToProvider)},
+			{id: "from-provider", route: "GET /v1/session/callback", open: true, serve: a.navigate(Sessions.FromProvider)},
 		},
 	}
 }

@@ -200,6 +200,11 @@ var calls = map[string]struct {
 	"revoke-token":          {"/v1/access/tokens/none", "", admins},
 	"new-break-glass-codes": {"/v1/access/break-glass", `{"count":1}`, admins},
 	"break-glass":           {"/v1/access/break-glass/use", `{"code":"x","by":"anna","reason":"r"}`, nil},
+	"get-session":           {"/v1/session", "", nil},
+	"sign-in":               {"/v1/session", `{"token":"x"}`, nil},
+	"to-provider":           {"/v1/session/provider", "", nil},
+	"from-provider":         {"/v1/session/callback", "", nil},
+	"sign-out":              {"/v1/session", "", nil},
 	"review-access":         {"/v1/access/review", `{"principals":["viewer"],"reason":"r"}`, admins},
 	"close-cluster":         {"/v1/access/close/none", `{"reason":"r"}`, admins},
 }
@@ -250,6 +255,8 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		"confirm-appliance": "set-appliance is what counts",
 		"put-update":        "install-update is what counts",
 		"join":              "the invitation says who let it in",
+		"sign-in":           "it is not in the log",
+		"sign-out":          "the session is who",
 		"break-glass":       "who and why are required, and there is no principal yet",
 	}
 	d, door := guarded(t)

@@ -62,7 +62,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 			if len(r.Header[name]) > 1 {
 				add("header."+name, notOnce(r.Header[name]))
 			}
-		} else if strings.HasPrefix(name, "Quorate-") {
+		} else if strings.HasPrefix(name, "Quorate-") && !strings.EqualFold(name, HeaderCSRF) {
 			add("header."+name, "unknown header")
 		}
 	}

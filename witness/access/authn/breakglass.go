@@ -91,7 +91,7 @@ func (g *Gate) isolatedSession(hash string) (access.Who, bool) {
 	if !ok || time.Now().After(s.until) {
 		return access.Who{}, false
 	}
-	return access.Who{Name: isolatedName, Kind: access.Person, Until: s.until.UnixMilli(), Roles: []access.Grant{{Role: access.RoleViewer}}}, true
+	return access.Who{Name: isolatedName, Kind: access.Person, Way: access.ByBreakGlass, Until: s.until.UnixMilli(), Roles: []access.Grant{{Role: access.RoleViewer}}}, true
 }
 
 // recordBreakGlass tells the log of codes that were used without a quorum.

@@ -1,6 +1,6 @@
 // Package authn finds out who asks: by a client certificate, a token, an
-// identity provider or a break-glass code. What they may do is decided by
-// [witness.Authorize] alone.
+// identity provider, a break-glass code, or the session that a browser has made of one.
+// What they may do is decided by [witness.Authorize] alone.
 //
 // Whoever guesses is slowed down, by address. That never touches a certificate, a
 // break-glass code or a right token, nor that of an identity provider which was good
@@ -11,10 +11,7 @@ package authn
 
 import (
 	"cmp"
-	"context"
-	"crypto/sha256"
 	"crypto/x509"
-	"encoding/hex"
 	"fmt"
 	"log/slog"
 	"net"
@@ -40,6 +37,10 @@ type Options struct {
 	Cluster string
 	// OIDC is an identity provider; nil = none.
 	OIDC *Provider
+	// Sealer is required for sessions.
+	Sealer Sealer
+	// Advertise is the URL of the HTTP API that clients are told.
+	Advertise string
 	// Rate is how many requests a second one principal may send, and Burst how
 	// many at once; default 200 and 2000.
 	Rate  float64
@@ -57,10 +58,12 @@ type Gate struct {
 	throttle *throttle
 	tally    *tally
 	pace     connlimit.Pace
+	signOuts connlimit.Pace
 
 	mu         sync.Mutex
-	isolated   map[string]isolated    // sessions of codes that were used without a quorum, by hash
-	unrecorded []access.UseBreakGlass // that the log does not know of yet
+	isolated   map[string]isolated       // sessions of codes that were used without a quorum, by hash
+	unrecorded []access.UseBreakGlass    // that the log does not know of yet
+	signedOut  map[string]access.SignOut // likewise, by token or login
 }
 
 // New returns a gate.
@@ -71,7 +74,10 @@ func New(opts Options) *Gate {
 	if opts.Behind == nil {
 		opts.Behind = func() bool { return false }
 	}
-	return &Gate{opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.Pace{Rate: opts.Rate, Burst: opts.Burst}, isolated: map[string]isolated{}}
+	return &Gate{
+		opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.Pace{Rate: opts.Rate, Burst: opts.Burst},
+		signOuts: connlimit.Pace{Rate: 0.2, Burst: 10}, isolated: map[string]isolated{}, signedOut: map[string]access.SignOut{},
+	}
 }
 
 // Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
@@ -91,7 +97,8 @@ func (g *Gate) Admit(who access.Who, address, budget string) error {
 }
 
 // Identify returns who sends a request. Whoever shows a token is known by it
-// alone: a wrong one is refused, whatever else is shown. Errors are
+// alone: a wrong one is refused, whatever else is shown. A session goes before a certificate, and
+// one that has ended is as none: its browser cannot help showing it. Errors are
 // *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
 // witness that is behind.
 func (g *Gate) Identify(r *http.Request) (access.Who, error) {
@@ -103,6 +110,11 @@ func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 		}
 		return g.Bearer(r.Context(), strings.TrimSpace(text), from)
 	}
+	cookie := g.shown(r)
+	behind := cookie != "" && g.opts.Behind()
+	if who, ok := g.resume(cookie, from); ok {
+		return who, nil
+	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return g.Certificate(r.TLS.VerifiedChains[0][0], from)
 	}
@@ -111,68 +123,13 @@ func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 			return who, nil
 		}
 	}
+	if behind {
+		return access.Who{}, g.cannotTell(from, "session", "")
+	}
+	if cookie != "" {
+		return access.Who{}, errEnded
+	}
 	return access.Who{}, fail(entry.CodeUnknown, "access.unknown", "this needs a principal: show a client certificate, or a token (--token, QUORATE_TOKEN)")
-}
-
-// Bearer returns who shows a token, of ours or of the identity provider.
-func (g *Gate) Bearer(ctx context.Context, text, from string) (access.Who, error) {
-	if strings.HasPrefix(text, access.TokenPrefix) {
-		return g.token(text, from)
-	}
-	if g.opts.OIDC == nil {
-		return access.Who{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
-	}
-	sum := sha256.Sum256([]byte(text))
-	shown := "oidc " + hex.EncodeToString(sum[:])
-	if wait := g.throttle.pause(from, shown); wait > 0 {
-		return access.Who{}, g.paused(from, "", wait)
-	}
-	behind := g.opts.Behind()
-	who, err := g.opts.OIDC.who(ctx, text, g.opts.Node.State())
-	if err != nil {
-		g.throttle.strike(from)
-		if behind {
-			return access.Who{}, g.cannotTell(from, "token of the identity provider", err.Error())
-		}
-		return access.Who{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
-	}
-	g.throttle.good(from, shown)
-	g.seen(who, "oidc", from)
-	return who, nil
-}
-
-// token looks a token up. What is wrong with one is not told: that would help
-// whoever guesses. A right one is taken however many guess beside it: nobody finds
-// 256 random bits, and Patroni must not lose its leader key to somebody who tries.
-func (g *Gate) token(text, from string) (access.Who, error) {
-	id, hash, _ := access.ParseSecret(access.TokenPrefix, text)
-	behind := g.opts.Behind()
-	p, t := g.opts.Node.State().PrincipalOfToken(id)
-	if t == nil {
-		if who, ok := g.isolatedSession(hash); ok {
-			return who, nil
-		}
-		id = "" // what somebody made up gets no entry of its own
-	}
-	if t == nil || !access.SameHash(t.Hash, hash) {
-		if behind {
-			return access.Who{}, g.cannotTell(from, "token", "")
-		}
-		if wait := g.throttle.pause(from, ""); wait > 0 {
-			return access.Who{}, g.paused(from, id, wait)
-		}
-		g.throttle.strike(from)
-		return access.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
-	}
-	if t.Expired(time.Now().UnixMilli()) {
-		return access.Who{}, g.unknown("access.expired", from, id, "the token has expired: ask an admin for another one")
-	}
-	who := access.Who{Name: p.Name, Kind: p.Kind, Token: id, Until: t.Expires}
-	if p.Name == access.BreakGlassName {
-		who.For = t.By
-	}
-	g.seen(who, "token", from)
-	return who, nil
 }
 
 // Certificate returns who a verified client certificate belongs to: by its URI,
@@ -180,7 +137,7 @@ func (g *Gate) token(text, from string) (access.Who, error) {
 func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, error) {
 	kind, name, ours := g.named(cert)
 	if ours && kind == pki.KindWitness {
-		return access.Who{Name: access.Machine + ":" + name, Kind: access.Machine}, nil
+		return access.Who{Name: access.Machine + ":" + name, Kind: access.Machine, Way: access.ByCertificate}, nil
 	}
 	behind := g.opts.Behind()
 	s := g.opts.Node.State()
@@ -198,7 +155,7 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, err
 	if p == nil || name == access.BreakGlassName {
 		return access.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
 	}
-	who := access.Who{Name: p.Name, Kind: p.Kind}
+	who := access.Who{Name: p.Name, Kind: p.Kind, Way: access.ByCertificate}
 	g.seen(who, "certificate", from)
 	return who, nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,7 @@ import (
 type ProviderConfig struct {
 	Issuer   string // URL, as in the tokens
 	Audience string // our client id, which has to be in the tokens
+	Secret   string // of that client, for the sign-in of browsers; "" if it is a public one
 	// Name is the claim that names a person; default "email" if it is verified, else "sub".
 	Name string
 	// Groups is the claim with the groups of a person; default "groups".
@@ -49,6 +51,7 @@ type Provider struct {
 
 	mu      sync.Mutex
 	keys    []jose.JSONWebKey
+	about   discovery
 	fetched time.Time
 	tried   time.Time
 }
@@ -73,35 +76,56 @@ func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 	return p, nil
 }
 
-// who returns the person behind a token: a declared principal with that login, or
-// somebody with the roles of their groups.
-func (p *Provider) who(ctx context.Context, raw string, s *witness.State) (access.Who, error) {
-	token, err := p.verifier.Verify(ctx, raw)
+// login is a person as the provider knows them.
+type login struct {
+	Name   string   `json:"name"`
+	Groups []string `json:"groups,omitempty"` // those that have roles
+}
+
+// verify returns the person behind an ID token, and when that ends.
+func (p *Provider) verify(ctx context.Context, raw string) (login, time.Time, error) {
+	token, claims, err := p.claims(ctx, raw)
 	if err != nil {
-		return access.Who{}, err
+		return login{}, time.Time{}, err
 	}
-	claims := map[string]any{}
-	if err := token.Claims(&claims); err != nil {
-		return access.Who{}, err
+	l, err := p.login(claims)
+	return l, token.Expiry, err
+}
+
+func (p *Provider) claims(ctx context.Context, raw string) (token *oidc.IDToken, claims map[string]any, err error) {
+	if token, err = p.verifier.Verify(ctx, raw); err == nil {
+		err = token.Claims(&claims)
 	}
-	name := p.name(claims)
-	if name == "" || len(name) > 200 {
-		return access.Who{}, errors.New("it names nobody")
+	return token, claims, err
+}
+
+func (p *Provider) login(claims map[string]any) (login, error) {
+	l := login{Name: p.name(claims)}
+	if l.Name == "" || len(l.Name) > 200 {
+		return login{}, errors.New("it names nobody")
 	}
-	if pr := s.PrincipalOfLogin(name); pr != nil {
-		return access.Who{Name: pr.Name, Kind: pr.Kind, Until: token.Expiry.UnixMilli()}, nil
-	}
-	who := access.Who{Name: access.LoginPrefix + name, Kind: access.Person, Until: token.Expiry.UnixMilli()}
 	groups, _ := claims[p.cfg.Groups].([]any)
 	for _, g := range groups {
-		if group, ok := g.(string); ok {
-			who.Roles = append(who.Roles, p.cfg.Roles[group]...)
+		if group, ok := g.(string); ok && len(p.cfg.Roles[group]) > 0 {
+			l.Groups = append(l.Groups, group)
 		}
 	}
-	if len(who.Roles) == 0 || !s.HasPrincipals() {
-		return access.Who{}, fmt.Errorf("%s is no login of a principal, and none of their groups has a role", name)
+	return l, nil
+}
+
+// who returns the declared principal with a login, or somebody with the roles of their groups. p may be nil, and knows nobody then.
+func (p *Provider) who(l login, s *witness.State) (access.Who, bool) {
+	if p == nil {
+		return access.Who{}, false
 	}
-	return who, nil
+	if pr := s.PrincipalOfLogin(l.Name); pr != nil {
+		return access.Who{Name: pr.Name, Kind: pr.Kind, Way: access.ByProvider}, true
+	}
+	who := access.Who{Name: access.LoginPrefix + l.Name, Kind: access.Person, Way: access.ByProvider}
+	for _, group := range l.Groups {
+		who.Roles = append(who.Roles, p.cfg.Roles[group]...)
+	}
+	return who, len(who.Roles) > 0 && s.HasPrincipals()
 }
 
 // name returns the claim that names a person. An address that the provider has
@@ -172,10 +196,11 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 	err := errors.New("it was asked a moment ago")
 	if ask {
 		var fresh []jose.JSONWebKey
-		if fresh, err = p.fetch(ctx); err == nil {
+		var about discovery
+		if about, fresh, err = p.fetch(ctx); err == nil {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.keys, p.fetched = fresh, time.Now()
+			p.about, p.keys, p.fetched = about, fresh, time.Now()
 			return fresh, nil
 		}
 	}
@@ -185,43 +210,67 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 	return keys, nil
 }
 
-// fetch reads the discovery document (OpenID Connect Discovery 1.0, section 4)
-// and the key set that it names.
-func (p *Provider) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyTime) // others wait for it too
-	defer cancel()
-	var about struct {
-		Issuer string `json:"issuer"`
-		Keys   string `json:"jwks_uri"`
-	}
-	if err := p.get(ctx, strings.TrimSuffix(p.cfg.Issuer, "/")+"/.well-known/openid-configuration", &about); err != nil {
-		return nil, err
-	}
-	if about.Issuer != p.cfg.Issuer {
-		return nil, fmt.Errorf("it calls itself %q", about.Issuer)
-	}
-	var set jose.JSONWebKeySet
-	if err := p.get(ctx, about.Keys, &set); err != nil {
-		return nil, err
-	}
-	if len(set.Keys) == 0 {
-		return nil, errors.New("it has no keys")
-	}
-	return set.Keys, nil
+// discovery is what a provider says of itself (OpenID Connect Discovery 1.0, section 3).
+type discovery struct {
+	Issuer    string   `json:"issuer"`
+	Keys      string   `json:"jwks_uri"`
+	Authorize string   `json:"authorization_endpoint"`
+	Token     string   `json:"token_endpoint"`
+	UserInfo  string   `json:"userinfo_endpoint"`
+	Scopes    []string `json:"scopes_supported"`
 }
 
-func (p *Provider) get(ctx context.Context, url string, out any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+// discovery returns the one that came with the keys.
+func (p *Provider) discovery(ctx context.Context) (discovery, error) {
+	_, err := p.current(ctx, false)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.about, err
+}
+
+// fetch reads the discovery document, and the key set that it names.
+func (p *Provider) fetch(ctx context.Context) (about discovery, _ []jose.JSONWebKey, _ error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyTime) // others wait for it too
+	defer cancel()
+	if err := p.ask(ctx, strings.TrimSuffix(p.cfg.Issuer, "/")+"/.well-known/openid-configuration", "", nil, &about); err != nil {
+		return about, nil, err
+	}
+	if about.Issuer != p.cfg.Issuer {
+		return about, nil, fmt.Errorf("it calls itself %q", about.Issuer)
+	}
+	var set jose.JSONWebKeySet
+	if err := p.ask(ctx, about.Keys, "", nil, &set); err != nil {
+		return about, nil, err
+	}
+	if len(set.Keys) == 0 {
+		return about, nil, errors.New("it has no keys")
+	}
+	return about, set.Keys, nil
+}
+
+// ask gets JSON from the provider, or posts a form for it.
+func (p *Provider) ask(ctx context.Context, at, authorization string, form url.Values, out any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, strings.NewReader(form.Encode()))
 	if err != nil {
 		return err
+	}
+	if form != nil {
+		req.Method = http.MethodPost
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	if authorization != "" {
+		req.Header.Set("Authorization", authorization)
 	}
 	res, err := p.client.Do(req)
 	if err != nil {
 		return err
 	}
 	defer res.Body.Close()
+	body := json.NewDecoder(io.LimitReader(res.Body, maxKeyBytes))
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", url, res.Status)
+		var why struct{ Error string }
+		_ = body.Decode(&why) // then it does not say why
+		return fmt.Errorf("%s answers %s: %s", at, res.Status, errorCode(why.Error))
 	}
-	return json.NewDecoder(io.LimitReader(res.Body, maxKeyBytes)).Decode(out)
+	return body.Decode(out)
 }

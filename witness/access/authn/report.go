@@ -39,6 +39,7 @@ func (g *Gate) Run(ctx context.Context) error {
 		select {
 		case <-tick.C:
 			g.recordBreakGlass(ctx)
+			g.recordSignOuts(ctx)
 			r.flush(ctx)
 		case <-ctx.Done():
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

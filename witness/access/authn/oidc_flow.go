@@ -1,0 +1,158 @@
+package authn
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/access"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// A browser signs in by the authorization code flow (OpenID Connect Core 1.0, section 3.1) with PKCE (RFC 7636). The witness
+// remembers nothing of one that is under way: its secret is in a cookie, and state, nonce and challenge are hashes of that.
+
+const (
+	callbackPath = "/v1/session/callback"
+	flowCookie   = "quorate-sign-in"
+	flowTime     = 10 * time.Minute // that somebody may take at the provider
+	maxPlace     = 500              // bytes of the place on the page to come back to
+)
+
+// Issuer returns the host of the identity provider, or "" without one.
+func (g *Gate) Issuer() string {
+	if g.opts.OIDC == nil {
+		return ""
+	}
+	_, rest, _ := strings.Cut(g.opts.OIDC.cfg.Issuer, "://")
+	name, _, _ := strings.Cut(rest, "/")
+	return name
+}
+
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return base64.RawURLEncoding.EncodeToString(sum[:])
+}
+
+// onPage returns the address of a place such as #/clusters/shop. Whatever that is, it leads nowhere but to the page.
+func onPage(to string) string {
+	if !strings.HasPrefix(to, "#/") || len(to) > maxPlace || strings.ContainsFunc(to, func(c rune) bool { return c <= ' ' || c > '~' }) {
+		return "/"
+	}
+	return "/" + to
+}
+
+// ToProvider returns where a browser signs in at the identity provider, which there has to be, and puts a cookie into h.
+// The query's "to" is where on the page it goes on afterwards.
+func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err error) {
+	p := g.opts.OIDC
+	about, err := p.discovery(r.Context())
+	if err != nil {
+		g.opts.Log.Debug("the identity provider cannot be asked", "err", err)
+		return "", fail(entry.CodeNoQuorum, "access.provider", "this witness cannot reach the identity provider: try again, at another witness, or sign in another way")
+	}
+	at, err := url.Parse(about.Authorize)
+	if err != nil || at.Host == "" {
+		return "", fail(entry.CodeRefused, "access.provider", "the identity provider names no authorization_endpoint, so no browser can sign in by it")
+	}
+	secret, c := rand.Text()+rand.Text(), g.cookie(r, flowCookie)
+	c.Value, c.MaxAge = secret+"."+url.QueryEscape(onPage(r.URL.Query().Get("to"))[1:]), int(flowTime.Seconds())
+	c.SameSite = http.SameSiteLaxMode // the way back begins at another site
+	h.Add("Set-Cookie", c.String())
+
+	// Some providers refuse a scope that they do not know.
+	scopes := slices.DeleteFunc([]string{"email", "profile", p.cfg.Groups}, func(s string) bool { return !slices.Contains(about.Scopes, s) })
+	query := at.Query()
+	maps.Copy(query, url.Values{
+		"response_type": {"code"}, "client_id": {p.cfg.Audience}, "redirect_uri": {g.origin(r) + callbackPath},
+		"scope": {strings.Join(append(scopes, "openid"), " ")}, "state": {digest("state " + secret)}, "nonce": {digest("nonce " + secret)},
+		"code_challenge": {digest(secret)}, "code_challenge_method": {"S256"},
+	})
+	at.RawQuery = query.Encode()
+	return at.String(), nil
+}
+
+// FromProvider begins the session of a browser that the provider has sent back, puts its cookie into h, and returns where on
+// the page it goes on. Errors are those of [Gate.Identify].
+func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, err error) {
+	from, query, gone := host(r.RemoteAddr), r.URL.Query(), g.cookie(r, flowCookie)
+	c, _ := r.Cookie(gone.Name)
+	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
+	if secret == "" || !access.SameHash(query.Get("state"), digest("state "+secret)) {
+		return "", g.unknown("access.provider-state", from, "", "this sign-in was not begun in this browser, or more than %s ago: begin again", words.Span(flowTime))
+	}
+	h.Add("Set-Cookie", gone.String())
+	if query.Has("error") {
+		return "", g.unknown("access.provider", from, "", "the identity provider has refused: %s", errorCode(query.Get("error")))
+	}
+	_, s, err := g.byProvider(from, "", func() (login, time.Time, error) {
+		return g.opts.OIDC.redeem(r.Context(), query.Get("code"), secret, g.origin(r)+callbackPath)
+	})
+	if err == nil {
+		_, err = g.begin(h, r, s)
+	}
+	to, _ = url.QueryUnescape(to) // or "", which is the first screen
+	return onPage(to), err
+}
+
+// errorCode returns an error of RFC 6749, section 4.1.2.1 or 5.2, unless it is something else: it gets into events.
+func errorCode(code string) string {
+	return words.Either(words.GoodName(code), code, "it does not say why")
+}
+
+// redeem trades a code for the person whom it stands for, and the end of their ID token.
+func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l login, until time.Time, err error) {
+	about, err := p.discovery(ctx)
+	if err != nil {
+		return l, until, err
+	}
+	form := url.Values{"grant_type": {"authorization_code"}, "code": {code}, "code_verifier": {secret}, "redirect_uri": {callback}}
+	basic := ""
+	if p.cfg.Secret == "" {
+		form.Set("client_id", p.cfg.Audience)
+	} else { // RFC 6749, section 2.3.1
+		basic = "Basic " + base64.StdEncoding.EncodeToString([]byte(url.QueryEscape(p.cfg.Audience)+":"+url.QueryEscape(p.cfg.Secret)))
+	}
+	var got struct {
+		ID     string `json:"id_token"`
+		Access string `json:"access_token"`
+	}
+	if err := p.ask(ctx, about.Token, basic, form, &got); err != nil {
+		return l, until, err
+	}
+	token, claims, err := p.claims(ctx, got.ID)
+	if err != nil {
+		return l, until, err
+	}
+	if !access.SameHash(token.Nonce, digest("nonce "+secret)) {
+		return l, until, errors.New("it was made for another sign-in")
+	}
+	// In this flow a provider may keep all but the subject out of the ID token (OpenID Connect Core 1.0, section 5.4).
+	if about.UserInfo != "" && (claims[cmp.Or(p.cfg.Name, "email")] == nil || claims[p.cfg.Groups] == nil && len(p.cfg.Roles) > 0) {
+		more := map[string]any{}
+		if err := p.ask(ctx, about.UserInfo, "Bearer "+got.Access, nil, &more); err != nil {
+			return l, until, err
+		}
+		if more["sub"] != token.Subject {
+			return l, until, fmt.Errorf("%s tells of somebody else", about.UserInfo)
+		}
+		if claims["email"] != nil {
+			delete(more, "email_verified") // it may be about another address
+		}
+		maps.Copy(more, claims)
+		claims = more
+	}
+	l, err = p.login(claims)
+	return l, token.Expiry, err
+}

@@ -1,0 +1,194 @@
+package authn
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/access"
+	"quorate/witness/entry"
+)
+
+// Sealer seals with the key that all witnesses share, as seal.Keeper does.
+type Sealer interface {
+	// SealText returns a no-quorum error while this witness has no key.
+	SealText(place, plain string) (string, error)
+	OpenText(place, text string) (string, error)
+}
+
+// session is what a cookie holds, sealed. It names what it was made from, and that is looked up for each request.
+type session struct {
+	Began int64 `json:"began"` // Unix microseconds
+	Until int64 `json:"until"` // Unix milliseconds
+
+	Token string `json:"token,omitempty"` // its id
+	Hash  string `json:"hash,omitempty"`
+	Login login  `json:"login,omitzero"`
+}
+
+func (s *session) of() string { return "token " + s.Token + " login " + s.Login.Name }
+
+const (
+	maxCookie   = 4000            // bytes of a value; browsers drop a longer one in silence (RFC 6265, section 6.1)
+	signOutWait = 3 * time.Second // for a quorum
+)
+
+// origin returns scheme and host of this witness as a browser sees them, through a proxy that ends TLS too.
+func (g *Gate) origin(r *http.Request) string {
+	if secured := "https://" + r.Host; r.TLS != nil || strings.TrimSuffix(g.opts.Advertise, "/") == secured {
+		return secured
+	}
+	return "http://" + r.Host
+}
+
+// cookie returns one that tells the browser to forget it. Cookies know no ports, so the name says whose it is.
+func (g *Gate) cookie(r *http.Request, what string) *http.Cookie {
+	c := &http.Cookie{Name: what + "-" + g.opts.Cluster, Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode}
+	if strings.HasPrefix(g.origin(r), "https:") {
+		c.Name, c.Secure = "__Host-"+c.Name, true
+	}
+	return c
+}
+
+const sessionCookie = "quorate-session"
+
+// place ties a session to this life of the witnesses: a backup does not know who has signed out since.
+func (g *Gate) place() string { return fmt.Sprint("session ", g.opts.Node.State().ClusterID) }
+
+// SignIn trades a token, ours or the identity provider's, for a session, whose cookie it puts into h. Errors are those of [Gate.Identify].
+func (g *Gate) SignIn(h http.Header, r *http.Request, token string) (access.Who, error) {
+	_, s, err := g.bearer(r.Context(), strings.TrimSpace(token), host(r.RemoteAddr))
+	if err != nil {
+		return access.Who{}, err
+	}
+	return g.begin(h, r, s)
+}
+
+// SignInByCode is [Gate.BreakGlass] and [Gate.SignIn] in one.
+func (g *Gate) SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Who, error) {
+	if _, err := g.opts.Sealer.SealText("", ""); err != nil { // the code would be spent for nothing
+		return access.Who{}, err
+	}
+	token, _, _, err := g.BreakGlass(r.Context(), code, by, reason, r.RemoteAddr)
+	if err != nil {
+		return access.Who{}, err
+	}
+	return g.SignIn(h, r, token)
+}
+
+func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Who, err error) {
+	now, c := time.Now(), g.cookie(r, sessionCookie)
+	if most := now.Add(access.SessionLife).UnixMilli(); s.Until == 0 || s.Until > most {
+		s.Until = most
+	}
+	s.Began = now.UnixMicro()
+	plain, _ := json.Marshal(s) // numbers and texts
+	if c.Value, err = g.opts.Sealer.SealText(g.place(), string(plain)); err != nil {
+		return who, err
+	}
+	if len(c.Value) > maxCookie {
+		return who, fail(entry.CodeRefused, "access.session", "%s is in more groups with roles than a cookie holds: declare a principal with that login", s.Login.Name)
+	}
+	who, ok := g.resume(c.Value, host(r.RemoteAddr))
+	if !ok {
+		return who, errEnded
+	}
+	c.MaxAge = int((s.Until-now.UnixMilli())/1000) + 1
+	h.Add("Set-Cookie", c.String())
+	return who, nil
+}
+
+var errEnded = fail(entry.CodeUnknown, "access.session", "the session has ended: sign in again")
+
+// shown returns the value of the session's cookie, or "".
+func (g *Gate) shown(r *http.Request) string {
+	if c, err := r.Cookie(g.cookie(r, sessionCookie).Name); err == nil {
+		return c.Value
+	}
+	return ""
+}
+
+// open takes only the newest key: an older one may be known to a witness that was removed.
+func (g *Gate) open(cookie string) (s session, ok bool) {
+	if cookie == "" || entry.SealedVersion(cookie) != g.opts.Node.State().KeyVersion() {
+		return s, false
+	}
+	plain, err := g.opts.Sealer.OpenText(g.place(), cookie)
+	return s, err == nil && json.Unmarshal([]byte(plain), &s) == nil
+}
+
+// resume returns whose session a cookie is, as long as it lasts.
+func (g *Gate) resume(cookie, from string) (who access.Who, ok bool) {
+	s, ok := g.open(cookie)
+	if !ok || time.Now().UnixMilli() >= s.Until {
+		return who, false
+	}
+	g.mu.Lock()
+	here := g.signedOut[s.of()] // before the state is read: it moves from here to there
+	g.mu.Unlock()
+	state := g.opts.Node.State()
+	if here.Ends(s.Began) || state.SignedOut(s.of()).Ends(s.Began) {
+		return who, false
+	}
+	how := "token"
+	if s.Token != "" {
+		who, ok = g.owner(s.Token, s.Hash)
+	} else {
+		who, ok = g.opts.OIDC.who(s.Login, state)
+		how = "oidc"
+	}
+	if !ok {
+		return access.Who{}, false
+	}
+	if who.Name != isolatedName {
+		g.seen(who, how, from)
+	}
+	who.Until, who.Session = s.Until, fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
+	return who, true
+}
+
+// SignOut ends the session of a request, if it has one, and clears its cookie in h. That holds here at once, and on the
+// other witnesses when the log has it: before SignOut returns, or as soon as there is a quorum.
+func (g *Gate) SignOut(h http.Header, r *http.Request) {
+	h.Add("Set-Cookie", g.cookie(r, sessionCookie).String())
+	s, ok := g.open(g.shown(r))
+	if !ok {
+		return
+	}
+	g.mu.Lock()
+	out := access.SignOut{Of: s.of(), Began: g.signedOut[s.of()].Began}.With(s.Began)
+	g.signedOut[out.Of] = out
+	g.mu.Unlock()
+	if !g.opts.Behind() && g.signOuts.Allow(out.Of) { // who goes in and out in a loop must not fill the log
+		g.recordSignOut(r.Context(), out)
+	}
+}
+
+// recordSignOuts tells the log of those that it lacks.
+func (g *Gate) recordSignOuts(ctx context.Context) {
+	s := g.opts.Node.State()
+	g.mu.Lock()
+	maps.DeleteFunc(g.signedOut, func(of string, o access.SignOut) bool {
+		return o.Stale(time.Now().UnixMilli()) || slices.Equal(s.SignedOut(of).With(o.Began...).Began, s.SignedOut(of).Began)
+	})
+	owed := slices.Collect(maps.Values(g.signedOut))
+	g.mu.Unlock()
+	for _, out := range owed {
+		if !g.recordSignOut(ctx, out) {
+			return
+		}
+	}
+}
+
+func (g *Gate) recordSignOut(ctx context.Context, out access.SignOut) bool {
+	ctx, cancel := context.WithTimeout(ctx, signOutWait)
+	defer cancel()
+	_, err := g.opts.Node.Propose(ctx, out)
+	return err == nil
+}

@@ -1,0 +1,92 @@
+package authn
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"quorate/witness/access"
+)
+
+// Bearer returns who shows a token, of ours or of the identity provider.
+func (g *Gate) Bearer(ctx context.Context, text, from string) (access.Who, error) {
+	who, _, err := g.bearer(ctx, text, from)
+	return who, err
+}
+
+// bearer also returns what a session has to keep of the token.
+func (g *Gate) bearer(ctx context.Context, text, from string) (access.Who, session, error) {
+	if strings.HasPrefix(text, access.TokenPrefix) {
+		id, hash, _ := access.ParseSecret(access.TokenPrefix, text)
+		who, err := g.token(id, hash, from)
+		return who, session{Token: id, Hash: hash, Until: who.Until}, err
+	}
+	if g.opts.OIDC == nil {
+		return access.Who{}, session{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
+	}
+	return g.byProvider(from, "oidc "+digest(text), func() (login, time.Time, error) { return g.opts.OIDC.verify(ctx, text) })
+}
+
+// byProvider returns whom the identity provider vouches for. shown stands for a token that may come again, or is "".
+func (g *Gate) byProvider(from, shown string, ask func() (login, time.Time, error)) (access.Who, session, error) {
+	if wait := g.throttle.pause(from, shown); wait > 0 {
+		return access.Who{}, session{}, g.paused(from, "", wait)
+	}
+	behind := g.opts.Behind()
+	l, until, err := ask()
+	who, ok := g.opts.OIDC.who(l, g.opts.Node.State())
+	if err == nil && !ok {
+		err = fmt.Errorf("%s is no login of a principal, and none of their groups has a role", l.Name)
+	}
+	if err != nil {
+		g.throttle.strike(from)
+		if behind {
+			return access.Who{}, session{}, g.cannotTell(from, "token of the identity provider", err.Error())
+		}
+		return access.Who{}, session{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
+	}
+	who.Until = until.UnixMilli()
+	g.throttle.good(from, shown)
+	g.seen(who, "oidc", from)
+	return who, session{Login: l, Until: who.Until}, nil
+}
+
+// token looks a token up. What is wrong with one is not told: that would help
+// whoever guesses. A right one is taken however many guess beside it: nobody finds
+// 256 random bits, and Patroni must not lose its leader key to somebody who tries.
+func (g *Gate) token(id, hash, from string) (access.Who, error) {
+	behind := g.opts.Behind()
+	who, ok := g.owner(id, hash)
+	switch {
+	case !ok && behind:
+		return access.Who{}, g.cannotTell(from, "token", "")
+	case !ok:
+		if _, t := g.opts.Node.State().PrincipalOfToken(id); t == nil {
+			id = "" // what somebody made up gets no entry of its own
+		}
+		if wait := g.throttle.pause(from, ""); wait > 0 {
+			return access.Who{}, g.paused(from, id, wait)
+		}
+		g.throttle.strike(from)
+		return access.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
+	case who.Until != 0 && time.Now().UnixMilli() >= who.Until:
+		return access.Who{}, g.unknown("access.expired", from, id, "the token has expired: ask an admin for another one")
+	case who.Name != isolatedName:
+		g.seen(who, "token", from)
+	}
+	return who, nil
+}
+
+// owner returns whose token it is, expired or not.
+func (g *Gate) owner(id, hash string) (access.Who, bool) {
+	p, t := g.opts.Node.State().PrincipalOfToken(id)
+	if t == nil {
+		return g.isolatedSession(hash)
+	}
+	who := access.Who{Name: p.Name, Kind: p.Kind, Token: id, Until: t.Expires, Way: access.ByToken}
+	if p.Name == access.BreakGlassName {
+		who.For, who.Way = t.By, access.ByBreakGlass
+	}
+	return who, access.SameHash(t.Hash, hash)
+}

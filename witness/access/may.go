@@ -1,0 +1,46 @@
+package access
+
+import "slices"
+
+// Permissions are all that there are.
+var Permissions = []Permission{MayRead, MaySwitch, MayTest, MayFence, MayConfirm, MayApprove, MayUseKeys, MayConfigure, MayWitnesses, MayGiveAccess, MayAcknowledge}
+
+// Everything stands in [Directory.May] for all clusters, and for what belongs to none.
+const Everything = "*"
+
+// May returns, for each permission that somebody has, those of the clusters to which [Directory.Authorize] allows it, or
+// [Everything] alone.
+func (s *Directory) May(who Who, clusters []string) map[Permission][]string {
+	// Clusters of one tier at one site are all the same to a grant that does not name them, so one of them is asked about.
+	grants, narrow, _ := s.grants(who)
+	named := map[string]string{}
+	for _, g := range slices.Concat(grants, narrow) {
+		own, _ := g.ClusterOf()
+		named[own], named[g.Cluster] = own, g.Cluster
+	}
+	first, like := map[[3]string]int{}, make([]int, len(clusters))
+	for i, name := range clusters {
+		tier, site, _ := s.Scopes.PlaceOf(name)
+		kind := [3]string{tier, site, named[name]}
+		if _, seen := first[kind]; !seen {
+			first[kind] = i
+		}
+		like[i] = first[kind]
+	}
+	may, allowed := map[Permission][]string{}, make([]bool, len(clusters))
+	for _, p := range Permissions {
+		var names []string
+		for i, name := range clusters {
+			if allowed[i] = like[i] < i && allowed[like[i]] || like[i] == i && s.Authorize(who, p, Target{Cluster: name}).OK; allowed[i] {
+				names = append(names, name)
+			}
+		}
+		if len(names) == len(clusters) && s.Authorize(who, p, Target{}).OK {
+			names = []string{Everything}
+		}
+		if names != nil {
+			may[p] = names
+		}
+	}
+	return may
+}

@@ -1,0 +1,170 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+
+	"quorate/witness/access"
+	"quorate/witness/entry"
+)
+
+// Sessions signs browsers in and out, by cookies that it puts into h and that [Access.Identify] knows. Errors are *entry.Error.
+type Sessions interface {
+	SignIn(h http.Header, r *http.Request, token string) (access.Who, error)
+	SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Who, error)
+	SignOut(h http.Header, r *http.Request)
+	// Issuer names the identity provider; "" = there is none.
+	Issuer() string
+	// ToProvider and FromProvider are the two halves of a sign-in by it, if there is one; each returns where the browser goes next.
+	ToProvider(h http.Header, r *http.Request) (location string, err error)
+	FromProvider(h http.Header, r *http.Request) (location string, err error)
+}
+
+// HeaderCSRF carries the token against forgery: see [API.admitBrowser].
+const HeaderCSRF = "Quorate-CSRF"
+
+// SessionBody says who a browser is, and what to offer them.
+type SessionBody struct {
+	Meta
+	Open  bool                           `json:"open" doc:"nobody is declared: everybody may do everything"`
+	Name  string                         `json:"name" doc:"empty for a stranger"`
+	Kind  string                         `json:"kind,omitempty"`
+	Way   string                         `json:"way,omitempty"`
+	Until int64                          `json:"until,omitempty" doc:"Unix milliseconds at which it ends"`
+	CSRF  string                         `json:"csrf" doc:"for the header Quorate-CSRF, which a browser needs for all but GET"`
+	Ways  SignInWays                     `json:"ways"`
+	May   map[access.Permission][]string `json:"may" doc:"by permission the names of clusters, or * alone for everything; absent = nowhere"`
+}
+
+// SignInWays are those that can work at this witness.
+type SignInWays struct {
+	Token       bool   `json:"token"`
+	BreakGlass  bool   `json:"break_glass"`
+	Certificate bool   `json:"certificate"`
+	Provider    string `json:"provider,omitempty" doc:"host of the identity provider; a browser goes there by /v1/session/provider"`
+}
+
+// SignInOrder has a token, or a break-glass code with who uses it and why.
+type SignInOrder struct {
+	Token  string `json:"token,omitempty" maxLength:"16384"`
+	Code   string `json:"code,omitempty" maxLength:"200"`
+	By     string `json:"by,omitempty" maxLength:"200" doc:"the person"`
+	Reason string `json:"reason,omitempty" maxLength:"200" doc:"why, for the record"`
+}
+
+func (a *API) session(ctx context.Context, _ *struct{}) (SessionBody, error) {
+	c := callerOf(ctx)
+	who := c.who
+	unsure := who.Open && a.opts.Replayed != nil && a.opts.Replayed(ctx) != nil
+	s := a.b.State()
+	if unsure || a.tooEarly(ctx, s) || who.Name == access.AnonymousName { // that is for the programs of open clusters
+		who = access.Who{}
+	}
+	clusters := make([]string, len(s.Config.Clusters))
+	for i := range clusters {
+		clusters[i] = s.Config.Clusters[i].Name
+	}
+	out := SessionBody{Meta: a.meta(s), Open: who.Open, Name: who.Name, Kind: who.Kind, Way: who.Way, Until: who.Until, CSRF: a.csrf(c.who), May: s.May(who, clusters)}
+	if a.opts.Sessions != nil && !who.Open {
+		out.Ways = SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.Issuer()}
+	}
+	return out, nil
+}
+
+func (a *API) signIn(ctx context.Context, in *body[SignInOrder]) (_ SessionBody, err error) {
+	c, o := callerOf(ctx), in.Body
+	switch by, reason := strings.TrimSpace(o.By), strings.TrimSpace(o.Reason); {
+	case o.Token != "" && o.Code == "":
+		c.who, err = a.opts.Sessions.SignIn(c.header, c.request, o.Token)
+	case o.Token == "" && o.Code != "" && by != "" && reason != "":
+		c.who, err = a.opts.Sessions.SignInByCode(c.header, c.request, o.Code, by, reason)
+	default:
+		err = errorf(entry.CodeInvalid, "give a token, or a break-glass code with by and reason; a client certificate needs no signing in")
+	}
+	if err != nil {
+		return SessionBody{}, err
+	}
+	return a.session(ctx, nil)
+}
+
+// signOut answers with who the browser is without its cookie.
+func (a *API) signOut(ctx context.Context, _ *struct{}) (SessionBody, error) {
+	c := callerOf(ctx)
+	a.opts.Sessions.SignOut(c.header, c.request)
+	c.who, _ = a.opts.Access.Identify(c.request) // or a stranger
+	return a.session(ctx, nil)
+}
+
+// navigate serves a half of the sign-in by the identity provider. Who fails is told so on the page.
+func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, error)) handler {
+	return plain(func(w http.ResponseWriter, r *http.Request) {
+		if a.opts.Sessions == nil || a.opts.Sessions.Issuer() == "" {
+			a.refuse(w, r, errorf(entry.CodeNotFound, "this witness has no identity provider: docs/access.md says how to give it one"))
+			return
+		}
+		location, err := half(a.opts.Sessions, w.Header(), r)
+		if err != nil {
+			location = "/#/?failed=" + strings.ReplaceAll(url.QueryEscape(a.fail(err, "").Message), "+", "%20")
+		}
+		w.Header().Set("Location", location)
+		w.Header().Set("Referrer-Policy", "no-referrer")
+		w.WriteHeader(http.StatusSeeOther)
+	})
+}
+
+// csrf returns somebody's token against forgery. That of a session holds wherever the session does, any other at this
+// witness until it ends.
+func (a *API) csrf(who access.Who) string {
+	if who.Session != "" {
+		return who.Session
+	}
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(who.Name+" "+a.secret)))
+}
+
+// admitBrowser refuses what another page may have made a browser send: with its cookie, its certificate, or just from its
+// place in the network. A browser names its origin in all but a GET (Fetch Standard, section 3.2), and never adds a token by itself.
+func (a *API) admitBrowser(c *caller, r *http.Request) error {
+	if c.who.Session == "" && r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == "" || r.Header.Get("Authorization") != "" {
+		return nil
+	}
+	if c.who.Way == access.ByCertificate { // a page keeps its connection for days
+		if c.who.Until = r.TLS.VerifiedChains[0][0].NotAfter.UnixMilli(); time.Now().UnixMilli() >= c.who.Until {
+			c.who = access.Who{}
+			c.header.Set("Connection", "close")
+			return errorf(entry.CodeUnknown, "the client certificate has expired: give the browser a new one")
+		}
+	}
+	switch {
+	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
+	case (c.who.Open || c.who.Name == access.AnonymousName) && !c.op.open && !a.ownName(r.Host):
+		return a.forbid(c, access.Permit{Rule: "http.host", Text: "a browser that is not signed in sent this to a name that this witness does not know as its own, " +
+			"and nothing was done: open the page by the address of the witness, or put the name into http.advertise"})
+	case !access.SameHash(r.Header.Get(HeaderCSRF), a.csrf(c.who)):
+		return a.forbid(c, access.Permit{Rule: "http.csrf", Text: "a browser sent this without the token against forgery that GET /v1/session gives, and nothing was done: load the page again"})
+	}
+	return nil
+}
+
+// ownName says whether a Host is one that no stranger can point at this witness. With another one a page of theirs
+// would be of the same origin, and could fetch the token against forgery (DNS rebinding).
+func (a *API) ownName(host string) bool {
+	name := (&url.URL{Host: host}).Hostname()
+	_, noAddress := netip.ParseAddr(name)
+	own, err := url.Parse(a.opts.Advertise)
+	return noAddress == nil || name == "localhost" || err == nil && name != "" && strings.EqualFold(name, own.Hostname())
+}
+
+// lapsed says whether the caller came with a session that has ended since, or is somebody else's by now.
+func (a *API) lapsed(c *caller) bool {
+	if c.who.Session == "" {
+		return false
+	}
+	now, _ := a.opts.Access.Identify(c.request)
+	return now.Session != c.who.Session || now.Name != c.who.Name
+}
