@@ -37,6 +37,13 @@ func TestVersionOnAGetWithABody(t *testing.T) {
 	}
 }
 
+// A page whose name its owner has pointed at a witness is of the same origin as that.
+func TestRebindingChangesNothing(t *testing.T) {
+	s := start(t)
+	res, _ := s.fetch(nil, "POST", "http://"+s.addr+"/v3/kv/put", `{"key":"YQ=="}`, "Origin", "http://"+s.addr)
+	must.Equal(t, res.StatusCode, 403)
+}
+
 // The life of a Patroni cluster in the words that 3.0.2 and 4.x put on the wire.
 func TestPatroniConversation(t *testing.T) {
 	s := start(t)

@@ -44,7 +44,8 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 			guest = a.welcome(asCall(r))
 		}
 		switch {
-		case new(http.CrossOriginProtection).Check(r) != nil: // a browser lends any page its place in the network, and its certificate
+		// A browser lends any page its place in the network, and its certificate. One of this origin has got there by DNS rebinding.
+		case new(http.CrossOriginProtection).Check(r) != nil, r.Method == http.MethodPost && r.Header.Get("Origin") != "":
 			a.denied("", "cross-site request", r.RemoteAddr)
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
 			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCPermissionDenied)
