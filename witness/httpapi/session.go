@@ -101,7 +101,8 @@ func (a *API) signOut(ctx context.Context, _ *struct{}) (SessionBody, error) {
 	return a.session(ctx, nil)
 }
 
-// navigate serves a half of the sign-in by the identity provider. Who fails is told so on the page.
+// navigate serves a half of the sign-in by the identity provider. The page is told only the rule of a failure: a sentence
+// from its address could be anybody's.
 func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, error)) handler {
 	return plain(func(w http.ResponseWriter, r *http.Request) {
 		if a.opts.Sessions == nil || a.opts.Sessions.Issuer() == "" {
@@ -110,7 +111,7 @@ func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, 
 		}
 		location, err := half(a.opts.Sessions, w.Header(), r)
 		if err != nil {
-			location = "/#/?failed=" + strings.ReplaceAll(url.QueryEscape(a.fail(err, "").Message), "+", "%20")
+			location = "/#/?failed=" + a.fail(err, "").Rule
 		}
 		w.Header().Set("Location", location)
 		w.Header().Set("Referrer-Policy", "no-referrer")

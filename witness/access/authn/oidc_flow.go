@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"quorate/witness/access"
-	"quorate/witness/entry"
 	"quorate/witness/words"
 )
 
@@ -58,13 +57,12 @@ func onPage(to string) string {
 func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err error) {
 	p := g.opts.OIDC
 	about, err := p.discovery(r.Context())
-	if err != nil {
-		g.opts.Log.Debug("the identity provider cannot be asked", "err", err)
-		return "", fail(entry.CodeNoQuorum, "access.provider", "this witness cannot reach the identity provider: try again, at another witness, or sign in another way")
+	at, _ := url.Parse(about.Authorize)
+	if err == nil && (at == nil || at.Host == "") {
+		err = errors.New("it names no authorization_endpoint")
 	}
-	at, err := url.Parse(about.Authorize)
-	if err != nil || at.Host == "" {
-		return "", fail(entry.CodeRefused, "access.provider", "the identity provider names no authorization_endpoint, so no browser can sign in by it")
+	if err != nil {
+		return "", g.unknown("access.provider-down", host(r.RemoteAddr), "", "nobody can be sent to the identity provider: %s", err)
 	}
 	secret, c := rand.Text()+rand.Text(), g.cookie(r, flowCookie)
 	c.Value, c.MaxAge = secret+"."+url.QueryEscape(onPage(r.URL.Query().Get("to"))[1:]), int(flowTime.Seconds())

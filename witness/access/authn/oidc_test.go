@@ -36,7 +36,13 @@ func newIssuer(t *testing.T) *issuer {
 	is.key, _ = ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // never fails
 	mux := http.NewServeMux()
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(map[string]string{"issuer": is.srv.URL, "jwks_uri": is.srv.URL + "/keys"})
+		_ = json.NewEncoder(w).Encode(map[string]string{
+			"issuer": is.srv.URL, "jwks_uri": is.srv.URL + "/keys",
+			"authorization_endpoint": is.srv.URL, "token_endpoint": is.srv.URL + "/token", "userinfo_endpoint": is.srv.URL + "/token",
+		})
+	})
+	mux.HandleFunc("/token", func(w http.ResponseWriter, r *http.Request) { // the code is the token
+		_ = json.NewEncoder(w).Encode(map[string]any{"id_token": r.FormValue("code"), "sub": "another", "groups": []string{"dba"}})
 	})
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
 		is.asks.Add(1)
@@ -73,14 +79,16 @@ func (is *issuer) sign(key jose.SigningKey, raw []byte) string {
 	return must.Get(jws.CompactSerialize())(is.t)
 }
 
+func (is *issuer) provider() *authn.Provider {
+	return must.Get(authn.NewProvider(authn.ProviderConfig{
+		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
+	}, is.srv.Client()))(is.t)
+}
+
 func withProvider(t *testing.T) (*issuer, *rig) {
 	t.Helper()
 	is := newIssuer(t)
-	p, err := authn.NewProvider(authn.ProviderConfig{
-		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
-	}, is.srv.Client())
-	must.NoError(t, err)
-	r := newRig(t, authn.Options{OIDC: p})
+	r := newRig(t, authn.Options{OIDC: is.provider()})
 	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{
 		Name: "root", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
 	}, By: "test"})

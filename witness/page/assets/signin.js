@@ -4,8 +4,12 @@ import { field } from './action.js'
 import { Command, html, Title } from './parts.js'
 import { call, known, learn, query } from './witness.js'
 
+const failure = rule => rule == 'access.provider-down' ? 'This witness cannot reach the identity provider. Try another witness, or another way.'
+  : rule == 'access.provider-state' ? 'That took too long, or was begun elsewhere. Please begin again.'
+  : 'The identity provider has not signed you in, or you have no role here. An admin finds the reason in the events.'
+
 export function SignIn({ params }) {
-  const { ways } = known.session, [fault, setFault] = useState(params.has('failed') && 'The identity provider has not signed you in.')
+  const { ways } = known.session, [fault, setFault] = useState(params.has('failed') && failure(params.get('failed')))
   function submit(event) {
     event.preventDefault()
     call('POST', '/v1/session', Object.fromEntries(new FormData(event.target))).then(session => learn({ session }), err => setFault(err.message))

@@ -1,0 +1,43 @@
+package authn
+
+import (
+	"log/slog"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness/access"
+	"quorate/witness/entry"
+	"quorate/witness/secret/seal"
+)
+
+// No cookie that somebody makes up lets them in, and no way back leads off the page.
+func FuzzBrowser(f *testing.F) {
+	for _, to := range []string{"#/clusters/shop", "//evil.example", "/\\evil.example", "https://evil.example", "#/\r\nSet-Cookie: a=b", ""} {
+		f.Add("quorate-session-lab="+entry.SealedPrefix+"1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA; quorate-sign-in-lab=s.%23/", "state="+digest("state s")+"&code=x", to)
+	}
+	node, log := memlog.New(), slog.New(slog.DiscardHandler)
+	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}})
+	keys := must.Get(seal.Open(f.TempDir(), node, log))(f)
+	must.Run(f, keys.Run)
+	for i := 0; i < 1000 && node.State().KeyVersion() == 0; i++ {
+		time.Sleep(10 * time.Millisecond)
+	}
+	down := must.Get(NewProvider(ProviderConfig{Issuer: "http://127.0.0.1:1", Audience: "quorate"}, nil))(f)
+	g := New(Options{Node: node, Log: log, Cluster: "lab", Sealer: keys, OIDC: down})
+	f.Fuzz(func(t *testing.T, cookie, query, to string) {
+		r := httptest.NewRequest("GET", "/", nil)
+		r.Header["Cookie"], r.URL.RawQuery = []string{cookie}, query
+		_, err := g.FromProvider(httptest.NewRecorder().Header(), r)
+		if who, unknown := g.Identify(r); err == nil || unknown == nil {
+			t.Errorf("let in: %+v", who)
+		}
+		if before, _, _ := strings.Cut(onPage(to), "#"); before != "/" || strings.ContainsAny(onPage(to), "\r\n\t ") {
+			t.Errorf("%q leads to %s", to, url.PathEscape(onPage(to)))
+		}
+	})
+}

@@ -1,0 +1,189 @@
+package authn_test
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/access/authn"
+	"quorate/witness/entry"
+	"quorate/witness/secret/seal"
+)
+
+// pair is w1 and w2 of one log, with their data key, and anna's token.
+type pair struct {
+	*rig
+	other *rig
+	keys  *seal.Keeper
+	anna  string
+}
+
+func newPair(t *testing.T, opts authn.Options) *pair {
+	log, p := slog.New(slog.DiscardHandler), &pair{}
+	node := memlog.New("w1", "w2")
+	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	start := func(n *memlog.Node) *rig {
+		p.keys = must.Get(seal.Open(t.TempDir(), n, log))(t)
+		opts.Node, opts.Log, opts.Cluster, opts.Sealer = n, log, "lab", p.keys
+		r := &rig{t, n, authn.New(opts)}
+		must.Run(t, p.keys.Run)
+		must.Run(t, r.gate.Run)
+		return r
+	}
+	p.other, p.rig = start(node.Witness("w2")), start(node)
+	for i := 0; i < 1000 && node.State().WrappedKey(1, "w2") == ""; i++ {
+		time.Sleep(10 * time.Millisecond)
+	}
+	p.principal("root", "admin", 0)
+	p.anna = p.principal("anna", "operator", 0)
+	return p
+}
+
+// holding is a request of a browser that was given these headers.
+func holding(h http.Header) *http.Request {
+	req := from("10.0.0.1", "", nil)
+	for _, c := range (&http.Response{Header: h}).Cookies() {
+		req.AddCookie(c)
+	}
+	return req
+}
+
+func (r *rig) signIn(token string) *http.Request {
+	r.t.Helper()
+	time.Sleep(time.Millisecond) // in a bubble time stands still, and sessions are told apart by it
+	h := http.Header{}
+	must.Get(r.gate.SignIn(h, holding(nil), token))(r.t)
+	return holding(h)
+}
+
+func (r *rig) may(req *http.Request, p access.Permission) bool {
+	who, err := r.gate.Identify(req)
+	return err == nil && r.node.State().Authorize(who, p, access.Target{}).OK
+}
+
+func TestSessionEnds(t *testing.T) {
+	change := func(edit func(*access.Principal)) func(*pair, *http.Request) {
+		return func(p *pair, _ *http.Request) {
+			anna := *p.node.State().Principal("anna")
+			edit(&anna)
+			p.node.Must(p.t, access.SetPrincipal{Principal: anna, Base: anna.Version})
+		}
+	}
+	for name, end := range map[string]func(*pair, *http.Request){
+		"signed out":    func(p *pair, req *http.Request) { p.gate.SignOut(http.Header{}, req) },
+		"token revoked": func(p *pair, _ *http.Request) { p.node.Must(p.t, access.DropToken{ID: "idanna"}) },
+		"dropped":       func(p *pair, _ *http.Request) { p.node.Must(p.t, access.DropPrincipal{Name: "anna"}) },
+		"disabled":      change(func(anna *access.Principal) { anna.Disabled = true }),
+		"another role":  change(func(anna *access.Principal) { anna.Roles = []access.Grant{{Role: "viewer"}} }),
+		"too old":       func(*pair, *http.Request) { time.Sleep(access.SessionLife) },
+		"new data key":  func(p *pair, _ *http.Request) { must.Get(p.keys.Rotate(p.t.Context(), "root"))(p.t) },
+		"restored": func(p *pair, _ *http.Request) {
+			p.node.Must(p.t, witness.Restore{ClusterID: 2, Level: entry.Level, Lost: []string{}})
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPair(t, authn.Options{})
+			req := p.signIn(p.anna)
+			p.node.Lead("w2")
+			if !p.may(req, access.MaySwitch) || !p.other.may(req, access.MaySwitch) || p.may(req, access.MayConfigure) {
+				t.Fatal("the session is not anna's at both witnesses")
+			}
+			if end(p, req); p.may(req, access.MaySwitch) || p.other.may(req, access.MaySwitch) {
+				t.Errorf("%s: the session goes on", name)
+			}
+		})
+	}
+}
+
+func TestSessionEndsWithItsToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, h := newPair(t, authn.Options{}), http.Header{}
+		who := must.Get(p.gate.SignInByCode(h, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
+		must.Equal(t, who.Way+" "+who.For, "break-glass bob")
+		for _, req := range []*http.Request{p.signIn(p.principal("guest", "viewer", time.Now().Add(time.Minute).UnixMilli())), holding(h)} {
+			must.Equal(t, p.other.may(req, access.MayRead), true)
+			time.Sleep(16 * time.Minute)
+			must.Equal(t, p.other.may(req, access.MayRead), false)
+		}
+	})
+}
+
+func TestSessionsWithoutQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, h := newPair(t, authn.Options{}), http.Header{}
+		before, code := p.signIn(p.anna), p.breakGlassCode()
+		p.node.CutOff(true)
+		during := p.signIn(p.anna)
+		must.Get(p.gate.SignInByCode(h, holding(nil), code, "bob", "all is dark"))(t)
+		must.Equal(t, p.may(before, access.MayRead) && p.may(during, access.MayRead) && p.may(holding(h), access.MayRead), true)
+		must.Equal(t, p.may(holding(h), access.MayConfigure), false)
+		p.gate.SignOut(http.Header{}, before)
+		time.Sleep(time.Minute)
+		must.Equal(t, p.may(before, access.MayRead), false, "signed out here")
+		p.node.CutOff(false)
+		time.Sleep(time.Minute)
+		must.Equal(t, p.may(before, access.MayRead) || p.other.may(before, access.MayRead), false, "and there, with a quorum")
+		must.Equal(t, p.other.may(during, access.MayRead) && p.other.may(holding(h), access.MayConfigure), true)
+	})
+}
+
+// Who goes in and out in a loop fills neither log nor state, gets no session back, and ends nobody else's.
+func TestSigningOutInALoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, authn.Options{})
+		bob, ended := p.signIn(p.principal("bob", "viewer", 0)), []*http.Request{}
+		for range 500 {
+			ended = append(ended, p.signIn(p.anna))
+			p.gate.SignOut(http.Header{}, ended[len(ended)-1])
+		}
+		time.Sleep(time.Minute)
+		for _, req := range ended {
+			must.Equal(t, p.other.may(req, access.MayRead), false)
+		}
+		must.Equal(t, p.other.may(bob, access.MayRead) && p.other.may(p.signIn(p.anna), access.MayRead), true)
+		must.Equal(t, len(memlog.Commands[access.SignOut](p.node)), 11)
+		kept := func() []access.SignOut {
+			_, _, _, _, all := must.Get(witness.Unmarshal(must.Get(p.node.State().Marshal())(t)))(t).Directory.Save()
+			return all
+		}
+		must.Equal(t, len(kept()[0].Began), 32)
+		time.Sleep(25 * time.Hour)
+		p.gate.SignOut(http.Header{}, p.signIn(p.principal("carl", "viewer", 0)))
+		must.Equal(t, len(kept()), 1, "anna's are forgotten")
+	})
+}
+
+func TestCookie(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, authn.Options{Advertise: "https://proxy.example"})
+		plain, secured, proxied := holding(nil), holding(nil), holding(nil)
+		secured.TLS, proxied.Host = &tls.ConnectionState{}, "proxy.example"
+		for req, secure := range map[*http.Request]bool{plain: false, secured: true, proxied: true} {
+			h := http.Header{}
+			must.Get(p.gate.SignIn(h, req, p.anna))(t)
+			c := must.Get(http.ParseSetCookie(h.Get("Set-Cookie")))(t)
+			if !c.HttpOnly || c.SameSite != http.SameSiteStrictMode || c.Secure != secure || strings.HasPrefix(c.Name, "__Host-") != secure || strings.Contains(c.Value, p.anna) {
+				t.Errorf("%s", c)
+			}
+		}
+		both := p.signIn(p.anna)
+		both.Header.Set("Authorization", "Bearer qt_x_y")
+		must.Equal(t, p.may(both, access.MayRead), false, "a wrong token beside a session")
+		_, err := p.gate.SignIn(http.Header{}, plain, p.anna+"x")
+		must.Equal(t, entry.ErrorCode(err), entry.CodeUnknown)
+		time.Sleep(time.Minute)
+		told := ""
+		for _, ev := range p.node.State().Events(0) {
+			told += ev.Text + "\n"
+		}
+		must.Contain(t, told, "refused 1 login", "idanna")
+	})
+}
