@@ -63,7 +63,7 @@ var uses = map[string][]string{
 	"witness/zone":            {"dnsfailover"},
 	"witness/alert/condition": {"witness/drift"},
 	"witness/drift":           {"image/update", "hw"},
-	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
+	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/forecast", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
 	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
 	"witness/metrics":         {"witness/backup", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},
@@ -161,7 +161,7 @@ func refuses(folder, path string) string {
 		}
 	}
 	_, door := doors[folder]
-	pure := door || slices.Contains(tools, folder) || within(folder, "witness/sim")
+	pure := door || slices.Contains(tools, folder) || within(folder, "witness/sim") || folder == "witness/cluster/forecast"
 	own, ours := strings.CutPrefix(path, module+"/")
 	_, toDoor := doors[own]
 	parts := strings.Split(folder, "/")

@@ -94,6 +94,18 @@ type CheckStatus struct {
 	Results []CheckResult `json:"results" doc:"of the witnesses that are heard from, and have tried lately"`
 }
 
+// LagHistory is how far the standbys of one cluster were behind. It is in the memory of one witness, and never in the log.
+type LagHistory struct {
+	Step   int64       `json:"step" doc:"seconds between two points; it grows from 2 to 32 in the first hour"`
+	Series []LagSeries `json:"series"`
+}
+
+// LagSeries is that of one member.
+type LagSeries struct {
+	Member string     `json:"member"`
+	Points [][2]int64 `json:"points" doc:"when a step began, in Unix milliseconds, and the highest lag in it, to 1 %; oldest first. None while it was no standby that runs"`
+}
+
 // BackupReport is what an agent says of the backups of a cluster. It is never in the log.
 type BackupReport struct {
 	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"whose agent reports"`

@@ -47,6 +47,8 @@ type Backend interface {
 	Barrier(ctx context.Context) error
 	// Renew is that of [witness.Node].
 	Renew(ctx context.Context, lease int64) (ttl int64, err error)
+	// SinceRenewal is that of [witness.Node].
+	SinceRenewal(lease int64) (time.Duration, bool)
 	// View returns what a decision would be made from now.
 	View() witness.View
 	// Node returns what this witness knows of itself and of the others.

@@ -20,6 +20,8 @@ type Checker interface {
 	Statuses(witness.View) []alert.CheckStatus
 	// Try makes checks once, and returns by name the results that there are when ctx ends.
 	Try(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult
+	// LagHistory returns what this witness has seen of the lag in a cluster.
+	LagHistory(cluster string) alert.LagHistory
 	// Report takes what an agent says of the backups of a cluster.
 	Report(cluster string, r alert.BackupReport)
 }

@@ -30,6 +30,9 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery") && name == "Step" {
 		return "ExecutionStep"
 	}
+	if strings.HasSuffix(t.PkgPath(), "/cluster/forecast") {
+		return "Failure" + name
+	}
 	if strings.HasSuffix(t.PkgPath(), "/alert/baseline") {
 		return "Baseline" + name
 	}

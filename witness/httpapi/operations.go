@@ -76,6 +76,8 @@ func (a *API) operations() map[string][]operation {
 		"clusters": {
 			{id: "list-clusters", route: "GET /v1/clusters", may: access.MayRead, part: true, kept: true, serve: reads(a.listClusters), summary: "All clusters with their holders"},
 			{id: "get-cluster", route: "GET /v1/clusters/{cluster}", may: access.MayRead, urgent: true, serve: reads(a.getCluster), summary: "One cluster"},
+			{id: "cluster-overview", route: "GET /v1/clusters/{cluster}/overview", may: access.MayRead, serve: reads(a.clusterOverview), summary: "One cluster with what would happen if its holder failed now, its fence paths and its names"},
+			{id: "cluster-lag", route: "GET /v1/clusters/{cluster}/lag", may: access.MayRead, serve: reads(a.clusterLag), absent: noChecks, summary: "How far its standbys were behind in the last hour"},
 			{id: "explain-cluster", route: "GET /v1/clusters/{cluster}/explain", may: access.MayRead, serve: reads(a.explainCluster), summary: "Why a cluster is as it is: every rule with its inputs"},
 			{id: "cluster-history", route: "GET /v1/clusters/{cluster}/history", may: access.MayRead, serve: reads(a.clusterHistory), summary: "The failovers and switchovers of a cluster with their phases"},
 			{id: "get-run", route: "GET /v1/clusters/{cluster}/runs/{run}", may: access.MayRead, serve: reads(a.getRun), summary: "One failover or switchover: its phases, the rules that decided it, who did what"},

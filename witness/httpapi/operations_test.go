@@ -109,6 +109,8 @@ var calls = map[string]struct {
 	"move-leader":           {"/v1/leader", `{"to":"w2"}`, admins},
 	"list-clusters":         {"/v1/clusters", "", everybody},
 	"get-cluster":           {"/v1/clusters/demo", "", readers},
+	"cluster-overview":      {"/v1/clusters/demo/overview", "", readers},
+	"cluster-lag":           {"/v1/clusters/demo/lag", "", readers},
 	"explain-cluster":       {"/v1/clusters/demo/explain", "", readers},
 	"cluster-history":       {"/v1/clusters/demo/history", "", readers},
 	"get-run":               {"/v1/clusters/demo/runs/99999", "", readers},

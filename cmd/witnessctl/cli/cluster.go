@@ -12,7 +12,9 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
 	"quorate/witness/cluster/lease"
+	"quorate/witness/doctor"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
@@ -35,8 +37,15 @@ witnessctl cluster show says why, and what ends it.`,
 				example: "  witnessctl cluster list\n  witnessctl cluster list -o json | jq '.clusters[].holder'",
 			},
 			{
-				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s", writeCluster), short: "One cluster: members, policy, the change under way",
-				example: "  witnessctl cluster show demo",
+				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/overview", writeCluster), short: "One cluster: members, policy, fence paths, names, and what would happen now",
+				long: `show has one cluster, and in its last lines what would happen if the holder failed
+now: the rules that decide are run on a copy of the state. With -o json,
+forecast.findings has them, and says where time and loss come from.`,
+				example: "  witnessctl cluster show demo\n  witnessctl cluster show demo -o json | jq .forecast",
+			},
+			{
+				use: "lag CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/lag", writeLag), short: "How far its standbys were behind in the last hour",
+				example: "  witnessctl cluster lag demo",
 			},
 			{
 				use: "explain CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/explain", writeExplanation), short: "Why a cluster is as it is, and why nothing else happens",
@@ -122,7 +131,7 @@ func brief(m httpapi.MemberView) string {
 	return m.Name + " replica"
 }
 
-func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
+func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 	readOnlyNote(w, &body.Meta)
 	c := &body.Cluster
 	writeHealth(w, &c.Health)
@@ -166,9 +175,15 @@ func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
 		grades := each(p.Unlocking(), func(g host.Grade) string { return string(g) })
 		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
-	if c.Zone != "" {
-		zone := strings.TrimSuffix(c.Zone, ".")
-		fmt.Fprintf(w, "dns         primary.%s.%s, replica.%s.%s\n", c.Name, zone, c.Name, zone)
+	if l := body.Lease; l != nil {
+		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, words.Either(c.PendingFence == nil, "", ", dead"))
+	}
+	for _, p := range body.Paths {
+		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, words.Either(p.Device == "", "no device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
+	}
+	for _, n := range body.Names {
+		answer := words.Either(len(n.Values) == 0, "nothing", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
+		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, words.Because(n.Text))
 	}
 	if p := c.Prepared; p != nil {
 		until := "until it is taken back"
@@ -186,6 +201,12 @@ func writeCluster(w io.Writer, body *httpapi.ClusterBody) {
 	}
 	if c.Run != nil {
 		fmt.Fprintf(w, "under way   %s %d: witnessctl cluster history %s --run %d\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
+	}
+	if f := &body.Forecast; f.Outcome != forecast.UnderWay && f.Outcome != forecast.Lost { // or it would repeat the first line
+		fmt.Fprintln(w, f.Sentence)
+		if c.Health.Word.OK() {
+			doctor.WriteSteps(w, f.Do)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 var looking = []string{
 	"access", "access list", "access whoami", "appliance", "appliance show", "audit", "audit export", "audit keys", "audit status", "audit verify", "backup", "backup create",
 	"backup key", "backup key new", "backup show", "backup status", "backup verify", "break-glass", "cert", "cert list", "cluster",
-	"cluster explain", "cluster history", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
+	"cluster explain", "cluster history", "cluster lag", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
 	"dns external", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
 	"doctor", "epoch", "epoch admit", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
 	"baseline", "check", "check list", "execution", "execution list", "execution show", "plan", "plan list", "plan show",

@@ -133,6 +133,18 @@ func (checker) Statuses(v witness.View) (out []alert.CheckStatus) {
 	return out
 }
 
+// LagHistory has a standby that is away for a while, and catches up.
+func (checker) LagHistory(string) alert.LagHistory {
+	out := alert.LagHistory{Step: 32, Series: []alert.LagSeries{{Member: "pg2"}, {Member: "pg3"}}}
+	for i := range int64(120) {
+		at := 1_795_000_000_000 + i*32_000
+		if out.Series[0].Points = append(out.Series[0].Points, [2]int64{at, 0}); i < 40 || i >= 60 {
+			out.Series[1].Points = append(out.Series[1].Points, [2]int64{at, max(0, i/60*(100-i)<<20)})
+		}
+	}
+	return out
+}
+
 func (checker) Try(_ context.Context, checks []alert.Check) map[string]alert.CheckResult {
 	out := map[string]alert.CheckResult{}
 	for _, c := range checks {

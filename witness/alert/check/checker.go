@@ -47,6 +47,8 @@ type Checker struct {
 	lags    map[string]*trend    // by cluster
 	lagging []lagging            // at the last look
 
+	histories map[string]*history // of lag, by cluster; they outlast epochs
+
 	group sync.WaitGroup
 }
 
@@ -120,6 +122,7 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 		}
 	}
 	maps.DeleteFunc(c.reports, func(name string, _ []report) bool { return s.Cluster(name) == nil })
+	maps.DeleteFunc(c.histories, func(name string, _ *history) bool { return s.Cluster(name) == nil })
 	maps.DeleteFunc(c.lags, func(name string, _ *trend) bool { return s.Cluster(name) == nil })
 }
 

@@ -114,6 +114,10 @@ func (c *Checker) lookAtLag(v witness.View) {
 	if c.lagging = nil; c.lags == nil {
 		c.lags = map[string]*trend{}
 	}
+	if c.histories == nil {
+		c.histories = map[string]*history{}
+	}
+	now := time.Now()
 	for name, cl := range v.State.Clusters() {
 		if cl.Lost() || cl.Optime == 0 {
 			delete(c.lags, name)
@@ -124,6 +128,12 @@ func (c *Checker) lookAtLag(v witness.View) {
 			t = &trend{}
 			c.lags[name] = t
 		}
+		h := c.histories[name]
+		if h == nil {
+			h = &history{}
+			c.histories[name] = h
+		}
+		h.note(now, cl, cl.Written(v.Now))
 		c.lagging = append(c.lagging, t.look(cl, v.Now, c.limits[name].orOwn(v.State.Config, cl))...)
 	}
 }

@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"time"
+
+	"quorate/witness/httpapi"
+	"quorate/witness/words"
+)
+
+const lagColumns = 60
+
+// writeLag draws all standbys on one scale. A column has the highest of its points, a dot none.
+func writeLag(w io.Writer, body *httpapi.LagBody) {
+	readOnlyNote(w, &body.Meta)
+	from, to, top := int64(math.MaxInt64), int64(0), int64(1)
+	for _, s := range body.Series {
+		for _, p := range s.Points {
+			from, to, top = min(from, p[0]), max(to, p[0]), max(top, p[1])
+		}
+	}
+	if to == 0 {
+		fmt.Fprintf(w, "no standby has reported a position since %s was started\n", body.Node)
+		return
+	}
+	amount := func(n int64) string { return words.Either(body.Unit == "bytes", size(n), fmt.Sprint(n)) }
+	width := max(body.Step, 1) * 1000
+	width *= (to-from)/width/lagColumns + 1
+	t := &table{head: []string{"Member", "Lag", "Last", "Highest"}}
+	for _, s := range body.Series {
+		line, last, highest := make([]rune, (to-from)/width+1), int64(0), int64(0)
+		for i := range line {
+			line[i] = '·' // which sorts before the bars
+		}
+		for _, p := range s.Points {
+			at := (p[0] - from) / width
+			line[at], last, highest = max(line[at], '▁'+rune(math.Ceil(7*float64(p[1])/float64(top)))), p[1], max(highest, p[1])
+		}
+		t.add(s.Member, string(line), amount(last), amount(highest))
+	}
+	t.write(w)
+	fmt.Fprintf(w, "from %s to %s, %s a column, as %s has seen it\n", when(from), when(to), time.Duration(width)*time.Millisecond, body.Node)
+}

@@ -1,0 +1,140 @@
+package forecast
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/alert/baseline"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// lastRuns is of how many failovers the median is taken.
+const lastRuns = 5
+
+// time sets how long a trial would take, and words it.
+func (f *Forecast) time(t *trial) string {
+	took, from := t.spent(), "by its settings"
+	past := t.past()
+	switch f.Measured = len(past); {
+	case len(past) > 0:
+		var each []string
+		for _, d := range past {
+			each = append(each, words.Span(d))
+		}
+		slices.Sort(past)
+		took, from = past[len(past)/2], "as measured"
+		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
+			words.Either(t.rule == ruleFast, "", ", each with the wait for the lease as it is set now"))
+	case t.was.Leased():
+		took += promoteTime
+		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", words.Span(t.noticed()), words.Span(t.spent()), promoteTime),
+			"no failover that went this way is on record; a power-off is taken to last %s", words.Span(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime)))
+	default:
+		f.note("forecast.time", "", "by the heartbeat of its quorum device; corosync may need longer for a new ring, and Pacemaker moves resources after that")
+	}
+	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
+	return fmt.Sprintf("about %s (%s)", about(took), from)
+}
+
+// noticed returns after how long the lease died in a trial.
+func (t *trial) noticed() time.Duration {
+	if run := t.cluster().Current(); run != nil && run.Phase("lease-dead") != nil {
+		return run.Phase("lease-dead").At - t.State.Leaderless - t.before.Now
+	}
+	return t.spent()
+}
+
+// past returns how long the last failovers took that went the way of a trial. The wait for a lease depends on its TTL and
+// on chance, so that part is the trial's; so is the time to notice where no witness has seen the last write.
+func (t *trial) past() (out []time.Duration) {
+	for _, run := range slices.Backward(t.was.Runs) {
+		dead := cmp.Or(run.Phase("lease-dead"), run.Phase("granted"))
+		end := cmp.Or(run.Phase(cluster.PhaseWritable), run.Phase("granted"))
+		if !t.was.Leased() || len(out) == lastRuns || end == nil || run.Blackout || !t.like(run) {
+			continue
+		}
+		if outage, _, seen := run.Outage(); seen && t.rule == ruleFast {
+			out = append(out, outage)
+		} else {
+			out = append(out, t.noticed()+end.At-dead.At)
+		}
+	}
+	return out
+}
+
+// like says whether a run was decided by the rule of a trial, and waited for nothing that the trial did not.
+func (t *trial) like(run *cluster.Run) bool {
+	if t.rule == "" {
+		return run.Kind == cluster.RunHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
+	}
+	last := cmp.Or(run.Phase("unproven-release"), run.Phase("decided"))
+	smooth := t.rule == "unproven.policy" || run.Phase("held") == nil && run.Phase("unproven") == nil
+	return run.Kind == cluster.RunFailover && run.To != run.From && last != nil && last.Rule == t.rule && smooth
+}
+
+// about rounds a time to what can be known of it.
+func about(d time.Duration) string {
+	switch {
+	case d >= 2*time.Minute:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case d < 950*time.Millisecond:
+		return fmt.Sprintf("%.1f s", max(d.Seconds(), 0.1))
+	}
+	return fmt.Sprintf("%.0f s", d.Seconds())
+}
+
+// loss sets what the best of the successors lacks, which is the one that wins, and words it to follow the time. A look at an
+// asynchronous standby is no bound for the next moment.
+func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
+	s, c := t.before.State, t.was
+	switch {
+	case !c.Leased() || c.Spec.Kind == lease.Name && lease.Of(c).Data.Epoch == 0:
+		return "" // no data that the witnesses know of
+	case t.synchronous():
+		f.Loss = new(0.0)
+		f.note("forecast.loss", "", "only who has every write that waited for a standby can take over")
+		return " and lose no synchronous write"
+	}
+	var timed []time.Duration
+	var lags []int64
+	for _, name := range t.successors {
+		if i := slices.IndexFunc(standbys, func(s recovery.Standby) bool { return s.Member == name && s.Timed && s.Unfit == "" }); i >= 0 {
+			timed = append(timed, standbys[i].Lag)
+		}
+		if m := c.MemberNamed(name); m != nil && m.Position > 0 && c.Optime > 0 {
+			lags = append(lags, max(0, c.Written(s.Now)-m.Position))
+		}
+	}
+	if len(lags) > 0 {
+		f.Lag = new(slices.Min(lags))
+	}
+	amount, by := "", "the positions that the members reported last"
+	switch {
+	case len(timed) > 0:
+		f.Loss, by = new(slices.Min(timed).Round(time.Millisecond).Seconds()), "the marker writes of this witness"
+		amount = words.Either(*f.Loss > 0, about(slices.Min(timed))+" of writes", "")
+	case f.Lag == nil:
+		f.note("forecast.loss", "", "no successor has reported its position")
+		return " and lose an unknown amount"
+	case *f.Lag > 0:
+		amount = words.Either(c.SpeaksEtcd(), baseline.Show("bytes", float64(*f.Lag))+" of WAL", words.Count(uint64(*f.Lag), "position"))
+	}
+	f.note("forecast.loss", "", "replication is asynchronous, so this is no bound: it is what the best successor lacked by %s", by)
+	return words.Either(amount == "", " and might lose the last writes", " and lose about "+amount)
+}
+
+// synchronous says whether the rules let only those take over who have all that was acknowledged.
+func (t *trial) synchronous() bool {
+	if t.was.Spec.Kind == lease.Name {
+		return lease.Of(t.was).Data.Mode == lease.Sync
+	}
+	s := t.before.State
+	return slices.ContainsFunc(t.successors, s.Answers(t.was, "synchronous")) || slices.ContainsFunc(t.successors, s.Answers(t.was, "quorum"))
+}

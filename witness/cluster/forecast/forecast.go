@@ -1,0 +1,160 @@
+// Package forecast says what would happen if the holder of a cluster failed now. It has no rule of its own: it lets the host fail
+// in a copy of the state, applies what the leader would decide, and looks who is granted. It is pure, and changes nothing.
+//
+// Start at [Of]. trial.go plays the failure, figures.go has time and loss. docs/health.md is the page.
+package forecast
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// Forecast is what would happen if the host of the holder stopped dead, and nothing else failed.
+type Forecast struct {
+	Sentence   string   `json:"sentence"`
+	Outcome    string   `json:"outcome" enum:"failover,down,under-way,lost,unknown" doc:"failover: another takes over by itself. down: nobody does. under-way, lost: it has happened already, and goes on or needs a person"`
+	Fails      string   `json:"fails,omitempty" doc:"the member that is taken to fail; of a corosync cluster one that would be missed most"`
+	Successor  string   `json:"successor,omitempty" doc:"absent where several could be it"`
+	Candidates []string `json:"candidates" doc:"one of them would take over; of a corosync cluster, all together"`
+	Seconds    float64  `json:"seconds,omitempty" doc:"until the successor serves; an estimate, and no bound"`
+	Measured   int      `json:"measured,omitempty" doc:"how many failovers of this cluster that time comes from; none: from its settings"`
+	Loss       *float64 `json:"loss,omitempty" doc:"seconds of writes that the successor lacked at the last look; 0 if it is synchronous; absent if not known"`
+	Lag        *int64   `json:"lag,omitempty" doc:"the same in bytes of WAL, or in the unit of the positions of a lease"`
+
+	Findings []health.Finding `json:"findings" doc:"the rules that would decide, and where time and loss come from"`
+	Do       []health.Remedy  `json:"do" doc:"what would make it better, now"`
+}
+
+// The outcomes.
+const (
+	Failover = "failover"  // another member would take over without a person
+	Down     = "down"      // nobody would
+	UnderWay = "under-way" // the holder changes at this moment
+	Lost     = "lost"      // it is lost already, and needs a person
+	Unknown  = "unknown"   // this witness cannot tell
+)
+
+// Of returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
+func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecast {
+	now := v.Health(c.Name)
+	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []health.Finding{}, Do: append([]health.Remedy{}, now.Do...)}
+	switch {
+	case v.Lost > 0:
+		f.Sentence = fmt.Sprintf("%s cannot tell: it has no contact with a majority. If no witness has, nobody would take over.", v.Self())
+	case now.Word == health.Down:
+		f.Outcome, f.Sentence = Lost, "It is down already: "+now.Why+"."
+	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
+		f.Outcome, f.Sentence = UnderWay, "A change is under way: "+now.Why+"."
+	case c.Leased() && c.Lost():
+		f.Outcome, f.Sentence = Down, "Nobody would take over: "+now.Why+"."
+	case c.Leased():
+		f.tell(play(v, c, c.Holder), standbys)
+	case c.Holder == "" || len(corosync.Of(c).Connected()) == 0:
+		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
+	case now.Word == health.Unprotected: // votes are counted by the nodes, so no trial would show that they are too few
+		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over: "+now.Why+"."
+	default:
+		f.tell(worst(v, c), nil)
+	}
+	return f
+}
+
+// maxTrials bounds the nodes of a corosync cluster that fail in turn.
+const maxTrials = 16
+
+// worst lets each node with the vote fail, and returns the first failure that is not survived, else the first.
+func worst(v witness.View, c *cluster.Cluster) (first *trial) {
+	nodes := corosync.Of(c).Partition
+	for _, id := range nodes[:min(len(nodes), maxTrials)] {
+		t := play(v, c, corosync.NodeName(c.Spec, id))
+		if t.outcome != Failover {
+			return t
+		}
+		if first == nil {
+			first = t
+		}
+	}
+	return first
+}
+
+// tell words a trial.
+func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
+	f.Outcome, f.Fails = t.outcome, t.member
+	f.note("forecast.failure", "", "%s stops dead and resets no connection; its fence devices, the witnesses and the other members stay as they are", words.OrName(t.host, t.member))
+	f.Findings = append(f.Findings, t.verdict.Findings...)
+	would := "it is not known what would follow"
+	switch t.outcome {
+	case Down:
+		would = "nobody would take over, because " + t.hindrance()
+	case Failover:
+		if f.Candidates = t.successors; len(t.successors) == 1 {
+			f.Successor = t.successors[0]
+		}
+		who := strings.Join(t.successors, " or ") + " would take over"
+		if !t.was.Leased() {
+			who = strings.Join(t.successors, " and ") + " would have the vote"
+		} else if len(t.successors) > 3 {
+			who = fmt.Sprintf("one of %d members would take over", len(t.successors))
+		}
+		would = who + " in " + f.time(t) + f.loss(t, standbys) + ", because " + t.way()
+		if t.waitsForProof() {
+			_, _, do := t.before.State.Unproven(t.was.Name)
+			f.Do = append(f.Do, do...)
+		}
+	}
+	f.Sentence = fmt.Sprintf("If %s failed now, %s.", t.member, would)
+}
+
+func (f *Forecast) note(rule, inputs, format string, args ...any) {
+	f.Findings = append(f.Findings, health.Finding{Rule: rule, Inputs: inputs, Verdict: health.Yes, Text: fmt.Sprintf(format, args...)})
+}
+
+// hindrance says why a trial ended without a successor.
+func (t *trial) hindrance() string {
+	i := slices.IndexFunc(t.verdict.Findings, func(f health.Finding) bool { return f.Rule == t.verdict.Decisive })
+	switch c := t.cluster(); {
+	case c.Settings.Pause:
+		return "Patroni is in maintenance mode"
+	case t.verdict.Decisive == "vote.gate":
+		return "it would keep the vote until a person has it powered off"
+	case c.Holder == "":
+		return "no member could"
+	case i < 0 || t.verdict.Decisive == "fence.unproven":
+		return "no witness could prove " + t.host + " off"
+	}
+	return t.verdict.Findings[i].Text
+}
+
+// way says what the successor waits for.
+func (t *trial) way() string {
+	lease := fmt.Sprintf("a lease of %.0f s", t.ttl.Seconds())
+	unchecked := words.Either(len(t.before.State.PathWitnesses(t.host)) == 0, ", by a device that no witness has checked", "")
+	switch {
+	case t.rule == "" && !t.was.Leased():
+		return "the session of " + t.member + " has to time out first"
+	case t.rule == "":
+		return lease + " has to run out; nothing is powered off"
+	case t.rule == "unproven.policy":
+		return lease + " and the time of a watchdog have to run out"
+	case t.rule == ruleFast:
+		return t.host + " is powered off as soon as it is missed" + unchecked
+	case !t.was.Leased():
+		return t.host + " is powered off first" + unchecked
+	case t.waitsForProof():
+		return lease + " has to run out: the fence device of " + t.host + " is not proven"
+	}
+	return t.host + " is powered off when " + lease + " has run out" + unchecked
+}
+
+// waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.
+func (t *trial) waitsForProof() bool {
+	return t.was.Spec.Fast == cluster.FastOn && t.rule != ruleFast && !t.before.State.Proven(t.host)
+}

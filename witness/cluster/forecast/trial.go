@@ -1,0 +1,235 @@
+package forecast
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// What is assumed where nothing was measured.
+const (
+	silenceTime  = 4 * time.Second // until TCP keep-alive ends the connections of a dead host: see etcdapi/sessions.go
+	powerOffTime = 2 * time.Second
+	promoteTime  = time.Second
+)
+
+const (
+	ruleFast = "fast.agree"
+	maxTurns = 300 // enough for an hour of release_after, with all attempts at a power-off meanwhile
+)
+
+// trial is one failure, played on a copy of the state.
+type trial struct {
+	witness.View // as it is now in the trial
+	before       witness.View
+	was          *cluster.Cluster
+	member, host string // that fail
+	ttl          time.Duration
+	signs        []sign // that are still to come, in the order of time
+
+	outcome    string
+	successors []string
+	rule       string          // of the last plan that did something; "" if none was needed
+	verdict    cluster.Verdict // that led to it, or else the last one
+}
+
+// sign is something that the witnesses notice of the failure, so long after it.
+type sign struct {
+	after time.Duration
+	comes func()
+}
+
+// play does what the leader does, until somebody takes over or the health says that it takes a person.
+func play(v witness.View, c *cluster.Cluster, member string) *trial {
+	t := &trial{View: v, before: v, was: c, member: member, outcome: Unknown}
+	if m := c.Spec.Member(member); m != nil {
+		t.host = m.Host
+	}
+	if c.Leased() {
+		t.loseHolder()
+	} else {
+		t.loseNode()
+	}
+	for range maxTurns {
+		ver := witness.Judge(t.View, c.Name)
+		if t.rule == "" {
+			t.verdict = ver
+		}
+		if t.successors = t.takers(); len(t.successors) > 0 {
+			t.outcome = Failover
+			break
+		}
+		switch act := t.State.PoweringOff(t.host); {
+		case ver.Plan != nil && t.apply(cluster.PlanCmd{Plan: *ver.Plan}):
+			if len(ver.Plan.Actions) > 0 {
+				t.rule, t.verdict = ver.Plan.Rule, ver
+			}
+		case act != nil:
+			t.powerOff(act)
+		case len(t.signs) > 0 && !(c.Leased() && t.cluster().Lost()):
+			t.wait(t.signs[0].after - t.spent())
+			t.signs[0].comes()
+			t.signs = t.signs[1:]
+		case t.Health(c.Name).Word == health.Failover: // in steps that grow: a wait may take an hour
+			t.wait(max(t.spent()/16, 250*time.Millisecond))
+		default:
+			t.outcome, t.verdict = Down, ver
+			return t
+		}
+	}
+	return t
+}
+
+func (t *trial) cluster() *cluster.Cluster { return t.State.Cluster(t.was.Name) }
+
+func (t *trial) spent() time.Duration { return t.Now - t.before.Now }
+
+// apply says whether the command was taken.
+func (t *trial) apply(cmd entry.Command) bool {
+	s := t.State
+	next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Stamp: entry.Stamp{Time: t.Now, Wall: s.Wall + (t.Now - s.Now).Milliseconds()}, Cmd: cmd})
+	t.State = next
+	return res.Err == nil
+}
+
+// wait lets time pass, in which the witnesses go on saying what they say of the hosts.
+func (t *trial) wait(d time.Duration) {
+	s, then := t.State, t.Now
+	t.Now += max(d, 0)
+	t.apply(entry.Touch{})
+	for _, m := range t.was.Spec.Members {
+		for _, sig := range s.Host(m.Host).Signals {
+			if sig.Counts(s.Term, then, 0) {
+				t.observe(sig.Witness, host.Observation{Host: m.Host, Kind: sig.Kind, Detail: sig.Detail})
+			}
+		}
+	}
+}
+
+func (t *trial) observe(by string, down host.Observation) {
+	down.Down = true
+	t.apply(host.Observe{Witness: by, Items: []host.Observation{down}})
+}
+
+// powerOff ends an action as the witnesses' last checks of the devices let expect; one that nobody has checked is believed.
+func (t *trial) powerOff(act *cluster.Action) {
+	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
+	end := cluster.Finished{Action: act.ID, Executor: t.Self(), Outcome: cluster.Confirmed, Grade: host.GradeObserved}
+	if !t.was.Spec.Unlocks(end.Grade) {
+		end.Grade = host.GradeFeeds
+	}
+	if len(hosts.AbleToFence(t.host)) == 0 && len(t.State.PathWitnesses(t.host)) > 0 {
+		end.Outcome, end.Grade, end.Reason = cluster.Unknown, host.GradeUnknown, hosts.BrokenPaths(t.host)
+	}
+	t.wait(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime))
+	t.apply(end)
+}
+
+// loseHolder has the signs of a dead host. It fails halfway between two renewals.
+func (t *trial) loseHolder() {
+	c := t.was
+	if l, ok := t.State.KV.Lease(c.HolderLease); ok {
+		t.ttl = time.Duration(min(l.TTL, 24*3600)) * time.Second
+	}
+	// A replica that lacks nothing but what a busy holder wrote after its report has that by its next one.
+	if written := c.Written(t.State.Now); written != c.Optime && c.SpeaksEtcd() {
+		t.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "status"), Value: fmt.Appendf(nil, `{"optime":%d}`, max(written, 1))})})
+	}
+	half := min(time.Duration(cmp.Or(c.Settings.LoopWait, 10))*time.Second, t.ttl) / 2
+	t.signs = []sign{
+		{silenceTime, t.fallSilent},
+		{cluster.RenewalLimit(c.Settings) - half, func() { t.observe(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) }},
+		{t.ttl - half, t.expire},
+	}
+	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
+}
+
+func (t *trial) fallSilent() {
+	for _, w := range t.Alive {
+		t.observe(w, host.Observation{Host: t.host, Kind: host.SignalReach})
+	}
+	for _, sig := range t.State.Host(t.host).Signals {
+		if sig.Kind == host.SignalSession && slices.Contains(t.Alive, sig.Witness) {
+			t.observe(sig.Witness, host.Observation{Host: t.host, Kind: host.SignalSession})
+		}
+	}
+}
+
+// expire ends the leases of all that runs on the host.
+func (t *trial) expire() {
+	ids := []int64{t.was.HolderLease}
+	for c, member := range t.State.On(t.host) {
+		if m := c.MemberNamed(member); m != nil {
+			ids = append(ids, m.Lease)
+		}
+	}
+	t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
+}
+
+// loseNode lets the session of a corosync node time out, halfway between two heartbeats, and the others form a ring without it.
+func (t *trial) loseNode() {
+	nodes := corosync.Of(t.was).Connected()
+	i := slices.IndexFunc(nodes, func(n *corosync.QuorumNode) bool { return corosync.NodeName(t.was.Spec, n.ID) == t.member })
+	if i < 0 {
+		i = 0
+	}
+	gone, beat := nodes[i], nodes[i].Session.Heartbeat
+	t.signs = []sign{{corosync.PeerLimit(beat) - time.Duration(beat)*time.Millisecond/2, func() {
+		t.apply(corosync.QnetdExpire{Term: t.State.Term, Items: []corosync.QnetdRef{{Cluster: t.was.Name, Node: gone.ID, Index: gone.Session.Index}}})
+		for range 2 { // stock lms decides for one node at a time, by what the others have said before
+			for _, n := range corosync.Of(t.cluster()).Connected() {
+				s := n.Session
+				left := slices.DeleteFunc(slices.Clone(s.Members), func(id uint32) bool { return id == gone.ID })
+				ring := vote.Ring{Node: slices.Min(append(left, n.ID)), Seq: gone.Session.Ring.Seq + 1}
+				t.apply(corosync.QnetdCmd{Owner: s.Owner, Boot: s.Boot, Ops: []corosync.QnetdOp{
+					{Kind: corosync.QnetdMembership, Cluster: t.was.Name, Node: n.ID, Conn: s.Conn, Op: s.Ops + 1, Nodes: left, Ring: ring, Heuristics: s.Heuristics},
+				}})
+			}
+		}
+	}}}
+}
+
+// takers returns who has the vote without the failed node, or who may take a vacant cluster over now.
+func (t *trial) takers() (out []string) {
+	c := t.cluster()
+	if !c.Leased() {
+		for _, id := range corosync.Of(c).Partition {
+			out = append(out, corosync.NodeName(c.Spec, id))
+		}
+		return words.Either(slices.Contains(out, t.member), nil, out)
+	}
+	if c.Holder != "" || c.Settings.Pause {
+		return nil
+	}
+	if c.Spec.Kind == lease.Name { // each reads its position anew, now that the epoch is over
+		for _, m := range lease.Of(c).Copies {
+			if m.Session != 0 && m.Report.After != c.Epoch {
+				m.Report.After = c.Epoch
+				t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report})
+			}
+		}
+		c = t.cluster()
+	}
+	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
+	for i := range c.Members {
+		m := &c.Members[i]
+		silent, _, _ := host.RuleReach(hosts, m.Host, 0)
+		cut, _ := host.RuleSession(hosts, m.Host)
+		if m.Name != t.member && !(silent && cut) && t.State.Unfit(c, m) == "" && (!c.Guarded() && c.SpeaksEtcd() || t.State.MayGrant(c, m.Name) == nil) {
+			out = append(out, m.Name)
+		}
+	}
+	return out
+}

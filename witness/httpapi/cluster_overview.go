@@ -1,0 +1,180 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+	"quorate/witness/words"
+)
+
+// ClusterOverview is a cluster with what would happen to it now, and the means by which.
+type ClusterOverview struct {
+	Meta
+	Cluster  ClusterView       `json:"cluster"`
+	Lease    *HolderLease      `json:"lease,omitempty" doc:"absent without a holder, and for corosync"`
+	Forecast forecast.Forecast `json:"forecast"`
+	Paths    []PathView        `json:"paths" doc:"each fence device of each member's host, by level"`
+	Names    []NameView        `json:"names" doc:"what this witness answers for its roles now"`
+}
+
+// HolderLease is the lease by which the holder lives.
+type HolderLease struct {
+	TTL  int64    `json:"ttl" doc:"seconds"`
+	Left *float64 `json:"left,omitempty" doc:"seconds until it ends without a renewal; 0 if it is dead. Only the leader knows that of a living one"`
+}
+
+// PathView is one way to power a host off.
+type PathView struct {
+	Host   string `json:"host"`
+	Device string `json:"device"`
+	Driver string `json:"driver"`
+	Level  int    `json:"level,omitempty"`
+	Proven bool   `json:"proven" doc:"its reading has followed the host, so it is surely its own"`
+	Word   string `json:"word" enum:"proven,unproven,wrong,unreachable,none" doc:"none: the host has no device"`
+	Text   string `json:"text"`
+}
+
+// NameView is the answer to one DNS question.
+type NameView struct {
+	Name   string   `json:"name"`
+	Type   string   `json:"type"`
+	TTL    int      `json:"ttl" doc:"seconds; 0 without values"`
+	Values []string `json:"values"`
+	Text   string   `json:"text,omitempty" doc:"why it is not the usual answer"`
+}
+
+func (a *API) clusterOverview(_ context.Context, s *witness.State, in *clusterInput) (ClusterOverview, error) {
+	c := s.Cluster(in.Cluster)
+	if c == nil {
+		return ClusterOverview{}, noCluster(s, in.Cluster)
+	}
+	var standbys []recovery.Standby
+	if ask := a.plans(s).Standbys; ask != nil {
+		standbys = ask(c.Name)
+	}
+	v := a.view(s)
+	return ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Forecast: forecast.Of(v, c, standbys), Paths: paths(v, c), Names: a.names(c)}, nil
+}
+
+func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *HolderLease {
+	lease, ok := s.KV.Lease(c.HolderLease)
+	if !ok {
+		return nil
+	}
+	out := &HolderLease{TTL: lease.TTL}
+	if since, known := a.b.SinceRenewal(lease.ID); lease.Dead {
+		out.Left = new(0.0)
+	} else if known {
+		out.Left = new(seconds(max(0, time.Duration(lease.TTL)*time.Second-since)))
+	}
+	return out
+}
+
+func paths(v witness.View, c *cluster.Cluster) []PathView {
+	out := []PathView{}
+	for _, m := range c.Spec.Members {
+		spec := v.State.HostSpec(m.Host)
+		if spec == nil {
+			continue
+		}
+		if ok, none := v.State.RuleDevice(m.Host); !ok {
+			out = append(out, PathView{Host: m.Host, Word: "none", Text: none.Text})
+		}
+		for _, step := range spec.Fence {
+			out = append(out, viewPath(v, m.Host, step))
+		}
+	}
+	return out
+}
+
+func viewPath(v witness.View, name string, step host.FenceStep) PathView {
+	trust := v.State.Trust(name, step.Device)
+	var ready, faults []string
+	for _, p := range v.State.Host(name).Paths {
+		switch {
+		case p.Device != step.Device:
+		case !p.Ready:
+			faults = append(faults, p.Witness+": "+p.Detail)
+		case v.Lost > 0 || slices.Contains(v.Able(), p.Witness):
+			ready = append(ready, p.Witness)
+		default:
+			faults = append(faults, p.Witness+" could, and cannot be relied on")
+		}
+	}
+	checked := words.Either(len(ready) > 0, "ready from "+strings.Join(ready, ", "), "no witness has checked it")
+	out := PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.Follows}
+	switch {
+	case trust.Wrong != "":
+		out.Word, out.Text = "wrong", trust.Wrong
+	case len(ready) == 0 && len(faults) > 0:
+		out.Word, out.Text = "unreachable", words.Some(faults, 3)
+	case trust.Follows:
+		out.Word, out.Text = "proven", fmt.Sprintf("it has gone off together with %s; %s", name, checked)
+	default:
+		out.Word, out.Text = "unproven", fmt.Sprintf("it was never seen to go off together with %s; %s", name, checked)
+	}
+	return out
+}
+
+// names asks the DNS server of this witness. A role without an address has an empty A.
+func (a *API) names(c *cluster.Cluster) []NameView {
+	out := []NameView{}
+	if c.Spec.Zone == "" || a.opts.Trace == nil {
+		return out
+	}
+	for _, role := range words.Either(c.Leased(), []string{"primary", "replica"}, []string{"primary"}) {
+		name := words.FQDN(role + "." + c.Name + "." + c.Spec.Zone)
+		four, six := a.ask(name, "A"), a.ask(name, "AAAA")
+		if len(four.Values) > 0 || len(six.Values) == 0 {
+			out = append(out, four)
+		}
+		if len(six.Values) > 0 {
+			out = append(out, six)
+		}
+	}
+	return out
+}
+
+func (a *API) ask(name, typ string) NameView {
+	out := NameView{Name: name, Type: typ, Values: []string{}}
+	t, err := a.opts.Trace(name, typ, netip.Addr{})
+	if err != nil {
+		out.Text = err.Error()
+		return out
+	}
+	out.Text = strings.TrimSpace(words.Either(t.Rcode == "NOERROR", "", t.Rcode) + " " + t.Notice)
+	for _, record := range t.Answer {
+		if f := strings.Fields(record); len(f) == 5 && f[3] == typ { // name, TTL, class, type, address
+			out.TTL, _ = strconv.Atoi(f[1]) // we have just written it
+			out.Values = append(out.Values, f[4])
+		}
+	}
+	slices.Sort(out.Values)
+	return out
+}
+
+// LagBody is how far the standbys of a cluster were behind, as this witness has seen it.
+type LagBody struct {
+	Meta
+	Unit string `json:"unit" doc:"bytes of WAL; or positions, whatever the members of a lease count"`
+	alert.LagHistory
+}
+
+func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) (LagBody, error) {
+	c := s.Cluster(in.Cluster)
+	if c == nil {
+		return LagBody{}, noCluster(s, in.Cluster)
+	}
+	return LagBody{Unit: words.Either(c.SpeaksEtcd(), "bytes", "positions"), LagHistory: a.opts.Checker.LagHistory(c.Name)}, nil
+}
