@@ -75,7 +75,7 @@ export function Drawing({ params }) {
       ${(cluster || site) && link('#/map', 'Everything')}${got(map)?.sites.filter(s => s != site).map(s => link(query('#/map', { site: s }), s))}
     <//>
     <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('map', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
-      html`<p>${text}</p><div class="drawing" tabindex="0" role="group" aria-label="The map">${draw(drawing)}</div>`}<//>
+      html`<div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
     <${Section} title="Single points of failure" of=${map}>${({ single_points }) => html`
       <${Table} rows=${single_points} empty="None, as far as sites, hosts and devices are declared." columns=${{
         What: p => `${p.kind} ${p.name}`, 'If it fails': p => p.text, Clusters: p => p.clusters.length && joined(p.clusters.slice(0, 12).map(clusterLink).concat(p.clusters.length > 12 ? '…' : [])),

@@ -40,9 +40,10 @@ const gate = g => html`<li key=${`${g.execution} ${g.step} ${g.request}`}>
   <div class="row">${gateActions(g)}</div>
 </li>`
 
-export const condition = c => html`<li key=${c.kind + c.subject}>
+const condition = c => html`<li key=${c.kind + c.subject}>
   ${c.cluster ? html`${link(url`#/clusters/${c.cluster}`, mark(c.severity))} <b>${c.cluster}</b>` : c.alert ? link('#/alerts/' + c.alert, mark(c.severity)) : mark(c.severity)}
-  ${' ' + c.text} <small>${c.since > 0 && `for ${ago(c.since)}`}${c.next && ` · if nobody acts: ${c.next}`}</small>
+  ${' ' + c.text}
+  <div><small>${c.since > 0 && `For ${ago(c.since)}. `}${c.next && `If nobody acts: ${c.next}.`}</small></div>
   ${remedies(c.do)}
 </li>`
 

@@ -39,7 +39,7 @@ function bars(rows) {
 }
 
 export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} columns=${{
-  When: e => moment(e.wall), Level: e => e.level != 'info' && mark(e.level),
+  When: e => html`<time>${moment(e.wall)}</time>`, Level: e => e.level != 'info' && mark(e.level),
   What: e => html`${e.text} ${e.execution && link('#/executions/' + e.execution, 'timeline')}`,
   Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code>${e.rule}</code>`,
 }} />`
@@ -52,7 +52,7 @@ export function Run({ names: [name, id] }) {
   const rows = phases.map((p, i) => ({
     name: p.name, tone: phaseTones[p.name] ?? 'busy', text: p.text, from: phases[Math.max(0, i - 1)].at, to: p.at,
     reason: html`<p><small>${moment(p.wall)}, log entry ${p.index}</small></p>
-      ${events(run.events.filter(e => e.index == p.index))}${['lease-dead', 'decided', 'held', 'unproven'].includes(p.name) && rules(run.rules)}`,
+      ${events(run.events.filter(e => e.index == p.index))}${rules(p.rules ?? (phaseTones[p.name] == 'bad' && run.rules))}`,
   }))
   if (rows.length && ['running', 'held'].includes(run.state)) {
     const from = phases.at(-1).at
