@@ -201,6 +201,8 @@ func orders() []entry.Entry {
 		recovery.BeginStep{Execution: 37, Step: "off"},
 		recovery.BeginStep{Execution: 37, Step: "move", Target: "pg2"},
 		recovery.EndStep{Execution: 37, Step: "hold", Outcome: recovery.Outcome{OK: true, Text: "x"}},
+		recovery.PauseCmd{Execution: 37, Who: entry.Attribution{By: "anna", Reason: "x"}},
+		recovery.PauseCmd{Execution: 37, Resume: true, Who: entry.Attribution{By: "anna", Reason: "x"}},
 		recovery.Abort{Execution: 37, Rollback: true, By: "anna", Reason: "x"},
 		drill.Schedule{Date: drill.Date{Drill: "d", Due: 1, From: 2, Until: 3}, Verdict: drill.Missed, Why: "x", Jump: time.Hour},
 		drill.Announce{Drill: "d", Version: 47, Held: "x"},

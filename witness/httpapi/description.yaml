@@ -166,6 +166,8 @@ operations:
       "202": {description: "It is started.", content: *execution, headers: *taken}
       "424": {$ref: "#/components/responses/NotKnown"}
   start-way-back: *start
+  resume-execution:
+    description: Needs what the start needed.
   abort-execution:
     responses:
       "202": {description: "There is no leader: this witness keeps the abort.", content: *execution}

@@ -96,6 +96,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-execution", route: "GET /v1/executions/{execution}", may: access.MayRead, part: true, urgent: true, serve: reads(a.getExecution), summary: "One execution: its steps, what they found, what they wait for"},
 			{id: "approve-execution", route: "POST /v1/executions/{execution}/approve", may: access.MayApprove, part: true, urgent: true, serve: answers(a.answerGate(false)), summary: "Agree at a gate"},
 			{id: "deny-execution", route: "POST /v1/executions/{execution}/deny", may: access.MayApprove, part: true, urgent: true, serve: answers(a.answerGate(true)), summary: "Keep a gate closed"},
+			{id: "pause-execution", route: "POST /v1/executions/{execution}/pause", may: access.MaySwitch, part: true, urgent: true, serve: answers(a.pauseExecution(false)), summary: "Keep further steps from beginning, for an hour at most"},
+			{id: "resume-execution", route: "POST /v1/executions/{execution}/resume", may: access.MaySwitch, part: true, urgent: true, serve: answers(a.pauseExecution(true)), summary: "Let a paused execution go on"},
 			{id: "abort-execution", route: "POST /v1/executions/{execution}/abort", may: access.MaySwitch, part: true, urgent: true, serve: raw(a.abortExecution), summary: "End an execution early, also without a leader"},
 			{id: "start-way-back", route: "POST /v1/executions/{execution}/back", may: access.MaySwitch, part: true, urgent: true, serve: raw(a.startBack), summary: "Move the clusters of an execution back to where they were"},
 		},

@@ -124,6 +124,8 @@ var calls = map[string]struct {
 	"get-execution":         {"/v1/executions/99999", "", readers},
 	"approve-execution":     {"/v1/executions/99999/approve", `{"reason":"r","step":"gate"}`, []string{"admin", "approver"}},
 	"deny-execution":        {"/v1/executions/99999/deny", `{"reason":"r","step":"gate"}`, []string{"admin", "approver"}},
+	"pause-execution":       {"/v1/executions/99999/pause", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"resume-execution":      {"/v1/executions/99999/resume", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"abort-execution":       {"/v1/executions/99999/abort", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"start-way-back":        {"/v1/executions/99999/back", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"cluster-role":          {"/v1/clusters/demo/role/primary", "", nil},

@@ -96,7 +96,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 		}
 		if total++; total <= maxListed {
 			over := only(e.Steps, func(st **recovery.Step) bool { return (*st).Over() })
-			out = append(out, Activity{Execution: e.ID, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), e.State, len(over), words.Count(len(e.Steps), "step"))})
+			out = append(out, Activity{Execution: e.ID, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), words.Either(e.Paused == nil, e.State, "paused"), len(over), words.Count(len(e.Steps), "step"))})
 		}
 	}
 	for _, c := range changing {

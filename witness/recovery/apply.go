@@ -27,6 +27,7 @@ var Commands = []entry.Row[Tx]{
 	entry.On(Level, Tx.answer),
 	entry.On(Level, Tx.askNext),
 	entry.On(Level, Tx.Abort),
+	entry.On(Level, Tx.pause),
 }
 
 // keepExecutions bounds those that have ended. Their events stay in the archives.
@@ -54,6 +55,7 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	}
 	e.ID, e.State, e.Ending, e.Why, e.WayOut, e.Tidied = tx.Entry.Index, Running, "", "", "", false
 	e.Began, e.Ended, e.Wall, e.Deadline, e.Steps = tx.now(), 0, b.clusters.Wall, 0, nil
+	e.Paused, e.Pauses = nil, nil
 	if c.Within > 0 {
 		e.Deadline = e.Began + min(c.Within, entry.Forever)
 	}
@@ -127,7 +129,7 @@ func (tx Tx) begin(c BeginStep) {
 		return
 	}
 	cl := tx.State.clusters.Cluster(s.Cluster)
-	if _, ready := e.ready(s); !ready || s.Cluster != "" && (cl == nil || cl.Epoch != c.Epoch) {
+	if _, ready := e.ready(s); !ready || e.held()[s.ID] || s.Cluster != "" && (cl == nil || cl.Epoch != c.Epoch) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was decided for another state", s.ID, e.ID)
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"quorate/witness/words"
 )
 
-// DeadMan is who aborts an execution at its Deadline.
+// DeadMan is who aborts an execution at its Deadline, or when its pause has lapsed.
 const DeadMan = "the dead-man timer"
 
 // patience is how long a step waits for its gates, unless clients are held back meanwhile.
@@ -27,10 +27,15 @@ func (v View) Due() (out []entry.Command) {
 			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare() && !late, By: DeadMan, Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
 			continue
 		}
-		w := v.world(e)
+		if why := v.Book.lapsed(e, v.Elapsed); why != "" { // a drill puts things back, unless a cluster has failed or no witness led
+			over := v.Elapsed - e.Paused.Until
+			out = append(out, Abort{Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxForsaken, By: DeadMan, Reason: why})
+			continue
+		}
+		w, held := v.world(e), e.held()
 		for _, s := range e.Steps {
 			var cmd entry.Command
-			if since, ok := e.ready(s); ok {
+			if since, ok := e.ready(s); ok && !held[s.ID] {
 				cmd = w.begin(s, v.Elapsed-since)
 			} else if s.State == Running {
 				cmd = v.watch(e, s)
@@ -49,6 +54,9 @@ func (e *Execution) ready(s *Step) (since entry.Time, ok bool) {
 		return 0, false
 	}
 	since = max(e.Began, s.Added)
+	if n := len(e.Pauses); n > 0 { // whoever resumes wants it now
+		since = max(since, e.Pauses[n-1].Ended)
+	}
 	for _, id := range s.Needs {
 		need := e.Step(id)
 		if need == nil || !need.Over() {

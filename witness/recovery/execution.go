@@ -34,6 +34,9 @@ type Execution struct {
 	Why    string `json:"why,omitempty"`     // it did not complete
 	WayOut string `json:"way_out,omitempty"` // what a person does now
 
+	Paused *Pause  `json:"paused,omitempty"` // now; its State stays Running
+	Pauses []Pause `json:"pauses,omitempty"` // that have ended
+
 	// Times are as State.Elapsed counts, so time without a leader is in them.
 	Began    entry.Time `json:"began"`
 	Ended    entry.Time `json:"ended,omitempty"`

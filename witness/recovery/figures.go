@@ -10,7 +10,7 @@ import (
 // Figures are what an execution cost, in nanoseconds. Of several moves they have the worst, and the sum of what was lost.
 type Figures struct {
 	Machine time.Duration `json:"machine,omitempty"` // all of its time but People
-	People  time.Duration `json:"people,omitempty"`  // in which a gate was waiting
+	People  time.Duration `json:"people,omitempty"`  // in which a gate was waiting, or it was paused and no step ran
 
 	Measured     bool          `json:"measured,omitempty"` // a client has seen a move; else the rest says nothing
 	RecoveryTime time.Duration `json:"recovery_time,omitempty"`
@@ -22,11 +22,14 @@ type Figures struct {
 // Figures returns those of an execution that has ended, and a sentence for each objective that it missed. Results of drills
 // are made of both, so they are part of the state.
 func (e *Execution) Figures() (f Figures, missed []string) {
-	blind := false     // at some move
-	counted := e.Began // gates that wait side by side count once
+	blind := false // at some move
+	var waits [][2]time.Duration
+	for _, p := range e.Pauses {
+		waits = append(waits, [2]time.Duration{e.still(&p), p.Ended})
+	}
 	for _, s := range slices.SortedStableFunc(slices.Values(e.Steps), func(a, b *Step) int { return cmp.Compare(a.Began, b.Began) }) {
-		if s.Kind == StepApprove && s.Begun && s.Ended > counted {
-			f.People, counted = f.People+s.Ended-max(s.Began, counted), s.Ended
+		if s.Kind == StepApprove && s.Begun {
+			waits = append(waits, [2]time.Duration{s.Began, s.Ended})
 		}
 		m, aim := s.Outcome.Measured, e.Aim(s.Cluster)
 		if m == nil || aim == nil {
@@ -42,6 +45,13 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 			if aim.RPO > 0 && l.Time > aim.RPO {
 				missed = append(missed, fmt.Sprintf("%s lost %s of writes, and its RPO is %s", s.Cluster, l.Time.Round(time.Millisecond), aim.RPO))
 			}
+		}
+	}
+	slices.SortFunc(waits, func(a, b [2]time.Duration) int { return cmp.Compare(a[0], b[0]) })
+	counted := e.Began // waits side by side count once
+	for _, w := range waits {
+		if w[1] > counted {
+			f.People, counted = f.People+w[1]-max(w[0], counted), w[1]
 		}
 	}
 	f.Counted = f.Counted && (!blind || f.Lost > 0)

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -60,12 +61,14 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 
 // Waiting says, by step, what those that run or could begin are waiting for.
 func (v View) Waiting(e *Execution) map[string]string {
-	out := map[string]string{}
+	out, held := map[string]string{}, e.held()
 	for _, s := range e.Steps {
 		if _, ready := e.ready(s); s.State == Running {
 			if o, over := v.Progress(e, s); !over {
 				out[s.ID] = o.Text
 			}
+		} else if ready && held[s.ID] {
+			out[s.ID] = fmt.Sprintf("%s has paused it: `witnessctl execution resume %d --reason TEXT`", e.Paused.By, e.ID)
 		} else if c := v.Book.clusters.Cluster(s.Cluster); ready && e.Open() && (c != nil || s.Cluster == "") {
 			if no := refusals(v.world(e).judge(s, v.targetOf(e, s))); len(no) > 0 {
 				out[s.ID] = no[0].Text

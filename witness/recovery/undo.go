@@ -29,7 +29,12 @@ func (tx Tx) halt(e *Execution, ending, why string) {
 
 // settle puts an execution into the state. When its last step is over, it adds those that tidy up; after these it ends.
 func (tx Tx) settle(e *Execution) {
-	defer tx.put(e)
+	defer func() {
+		if e.Paused != nil && e.State != Running {
+			e.unpause(tx.now(), "")
+		}
+		tx.put(e)
+	}()
 	tx.leave(e)
 	if slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.Over() }) {
 		return

@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"quorate/witness"
@@ -115,6 +116,9 @@ func (sc *scene) findPoints() {
 			if sc.total++; i < maxPoints {
 				sc.points = append(sc.points, SinglePoint{t.kind, t.name, stops, text, []string{}})
 			}
+		}
+		if i < maxPoints && known && host == hosts[i][0] && !strings.Contains(sc.points[i].Text, text) {
+			sc.points[i].Text += "; and " + text
 		}
 		if i < maxPoints {
 			sc.points[i].Clusters, hosts[i] = append(sc.points[i].Clusters, clusters...), append(hosts[i], host)

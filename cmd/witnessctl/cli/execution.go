@@ -22,7 +22,7 @@ import (
 func (a *app) executionCommand() command {
 	one := cobra.ExactArgs(1)
 	return command{
-		use: "execution", short: "Plans that run or have run: look, approve, abort, go back", example: "  witnessctl execution list\n  witnessctl execution show 412",
+		use: "execution", short: "Plans that run or have run: look, approve, pause, abort, go back", example: "  witnessctl execution list\n  witnessctl execution show 412",
 		sub: []command{
 			{use: "list", short: "The latest executions", flags: a.listExecutions, example: "  witnessctl execution list --cluster shop"},
 			{use: "show ID", args: one, flags: a.showExecution, short: "The steps of one, what they found and what they wait for", example: "  witnessctl execution show 412 --follow"},
@@ -31,6 +31,14 @@ func (a *app) executionCommand() command {
 				example: "  witnessctl execution approve 412 --reason 'the shop works from Dublin' --ticket CHG-4711",
 			},
 			{use: "deny ID", args: one, changes: needsReason, flags: a.answerGate("deny"), short: "Keep a gate closed", example: "  witnessctl execution deny 412 --reason 'not before the sale is over'"},
+			{
+				use: "pause ID", args: one, changes: needsReason, run: a.pauseExecution, short: "Keep further steps of one from beginning, for an hour at most",
+				long: `Steps that run go on to their end. Once clients are held back or a cluster moves,
+so does all that leads them to the holder. The execution is aborted if nobody
+resumes it in time, or if one of its clusters fails over meanwhile.`,
+				example: "  witnessctl execution pause 412 --reason 'a look at the graphs'",
+			},
+			{use: "resume ID", args: one, changes: needsReason, flags: a.resumeExecution, short: "Let a paused one go on", long: exitHelp, example: "  witnessctl execution resume 412 --reason 'all is well'"},
 			{
 				use: "abort ID", args: one, changes: needsReason, flags: a.abortExecution, short: "End one early; this works without a leader",
 				long: `A move that has begun is waited for. Then clients are let through and TTLs are
@@ -62,6 +70,9 @@ func (a *app) listExecutions(c *cobra.Command) action {
 }
 
 func stateOf(e *recovery.Execution) string {
+	if e.Paused != nil {
+		return "paused"
+	}
 	if atGate(e) {
 		return "running, at a gate"
 	}
@@ -101,6 +112,12 @@ func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
 			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p recovery.Phase) string { return p.Name + " " + words.Span(p.At) }), ", "))
 		}
 	}
+	for _, p := range e.Pauses {
+		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", words.Span(p.Began-e.Began), words.Span(p.Ended-p.Began), p.By, p.Reason)
+	}
+	if p := e.Paused; p != nil {
+		fmt.Fprintf(w, "Paused by %s: %s\nIt is aborted at %s, unless `witnessctl execution resume %d --reason TEXT`\n", p.By, p.Reason, when(p.Wall+(p.Until-p.Began).Milliseconds()), e.ID)
+	}
 	if e.Why != "" {
 		fmt.Fprintf(w, "Why: %s\nWay out: %s\n", e.Why, dash(e.WayOut))
 	}
@@ -122,6 +139,18 @@ func (a *app) abortExecution(c *cobra.Command) action {
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		return a.steer(ctx, o, post(path("executions", args[0], "abort"), httpapi.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
+	}
+}
+
+func (a *app) pauseExecution(ctx context.Context, args []string) error {
+	return do(ctx, a, post(path("executions", args[0], "pause"), httpapi.PauseOrder{By: a.by, Reason: a.reason}), writeExecution)
+}
+
+func (a *app) resumeExecution(c *cobra.Command) action {
+	o := &ordering{}
+	o.waitFlags(c, 30*time.Minute)
+	return func(ctx context.Context, args []string) error {
+		return a.steer(ctx, o, post(path("executions", args[0], "resume"), httpapi.PauseOrder{By: a.by, Reason: a.reason}), false)
 	}
 }
 
@@ -168,7 +197,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 		if !patient && !cared && e.Aftercare() {
 			until, cared = time.Now().Add(min(aftercare, time.Until(until))), true
 		}
-		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && atGate(e) {
+		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && (atGate(e) || e.Paused != nil) {
 			out.write(body, 0)
 			return a.concludeExecution(body, !o.wait || cared)
 		}
@@ -242,6 +271,8 @@ func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
 	switch {
 	case !e.Open() && e.Why == "", e.State == recovery.Running && left && failed < 0:
 		return nil
+	case e.Paused != nil:
+		return &exitError{ExitApproval, fmt.Errorf("%s has paused execution %d: `witnessctl execution resume %[2]d --reason TEXT`", e.Paused.By, e.ID)}
 	case atGate(e):
 		return &exitError{ExitApproval, fmt.Errorf("execution %d waits at a gate: `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
 	case e.Open() && (failed < 0 || !left):

@@ -66,6 +66,28 @@ func TestSpareComesBack(t *testing.T) {
 	must.Equal(t, len(w.s.Diary.Troubles()), 0)
 }
 
+// A pause leaves no spare off, no witness away, and no cluster at the other side.
+func TestPause(t *testing.T) {
+	pause := func(w *world) recovery.PauseCmd {
+		return recovery.PauseCmd{Execution: w.s.Diary.Running.Execution, Who: anna}
+	}
+	w := started(t, "spare")
+	w.play(w.at("off"))
+	w.must(pause(w))
+	w.play(w.at("return"))
+	w.ends(drill.Failed, "dead-man timer")
+
+	w = started(t, "own")
+	w.play(w.at("move"))
+	w.must(pause(w))
+	w.ends(drill.Failed, "dead-man timer")
+	must.Equal(t, fmt.Sprint(w.s.Cluster("db").Holder, w.s.Cluster("db").Epoch), "n4", "there and back")
+
+	w = started(t, "lose")
+	must.Equal(t, w.do(pause(w)).Rule, "pause.needed")
+	w.ends(drill.Passed)
+}
+
 func TestNeverTheHolder(t *testing.T) {
 	planned := func() (*world, cluster.Begin) {
 		w := started(t, "spare")

@@ -66,9 +66,10 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 	return json.Marshal(g)
 }
 
-// Issue returns a report that all witnesses have signed which answer, two at least unless there is only one.
+// Issue returns a report that all witnesses have signed which answer, two at least unless there is only one. It is of the
+// newest format that so many make alike: during an upgrade that may be the first, which every version makes.
 func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
-	for range 3 { // a note or a result may come between two looks
+	for _, w.Format = range []int{Format, Format, Format, 1, 1} { // a note or a result may come between two looks
 		if err := n.Node.Barrier(ctx); err != nil {
 			return nil, err
 		}

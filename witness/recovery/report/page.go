@@ -11,6 +11,7 @@ import (
 
 	"quorate/witness/escape"
 	"quorate/witness/recovery/drill"
+	"quorate/witness/topology"
 	"quorate/witness/words"
 )
 
@@ -23,6 +24,9 @@ tbody th{width:25%}.s{white-space:nowrap}
 .verdict{font-size:11pt;border-left:6px solid #b42318;background:#fdf0ef;padding:.5em .8em;margin:.8em 0}.passed{border-color:#1a7f37;background:#edf8f0}
 pre{font-size:7pt;white-space:pre-wrap;background:#f6f8fa;padding:.5em;margin:.3em 0}small{color:#57606a}
 svg{display:block;width:100%;font-size:10px}@media print{body{margin:0;padding:0}}`
+
+// mapStyle keeps the map on one sheet.
+const mapStyle = "\nsvg[role=group]{height:auto;max-height:230mm;font-size:11px}"
 
 // page writes HTML. All that it takes is text, but for the formats of raw.
 type page struct{ bytes.Buffer }
@@ -102,12 +106,15 @@ func (s *Signed) HTML() ([]byte, error) {
 	p := new(page)
 	p.raw(htmlBegin+`<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">`+"\n"+
 		`<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">`+"\n<title>%s</title>\n", r.Title())
-	p.WriteString("<style>\n" + style + "\n</style></head><body>\n")
+	p.WriteString("<style>\n" + style + words.Either(r.Format >= 2, mapStyle, "") + "\n</style></head><body>\n")
 	p.raw("<h1>%s</h1>\n<small>Quorate, witness cluster %s, as of %s. All times are UTC.</small>\n", r.Title(), r.Witnesses, when(r.Head.Wall))
 	if r.Execution != nil {
 		p.execution(&r)
 	} else {
 		p.year(&r)
+	}
+	if r.Format >= 2 && r.Map != nil {
+		p.topology(r.Map)
 	}
 	p.proof(&r, s.Signatures)
 	p.WriteString(dataBegin + string(s.JSON()) + "</script>\n</body></html>\n")
@@ -174,6 +181,20 @@ func (p *page) results(all []*drill.Result, none string) {
 		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], words.OrName(r.Drill, r.Kind), r.Verdict, strings.Join(said, "; ")})
 	}
 	p.table("No.|When|What|Result|Figures", rows, none)
+}
+
+func (p *page) topology(m *topology.Map) {
+	p.heading("Map and single points of failure")
+	p.raw("<p>As declared when the report was made: %s</p>\n", m.Text)
+	p.WriteString(m.Drawing.SVG())
+	var rows [][]string
+	for _, point := range m.SinglePoints {
+		rows = append(rows, []string{point.Kind + " " + point.Name, point.Stops, point.Text})
+	}
+	p.table("Single point|Stops|Why, and what to do", rows, "")
+	if more := m.Total - len(rows); more > 0 {
+		p.raw("<p>And %d more.</p>\n", more)
+	}
 }
 
 // followUp has what people have added afterwards.

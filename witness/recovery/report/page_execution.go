@@ -41,7 +41,7 @@ func (p *page) execution(r *Report) {
 	p.heading("Timeline")
 	p.timeline(e)
 	p.steps(e)
-	p.people(e)
+	p.people(e, r.Format)
 	p.findings(e)
 	p.heading("The last ones before it")
 	if r.Trend != nil && r.Trend.Count > 0 {
@@ -138,7 +138,7 @@ func (p *page) steps(e *recovery.Execution) {
 	p.table("After|Step|Kind|State|Outcome", rows, "")
 }
 
-func (p *page) people(e *recovery.Execution) {
+func (p *page) people(e *recovery.Execution, format int) {
 	p.heading("People")
 	who := func(name, person string) string { return name + words.Either(person == "", "", " for "+person) }
 	rows := [][]string{{who(e.Who.String(), e.For), "asked for it", "", e.Who.Reason}}
@@ -150,6 +150,11 @@ func (p *page) people(e *recovery.Execution) {
 		if s.Kind == recovery.StepApprove && s.Begun && len(s.Approvals) == 0 {
 			rows = append(rows, []string{"nobody", "answered at " + s.ID + line, took(s.Ended - s.Began), ""})
 		}
+	}
+	for i := 0; format >= 2 && i < len(e.Pauses); i++ {
+		pause := &e.Pauses[i]
+		role := "paused it for " + took(pause.Ended-pause.Began) + words.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
+		rows = append(rows, []string{pause.By, role, took(pause.Began - e.Began), pause.Reason})
 	}
 	p.table("Who|Role|After|Comment", rows, "")
 }

@@ -12,13 +12,18 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/entry"
+	"quorate/witness/member"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drill"
+	"quorate/witness/topology"
 	"quorate/witness/words"
 )
 
 // Format is that of the JSON and of the page. A page is verified by making it anew, so the page of a format never changes.
-const Format = 1
+//
+//	1  the first
+//	2  the map, and the pauses of an execution
+const Format = 2
 
 // Report is what is signed. It has one of Execution and Year.
 type Report struct {
@@ -40,6 +45,9 @@ type Report struct {
 	NotTested []string        `json:"not_tested,omitempty"`
 
 	Notes []drill.Note `json:"notes,omitempty"`
+
+	// Map is of the moment at which the report is made. It has the drawing itself, so a better layout needs no new format.
+	Map *topology.Map `json:"map,omitempty"`
 }
 
 // Head is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
@@ -61,14 +69,35 @@ type Summary struct {
 type Wish struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Year      int    `json:"year,omitempty"`
-	Head      uint64 `json:"head"` // see Head
+	Head      uint64 `json:"head"`             // see Head
+	Format    int    `json:"format,omitempty"` // 0 = 1, as a witness asks that knows no other
 }
 
 const earlier = 10
 
 // Make returns a report. It follows from the state alone, so witnesses that agree make the same bytes.
 func Make(s *witness.State, w Wish) (*Report, error) {
-	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
+	r, err := facts(s, w)
+	if err != nil || w.Format < 2 {
+		return r, err
+	}
+	var wish topology.Wish
+	if r.Execution != nil {
+		wish.Clusters = slices.DeleteFunc(r.Execution.Clusters(), func(name string) bool { return s.Config.Cluster(name) == nil })
+	}
+	for _, g := range s.Signers() { // who has a vote, and who is heard, is not in the state
+		if g.InUse() != nil && s.Removed(g.Node) == 0 {
+			wish.Witnesses = append(wish.Witnesses, member.NodeMember{Name: g.Node, Alive: true, Voter: true})
+		}
+	}
+	m, err := topology.NewSurvey(s.Config).Map(s, wish)
+	r.Format, r.Map = Format, &m
+	return r, err
+}
+
+// facts returns a report of format 1.
+func facts(s *witness.State, w Wish) (*Report, error) {
+	r := &Report{Format: 1, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
 	for _, ev := range s.Events(w.Head) {
 		r.Head = Head{ev.Seq, ev.Index, ev.Hash, ev.Wall}
 		break

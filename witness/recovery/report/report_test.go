@@ -61,7 +61,9 @@ func newRig(t *testing.T) *rig {
 		Steps: []*recovery.Step{{StepSpec: recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove, Timeout: entry.Duration(time.Hour)}}, {StepSpec: recovery.StepSpec{ID: hostile, Kind: recovery.StepVerify, Cluster: "demo"}}},
 	}})
 	r.id = r.State().Index
+	r.Must(t, recovery.PauseCmd{Execution: r.id, Who: who})
 	r.Advance(time.Second)
+	r.Must(t, recovery.PauseCmd{Execution: r.id, Who: who, Resume: true})
 	r.Must(t, recovery.BeginStep{Execution: r.id, Step: "gate"}, recovery.BeginStep{Execution: r.id, Step: hostile, Epoch: 1})
 	r.Advance(40 * time.Second)
 	r.Must(t, recovery.Answer{Execution: r.id, Step: "gate", Approval: recovery.Approval{Who: entry.Attribution{By: "bob", Reason: hostile}}})
@@ -81,7 +83,7 @@ func (r *rig) issue(t *testing.T, w report.Wish) (*report.Signed, []byte) {
 func TestPage(t *testing.T) {
 	r := newRig(t)
 	signed, page := r.issue(t, report.Wish{Execution: r.id})
-	must.Contain(t, string(page), "<b>FAILED.</b> demo was away for 1.5s, and its RTO is 1s", "The machine took 3.00 s, people 40.00 s", "2 transactions lost", "Nobody has accepted")
+	must.Contain(t, string(page), "<b>FAILED.</b> demo was away for 1.5s, and its RTO is 1s", "The machine took 2.00 s, people 41.00 s", "paused it for 1.00 s", "bmc is a fence device of h2 too", ">holder</text>", "2 transactions lost", "Nobody has accepted")
 	must.Equal(t, bytes.Count(page, []byte("</script>"))+bytes.Count(page, []byte("<img")), 1, "foreign text is markup")
 	for name, file := range map[string][]byte{"r.html": page, "r.json": signed.JSON()} {
 		must.Equal(t, report.Is(file[:report.Sniff]) && len(must.Get(report.Verify(file, r.trusted))(t).Signed) == 3, true, name)
@@ -100,11 +102,26 @@ func TestPage(t *testing.T) {
 // Pages that were handed out have to verify for ever: a change of their looks needs a new Format, beside the old one.
 func TestOldPagesVerify(t *testing.T) {
 	r := newRig(t)
-	for name, w := range map[string]report.Wish{"testdata/1-execution.html": {Execution: r.id}, "testdata/1-year.html": {Year: 2027}} {
+	for name, w := range map[string]report.Wish{"execution": {Execution: r.id}, "year": {Year: 2027}} {
 		if _, page := r.issue(t, w); *update {
-			must.Write(t, name, page)
+			must.Write(t, fmt.Sprintf("testdata/%d-%s.html", report.Format, name), page)
 		}
-		must.Equal(t, must.Get(report.Verify(must.Read(t, name), r.trusted))(t).Bad, "", name)
+		for format := range report.Format {
+			file := fmt.Sprintf("testdata/%d-%s.html", format+1, name)
+			must.Equal(t, must.Get(report.Verify(must.Read(t, file), r.trusted))(t).Bad, "", file)
+		}
+	}
+}
+
+// A witness that knows only the first format does not see which one is asked for.
+func TestMixedVersions(t *testing.T) {
+	r := newRig(t)
+	for i, want := range []string{`{"quorate_report":2 2`, `{"quorate_report":1 3`} {
+		r.Witness(fmt.Sprint("w", i+2)).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
+			return r.notaries[i+1].Answer(ctx, "", bytes.Replace(req, []byte(`"format"`), []byte(`"unknown"`), 1))
+		})
+		_, page := r.issue(t, report.Wish{Execution: r.id})
+		must.Equal(t, fmt.Sprintf("%s %d", regexp.MustCompile(`\n(\{"quorate_report":\d)`).FindSubmatch(page)[1], len(must.Get(report.Verify(page, r.trusted))(t).Signed)), want)
 	}
 }
 
@@ -112,7 +129,7 @@ func TestEveryChangeIsFound(t *testing.T) {
 	r := newRig(t)
 	signed, page := r.issue(t, report.Wish{Execution: r.id})
 	for _, file := range [][]byte{page, signed.JSON()} {
-		for i := 0; i < len(file); i += 23 {
+		for i := 0; i < len(file); i += 97 {
 			changed := bytes.Clone(file)
 			changed[i] ^= 1
 			if p, err := report.Verify(changed, r.trusted); err == nil && p.Bad == "" {

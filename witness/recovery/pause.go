@@ -1,0 +1,192 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Limits of the pauses of one execution. It keeps others from its clusters meanwhile, and what was checked and approved grows old.
+const (
+	MaxPaused = time.Hour // of all together
+	maxPauses = 20
+)
+
+// Pause is a time in which a person keeps steps from beginning. Times are as those of its execution.
+type Pause struct {
+	By     string `json:"by"`
+	Reason string `json:"reason"`
+	Wall   int64  `json:"wall"`  // Unix milliseconds at Began
+	Index  uint64 `json:"index"` // of its entry
+
+	Began     entry.Time `json:"began"`
+	Until     entry.Time `json:"until"` // the execution is aborted then
+	Ended     entry.Time `json:"ended,omitempty"`
+	ResumedBy string     `json:"resumed_by,omitempty"` // "" if it ended with the execution
+}
+
+// PauseCmd pauses an execution, or with Resume lets it go on.
+type PauseCmd struct {
+	Execution uint64            `json:"execution"`
+	Resume    bool              `json:"resume,omitempty"`
+	Who       entry.Attribution `json:"who"`
+}
+
+func (PauseCmd) CommandName() string { return "execution-pause" }
+
+func (c PauseCmd) Requester() (by, what string) {
+	return c.Who.By, fmt.Sprintf("the %s of execution %d", words.Either(c.Resume, "resumption", "pause"), c.Execution)
+}
+
+func (tx Tx) pause(c PauseCmd) {
+	e := tx.State.Execution(c.Execution)
+	switch {
+	case e == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", c.Execution)
+	case strings.TrimSpace(c.Who.By) == "" || strings.TrimSpace(c.Who.Reason) == "":
+		tx.Err = entry.Errorf(entry.CodeInvalid, "say who asks (--by), and why (--reason)")
+	case e.State != Running:
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s: only one that runs is paused or resumed", e.ID, e.State)
+	case c.Resume:
+		tx.resume(e.copy(), c.Who.Clipped())
+	default:
+		tx.hold(e.copy(), c.Who.Clipped())
+	}
+}
+
+func (tx Tx) hold(e *Execution, who entry.Attribution) {
+	left := MaxPaused
+	for _, p := range e.Pauses {
+		left -= p.Ended - p.Began
+	}
+	if e.Deadline != 0 { // a drill has to stay within its window
+		left = min(left, e.Deadline-tx.now())
+	}
+	before := e.Paused
+	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Began: tx.now(), Until: tx.now() + left}
+	abort := fmt.Sprintf("let it go on, or `witnessctl execution abort %d --reason TEXT`", e.ID)
+	switch {
+	case before != nil:
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is paused already, by %s: %s", e.ID, before.By, before.Reason)
+	case e.Mode == ModeAfter:
+		tx.Err = entry.Refusedf("pause.needed", "execution %d leads clients to a new holder and looks after its data, which must not wait: %s", e.ID, abort)
+	case len(e.held()) == 0:
+		tx.Err = entry.Refusedf("pause.needed", "execution %d has no step left that may wait: %s", e.ID, abort)
+	case left <= 0 || len(e.Pauses) >= maxPauses:
+		tx.Err = entry.Refusedf("pause.limit", "execution %d has had all its time for pauses, or %d of them: %s", e.ID, maxPauses, abort)
+	default:
+		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", fmt.Sprintf("%s pauses it: %s; it is aborted in %s, unless `witnessctl execution resume %d --reason TEXT`", who, who.Reason, words.Span(left), e.ID))
+		tx.put(e)
+		tx.ID = e.ID
+	}
+}
+
+func (tx Tx) resume(e *Execution, who entry.Attribution) {
+	people := tx.State.clusters.People
+	switch why := tx.State.lapsed(e, tx.now()); {
+	case e.Paused == nil:
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not paused", e.ID)
+	case why != "":
+		tx.Err = entry.Refusedf("pause.lapsed", "execution %d cannot go on, and is about to be aborted: %s", e.ID, why)
+	default:
+		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
+			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", fmt.Sprintf("%s resumes it after %s: %s", who, words.Span(tx.now()-e.Paused.Began), who.Reason))
+			e.unpause(tx.now(), who.String())
+			tx.put(e)
+			tx.ID = e.ID
+		}
+	}
+}
+
+func (e *Execution) unpause(now entry.Time, by string) {
+	p := *e.Paused
+	p.Ended, p.ResumedBy = now, by
+	e.Paused, e.Pauses = nil, append(slices.Clip(e.Pauses), p)
+}
+
+// lapsed says why a paused execution must not go on any more, or "".
+func (b *Book) lapsed(e *Execution, now entry.Time) string {
+	p := e.Paused
+	if p == nil {
+		return ""
+	}
+	for _, a := range e.Aims { // else it might take a cluster from whoever has just saved it
+		c := b.clusters.Cluster(a.Cluster)
+		if c == nil || !c.Leased() || len(c.Runs) == 0 {
+			continue
+		}
+		run := c.Runs[len(c.Runs)-1]
+		own := func(s *Step) bool {
+			return s.Moves() && s.Cluster == c.Name && s.Begun && s.State != Failed && s.Epoch == run.Epoch
+		}
+		if run.ID > p.Index && !slices.ContainsFunc(e.Steps, own) {
+			return fmt.Sprintf("during its pause %s has had a %s, so it would meet another situation than it was meant for", c.Name, run.Kind)
+		}
+	}
+	return words.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", words.Span(p.Until-p.Began)), "")
+}
+
+// held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that
+// they need, and those that tidy up.
+func (e *Execution) held() map[string]bool {
+	if e.Paused == nil {
+		return nil
+	}
+	free, open := map[string]bool{}, e.Outstanding(StepDrain, DrainBegin)
+	if e.Drill != "" { // a plan may keep a host off: somebody may be working on it
+		open = append(open, e.Outstanding(StepFence, FenceOff)...)
+	}
+	for _, s := range open {
+		later := e.Steps[slices.Index(e.Steps, s):]
+		i := slices.IndexFunc(later, func(o *Step) bool {
+			return !o.Over() && o.Kind == s.Kind && o.Action != s.Action && o.Endpoint == s.Endpoint && o.Host == s.Host
+		})
+		if i < 0 { // only the end of the execution takes it back
+			return nil
+		}
+		free[later[i].ID] = true
+	}
+	astray := map[string]string{} // by step: the cluster that has moved before it, and whose clients are not led on yet
+	for _, s := range e.Steps {
+		i := slices.IndexFunc(s.Needs, func(id string) bool { return astray[id] != "" && cmp.Or(s.Cluster, astray[id]) == astray[id] })
+		switch {
+		case s.Moves() && s.Begun:
+			astray[s.ID] = s.Cluster
+		case i >= 0 && s.is(StepDrain, DrainEnd):
+			free[s.ID] = true
+		case i >= 0 && s.Kind != StepApprove && s.Kind != StepDrain:
+			astray[s.ID] = astray[s.Needs[i]]
+		}
+	}
+	held := map[string]bool{}
+	for _, s := range slices.Backward(e.Steps) { // a step needs only earlier ones
+		for _, id := range s.Needs {
+			free[id] = free[id] || free[s.ID] && s.State == Pending
+		}
+		if tidies := s.is(StepDrain, DrainEnd) || s.is(StepDNS, DNSRestore); s.State == Pending && !free[s.ID] && !tidies && !s.measures() {
+			held[s.ID] = true
+		}
+	}
+	return held
+}
+
+// measures says whether a step times what others have begun, or is a drill's own: its figures must not have the pause in them.
+func (s *StepSpec) measures() bool {
+	return s.Kind == StepDrill || s.Until == UntilWritable || s.Kind == StepVerify && slices.Contains(s.Checks, CheckLoss)
+}
+
+// still returns from when on a pause that has ended was the time of people: before, steps ran to their end.
+func (e *Execution) still(p *Pause) entry.Time {
+	from := p.Began
+	for _, s := range e.Steps {
+		if s.Begun && s.Kind != StepApprove && s.Began < p.Ended {
+			from = max(from, s.Ended)
+		}
+	}
+	return min(from, p.Ended)
+}

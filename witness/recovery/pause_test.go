@@ -1,0 +1,107 @@
+package recovery_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+func pause(id uint64) recovery.PauseCmd { return recovery.PauseCmd{Execution: id, Who: anna} }
+
+func resume(id uint64) recovery.PauseCmd {
+	return recovery.PauseCmd{Execution: id, Who: anna, Resume: true}
+}
+
+// Wherever a pause begins, it comes to rest with clients let through to a holder, no further move begins, and all goes on afterwards.
+func TestPauseAtEveryMoment(t *testing.T) {
+	for _, mode := range []string{recovery.ModePlanned, recovery.ModeFailover} {
+		rests := map[string]bool{}
+		for turns := range 18 {
+			r := newRig(t, site)
+			r.Restarts = turns == 0
+			id := r.start(recovery.Wish{Plan: "site", To: "south", Mode: mode})
+			for range turns {
+				if !r.turn() {
+					r.At(r.Now() + time.Minute)
+				}
+			}
+			if r.Do(pause(id)).Err != nil {
+				continue
+			}
+			e, db := r.run(id, 2*time.Minute), r.State().Cluster("db")
+			rests[r.State().Cluster("app").Holder+db.Holder] = true
+			led := e.Step(map[string]string{recovery.ModePlanned: "resume-pool", recovery.ModeFailover: "follow-pool"}[mode]).State == recovery.Done
+			if e.Paused == nil || len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 || led != (db.Holder == "s") || led != (e.Step("verify-db").State == recovery.Done) {
+				t.Fatalf("%s, after %d turns: db is at %s, and the steps done are %v", mode, turns, db.Holder, r.told)
+			}
+			r.Must(resume(id))
+			if e = r.run(id, 5*time.Minute); e.Why != "" || r.State().Cluster("app").Holder != "s" {
+				t.Fatalf("%s, after %d turns: %s: %s", mode, turns, e.State, e.Why)
+			}
+		}
+		must.Equal(t, fmt.Sprint(rests), "map[nn:true ns:true ss:true]", mode)
+	}
+}
+
+const slow = `plans: [{name: p, clusters: [db], steps: [{id: nap, kind: wait, for: 10s}, {id: move, kind: switchover, cluster: db}]}]`
+
+func paused(t *testing.T) (*rig, uint64) {
+	r := newRig(t, slow)
+	id := r.start(recovery.Wish{Plan: "p"})
+	r.turn()
+	r.Must(pause(id))
+	r.Says("execution-paused", "anna pauses it: practice; it is aborted in 1h")
+	r.Restarts = false
+	return r, id
+}
+
+func TestPauseIsTheTimeOfPeople(t *testing.T) {
+	r, id := paused(t)
+	e := r.run(id, 10*time.Minute)
+	must.Contain(t, r.view().Waiting(e)["move"], "anna has paused it")
+	r.Refused(pause(id), "paused already")
+	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "another state") // decided before the pause
+	r.Must(resume(id))
+	r.Refused(resume(id), "not paused")
+	f, _ := r.ends(id, recovery.Completed, "ns").Figures()
+	must.Equal(t, fmt.Sprint(f.Machine, f.People), "10s 9m50s")
+}
+
+func TestPauseEnds(t *testing.T) {
+	r, id := paused(t)
+	r.At(r.Now()+40*time.Minute).Must(resume(id), pause(id))
+	r.At(r.Now()+21*time.Minute).RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
+	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why, "nobody has resumed it within 20m")
+
+	r, id = paused(t)
+	r.Must(recovery.Abort{Execution: id, By: "bob", Reason: "no"})
+	e := r.ends(id, recovery.Aborted, "nn")
+	must.Equal(t, e.Paused == nil && len(e.Pauses) == 1, true)
+
+	r, id = paused(t)
+	for range 19 {
+		r.Must(resume(id), pause(id))
+	}
+	r.Must(resume(id))
+	r.RefusedAs(entry.CodeRefused, "pause.limit", pause(id))
+}
+
+func TestPauseHoldsNoFailover(t *testing.T) {
+	r, id := paused(t)
+	r.run(id, time.Minute)
+	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
+	r.RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
+	must.Contain(t, r.run(id, time.Minute).Why, "during its pause db has had a failover")
+	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {
+		r.turn()
+	}
+	after := r.State().OpenExecutions()[0].ID
+	r.RefusedAs(entry.CodeRefused, "pause.needed", pause(after))
+	r.run(after, time.Minute)
+	must.Contain(t, fmt.Sprint(r.State().Cluster("db").Holder, r.told), "s[follow-pool end")
+}
