@@ -75,7 +75,7 @@ func (t *trial) like(run *cluster.Run) bool {
 		return run.Kind == cluster.RunHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
 	}
 	last := cmp.Or(run.Phase("unproven-release"), run.Phase("decided"))
-	smooth := t.rule == "unproven.policy" || run.Phase("held") == nil && run.Phase("unproven") == nil
+	smooth := t.rule == ruleWatchdog || run.Phase("held") == nil && run.Phase("unproven") == nil
 	return run.Kind == cluster.RunFailover && run.To != run.From && last != nil && last.Rule == t.rule && smooth
 }
 

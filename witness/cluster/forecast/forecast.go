@@ -12,6 +12,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
 	"quorate/witness/words"
@@ -59,8 +60,9 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 		f.tell(play(v, c, c.Holder), standbys)
 	case c.Holder == "" || len(corosync.Of(c).Connected()) == 0:
 		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
-	case now.Word == health.Unprotected: // votes are counted by the nodes, so no trial would show that they are too few
-		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over: "+now.Why+"."
+	case now.Word == health.Unprotected: // the nodes count the votes and run the service: no trial would show that they cannot
+		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over, because "+
+			words.Either(now.Cause == health.CauseNoVote, "the others would have no quorum.", "the heuristics of the others fail.")
 	default:
 		f.tell(worst(v, c), nil)
 	}
@@ -94,6 +96,9 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	switch t.outcome {
 	case Down:
 		would = "nobody would take over, because " + t.hindrance()
+		if t.verdict.Decisive == ruleGate {
+			f.Do = append(f.Do, health.Remedy{Text: "declare `fencing: proactive` and prove the fence devices; or, with lms, `wait_for_all: no` if corosync is configured so"})
+		}
 	case Failover:
 		if f.Candidates = t.successors; len(t.successors) == 1 {
 			f.Successor = t.successors[0]
@@ -105,6 +110,9 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 			who = fmt.Sprintf("one of %d members would take over", len(t.successors))
 		}
 		would = who + " in " + f.time(t) + f.loss(t, standbys) + ", because " + t.way()
+		if len(t.was.Members) > 2 && len(t.State.Group(t.was)) > 1 && lease.Of(t.was).Data.Epoch > 0 {
+			would += "; nobody would if the newest data of its group were split between standbys"
+		}
 		if t.waitsForProof() {
 			_, _, do := t.before.State.Unproven(t.was.Name)
 			f.Do = append(f.Do, do...)
@@ -123,10 +131,12 @@ func (t *trial) hindrance() string {
 	switch c := t.cluster(); {
 	case c.Settings.Pause:
 		return "Patroni is in maintenance mode"
-	case t.verdict.Decisive == "vote.gate":
+	case t.verdict.Decisive == ruleGate:
 		return "it would keep the vote until a person has it powered off"
 	case c.Holder == "":
 		return "no member could"
+	case !c.Lost():
+		return "its leader key has no lease that could end"
 	case i < 0 || t.verdict.Decisive == "fence.unproven":
 		return "no witness could prove " + t.host + " off"
 	}
@@ -142,7 +152,7 @@ func (t *trial) way() string {
 		return "the session of " + t.member + " has to time out first"
 	case t.rule == "":
 		return lease + " has to run out; nothing is powered off"
-	case t.rule == "unproven.policy":
+	case t.rule == ruleWatchdog:
 		return lease + " and the time of a watchdog have to run out"
 	case t.rule == ruleFast:
 		return t.host + " is powered off as soon as it is missed" + unchecked

@@ -25,10 +25,15 @@ const (
 	promoteTime  = time.Second
 )
 
+// The rules by which the ways of a failover are told apart.
 const (
-	ruleFast = "fast.agree"
-	maxTurns = 300 // enough for an hour of release_after, with all attempts at a power-off meanwhile
+	ruleFast     = "fast.agree"
+	ruleWatchdog = "unproven.policy"
+	ruleGate     = "vote.gate"
 )
+
+// maxTurns is enough for an hour of release_after, with all attempts at a power-off meanwhile.
+const maxTurns = 1000
 
 // trial is one failure, played on a copy of the state.
 type trial struct {
@@ -76,6 +81,7 @@ func play(v witness.View, c *cluster.Cluster, member string) *trial {
 			if len(ver.Plan.Actions) > 0 {
 				t.rule, t.verdict = ver.Plan.Rule, ver
 			}
+		case slices.ContainsFunc(t.State.Group(c)[1:], t.decide): // they move together
 		case act != nil:
 			t.powerOff(act)
 		case len(t.signs) > 0 && !(c.Leased() && t.cluster().Lost()):
@@ -95,6 +101,12 @@ func play(v witness.View, c *cluster.Cluster, member string) *trial {
 func (t *trial) cluster() *cluster.Cluster { return t.State.Cluster(t.was.Name) }
 
 func (t *trial) spent() time.Duration { return t.Now - t.before.Now }
+
+// decide says whether a plan for another cluster was taken.
+func (t *trial) decide(c *cluster.Cluster) bool {
+	plan := witness.Judge(t.View, c.Name).Plan
+	return plan != nil && t.apply(cluster.PlanCmd{Plan: *plan})
+}
 
 // apply says whether the command was taken.
 func (t *trial) apply(cmd entry.Command) bool {
@@ -176,6 +188,31 @@ func (t *trial) expire() {
 		}
 	}
 	t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
+	if t.was.Spec.Kind == lease.Name {
+		for _, c := range t.before.State.Group(t.was) {
+			t.reportAnew(c)
+		}
+	}
+}
+
+// reportAnew has the standbys of a lease read their positions once its epoch is over. The log gets those once in a TTL, each at
+// another moment, so of fit ones that move nobody knows which is ahead: each is taken to have all that anybody had.
+func (t *trial) reportAnew(c *cluster.Cluster) {
+	for _, m := range lease.Of(c).Copies {
+		if m.Session == 0 || m.Member == c.Holder {
+			continue
+		}
+		if t.before.Now-m.At < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
+			m.Report.Position = lease.Position{}
+			for _, o := range lease.Of(c).Copies {
+				for history, n := range words.Either(o.Line >= m.Line, o.High, nil) {
+					m.Report.Position[history] = max(m.Report.Position[history], n)
+				}
+			}
+		}
+		m.Report.After = c.Epoch
+		t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report})
+	}
 }
 
 // loseNode lets the session of a corosync node time out, halfway between two heartbeats, and the others form a ring without it.
@@ -212,15 +249,6 @@ func (t *trial) takers() (out []string) {
 	}
 	if c.Holder != "" || c.Settings.Pause {
 		return nil
-	}
-	if c.Spec.Kind == lease.Name { // each reads its position anew, now that the epoch is over
-		for _, m := range lease.Of(c).Copies {
-			if m.Session != 0 && m.Report.After != c.Epoch {
-				m.Report.After = c.Epoch
-				t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report})
-			}
-		}
-		c = t.cluster()
 	}
 	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
 	for i := range c.Members {

@@ -6,12 +6,14 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -49,7 +51,7 @@ type schedule struct {
 // TestSchedules plays shards with late and lost calls, cuts, agents that hang and devices that fail. There are never two writers,
 // a synchronous holder has all that was acknowledged, and when all is well again somebody writes.
 func TestSchedules(t *testing.T) {
-	moves := uint64(0)
+	moves, forecasts := uint64(0), map[string]int{}
 	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
 		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]lease.Position{"one": {}, "two": {}}}
 		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
@@ -79,10 +81,34 @@ func TestSchedules(t *testing.T) {
 				t.Errorf("seed %d ends with %s", seed, s.View().Health(name).Why)
 			}
 		}
+		forecasts[s.failsAsForecast(seed)]++
 	})
-	if moves < 3**schedules && *seed == 0 {
+	if t.Log(forecasts); (moves < 3**schedules || min(forecasts[forecast.Failover], forecasts[forecast.Down]) == 0) && *seed == 0 {
 		t.Errorf("only %d grants", moves)
 	}
+}
+
+// failsAsForecast takes the forecast, perhaps while a standby is off, lets the host of the holder fail, and looks who takes over.
+func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
+	steps := func(n int) {
+		for range n {
+			s.step(false)
+		}
+	}
+	if m := s.servers[s.IntN(len(s.servers))]; m.host != s.State().Cluster("one").HolderHost {
+		s.down[m.host] = "off"
+		steps(60) // it may hold the other lease: one failure at a time
+	}
+	f := forecast.Of(s.View(), s.State().Cluster("one"), nil)
+	if f.Fails != "" {
+		s.down[f.Fails] = "off"
+		steps(100)
+		c := s.State().Cluster("one")
+		if (f.Outcome == forecast.Down) != c.Lost() && !strings.Contains(f.Sentence, "were split") || !c.Lost() && !slices.Contains(f.Candidates, c.Holder) {
+			s.T.Errorf("seed %d: %s Then %s", seed, f.Sentence, s.View().Health("one").Why)
+		}
+	}
+	return f.Outcome
 }
 
 func (s *schedule) fault() {
@@ -200,7 +226,9 @@ func (s *schedule) call(m *server, hostile bool) {
 		return
 	}
 	if need := call.Needs(&s.State().Registry, c, s.Now()); need == lease.Later {
-		s.Must(lease.Positions{Items: []lease.Said{call}})
+		later := call
+		later.Acquire = false // as the API does, or the position of a standby would be ignored
+		s.Must(lease.Positions{Items: []lease.Said{later}})
 	} else if need == lease.Now && hostile && fate < 3 {
 		s.late = append(s.late, call)
 		return

@@ -72,7 +72,7 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 		}
 		return health.Of(c.Name, health.CauseUnproven, "", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, words.Count(g.Attempts, "attempt"), c.Name, g.LastWhy)
-	case "unproven.policy", cluster.SettleRule:
+	case "unproven.policy", "fence.proven", cluster.SettleRule:
 		return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 	case "fence.device":
 		return health.Of(c.Name, health.CauseUnproven, "", "%s", why)

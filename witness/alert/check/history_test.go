@@ -1,0 +1,40 @@
+package check
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+)
+
+// The history gets coarser and then moves on; a peak of one second and a gap stay where they were.
+func TestLagHistory(t *testing.T) {
+	log, h := memlog.Start(t), &history{}
+	log.Patroni(t, "")
+	log.Must(memlog.Put("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2))
+	c, start, second := &Checker{histories: map[string]*history{"demo": h}}, time.Unix(3_200_000, 0), 0
+	until := func(end int) string {
+		for ; second < end; second++ {
+			if second/64 != 2 {
+				h.note(start.Add(time.Duration(second)*time.Second), log.Demo(), 1+map[int]int64{51: 100, 4000: 1 << 30}[second])
+			}
+		}
+		got := c.LagHistory("demo")
+		out := fmt.Sprint(len(got.Series), " series, ", len(got.Series[0].Points), " points of ", got.Step, " s")
+		for _, p := range got.Series[0].Points {
+			if p[1] > 0 {
+				out += fmt.Sprint(", ", p[1], " at ", p[0]/1000-start.Unix())
+			}
+		}
+		return out
+	}
+	must.Equal(t, until(100), "1 series, 50 points of 2 s, 100 at 50")
+	must.Equal(t, until(3840), "1 series, 118 points of 32 s, 100 at 32")
+	must.Equal(t, until(7000), "1 series, 120 points of 32 s, 1073741824 at 4000")
+	for _, set := range []time.Duration{-24 * time.Hour, 48 * time.Hour} { // the clock
+		start = start.Add(set)
+		must.Equal(t, until(second+2), "1 series, 1 points of 2 s")
+	}
+}

@@ -1,0 +1,165 @@
+package forecast_test
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+)
+
+// That forecasts come true is tested where failures are played: TestForecastsComeTrue of witness/sim, TestSchedules of leases.
+
+// demo has pg1 with a ttl of 30 s, pg2 2,000 bytes behind it, and pg3, which may not take over.
+func demo(t testing.TB, edit func(*cluster.ClusterSpec), cmds ...entry.Command) *memlog.Log {
+	l := memlog.Start(t)
+	l.SetVoters("w1", "w2", "w3")
+	l.SetAlive("w1", "w2", "w3")
+	l.Patroni(t, "")
+	if cfg := l.Config(); edit != nil {
+		edit(&cfg.Clusters[0])
+		l.Must(witness.Configure{Config: cfg, Confirmed: []string{"demo"}})
+	}
+	l.Must(memlog.Put("status", `{"optime":5000}`, 0), replica(2, 3000, ""), replica(3, 5000, `"nofailover":true`), says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
+	l.Advance(time.Minute)
+	l.Must(append(cmds, says("w1", host.Observation{Kind: host.SignalSession}))...)
+	return l
+}
+
+func replica(n, position int64, tags string) entry.Command {
+	return memlog.Put(fmt.Sprint("members/pg", n), fmt.Sprintf(`{"role":"replica","state":"running","xlog_location":%d,"tags":{%s}}`, position, tags), n)
+}
+
+func says(by string, o host.Observation) entry.Command {
+	o.Host = cmp.Or(o.Host, "h1")
+	return host.Observe{Witness: by, Items: []host.Observation{o}}
+}
+
+func fast(c *cluster.ClusterSpec) { c.Fast = cluster.FastOn }
+
+var (
+	proven = says("w1", host.Observation{Kind: host.SignalPower, Device: "bmc", Follows: true})
+	broken = says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc", Down: true})
+)
+
+func sentence(l *memlog.Log, standbys ...recovery.Standby) string {
+	return strings.TrimPrefix(forecast.Of(l.View(), l.Demo(), standbys).Sentence, "If pg1 failed now, ")
+}
+
+func TestSentences(t *testing.T) {
+	config := func(text string) entry.Command { return memlog.Put("config", text, 0) }
+	watchdog := func(c *cluster.ClusterSpec) {
+		c.OnUnproven, c.ReleaseAfter = cluster.UnprovenReleaseAfter, entry.Duration(time.Hour)
+	}
+	unfenced := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingNone }
+	gone := func(by, kind string) entry.Command {
+		return says(by, host.Observation{Host: "h2", Kind: kind, Down: true})
+	}
+	for want, l := range map[string]*memlog.Log{
+		"pg2 would take over in about 28 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, nil),
+
+		"about 7 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
+
+		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":                          demo(t, fast),
+		"about 26 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                             demo(t, unfenced),
+		"min (by its settings) and lose about 2.0 kB of WAL, because a lease of 30 s and the time of a watchdog": demo(t, watchdog, broken),
+
+		"pg2 or pg3 would take over in about 28 s (by its settings) and might lose the last writes": demo(t, nil, replica(3, 5000, "")),
+		"pg2 would take over in about 28 s (by its settings) and lose no synchronous write": demo(t, nil, replica(3, 5000, ""),
+			config(`{"synchronous_mode":true}`), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
+		// A busy primary has reported after its replica.
+		"pg2 would take over in about 28 s (by its settings) and lose about 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
+		"and lose an unknown amount": demo(t, nil, replica(2, 0, "")),
+
+		"nobody would take over, because no witness could prove h1 off.":           demo(t, nil, broken),
+		"nobody would take over, because no member of demo can take over from pg1": demo(t, nil, replica(2, 3000, `"nofailover":true`)),
+		"nobody would take over, because no member could.":                         demo(t, unfenced, replica(2, 3000, `"nofailover":true`)),
+		"nobody would take over, because Patroni is in maintenance mode.":          demo(t, nil, config(`{"pause":true}`)),
+		"because Patroni is in maintenance mode":                                   demo(t, unfenced, config(`{"pause":true}`)),
+		"because the witnesses are in touch with nobody who could take over":       demo(t, nil, gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
+		"A change is under way: h1 is powered off when the time of":                demo(t, nil, cluster.LeaseRevoke{ID: 1}),
+		"It is down already: demo is in Patroni's maintenance mode":                demo(t, nil, config(`{"pause":true}`), cluster.LeaseRevoke{ID: 1}, says("w1", host.Observation{Kind: host.SignalReach, Down: true}), says("w2", host.Observation{Kind: host.SignalReach, Down: true})),
+	} {
+		before := l.State().Hash()
+		must.Contain(t, sentence(l), want)
+		must.Equal(t, l.State().Hash(), before, want)
+	}
+	l := demo(t, nil)
+	must.Contain(t, sentence(l, recovery.Standby{Member: "pg2", Timed: true, Lag: 200 * time.Millisecond}), "and lose about 0.2 s of writes,")
+	v := l.View()
+	v.Lost = time.Second
+	must.Equal(t, forecast.Of(v, l.Demo(), nil).Outcome, forecast.Unknown)
+}
+
+// A failover that waited for the lease says nothing of a fast one, and the other way round.
+func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
+	l := demo(t, fast)
+	l.Expire(t, 1)
+	l.Must(cluster.PlanCmd{Plan: *witness.Decide(l.View())})
+	l.Advance(9 * time.Second)
+	l.Must(cluster.Finished{Action: l.State().PendingActions()[0].ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+	l.Advance(6 * time.Second)
+	l.Must(memlog.Put("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.Put("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
+	l.Advance(time.Minute)
+	must.Contain(t, sentence(l), "pg1 would take over in about 40 s (as measured)", "not proven")
+	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", Follows: true}))
+	must.Contain(t, sentence(l), "pg1 would take over in about 12 s (by its settings)", "by a device that no witness has checked")
+}
+
+// Each state of each transcript has a forecast, which agrees with its health where that looks as far.
+func TestInEveryState(t *testing.T) {
+	inputs := regexp.MustCompile(`(?m)^[a-z].*\n(\|.*\n)*`)
+	further := regexp.MustCompile(`has no lease|would keep the vote|still on timeline`)
+	for _, file := range must.Get(filepath.Glob("../../testdata/*.txt"))(t) {
+		sc := scenario.New(t)
+		for _, input := range inputs.FindAllString(string(must.Read(t, file)), -1) {
+			sc.Run(input)
+			v := sc.View()
+			for name, c := range v.State.Clusters() {
+				f, h := forecast.Of(v, c, nil), v.Health(name)
+				judged := h.Word.OK() || h.Word == health.Unprotected && h.Cause != health.CauseUnchecked
+				if judged && h.Word.OK() != (f.Outcome == forecast.Failover) && !further.MatchString(h.Why+f.Sentence) || f.Fails != "" && f.Outcome == forecast.Unknown {
+					t.Errorf("%s after %s%s\n%s", file, input, h.Why, f.Sentence)
+				}
+			}
+		}
+	}
+}
+
+func BenchmarkOf(b *testing.B) {
+	l := demo(b, fast, proven)
+	for b.Loop() {
+		sentence(l)
+	}
+}
+
+// BenchmarkShards is the dearest: all leases on a host fail with it.
+func BenchmarkShards(b *testing.B) {
+	l := demo(b, nil)
+	cfg := l.Config()
+	cfg.Hosts = append(cfg.Hosts, host.Host{Name: "a", Addresses: []string{"10.0.1.1"}, Fence: cfg.Hosts[0].Fence}, host.Host{Name: "b", Addresses: []string{"10.0.1.2"}, Fence: cfg.Hosts[0].Fence})
+	for i := range 500 {
+		cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: fmt.Sprint("s", i), Kind: lease.Name, Members: []cluster.MemberSpec{{Name: "a", Host: "a"}, {Name: "b", Host: "b"}}})
+	}
+	l.Must(witness.Configure{Config: cfg})
+	for i := range int64(1000) {
+		l.Must(lease.Said{Lease: fmt.Sprint("s", i/2), Member: []string{"a", "b"}[i%2], Session: 10 + i, Acquire: true, Report: lease.Report{Ready: true, Primary: i%2 == 0}})
+	}
+	for b.Loop() {
+		must.Equal(b, forecast.Of(l.View(), l.State().Cluster("s0"), nil).Successor, "b")
+	}
+}
