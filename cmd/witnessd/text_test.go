@@ -188,7 +188,7 @@ func (d *doors) outputs(log string) string {
 		all.WriteString(output)
 	}
 	for _, line := range []string{
-		"fence test db2", "doctor --config none", "status", "events --since 0", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo",
+		"fence test db2", "doctor --config none", "status", "events --since 0", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history", "cluster lag demo",
 		"fence status", "fence status db2", "fence history", "switchover demo --to pg1 --reason r", "cluster remove demo", "cluster remove demo --dry-run", "config",
 		"qnetd status", "dns show example.org", "dns export example.org", "dns trace t0.example.org TXT", "member list", "cert list",
 		"access list", "access review", "access review --markdown", "token list", "audit export --format cef",

@@ -18,6 +18,7 @@ import (
 	"quorate/test/must"
 	"quorate/test/probe"
 	"quorate/witness/cluster"
+	"quorate/witness/httpapi"
 )
 
 // With QUORATE_DURATIONS=all every kind of failure is run, which takes half an
@@ -208,6 +209,8 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	}
 	old := s.leader(t)
 	before := s.waitRun(t, "the history", func(*cluster.Run) bool { return true })
+	var overview httpapi.ClusterOverview
+	must.NoError(t, s.witnesses.Get(t.Context(), "/v1/clusters/"+scope+"/overview", &overview))
 	late := newLateness()
 	start := time.Now()
 	f.bring(t, s, old)
@@ -220,7 +223,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	measured := o.outageAt(start).Duration()
 	shown, within, _ := run.Outage()
 	line := fmt.Sprintf("| %s | %.2f s | %.2f s, or up to %.2f less | %+.2f s |", f.name, measured.Seconds(), shown.Seconds(), within.Seconds(), (shown - measured).Seconds())
-	t.Log(line)
+	t.Logf("%s\n%s took over; the forecast was: %s", line, run.To, overview.Forecast.Sentence)
 	for _, p := range run.Phases {
 		t.Logf("%8.3f s (%.3f) %s: %s", (p.At - run.Phases[0].At).Seconds(), p.Within.Seconds(), p.Name, p.Text)
 	}

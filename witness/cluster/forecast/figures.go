@@ -31,7 +31,7 @@ func (f *Forecast) time(t *trial) string {
 		slices.Sort(past)
 		took, from = past[len(past)/2], "as measured"
 		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
-			words.Either(t.rule == ruleFast, "", ", each with the wait for the lease as it is set now"))
+			words.Either(t.rule == ruleFast, "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
 	case t.was.Leased():
 		took += promoteTime
 		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", words.Span(t.noticed()), words.Span(t.spent()), promoteTime),

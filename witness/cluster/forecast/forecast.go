@@ -90,7 +90,7 @@ func worst(v witness.View, c *cluster.Cluster) (first *trial) {
 // tell words a trial.
 func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	f.Outcome, f.Fails = t.outcome, t.member
-	f.note("forecast.failure", "", "%s stops dead and resets no connection; its fence devices, the witnesses and the other members stay as they are", words.OrName(t.host, t.member))
+	f.note("forecast.failure", "", "%s stops dead; its fence devices, the witnesses and the other members stay as they are", words.OrName(t.host, t.member))
 	f.Findings = append(f.Findings, t.verdict.Findings...)
 	would := "it is not known what would follow"
 	switch t.outcome {
