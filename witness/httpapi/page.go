@@ -22,7 +22,9 @@ func (a *API) pageFile(w http.ResponseWriter, r *http.Request) {
 	}
 	h := w.Header()
 	h.Set("Content-Security-Policy", page.Policy)
-	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	if r.TLS != nil { // in clear a browser ignores it, and logs an error
+		h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	}
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-cache") // the next version has other files of the same names
