@@ -51,7 +51,7 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 	case v.Lost > 0:
 		f.Sentence = fmt.Sprintf("%s cannot tell: it has no contact with a majority. If no witness has, nobody would take over.", v.Self())
 	case now.Word == health.Down:
-		f.Outcome, f.Sentence = Lost, "It is down already: "+now.Why+"."
+		f.Outcome, f.Sentence = Lost, "It is down already: "+strings.TrimSuffix(now.Why, ".")+"."
 	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
 		f.Outcome, f.Sentence = UnderWay, "A change is under way: "+now.Why+"."
 	case c.Leased() && c.Lost():

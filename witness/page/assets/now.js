@@ -10,7 +10,8 @@ const perPage = 50
 export function Now() {
   const [filter, setFilter] = useState({ q: '', word: '', offset: 0 })
   const { overview } = useLive({ overview: query('/v1/overview', filter) }), now = got(overview)
-  const pressing = now?.attention.filter(c => c.severity != 'info') ?? [], notes = now?.attention.filter(c => c.severity == 'info') ?? []
+  const told = now?.attention.filter(c => c.kind != 'approval') ?? [] // those are the gates, which have buttons
+  const pressing = told.filter(c => c.severity != 'info'), notes = told.filter(c => c.severity == 'info')
   const worst = pressing.length ? toneOf(pressing[0].severity) : now?.gates.length ? 'warn' : 'good'
   return html`
     <${Title} text="Now" word=${now?.health.word}><span class="lead">${now?.health.why}</span><//>
@@ -47,13 +48,13 @@ const condition = c => html`<li key=${c.kind + c.subject}>
   ${remedies(c.do)}
 </li>`
 
-const objectives = ({ rto, rpo }) => [rto != null && `back in ${span(rto)}`, rpo != null && `loss ${span(rpo)}`].filter(Boolean).join(', ')
+const objectives = ({ rto, rpo }) => [rto != null && `back in ${span(rto)}`, rpo != null && `loss ${span(rpo)}`].filter(Boolean).map(text => text.replaceAll(' ', '\xa0')).join(', ')
 
 // drilled is what the last drill measured, with a mark that leads to it.
 function drilled({ drill, rto, rpo }) {
   if (!drill) return (rto != null || rpo != null) && 'never tested'
   const verdict = mark(drill.result)
-  return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill)} <small>${ago(drill.wall)} ago</small>`
+  return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill)} <div><small>${ago(drill.wall)} ago</small></div>`
 }
 
 function services(now, filter, setFilter) {

@@ -59,7 +59,8 @@ export const facts = all => html`<dl>${Object.entries(all).map(([name, value]) =
 
 // A rule's "no" is as often good news as bad, so it has no tone.
 export const rules = findings => html`<${Table} rows=${findings} columns=${{
-  Rule: f => html`<code>${f.rule}</code>`, Verdict: f => f.verdict, Inputs: f => f.inputs && html`<code>${f.inputs}</code>`, Meaning: f => f.text,
+  Rule: f => html`<code class="rule">${f.rule}</code>`, Verdict: f => f.verdict,
+  'Why, and from which inputs': f => html`${f.text}<code class="inputs">${f.inputs}</code>`,
 }} />`
 
 export const remedies = steps => steps?.map(({ text, on, run }) => html`${text && html`<p>${text}</p>`}${run && html`<${Command} on=${on}>${run}<//>`}`)

@@ -41,7 +41,7 @@ function bars(rows) {
 export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} columns=${{
   When: e => html`<time>${moment(e.wall)}</time>`, Level: e => e.level != 'info' && mark(e.level),
   What: e => html`${e.text} ${e.execution && link('#/executions/' + e.execution, 'timeline')}`,
-  Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code>${e.rule}</code>`,
+  Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code class="rule">${e.rule}</code>`,
 }} />`
 
 const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', 'unproven-release': 'warn', writable: 'good', granted: 'good' }
@@ -52,7 +52,8 @@ export function Run({ names: [name, id] }) {
   const rows = phases.map((p, i) => ({
     name: p.name, tone: phaseTones[p.name] ?? 'busy', text: p.text, from: phases[Math.max(0, i - 1)].at, to: p.at,
     reason: html`<p><small>${moment(p.wall)}, log entry ${p.index}</small></p>
-      ${events(run.events.filter(e => e.index == p.index))}${rules(p.rules ?? (phaseTones[p.name] == 'bad' && run.rules))}`,
+      ${events(run.events.filter(e => e.index == p.index))}
+      ${p.rules ? rules(p.rules) : phaseTones[p.name] == 'bad' && run.rules?.length > 0 && html`<p>The rules, as they were judged last:</p>${rules(run.rules)}`}`,
   }))
   if (rows.length && ['running', 'held'].includes(run.state)) {
     const from = phases.at(-1).at
@@ -90,9 +91,16 @@ const measures = m => m && {
   Loss: m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${nanos(m.loss.time)}`,
 }
 
+// worst is what the objectives are held against: a drill moves a cluster there and back.
+function worst(steps, cluster) {
+  const all = steps.filter(s => s.cluster == cluster && s.outcome?.measured).map(s => s.outcome.measured)
+  const most = of => all.toSorted((a, b) => (of(b) ?? -1) - (of(a) ?? -1))[0]
+  return measures(all.length > 0 && { ...most(m => m.recovery_time), loss: most(m => m.loss && (m.loss.time ?? 0)).loss })
+}
+
 export function Execution({ names: [id] }) {
   const { one } = useLive({ one: '/v1/executions/' + id }), { execution: e, waiting } = got(one) ?? {}
-  const clusters = e?.aims?.map(a => a.cluster) ?? [], measured = aim => measures(e.steps.findLast(s => s.cluster == aim.cluster && s.outcome?.measured)?.outcome.measured)
+  const clusters = e?.aims?.map(a => a.cluster) ?? [], measured = aim => worst(e.steps, aim.cluster)
   return html`
     <${Title} text=${e ? `Execution ${id} of ${named(e)}` : `Execution ${id}`} word=${e && stateOf(e)} />
     ${e?.steps.filter(s => s.kind == 'approve' && s.state == 'running').map(s => html`<section key=${s.id} class="toned warn">
