@@ -249,6 +249,10 @@ func (d *demo) killPrimary(ctx context.Context) error {
 		return ctx.Err()
 	case <-time.After(3 * time.Second):
 	}
+	if d.opened.Load() { // or no eye could follow
+		victim.bmc.SetDelay(2 * time.Second)
+		d.say("since you are looking, the BMC of %s takes 2 s to switch", victim.name)
+	}
 	d.say("everything on %s dies; its lease has up to %d s left; its BMC still says On", victim.name, ttl)
 	cut := time.Now()
 	victim.cut()
