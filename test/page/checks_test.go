@@ -62,20 +62,13 @@ func (b *browser) screenshot(whole bool) ([]byte, error) {
 	return r.Data, err
 }
 
-// keep leaves a picture of the page in a folder, for whoever looks into a failure.
-func (b *browser) keep(dir string) {
-	if png, err := b.screenshot(true); err == nil && os.MkdirAll(dir, 0o755) == nil {
-		_ = os.WriteFile(filepath.Join(dir, "last.png"), png, 0o644)
-	}
-}
-
 // TestChecksCanFail shows the checks a page that has every fault.
 func TestChecksCanFail(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Security-Policy", "style-src-attr 'none'")
 		fmt.Fprint(w, `<!doctype html><meta name=viewport content="width=device-width"><style>p {color: #bbb; width: 500px} button {outline: none}</style>
-			<p style="top: 0">pale</p><img src="http://127.0.0.1:9/far"><input aria-label="Word"><a href="#x" tabindex="-1">skipped</a>
+			<p style="top: 0">undefined</p><p>turned &#x202e;</p><img src="http://127.0.0.1:9/far"><input aria-label="Word"><a href="#x" tabindex="-1">skipped</a>
 			<button onclick="console.error('logged'); document.body.append('pressed ' + document.querySelector('input').value); missing()">Press</button>`)
 	}))
 	defer server.Close()
@@ -88,5 +81,9 @@ func TestChecksCanFail(t *testing.T) {
 	b.click("button", "Press")
 	b.wait("pressed twicepressed twice")
 	must.Contain(t, strings.Join(b.axe(), "\n"), "color-contrast", "image-alt", "landmark-one-main")
+	must.Contain(t, strings.Join(b.garbled(), "\n"), "undefined", "turned", "has become markup: <img")
+	must.Contain(t, strings.Join(b.pastTheKeyboard(), "\n"), "cannot be seen at <button", "does not lead to <a")
+	b.show(phone)
+	must.Contain(t, strings.Join(b.sideways(phone.width), ""), "sideways, by <p")
 	must.Contain(t, strings.Join(b.takeFaults(), "\n"), "Content Security Policy", "a request to http://127.0.0.1:9/far", "logged", "missing is not defined")
 }

@@ -31,6 +31,7 @@ type browser struct {
 	answers chan message
 	sent    int
 	session string
+	screens string // a folder beside the logs
 
 	mu        sync.Mutex
 	faults    []string
@@ -69,10 +70,12 @@ func browse(t *testing.T, on *lab.Host, p profile) *browser {
 		"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
 		"--disable-extensions", "--password-store=basic", "--hide-scrollbars", "--lang=en-GB", "--no-startup-window",
 	}})
+	b.screens = filepath.Join(filepath.Dir(process.Log), "screens")
 	go b.read(answers)
 	t.Cleanup(func() {
 		if t.Failed() {
-			b.keep(strings.TrimSuffix(process.Log, "chromium.log") + "screens")
+			png, _ := b.screenshot(true) // empty if Chromium is what has failed
+			lab.Write(t, b.screens, "last.png", string(png))
 		}
 		process.Kill()
 		_, _ = b.orders.Close(), answers.Close()

@@ -1,0 +1,68 @@
+//go:build integration
+
+package page
+
+import (
+	"context"
+	"regexp"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+// TestWitnessIsLost takes the quorum from the witness that somebody looks at, then its cable, then its life.
+func TestWitnessIsLost(t *testing.T) {
+	t.Parallel()
+	l := lab.Open(t)
+	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites})
+	w.Apply(t, "drills: [{name: lose, kind: witness-loss}]")
+	b, mine := browse(t, w.Client, profile{}), w.Nodes[0]
+	b.tolerate("net::ERR_")
+	b.open(mine.URL() + "/#/drills")
+	b.record()
+	// stale waits until the page says why it may be wrong, and an age that grows; it still shows what it knew, and offers nothing.
+	stale := func(why string) {
+		t.Helper()
+		age := regexp.MustCompile(`What you see is [\d.]+ \w+ old`)
+		first := age.FindString(b.wait(why, "What you see is", "witness-loss"))
+		lab.Wait(t, lab.Bound, "another age", func(ctx context.Context) error {
+			text, _ := b.text(ctx)
+			return lab.Unless(age.MatchString(text) && age.FindString(text) != first, text)
+		})
+		must.Equal(t, len(b.all("button", "Run")), 0, why)
+	}
+	well := func() {
+		t.Helper()
+		b.find("button", "Run drill lose")
+		b.waitGone("What you see is")
+	}
+	well()
+
+	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
+	stale("w1 has no contact with a majority")
+	for _, screen := range []string{"/timeline", "/map", "/dns", "/audit", "/access", "/"} {
+		b.visit(screen, "No quorum")
+		b.report(b.garbled())
+	}
+	b.inspect("no-quorum")
+	b.visit("/drills")
+	l.Heal(t, mine.Host)
+	well()
+
+	l.Cut(t, w.Client, mine.Host) // no connection ends
+	stale("w1 does not answer")
+	l.Heal(t, mine.Host)
+	well()
+
+	mine.Kill()
+	stale("w1 does not answer")
+	w.Start(t, mine)
+	well()
+	must.Contain(t, b.recorded(), "No quorum", "No answer") // it was never loaded again
+
+	mine.Kill()
+	b.tolerate("^a request to " + w.Nodes[1].URL())
+	b.use("link", "w2")
+	b.wait("w2 · ", "witness-loss")
+}

@@ -1,0 +1,80 @@
+//go:build integration
+
+package page
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"quorate/test/crowd"
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/ports"
+)
+
+// stopwatch runs before the page's own scripts. Its list is on the screen with the frame that follows its making.
+const stopwatch = `window.times = Promise.all([
+	new Promise(done => new PerformanceObserver(all => all.getEntriesByName('first-contentful-paint').forEach(e => done(e.startTime))).observe({type: 'paint', buffered: true})),
+	new Promise(done => new MutationObserver((_, observer) => {
+		if (!document.querySelector('tbody a[href^="#/clusters/"]')) return
+		observer.disconnect()
+		requestAnimationFrame(() => setTimeout(() => done(performance.now())))
+	}).observe(document, {subtree: true, childList: true})),
+])`
+
+// TestThousandClusters has 2,000 members at work. Times are printed, not asserted.
+func TestThousandClusters(t *testing.T) {
+	const clusters = 1000
+	if !full { // figures are of a machine on which no other case runs
+		t.Parallel()
+	}
+	w := lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`})
+	cfg := crowd.Config(clusters, w.Nodes[0].Host.IP())
+	w.Apply(t, string(must.Get(json.Marshal(cfg))(t)))
+	port := ports.Port(t)
+	for i, h := range cfg.Hosts {
+		c := cfg.Clusters[i/2]
+		m := &crowd.Member{Cluster: c.Name, Name: c.Members[i%2].Name, Primary: i%2 == 0, Address: h.Addresses[0], Port: port, Servers: w.Addrs(lab.EtcdPort), TTL: time.Hour, LoopWait: 10 * time.Second}
+		must.Run(t, func(ctx context.Context) error { err := crowd.Serve(ctx, m.Address, port); m.Run(ctx); return err })
+		time.Sleep(m.LoopWait / (2 * clusters))
+	}
+	b := browse(t, w.Client, profile{})
+	page := w.Others(w.WaitLeader(t))[0].URL()
+	b.open(page)
+	b.wait("1 to 50 of 1000")
+	b.use("button", "Next")
+	b.wait("51 to 100 of 1000")
+	b.inspect("now")
+	b.reach("searchbox", "Find")
+	b.do("Input.insertText", object{"text": "c777"}, nil)
+	b.use("link", "c777")
+	b.wait("c777a", "c777b", "would take over")
+	b.visit("/map")
+	b.inspect("map")
+	for _, screen := range []string{"/timeline", "/dns", "/drills", "/audit", "/access"} {
+		b.visit(screen)
+		b.report(b.garbled())
+	}
+
+	b.do("Network.disable", nil, nil) // nobody's browser tells a debugger of each request
+	b.do("Page.addScriptToEvaluateOnNewDocument", object{"source": stopwatch}, nil)
+	for _, cache := range []string{"empty", "filled"} {
+		var paint, list []float64
+		for range map[bool]int{false: 3, true: 21}[full] {
+			b.open("about:blank")
+			if cache == "empty" {
+				b.do("Network.clearBrowserCache", nil, nil)
+			}
+			lab.Sleep(t, 300*time.Millisecond) // Chromium prepares the process of the next page
+			b.open(page)
+			times := js[[2]float64](b, "times")
+			paint, list = append(paint, times[0]), append(list, times[1])
+		}
+		note := fmt.Sprintf("%d clusters, loopback, the browser's cache %s", clusters, cache)
+		lab.Medians("page-first-paint-cache-"+cache, "ms", note, paint, nil).Publish(t)
+		lab.Medians("page-services-cache-"+cache, "ms", note, list, nil).Publish(t)
+	}
+}
