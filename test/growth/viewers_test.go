@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -20,14 +19,17 @@ import (
 	"quorate/test/must"
 )
 
-// TestViewers measures what it costs a follower that ten people look at the first screen, beyond what it takes when nobody does, in
+// TestViewers measures what it costs a witness that ten people look at the first screen, beyond what it takes when nobody does, in
 // turns. 1,000 clusters are at work, and none is protected. At the end some lose their holder: how much later than the event is that shown?
 func TestViewers(t *testing.T) {
 	if os.Getenv("QUORATE_GROWTH") == "" {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
 	const clusters, viewers, rounds = 1000, 10, 7
-	c := newTrio(t, true, clusters)
+	c := &trio{t: t, Trio: lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd, Single: true})} // three would leave a small machine no room
+	c.WaitEtcd(t)
+	c.declare(clusters)
+	witness := c.Nodes[0]
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -38,8 +40,8 @@ func TestViewers(t *testing.T) {
 		life, end := context.WithCancel(ctx)
 		ends = append(ends, end)
 		m := &crowd.Member{
-			Cluster: name(i / 2), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: address(i/2, i%2), Port: 8008,
-			Servers: slices.Concat(c.servers[i%3:], c.servers[:i%3]), TTL: ttl, LoopWait: loopWait,
+			Cluster: crowd.Name(i / 2), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: crowd.Address(i/2, i%2), Port: 8008,
+			Servers: c.Addrs(lab.EtcdPort), TTL: ttl, LoopWait: loopWait,
 		}
 		all.Go(func() {
 			time.Sleep(loopWait * time.Duration(i) / (2 * clusters))
@@ -47,7 +49,6 @@ func TestViewers(t *testing.T) {
 		})
 	}
 	time.Sleep(3 * loopWait)
-	witness := c.Others(c.WaitLeader(t))[0]
 	// stream tells of each line of an answer until ctx ends.
 	stream := func(ctx context.Context, path string, line func([]byte)) {
 		req, _ := http.NewRequestWithContext(ctx, "GET", witness.URL()+path, nil) // the URL is ours
@@ -82,7 +83,7 @@ func TestViewers(t *testing.T) {
 		body := must.Get(io.ReadAll(res.Body))(t)
 		first = append(first, 1000*time.Since(began).Seconds())
 		must.NoError(t, res.Body.Close())
-		must.Contain(t, string(body), `"total":1000`)
+		must.Contain(t, string(body), `"words":{"unprotected":1000}`)
 		with = append(with, measure(viewers))
 		more = append(more, with[i]-without[i])
 	}
@@ -90,7 +91,7 @@ func TestViewers(t *testing.T) {
 	lab.Medians("viewers-cost", "%", "of a core", more, nil).Publish(t)
 	lab.Medians("viewers-first-answer", "ms", "", first, nil).Publish(t)
 
-	// Of each hundredth cluster, since their turns are a second apart.
+	// Each hundredth cluster loses its holder: their turns are a second apart.
 	var mu sync.Mutex
 	seen := map[[2]int]time.Time{} // by cluster, and by viewer or -1 for the event
 	note := func(who int, format string) func([]byte) {
@@ -98,7 +99,7 @@ func TestViewers(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			for i := 0; i < clusters; i += 100 {
-				if key := [2]int{i, who}; seen[key].IsZero() && bytes.Contains(line, fmt.Appendf(nil, format, name(i))) {
+				if key := [2]int{i, who}; seen[key].IsZero() && bytes.Contains(line, fmt.Appendf(nil, format, crowd.Name(i))) {
 					seen[key] = time.Now()
 				}
 			}

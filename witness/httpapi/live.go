@@ -21,7 +21,7 @@ import (
 // again and again, as [API.watch] does with one, and sends what has changed.
 
 const (
-	liveRest   = 250 * time.Millisecond // between two looks, at least
+	liveRest   = 500 * time.Millisecond // between two looks, at least
 	liveClocks = 3 * time.Second        // an answer in which only clocks have moved is sent so often
 )
 

@@ -87,8 +87,8 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	if sees("", "") {
 		out.Trips = trips(n.Members)
 	} else {
-		healths = only(healths, func(h *health.Health) bool { return sees(h.Cluster, "") })
-		conditions = only(conditions, func(c **alert.Condition) bool { return visible(*c, sees) })
+		healths = only(healths, func(h health.Health) bool { return sees(h.Cluster, "") })
+		conditions = only(conditions, func(c *alert.Condition) bool { return visible(c, sees) })
 		conditions = worstFirst(conditions, condition.Room(n.Name, a.room(ctx, sees)))
 	}
 	out.Health = health.Headline(out.Witnesses, healths)
@@ -119,9 +119,10 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 }
 
 // only returns a new list of some items.
-func only[T any](all []T, wanted func(*T) bool) (out []T) {
+func only[T any](all []T, wanted func(T) bool) []T {
+	out := make([]T, 0, len(all))
 	for i := range all {
-		if wanted(&all[i]) {
+		if wanted(all[i]) {
 			out = append(out, all[i])
 		}
 	}

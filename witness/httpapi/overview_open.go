@@ -95,7 +95,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 			continue
 		}
 		if total++; total <= maxListed {
-			over := only(e.Steps, func(st **recovery.Step) bool { return (*st).Over() })
+			over := only(e.Steps, (*recovery.Step).Over)
 			out = append(out, Activity{Execution: e.ID, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), words.Either(e.Paused == nil, e.State, "paused"), len(over), words.Count(len(e.Steps), "step"))})
 		}
 	}
