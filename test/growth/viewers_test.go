@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"sync"
@@ -25,7 +26,8 @@ func TestViewers(t *testing.T) {
 	if os.Getenv("QUORATE_GROWTH") == "" {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
-	const clusters, viewers, rounds = 1000, 10, 7
+	const clusters, viewers, rounds = 1000, 10, 50
+	const turnTime = 1700 * time.Millisecond                                                             // short, since the load drifts, and in step with nothing
 	c := &trio{t: t, Trio: lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd, Single: true})} // three would leave a small machine no room
 	c.WaitEtcd(t)
 	c.declare(clusters)
@@ -66,29 +68,31 @@ func TestViewers(t *testing.T) {
 	}
 	const live = "/v1/live?read=/v1/overview"
 	measure := func(viewers int) float64 {
-		turn, end := context.WithTimeout(ctx, loopWait)
+		turn, end := context.WithTimeout(ctx, turnTime)
 		defer end()
 		before := witness.Processor(t)
 		for range viewers {
 			all.Go(func() { stream(turn, live, func([]byte) {}) })
 		}
 		<-turn.Done()
-		return 100 * (witness.Processor(t) - before) / loopWait.Seconds()
+		return 100 * (witness.Processor(t) - before) / turnTime.Seconds()
 	}
-	var with, without, more, first []float64
-	for i := range rounds {
-		without = append(without, measure(0))
+	var idle, sum, squares float64
+	var first []float64
+	for range rounds {
+		without := measure(0)
 		began := time.Now()
 		res := must.Get(http.Get(witness.URL() + "/v1/overview"))(t)
 		body := must.Get(io.ReadAll(res.Body))(t)
 		first = append(first, 1000*time.Since(began).Seconds())
 		must.NoError(t, res.Body.Close())
 		must.Contain(t, string(body), `"words":{"unprotected":1000}`)
-		with = append(with, measure(viewers))
-		more = append(more, with[i]-without[i])
+		more := measure(viewers) - without
+		idle, sum, squares = idle+without, sum+more, squares+more*more
 	}
-	lab.Medians("viewers-witness", "%", "of a core, with ten viewers; the peer is without", with, without).Publish(t)
-	lab.Medians("viewers-cost", "%", "of a core", more, nil).Publish(t)
+	mean := sum / rounds
+	remark := fmt.Sprintf("of a core, beyond %.1f; standard error %.1f", idle/rounds, math.Sqrt((squares/rounds-mean*mean)/(rounds-1)))
+	lab.Result{Name: "viewers-cost", Unit: "%", Ours: mean, Note: remark}.Publish(t)
 	lab.Medians("viewers-first-answer", "ms", "", first, nil).Publish(t)
 
 	// Each hundredth cluster loses its holder: their turns are a second apart.
