@@ -1,0 +1,214 @@
+//go:build integration
+
+package page
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/member/pki"
+)
+
+const providerIP = "10.0.8.1"
+
+// startProvider starts oidc-provider for the witnesses of lab.Init, and returns the file with the certificate of its authority.
+func startProvider(t *testing.T, l *lab.Lab) (ca string) {
+	dir, on := filepath.Join(l.DataDir(), "provider"), l.AddRouted(t, "provider", providerIP)
+	must.NoError(t, os.CopyFS(dir, os.DirFS("testdata/provider")))
+	must.Get(lab.Local(t).Exec(t.Context(), lab.Command{Dir: dir, Env: os.Environ(), Argv: strings.Fields("npm ci --prefer-offline --ignore-scripts --no-audit --no-fund")}))(t)
+	authority, key, files := must.Get(pki.NewAuthority("company", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(dir)
+	must.NoError(t, pki.WriteIdentity(files, authority.Cert, must.Get(authority.SignWitness("login", []string{providerIP}, key.Public(), time.Hour, time.Now()))(t), key))
+	argv := []string{"node", "provider.mjs", providerIP, files.Cert, files.Key}
+	for i := 1; i <= 3; i++ {
+		argv = append(argv, fmt.Sprintf("https://10.0.%d.11:%d/v1/session/callback", i, lab.HTTPPort))
+	}
+	on.Spawn(t, lab.Command{Dir: dir, Env: []string{"PATH=" + os.Getenv("PATH")}, Argv: argv})
+	on.WaitPort(t, lab.Bound, providerIP+":443")
+	return files.CA
+}
+
+// send is a request by a script of the page that is open. csrf is JavaScript for the token against forgery, or "" for none.
+func (b *browser) send(method, url, csrf string) string {
+	b.t.Helper()
+	if csrf != "" {
+		csrf = "'Quorate-CSRF': " + csrf
+	}
+	return js[string](b, fmt.Sprintf(`(async () => {
+		const res = await fetch(%q, {method: %q, headers: {%s}})
+		return res.status + ' ' + await res.text()
+	})()`, url, method, csrf))
+}
+
+const ownToken = "(await (await fetch('/v1/session')).json()).csrf"
+
+func (b *browser) signIn(token string) {
+	b.t.Helper()
+	b.fill("Token", token)
+	b.press("Enter")
+}
+
+// cookie returns the session's, which no script can see, as a thief would have it.
+func (b *browser) cookie() object {
+	b.t.Helper()
+	var r struct{ Cookies []object }
+	b.do("Network.getCookies", nil, &r)
+	must.Equal(b.t, len(r.Cookies), 1, r)
+	must.Equal(b.t, js[string](b, "document.cookie"), "")
+	return r.Cookies[0]
+}
+
+// plant gives the browser a cookie for a witness, and opens the page there.
+func (b *browser) plant(cookie object, n *lab.Node) {
+	b.t.Helper()
+	b.do("Network.setCookie", object{"name": cookie["name"], "value": cookie["value"], "url": n.URL(), "secure": true, "httpOnly": true}, nil)
+	b.open(n.URL())
+}
+
+func TestSignIn(t *testing.T) {
+	t.Parallel()
+	l := lab.Open(t)
+	company := startProvider(t, l)
+	w := l.Init(t, lab.Setup{Prepare: func(n *lab.Node) {
+		client := map[bool]string{true: "public", false: `confidential, secret: "a b+c:%"`}[n.Name == "w1"]
+		lab.Write(t, n.Dir, "witnessd.yaml", lab.Read(t, n.Dir, "witnessd.yaml")+"access: {oidc: {issuer: https://"+providerIP+", roles: {dba: [admin]}, audience: "+client+"}}\n")
+		n.Under = []string{"env", "SSL_CERT_FILE=" + company}
+	}})
+	w.Apply(t, "drills: [{name: lose, kind: witness-loss}]")
+	vera, w1 := w.Grant(t, "vera", "viewer").Token, w.Nodes[0]
+	code := regexp.MustCompile(`qg_\S+`).FindString(w.Ctl(t, "break-glass", "new", "--count", "1"))
+	revoke := "/v1/access/tokens/" + strings.Split(vera, "_")[1]
+	b := browse(t, w.Client, profile{trusts: []string{w.Admin.CA, company}})
+	b.tolerate("status of 40[13]|net::ERR_|^a request to https://" + providerIP)
+	signOut := func() {
+		b.use("button", "Sign out")
+		b.wait("With a token")
+	}
+
+	t.Log("the identity provider: as a public client, and as one with a secret")
+	atProvider := func(n *lab.Node, link string, says ...string) {
+		t.Helper()
+		b.do("Network.clearBrowserCookies", nil, nil)
+		b.open("about:blank")
+		b.open(n.URL() + "/#/drills")
+		b.use("link", "Sign in with "+providerIP)
+		b.click("link", link)
+		b.wait(says...)
+	}
+	atProvider(w1, "cancel", "has not signed you in")
+	atProvider(w1, "eve", "has not signed you in")
+	for _, n := range w.Nodes[:2] {
+		atProvider(n, "dora", "oidc:dora@example.org, by provider")
+		b.find("button", "Run drill lose")
+		must.Equal(t, js[string](b, "location.href"), n.URL()+"/#/drills")
+	}
+	signOut()
+
+	t.Log("a token; what a viewer may not do is not offered, and is refused anyway")
+	b.signIn(vera + "x")
+	b.wait("the token is wrong")
+	leader := w.WaitLeader(t)
+	mine := w.Others(leader)[0]
+	b.open("about:blank")
+	b.open(mine.URL() + "/#/drills")
+	b.signIn(vera)
+	b.wait("vera, by token", "witness-loss")
+	must.Equal(t, len(b.all("button", "Run")), 0)
+	b.use("link", "Access")
+	b.wait(strings.Split(vera, "_")[1])
+	must.Equal(t, len(b.all("button", "Revoke")), 0)
+	must.Contain(t, b.send("DELETE", revoke, ownToken), "403 ", "access.role")
+
+	t.Log("the session outlasts the leader, the quorum and a restart, and holds at another witness")
+	stolen := b.cookie()
+	leader.Kill()
+	w.Start(t, leader)
+	w.WaitCurrent(t)
+	must.Contain(t, b.send("GET", "/v1/access/me", ""), `"name":"vera"`)
+	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
+	b.wait("No quorum", "vera, by token")
+	signOut()
+	b.signIn(vera)
+	b.wait("No quorum", "vera, by token")
+	l.Heal(t, mine.Host)
+	lab.WaitFor(t, lab.Bound, "the others to hear of the signing out", func() bool {
+		b.plant(stolen, leader)
+		b.find("heading", "")
+		return strings.HasPrefix(b.send("GET", "/v1/status", ""), "401")
+	})
+	mine.Kill()
+	w.Start(t, mine)
+	w.WaitCurrent(t)
+	b.open(mine.URL())
+	b.wait(mine.Name + " · vera, by token")
+	b.plant(b.cookie(), leader)
+	b.wait(leader.Name + " · vera, by token")
+	signOut()
+
+	t.Log("a break-glass code")
+	b.use("DisclosureTriangle", "break-glass")
+	b.fill("Code", code)
+	b.fill("Your name", "Bob")
+	b.fill("Reason", "the provider is down")
+	b.press("Enter")
+	b.wait("by break-glass")
+
+	t.Log("forged: by a page at another port, which gets the cookie, and by one at another site, with a certificate")
+	admin := browse(t, w.Client, profile{trusts: []string{w.Admin.CA, company}, shows: w.Admin})
+	admin.tolerate("status of 40[13]")
+	for victim, from := range map[*browser]string{b: "https://" + leader.Addr(lab.EtcdPort) + "/version", admin: "https://" + providerIP + "/jwks"} {
+		victim.tolerate("favicon|^a request to " + leader.URL())
+		victim.open(from)
+		victim.wait("{")
+		must.NoError(t, victim.evaluate(fmt.Sprintf(`fetch(%q, {method: 'POST', mode: 'no-cors', credentials: 'include'})`, leader.URL()+"/v1/backup"), nil))
+		if victim == b {
+			must.Contain(t, b.send("POST", "/v3/kv/range", ""), "403 ")
+		}
+		victim.open(leader.URL() + "/#/access")
+		victim.find("button", "Revoke")
+		must.Contain(t, victim.send("DELETE", revoke, ""), "403 ", "http.csrf")
+	}
+
+	t.Log("a certificate; a token that is revoked takes its viewer off the page")
+	signOut()
+	b.signIn(vera)
+	b.wait("vera, by token")
+	admin.wait("admin, by certificate")
+	admin.use("button", "Revoke token "+strings.Split(vera, "_")[1])
+	admin.fill("Reason", "she has left")
+	admin.press("Enter")
+	b.wait("With a token")
+
+	for _, n := range w.Nodes {
+		n.Stop(t) // it writes down whom it has refused
+		w.Start(t, n)
+		w.WaitCurrent(t)
+	}
+	told := w.Ctl(t, "events", "-o", "json")
+	must.Contain(t, told, "for a page of another site", "without the token against forgery")
+	for _, n := range w.Nodes {
+		told += n.Output()
+	}
+	for _, secret := range []string{vera, code, stolen["value"].(string), "a b+c:%"} {
+		must.Equal(t, strings.Contains(told, secret), false, secret)
+	}
+}
+
+// In clear a browser says less about a request, and takes no cookie that is Secure.
+func TestSignInInClear(t *testing.T) {
+	t.Parallel()
+	w := lab.Open(t).Witnesses(t, lab.Setup{Single: true})
+	b := browse(t, w.Client, profile{})
+	b.tolerate("status of 40[13]|net::ERR_")
+	b.open(w.Nodes[0].URL())
+	b.wait("nobody has to sign in")
+	must.Contain(t, b.send("POST", "/v1/secrets/rotate", ""), "403 ", "http.csrf")
+	b.signIn(w.Grant(t, "anna", "admin").Token)
+	b.wait("anna, by token")
+}
