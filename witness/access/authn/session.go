@@ -153,21 +153,22 @@ func (g *Gate) resume(cookie, from string) (who access.Who, ok bool) {
 	return who, true
 }
 
-// SignOut ends the session of a request, if it has one, and clears its cookie in h. That holds here at once, and on the
-// other witnesses when the log has it: before SignOut returns, or as soon as there is a quorum.
+// SignOut ends the session of a request, if it has one, and clears its cookie in h. That holds here when it returns, and on the
+// other witnesses when the log has it: by then too, or as soon as there is a quorum.
 func (g *Gate) SignOut(h http.Header, r *http.Request) {
 	h.Add("Set-Cookie", g.cookie(r, sessionCookie).String())
 	s, ok := g.open(g.shown(r))
 	if !ok {
 		return
 	}
-	g.mu.Lock()
-	out := access.SignOut{Of: s.of(), Began: g.signedOut[s.of()].Began}.With(s.Began)
-	g.signedOut[out.Of] = out
-	g.mu.Unlock()
+	// The log first: a page that saw its session end sooner could sign in again, and lose the new cookie to this answer.
+	out := access.SignOut{Of: s.of(), Began: []int64{s.Began}}
 	if !g.opts.Behind() && g.signOuts.Allow(out.Of) { // who goes in and out in a loop must not fill the log
 		g.recordSignOut(r.Context(), out)
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.signedOut[out.Of] = out.With(g.signedOut[out.Of].Began...)
 }
 
 // recordSignOuts tells the log of those that it lacks.
