@@ -89,6 +89,7 @@ func TestSignIn(t *testing.T) {
 	signOut := func() {
 		b.use("button", "Sign out")
 		b.wait("With a token")
+		b.waitGone("No answer")
 	}
 
 	t.Log("the identity provider: as a public client, and as one with a secret")
@@ -161,12 +162,12 @@ func TestSignIn(t *testing.T) {
 
 	t.Log("forged: by a page at another port, which gets the cookie, and by one at another site, with a certificate")
 	admin := browse(t, w.Client, profile{trusts: []string{w.Admin.CA, company}, shows: w.Admin})
-	admin.tolerate("status of 40[13]")
-	for victim, from := range map[*browser]string{b: "https://" + leader.Addr(lab.EtcdPort) + "/version", admin: "https://" + providerIP + "/jwks"} {
+	admin.tolerate("status of 40[13]|net::ERR_")
+	for victim, from := range map[*browser]string{b: "https://" + leader.Addr(lab.EtcdPort) + "/version", admin: "https://" + providerIP + "/.well-known/openid-configuration"} {
 		victim.tolerate("favicon|^a request to " + leader.URL())
 		victim.open(from)
 		victim.wait("{")
-		must.NoError(t, victim.evaluate(fmt.Sprintf(`fetch(%q, {method: 'POST', mode: 'no-cors', credentials: 'include'})`, leader.URL()+"/v1/backup"), nil))
+		must.NoError(t, victim.evaluate(fmt.Sprintf(`fetch(%q, {method: 'POST', mode: 'no-cors', credentials: 'include'}).catch(() => {})`, leader.URL()+"/v1/backup"), nil))
 		if victim == b {
 			must.Contain(t, b.send("POST", "/v3/kv/range", ""), "403 ")
 		}
@@ -185,13 +186,9 @@ func TestSignIn(t *testing.T) {
 	admin.press("Enter")
 	b.wait("With a token")
 
-	for _, n := range w.Nodes {
-		n.Stop(t) // it writes down whom it has refused
-		w.Start(t, n)
-		w.WaitCurrent(t)
-	}
-	told := w.Ctl(t, "events", "-o", "json")
-	must.Contain(t, told, "for a page of another site", "without the token against forgery")
+	leader.Stop(t) // it writes down whom it has refused
+	told := w.WaitSays(t, lab.Bound, "without the token against forgery", "events", "-o", "json")
+	must.Contain(t, told, "for a page of another site", "access_denied", "the token is wrong")
 	for _, n := range w.Nodes {
 		told += n.Output()
 	}

@@ -51,8 +51,9 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 	use.Token.ID, use.Token.Hash, _ = access.ParseSecret(access.TokenPrefix, token)
 	ctx, cancel := context.WithTimeout(ctx, breakGlassWait)
 	defer cancel()
-	switch _, err = g.opts.Node.Propose(ctx, use); {
+	switch res, err := g.opts.Node.Propose(ctx, use); {
 	case err == nil:
+		g.catchUp(ctx, res.Index)
 		return token, expires, false, nil
 	case !undecided(err):
 		return "", time.Time{}, false, err
@@ -63,6 +64,16 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 	g.isolated[use.Token.Hash] = isolated{id, expires}
 	g.unrecorded = append(g.unrecorded, use)
 	return token, expires, true, nil
+}
+
+// catchUp waits until this witness has applied an entry, which a follower does later than the leader answers.
+func (g *Gate) catchUp(ctx context.Context, index uint64) {
+	for changed := g.opts.Node.Changed(); g.opts.Node.State().Index < index && ctx.Err() == nil; changed = g.opts.Node.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // undecided says whether a command may or may not get into the log.

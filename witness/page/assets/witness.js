@@ -41,6 +41,7 @@ export async function askWho() {
   const res = await fetch('/v1/session', { signal: AbortSignal.timeout(5000) }).catch(() => null)
   const text = res?.ok && await res.text().catch(() => '')
   learn(text ? { session: parse(text) } : { lost: true })
+  if (text && !signedIn()) learn({ lost: false, pulse: null }) // the stream has ended with the session, not with the witness
 }
 
 export const signedIn = () => known.session?.open || !!known.session?.name
