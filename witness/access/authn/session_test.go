@@ -1,6 +1,7 @@
 package authn_test
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"net/http"
@@ -185,5 +186,21 @@ func TestCookie(t *testing.T) {
 			told += ev.Text + "\n"
 		}
 		must.Contain(t, told, "refused 1 login", "idanna")
+	})
+}
+
+// follower applies an entry a second after the leader has answered.
+type follower struct{ *memlog.Node }
+
+func (f follower) Propose(_ context.Context, cmd entry.Command) (witness.Result, error) {
+	time.AfterFunc(time.Second, func() { _, _ = f.Apply(cmd) })
+	return witness.Result{Index: f.State().Index + 1}, nil
+}
+
+func TestBreakGlassAtAFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, authn.Options{})
+		gate := authn.New(authn.Options{Node: follower{p.node}, Log: slog.New(slog.DiscardHandler), Sealer: p.keys})
+		must.Get(gate.SignInByCode(http.Header{}, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
 	})
 }
