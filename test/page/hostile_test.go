@@ -84,7 +84,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	look := func(screen string, says ...string) {
 		t.Helper()
 		b.visit(screen, says...)
-		b.inspect(fmt.Sprintf("%.10s", strings.ReplaceAll(screen, "/", "-")))
+		b.inspect(fmt.Sprintf("screen%.9s", strings.ReplaceAll(screen, "/", "-")))
 	}
 	look("/map", "feed <i>f", "uplink "+shown("region"), long("a"))
 	look("/timeline", shown("reason"))
@@ -115,6 +115,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	w.Grant(t, long("admin"), "admin")
 	w.Ctl(t, "token", "new", long("admin"), "--text", shown("token")+"\u202e")
 	b.tolerate("status of 401")
-	b.enter(w.Token)
+	b.signIn(w.Token)
+	b.wait("Sign out")
 	look("/access", shown("token"))
 }

@@ -30,10 +30,11 @@ plans:
 // office is a real Patroni cluster, and anna, an admin, who has its page open all the time.
 type office struct {
 	*browser
-	w    *patroni.Witnesses
-	db   *patroni.Cluster
-	bmcs map[string]*lab.BMC // by member
-	bob  *lab.Trio           // an approver
+	w     *patroni.Witnesses
+	db    *patroni.Cluster
+	bmcs  map[string]*lab.BMC // by member
+	bob   string              // the token of an approver
+	token string              // that is signed in
 }
 
 func TestPatroni(t *testing.T) {
@@ -48,28 +49,22 @@ func TestPatroni(t *testing.T) {
 	o.db.Bootstrap(t)
 	o.db.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
 	o.w.Grant(t, "anna", "admin")
-	o.bob = o.w.Grant(t, "bob", "approver")
+	o.bob = o.w.Grant(t, "bob", "approver").Token
 	o.browser = browse(t, o.w.Client, profile{})
 	o.open(o.w.Nodes[0].URL())
-	o.enter(o.w.Token)
+	o.tolerate("status of 401") // a stream of whoever has signed out
+	o.become(o.w.Token)
 	o.record()
 
 	o.drill()
-	o.plan()
-	o.visit("/map", "site3")
-	o.w.Apply(t, "witnesses: [{name: w1, feed: A, uplink: fibre}, {name: w2, feed: B, uplink: fibre}, {name: w3, feed: C, uplink: radio}]")
-	o.wait("w1 and w2 share")
-	o.picture("map", tall)
+	o.plan(o.order, func() {
+		o.picture("now", tall)
+		o.picture("phone", phone)
+	})
+	o.plan(o.copy, func() { o.inspect("gate") })
+	o.calm()
 	o.failover()
 	must.Contain(t, o.recorded(), "Under way") // it was never loaded again
-}
-
-// enter signs in by a token.
-func (b *browser) enter(token string) {
-	b.t.Helper()
-	b.fill("Token", token)
-	b.press("Enter")
-	b.find("button", "Sign out")
 }
 
 // order presses a button, gives a reason in the dialog, and sends that.
@@ -93,20 +88,46 @@ func (b *browser) submit() {
 	})
 }
 
-// copy leaves the dialog of a button unsent, and runs the command that it shows in a shell instead.
-func (b *browser) copy(as *lab.Trio, button, reason string) {
-	b.t.Helper()
-	b.use("button", button)
-	b.fill("Reason", reason)
-	b.wait("--reason '" + reason[:3])
-	command := js[string](b, "document.querySelector('dialog code').textContent")
-	b.press("Escape")
-	out, err := as.Client.Exec(b.t.Context(), lab.Command{
-		Env: []string{"PATH=/bin:" + filepath.Dir(as.Control), "QUORATE_SERVER=" + as.URLs(), "QUORATE_TOKEN=" + as.Token}, Argv: []string{"sh", "-c", command},
+// shell runs a command of the page as whoever has signed in, and returns its exit code and what it printed.
+func (o *office) shell(command string) (int, string) {
+	out, err := o.w.Client.Exec(o.t.Context(), lab.Command{
+		Env:  []string{"PATH=/bin:" + filepath.Dir(o.w.Control), "QUORATE_SERVER=" + o.w.URLs(), "QUORATE_TOKEN=" + o.token},
+		Argv: []string{"timeout", "2m", "sh", "-c", command}, Combined: true,
 	})
-	if err != nil && lab.ExitCode(err) != 3 { // 3: it waits at a gate
-		b.t.Fatal(err, out)
+	return lab.ExitCode(err), out
+}
+
+// copy is order by the other way: it leaves the dialog unsent, and runs the command that it shows.
+func (o *office) copy(button, reason string) {
+	o.t.Helper()
+	o.use("button", button)
+	o.fill("Reason", reason)
+	o.waitGone("--reason '…'")
+	command := js[string](o.browser, "document.querySelector('dialog code').textContent")
+	o.press("Escape")
+	if code, out := o.shell(command); code != 0 && code != 3 { // 3: it waits at a gate
+		o.t.Fatalf("%s: exit code %d: %s", command, code, out)
 	}
+}
+
+// read runs the commands below the sections of a screen, but for those that never end or have a gap to fill in.
+func (o *office) read() {
+	o.t.Helper()
+	for _, command := range js[[]string](o.browser, `[...document.querySelectorAll('section > .command:last-child')].map(e => e.textContent).filter(c => !/watch|--follow|NAME/.test(c))`) {
+		if code, out := o.shell(command); code != 0 {
+			o.t.Errorf("%s: exit code %d: %s", command, code, out)
+		}
+	}
+}
+
+func (o *office) become(token string) {
+	o.t.Helper()
+	if o.token != "" {
+		o.use("button", "Sign out")
+	}
+	o.signIn(token)
+	o.find("button", "Sign out")
+	o.token = token
 }
 
 func (o *office) drill() {
@@ -130,47 +151,53 @@ func (o *office) drill() {
 	o.w.Expect(o.t, 0, "proven: w", "", "audit", "verify", report, "--keys", keys)
 }
 
-// plan gives each order by keyboard, and then again by the command that the page shows for it.
-func (o *office) plan() {
+// plan gives all orders about a plan in one way. seen is called when its first gate waits for bob.
+func (o *office) plan(give func(button, reason string), seen func()) {
 	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
 	o.use("link", "Drills")
-	o.use("button", "Run plan patch-day")
-	o.fill("Reason", "Kernel update")
-	o.wait("Steps: check, agreed, patched, away")
-	o.inspect("dialog")
-	o.reach("textbox", "Reason")
-	o.submit()
-	o.wait("Gate agreed waits for an approval")
+	give("Run plan patch-day", "Kernel update")
+	o.use("link", "Now")
+	o.use("link", "waits at gate agreed")
+	o.find("button", "Pause")
 	must.Equal(o.t, len(o.all("button", "Approve")), 0, "who asks may not approve")
-	execution := js[string](o.browser, "location.hash")
-	o.order("Pause", "Lunch")
-	o.wait("Paused by", "anna: Lunch")
-	o.order("Resume", "Back from lunch")
-	o.waitGone("Paused by")
-	o.copy(o.w.Trio, "Pause", `Bob's "call" costs $5`)
-	o.wait(`anna: Bob's "call" costs $5`)
-	o.copy(o.w.Trio, "Resume", "It is over")
+	give("Pause", `Bob's "call" costs $5`)
+	o.wait("Paused by", `anna: Bob's "call" costs $5`)
+	give("Resume", "It is over")
 	o.waitGone("Paused by")
 
-	o.visit("/clusters/demo", "would take over", "primary.demo.db.test")
-	o.picture("cluster", tall)
-	o.use("button", "Sign out")
-	o.enter(o.bob.Token)
-	o.visit("/", "The shop has agreed", "passed")
-	o.picture("now", tall)
-	o.picture("phone", phone)
-	o.order("Approve", "They have")
-	o.visit(execution, "Gate patched waits")
+	o.become(o.bob)
+	o.use("link", "Now")
+	o.wait("The shop has agreed", "passed")
+	seen()
+	give("Approve", "They have")
+	o.use("link", "waits at gate patched")
+	o.find("button", "Approve")
 	must.Equal(o.t, len(o.all("button", "Abort")), 0, "an approver may not abort")
-	o.inspect("gate")
 	o.use("DisclosureTriangle", "agreed")
 	o.wait("by bob: They have")
 
-	o.use("button", "Sign out")
-	o.enter(o.w.Token)
-	o.order("Abort", "The patch is late")
+	o.become(o.w.Token)
+	give("Abort", "The patch is late")
 	o.wait("Why it did not complete", "aborted", "The patch is late")
-	o.tolerate("status of 401") // a stream of whoever has signed out
+}
+
+// calm looks at all screens while nothing is wrong.
+func (o *office) calm() {
+	o.visit("/drills")
+	o.use("button", "Run plan patch-day")
+	o.wait("Steps: check, agreed, patched, away")
+	o.inspect("dialog")
+	o.press("Escape")
+	o.visit("/clusters/demo", "would take over", "primary.demo.db.test")
+	o.picture("cluster", tall)
+	for _, screen := range []string{"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/map?cluster=demo", "/map?site=site1", "/map"} {
+		o.visit(screen)
+		o.report(o.garbled())
+		o.read()
+	}
+	o.w.Apply(o.t, "witnesses: [{name: w1, feed: A, uplink: fibre}, {name: w2, feed: B, uplink: fibre}, {name: w3, feed: C, uplink: radio}]")
+	o.wait("w1 and w2 share")
+	o.picture("map", tall)
 }
 
 // failover is held, since the BMC of the lost primary is cut off too: so it lasts for as long as the screens are looked at.
@@ -194,6 +221,7 @@ func (o *office) failover() {
 		o.inspect("failover" + strings.ReplaceAll(s[0], "/", "-"))
 	}
 	o.visit("/", "confirm-off")
+	remedy := js[string](o.browser, `[...document.querySelectorAll('.command')].map(e => e.textContent).find(c => c.includes('confirm-off'))`)
 	o.use("link", "failover of demo")
 	o.find("DisclosureTriangle", "lease-dead")
 	must.Equal(t, strings.Contains(o.wait(), "cause=lease-expired"), false)
@@ -201,8 +229,10 @@ func (o *office) failover() {
 	o.wait("lease.alive", "cause=lease-expired")
 	o.inspect("failover-run")
 
-	o.w.Lab.Heal(t, o.bmcs[old.Name].Host)
-	o.wait("proven-off", "Clients could not write for")
+	o.read()
+	code, out := o.shell(remedy)
+	must.Equal(t, code, 0, out)
+	o.wait("confirmed-by-person", "Clients could not write for")
 	next := lab.Await(t, lab.Bound, "the next leader", o.db.Leader)
 	o.wait(old.Name + " → " + next.Name)
 	o.use("link", "demo")
