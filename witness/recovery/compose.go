@@ -163,7 +163,11 @@ func (b *Book) freeze(e *Execution, gates, steps []StepSpec) {
 		}
 		e.Steps = append(e.Steps, &Step{StepSpec: s, State: Pending})
 	}
-	raw, _ := json.Marshal([]any{e.Plan, e.Mode, e.Override, e.Aims, e.Steps}) // texts and numbers
+	aims := slices.Clone(e.Aims)
+	for i := range aims {
+		aims[i].To = "" // under writes the best standby is another one each moment, and the step that moves chooses anew
+	}
+	raw, _ := json.Marshal([]any{e.Plan, e.Mode, e.Override, aims, e.Steps}) // texts and numbers
 	e.Hash = fmt.Sprintf("%x", sha256.Sum256(raw))
 }
 

@@ -12,7 +12,7 @@ import (
 type Execution struct {
 	ID     uint64 `json:"id"`   // index of its first entry
 	Plan   string `json:"plan"` // a declared one, or a cluster for its generated plan
-	Hash   string `json:"hash"` // SHA-256 of aims and steps as they were at the start
+	Hash   string `json:"hash"` // SHA-256 of aims and steps as they were at the start, but for the best standby
 	Mode   string `json:"mode"`
 	Drill  string `json:"drill,omitempty"`   // that it is
 	BackOf uint64 `json:"back_of,omitempty"` // the execution that it is the way back of

@@ -137,3 +137,21 @@ func TestGeneratedPlanCanBeDeclared(t *testing.T) {
 	cfg.Plans[0] = *recovery.PlanNamed(&cfg, "site")
 	must.Equal(t, len(cfg.Validate(nil)), 0, cfg.Validate(nil))
 }
+
+// Under writes two standbys overtake each other all the time, and the step that moves takes the best of its own moment anyway.
+func TestDryRunOutlastsTheRaceOfStandbys(t *testing.T) {
+	r, cfg := newRig(t, ""), config(t, "")
+	third := cfg.Hosts[1]
+	third.Name, third.Addresses = "db-t", []string{"10.0.0.5"}
+	cfg.Hosts, cfg.Clusters[1].Members = append(cfg.Hosts, third), append(cfg.Clusters[1].Members, cluster.MemberSpec{Name: "t", Host: "db-t"})
+	r.Must(witness.Configure{Config: cfg}, memlog.Write("/service/db/members/t", `{"role":"replica","state":"running"}`, 0))
+	compose := func(to, late string) *recovery.Execution {
+		r.standbys = []recovery.Standby{{Member: late, Timed: true, LagBytes: 64}}
+		e, _ := r.view().Compose(recovery.Wish{Plan: "db", To: to, Who: anna})
+		return e
+	}
+	shown, started := compose("south", "s"), compose("south", "t")
+	must.Equal(t, shown.Aims[0].To+started.Aims[0].To, "ts")
+	must.Equal(t, started.Hash, shown.Hash)
+	must.Equal(t, compose("s", "t").Hash == shown.Hash, false, "another wish")
+}
