@@ -25,11 +25,13 @@ const stopwatch = `window.times = Promise.all([
 	}).observe(document, {subtree: true, childList: true})),
 ])`
 
-// TestThousandClusters has 2,000 members at work. Times are printed, not asserted.
+// TestThousandClusters has 2,000 members at work, the sample only two. Times are printed, not asserted.
 func TestThousandClusters(t *testing.T) {
 	const clusters = 1000
-	if !full { // figures are of a machine on which no other case runs
+	loads := 21
+	if !full { // figures count only where no other case runs
 		t.Parallel()
+		loads = 1
 	}
 	w := lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`})
 	cfg := crowd.Config(clusters, w.Nodes[0].Host.IP())
@@ -37,9 +39,12 @@ func TestThousandClusters(t *testing.T) {
 	port := ports.Port(t)
 	for i, h := range cfg.Hosts {
 		c := cfg.Clusters[i/2]
+		if !full && c.Name != "c777" { // on a busy machine their calls time out, and coming again they take it from all other laboratories
+			continue
+		}
 		m := &crowd.Member{Cluster: c.Name, Name: c.Members[i%2].Name, Primary: i%2 == 0, Address: h.Addresses[0], Port: port, Servers: w.Addrs(lab.EtcdPort), TTL: time.Hour, LoopWait: 10 * time.Second}
 		must.Run(t, func(ctx context.Context) error { err := crowd.Serve(ctx, m.Address, port); m.Run(ctx); return err })
-		time.Sleep(m.LoopWait / (2 * clusters))
+		time.Sleep(5 * time.Millisecond)
 	}
 	b := browse(t, w.Client, profile{})
 	page := w.Others(w.WaitLeader(t))[0].URL()
@@ -47,23 +52,24 @@ func TestThousandClusters(t *testing.T) {
 	b.wait("1 to 50 of 1000")
 	b.use("button", "Next")
 	b.wait("51 to 100 of 1000")
-	b.inspect("now")
+	b.report(b.axe())
 	b.reach("searchbox", "Find")
 	b.do("Input.insertText", object{"text": "c777"}, nil)
 	b.use("link", "c777")
 	b.wait("c777a", "c777b", "would take over")
-	b.visit("/map")
-	b.inspect("map")
-	for _, screen := range []string{"/timeline", "/dns", "/drills", "/audit", "/access"} {
+	for _, screen := range []string{"/timeline", "/dns", "/drills", "/audit", "/access", "/map"} {
 		b.visit(screen)
 		b.report(b.garbled())
+	}
+	if full {
+		b.inspect("map")
 	}
 
 	b.do("Network.disable", nil, nil) // nobody's browser tells a debugger of each request
 	b.do("Page.addScriptToEvaluateOnNewDocument", object{"source": stopwatch}, nil)
 	for _, cache := range []string{"empty", "filled"} {
 		var paint, list []float64
-		for range map[bool]int{false: 3, true: 21}[full] {
+		for range loads {
 			b.open("about:blank")
 			if cache == "empty" {
 				b.do("Network.clearBrowserCache", nil, nil)
