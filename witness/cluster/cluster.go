@@ -151,6 +151,9 @@ func (c *Cluster) Written(now entry.Time) int64 {
 	return c.Optime
 }
 
+// Behind returns how far a member is behind at least: the lag that people are shown.
+func (c *Cluster) Behind(m *Member, now entry.Time) int64 { return max(0, c.Written(now)-m.Position) }
+
 // Switching says whether Patroni is asked for a switchover whose time has come by a wall time, in Unix milliseconds. One that is
 // scheduled has its key days before. No failover goes by it.
 func (c *Cluster) Switching(wall int64) bool {

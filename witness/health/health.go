@@ -51,6 +51,7 @@ const (
 	CauseUnchecked   = "unchecked"
 	CauseFenceLimit  = "fence-limit"
 	CauseNoVote      = "no-vote"
+	CauseKeepsVote   = "keeps-vote"
 	CauseSwitchover  = "switchover"
 	CauseCutOff      = "cut-off"
 	CauseSilent      = "silent"
@@ -87,6 +88,7 @@ var HealthCauses = []HealthCause{
 	{CauseUnchecked, Unprotected, "no witness has looked at the fence devices of the holder's host yet", "wait a moment, or `witnessctl fence test HOST`"},
 	{CauseFenceLimit, Unprotected, "too many power-offs lately, or too many hosts are off: the next one would be held", "`witnessctl fence on HOST`, or wait"},
 	{CauseNoVote, Unprotected, "a corosync cluster has no vote of the quorum device, or would lose its quorum with one more node", "start the missing node, and corosync-qdevice there"},
+	{CauseKeepsVote, Unprotected, "a lost node of a corosync cluster would keep the vote (`2nodelms`; `lms` with `wait_for_all`) until a person has it powered off", "`fencing: proactive` with proven fence devices; or `ffsplit`; or `wait_for_all: no`, if corosync is configured so"},
 	{CauseSwitchover, Switchover, "the cluster moves to another member in good order", ""},
 	{CauseCutOff, Suspect, "the witness that answers has no contact with a majority, and knows nothing newer", "ask another witness"},
 	{CauseSilent, Suspect, "the holder misses its renewal, or does not answer", ""},

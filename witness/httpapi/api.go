@@ -162,6 +162,7 @@ type API struct {
 	told     told
 	kept     kept
 	surveys  surveys
+	playing  sync.Mutex // held for a forecast: many at once would keep the log and the leases from the processors
 
 	positions positions
 	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of

@@ -24,7 +24,7 @@ type ClusterOverview struct {
 	Cluster  ClusterView       `json:"cluster"`
 	Lease    *HolderLease      `json:"lease,omitempty" doc:"absent without a holder, and for corosync"`
 	Forecast forecast.Forecast `json:"forecast"`
-	Paths    []PathView        `json:"paths" doc:"each fence device of each member's host, by level"`
+	Paths    []PathView        `json:"paths" doc:"each fence device of each member's host that the reader may see, by level"`
 	Names    []NameView        `json:"names" doc:"what this witness answers for its roles now"`
 }
 
@@ -54,7 +54,7 @@ type NameView struct {
 	Text   string   `json:"text,omitempty" doc:"why it is not the usual answer"`
 }
 
-func (a *API) clusterOverview(_ context.Context, s *witness.State, in *clusterInput) (ClusterOverview, error) {
+func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *clusterInput) (ClusterOverview, error) {
 	c := s.Cluster(in.Cluster)
 	if c == nil {
 		return ClusterOverview{}, noCluster(s, in.Cluster)
@@ -64,7 +64,14 @@ func (a *API) clusterOverview(_ context.Context, s *witness.State, in *clusterIn
 		standbys = ask(c.Name)
 	}
 	v := a.view(s)
-	return ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Forecast: forecast.Of(v, c, standbys), Paths: paths(v, c), Names: a.names(c)}, nil
+	out := ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Paths: paths(v, c, a.sees(ctx, s)), Names: a.names(c)}
+	a.playing.Lock()
+	defer a.playing.Unlock()
+	if err := ctx.Err(); err != nil { // its reader has left the queue
+		return out, err
+	}
+	out.Forecast = forecast.Of(v, c, standbys)
+	return out, nil
 }
 
 func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *HolderLease {
@@ -81,11 +88,11 @@ func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *HolderLease {
 	return out
 }
 
-func paths(v witness.View, c *cluster.Cluster) []PathView {
+func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) bool) []PathView {
 	out := []PathView{}
 	for _, m := range c.Spec.Members {
 		spec := v.State.HostSpec(m.Host)
-		if spec == nil {
+		if spec == nil || !sees("", m.Host) {
 			continue
 		}
 		if ok, none := v.State.RuleDevice(m.Host); !ok {

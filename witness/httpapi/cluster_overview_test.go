@@ -3,10 +3,15 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
 	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
@@ -33,4 +38,39 @@ func TestClusterOverview(t *testing.T) {
 	d.expect(http.StatusNotModified, "GET", path, "", "If-None-Match", res.Header.Get("ETag"))
 	d.loseHolder()
 	has(t, d.expect(http.StatusOK, "GET", path, ""), `"lease":{"ttl":20,"left":0}`, `"outcome":"under-way"`)
+}
+
+// Patroni's members report at different moments, so a busy primary always seems ahead of what its replicas said last.
+func TestTheLagOfAMemberIsThatOfTheForecast(t *testing.T) {
+	d := newDemo(t)
+	d.apply(entry.LevelCmd{Level: entry.Level})
+	d.mem.Put(t, "status", `{"optime":900000}`, 0)
+	o := want[httpapi.ClusterOverview](d, http.StatusOK, "GET", "/v1/clusters/demo/overview", "")
+	must.Equal(t, min(*o.Cluster.Members[1].Lag, *o.Cluster.Members[2].Lag), *o.Forecast.Lag)
+	d.expect(http.StatusServiceUnavailable, "GET", "/v1/clusters/demo/role/replica?lag=100000", "") // whoever names a bound gets the stricter figure
+}
+
+// A host belongs to the first lease on it. Whose role is for another one is told of it no more than by /v1/hosts and /v1/events.
+func TestASharedHostIsNotShown(t *testing.T) {
+	d, _ := guarded(t)
+	d.mem.Configure(t, func(cfg *witness.Config) {
+		for i, name := range []string{"a", "b"} {
+			cfg.Devices = append(cfg.Devices, host.Device{Name: "bmc-" + name, Driver: cfg.Devices[0].Driver, Settings: map[string]string{"host": fmt.Sprint("10.7.9.", i+1)}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprint("10.7.0.", i+1)}, Fence: []host.FenceStep{{Device: "bmc-" + name, Level: 1}}})
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "s" + name, Kind: lease.Name, Members: []cluster.MemberSpec{{Name: "a", Host: "a"}, {Name: "b", Host: "b"}}})
+		}
+	})
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Cluster: "sb"}}}, By: "test"},
+		lease.Said{Lease: "sb", Member: "a", Session: 70, Acquire: true, Report: lease.Report{Ready: true, Primary: true}},
+		lease.Said{Lease: "sb", Member: "b", Session: 71, Acquire: true, Report: lease.Report{Ready: true}})
+	d.mem.Expire(t, 70)
+	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"a","reason":"trouble of sa"}`, "Who", "admin")
+	run := fmt.Sprint("/v1/clusters/sb/runs/", d.mem.State().Cluster("sb").Current().ID)
+	for path, secret := range map[string]string{"/v1/events": "trouble of sa", run: "trouble of sa", "/v1/clusters/sb/overview": `"device":"bmc-a"`} {
+		for _, who := range []string{"viewer", "other"} {
+			if told := strings.Contains(d.expect(http.StatusOK, "GET", path, "", "Who", who), secret); told != (who == "viewer") {
+				t.Errorf("%s tells %s: %t", path, who, told)
+			}
+		}
+	}
 }

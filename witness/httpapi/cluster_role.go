@@ -114,7 +114,9 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 // hasRole says of each member whether it has the role that is asked for: for a Patroni
 // cluster what Patroni's REST API answers, as far as the witnesses do not know better.
 func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health) func(m *MemberView) bool {
-	near := func(m *MemberView) bool { return in.Lag == 0 || m.Lag != nil && *m.Lag <= in.Lag }
+	near := func(m *MemberView) bool { // by the primary's newest position: a bound errs on the safe side
+		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Holder || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
+	}
 	if !c.Leased() {
 		lost := h.Word == health.Failover || h.Word == health.Down
 		return func(m *MemberView) bool {

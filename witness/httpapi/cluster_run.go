@@ -30,7 +30,7 @@ func (in *runInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
-func (a *API) getRun(_ context.Context, s *witness.State, in *runInput) (RunBody, error) {
+func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (RunBody, error) {
 	var runs []*cluster.Run
 	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
 	case c != nil:
@@ -42,7 +42,9 @@ func (a *API) getRun(_ context.Context, s *witness.State, in *runInput) (RunBody
 	}
 	for _, run := range slices.Backward(runs) {
 		if run.ID == in.ID {
-			return RunBody{Cluster: in.Cluster, Now: a.view(s).Now + s.Leaderless, Run: report.NewStory(&s.Registry, in.Cluster, run)}, nil
+			story, sees := report.NewStory(&s.Registry, in.Cluster, run), a.sees(ctx, s)
+			story.Events = slices.DeleteFunc(story.Events, func(ev *entry.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
+			return RunBody{Cluster: in.Cluster, Now: a.view(s).Now + s.Leaderless, Run: story}, nil
 		}
 	}
 	return RunBody{}, errorf(entry.CodeNotFound, "%s has no run %d; `witnessctl cluster history %[1]s` lists them", in.Cluster, in.ID)

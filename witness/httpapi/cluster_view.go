@@ -68,7 +68,7 @@ type MemberView struct {
 	Host     string         `json:"host,omitempty"`
 	Role     string         `json:"role" enum:"primary,replica,absent"`
 	State    string         `json:"state,omitempty" doc:"as Patroni says"`
-	Lag      *int64         `json:"lag,omitempty" doc:"bytes of WAL behind the primary's last known position; nothing when unknown"`
+	Lag      *int64         `json:"lag,omitempty" doc:"bytes of WAL that it is behind at least, by what the members report; nothing when unknown"`
 	Position lease.Position `json:"position,omitempty" doc:"of a member of a lease, as it said last; its lag is in the same unit"`
 	Timeline int64          `json:"timeline,omitempty"`
 	Version  string         `json:"version,omitempty" doc:"of Patroni"`
@@ -98,6 +98,7 @@ var protections = map[string]string{
 	health.CauseUnfenced:    ProtectionUnfenced,
 	health.CausePaused:      ProtectionPaused,
 	health.CauseNoDevice:    ProtectionNoDevice,
+	health.CauseKeepsVote:   ProtectionNoDevice,
 	health.CauseNoPath:      ProtectionNoPath,
 	health.CauseWrongDevice: ProtectionNoPath,
 	health.CauseFenceLimit:  ProtectionNoPath,
@@ -149,7 +150,7 @@ func members(s *witness.State, c *cluster.Cluster) []MemberView {
 			mv.Role = RolePrimary
 		}
 		if c.Optime > 0 && m.Position > 0 {
-			lag := c.Lag(m)
+			lag := c.Behind(m, s.Now)
 			if m.Name == c.Holder {
 				lag = 0
 			}

@@ -275,8 +275,8 @@ words:
   - go: witness/health ^Cause
     of: [Health.cause]
     open: true
-    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, switchover, cut-off,
-      silent, unwell, unstable, fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum]
+    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, switchover,
+      cut-off, silent, unwell, unstable, fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true

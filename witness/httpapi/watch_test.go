@@ -145,6 +145,7 @@ func TestLongListIsKept(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		has(t, get("admin"), `"held_for":91,`)
 		d.mem.Put(t, "status", `{"optime":50777}`, 0)
+		d.mem.Put(t, "status", `{"optime":50999}`, 0) // the newest position of a busy primary is no lag yet
 		has(t, get("admin"), `"lag":877`)
 		cutOff(d)
 		has(t, get("admin"), `"read_only":true`)

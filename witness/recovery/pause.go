@@ -125,7 +125,7 @@ func (b *Book) lapsed(e *Execution, now entry.Time) string {
 			return s.Moves() && s.Cluster == c.Name && s.Begun && s.State != Failed && s.Epoch == run.Epoch
 		}
 		if run.ID > p.Index && !slices.ContainsFunc(e.Steps, own) {
-			return fmt.Sprintf("during its pause %s has had a %s, so it would meet another situation than it was meant for", c.Name, run.Kind)
+			return fmt.Sprintf("after the %s of %s during its pause it would meet another situation than it was meant for", run.Kind, c.Name)
 		}
 	}
 	return words.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", words.Span(p.Until-p.Began)), "")

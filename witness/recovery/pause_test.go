@@ -96,7 +96,7 @@ func TestPauseHoldsNoFailover(t *testing.T) {
 	r.run(id, time.Minute)
 	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
 	r.RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
-	must.Contain(t, r.run(id, time.Minute).Why, "during its pause db has had a failover")
+	must.Contain(t, r.run(id, time.Minute).Why, "the failover of db during its pause")
 	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {
 		r.turn()
 	}

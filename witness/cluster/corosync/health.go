@@ -39,10 +39,29 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		h := health.Of(c.Name, health.CauseNoCandidate, "", "%s has the vote of %s, but the heuristics of %s fail: nobody could take over", c.Holder, c.Name, nodeNames(c.Spec, unfit))
 		h.Do = []health.Remedy{{Text: "end its standby, maintenance or ban; this shows the commands that say no:", On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf"}}
 		return h
+	case keepsVote(v, c):
+		h := health.Of(c.Name, health.CauseKeepsVote, "", "%s has the vote of %s, but a node that is lost would keep it until a person has it powered off", c.Holder, c.Name)
+		h.Do = []health.Remedy{{Text: "declare `fencing: proactive`, and prove the fence devices; or use ffsplit; or, with lms, declare `wait_for_all: no` if corosync is configured so"}}
+		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.Of(c.Name, health.CauseUnfenced, "", "%s has the vote of %s; fencing is off, so the witnesses power no node off", c.Holder, c.Name)
 	}
 	return health.Of(c.Name, health.CauseReady, "", "%s has the vote of %s, and keeps its quorum if one more node is lost%s", c.Holder, c.Name, words.Either(why == "", "", "; "+why))
+}
+
+// keepsVote says whether the loss of some node with the vote would take a person: no time ends its ACK, and the witnesses would not
+// prove it off unasked.
+func keepsVote(v cluster.View, c *cluster.Cluster) bool {
+	q := Of(c)
+	return ackWithoutExpiry(c.Spec, q.Algorithm) && slices.ContainsFunc(q.Partition, func(id uint32) bool {
+		name := NodeHost(c.Spec, id)
+		return !offUnasked(v, c, name) || len(v.State.PathWitnesses(name)) > 0 && len(v.Hosts().AbleToFence(name)) == 0
+	})
+}
+
+// offUnasked says whether policy and proof let the witnesses power off a node that keeps its ACK.
+func offUnasked(v cluster.View, c *cluster.Cluster, host string) bool {
+	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && (v.State.Level < entry.PowerLevel || v.State.Proven(host))
 }
 
 // sparesNode says whether the partition with the vote is quorate with one node
@@ -68,8 +87,7 @@ func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		if !Of(c).stuck(n) {
 			continue
 		}
-		host := NodeHost(c.Spec, n.ID)
-		if fit, _ := Of(c).fit(); fit > 0 && fencingPolicy(c.Spec) == cluster.FencingProactive && n.Attempts == 0 && host != "" && (v.State.Level < entry.PowerLevel || v.State.Proven(host)) {
+		if fit, _ := Of(c).fit(); fit > 0 && n.Attempts == 0 && offUnasked(v, c, NodeHost(c.Spec, n.ID)) {
 			break // it is powered off without anybody
 		}
 		return health.Of(c.Name, health.CauseUnproven, "", "%s", v.Judge(c.Name).Sentence)

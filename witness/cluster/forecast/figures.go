@@ -109,7 +109,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 			timed = append(timed, standbys[i].Lag)
 		}
 		if m := c.MemberNamed(name); m != nil && m.Position > 0 && c.Optime > 0 {
-			lags = append(lags, max(0, c.Written(s.Now)-m.Position))
+			lags = append(lags, c.Behind(m, s.Now))
 		}
 	}
 	if len(lags) > 0 {

@@ -58,9 +58,9 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 		f.Outcome, f.Sentence = Down, "Nobody would take over: "+now.Why+"."
 	case c.Leased():
 		f.tell(play(v, c, c.Holder), standbys)
-	case c.Holder == "" || len(corosync.Of(c).Connected()) == 0:
+	case len(voters(c)) == 0:
 		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
-	case now.Word == health.Unprotected: // the nodes count the votes and run the service: no trial would show that they cannot
+	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
 		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over, because "+
 			words.Either(now.Cause == health.CauseNoVote, "the others would have no quorum.", "the heuristics of the others fail.")
 	default:
@@ -72,10 +72,20 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 // maxTrials bounds the nodes of a corosync cluster that fail in turn.
 const maxTrials = 16
 
-// worst lets each node with the vote fail, and returns the first failure that is not survived, else the first.
+// voters returns the connected nodes that have the vote. One that has it by the word of the others is missed less than any of them.
+func voters(c *cluster.Cluster) (out []uint32) {
+	q := corosync.Of(c)
+	for _, id := range q.Partition {
+		if n := q.Node(id); n != nil && n.Session != nil && len(out) < maxTrials {
+			out = append(out, id)
+		}
+	}
+	return out
+}
+
+// worst lets each of the voters fail, and returns the first failure that is not survived, else the first.
 func worst(v witness.View, c *cluster.Cluster) (first *trial) {
-	nodes := corosync.Of(c).Partition
-	for _, id := range nodes[:min(len(nodes), maxTrials)] {
+	for _, id := range voters(c) {
 		t := play(v, c, corosync.NodeName(c.Spec, id))
 		if t.outcome != Failover {
 			return t
@@ -96,9 +106,6 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	switch t.outcome {
 	case Down:
 		would = "nobody would take over, because " + t.hindrance()
-		if t.verdict.Decisive == ruleGate {
-			f.Do = append(f.Do, health.Remedy{Text: "declare `fencing: proactive` and prove the fence devices; or, with lms, `wait_for_all: no` if corosync is configured so"})
-		}
 	case Failover:
 		if f.Candidates = t.successors; len(t.successors) == 1 {
 			f.Successor = t.successors[0]

@@ -3,7 +3,9 @@ package forecast_test
 import (
 	"cmp"
 	"fmt"
+	"hash/maphash"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -120,15 +122,68 @@ func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	must.Contain(t, sentence(l), "pg1 would take over in about 12 s (by its settings)", "by a device that no witness has checked")
 }
 
-// Each state of each transcript has a forecast, which agrees with its health where that looks as far.
+// A node may have the vote by what the others say of it, while its own quorum device is away.
+func TestANodeWithoutASession(t *testing.T) {
+	sc := scenario.New(t)
+	for _, input := range []string{
+		"corosync lab=n1,n2,n3,n4", "qconnect lab 1,2,3,4 1.9", "qdevice lab 4 down closed",
+		"qdevice lab 1 members 1.e 1,2,3,4", "qdevice lab 2 members 1.e 1,2,3,4", "qdevice lab 3 members 1.e 1,2,3,4",
+	} {
+		sc.Run(input)
+	}
+	v := sc.View()
+	must.Contain(t, v.Health("lab").Why, "n1,n2,n3,n4 has the vote", "n4 not connected")
+	must.Contain(t, forecast.Of(v, v.State.Cluster("lab"), nil).Sentence, "would have the vote")
+}
+
+// memory hashes all that a value leads to, with the room behind the end of each slice: an append there changes no [witness.State.Hash]
+// of today, but that of the real next state.
+func memory(h *maphash.Hash, v reflect.Value, seen map[[2]any]bool) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Pointer && !v.IsNil():
+		if at := [2]any{v.Pointer(), v.Type()}; !seen[at] {
+			seen[at] = true
+			memory(h, v.Elem(), seen)
+		}
+	case kind == reflect.Interface:
+		memory(h, v.Elem(), seen)
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			memory(h, v.Field(i), seen)
+		}
+	case kind == reflect.Slice:
+		for i, all := 0, v.Slice(0, v.Cap()); i < all.Len(); i++ {
+			memory(h, all.Index(i), seen)
+		}
+	case kind == reflect.String:
+		h.WriteString(v.String())
+	case kind == reflect.Map:
+		maphash.WriteComparable(h, v.Len())
+	case kind == reflect.Bool:
+		maphash.WriteComparable(h, v.Bool())
+	case v.CanInt():
+		maphash.WriteComparable(h, v.Int())
+	case v.CanUint():
+		maphash.WriteComparable(h, v.Uint())
+	}
+}
+
+// Each state of each transcript has a forecast, which writes nothing into it, and agrees with its health where that looks as far.
 func TestInEveryState(t *testing.T) {
 	inputs := regexp.MustCompile(`(?m)^[a-z].*\n(\|.*\n)*`)
-	further := regexp.MustCompile(`has no lease|would keep the vote|still on timeline`)
+	further := regexp.MustCompile(`has no lease|still on timeline`)
+	var hash maphash.Hash
+	sum := func(v witness.View) uint64 {
+		hash.Reset()
+		memory(&hash, reflect.ValueOf(v), map[[2]any]bool{})
+		return hash.Sum64()
+	}
 	for _, file := range must.Get(filepath.Glob("../../testdata/*.txt"))(t) {
 		sc := scenario.New(t)
 		for _, input := range inputs.FindAllString(string(must.Read(t, file)), -1) {
 			sc.Run(input)
 			v := sc.View()
+			before := sum(v)
 			for name, c := range v.State.Clusters() {
 				f, h := forecast.Of(v, c, nil), v.Health(name)
 				judged := h.Word.OK() || h.Word == health.Unprotected && h.Cause != health.CauseUnchecked
@@ -136,6 +191,7 @@ func TestInEveryState(t *testing.T) {
 					t.Errorf("%s after %s%s\n%s", file, input, h.Why, f.Sentence)
 				}
 			}
+			must.Equal(t, sum(v), before, file, input)
 		}
 	}
 }

@@ -219,9 +219,6 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 func (t *trial) loseNode() {
 	nodes := corosync.Of(t.was).Connected()
 	i := slices.IndexFunc(nodes, func(n *corosync.QuorumNode) bool { return corosync.NodeName(t.was.Spec, n.ID) == t.member })
-	if i < 0 {
-		i = 0
-	}
 	gone, beat := nodes[i], nodes[i].Session.Heartbeat
 	t.signs = []sign{{corosync.PeerLimit(beat) - time.Duration(beat)*time.Millisecond/2, func() {
 		t.apply(corosync.QnetdExpire{Term: t.State.Term, Items: []corosync.QnetdRef{{Cluster: t.was.Name, Node: gone.ID, Index: gone.Session.Index}}})
