@@ -97,7 +97,7 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 		out.Attention = append(out.Attention, *c)
 	}
 	out.Alerts, out.AlertsTotal = openAlerts(v.State, sees)
-	out.Gates = gates(v, sees)
+	out.Gates = gates(ctx, v, sees)
 	out.Running, out.RunningTotal = running(v.State, all.changing, sees)
 
 	out.Services = []Service{}

@@ -2,10 +2,12 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/alert"
 	"quorate/witness/cluster"
 	"quorate/witness/escape"
@@ -44,11 +46,12 @@ type Gate struct {
 	By        string   `json:"by" doc:"who has asked, and cannot agree"`
 	Clusters  []string `json:"clusters"`
 	Left      float64  `json:"left" doc:"seconds after which it is closed"`
+	MayAgree  bool     `json:"may_agree" doc:"the reader's approval would be taken; while nobody is declared, that depends on the name that is given"`
 }
 
 // gates has no line break or other control character in what a person shall agree to, as [toAgreeTo].
-func gates(v witness.View, sees func(cluster, host string) bool) []Gate {
-	s, out := v.State, []Gate{}
+func gates(ctx context.Context, v witness.View, sees func(cluster, host string) bool) []Gate {
+	s, who, out := v.State, callerOf(ctx).who, []Gate{}
 	for _, e := range s.OpenExecutions() {
 		for _, id := range e.OpenGates() {
 			if id == recovery.AlarmGate || !seesAll(sees, e.Clusters()) { // that one is opened by acknowledging an alert
@@ -58,7 +61,7 @@ func gates(v witness.View, sees func(cluster, host string) bool) []Gate {
 			text := fmt.Sprintf("%s waits at gate %s%s%s", executionName(e), id, words.Either(step.Text == "", "", " ("+step.Text+")"), words.Because(e.Who.Reason))
 			out = append(out, Gate{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
-				Left: seconds(max(step.Began+step.Limit()-v.Now-s.Leaderless, 0)),
+				Left: seconds(max(step.Began+step.Limit()-v.Now-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
 			})
 		}
 	}
@@ -71,6 +74,7 @@ func gates(v witness.View, sees func(cluster, host string) bool) []Gate {
 		if name := cmp.Or(r.Cluster, s.Placed[r.Host].Cluster); name != "" && sees(name, "") {
 			g.Clusters = []string{name}
 		}
+		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.SamePerson(r, &cluster.Approve{By: who.Name, Principal: who.Name})
 		out = append(out, g)
 	}
 	return out

@@ -70,6 +70,22 @@ func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
 	must.Equal(t, fmt.Sprint(now.Words, now.AttentionTotal), "map[down:1] 1")
 }
 
+func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
+	d, _ := guarded(t)
+	d.mem.Configure(t, func(cfg *witness.Config) {
+		cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
+		cfg.Plans = []recovery.PlanSpec{{Name: "gated", Clusters: []string{"demo"}, Steps: []recovery.StepSpec{{ID: "ask", Kind: recovery.StepApprove, Approvers: []string{"approver"}}}}}
+	})
+	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"smoke"}`, "Who", "fencer")
+	started, _ := d.call("POST", "/v1/plans/gated/executions", `{"reason":"patches"}`, "Who", "admin")
+	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	d.apply(d.mem.View().Recovery(time.Now()).Due()...)
+	for who, offered := range map[string]string{"approver": "true true [ask]", "admin": "false true []", "viewer": "false false []"} {
+		gates, one := d.overview(who, "").Gates, want[httpapi.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
+		must.Equal(t, fmt.Sprint(gates[0].MayAgree, gates[1].MayAgree, one.MayAgree), offered, who)
+	}
+}
+
 func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
 	d, _ := guarded(t)
 	d.crowd()

@@ -18,6 +18,7 @@ type ExecutionBody struct {
 	Meta
 	Execution *recovery.Execution `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
 	Waiting   map[string]string   `json:"waiting,omitempty" doc:"by step: what it waits for"`
+	MayAgree  []string            `json:"may_agree,omitempty" doc:"of a read: the gates that would take the reader's approval now"`
 	Kept      bool                `json:"kept,omitempty" doc:"of an abort: there is no leader; this witness lets clients through by itself, and commits the abort when there is one"`
 	Forecasts []recovery.Forecast `json:"forecasts,omitempty" doc:"of a dry run, by cluster"`
 	Before    []time.Duration     `json:"before,omitempty" doc:"of a dry run: nanoseconds that the last three executions of the plan took without the time of people, the newest first"`
@@ -51,7 +52,20 @@ func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionI
 	if err != nil {
 		return ExecutionBody{}, err
 	}
-	return a.executionBody(s, e), nil
+	out := a.executionBody(s, e)
+	out.MayAgree = only(e.OpenGates(), func(id string) bool { return mayAgree(ctx, s, e, e.Step(id)) })
+	return out, nil
+}
+
+// mayAgree says whether an open gate would take the caller's approval, by the rules that would judge it.
+func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate *recovery.Step) bool {
+	who := callerOf(ctx).who
+	if who.Open {
+		return gate.ID != recovery.AlarmGate
+	}
+	c := recovery.Answer{Roles: s.RolesFor(who, access.MayApprove, e.Clusters())}
+	c.Approval.Who = entry.Attribution{Principal: who.Name, By: cmp.Or(who.For, who.Name), Reason: "any"}
+	return len(c.Roles) > 0 && s.Objection(e, gate, c, s.Elapsed()) == nil
 }
 
 // ExecutionsBody has the executions that are kept.

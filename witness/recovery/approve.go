@@ -51,32 +51,10 @@ func (tx Tx) answer(c Answer) {
 	if e == nil {
 		return
 	}
-	a, people := c.Approval, tx.State.clusters
-	same := func(who entry.Attribution, person string) bool {
-		return people.SamePerson(&cluster.Request{By: who.By, Principal: who.Principal, For: person}, &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, For: a.For})
-	}
-	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
-	case s.Kind != StepApprove:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "step %s of execution %d is no gate", s.ID, e.ID)
-	case s.ID == AlarmGate:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "execution %d is a drill of the pager: acknowledge its alert as you would a real one, `witnessctl alert ack ID`", e.ID)
-	case strings.TrimSpace(a.Who.By) == "" || strings.TrimSpace(a.Who.Reason) == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "say who answers (--by), and why (--reason)")
-	case a.Deny:
-	case gone != nil:
-		tx.Err = gone
-	case tx.now() > s.Began+s.Limit():
-		tx.Err = entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
-	case same(e.Who, e.For):
-		tx.Err = entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree", e.Who, e.ID)
-	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
-		tx.Err = entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", words.Short(a.Who.String()), s.ID, s.Count)
-	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
-		tx.Err = entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, words.Some(s.Approvers[:s.Asked], 10), words.Short(a.Who.String()))
-	}
-	if tx.Err != nil {
+	if tx.Err = tx.State.Objection(e, s, c, tx.now()); tx.Err != nil {
 		return
 	}
+	a := c.Approval
 	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), words.Short(a.For), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
 	text := fmt.Sprintf("%s %s: %s%s", a.Who, words.Either(a.Deny, "denies it", "agrees"), a.Who.Reason, words.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]"))
@@ -86,6 +64,34 @@ func (tx Tx) answer(c Answer) {
 		tx.event(e, s, "approved", entry.LevelInfo, "gate.approval", fmt.Sprintf("has %d of %d approvals: %s", len(s.Approvals), s.Count, text))
 	}
 	tx.settle(e)
+}
+
+// Objection says why a running step of an execution would not take an answer at a time, or is nil.
+func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry.Error {
+	a, people := c.Approval, b.clusters
+	same := func(who entry.Attribution, person string) bool {
+		return people.SamePerson(&cluster.Request{By: who.By, Principal: who.Principal, For: person}, &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, For: a.For})
+	}
+	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
+	case s.Kind != StepApprove:
+		return entry.Errorf(entry.CodeInvalid, "step %s of execution %d is no gate", s.ID, e.ID)
+	case s.ID == AlarmGate:
+		return entry.Errorf(entry.CodeInvalid, "execution %d is a drill of the pager: acknowledge its alert as you would a real one, `witnessctl alert ack ID`", e.ID)
+	case strings.TrimSpace(a.Who.By) == "" || strings.TrimSpace(a.Who.Reason) == "":
+		return entry.Errorf(entry.CodeInvalid, "say who answers (--by), and why (--reason)")
+	case a.Deny:
+	case gone != nil:
+		return gone
+	case now > s.Began+s.Limit():
+		return entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
+	case same(e.Who, e.For):
+		return entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree", e.Who, e.ID)
+	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
+		return entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", words.Short(a.Who.String()), s.ID, s.Count)
+	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
+		return entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, words.Some(s.Approvers[:s.Asked], 10), words.Short(a.Who.String()))
+	}
+	return nil
 }
 
 // AlarmGate is the id of the gate at which a drill of the pager waits until its test alert is acknowledged. No declared id has a colon.

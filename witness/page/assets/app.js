@@ -1,6 +1,6 @@
 // The frame around every screen: where the visitor is, who they are, and how far this witness can be believed.
 import { render } from './lib/preact.js'
-import { useLayoutEffect, useReducer } from './lib/hooks.js'
+import { useErrorBoundary, useLayoutEffect, useReducer } from './lib/hooks.js'
 import { Dialog } from './action.js'
 import { Cluster, Drawing } from './cluster.js'
 import { Alert, Now } from './now.js'
@@ -49,6 +49,13 @@ function Visitor() {
     ${!open && way != 'certificate' && html`<button type="button" onClick=${leave}>Sign out</button>`}`
 }
 
+// Guarded takes a screen away that cannot be drawn, which would otherwise stand still and look like now.
+function Guarded({ children }) {
+  const [fault] = useErrorBoundary(console.error)
+  return !fault ? children : html`<${Title} text="This screen has failed" />
+    <p role="alert">Reload the page: the witness may have another version by now. If that does not help, ask <code>witnessctl</code>, and report this as a fault of Quorate: ${String(fault)}</p>`
+}
+
 const toContent = () => document.querySelector('h1')?.focus()
 let shown // the screen of the last drawing
 
@@ -67,10 +74,10 @@ function App() {
       ${inside && html`<nav aria-label="Screens">${screens.filter(s => s.name && (!s.all || may('read'))).map(s =>
         html`<a href=${'#' + s.to} aria-current=${s == screen ? 'page' : null}>${s.name}</a>`)}</nav><${Visitor} />`}
     </header>
-    <main class=${!inside && 'narrow'}>
+    <main class=${!inside ? 'narrow' : known.lost && 'stale'}>
       <${Banner} />
       <div role="status" class=${known.news ? 'banner busy' : 'unseen'}>${known.news}</div>
-      ${inside ? html`<${screen.show} key=${path} names=${path.match(screen.path).slice(1)} params=${params} />` : known.session && html`<${SignIn} params=${params} />`}
+      ${inside ? html`<${Guarded} key=${path}><${screen.show} names=${path.match(screen.path).slice(1)} params=${params} /><//>` : known.session && html`<${SignIn} params=${params} />`}
       ${inside && known.dialog && html`<${Dialog} order=${known.dialog} />`}
     </main>`
 }

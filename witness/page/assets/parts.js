@@ -32,7 +32,9 @@ export const Command = ({ on, children }) => html`<code class="command" data-on=
 
 // Title begins a screen, and names the tab.
 export function Title({ text, word, children }) {
-  useLayoutEffect(() => { document.title = [word, text, 'Quorate'].filter(Boolean).join(' · ') }, [text, word])
+  // A tab that nobody sees has no stream, and must not go on saying that all is well.
+  const title = [!document.hidden && (known.lost ? 'no answer' : word), text, 'Quorate'].filter(Boolean).join(' · ')
+  useLayoutEffect(() => { document.title = title }, [title])
   return html`<div class="row"><h1 tabindex="-1">${text}</h1><span class="lead" role="status">${word && mark(word)}</span>${children}</div>`
 }
 

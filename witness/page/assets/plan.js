@@ -3,12 +3,11 @@ import { action, simple } from './action.js'
 import { amount, clusterLink, html, joined, link, mark, moment, nanos, Section, shell, Table, Title } from './parts.js'
 import { can, got, known, may, url, useLive } from './witness.js'
 
-// gateActions are for a second person: not for who asked, nor for who has agreed already.
-export function gateActions({ execution, request, step, text, by, clusters, approved_by }) {
-  const second = can('approve', ...clusters) && (known.session.open || ![by, ...approved_by ?? []].includes(known.session.name))
+// Any approver may deny. Whether a gate takes their yes, the witness says: it may want another person, or certain ones.
+export function gateActions({ execution, request, step, text, clusters, may_agree }) {
   return ['Approve', 'Deny'].map(label => {
     const verb = label.toLowerCase()
-    return action(second, label, !execution ? simple(`${label} request ${request}`, text, `/v1/requests/${request}/${verb}`, 'fence', verb, request) : {
+    return action(can('approve', ...clusters) && (may_agree || label == 'Deny'), label, !execution ? simple(`${label} request ${request}`, text, `/v1/requests/${request}/${verb}`, 'fence', verb, request) : {
       title: `${label} gate ${step} of execution ${execution}`, text, command: () => ['execution', verb, execution, '--step', step],
       async send(_, post) { await post(`/v1/executions/${execution}/${verb}`, { step }) },
     })
@@ -19,7 +18,7 @@ export function executionActions(e, clusters) {
   const { id } = e, allowed = can('switchover', ...clusters), path = '/v1/executions/' + id, running = e.state == 'running'
   const order = (label, text) => simple(`${label} execution ${id}`, text, `${path}/${label.toLowerCase()}`, 'execution', label.toLowerCase(), id)
   return [
-    action(allowed && running && !e.paused, 'Pause', order('Pause', 'Steps that run go on to their end, and clients are not left waiting. Then no further step begins.')),
+    action(allowed && running && !e.paused, 'Pause', order('Pause', 'Steps that run go on to their end. If clients are held back already, the move still happens: only an abort stops that. After an hour of pauses it is aborted.')),
     action(allowed && running && e.paused, 'Resume', order('Resume', 'The next steps begin.')),
     // A witness takes this one without a quorum, too: that is when it is needed most.
     action(may('switchover', ...clusters) && !known.lost && running, 'Abort', {

@@ -86,6 +86,11 @@ function step(s, waiting) {
   }
 }
 
+const pause = p => ({
+  name: 'pause', tone: 'warn', text: `by ${person(p)}`, from: p.began, to: p.ended || Math.max(p.began, known.pulse.now),
+  reason: facts({ Began: moment(p.wall), 'Resumed by': p.resumed_by, 'Aborted in': !p.ended && nanos(Math.max(0, p.until - known.pulse.now)) }),
+})
+
 const measures = m => m && {
   'Recovery time': m.recovery_time && `${nanos(m.recovery_time)} ± ${nanos(m.resolution)}`,
   Loss: m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${nanos(m.loss.time)}`,
@@ -99,13 +104,13 @@ function worst(steps, cluster) {
 }
 
 export function Execution({ names: [id] }) {
-  const { one } = useLive({ one: '/v1/executions/' + id }), { execution: e, waiting } = got(one) ?? {}
+  const { one } = useLive({ one: '/v1/executions/' + id }), { execution: e, waiting, may_agree } = got(one) ?? {}
   const clusters = e?.aims?.map(a => a.cluster) ?? [], measured = aim => worst(e.steps, aim.cluster)
   return html`
     <${Title} text=${e ? `Execution ${id} of ${named(e)}` : `Execution ${id}`} word=${e && stateOf(e)} />
     ${e?.steps.filter(s => s.kind == 'approve' && s.state == 'running').map(s => html`<section key=${s.id} class="toned warn">
       <h2>Gate ${s.id} waits for an approval</h2><p class="lead">${s.text}</p><p>${waiting?.[s.id]}</p>
-      <div class="row">${gateActions({ execution: id, step: s.id, text: s.text, by: e.who.principal, clusters, approved_by: s.approvals?.map(a => a.who.principal) })}</div>
+      <div class="row">${gateActions({ execution: id, step: s.id, text: s.text, clusters, may_agree: may_agree?.includes(s.id) })}</div>
     </section>`)}
     ${e?.why && html`<section class="toned ${toneOf(e.state)}"><h2>Why it did not complete</h2><p class="lead">${e.why}</p><p>${e.way_out}</p></section>`}
     <${Section} title="Steps" of=${one} command=${shell('execution', 'show', id, '--follow')}>${() => html`
@@ -114,7 +119,7 @@ export function Execution({ names: [id] }) {
         'Paused by': stateOf(e) == 'paused' && person(e.paused), 'Way back of': e.back_of && link('#/executions/' + e.back_of, `execution ${e.back_of}`),
       })}
       <div class="row">${executionActions(e, clusters)}${e.ended && may('read') && report(id)}</div>
-      ${bars(e.steps.map(s => step(s, waiting)))}
+      ${bars([...e.steps.map(s => step(s, waiting)), ...[...e.pauses ?? [], e.paused].filter(Boolean).map(pause)])}
       ${e.gates?.length > 0 && html`<details><summary>The rules by which it could start</summary>${rules(e.gates)}</details>`}`}<//>
     ${clusters.length > 0 && html`<section><h2>Objectives, and what was measured</h2><${Table} rows=${e.aims} columns=${{
       Cluster: a => clusterLink(a.cluster), Primary: a => a.to && `${a.from || '?'} → ${a.to}`,

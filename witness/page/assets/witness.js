@@ -74,6 +74,7 @@ export function useLive(reads) {
     }
     const open = () => {
       close()
+      known.redraw()
       if (document.hidden) return
       source = new EventSource(stream)
       source.onerror = again
