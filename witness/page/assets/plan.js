@@ -31,7 +31,7 @@ export function executionActions(e, clusters) {
   ]
 }
 
-// startPlan shows a dry run, and starts exactly that: if the plan or a holder has changed meanwhile, the witness refuses.
+// startPlan shows a dry run, and starts that: if the plan or a holder has changed meanwhile, the witness refuses.
 // The key makes one execution of a request that is sent twice.
 export const startPlan = (allowed, label, title, path, command, targets) => action(allowed, label, {
   title, text: 'Clients cannot write for a moment.',
