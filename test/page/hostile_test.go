@@ -59,10 +59,8 @@ zones: [{name: db.test, ns: [{name: ns.db.test, address: 127.0.0.1}], records: '
 witnesses: [{name: w1, uplink: $REGION, hypervisor: $REGION}, {name: w2, uplink: $REGION}]
 plans: [{name: $A, clusters: [$DB], steps: [{id: ask, kind: approve, text: $GATE, approvers: [approver]}]}]
 drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
-	port := ports.Port(t)
 	member := func(member, address string, primary bool) (stop func()) {
-		m := &crowd.Member{Cluster: name, Name: member, Address: address, Port: port, Servers: w.Addrs(lab.EtcdPort), Primary: primary, TTL: 10 * time.Second, LoopWait: time.Second}
-		return must.Run(t, func(ctx context.Context) error { err := crowd.Serve(ctx, address, port); m.Run(ctx); return err })
+		return work(t, w, &crowd.Member{Cluster: name, Name: member, Address: address, Primary: primary, TTL: 10 * time.Second})
 	}
 	kill := member(long("a"), a, true)
 	b := browse(t, w.Client, profile{})
@@ -118,4 +116,14 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	b.signIn(w.Token)
 	b.wait("Sign out")
 	look("/access", shown("token"))
+}
+
+// work plays a member of Patroni, until the test ends or it is stopped.
+func work(t *testing.T, w *lab.Trio, m *crowd.Member) (stop func()) {
+	m.Port, m.Servers, m.LoopWait = ports.Port(t), w.Addrs(lab.EtcdPort), time.Second
+	return must.Run(t, func(ctx context.Context) error {
+		err := crowd.Serve(ctx, m.Address, m.Port)
+		m.Run(ctx)
+		return err
+	})
 }

@@ -3,7 +3,6 @@
 package page
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"quorate/test/crowd"
 	"quorate/test/lab"
 	"quorate/test/must"
-	"quorate/test/ports"
 )
 
 // stopwatch runs before the page's own scripts. Its list is on the screen with the frame that follows its making.
@@ -25,7 +23,8 @@ const stopwatch = `window.times = Promise.all([
 	}).observe(document, {subtree: true, childList: true})),
 ])`
 
-// TestThousandClusters has 2,000 members at work, the sample only two. Times are printed, not asserted.
+// TestThousandClusters has members in one of them: test/growth has viewers beside 2,000, which with a browser are too much for a
+// busy machine. Times are printed, not asserted.
 func TestThousandClusters(t *testing.T) {
 	const clusters = 1000
 	loads := 21
@@ -34,17 +33,9 @@ func TestThousandClusters(t *testing.T) {
 		loads = 1
 	}
 	w := lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`})
-	cfg := crowd.Config(clusters, w.Nodes[0].Host.IP())
-	w.Apply(t, string(must.Get(json.Marshal(cfg))(t)))
-	port := ports.Port(t)
-	for i, h := range cfg.Hosts {
-		c := cfg.Clusters[i/2]
-		if !full && c.Name != "c777" { // on a busy machine their calls time out, and coming again they take it from all other laboratories
-			continue
-		}
-		m := &crowd.Member{Cluster: c.Name, Name: c.Members[i%2].Name, Primary: i%2 == 0, Address: h.Addresses[0], Port: port, Servers: w.Addrs(lab.EtcdPort), TTL: time.Hour, LoopWait: 10 * time.Second}
-		must.Run(t, func(ctx context.Context) error { err := crowd.Serve(ctx, m.Address, port); m.Run(ctx); return err })
-		time.Sleep(5 * time.Millisecond)
+	w.Apply(t, string(must.Get(json.Marshal(crowd.Config(clusters, w.Nodes[0].Host.IP())))(t)))
+	for i, name := range []string{"a", "b"} {
+		work(t, w, &crowd.Member{Cluster: crowd.Name(777), Name: name, Primary: i == 0, Address: crowd.Address(777, i), TTL: time.Hour})
 	}
 	b := browse(t, w.Client, profile{})
 	page := w.Others(w.WaitLeader(t))[0].URL()
