@@ -62,7 +62,7 @@ func (r *callsRig) httpDoor() door {
 		d[pattern] = func(who string) bool {
 			code, text := r.first(who, method, r.url(r.http[0])+path, body)
 			secret := map[string]string{"owner": "pay", "staff": "pay", "agent": "pay", "other": "crm1", "other-staff": "crm1", "stranger": "crm1"}[who]
-			if secret != "" && id != "openapi" && id != "audit-keys" && strings.Contains(text, secret) && !strings.Contains(path+body, secret) { // base64 can spell anything
+			if secret != "" && id != "openapi" && id != "audit-keys" && id != "epoch-token" && strings.Contains(text, secret) && !strings.Contains(path+body, secret) { // base64 can spell anything
 				r.t.Errorf("%s tells %s of %s: %s", pattern, who, secret, text)
 			}
 			if code == http.StatusTooManyRequests || code == http.StatusInternalServerError {
@@ -79,6 +79,7 @@ func (r *callsRig) httpDoor() door {
 func (r *callsRig) first(who, method, url, body string) (int, string) {
 	req := must.Get(http.NewRequest(method, url, strings.NewReader(body)))(r.t)
 	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set(httpapi.HeaderRequestID, "1") // a problem repeats it, and one in 1,400 random ones spells "pay"
 	res := must.Get(r.who[who].client.Do(req))(r.t)
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusOK && (strings.HasSuffix(url, "/v3/watch") || strings.Contains(res.Header.Get("Content-Type"), "event-stream")) {
