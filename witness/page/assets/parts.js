@@ -2,7 +2,7 @@
 import { h } from './lib/preact.js'
 import { useLayoutEffect } from './lib/hooks.js'
 import htm from './lib/htm.js'
-import { got, known, url } from './witness.js'
+import { got, known, tame, url } from './witness.js'
 
 export const html = htm.bind(h)
 
@@ -25,8 +25,9 @@ export const link = (to, text) => html`<a href=${to}>${text}</a>`
 export const clusterLink = name => link(url`#/clusters/${name}`, name)
 export const joined = items => items?.flatMap((item, i) => i ? [', ', item] : [item])
 
-// shell quotes the words of a command for a POSIX shell, and leaves out those that are absent.
-const quote = word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${String(word).replaceAll("'", `'\\''`)}'`
+// shell quotes the words of a command for a POSIX shell, and leaves out those that are absent. A word may come from the address
+// of a link, and a terminal that it is pasted into obeys ^C between quotes too.
+const quote = word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${tame(String(word)).replaceAll("'", `'\\''`)}'`
 export const shell = (...words) => ['witnessctl', ...words.flat().filter(Boolean)].map(quote).join(' ')
 export const Command = ({ on, children }) => html`<code class="command" data-on=${on}>${children}</code>`
 

@@ -11,7 +11,8 @@ export function learn(news) {
 
 // The policy keeps text from becoming markup. These characters could still turn a sentence around, or hide a part of it.
 const obeyed = /[\0-\x08\x0b-\x1f\x7f-\x9f\p{Bidi_Control}\p{Zl}\p{Zp}]/gu
-const parse = json => JSON.parse(json, (_, v) => typeof v == 'string' ? v.replace(obeyed, '\ufffd') : v)
+export const tame = text => text.replace(obeyed, '\ufffd')
+const parse = json => JSON.parse(json, (_, v) => typeof v == 'string' ? tame(v) : v)
 
 // url escapes what is put into a path; query leaves out what is empty.
 export const url = (parts, ...names) => String.raw({ raw: parts }, ...names.map(encodeURIComponent))
