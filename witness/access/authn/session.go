@@ -114,33 +114,33 @@ func (g *Gate) shown(r *http.Request) string {
 	return ""
 }
 
-// open takes only the newest key: an older one may be known to a witness that was removed.
+// open returns the session in a cookie, unless its time is over or it was signed out. It takes only the newest key: an older
+// one may be known to a witness that was removed.
 func (g *Gate) open(cookie string) (s session, ok bool) {
 	if cookie == "" || entry.SealedVersion(cookie) != g.opts.Node.State().KeyVersion() {
 		return s, false
 	}
 	plain, err := g.opts.Sealer.OpenText(g.place(), cookie)
-	return s, err == nil && json.Unmarshal([]byte(plain), &s) == nil
+	if err != nil || json.Unmarshal([]byte(plain), &s) != nil || time.Now().UnixMilli() >= s.Until {
+		return s, false
+	}
+	g.mu.Lock()
+	here := g.signedOut[s.of()] // before the state is read: it moves from here to there
+	g.mu.Unlock()
+	return s, !here.Ends(s.Began) && !g.opts.Node.State().SignedOut(s.of()).Ends(s.Began)
 }
 
 // resume returns whose session a cookie is, as long as it lasts.
 func (g *Gate) resume(cookie, from string) (who access.Who, ok bool) {
 	s, ok := g.open(cookie)
-	if !ok || time.Now().UnixMilli() >= s.Until {
-		return who, false
-	}
-	g.mu.Lock()
-	here := g.signedOut[s.of()] // before the state is read: it moves from here to there
-	g.mu.Unlock()
-	state := g.opts.Node.State()
-	if here.Ends(s.Began) || state.SignedOut(s.of()).Ends(s.Began) {
+	if !ok {
 		return who, false
 	}
 	how := "token"
 	if s.Token != "" {
 		who, ok = g.owner(s.Token, s.Hash)
 	} else {
-		who, ok = g.opts.OIDC.who(s.Login, state)
+		who, ok = g.opts.OIDC.who(s.Login, g.opts.Node.State())
 		how = "oidc"
 	}
 	if !ok {

@@ -162,6 +162,19 @@ func TestSigningOutInALoop(t *testing.T) {
 	})
 }
 
+// Whoever has kept an old cookie may be nobody by now.
+func TestAnEndedSessionWritesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, authn.Options{})
+		out, old := p.signIn(p.anna), p.signIn(p.anna)
+		p.gate.SignOut(http.Header{}, out)
+		p.other.gate.SignOut(http.Header{}, out)
+		time.Sleep(access.SessionLife)
+		p.gate.SignOut(http.Header{}, old)
+		must.Equal(t, len(memlog.Commands[access.SignOut](p.node)), 1)
+	})
+}
+
 func TestCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, authn.Options{Advertise: "https://proxy.example"})
