@@ -119,13 +119,17 @@ func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, 
 	})
 }
 
-// csrf returns somebody's token against forgery. That of a session holds wherever the session does, any other at this
-// witness until it ends.
+// csrf returns somebody's token against forgery. That of a certificate holds at this witness until it ends; the others hold at
+// each, for a balancer may stand before them.
 func (a *API) csrf(who access.Who) string {
-	if who.Session != "" {
+	secret := a.secret
+	switch {
+	case who.Session != "":
 		return who.Session
+	case who.Way == "": // whoever reaches a witness is given this one
+		secret = fmt.Sprint(a.b.State().ClusterID)
 	}
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(who.Name+" "+a.secret)))
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(who.Name+" "+secret)))
 }
 
 // admitBrowser refuses what another page may have made a browser send: with its cookie, its certificate, or just from its

@@ -67,6 +67,14 @@ func TestSession(t *testing.T) {
 	has(t, d.expect(401, "GET", "/v1/status", "", "Cookie", cookie), "sign in again")
 }
 
+// A balancer may send each request of a browser to another witness.
+func TestBrowserBehindABalancer(t *testing.T) {
+	d := newDemo(t)
+	csrf := want[httpapi.SessionBody](d, 200, "GET", "/v1/session", "").CSRF
+	d.serve(httpapi.Options{})
+	d.expect(200, "POST", "http://127.0.0.1/v1/config/validate", "sites: []", "Origin", "http://127.0.0.1", httpapi.HeaderCSRF, csrf)
+}
+
 func TestBrowserWithCertificate(t *testing.T) {
 	d, _ := gated(t)
 	api, cert := d.api, &x509.Certificate{Subject: pkix.Name{CommonName: "operator"}, NotAfter: time.Now().Add(time.Hour)}
