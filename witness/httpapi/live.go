@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"hash/maphash"
 	"net/http"
 	"net/url"
 	"path"
@@ -47,7 +48,7 @@ type liveRead struct {
 
 	status int
 	tag    string
-	rest   []byte
+	sum    uint64 // of the answer with its clocks, which may be megabytes
 	sent   time.Time
 }
 
@@ -90,30 +91,26 @@ func (a *API) keepLive(w http.ResponseWriter, r *http.Request, all []*liveRead) 
 	a.watchers.Add(1)
 	defer a.watchers.Add(-1)
 	ctx, pulsed := r.Context(), time.Time{}
+	send := func(ev LiveEvent) bool {
+		pulsed = time.Now()
+		ev.Meta, ev.Now, ev.Wall = a.meta(a.b.State()), a.b.ElapsedAt(pulsed), pulsed.UnixMilli()
+		raw, err := json.Marshal(ev)
+		if err == nil {
+			_, err = fmt.Fprintf(w, "data: %s\n\n", raw)
+		}
+		return err == nil
+	}
 	for ctx.Err() == nil && !a.over(ctx, a.b.State()) {
 		changed, began := a.b.Changed(), time.Now()
-		var news []LiveEvent
-		for _, read := range all {
-			if body := a.look(r, read); body != nil {
-				news = append(news, LiveEvent{Read: read.asked, Status: read.status, Body: body})
-			}
-		}
-		rest := min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 3*lookEvery)
-		if len(news) == 0 && time.Since(pulsed) >= lookEvery {
-			news = []LiveEvent{{}}
-		}
-		for _, ev := range news {
-			pulsed = time.Now()
-			ev.Meta, ev.Now, ev.Wall = a.meta(a.b.State()), a.b.ElapsedAt(pulsed), pulsed.UnixMilli()
-			raw, err := json.Marshal(ev)
-			if err != nil {
+		for _, read := range all { // one answer at a time is in memory, however slow the client
+			if body := a.look(r, read); body != nil && !send(LiveEvent{Read: read.asked, Status: read.status, Body: body}) {
 				return
 			}
-			fmt.Fprintf(w, "data: %s\n\n", raw) // a client that is gone is noticed below
 		}
-		if http.NewResponseController(w).Flush() != nil {
+		if time.Since(pulsed) >= lookEvery && !send(LiveEvent{}) || http.NewResponseController(w).Flush() != nil {
 			return
 		}
+		rest := min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 3*lookEvery)
 		awaitChange(ctx, changed, max(rest, liveRest))
 	}
 }
@@ -124,16 +121,24 @@ func (a *API) look(r *http.Request, read *liveRead) any {
 		return nil
 	}
 	ans, c := &answer{header: http.Header{}}, *callerOf(r.Context())
+	var err error
+	if a.opts.Access != nil { // in a budget apart: open pages must not use up that of their person's orders
+		err = a.opts.Access.Admit(c.who, c.address, c.op.id)
+	}
 	c.op, c.header = read.op, ans.header
 	r = r.WithContext(context.WithValue(r.Context(), callerKey{}, &c))
 	r.URL, r.Header = read.url, http.Header{}
-	a.mux.ServeHTTP(ans, r)
+	if err != nil {
+		a.refuse(ans, r, err)
+	} else {
+		a.mux.ServeHTTP(ans, r)
+	}
 
-	tag, rest := ans.header.Get("ETag"), ans.rest[max(0, bytes.Index(ans.rest, []byte(restBegins))):]
-	if ans.status == read.status && tag == read.tag && (time.Since(read.sent) < liveClocks || bytes.Equal(rest, read.rest)) {
+	tag, sum := ans.header.Get("ETag"), maphash.Bytes(a.told.seed, ans.rest[max(0, bytes.Index(ans.rest, []byte(restBegins))):])
+	if ans.status == read.status && tag == read.tag && (time.Since(read.sent) < liveClocks || sum == read.sum) {
 		return nil
 	}
-	read.status, read.tag, read.rest, read.sent = ans.status, tag, rest, time.Now()
+	read.status, read.tag, read.sum, read.sent = ans.status, tag, sum, time.Now()
 	if strings.Contains(ans.header.Get("Content-Type"), "json") {
 		return json.RawMessage(ans.rest)
 	}

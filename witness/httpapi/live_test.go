@@ -3,12 +3,14 @@ package httpapi_test
 import (
 	"bufio"
 	"encoding/json"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
 	"testing"
 
 	"quorate/test/must"
+	"quorate/witness/access/authn"
 	"quorate/witness/httpapi"
 	"quorate/witness/page"
 )
@@ -47,9 +49,25 @@ func TestLiveSendsEachAnswerAndThenItsChanges(t *testing.T) {
 
 func TestLiveTakesPlainReadsOnly(t *testing.T) {
 	d := newDemo(t)
-	for _, read := range []string{"/metrics", "/v1/live?read=/v1/status", "/v1/events/stream", "/v1/events?follow=1", "/v1/status?index=1", "/v1/../metrics", "/v1/backup/", "/v1/leader", "http://other/v1/status"} {
+	for _, read := range []string{"/metrics", "/v1/live?read=/v1/status", "/v1/events/stream", "/v1/events?follow=1", "/v1/status?index=1", "/v1/../metrics", "/v1/backup/", "/v1/leader", "/v1/session/callback", "/v1/session/provider", "http://other/v1/status"} {
 		must.Contain(t, d.expect(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""), "name the path of a read")
 	}
+}
+
+func TestLiveAsksInItsCallersName(t *testing.T) {
+	d, _ := guarded(t)
+	_, status := d.live([]string{"Who", "bot"}, "/v1/access")("/v1/access")
+	must.Equal(t, status, http.StatusForbidden)
+}
+
+// A stream is no way around the budget of requests, and leaves that for orders alone.
+func TestLiveHasABudget(t *testing.T) {
+	d, token := gated(t)
+	d.serve(httpapi.Options{Access: authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: slog.New(slog.DiscardHandler), Rate: 0.001, Burst: 2})})
+	as := []string{"Authorization", "Bearer " + token}
+	_, status := d.live(as, "/v1/status", "/v1/members", "/v1/clusters")("/v1/clusters")
+	must.Equal(t, status, http.StatusTooManyRequests)
+	d.expect(200, "POST", "/v1/clusters/demo/prepare", prepare, as...)
 }
 
 func TestThePageIsServedUnderItsPolicy(t *testing.T) {

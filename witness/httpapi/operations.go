@@ -214,8 +214,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: plain(a.readyz)},
 			{id: "problem", route: "GET /problems/{code}", open: true, free: true, serve: plain(a.explainProblem)},
 			{id: "metrics", route: "GET /metrics", may: access.MayRead, serve: plain(a.metrics)},
-			{id: "to-provider", route: "GET /v1/session/provider", open: true, serve: a.navigate(Sessions.ToProvider)},
-			{id: "from-provider", route: "GET /v1/session/callback", open: true, serve: a.navigate(Sessions.FromProvider)},
+			{id: "to-provider", route: "GET /v1/session/provider", open: true, live: true, serve: a.navigate(Sessions.ToProvider)},
+			{id: "from-provider", route: "GET /v1/session/callback", open: true, live: true, serve: a.navigate(Sessions.FromProvider)},
 		},
 	}
 }
