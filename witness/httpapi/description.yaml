@@ -68,7 +68,7 @@ document:
         summary: Send a browser to the identity provider, to sign in
         parameters: [{name: to, in: query, schema: {type: string}, description: "Where on the page it goes on, such as #/clusters/shop."}]
         responses: &onwards
-          "303": {description: "Where the browser goes next; after a failure that is the page, which says why.", headers: {Location: {schema: {type: string}}}}
+          "303": {description: "Where the browser goes next; after a failure that is the page, which says why.", headers: {Location: {schema: {type: string}}, Set-Cookie: {schema: {type: string}}, Referrer-Policy: {schema: {type: string}}}}
           "404": {$ref: "#/components/responses/NotFound"}
           "429": {$ref: "#/components/responses/Exhausted"}
     /v1/session/callback:
@@ -209,6 +209,10 @@ operations:
     responses:
       "200": *events
       "204": {description: "It is over, and nothing is left to send."}
+  sign-in: &session
+    responses:
+      "200": {headers: {Set-Cookie: {description: "Sets the cookie of the session, or clears it.", schema: {type: string}}}}
+  sign-out: *session
   show-zone:
     responses:
       "200": {description: "The zone as RFC 1035 text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
