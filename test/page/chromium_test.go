@@ -65,6 +65,7 @@ func browse(t *testing.T, on *lab.Host, p profile) *browser {
 	}
 	b, answers := &browser{t: t, orders: pipe("orders"), answers: make(chan message, 16)}, pipe("answers")
 	process := on.Spawn(t, lab.Command{Name: "chromium", Dir: home, Env: []string{"HOME=" + home, "TMPDIR=" + home, "TZ=UTC"}, Argv: []string{
+		"setpriv", "--bounding-set=-sys_nice", // as root it would put its threads before all witnesses on the machine
 		"sh", "-c", `exec chromium "$@" 3<orders 4>answers`, "sh", "--remote-debugging-pipe", "--user-data-dir=profile", "--headless",
 		"--no-sandbox", // the laboratory runs as root
 		"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",

@@ -4,6 +4,7 @@ package page
 
 import (
 	"context"
+	"encoding/json"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -62,6 +63,7 @@ func TestPatroni(t *testing.T) {
 		o.picture("phone", phone)
 	})
 	o.plan(o.copy, func() { o.inspect("gate") })
+	o.others()
 	o.calm()
 	o.failover()
 	must.Contain(t, o.recorded(), "Under way") // it was never loaded again
@@ -179,6 +181,39 @@ func (o *office) plan(give func(button, reason string), seen func()) {
 	o.become(o.w.Token)
 	give("Abort", "The patch is late")
 	o.wait("Why it did not complete", "aborted", "The patch is late")
+}
+
+// others gives the orders that are left.
+func (o *office) others() {
+	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
+	o.use("link", "Drills")
+	o.order("Run plan patch-day", "Another try")
+	o.order("Deny", "Not today")
+	o.wait("Why it did not complete", "Not today")
+
+	o.w.Apply(o.t, "drills: [{name: yearly, kind: dry-run, cluster: demo, every: 300d, warn: 24h}]")
+	o.use("link", "Drills")
+	o.order("Skip drill yearly", "Half of the team is ill")
+	o.wait("skipped")
+
+	var made struct{ Info struct{ ID string } }
+	must.NoError(o.t, json.Unmarshal([]byte(o.w.Ctl(o.t, "token", "new", "bob", "--text", "pasted into a chat", "-o", "json")), &made))
+	o.use("link", "Access")
+	o.order("Revoke token "+made.Info.ID, "It was in a chat")
+	o.waitGone("pasted into a chat")
+
+	if !full { // the drill has moved it twice, and the plan was started by the same dialog
+		return
+	}
+	first := lab.Await(o.t, lab.Bound, "a leader", o.db.Leader)
+	o.visit("/clusters/demo")
+	o.order("Switch over", "New disks")
+	o.wait(first.Name + " → ")
+	o.order("Go back", "They are in")
+	o.wait("Way back of", " → "+first.Name)
+	o.find("link", "Signed report")
+	must.Equal(o.t, lab.Await(o.t, lab.Bound, "a leader", o.db.Leader).Name, first.Name)
+	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
 }
 
 // calm looks at all screens while nothing is wrong.

@@ -30,7 +30,7 @@ func Risks(declared []Device, hosts []Host, powers map[string][]string) map[stri
 		h := &hosts[i]
 		found := h.risks(devices, powers)
 		for _, f := range h.Fence {
-			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !passive[d.Driver] {
+			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !d.Passive() {
 				found = append(found, Risk{"device", f.Device, other, fmt.Sprintf("%s is a fence device of %s too: what it says about one machine would be taken for a proof about the other; give each host a device of its own", f.Device, other)})
 			}
 		}
@@ -41,8 +41,8 @@ func Risks(declared []Device, hosts []Host, powers map[string][]string) map[stri
 	return out
 }
 
-// passive are the drivers of devices that prove nothing, and may be shared.
-var passive = map[string]bool{"manual": true, "watchdog": true}
+// Passive says whether it is a device that switches and proves nothing. Such a one may be shared.
+func (d *Device) Passive() bool { return d.Driver == "manual" || d.Driver == "watchdog" }
 
 // pair is the first two hosts of a device.
 type pair [2]string

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -41,7 +42,7 @@ type PathView struct {
 	Driver string `json:"driver"`
 	Level  int    `json:"level,omitempty"`
 	Proven bool   `json:"proven" doc:"its reading has followed the host, so it is surely its own"`
-	Word   string `json:"word" enum:"proven,unproven,wrong,unreachable,none" doc:"none: the host has no device"`
+	Word   string `json:"word" enum:"proven,unproven,wrong,unreachable,passive,none" doc:"passive: a person or a watchdog, which no witness can switch; none: the host has no device"`
 	Text   string `json:"text"`
 }
 
@@ -124,6 +125,8 @@ func viewPath(v witness.View, name string, step host.FenceStep) PathView {
 	switch {
 	case trust.Wrong != "":
 		out.Word, out.Text = "wrong", trust.Wrong
+	case v.State.Config.Device(step.Device).Passive():
+		out.Word, out.Text = "passive", cmp.Or(append(faults, "no witness can switch it")...)
 	case len(ready) == 0 && len(faults) > 0:
 		out.Word, out.Text = "unreachable", words.Some(faults, 3)
 	case trust.Follows:

@@ -16,8 +16,8 @@ export const simple = (title, text, path, ...command) => ({ title, text, command
 
 export const field = (label, attributes) => html`<label class="field">${label}<input ...${attributes} /></label>`
 
-// A header takes bytes, and the witness reads them as UTF-8.
-const bytes = text => String.fromCharCode(...new TextEncoder().encode(text))
+// A header takes bytes and no controls, and the witness reads it as UTF-8.
+const bytes = text => String.fromCharCode(...new TextEncoder().encode(text.replace(/\p{Cc}/gu, ' ')))
 
 export function Dialog({ order }) {
   const box = useRef(), [form, setForm] = useState({ reason: '' }), [state, setState] = useState({}), [preview, setPreview] = useState()
