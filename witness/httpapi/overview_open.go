@@ -89,6 +89,7 @@ type Activity struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Cluster   string `json:"cluster,omitempty"`
 	Run       uint64 `json:"run,omitempty" doc:"in the history of that cluster"`
+	Paused    bool   `json:"paused,omitempty" doc:"it waits for a person to resume or abort it"`
 	Text      string `json:"text"`
 }
 
@@ -100,7 +101,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 		}
 		if total++; total <= maxListed {
 			over := only(e.Steps, (*recovery.Step).Over)
-			out = append(out, Activity{Execution: e.ID, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), words.Either(e.Paused == nil, e.State, "paused"), len(over), words.Count(len(e.Steps), "step"))})
+			out = append(out, Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), words.Either(e.Paused == nil, e.State, "paused"), len(over), words.Count(len(e.Steps), "step"))})
 		}
 	}
 	for _, c := range changing {

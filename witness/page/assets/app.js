@@ -86,5 +86,10 @@ addEventListener('hashchange', () => { learn({ news: '', dialog: null }); askWho
 await askWho()
 document.body.replaceChildren()
 render(html`<${App} />`, document.body)
-while (!known.session) await new Promise(rested => setTimeout(rested, 1000)).then(askWho)
-if (known.lost) learn({ lost: false })
+// A witness that starts knows nobody until it has read its log, so its "no" is asked again: while it has no quorum, and some
+// times more. Not for ever, since each look with a cookie that has ended counts as a refusal.
+let doubts = 0
+setInterval(() => {
+  if (signedIn() || known.lost || known.session.read_only) doubts = 3
+  if (!signedIn() && !document.hidden && doubts-- > 0) askWho()
+}, 2000)

@@ -40,7 +40,8 @@ export function Cluster({ names: [name] }) {
         <${Section} title="Fence paths" of=${overview} command=${shell('fence', 'test', c.holder_host || 'HOST')}>${() => html`
           <${Table} rows=${paths} empty="No host is declared." columns=${{
             Host: p => p.host, Device: p => p.device && html`${p.device} <small>${p.driver}</small>`, State: p => html`${mark(p.word)} ${p.text}`,
-          }} />`}<//>
+          }} />
+          ${paths.some(p => p.word == 'unproven') && html`<p><small>A device is proven by cutting the power of its host once, in a quiet hour: <code>witnessctl fence reboot HOST</code></small></p>`}`}<//>
         <${Section} title="What DNS answers now" of=${overview} command=${names[0] && shell('dns', 'trace', names[0].name)}>${() => html`
           <${Table} rows=${names} empty="It has no names in a zone of the witnesses." columns=${{
             Name: n => html`<code>${n.name}</code>`, Answer: n => `${n.type} ${n.values.join(', ') || 'nothing'}`, TTL: n => span(n.ttl),
@@ -75,7 +76,7 @@ export function Drawing({ params }) {
       ${(cluster || site) && link('#/map', 'Everything')}${got(map)?.sites.filter(s => s != site).map(s => link(query('#/map', { site: s }), s))}
     <//>
     <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('map', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
-      html`<div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
+      html`<p class="phone"><small>The map goes on to the right.</small></p><div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
     <${Section} title="Single points of failure" of=${map}>${({ single_points }) => html`
       <${Table} rows=${single_points} empty="None, as far as sites, hosts and devices are declared." columns=${{
         What: p => `${p.kind} ${p.name}`, 'If it fails': p => p.text, Clusters: p => p.clusters.length && joined(p.clusters.slice(0, 12).map(clusterLink).concat(p.clusters.length > 12 ? '…' : [])),

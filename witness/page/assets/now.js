@@ -12,11 +12,14 @@ export function Now() {
   const { overview } = useLive({ overview: query('/v1/overview', filter) }), now = got(overview)
   const told = now?.attention.filter(c => c.kind != 'approval') ?? [] // those are the gates, which have buttons
   const pressing = told.filter(c => c.severity != 'info'), notes = told.filter(c => c.severity == 'info')
-  const worst = pressing.length ? toneOf(pressing[0].severity) : now?.gates.length ? 'warn' : 'good'
+  const paused = now?.running.filter(r => r.paused) ?? [], waiting = paused.length + now?.gates.length
+  const worst = pressing.length ? toneOf(pressing[0].severity) : waiting ? 'warn' : 'good'
   return html`
     <${Title} text="Now" word=${now?.health.word}><span class="lead">${now?.health.why}</span><//>
     <${Section} title="What needs a person" of=${overview} tone=${now && worst}>${() => html`
-      ${pressing.length + now.gates.length ? html`<ul class="list">${now.gates.map(gate)}${pressing.map(condition)}</ul>` : html`<p>Nothing.</p>`}
+      ${pressing.length + waiting ? html`<ul class="list">
+        ${now.gates.map(gate)}${paused.map(r => html`<li>${mark('paused')} ${link('#/executions/' + r.execution, 'Resume or abort it')}: ${r.text}</li>`)}${pressing.map(condition)}
+      </ul>` : html`<p>Nothing.</p>`}
       ${notes.length > 0 && html`<details><summary>${count(notes.length, 'note')} for a quiet hour</summary><ul class="list">${notes.map(condition)}</ul></details>`}
       ${now.attention_total > now.attention.length && html`<p>${now.attention_total - now.attention.length} more: <code>witnessctl doctor</code> lists all.</p>`}
       <${Table} rows=${now.alerts} columns=${{
@@ -24,7 +27,7 @@ export function Now() {
       }} />
       ${now.alerts_total > now.alerts.length && html`<p>${now.alerts_total - now.alerts.length} more: <code>witnessctl alert list</code> lists all.</p>`}`}<//>
     ${now?.running.length > 0 && html`<section class="toned busy"><h2>Under way</h2><ul class="list">${now.running.map(r => html`
-      <li>${mark('running')} ${link(r.execution ? '#/executions/' + r.execution : url`#/clusters/${r.cluster}/runs/${r.run}`, r.text)}</li>`)}</ul>
+      <li>${link(r.execution ? '#/executions/' + r.execution : url`#/clusters/${r.cluster}/runs/${r.run}`, r.text)}</li>`)}</ul>
       ${now.running_total > now.running.length && html`<p>And ${now.running_total - now.running.length} more.</p>`}</section>`}
     <${Section} title="Services" of=${overview} command="witnessctl watch">${() => services(now, filter, setFilter)}<//>
     <${Section} title="Witnesses" of=${overview} command="witnessctl status">${() => html`<div class="pair">
@@ -54,7 +57,7 @@ const objectives = ({ rto, rpo }) => [rto != null && `back in ${span(rto)}`, rpo
 function drilled({ drill, rto, rpo }) {
   if (!drill) return (rto != null || rpo != null) && 'never tested'
   const verdict = mark(drill.result)
-  return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill)} <div><small>${ago(drill.wall)} ago</small></div>`
+  return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill) || 'nothing measured'} <div><small>${ago(drill.wall)} ago</small></div>`
 }
 
 function services(now, filter, setFilter) {

@@ -43,7 +43,7 @@ export function Title({ text, word, children }) {
 export const Section = ({ title, of, command, tone, children }) => html`
   <section class=${tone && 'toned ' + tone}>
     <h2>${title}</h2>
-    ${!of ? html`<p><small>Asking the witness…</small></p>` : got(of) === undefined ? html`<p>${of.body.message ?? of.body.detail}</p>` : children(of.body)}
+    ${!of ? html`<p><small>${known.lost ? 'This had not been loaded when the witness fell silent.' : 'Asking the witness…'}</small></p>` : got(of) === undefined ? html`<p>${of.body.message ?? of.body.detail}</p>` : children(of.body)}
     ${command && html`<${Command}>${command}<//>`}
   </section>`
 

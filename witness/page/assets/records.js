@@ -66,6 +66,7 @@ export function Audit() {
     </section>`
 }
 
+const hour = ms => ms ? `in the hour from ${moment(ms)}` : 'never' // the log keeps no more than that
 const role = g => [g.role, ...['cluster', 'site', 'tier'].map(scope => g[scope] && `${scope}=${g[scope]}`)].filter(Boolean).join(' ')
 
 const revoke = ({ id, of }) => action(can('access'), 'Revoke', {
@@ -80,16 +81,17 @@ export function Access() {
     <${Section} title="Who may do what" of=${access} command="witnessctl access list">${a => html`
       ${a.open && html`<p>${mark('warning')} Nobody is declared, so whoever reaches a witness may do everything. The first admin ends that:</p>
         <code class="command">witnessctl access grant NAME admin --reason 'the first one'</code>`}
-      ${a.open_clusters?.length > 0 && html`<p>${mark('warning')} Programs need no principal for: ${a.open_clusters.slice(0, 20).join(', ')}${a.open_clusters.length > 20 && ', …'}</p>`}
+      ${a.open_clusters?.length > 0 && html`<p>${mark('warning')} Whoever reaches a witness may act as a program of ${a.open_clusters.slice(0, 20).join(', ')}${a.open_clusters.length > 20 && ', …'},
+        and power their hosts off. When those programs have tokens:</p><code class="command">${shell('access', 'close', a.open_clusters[0], '--reason', 'its programs have tokens')}</code>`}
       <${Table} rows=${a.principals} id=${p => p.name} columns=${{
         Principal: p => html`${p.name} <small>${p.kind}</small> ${p.disabled && mark('disabled')}`, Roles: p => p.roles?.map(role).join(', ') || 'none', Logins: p => p.logins?.join(', '),
-        'Last came': p => moment(p.used) || 'never', Reviewed: p => p.reviewed ? `${moment(p.reviewed)} by ${p.reviewer}` : 'never',
+        'Last came': p => hour(p.used), Reviewed: p => p.reviewed ? `${moment(p.reviewed)} by ${p.reviewer}` : 'never',
       }} />
       <p>Break-glass codes that are not used yet: ${a.break_glass_codes ?? 0}</p>`}<//>
     <${Section} title="Tokens" of=${access} command="witnessctl token list">${a => html`
       <${Table} rows=${a.principals?.flatMap(p => p.tokens?.map(t => ({ ...t, of: p.name })) ?? [])} id=${t => t.id} empty="There are none." columns=${{
         Token: t => html`<code>${t.id}</code>`, Of: t => t.of, For: t => t.text, 'Only as': t => t.roles?.map(role).join(', '),
-        Expires: t => moment(t.expires) || 'never', 'Last used': t => moment(t.used) || 'never', Actions: revoke,
+        Expires: t => moment(t.expires) || 'never', 'Last used': t => hour(t.used), Actions: revoke,
       }} />`}<//>
     <${Section} title="Certificates" of=${certificates} command="witnessctl cert list">${body => html`
       <${Table} rows=${body.certificates} empty="There are none." columns=${{ Name: c => c.name, Kind: c => c.kind, Until: c => moment(c.until * 1000), 'Issued by': c => c.by }} />`}<//>`

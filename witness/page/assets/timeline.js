@@ -44,15 +44,15 @@ export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} colum
   Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code class="rule">${e.rule}</code>`,
 }} />`
 
-const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', 'unproven-release': 'warn', writable: 'good', granted: 'good' }
+const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', 'unproven-release': 'warn' }
 
 export function Run({ names: [name, id] }) {
   const { one } = useLive({ one: url`/v1/clusters/${name}/runs/${id}` }), run = got(one)?.run, phases = run?.phases ?? []
   // A bar is the time that led up to its phase, as witnessctl draws it.
   const rows = phases.map((p, i) => ({
-    name: p.name, tone: phaseTones[p.name] ?? 'busy', text: p.text, from: phases[Math.max(0, i - 1)].at, to: p.at,
+    name: p.name, tone: phaseTones[p.name] ?? 'good', text: p.text, from: phases[Math.max(0, i - 1)].at, to: p.at,
     reason: html`<p><small>${moment(p.wall)}, log entry ${p.index}</small></p>
-      ${events(run.events.filter(e => e.index == p.index))}
+      ${p.name != 'last-write' && events(run.events.filter(e => e.index == p.index))}
       ${p.rules ? rules(p.rules) : phaseTones[p.name] == 'bad' && run.rules?.length > 0 && html`<p>The rules, as they were judged last:</p>${rules(run.rules)}`}`,
   }))
   if (rows.length && ['running', 'held'].includes(run.state)) {
@@ -124,5 +124,6 @@ export function Execution({ names: [id] }) {
     ${clusters.length > 0 && html`<section><h2>Objectives, and what was measured</h2><${Table} rows=${e.aims} columns=${{
       Cluster: a => clusterLink(a.cluster), Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
       'Objective: back in': a => a.rto && nanos(a.rto), 'Recovery time': a => measured(a)?.['Recovery time'], 'Objective: loss': a => a.rpo != null && nanos(a.rpo), Loss: a => measured(a)?.Loss,
-    }} /></section>`}`
+    }} />
+    ${e.ended && !e.steps.some(s => s.outcome?.measured) && html`<p>Nothing was measured: that takes a move, and an endpoint through which the witnesses write as a client does.</p>`}</section>`}`
 }

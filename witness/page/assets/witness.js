@@ -41,8 +41,9 @@ export async function call(method, path, body, headers) {
 export async function askWho() {
   const res = await fetch('/v1/session', { signal: AbortSignal.timeout(5000) }).catch(() => null)
   const text = res?.ok && await res.text().catch(() => '')
+  const streamed = signedIn()
   learn(text ? { session: parse(text) } : { lost: true })
-  if (text && !signedIn()) learn({ lost: false, pulse: null }) // the stream has ended with the session, not with the witness
+  if (text && !(streamed && signedIn())) learn({ lost: false, pulse: null }) // only a stream that goes on says itself when it is back
 }
 
 export const signedIn = () => known.session?.open || !!known.session?.name
