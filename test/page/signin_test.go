@@ -147,6 +147,7 @@ func TestSignIn(t *testing.T) {
 	b.wait(mine.Name + " · vera, by token")
 	mine.Kill()
 	b.wait("No answer")
+	b.tolerate("status of 503")                                                                                // while it catches up
 	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host })) // so it stays for a while without its log
 	w.Start(t, mine)
 	b.wait("No quorum")
