@@ -126,6 +126,10 @@ func TestSignIn(t *testing.T) {
 	must.Equal(t, len(b.all("button", "Revoke")), 0)
 	must.Contain(t, b.send("DELETE", revoke, ownToken), "403 ", "access.role")
 
+	for _, refusal := range []string{"access_denied", "the token is wrong"} { // a witness that is killed forgets what it has not written down
+		w.WaitSays(t, lab.Bound, refusal, "events")
+	}
+
 	t.Log("the session outlasts the leader, the quorum and a restart, and holds at another witness")
 	stolen := b.cookie()
 	leader.Kill()
@@ -195,7 +199,7 @@ func TestSignIn(t *testing.T) {
 
 	leader.Stop(t) // it writes down whom it has refused
 	told := w.WaitSays(t, lab.Bound, "without the token against forgery", "events", "-o", "json")
-	must.Contain(t, told, "for a page of another site", "access_denied", "the token is wrong")
+	must.Contain(t, told, "for a page of another site")
 	for _, n := range w.Nodes {
 		told += n.Output()
 	}

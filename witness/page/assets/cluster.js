@@ -77,7 +77,8 @@ export function Drawing({ params }) {
     <//>
     <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('map', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
       html`<p class="phone"><small>The map goes on to the right.</small></p><div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
-    <${Section} title="Single points of failure" of=${map}>${({ single_points }) => html`
+    <${Section} title="Single points of failure" of=${map}>${({ single_points, single_points_total: total }) => html`
+      ${total > single_points.length && html`<p>The gravest ${single_points.length} of ${total}. The map of a site or a cluster has its own.</p>`}
       <${Table} rows=${single_points} empty="None, as far as sites, hosts and devices are declared." columns=${{
         What: p => `${p.kind} ${p.name}`, 'If it fails': p => p.text, Clusters: p => p.clusters.length && joined(p.clusters.slice(0, 12).map(clusterLink).concat(p.clusters.length > 12 ? '…' : [])),
       }} />`}<//>`

@@ -28,7 +28,7 @@ func (m *maker) breakRest(r *request) {
 	case how == 5 && p.In == "query" && p.Required:
 		r.query.Del(p.Name)
 		r.broken = "no " + p.Name
-	case how == 6 && (p.In == "query" || p.Name == header):
+	case how == 6 && (p.In == "query" || p.Name == header) && (p.Explode == nil || !*p.Explode): // that one is meant to repeat
 		r.set(p, m.text(p), m.text(p))
 		r.broken = "twice " + p.Name
 	case how == 7 && p.In == "query":
