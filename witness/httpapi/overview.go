@@ -61,10 +61,9 @@ type LastDrill struct {
 	Name      string   `json:"name"`
 	Execution uint64   `json:"execution,omitempty" doc:"while that is kept"`
 	Wall      int64    `json:"wall" doc:"Unix milliseconds at which it began"`
-	Result    string   `json:"result" enum:"passed,failed,aborted"`
+	Result    string   `json:"result" enum:"passed,failed,aborted" doc:"one that has passed has missed no objective of its time"`
 	RTO       *float64 `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if none has looked"`
 	RPO       *float64 `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if nobody has counted"`
-	Met       bool     `json:"met" doc:"it has passed, so it has missed no objective of that time"`
 }
 
 type overviewInput struct {
@@ -136,7 +135,7 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out
 	}
-	out.Drill = &LastDrill{Name: last.Drill, Wall: last.Wall, Result: last.Verdict, Met: last.Verdict == drill.Passed}
+	out.Drill = &LastDrill{Name: last.Drill, Wall: last.Wall, Result: last.Verdict}
 	if s.Execution(last.ID) != nil {
 		out.Drill.Execution = last.ID
 	}

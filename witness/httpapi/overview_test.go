@@ -97,10 +97,10 @@ func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
 		_, last, _ := strings.Cut(d.expect(http.StatusOK, "GET", "/v1/overview?q=demo&consistent=1", "", "Who", who), `"drill":`)
 		return last
 	}
-	has(t, after("bot", "move", drill.Passed, recovery.Figures{Measured: true, Counted: true, RecoveryTime: time.Second}), `"move"`, `"rto":1,"rpo":0,"met":true`)
+	has(t, after("bot", "move", drill.Passed, recovery.Figures{Measured: true, Counted: true, RecoveryTime: time.Second}), `"move"`, `"result":"passed","rto":1,"rpo":0}`)
 	has(t, after("bot", "dry", drill.Passed, recovery.Figures{}), `"move"`)
 	has(t, after("bot", "late", drill.Missed, recovery.Figures{}), `"move"`)
-	has(t, after("bot", "spare", drill.Failed, recovery.Figures{}), `"result":"failed","met":false`)
+	has(t, after("bot", "spare", drill.Failed, recovery.Figures{}), `"result":"failed"}`)
 	must.Equal(t, after("bot", "site", drill.Passed, recovery.Figures{}, "c007"), "")
 }
 

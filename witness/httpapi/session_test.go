@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/test/must"
+	"quorate/witness"
 	"quorate/witness/access/authn"
 	"quorate/witness/httpapi"
 	"quorate/witness/secret/seal"
@@ -26,9 +27,7 @@ func gated(t *testing.T) (d *demo, token string) {
 	log := slog.New(slog.DiscardHandler)
 	keys := must.Get(seal.Open(t.TempDir(), d.mem.Witness("w1"), log))(t)
 	must.Run(t, keys.Run)
-	for i := 0; i < 1000 && d.mem.State().KeyVersion() == 0; i++ {
-		time.Sleep(10 * time.Millisecond)
-	}
+	d.mem.Witness("w1").Await(t, "the data key", func(s *witness.State) bool { return s.KeyVersion() != 0 })
 	gate := authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: log, Sealer: keys})
 	d.serve(httpapi.Options{Access: gate, Sessions: gate})
 	return d, token

@@ -6,10 +6,10 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
+	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/entry"
 	"quorate/witness/secret/seal"
@@ -24,9 +24,7 @@ func FuzzBrowser(f *testing.F) {
 	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}})
 	keys := must.Get(seal.Open(f.TempDir(), node, log))(f)
 	must.Run(f, keys.Run)
-	for i := 0; i < 1000 && node.State().KeyVersion() == 0; i++ {
-		time.Sleep(10 * time.Millisecond)
-	}
+	node.Await(f, "the data key", func(s *witness.State) bool { return s.KeyVersion() != 0 })
 	down := must.Get(NewProvider(ProviderConfig{Issuer: "http://127.0.0.1:1", Audience: "quorate"}, nil))(f)
 	g := New(Options{Node: node, Log: log, Cluster: "lab", Sealer: keys, OIDC: down})
 	f.Fuzz(func(t *testing.T, cookie, query, to string) {

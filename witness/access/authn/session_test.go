@@ -40,9 +40,7 @@ func newPair(t *testing.T, opts authn.Options) *pair {
 		return r
 	}
 	p.other, p.rig = start(node.Witness("w2")), start(node)
-	for i := 0; i < 1000 && node.State().WrappedKey(1, "w2") == ""; i++ {
-		time.Sleep(10 * time.Millisecond)
-	}
+	node.Await(t, "the data key", func(s *witness.State) bool { return s.WrappedKey(1, "w2") != "" })
 	p.principal("root", "admin", 0)
 	p.anna = p.principal("anna", "operator", 0)
 	return p
