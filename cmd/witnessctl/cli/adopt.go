@@ -29,6 +29,7 @@ import (
 type adoptOptions struct {
 	sources   []string          // of Patroni: files and folders, or the URL of a REST API
 	bmcs      map[string]string // URL with a user, by host
+	sites     map[string]string // by host
 	namespace string
 	dry       bool
 
@@ -38,6 +39,7 @@ type adoptOptions struct {
 func (a *app) adopt(c *cobra.Command) action {
 	o := &adoptOptions{}
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "HOST=https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS; what is missing is asked for")
+	c.Flags().StringToStringVar(&o.sites, "site", nil, "HOST=SITE; a terminal prompts for missing sites")
 	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni's namespace, which its REST API does not tell (default service)")
 	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the declaration, with --corosync the new corosync.conf too; change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "corosync.conf of a node; - reads standard input")
@@ -59,6 +61,9 @@ func (a *app) adopt(c *cobra.Command) action {
 
 // takeIn declares a cluster with its BMCs, and tests those. It returns the addresses of the witnesses, for its hosts.
 func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]string, optional bool) ([]string, error) {
+	if err := a.askSites(ctx, found); err != nil {
+		return nil, err
+	}
 	if err := a.askBMCs(ctx, found, bmcs, optional); err != nil {
 		return nil, err
 	}
@@ -100,7 +105,7 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 	if err != nil {
 		return err
 	}
-	fresh := witness.Config{Devices: found.Config.Devices}
+	fresh := witness.Config{Sites: newSites(found.Config.Sites, now.Config.Sites), Devices: found.Config.Devices}
 	var faults []error
 	for _, h := range found.Config.Hosts {
 		i := slices.IndexFunc(now.Config.Hosts, func(x host.Host) bool { return x.Name == h.Name })
@@ -109,9 +114,13 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 			fresh.Hosts = append(fresh.Hosts, h)
 		case !slices.ContainsFunc(h.Addresses, func(ip string) bool { return slices.Contains(now.Config.Hosts[i].Addresses, ip) }):
 			faults = append(faults, fmt.Errorf("another host %s is declared, with the address %v", h.Name, now.Config.Hosts[i].Addresses))
-		case len(h.Fence) > 0 && len(now.Config.Hosts[i].Fence) == 0:
-			now.Config.Hosts[i].Fence = h.Fence
-			fresh.Hosts = append(fresh.Hosts, now.Config.Hosts[i])
+		default:
+			merged := now.Config.Hosts[i]
+			merged.Site = cmp.Or(h.Site, merged.Site)
+			if len(merged.Fence) == 0 {
+				merged.Fence = h.Fence
+			}
+			fresh.Hosts = append(fresh.Hosts, merged)
 		}
 	}
 	for _, c := range found.Config.Clusters {

@@ -45,6 +45,9 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if err := pki.CheckName("cluster_name", found.Name); err != nil {
 		return err
 	}
+	if err := applySites(&found.Cluster, o.sites); err != nil {
+		return err
+	}
 	if o.dry {
 		return a.print(found.Cluster, func(w io.Writer) {
 			writeAdopted(w, &found.Cluster)

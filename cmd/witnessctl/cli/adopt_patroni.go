@@ -35,6 +35,9 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err != nil {
 		return err
 	}
+	if err := applySites(found, o.sites); err != nil {
+		return err
+	}
 	if o.dry {
 		return a.print(found, func(w io.Writer) { writeAdopted(w, found) })
 	}

@@ -6,7 +6,12 @@
 // of fence devices, which no cluster manager can tell: those are left to ask for.
 package adopt
 
-import "quorate/witness"
+import (
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/host"
+)
 
 // Cluster is one existing cluster as it describes itself.
 type Cluster struct {
@@ -17,4 +22,27 @@ type Cluster struct {
 	Notes []string `json:"notes,omitempty"`
 	// APIs are the URLs of Patroni's REST API, by member.
 	APIs map[string]string `json:"apis,omitempty"`
+}
+
+// Host returns the host with the given name, or nil.
+func (c *Cluster) Host(name string) *host.Host {
+	for i := range c.Config.Hosts {
+		if c.Config.Hosts[i].Name == name {
+			return &c.Config.Hosts[i]
+		}
+	}
+	return nil
+}
+
+// SetSite records the site of a host and defines that site. It reports whether the host exists.
+func (c *Cluster) SetSite(hostName, site string) bool {
+	h := c.Host(hostName)
+	if h == nil {
+		return false
+	}
+	h.Site = site
+	if site != "" && !slices.ContainsFunc(c.Config.Sites, func(s host.Site) bool { return s.Name == site }) {
+		c.Config.Sites = append(c.Config.Sites, host.Site{Name: site})
+	}
+	return true
 }

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+)
+
+// applySites records the sites that were given with --site.
+func applySites(found *adopt.Cluster, sites map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(sites)) {
+		if !found.SetSite(name, sites[name]) {
+			return fmt.Errorf("--site %s: the cluster has no such host; `--dry-run` lists its hosts", name)
+		}
+	}
+	return nil
+}
+
+// askSites completes the sites of the hosts. A host that is already configured keeps its site.
+// For the other hosts, an operator at a terminal is offered the sites of the witnesses.
+func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
+	current, err := a.config(ctx)
+	if err != nil {
+		return err
+	}
+	var witnesses httpapi.MembersBody
+	if err := a.get(ctx, "/v1/members", nil, &witnesses); err != nil {
+		return err
+	}
+	for _, h := range current.Config.Hosts {
+		if adopted := found.Host(h.Name); adopted != nil && adopted.Site == "" {
+			found.SetSite(h.Name, h.Site)
+		}
+	}
+	if isTerminal(a.stdin) {
+		if err := a.promptSites(found, witnesses.Members); err != nil {
+			return err
+		}
+	}
+	for _, h := range found.Config.Hosts {
+		if h.Site == "" {
+			found.Notes = append(found.Notes, fmt.Sprintf("%s has no site, so `status` cannot assess a site failure. "+
+				"Run this command again with --site %[1]s=SITE", h.Name))
+		}
+	}
+	return nil
+}
+
+// promptSites asks for the site of each host that has none. An empty answer leaves it unset.
+func (a *app) promptSites(found *adopt.Cluster, witnesses []httpapi.NodeMember) error {
+	var known []string
+	for _, w := range witnesses {
+		if w.Site != "" && !slices.Contains(known, w.Site) {
+			known = append(known, w.Site)
+		}
+	}
+	offer := ""
+	if len(known) > 0 {
+		offer = "; the witnesses are at " + strings.Join(known, ", ")
+	}
+	for _, h := range found.Config.Hosts {
+		if h.Site != "" {
+			continue
+		}
+		answer, err := a.line(fmt.Sprintf("Site of %s (%s%s): ", h.Name, strings.Join(h.Addresses, ", "), offer), false)
+		if err != nil {
+			return err
+		}
+		found.SetSite(h.Name, strings.TrimSpace(answer))
+	}
+	return nil
+}
+
+// newSites returns the sites that are not configured yet. Sending a configured site again would
+// erase its region and its networks.
+func newSites(found, configured []host.Site) []host.Site {
+	return slices.DeleteFunc(slices.Clone(found), func(s host.Site) bool {
+		return slices.ContainsFunc(configured, func(c host.Site) bool { return c.Name == s.Name })
+	})
+}
