@@ -25,6 +25,7 @@ type BMC struct {
 	URL         string
 	Fingerprint string // SHA-256 of its certificate, hex
 
+	of      *Host
 	process *Process
 }
 
@@ -48,7 +49,8 @@ func (l *Lab) BMC(t testing.TB, i int, of *Host) *BMC {
 func (h *Host) ServeBMC(t testing.TB, of *Host, flags ...string) *BMC {
 	t.Helper()
 	argv := []string{Build(t, "test/cmd/labbmc"), "-namespace", of.Namespace(), "-listen", h.IP() + ":443"}
-	b := &BMC{Host: h, process: h.Spawn(t, Command{Argv: append(argv, flags...)})}
+	h.isBMC = true
+	b := &BMC{Host: h, of: of, process: h.Spawn(t, Command{Argv: append(argv, flags...)})}
 	WaitFor(t, Bound, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
 	ready := b.Events()[0]
 	b.URL, b.Fingerprint = ready.URL, ready.Print

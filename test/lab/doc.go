@@ -6,6 +6,9 @@
 // nftables (test/install.sh). Where no cable has to be pulled, [Loopback] gives each host an address of this machine instead.
 // [Lab.Witnesses] starts a [Trio] in either; wait.go has the ways to wait, measure.go what benchmarks share.
 //
+// [Lab.WAN] places hosts at sites with delay, jitter and loss between them. power.go has the silent failures of a single
+// host, and [Host.Watchdog] emulates a hardware watchdog.
+//
 // What takes a [testing.TB] ends the test if it fails. What takes a context returns its error, to be tried again.
 //
 // Everything that a lab makes carries its random prefix. Cleanup removes it,

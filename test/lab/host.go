@@ -21,6 +21,9 @@ type Host struct {
 	lab       *Lab
 	name, ip  string
 	namespace string // empty on loopback
+	mac       macAddress
+	isBMC     bool
+	power     power
 
 	mu        sync.Mutex
 	processes []*Process

@@ -44,6 +44,7 @@ type Lab struct {
 	mu     sync.Mutex
 	hosts  map[string]*Host
 	cuts   map[link]bool
+	silent map[string]bool // hosts that have crashed or lost power
 	closed bool
 }
 
@@ -66,7 +67,7 @@ func New(ctx context.Context, o Options) (*Lab, error) {
 	}
 	l := &Lab{
 		id: id, subnet: "10.77.0.", logDir: o.LogDir, dataDir: dataDirOf(id), log: o.Logger, release: release,
-		hosts: map[string]*Host{}, cuts: map[link]bool{},
+		hosts: map[string]*Host{}, cuts: map[link]bool{}, silent: map[string]bool{},
 	}
 	if err := l.build(ctx); err != nil {
 		return nil, errors.Join(err, l.Cleanup(context.WithoutCancel(ctx)))
@@ -107,6 +108,7 @@ func (l *Lab) Host(ctx context.Context, name, ip string) (*Host, error) {
 		return nil, fmt.Errorf("the lab already has a host %q", name)
 	}
 	h := &Host{lab: l, name: name, ip: ip, namespace: namespacePrefix + l.id + "-" + name}
+	h.mac = macAddress{0x02, 0x77, 0, 0, byte(len(l.hosts) >> 8), byte(len(l.hosts))}
 	sw, ns := l.switchNamespace(), h.namespace
 	err := commands(
 		ctx,
@@ -116,7 +118,7 @@ func (l *Lab) Host(ctx context.Context, name, ip string) (*Host, error) {
 		[]string{"ip", "-n", sw, "link", "set", "dev", name, "master", bridgeName},
 		[]string{"ip", "-n", sw, "link", "set", "dev", name, "up"},
 		[]string{"ip", "-n", ns, "addr", "add", ip + "/24", "dev", "eth0"},
-		[]string{"ip", "-n", ns, "link", "set", "eth0", "up"},
+		[]string{"ip", "-n", ns, "link", "set", "eth0", "address", h.mac.String(), "up"},
 	)
 	if err != nil {
 		return nil, fmt.Errorf("make host %s: %w", name, err)

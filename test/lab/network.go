@@ -63,19 +63,24 @@ func (l *Lab) Split(t testing.TB, a, b []*Host) {
 // work on frames, so address resolution is cut as well.
 func (l *Lab) applyCuts(ctx context.Context) error {
 	var rules []string
+	isolate := func(name string) {
+		rules = append(rules, fmt.Sprintf("iifname %q drop", name), fmt.Sprintf("oifname %q drop", name))
+	}
+	for name := range l.silent {
+		isolate(name)
+	}
 	for c := range l.cuts {
 		if c.b == "" {
-			rules = append(
-				rules,
-				fmt.Sprintf("iifname %q drop", c.a),
-				fmt.Sprintf("oifname %q drop", c.a),
-			)
+			isolate(c.a)
 			continue
 		}
 		rules = append(
 			rules,
 			fmt.Sprintf("iifname %q oifname %q drop", c.a, c.b),
 			fmt.Sprintf("iifname %q oifname %q drop", c.b, c.a),
+			// A frame from another site arrives on the port of the WAN, so only its address identifies the sender.
+			fmt.Sprintf("ether saddr %s oifname %q drop", l.hosts[c.a].mac, c.b),
+			fmt.Sprintf("ether saddr %s oifname %q drop", l.hosts[c.b].mac, c.a),
 		)
 	}
 	slices.Sort(rules)

@@ -1,0 +1,135 @@
+package lab
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// queueLength is the number of frames that can be in transit in one direction.
+	queueLength    = 8192
+	ethernetHeader = 14
+)
+
+type macAddress [6]byte
+
+func (m macAddress) String() string { return net.HardwareAddr(m[:]).String() }
+
+// conditions is the state that both directions between two sites share.
+type conditions struct {
+	Link
+	gapStart time.Time // of the current or the next gap
+}
+
+func newConditions(link Link) *conditions {
+	c := &conditions{Link: link}
+	c.scheduleGap(time.Now())
+	return c
+}
+
+func (c *conditions) scheduleGap(after time.Time) {
+	c.gapStart = after.Add(c.GapEvery/2 + rand.N(c.GapEvery+1))
+}
+
+func (c *conditions) isInGap(now time.Time) bool {
+	if c.Gap == 0 {
+		return false
+	}
+	for !now.Before(c.gapStart.Add(c.Gap)) {
+		c.scheduleGap(c.gapStart.Add(c.Gap))
+	}
+	return !now.Before(c.gapStart)
+}
+
+// drawArrival returns when a frame that is sent now arrives, or false if the frame is lost.
+func (c *conditions) drawArrival(now time.Time) (time.Time, bool) {
+	if c.isInGap(now) || rand.Float64() < c.Loss {
+		return time.Time{}, false
+	}
+	return now.Add(c.RoundTrip/2 - c.Jitter + rand.N(2*c.Jitter+1)), true
+}
+
+// path carries frames in one direction between two sites.
+type path struct {
+	conditions *conditions
+	queue      chan frame
+}
+
+type frame struct {
+	data    []byte
+	arrival time.Time
+}
+
+func (w *WAN) startPath(from, to *site, c *conditions) *path {
+	p := &path{conditions: c, queue: make(chan frame, queueLength)}
+	w.workers.Go(func() {
+		for {
+			select {
+			case <-w.done:
+				return
+			case f := <-p.queue:
+				time.Sleep(time.Until(f.arrival))
+				w.deliver(from, to, f.data)
+			}
+		}
+	})
+	return p
+}
+
+func (w *WAN) deliver(from, to *site, data []byte) {
+	w.mu.Lock()
+	isCut := from.isCut || to.isCut
+	w.mu.Unlock()
+	if !isCut {
+		_, _ = to.tap.Write(data) // a frame that cannot be written is lost
+	}
+}
+
+// relayFrom forwards the frames that leave a site until its TAP device is closed.
+func (w *WAN) relayFrom(from *site) {
+	buffer := make([]byte, 1<<16)
+	for {
+		n, err := from.tap.Read(buffer)
+		if err != nil {
+			return
+		}
+		if n >= ethernetHeader {
+			w.forward(from, bytes.Clone(buffer[:n]))
+		}
+	}
+}
+
+func (w *WAN) forward(from *site, data []byte) {
+	isARP := binary.BigEndian.Uint16(data[12:]) == unix.ETH_P_ARP
+	isMulticast := data[0]&1 == 1
+	now := time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	destination := w.siteOf[macAddress(data)]
+	if destination == nil {
+		destination = w.sites[Outside]
+	}
+	for to, p := range from.paths {
+		if !isMulticast && to != destination {
+			continue
+		}
+		if isARP {
+			_, _ = to.tap.Write(data) // ARP repeats a lost request
+			continue
+		}
+		if from.isCut || to.isCut {
+			continue
+		}
+		if arrival, ok := p.conditions.drawArrival(now); ok {
+			select {
+			case p.queue <- frame{data: data, arrival: arrival}:
+			default: // A full queue drops the frame, as a router does.
+			}
+		}
+	}
+}
