@@ -123,6 +123,7 @@ func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
 		a.asked = time.Now()
 		r, err := a.dev.Read(ctx)
 		a.contact = time.Now()
+		a.silent = err != nil
 		if err == nil {
 			r = r.sober()
 			a.last = r

@@ -36,12 +36,11 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 	}
 	if !op.sent {
 		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf(
-			"%s was not switched off and no device took a command: %s. Nothing was released; correct the device settings and fence again.",
-			host.Name, op.failures()))
+			"%s was not powered off, because no device accepted the command: %s. %s",
+			host.Name, op.failures(), op.advice(host.Name)))
 	}
 	return op.finish(Unknown, GradeUnknown, 0, fmt.Sprintf(
-		"it is not proven that %s is off: %s. Treat it as running; nothing was released. Look at the machine, then fence again or confirm by hand.",
-		host.Name, op.failures()))
+		"the power-off of %s is not confirmed: %s. %s", host.Name, op.failures(), op.advice(host.Name)))
 }
 
 // operation collects what all levels of one operation did.
@@ -52,6 +51,9 @@ type operation struct {
 	failed   []string // why devices proved nothing, in the operator's words
 	evidence Evidence
 	closing  sync.WaitGroup
+
+	unreachable   bool // a device did not answer, or stopped answering
+	misconfigured bool // a device failed with ErrPermanent
 }
 
 func newOperation(host Host, t Timing) *operation {
@@ -74,11 +76,40 @@ func (op *operation) record(r *run) {
 		r.log.Error = clip(r.err.Error(), maxText)
 		if r.log.Stopped = errors.Is(r.err, errLevelFailed); !r.log.Stopped { // the device that failed first is the one to name
 			op.failed = append(op.failed, fmt.Sprintf("level %d, %s: %s", r.log.Level, r.log.Device, r.log.Error))
+			op.classifyFailure(r)
 		}
 	} else {
 		r.log.Grade = r.proves
 	}
 	op.evidence.Devices = append(op.evidence.Devices, *r.log)
+}
+
+// classifyFailure records the kind of failure, which decides the advice to the operator.
+func (op *operation) classifyFailure(r *run) {
+	_, passive := r.dev.(Passive)
+	switch {
+	case passive: // Its error already says what to do.
+	case errors.Is(r.err, ErrPermanent):
+		op.misconfigured = true
+	case r.silent:
+		op.unreachable = true
+	}
+}
+
+// advice returns the next step after a power-off that was not confirmed. An unreachable device is
+// normal during a site failure, so it is no reason to change the configuration.
+func (op *operation) advice(host string) string {
+	advice := "Treat " + host + " as running."
+	if op.unreachable {
+		advice += " A fence device is unreachable, so its site may be down or cut off from the network."
+	}
+	if op.misconfigured {
+		advice += " Correct the settings or privileges that the error names, then fence again."
+	}
+	if !op.unreachable && !op.misconfigured {
+		advice += " Check the fence device and the power state of the host, then fence again."
+	}
+	return advice
 }
 
 // close logs out on every way out, also when the operation was cancelled, and without holding up the next level.

@@ -32,7 +32,7 @@ func On(ctx context.Context, host Host, t Timing) Result {
 		return op.finish(Confirmed, GradeUnknown, 0, fmt.Sprintf("%s is on: all of its devices read On.", host.Name))
 	case !op.sent && failed == len(op.evidence.Devices):
 		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf(
-			"%s was not switched on, no device took a command: %s. Correct the device settings and try again.", host.Name, op.failures()))
+			"%s was not powered on, because no device accepted the command: %s.", host.Name, op.failures()))
 	default:
 		return op.finish(Unknown, GradeUnknown, 0, fmt.Sprintf(
 			"it is not sure that %s is on: %s. Look at these devices, then switch it on again.", host.Name, op.failures()))

@@ -23,8 +23,18 @@ type Device struct {
 	Name     string            `json:"name" yaml:"name"`
 	Driver   string            `json:"driver" yaml:"driver"`
 	Feed     string            `json:"feed,omitempty" yaml:"feed,omitempty"` // that the device itself is powered by; for warnings
-	Site     string            `json:"site,omitempty" yaml:"site,omitempty"` // through which it is reached; for warnings
+	Site     string            `json:"site,omitempty" yaml:"site,omitempty"` // through which it is reached; see SiteFor
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
+}
+
+// SiteFor returns the site whose loss makes the device unreachable when it is used to fence h.
+// A device is at the site of its host unless it is configured otherwise. The result is "" if
+// neither has a site.
+func (d *Device) SiteFor(h *Host) string {
+	if d.Site != "" {
+		return d.Site
+	}
+	return h.Site
 }
 
 // Host is a machine that members of clusters run on.

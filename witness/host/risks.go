@@ -82,12 +82,13 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 		for _, w := range powers[d.Name] {
 			out = append(out, Risk{"device", d.Name, w, fmt.Sprintf("device %s, which powers %s off, powers witness %s too: a fence would take a vote away; feed the witness from elsewhere", d.Name, h.Name, w)})
 		}
-		all = all && d.Site != ""
+		site := d.SiteFor(h)
+		all = all && site != ""
 		if d.Feed != "" && !slices.Contains(feeds, d.Feed) {
 			feeds = append(feeds, d.Feed)
 		}
-		if d.Site != "" && !slices.Contains(sites, d.Site) {
-			sites = append(sites, d.Site)
+		if site != "" && !slices.Contains(sites, site) {
+			sites = append(sites, site)
 		}
 	}
 	fed := h.fedDevices(devices)

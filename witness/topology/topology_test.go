@@ -85,7 +85,8 @@ func points(m topology.Map) string {
 
 func TestPicture(t *testing.T) {
 	m, svg := draw(t, shop(t).State(), topology.Wish{Witnesses: trio})
-	must.Equal(t, points(m), "decisions uplink isp-1[]; service site north[queue shop]; service feed north-b[queue shop]; fencing device bmc3[queue]")
+	must.Equal(t, points(m), "decisions uplink isp-1[]; service site north[queue shop]; service feed north-b[queue shop]; "+
+		"fencing site north[orders queue]; fencing site south[orders]; fencing device bmc3[queue]")
 	must.Equal(t, m.SinglePoints[2].Text, "all members of queue hang on feed north-b: when it fails, none is left to take over, which also hits shop; give one of them another feed")
 	if *update {
 		must.Write(t, "../../docs/map.svg", svg)
@@ -110,13 +111,13 @@ func TestReaderOfOneCluster(t *testing.T) {
 
 func TestMany(t *testing.T) {
 	m, svg := draw(t, many(t, 12), topology.Wish{Witnesses: trio})
-	must.Equal(t, m.Text, "12 clusters and 3 witnesses, with 37 single points of failure.")
+	must.Equal(t, m.Text, "12 clusters and 3 witnesses, with 40 single points of failure.")
 	must.Equal(t, strings.Index(svg, ">c003<") < strings.Index(svg, ">c009<"), true, "a cluster stands below what it needs")
 
 	s := many(t, 1000)
 	m, svg = draw(t, s, topology.Wish{Witnesses: trio})
 	must.Contain(t, svg, "Not drawn: 994 clusters", "1284 members", "142 clusters only here", ">c006<")
-	must.Equal(t, fmt.Sprint(m.Total, len(m.SinglePoints), len(m.SinglePoints[0].Clusters)), "3001 50 20")
+	must.Equal(t, fmt.Sprint(m.Total, len(m.SinglePoints), len(m.SinglePoints[0].Clusters)), "3004 50 20")
 	m, svg = draw(t, s, topology.Wish{Clusters: []string{"c300"}})
 	must.Contain(t, m.Text+svg, "9 clusters, with", ">c001<", ">c902<")
 	m, _ = draw(t, s, topology.Wish{Site: "south"})

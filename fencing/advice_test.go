@@ -1,0 +1,35 @@
+package fencing_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/fencing"
+)
+
+// During a site failure the fence device is unreachable and its settings are correct.
+func TestAdviceFitsTheFailure(t *testing.T) {
+	const unreachable, settings, check = "is unreachable", "Correct the settings", "Check the fence device"
+	noRoute := errors.New("no route to host")
+	for name, c := range map[string]struct {
+		readErr func(since time.Duration) error
+		want    string
+	}{
+		"no answer at all":         {func(time.Duration) error { return noRoute }, unreachable},
+		"silent after the command": {func(since time.Duration) error { return failIf(since >= 0, noRoute) }, unreachable},
+		"wrong password":           {func(time.Duration) error { return fmt.Errorf("%w: 401", fencing.ErrPermanent) }, settings},
+		"command without effect":   {func(time.Duration) error { return nil }, check},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := fence(t, fencing.Level{&machine{state: always(fencing.PowerOn), readErr: c.readErr}})
+			for _, advice := range []string{unreachable, settings, check} {
+				if strings.Contains(r.Reason, advice) != (advice == c.want) {
+					t.Errorf("want only the advice %q: %s", c.want, r.Reason)
+				}
+			}
+		})
+	}
+}
