@@ -270,6 +270,16 @@ func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 	return v.Faults
 }
 
+// WitnessSite returns the configured site of a witness, or "".
+func (c *Config) WitnessSite(name string) string {
+	for i := range c.Witnesses {
+		if c.Witnesses[i].Name == name {
+			return c.Witnesses[i].Site
+		}
+	}
+	return ""
+}
+
 // Risks returns, by host, what a single failure would take away from its fencing.
 func (c *Config) Risks() map[string][]host.Risk {
 	powers := map[string][]string{} // device → witnesses

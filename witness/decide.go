@@ -20,7 +20,8 @@ type View struct {
 	host.Presence
 }
 
-func (v View) clusters() cluster.View {
+// Clusters returns the part of the view that rules about clusters need.
+func (v View) Clusters() cluster.View {
 	return cluster.View{State: &v.State.Registry, Presence: v.Presence}
 }
 
@@ -48,7 +49,7 @@ func Decide(v View) *cluster.Plan {
 }
 
 // DecideSome is Decide for up to most plans that may be proposed side by side.
-func DecideSome(v View, most int) []*cluster.Plan { return v.clusters().DecideSome(most) }
+func DecideSome(v View, most int) []*cluster.Plan { return v.Clusters().DecideSome(most) }
 
 // Duty is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
 // alone. A command that comes too late is refused by the log, and made again for the newer state.
@@ -75,27 +76,27 @@ func asCommands[C entry.Command](of []C) (out []entry.Command) {
 }
 
 // Abandoned returns the actions that are overdue, and that nobody else may take over.
-func Abandoned(v View) []*cluster.Action { return v.clusters().Abandoned() }
+func Abandoned(v View) []*cluster.Action { return v.Clusters().Abandoned() }
 
 // DecidePools returns the verdicts on pools that the state lacks.
 func DecidePools(v View) []pool.PoolVerdict { return v.pools().DecidePools() }
 
 // Judge evaluates all rules for one cluster, for decisions and for non-decisions alike.
-func Judge(v View, name string) cluster.Verdict { return v.clusters().Judge(name) }
+func Judge(v View, name string) cluster.Verdict { return v.Clusters().Judge(name) }
 
 // JudgeRequest is the same for a pending request.
-func JudgeRequest(v View, r *cluster.Request) cluster.Verdict { return v.clusters().JudgeRequest(r) }
+func JudgeRequest(v View, r *cluster.Request) cluster.Verdict { return v.Clusters().JudgeRequest(r) }
 
 // Preview is the same for one that nobody has made; the error is for one that would not be taken at all.
 func Preview(v View, r cluster.Request) (cluster.Verdict, *entry.Error) {
-	return v.clusters().Preview(r)
+	return v.Clusters().Preview(r)
 }
 
 // WayOut says what a person has to do for a cluster.
-func WayOut(v View, name string) cluster.Way { return v.clusters().WayOut(name) }
+func WayOut(v View, name string) cluster.Way { return v.Clusters().WayOut(name) }
 
 // Health says how protected a cluster is now.
-func (v View) Health(name string) health.Health { return v.clusters().Health(name) }
+func (v View) Health(name string) health.Health { return v.Clusters().Health(name) }
 
 // Witnesses says how protected the witnesses themselves are.
 func (v View) Witnesses() health.Health {

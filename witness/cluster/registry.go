@@ -51,6 +51,8 @@ type Config interface {
 	Gates(cluster string, now time.Time) []health.Finding
 	// HasNames says whether DNS answers for anything.
 	HasNames() bool
+	// WitnessSite returns the configured site of a witness, or "".
+	WitnessSite(name string) string
 }
 
 // People is what the rules for orders have to know of those who give them. The room of access answers.

@@ -16,6 +16,7 @@ type Presence struct {
 	Alive    []string            // those that the leader has heard from lately, itself first
 	Guests   []string            // members without a vote
 	Impaired []health.Impairment // why those cannot be relied on of which that is known, alive or not
+	Sites    map[string]string   // the site that each voter reports for itself, if any
 	Lost     entry.Time          // for how long whoever looks has had no contact with a quorum; 0 = it has
 }
 

@@ -56,6 +56,40 @@ func (s *Inventory) Readiness(host, witness string) (ready string, level int) {
 	return ready, level
 }
 
+// LevelWorks reports whether one of the witnesses could use every device of a fencing level at its
+// last check. It is also true if no witness has checked any device of the host yet.
+func (s *Inventory) LevelWorks(spec *Host, level int, witnesses []string) bool {
+	h := s.Host(spec.Name)
+	if s.Misleads(spec.Name, level) {
+		return false
+	}
+	return len(h.Paths) == 0 || slices.ContainsFunc(witnesses, func(witness string) bool {
+		return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
+			p, _ := h.path(step.Device, witness)
+			return step.Level == level && !p.Ready
+		})
+	})
+}
+
+// SiteOf returns the configured site of a host, or "".
+func (s *Inventory) SiteOf(host string) string {
+	if h := s.hostSpec[host]; h != nil {
+		return h.Site
+	}
+	return ""
+}
+
+// SwitchesOutlet reports whether the device cuts the power from outside the host, as a PDU does.
+// Such a device keeps working when the host and its BMC fail. A fence agent counts only if it is
+// configured with `proves: feeds-off`.
+func (d *Device) SwitchesOutlet() bool {
+	switch d.Driver {
+	case "pdu", "relay", "gpio", "redfish-outlet":
+		return true
+	}
+	return d.Settings["proves"] == string(GradeFeeds)
+}
+
 // Fencers returns the witnesses that could power a host off now, as they have
 // reported.
 func (s *Inventory) Fencers(host string) []string {

@@ -310,7 +310,7 @@ units:
   milliseconds: [EpochBody.valid, heartbeat_ms]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
-    HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, RunRow.seconds,
+    HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
     Gate.left, Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,
     again, Report.within, CheckResult.failing, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

@@ -26,12 +26,14 @@ func (n *Node) View() witness.View {
 		// At least 1 ns, as 0 means that nothing is lost.
 		v.Lost = max(n.Contact(), 1)
 	}
+	v.Sites = map[string]string{}
 	for _, m := range n.Members() {
 		if !m.Voter {
 			v.Guests = append(v.Guests, m.Name)
 			continue
 		}
 		v.Voters = append(v.Voters, m.Name)
+		v.Sites[m.Name] = m.Meta["site"]
 		if m.Impaired != nil {
 			v.Impaired = append(v.Impaired, *m.Impaired)
 		}

@@ -33,8 +33,12 @@ func (f *Forecast) time(t *trial) string {
 		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
 			words.Either(t.rule == ruleFast, "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
 	case t.was.Leased():
-		took += promoteTime
-		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", words.Span(t.noticed()), words.Span(t.spent()), promoteTime),
+		promotion := promoteTime
+		if t.was.SpeaksEtcd() {
+			promotion += raceTime
+		}
+		took += promotion
+		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", words.Span(t.noticed()), words.Span(t.spent()), promotion),
 			"no failover that went this way is on record; a power-off is taken to last %s", words.Span(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime)))
 	default:
 		f.note("forecast.time", "", "by the heartbeat of its quorum device; corosync may need longer for a new ring, and Pacemaker moves resources after that")

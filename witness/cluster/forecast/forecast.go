@@ -32,6 +32,8 @@ type Forecast struct {
 
 	Findings []health.Finding `json:"findings" doc:"the rules that would decide, and where time and loss come from"`
 	Do       []health.Remedy  `json:"do" doc:"what would make it better, now"`
+
+	Scenarios []Scenario `json:"scenarios" doc:"always three: host, host-and-bmc and site. The other fields of the forecast describe the first"`
 }
 
 // The outcomes.
@@ -46,6 +48,22 @@ const (
 // Of returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
 func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecast {
 	now := v.Health(c.Name)
+	var first Forecast
+	var scenarios []Scenario
+	for _, id := range cluster.Scenarios {
+		f, t := forScenario(v, c, &now, id, standbys)
+		if id == cluster.ScenarioHost {
+			first = f
+		}
+		scenarios = append(scenarios, f.summarize(id, t))
+	}
+	first.Scenarios = scenarios
+	return first
+}
+
+// forScenario returns the forecast for one scenario, and its trial if one was played.
+func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.Standby) (Forecast, *trial) {
+	var t *trial
 	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []health.Finding{}, Do: append([]health.Remedy{}, now.Do...)}
 	switch {
 	case v.Lost > 0:
@@ -57,16 +75,19 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 	case c.Leased() && c.Lost():
 		f.Outcome, f.Sentence = Down, "Nobody would take over: "+now.Why+"."
 	case c.Leased():
-		f.tell(play(v, c, c.Holder), standbys)
+		t = play(v, c, scenario, c.Holder)
 	case len(voters(c)) == 0:
 		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
 	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
 		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over, because "+
 			words.Either(now.Cause == health.CauseNoVote, "the others would have no quorum.", "the heuristics of the others fail.")
 	default:
-		f.tell(worst(v, c), nil)
+		t = worst(v, c, scenario)
 	}
-	return f
+	if t != nil {
+		f.tell(t, standbys)
+	}
+	return f, t
 }
 
 // maxTrials bounds the nodes of a corosync cluster that fail in turn.
@@ -84,9 +105,9 @@ func voters(c *cluster.Cluster) (out []uint32) {
 }
 
 // worst lets each of the voters fail, and returns the first failure that is not survived, else the first.
-func worst(v witness.View, c *cluster.Cluster) (first *trial) {
+func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
 	for _, id := range voters(c) {
-		t := play(v, c, corosync.NodeName(c.Spec, id))
+		t := play(v, c, scenario, corosync.NodeName(c.Spec, id))
 		if t.outcome != Failover {
 			return t
 		}
@@ -125,7 +146,7 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 			f.Do = append(f.Do, do...)
 		}
 	}
-	f.Sentence = fmt.Sprintf("If %s failed now, %s.", t.member, would)
+	f.Sentence = fmt.Sprintf("If %s failed now, %s.", t.subject(), would)
 }
 
 func (f *Forecast) note(rule, inputs, format string, args ...any) {
@@ -136,6 +157,8 @@ func (f *Forecast) note(rule, inputs, format string, args ...any) {
 func (t *trial) hindrance() string {
 	i := slices.IndexFunc(t.verdict.Findings, func(f health.Finding) bool { return f.Rule == t.verdict.Decisive })
 	switch c := t.cluster(); {
+	case t.failure.LosesMajority(t.before.Presence):
+		return t.failure.MajorityLoss(t.before.Presence)
 	case c.Settings.Pause:
 		return "Patroni is in maintenance mode"
 	case t.verdict.Decisive == ruleGate:

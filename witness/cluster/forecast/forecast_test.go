@@ -72,19 +72,19 @@ func TestSentences(t *testing.T) {
 		return says(by, host.Observation{Host: "h2", Kind: kind, Down: true})
 	}
 	for want, l := range map[string]*memlog.Log{
-		"pg2 would take over in about 28 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, nil),
+		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, nil),
 
-		"about 7 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
+		"about 9 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
 
 		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":                          demo(t, fast),
-		"about 26 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                             demo(t, unfenced),
+		"about 28 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                             demo(t, unfenced),
 		"min (by its settings) and lose about 2.0 kB of WAL, because a lease of 30 s and the time of a watchdog": demo(t, watchdog, broken),
 
-		"pg2 or pg3 would take over in about 28 s (by its settings) and might lose the last writes": demo(t, nil, replica(3, 5000, "")),
-		"pg2 would take over in about 28 s (by its settings) and lose no synchronous write": demo(t, nil, replica(3, 5000, ""),
+		"pg2 or pg3 would take over in about 30 s (by its settings) and might lose the last writes": demo(t, nil, replica(3, 5000, "")),
+		"pg2 would take over in about 30 s (by its settings) and lose no synchronous write": demo(t, nil, replica(3, 5000, ""),
 			config(`{"synchronous_mode":true}`), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
 		// A busy primary has reported after its replica.
-		"pg2 would take over in about 28 s (by its settings) and lose about 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
+		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
 		"and lose an unknown amount": demo(t, nil, replica(2, 0, "")),
 
 		"nobody would take over, because no witness could prove h1 off.":           demo(t, nil, broken),
@@ -119,7 +119,7 @@ func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	l.Advance(time.Minute)
 	must.Contain(t, sentence(l), "pg1 would take over in about 40 s (as measured)", "not proven")
 	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", Follows: true}))
-	must.Contain(t, sentence(l), "pg1 would take over in about 12 s (by its settings)", "by a device that no witness has checked")
+	must.Contain(t, sentence(l), "pg1 would take over in about 14 s (by its settings)", "by a device that no witness has checked")
 }
 
 // A node may have the vote by what the others say of it, while its own quorum device is away.

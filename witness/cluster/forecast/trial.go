@@ -18,11 +18,19 @@ import (
 	"quorate/witness/words"
 )
 
-// What is assumed where nothing was measured.
+// These durations are assumed where nothing was measured.
 const (
 	silenceTime  = 4 * time.Second // until TCP keep-alive ends the connections of a dead host: see etcdapi/sessions.go
 	powerOffTime = 2 * time.Second
 	promoteTime  = time.Second
+
+	// raceTime is how long a Patroni candidate waits for the REST API of the dead primary.
+	raceTime = 2 * time.Second
+	// deviceTimeout is how long a witness tries a fence device that does not answer.
+	deviceTimeout = 5 * time.Second
+	// lingerTime is how long an untested device must keep reporting Off for a host that had
+	// already lost its power. It is the default of fencing.Timing.Linger.
+	lingerTime = 20 * time.Second
 )
 
 // The rules by which the ways of a failover are told apart.
@@ -33,13 +41,14 @@ const (
 )
 
 // maxTurns is enough for an hour of release_after, with all attempts at a power-off meanwhile.
-const maxTurns = 1000
+const maxTurns = 2000
 
 // trial is one failure, played on a copy of the state.
 type trial struct {
 	witness.View // as it is now in the trial
 	before       witness.View
 	was          *cluster.Cluster
+	failure      cluster.Failure
 	member, host string // that fail
 	ttl          time.Duration
 	signs        []sign // that are still to come, in the order of time
@@ -56,16 +65,24 @@ type sign struct {
 	comes func()
 }
 
-// play does what the leader does, until somebody takes over or the health says that it takes a person.
-func play(v witness.View, c *cluster.Cluster, member string) *trial {
+// play does what the leader does, until a successor can take over or an operator is needed.
+func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 	t := &trial{View: v, before: v, was: c, member: member, outcome: Unknown}
 	if m := c.Spec.Member(member); m != nil {
 		t.host = m.Host
 	}
+	t.failure = v.Clusters().Failure(c, scenario, t.host)
+	if t.failure.LosesMajority(v.Presence) {
+		t.outcome = Down
+		return t
+	}
+	if t.failure.Site != "" {
+		t.Alive = t.failure.Survivors(v.Presence)
+	}
 	if c.Leased() {
 		t.loseHolder()
 	} else {
-		t.loseNode()
+		t.loseNodes()
 	}
 	for range maxTurns {
 		ver := witness.Judge(t.View, c.Name)
@@ -76,26 +93,56 @@ func play(v witness.View, c *cluster.Cluster, member string) *trial {
 			t.outcome = Failover
 			break
 		}
-		switch act := t.State.PoweringOff(t.host); {
+		switch {
 		case ver.Plan != nil && t.apply(cluster.PlanCmd{Plan: *ver.Plan}):
 			if len(ver.Plan.Actions) > 0 {
 				t.rule, t.verdict = ver.Plan.Rule, ver
 			}
 		case slices.ContainsFunc(t.State.Group(c)[1:], t.decide): // they move together
-		case act != nil:
-			t.powerOff(act)
-		case len(t.signs) > 0 && !(c.Leased() && t.cluster().Lost()):
-			t.wait(t.signs[0].after - t.spent())
-			t.signs[0].comes()
-			t.signs = t.signs[1:]
-		case t.Health(c.Name).Word == health.Failover: // in steps that grow: a wait may take an hour
-			t.wait(max(t.spent()/16, 250*time.Millisecond))
-		default:
+		case !t.advance():
 			t.outcome, t.verdict = Down, ver
 			return t
 		}
 	}
 	return t
+}
+
+// advance moves on to the next sign or to the end of a pending power-off, whichever comes first.
+// While the failover waits for a timer, it moves in small steps, so that the first evidence that
+// holds is the one that is used. It returns false if nothing more will happen without an operator.
+func (t *trial) advance() bool {
+	next := sign{after: entry.Forever}
+	if len(t.signs) > 0 {
+		next = sign{t.signs[0].after, t.deliverSign}
+	}
+	for _, name := range t.failure.Hosts {
+		if act := t.State.PoweringOff(name); act != nil {
+			if end := t.endOf(act); end.after < next.after {
+				next = end
+			}
+		}
+	}
+	inProgress := t.Health(t.was.Name).Word == health.Failover
+	if t.was.Leased() && !inProgress && t.cluster().Lost() && len(t.signs) == 0 {
+		return false
+	}
+	step := max(t.spent()/16, 250*time.Millisecond) // the steps grow, because a wait may take an hour
+	switch {
+	case inProgress && t.spent()+step < next.after:
+		t.wait(step)
+	case next.comes == nil:
+		return false
+	default:
+		t.wait(next.after - t.spent())
+		next.comes()
+	}
+	return true
+}
+
+func (t *trial) deliverSign() {
+	first := t.signs[0]
+	t.signs = t.signs[1:]
+	first.comes()
 }
 
 func (t *trial) cluster() *cluster.Cluster { return t.State.Cluster(t.was.Name) }
@@ -123,7 +170,7 @@ func (t *trial) wait(d time.Duration) {
 	t.apply(entry.Touch{})
 	for _, m := range t.was.Spec.Members {
 		for _, sig := range s.Host(m.Host).Signals {
-			if sig.Counts(s.Term, then, 0) {
+			if sig.Counts(s.Term, then, 0) && !slices.Contains(t.failure.Witnesses, sig.Witness) {
 				t.observe(sig.Witness, host.Observation{Host: m.Host, Kind: sig.Kind, Detail: sig.Detail})
 			}
 		}
@@ -135,18 +182,29 @@ func (t *trial) observe(by string, down host.Observation) {
 	t.apply(host.Observe{Witness: by, Items: []host.Observation{down}})
 }
 
-// powerOff ends an action as the witnesses' last checks of the devices let expect; one that nobody has checked is believed.
-func (t *trial) powerOff(act *cluster.Action) {
-	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
-	end := cluster.Finished{Action: act.ID, Executor: t.Self(), Outcome: cluster.Confirmed, Grade: host.GradeObserved}
-	if !t.was.Spec.Unlocks(end.Grade) {
-		end.Grade = host.GradeFeeds
+// powerOff returns the fencing level that would power a lost host off.
+func (t *trial) powerOff(name string) (cluster.PowerOff, bool) {
+	return t.before.Clusters().PowerOff(t.was, &t.failure, name)
+}
+
+// endOf returns when and how a pending power-off ends. The host is taken to have lost its power,
+// which is the slower case with an untested BMC.
+func (t *trial) endOf(act *cluster.Action) sign {
+	off, possible := t.powerOff(act.Host)
+	end := cluster.Finished{Action: act.ID, Executor: t.Self(), Outcome: cluster.Confirmed, Grade: off.Grade}
+	after := act.Planned - t.before.Now + time.Duration(off.Unreachable)*deviceTimeout
+	if possible {
+		after += cmp.Or(t.before.State.Host(act.Host).Baseline(), powerOffTime)
+	} else {
+		end.Outcome = cluster.Unknown
+		end.Grade = host.GradeUnknown
+		end.Reason = "no fence device answers"
+		after += time.Second
 	}
-	if len(hosts.AbleToFence(t.host)) == 0 && len(t.State.PathWitnesses(t.host)) > 0 {
-		end.Outcome, end.Grade, end.Reason = cluster.Unknown, host.GradeUnknown, hosts.BrokenPaths(t.host)
+	if possible && off.Grade == host.GradeObserved && !off.Tested {
+		after = max(after, silenceTime+lingerTime)
 	}
-	t.wait(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime))
-	t.apply(end)
+	return sign{after, func() { t.apply(end) }}
 }
 
 // loseHolder has the signs of a dead host. It fails halfway between two renewals.
@@ -169,22 +227,27 @@ func (t *trial) loseHolder() {
 }
 
 func (t *trial) fallSilent() {
-	for _, w := range t.Alive {
-		t.observe(w, host.Observation{Host: t.host, Kind: host.SignalReach})
-	}
-	for _, sig := range t.State.Host(t.host).Signals {
-		if sig.Kind == host.SignalSession && slices.Contains(t.Alive, sig.Witness) {
-			t.observe(sig.Witness, host.Observation{Host: t.host, Kind: host.SignalSession})
+	for _, name := range t.failure.Hosts {
+		for _, w := range t.Alive {
+			t.observe(w, host.Observation{Host: name, Kind: host.SignalReach})
+		}
+		for _, sig := range t.State.Host(name).Signals {
+			if sig.Kind == host.SignalSession && slices.Contains(t.Alive, sig.Witness) {
+				t.observe(sig.Witness, host.Observation{Host: name, Kind: host.SignalSession})
+			}
 		}
 	}
 }
 
-// expire ends the leases of all that runs on the host.
+// expire ends the leases of everything that runs on the lost hosts. That includes a lease that was
+// revoked early, because its end starts the time of a watchdog.
 func (t *trial) expire() {
 	ids := []int64{t.was.HolderLease}
-	for c, member := range t.State.On(t.host) {
-		if m := c.MemberNamed(member); m != nil {
-			ids = append(ids, m.Lease)
+	for _, name := range t.failure.Hosts {
+		for c, member := range t.State.On(name) {
+			if m := c.MemberNamed(member); m != nil {
+				ids = append(ids, m.Lease)
+			}
 		}
 	}
 	t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
@@ -199,7 +262,7 @@ func (t *trial) expire() {
 // another moment, so of fit ones that move nobody knows which is ahead: each is taken to have all that anybody had.
 func (t *trial) reportAnew(c *cluster.Cluster) {
 	for _, m := range lease.Of(c).Copies {
-		if m.Session == 0 || m.Member == c.Holder {
+		if m.Session == 0 || m.Member == c.Holder || t.loses(m.Member) {
 			continue
 		}
 		if t.before.Now-m.At < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
@@ -215,18 +278,33 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 	}
 }
 
-// loseNode lets the session of a corosync node time out, halfway between two heartbeats, and the others form a ring without it.
-func (t *trial) loseNode() {
-	nodes := corosync.Of(t.was).Connected()
-	i := slices.IndexFunc(nodes, func(n *corosync.QuorumNode) bool { return corosync.NodeName(t.was.Spec, n.ID) == t.member })
-	gone, beat := nodes[i], nodes[i].Session.Heartbeat
-	t.signs = []sign{{corosync.PeerLimit(beat) - time.Duration(beat)*time.Millisecond/2, func() {
-		t.apply(corosync.QnetdExpire{Term: t.State.Term, Items: []corosync.QnetdRef{{Cluster: t.was.Name, Node: gone.ID, Index: gone.Session.Index}}})
+// loses reports whether a member of the cluster is lost in the trial.
+func (t *trial) loses(member string) bool {
+	m := t.was.Spec.Member(member)
+	return member == t.member || m != nil && t.failure.LosesHost(m.Host)
+}
+
+// loseNodes lets the sessions of the lost corosync nodes time out, halfway between two heartbeats.
+// The other nodes then form a ring without them.
+func (t *trial) loseNodes() {
+	lost := func(id uint32) bool { return t.loses(corosync.NodeName(t.was.Spec, id)) }
+	expire := corosync.QnetdExpire{Term: t.State.Term}
+	var after time.Duration
+	var seq uint64
+	for _, n := range corosync.Of(t.was).Connected() {
+		if beat := n.Session.Heartbeat; lost(n.ID) {
+			expire.Items = append(expire.Items, corosync.QnetdRef{Cluster: t.was.Name, Node: n.ID, Index: n.Session.Index})
+			after = max(after, corosync.PeerLimit(beat)-time.Duration(beat)*time.Millisecond/2)
+			seq = max(seq, n.Session.Ring.Seq)
+		}
+	}
+	t.signs = []sign{{after, func() {
+		t.apply(expire)
 		for range 2 { // stock lms decides for one node at a time, by what the others have said before
 			for _, n := range corosync.Of(t.cluster()).Connected() {
 				s := n.Session
-				left := slices.DeleteFunc(slices.Clone(s.Members), func(id uint32) bool { return id == gone.ID })
-				ring := vote.Ring{Node: slices.Min(append(left, n.ID)), Seq: gone.Session.Ring.Seq + 1}
+				left := slices.DeleteFunc(slices.Clone(s.Members), lost)
+				ring := vote.Ring{Node: slices.Min(append(left, n.ID)), Seq: seq + 1}
 				t.apply(corosync.QnetdCmd{Owner: s.Owner, Boot: s.Boot, Ops: []corosync.QnetdOp{
 					{Kind: corosync.QnetdMembership, Cluster: t.was.Name, Node: n.ID, Conn: s.Conn, Op: s.Ops + 1, Nodes: left, Ring: ring, Heuristics: s.Heuristics},
 				}})
@@ -242,7 +320,10 @@ func (t *trial) takers() (out []string) {
 		for _, id := range corosync.Of(c).Partition {
 			out = append(out, corosync.NodeName(c.Spec, id))
 		}
-		return words.Either(slices.Contains(out, t.member), nil, out)
+		if slices.ContainsFunc(out, t.loses) {
+			return nil
+		}
+		return out
 	}
 	if c.Holder != "" || c.Settings.Pause {
 		return nil
@@ -252,7 +333,7 @@ func (t *trial) takers() (out []string) {
 		m := &c.Members[i]
 		silent, _, _ := host.RuleReach(hosts, m.Host, 0)
 		cut, _ := host.RuleSession(hosts, m.Host)
-		if m.Name != t.member && !(silent && cut) && t.State.Unfit(c, m) == "" && (!c.Guarded() && c.SpeaksEtcd() || t.State.MayGrant(c, m.Name) == nil) {
+		if !t.loses(m.Name) && !(silent && cut) && t.State.Unfit(c, m) == "" && (!c.Guarded() && c.SpeaksEtcd() || t.State.MayGrant(c, m.Name) == nil) {
 			out = append(out, m.Name)
 		}
 	}

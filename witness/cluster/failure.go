@@ -1,0 +1,156 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// The failure scenarios for which every cluster is assessed.
+const (
+	ScenarioHost       = "host"         // the primary's host stops; its fence devices keep working
+	ScenarioHostAndBMC = "host-and-bmc" // its BMC stops too; a PDU keeps working
+	ScenarioSite       = "site"         // its site is lost, with all hosts, devices and witnesses there
+)
+
+// Scenarios lists the failure scenarios in the order in which they are shown.
+var Scenarios = []string{ScenarioHost, ScenarioHostAndBMC, ScenarioSite}
+
+// Failure describes what is lost when one scenario strikes one host of a cluster.
+type Failure struct {
+	Scenario  string
+	Host      string
+	Site      string   // the lost site; "" in the other scenarios, or if Host has no site
+	Hosts     []string // all lost hosts of the cluster, starting with Host
+	Witnesses []string // the lost voting witnesses
+
+	// HostsWithoutSite and WitnessesWithoutSite may or may not be at the lost site.
+	HostsWithoutSite     []string
+	WitnessesWithoutSite []string
+}
+
+// Failure returns what is lost when a scenario strikes a host of the cluster.
+func (v View) Failure(c *Cluster, scenario, name string) Failure {
+	f := Failure{Scenario: scenario, Host: name, Hosts: []string{name}}
+	if scenario != ScenarioSite {
+		return f
+	}
+	f.Site = v.State.SiteOf(name)
+	for i := range c.Spec.Members {
+		other := c.Spec.Members[i].Host
+		switch site := v.State.SiteOf(other); {
+		case site == "":
+			f.HostsWithoutSite = append(f.HostsWithoutSite, other)
+		case site == f.Site && other != name:
+			f.Hosts = append(f.Hosts, other)
+		}
+	}
+	for _, witness := range v.Voters {
+		switch v.WitnessSite(witness) {
+		case "":
+			f.WitnessesWithoutSite = append(f.WitnessesWithoutSite, witness)
+		case f.Site:
+			f.Witnesses = append(f.Witnesses, witness)
+		}
+	}
+	return f
+}
+
+// WitnessSite returns the configured site of a witness, or else the site that it reports.
+func (v View) WitnessSite(name string) string {
+	return cmp.Or(v.State.Config.WitnessSite(name), v.Sites[name])
+}
+
+// LosesHost reports whether a host of the cluster is lost.
+func (f *Failure) LosesHost(name string) bool { return slices.Contains(f.Hosts, name) }
+
+// losesDevice reports whether a fence device of a lost host stops answering.
+func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
+	switch f.Scenario {
+	case ScenarioHostAndBMC:
+		return !d.SwitchesOutlet()
+	case ScenarioSite:
+		return d.SiteFor(h) == f.Site
+	}
+	return false
+}
+
+// Survivors returns the witnesses that can still be relied on after the failure.
+func (f *Failure) Survivors(p host.Presence) []string {
+	return slices.DeleteFunc(p.Able(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
+}
+
+// LosesMajority reports whether a site failure leaves too few witnesses to decide anything. It
+// assumes that the witnesses without a site survive.
+func (f *Failure) LosesMajority(p host.Presence) bool {
+	return f.Site != "" && len(f.Survivors(p)) <= len(p.Voters)/2
+}
+
+// MissingSites explains which sites must be configured before a site failure can be called
+// automatic. It reports false if enough is configured.
+func (f *Failure) MissingSites(p host.Presence) (why string, fix []health.Remedy, missing bool) {
+	if len(f.HostsWithoutSite) > 0 {
+		fix = []health.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Run: applyConfig}}
+		return "no site is configured for " + strings.Join(f.HostsWithoutSite, ", "), fix, true
+	}
+	elsewhere := slices.DeleteFunc(f.Survivors(p), func(name string) bool {
+		return slices.Contains(f.WitnessesWithoutSite, name)
+	})
+	if len(f.WitnessesWithoutSite) == 0 || len(elsewhere) > len(p.Voters)/2 {
+		return "", nil, false
+	}
+	fix = []health.Remedy{{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Run: applyConfig}}
+	return "no site is configured for witness " + strings.Join(f.WitnessesWithoutSite, ", "), fix, true
+}
+
+const applyConfig = "witnessctl apply -f quorate.yaml"
+
+// MajorityLoss explains why no failover follows if [Failure.LosesMajority] is true.
+func (f *Failure) MajorityLoss(p host.Presence) string {
+	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a majority", len(f.Survivors(p)), len(p.Voters))
+}
+
+// PowerOff describes the fencing level that would power a lost host off.
+type PowerOff struct {
+	Grade       host.Grade
+	Tested      bool // a test has shown that each device of the level switches this host
+	Unreachable int  // earlier levels that are lost, each of which has to time out first
+}
+
+// PowerOff returns the first fencing level of a lost host that still works after the failure, and
+// whose evidence the cluster accepts. A device that no witness has checked yet is taken to work.
+func (v View) PowerOff(c *Cluster, f *Failure, name string) (off PowerOff, possible bool) {
+	s, spec := v.State, v.State.HostSpec(name)
+	if spec == nil {
+		return off, false
+	}
+	survivors := f.Survivors(v.Presence)
+	for _, level := range spec.Levels() {
+		lost, passive := false, false
+		off.Grade = host.GradeObserved
+		for _, step := range spec.Fence {
+			if step.Level != level {
+				continue
+			}
+			d := s.Config.Device(step.Device)
+			passive = passive || d.Passive()
+			lost = lost || f.losesDevice(spec, d)
+			if d.SwitchesOutlet() {
+				off.Grade = host.GradeFeeds
+			}
+		}
+		switch {
+		case passive:
+		case lost:
+			off.Unreachable++
+		case c.Spec.Unlocks(off.Grade) && s.LevelWorks(spec, level, survivors):
+			off.Tested = s.ProvenLevel(spec, level)
+			return off, true
+		}
+	}
+	return PowerOff{Unreachable: off.Unreachable}, false
+}
