@@ -62,6 +62,16 @@ type worker = func(context.Context) error
 func (p *parts) workers() []worker {
 	cfg, node, log := p.cfg, p.node, p.log
 	healthy := supervise.Health(node.Healthy, p.api)
+	reporter := &probe.Reporter{
+		Node:        node,
+		Sessions:    p,
+		Connections: p.life.Sockets,
+		Hearing:     p.life.Hearing,
+		Log:         log,
+		Timing:      cfg.Probe,
+		Took:        p.learner.Connected,
+	}
+	node.SetDetection(reporter.DetectionTime)
 	all := append(p.servers,
 		// Deciding and fencing; the zones are rows of the loop.
 		(&leader.Loop{Node: node, Executor: p.fencer, Rows: p.leaderRows(), Log: log}).Run,
@@ -70,7 +80,7 @@ func (p *parts) workers() []worker {
 		// Looking at hosts and services.
 		p.checks.Run,
 		p.learner.Run,
-		(&probe.Reporter{Node: node, Sessions: p, Hearing: p.life.Hearing, Log: log, Timing: cfg.Probe, Took: p.learner.Connected}).Run,
+		reporter.Run,
 		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 

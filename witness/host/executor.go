@@ -1,8 +1,10 @@
 package host
 
 import (
+	"cmp"
 	"slices"
 	"sort"
+	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -18,6 +20,26 @@ type Presence struct {
 	Impaired []health.Impairment // why those cannot be relied on of which that is known, alive or not
 	Sites    map[string]string   // the site that each voter reports for itself, if any
 	Lost     entry.Time          // for how long whoever looks has had no contact with a quorum; 0 = it has
+
+	// Unresponsive lists the voters that have not answered the leader for one Raft heartbeat timeout.
+	// They may still be in Alive. It is empty unless the witness that looks is the leader.
+	Unresponsive []string
+	// MeasuredDetection returns the expected detection time for a host, or 0 if there is no
+	// measurement. It may be nil. Use DetectionTime.
+	MeasuredDetection func(host string) time.Duration
+}
+
+// defaultDetectionTime applies to a link that has not been measured.
+const defaultDetectionTime = 4 * time.Second
+
+// DetectionTime returns the expected time from a silent failure of a host until two kinds of signal
+// agree on it. It is based on the link between the host and the witness that looks, and is rounded
+// to seconds so that it does not change with every probe.
+func (v Presence) DetectionTime(host string) time.Duration {
+	if v.MeasuredDetection == nil {
+		return defaultDetectionTime
+	}
+	return cmp.Or(v.MeasuredDetection(host).Round(time.Second), defaultDetectionTime)
 }
 
 // View is what rules about a host are judged from.

@@ -137,13 +137,29 @@ func (s *Inventory) SilentTo(now entry.Time, host string, since entry.Time) []st
 	return down
 }
 
+// sameFailure is how long after a host became unreachable an unresponsive witness is assumed to
+// have failed together with it.
+const sameFailure = 5 * time.Second
+
+// awaited returns the witnesses whose report on a host is needed before the host counts as gone.
+// These are the living witnesses. A witness that stopped answering when the host did is left out at
+// once, because a site failure takes both. If the host has been unreachable for longer, its members
+// may be alive and need time to move to another witness.
+func (v View) awaited(host string) []string {
+	justFell := func(sig Signal) bool { return sig.Kind == SignalReach && sig.Down && v.Now-sig.Since < sameFailure }
+	if len(v.Unresponsive) == 0 || !slices.ContainsFunc(v.State.Host(host).Signals, justFell) {
+		return v.Alive
+	}
+	return slices.DeleteFunc(slices.Clone(v.Alive), func(w string) bool { return slices.Contains(v.Unresponsive, w) })
+}
+
 // RuleReach: do a majority of the witnesses fail to connect to the host, which
 // they could before? all says whether no living witness can.
 func RuleReach(v View, host string, since entry.Time) (ok, all bool, f health.Finding) {
 	down := v.State.SilentTo(v.Now, host, since)
 	voters := len(v.Voters)
 	ok, all = voters > 0 && len(down) >= voters/2+1, true
-	for _, w := range v.Alive {
+	for _, w := range v.awaited(host) {
 		all = all && (slices.Contains(down, w) || !slices.Contains(v.Voters, w))
 	}
 	return ok, ok && all, health.Finding{
@@ -157,6 +173,7 @@ func RuleReach(v View, host string, since entry.Time) (ok, all bool, f health.Fi
 // The last word of a witness that is gone does not count.
 func RuleSession(v View, host string) (bool, health.Finding) {
 	down, up := 0, 0
+	awaited := v.awaited(host)
 	signals := v.State.Host(host).Signals
 	for i := range signals {
 		sig := &signals[i]
@@ -164,7 +181,7 @@ func RuleSession(v View, host string) (bool, health.Finding) {
 		case sig.Kind != SignalSession:
 		case sig.Counts(v.State.Term, v.Now, 0):
 			down++
-		case !sig.Down && slices.Contains(v.Alive, sig.Witness):
+		case !sig.Down && slices.Contains(awaited, sig.Witness):
 			up++
 		}
 	}

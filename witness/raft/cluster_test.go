@@ -304,3 +304,22 @@ func TestSilentVoterDelaysProofOnce(t *testing.T) {
 		l.net.Heal()
 	})
 }
+
+func TestLeaderNoticesUnresponsiveFollower(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		lead, lost := l.leader(), l.follower()
+		time.Sleep(time.Minute)
+		for _, n := range l.live {
+			if got := n.View().Unresponsive; len(got) > 0 {
+				t.Errorf("%s calls %v unresponsive while all is well", n.Name(), got)
+			}
+		}
+		l.isolate(lost.Name())
+		time.Sleep(2 * lead.opts.HeartbeatTimeout)
+		if v := lead.View(); len(v.Unresponsive) != 1 || v.Unresponsive[0] != lost.Name() || len(v.Alive) != 3 {
+			t.Errorf("unresponsive: %v; alive: %v", v.Unresponsive, v.Alive)
+		}
+		l.heal()
+		until(t, "the follower answers again", func() bool { return len(lead.View().Unresponsive) == 0 })
+	})
+}

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -31,6 +32,9 @@ type followerProgress struct {
 // AppendEntries implements raft.Transport, and notes how far the follower is.
 func (h *commitNotifier) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse) error {
 	err := h.NetworkTransport.AppendEntries(id, addr, req, res)
+	if err == nil {
+		h.n.peers.update(string(id), func(p *peerInfo) { p.answered = time.Now() })
+	}
 	// Only a successful append proves that the follower's log matches ours up to its last
 	// entry (log matching, thesis 3.5). Heartbeats of this library name no entry.
 	if err != nil || !res.Success || len(req.Entries) == 0 {

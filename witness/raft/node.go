@@ -43,7 +43,8 @@ type Node struct {
 	commits    commitNotifier
 	peers      *peerTable
 	rtts       rttWindow
-	memberLock chan struct{} // held while a witness is moved or removed
+	detection  atomic.Pointer[func(host string) time.Duration] // see SetDetection
+	memberLock chan struct{}                                   // held while a witness is moved or removed
 
 	// Time, for reports.
 	elapsed elapsedClock

@@ -41,6 +41,8 @@ type peerInfo struct {
 	elsewhere relocation // of its last process that connected from another address
 	found     string     // where it has found this witness, if not at the address in the membership
 
+	answered time.Time // when it last answered an AppendEntries of this node, heartbeats included
+
 	present bool // this witness was in touch with a majority at the last hello
 }
 

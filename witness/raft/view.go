@@ -40,9 +40,24 @@ func (n *Node) View() witness.View {
 		if m.Name != n.Name() && m.Alive() {
 			v.Alive = append(v.Alive, m.Name)
 		}
+		if n.isUnresponsive(m.Name) {
+			v.Unresponsive = append(v.Unresponsive, m.Name)
+		}
+	}
+	if measured := n.detection.Load(); measured != nil {
+		v.MeasuredDetection = *measured
 	}
 	return v
 }
+
+// isUnresponsive reports whether this node leads, and a follower has not answered it for as long as
+// a follower waits for its leader.
+func (n *Node) isUnresponsive(name string) bool {
+	return name != n.Name() && n.IsLeader() && time.Since(n.peers.get(name).answered) > n.opts.HeartbeatTimeout
+}
+
+// SetDetection supplies [host.Presence.MeasuredDetection] for all later views.
+func (n *Node) SetDetection(measured func(host string) time.Duration) { n.detection.Store(&measured) }
 
 // SinceRenewal returns how long ago a lease was renewed, on the leader.
 func (n *Node) SinceRenewal(lease int64) (time.Duration, bool) {

@@ -34,17 +34,18 @@ var _ witness.Node = (*Node)(nil)
 
 // shared is what all witnesses have in common. Its lock covers the fields of Node too.
 type shared struct {
-	mu      sync.Mutex
-	state   *witness.State
-	changed chan struct{}
-	entries []entry.Entry
-	nodes   map[string]*Node
-	voters  []string
-	alive   []string
-	leader  string
-	term    uint64
-	since   map[int64]time.Duration
-	renewed map[int64]time.Time
+	mu           sync.Mutex
+	state        *witness.State
+	changed      chan struct{}
+	entries      []entry.Entry
+	nodes        map[string]*Node
+	voters       []string
+	alive        []string
+	unresponsive []string
+	leader       string
+	term         uint64
+	since        map[int64]time.Duration
+	renewed      map[int64]time.Time
 
 	began  time.Time
 	frozen bool
@@ -97,6 +98,9 @@ func (s *shared) SetVoters(names ...string) { s.change(func() { s.voters = names
 
 // SetAlive says which witnesses are heard. Each hears itself.
 func (s *shared) SetAlive(names ...string) { s.change(func() { s.alive = names }) }
+
+// SetUnresponsive says which witnesses have just stopped answering the leader.
+func (s *shared) SetUnresponsive(names ...string) { s.change(func() { s.unresponsive = names }) }
 
 // SetRenewal says how long ago a lease was renewed; that does not grow by itself.
 func (s *shared) SetRenewal(lease int64, ago time.Duration) {
@@ -195,6 +199,9 @@ func (n *Node) View() (v witness.View) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	v.State, v.Now, v.Voters, v.Alive = n.state, n.at(time.Now()), n.voters, []string{n.name}
+	if n.leader == n.name {
+		v.Unresponsive = n.unresponsive
+	}
 	for _, other := range n.alive {
 		if other != n.name {
 			v.Alive = append(v.Alive, other)

@@ -20,7 +20,6 @@ import (
 
 // These durations are assumed where nothing was measured.
 const (
-	silenceTime  = 4 * time.Second // until TCP keep-alive ends the connections of a dead host: see etcdapi/sessions.go
 	powerOffTime = 2 * time.Second
 	promoteTime  = time.Second
 
@@ -219,7 +218,7 @@ func (t *trial) loseHolder() {
 	}
 	half := min(time.Duration(cmp.Or(c.Settings.LoopWait, 10))*time.Second, t.ttl) / 2
 	t.signs = []sign{
-		{silenceTime, t.fallSilent},
+		{t.DetectionTime(t.host), t.fallSilent},
 		{cluster.RenewalLimit(c.Settings) - half, func() { t.observe(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) }},
 		{t.ttl - half, t.expire},
 	}

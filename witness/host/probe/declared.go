@@ -41,6 +41,7 @@ func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 			ports[strconv.Itoa(int(port))] = toHTTP // what it speaks is not known
 		}
 		ports["22"] = toSSH
+		named = hasSession(s, spec.Name)
 	default:
 		if m := c.MemberNamed(member); m != nil {
 			ports[portOf(m.APIURL)], ports[portOf(m.ConnURL)] = toHTTP, gssRequest
@@ -57,6 +58,16 @@ func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 		}
 	}
 	return out, named
+}
+
+// hasSession reports whether any member on a host is in contact with the witnesses.
+func hasSession(s *witness.State, host string) bool {
+	for c, member := range s.On(host) {
+		if c.MemberNamed(member) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 func portOf(raw string) string {

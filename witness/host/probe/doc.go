@@ -6,6 +6,8 @@
 // second does not depend on the first, and together with the leader's watch of
 // renewals they are what fast fencing asks to agree.
 //
+// How long a host must be silent depends on the link that this witness has measured: see link.go.
+//
 // A silence that this witness caused itself is reported as such: see [Hearing].
 //
 // Only edges are proposed, and a "down" is asserted again while it lasts. What

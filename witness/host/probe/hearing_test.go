@@ -46,7 +46,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 				}
 			}
 			w.set(func() { w.conns, w.err = nil, c.dial })
-			for range 2 { // a dead host is known as soon as without the flood
+			for range 3 { // a dead host is known as soon as without the flood
 				w.hearing.TurnedAway(c.from, c.as, "full")
 				time.Sleep(time.Second)
 			}

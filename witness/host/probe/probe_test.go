@@ -2,10 +2,10 @@ package probe
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,7 +64,7 @@ func (w *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
 		return nil, w.err
 	}
 	if !w.open[addr] {
-		return nil, errors.New("connection refused")
+		return nil, syscall.ECONNREFUSED
 	}
 	a, b := net.Pipe()
 	_ = b.Close()
@@ -103,7 +103,7 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 		w.hearing.State = l.State
 		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		must.Run(t, r.Run)
-		time.Sleep(2 * time.Second)
+		time.Sleep(15 * time.Second) // until the link is known
 		check(l, w)
 	})
 }

@@ -3,14 +3,13 @@ package probe
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/cluster"
 )
@@ -19,13 +18,15 @@ import (
 type Timing struct {
 	Interval time.Duration // between rounds; default 500 ms
 	Timeout  time.Duration // of one connection; default 1 s
-	Fall     int           // failed rounds until "down"; default 3
+	Silence  time.Duration // until "down" on a perfect link; a worse link adds a margin; default 1.5 s
+	Fall     int           // rounds in which every port refuses until "down"; default 3
 	Rate     int           // untroubled clusters that are visited in a second, at most; default 32
 }
 
 func (t Timing) withDefaults() Timing {
 	t.Interval = cmp.Or(max(t.Interval, 0), 500*time.Millisecond)
 	t.Timeout = cmp.Or(max(t.Timeout, 0), time.Second)
+	t.Silence = cmp.Or(max(t.Silence, 0), 1500*time.Millisecond)
 	t.Fall = cmp.Or(max(t.Fall, 0), 3)
 	t.Rate = cmp.Or(max(t.Rate, 0), 32)
 	return t
@@ -36,54 +37,86 @@ type finding struct {
 	down   bool
 	known  bool
 	fell   bool      // it is down, and was up before
+	once   bool      // a "down" is reported when it begins, but is not asserted again
 	since  time.Time // when a "down" began
 	at     time.Time // when a probe last found it so
 	detail string
 }
 
-// headStart is for how long the port that answered last is the only one that is tried.
-const headStart = 100 * time.Millisecond
-
 // reach is what the probes of one host have found. Whoever has set busy may use the rest.
 type reach struct {
-	busy  atomic.Bool
-	good  string // where it last took a connection
-	fails int
-	since time.Time // when the first of these rounds began
+	host   string
+	busy   atomic.Bool
+	good   string    // the target that answered last
+	fails  int       // failed rounds; a silence for the whole timeout counts as Timing.Fall of them
+	since  time.Time // when the first of these rounds began
+	silent bool      // the latest of these rounds got no answer, not even a refusal
+	link   link
 }
 
-// visitor probes the hosts of a cluster in step, until each has answered or failed often enough: whether the witnesses still
-// reach a successor must not be known later than that they do not reach the holder.
+// isProbed reports whether the hosts of a cluster get reach probes. Leases can share hosts, so each
+// host is left to the first cluster on it.
+func isProbed(s *witness.State, c *cluster.Cluster) bool {
+	if !usesAgent(c) {
+		return c.SpeaksEtcd()
+	}
+	owns := func(m cluster.MemberSpec) bool { return s.Placed[m.Host].Cluster == c.Name }
+	return isFast(s, c) && slices.ContainsFunc(c.Spec.Members, owns)
+}
+
+// usesAgent reports whether the members of a cluster use the lease API. c may be nil.
+func usesAgent(c *cluster.Cluster) bool { return c != nil && c.Leased() && !c.SpeaksEtcd() }
+
+// runsAgent reports whether a host is a member of a lease cluster.
+func runsAgent(s *witness.State, host string) bool {
+	return usesAgent(s.Cluster(s.Placed[host].Cluster))
+}
+
+func isFast(_ *witness.State, c *cluster.Cluster) bool { return c.Spec.Fast == cluster.FastOn }
+
+// visitor returns a visit that probes the hosts of one cluster until each has answered or is down.
 func (r *Reporter) visitor() visit {
-	hosts := map[string]*reach{}
+	known := map[string]*reach{}
 	return func(ctx context.Context, c *cluster.Cluster) (troubled bool) {
-		fast := c.Spec.Fast == cluster.FastOn
-		for again := false; ctx.Err() == nil; again = true {
-			var round sync.WaitGroup
-			var open atomic.Bool
-			began := time.Now()
-			for _, m := range c.Spec.Members {
-				p := cmp.Or(hosts[m.Host], new(reach))
-				if hosts[m.Host] = p; p.busy.Swap(true) {
-					continue
-				}
-				if again && !fast && p.fails == 0 {
-					p.busy.Store(false)
-					continue
-				}
-				troubled = troubled || p.fails > 0 && (fast || m.Host != c.HolderHost) // a holder comes back by its lease
-				group := &round
-				if p.fails >= r.Timing.Fall { // nobody waits for one that is known to be silent
-					group = &r.waiting
-				}
-				group.Go(func() {
-					defer p.busy.Store(false)
-					if r.probe(ctx, m.Host, p); p.fails > 0 && p.fails < r.Timing.Fall {
-						open.Store(true)
-					}
-				})
+		s := r.Node.State()
+		fast := isFast(s, c)
+		var hosts []*reach
+		for _, m := range c.Spec.Members {
+			if s.Placed[m.Host].Cluster == c.Name {
+				known[m.Host] = cmp.Or(known[m.Host], &reach{host: m.Host})
+				hosts = append(hosts, known[m.Host])
 			}
-			if round.Wait(); !open.Load() {
+		}
+		for again := false; ctx.Err() == nil; again = true {
+			began := time.Now()
+			var awaited []*reach
+			for _, p := range hosts {
+				if p.busy.Swap(true) {
+					continue
+				}
+				// Without fast failover, only its lease decides about a primary.
+				matters := fast || p.host != c.HolderHost
+				troubled = troubled || p.fails > 0 && matters
+				switch {
+				case p.fails >= r.Timing.Fall: // the round does not wait for a host that is down
+					r.waiting.Go(func() {
+						defer p.busy.Store(false)
+						r.found(p.host, r.probe(ctx, p))
+					})
+				case again && !fast && p.fails == 0:
+					p.busy.Store(false)
+				default:
+					awaited = append(awaited, p)
+				}
+			}
+			r.probeTogether(ctx, awaited, fast)
+			undecided := false
+			for _, p := range awaited {
+				undecided = undecided || p.fails > 0 && p.fails < r.Timing.Fall
+				troubled = troubled || p.fails >= r.Timing.Fall && fast
+				p.busy.Store(false)
+			}
+			if !undecided {
 				break
 			}
 			agenda.Sleep(ctx, r.Timing.Interval-time.Since(began))
@@ -92,72 +125,116 @@ func (r *Reporter) visitor() visit {
 	}
 }
 
-// probe is one round. The host is there if any of its ports accepts.
-func (r *Reporter) probe(ctx context.Context, host string, p *reach) {
-	began := time.Now()
-	good, err := r.connect(ctx, targetsOf(r.Node.State(), host), p.good)
-	switch {
-	case ctx.Err() != nil:
-	case good != "":
-		p.good, p.fails = good, 0
-		r.found(host, finding{known: true, detail: "connects"})
-		if r.Took != nil {
-			r.Took(host, time.Since(began))
+// probeTogether probes hosts in parallel, and reports those that are down together at the end.
+//
+// If the network of the witnesses fails, the standbys must not be reported later than the primary,
+// or that would look like a failure of the primary alone. So with confirm, the hosts that have
+// answered are probed once more before any host is reported as down.
+func (r *Reporter) probeTogether(ctx context.Context, hosts []*reach, confirm bool) {
+	findings := make([]finding, len(hosts))
+	probeAll := func(skip func(*reach) bool) {
+		var all sync.WaitGroup
+		for i, p := range hosts {
+			if skip(p) {
+				continue
+			}
+			all.Go(func() {
+				if findings[i] = r.probe(ctx, p); !findings[i].down {
+					r.found(p.host, findings[i])
+				}
+			})
 		}
-	case err == nil:
-		p.fails = 0
-		r.found(host, finding{})
-	default:
-		if p.fails++; p.fails == 1 {
-			p.since = began
-		}
-		if p.fails >= r.Timing.Fall {
-			r.found(host, finding{known: true, down: true, fell: p.good != "", since: p.since, at: time.Now(), detail: fmt.Sprintf("%d rounds failed: %v", r.Timing.Fall, err)})
+		all.Wait()
+	}
+	probeAll(func(*reach) bool { return false })
+	if confirm && slices.ContainsFunc(findings, func(f finding) bool { return f.down }) {
+		probeAll(func(p *reach) bool { return p.fails > 0 })
+	}
+	for i, f := range findings {
+		if f.down {
+			r.found(hosts[i].host, f)
 		}
 	}
 }
 
-// connect returns a target that takes a connection, or why none does. It returns neither if the host was not asked.
-func (r *Reporter) connect(ctx context.Context, targets []string, first string) (good string, fault error) {
-	if len(targets) == 0 {
-		return "", nil
+// probe is one round for one host. The host is up if any of its ports accepts a connection. The
+// host of a lease member is also up if it refuses one: its agent deals with a stopped service.
+func (r *Reporter) probe(ctx context.Context, p *reach) finding {
+	s, began := r.Node.State(), time.Now()
+	q := request{
+		targets:        targetsOf(s, p.host),
+		preferred:      p.good,
+		timeout:        p.link.timeout(began, r.Timing.Silence),
+		retry:          retryInterval,
+		refusalAnswers: runsAgent(s, p.host),
 	}
-	if !slices.Contains(targets, first) {
-		first = slices.Max(targets) // as a rule Patroni's port: PostgreSQL starts a process for each connection
+	wasDown := p.fails >= r.Timing.Fall
+	if wasDown { // it only matters whether the host is back, so two attempts will do
+		q.timeout = r.Timing.Timeout
+		q.retry = r.Timing.Timeout / 2
 	}
-	ctx, cancel := whileAwake(ctx, r.Timing.Timeout)
-	defer cancel()
-	alone, others := context.WithTimeout(ctx, min(headStart, r.Timing.Timeout/4))
-	defer others()
-	errs := make([]error, len(targets))
-	var all sync.WaitGroup
-	for i, addr := range targets {
-		all.Go(func() {
-			defer others()
-			if addr != first {
-				<-alone.Done()
-			}
-			if errs[i] = ctx.Err(); errs[i] != nil {
-				return
-			}
-			conn, err := r.Dial(ctx, "tcp", addr)
-			if errs[i] = err; err == nil {
-				_ = conn.Close()
-				cancel()
-			}
-		})
+	if q.refusalAnswers {
+		r.enableKeepAlive(s, p.host)
 	}
-	all.Wait()
-	if i := slices.Index(errs, nil); i >= 0 {
-		return targets[i], nil
-	}
-	fault = os.ErrDeadlineExceeded
-	for _, err := range errs {
-		if r.Hearing.Failed(err) {
-			return "", nil
-		} else if !errors.Is(err, context.Canceled) {
-			fault = err
+	res := r.connect(ctx, q)
+	now := time.Now()
+	switch {
+	case ctx.Err() != nil:
+		return finding{}
+	case res.target != "":
+		if wasDown && p.silent {
+			res.gap = now.Sub(p.since)
 		}
+		p.link.record(now, res.roundTrip, res.gap)
+		p.good = res.target
+		p.fails = 0
+		r.noteDetectionTime(p, now)
+		if r.Took != nil {
+			r.Took(p.host, now.Sub(began))
+		}
+		return finding{known: true, detail: "connects"}
+	case res.err == nil:
+		p.fails = 0
+		return finding{}
 	}
-	return "", fault
+	if p.fails == 0 {
+		p.since = began
+	}
+	p.fails++
+	p.silent = !res.refused
+	detail := fmt.Sprintf("%d rounds failed: %v", r.Timing.Fall, res.err)
+	if p.silent {
+		p.fails = max(p.fails, r.Timing.Fall)
+		detail = fmt.Sprintf("no answer for %s: %v", now.Sub(p.since).Round(100*time.Millisecond), res.err)
+	}
+	if p.fails < r.Timing.Fall {
+		return finding{}
+	}
+	fell := p.good != ""
+	// Agents only have to dial in. A firewall that never lets probes through must not fill the log.
+	return finding{known: true, down: true, fell: fell, once: !fell && q.refusalAnswers, since: p.since, at: now, detail: detail}
+}
+
+const (
+	// reportTime is a typical time from a finding to the decision that follows from it.
+	reportTime = 200 * time.Millisecond
+	// firstSignTime is a typical time until a lost session or a late renewal triggers a probe.
+	firstSignTime = 4500 * time.Millisecond
+)
+
+// noteDetectionTime updates what [Reporter.DetectionTime] returns after a probe was answered.
+func (r *Reporter) noteDetectionTime(p *reach, now time.Time) {
+	untilProbe := min(p.link.spacing/2, firstSignTime)
+	if p.link.samples == 1 && len(r.Node.State().Config.Clusters) <= r.Timing.Rate/2 {
+		untilProbe = r.Timing.Interval / 2 // the spacing has not been measured yet
+	}
+	r.detection.Store(p.host, untilProbe+p.link.timeout(now, r.Timing.Silence)+reportTime)
+}
+
+// DetectionTime returns how long this witness expects to need to detect a silent failure of a host,
+// or 0 if the host has not answered a probe yet. It may be called at any time.
+func (r *Reporter) DetectionTime(host string) time.Duration {
+	value, _ := r.detection.Load(host)
+	d, _ := value.(time.Duration)
+	return d
 }

@@ -1,7 +1,6 @@
 package probe
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -14,25 +13,22 @@ import (
 	"quorate/witness/host"
 )
 
-// Sessions tells which addresses keep connections to this witness.
-type Sessions interface {
-	// SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
-	SessionEdges() map[string]bool
-}
-
 // Reporter probes all declared hosts and reports edges. The fields are set
 // before Run.
 type Reporter struct {
-	Node     witness.Node
-	Sessions Sessions
-	Hearing  *Hearing
-	Timing   Timing
-	Log      *slog.Logger
-	Dial     func(ctx context.Context, network, addr string) (net.Conn, error) // nil = net.Dialer
-	Took     func(host string, d time.Duration)                                // is told of each probe that connects, and does not wait; may be nil
+	Node        witness.Node
+	Sessions    Sessions
+	Connections Connections // nil = none are known
+	Hearing     *Hearing
+	Timing      Timing
+	Log         *slog.Logger
+	Dial        func(ctx context.Context, network, addr string) (net.Conn, error) // nil = half-open connections
+	Took        func(host string, d time.Duration)                                // is told of each probe that connects, and does not wait; may be nil
 
 	mu    sync.Mutex
 	fresh map[string]finding // of probes, since the last report
+
+	detection sync.Map // host name → time.Duration; see DetectionTime
 
 	seen      *witness.State
 	swept     time.Time             // when all hosts were last looked at
@@ -45,27 +41,22 @@ type Reporter struct {
 	waiting   sync.WaitGroup
 }
 
-// loss is when the last session of a host ended, and how often it was missed since.
-type loss struct {
-	at    time.Time
-	looks int
-}
-
 const (
-	reportEvery  = 200 * time.Millisecond
-	sessionGrace = time.Second // a client that only reconnects is not gone
-	sessionLooks = 4           // nor is one whose grace passed while this process stood still
-	reportMax    = 3 * time.Second
-	together     = 20 * time.Millisecond  // findings that are no further apart share an entry
-	sweepEach    = 200 * time.Microsecond // for each host, between two looks at all of them
-	batchMax     = 500
+	reportEvery = 200 * time.Millisecond
+	reportMax   = 3 * time.Second
+	together    = 20 * time.Millisecond  // findings that are no further apart share an entry
+	sweepEach   = 200 * time.Microsecond // for each host, between two looks at all of them
+	batchMax    = 500
 )
 
 // Run probes and reports until ctx ends.
 func (r *Reporter) Run(ctx context.Context) error {
 	r.Timing = r.Timing.withDefaults()
 	if r.Dial == nil {
-		r.Dial = (&net.Dialer{}).DialContext
+		r.Dial = (&net.Dialer{KeepAlive: -1, Control: keepHalfOpen}).DialContext
+	}
+	if r.Connections == nil {
+		r.Connections = &Sockets{}
 	}
 	r.seen, r.fresh, r.reach, r.connected = witness.New(), map[string]finding{}, map[string]finding{}, map[string]bool{}
 	r.lostAt, r.downAt = map[string]*loss{}, map[host.Observation]time.Time{}
@@ -74,7 +65,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	ticker := time.NewTicker(reportEvery)
 	defer ticker.Stop()
 	r.waiting.Go(func() {
-		(&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, thrift: 8, visitor: r.visitor}).run(ctx)
+		(&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, thrift: 8, covers: isProbed, visitor: r.visitor}).run(ctx)
 	})
 	for {
 		r.report(ctx)
@@ -140,6 +131,7 @@ func (r *Reporter) report(ctx context.Context) {
 		before := len(items)
 		if _, _, member := s.MemberOn(host); !member {
 			delete(r.reach, host)
+			r.detection.Delete(host)
 		}
 		if spec := s.HostSpec(host); spec != nil && before < batchMax {
 			items = r.about(items, s, host, r.session(s, spec, now), now)
@@ -204,10 +196,11 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 	down, old := known && sig.Down, known && sig.Term != s.Term
 	obs := host.Observation{Host: name, Kind: kind, Down: f.down}
 	// A new leader believes only what was asserted under its own term.
-	again := f.down && !h.Fenced && (old || now.Sub(r.downAt[obs]) > host.SignalRefresh)
+	repeats := f.down && !f.once && !h.Fenced
+	again := repeats && (old || now.Sub(r.downAt[obs]) > host.SignalRefresh)
 	if f.down && (kind == host.SignalTurnedAway || kind == host.SignalDeaf) {
 		r.due.By(name, now) // it ends by time
-	} else if f.down && !h.Fenced {
+	} else if repeats {
 		r.due.By(name, r.downAt[obs].Add(host.SignalRefresh))
 	}
 	// An "up" that was never down needs no entry, except for sessions: that one
@@ -224,24 +217,6 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 		items = append(items, obs)
 	}
 	return items
-}
-
-// session says whether a host keeps connections to this witness, or had some and lost them all for longer than the grace.
-func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) finding {
-	if slices.ContainsFunc(h.Addresses, func(ip string) bool { return r.connected[ip] }) {
-		delete(r.lostAt, h.Name)
-		return finding{known: true, detail: "connected"}
-	}
-	if r.said(s, h.Name, host.SignalSession) == nil {
-		return finding{}
-	}
-	l := cmp.Or(r.lostAt[h.Name], &loss{at: now})
-	r.lostAt[h.Name] = l
-	if l.looks++; l.looks <= sessionLooks || now.Sub(l.at) < sessionGrace {
-		r.due.By(h.Name, now)
-		return finding{}
-	}
-	return finding{known: true, down: true, since: l.at, detail: "all its connections to this witness ended"}
 }
 
 // said returns what the state has from this witness, or nil.

@@ -3,6 +3,7 @@ package probe
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,13 +16,15 @@ import (
 // sweepTime is within which all clusters are visited when all of them give reason to: well within the shortest lease.
 const sweepTime = 10 * time.Second
 
-// rota visits the Patroni clusters at a cost that does not grow with their number: all in turn, Timing.Rate a second; those
+// rota visits clusters at a cost that does not grow with their number: all in turn, Timing.Rate a second; those
 // that are troubled as many again; and at once the one that gives a new reason to.
 type rota struct {
 	node   witness.Node
 	timing Timing
 	hurry  time.Duration // shortest time between two visits of a troubled cluster; Timing.Interval for the others
 	thrift int           // where there are too many to visit each at every Timing.Interval, a round takes so many times longer
+	// covers reports whether a cluster is visited at all.
+	covers func(*witness.State, *cluster.Cluster) bool
 	// visitor returns what visits one cluster, and says whether it is troubled. Its visits do not overlap.
 	visitor func() visit
 
@@ -54,7 +57,7 @@ func reasonOf(s *witness.State, c *cluster.Cluster) reason {
 	if !c.Guarded() {
 		return r // no decision can come of a probe
 	}
-	fast := c.Spec.Fast == cluster.FastOn
+	fast := isFast(s, c)
 	if r.late = c.Overdue != nil || c.PendingFence != nil; fast {
 		r.members = len(c.Members) // who could never be reached has to be known before it holds
 	}
@@ -101,9 +104,15 @@ func (r *rota) run(ctx context.Context) {
 }
 
 func (r *rota) follow(s *witness.State, now time.Time) {
-	for name := range s.ChangedClusters(r.seen) {
+	names := slices.Collect(s.ChangedClusters(r.seen))
+	if s.ConfigVersion != r.seen.ConfigVersion || s.Level != r.seen.Level { // covers may answer differently
+		for i := range s.Config.Clusters {
+			names = append(names, s.Config.Clusters[i].Name)
+		}
+	}
+	for _, name := range names {
 		c, st := s.Cluster(name), r.stops[name]
-		if c == nil || !c.SpeaksEtcd() {
+		if c == nil || !r.covers(s, c) {
 			if st != nil {
 				r.count(st, false)
 			}

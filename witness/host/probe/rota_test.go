@@ -37,7 +37,7 @@ func TestProbesOfAThousand(t *testing.T) {
 		}
 		cut.Store(true)
 		l.Must(t, host.Observe{Witness: "w2", Items: []host.Observation{{Cluster: "c500", Kind: host.SignalRenewal, Down: true}}})
-		time.Sleep(2 * time.Second)
+		time.Sleep(3500 * time.Millisecond) // a link that is seldom probed has the longer timeout
 		for _, name := range []string{"c500a", "c500b"} {
 			if !slices.ContainsFunc(l.State().Host(name).Signals, func(s host.Signal) bool { return s.Down }) {
 				t.Errorf("nothing is known of %s", name)

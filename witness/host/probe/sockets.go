@@ -13,12 +13,24 @@ import (
 // zero value is ready.
 type Sockets struct {
 	mu    sync.Mutex
-	open  map[netip.Addr]map[*net.TCPConn]time.Time // when each was accepted
+	open  map[netip.Addr]map[*net.TCPConn]*socket
 	count int
 	prune int // look for closed ones at this count
 }
 
-const pruneAt = 256
+// socket is what is known of one connection.
+type socket struct {
+	accepted  time.Time
+	keepAlive bool // set by EnableKeepAlive
+}
+
+const (
+	pruneAt = 256
+
+	// keepAlivePeriod is the shortest that Linux allows. The etcd port uses it for all connections.
+	keepAlivePeriod = time.Second
+	keepAliveCount  = 9
+)
 
 // Track remembers a connection until it is closed. What is no TCP is ignored.
 func (s *Sockets) Track(conn net.Conn) {
@@ -36,12 +48,12 @@ func (s *Sockets) Track(conn net.Conn) {
 		s.prune = 2 * s.count
 	}
 	if s.open == nil {
-		s.open = map[netip.Addr]map[*net.TCPConn]time.Time{}
+		s.open = map[netip.Addr]map[*net.TCPConn]*socket{}
 	}
 	if s.open[from] == nil {
-		s.open[from] = map[*net.TCPConn]time.Time{}
+		s.open[from] = map[*net.TCPConn]*socket{}
 	}
-	s.open[from][tcp] = time.Now()
+	s.open[from][tcp] = &socket{accepted: time.Now()}
 	s.count++
 }
 
@@ -69,16 +81,36 @@ func (s *Sockets) Heard(from netip.Addr, made time.Time) time.Time {
 	return s.heard(from, made)
 }
 
+// EnableKeepAlive has the kernel probe the open connections from an address every second, so that
+// [Sockets.Heard] stays current while they are idle.
+func (s *Sockets) EnableKeepAlive(from netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for conn, known := range s.open[from] {
+		if known.keepAlive {
+			continue
+		}
+		known.keepAlive = true
+		// This fails only for a connection that is closed already.
+		_ = conn.SetKeepAliveConfig(net.KeepAliveConfig{
+			Enable:   true,
+			Idle:     keepAlivePeriod,
+			Interval: keepAlivePeriod,
+			Count:    keepAliveCount,
+		})
+	}
+}
+
 // heard needs the lock. It forgets the connections that are closed.
 func (s *Sockets) heard(from netip.Addr, made time.Time) time.Time {
 	var last time.Time
-	for conn, since := range s.open[from] {
+	for conn, known := range s.open[from] {
 		at, open := heardFrom(conn)
 		switch {
 		case !open:
 			delete(s.open[from], conn)
 			s.count--
-		case at.After(last) && (made.IsZero() || since.Before(made)):
+		case at.After(last) && (made.IsZero() || known.accepted.Before(made)):
 			last = at
 		}
 	}

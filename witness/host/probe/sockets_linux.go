@@ -2,12 +2,24 @@ package probe
 
 import (
 	"net"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
 const established = 1 // TCP_ESTABLISHED
+
+// keepHalfOpen prepares a socket so that the probed service never sees the connection, as HAProxy's
+// checks do. The kernel delays the last ACK of the handshake, and closing sends a reset in its
+// place. MariaDB and sshd would otherwise log every probe as an aborted connection.
+func keepHalfOpen(_, _ string, raw syscall.RawConn) error {
+	return raw.Control(func(fd uintptr) {
+		// The probe also works without these options.
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
+		_ = unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	})
+}
 
 // tcpInfo asks the kernel about a connection. ok is false once it is closed here.
 func tcpInfo(conn *net.TCPConn) (info *unix.TCPInfo, ok bool) {

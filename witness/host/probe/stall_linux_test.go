@@ -1,6 +1,8 @@
 package probe
 
 import (
+	"context"
+	"net"
 	"os"
 	"os/exec"
 	"syscall"
@@ -12,25 +14,62 @@ import (
 
 // A process that stood still for longer than a probe may take has most of that time left.
 func TestStallIsNoTimeout(t *testing.T) {
-	const limit = 500 * time.Millisecond
-	if os.Getenv("STALL") != "" {
-		ctx, cancel := whileAwake(t.Context(), limit)
-		defer cancel()
+	const limit = time.Second
+	waits := map[string]func(){
+		"whileAwake": func() {
+			ctx, cancel := whileAwake(t.Context(), limit)
+			defer cancel()
+			<-ctx.Done()
+		},
+		"connect": func() {
+			silent := func(ctx context.Context, _, _ string) (net.Conn, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			r := &Reporter{Timing: Timing{}.withDefaults(), Dial: silent}
+			r.connect(t.Context(), request{targets: []string{api}, timeout: limit, retry: retryInterval})
+		},
+	}
+	if wait := waits[os.Getenv("STALL")]; wait != nil {
 		began := time.Now()
-		time.Sleep(time.Millisecond)
-		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-		if <-ctx.Done(); time.Since(began) < limit*12/5 { // load can only make it longer
+		time.AfterFunc(10*time.Millisecond, func() { _ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) })
+		if wait(); time.Since(began) < limit*12/5 { // load can only make it longer
 			t.Errorf("over after %s", time.Since(began))
 		}
 		return
 	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestStallIsNoTimeout$")
-	child.Env = append(os.Environ(), "STALL=1")
-	must.NoError(t, child.Start())
-	_, _ = syscall.Wait4(child.Process.Pid, nil, syscall.WUNTRACED, nil)
-	time.Sleep(2 * limit)
-	_ = child.Process.Signal(syscall.SIGCONT)
-	if err := child.Wait(); err != nil {
-		t.Errorf("the stall counted as silence: %v", err)
+	for name := range waits {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestStallIsNoTimeout$")
+			child.Env = append(os.Environ(), "STALL="+name)
+			must.NoError(t, child.Start())
+			_, _ = syscall.Wait4(child.Process.Pid, nil, syscall.WUNTRACED, nil)
+			time.Sleep(2 * limit)
+			_ = child.Process.Signal(syscall.SIGCONT)
+			if err := child.Wait(); err != nil {
+				t.Errorf("the stall counted as silence: %v", err)
+			}
+		})
+	}
+}
+
+// A probe that takes longer than the delayed ACK is accepted after all, so a few may get through.
+func TestServiceDoesNotSeeProbes(t *testing.T) {
+	const probes = 50
+	listener := must.Get(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
+	defer listener.Close()
+	r := &Reporter{Timing: Timing{Timeout: time.Minute}, Dial: (&net.Dialer{Control: keepHalfOpen}).DialContext}
+	for range probes {
+		must.NoError(t, r.dialOnce(t.Context(), listener.Addr().String()).err)
+	}
+	must.NoError(t, listener.SetDeadline(time.Now().Add(300*time.Millisecond)))
+	accepted := 0
+	for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+		accepted++
+		_ = conn.Close()
+	}
+	if accepted > probes/5 {
+		t.Errorf("the service accepted %d of %d probes", accepted, probes)
 	}
 }

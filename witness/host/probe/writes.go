@@ -55,7 +55,14 @@ func (w *Writes) Run(ctx context.Context) error {
 	var reports sync.WaitGroup
 	defer reports.Wait()
 	reports.Go(func() { w.report(ctx) })
-	(&rota{node: w.Node, timing: w.Timing, hurry: writesBusy, thrift: 2, visitor: func() visit { return (&writer{w: w}).visit }}).run(ctx)
+	(&rota{
+		node:    w.Node,
+		timing:  w.Timing,
+		hurry:   writesBusy,
+		thrift:  2,
+		covers:  func(_ *witness.State, c *cluster.Cluster) bool { return c.SpeaksEtcd() },
+		visitor: func() visit { return (&writer{w: w}).visit },
+	}).run(ctx)
 	return nil
 }
 

@@ -1,0 +1,268 @@
+package probe
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// The tests in this file run the reporters of three witnesses in virtual time, on a model of a WAN.
+
+const (
+	primaryIP = "10.0.0.1"
+	standbyIP = "10.0.0.2"
+
+	// detectionBudget is what the failover targets leave for detection on a clean link.
+	detectionBudget = 2100 * time.Millisecond
+)
+
+var trio = []string{"w1", "w2", "w3"}
+
+// wan models the network between the witnesses and the hosts.
+type wan struct {
+	log       *memlog.Node
+	reporters []*Reporter
+
+	mu        sync.Mutex
+	dice      *rand.Rand
+	roundTrip time.Duration
+	jitter    time.Duration
+	loss      float64
+	gapEnd    time.Time            // every packet is lost until then
+	deadSince map[string]time.Time // by IP address
+	filtered  map[string]bool      // IP addresses whose firewall drops new connections
+	usesOf    map[string]string    // the witness to which an IP address is connected
+}
+
+func (w *wan) change(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+}
+
+func (w *wan) kill(ips ...string) {
+	for _, ip := range ips {
+		w.change(func() { w.deadSince[ip] = time.Now() })
+	}
+}
+
+// passes reports whether one packet to or from a host arrives.
+func (w *wan) passes(ip string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	isUp := w.deadSince[ip].IsZero() && !w.filtered[ip]
+	return isUp && time.Now().After(w.gapEnd) && w.dice.Float64() >= w.loss
+}
+
+func (w *wan) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	ip, _, _ := net.SplitHostPort(addr)
+	for range 2 { // SYN and SYN-ACK
+		var delay time.Duration
+		w.change(func() { delay = w.roundTrip/2 + time.Duration((w.dice.Float64()*2-1)*float64(w.jitter)) })
+		time.Sleep(delay)
+		if !w.passes(ip) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+	}
+	conn, _ := net.Pipe()
+	return conn, nil
+}
+
+// port is the side of one witness. Its kernel keeps the connections of a dead host open, so that
+// only their silence can give the host away.
+type port struct {
+	*wan
+	witness string
+}
+
+func (p port) SessionEdges() map[string]bool {
+	edges := map[string]bool{}
+	for _, ip := range []string{primaryIP, standbyIP} {
+		p.change(func() { edges[ip] = p.usesOf[ip] == p.witness })
+	}
+	return edges
+}
+
+func (p port) EnableKeepAlive(netip.Addr) {}
+
+func (p port) Heard(from netip.Addr, _ time.Time) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.usesOf[from.String()] != p.witness {
+		return time.Time{}
+	}
+	if dead := p.deadSince[from.String()]; !dead.IsZero() {
+		return dead.Truncate(keepAlivePeriod)
+	}
+	return time.Now().Truncate(keepAlivePeriod)
+}
+
+// overWAN runs a test for each kind of cluster. w2 leads, h1 is the primary and is connected to w1,
+// and the links are clean and known.
+func overWAN(t *testing.T, test func(*testing.T, *wan)) {
+	for kind, declare := range declarations {
+		t.Run(kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := &wan{
+					log:       memlog.New(trio...).Witness("w2"),
+					dice:      rand.New(rand.NewPCG(1, 2)),
+					roundTrip: 30 * time.Millisecond,
+					deadSince: map[string]time.Time{},
+					filtered:  map[string]bool{},
+					usesOf:    map[string]string{primaryIP: "w1", standbyIP: "w3"},
+				}
+				w.log.Lead("w2")
+				w.log.Must(t, entry.LevelCmd{Level: entry.Level})
+				declare(t, w.log)
+				for _, name := range trio {
+					r := &Reporter{
+						Node:        w.log.Witness(name),
+						Sessions:    port{w, name},
+						Connections: port{w, name},
+						Dial:        w.dial,
+						Log:         slog.New(slog.DiscardHandler),
+					}
+					w.reporters = append(w.reporters, r)
+					must.Run(t, r.Run)
+				}
+				time.Sleep(time.Minute + 100*time.Millisecond)
+				test(t, w)
+			})
+		})
+	}
+}
+
+var declarations = map[string]func(*testing.T, *memlog.Node){
+	"patroni": func(t *testing.T, l *memlog.Node) {
+		l.Patroni(t, cluster.FastOn)
+		for name, ip := range map[string]string{"pg1": primaryIP, "pg2": standbyIP} {
+			l.Must(t, memlog.Put("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
+		}
+	},
+}
+
+// agree reports whether both kinds of signal say that the primary is gone.
+func (w *wan) agree() bool {
+	v := w.log.View()
+	hosts := host.View{State: &v.State.Inventory, Presence: v.Presence}
+	_, all, _ := host.RuleReach(hosts, "h1", 0)
+	lost, _ := host.RuleSession(hosts, "h1")
+	return all && lost
+}
+
+// awaitAgreement returns how long it took until agree, or the limit.
+func (w *wan) awaitAgreement(limit time.Duration) time.Duration {
+	began := time.Now()
+	for !w.agree() && time.Since(began) < limit {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return time.Since(began)
+}
+
+// loseWitness cuts w1 off. The leader notices that after a heartbeat timeout, but still counts w1 as
+// alive.
+func (w *wan) loseWitness() {
+	w.reporters[0].Node.(*memlog.Node).CutOff(true)
+	time.AfterFunc(time.Second, func() { w.log.SetUnresponsive("w1") })
+}
+
+func (w *wan) downReports() (out []host.Observation) {
+	for _, cmd := range memlog.Commands[host.Observe](w.log) {
+		out = append(out, slices.DeleteFunc(slices.Clone(cmd.Items), func(o host.Observation) bool { return !o.Down })...)
+	}
+	return out
+}
+
+func TestSilentHostIsDetectedAsForecast(t *testing.T) {
+	overWAN(t, func(t *testing.T, w *wan) {
+		expected := w.reporters[1].DetectionTime("h1") - reportTime
+		w.kill(primaryIP)
+		took := w.awaitAgreement(time.Minute)
+		if took > detectionBudget || (took-expected).Abs() > 300*time.Millisecond {
+			t.Errorf("detected after %s; the budget is %s and the forecast was %s", took, detectionBudget, expected)
+		}
+	})
+}
+
+func TestHostIsDetectedThoughItsWitnessIsLost(t *testing.T) {
+	overWAN(t, func(t *testing.T, w *wan) {
+		w.kill(primaryIP)
+		w.loseWitness()
+		if took := w.awaitAgreement(time.Minute); took > detectionBudget {
+			t.Errorf("detected after %s", took)
+		}
+	})
+}
+
+func TestFirewallIsOnlyOneSignal(t *testing.T) {
+	overWAN(t, func(t *testing.T, w *wan) {
+		w.change(func() { w.filtered[primaryIP] = true })
+		if w.awaitAgreement(time.Minute); w.agree() {
+			t.Fatal("a host whose connections are alive counts as gone")
+		}
+		if len(w.downReports()) == 0 {
+			t.Fatal("the probes did not notice the firewall")
+		}
+		w.loseWitness()
+		if w.awaitAgreement(4 * time.Second); w.agree() {
+			t.Error("the host got no time to move to another witness")
+		}
+	})
+}
+
+// The standby answers one more probe than the primary, and its link has a longer timeout.
+func TestStandbyIsNotReportedLaterThanPrimary(t *testing.T) {
+	overWAN(t, func(t *testing.T, w *wan) {
+		w.change(func() { w.filtered[standbyIP] = true })
+		time.Sleep(1200 * time.Millisecond)
+		w.change(func() { w.filtered[standbyIP] = false })
+		time.Sleep(time.Minute)
+		w.kill(primaryIP)
+		time.Sleep(time.Second)
+		w.kill(standbyIP)
+		w.awaitAgreement(time.Minute)
+		if v := w.log.View(); !w.agree() || len(v.State.SilentTo(v.Now, "h2", 0)) < 2 {
+			t.Errorf("reports: %+v", w.downReports())
+		}
+	})
+}
+
+// The first gap comes while the link still counts as clean.
+func TestBadWANForAnHour(t *testing.T) {
+	overWAN(t, func(t *testing.T, w *wan) {
+		w.change(func() {
+			w.roundTrip = 150 * time.Millisecond
+			w.jitter = 30 * time.Millisecond
+			w.loss = 0.02
+		})
+		for end := time.Now().Add(time.Hour); time.Now().Before(end); {
+			var pause time.Duration
+			w.change(func() {
+				w.gapEnd = time.Now().Add(time.Second)
+				pause = time.Second + time.Duration(w.dice.ExpFloat64()*float64(20*time.Second))
+			})
+			time.Sleep(pause)
+		}
+		if reports := w.downReports(); len(reports) > 0 {
+			t.Fatalf("living hosts were reported as down: %+v", reports)
+		}
+		w.kill(primaryIP)
+		if took := w.awaitAgreement(time.Minute); took <= detectionBudget || took > 8*time.Second {
+			t.Errorf("a real failure was detected after %s", took)
+		}
+	})
+}
