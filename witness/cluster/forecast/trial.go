@@ -201,7 +201,7 @@ func (t *trial) endOf(act *cluster.Action) sign {
 		after += time.Second
 	}
 	if possible && off.Grade == host.GradeObserved && !off.Tested {
-		after = max(after, silenceTime+lingerTime)
+		after = max(after, t.DetectionTime(act.Host)+lingerTime)
 	}
 	return sign{after, func() { t.apply(end) }}
 }
