@@ -166,7 +166,7 @@ var watched = []Kind{
 	{
 		ID: ClusterDown, Topic: "cluster", Severity: Critical, Weight: Outage, For: 5 * time.Second, Title: "a cluster is down", Next: "it stays down until a person acts",
 		Means: "Nobody serves it, and the witnesses cannot change that: the old holder is not proven off, a rule holds the failover, or no member can take over.",
-		Ends:  "when a member holds it and all others are back", Do: "`witnessctl cluster explain CLUSTER` names the rule and the steps. Confirm a host as off only if you have seen that it is.",
+		Ends:  "when a member holds it and all others are back", Do: "`witnessctl cluster explain CLUSTER` names the rule and the steps. Confirm a host as off only after you have established that it cannot accept writes: an unreachable host may only be cut off.",
 	},
 	{
 		ID: Failover, Topic: "cluster", Severity: Warning, Weight: Notable, For: 5 * time.Second, Title: "a cluster fails over", Next: "another member takes over",

@@ -23,6 +23,9 @@ func (v View) Health(cluster string) health.Health {
 	if v.Lost > 0 {
 		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), words.Span(v.Lost), h.Word, h.Why)
 	}
+	if site := v.lostSite(c); site != "" {
+		h.Why = fmt.Sprintf("site %s is unreachable; %s", site, h.Why)
+	}
 	if h.Word == health.Down || h.Word == health.Unprotected {
 		h.Do = append(h.Do, v.WayOut(cluster).Do...)
 	}
@@ -36,6 +39,20 @@ func (v View) Health(cluster string) health.Health {
 		}
 	}
 	return h
+}
+
+// lostSite returns the site of a primary that has lost its lease, if every witness at that site is
+// unreachable too. It returns "" if the site has no witness, because one host is no sign for a site.
+func (v View) lostSite(c *Cluster) string {
+	if c.PendingFence == nil {
+		return ""
+	}
+	f := v.Failure(c, ScenarioSite, c.PendingFence.Host)
+	answers := func(witness string) bool { return slices.Contains(v.Alive, witness) }
+	if len(f.Witnesses) == 0 || slices.ContainsFunc(f.Witnesses, answers) {
+		return ""
+	}
+	return f.Site
 }
 
 // NextPowerOff asks the gates of an automatic power-off beforehand, for a holder that is well and has a successor.
@@ -91,6 +108,20 @@ type Guide struct {
 // Add appends a step: what to know, on which host, and the command. Each may be "".
 func (w *Guide) Add(text, on, run string) {
 	w.Do = append(w.Do, health.Remedy{Text: text, On: on, Run: run})
+}
+
+// ConfirmOff adds the manual step for a primary that cannot be fenced, and how to avoid that step.
+func (w *Guide) ConfirmOff(name string) {
+	w.Add(fmt.Sprintf("%[1]s may only be cut off and still accept writes. Establish that it has no power, or that its database "+
+		"is stopped and cannot start, for example through the staff or the provider of its site. "+
+		"A wrong confirmation causes split-brain and loses writes. Then confirm:", name),
+		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
+	evidence := "a watchdog"
+	if w.Cluster.SpeaksEtcd() {
+		evidence = "synchronous replication or a watchdog"
+	}
+	w.Add(fmt.Sprintf("to avoid this manual step next time, set up %s; after the recovery, "+
+		"`witnessctl cluster show %s` lists the steps", evidence, w.Cluster.Name), "", "")
 }
 
 // Miss notes a member that could not take over; why completes a sentence about it.

@@ -72,8 +72,8 @@ func users(hosts []Host) map[string]pair {
 }
 
 func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (out []Risk) {
-	var feeds, sites []string
-	all := len(h.Fence) > 0
+	var feeds, sites, switching []string
+	all := true
 	for _, f := range h.Fence {
 		d := devices[f.Device]
 		if d == nil {
@@ -81,6 +81,12 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 		}
 		for _, w := range powers[d.Name] {
 			out = append(out, Risk{"device", d.Name, w, fmt.Sprintf("device %s, which powers %s off, powers witness %s too: a fence would take a vote away; feed the witness from elsewhere", d.Name, h.Name, w)})
+		}
+		if d.Passive() { // A watchdog or an operator is not a fencing level.
+			continue
+		}
+		if !slices.Contains(switching, d.Name) {
+			switching = append(switching, d.Name)
 		}
 		site := d.SiteFor(h)
 		all = all && site != ""
@@ -96,10 +102,18 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 		out = append(out, Risk{"feed", feeds[0], "", fmt.Sprintf("%s hang on one feed, %s: when it fails, none of them can prove %s off; put one of them on another feed", strings.Join(fed, " and "), feeds[0], h.Name)})
 	}
 	if all && len(sites) == 1 {
-		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf("every fence device of %s is reached through site %s: when that is cut off, nobody can prove it off; add a way that does not go through it, or self-fencing", h.Name, sites[0])})
+		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf(
+			"%s cannot be fenced if site %s is lost, and another device at that site does not help; "+
+				"automatic failover then needs synchronous replication or a watchdog", h.Name, sites[0])})
 	}
-	if len(h.Fence) == 1 {
-		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf("%s is the only fence device of %s: when it does not answer, only a person can prove it off; add a second level", h.Fence[0].Device, h.Name)})
+	switch {
+	case len(switching) == 1:
+		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
+			"%s is the only fence device of %s; if both fail, automatic failover needs synchronous replication or a watchdog "+
+				"(a PDU as a second level covers a failed BMC, but not a lost site)", switching[0], h.Name)})
+	case len(switching) == 0 && len(h.Fence) > 0:
+		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf(
+			"no witness can power %s off, because a watchdog or a manual device is not a fencing level; add a BMC or a PDU", h.Name)})
 	}
 	return out
 }
@@ -108,6 +122,9 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 func (h *Host) fedDevices(devices map[string]*Device) []string {
 	var out []string
 	for _, f := range h.Fence {
+		if devices[f.Device].Passive() {
+			continue
+		}
 		if devices[f.Device].Feed == "" {
 			return nil
 		}

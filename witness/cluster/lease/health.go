@@ -92,7 +92,7 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		w.Add(fmt.Sprintf("if %s is on, start its agent, which stops the service and says so:", name), name, restartAgent)
 		w.Do = append(w.Do, host.RightDevice(name, s.Misled(name)...)...)
 		if c.Spec.Unlocks(host.GradePerson) {
-			w.Add("or see for yourself that it is off, by its lamps or its power cords, and say so:", "", "witnessctl fence confirm-off "+name+" --reason 'I saw that it is off'")
+			w.ConfirmOff(name)
 		}
 	}
 	var lacking []string

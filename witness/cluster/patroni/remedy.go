@@ -35,8 +35,7 @@ func outOfHold(w *cluster.Guide, rule string) {
 	case "fence.unproven", "fence.device":
 		w.Do = append(w.Do, host.RightDevice(name, w.State.Misled(name)...)...)
 		if c.Spec.Unlocks(host.GradePerson) {
-			w.Add(fmt.Sprintf("see for yourself that %s is off, by its lamps or its power cords, and say so:", name), "",
-				"witnessctl fence confirm-off "+name+" --reason 'I saw that it is off'")
+			w.ConfirmOff(name)
 			return
 		}
 		w.Add(fmt.Sprintf("the policy of %s takes no person's word; mend the fence device of %s, whose faults are named by", c.Name, name), "", "witnessctl fence test "+name)
