@@ -33,7 +33,7 @@ func Needs(c entry.Command) int {
 			need = entry.RoomLevel
 		}
 	case cluster.Finished:
-		if len(c.Paths) > 0 {
+		if len(c.Paths) > 0 || c.Deferred {
 			need = max(need, 2)
 		}
 	case entry.Touch:

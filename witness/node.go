@@ -33,6 +33,8 @@ type Node interface {
 	Barrier(ctx context.Context) error
 	// SinceRenewal returns how long ago a lease was renewed or armed. Only a leader knows.
 	SinceRenewal(lease int64) (time.Duration, bool)
+	// LastRenewal is like SinceRenewal, but counts only renewals by a client under this leader.
+	LastRenewal(lease int64) (time.Duration, bool)
 
 	// Renew renews a lease and returns its TTL in seconds, or 0 if it is over. By then State is as new as after a Barrier.
 	Renew(ctx context.Context, lease int64) (ttl int64, err error)

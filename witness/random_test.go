@@ -133,7 +133,7 @@ func (g *nonsense) config() witness.Config {
 	}
 	spec := cluster.ClusterSpec{
 		Name: "pg", Kind: patroni.Name, Fencing: pick(g, "", "", "none"),
-		OnUnproven: pick(g, "hold", "release-after"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), ReleaseAfter: entry.Duration(20 * time.Second),
+		OnUnproven: pick(g, "hold", "lease-expiry"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), ReleaseAfter: entry.Duration(20 * time.Second),
 		Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: pick(g, "h2", "h3")}},
 	}
 	if witness.AllKinds.Of(&spec).Guarded(&spec) {

@@ -12,8 +12,9 @@ import (
 
 // TestWhatTheFirstReleaseWrote replays the logs of all scenarios of version 0.1.0 as that version wrote them: from the
 // beginning, and from its snapshot in the middle. Witnesses of both versions run together, so both must come to the hash that
-// it came to. The file is never made anew.
-func TestWhatTheFirstReleaseWrote(t *testing.T) { replayStored(t, "release-0.1.0", 66) }
+// it came to. The file is never regenerated. It lacks the four logs that released a primary after a delay alone,
+// which is no longer possible.
+func TestWhatTheFirstReleaseWrote(t *testing.T) { replayStored(t, "release-0.1.0", 62) }
 
 // TestWhatLevelTwoWrote is the same for a log with the commands of the other rooms, and a refusal: a name that changes in the
 // code must not change a field of a snapshot, or the text of an event.

@@ -82,6 +82,7 @@ func (p *parts) workers() []worker {
 		p.learner.Run,
 		reporter.Run,
 		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
+		(&probe.Failover{Node: node, Log: log, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Telling people.

@@ -55,7 +55,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 
 // Off says when the machine will have fenced itself. Nothing has been carried out.
 func (d *Device) Off(context.Context) error {
-	return fmt.Errorf("%w: the machine fences itself, which nobody can read back: %v after its last renewal, a cluster with on_unproven: release-after may release what it held",
+	return fmt.Errorf("%w: the machine fences itself, which nobody can read back: %v after its last renewal, a cluster with on_unproven: lease-expiry may fail over",
 		fencing.ErrPermanent, d.config.Silence())
 }
 

@@ -24,6 +24,7 @@ const (
 	ActionFenceOff   = "fence-off"
 	ActionFenceOn    = "fence-on"
 	ActionRelease    = "release"    // effect in the log only
+	ActionRevoke     = "revoke"     // effect in the log only: the primary's lease ends early
 	ActionSwitchover = "switchover" // effect in the log only
 )
 
@@ -51,6 +52,9 @@ type Action struct {
 
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was planned
 	Revocable  bool       `json:"revocable,omitempty"`  // no device was told, and none is before the entry Begin
+
+	// DeferIf is copied from the PlanItem.
+	DeferIf string `json:"defer_if,omitempty"`
 }
 
 // Plan is a decision: what shall happen, why, and on which state it rests.
@@ -81,6 +85,12 @@ type PlanItem struct {
 	Executor string `json:"executor,omitempty"`
 	Condemn  bool   `json:"condemn,omitempty"`  // the holder's lease dies with this entry
 	Replaces string `json:"replaces,omitempty"` // pending action that this one takes over
+
+	// Grade is the evidence on which an ActionRelease rests.
+	Grade host.Grade `json:"grade,omitempty"`
+	// DeferIf names a condition under which a power-off ends without a command to the device:
+	// DeferIfHostAnswers, DeferIfDeviceAnswers, or "" for none.
+	DeferIf string `json:"defer_if,omitempty"`
 }
 
 // PlanCmd is a decision together with the intent to carry it out.
@@ -101,6 +111,8 @@ type Finished struct {
 	Evidence json.RawMessage `json:"evidence,omitempty"`
 	// Paths says which devices did their part in a power-off, and which did not.
 	Paths []host.Observation `json:"paths,omitempty"`
+	// Deferred reports that no command was sent because the action's DeferIf condition was met.
+	Deferred bool `json:"deferred,omitempty"`
 }
 
 func (Finished) CommandName() string { return "finished" }

@@ -73,6 +73,9 @@ func (s *Registry) Obsolete(a *Action) string {
 	}
 	if a.Request == 0 {
 		if c := s.Cluster(a.Cluster); c != nil {
+			if a.Rule == RuleFormerPrimary && c.FormerPrimaryOn(a.Host) == nil {
+				return "the former primary has stopped accepting writes"
+			}
 			return c.kind.Obsolete(c, a.Host)
 		}
 		return ""

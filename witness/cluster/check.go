@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"quorate/witness/entry"
-	"quorate/witness/host"
 )
 
 // Check refuses a plan that is stale or unsafe in state s. It runs inside
@@ -107,16 +106,9 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 		}
 		return checkAction(s, item)
 	case ActionRelease:
-		switch {
-		// The one way to end an epoch without a proof: all that it rests on is checked again.
-		case c == nil || c.PendingFence == nil || c.PendingFence.Action != "" && c.SpeaksEtcd():
-			return entry.Unsafe("there is no held guard to release")
-		case !c.Spec.TrustsTime():
-			return entry.Unsafe("the policy of %s is to hold without proof", c.Name)
-		case !c.Spec.Unlocks(host.GradeSelf):
-			return entry.Unsafe("the policy of %s does not take %s", c.Name, host.GradeSelf)
-		}
-		return c.kind.(Keyed).MayRelease(s, c)
+		return checkRelease(s, c, item)
+	case ActionRevoke:
+		return checkRevoke(s, c)
 	case ActionSwitchover:
 		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.Lost() {
 			return nil
@@ -132,13 +124,6 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 		return nil
 	}
 	return entry.Errorf(entry.CodeInvalid, "unknown action %q", item.Kind)
-}
-
-// SelfFenced returns the time from which the watchdog of a guarded holder's
-// host must have reset it. The watchdog runs from the last renewal that the
-// holder knows of.
-func SelfFenced(s *Registry, c *Cluster) entry.Time {
-	return leaseOver(s, c) + min(entry.Time(c.Spec.ReleaseAfter), entry.Forever)
 }
 
 // asked says whether the request of a plan, which is open, asks for the item.
@@ -182,6 +167,9 @@ func checkFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	}
 	if c == nil {
 		return entry.Unsafe("nobody asked for %s to be powered off", item.Host)
+	}
+	if c.FormerPrimaryOn(item.Host) != nil {
+		return checkFormerFence(s, c, item)
 	}
 	return c.kind.CheckFence(s, c, p, item)
 }

@@ -43,6 +43,17 @@ type Cluster struct {
 	Unheld       bool            `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
 	Prepared     *entry.Override `json:"prepared,omitempty"` // somebody says that a change is coming
 	Quiet        []WritesSeen    `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
+
+	// Unfenced lists the former primaries that were released without a confirmed power-off.
+	Unfenced []FormerPrimary `json:"unfenced,omitempty"`
+	// Expected lists the kinds of evidence that the cluster has been set up for. See Evidence.Lost.
+	Expected []host.Grade `json:"expected,omitempty"`
+	// Watchdog is nil unless a Patroni primary reports that it runs with a watchdog.
+	Watchdog *Watchdog `json:"watchdog,omitempty"`
+	// FailsafeAt is when a standby last reported, in this epoch, that it had accepted a failsafe call.
+	FailsafeAt entry.Time `json:"failsafe_at,omitempty"`
+	// SyncOffRevision is the key space revision at which synchronous_mode was last switched off.
+	SyncOffRevision int64 `json:"sync_off_revision,omitempty"`
 }
 
 // Member is what a Patroni member says of itself in its key.
@@ -58,6 +69,13 @@ type Member struct {
 	Version  string `json:"version,omitempty"`
 	NoFail   bool   `json:"nofailover,omitempty"`
 	Lease    int64  `json:"lease,omitempty"` // of its member key; a new one shows a new life of its process
+
+	// WatchdogMargin is the member's safety_margin if it leads only with an armed watchdog, else 0.
+	WatchdogMargin int64 `json:"watchdog_margin,omitempty"`
+	// Paused reports that a member with a watchdog has seen that the cluster is paused.
+	Paused bool `json:"paused,omitempty"`
+	// LeaseSince is when the member first reported with Lease. It is kept only in failsafe_mode.
+	LeaseSince entry.Time `json:"lease_since,omitempty"`
 }
 
 // Healthy says whether a member can serve reads or take over.
@@ -108,9 +126,14 @@ type PendingFence struct {
 	RetryAt  entry.Time `json:"retry_at,omitempty"` // not before
 	Held     string     `json:"held,omitempty"`     // rule that holds it, as last recorded
 	LastWhy  string     `json:"last_why,omitempty"` // why the last fence proved nothing
+
+	// ExpiredAt is when the deadline of a lease that was revoked early passed, or 0 before that.
+	ExpiredAt entry.Time `json:"expired_at,omitempty"`
+	// ReturnedAt is when a power-off was deferred because the host answered again, or 0.
+	ReturnedAt entry.Time `json:"returned_at,omitempty"`
 }
 
-// causeExpired is the one cause after which the lease is over for its holder too: see leaseOver.
+// causeExpired is the one cause after which the lease is over for its holder too: see LeaseEnd.
 const causeExpired = "lease-expired"
 
 // Release says how an epoch ended.

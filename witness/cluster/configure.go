@@ -40,6 +40,12 @@ func (s *Registry) Declare(specs []ClusterSpec) {
 func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 	for name, c := range tx.State.clusters.All() {
 		spec := cfg.Cluster(name)
+		if err := tx.State.mayRedeclare(c, spec); err != nil {
+			return err
+		}
+		if err := tx.State.checkNamedEvidence(c, spec); err != nil {
+			return err
+		}
 		switch {
 		case spec == nil && c.kind.MayDrop(c) != nil:
 			return c.kind.MayDrop(c)
@@ -114,6 +120,7 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 				c.Members[j].Host = m.Host
 			}
 		}
+		c.redeclareEvidence()
 		c.kind.Redeclare(tx, &c)
 		tx.Put(&c, true)
 	}

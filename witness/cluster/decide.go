@@ -74,7 +74,7 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 		}
 	}
 	for name := range v.State.dirty.All() {
-		if c := v.State.Cluster(name); c == nil || c.kind.Resting(v, c) {
+		if c := v.State.Cluster(name); c == nil || len(c.Unfenced) == 0 && c.kind.Resting(v, c) {
 			continue
 		}
 		if ver := v.Judge(name); possible(ver.Plan) {
@@ -110,6 +110,7 @@ func (v View) Judge(cluster string) Verdict {
 	}
 	j := &Judge{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
 	c.kind.Judge(j)
+	j.judgeFormerPrimaries()
 	return j.Verdict
 }
 
@@ -198,7 +199,7 @@ func reassign(v View, a *Action) *Plan {
 		next = host.OnExecutor(v.Hosts(), a.Host, a.Executor)
 	}
 	p.Why = fmt.Sprintf("witness %s did not report on %s of %s in time; %s does it", orLeader(a.Executor), a.Kind, a.Host, orTheLeader(next))
-	p.Actions = []PlanItem{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID}}
+	p.Actions = []PlanItem{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID, DeferIf: a.DeferIf}}
 	if c := v.State.Cluster(a.Cluster); c != nil {
 		p.Parent, p.Epoch = c.Version, c.Epoch
 	} else {

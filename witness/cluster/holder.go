@@ -16,17 +16,22 @@ func (tx Tx) leaseExpire(c LeaseExpire) {
 	}
 	for i, id := range c.IDs {
 		lease, ok := tx.State.KV.Lease(id)
-		if !ok || lease.Dead || i < len(c.Epochs) && c.Epochs[i] != lease.Epoch {
+		if !ok || i < len(c.Epochs) && c.Epochs[i] != lease.Epoch {
 			continue
 		}
-		tx.endLease(lease, causeExpired)
+		switch {
+		case !lease.Dead:
+			tx.endLease(lease, causeExpired)
+		case tx.State.AwaitsExpiry(id):
+			tx.recordExpiry(tx.State.guardedBy(lease))
+		}
 	}
 }
 
 // endLease ends a lease. If it carries the leader key of a guarded cluster it
 // is dead from now on, but its keys stay: the holder must be proven off first.
 func (tx Tx) endLease(lease *kv.Lease, cause string) {
-	if c := tx.guardedBy(lease); c != nil { // however it ended, the holder may not know
+	if c := tx.State.guardedBy(lease); c != nil { // however it ended, the holder may not know
 		tx.startPendingFence(c, cause)
 		return
 	}
@@ -39,13 +44,13 @@ func (tx Tx) endLease(lease *kv.Lease, cause string) {
 }
 
 // guardedBy returns the guarded cluster whose holder lives by this lease.
-func (tx Tx) guardedBy(lease *kv.Lease) *Cluster {
+func (s *Registry) guardedBy(lease *kv.Lease) *Cluster {
 	for _, key := range lease.Keys() {
-		name, rest := tx.State.Bound(key)
+		name, rest := s.Bound(key)
 		if name == "" || rest != "leader" {
 			continue
 		}
-		if c := tx.State.Cluster(name); c.Guarded() && c.HolderLease == lease.ID {
+		if c := s.Cluster(name); c.Guarded() && c.HolderLease == lease.ID {
 			return c
 		}
 	}
@@ -169,6 +174,8 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 
 // grant begins a new epoch.
 func (tx Tx) grant(c *Cluster, member string, lease int64) {
+	tx.endSuccession(c, member)
+	c.FailsafeAt = 0
 	c.Epoch++ // the fencing token: whoever shows an older one can be refused
 	c.Holder, c.HolderLease, c.HolderSince = member, lease, tx.State.Now
 	c.HolderHost = ""

@@ -29,6 +29,10 @@ func (tx Tx) txn(c Txn) {
 		return
 	}
 	if refusal := tx.guard(&change{req: &c.Req, done: res.Succeeded, next: next, evs: evs}); refusal != nil {
+		if isLostRace(refusal, &c.Req) {
+			tx.Reply = &kv.TxnResult{Revision: tx.State.KV.Revision()}
+			return
+		}
 		tx.Err = refusal
 		return
 	}
@@ -42,6 +46,16 @@ func (tx Tx) txn(c Txn) {
 	}
 	tx.Reply = &res
 	tx.trimHistory()
+}
+
+// RuleStandbysAttached refuses the leader key until enough standbys have left the former primary.
+const RuleStandbysAttached = "grant.standbys-attached"
+
+// isLostRace reports whether a refusal is answered as a failed comparison instead of an error.
+// Patroni stops replicating from the former primary after a lost race, but not after an error.
+func isLostRace(refusal *entry.Error, req *kv.TxnRequest) bool {
+	isConditionalPut := len(req.Compare) > 0 && len(req.Failure) == 0
+	return refusal != nil && refusal.Rule == RuleStandbysAttached && isConditionalPut
 }
 
 // commit makes next the key space and lets the clusters see what changed. how
@@ -92,10 +106,17 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		if !c.SpeaksEtcd() {
 			return &entry.Error{Code: entry.CodeGuarded, Rule: "guard.kind", Msg: fmt.Sprintf("the keys of %s can be read, not written: its members acquire and release it by /v1/leases/%[1]s", name)}
 		}
-		if rest != "leader" || !c.Guarded() {
-			continue
+		var err *entry.Error
+		switch kind, guardsKeys := c.kind.(SuccessionKind); {
+		case !c.Guarded():
+		case rest == "leader":
+			err = tx.guardKey(c, ch, &ch.evs[i])
+		case guardsKeys:
+			err = kind.GuardKey(c, rest, ch.evs[i].KV.Value)
 		}
-		err := tx.guardKey(c, ch, &ch.evs[i])
+		if isLostRace(err, ch.req) {
+			return err
+		}
 		if err != nil {
 			err.Code = entry.CodeGuarded
 			tx.Event(entry.Event{Kind: "guard-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule, Text: err.Msg})
@@ -151,6 +172,9 @@ func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 		return entry.Refusedf("grant.fenced", "%s runs on %s, which was proven off and has not been seen on since", member, spec.Host)
 	}
 	if err := s.sparedOff(member, spec.Host); err != nil {
+		return err
+	}
+	if err := s.maySucceed(c, spec); err != nil {
 		return err
 	}
 	return c.kind.(Keyed).MayGrant(s, c, member)

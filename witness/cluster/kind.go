@@ -91,8 +91,6 @@ type Keyed interface {
 	KeyChanged(tx Tx, name, rest string, ev *kv.Event)
 	// MayGrant says why a declared member whose host is not fenced may not take the vacant leader key, or returns nil.
 	MayGrant(s *Registry, c *Cluster, member string) *entry.Error
-	// MayRelease says why a holder whose lease is dead cannot be taken for fenced by itself yet, or returns nil.
-	MayRelease(s *Registry, c *Cluster) *entry.Error
 	// SpeaksEtcd says whether members write the keys themselves. If not, nobody may, and its clusters may share hosts.
 	SpeaksEtcd() bool
 }

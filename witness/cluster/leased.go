@@ -20,8 +20,10 @@ func (Leased) Commands() []entry.Row[Tx] { return nil }
 // Guarded is so unless fencing is none.
 func (Leased) Guarded(spec *ClusterSpec) bool { return spec.Fencing != FencingNone }
 
-// Fences is the same as Guarded.
-func (k Leased) Fences(spec *ClusterSpec) bool { return k.Guarded(spec) }
+// Fences reports whether the cluster has fence devices that the witnesses use.
+func (Leased) Fences(spec *ClusterSpec) bool {
+	return spec.Fencing != FencingNone && spec.Fencing != FencingSelf
+}
 
 // Adopt takes the keys over that members wrote before the cluster was declared.
 func (Leased) Adopt(tx Tx, c *Cluster) {
@@ -67,23 +69,10 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 		return entry.Unsafe("%s does not hold %s", item.Host, c.Name)
 	case c.PendingFence != nil:
 		return nil
-	case !item.Condemn || c.Spec.Fast != FastOn || !c.Guarded() || c.Settings.Pause:
+	case !item.Condemn || !s.FastFailover(c.Spec) || c.Settings.Pause:
 		return entry.Unsafe("the lease of %s is alive", c.Holder)
 	case !suspected(s, c):
 		return entry.Unsafe("no two kinds of signal say that %s is gone", item.Host)
-	}
-	return nil
-}
-
-// MayRelease wants a power-off tried, and the time of the watchdog over.
-func (Leased) MayRelease(s *Registry, c *Cluster) *entry.Error {
-	switch {
-	case c.Settings.Pause || c.Settings.Failsafe:
-		return entry.Unsafe("the watchdog of %s proves nothing: in maintenance mode Patroni does not arm it, in failsafe_mode a holder without witnesses feeds it", c.Name)
-	case c.PendingFence.Attempts == 0: // a proof is better than a time, so it is asked for first
-		return entry.Unsafe("no power-off of %s was tried yet", c.PendingFence.Host)
-	case s.Now < SelfFenced(s, c):
-		return entry.Unsafe("the watchdog's time of %s is not over", c.Name)
 	}
 	return nil
 }
@@ -106,6 +95,11 @@ func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
 
 // ProvenOff ends the epoch, if the member was the holder.
 func (Leased) ProvenOff(tx Tx, c *Cluster, member string, how Release) {
+	if on := hostOf(c.Spec, member); c.FormerPrimaryOn(on) != nil {
+		c = tx.CopyOf(c.Name)
+		tx.FormerPrimaryStopped(c, on, fmt.Sprintf("is confirmed off (%s)", how.Grade))
+		tx.Put(c, true)
+	}
 	if c.Holder != member {
 		return
 	}
@@ -138,6 +132,9 @@ func (Leased) Status(c *Cluster) Status {
 // Standing counts the life of a member from the grant of its newest lease.
 func (Leased) Standing(s *Registry, c *Cluster, member string) Standing {
 	out := Standing{Holds: c.Holder == member}
+	if former := c.FormerPrimaryOn(hostOf(c.Spec, member)); former != nil {
+		out.Attempts = former.Attempts
+	}
 	if m := c.MemberNamed(member); m != nil {
 		out.InTouch = true
 		out.Since, _ = s.grantedAt.Get(m.Lease)
@@ -167,18 +164,25 @@ func (Leased) Votes(_ *Registry, c *Cluster, host string) (bool, string) {
 
 // Leading: a holder steps down when the time of its lease is over; while the lease is alive nobody knows the end.
 func (Leased) Leading(s *Registry, c *Cluster, member string, now entry.Time) entry.Time {
+	if former := c.FormerPrimaryOn(hostOf(c.Spec, member)); former != nil {
+		return max(former.LeaseEnd-now, 0)
+	}
 	switch {
 	case c.Holder != member || !c.Guarded():
 		return 0
 	case c.PendingFence == nil:
 		return entry.Forever
 	}
-	return max(leaseOver(s, c)-now, 0)
+	return max(LeaseEnd(s, c)-now, 0)
 }
 
 // ProofCost is the time of the lease, where fast fencing would not wait for it.
-func (Leased) ProofCost(c *Cluster) string {
-	return words.Either(c.Guarded() && c.Spec.Fast == FastOn, "a failover waits for the end of the lease, in spite of `fast: on`", "")
+func (k Leased) ProofCost(c *Cluster) string {
+	fast := c.Spec.Fast == "" || c.Spec.Fast == FastOn
+	if !fast || !k.Fences(c.Spec) {
+		return ""
+	}
+	return "a failover waits for the end of the lease, in spite of `fast: on`"
 }
 
 // StepFault has nothing to add to what holds for all kinds.

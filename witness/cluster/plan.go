@@ -72,10 +72,12 @@ func (tx Tx) planItem(p *Plan, i int) {
 	case ActionFenceOff, ActionFenceOn:
 		tx.planFence(p, item, fmt.Sprintf("%010d.%d", tx.Entry.Index, i))
 	case ActionRelease:
+		tx.releaseOnEvidence(p, item)
+	case ActionRevoke:
+		tx.startPendingFence(tx.State.Cluster(p.Cluster), "fast")
 		c := tx.CopyOf(p.Cluster)
-		tx.planned(c, "unproven-release", p)
+		tx.planned(c, "decided", p)
 		tx.Put(c, true)
-		tx.release(p.Cluster, Release{Grade: host.GradeSelf, Reason: p.Why})
 	case ActionSwitchover:
 		tx.Refill(p.Cluster)
 		tx.planSwitchover(p, item)
@@ -98,7 +100,7 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	act := &Action{
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
 		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
-		Limit: tx.State.timeLeft(r), Revocable: revocable,
+		Limit: tx.State.timeLeft(r), Revocable: revocable, DeferIf: item.DeferIf,
 	}
 	tx.countOff(item)
 	tx.State.actions = tx.State.actions.Set(id, act)
@@ -231,6 +233,9 @@ func (tx Tx) recordOutcome(old *Action, f Finished) *Action {
 	if withdrawn := old.Revocable && act.Outcome == Refused && act.By == ""; act.Outcome != Confirmed && !withdrawn {
 		level = entry.LevelAlert
 	}
+	if f.Deferred || act.DeferIf == DeferIfDeviceAnswers { // Both are expected after a site failure.
+		level = entry.LevelInfo
+	}
 	tx.Event(entry.Event{
 		Kind: act.Kind + "-" + string(act.Outcome), Level: level, Cluster: act.Cluster, Host: act.Host, Epoch: act.Epoch,
 		Request: act.Request, Action: act.ID,
@@ -255,6 +260,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 	case act.Kind == ActionFenceOff:
 		tx.uncountOff(act)
 		tx.unproven(act)
+		tx.followUnconfirmed(act, f.Deferred)
 		for c, member := range tx.State.On(act.Host) {
 			c.kind.Unproven(tx, c, member)
 		}

@@ -11,33 +11,31 @@ import (
 	"quorate/witness/host"
 )
 
-// unlockable are the grades that a policy may name. The others are not proofs:
-// clean and unguarded are ways for an epoch to end without one.
-var unlockable = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSelf, host.GradePerson}
+// unlockable lists the grades that the unlock policy may name. GradeAssumed is not among them,
+// because it is chosen with on_unproven or guard.
+var unlockable = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson}
 
-// Unlocking returns the grades of evidence that may end the epoch of a guarded
-// holder. By default a machine that was read off, or whose feeds were all read
-// off, and the word of a named person do; that its watchdog must have reset it
-// counts only where the policy says so, by unlock or by release-after.
+// Unlocking returns the grades of evidence that may end the epoch of a primary. The default is
+// every grade that rests on an observation.
 func (c *ClusterSpec) Unlocking() []host.Grade {
 	if len(c.Unlock) > 0 {
 		return c.Unlock
 	}
-	grades := []host.Grade{host.GradeObserved, host.GradeFeeds}
-	if c.TrustsTime() {
-		grades = append(grades, host.GradeSelf)
+	return unlockable
+}
+
+// Assumes reports whether the operator has chosen to fail over on an assumption.
+func (c *ClusterSpec) Assumes() bool {
+	return c.OnUnproven == UnprovenLeaseExpiry || c.Guard == "software"
+}
+
+// Unlocks reports whether evidence of this grade may end the epoch of a primary.
+func (c *ClusterSpec) Unlocks(g host.Grade) bool {
+	if g == host.GradeAssumed {
+		return c.Assumes()
 	}
-	return append(grades, host.GradePerson)
+	return slices.Contains(c.Unlocking(), g)
 }
-
-// TrustsTime says whether a holder may be released because it must have fenced itself.
-func (c *ClusterSpec) TrustsTime() bool {
-	return c.OnUnproven == UnprovenReleaseAfter || c.Fencing == FencingSelf
-}
-
-// Unlocks says whether evidence of this grade may end the epoch of a guarded
-// holder of the cluster.
-func (c *ClusterSpec) Unlocks(g host.Grade) bool { return slices.Contains(c.Unlocking(), g) }
 
 // ruleUnlock: does the policy of the cluster take evidence of this grade?
 func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
@@ -65,21 +63,14 @@ func (c *Cluster) fences(host string) bool {
 }
 
 // notProof says why the evidence of a finished power-off does not count, or "".
-// A grade that a device cannot give never counts; one that needs trust, because
-// nobody has read a power state, counts only where the policy says so.
+// Only a power state that was read counts here. Other evidence is checked by checkRelease.
 func (s *Registry) notProof(name string, g host.Grade) string {
-	if !g.Proves() && g != host.GradeSelf {
+	if !g.Proves() {
 		return fmt.Sprintf("evidence of grade %q is no proof", g)
 	}
 	for c, member := range s.On(name) { // each that is held there, with a live lease or a dead one
 		if ok, f := ruleUnlock(c.Spec, g); !ok && c.Holder == member && c.Guarded() {
 			return f.Text
-		}
-	}
-	if g == host.GradeSelf {
-		ref, member := s.Placed[name]
-		if !member || !s.Cluster(ref.Cluster).Spec.Unlocks(g) {
-			return fmt.Sprintf("evidence of grade %q is an assumption by time, and no policy takes it for %s", g, name)
 		}
 	}
 	return ""
@@ -101,17 +92,6 @@ func (s *Registry) Leading(host string, now entry.Time) time.Duration {
 		}
 	}
 	return longest
-}
-
-// leaseOver returns the time from which the lease of a guarded holder is over for the
-// holder, too. One that expired had no renewal for its whole TTL; one that died in
-// another way may have been renewed just before.
-func leaseOver(s *Registry, c *Cluster) entry.Time {
-	at := c.PendingFence.Since
-	if lease, ok := s.KV.Lease(c.HolderLease); ok && c.PendingFence.Cause != causeExpired {
-		at += entry.Time(min(lease.TTL, int64(entry.Forever/time.Second))) * time.Second
-	}
-	return at
 }
 
 // early returns why a power-off proves nothing yet, or "": the device may have switched

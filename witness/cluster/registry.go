@@ -95,6 +95,8 @@ var Commands = []entry.Row[Tx]{
 	entry.On(2, Tx.cancel),
 	entry.On(2, Tx.writesSeen),
 	entry.On(2, Tx.prepareCluster),
+	entry.On(entry.EvidenceLevel, Tx.confirmWatchdogs),
+	entry.On(entry.EvidenceLevel, Tx.memberProbe),
 }
 
 // ClusterStates returns all clusters as a map, to be compared with that of another state.
@@ -165,6 +167,9 @@ func (tx Tx) Put(c *Cluster, decision bool) {
 	if decision {
 		c.Version = tx.Entry.Index
 	}
+	if tracker, ok := c.kind.(EvidenceTracker); ok && tx.State.Level >= entry.EvidenceLevel {
+		tracker.TrackEvidence(tx, c)
+	}
 	assertStep(old, c)
 	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryAnswers.IsSet() || c.Spec.ReplicaAnswers.IsSet()) && old.Degraded() != c.Degraded() {
 		tx.AnswersMove(c.Name)
@@ -175,7 +180,8 @@ func (tx Tx) Put(c *Cluster, decision bool) {
 
 // attend keeps the list of clusters that Decide has to look at.
 func (tx Tx) attend(c *Cluster) {
-	need := c.PendingFence != nil || c.Overdue != nil || c.kind.Dirty(tx.State, c)
+	failingOver := c.PendingFence != nil || c.Overdue != nil || len(c.Unfenced) > 0
+	need := failingOver || c.kind.Dirty(tx.State, c)
 	_, has := tx.State.dirty.Get(c.Name)
 	switch {
 	case need && !has:

@@ -180,7 +180,7 @@ func (tx Tx) withdraw(r *Request, rule, why string) {
 	}
 	ended := tx.recordOutcome(&act, Finished{Outcome: Refused, Grade: host.GradeUnknown, Reason: "no device was told: " + why})
 	tx.uncountOff(ended)
-	// A failover that waited for it decides anew. Nothing was tried, so this counts as no attempt: release-after asks for one.
+	// A failover that waited for it decides anew. Nothing was tried, so this counts as no attempt.
 	if c := tx.State.Cluster(act.Cluster); c != nil && c.PendingFence != nil && c.PendingFence.Action == act.ID {
 		c = tx.CopyOf(c.Name)
 		g := *c.PendingFence

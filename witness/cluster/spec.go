@@ -13,20 +13,20 @@ const (
 	FencingRequired = "required" // no release without proof; the default
 	FencingNone     = "none"     // leases behave as in etcd
 
-	// Of leases:
-	FencingSelf = "self" // no device: the holder's own guard, and time
+	// Of Patroni and lease clusters:
+	FencingSelf = "self" // no fence devices: only a watchdog or synchronous replication is evidence
 
 	// Of corosync clusters:
 	FencingOff       = "off"        // the witnesses power nothing off
 	FencingOnRequest = "on-request" // when the side that has the vote asks; the default
 	FencingProactive = "proactive"  // whoever lost the vote is powered off
 
-	FastOff     = "off"     // wait for the lease; the default
+	FastOff     = "off"     // wait for the lease to expire
 	FastObserve = "observe" // say what fast fencing would have done
-	FastOn      = "on"      // fence as soon as two kinds of signal agree
+	FastOn      = "on"      // fail over as soon as two kinds of signal agree; the default
 
-	UnprovenHold         = "hold"          // keep the key until there is proof; the default
-	UnprovenReleaseAfter = "release-after" // trust the self-fencing watchdog after ReleaseAfter
+	UnprovenHold        = "hold"         // without evidence the failover is blocked; the default
+	UnprovenLeaseExpiry = "lease-expiry" // assume that the primary has stopped when its lease has expired
 )
 
 // ClusterSpec declares a cluster and its policy.
@@ -39,8 +39,8 @@ type ClusterSpec struct {
 	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`                   // in which DNS names its roles; "" = none
 	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`             // its values, and its default, depend on the kind
 	Fast         string         `json:"fast,omitempty" yaml:"fast,omitempty"`                   // whether a power-off waits for the end of the lease
-	OnUnproven   string         `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`     // what follows when no device proves the host off
-	ReleaseAfter entry.Duration `json:"release_after,omitempty" yaml:"release_after,omitempty"` // within which the watchdogs surely reset a host, from the end of the lease
+	OnUnproven   string         `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`     // what happens when there is no evidence that the primary has stopped
+	ReleaseAfter entry.Duration `json:"release_after,omitempty" yaml:"release_after,omitempty"` // extra delay before evidence that rests on time is accepted
 	NoHolder     string         `json:"no_holder,omitempty" yaml:"no_holder,omitempty"`         // DNS: nodata, servfail, last-good
 	MaxStale     entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`         // DNS: how old an answer may be
 	Tier         string         `json:"tier,omitempty" yaml:"tier,omitempty"`                   // how much it matters; see Tier
@@ -61,7 +61,7 @@ type ClusterSpec struct {
 	// Of leases only; from feature level 2 on.
 	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`         // of a member's session; default 10s
 	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty"`     // from the end of the lease to the power-off
-	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`     // the least that is trusted without a proof: watchdog, software
+	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`     // the weakest self-fencing that is accepted: watchdog, or software as an assumption
 	Prefer  string         `json:"prefer,omitempty" yaml:"prefer,omitempty"`   // site whose members have a head start
 	Group   string         `json:"group,omitempty" yaml:"group,omitempty"`     // leases of one group are never held on different hosts
 	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"` // that a successor may have, in the unit of positions; 0 = any

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"quorate/witness/host"
 	"quorate/witness/words"
@@ -126,16 +127,18 @@ func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]str
 	}
 }
 
-// ValidateUnlock checks the policy of a cluster.
+// ValidateUnlock checks which evidence a cluster accepts.
 func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec) {
 	seen := map[host.Grade]bool{}
 	for i, g := range c.Unlock {
 		at := fmt.Sprintf("%s.unlock[%d]", p, i)
 		switch {
 		case !slices.Contains(unlockable, g):
-			v.Add(at, "%q is not one of %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSelf, host.GradePerson)
+			v.Add(at, "%q is not one of %s, %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson)
 		case seen[g]:
 			v.Add(at, "%q is listed twice", g)
+		case g == host.GradeSync && c.Kind != "patroni":
+			v.Add(at, "%s is evidence only for Patroni, which keeps its synchronous standbys in a key that the witnesses can freeze; remove it", g)
 		}
 		seen[g] = true
 	}
@@ -145,10 +148,60 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec) {
 	if c.Fencing == FencingNone {
 		v.Add(p+".unlock", "cluster %q has fencing: none, so no evidence is asked for; remove unlock", c.Name)
 	}
-	if !seen[host.GradeObserved] && !seen[host.GradeFeeds] && !seen[host.GradeSelf] {
+	byPowerOff := seen[host.GradeObserved] || seen[host.GradeFeeds]
+	withoutPowerOff := seen[host.GradeSelf] || seen[host.GradeSync] || c.Assumes()
+	switch {
+	case withoutPowerOff:
+	case c.Fencing == FencingSelf:
+		v.Add(p+".unlock", "cluster %q has fencing: self, so no power-off is ever confirmed and it could not fail over; add %s", c.Name, host.GradeSelf)
+	case !byPowerOff:
 		v.Add(p+".unlock", "cluster %q would fail over only by a person's word: name %s or %s too", c.Name, host.GradeObserved, host.GradeFeeds)
 	}
-	if c.TrustsTime() && !seen[host.GradeSelf] {
-		v.Add(p+".unlock", "cluster %q has on_unproven: release-after, which releases as %s: name it in unlock, or hold", c.Name, host.GradeSelf)
+}
+
+// ValidateTimedEvidence checks on_unproven and release_after of a Patroni or lease cluster.
+func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
+	if c.OnUnproven == "release-after" {
+		v.Add(p+".on_unproven", "release-after does not exist, because a delay is no evidence that the primary has stopped. "+
+			"Remove on_unproven to rely on a watchdog or synchronous replication, or set it to %s to accept an assumption", UnprovenLeaseExpiry)
+		return
 	}
+	v.OneOf(p+".on_unproven", c.OnUnproven, "", UnprovenHold, UnprovenLeaseExpiry)
+	delay := time.Duration(c.ReleaseAfter)
+	if delay < 0 || delay > time.Hour {
+		v.Add(p+".release_after", "release_after of cluster %q must be between 0s and 1h", c.Name)
+	}
+	usesTime := c.Assumes() || c.Unlocks(host.GradeSelf)
+	switch {
+	case c.Fencing == FencingNone && (c.Assumes() || delay != 0):
+		v.Add(p+".fencing", "cluster %q has fencing: none, so it fails over as soon as its lease expires; remove on_unproven, guard and release_after", c.Name)
+	case delay != 0 && !usesTime:
+		v.Add(p+".release_after", "cluster %q accepts no evidence that rests on time; remove release_after, or add %s to unlock", c.Name, host.GradeSelf)
+	case c.OnUnproven == UnprovenLeaseExpiry:
+		if on, timeout := longestWatchdog(v.Config, c); delay < timeout {
+			v.Add(p+".release_after", "cluster %q would promote a standby %s after the lease expires, but the watchdog of %s needs %s; set release_after to at least %[4]s",
+				c.Name, delay, on, timeout)
+		}
+	}
+}
+
+// longestWatchdog returns the host with the longest timeout among the devices with driver "watchdog".
+func longestWatchdog(cfg host.Config, c *ClusterSpec) (on string, longest time.Duration) {
+	for _, m := range c.Members {
+		h := cfg.Host(m.Host)
+		if h == nil {
+			continue
+		}
+		for _, step := range h.Fence {
+			device := cfg.Device(step.Device)
+			if device == nil || device.Driver != "watchdog" {
+				continue
+			}
+			if timeout, err := time.ParseDuration(device.Settings["timeout"]); err == nil && timeout > longest {
+				on = m.Host
+				longest = timeout
+			}
+		}
+	}
+	return on, longest
 }

@@ -36,6 +36,9 @@ const ConfirmLevel = 2
 // OrderLevel is the feature level from which on orders have a deadline, can be taken back, and have keys of their principal's own.
 const OrderLevel = 2
 
+// EvidenceLevel is the feature level from which a primary can be replaced without a confirmed power-off.
+const EvidenceLevel = 2
+
 // MustKnow stops a witness that was replaced by an older version.
 func MustKnow(level int) {
 	if level > Level {

@@ -94,7 +94,9 @@ const (
 	GradeClean     Grade = "clean"               // the holder gave the key up itself
 	GradeObserved  Grade = "observed-off"        // its power state was read back as off
 	GradeFeeds     Grade = "feeds-off"           // all its power feeds were read back as off
-	GradeSelf      Grade = "self-fenced"         // by time: its watchdog must have reset it
+	GradeSelf      Grade = "self-fenced"         // its watchdog was known to be armed and has had time to reset it
+	GradeSync      Grade = "sync-replication"    // it cannot acknowledge a commit without the standby that succeeds it
+	GradeAssumed   Grade = "assumed"             // it is assumed, not known, to have stopped when its lease expired
 	GradePerson    Grade = "confirmed-by-person" // a named person said so
 	GradeUnguarded Grade = "unguarded"           // fencing: none, as in etcd
 	GradeRestored  Grade = "restored"            // the witnesses were restored: who held it is not known

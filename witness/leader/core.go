@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	tick       = 100 * time.Millisecond // until the next look, when only time can change the answer
-	actionMax  = 80 * time.Second       // of one action in all
-	maxSignals = 500                    // observations of one entry
-	maxRounds  = 100                    // of plans at one look, so that a fault cannot spin
-	maxPlans   = 64                     // of one round: they share their way to the disks
-	maxActions = 256                    // at a time
-	maxOrdered = 64                     // more for orders, which must not wait for the dead BMCs of a whole site
+	tick         = 100 * time.Millisecond // until the next look, when only time can change the answer
+	watchdogTick = 500 * time.Millisecond // between two checks whether a watchdog can be confirmed
+	actionMax    = 80 * time.Second       // of one action in all
+	maxSignals   = 500                    // observations of one entry
+	maxRounds    = 100                    // of plans at one look, so that a fault cannot spin
+	maxPlans     = 64                     // of one round: they share their way to the disks
+	maxActions   = 256                    // at a time
+	maxOrdered   = 64                     // more for orders, which must not wait for the dead BMCs of a whole site
 )
 
 // Core says what a witness proposes and executes next. It reads no clock and does nothing itself. It is
@@ -26,6 +27,8 @@ type Core struct {
 	Name string // of the witness
 	// SinceRenewal is that of [witness.Node].
 	SinceRenewal func(lease int64) (time.Duration, bool)
+	// LastRenewal is that of [witness.Node].
+	LastRenewal func(lease int64) (time.Duration, bool)
 
 	running map[string]bool       // actions in the hands of this process
 	seen    *witness.State        // when signals last looked
@@ -87,6 +90,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 	c.seen = s
 	var items []host.Observation
 	var commands []entry.Command
+	var armed []cluster.WatchdogRef
 	for _, name := range c.agenda.Due(now) {
 		cl := s.Cluster(name)
 		if cl == nil {
@@ -100,6 +104,13 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		}
 		if cl.Holder == "" || cl.PendingFence != nil || !cl.Leased() {
 			continue
+		}
+		if cl.AwaitsWatchdog() {
+			c.agenda.By(name, now.Add(watchdogTick))
+			ago, renewed := c.LastRenewal(cl.HolderLease)
+			if renewed && cl.ConfirmsWatchdog(v.Now-ago) && len(armed) < maxSignals {
+				armed = append(armed, cluster.WatchdogRef{Cluster: name, Index: cl.Watchdog.Index})
+			}
 		}
 		since, ok := c.SinceRenewal(cl.HolderLease)
 		limit := cluster.RenewalLimit(cl.Settings)
@@ -119,6 +130,9 @@ func (c *Core) signals(v witness.View) []entry.Command {
 	}
 	if len(items) > 0 {
 		commands = append(commands, host.Observe{Witness: c.Name, Items: items})
+	}
+	if len(armed) > 0 {
+		commands = append(commands, cluster.ConfirmWatchdogs{Items: armed})
 	}
 	return commands
 }

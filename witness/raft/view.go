@@ -59,6 +59,15 @@ func (n *Node) isUnresponsive(name string) bool {
 // SetDetection supplies [host.Presence.MeasuredDetection] for all later views.
 func (n *Node) SetDetection(measured func(host string) time.Duration) { n.detection.Store(&measured) }
 
+// LastRenewal returns how long ago a client last renewed a lease with this leader.
+func (n *Node) LastRenewal(lease int64) (time.Duration, bool) {
+	l := n.lead.Load()
+	if l == nil || !l.isReady() {
+		return 0, false
+	}
+	return l.lease.LastRenewal(time.Now(), lease)
+}
+
 // SinceRenewal returns how long ago a lease was renewed, on the leader.
 func (n *Node) SinceRenewal(lease int64) (time.Duration, bool) {
 	_, since, ok := n.LeaseInfo(lease)

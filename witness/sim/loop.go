@@ -23,6 +23,7 @@ func (n *node) startLoop() {
 		_, since, ok := n.lessor.Info(n.leaseClock(), n.st, id)
 		return since, ok
 	}}}
+	n.core.LastRenewal = func(id int64) (time.Duration, bool) { return n.lessor.LastRenewal(n.leaseClock(), id) }
 }
 
 func (n *node) wakeLoop(d time.Duration) {

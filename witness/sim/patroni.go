@@ -265,7 +265,7 @@ func (m *member) dcsDown() { m.demote("no witness answers") }
 // watchdog resets a host whose Patroni has lost the witnesses, where the
 // policy of the cluster relies on that.
 func (m *member) watchdog() {
-	if m.cluster().unproven != cluster.UnprovenReleaseAfter {
+	if m.cluster().unproven != cluster.UnprovenLeaseExpiry {
 		return
 	}
 	at, life := m.updated, m.life

@@ -83,7 +83,7 @@ func (w *world) declare() witness.Config {
 	for i := range clusters {
 		c := &database{
 			name: fmt.Sprintf("c%d", i+1), fast: pick(w, cluster.FastOff, cluster.FastObserve, cluster.FastOn, cluster.FastOn),
-			unproven: pick(w, cluster.UnprovenHold, cluster.UnprovenHold, cluster.UnprovenReleaseAfter), guarded: !w.chance(12),
+			unproven: pick(w, cluster.UnprovenHold, cluster.UnprovenHold, cluster.UnprovenLeaseExpiry), guarded: !w.chance(12),
 		}
 		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, Fast: c.fast, OnUnproven: c.unproven, ReleaseAfter: entry.Duration(releaseAfter), FenceLimit: 1000}
 		spec.Approval = pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)

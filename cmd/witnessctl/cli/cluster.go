@@ -166,7 +166,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 	if leased {
 		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), words.Either(p.Group == "", "", ", group "+p.Group))
 	} else {
-		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "off"), cmp.Or(p.OnUnproven, "hold"))
+		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "hold"))
 	}
 	if c.Mode != "" {
 		fmt.Fprintf(w, "writes      %s\n", words.Either(c.Mode == lease.Sync, "each is on another member before it is acknowledged", "acknowledged by the holder alone: no other member can take over"))

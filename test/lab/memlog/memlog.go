@@ -195,6 +195,14 @@ func (s *shared) SinceRenewal(lease int64) (time.Duration, bool) {
 	return d, ok
 }
 
+// LastRenewal returns how long ago Renew was last called for a lease.
+func (s *shared) LastRenewal(lease int64) (time.Duration, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, ok := s.renewed[lease]
+	return time.Since(at), ok
+}
+
 func (n *Node) View() (v witness.View) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -181,6 +181,7 @@ func inFinished(sc *Scenario, in input) {
 	}
 	sc.apply(cluster.Finished{
 		Paths: paths, Action: id, Executor: in.get("by", "w1"), Outcome: cluster.Outcome(in.at(1)), Grade: host.Grade(in.at(2)), Reason: in.get("reason", "the BMC says so"),
+		Deferred: in.get("deferred", "") != "",
 	})
 }
 

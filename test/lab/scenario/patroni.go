@@ -52,14 +52,78 @@ func inGiveUp(sc *Scenario, in input) {
 	sc.txn(req)
 }
 
+// inMember writes a member key. `watchdog=required margin=5` publishes the watchdog tag, and
+// `pause=true` shows that the member has seen a pause.
 func inMember(sc *Scenario, in input) {
-	value := fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%s,"timeline":1}`, in.get("role", "replica"), in.get("state", "running"), in.get("pos", "1000"))
+	more := ""
+	if mode := in.get("watchdog", ""); mode != "" {
+		more = fmt.Sprintf(`,"tags":{"quorate_watchdog":{"mode":%q,"safety_margin":%s}}`, mode, in.get("margin", "5"))
+	}
+	if in.get("pause", "") != "" {
+		more += `,"pause":true`
+	}
+	value := fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%s,"timeline":1%s}`,
+		in.get("role", "replica"), in.get("state", "running"), in.get("pos", "1000"), more)
 	sc.apply(memlog.Write("/service/"+in.at(0)+"/members/"+in.at(1), value, in.num(sc, "lease", 0)))
 }
 
+// inSettings writes Patroni's /config key. `sync=on` and `commit=local` set synchronous_mode and
+// synchronous_commit.
 func inSettings(sc *Scenario, in input) {
-	value := fmt.Sprintf(`{"ttl":30,"loop_wait":10,"maximum_lag_on_failover":%s,"pause":%s,"failsafe_mode":%s}`, in.get("maxlag", "1048576"), in.get("pause", "false"), in.get("failsafe", "false"))
+	more := ""
+	if mode := in.get("sync", ""); mode != "" {
+		more = fmt.Sprintf(`,"synchronous_mode":%q,"postgresql":{"parameters":{"synchronous_commit":%q}}`, mode, in.get("commit", "on"))
+	}
+	value := fmt.Sprintf(`{"ttl":30,"loop_wait":10,"maximum_lag_on_failover":%s,"pause":%s,"failsafe_mode":%s%s}`,
+		in.get("maxlag", "1048576"), in.get("pause", "false"), in.get("failsafe", "false"), more)
 	sc.apply(memlog.Write("/service/"+in.at(0)+"/config", value, 0))
+}
+
+// inSync writes Patroni's /sync key: `sync pg pg1 pg2,pg3 quorum=1`.
+func inSync(sc *Scenario, in input) {
+	value := fmt.Sprintf(`{"leader":%q,"sync_standby":%q,"quorum":%s}`, in.at(1), in.at(2), in.get("quorum", "0"))
+	sc.apply(memlog.Write("/service/"+in.at(0)+"/sync", value, 0))
+}
+
+// inFailsafe writes Patroni's /failsafe key: `failsafe pg pg1,pg2`.
+func inFailsafe(sc *Scenario, in input) {
+	value := `{"` + strings.ReplaceAll(in.at(1), ",", `":"url","`) + `":"url"}`
+	sc.apply(memlog.Write("/service/"+in.at(0)+"/failsafe", value, 0))
+}
+
+// inArmed records that the Raft leader has seen a renewal that confirms the watchdog: `armed pg`.
+func inArmed(sc *Scenario, in input) {
+	ref := cluster.WatchdogRef{Cluster: in.at(0)}
+	if watchdog := sc.State().Cluster(in.at(0)).Watchdog; watchdog != nil {
+		ref.Index = watchdog.Index
+	}
+	sc.apply(cluster.ConfirmWatchdogs{Items: []cluster.WatchdogRef{ref}})
+}
+
+// inProbe records what a witness has found out about a member: `probe pg pg2 detached pos=1000`.
+func inProbe(sc *Scenario, in input) {
+	sc.apply(cluster.MemberProbe{
+		Witness:  "w1",
+		Cluster:  in.at(0),
+		Epoch:    sc.State().Cluster(in.at(0)).Epoch,
+		Member:   in.at(1),
+		Finding:  in.at(2),
+		Position: in.num(sc, "pos", 0),
+	})
+}
+
+// inEvidence shows which kinds of evidence hold: `evidence pg`.
+func inEvidence(sc *Scenario, in input) {
+	for _, e := range sc.State().Evidence(sc.State().Cluster(in.at(0))) {
+		state := "no"
+		switch {
+		case e.Holds:
+			state = "yes"
+		case e.Lost:
+			state = "lost"
+		}
+		sc.say("%-4s %s: %s", state, e.Grade, e.Why)
+	}
 }
 
 func inOptime(sc *Scenario, in input) {

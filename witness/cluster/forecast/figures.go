@@ -78,7 +78,7 @@ func (t *trial) like(run *cluster.Run) bool {
 	if t.rule == "" {
 		return run.Kind == cluster.RunHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
 	}
-	last := cmp.Or(run.Phase("unproven-release"), run.Phase("decided"))
+	last := cmp.Or(run.Phase(cluster.PhaseEvidence), run.Phase("decided"))
 	smooth := t.rule == ruleWatchdog || run.Phase("held") == nil && run.Phase("unproven") == nil
 	return run.Kind == cluster.RunFailover && run.To != run.From && last != nil && last.Rule == t.rule && smooth
 }

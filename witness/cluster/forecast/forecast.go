@@ -14,6 +14,7 @@ import (
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/health"
+	"quorate/witness/host"
 	"quorate/witness/recovery"
 	"quorate/witness/words"
 )
@@ -184,6 +185,10 @@ func (t *trial) way() string {
 		return lease + " has to run out; nothing is powered off"
 	case t.rule == ruleWatchdog:
 		return lease + " and the time of a watchdog have to run out"
+	case t.rule == cluster.EvidenceRule(host.GradeAssumed):
+		return t.member + " is assumed to have stopped when " + lease + " has expired"
+	case t.rule == cluster.EvidenceRule(host.GradeSync):
+		return t.member + " cannot commit without its synchronous standby"
 	case t.rule == ruleFast:
 		return t.host + " is powered off as soon as it is missed" + unchecked
 	case !t.was.Leased():
@@ -196,5 +201,5 @@ func (t *trial) way() string {
 
 // waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.
 func (t *trial) waitsForProof() bool {
-	return t.was.Spec.Fast == cluster.FastOn && t.rule != ruleFast && !t.before.State.Proven(t.host)
+	return t.before.State.FastFailover(t.was.Spec) && t.rule != ruleFast && !t.before.State.Proven(t.host)
 }

@@ -65,23 +65,24 @@ func sentence(l *memlog.Log, standbys ...recovery.Standby) string {
 func TestSentences(t *testing.T) {
 	config := func(text string) entry.Command { return memlog.Put("config", text, 0) }
 	watchdog := func(c *cluster.ClusterSpec) {
-		c.OnUnproven, c.ReleaseAfter = cluster.UnprovenReleaseAfter, entry.Duration(time.Hour)
+		c.OnUnproven, c.ReleaseAfter = cluster.UnprovenLeaseExpiry, entry.Duration(time.Hour)
 	}
+	slow := func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }
 	unfenced := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingNone }
 	gone := func(by, kind string) entry.Command {
 		return says(by, host.Observation{Host: "h2", Kind: kind, Down: true})
 	}
 	for want, l := range map[string]*memlog.Log{
-		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, nil),
+		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, slow),
 
 		"about 9 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
 
 		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":                          demo(t, fast),
 		"about 28 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                             demo(t, unfenced),
-		"min (by its settings) and lose about 2.0 kB of WAL, because a lease of 30 s and the time of a watchdog": demo(t, watchdog, broken),
+		"min (by its settings) and lose about 2.0 kB of WAL, because pg1 is assumed to have stopped": demo(t, watchdog, broken),
 
 		"pg2 or pg3 would take over in about 30 s (by its settings) and might lose the last writes": demo(t, nil, replica(3, 5000, "")),
-		"pg2 would take over in about 30 s (by its settings) and lose no synchronous write": demo(t, nil, replica(3, 5000, ""),
+		"and lose no synchronous write, because pg1 cannot commit without its synchronous standby": demo(t, nil, replica(3, 5000, ""),
 			config(`{"synchronous_mode":true}`), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
 		// A busy primary has reported after its replica.
 		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),

@@ -35,7 +35,7 @@ const (
 // The rules by which the ways of a failover are told apart.
 const (
 	ruleFast     = "fast.agree"
-	ruleWatchdog = "unproven.policy"
+	ruleWatchdog = "evidence.self-fenced"
 	ruleGate     = "vote.gate"
 )
 

@@ -28,8 +28,13 @@ func spec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.Clu
 	for _, m := range strings.Split(members, "") {
 		c.Members = append(c.Members, cluster.MemberSpec{Name: m, Host: m})
 	}
+	// Members report a watchdog. Most tests are about the power-off, so it is not accepted here.
+	c.Unlock = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradePerson}
 	for _, edit := range edits {
 		edit(&c)
+	}
+	if c.Fencing != "" {
+		c.Unlock = nil
 	}
 	return c
 }

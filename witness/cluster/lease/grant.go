@@ -65,7 +65,7 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		return "its host is being powered off"
 	case !m.Report.Ready:
 		return words.OrName(m.Report.Why, "it does not say that it is ready")
-	case c.Spec.TrustsTime() && !m.Report.Guard.trusted(c.Spec):
+	case needsGuard(c.Spec) && !m.Report.Guard.trusted(c.Spec):
 		return fmt.Sprintf("it has %s guard, and %s trusts %s only: give its agent a watchdog, or declare `guard: software`",
 			words.Either(m.Report.Guard == "", "no", "a software"), c.Name, words.Either(c.Spec.Guard == string(Software), "one that has", "a hardware watchdog"))
 	}
@@ -232,19 +232,4 @@ func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 		}
 	}
 	return ""
-}
-
-// selfFenced returns the time from which the guard of a holder whose lease is dead has surely struck; false if nothing is trusted to.
-func selfFenced(s *cluster.Registry, c *cluster.Cluster) (entry.Time, bool) {
-	r := Of(c)
-	at := cluster.SelfFenced(s, c) + entry.Time(min(max(r.Within, 0), 3600))*1e9 + words.Either(c.Spec.ReleaseAfter == 0, defaultMargin, 0)
-	return at, c.Spec.TrustsTime() && r.Guard.trusted(c.Spec)
-}
-
-// MayRelease goes by the guard that the holder has reported, and its time.
-func (Kind) MayRelease(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
-	if at, ok := selfFenced(s, c); !ok || s.Now < at {
-		return entry.Unsafe("no guard of %s has surely ended %s yet", c.Holder, c.Name)
-	}
-	return nil
 }

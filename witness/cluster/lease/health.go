@@ -38,7 +38,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return of(health.CauseNoCandidate, "%s", nobody.Text)
 	case !c.Guarded():
 		return of(health.CauseUnfenced, "%s holds %s; fencing is none, so another member is granted as soon as its lease ends", c.Holder, c.Name)
-	case c.Spec.TrustsTime() && r.Guard.trusted(c.Spec):
+	case s.HasEvidence(c):
 		return of(health.CauseReady, "%s holds %s; if it is lost, %sits %s guard ends the service and another member takes over", c.Holder, c.Name,
 			words.Either(k.Fences(c.Spec), c.HolderHost+" is powered off or ", ""), r.Guard)
 	case !k.Fences(c.Spec):
@@ -68,13 +68,13 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 
 // heldCause says whether what a dead lease waits for comes by itself.
 func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
-	if _, byTime := selfFenced(v.State, c); byTime {
+	if v.State.HasEvidence(c) {
 		return health.CauseFencing
 	}
 	switch rule {
 	case "fence.pending", "guard.fence", "fence.unproven":
 		return words.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
-	case cluster.SettleRule, "lease.grace", "fence.proven":
+	case cluster.SettleRule, cluster.RuleReturned, "lease.grace", "fence.proven":
 		return health.CauseFencing
 	case "fence.device", "lease.guard":
 		return health.CauseUnproven

@@ -17,7 +17,7 @@ func (Kind) Dirty(*cluster.Registry, *cluster.Cluster) bool { return false }
 
 // Resting is so unless the lease is dead, and while only a power-off that is under way can end that.
 func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
-	return c.PendingFence == nil || !c.Spec.TrustsTime() && v.State.PoweringOff(c.HolderHost) != nil
+	return c.PendingFence == nil || v.State.PoweringOff(c.HolderHost) != nil && !v.State.HasEvidence(c)
 }
 
 // Judge acts only on a dead lease. Of a vacant one it says what each member would be told.
@@ -26,9 +26,7 @@ func (k Kind) Judge(j *cluster.Judge) {
 	switch {
 	case c.PendingFence != nil:
 		j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d", c.Holder, c.Epoch), "the lease of "+c.Holder+" is dead, and nobody else is granted until it has surely stopped")
-		if !byGuard(j) && k.Fences(c.Spec) {
-			byPower(j)
-		}
+		judgeDeadLease(j)
 	case c.Holder != "":
 		j.Find("lease.alive", health.Yes, fmt.Sprintf("holder=%s epoch=%d mode=%s", c.Holder, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")), c.Holder+" holds "+c.Name+" and its lease is alive")
 		_, f := ruleCandidate(s, c)
@@ -47,28 +45,21 @@ func (k Kind) Judge(j *cluster.Judge) {
 	}
 }
 
-// byGuard releases a holder whose guard must have struck, and says whether it did.
-func byGuard(j *cluster.Judge) bool {
-	c, r := j.Cluster, Of(j.Cluster)
-	at, trusted := selfFenced(j.View.State, c)
-	inputs := fmt.Sprintf("guard=%s within=%ds left=%s", cmp.Or(r.Guard, "none"), r.Within, words.Span(max(at-j.View.Now, 0)))
+// judgeDeadLease pursues the power-off and the guard's time in parallel, and acts on whichever holds first.
+func judgeDeadLease(j *cluster.Judge) {
+	s, c := j.View.State, j.Cluster
+	ready := j.ExplainEvidence()
 	switch {
-	case !c.Spec.TrustsTime():
-		j.Find("unproven.policy", health.No, "on_unproven=hold", "without proof "+c.Name+" is held")
-	case !trusted:
-		j.Gate(false, health.Finding{Rule: "lease.guard", Verdict: health.No, Inputs: inputs, Text: c.Holder + " had no guard that " + c.Name + " trusts: time proves nothing"})
-		if c.Spec.Fencing == cluster.FencingSelf {
-			hold(j)
-		}
-	case j.View.Now < at:
-		j.Gate(false, health.Finding{Rule: "unproven.policy", Verdict: health.Wait, Inputs: inputs, Text: c.Name + " is released when the guard of " + c.Holder + " has surely ended the service"})
+	case ready != nil:
+		j.ProposeRelease(ready)
+	case c.Kind().Fences(c.Spec):
+		byPower(j)
+	case s.HasEvidence(c):
+		j.Settle("lease.guard", "%s is released when the guard of %s has had time to stop the service", c.Name, c.Holder)
 	default:
-		j.Find("unproven.policy", health.Yes, inputs, "the time of its guard is over")
-		j.Settle("unproven.policy", "the %s guard of %s must have ended the service within %d s after its lease: %s is released", r.Guard, c.Holder, r.Within, c.Name)
-		j.Propose("unproven.policy", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionRelease, Host: c.HolderHost, Member: c.Holder})
-		return true
+		j.Gate(false, health.Finding{Rule: "lease.guard", Verdict: health.No, Text: c.Holder + " had no guard that " + c.Name + " accepts"})
+		hold(j)
 	}
-	return false
 }
 
 // byPower has the host of the holder powered off, if that helps somebody and is not too much.
@@ -86,6 +77,9 @@ func byPower(j *cluster.Judge) {
 		hold(j)
 		return
 	}
+	if j.WaitsForReturn() {
+		return
+	}
 	proven, f := s.RuleProven(g.Host)
 	switch tries := attempts(s, g.Host); {
 	// Members that were all cut off come back one by one.
@@ -101,7 +95,13 @@ func byPower(j *cluster.Judge) {
 		hold(j)
 	default:
 		j.Settle("guard.fence", "the lease of %s is dead (%s): its host %s is powered off before %s is released", c.Holder, g.Cause, g.Host, c.Name)
-		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: g.Host, Member: c.Holder, Executor: cluster.ExecutorFor(j.View, g.Host, g.Attempts)})
+		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{
+			Kind:     cluster.ActionFenceOff,
+			Host:     g.Host,
+			Member:   c.Holder,
+			Executor: cluster.ExecutorFor(j.View, g.Host, g.Attempts),
+			DeferIf:  s.RetryCondition(g),
+		})
 	}
 }
 

@@ -36,11 +36,6 @@ func (Kind) Level() int { return 2 }
 // SpeaksEtcd is not so.
 func (Kind) SpeaksEtcd() bool { return false }
 
-// Fences is so unless the holder is left to its guard.
-func (Kind) Fences(spec *cluster.ClusterSpec) bool {
-	return spec.Fencing != cluster.FencingNone && spec.Fencing != cluster.FencingSelf
-}
-
 // TTL returns how long a session lives after its last renewal.
 func TTL(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(spec.TTL), defaultTTL) }
 
@@ -50,20 +45,17 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		"namespace": c.Namespace, "scope": c.Scope, "fast": c.Fast, "qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS,
 	})
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
-	v.OneOf(p+".on_unproven", c.OnUnproven, "", cluster.UnprovenHold, cluster.UnprovenReleaseAfter)
+	cluster.ValidateTimedEvidence(v, p, c)
 	v.OneOf(p+".guard", c.Guard, "", string(Watchdog), string(Software))
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
 		v.Add(p+".ttl", "the ttl of %q is %s; it has to be whole seconds, from %s to %s", c.Name, d, minTTL, maxTTL)
 	}
-	if min(c.Grace, c.ReleaseAfter) < 0 || time.Duration(max(c.Grace, c.ReleaseAfter)) > time.Hour {
-		v.Add(p, "grace and release_after of %q have to be from 0s to 1h", c.Name)
+	if c.Grace < 0 || time.Duration(c.Grace) > time.Hour {
+		v.Add(p+".grace", "grace of %q must be between 0s and 1h", c.Name)
 	}
-	if !k.Fences(c) && (c.OnUnproven != "" || c.Grace != 0) {
-		v.Add(p+".fencing", "%q has fencing: %s, so no host is powered off: remove on_unproven and grace", c.Name, c.Fencing)
-	}
-	if !c.TrustsTime() && (c.Guard != "" || c.ReleaseAfter != 0) {
-		v.Add(p+".guard", "%q trusts no guard: remove guard and release_after, or say fencing: self or on_unproven: release-after", c.Name)
+	if !k.Fences(c) && c.Grace != 0 {
+		v.Add(p+".fencing", "%q has fencing: %s, so no host is powered off; remove grace", c.Name, c.Fencing)
 	}
 	if c.Service != "" {
 		v.Name(map[string]bool{}, p+".service", c.Service, "service")

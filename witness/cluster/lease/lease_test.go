@@ -9,6 +9,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/zone"
 )
 
@@ -77,19 +78,24 @@ func TestNoPowerOffThatHelpsNobody(t *testing.T) {
 	w.stands("job", "", "b can take over")
 }
 
-func TestByItsGuard(t *testing.T) {
+func TestReleaseAfterTheWatchdog(t *testing.T) {
 	self := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
-	for name, policy := range map[string]func(*cluster.ClusterSpec){"self": self, "a device that hangs": func(c *cluster.ClusterSpec) { c.OnUnproven = cluster.UnprovenReleaseAfter }} {
+	defaults := func(c *cluster.ClusterSpec) { c.Unlock = nil }
+	for name, policy := range map[string]func(*cluster.ClusterSpec){"self": self, "defaults, with a device that hangs": defaults} {
 		t.Run(name, func(t *testing.T) {
 			w := single(t, policy)
 			w.silent("job/a")
 			w.wait(5*time.Second - time.Millisecond)
 			w.decide("")
-			c := w.State().Cluster("job")
-			w.Refused(cluster.PlanCmd{Plan: cluster.Plan{Cluster: "job", Parent: c.Version, Epoch: 1, Actions: []cluster.PlanItem{{Kind: cluster.ActionRelease}}}}, "no guard of a has surely ended")
+			release := []cluster.PlanItem{{Kind: cluster.ActionRelease, Grade: host.GradeSelf}}
+			plan := cluster.Plan{Cluster: "job", Parent: w.State().Cluster("job").Version, Epoch: 1, Actions: release}
+			w.Refused(cluster.PlanCmd{Plan: plan}, "needs another 1ms")
 			w.wait(time.Millisecond)
 			w.decide("")
-			w.asks("job/b", lease.Report{Ready: true, Guard: lease.Software}, "trusts a hardware watchdog only")
+			w.Says("released", "self-fenced")
+			if name == "self" {
+				w.asks("job/b", lease.Report{Ready: true, Guard: lease.Software}, "trusts a hardware watchdog only")
+			}
 			w.asks("job/b", ready, "holds")
 		})
 	}
@@ -98,7 +104,29 @@ func TestByItsGuard(t *testing.T) {
 	w.silent("job/a")
 	w.wait(time.Hour)
 	w.decide("")
-	w.stands("job", "a", "time proves nothing")
+	w.stands("job", "a", "had no guard that job accepts")
+}
+
+func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
+	software := lease.Report{Ready: true, Primary: true, Guard: lease.Software, Within: 4}
+	for _, accepted := range []string{"", "software"} {
+		w := single(t, func(c *cluster.ClusterSpec) {
+			c.Unlock = nil
+			c.Guard = accepted
+		})
+		w.renews("job/a", software, lease.Serve)
+		w.silent("job/a")
+		w.wait(time.Minute)
+		w.decide(cluster.Unknown)
+		if accepted == "" {
+			w.asks("job/b", ready, "not sure yet")
+			continue
+		}
+		if release := w.State().Cluster("job").Release; release == nil || release.Grade != host.GradeAssumed {
+			t.Errorf("the release is %+v, want the grade assumed", release)
+		}
+		w.asks("job/b", ready, "holds")
+	}
 }
 
 func TestWhoHasReceivedMost(t *testing.T) {
@@ -260,5 +288,5 @@ func TestFaultsOfADeclaration(t *testing.T) {
 		}),
 		spec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.Group = 1, "g" }),
 		spec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
-	), "whole seconds", "fast means nothing", "no member", "trusts no guard", "same hosts", "one policy only", "max_lag means nothing", "would hit the other")
+	), "whole seconds", "fast means nothing", "no member", "same hosts", "one policy only", "max_lag means nothing", "would hit the other")
 }

@@ -57,6 +57,9 @@ func TestSchedules(t *testing.T) {
 		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
 		s.spec.Fencing, s.spec.Group = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
 		s.spec.FenceLimit = 1000
+		if s.spec.Fencing == cluster.FencingSelf || seed%2 == 0 {
+			s.spec.Unlock = nil // the default, which accepts the watchdog
+		}
 		two := s.spec
 		two.Name = "two"
 		s.world = open(t, s.spec, two)
@@ -149,7 +152,9 @@ func (s *schedule) step(hostile bool) {
 		s.Must(cluster.Finished{Action: a.ID, Outcome: outcome, Grade: host.GradeObserved})
 	}
 	for _, m := range s.servers {
-		if s.down[m.host] == "off" || !m.hung && s.Now() >= m.until || s.spec.Fencing != "" && s.Now() >= m.until+4*time.Second {
+		steppedDown := !m.hung && s.Now() >= m.until
+		watchdogFired := s.spec.Unlocks(host.GradeSelf) && s.Now() >= m.until+4*time.Second
+		if s.down[m.host] == "off" || steppedDown || watchdogFired {
 			m.writes, m.spent = false, m.epoch
 		}
 	}

@@ -52,10 +52,12 @@ func electTime(c *cluster.Cluster) entry.Time {
 }
 
 // tries says whether the holder's host may still be proven off without a person:
-// by a witness that has not tried yet, or by time.
+// by a witness that has not tried yet. It is also true if other evidence will end the wait.
 func tries(v cluster.View, c *cluster.Cluster) bool {
-	byTime := c.Spec.OnUnproven == cluster.UnprovenReleaseAfter && !c.Settings.Pause && !c.Settings.Failsafe
-	return c.PendingFence.Attempts == 0 || byTime || c.PendingFence.Attempts < len(v.Alive) && len(v.Hosts().AbleToFence(c.PendingFence.Host)) > 0
+	if c.PendingFence.Attempts == 0 || v.State.HasEvidence(c) {
+		return true
+	}
+	return c.PendingFence.Attempts < len(v.Alive) && len(v.Hosts().AbleToFence(c.PendingFence.Host)) > 0
 }
 
 // guardHealth is for a holder whose lease is dead.
@@ -72,7 +74,8 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 		}
 		return health.Of(c.Name, health.CauseUnproven, "", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, words.Count(g.Attempts, "attempt"), c.Name, g.LastWhy)
-	case "unproven.policy", "fence.proven", cluster.SettleRule:
+	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
+		"fence.proven", cluster.SettleRule, cluster.RuleReturned:
 		return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 	case "fence.device":
 		return health.Of(c.Name, health.CauseUnproven, "", "%s", why)

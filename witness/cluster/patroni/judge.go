@@ -35,15 +35,20 @@ func (Kind) Dirty(s *cluster.Registry, c *cluster.Cluster) bool {
 		slices.ContainsFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return slices.ContainsFunc(s.Host(m.Host).Signals, down) })
 }
 
-// Resting is so while the holder is being powered off, or only its lease can decide.
+// Resting reports whether only the result of a power-off or the end of the lease can lead to a plan.
 func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
 	switch {
 	case c.Holder == "":
 		return false
 	case c.PendingFence != nil:
-		return c.PendingFence.Action != ""
+		return c.PendingFence.Action != "" && !v.State.HasEvidence(c)
 	}
-	return c.Spec.Fast != cluster.FastOn && c.Spec.Fast != cluster.FastObserve || len(v.State.SilentTo(v.Now, c.HolderHost, c.HolderSince)) == 0
+	return !watchesSignals(v.State, c) || len(v.State.SilentTo(v.Now, c.HolderHost, c.HolderSince)) == 0
+}
+
+// watchesSignals reports whether signs of a failure are evaluated before the lease expires.
+func watchesSignals(s *cluster.Registry, c *cluster.Cluster) bool {
+	return s.FastFailover(c.Spec) || c.Spec.Fast == cluster.FastObserve
 }
 
 // judgeVacant powers nobody off. It only notices a race that nobody wins, and records that once.
@@ -99,23 +104,33 @@ func judgeLiving(j *cluster.Judge) {
 		return
 	}
 	j.Find("fast.agree", health.Yes, "", "two independent kinds of signal agree that "+name+" is gone")
-	if c.Spec.Fast != cluster.FastOn && c.Spec.Fast != cluster.FastObserve {
+	if !watchesSignals(j.View.State, c) {
 		j.Find("fast.policy", health.No, "fast=off", "fast fencing is off for "+c.Name)
 		j.Settle("fast.policy", "%s looks gone, but fast fencing is off for %s: its lease decides", name, c.Name)
 		return
 	}
-	// Observe mode passes the same gates, or it would promise more than "on" does.
-	if !gates(j, name) || !j.Gate(ruleInTouch(j.View, c, false)) || !j.Veto(host.RuleHeard(j.View.Hosts(), name)) {
+	// Observe mode passes the same rules, or it would promise more than "on" does.
+	if !failoverHelps(j, false) || !j.Veto(host.RuleHeard(j.View.Hosts(), name)) {
+		return
+	}
+	_, synchronous := j.View.State.EvidenceOf(c, host.GradeSync)
+	powerOff := mayPowerOff(j, name)
+	if !powerOff && !synchronous {
 		return
 	}
 	proven, f := j.View.State.RuleProven(name)
-	if j.View.State.Level >= entry.PowerLevel {
+	if powerOff && j.View.State.Level >= entry.PowerLevel {
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
 	}
+	powerOff = powerOff && proven
 	if c.Spec.Fast == cluster.FastObserve {
 		j.Find("fast.policy", health.Wait, "fast=observe", "observe mode only says what it would do")
-		j.Settle("fast.policy", "%s looks gone; with fast: on it would be powered off now and %s released", name, c.Name)
-		if !proven {
+		switch {
+		case powerOff:
+			j.Settle("fast.policy", "%s looks gone; with fast: on it would be powered off now and %s released", name, c.Name)
+		case synchronous:
+			j.Settle("fast.policy", "%s appears to be down; with fast: on, %s would fail over to its synchronous standby now", name, c.Name)
+		default:
 			j.Settle(f.Rule, "%s looks gone; with fast: on its lease would decide all the same: %s", name, f.Text)
 		}
 		if c.DryRunEntry == 0 {
@@ -124,66 +139,127 @@ func judgeLiving(j *cluster.Judge) {
 		return
 	}
 	j.Find("fast.policy", health.Yes, "fast=on", "fast fencing is on for "+c.Name)
-	if !proven {
+	second := "its renewal is late"
+	if session {
+		second = "it keeps no connection to any of them"
+	}
+	switch {
+	case powerOff:
+		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it is powered off before its lease ends, then %s is released",
+			name, second, c.Name)
+		j.Propose("fast.agree", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})
+	case synchronous:
+		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; its lease is revoked so that a synchronous standby can take over",
+			name, second)
+		j.Propose("fast.agree", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionRevoke, Host: name, Member: c.Holder})
+	default:
 		j.Settle(f.Rule, "%s looks gone, and its lease decides: %s", name, f.Text)
-		return
 	}
-	j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it is powered off before its lease ends, then %s is released",
-		name, words.Either(session, "it keeps no connection to any of them", "its renewal is late"), c.Name)
-	j.Propose("fast.agree", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})
 }
 
-// gates are the rules that every automatic power-off must pass.
-// They ask whether it would help, and whether it is too much. A further attempt at the same power-off is no new one for the rate.
-func gates(j *cluster.Judge, host string) bool {
-	return j.Gate(rulePaused(j.Cluster)) &&
-		j.Gate(j.View.State.RuleDevice(host)) &&
-		j.Gate(ruleCandidate(j.View.State, j.Cluster)) &&
-		j.Veto(ruleGrantable(j.View, j.Cluster)) &&
-		j.Gate(cluster.RuleBlast(j.View.State, j.Cluster, host, true)) &&
-		(j.Cluster.PendingFence != nil && j.Cluster.PendingFence.Attempts > 0 || j.Gate(cluster.RuleRate(j.View.State, j.View.Now, host, false)))
+// failoverHelps evaluates the rules that every automatic failover must pass, whatever its evidence.
+func failoverHelps(j *cluster.Judge, leaseDead bool) bool {
+	if !j.Gate(rulePaused(j.Cluster)) || !j.Gate(ruleCandidate(j.View.State, j.Cluster)) {
+		return false
+	}
+	return j.Veto(ruleGrantable(j.View, j.Cluster)) && j.Gate(ruleInTouch(j.View, j.Cluster, leaseDead))
 }
 
-// judgePendingFence judges a holder whose lease is dead and whose key is kept.
+// mayPowerOff evaluates the further rules for an automatic power-off.
+func mayPowerOff(j *cluster.Judge, host string) bool {
+	s, c := j.View.State, j.Cluster
+	if !c.Kind().Fences(c.Spec) {
+		return j.Gate(false, health.Finding{Rule: "fence.device", Verdict: health.No, Text: c.Name + " has fencing: self and powers no host off"})
+	}
+	if !j.Gate(s.RuleDevice(host)) || !j.Gate(cluster.RuleBlast(s, c, host, true)) {
+		return false
+	}
+	// A retry is not a new power-off for the rate limit.
+	isRetry := c.PendingFence != nil && c.PendingFence.Attempts > 0
+	return isRetry || j.Gate(cluster.RuleRate(s, j.View.Now, host, false))
+}
+
+// judgePendingFence judges a primary whose lease is dead and whose leader key is still in place.
+// It pursues the power-off and all other evidence in parallel, and acts on whichever holds first.
 func judgePendingFence(j *cluster.Judge) {
-	c, g := j.Cluster, j.Cluster.PendingFence
-	j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d cause=%s", c.Holder, c.Epoch, g.Cause),
-		fmt.Sprintf("the lease of %s is dead; renewals are refused, and the leader key stays until %s is proven off", c.Holder, g.Host))
-	if g.Action != "" { // its outcome is the next thing to happen
-		j.Find("fence.pending", health.Wait, "action="+g.Action, "a power-off of "+g.Host+" is under way")
-		j.Settle("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
+	c, pending := j.Cluster, j.Cluster.PendingFence
+	j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d cause=%s", c.Holder, c.Epoch, pending.Cause),
+		fmt.Sprintf("the lease of %s is dead; the leader key stays until there is evidence that %[1]s cannot commit", c.Holder))
+	ready := j.ExplainEvidence()
+	if pending.Action != "" {
+		if ready != nil && failoverHelps(j, true) {
+			j.ProposeRelease(ready)
+			return
+		}
+		j.Find("fence.pending", health.Wait, "action="+pending.Action, "a power-off of "+pending.Host+" is under way")
+		j.Settle("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", pending.Host, c.Name)
 		return
 	}
-	// The order matters from here on: the first rule that says no is the one that people are told, and a hold by a gate that
-	// ends gives the holder a turn before anything else.
-	if watchdogTime(j) {
-		return
-	}
-	if !gates(j, g.Host) || !j.Gate(ruleInTouch(j.View, c, true)) {
+	// The first rule that fails is the one that operators see. When a block ends, the primary gets
+	// one loop to come back before anything else happens.
+	if !failoverHelps(j, true) {
 		hold(j)
 		return
 	}
 	if settling(j) {
 		return
 	}
-	if !j.Veto(host.RuleHeard(j.View.Hosts(), g.Host)) {
+	if !j.Veto(host.RuleHeard(j.View.Hosts(), pending.Host)) {
 		hold(j)
 		return
 	}
+	if j.WaitsForReturn() {
+		return
+	}
+	// The first power-off starts before the release, so that the two run in parallel.
+	poweringOff := judgePowerOff(j)
+	if ready != nil && (!poweringOff || pending.Attempts > 0) {
+		j.ProposeRelease(ready)
+	}
+}
+
+// judgePowerOff proposes the next attempt to power off the primary's host if one is due, and
+// reports whether it did.
+func judgePowerOff(j *cluster.Judge) bool {
+	s, c, pending := j.View.State, j.Cluster, j.Cluster.PendingFence
+	// While other evidence is on its way the failover is waiting, not blocked.
+	waitForEvidence := func() bool {
+		for _, e := range s.Evidence(c) {
+			if e.Holds {
+				j.Settle(cluster.EvidenceRule(e.Grade), "%s cannot be confirmed off; %s fails over when enough time has passed: %s", pending.Host, c.Name, e.Why)
+				return true
+			}
+		}
+		return false
+	}
+	if !mayPowerOff(j, pending.Host) {
+		if !waitForEvidence() {
+			hold(j)
+		}
+		return false
+	}
 	if leading(j) {
-		return
+		return false
 	}
-	// The wait is recorded as a hold: people may know sooner than a device that the host is off.
-	if g.Attempts > 0 && j.View.Now < g.RetryAt {
-		j.Find("fence.backoff", health.Wait, fmt.Sprintf("attempts=%d retry_in=%s", g.Attempts, (g.RetryAt-j.View.Now).Round(100*time.Millisecond)), "the last power-off proved nothing: "+g.LastWhy)
-		j.Settle("fence.unproven", "%s", unprovenSentence(j))
-		recordHold(j, "fence.unproven")
-		return
+	if left := pending.RetryAt - j.View.Now; pending.Attempts > 0 && left > 0 {
+		inputs := fmt.Sprintf("attempts=%d retry_in=%s", pending.Attempts, left.Round(100*time.Millisecond))
+		j.Find("fence.backoff", health.Wait, inputs, "the last power-off proved nothing: "+pending.LastWhy)
+		if !waitForEvidence() {
+			j.Settle("fence.unproven", "%s", unprovenSentence(j))
+			recordHold(j, "fence.unproven")
+		}
+		return false
 	}
-	executor := cluster.ExecutorFor(j.View, g.Host, g.Attempts)
-	j.Find("fence.backoff", health.Yes, fmt.Sprintf("attempts=%d", g.Attempts), "it is time for the next attempt")
-	j.Settle("guard.fence", "the lease of %s is dead (%s): its host %s is powered off before %s is released", c.Holder, g.Cause, g.Host, c.Name)
-	j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: g.Host, Member: c.Holder, Executor: executor})
+	j.Find("fence.backoff", health.Yes, fmt.Sprintf("attempts=%d", pending.Attempts), "it is time for the next attempt")
+	j.Settle("guard.fence", "the lease of %s is dead (%s): its host %s is powered off before %s is released", c.Holder, pending.Cause, pending.Host, c.Name)
+	j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{
+		Kind:     cluster.ActionFenceOff,
+		Host:     pending.Host,
+		Member:   c.Holder,
+		Executor: cluster.ExecutorFor(j.View, pending.Host, pending.Attempts),
+		DeferIf:  s.RetryCondition(pending),
+	})
+	return true
 }
 
 // settling gives the holder one turn of its loop to come back, after a hold
@@ -219,32 +295,6 @@ func leading(j *cluster.Judge) bool {
 func unprovenSentence(j *cluster.Judge) string {
 	c, g := j.Cluster, j.Cluster.PendingFence
 	return fmt.Sprintf("%s, the host of %s, is not proven off after %s, so nobody else is granted %s", g.Host, c.Holder, words.Count(g.Attempts, "attempt"), c.Name)
-}
-
-// watchdogTime releases without proof where policy trusts a watchdog.
-// It returns whether it has settled the verdict.
-func watchdogTime(j *cluster.Judge) bool {
-	c, g := j.Cluster, j.Cluster.PendingFence
-	if c.Spec.OnUnproven != cluster.UnprovenReleaseAfter {
-		j.Find("unproven.policy", health.No, "on_unproven=hold", "without proof "+c.Name+" is held")
-		return false
-	}
-	if c.Settings.Pause || c.Settings.Failsafe {
-		j.Find("unproven.policy", health.No, fmt.Sprintf("on_unproven=release-after pause=%t failsafe_mode=%t", c.Settings.Pause, c.Settings.Failsafe),
-			"in maintenance mode Patroni does not arm the watchdog, and in failsafe_mode a holder without witnesses feeds it: its time proves nothing")
-		return false
-	}
-	left := cluster.SelfFenced(j.View.State, c) - j.View.Now
-	if left > 0 || g.Attempts == 0 {
-		j.Find("unproven.policy", health.Wait, fmt.Sprintf("on_unproven=release-after left=%s attempts=%d", max(left, 0).Round(100*time.Millisecond), g.Attempts),
-			"without proof "+c.Name+" is released when the watchdog's time is over and at least one power-off was tried")
-		return false
-	}
-	j.Find("unproven.policy", health.Yes, fmt.Sprintf("on_unproven=release-after after=%s", time.Duration(c.Spec.ReleaseAfter)), "the watchdog's time is over")
-	j.Settle("unproven.policy", "%s could not be proven off, but its watchdog must have reset it within %s: %s is released",
-		g.Host, time.Duration(c.Spec.ReleaseAfter), c.Name)
-	j.Propose("unproven.policy", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionRelease, Host: g.Host, Member: c.Holder})
-	return true
 }
 
 // hold keeps the guard because a gate said no.

@@ -34,6 +34,12 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		if ev.Type == kv.Put {
 			c.Settings = parseSettings(ev.KV.Value)
 		}
+		followSettings(tx, c, ev)
+		tx.Put(c, true)
+	case rest == "failsafe" && tx.State.Cluster(name).Watchdog != nil:
+		// A primary that missed the answer to this write keeps using its old list.
+		c := tx.CopyOf(name)
+		resetWatchdog(c)
 		tx.Put(c, true)
 	case rest == "status" && ev.Type == kv.Put:
 		var status struct {
@@ -95,6 +101,7 @@ func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 			m.Host = spec.Host
 			tx.SeenOn(spec.Host, ev.KV.Lease)
 		}
+		followMember(tx, c, &m, ev.KV.Value)
 		members = append(members, m)
 		sort.Slice(members, func(i, j int) bool { return members[i].Name < members[j].Name })
 	}

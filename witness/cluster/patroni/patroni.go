@@ -25,20 +25,17 @@ func (Kind) Level() int { return 0 }
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.Meaningless(v, p, c, map[string]string{"qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS})
 	cluster.Meaningless(v, p, c, c.OfLeases())
-	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingNone)
+	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
 	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
-	v.OneOf(p+".on_unproven", c.OnUnproven, "", cluster.UnprovenHold, cluster.UnprovenReleaseAfter)
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
-	if c.OnUnproven == cluster.UnprovenReleaseAfter && c.ReleaseAfter <= 0 {
-		v.Add(p+".release_after", "cluster %q releases without proof, but says not after how long: set release_after to the time within which the hosts' watchdog surely resets them", c.Name)
-	}
+	cluster.ValidateTimedEvidence(v, p, c)
 	if !k.Guarded(c) && c.Fast == cluster.FastOn {
 		v.Add(p+".fast", "cluster %q wants fast fencing with fencing: none", c.Name)
 	}
 	cluster.ValidateUnlock(v, p, c)
 	cluster.ValidateOrders(v, p, c)
 	cluster.ValidatePrefix(v, p, c)
-	cluster.ValidateMembers(v, p, c, k.Guarded(c))
+	cluster.ValidateMembers(v, p, c, k.Fences(c))
 }
 
 // Adopt notes that nobody has led the cluster here yet: see mayArrive.

@@ -56,6 +56,10 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	}
 	h := f.host(s.Config, spec)
 	h.Begin = begin
+	deferral := f.deferralFor(ctx, a)
+	if deferral != nil {
+		h.Begin = deferral.check
+	}
 	f.spareOthers(ctx, s, spec, h)
 	var res fencing.Result
 	switch a.Kind {
@@ -65,6 +69,9 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 		res = fencing.On(ctx, h, f.Timing)
 	default:
 		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "this witness cannot execute " + a.Kind}
+	}
+	if deferral != nil && deferral.reason != "" {
+		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: deferral.reason, Deferred: true}
 	}
 	evidence, err := json.Marshal(res.Evidence)
 	if err != nil {

@@ -38,7 +38,7 @@ clusters:
     kind: patroni
     zone: db.example.org
     fast: "on"
-    on_unproven: release-after
+    on_unproven: lease-expiry
     release_after: 1m30s
     members:
       - name: pg1

@@ -28,7 +28,7 @@ clusters:
     kind: patroni
     zone: db.example.org
     fast: on
-    on_unproven: release-after
+    on_unproven: lease-expiry
     release_after: 90s
     members:
       - {name: pg1, host: db1}

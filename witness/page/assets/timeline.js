@@ -44,7 +44,7 @@ export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} colum
   Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code class="rule">${e.rule}</code>`,
 }} />`
 
-const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', 'unproven-release': 'warn' }
+const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', evidence: 'warn' }
 
 export function Run({ names: [name, id] }) {
   const { one } = useLive({ one: url`/v1/clusters/${name}/runs/${id}` }), run = got(one)?.run, phases = run?.phases ?? []

@@ -30,6 +30,7 @@ type timer struct {
 	deadline time.Time
 	margin   time.Duration // part of the deadline that covers the previous leader's answers
 	renewed  time.Time
+	acked    time.Time     // of the last real renewal under this leadership; renewed is also set when the lease is armed
 	expiring chan struct{} // not nil while its end is being committed; closed with the outcome
 
 	mark    time.Time     // when to write down what is left; see marks.go
@@ -127,7 +128,13 @@ func (l *Lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
 			l.agenda.By(id, now)
 		} else if !ok {
 			delete(l.timers, id)
-		} else if t = l.timerOf(now, s, id); !lease.Dead {
+		} else if t = l.timerOf(now, s, id); s.AwaitsExpiry(id) {
+			// The deadline of a lease that was revoked early starts the time of the primary's watchdog.
+			l.agenda.By(id, t.deadline)
+			if !now.Before(t.deadline) {
+				out = append(out, lease)
+			}
+		} else if !lease.Dead {
 			l.agenda.By(id, t.deadline)
 			l.agenda.By(id, t.mark)
 			if !now.Before(t.deadline) || !now.Before(t.mark) {
@@ -199,6 +206,7 @@ func (l *Lessor) Renew(now time.Time, s *witness.State, id int64) Renewal {
 	if lease.Dead || l.closed {
 		return Renewal{}
 	}
+	t.acked = now
 	t.renewed, t.mark = now, now.Add(eighths(firstMark, lease.TTL))
 	if d := now.Add(seconds(lease.TTL)); d.After(t.deadline) {
 		t.deadline, t.margin = d, 0
@@ -221,6 +229,18 @@ func (l *Lessor) Info(now time.Time, s *witness.State, id int64) (left, since ti
 		return 0, now.Sub(t.renewed), true
 	}
 	return max(0, t.deadline.Sub(now)), now.Sub(t.renewed), true
+}
+
+// LastRenewal returns how long ago a client last renewed a lease. It returns false if no client has
+// done so under this leadership.
+func (l *Lessor) LastRenewal(now time.Time, id int64) (time.Duration, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t := l.timers[id]
+	if t == nil || t.acked.IsZero() {
+		return 0, false
+	}
+	return now.Sub(t.acked), true
 }
 
 // GrantBegin keeps a new lease apart from the expiry of an old one that had the

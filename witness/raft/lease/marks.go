@@ -34,6 +34,9 @@ func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []cluster.RemainingT
 	var out []cluster.RemainingTTL
 	for _, lease := range l.ripe(now, s) {
 		t := l.timerOf(now, s, lease.ID)
+		if lease.Dead {
+			continue
+		}
 		if t.epoch != lease.Epoch || l.granting[lease.ID] > 0 || now.Before(t.mark) || len(out) >= maxMarks {
 			continue
 		}

@@ -38,6 +38,9 @@ type Settings struct {
 	Failsafe      bool
 	Standby       bool  // the whole cluster follows another one: nobody in it takes writes
 	MaxLag        int64 // bytes
+	TTL           int64 // seconds; 0 if not set
+	RetryTimeout  int64 // seconds; 0 if not set
+	LocalCommit   bool  // synchronous_commit is set so that commits do not wait for a standby
 }
 
 // DefaultMaxLag is Patroni's maximum_lag_on_failover where nothing is set.
@@ -133,11 +136,24 @@ func settings(value []byte) Settings {
 		Failsafe      loose `json:"failsafe_mode"`
 		MaxLag        loose `json:"maximum_lag_on_failover"`
 		Standby       loose `json:"standby_cluster"`
+		TTL           loose `json:"ttl"`
+		RetryTimeout  loose `json:"retry_timeout"`
+		PostgreSQL    struct {
+			Parameters struct {
+				SynchronousCommit loose `json:"synchronous_commit"`
+			} `json:"parameters"`
+		} `json:"postgresql"`
 	}
 	_ = json.Unmarshal(value, &doc)
 	s := Settings{
 		Pause: doc.Pause.on(), Sync: doc.Sync.on(), Quorum: strings.EqualFold(doc.Sync.text(), "quorum"),
 		CheckTimeline: doc.CheckTimeline.on(), Failsafe: doc.Failsafe.on(), MaxLag: DefaultMaxLag,
+	}
+	s.TTL, _ = doc.TTL.int()
+	s.RetryTimeout, _ = doc.RetryTimeout.int()
+	switch strings.ToLower(doc.PostgreSQL.Parameters.SynchronousCommit.text()) {
+	case "local", "off", "false", "no", "0":
+		s.LocalCommit = true
 	}
 	if lag, ok := doc.MaxLag.int(); ok {
 		s.MaxLag = lag

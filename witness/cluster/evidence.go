@@ -1,0 +1,239 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// Evidence describes one way, other than a confirmed power-off, to know that the current primary
+// can no longer commit once it has lost its lease. docs/site-failures.md explains each kind.
+type Evidence struct {
+	// Grade is host.GradeSync, host.GradeSelf or host.GradeAssumed.
+	Grade host.Grade
+	// Holds reports whether this evidence would allow a failover if the primary were lost now.
+	Holds bool
+	// Lost reports that the cluster was set up for this evidence earlier and no longer is. A
+	// temporary gap, such as a synchronous standby that is restarting, does not count as lost.
+	Lost bool
+	// Why is one sentence that explains Holds.
+	Why string
+	// Fix lists the steps that would make the evidence hold.
+	Fix []health.Remedy
+	// ReadyAt is the cluster time from which the primary may be released. It has a meaning only
+	// while the evidence holds and the cluster has a PendingFence.
+	ReadyAt entry.Time
+}
+
+// EvidenceSource is implemented by the kinds that know evidence other than a power-off.
+type EvidenceSource interface {
+	// Evidence returns one item for each kind of evidence, the strongest first, without regard to
+	// the cluster's unlock policy. It runs inside Apply and must be deterministic.
+	Evidence(s *Registry, c *Cluster) []Evidence
+}
+
+// EvidenceTracker is implemented by the kinds that keep state about their evidence.
+type EvidenceTracker interface {
+	// TrackEvidence updates that state in a changed copy of a cluster, before it is published.
+	TrackEvidence(tx Tx, c *Cluster)
+}
+
+// EvidenceRule returns the ID of the rule that releases a primary on evidence of this grade.
+func EvidenceRule(g host.Grade) string { return "evidence." + string(g) }
+
+// Evidence returns the kinds of evidence of a cluster, the strongest first. It returns nil if the
+// cluster has no primary or does not use fencing.
+func (s *Registry) Evidence(c *Cluster) []Evidence {
+	source, ok := c.kind.(EvidenceSource)
+	if !ok || s.Level < entry.EvidenceLevel {
+		return nil
+	}
+	if c.Leased() && (c.Holder == "" || !c.Guarded()) {
+		return nil
+	}
+	all := source.Evidence(s, c)
+	var watchdogAt entry.Time
+	for i := range all {
+		e := &all[i]
+		if e.Grade != host.GradeAssumed && !c.Spec.Unlocks(e.Grade) {
+			*e = Evidence{
+				Grade: e.Grade,
+				Why:   fmt.Sprintf("the unlock policy of %s does not accept %s", c.Name, e.Grade),
+				Fix:   []health.Remedy{{Text: fmt.Sprintf("add %s to the unlock list of %s", e.Grade, c.Name)}},
+			}
+		}
+		if e.Grade == host.GradeSelf && e.Holds {
+			watchdogAt = e.ReadyAt
+		}
+		// An assumption must not cut short the wait for a watchdog that is known to be armed.
+		if e.Grade == host.GradeAssumed {
+			e.ReadyAt = max(e.ReadyAt, watchdogAt)
+		}
+	}
+	return all
+}
+
+// EvidenceOf returns the evidence of one grade, and whether it holds.
+func (s *Registry) EvidenceOf(c *Cluster, g host.Grade) (Evidence, bool) {
+	for _, e := range s.Evidence(c) {
+		if e.Grade == g {
+			return e, e.Holds
+		}
+	}
+	return Evidence{Grade: g}, false
+}
+
+// HasEvidence reports whether the primary can be replaced without a confirmed power-off.
+func (s *Registry) HasEvidence(c *Cluster) bool {
+	return slices.ContainsFunc(s.Evidence(c), func(e Evidence) bool { return e.Holds })
+}
+
+// ExpectEvidence records, in a copied cluster, that it is set up for a kind of evidence.
+func (c *Cluster) ExpectEvidence(g host.Grade) {
+	if !c.Expects(g) && c.Spec.Unlocks(g) {
+		c.Expected = append(slices.Clone(c.Expected), g)
+	}
+}
+
+// Expects reports whether the cluster has been set up for a kind of evidence at any time since its
+// unlock policy last excluded that kind.
+func (c *Cluster) Expects(g host.Grade) bool { return slices.Contains(c.Expected, g) }
+
+// FastFailover reports whether a primary may lose its lease before the lease expires. That is the
+// default for clusters that use fencing.
+func (s *Registry) FastFailover(spec *ClusterSpec) bool {
+	if spec.Fast != "" {
+		return spec.Fast == FastOn
+	}
+	_, leased := s.Kinds.Of(spec).(Keyed)
+	return leased && s.guarded(spec) && s.Level >= entry.EvidenceLevel
+}
+
+// LeaseEnd returns the cluster time at which a full TTL has passed since the last renewal by a
+// primary whose lease is dead. The cluster must have a PendingFence.
+func LeaseEnd(s *Registry, c *Cluster) entry.Time {
+	pending := c.PendingFence
+	lease, ok := s.KV.Lease(c.HolderLease)
+	if !ok || pending.Cause == causeExpired {
+		return pending.Since
+	}
+	// The lease was revoked early and may have been renewed just before that.
+	end := pending.Since + entry.Time(min(lease.TTL, int64(entry.Forever/time.Second)))*time.Second
+	if pending.ExpiredAt != 0 {
+		return min(end, pending.ExpiredAt)
+	}
+	return end
+}
+
+// AwaitsExpiry reports whether a lease was revoked early and its deadline has not been recorded
+// yet. The Raft leader keeps watching such a lease, because only the leader knows the last renewal.
+func (s *Registry) AwaitsExpiry(id int64) bool {
+	lease, ok := s.KV.Lease(id)
+	if !ok || !lease.Dead || s.Level < entry.EvidenceLevel {
+		return false
+	}
+	c := s.guardedBy(lease)
+	if c == nil || c.PendingFence == nil {
+		return false
+	}
+	return c.PendingFence.Cause != causeExpired && c.PendingFence.ExpiredAt == 0
+}
+
+// recordExpiry notes that the deadline of a lease that was revoked early has passed.
+func (tx Tx) recordExpiry(old *Cluster) {
+	c := tx.CopyOf(old.Name)
+	pending := *c.PendingFence
+	pending.ExpiredAt = max(tx.State.Now, 1)
+	c.PendingFence = &pending
+	tx.Put(c, true)
+}
+
+// powerOffHeadStart is how long an assumption waits for the result of the first power-off.
+const powerOffHeadStart = 5 * time.Second
+
+// ExplainEvidence adds one finding for each kind of evidence, for a primary whose lease is dead.
+// It returns the evidence that allows a release now, or nil.
+func (j *Judge) ExplainEvidence() (ready *Evidence) {
+	pending := j.Cluster.PendingFence
+	for _, e := range j.View.State.Evidence(j.Cluster) {
+		left := e.ReadyAt - j.View.Now
+		firstAttemptRuns := pending.Attempts == 0 && j.View.State.PoweringOff(pending.Host) != nil
+		if e.Grade == host.GradeAssumed && firstAttemptRuns {
+			left += powerOffHeadStart
+		}
+		switch {
+		case !e.Holds:
+			j.Find(EvidenceRule(e.Grade), health.No, "", e.Why)
+		case left > 0:
+			j.Find(EvidenceRule(e.Grade), health.Wait, "left="+left.Round(100*time.Millisecond).String(), e.Why)
+		default:
+			j.Find(EvidenceRule(e.Grade), health.Yes, "", e.Why)
+			if ready == nil {
+				ready = &e
+			}
+		}
+	}
+	return ready
+}
+
+// ProposeRelease proposes to release the primary on the given evidence.
+func (j *Judge) ProposeRelease(e *Evidence) {
+	c, rule := j.Cluster, EvidenceRule(e.Grade)
+	j.Settle(rule, "%s fails over without a confirmed power-off of %s: %s", c.Name, c.HolderHost, e.Why)
+	j.Propose(rule, j.Verdict.Sentence, PlanItem{Kind: ActionRelease, Host: c.HolderHost, Member: c.Holder, Grade: e.Grade})
+}
+
+// checkRelease refuses a release whose evidence the state does not show. This is the only way to
+// end an epoch without a power-off or the word of the primary or an operator (safety rule 2).
+func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
+	if c == nil || c.PendingFence == nil {
+		return entry.Unsafe("only a primary whose lease is dead can be released")
+	}
+	e, holds := s.EvidenceOf(c, item.Grade)
+	switch {
+	case !holds:
+		return entry.Unsafe("evidence %q does not hold for %s", item.Grade, c.Name)
+	case s.Now < e.ReadyAt:
+		return entry.Unsafe("evidence %q for %s needs another %s", item.Grade, c.Name, e.ReadyAt-s.Now)
+	}
+	return nil
+}
+
+// checkRevoke refuses to end a live lease early, unless the state shows that the primary is
+// unreachable and that synchronous replication will allow a failover at once.
+func checkRevoke(s *Registry, c *Cluster) *entry.Error {
+	if c == nil || c.Lost() || !s.FastFailover(c.Spec) {
+		return entry.Unsafe("there is no live lease that fast failover may revoke")
+	}
+	if !suspected(s, c) {
+		return entry.Unsafe("no two kinds of signal show that %s is down", c.HolderHost)
+	}
+	if _, holds := s.EvidenceOf(c, host.GradeSync); !holds {
+		return entry.Unsafe("%s has no synchronous standby", c.Name)
+	}
+	return nil
+}
+
+// checkNamedEvidence refuses an unlock policy that newly names evidence which the settings of the
+// running cluster rule out. An unchanged policy passes, so that it does not block other changes.
+func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Error {
+	rules, ok := c.kind.(interface {
+		RulesOut(s *Registry, c *Cluster, g host.Grade) error
+	})
+	if !ok || next == nil {
+		return nil
+	}
+	for _, g := range next.Unlock {
+		if slices.Contains(c.Spec.Unlock, g) {
+			continue
+		}
+		if err := rules.RulesOut(s, c, g); err != nil {
+			return entry.Refusedf("config.evidence", "cluster %s cannot use %s: %v, or remove %[2]s from unlock", c.Name, g, err)
+		}
+	}
+	return nil
+}

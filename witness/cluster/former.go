@@ -1,0 +1,285 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// FormerPrimary is a member that lost the leader key without a confirmed power-off. It may still
+// run as a primary and serve stale reads, so the witnesses keep track of it until its host is
+// confirmed off or it reports that it is a standby. It is immutable.
+type FormerPrimary struct {
+	Member string `json:"member"`
+	Host   string `json:"host"`
+	// Epoch is the last epoch in which the member was primary.
+	Epoch uint64 `json:"epoch"`
+	// Grade is the evidence on which the member was released.
+	Grade host.Grade `json:"grade"`
+	// LeaseEnd is the cluster time until which the member may have believed in its lease.
+	LeaseEnd entry.Time `json:"lease_end"`
+	// Watchdog reports that the member's watchdog was known to be armed.
+	Watchdog bool `json:"watchdog,omitempty"`
+	// Succession restricts the next grant. It is nil after that grant, and for kinds whose
+	// evidence is complete at the release.
+	Succession *Succession `json:"succession,omitempty"`
+
+	// Attempts counts the power-offs that ended without confirmation. The next one does not
+	// start before RetryAt.
+	Attempts int        `json:"attempts,omitempty"`
+	RetryAt  entry.Time `json:"retry_at,omitempty"`
+	// ReturnedAt is when a fence device of the host answered again after failed attempts.
+	ReturnedAt entry.Time `json:"returned_at,omitempty"`
+	// WritableSince and WritableAt are the first and the last of an unbroken series of probes
+	// which found that the member may accept writes.
+	WritableSince entry.Time `json:"writable_since,omitempty"`
+	WritableAt    entry.Time `json:"writable_at,omitempty"`
+}
+
+// Succession holds the evidence that was fixed when a Patroni primary was released. Whether that
+// evidence is complete depends on which standby asks for the leader key. It is immutable.
+type Succession struct {
+	// Standbys and Quorum are the contents of Patroni's /sync key, which is frozen until the next
+	// grant. Standbys is empty if synchronous replication is not evidence.
+	Standbys []string `json:"standbys,omitempty"`
+	Quorum   int      `json:"quorum,omitempty"`
+	// Detached has the final WAL position, in bytes, of each standby that has stopped replicating.
+	Detached map[string]int64 `json:"detached,omitempty"`
+
+	// WatchdogAt and AssumedAt are the cluster times from which those kinds of evidence hold.
+	// Zero means never.
+	WatchdogAt entry.Time `json:"watchdog_at,omitempty"`
+	AssumedAt  entry.Time `json:"assumed_at,omitempty"`
+}
+
+// SuccessionKind is implemented by the kinds whose evidence depends on the successor.
+type SuccessionKind interface {
+	// Succession returns the evidence about a primary that is being released.
+	Succession(s *Registry, c *Cluster) *Succession
+	// SuccessorEvidence returns the evidence that allows a member to succeed the former primary.
+	SuccessorEvidence(s *Registry, c *Cluster, former *FormerPrimary, member string) (host.Grade, *entry.Error)
+	// GuardKey refuses a change to a key that the evidence depends on. A nil value is a deletion.
+	GuardKey(c *Cluster, key string, value []byte) *entry.Error
+}
+
+// FormerPrimaryOn returns the former primary on a host, or nil.
+func (c *Cluster) FormerPrimaryOn(host string) *FormerPrimary {
+	for i := range c.Unfenced {
+		if c.Unfenced[i].Host == host {
+			return &c.Unfenced[i]
+		}
+	}
+	return nil
+}
+
+// AwaitsSuccessor returns the former primary whose Succession restricts the next grant, or nil.
+func (c *Cluster) AwaitsSuccessor() *FormerPrimary {
+	for i := range c.Unfenced {
+		if c.Unfenced[i].Succession != nil {
+			return &c.Unfenced[i]
+		}
+	}
+	return nil
+}
+
+// EditFormerPrimary changes the former primary on a host, if there is one, in a copied cluster.
+func (c *Cluster) EditFormerPrimary(host string, edit func(*FormerPrimary)) {
+	if c.FormerPrimaryOn(host) != nil {
+		c.Unfenced = slices.Clone(c.Unfenced)
+		edit(c.FormerPrimaryOn(host))
+	}
+}
+
+// forgetFormerPrimary removes the former primary on a host from a copied cluster.
+func (c *Cluster) forgetFormerPrimary(host string) {
+	c.Unfenced = slices.DeleteFunc(slices.Clone(c.Unfenced), func(f FormerPrimary) bool { return f.Host == host })
+	if len(c.Unfenced) == 0 {
+		c.Unfenced = nil
+	}
+}
+
+// releaseOnEvidence ends the epoch of a primary whose host is not confirmed off.
+func (tx Tx) releaseOnEvidence(p *Plan, item *PlanItem) {
+	c := tx.CopyOf(p.Cluster)
+	_, watchdog := tx.State.EvidenceOf(c, host.GradeSelf)
+	former := FormerPrimary{
+		Member:   c.Holder,
+		Host:     c.HolderHost,
+		Epoch:    c.Epoch,
+		Grade:    item.Grade,
+		LeaseEnd: LeaseEnd(tx.State, c),
+		Watchdog: watchdog,
+		Attempts: c.PendingFence.Attempts,
+		RetryAt:  c.PendingFence.RetryAt,
+	}
+	if kind, ok := c.kind.(SuccessionKind); ok {
+		former.Succession = kind.Succession(tx.State, c)
+	}
+	c.Unfenced = append(slices.Clone(c.Unfenced), former)
+	tx.planned(c, PhaseEvidence, p)
+	tx.editRun(c, func(r *Run) { r.State = RunRunning })
+	tx.Put(c, true)
+	tx.release(c.Name, Release{Grade: item.Grade, Reason: p.Why})
+}
+
+// PhaseEvidence is the phase of a failover in which evidence other than a power-off was accepted.
+const PhaseEvidence = "evidence"
+
+// maySucceed refuses a grant for which the evidence about a former primary is not complete.
+func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
+	kind, ok := c.kind.(SuccessionKind)
+	if !ok {
+		return nil
+	}
+	if former := c.FormerPrimaryOn(member.Host); former != nil {
+		// A former primary lacks everything that a successor has committed.
+		if former.Epoch != c.Epoch {
+			return entry.Refusedf("grant.former-primary", "%s was replaced as primary of %s and has not rejoined as a standby", member.Name, c.Name)
+		}
+		if s.PoweringOff(member.Host) != nil {
+			return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member.Name, member.Host)
+		}
+		return nil
+	}
+	if former := c.AwaitsSuccessor(); former != nil {
+		_, err := kind.SuccessorEvidence(s, c, former, member.Name)
+		return err
+	}
+	return nil
+}
+
+// endSuccession updates the former primaries of a copied cluster that is being granted to a member.
+func (tx Tx) endSuccession(c *Cluster, member string) {
+	c.forgetFormerPrimary(hostOf(c.Spec, member))
+	former := c.AwaitsSuccessor()
+	if former == nil {
+		return
+	}
+	grade, err := c.kind.(SuccessionKind).SuccessorEvidence(tx.State, c, former, member)
+	if err == nil && grade != c.Release.Grade {
+		release := *c.Release
+		release.Grade = grade
+		c.Release = &release
+		tx.Phase(c, PhaseEvidence, fmt.Sprintf("%s is promoted on %s evidence instead of %s", member, grade, former.Grade))
+	}
+	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = nil })
+}
+
+// FormerPrimaryStopped ends the tracking of a former primary, in a copied cluster, once it is known
+// that it cannot accept writes. The reason completes a sentence that starts with the member's name.
+func (tx Tx) FormerPrimaryStopped(c *Cluster, host, reason string) {
+	former := c.FormerPrimaryOn(host)
+	if former == nil {
+		return
+	}
+	text := fmt.Sprintf("the former primary %s %s", former.Member, reason)
+	tx.Phase(c, "former-primary-stopped", text)
+	tx.Event(entry.Event{Kind: "former-primary-stopped", Cluster: c.Name, Host: host, Epoch: c.Epoch, Text: text})
+	c.forgetFormerPrimary(host)
+}
+
+// The findings of a MemberProbe.
+const (
+	ProbeFailsafe = "failsafe" // A standby has recently accepted a failsafe call from the primary.
+	ProbeDetached = "detached" // A standby has stopped replicating from the former primary.
+	ProbeWritable = "writable" // A former primary answers and may accept writes.
+)
+
+// ProbeRefresh is how often a witness repeats a finding that is still true.
+const ProbeRefresh = 2 * time.Second
+
+// probeLifetime is how long a finding counts without being repeated.
+const probeLifetime = 3 * ProbeRefresh
+
+// MemberProbe is what a witness has learned by querying a member during or after a failover.
+type MemberProbe struct {
+	Witness string `json:"from"`
+	Cluster string `json:"cluster"`
+	// Epoch is the cluster's epoch at the start of the probe. A result from another epoch is ignored.
+	Epoch   uint64 `json:"epoch"`
+	Member  string `json:"member"`
+	Finding string `json:"finding"`
+	// Position is the WAL position of a detached standby, in bytes.
+	Position int64 `json:"position,omitempty"`
+}
+
+// CommandName returns the name of the command in the Raft log.
+func (MemberProbe) CommandName() string { return "member-probe" }
+
+func (tx Tx) memberProbe(p MemberProbe) {
+	c := tx.State.Cluster(p.Cluster)
+	if c == nil || c.Epoch != p.Epoch || c.Spec.Member(p.Member) == nil {
+		return
+	}
+	c = tx.CopyOf(c.Name)
+	switch p.Finding {
+	case ProbeFailsafe:
+		c.FailsafeAt = max(tx.State.Now, 1)
+	case ProbeDetached:
+		recordDetached(c, p)
+	case ProbeWritable:
+		tx.recordWritable(c, p)
+	}
+	// Check repeats every rule that these findings affect, so pending plans stay valid.
+	tx.Put(c, false)
+}
+
+func recordDetached(c *Cluster, p MemberProbe) {
+	former := c.AwaitsSuccessor()
+	if former == nil {
+		return
+	}
+	next := *former.Succession
+	next.Detached = map[string]int64{}
+	maps.Copy(next.Detached, former.Succession.Detached)
+	next.Detached[p.Member] = max(next.Detached[p.Member], p.Position)
+	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = &next })
+}
+
+func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
+	now := max(tx.State.Now, 1)
+	c.EditFormerPrimary(hostOf(c.Spec, p.Member), func(f *FormerPrimary) {
+		if !f.MayWrite(now) {
+			f.WritableSince = now
+			f.RetryAt = min(f.RetryAt, now)
+			tx.Event(entry.Event{
+				Kind: "former-primary-writable", Level: entry.LevelAlert, Cluster: c.Name, Host: f.Host, Epoch: c.Epoch,
+				Text: fmt.Sprintf("the former primary %s is reachable from %s and may still accept writes; it has %s to step down",
+					f.Member, p.Witness, ReturnGrace(c.Settings)),
+			})
+		}
+		f.WritableAt = now
+	})
+}
+
+// MayWrite reports whether a recent probe found that the former primary may accept writes.
+func (f *FormerPrimary) MayWrite(now entry.Time) bool {
+	return f.WritableAt != 0 && now-f.WritableAt <= probeLifetime
+}
+
+// mayRedeclare refuses a configuration that would drop the restrictions on the next grant.
+func (s *Registry) mayRedeclare(c *Cluster, next *ClusterSpec) *entry.Error {
+	former := c.AwaitsSuccessor()
+	if former == nil {
+		return nil
+	}
+	if next == nil || !s.guarded(next) || hostOf(next, former.Member) != former.Host {
+		return entry.Refusedf("config.guarded", "cluster %s is failing over: keep its fencing and its member %s until a standby is promoted",
+			c.Name, former.Member)
+	}
+	return nil
+}
+
+// redeclareEvidence drops the state that a new configuration has made meaningless from a copied cluster.
+func (c *Cluster) redeclareEvidence() {
+	for _, former := range c.Unfenced {
+		if !c.Guarded() || hostOf(c.Spec, former.Member) != former.Host {
+			c.forgetFormerPrimary(former.Host)
+		}
+	}
+	c.Expected = slices.DeleteFunc(slices.Clone(c.Expected), func(g host.Grade) bool { return !c.Spec.Unlocks(g) })
+}

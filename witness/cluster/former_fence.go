@@ -1,0 +1,180 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// Rules about a primary that was unreachable.
+const (
+	// RuleFormerPrimary powers off a former primary that was released without a power-off.
+	RuleFormerPrimary = "fence.former-primary"
+	// RuleReturned gives a primary that is reachable again time to step down or reclaim its lease.
+	RuleReturned = "fence.returned"
+)
+
+// Values of PlanItem.DeferIf. After a site failure, a host and its fence device come back together.
+// Without a check between the device's first answer and the command, a retry would power off a
+// healthy host before it could report.
+const (
+	DeferIfHostAnswers   = "host-answers"
+	DeferIfDeviceAnswers = "device-answers"
+)
+
+// BootGrace is how long a silent former primary may take to boot and rejoin after its fence device
+// has become reachable again.
+const BootGrace = 10 * time.Minute
+
+// ReturnGrace is how long a primary that is reachable again may take to step down or reclaim its
+// lease: one loop that was already waiting for the witnesses, and one full loop after it.
+func ReturnGrace(p PatroniSetting) entry.Time { return 2 * RenewalLimit(p) }
+
+// formerBackoff spaces the attempts on a former primary more widely than those that block a failover.
+func formerBackoff(attempts int) entry.Time { return 4 * FenceBackoff(attempts) }
+
+// RetryCondition returns the PlanItem.DeferIf for the next power-off of a blocked primary.
+func (s *Registry) RetryCondition(pending *PendingFence) string {
+	if s.Level >= entry.EvidenceLevel && pending.Attempts > 0 && pending.ReturnedAt == 0 {
+		return DeferIfHostAnswers
+	}
+	return ""
+}
+
+// WaitsForReturn reports whether a blocked primary is within its grace period, and if so settles
+// the verdict.
+func (j *Judge) WaitsForReturn() bool {
+	c, pending := j.Cluster, j.Cluster.PendingFence
+	left := pending.ReturnedAt + ReturnGrace(c.Settings) - j.View.Now
+	if pending.ReturnedAt == 0 || left <= 0 {
+		return false
+	}
+	j.Gate(false, health.Finding{
+		Rule: RuleReturned, Verdict: health.Wait, Inputs: "left=" + left.Round(100*time.Millisecond).String(),
+		Text: fmt.Sprintf("%s is reachable again; %s has %s to step down or reclaim its lease before it is powered off",
+			pending.Host, c.Holder, ReturnGrace(c.Settings)),
+	})
+	return true
+}
+
+// followUnconfirmed updates every cluster on a host after a power-off that confirmed nothing.
+func (tx Tx) followUnconfirmed(act *Action, deferred bool) {
+	now := max(tx.State.Now, 1)
+	for old := range tx.State.On(act.Host) {
+		blocked := deferred && old.fences(act.Host)
+		if !blocked && old.FormerPrimaryOn(act.Host) == nil {
+			continue
+		}
+		c := tx.CopyOf(old.Name)
+		if blocked {
+			pending := *c.PendingFence
+			pending.ReturnedAt = now
+			c.PendingFence = &pending
+		}
+		c.EditFormerPrimary(act.Host, func(f *FormerPrimary) {
+			f.Attempts++
+			f.RetryAt = now + formerBackoff(f.Attempts)
+			f.ReturnedAt = 0 // The next outage of the site gets its own grace period.
+			if deferred {
+				f.ReturnedAt = now
+				f.RetryAt = now
+			}
+		})
+		tx.Put(c, true)
+	}
+}
+
+// judgeFormerPrimaries explains the state of each former primary, and proposes to power one off if
+// nothing else is proposed. The failover of the current primary always goes first.
+func (j *Judge) judgeFormerPrimaries() {
+	for i := range j.Cluster.Unfenced {
+		former := &j.Cluster.Unfenced[i]
+		item, why := j.View.fenceFormerPrimary(j.Cluster, former)
+		inputs := fmt.Sprintf("member=%s evidence=%s attempts=%d", former.Member, former.Grade, former.Attempts)
+		if item == nil || j.Verdict.Plan != nil {
+			j.Find(RuleFormerPrimary, health.Wait, inputs, why)
+			continue
+		}
+		j.Find(RuleFormerPrimary, health.Yes, inputs, why)
+		j.Propose(RuleFormerPrimary, why, *item)
+	}
+}
+
+// fenceFormerPrimary returns the power-off of a former primary if one is due, and the reason why
+// it is or is not.
+func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlanItem, string) {
+	subject := fmt.Sprintf("the former primary %s on %s", f.Member, f.Host)
+	if obstacle := v.formerFenceObstacle(c, f); obstacle != "" {
+		return nil, subject + " is not confirmed off: " + obstacle
+	}
+	item := &PlanItem{Kind: ActionFenceOff, Host: f.Host, Member: f.Member, Executor: ExecutorFor(v, f.Host, f.Attempts)}
+	switch {
+	case f.MayWrite(v.Now) && v.Now < f.WritableSince+ReturnGrace(c.Settings):
+		return nil, fmt.Sprintf("%s may still accept writes and has %s to step down", subject, ReturnGrace(c.Settings))
+	case f.MayWrite(v.Now):
+		return item, subject + " may still accept writes and has not stepped down, so it is powered off"
+	case c.MemberNamed(f.Member) != nil:
+		return nil, subject + " reports to the witnesses again and has not rejoined as a standby yet"
+	case f.Attempts == 0:
+		return item, subject + " is not confirmed off, so it is powered off"
+	case f.Watchdog:
+		return nil, subject + " is reset by its watchdog; it is powered off only if it is found to accept writes"
+	case f.ReturnedAt == 0:
+		item.DeferIf = DeferIfDeviceAnswers
+		return item, subject + " is not confirmed off; checking whether its fence device is reachable again"
+	case v.Now < f.ReturnedAt+BootGrace:
+		return nil, fmt.Sprintf("%s has %s to boot and rejoin, because its fence device is reachable again", subject, BootGrace)
+	}
+	return item, subject + " is still unreachable although its fence device answers, so it is powered off"
+}
+
+// formerFenceObstacle describes what prevents a power-off of a former primary now, or returns "".
+func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
+	s := v.State
+	hasDevice, _ := s.RuleDevice(f.Host)
+	canSucceed := func(m Member) bool { return m.Name != f.Member && s.Unfit(c, &m) == "" }
+	servesOther := func(o *Cluster, member string) bool { return o.Holder == member && !o.Lost() }
+	switch {
+	case !hasDevice || !c.kind.Fences(c.Spec):
+		return "it has no fence device"
+	case s.PoweringOff(f.Host) != nil:
+		return "a power-off is in progress"
+	case c.Settings.Pause:
+		return "the cluster is paused"
+	case c.Holder == "" && !slices.ContainsFunc(c.Members, canSucceed):
+		return "no other member can be promoted"
+	case s.firstOn(f.Host, servesOther) != nil:
+		return "its host is the primary of another cluster"
+	case v.Now < f.LeaseEnd && !s.Proven(f.Host):
+		return "its fence device is untested and is not used before the lease has expired"
+	case v.Now < f.RetryAt:
+		return fmt.Sprintf("the next attempt is in %s", (f.RetryAt - v.Now).Round(time.Second))
+	}
+	for other := range s.On(f.Host) {
+		if ok, finding := RuleBlast(s, other, f.Host, true); !ok {
+			return finding.Text
+		}
+	}
+	if ok, finding := RuleRate(s, v.Now, f.Host, false); !ok && f.Attempts == 0 {
+		return finding.Text
+	}
+	if ok, finding := host.RuleHeard(v.Hosts(), f.Host); !ok {
+		return finding.Text
+	}
+	return ""
+}
+
+// checkFormerFence refuses a power-off of a former primary that would exceed the blast radius.
+func checkFormerFence(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
+	if item.Condemn {
+		return entry.Unsafe("the former primary on %s has no lease to revoke", item.Host)
+	}
+	if ok, finding := RuleBlast(s, c, item.Host, true); !ok && item.Replaces == "" {
+		return entry.Unsafe("%s", finding.Text)
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// needsGuard reports whether the agent's guard is the only evidence that the cluster can have.
+func needsGuard(spec *cluster.ClusterSpec) bool {
+	return spec.Fencing == cluster.FencingSelf && spec.OnUnproven != cluster.UnprovenLeaseExpiry
+}
+
+// Evidence returns the state of the primary's hardware watchdog and of the assumptions that the
+// operator has chosen. It uses the weakest guard that the primary has reported in its epoch.
+func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence {
+	r := Of(c)
+	watchdog := cluster.Evidence{Grade: host.GradeSelf, Holds: r.Guard == Watchdog}
+	if watchdog.Holds {
+		watchdog.Why = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Holder, r.Within)
+	} else {
+		watchdog.Why = fmt.Sprintf("the agent of %s does not report a hardware watchdog", c.Holder)
+		watchdog.Lost = c.Expects(host.GradeSelf)
+		watchdog.Fix = []health.Remedy{{Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, then restart the agents one at a time"}}
+	}
+
+	assumed := cluster.Evidence{Grade: host.GradeAssumed}
+	switch {
+	case c.Spec.Guard == string(Software) && r.Guard != "":
+		assumed.Holds = true
+		assumed.Why = fmt.Sprintf("the software guard of %s is assumed to stop the service within %d s after its lease expires; this is not verified",
+			c.Holder, r.Within)
+	case c.Spec.OnUnproven == cluster.UnprovenLeaseExpiry:
+		assumed.Holds = true
+		assumed.Why = fmt.Sprintf("%s is assumed to stop before its lease expires; this is not verified", c.Holder)
+	case c.Spec.Guard == string(Software):
+		assumed.Why = c.Holder + " does not report a guard"
+	default:
+		assumed.Why = "the software guard alone is not accepted"
+		assumed.Fix = []health.Remedy{{Text: "set `guard: software` only if you accept split-brain when the primary's kernel hangs during a network partition"}}
+	}
+
+	if c.PendingFence != nil {
+		within := entry.Time(min(max(r.Within, 0), 3600)) * time.Second
+		margin := min(cmp.Or(entry.Time(c.Spec.ReleaseAfter), defaultMargin), entry.Forever)
+		watchdog.ReadyAt = cluster.LeaseEnd(s, c) + within + margin
+		assumed.ReadyAt = watchdog.ReadyAt
+	}
+	return []cluster.Evidence{watchdog, assumed}
+}
+
+// TrackEvidence records that the cluster has had a primary with a hardware watchdog.
+func (Kind) TrackEvidence(_ cluster.Tx, c *cluster.Cluster) {
+	if c.Holder != "" && Of(c).Guard == Watchdog {
+		c.ExpectEvidence(host.GradeSelf)
+	}
+}

@@ -1,0 +1,39 @@
+package eligibility
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// WatchdogTag is the tag under which a member publishes the watchdog section of its patroni.yml.
+// The tag should be a YAML alias of that section, so that the two cannot differ.
+const WatchdogTag = "quorate_watchdog"
+
+// minSafetyMargin is Patroni's default safety_margin in seconds. A failsafe call can take 4 s
+// before the watchdog is fed. With a smaller margin the watchdog could fire after the TTL for
+// which a standby waits.
+const minSafetyMargin = 5
+
+// WatchdogMargin returns the safety_margin in seconds, or -1 for half of the TTL, of a member that
+// leads only with an armed watchdog. It returns an error if the tags do not show that.
+func (t Tags) WatchdogMargin() (int64, error) {
+	section, ok := t[WatchdogTag].(map[string]any)
+	if !ok {
+		return 0, errors.New("the member does not publish its watchdog section as the tag " + WatchdogTag)
+	}
+	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
+	if mode := strings.ToLower(loose{section["mode"]}.text()); mode != "required" && mode != "require" {
+		return 0, errors.New("watchdog.mode is not required, so Patroni also leads without a watchdog")
+	}
+	value, set := section["safety_margin"]
+	if !set {
+		return minSafetyMargin, nil
+	}
+	margin, ok := loose{value}.int()
+	longEnough := margin == -1 || margin >= minSafetyMargin
+	if !ok || !longEnough || margin > 3600 {
+		return 0, fmt.Errorf("watchdog.safety_margin must be -1 or at least %d", minSafetyMargin)
+	}
+	return margin, nil
+}

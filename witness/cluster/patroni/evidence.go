@@ -1,0 +1,164 @@
+package patroni
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/eligibility"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/kv"
+)
+
+// Evidence returns the state of synchronous replication, the watchdog and the lease-expiry assumption.
+func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence {
+	return []cluster.Evidence{syncEvidence(s, c), watchdogEvidence(s, c), assumedEvidence(s, c)}
+}
+
+// assumedEvidence is the guarantee that etcd gives: Patroni steps down before its lease expires.
+func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
+	e := cluster.Evidence{Grade: host.GradeAssumed}
+	switch {
+	case c.Spec.OnUnproven != cluster.UnprovenLeaseExpiry:
+		e.Why = "lease expiry alone is not accepted (on_unproven: hold)"
+		e.Fix = []health.Remedy{{Text: "set `on_unproven: lease-expiry` only if you accept split-brain when Patroni hangs during a network partition"}}
+	case c.Settings.Pause:
+		e.Why = "a paused primary keeps running without its lease"
+	default:
+		e.Holds = true
+		e.Why = fmt.Sprintf("%s is assumed to step down before its lease expires; this is not verified", c.Holder)
+		if c.PendingFence != nil {
+			e.ReadyAt = timedEvidenceAt(s, c, 0)
+		}
+	}
+	return e
+}
+
+// RulesOut returns an error, with the fix, if the settings of a running cluster rule out a kind of
+// evidence. It returns nil while the settings are not known.
+func (Kind) RulesOut(s *cluster.Registry, c *cluster.Cluster, g host.Grade) error {
+	switch g {
+	case host.GradeSync:
+		if s.KV.Get(c.Spec.Prefix()+"config") == nil {
+			return nil
+		}
+		if err := checkSyncSettings(readKeys(s, c, "config").Settings); err != nil {
+			return fmt.Errorf("%w. Change that with `%s`", err, patronictl(c, "edit-config"))
+		}
+	case host.GradeSelf:
+		hasWatchdog := func(m cluster.Member) bool { return m.WatchdogMargin != 0 }
+		if s.Level >= entry.EvidenceLevel && len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
+			return errors.New("no member reports a watchdog with mode: required. Set one up as described in docs/site-failures.md")
+		}
+	}
+	return nil
+}
+
+// Succession fixes the evidence about a primary at the moment of its release.
+func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Succession {
+	out := &cluster.Succession{}
+	if _, holds := s.EvidenceOf(c, host.GradeSync); holds {
+		frozen := readKeys(s, c, "sync").Sync
+		out.Standbys = frozen.Standbys
+		out.Quorum = frozen.Quorum
+	}
+	// A standby looks for failsafe calls when it sees that the leader key is gone. If that is
+	// before the evidence is ready, the primary may be alive and call afterwards, so another TTL
+	// has to pass.
+	readyAt := func(e cluster.Evidence) entry.Time {
+		if c.Settings.Failsafe && e.ReadyAt > s.Now {
+			return e.ReadyAt + leaseTTL(s, c.HolderLease)
+		}
+		return max(e.ReadyAt, 1)
+	}
+	if e, holds := s.EvidenceOf(c, host.GradeSelf); holds {
+		out.WatchdogAt = readyAt(e)
+	}
+	if e, holds := s.EvidenceOf(c, host.GradeAssumed); holds {
+		out.AssumedAt = readyAt(e)
+	}
+	return out
+}
+
+// SuccessorEvidence returns the strongest evidence that allows a member to succeed a former primary.
+func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string) (host.Grade, *entry.Error) {
+	frozen := former.Succession
+	var refusals []*entry.Error
+	if len(frozen.Standbys) > 0 {
+		err := checkSyncSuccessor(former, member)
+		if err == nil {
+			return host.GradeSync, nil
+		}
+		refusals = append(refusals, err)
+	}
+	if frozen.WatchdogAt != 0 {
+		err := checkWatchdogSuccessor(s, c, former, member)
+		if err == nil {
+			return host.GradeSelf, nil
+		}
+		refusals = append(refusals, err)
+	}
+	if frozen.AssumedAt != 0 && s.Now >= frozen.AssumedAt {
+		return host.GradeAssumed, nil
+	}
+	if len(refusals) > 0 {
+		return "", refusals[0]
+	}
+	return "", entry.Refusedf("grant.evidence", "the settings of %s changed during the failover, so %s may still be running; power %s off or confirm that it is off",
+		c.Name, former.Member, former.Host)
+}
+
+// followSettings updates the evidence in a copied cluster after a change of Patroni's /config key.
+func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
+	if tx.State.Level < entry.EvidenceLevel {
+		return
+	}
+	var old, next eligibility.Cluster
+	if ev.Prev != nil {
+		old.Set("config", ev.Prev.Value)
+	}
+	next.Set("config", ev.KV.Value)
+	if changesWatchdog(old.Settings, next.Settings) {
+		resetWatchdog(c)
+	}
+	wasSynchronous := old.Settings.Sync || old.Settings.Quorum
+	isSynchronous := next.Settings.Sync || next.Settings.Quorum
+	if wasSynchronous && !isSynchronous {
+		c.SyncOffRevision = tx.State.KV.Revision()
+	}
+	if checkSyncSettings(next.Settings) == nil {
+		c.ExpectEvidence(host.GradeSync)
+	}
+}
+
+// followMember adds to a member what the evidence needs from its new member key. The copied cluster
+// still has the member's previous state.
+func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
+	if tx.State.Level < entry.EvidenceLevel {
+		return
+	}
+	if bytes.Contains(value, []byte(eligibility.WatchdogTag)) {
+		var doc struct {
+			Tags  eligibility.Tags `json:"tags"`
+			Pause bool             `json:"pause"`
+		}
+		if json.Unmarshal(value, &doc) == nil {
+			m.WatchdogMargin, _ = doc.Tags.WatchdogMargin()
+			m.Paused = doc.Pause
+		}
+	}
+	if before := c.MemberNamed(m.Name); before != nil && before.Lease == m.Lease {
+		m.LeaseSince = before.LeaseSince
+	} else if c.Settings.Failsafe {
+		m.LeaseSince = tx.State.Now
+	}
+	// The release revoked the member's old lease, so this key cannot be a delayed write from before it.
+	if m.Role == "replica" && m.Lease != 0 {
+		tx.FormerPrimaryStopped(c, m.Host, "has rejoined as a standby")
+	}
+}

@@ -1,0 +1,158 @@
+package patroni
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/eligibility"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// Synchronous replication as evidence.
+//
+// Patroni removes a standby from the /sync key before it removes the standby from
+// synchronous_standby_names (ha.py, process_sync_replication, 3.0 to 4.1). A primary that cannot
+// change /sync therefore keeps waiting for the standbys named there. Once enough of them have
+// left it, it cannot acknowledge a commit. This needs neither a fence device nor a clock.
+
+// readKeys parses some of Patroni's keys.
+func readKeys(s *cluster.Registry, c *cluster.Cluster, keys ...string) *eligibility.Cluster {
+	var parsed eligibility.Cluster
+	parsed.Set("config", nil)
+	for _, key := range keys {
+		if kv := s.KV.Get(c.Spec.Prefix() + key); kv != nil {
+			parsed.Set(key, kv.Value)
+		}
+	}
+	return &parsed
+}
+
+// checkSyncSettings returns an error if commits do not wait for a standby with these settings.
+func checkSyncSettings(settings eligibility.Settings) error {
+	switch {
+	case !settings.Sync && !settings.Quorum:
+		return errors.New("synchronous_mode is off")
+	case settings.Standby:
+		return errors.New("a standby cluster does not replicate synchronously")
+	case settings.LocalCommit:
+		return errors.New("synchronous_commit is local or off, so commits do not wait for a standby")
+	}
+	return nil
+}
+
+// syncEvidence reports whether the primary needs standbys that the witnesses know to commit.
+func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
+	e := cluster.Evidence{Grade: host.GradeSync}
+	keys := readKeys(s, c, "config", "sync")
+	if err := checkSyncSettings(keys.Settings); err != nil {
+		e.Why = err.Error()
+		e.Lost = c.Expects(host.GradeSync)
+		e.Fix = syncFix(c, keys.Settings)
+		return e
+	}
+	key := s.KV.Get(c.Spec.Prefix() + "sync")
+	switch {
+	case c.Settings.Pause:
+		e.Why = "the cluster is paused"
+	case keys.Sync.Leader != c.Holder || len(keys.Sync.Standbys) == 0:
+		e.Why = c.Holder + " has no synchronous standby at the moment"
+	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
+		e.Why = "the quorum in the /sync key does not guarantee that a standby has every commit"
+	// Patroni 3.0 stops waiting for its standbys even if it fails to delete /sync.
+	case key.ModRevision <= c.SyncOffRevision:
+		e.Why = "the /sync key has not been rewritten since synchronous_mode was last off"
+		e.Fix = []health.Remedy{{Text: "restart Patroni on the synchronous standby, so that the primary rewrites /sync"}}
+	case !canPromoteAny(s, c, keys.Sync.Standbys):
+		e.Why = "no synchronous standby can be promoted at the moment"
+	default:
+		e.Holds = true
+		e.Why = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",
+			c.Holder, strings.Join(keys.Sync.Standbys, ", "))
+	}
+	return e
+}
+
+func syncFix(c *cluster.Cluster, settings eligibility.Settings) []health.Remedy {
+	if settings.Standby {
+		return nil
+	}
+	command := patronictl(c, "edit-config")
+	if !settings.Sync && !settings.Quorum {
+		command += " -s synchronous_mode=true"
+	}
+	if settings.LocalCommit {
+		command += " -p synchronous_commit=on"
+	}
+	return []health.Remedy{{
+		Text: "enable synchronous replication; each commit then waits for one round trip to the standby:",
+		On:   c.HolderHost,
+		Run:  command,
+	}}
+}
+
+// canPromoteAny reports whether one of the named standbys is a configured member that reports.
+func canPromoteAny(s *cluster.Registry, c *cluster.Cluster, standbys []string) bool {
+	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool {
+		usable := m.Host != "" && !s.Host(m.Host).Fenced
+		return usable && m.Name != c.Holder && isNamed(standbys, m.Name)
+	})
+}
+
+// isNamed ignores case, as PostgreSQL does when it matches synchronous_standby_names.
+func isNamed(names []string, member string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, member) })
+}
+
+// checkSyncSuccessor refuses a successor whose promotion would leave the former primary able to
+// acknowledge commits, or that may lack an acknowledged commit.
+//
+// With quorum 0, every standby in /sync acknowledges every commit, so promoting any one of them is
+// enough. With quorum commit, a commit needs all but Quorum of the standbys. Quorum+1 standbys must
+// then have stopped replicating: the rest are too few to acknowledge, and one of those that stopped
+// has every acknowledged commit. The successor must be at least as far as each of them.
+func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Error {
+	frozen := former.Succession
+	if !isNamed(frozen.Standbys, member) {
+		return entry.Refusedf("grant.not-synchronous", "%s is not a synchronous standby of %s, which is not confirmed off", member, former.Member)
+	}
+	if frozen.Quorum == 0 {
+		return nil
+	}
+	own, detached := frozen.Detached[member]
+	covered := 0
+	for name, position := range frozen.Detached {
+		if isNamed(frozen.Standbys, name) && position <= own {
+			covered++
+		}
+	}
+	if detached && covered > frozen.Quorum {
+		return nil
+	}
+	return entry.Refusedf(cluster.RuleStandbysAttached,
+		"%s cannot be promoted until %d synchronous standbys have stopped replicating from %s and are not ahead of it",
+		member, frozen.Quorum+1, former.Member)
+}
+
+// GuardKey freezes /sync between a release and the next grant, and afterwards keeps a former primary
+// from writing it. A former primary that could remove a standby from /sync would stop waiting for it.
+func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error {
+	if key != "sync" {
+		return nil
+	}
+	if former := c.AwaitsSuccessor(); former != nil {
+		return entry.Refusedf("guard.sync-frozen", "the /sync key of %s is frozen until a successor of %s is promoted", c.Name, former.Member)
+	}
+	var written eligibility.Cluster
+	written.Set("sync", value)
+	for _, former := range c.Unfenced {
+		if written.Sync.Leader == former.Member {
+			return entry.Refusedf("guard.sync-frozen", "%s is no longer the primary of %s and cannot change its /sync key", former.Member, c.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package patroni
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/patroni/eligibility"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// Patroni's watchdog as evidence.
+//
+// With mode "required", Patroni runs as primary only while its watchdog is armed. It feeds the
+// watchdog after each lease renewal, and after each failsafe call that every member in /failsafe
+// has accepted (ha.py and watchdog/base.py, 3.0 to 4.1). Patroni does not publish this mode, so a
+// member publishes its watchdog section as the tag eligibility.WatchdogTag.
+
+// resetTime covers the reset itself and the drift between clocks.
+const resetTime = time.Second
+
+// TrackEvidence keeps the state of the primary's watchdog in step with what the primary publishes.
+func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
+	primary := c.MemberNamed(c.Holder)
+	if !runsWithWatchdog(c, primary) {
+		c.Watchdog = nil
+		return
+	}
+	known := c.Watchdog
+	if known == nil || known.Lease != c.HolderLease || known.Margin != primary.WatchdogMargin {
+		c.Watchdog = &cluster.Watchdog{Lease: c.HolderLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
+	}
+	c.ExpectEvidence(host.GradeSelf)
+}
+
+// runsWithWatchdog reports whether the member key of the primary shows a state in which Patroni
+// keeps its watchdog armed. Patroni disarms the watchdog while the cluster is paused.
+func runsWithWatchdog(c *cluster.Cluster, primary *cluster.Member) bool {
+	if primary == nil || primary.WatchdogMargin == 0 {
+		return false
+	}
+	paused := c.Settings.Pause || primary.Paused
+	running := claimsPrimary(primary) && primary.Healthy()
+	// A key with another lease was written by another Patroni process.
+	return running && !paused && primary.Lease == c.HolderLease
+}
+
+// resetWatchdog makes the watchdog unconfirmed in a copied cluster, after a change that the primary
+// may not have seen. If the primary is already lost, the watchdog cannot be confirmed again.
+func resetWatchdog(c *cluster.Cluster) {
+	c.Watchdog = nil
+	if former := c.AwaitsSuccessor(); former != nil {
+		next := *former.Succession
+		next.WatchdogAt = 0
+		c.EditFormerPrimary(former.Host, func(f *cluster.FormerPrimary) { f.Succession = &next })
+	}
+}
+
+// changesWatchdog reports whether a change of Patroni's settings affects when the watchdog fires.
+func changesWatchdog(old, next eligibility.Settings) bool {
+	timesChanged := old.TTL != next.TTL || old.RetryTimeout != next.RetryTimeout
+	return timesChanged || old.Failsafe != next.Failsafe || old.Pause != next.Pause
+}
+
+// leaseTTL returns the TTL of a lease, which is what its Patroni really uses.
+func leaseTTL(s *cluster.Registry, id int64) time.Duration {
+	lease, ok := s.KV.Lease(id)
+	if !ok {
+		return 0
+	}
+	return time.Duration(min(lease.TTL, 24*3600)) * time.Second
+}
+
+// watchdogEvidence reports whether the primary's host resets itself if it loses the witnesses.
+func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
+	e := cluster.Evidence{Grade: host.GradeSelf}
+	keys := readKeys(s, c, "config", "failsafe", "members/"+c.Holder)
+	primary := keys.Member(c.Holder)
+	if primary == nil {
+		e.Why = c.Holder + " has not reported yet"
+		return e
+	}
+	if _, err := primary.Tags.WatchdogMargin(); err != nil {
+		e.Why = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Holder, err)
+		e.Lost = c.Expects(host.GradeSelf)
+		e.Fix = []health.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
+			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then reload Patroni"}}
+		return e
+	}
+	switch {
+	case c.Settings.Pause:
+		e.Why = "Patroni disarms its watchdog while the cluster is paused"
+	case c.Watchdog == nil || !c.Watchdog.Confirmed:
+		e.Why = fmt.Sprintf("%s has not renewed its lease since its role or its watchdog settings changed", c.Holder)
+	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
+	case c.Settings.Failsafe && len(keys.Failsafe) < 2:
+		e.Why = "failsafe_mode is on, and no standby is listed in the /failsafe key yet"
+	default:
+		ttl := leaseTTL(s, c.HolderLease)
+		timeout := watchdogTimeout(ttl, c.Watchdog.Margin)
+		e.Holds = true
+		e.Why = fmt.Sprintf("the watchdog of %s resets its host after %s without contact", c.Holder, timeout)
+		if c.PendingFence != nil {
+			// Patroni writes /status between the renewal and the feed, which can take retry_timeout.
+			feedDelay := time.Duration(min(cmp.Or(max(keys.Settings.RetryTimeout, 0), 10), 3600)) * time.Second
+			e.ReadyAt = timedEvidenceAt(s, c, max(feedDelay+timeout+resetTime-ttl, 0))
+		}
+	}
+	return e
+}
+
+// watchdogTimeout follows WatchdogConfig.timeout in Patroni's watchdog/base.py.
+func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
+	if margin == -1 {
+		return (ttl / 2).Truncate(time.Second)
+	}
+	return max(ttl-time.Duration(margin)*time.Second, 0)
+}
+
+// timedEvidenceAt returns when evidence holds that needs afterLease beyond the end of the lease.
+// It counts from the last renewal or from the last known failsafe call, whichever is later.
+func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Duration) entry.Time {
+	at := cluster.LeaseEnd(s, c) + afterLease
+	if c.FailsafeAt != 0 {
+		at = max(at, failsafeEnd(c, leaseTTL(s, c.HolderLease)))
+	}
+	return at + min(entry.Time(c.Spec.ReleaseAfter), entry.Forever)
+}
+
+// failsafeEnd returns when the last failsafe call that a standby may have accepted is one TTL old.
+func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
+	return c.FailsafeAt + cluster.ProbeRefresh + ttl
+}
+
+// checkWatchdogSuccessor refuses a successor while the former primary's watchdog may not have fired.
+//
+// In failsafe_mode the former primary feeds its watchdog only while every member in /failsafe
+// accepts its calls. A standby that has accepted a call does not ask for the leader key for one
+// TTL, which is longer than the watchdog's timeout. The request itself therefore completes the
+// evidence, provided that the standby is in /failsafe and cannot have forgotten a call by restarting.
+func checkWatchdogSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string) *entry.Error {
+	const rule = "grant.watchdog"
+	if s.Now < former.Succession.WatchdogAt {
+		return entry.Refusedf(rule, "the watchdog of %s may not have fired yet", former.Member)
+	}
+	if !c.Settings.Failsafe {
+		return nil
+	}
+	m := c.MemberNamed(member)
+	if m == nil || !readKeys(s, c, "failsafe").Failsafe[member] {
+		return entry.Refusedf(rule, "%s is not listed in /failsafe, so %s may keep running without asking it", member, former.Member)
+	}
+	ttl := leaseTTL(s, m.Lease)
+	if ttl == 0 || s.Now < m.LeaseSince+ttl {
+		return entry.Refusedf(rule, "Patroni on %s restarted less than one ttl ago and may have forgotten a failsafe call from %s", member, former.Member)
+	}
+	if c.FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
+		return entry.Refusedf(rule, "%s may have been running in failsafe mode less than one ttl ago", former.Member)
+	}
+	return nil
+}

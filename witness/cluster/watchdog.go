@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"cmp"
+	"time"
+
+	"quorate/witness/entry"
+)
+
+// Watchdog is what the witnesses know about the watchdog of a Patroni primary. It is immutable.
+//
+// A primary publishes its watchdog settings up to one loop before it arms the device. The settings
+// therefore count only after the primary has renewed its lease in a later loop. Any change to
+// them replaces this value with one that is not confirmed.
+type Watchdog struct {
+	// Lease is the primary's lease. A new lease means that Patroni restarted or changed its TTL.
+	Lease int64 `json:"lease"`
+	// Margin is Patroni's safety_margin in seconds, or -1 for half of the TTL.
+	Margin int64 `json:"margin"`
+	// Index and Since identify the entry from which the settings have been unchanged.
+	Index uint64     `json:"index"`
+	Since entry.Time `json:"since"`
+	// Confirmed reports that the Raft leader has seen a renewal at least one loop after Since.
+	Confirmed bool `json:"confirmed,omitempty"`
+}
+
+// ConfirmWatchdogs records that primaries have renewed their leases after arming their watchdogs.
+// Only the Raft leader proposes it, because renewals are not in the log.
+type ConfirmWatchdogs struct {
+	Items []WatchdogRef `json:"items"`
+}
+
+// WatchdogRef names the watchdog settings of one cluster by their Watchdog.Index.
+type WatchdogRef struct {
+	Cluster string `json:"cluster"`
+	Index   uint64 `json:"index"`
+}
+
+// CommandName returns the name of the command in the Raft log.
+func (ConfirmWatchdogs) CommandName() string { return "confirm-watchdogs" }
+
+// AwaitsWatchdog reports whether the watchdog of a live primary still has to be confirmed.
+func (c *Cluster) AwaitsWatchdog() bool {
+	return c.Watchdog != nil && !c.Watchdog.Confirmed && !c.Lost()
+}
+
+// ConfirmsWatchdog reports whether a renewal at the given cluster time confirms the watchdog.
+func (c *Cluster) ConfirmsWatchdog(renewedAt entry.Time) bool {
+	loop := time.Duration(min(cmp.Or(max(c.Settings.LoopWait, 0), 10), 3600)) * time.Second
+	return renewedAt >= c.Watchdog.Since+loop
+}
+
+func (tx Tx) confirmWatchdogs(cmd ConfirmWatchdogs) {
+	for _, ref := range cmd.Items {
+		c := tx.State.Cluster(ref.Cluster)
+		if c == nil || !c.AwaitsWatchdog() || c.Watchdog.Index != ref.Index {
+			continue
+		}
+		c = tx.CopyOf(c.Name)
+		watchdog := *c.Watchdog
+		watchdog.Confirmed = true
+		c.Watchdog = &watchdog
+		tx.Put(c, true)
+	}
+}

@@ -1,0 +1,40 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"quorate/witness/cluster"
+)
+
+// deferral stops a retried power-off between the first answer of a device and the first command.
+// After a site failure the device and its host become reachable together, and the host must get
+// the chance to step down or reclaim its lease.
+type deferral struct {
+	// check is the fencing.Host.Begin of the power-off.
+	check func() error
+	// reason is set by check if the power-off was deferred.
+	reason string
+}
+
+// deferralFor returns the deferral of an action, or nil if the action has no DeferIf condition.
+func (f *Fencer) deferralFor(ctx context.Context, a *cluster.Action) *deferral {
+	if a.DeferIf == "" {
+		return nil
+	}
+	d := &deferral{}
+	d.check = sync.OnceValue(func() error {
+		switch {
+		case a.DeferIf == cluster.DeferIfDeviceAnswers:
+			d.reason = "no command was sent: the fence device is reachable again, and " + a.Host + " gets time to rejoin"
+		case f.Life != nil && f.Life.Since(ctx, a.Host, time.Now(), lookAtLeisure) != "":
+			d.reason = "no command was sent: " + a.Host + " is reachable and gets time to step down or reclaim its lease"
+		default:
+			return nil
+		}
+		return errors.New(d.reason)
+	})
+	return d
+}

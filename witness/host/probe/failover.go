@@ -1,0 +1,277 @@
+package probe
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/agenda"
+	"quorate/witness/cluster"
+)
+
+const (
+	failoverInterval = 500 * time.Millisecond // between two probes of one member
+	failoverTimeout  = 2 * time.Second
+	failoverParallel = 64 // probes at a time
+	patroniPort      = "8008"
+)
+
+// Failover queries members while a cluster fails over without a confirmed power-off, and reports
+// its findings as [cluster.MemberProbe]. It sends nothing while all clusters are healthy.
+// Set the fields before calling Run.
+type Failover struct {
+	Node witness.Node
+	Log  *slog.Logger
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	client *http.Client
+}
+
+// memberWatch is what a witness remembers about one member between probes.
+type memberWatch struct {
+	busy       sync.Mutex
+	epoch      uint64
+	apiURL     string // kept, because a former primary's member key is deleted
+	connURL    string
+	tries      int
+	reportedAt time.Time
+	lastSeen   int64 // dcs_last_seen since the member saw that the leader key is gone
+	loads      int   // how often lastSeen has changed since then
+}
+
+// Run probes until ctx ends.
+func (f *Failover) Run(ctx context.Context) error {
+	f.client = &http.Client{
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport: &http.Transport{
+			DialContext:       f.Dial,
+			DisableKeepAlives: true,
+			// The witnesses do not know the CA of Patroni's REST API. They connect only to the
+			// configured addresses of the host and send nothing secret.
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+		},
+	}
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	slots := make(chan struct{}, failoverParallel)
+	watches := map[string]map[string]*memberWatch{}
+	seen := witness.New()
+	for ; ctx.Err() == nil; agenda.Sleep(ctx, failoverInterval) {
+		s := f.Node.State()
+		followFailovers(watches, seen, s)
+		seen = s
+		for name, members := range watches {
+			c := s.Cluster(name)
+			for _, spec := range c.Spec.Members {
+				watch := members[spec.Name]
+				if watch == nil || !watch.busy.TryLock() {
+					continue
+				}
+				probes.Go(func() {
+					defer watch.busy.Unlock()
+					slots <- struct{}{}
+					defer func() { <-slots }()
+					f.probeMember(ctx, name, spec.Name, watch)
+				})
+			}
+		}
+	}
+	return nil
+}
+
+// followFailovers keeps a watch for each member of the clusters that are failing over.
+func followFailovers(watches map[string]map[string]*memberWatch, old, s *witness.State) {
+	for name := range s.ChangedClusters(old) {
+		c := s.Cluster(name)
+		if c == nil || !needsProbes(c) {
+			delete(watches, name)
+			continue
+		}
+		if watches[name] == nil {
+			watches[name] = map[string]*memberWatch{}
+		}
+		for _, spec := range c.Spec.Members {
+			if watches[name][spec.Name] != nil {
+				continue
+			}
+			watch := &memberWatch{}
+			if before := old.Cluster(name); before != nil {
+				watch.learn(before.MemberNamed(spec.Name))
+			}
+			watches[name][spec.Name] = watch
+		}
+	}
+}
+
+func (w *memberWatch) learn(m *cluster.Member) {
+	if m != nil {
+		w.apiURL = m.APIURL
+		w.connURL = m.ConnURL
+	}
+}
+
+func needsProbes(c *cluster.Cluster) bool { return len(c.Unfenced) > 0 || mayRunInFailsafe(c) }
+
+// mayRunInFailsafe reports whether a primary without a lease may be kept running by its standbys.
+func mayRunInFailsafe(c *cluster.Cluster) bool {
+	leaseLost := c.PendingFence != nil || c.AwaitsSuccessor() != nil
+	return c.Settings.Failsafe && (leaseLost || c.Overdue != nil)
+}
+
+// awaitsDetach reports whether the next grant waits for this standby to stop replicating.
+func awaitsDetach(c *cluster.Cluster, member string) bool {
+	former := c.AwaitsSuccessor()
+	if former == nil || former.Succession.Quorum == 0 {
+		return false
+	}
+	_, detached := former.Succession.Detached[member]
+	return !detached
+}
+
+func (f *Failover) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
+	s := f.Node.State()
+	c := s.Cluster(name)
+	if c == nil || c.Spec.Member(member) == nil || member == c.Holder {
+		return
+	}
+	if watch.epoch != c.Epoch {
+		watch.epoch = c.Epoch
+		watch.lastSeen = 0
+		watch.loads = 0
+	}
+	watch.learn(c.MemberNamed(member))
+	spec := c.Spec.Member(member)
+	result := cluster.MemberProbe{Witness: f.Node.Name(), Cluster: name, Epoch: c.Epoch, Member: member}
+	switch {
+	case c.FormerPrimaryOn(spec.Host) != nil:
+		if f.mayWrite(ctx, s, c, spec, watch) {
+			result.Finding = cluster.ProbeWritable
+		}
+	case mayRunInFailsafe(c) || awaitsDetach(c, member):
+		status := f.queryPatroni(ctx, s, spec, watch)
+		switch {
+		case status == nil:
+		case status.FailsafeActive:
+			result.Finding = cluster.ProbeFailsafe
+		case awaitsDetach(c, member) && watch.hasDetached(status):
+			result.Finding = cluster.ProbeDetached
+			result.Position = max(status.Xlog.Received, status.Xlog.Replayed)
+		}
+	}
+	// The repetition comes one interval early, so that it is never later than ProbeRefresh.
+	repeatedTooSoon := time.Since(watch.reportedAt) < cluster.ProbeRefresh-failoverInterval
+	if result.Finding == "" || repeatedTooSoon || witness.Needs(result) > s.Level {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportMax)
+	defer cancel()
+	if _, err := f.Node.Propose(ctx, result); err != nil {
+		f.Log.Debug("probe result not recorded", "cluster", name, "member", member, "err", err)
+		return
+	}
+	watch.reportedAt = time.Now()
+}
+
+// patroniStatus is the part of Patroni's GET /patroni document that a failover needs.
+type patroniStatus struct {
+	Role           string `json:"role"`
+	State          string `json:"state"`
+	Replication    string `json:"replication_state"`
+	Unlocked       bool   `json:"cluster_unlocked"`
+	FailsafeActive bool   `json:"failsafe_mode_is_active"`
+	LastSeen       int64  `json:"dcs_last_seen"`
+	Xlog           struct {
+		Received int64 `json:"received_location"`
+		Replayed int64 `json:"replayed_location"`
+	} `json:"xlog"`
+}
+
+// hasDetached reports whether a standby has stopped replicating and will not start again.
+//
+// A standby without a WAL receiver may only be waiting to reconnect. Patroni removes
+// primary_conninfo when it finds no leader and does not get the key. It loads the cluster at the
+// start of a loop and once more just before that step, so the second load after it has seen the
+// vacant key shows that the step is complete.
+func (w *memberWatch) hasDetached(status *patroniStatus) bool {
+	if !status.Unlocked {
+		w.lastSeen = 0
+		w.loads = 0
+		return false
+	}
+	if w.lastSeen != 0 && status.LastSeen != w.lastSeen {
+		w.loads++
+	}
+	w.lastSeen = status.LastSeen
+	runningStandby := status.Role == "replica" && status.State == "running"
+	return w.loads >= 2 && runningStandby && status.Replication != "streaming"
+}
+
+// queryPatroni returns the status of a member, or nil if its Patroni does not answer.
+func (f *Failover) queryPatroni(ctx context.Context, s *witness.State, spec *cluster.MemberSpec, watch *memberWatch) *patroniStatus {
+	raw := watch.apiURL
+	if raw == "" {
+		raw = "http://unknown:" + patroniPort
+	}
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, declaredURL(s, &cluster.Member{Host: spec.Host}, raw, watch.tries), nil)
+	if err != nil {
+		return nil
+	}
+	req.Header.Set("User-Agent", "quorate-check")
+	res, err := f.client.Do(req)
+	if err != nil {
+		watch.tries++
+		return nil
+	}
+	defer res.Body.Close()
+	var status patroniStatus
+	if json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&status) != nil || status.State == "" {
+		return nil
+	}
+	return &status
+}
+
+// mayWrite reports whether the database of a former primary accepts connections and is not known to
+// be a standby. A database whose Patroni or agent hangs keeps accepting writes.
+func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch) bool {
+	port := portOf(watch.connURL)
+	switch {
+	case port != "":
+	case spec.Port != 0:
+		port = strconv.Itoa(int(spec.Port))
+	case c.SpeaksEtcd():
+		port = "5432"
+	default:
+		return false
+	}
+	accepts := func(address string) bool {
+		ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
+		defer cancel()
+		conn, err := f.Dial(ctx, "tcp", net.JoinHostPort(address, port))
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err == nil
+	}
+	if !slices.ContainsFunc(s.HostAddresses(spec.Host), accepts) {
+		return false
+	}
+	if !c.SpeaksEtcd() {
+		return true
+	}
+	status := f.queryPatroni(ctx, s, spec, watch)
+	if status == nil {
+		return true
+	}
+	return status.Role == "master" || status.Role == "primary"
+}
